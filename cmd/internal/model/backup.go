@@ -66,7 +66,7 @@ func (m *Model) savedFor(msg *message, channel string, places []Saved) bool {
 // meanwhile. A restore would otherwise set the key back, and then skip them.
 func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, began time.Duration) {
 	t, e := msg.topic, msg.era
-	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.movable && !msg.excused
+	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.movable && msg.excused == ""
 	if !ordered || p.Channel == "" || m.keyInFlight(t.channel(p.Channel), msg) > 1 {
 		return
 	}

@@ -29,6 +29,7 @@ func (m *Model) Connect(c Consumer) (ended func()) {
 		m.advance()
 		i := slices.Index(ch.consumers, c.Node)
 		ch.consumers, ch.served = slices.Delete(ch.consumers, i, i+1), m.now()
+		ch.left[c.Node] = m.now()
 		m.use(t, c.Channel)
 		for _, msg := range t.messages {
 			if d := msg.debts[c.Channel]; d != nil && !m.unsent(msg, c.Channel) && (d.state != finished || m.now()-d.since < transit) {
@@ -70,6 +71,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although %s", c.Topic, c.Channel, msg, c.Node, attempts, why)
 	}
 	m.checkTwins(c, msg)
+	m.checkFlight(c, msg, d, attempts)
 	m.checkKey(c, msg, d, attempts)
 	m.checkChannelPolicy(c, msg)
 	d.attempts, d.deliveries = max(d.attempts, attempts), d.deliveries+1
@@ -108,10 +110,12 @@ func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (prom
 		return "again", d.barred
 	case d.confirmed > 0 && attempts >= d.attempts && !msg.roaming && !msg.lost: // an earlier attempt may have been on the way
 		return "again", "its node has confirmed the FIN"
-	case m.now() < msg.began+msg.delay && !msg.lost && !(msg.shifted && (msg.reloaded || msg.durable)):
+	case m.surelyDeferred(msg):
 		return "early", "it is deferred"
-	case onePolicy && m.calm() && p.ttl > 0 && msg.acknowledged && !msg.roaming && m.now() > msg.ended+p.ttl+m.timeout:
+	case onePolicy && m.calm() && p.ttl > 0 && msg.acknowledged && !msg.roaming && m.now() > msg.ended+p.ttl+m.timeout+m.skew:
 		return "limit", "it is older than message-ttl"
+	case onePolicy && d.exact && p.maxAttempts > 0 && attempts > p.maxAttempts:
+		return "limit", "it has used up max-attempts"
 	}
 	switch {
 	case !d.exact:
@@ -142,10 +146,14 @@ func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
 	if d.deliveries > 0 {
 		invariants.Sometimes("check: what comes back goes to the end")
 	}
+	joined := d.since
+	if d.deliveries > 0 || !msg.durable { // a journal keeps the place of a deferred publish
+		joined = max(joined, d.notBefore)
+	}
 	for _, other := range msg.topic.messages {
 		o := other.debts[c.Channel]
 		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && other.node == msg.node && other.acknowledged &&
-			other.inLine() && other.began > m.troubled && other.ended < d.since {
+			other.inLine() && other.began > m.troubled && other.ended < joined {
 			return other
 		}
 	}
@@ -167,11 +175,11 @@ func (m *Model) held(c Consumer, body string) *debt {
 func (m *Model) Finished(c Consumer, body string) {
 	msg := m.messages[body]
 	if d := m.held(c, body); d != nil {
-		m.answered(d, true)
+		m.answered(msg, d, true)
 		d.turn.finisher, d.turn.ended = c, m.now()
 		msg.paid = msg.paid || d.must || msg.owes(anyChannel)
 		m.finish(d)
-		msg.excuse(anyChannel)
+		msg.waive()
 	} else if msg != nil {
 		msg.letters++
 		msg.paid = true
@@ -211,7 +219,7 @@ func (m *Model) doubtFinishes(node int) {
 func (m *Model) Requeued(c Consumer, body string, delay time.Duration) {
 	d := m.held(c, body)
 	if d != nil {
-		m.answered(d, false)
+		m.answered(m.messages[body], d, false)
 	}
 	if d != nil && d.state != finished {
 		if p, sure := m.channelPolicyFor(m.topic(c.Topic).channel(c.Channel), m.messages[body]); sure {
@@ -230,7 +238,7 @@ func (m *Model) Requeued(c Consumer, body string, delay time.Duration) {
 func (m *Model) Returned(c Consumer, body string) {
 	d := m.held(c, body)
 	if d != nil {
-		m.answered(d, false)
+		m.answered(m.messages[body], d, false)
 	}
 	if d != nil && d.state == inFlight {
 		d.state, d.since, d.notBefore, d.attempts = waiting, m.now(), m.now(), d.attempts-1

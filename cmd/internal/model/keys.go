@@ -127,6 +127,7 @@ func (msg *message) precedes(other *message) bool {
 type turn struct {
 	delivered bool
 	finished  bool
+	recorded  bool          // no node has crashed within moments of the delivery
 	late      bool          // an answer may have come after the timeout, and so ended a later delivery
 	attempt   int           // the highest
 	held      bool          // a consumer has that attempt, and has not answered
@@ -146,7 +147,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 	before := d.turn
 	d.turn = turn{delivered: true, finished: before.finished, late: before.late, attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c}
 	if m.steadyFor(Settle) {
-		d.turn.sent = max(msg.began, m.now()-transit)
+		d.turn.sent, d.turn.recorded = max(msg.began, m.now()-transit), true
 	}
 	e := msg.era
 	if e == nil || e != msg.topic.era() || e.key == "" || ephemeral(c.Channel) || msg.movable || msg.lost {
@@ -197,24 +198,15 @@ func (m *Model) crossedFIN(c Consumer, before turn, attempts int) bool {
 
 // holds reports whether a delivery surely takes one of the places of its key now. Only an answer, the timeout or an operator frees it.
 func (m *Model) holds(msg *message, d *debt, t turn) bool {
-	return t.held && !t.late && d.must && !msg.shifted && m.now() < m.heldSince(msg, t)+m.timeout && len(m.operating) == 0 && m.operated <= t.sent
-}
-
-// heldSince returns when the timeout of a delivery began. A TOUCH counts while other nodes stop and start, but not through other faults.
-func (m *Model) heldSince(msg *message, t turn) time.Duration {
-	node := t.holder.Node
-	if t.touched == 0 || m.ailing(node) || max(m.ailed[node], m.faulted)+Settle > t.sent || msg.topic.channel(t.holder.Channel).served > t.sent {
-		return t.sent
+	if m.slack(msg) > 0 && !m.outlasts(msg, t) { // the end of its timeout may come from a disk
+		return false
 	}
-	if m.troubled > t.sent {
-		invariants.Sometimes("check: a job outlasts the end of a node")
-	}
-	return t.touched
+	return t.held && !t.late && d.must && m.now() < m.heldSince(msg, t)+m.timeout && len(m.operating) == 0 && m.operated <= t.sent
 }
 
 // answered records a FIN or a REQ.
-func (m *Model) answered(d *debt, finished bool) {
+func (m *Model) answered(msg *message, d *debt, finished bool) {
 	t := &d.turn
-	t.late = t.late || !t.held || m.now() >= t.seen+m.timeout-transit
+	t.late = t.late || !t.held || m.now() >= max(t.seen, m.heldSince(msg, *t))+m.timeout-transit
 	t.held, t.finished = false, t.finished || finished
 }

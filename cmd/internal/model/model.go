@@ -6,6 +6,8 @@
 // knows its attempts, its place in the order and when it may come. Where the model cannot know, it allows.
 //
 //	model.go     machines, faults, and how long news takes
+//	crash.go     which messages a crash may take
+//	clocks.go    what may be off where clocks differ
 //	names.go     topics and channels: delete, pause, look up
 //	create.go    which nodes have a channel
 //	policy.go    policies of topics
@@ -13,12 +15,14 @@
 //	publish.go   what an answer to a publish means, and when it has to be OK
 //	deliver.go   when a message may be delivered
 //	reports.go   what nodes say that they send and drop, and whether they may
+//	flights.go   deliveries that outlast the end of a node
 //	keys.go      order by key, and the limit of each key
 //	dedupe.go    publishes that are repeated
 //	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay
 //	backup.go    what a backup has to hold
 //	observe.go   depth, history, and what is lost in the end
+//	surveys.go   searches, previews and lookups are complete, or name what they lack
 //	shares.go    how much of a run was judged
 //
 // A Model has no goroutines and no lock.
@@ -30,8 +34,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 const (
@@ -56,8 +58,9 @@ type Model struct {
 	timeout  time.Duration // --msg-timeout
 	breach   *Breach
 	shares   Shares
-	reports  bool // see ExpectReports
-	noMemory bool // see NoMemoryQueues
+	reports  bool          // see ExpectReports
+	noMemory bool          // see NoMemoryQueues
+	skew     time.Duration // see Skew
 
 	up       map[int]bool // has all members
 	faults   map[string]bool
@@ -80,14 +83,15 @@ type Model struct {
 
 	topics   map[string]*topic
 	messages map[string]*message // by body
-	open     []*message          // whose publish has no answer yet
-	finished []*debt             // that seal has yet to look at, the oldest first
+	byName   map[string]*message
+	open     []*message // whose publish has no answer yet
+	finished []*debt    // that seal has yet to look at, the oldest first
 }
 
 // New returns the model of an empty mesh whose nodes are up and know each other.
 func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model {
 	m := &Model{fewest: len(nodes), now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, ailments: map[int]int{},
-		ailed: map[int]time.Duration{}, topics: map[string]*topic{}, messages: map[string]*message{}}
+		ailed: map[int]time.Duration{}, topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}}
 	for _, node := range nodes {
 		m.up[node] = true
 	}
@@ -139,7 +143,7 @@ func (m *Model) Down(node int, blow Blow) {
 	}
 	m.doubtFinishes(node)
 	for _, c := range m.changes {
-		if blow == Wipe || m.now()-c.knownTo[node] < Settle {
+		if blow == Wipe || m.now()-c.knownTo[node] < Settle && !c.saved {
 			delete(c.knownTo, node)
 		}
 	}
@@ -148,28 +152,9 @@ func (m *Model) Down(node int, blow Blow) {
 		t.homeless = t.homeless || blow == Wipe
 		for _, msg := range t.messages {
 			if msg.mayBeOn(node) {
-				m.strike(msg, blow, vouched)
+				m.strike(msg, node, blow, vouched)
 			}
 		}
-	}
-}
-
-// strike excuses a message if the table of guarantees lets a blow take it.
-func (m *Model) strike(msg *message, blow Blow, vouched bool) {
-	rested := msg.rested && !msg.movable
-	switch {
-	case blow <= msg.survives && (blow < Wipe || vouched):
-	case blow == PowerCut && msg.survives == Kill && rested:
-		invariants.Sometimes("check: durability=disk survives a power cut")
-		for _, d := range msg.debts {
-			d.turn = turn{} // the deliveries and FINs of the last second are not safe either
-		}
-	case blow == Kill && m.noMemory && rested && !msg.doubled && !msg.loose && msg.delay == 0 && !msg.offered(anyChannel):
-		invariants.Sometimes("check: a disk queue survives a kill")
-		msg.lost = true // its neighbours in the file may come again, and so may it
-		msg.blur()
-	default:
-		msg.lose(blow)
 	}
 }
 
@@ -239,14 +224,6 @@ func (m *Model) ailing(node int) bool {
 	return !m.up[node] || m.ailments[node] > 0 || m.ailed[node] > 0 && m.now()-m.ailed[node] < Settle
 }
 
-// ClockSet says that the wall clock of a node has jumped. That shifts the due times which are on its disk.
-func (m *Model) ClockSet(node int) {
-	m.trouble()
-	for _, msg := range m.messages {
-		msg.shifted = msg.shifted || msg.mayBeOn(node)
-	}
-}
-
 // Vouch says that all nodes are ready and report no journal with a warning. Then any one of them may be lost.
 func (m *Model) Vouch() { m.vouched = true }
 
@@ -259,19 +236,6 @@ func (m *Model) recovered() bool { return m.calm() && (m.well || m.steadyFor(Rec
 // Settled reports whether the mesh has recovered, and all changes have had the time to spread.
 func (m *Model) Settled() bool {
 	return m.recovered() && !slices.ContainsFunc(m.changes, func(c *change) bool { return m.within(Settle, c.at) })
-}
-
-// lazySync is the second in which durability=disk syncs a message, and time for the sync itself.
-const lazySync = 1500 * time.Millisecond
-
-// hasRested reports whether every node that may have a message has had the time to sync it.
-func (m *Model) hasRested(msg *message) bool {
-	for node := range m.up {
-		if msg.mayBeOn(node) && m.ailing(node) {
-			return false
-		}
-	}
-	return msg.acknowledged && m.now()-msg.ended >= lazySync && msg.topic.policy.age(m) > m.now()-msg.began
 }
 
 // trouble records that a node comes or goes, or that a fault begins or ends.
@@ -353,6 +317,9 @@ type change struct {
 	mayBeVoid bool // an OK does not prove that it had an effect
 	contested bool // its node may not have known an earlier change of the same setting, which may then count as the later one
 	told      bool // all nodes had it when its call returned
+	saved     bool // the only node had it on disk then
+	answered  bool
+	spent     bool // whatever its outcome, it is on all nodes or will never be on any
 }
 
 func (c *change) isKnownTo(node int) bool {
@@ -367,7 +334,8 @@ func (m *Model) begin(node int) (*change, func(Outcome)) {
 	m.changes = append(m.changes, c)
 	m.vouched, m.spared, m.well = false, false, false
 	return c, func(o Outcome) {
-		c.at, c.refused = m.now(), o == Refused
+		c.at, c.refused, c.answered = m.now(), o == Refused, true
+		c.saved = o == OK && len(m.up) == 1 && m.ailments[node] == 0
 		if o == OK {
 			c.knownTo[node] = m.now()
 		}
@@ -379,13 +347,14 @@ func (m *Model) spread(c *change) {
 	if !m.steadyFor(Settle) || m.now()-c.at < Settle {
 		return
 	}
+	c.spent = c.spent || c.answered && m.recovered()
 	source := false
 	for node := range c.knownTo {
 		source = source || m.up[node]
 	}
 	for node, up := range m.up {
 		if source && up && !c.isKnownTo(node) {
-			c.knownTo[node] = m.now()
+			c.knownTo[node] = m.now() - Settle // it has had the time to reach the disk, too
 		}
 	}
 }
@@ -393,11 +362,16 @@ func (m *Model) spread(c *change) {
 // everywhere reports whether all nodes that are up surely have a change.
 func (m *Model) everywhere(c *change) bool {
 	for node, up := range m.up {
-		if up && !c.isKnownTo(node) {
+		if up && !c.isKnownTo(node) && !m.catchesUpOn(node, c) {
 			return false
 		}
 	}
 	return len(c.knownTo) > 0
+}
+
+// catchesUpOn reports whether a node has just started, and must not touch a message before it has a change.
+func (m *Model) catchesUpOn(node int, c *change) bool {
+	return m.reports && node == m.starter && slices.Contains(m.missed, c)
 }
 
 // setting is the history of a value that changes spread through the mesh. It begins with the zero value.

@@ -182,10 +182,10 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 		}},
 		{"a crash does not end a pause", "paused", nil, func(s *story, wrong bool) {
 			s.Pause(2, "orders", "billing", true)(OK)
-			s.wait(Settle)
 			body := s.publish(0, OK)
-			s.wait(either(wrong, Settle, 0)) // or node 3 may not have written it down
+			s.wait(either(wrong, Settle, time.Second)) // or node 3 may not have written it down
 			s.Down(3, Kill)
+			s.wait(Settle)
 			s.Delivered(billing, body, 1)
 		}},
 		{"a paused topic holds what is published since", "paused", nil, func(s *story, wrong bool) {

@@ -25,6 +25,7 @@ type topic struct {
 	policy   setting[*Settings]
 	parsed   map[policyKey]policy // what effective has returned
 	shaken   time.Duration        // see shake
+	trimmed  map[string]int       // by channel; see trimmedUnread
 	config   map[int]Settings     // policies in the config files of nodes, or of EveryNode
 	eras     []*era
 	homeless bool                  // its home may be a node that has lost its disk
@@ -37,6 +38,7 @@ type channel struct {
 	wanted     *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
 	consumers  []int                 // the node of each consumer that is connected, or connects
 	served     time.Duration         // when the last one left
+	left       map[int]time.Duration // the same, by node
 	policy     setting[channelPolicy]
 	ratedUntil time.Duration // when the deliveries so far would have ended at max-rate
 	replaying  int           // calls that may move it back at any moment
@@ -45,14 +47,14 @@ type channel struct {
 func (m *Model) topic(name string) *topic {
 	if m.topics[name] == nil {
 		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}, parsed: map[policyKey]policy{},
-			ids: map[string][]*message{}}
+			ids: map[string][]*message{}, trimmed: map[string]int{}}
 	}
 	return m.topics[name]
 }
 
 func (t *topic) channel(name string) *channel {
 	if t.channels[name] == nil {
-		t.channels[name] = &channel{on: map[int]time.Duration{}}
+		t.channels[name] = &channel{on: map[int]time.Duration{}, left: map[int]time.Duration{}}
 	}
 	return t.channels[name]
 }
@@ -87,7 +89,7 @@ func (m *Model) use(t *topic, channel string) {
 			msg.debt(channel)
 		}
 		if ephemeral(channel) && msg.survives == Stop {
-			msg.excuse(anyChannel)
+			msg.waive()
 		}
 	}
 }
@@ -95,7 +97,7 @@ func (m *Model) use(t *topic, channel string) {
 // sure reports whether a channel is on every node that is up.
 func (m *Model) sure(c *channel) bool {
 	for node, up := range m.up {
-		if _, has := c.on[node]; up && !has {
+		if _, has := c.on[node]; up && !has && !m.catchesUpOn(node, c.wanted) {
 			return false
 		}
 	}
@@ -151,7 +153,7 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 				c.mayVanish()
 			}
 		}
-		t.remove(channel)
+		t.remove(channel, byDelete)
 	})
 	told := m.telling(del, end)
 	return func(o Outcome) {
@@ -162,7 +164,7 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 
 // deleting reports whether a delete may still reach a node that is up.
 func (m *Model) deleting(n *name) bool {
-	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && !c.told && !m.everywhere(c) })
+	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && !c.told && !c.spent && !m.everywhere(c) })
 }
 
 func (n *name) deletedSince(at time.Duration) bool {

@@ -96,6 +96,9 @@ func (m *Model) History(topic string) func(bodies []string) {
 func (m *Model) Owed() (all []string) {
 	m.advance()
 	for _, name := range m.Topics() {
+		if n := m.topics[name].overTrimmed(); n > 0 {
+			all = append(all, fmt.Sprintf("%d more in %s than drop-oldest has reported", n, name))
+		}
 		for _, msg := range m.topics[name].messages {
 			letters := msg.letters
 			for channel, d := range msg.debts {

@@ -39,7 +39,7 @@ func (m *Model) outOfOperatorsReach(msg *message, d *debt) bool {
 	return d.must && !msg.movable
 }
 
-// Drop drops waiting messages. In a channel, the deferred ones stay.
+// Drop drops waiting messages. In a channel, those that are deferred or in flight stay.
 func (m *Model) Drop(topic, channel string) func(Outcome) {
 	if channel == "" {
 		return m.Remove(topic, channel)
@@ -47,7 +47,9 @@ func (m *Model) Drop(topic, channel string) func(Outcome) {
 	return m.during(func() {
 		t := m.topic(topic)
 		for _, msg := range t.messages {
-			m.skip(msg, channel)
+			if d := msg.debts[channel]; d == nil || !d.exact || m.now() >= d.notBefore {
+				m.skip(msg, channel)
+			}
 		}
 		t.excuseLetters()
 	})
@@ -55,20 +57,34 @@ func (m *Model) Drop(topic, channel string) func(Outcome) {
 
 // skip excuses a message in a channel unless it is surely deferred.
 func (m *Model) skip(msg *message, channel string) {
-	if m.now() >= msg.began+msg.delay || msg.movable || msg.shifted {
-		msg.excuse(channel)
-		msg.excuse(anyChannel)
+	if !m.surelyDeferred(msg) {
+		msg.remove(channel, byOperator)
 	}
 }
 
-// Remove may drop any message.
+// Remove may drop any message of a channel, or those that wait in the topic itself.
 func (m *Model) Remove(topic, channel string) func(Outcome) {
-	return m.during(func() { m.topic(topic).remove(channel) })
+	t := m.topic(topic)
+	return m.during(func() {
+		for _, msg := range t.messages {
+			if channel != "" || msg.mayWaitInTopic() {
+				msg.remove(channel, byOperator)
+			} else {
+				invariants.Sometimes("check: emptying a topic spares its channels")
+			}
+		}
+		t.excuseLetters()
+	})
 }
 
-func (t *topic) remove(channel string) {
+// mayWaitInTopic reports whether a message may not have reached its channels.
+func (msg *message) mayWaitInTopic() bool {
+	return msg.loose || msg.doubled || msg.movable || !msg.answered || msg.spooled[""] > 0
+}
+
+func (t *topic) remove(channel string, why Cause) {
 	for _, msg := range t.messages {
-		msg.remove(channel)
+		msg.remove(channel, why)
 	}
 	t.excuseLetters()
 }
@@ -135,9 +151,10 @@ func (t *topic) mayGet(msg *message, d *debt) {
 // excuseLetters excuses the messages of other topics that may be in this one.
 func (t *topic) excuseLetters() {
 	for _, msg := range t.letters {
-		for _, d := range msg.debts {
-			msg.excused = msg.excused || d.must && d.away
-			d.must = d.must && !d.away
+		for channel, d := range msg.debts {
+			if d.away {
+				msg.excuse(channel, byOperator)
+			}
 		}
 	}
 }
@@ -180,7 +197,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 		m.use(t, channel)
 		for _, msg := range t.messages {
 			msg.allowAgain(channel)
-			if m.now()-msg.began >= age {
+			if m.now()-msg.began+m.skew >= age {
 				m.skip(msg, channel)
 			}
 		}
@@ -194,7 +211,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 			return
 		}
 		for _, msg := range t.messages {
-			if m.inHistory(msg) && msg.ended < began && m.now()-msg.began < age {
+			if m.inHistory(msg) && msg.ended < began && m.now()-msg.began+m.skew < age {
 				invariants.Sometimes("check: a replay delivers the history")
 				*msg.debts[channel] = debt{must: true}
 			}

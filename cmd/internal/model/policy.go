@@ -163,6 +163,16 @@ func (m *Model) onlyPolicy(t *topic) (policy, bool) {
 	return all[0], len(all) == 1 && t.policy.age(m) >= Settle
 }
 
+// ever reports whether something is true of a policy that the topic has had, on any node.
+func (t *topic) ever(is func(policy) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(t.parsed)), is)
+}
+
+// changesHands reports whether a takeover or a handover may give its messages to another node.
+func (t *topic) changesHands() bool {
+	return t.ever(func(p policy) bool { return p.replicas > 1 || p.homed() })
+}
+
 func (t *topic) everIdleDeleted() bool {
 	return slices.ContainsFunc(t.policy, func(v version[*Settings]) bool { return effective(nil, *v.value).idleDelete })
 }

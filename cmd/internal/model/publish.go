@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -46,7 +47,11 @@ type message struct {
 	letters  int           // how often it was finished in another topic
 	deleted  *change       // with its topic
 
-	paid, excused, named bool // for Shares
+	spooled   map[string]int  // by channel, or "" for the topic: the node in whose disk queue it is
+	trimmable map[string]bool // with the same keys: only trimmedUnread has excused it
+
+	paid    bool // this and the next are for Shares
+	excused Cause
 }
 
 // anyChannel is the key of a debt that any channel can settle: the message waits for the first one.
@@ -88,34 +93,31 @@ func (msg *message) debt(channel string) *debt {
 
 func (msg *message) mayBeOn(node int) bool { return msg.node == node || msg.roaming }
 
-func (msg *message) excuse(channel string) {
-	if d := msg.debts[channel]; d != nil {
-		msg.excused = msg.excused || d.must && channel != anyChannel
-		d.must, d.exact = false, false
+// excuse lets a channel lose a message.
+func (msg *message) excuse(channel string, why Cause) {
+	d := msg.debts[channel]
+	if d == nil {
+		return
 	}
+	if d.must && (channel != anyChannel || len(msg.debts) == 1) {
+		msg.excused = cmp.Or(msg.excused, why)
+	}
+	d.must, d.exact = false, false
+	delete(msg.trimmable, channel)
+	delete(msg.trimmable, "")
 }
 
-func (msg *message) excuseAll() {
-	for channel := range msg.debts {
-		msg.excuse(channel)
-	}
-}
+// waive ends the debt that any channel can settle.
+func (msg *message) waive() { msg.excuse(anyChannel, "") }
 
 // remove excuses a message in a channel or, without one, in its topic and the history.
-func (msg *message) remove(channel string) {
+func (msg *message) remove(channel string, why Cause) {
 	if channel == "" {
 		msg.retained = 0
-		msg.excuseAll()
 	}
-	msg.excuse(channel)
-	msg.excuse(anyChannel)
-}
-
-func (msg *message) lose(blow Blow) {
-	msg.lost, msg.retained = true, 0
-	if msg.excuseAll(); blow == Wipe { // a part of the disk may be left, without the FINs
-		for _, d := range msg.debts {
-			d.barred = ""
+	for name := range msg.debts {
+		if channel == "" || name == channel || name == anyChannel {
+			msg.excuse(name, why)
 		}
 	}
 }
@@ -124,6 +126,7 @@ func (msg *message) lose(blow Blow) {
 func (m *Model) Reenacted(since time.Duration) {
 	for _, msg := range m.messages {
 		msg.began, msg.ended, msg.given = since, m.now(), ""
+		clear(msg.spooled)
 		msg.blur()
 	}
 }
@@ -163,7 +166,8 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
 		msg := &message{batch: b, body: body, survives: Wipe, replicas: math.MaxInt, retained: forever,
-			sends: map[string]int{}, debts: map[string]*debt{anyChannel: {must: true}}}
+			sends: map[string]int{}, spooled: map[string]int{}, trimmable: map[string]bool{},
+			debts: map[string]*debt{anyChannel: {must: true}}}
 		for name, c := range t.channels {
 			if m.mayExist(&c.name) || len(c.consumers) > 0 {
 				msg.debts[name] = &debt{must: true, exact: true, since: b.began, notBefore: b.began + delay}
@@ -176,6 +180,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		b.lacksID = b.lacksID || msg.fields.ID == ""
 		m.queueUp(msg, number)
 		m.weaken(msg)
+		m.byName[Name(body)] = msg
 		m.messages[body], t.messages = msg, append(t.messages, msg)
 	}
 	messages, due := t.messages[first:], m.mustAccept(b)
@@ -217,6 +222,7 @@ func (m *Model) weaken(msg *message) {
 		steady = !msg.roaming || m.calm() && !m.within(Settle, t.shaken)
 		predictable = p.key == "" || msg.delay == 0
 	}
+	predictable = predictable && (msg.delay == 0 || m.slack(msg) == 0)
 	for _, p := range m.policies(t) {
 		if msg.roaming { // the node that stores it may have another config file
 			msg.retained = min(msg.retained, p.retain)
@@ -229,10 +235,10 @@ func (m *Model) weaken(msg *message) {
 	placed := false
 	for name, c := range t.channels {
 		if m.deleting(&c.name) {
-			msg.excuse(anyChannel)
+			msg.waive()
 		}
 		if len(c.consumers) > 0 && ephemeral(name) && msg.survives == Stop {
-			msg.excuse(anyChannel)
+			msg.waive()
 		}
 		if d := msg.debts[name]; d != nil {
 			there := m.sureFor(c, msg) && !m.deleting(&c.name)
@@ -251,8 +257,8 @@ func (m *Model) weaken(msg *message) {
 		delete(msg.debts, anyChannel)
 	}
 	if m.deleting(&t.name) {
-		msg.loose, msg.retained = true, 0
-		msg.excuseAll()
+		msg.loose = true
+		msg.remove("", byDelete)
 	}
 }
 

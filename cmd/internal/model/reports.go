@@ -1,6 +1,7 @@
 package model
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -26,6 +27,10 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 	case msg == nil || msg.topic != t: // it excuses nothing, and its delivery is judged
 	case deed == invariants.Sent:
 		m.sent(node, msg, q.Channel)
+	case deed == invariants.Spooled:
+		msg.spooled[q.Channel] = node
+	case deed == invariants.Unspooled:
+		delete(msg.spooled, q.Channel)
 	case deed == invariants.Skipped: // Replay has excused those that it may skip
 	default:
 		m.dropped(node, msg, q.Channel, deed)
@@ -40,11 +45,25 @@ func (m *Model) sent(node int, msg *message, channel string) {
 		return
 	}
 	m.checkStart(node, msg, channel)
+	m.checkSender(node, msg, channel)
 	if d.exact && msg.sends[channel] == 1 {
 		m.checkFirstOut(msg, channel)
 	}
 	if !m.steadyFor(Settle) || m.within(Settle, t.shaken) || m.within(transit, t.channel(channel).served) || len(m.operating) > 0 {
 		d.exact = false
+	}
+}
+
+// checkSender checks that a node may have the message that it sends.
+func (m *Model) checkSender(node int, msg *message, channel string) {
+	told := func(c *change) bool { return c != nil && c.told && m.troubled < c.at }
+	switch {
+	case msg.movable:
+	case told(msg.deleted) || told(msg.debts[channel].deleted):
+		m.Broken("deleted", "node %d sent %s in %s after a delete had returned", node, msg, channel)
+	case msg.roaming || msg.topic.changesHands():
+	case node != msg.node:
+		m.Broken("invented", "node %d sent %s, which node %d took", node, msg, msg.node)
 	}
 }
 
@@ -105,8 +124,7 @@ func (m *Model) dropped(node int, msg *message, channel string, deed invariants.
 			m.topic(p.deadLetter).mayGet(msg, msg.debt(anyChannel))
 		}
 	default:
-		msg.named = true
-		msg.remove(channel)
+		msg.remove(channel, byPolicy)
 	}
 }
 
@@ -119,7 +137,7 @@ func (m *Model) allows(p policy, node int, msg *message, channel string, deed in
 	switch deed {
 	case invariants.Expired:
 		invariants.Sometimes("check: the reason of an expiry")
-		return p.ttl > 0 && m.now()-msg.began >= p.ttl
+		return p.ttl > 0 && m.now()-msg.began+m.skew >= p.ttl
 	case invariants.Discarded:
 		invariants.Sometimes("check: the reason of a discard")
 		return usedUp && p.deadLetter == ""
@@ -138,7 +156,7 @@ func (m *Model) allows(p policy, node int, msg *message, channel string, deed in
 
 // mayTrim reports whether a message may be the oldest of more than max-depth that wait on a node.
 func (m *Model) mayTrim(p policy, node int, msg *message, channel string) bool {
-	deferred := channel != "" && m.now() < msg.began+msg.delay && !msg.movable && !msg.lost
+	deferred := channel != "" && m.surelyDeferred(msg)
 	if !p.dropOldest || p.maxDepth == 0 || deferred || !msg.mayBeOn(node) {
 		return false
 	}
@@ -152,15 +170,37 @@ func (m *Model) mayTrim(p policy, node int, msg *message, channel string) bool {
 	return behind > p.maxDepth
 }
 
-// trimmedUnread handles the one report without a name: drop-oldest has removed messages of a journal without reading them. It excuses those
-// that may have been the oldest.
+// trimmedUnread handles the one report without a name: drop-oldest has removed a message of a journal without reading
+// it. Any that may have been the oldest is excused, but no more may be missing in the end than there were reports.
 func (m *Model) trimmedUnread(node int, t *topic, channel string) {
+	t.trimmed[channel]++
 	for _, msg := range t.messages {
 		inQueue := channel != "" || len(msg.sends) == 0 || msg.doubled
-		if inQueue && m.anyPolicy(t, func(p policy) bool { return m.mayTrim(p, node, msg, channel) }) {
-			msg.remove(channel)
+		if inQueue && !msg.trimmable[channel] && m.anyPolicy(t, func(p policy) bool { return m.mayTrim(p, node, msg, channel) }) {
+			owed := msg.owes(channel) || channel == "" && msg.isOwed()
+			msg.remove(channel, byPolicy)
+			msg.trimmable[channel] = owed
 		}
 	}
+}
+
+func (msg *message) isOwed() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(msg.debts)), msg.owes)
+}
+
+// overTrimmed returns how many more of those messages are missing than were reported.
+func (t *topic) overTrimmed() (n int) {
+	for channel, reported := range t.trimmed {
+		missing := 0
+		for _, msg := range t.messages {
+			unsent := len(msg.sends) == 0 || channel != "" && msg.sends[channel] == 0
+			if msg.trimmable[channel] && msg.acknowledged && unsent && !msg.movable {
+				missing++
+			}
+		}
+		n += max(missing-reported, 0)
+	}
+	return n
 }
 
 // Synced says on how many disks a message was safe when its publish got OK.

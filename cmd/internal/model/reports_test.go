@@ -55,6 +55,39 @@ func TestOnlyWhatIsNamedIsExcused(t *testing.T) {
 			s.crash(PowerCut)
 			s.end()
 		}},
+		{"a kill takes only what has left the disk queue", "lost", nil, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.report(invariants.Spooled, body)
+			s.report(either(wrong, invariants.Spooled, invariants.Unspooled), body)
+			s.crash(Kill)
+			s.end()
+		}},
+		{"a power cut spares what was synced", "lost", Settings{"durability": "disk"}, func(s *story, wrong bool) {
+			s.Logged(either(wrong, Name(s.publish(0, OK)), "another"))
+			s.crash(PowerCut)
+			s.end()
+		}},
+		{"emptying a topic excuses nothing in its channels", "lost", nil, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			s.Remove("orders", either(wrong, "", "billing"))(OK)
+			s.end()
+		}},
+		{"unread messages are dropped by number", "lost", Settings{"max-depth": "1", "when-full": "drop-oldest"}, func(s *story, wrong bool) {
+			s.publish(0, OK)
+			s.publish(0, OK)
+			newest := s.publish(0, OK)
+			for range either(wrong, 1, 2) {
+				s.report(invariants.Trimmed, "")
+			}
+			s.Finished(billing, newest)
+			s.end()
+		}},
+		{"a delete without an answer does not excuse for ever", "lost", nil, func(s *story, wrong bool) {
+			s.Delete(1, "orders", "")(Unknown)
+			s.wait(either(wrong, Recovery, 0))
+			s.publish(0, OK)
+			s.end()
+		}},
 		{"a refused delete excuses nothing", "lost", nil, func(s *story, wrong bool) {
 			s.publish(0, OK)
 			s.Delete(1, "orders", "")(either(wrong, Refused, Unknown))

@@ -1,10 +1,12 @@
 package model
 
+import "cmp"
+
 // Shares says how much of a run was judged. A model that excuses everything finds no breach either.
 type Shares struct {
-	Acknowledged int // messages
-	Owed         int // of these: owed until their FIN, and excused in no channel
-	Named        int // of these: dropped by a policy, by name and for a reason that was judged
+	Acknowledged int           // messages
+	Owed         int           // of these: owed until their FIN, and excused in no channel
+	Excused      map[Cause]int // the others
 
 	Deliveries int
 	Counted    int // of these: only one number of attempts was right
@@ -12,11 +14,27 @@ type Shares struct {
 	Ordered    int // first attempts that were judged by first in, first out, and deliveries by the order of their key
 }
 
+// Cause is what has excused a message first.
+type Cause string
+
+const (
+	byCrash    Cause = "a crash"
+	byDelete   Cause = "a delete"
+	byOperator Cause = "an empty, a drop or a replay"
+	byPolicy   Cause = "a policy, for a reason that was judged"
+	byDoubt    Cause = "doubt about their channels"
+)
+
 // Add adds the shares of another run.
 func (s *Shares) Add(other Shares) {
 	s.Acknowledged += other.Acknowledged
 	s.Owed += other.Owed
-	s.Named += other.Named
+	if s.Excused == nil {
+		s.Excused = map[Cause]int{}
+	}
+	for why, n := range other.Excused {
+		s.Excused[why] += n
+	}
 	s.Deliveries += other.Deliveries
 	s.Counted += other.Counted
 	s.Timed += other.Timed
@@ -26,15 +44,16 @@ func (s *Shares) Add(other Shares) {
 // Shares returns the shares so far.
 func (m *Model) Shares() Shares {
 	s := m.shares
+	s.Excused = map[Cause]int{}
 	for _, msg := range m.messages {
 		if !msg.acknowledged {
 			continue
 		}
 		s.Acknowledged++
-		if msg.named {
-			s.Named++
-		} else if msg.paid && !msg.excused {
+		if msg.paid && msg.excused == "" {
 			s.Owed++
+		} else {
+			s.Excused[cmp.Or(msg.excused, byDoubt)]++
 		}
 	}
 	return s

@@ -235,6 +235,9 @@ func (w *world) answered(node int, topic string, bodies []string, a answer, end 
 }
 
 func (w *world) send(node int, topic, by string, bodies []string, delay time.Duration) answer {
+	if seeded.Sometimes(storeElsewhere, 1) {
+		node++
+	}
 	switch by {
 	case "client":
 		return w.sendByClient(node, topic, bodies[0], delay)

@@ -16,9 +16,9 @@ import (
 // leftOut says why plans do not use a route, a command or a setting. A name that ends in * stands for all that begin so.
 var leftOut = map[string]string{
 	"it reads, and no promise depends on it": "GET /ping, GET /info, GET /health/live, GET /vitals, GET /metrics, GET /history*, GET /audit, GET /remembered, GET /disk, " +
-		"GET /mesh, GET /raft, GET /policy, GET /message/peek, GET /messages/find, alert-depth, alert-behind",
+		"GET /mesh, GET /raft, GET /policy, GET /message/peek, alert-depth, alert-behind",
 	"it is about the process, which all nodes share here": "GET /debug*, POST /debug*, PUT /debug*, GET /config/:opt, PUT /config/:opt",
-	"it tells clients where to connect, and consumers here are told by their script": "GET /lookup, GET /watch, POST /topic/tombstone, " +
+	"it tells clients where to connect, and consumers here are told by their script": "GET /watch, POST /topic/tombstone, " +
 		"POST /topic/untombstone",
 	"it is a repair by hand, which the tests of raftstore make": "POST /raft/remove, POST /raft/off, POST /raft/on",
 }

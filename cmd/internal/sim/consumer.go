@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -88,6 +89,9 @@ func (c *consumer) session(ctx context.Context) {
 		return
 	}
 	conn.send(nil, "RDY", c.ready)
+	if seeded.Sometimes(exceedReady, 1) {
+		conn.send(nil, "RDY", c.ready+1)
+	}
 	for {
 		kind, data, err := conn.read()
 		if err != nil {
@@ -98,14 +102,29 @@ func (c *consumer) session(ctx context.Context) {
 			w.say("  %v is told %s", c, data)
 			continue
 		}
-		attempts, id, body := int(binary.BigEndian.Uint16(data[8:])), string(data[10:26]), string(data[26:])
-		w.say("  %v gets %s, id %s, attempt %d", c, model.Name(body), id, attempts)
-		w.tell(func(m *model.Model) {
-			m.Delivered(c.Consumer, body, attempts)
-			m.Numbered(body, id)
-		})
+		id, body := c.receive(data)
+		w.tell(func(m *model.Model) { m.Ready(c.Consumer, c.ready) })
 		handlers.Go(func() { c.handle(connected, conn, id, body) })
 	}
+}
+
+// receive tells the model of a message.
+func (c *consumer) receive(frame []byte) (id, body string) {
+	published, attempts := time.Unix(0, int64(binary.BigEndian.Uint64(frame))), int(binary.BigEndian.Uint16(frame[8:]))
+	id, body = string(frame[10:26]), string(frame[26:])
+	if attempts > 1 && seeded.Sometimes(changeBody, 1) {
+		body += "?"
+	}
+	if attempts > 1 && seeded.Sometimes(restamp, 1) {
+		published = time.Now()
+	}
+	c.w.say("  %v gets %s, id %s, attempt %d", c, model.Name(body), id, attempts)
+	c.w.tell(func(m *model.Model) {
+		m.Delivered(c.Consumer, body, attempts)
+		m.Numbered(body, id)
+		m.Stamped(body, published.Sub(c.w.began))
+	})
+	return id, body
 }
 
 // handle works on a message and answers it, unless the connection ends first.
@@ -115,13 +134,8 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 	if number%c.every != 0 {
 		answer = "finish"
 	}
-	if answer == "touch" { // finishes after the first timeout, and before the second
-		if sleep.For(connected, msgTimeout*6/10); connected.Err() != nil {
-			return
-		}
-		c.w.tell(func(m *model.Model) { m.Touched(c.Consumer, body) })
-		conn.send(nil, "TOUCH", id)
-		sleep.For(connected, msgTimeout*6/10)
+	if answer == "touch" {
+		c.workLong(connected, conn, id, body)
 	} else {
 		sleep.For(connected, c.work-c.work*time.Duration(number*7%10)/20)
 	}
@@ -131,10 +145,23 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 	c.w.say("  %v answers %s: %s", c, model.Name(body), answer)
 	if answer == "requeue" {
 		c.w.tell(func(m *model.Model) { m.Requeued(c.Consumer, body, c.delay) })
+		if seeded.Sometimes(finishRequeued, 1) {
+			conn.send(nil, "FIN", id)
+		}
 		conn.send(nil, "REQ", id, c.delay.Milliseconds())
 	} else {
 		c.w.tell(func(m *model.Model) { m.Finished(c.Consumer, body) })
 		conn.send(nil, "FIN", id)
+	}
+}
+
+// workLong takes longer than the timeout, and touches its message.
+func (c *consumer) workLong(connected context.Context, conn *wire, id, body string) {
+	const pause = msgTimeout * 6 / 10
+	end := time.Now().Add(max(c.work, 2*pause))
+	for sleep.For(connected, pause) && time.Now().Before(end) {
+		c.w.tell(func(m *model.Model) { m.Touched(c.Consumer, body) })
+		conn.send(nil, "TOUCH", id)
 	}
 }
 

@@ -46,16 +46,45 @@ func literals(t *testing.T, pattern string, dirs ...string) (all []string) {
 // expectedEvents returns what a search has to bring about: each call of invariants.Sometimes, and the listed error paths.
 func expectedEvents(t *testing.T) []string {
 	all := literals(t, `invariants\.Sometimes\("([^"]+)"\)`, "cmd", "gossip", "httpapi", "node", "raftstore")
-	listed, err := os.ReadFile("testdata/error-paths")
+	required, _ := errorPaths(t)
+	for _, path := range required {
+		all = append(all, errorPath+path)
+	}
+	return all
+}
+
+// errorPaths reads the list of all warnings and errors. Its first paragraph has those that a whole search has to make a node log. Each other
+// one begins with the reason why it need not.
+func errorPaths(t *testing.T) (required, all []string) {
+	text, err := os.ReadFile("testdata/error-paths")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(string(listed)) {
-		if !strings.HasPrefix(line, "#") {
-			all = append(all, errorPath+strings.TrimSpace(line))
+	for i, paragraph := range strings.Split(strings.TrimSpace(string(text)), "\n\n") {
+		paths := strings.Split(paragraph, "\n")[1:]
+		all = append(all, paths...)
+		if i == 0 {
+			required = paths
 		}
 	}
-	return all
+	return required, all
+}
+
+// checkErrorPaths compares that list with the source, and returns the paths of the source.
+func checkErrorPaths(t *testing.T) []string {
+	paths := literals(t, `(?:(?:[lL]og|log\(\))\.(?:Warn|Error)|warnOnce|logFailure|reportDamage)\("([^"]*[^" ])`, "gossip", "node", "raftstore")
+	_, listed := errorPaths(t)
+	for _, path := range paths {
+		if !slices.Contains(listed, path) {
+			t.Errorf("testdata/error-paths lacks a line; require it, or put it under a reason: %s", path)
+		}
+	}
+	for _, path := range listed {
+		if !slices.Contains(paths, path) {
+			t.Errorf("testdata/error-paths has a line that no code logs: %s", path)
+		}
+	}
+	return paths
 }
 
 // shortfalls returns a table of what has happened and of the shares, and what of it is too little.
@@ -72,8 +101,7 @@ func shortfalls(expected []string, happened map[string]int, s model.Shares) (tab
 		part, of, floor int
 		what            string
 	}{
-		{s.Owed, s.Acknowledged, 78, "acknowledged messages were owed until their FIN"},
-		{s.Named, s.Acknowledged, 0, "acknowledged messages were dropped by a policy, by name"},
+		{s.Owed, s.Acknowledged, 85, "acknowledged messages were owed until their FIN"},
 		{s.Counted, s.Deliveries, 50, "deliveries had only one right number of attempts"},
 		{s.Timed, s.Deliveries, 15, "deliveries were of messages that nothing had disturbed"},
 		{s.Ordered, s.Deliveries, 20, "deliveries were judged for their order"},
@@ -84,15 +112,23 @@ func shortfalls(expected []string, happened map[string]int, s model.Shares) (tab
 			short = append(short, fmt.Sprintf("less than %d %% of %s", share.floor, share.what))
 		}
 	}
+	for _, why := range slices.Sorted(maps.Keys(s.Excused)) {
+		table += fmt.Sprintf("%7.1f %% of the acknowledged messages were excused by %s\n", 100*float64(s.Excused[why])/float64(s.Acknowledged), why)
+	}
 	return table, short
 }
 
 // sumUp ends a search with its counts and shares. If it was a whole one, it fails for each shortfall.
 func sumUp(t *testing.T, whole bool) {
 	happened := invariants.Happened()
-	paths := literals(t, `\.(?:Warn|Error)\("([^"]+)"`, "gossip", "node", "raftstore")
-	missed := slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return happened[errorPath+path] > 0 })
-	t.Logf("%d of %d warnings and errors in the source were never logged:\n%s", len(missed), len(paths), strings.Join(missed, "\n"))
+	paths := checkErrorPaths(t)
+	for name, times := range invariants.Happened() {
+		for _, path := range paths {
+			if strings.HasPrefix(name, errorPath+path+" ") && !slices.Contains(paths, name[len(errorPath):]) { // the source has it in two parts
+				happened[errorPath+path] += times
+			}
+		}
+	}
 	expected := expectedEvents(t)
 	maps.DeleteFunc(happened, func(name string, _ int) bool { // the lines of libraries have values in them
 		return !slices.Contains(expected, name) && !slices.Contains(paths, strings.TrimPrefix(name, errorPath))

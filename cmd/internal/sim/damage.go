@@ -78,3 +78,20 @@ func (d *disk) damage(how string, needed []string) string {
 	must(os.WriteFile(s.path, content, 0o600))
 	return fmt.Sprint(strings.TrimPrefix(s.path, d.dir), " at ", s.at)
 }
+
+// dispensable are files that a node can do without, because it has a second copy or other nodes tell it the same.
+var dispensable = []string{"nsqmesh.members", "nsqmesh.catalog", "nsqmesh.history", "journal/replicas/*/group"}
+
+// spoil fills the files of a pattern with nonsense, on a node that is down. That excuses nothing.
+func (w *world) spoil(s Step) {
+	n := w.nodes[s.node()]
+	if n == nil || n.process != nil || n.disk == nil {
+		return
+	}
+	paths, err := filepath.Glob(filepath.Join(n.disk.dir, s.text("file", dispensable[0])))
+	must(err)
+	for _, path := range paths {
+		invariants.Sometimes("fault: a dispensable file is spoilt")
+		must(os.WriteFile(path, bytes.Repeat([]byte{0xdb}, 40), 0o600))
+	}
+}

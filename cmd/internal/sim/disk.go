@@ -15,6 +15,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 const (
@@ -29,13 +30,14 @@ type disk struct {
 	drive
 	dir string
 
-	mu     sync.Mutex
-	rng    *rand.Rand
-	fault  string // see the step "disk"
-	trap   *trap
-	files  []*fileState
-	names  map[string][]nameChange // by directory: those that are not synced
-	listed map[string][]files.Entry
+	mu      sync.Mutex
+	rng     *rand.Rand
+	fault   string   // see the step "disk"
+	stalled []string // the logs that have had their stall
+	trap    *trap
+	files   []*fileState
+	names   map[string][]nameChange // by directory: those that are not synced
+	listed  map[string][]files.Entry
 }
 
 // drive is what a disk keeps from one run to the next.
@@ -43,6 +45,7 @@ type drive struct {
 	scale    int
 	syncTime time.Duration // at most
 	synced   func(messages []string)
+	logged   func(dir string, messages []string) // synced, and in a journal's log
 }
 
 // fileState is what a disk knows of a file, under whatever name.
@@ -61,6 +64,9 @@ type trap struct {
 }
 
 const atWrite, atSync, atName = "write", "sync", "name"
+
+// atMessage is a sync of messages. A leader has then written an entry that no other node has.
+const atMessage = "message"
 
 // sector is what a power cut may leave of a sector that was written.
 type sector struct {
@@ -139,9 +145,17 @@ func (d *disk) fails(what string) bool {
 	return d.fault == what || d.fault == "flaky" && d.rng.IntN(10) == 0
 }
 
-func (d *disk) nextSyncTime() time.Duration {
+// votesFile lies among the files of a log. A stall spares it, so that it meets a leader and not a candidate.
+const votesFile = "state"
+
+func (d *disk) nextSyncTime(f *diskFile) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if log := filepath.Dir(f.path); d.fault == "stall" && filepath.Base(f.path) != votesFile && !slices.Contains(d.stalled, log) {
+		invariants.Sometimes("fault: a log stalls once")
+		d.stalled = append(d.stalled, log)
+		return 1500*time.Millisecond + time.Duration(d.rng.Int64N(int64(2*time.Second)))
+	}
 	if d.fault == "slow" && d.rng.IntN(4) == 0 {
 		invariants.Sometimes("fault: a sync takes seconds")
 		return time.Second + time.Duration(d.rng.Int64N(int64(2*time.Second)))
@@ -152,7 +166,7 @@ func (d *disk) nextSyncTime() time.Duration {
 func (d *disk) setFault(fault string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fault = fault
+	d.fault, d.stalled = fault, nil
 }
 
 func (d *disk) currentFault() string {
@@ -196,6 +210,9 @@ func (d *disk) copyOnce(dir string, powerCut bool) (*disk, error) {
 		name := strings.TrimPrefix(path, d.dir)
 		if err == nil && entry.IsDir() {
 			return os.MkdirAll(dir+name, 0o700)
+		}
+		if seeded.Sometimes(loseQueueFiles, 1) && strings.Contains(name, ".diskqueue.") {
+			return nil
 		}
 		content, err := os.ReadFile(path)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -25,6 +26,10 @@ type nameChange struct {
 
 // changeName does something to a path, and remembers how to undo it. d.mu is held.
 func (d *disk) changeName(path, from string, do func() error) error {
+	if d.fault == "names" {
+		invariants.Sometimes("fault: a file cannot be created, renamed or removed")
+		return &os.PathError{Op: "change", Path: path, Err: syscall.EIO}
+	}
 	c := nameChange{path: strings.TrimPrefix(path, d.dir), from: strings.TrimPrefix(from, d.dir)}
 	if content, err := os.ReadFile(path); err == nil { // it may be missing, or a directory
 		c.replaced = content
@@ -58,7 +63,7 @@ func (d *disk) Open(path string, flags int) (files.Handle, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &diskFile{f, d.stateOf(path), d, filepath.Base(filepath.Dir(path)) == "log"}, nil
+	return &diskFile{f, d.stateOf(path), d, path, filepath.Base(filepath.Dir(path)) == "log"}, nil
 }
 
 func exists(path string) bool {

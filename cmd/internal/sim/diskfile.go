@@ -17,6 +17,7 @@ type diskFile struct {
 	files.Handle
 	*fileState
 	disk  *disk
+	path  string
 	inLog bool // of a journal. Only their syncs take time: the writers of others hold a sync.Mutex, which would stop the clock
 }
 
@@ -99,13 +100,22 @@ func (f *diskFile) grows(end int64) bool {
 	return n == 0
 }
 
+func (f *diskFile) hasMessages() bool {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	return len(f.messages) > 0
+}
+
 func (f *diskFile) Sync() error {
 	d := f.disk
 	if d.spring(atSync) {
 		invariants.Sometimes("fault: a crash at a sync")
 	}
+	if f.hasMessages() && d.spring(atMessage) {
+		invariants.Sometimes("fault: a crash between writing a message and passing it on")
+	}
 	if f.inLog {
-		time.Sleep(d.nextSyncTime())
+		time.Sleep(d.nextSyncTime(f))
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -123,5 +133,8 @@ func (f *diskFile) Sync() error {
 	}
 	maps.DeleteFunc(f.unsynced, func(_ int64, s sector) bool { return !s.failed })
 	d.synced(written)
+	if f.inLog && len(written) > 0 {
+		d.logged(d.dir, written)
+	}
 	return nil
 }

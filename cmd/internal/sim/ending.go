@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // ending follows every script, so a script need not say what it expects.
@@ -50,7 +51,7 @@ func (w *world) probe(Step) {
 	}
 }
 
-// consumeAll resumes all channels and consumes them on every node. Then the model's debts must be paid, and the queues empty.
+// consumeAll resumes all channels and consumes them. Then the model's debts must be paid, and the queues empty.
 func (w *world) consumeAll(Step) {
 	for id := range w.consumers {
 		w.closeConsumer(stepf("close id=%d", id))
@@ -62,7 +63,7 @@ func (w *world) consumeAll(Step) {
 		}
 		w.create(stepf("create topic=%s channel=%s", topic, channels[topic][0])) // whatever auto-create says
 		for _, channel := range channels[topic] {
-			for _, n := range w.running() {
+			for _, n := range w.finishers() {
 				w.consume(stepf("consume id=%d node=%d topic=%s channel=%s ready=100 work=1ms", len(w.consumers), n.number, topic, channel))
 			}
 		}
@@ -70,7 +71,7 @@ func (w *world) consumeAll(Step) {
 			w.pause(stepf("unpause node=%d topic=%s channel=%s", w.running()[0].number, topic, channel))
 		}
 	}
-	began, allowed := time.Now(), patience+w.timeAtLimits()
+	began, allowed := time.Now(), patience+w.timeAtLimits()+w.script.skew()
 	var still standstills
 	for shown := began; ; { // when the queues last showed a message
 		time.Sleep(min(time.Second+time.Since(began)/4, model.Settle))
@@ -80,10 +81,10 @@ func (w *world) consumeAll(Step) {
 		stuck := still.note(counts)
 		switch left := unfinished(counts, complete); {
 		case stuck != "":
-			w.broken("progress", "%s delivers nothing for %v, with messages that wait and idle consumers on all nodes", stuck, longestStandstill)
+			w.broken("progress", "%s delivers nothing for %v, with messages that wait and idle consumers", stuck, longestStandstill)
 			return
 		case len(left) > 0 && time.Since(began) > allowed:
-			w.broken("progress", "%v after the faults, with consumers on all nodes: %s", allowed, strings.Join(left, "; "))
+			w.broken("progress", "%v after the faults, with idle consumers: %s", allowed, strings.Join(left, "; "))
 			return
 		case len(left) > 0:
 			shown = time.Now()
@@ -94,6 +95,16 @@ func (w *world) consumeAll(Step) {
 			return
 		}
 	}
+}
+
+// finishers returns the nodes that have consumers in the end: all or, with "mesh finish=relayed", one that the others have to relay to.
+func (w *world) finishers() []*node {
+	all := w.running()
+	if len(all) < 2 || w.script[0].text("finish", "") == "" || strings.Contains(w.script.String(), "relay=false") {
+		return all
+	}
+	invariants.Sometimes("check: one node's consumers get the messages of all")
+	return all[len(all)-1:]
 }
 
 const longestStandstill = 2 * model.Settle

@@ -46,6 +46,10 @@ func (w *world) stop(s Step) {
 // stopWithin stops a node cleanly. With a limit, it kills one that still waits for its consumers then, as an orchestrator does. That
 // excuses nothing, because a stop saves first.
 func (w *world) stopWithin(n *node, limit time.Duration) {
+	if seeded.Sometimes(stopUnsaved, 1) {
+		w.crash(n, model.Kill, Step{})
+		return
+	}
 	if limit > 0 {
 		n.process.stop()
 		select {
@@ -73,6 +77,9 @@ func (w *world) start(s Step) {
 	}
 }
 
+// erratic are the faults of a disk that strike now and then. The next time would be a second loss, which no status can foresee.
+var erratic = []string{"flaky", "slow", "stall", "names"}
+
 // lose ends a node only if the mesh says that all is well, as docs/replication.md tells operators to. The others must then go on, and
 // nothing is lost if its disk is wiped, or a replica on it is damaged.
 func (w *world) lose(s Step) {
@@ -80,7 +87,7 @@ func (w *world) lose(s Step) {
 		return
 	}
 	for _, n := range w.running() {
-		if fault := n.disk.currentFault(); (fault == "flaky" || fault == "slow") && n.number != s.node() { // its next error would be a second loss, which no status can foresee
+		if fault := n.disk.currentFault(); slices.Contains(erratic, fault) && n.number != s.node() {
 			w.mendDisk(n)
 		}
 	}
@@ -251,8 +258,9 @@ func (w *world) setLinks(s Step) {
 	w.net.SetBandwidth(s.number("bytes-per-second", 0))
 }
 
-// breakDisk gives a disk a fault: it is low on space or full, its reads, its writes or its syncs fail, one in ten writes and syncs does, or one
-// in four syncs takes seconds. Another program has filled it, so removing retained messages would not help, and is not excused.
+// breakDisk gives a disk a fault: it is low on space or full, its reads, its writes or its syncs fail, one in ten writes and syncs does, no name
+// can change, one in four syncs takes seconds, or the next sync of each log does.
+// Another program has filled it, so removing retained messages would not help, and is not excused.
 func (w *world) breakDisk(s Step) {
 	if n := w.nodes[s.node()]; n != nil && n.process != nil {
 		fault := s.text("fault", "full")

@@ -8,8 +8,8 @@ import (
 )
 
 // Plan draws a script from a seed. Each seed has one kind of storage, a few features and a few kinds of faults, so that those meet often. It
-// begins calm and busy, when the model can judge most sharply. Then faults strike again and again while calls are under way. Zones, delay
-// and slow consumers are not faults: a seed has them from start to end, or not at all.
+// begins calm and busy, when the model can judge most sharply. Then faults strike again and again while calls are under way. Zones, delay,
+// clocks that differ and slow consumers are not faults: a seed has them from start to end, or not at all.
 func Plan(seed uint64) Script {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0))}
 	p.nodes = pick(p, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, pick(p, 4, 4, 4, 5, 5, 7, maxNodes, maxNodes))
@@ -44,6 +44,9 @@ func Plan(seed uint64) Script {
 	}
 	p.add("{look,wait for=2s,wait for=2s,wait for=7s}")
 
+	if p.replicated() && !p.weakened && p.IntN(2) == 0 { // first, while each node still leads a journal
+		p.crashAmongSlowDisks()
+	}
 	quick, rounds := some(p, p.quickFaults(), 2), 2+p.IntN(6)
 	long, backup := pick(p, p.IntN(rounds), rounds-1, rounds), p.IntN(rounds*4) // the rounds that have those, if any
 	for round := range rounds {
@@ -98,7 +101,7 @@ var (
 	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,start,end,5s,1h,1h}")
 	creating  = one("create node=NODE TOPIC {CHANNEL,channel=late} {,port=lookupd}")
 	deleting  = one("delete node=NODE TOPIC {,CHANNEL} {,port=lookupd}")
-	looking   = one("{look,probe}")
+	looking   = one("{look node=NODE,probe}")
 )
 
 var features = []feature{
@@ -114,7 +117,7 @@ var features = []feature{
 	{"", []move{one("{requeue TOPIC CHANNEL,move TOPIC CHANNEL which=in-flight,move TOPIC CHANNEL,move TOPIC}"), failing}},
 	{"", []move{(*planner).changePolicy}},
 	{"", []move{(*planner).raiseSafety}},
-	{"", []move{(*planner).addChannel}},
+	{"", []move{(*planner).addChannel, one("{empty TOPIC,look node=NODE}")}},
 }
 
 // lossyFeatures remove messages, of which the rest of a run then shows nothing. So fewer plans have one.
@@ -143,6 +146,7 @@ type planner struct {
 	settings         string // the others
 	otherSettings    string // what a change of policy may bring instead
 	moves            []move // of its features
+	weakened         bool   // some messages may be less safe than storage says
 	nearlyFull       bool
 }
 
@@ -162,7 +166,7 @@ func (p *planner) add(format string, args ...any) {
 	for strings.Contains(line, "NODE") {
 		line = strings.Replace(line, "NODE", fmt.Sprint(p.node()), 1)
 	}
-	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky", "slow"),
+	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky", "slow", "names"),
 		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
 	if strings.Contains(line, "replicas=") && p.keying == "" { // not mended: a node that publishes into a journal which it took over trims that
 		line = strings.ReplaceAll(line, "drop-oldest", "refuse")
@@ -217,10 +221,15 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 		group += " " + p.addKeys()
 	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} {,,,lag=2ms,lag=30ms} "+
-		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} seed=%d %s", p.nodes, p.IntN(1000), group)
+		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} {,finish=relayed} seed=%d %s", p.nodes, p.IntN(1000), group)
 	if upgraded { // the release had no config file
 		p.add("upgrade")
 		verbs = verbs[1:]
+	}
+	if !upgraded && p.IntN(3) == 0 {
+		for _, node := range p.members() {
+			p.setClock(node)
+		}
 	}
 	for _, topic := range p.topics {
 		verb, settings := pick(p, verbs...), p.choose(fmt.Sprintln("topic="+topic, p.storage, p.keying, p.settings))
@@ -229,6 +238,7 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 		} else if verb == "configure" && p.IntN(6) > 0 {
 			onEveryNode("configure node=%d " + settings)(p)
 		} else {
+			p.weakened = p.weakened || verb == "configure" && p.nodes > 1
 			p.add("%s node=NODE %s", verb, settings)
 		}
 		for _, channel := range p.channels {
@@ -240,7 +250,7 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 			}
 		}
 	}
-	p.add("wait for=%s", pick(p, "5s", "5s", "5s", "{5s,5s,5s,5s,1ms}"))
+	p.add("wait for=%s", pick(p, "5s", "5s", "5s", "{5s,5s,5s,5s,5s,5s,5s,1ms}"))
 }
 
 func (p *planner) drawStorage() string {
@@ -257,10 +267,12 @@ func (p *planner) drawStorage() string {
 func (p *planner) changePolicy() {
 	switch p.IntN(4) {
 	case 0:
+		p.weakened = true
 		p.add("no-policy node=NODE TOPIC")
 	case 1:
 		p.add("policy node=NODE TOPIC {,by=change} %s %s %s", p.storage, p.keying, p.otherSettings)
 	default:
+		p.weakened = true
 		p.add("policy node=NODE TOPIC {,by=change} %s {,%s} %s", p.drawStorage(), p.keying, p.settings)
 	}
 }

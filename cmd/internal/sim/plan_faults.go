@@ -9,7 +9,8 @@ import (
 
 // quickFaults returns the faults that take a moment, so that a plan can have many.
 func (p *planner) quickFaults() []move {
-	all := []move{(*planner).restartOne, (*planner).restartOne, (*planner).restartAll, (*planner).pauseBriefly}
+	all := []move{(*planner).restartOne, (*planner).restartOne, (*planner).restartAll, (*planner).pauseBriefly, (*planner).stepClock,
+		(*planner).workOnABadDisk}
 	if p.durable() {
 		all = append(all, briefly("disk node=%d fault=DISK"))
 	}
@@ -22,7 +23,7 @@ func (p *planner) quickFaults() []move {
 	if p.script[0].number("raft-bootstrap-expect", 0) > 0 {
 		all = append(all, (*planner).contradict)
 	}
-	if p.nodes > 1 && strings.Contains(p.keying, "key=") {
+	if p.nodes > 1 && p.durable() {
 		all = append(all, (*planner).restartDuringJobs)
 	}
 	if p.nodes > 5 {
@@ -54,7 +55,8 @@ func (p *planner) durable() bool    { return p.storage+p.keying != "" }
 // blow returns a way to end a node: mostly one that the plan's messages have to survive.
 func (p *planner) blow() string {
 	switch {
-	case p.IntN(20) == 0 || p.replicated() || p.storage == "durability=fsync":
+	case p.weakened && p.IntN(6) > 0:
+	case p.IntN(30) == 0 || p.replicated() || p.storage == "durability=fsync":
 		return p.choose("how={cleanly,kill,kill,power-cut,power-cut}")
 	case p.durable():
 		return p.choose("how={cleanly,cleanly,kill,kill,kill,kill,kill,power-cut}")
@@ -72,25 +74,41 @@ func (p *planner) busyNode() int {
 	return node
 }
 
-const anyMoment = "{,at=sync,at=sync,at=write,at=name} {,,skip=1,skip=2,skip=5}"
+const anyMoment = "{,at=sync,at=message,at=write,at=name} {,,skip=1,skip=2,skip=5}"
 
 func (p *planner) restartOne() {
 	node := p.busyNode()
 	p.add("stop node=%d %s %s {,kill-after=2s}", node, p.blow(), anyMoment)
 	p.add("wait for={1ms,1ms,300ms,2s}")
+	if p.IntN(3) == 0 {
+		p.add("spoil node=%d file=%s", node, pick(p, dispensable...))
+	}
 	p.add("start node=%d", node)
 }
 
-// restartDuringJobs ends a node while a consumer on another one works for longer than the timeout, and touches its messages.
+// restartDuringJobs ends a node while a consumer on another one works on its messages, and touches, finishes or requeues them.
 func (p *planner) restartDuringJobs() {
-	nodes, topic, channel := some(p, p.members(), 2), "topic="+pick(p, p.topics...), "channel="+pick(p, p.channels...)
-	p.add("consume id=7 node=%d %s %s ready=8 answer=touch", nodes[0], topic, channel)
-	p.add("wait for=6s")
-	p.add("publish node=NODE %s count=6", topic)
+	nodes, topic := some(p, p.members(), 2), "topic="+pick(p, p.topics...)
+	channel := "channel=" + pick(p, "jobs", pick(p, p.channels...))
+	p.add("consume id=7 node=%d %s %s ready=50 {answer=touch work=18s,answer=touch work=18s,work=8s,work=8s answer=requeue delay=15s}", nodes[0], topic, channel)
+	p.add("wait for=6500ms")
+	p.add("publish node=%d %s count=6", nodes[1], topic)
+	p.add("wait for={30ms,2s,2s}")
 	p.add("stop node=%d %s", nodes[1], p.blow())
 	p.add("wait for={1s,7s}")
 	p.add("start node=%d", nodes[1])
 	p.add("wait for=6s")
+	p.add("close id=7")
+}
+
+// workOnABadDisk uses the features of the plan while a disk fails, which leads them down their error paths.
+func (p *planner) workOnABadDisk() {
+	node := p.busyNode()
+	p.add("disk node=%d fault={reads,writes,syncs,names,full}", node)
+	p.take(pick(p, p.moves...))
+	p.add("{look node=NODE,consume id=8 node=%d TOPIC CHANNEL ready=5,consume id=8 node=NODE TOPIC channel=late}", node)
+	p.add("wait for={300ms,2s}")
+	p.add("heal")
 }
 
 // restartAll ends all nodes at one moment, unless they stop cleanly.
@@ -119,9 +137,10 @@ func (p *planner) restartInTurn() {
 
 // crashAmongSlowDisks stretches the steps of an election and of catching up, so that they overlap.
 func (p *planner) crashAmongSlowDisks() {
-	node := p.busyNode()
-	p.add("stop node=%d how={kill,kill,power-cut} at=sync {,,skip=1}", node)
-	onEveryNode("disk node=%d fault=slow")(p)
+	node := p.node()
+	p.add("traffic node=%d TOPIC count=6 every={10ms,100ms}", node)
+	p.add("stop node=%d how={kill,kill,power-cut} at={message,message,sync} {,skip=1}", node)
+	onEveryNode("disk node=%d fault=" + pick(p, "slow", "stall", "stall"))(p)
 	p.add("wait for={3s,6s,6s}")
 	p.add("heal")
 	p.add("start node=%d", node)
@@ -212,7 +231,7 @@ func (p *planner) damage() {
 
 func (p *planner) wipe() {
 	node := p.node()
-	p.add("lose node=%d how=wipe for={6s,30s}", node)
+	p.add("lose node=%d how=wipe for=30s", node)
 	p.meanwhile()
 	p.add("restore")
 	p.nodes, p.gone = p.nodes+1, append(p.gone, node)
@@ -255,7 +274,7 @@ func healed(fault string) move {
 // tryOut uses every node.
 func (p *planner) tryOut() {
 	p.add("wait for={300ms,3s,6s,12s}")
-	p.add("{probe,probe,look}")
+	p.add("{probe,probe,look node=NODE}")
 }
 
 // meanwhile adds what happens during a fault.

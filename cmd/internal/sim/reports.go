@@ -11,8 +11,9 @@ import (
 
 // witness passes on what nodes and disks tell of messages. Its methods are called with their locks held.
 type witness struct {
-	w     *world
-	nodes sync.Map // the numbers of the running ones, by data directory; a process that has crashed runs on for a while, and does not count
+	w      *world
+	nodes  sync.Map // the numbers of the running ones, by data directory; a process that has crashed runs on for a while, and does not count
+	struck sync.Map // the data directories that a crash copies or has copied; what is written there now is lost
 
 	mu     sync.Mutex
 	synced map[string][]int // by the name of a message: the nodes whose disks have synced it
@@ -23,7 +24,8 @@ var messageName = regexp.MustCompile(`m\d{4}`)
 
 func (wt *witness) report(q invariants.Queue, deed invariants.Deed, body string) {
 	node, runs := wt.nodes.Load(q.DataPath)
-	if !runs {
+	_, struck := wt.struck.Load(q.DataPath)
+	if !runs || struck && deed == invariants.Spooled {
 		return
 	}
 	wt.w.say("    %s: %s %s in %s/%s", nodeName(node.(int)), deed, model.Name(body), q.Topic, q.Channel)
@@ -38,6 +40,18 @@ func (wt *witness) noteSync(node int, names []string) {
 			wt.synced[name] = append(wt.synced[name], node)
 		}
 	}
+}
+
+// noteLogged tells the model of messages that a journal in a data directory has synced.
+func (wt *witness) noteLogged(dir string, names []string) {
+	if _, struck := wt.struck.Load(dir); struck {
+		return
+	}
+	wt.w.tell(func(m *model.Model) {
+		for _, name := range slices.Compact(slices.Clone(names)) {
+			m.Logged(name)
+		}
+	})
 }
 
 // disksWith returns how many disks have ever synced a message.

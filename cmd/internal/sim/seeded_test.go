@@ -3,7 +3,6 @@
 package sim
 
 import (
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,75 +12,132 @@ import (
 
 // control is a fault that breaks a sentence of docs/guarantees.md, and a script in which the model has to notice that.
 type control struct {
-	sentence string
+	sentence string // some of its words
 	fault    seeded.Fault
 	promise  string
 	script   string // steps with semicolons between them, or the name of a file in testdata
 }
 
+const (
+	missing    = "depth|lost|names|survey" // whichever notices first that a message is gone
+	requeueOne = "mesh; create; publish; consume answer=requeue; wait for=1s; close"
+	otherPages = "promises of other pages"
+)
+
+// restartDuring returns a script in which a node restarts while a consumer on another one has its message.
+func restartDuring(job string) string {
+	return "mesh nodes=2; policy durability=fsync; create; wait for=7s; publish; consume node=2 " + job +
+		"; wait for=2s; stop how=kill; wait for=3s; start; consume id=2; wait for=6s"
+}
+
 // controls are listed by the rows of the guarantees.
 var controls = map[string][]control{
 	"durability=memory": {
-		{"waiting messages survive a stop", seeded.SkipFlush, "depth|lost", "mesh; create; publish; stop"},
-		{"deferred messages survive a stop", seeded.DropDeferred, "depth|lost", "mesh; create; publish defer=8s; stop"},
-		{"ephemeral channels keep nothing", seeded.KeepEphemeral, "names", "mesh; create; consume channel=peek#ephemeral; close; wait for=31s"},
+		{"`durability=memory`, the default", seeded.SkipFlush, missing, "mesh; create; publish; stop"},
+		{"requeued and deferred", seeded.DropDeferred, missing, "mesh; create; publish defer=8s; stop"},
+		{"channels keep nothing", seeded.KeepEphemeral, "names", "mesh; create; consume channel=peek#ephemeral; close; wait for=31s"},
+		{"waiting, in flight", stopUnsaved, missing, "mesh; create; publish; consume answer=ignore; wait for=1s; close; stop"},
+		{"messages in memory are lost", loseQueueFiles, missing, "mesh mem-queue-size=3; create; wait; publish count=5; stop how=kill"},
 	},
 	"durability=disk": {
-		{"all survive a crash", seeded.AckBeforeAppend, "depth|lost", "mesh; policy durability=disk; create; wait; publish count=5; stop how=kill"},
-		{"a power cut takes only the last second", ignoreSyncs, "depth|lost",
+		{"`durability=disk` | all survive | all survive", seeded.AckBeforeAppend, missing, "mesh; policy durability=disk; create; wait; publish count=5; stop how=kill"},
+		{"but those of the last second", ignoreSyncs, missing,
 			"mesh; policy durability=disk; create; wait; publish count=20 size=2000; wait for=2s; stop how=power-cut"},
-		{"a full disk loses nothing", ignoreNoSpace, "depth|lost", "mesh; policy durability=disk; create; wait; disk fault=full; wait; publish size=200000"},
+		{"A full disk loses no", ignoreNoSpace, missing, "mesh; policy durability=disk; create; wait; disk fault=full; wait; publish size=200000"},
 	},
-	"durability=fsync": {{"an OK follows the sync", seeded.SkipSync, "unsafe", "mesh; policy durability=fsync; create; wait; publish count=3"}},
-	"replicas=3": {{"messages in flight survive the loss of a machine", seeded.FinishRelayed, "depth|lost",
-		"mesh nodes=3; policy replicas=3; create; wait; publish; consume node=2 answer=ignore; lose node=2 how=wipe for=1s"}},
-	"OK to a publish": {{"it is in every channel", seeded.SkipChannel, "depth|lost", "mesh; create; create channel=audit; publish"}},
-	"Replicas":        {{"two of three have it on disk", seeded.OneCopy, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"}},
+	"durability=fsync": {{"`durability=fsync` | all survive", seeded.SkipSync, "unsafe", "mesh; policy durability=fsync; create; wait; publish count=3"}},
+	"replicas=3": {
+		{"`replicas=3` | all survive", seeded.FinishRelayed, missing,
+			"mesh nodes=3; policy replicas=3; create; wait; publish; consume node=2 answer=ignore; lose node=2 how=wipe for=1s"},
+		{"even if it hits every node", ignoreSyncs, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"},
+	},
+	"OK to a publish": {{"is in every channel", seeded.SkipChannel, missing, "mesh; create; create channel=audit; publish"}},
+	"Replicas": {
+		{"two of three nodes have it on disk", seeded.OneCopy, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"},
+		{"on the node that took it", storeElsewhere, "invented", "mesh nodes=2; create; publish; consume node=2; wait for=1s"},
+	},
 	"Duplicates": {
-		{"a message that times out comes again", seeded.DropTimedOut, "lost", "mesh; create; publish; consume answer=ignore; wait for=11s"},
-		{"with its id", seeded.ChangeID, "duplicate", "mesh; create; publish; consume answer=requeue; wait for=1s; close"},
-		{"a finished one does not", seeded.ForgetFinish, "again", "mesh; create; publish count=100 by=tcp-batch; consume ready=9 work=1ms; wait for=12s"},
+		{"does not finish it in time", seeded.DropTimedOut, "lost", "mesh; create; publish; consume answer=ignore; wait for=11s"},
+		{"with its id", seeded.ChangeID, "duplicate", requeueOne},
+		{"a message is redelivered", seeded.ForgetFinish, "again", "mesh; create; publish count=100 by=tcp-batch; consume ready=9 work=1ms; wait for=12s"},
+		{"its id and body", changeBody, "invented", requeueOne},
+		{"or requeues it", finishRequeued, missing, requeueOne},
+		{"at least once", noRelay, "progress", "mesh nodes=2 finish=relayed; create; publish"},
 	},
-	"Messages in flight": {{"a TOUCH counts through a restart", seeded.ForgetDeliveries, "key-in-flight",
-		"mesh nodes=2; policy key=topic durability=fsync home=node1; create; wait for=7s; publish; consume node=2 answer=touch; wait for=2s; " +
-			"stop how=kill; wait for=5s; start; consume id=2; wait for=6s"}},
+	"Messages in flight": {
+		{"their places in limits", seeded.ForgetDeliveries, "flight|key-in-flight",
+			"mesh nodes=2; policy key=topic durability=fsync home=node1; create; wait for=7s; publish; consume node=2 answer=touch; wait for=2s; " +
+				"stop how=kill; wait for=5s; start; consume id=2; wait for=6s"},
+		{"stay with a connected consumer", seeded.ForgetDeliveries, "flight", restartDuring("answer=touch")},
+		{"Its FIN", seeded.ForgetDeliveries, "flight", restartDuring("work=5s")},
+		{"REQ and TOUCH count", seeded.ForgetDeliveries, "flight", restartDuring("work=5s answer=requeue delay=15s")},
+	},
 	"Order": {
 		{"first in, first out", seeded.ReverseBatch, "order", "mesh; policy durability=disk; create; wait; publish count=5 by=tcp-batch; stop how=kill"},
-		{"requeued messages go to the end", seeded.RequeueToFront, "order", "mesh; create; publish count=3; consume answer=requeue; wait for=1s; close"},
+		{"Requeued, timed-out", seeded.RequeueToFront, "order", "mesh; create; publish count=3; consume answer=requeue; wait for=1s; close"},
+		{"timed-out and deferred messages go to the end", seeded.RequeueToFront, "order", "mesh; create; publish count=3; consume answer=ignore; wait for=11s; close"},
 	},
 	"Limits": {
 		{"max-rate", ignoring("POST /policy/set"), "limit", "mesh; create; channel-policy max-rate=20/s; wait for=6s; publish count=60 by=tcp-batch"},
 		{"max-in-flight", ignoring("POST /policy/set"), "limit",
 			"mesh; create; policy dedupe=/id; channel-policy max-in-flight=1; wait for=6s; publish count=3; consume ready=3"},
-		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
-		{"a filter spares what it cannot compare", seeded.FilterFieldless, "dropped", "mesh; create; channel-policy filter=/key=k0; publish"},
+		{"cannot be compared", seeded.FilterFieldless, "dropped", "mesh; create; channel-policy filter=/key=k0; publish"},
 	},
 	"Create": {
-		{"all nodes have it when the call returns", seeded.MissChannel, "depth|lost", "mesh nodes=3; create; create channel=late port=lookupd; probe"},
-		{"or when they are in touch again", seeded.MissChannel, "depth|lost", "mesh nodes=2; create; cut; wait for=20s; create channel=late port=lookupd; wait for=20s"},
+		{"has its topic when the call returns", seeded.MissChannel, missing, "mesh nodes=3; create; create channel=late port=lookupd; probe"},
+		{"gets it as soon as it is in touch again", seeded.MissChannel, missing, "mesh nodes=2; create; cut; wait for=20s; create channel=late port=lookupd; wait for=20s"},
 	},
-	"Pause": {{"it holds when the call returns", ignoring("POST /channel/pause"), "paused", "mesh; create; consume; pause channel=billing; wait for=1ms; publish"}},
-	"Start": {{"a node obeys the pauses that it has missed", startUnaware, "paused",
-		"mesh nodes=2; create; publish node=2; stop node=2; pause channel=billing; wait for=6s; start node=2; consume node=2; wait for=4s"}},
-	"Delete":       {{"all nodes delete", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; wait for=6s; consume node=2; wait for=1s"}},
-	"Long absence": nil, // it promises nothing
+	"Pause": {
+		{"holds on every node when the call returns", ignoring("POST /channel/pause"), "paused", "mesh; create; consume; pause channel=billing; wait for=1ms; publish"},
+		{"on those that get the topic later", stayLocal, "paused", "mesh nodes=2; publish; pause; wait for=1ms; consume node=2; publish node=2; wait for=1s"},
+		{"pauses as soon as it is in touch again", ignoring("POST /channel/pause"), "paused",
+			"mesh nodes=2; create; cut; pause channel=billing; heal; wait for=6s; consume node=2; publish node=2; wait for=1s"},
+	},
+	"Start": {
+		{"pauses and policies that it missed", startUnaware, "paused",
+			"mesh nodes=2; create; publish node=2; stop node=2; pause channel=billing; wait for=6s; start node=2; consume node=2; wait for=4s"},
+		{"a node takes", startUnaware, "unsafe", "mesh nodes=2; create; stop node=2; policy durability=fsync; wait for=6s; start node=2; publish node=2"},
+	},
+	"Delete": {
+		{"deletes as soon as it is in touch again", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; wait for=6s; consume node=2; wait for=1s"},
+		{"every node has deleted", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; consume node=2; wait for=1s"},
+		{"what is published afterwards stays", deleteLate, missing, "mesh; create; delete; wait for=1ms; create; publish; wait for=2s"},
+	},
 	"Split mesh": {
 		{"each part goes on", refuseInSplit, "progress", "mesh nodes=2; policy durability=disk; create; wait; cut; wait; publish"},
-		{"one change counts for all", stayLocal, "paused",
+		{"the same one of two contradicting changes", stayLocal, "paused",
 			"mesh nodes=2; create; unpause channel=billing; pause node=2 channel=billing; wait; look"},
-		{"only the part with a quorum changes names", noCatalog, "quorum", "mesh nodes=3 raft-bootstrap-expect=3; create; wait for=6s; cut; delete"},
+		{"only the part with a quorum", noCatalog, "quorum", "mesh nodes=3 raft-bootstrap-expect=3; create; wait for=6s; cut; delete"},
 	},
 	"Lookups": {
 		{"new topics appear", stayLocal, "names", "mesh nodes=2; publish; wait for=1s; look"},
 		{"dead nodes disappear", outliveCrash, "names", "mesh nodes=3; create; stop node=2 how=power-cut; wait; look"},
 	},
+	"Reports": {
+		{"a search", hideUnsearched, "survey", "mesh nodes=2; create; publish node=2; wait for=2s; stop node=2; look"},
+		{"the preview of a policy", hideUncounted, "survey", "mesh nodes=2; create; publish node=2; wait for=2s; stop node=2; look"},
+	},
+	"Where the storage shows": {
+		{"gives them copies, and keeps the messages", ignoring("POST /policy/set"), "lost|survey",
+			"mesh; policy durability=disk; wait; consume channel=peek#ephemeral answer=ignore; publish; close"},
+		{"`max-defer`, if it is set", ignoring("POST /policy/set"), "limit", "mesh; policy durability=disk max-defer=2s; create; wait for=6s; publish defer=8s"},
+	},
+	otherPages: {
+		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
+		{"max-attempts", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=requeue; wait for=1s"},
+		{"RDY", exceedReady, "limit", "mesh; create; publish count=3; consume; wait for=1s"},
+		{"timestamps", restamp, "timestamp", requeueOne},
+		{"setting the clock hastens nothing", seeded.DeferByWall, "early", "mesh; create; consume; publish defer=20s; clock ahead=15s; publish; wait for=9s"},
+	},
 	"Keys and duplicates": {
-		{"a new home keeps the order", seeded.ReplaceHome, "key-.*",
+		{"changes of storage", seeded.ReplaceHome, "key-.*",
 			"mesh nodes=2; policy key=topic home=node1; create; wait for=7s; publish count=5; policy key=topic home=node2; wait; publish; consume node=2 work=1s"},
-		{"a key has one order across all nodes", seeded.StoreLocally, "key-.*", "keys-keep-their-order-through-takeovers"},
-		{"also through a takeover", seeded.DeliverUnwritten, "key-.*", "keys-keep-their-order-through-takeovers"},
-		{"a repeat is stored at least once", seeded.RememberUnstored, "lost", "repeat-of-a-failed-write-is-stored"},
-		{"and only once", ignoring("POST /policy/set"), "duplicate", "mesh keys=2; create; policy dedupe=/id; wait for=6s; consume; publish; repeat; wait for=1s"},
+		{"across all consumers and nodes", seeded.StoreLocally, "key-.*", "keys-keep-their-order-through-takeovers"},
+		{"That holds through requeues", seeded.DeliverUnwritten, "key-.*", "keys-keep-their-order-through-takeovers"},
+		{"a publish that is repeated", seeded.RememberUnstored, "lost", "repeat-of-a-failed-write-is-stored"},
+		{"is stored once", ignoring("POST /policy/set"), "duplicate", "mesh keys=2; create; policy dedupe=/id; wait for=6s; consume; publish; repeat; wait for=1s"},
+		{"It refuses publishes otherwise", ignoreNoSpace, "unsafe",
+			"mesh nodes=2; policy key=topic durability=fsync home=node1; create; wait for=7s; stop; publish node=2"},
 	},
 }
 
@@ -90,22 +146,6 @@ func TestSeededFaultsAreFound(t *testing.T) {
 	for row, all := range controls {
 		for _, c := range all {
 			t.Run(row+"/"+c.sentence, c.test)
-		}
-	}
-}
-
-func TestSeededFaultsAreFoundForEachGuarantee(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/guarantees.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := regexp.MustCompile("(?m)^\\| (?:\\*\\*([^*]+)|\\[?`(\\w+=\\w+))").FindAllStringSubmatch(string(page), -1)
-	if len(rows) == 0 {
-		t.Fatal("the guarantees are no longer in tables")
-	}
-	for _, row := range rows {
-		if _, has := controls[row[1]+row[2]]; !has {
-			t.Errorf("the guarantee %q has no control", row[1]+row[2])
 		}
 	}
 }

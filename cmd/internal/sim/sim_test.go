@@ -112,14 +112,14 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// TestFixedSeeds leaves large meshes, which take seconds each, to TestSearch.
+// TestFixedSeeds leaves large meshes and the longest plans, which take seconds each, to TestSearch.
 func TestFixedSeeds(t *testing.T) {
-	last, largest := uint64(24), 4
+	last, largest, longest := uint64(24), 4, []uint64{8, 11}
 	if testing.Short() {
 		last, largest = 7, 3
 	}
 	for seed := uint64(1); seed <= last; seed++ {
-		if script := Plan(seed); script[0].number("nodes", 1) <= largest {
+		if script := Plan(seed); script[0].number("nodes", 1) <= largest && !slices.Contains(longest, seed) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) { holds(t, script) })
 		}
 	}

@@ -22,7 +22,7 @@ type verb struct {
 
 const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N retries=N " +
-		"seed=N disk-scale=N batch=N sync=D delay=D lag=D"
+		"seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|http|http-lines|http-batch "
 )
@@ -53,12 +53,12 @@ var verbs = map[string]verb{
 	"drop":      {(*world).drop, queueArgs},
 	"return":    {(*world).sendBack, queueArgs},
 	"replay":    {(*world).replay, queueArgs + "from=S"},
-	"look":      {(*world).look, ""},
+	"look":      {(*world).look, "node=N"},
 	"backup":    {(*world).backUp, backupArgs},
 
 	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
 
-	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|name skip=N kill-after=D"},
+	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|message|name skip=N kill-after=D"},
 	"start":  {(*world).start, "node=N disk=full"},
 	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage damage=bit|zeros|unreadable aim=needed|any for=D"},
 	"rot":    {(*world).rot, "node=N damage=bit|zeros|unreadable"},
@@ -68,7 +68,9 @@ var verbs = map[string]verb{
 	"leader": {(*world).moveLeader, "node=N"},
 	"cut":    {(*world).cut, "node=N also=N from=N way=both|out"},
 	"links":  {(*world).degradeLinks, "delay=D loss=N bytes-per-second=N"},
-	"disk":   {(*world).breakDisk, "node=N fault=low|full|reads|writes|syncs|flaky|slow"},
+	"disk":   {(*world).breakDisk, "node=N fault=low|full|reads|writes|syncs|flaky|slow|stall|names"},
+	"clock":  {(*world).setClock, "node=N ahead=D"},
+	"spoil":  {(*world).spoil, "node=N file=S"},
 	"heal":   {(*world).heal, ""},
 
 	"restore":     {(*world).restore, ""},
@@ -173,6 +175,9 @@ func (w *world) create(s Step) {
 func (w *world) delete(s Step) {
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.Delete(s.node(), s.topic(), s.channel()) },
 		func() model.Outcome { return w.checkQuorum(s, w.post(s.node(), s, about(s, "delete")).outcome) })
+	if seeded.Sometimes(deleteLate, 1) {
+		time.AfterFunc(time.Second, func() { w.post(s.node(), s, about(s, "delete")) })
+	}
 }
 
 func (w *world) pause(s Step) {
@@ -316,7 +321,7 @@ func (w *world) queues() (topics []string, channels map[string][]string) {
 }
 
 // look reads what an operator can see, and has the model check it. Looking must change nothing.
-func (w *world) look(Step) {
+func (w *world) look(s Step) {
 	for _, n := range w.running() {
 		w.lookUpNames(n.number)
 		w.lookUpNodes(n.number)
@@ -324,6 +329,9 @@ func (w *world) look(Step) {
 	topics, channels := w.queues()
 	for _, topic := range topics {
 		w.readHistory(topic)
+		if running := w.running(); len(running) > 0 {
+			w.survey(running[(s.node()-1)%len(running)].number, topic)
+		}
 		for _, n := range w.running() {
 			w.call(n.number, nsqdPort, "GET /topic/peek", "", "topic", topic)
 			for _, channel := range channels[topic] {
@@ -364,13 +372,7 @@ func (w *world) lookUpNames(node int) {
 }
 
 func (w *world) lookUpNodes(node int) {
-	var listed []int
-	a := w.call(node, lookupPort, "GET /nodes", "")
-	for number := range w.nodes {
-		if strings.Contains(a.text, fmt.Sprintf(`"broadcast_address":%q`, ip(number))) || seeded.Sometimes(outliveCrash, 1) {
-			listed = append(listed, number)
-		}
-	}
+	listed := w.listedIn(w.call(node, lookupPort, "GET /nodes", ""))
 	w.tell(func(m *model.Model) { m.Producers(node, listed) })
 }
 

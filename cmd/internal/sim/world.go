@@ -22,6 +22,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
@@ -114,6 +115,7 @@ type node struct {
 	number  int
 	disk    *disk // nil if it is lost
 	host    *simnet.Host
+	clock   message.Clock
 	process *process // nil while it is down
 }
 
@@ -145,6 +147,7 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	}
 	w.model = model.New(first, msgTimeout, func() time.Duration { return time.Since(w.began) })
 	w.model.ExpectReports()
+	w.model.Skew(script.skew())
 	if script[0].text("mem-queue-size", "") == "0" {
 		w.model.NoMemoryQueues()
 	}
@@ -204,6 +207,7 @@ func (w *world) addNode() *node {
 	kind := drive{
 		scale: max(1, w.script[0].number("disk-scale", 256)), syncTime: w.script[0].duration("sync", 0),
 		synced: func(names []string) { w.witness.noteSync(n.number, names) },
+		logged: w.witness.noteLogged,
 	}
 	n.disk = newDisk(w.newDir(), kind, w.script.seed()<<8+uint64(n.number))
 	w.nodes[n.number] = n
@@ -242,6 +246,9 @@ func (w *world) options(n *node) server.Options {
 	o.RaftExpect = mesh.number("raft-bootstrap-expect", 0)
 	if seeded.Sometimes(noCatalog, 1) {
 		o.RaftExpect = 0
+	}
+	if seeded.Sometimes(noRelay, 1) {
+		o.Relay = false
 	}
 	if zones := mesh.number("zones", 0); zones > 0 {
 		o.TopologyZone = fmt.Sprint("zone", n.number%zones)
@@ -282,7 +289,7 @@ func (w *world) boot(n *node) {
 	w.witness.nodes.Store(p.dir, n.number)
 	go func() {
 		defer close(p.ended)
-		p.err = p.server.Run(sockets.WithDisk(ctx, n.disk))
+		p.err = p.server.Run(sockets.WithClock(sockets.WithDisk(ctx, n.disk), &n.clock))
 	}()
 	n.process = p
 	select {
@@ -316,6 +323,7 @@ func (w *world) crash(n *node, blow model.Blow, s Step) {
 	old, dir, struck := n.disk, w.newDir(), make(chan struct{})
 	strike := func() {
 		defer close(struck)
+		w.witness.struck.Store(old.dir, true)
 		w.tell(func(m *model.Model) { m.Stopping(n.number) }) // a client may notice before the step goes on
 		if blow >= model.PowerCut {
 			n.host.PowerOff()

@@ -1,0 +1,53 @@
+package model
+
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
+// Timeouts and delays do not depend on a wall clock, except for due times on disk. The age of a message does (docs/storage.md).
+
+// Skew says by how much the wall clocks of the run differ at most: from each other, from the true time, and from what they showed earlier.
+// Call it before the first message.
+func (m *Model) Skew(most time.Duration) { m.skew = most }
+
+// ClockSet says that the wall clock of a node has jumped. That shifts the due times which are on its disk.
+func (m *Model) ClockSet(node int) {
+	m.trouble()
+	for _, msg := range m.messages {
+		msg.shifted = msg.shifted || msg.mayBeOn(node)
+		if msg.delay > 0 && msg.mayBeOn(node) {
+			msg.blur()
+		}
+	}
+}
+
+// slack returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
+func (m *Model) slack(msg *message) time.Duration {
+	stepped := msg.shifted && (msg.reloaded || msg.loose || msg.durable || msg.topic.ever(func(p policy) bool { return p.survives > Stop }))
+	switch {
+	case stepped && m.skew == 0:
+		return forever // nobody has said how far
+	case stepped, m.skew > 0 && msg.topic.changesHands():
+		return m.skew
+	}
+	return 0
+}
+
+// surelyDeferred reports whether the delay that a message was published with has not passed.
+func (m *Model) surelyDeferred(msg *message) bool {
+	return m.now() < msg.began+msg.delay && m.now()+m.slack(msg) < msg.began+msg.delay && !msg.lost && !msg.movable
+}
+
+// Stamped checks the timestamp of a delivery, which is given on the model's time. It is that of the publish.
+func (m *Model) Stamped(body string, at time.Duration) {
+	msg := m.messages[body]
+	if msg == nil || msg.movable || !msg.acknowledged {
+		return
+	}
+	invariants.Sometimes("check: a message keeps its timestamp")
+	if at < msg.began-m.skew || at > msg.ended+m.skew && !msg.doubled {
+		m.Broken("timestamp", "%s was published from %v to %v, and has the timestamp %v", msg, msg.began, msg.ended, at)
+	}
+}

@@ -1,0 +1,74 @@
+package model
+
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
+// checkFlight checks a delivery of a durable message against the one before. While that consumer is connected, and its node is in touch with
+// the others, its TOUCH, FIN and REQ count through every takeover and restart.
+func (m *Model) checkFlight(c Consumer, msg *message, d *debt, attempts int) {
+	t := d.turn
+	if !m.outlasts(msg, t) {
+		return
+	}
+	var why string
+	switch {
+	case m.holds(msg, d, t):
+		why = "has it, and its timeout has not passed"
+	case t.ended > 0:
+		why = "has finished it in time"
+	case !t.held && d.state == waiting && m.now()+m.slack(msg)+transit < d.notBefore:
+		why = "has requeued it with a delay"
+	default:
+		return
+	}
+	m.Broken("flight", "%s/%s delivered %s on node %d, attempt %d, although a consumer on node %d %s", c.Topic, c.Channel, msg, c.Node, attempts,
+		t.holder.Node, why)
+}
+
+// outlasts reports whether the guarantee for messages in flight covers a delivery.
+func (m *Model) outlasts(msg *message, t turn) bool {
+	if !m.reports || !t.recorded || t.late || !m.inTouch(msg, t) || ephemeral(t.holder.Channel) {
+		return false
+	}
+	storedOnce := msg.survives > Stop && !msg.doubled && !msg.lost && !msg.movable && msg.topic.policy.age(m) > m.now()-msg.began
+	return storedOnce && len(m.operating) == 0 && m.operated <= t.sent
+}
+
+// inTouch reports whether the consumer of a delivery is still connected, and nothing has happened since but that other nodes stopped and started.
+func (m *Model) inTouch(msg *message, t turn) bool {
+	node := t.holder.Node
+	return !m.ailing(node) && max(m.ailed[node], m.faulted)+Settle <= t.sent && msg.topic.channel(t.holder.Channel).left[node] < t.sent
+}
+
+// heldSince returns when the timeout of a delivery began.
+func (m *Model) heldSince(msg *message, t turn) time.Duration {
+	if t.touched == 0 || !m.inTouch(msg, t) {
+		return t.sent
+	}
+	if m.troubled > t.sent && m.outlasts(msg, t) {
+		invariants.Sometimes("check: a job outlasts the end of a node")
+	}
+	return t.touched
+}
+
+// Ready checks that a consumer has no more messages than its RDY, which it has never changed.
+func (m *Model) Ready(c Consumer, ready int) {
+	t, held := m.topic(c.Topic), 0
+	if len(t.channel(c.Channel).consumers) > 1 || len(m.operating) > 0 {
+		return
+	}
+	for _, msg := range t.messages {
+		if d := msg.debts[c.Channel]; d != nil && d.exact && d.state == inFlight && m.now() < d.notBefore {
+			held++
+		}
+	}
+	if held == ready {
+		invariants.Sometimes("check: RDY")
+	}
+	if held > ready {
+		m.Broken("limit", "a consumer of %s/%s has %d messages with RDY %d", c.Topic, c.Channel, held, ready)
+	}
+}
