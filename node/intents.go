@@ -41,6 +41,9 @@ type intents struct {
 }
 
 func (in *intents) createTopic(topic string) error {
+	if err := in.policies.checkTopicLimit(topic); err != nil {
+		return err
+	}
 	_, err := in.broker.Topic(topic)
 	if err == nil {
 		in.local.register(topic)

@@ -40,7 +40,7 @@ func (l Lookup) checkLimits(topic, channel string) error {
 	case o.MaxTopicChannels > 0 && channels >= o.MaxTopicChannels && !r.Known(topic, channel):
 		return fmt.Errorf("%w channels: this node registers no more once a topic has %d (max-topic-channels)", queue.ErrTooMany, o.MaxTopicChannels)
 	}
-	return nil
+	return l.intents.policies.checkTopicLimit(topic)
 }
 
 // DeleteTopic deletes a topic on every node.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -106,15 +107,34 @@ func (p *policies) apply() {
 	}
 }
 
-// mayCreate returns an error if no node has a topic and its policy sets auto-create to false. It waits until this node has the policies
+// mayCreate returns an error if no node has a topic and auto-create or max-topics forbid it. It waits until this node has the policies
 // of the mesh.
 func (n *Node) mayCreate(topic string) error {
 	n.broker.AwaitSync()
 	if !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
-		return nil
+		return n.policies.checkTopicLimit(topic)
 	}
 	return fmt.Errorf("%w: topic %q does not exist and policy does not let it be made by publishing or subscribing (auto-create is false)",
 		queue.ErrNoAutoCreate, topic)
+}
+
+// checkTopicLimit refuses a topic that no node has, if its pattern has as many as max-topics allows.
+func (p *policies) checkTopicLimit(topic string) error {
+	pattern, limit := p.rules().TopicLimit(topic)
+	if limit == 0 || p.o.Registry.Known(topic, "") {
+		return nil
+	}
+	all := slices.Clone(p.o.Registry.View().Topics())
+	for _, t := range p.o.Queues.Topics() { // the registry follows them a moment later
+		all = append(all, t.Name())
+	}
+	all = slices.DeleteFunc(all, func(name string) bool { return !policy.Matches(pattern, name) })
+	slices.Sort(all)
+	all = slices.Compact(all)
+	if len(all) < limit || slices.Contains(all, topic) {
+		return nil
+	}
+	return fmt.Errorf("%w topics: the policy for %s allows %d (%s)", queue.ErrTooMany, pattern, limit, policy.MaxTopics)
 }
 
 // newTopicWait is how long a topic that was just created on another node may take to become known here.

@@ -74,3 +74,31 @@ func TestChangeForOneChannelAnnouncesItsLosses(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxTopicsLimitsAPatternInTheWholeMesh(t *testing.T) {
+	n, other := newNode(t, 1), newNode(t, 2)
+	if _, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "logs*", Set: policy.Policy{"max-topics": "2"}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := other.CreateTopic(t.Context(), "logs1"); err != nil {
+		t.Fatal(err)
+	}
+	syncRegistries(t, n, other)
+	if _, err := n.Topic("logs2"); err != nil {
+		t.Fatal(err)
+	}
+	_, publish := n.Topic("logs3")
+	_, subscribe := n.Channel("logs3#ephemeral", "c")
+	for way, err := range map[string]error{
+		"publish": publish, "subscribe": subscribe, "create": n.CreateTopic(t.Context(), "logs3"), "lookup": n.Lookup().CreateChannel(t.Context(), "logs3", "c"),
+	} {
+		if !errors.Is(err, queue.ErrTooMany) {
+			t.Errorf("%s of a third topic: got %v, want ErrTooMany", way, err)
+		}
+	}
+	for _, allowed := range []string{"logs1", "logs2", "orders"} {
+		if err := n.CreateTopic(t.Context(), allowed); err != nil {
+			t.Errorf("%s: %v", allowed, err)
+		}
+	}
+}

@@ -63,6 +63,7 @@ settings:
     max-defer=10m              longest delay of a publish or a requeue
     idle-delete=7d             a node deletes a topic unused for this long
     auto-create=false          publishing and subscribing create no topic
+    max-topics=100             how many topics may match the pattern
     relay=false                messages stay on the node that received them
 
 settings that TOPIC:CHANNEL may have too:

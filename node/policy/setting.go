@@ -29,6 +29,7 @@ type Limits struct {
 	NewChannelFrom string        // where new channels begin in the retained messages; "" is at the end
 	NoRelay        bool
 	NoAutoCreate   bool
+	MaxTopics      int // see Rules.TopicLimit
 
 	RetryDelay  Backoff
 	MaxRate     Rate // deliveries of a channel in the whole mesh
@@ -213,6 +214,8 @@ var settings = []Setting{
 	{HomeSetting, recent, "auto or node name", "where all publishes are stored; for key and dedupe the mesh chooses by itself", setHome},
 	{"auto-create", 0, "true or false", "whether publishing or subscribing creates a topic that does not exist",
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},
+	{MaxTopics, recent, "number", "topics in the mesh that may match the pattern; further ones are refused",
+		number(math.MaxInt32, func(l *Limits, n int64) { l.MaxTopics = int(n) })},
 	{AlertDepth, forChannels, "number", "depth at which the admin pages report a channel; 0 is never",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.AlertDepth = cmp.Or(n, -1) })},
 	{AlertBehind, forChannels, "duration", "how far consumers may fall behind before the admin pages report the channel; 0 is never",
