@@ -94,9 +94,13 @@ func (r *router) guarded(n need, a answerer) answerer {
 	}
 }
 
-// refuse answers with 401 or 403, and names the missing right.
+// refuse answers with 401, 403 or 429, and names the missing right or the limit.
 func refuse(w http.ResponseWriter, err error) int {
 	status, code := http.StatusForbidden, "FORBIDDEN"
+	if errors.Is(err, access.ErrTooManyConnections) {
+		status, code = http.StatusTooManyRequests, "LIMIT_REACHED"
+		w.Header().Set("Connection", "close")
+	}
 	if r, ok := errors.AsType[*access.Refusal](err); ok && r.Stranger {
 		status, code = http.StatusUnauthorized, "UNAUTHORIZED"
 		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)

@@ -30,7 +30,8 @@ func (s *scrape) node(n Node) {
 	for _, kind := range slices.SortedFunc(maps.Keys(n.Refusals), func(a, b access.Refused) int {
 		return cmp.Or(cmp.Compare(a.Door, b.Door), cmp.Compare(a.Right, b.Right))
 	}) {
-		counter(s, "access_refusals_total", "Requests refused at tcp, http or admin, by the right that was missing; login means no valid credentials.",
+		counter(s, "access_refusals_total",
+			"Requests refused at tcp, http or admin, by the right that was missing; login means no valid credentials, connection too many.",
 			n.Refusals[kind], "door", string(kind.Door), "right", kind.Right)
 	}
 	if n.DiskFree >= 0 {

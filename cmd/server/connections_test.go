@@ -6,8 +6,13 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestClientsAreRejectedNearFileLimit(t *testing.T) {
@@ -16,7 +21,8 @@ func TestClientsAreRejectedNearFileLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	var logged strings.Builder
-	l := limitConnections(socket, fullTCP, slog.New(slog.NewTextHandler(&logged, nil))).(*limitedListener)
+	all := newConnections(maxOpenFiles(), slog.New(slog.NewTextHandler(&logged, nil)))
+	l := all.limit(socket, fullTCP)
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", socket.Addr().String())
 		if err != nil {
@@ -32,7 +38,7 @@ func TestClientsAreRejectedNearFileLimit(t *testing.T) {
 	}
 	defer served.Close()
 
-	l.maxFD = 0
+	all.forClients = 0
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -49,5 +55,36 @@ func TestClientsAreRejectedNearFileLimit(t *testing.T) {
 	<-ended
 	if strings.Count(logged.String(), "rejecting clients") != 1 {
 		t.Errorf("got log %q, want one warning", logged.String())
+	}
+}
+
+func TestNobodyHoldsTheReserve(t *testing.T) {
+	all := &connections{maxReserve: 2, log: slog.New(slog.DiscardHandler)}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	all.limitHTTP(server.Config)
+	server.Start()
+	defer server.Close()
+	var silent []net.Conn
+	for range all.maxReserve {
+		c, err := net.Dial("tcp", server.Listener.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		silent = append(silent, c)
+	}
+	for path, want := range map[string]int{"/health/live": http.StatusOK, "/stats": http.StatusOK, "/pub": http.StatusServiceUnavailable} {
+		answer, err := server.Client().Get(server.URL + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer.Body.Close()
+		if answer.StatusCode != want || !answer.Close {
+			t.Errorf("%s: got %s, closing %v, want %d and the end of the connection", path, answer.Status, answer.Close, want)
+		}
+	}
+	_ = silent[0].SetDeadline(time.Now().Add(testkit.Patience))
+	if _, err := io.ReadAll(silent[0]); err != nil {
+		t.Errorf("the oldest connection has not made room: %v", err)
 	}
 }

@@ -21,6 +21,7 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 		return
 	}
 	server := httpapi.NewServer(api, s.log)
+	s.listeners.connections.limitHTTP(server)
 	serve := func() error { return server.Serve(l) }
 	if config != nil {
 		server.TLSConfig = config.Clone()

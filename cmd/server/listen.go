@@ -21,21 +21,16 @@ import (
 // stops.
 const AddressFile = "nsqmesh.addr"
 
-const (
-	fullText = "too many connections: raise ulimit -n"
-	fullTCP  = "\x00\x00\x00\x33\x00\x00\x00\x01E_INVALID " + fullText // an error frame
-	fullHTTP = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: application/json\r\n\r\n" +
-		`{"message":"` + fullText + `"}`
-)
-
 // listeners holds the node's sockets, except those of the mesh. A disabled one is nil.
 type listeners struct {
 	tcp, http, https, lookupTCP, lookupHTTP, lookupHTTPS, admin net.Listener
+
+	connections *connections
 }
 
 // listen binds all addresses in opts. After an error nothing stays bound.
 func listen(network gossip.Network, opts *Options, clientTLS *tls.Config, log *slog.Logger) (*listeners, error) {
-	l := new(listeners)
+	l := &listeners{connections: newConnections(maxOpenFiles(), log)}
 	https, lookupHTTPS := opts.HTTPSAddress, opts.LookupHTTPSAddress
 	if clientTLS == nil { // there is no certificate to serve them with
 		https, lookupHTTPS = "", ""
@@ -45,15 +40,14 @@ func listen(network gossip.Network, opts *Options, clientTLS *tls.Config, log *s
 		address string
 		at      *net.Listener
 		tcpOnly bool
-		full    string // the response to a connection over the limit
 	}{
-		{"--tcp-address", opts.TCPAddress, &l.tcp, false, fullTCP},
-		{"--http-address", opts.HTTPAddress, &l.http, false, fullHTTP},
-		{"--https-address", https, &l.https, true, ""},
-		{"--lookup-tcp-address", opts.LookupTCPAddress, &l.lookupTCP, true, ""},
-		{"--lookup-http-address", opts.LookupHTTPAddress, &l.lookupHTTP, true, fullHTTP},
-		{"--lookup-https-address", lookupHTTPS, &l.lookupHTTPS, true, ""},
-		{"--admin-http-address", opts.AdminHTTPAddress, &l.admin, true, ""}, // it may speak TLS
+		{"--tcp-address", opts.TCPAddress, &l.tcp, false},
+		{"--http-address", opts.HTTPAddress, &l.http, false},
+		{"--https-address", https, &l.https, true},
+		{"--lookup-tcp-address", opts.LookupTCPAddress, &l.lookupTCP, true},
+		{"--lookup-http-address", opts.LookupHTTPAddress, &l.lookupHTTP, true},
+		{"--lookup-https-address", lookupHTTPS, &l.lookupHTTPS, true},
+		{"--admin-http-address", opts.AdminHTTPAddress, &l.admin, true},
 	} {
 		if one.address == "" {
 			continue
@@ -67,8 +61,9 @@ func listen(network gossip.Network, opts *Options, clientTLS *tls.Config, log *s
 			l.close()
 			return nil, fmt.Errorf("listen (%s) failed - %w (set by %s)", one.address, err, one.option)
 		}
-		*one.at = limitConnections(socket, one.full, log)
+		*one.at = socket
 	}
+	l.tcp, l.lookupTCP = l.connections.limit(l.tcp, fullTCP), l.connections.limit(l.lookupTCP, "")
 	return l, nil
 }
 

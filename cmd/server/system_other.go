@@ -3,11 +3,13 @@
 package server
 
 import (
-	"log/slog"
+	"math"
 	"net"
 )
 
-func limitConnections(l net.Listener, _ string, _ *slog.Logger) net.Listener { return l }
+func maxOpenFiles() int { return math.MaxInt32 }
+
+func descriptor(net.Conn) int { return 0 }
 
 // diskSpace is not implemented on this platform and returns -1.
 func diskSpace(string) (free, total int64) { return -1, -1 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -26,7 +27,7 @@ usage: nsqmesh user add --file=FILE NAME [viewer|operator|admin]
 
 add asks for the password, or reads it from the first line of standard input.
 With --token it prints a token for a program, of which only a hash is stored.
-set replaces the role and all grants, and keeps the password or token.
+set replaces role, grants and limit, and keeps the password or token.
 
 A role is for all topics. A viewer has read-only access and cannot view
 messages. An operator can also view messages, publish, pause, requeue and
@@ -54,6 +55,7 @@ func Command() cli.Command {
 		f.Add(&t.publish, "publish", "grant publishing to the topics that match a `pattern`; repeat for more")
 		f.Add(&t.consume, "consume", "grant consuming and viewing messages, for a `pattern` TOPIC or TOPIC:CHANNEL; repeat for more")
 		f.Add(&t.manage, "manage", "grant all that an admin can do to topics and channels, for a `pattern` TOPIC or TOPIC:CHANNEL; repeat for more")
+		f.Add(&t.connections, access.MaxConnections, "limit the `connections` that the account has to each node, by TCP and HTTP together; 0 is no limit")
 		return t.run
 	})
 }
@@ -61,6 +63,7 @@ func Command() cli.Command {
 type tool struct {
 	file              string
 	token, noPassword bool
+	connections       int
 
 	view, publish, consume, manage []string
 }
@@ -110,6 +113,13 @@ func (t *tool) account(name string, role []string) (a *access.Account, err error
 	}
 	if rights(a) == "" {
 		return nil, cli.WrongUsage("give %s a role, or grants with --view, --publish, --consume or --manage", name)
+	}
+	if t.connections != 0 {
+		limit, err := access.ParseGrant(access.MaxConnections, strconv.Itoa(t.connections))
+		if err != nil {
+			return nil, cli.WrongUsage("--%v", err)
+		}
+		a.Grants = append(a.Grants, limit)
 	}
 	return a, nil
 }

@@ -36,6 +36,7 @@ type Gate struct {
 	o        Options
 	stranger Principal // a client of HTTP who does not say who she is
 	lines    loglimit.Limiter
+	seats    seats
 
 	mu       sync.Mutex
 	refusals map[Refused]uint64
@@ -58,7 +59,10 @@ func NewGate(o Options) *Gate {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Gate{o: o, stranger: Principal{Role: Admin}.Without(guarded), refusals: map[Refused]uint64{}, answers: map[Credentials]*Principal{}}
+	return &Gate{
+		o: o, stranger: Principal{Role: Admin}.Without(guarded), seats: seats{taken: map[string]int{}},
+		refusals: map[Refused]uint64{}, answers: map[Credentials]*Principal{},
+	}
 }
 
 // Open reports whether nothing guards HTTP.
@@ -109,7 +113,7 @@ var ErrUnknown = errors.New("the credentials are not known")
 func (g *Gate) Identify(ctx context.Context, c Credentials) (p *Principal, err error) {
 	if g.o.Clients {
 		if p = g.user(c); p != nil {
-			return p, nil
+			return p, g.seat(ctx, TCP, c.RemoteIP, p)
 		}
 	}
 	if err = ErrUnknown; g.o.Servers != nil {
@@ -136,8 +140,8 @@ func (g *Gate) user(c Credentials) *Principal {
 	return &a.Principal
 }
 
-// Admit checks a request to an HTTP API. It returns nil or a *Refusal. Everybody has the rights of a stranger, so credentials are
-// looked at only if those are not enough.
+// Admit checks a request to an HTTP API. It returns nil, a *Refusal or ErrTooManyConnections. Everybody has the rights of a stranger,
+// so credentials are looked at only if those are not enough.
 func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 	stranger := g.Stranger(req)
 	if stranger.May(needs...) {
@@ -156,7 +160,7 @@ func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 			return err
 		}
 	}
-	return nil
+	return g.seat(req.Context(), HTTP, req.RemoteAddr, p)
 }
 
 // Sender returns the principal of a request to an HTTP API, or the stranger.
@@ -253,7 +257,7 @@ const (
 	Pages Door = "admin" // and their API
 )
 
-// Refused is a kind of refusal: where, and the right that was missing or "login".
+// Refused is a kind of refusal: where, and the right that was missing, "login" or "connection".
 type Refused struct {
 	Door  Door
 	Right string

@@ -3,27 +3,39 @@ package access
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Grant gives a user of the users file rights to the topics that match a pattern.
+// Grant gives a user of the users file rights to the topics that match a pattern, or a number of connections.
 type Grant struct {
 	kind           string
 	rights         Rights
 	topic, channel string // patterns, as those of policies; an empty channel is all of them, and the topic itself
+	connections    int
 }
+
+// MaxConnections is the kind of grant that has a number in the place of a pattern.
+const MaxConnections = "max-connections"
 
 var grantRights = map[string]Rights{"view": View, "publish": View | Publish, "consume": View | Consume, "manage": AllRights}
 
 // channelRights are those that mean something on a channel.
 const channelRights = View | Consume | Pause | Requeue | Move | Manage
 
-// ParseGrant reads a grant of the kind view, publish, consume or manage. The pattern of the last two may be TOPIC:CHANNEL.
+// ParseGrant reads a grant of the kind MaxConnections, view, publish, consume or manage. The pattern of the last two may be TOPIC:CHANNEL.
 func ParseGrant(kind, pattern string) (Grant, error) {
+	if kind == MaxConnections {
+		n, err := strconv.Atoi(pattern)
+		if err != nil || n < 1 {
+			return Grant{}, errors.New(kind + " must be a number above 0")
+		}
+		return Grant{kind: kind, connections: n}, nil
+	}
 	topic, channel, ofChannel := strings.Cut(pattern, ":")
-	g := Grant{kind, grantRights[kind], topic, channel}
+	g := Grant{kind: kind, rights: grantRights[kind], topic: topic, channel: channel}
 	switch {
 	case g.rights == 0:
 		return Grant{}, errors.New("a grant must be view, publish, consume or manage")
@@ -39,7 +51,14 @@ func ParseGrant(kind, pattern string) (Grant, error) {
 }
 
 // String returns the grant as the users file has it: consume=orders*:billing.
-func (g Grant) String() string { return g.kind + "=" + strings.TrimSuffix(g.topic+":"+g.channel, ":") }
+func (g Grant) String() string {
+	if !g.hasRights() {
+		return g.kind + "=" + strconv.Itoa(g.connections)
+	}
+	return g.kind + "=" + strings.TrimSuffix(g.topic+":"+g.channel, ":")
+}
+
+func (g Grant) hasRights() bool { return g.rights != 0 }
 
 // allows matches a pattern in the need as if it were a name. Only a star of the grant matches its stars, so the grant then covers all
 // topics that the pattern does.

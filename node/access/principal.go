@@ -12,8 +12,9 @@ type Principal struct {
 	URL  string // where an authorization server says more about her
 	Role Role
 
-	grants   []grant
-	withheld Rights
+	grants      []grant
+	withheld    Rights
+	connections int // that she may have on a node; 0 is any number
 
 	file    *usersFile // the version of the users file that she is from, if any
 	expires time.Time  // of an authorization server's answer

@@ -22,10 +22,10 @@ import (
 //	user NAME ROLE BCRYPT GRANT...    "-" instead of the hash marks a user without a password
 //	token NAME ROLE SHA256 GRANT...   of a random token, for programs
 //
-// Format 2 added grants, and the role "nobody" for an account that has only those. A file without grants stays in format 1.
+// Format 2 added grants, and the role "nobody" for an account that has only those. Format 3 added max-connections.
 const (
 	usersHead   = "# nsqmesh users, format "
-	usersFormat = 2
+	usersFormat = 3
 	noPassword  = "-"
 
 	byteOrderMark = "\ufeff" // begins files that some editors save
@@ -117,9 +117,14 @@ func parseAccount(words []string) (a *Account, err error) {
 		if err != nil {
 			return nil, err
 		}
-		a.Grants, a.grants = append(a.Grants, g), append(a.grants, g)
+		a.Grants = append(a.Grants, g)
+		if g.hasRights() {
+			a.grants = append(a.grants, g)
+		} else {
+			a.connections = g.connections
+		}
 	}
-	if words[2] != Nobody.String() || len(a.Grants) == 0 {
+	if words[2] != Nobody.String() || len(a.grants) == 0 {
 		a.Role, err = ParseRole(words[2])
 	}
 	return a, err
@@ -166,7 +171,7 @@ func addAccount(path string, a *Account, ready func() error) error {
 	switch {
 	case len(a.Name) > MaxNameLength || !validName.MatchString(a.Name):
 		return ErrBadName
-	case a.Role == Nobody && len(a.Grants) == 0:
+	case a.Role == Nobody && !slices.ContainsFunc(a.Grants, Grant.hasRights):
 		return ErrNoRights
 	}
 	lines, err := readLines(path)
@@ -188,7 +193,7 @@ func addAccount(path string, a *Account, ready func() error) error {
 
 // SetRights replaces the role and the grants of the user and the token with a name. Password and token stay valid.
 func SetRights(path, name string, role Role, grants ...Grant) error {
-	if role == Nobody && len(grants) == 0 {
+	if role == Nobody && !slices.ContainsFunc(grants, Grant.hasRights) {
 		return ErrNoRights
 	}
 	return editAccounts(path, name, func(a *Account) []string {
@@ -250,10 +255,7 @@ func readLines(path string) (lines []string, err error) {
 
 // writeLines writes the file in the lowest format that can hold it, so that older nodes can read it as long as possible.
 func writeLines(path string, lines []string) error {
-	format := "1"
-	if slices.ContainsFunc(lines, func(line string) bool { a := accountOf(line); return a != nil && len(a.Grants) > 0 }) {
-		format = "2"
-	}
+	format := lowestFormat(lines)
 	if i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, usersHead) }); i >= 0 {
 		lines[i] = usersHead + format
 	} else if format != "1" {
@@ -263,4 +265,18 @@ func writeLines(path string, lines []string) error {
 		return fmt.Errorf("write users: %w", err)
 	}
 	return nil
+}
+
+func lowestFormat(lines []string) string {
+	format := "1"
+	for _, line := range lines {
+		switch a := accountOf(line); {
+		case a == nil:
+		case a.connections > 0:
+			return "3"
+		case len(a.Grants) > 0:
+			format = "2"
+		}
+	}
+	return format
 }

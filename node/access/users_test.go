@@ -64,7 +64,7 @@ func TestUsersFile(t *testing.T) {
 		"from Windows":            {"\ufeff" + strings.ReplaceAll(secret+"user a viewer -\n", "\n", "\r\n"), ""},
 		"as UTF-16":               {"s\x00e\x00", "save it as UTF-8"},
 		"this format":             {"# nsqmesh users, format 1\n" + secret, ""},
-		"a newer format":          {"# nsqmesh users, format 3\n" + secret, "format 3, this release reads up to 2"},
+		"a newer format":          {"# nsqmesh users, format 4\n" + secret, "format 4, this release reads up to 3"},
 		"with CR line ends":       {"# nsqmesh users, format 1\r" + strings.ReplaceAll(secret, "\n", "\r"), "CR alone"},
 		"without line ends":       {"# nsqmesh users, format 1 " + secret, "must be a number"},
 		"with grants":             {secret + "token a nobody x publish=in* consume=out*:a\n", ""},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -62,7 +63,10 @@ func (c *conn) authorize() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	p, err := c.server.o.Auth.Identify(c.server.tcp.Context(), *c.credentials)
+	p, err := c.server.o.Auth.Identify(access.WithSeat(c.server.tcp.Context(), &c.seat), *c.credentials)
+	if errors.Is(err, access.ErrTooManyConnections) {
+		return fail(authFailed, "AUTH failed: %v", err)
+	}
 	if err != nil {
 		return fail(authFailed, "AUTH failed")
 	}

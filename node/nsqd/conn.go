@@ -42,6 +42,7 @@ type conn struct {
 	tls         *tls.Conn           // nil without
 	credentials *access.Credentials // nil before AUTH
 	auth        *access.Principal
+	seat        access.Seat
 
 	subscriber atomic.Pointer[access.Principal] // whose right to the channel was last checked; nil before SUB and during a check
 
@@ -86,6 +87,7 @@ func (c *conn) Serve() {
 	if pending := c.executeGathered(); pending != nil { // commands from before the end
 		err = pending
 	}
+	c.seat.Leave()
 	c.out.setHeartbeat(0)
 	c.consumer.end()
 	if !c.endedByStop(err) {

@@ -1,0 +1,142 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
+)
+
+const (
+	fullText = "too many connections: raise ulimit -n"
+	fullTCP  = "\x00\x00\x00\x33\x00\x00\x00\x01E_INVALID " + fullText // an error frame
+	fullHTTP = `{"message":"` + fullText + `"}`
+)
+
+// connections keeps clients from using up the process's file descriptors. They get seven eighths. Most of the rest is for files and other
+// nodes, and some is a reserve for HTTP, so that probes and operators still get an answer.
+//
+// Nobody can hold the reserve: each connection there serves one request, and the oldest makes room for a new one.
+type connections struct {
+	forClients int // a new connection gets the lowest free descriptor, so its number shows the usage
+	maxReserve int
+	log        *slog.Logger
+	lines      loglimit.Limiter
+	seats      sync.Map // maps each connection of HTTP to its *access.Seat
+
+	mu      sync.Mutex
+	reserve []net.Conn // the oldest first
+}
+
+func newConnections(openFiles int, log *slog.Logger) *connections {
+	return &connections{forClients: openFiles / 8 * 7, maxReserve: min(1+openFiles/32, 1024), log: log}
+}
+
+// beyondLimit also warns, once a minute.
+func (cs *connections) beyondLimit(c net.Conn) bool {
+	if descriptor(c) < cs.forClients {
+		return false
+	}
+	if _, ok := cs.lines.Allow(fullText); ok {
+		cs.log.Warn("rejecting clients near the limit of open files: raise ulimit -n", "address", c.LocalAddr(), "open-files", cs.forClients)
+	}
+	return true
+}
+
+// limit makes the listener of a TCP protocol answer clients beyond the limit with a text, and close. l may be nil.
+func (cs *connections) limit(l net.Listener, rejection string) net.Listener {
+	if l == nil {
+		return nil
+	}
+	return limitedListener{l, cs, rejection}
+}
+
+type limitedListener struct {
+	net.Listener
+	connections *connections
+	rejection   string
+}
+
+// Accept returns the next connection within the limit.
+func (l limitedListener) Accept() (net.Conn, error) {
+	for {
+		c, err := l.Listener.Accept()
+		if err != nil || !l.connections.beyondLimit(c) {
+			return c, err
+		}
+		_, _ = io.WriteString(c, l.rejection) // fits into the socket buffer, so it does not block
+		_ = c.Close()
+	}
+}
+
+type inReserveKey struct{}
+
+// limitHTTP gives a server the reserve, and a seat for each connection.
+func (cs *connections) limitHTTP(server *http.Server) {
+	server.Handler = sparingReserve(server.Handler)
+	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return cs.opened(ctx, socketOf(c)) }
+	server.ConnState = func(c net.Conn, state http.ConnState) {
+		if state == http.StateClosed || state == http.StateHijacked {
+			cs.closed(socketOf(c))
+		}
+	}
+}
+
+// socketOf returns the connection below TLS, which closes without waiting for the client.
+func socketOf(c net.Conn) net.Conn {
+	if secure, ok := c.(*tls.Conn); ok {
+		return secure.NetConn()
+	}
+	return c
+}
+
+func (cs *connections) opened(ctx context.Context, c net.Conn) context.Context {
+	seat := new(access.Seat)
+	cs.seats.Store(c, seat)
+	ctx = access.WithSeat(ctx, seat)
+	if !cs.beyondLimit(c) {
+		return ctx
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if len(cs.reserve) == cs.maxReserve {
+		_ = cs.reserve[0].Close()
+		cs.reserve = slices.Delete(cs.reserve, 0, 1)
+	}
+	cs.reserve = append(cs.reserve, c)
+	return context.WithValue(ctx, inReserveKey{}, true)
+}
+
+func (cs *connections) closed(c net.Conn) {
+	seat, _ := cs.seats.LoadAndDelete(c)
+	seat.(*access.Seat).Leave()
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.reserve = slices.DeleteFunc(cs.reserve, func(other net.Conn) bool { return other == c })
+}
+
+// pathsOfClients are those of programs, which are many and stay for long.
+var pathsOfClients = []string{"/pub", "/mpub", "/watch"}
+
+func sparingReserve(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		inReserve := req.Context().Value(inReserveKey{}) != nil
+		if inReserve {
+			w.Header().Set("Connection", "close")
+		}
+		if inReserve && slices.Contains(pathsOfClients, req.URL.Path) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = io.WriteString(w, fullHTTP)
+			return
+		}
+		next.ServeHTTP(w, req)
+	})
+}

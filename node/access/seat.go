@@ -1,0 +1,72 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+)
+
+// ErrTooManyConnections refuses a connection of a user who has as many as she may.
+var ErrTooManyConnections = errors.New("too many connections")
+
+// Seat counts one connection for the user who last logged in on it. The zero value counts for nobody. One goroutine uses it at a time.
+type Seat struct {
+	of   *seats
+	user string
+}
+
+type seatKey struct{}
+
+// WithSeat returns the context of a connection, in which Gate.Identify and Gate.Admit keep users to their limits.
+func WithSeat(ctx context.Context, s *Seat) context.Context {
+	return context.WithValue(ctx, seatKey{}, s)
+}
+
+// Leave is called when the connection has ended.
+func (s *Seat) Leave() {
+	if s.of != nil {
+		s.of.leave(s.user)
+		*s = Seat{}
+	}
+}
+
+// seat counts the connection of a context for a user of the file. One that she has already stays, even if her limit was lowered.
+func (g *Gate) seat(ctx context.Context, door Door, from string, p *Principal) error {
+	s, _ := ctx.Value(seatKey{}).(*Seat)
+	if s == nil || !p.BuiltIn() || s.user == p.Name {
+		return nil
+	}
+	s.Leave()
+	if err := g.seats.take(p); err != nil {
+		g.record(Refused{door, "connection"}, from, p.Name, err)
+		return err
+	}
+	*s = Seat{&g.seats, p.Name}
+	return nil
+}
+
+// seats counts the connections of all users, because one without a limit may get one.
+type seats struct {
+	mu    sync.Mutex
+	taken map[string]int
+}
+
+func (s *seats) take(p *Principal) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p.connections > 0 && s.taken[p.Name] >= p.connections {
+		return fmt.Errorf("%w: %s may have %d on each node (%s)", ErrTooManyConnections, p.Name, p.connections, MaxConnections)
+	}
+	s.taken[p.Name]++
+	return nil
+}
+
+func (s *seats) leave(user string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.taken[user]--
+	if s.taken[user] == 0 {
+		delete(s.taken, user)
+	}
+}
