@@ -70,5 +70,5 @@ func (m *Model) hasRested(msg *message) bool {
 			return false
 		}
 	}
-	return msg.acknowledged && m.now()-msg.ended >= lazySync && msg.topic.policy.age(m) > m.now()-msg.began
+	return msg.acknowledged && m.now()-msg.ended >= lazySync && (msg.topic.policy.age(m) > m.now()-msg.began || msg.era != nil && msg.era == msg.topic.era())
 }

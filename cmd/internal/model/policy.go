@@ -91,8 +91,8 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	next := effective(t.config[EveryNode], s)
 	for _, msg := range t.messages { // it may be moved to another journal
 		msg.blur()
-		msg.rested = false
-		if next.homed() { // a home that is made less safe takes its messages along
+		msg.rested = msg.rested && msg.era != nil && next.homed() // a handover syncs the copy first
+		if next.homed() {                                         // a home that is made less safe takes its messages along
 			msg.survives, msg.replicas = min(msg.survives, next.survives), min(msg.replicas, next.replicas)
 			msg.roaming = true
 		}

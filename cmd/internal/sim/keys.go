@@ -128,12 +128,13 @@ func (p *planner) moveHome() {
 	topic := "topic=" + pick(p, p.topics...)
 	for range 1 + p.IntN(2) {
 		storage := pick(p, p.storage, p.drawStorage())
+		p.lazy = p.lazy || storage == "" || storage == "durability=disk"
 		p.add("policy node=NODE %s %s %s %s {,home=auto,home=nodeNODE,home=nodeNODE}", topic, storage, p.keying, p.settings)
 		p.add("wait for={1ms,5ms,30ms,100ms,300ms}")
 	}
 	if p.IntN(3) == 0 {
 		node := p.node()
-		p.add("stop node=%d how={kill,power-cut}", node)
+		p.add("stop node=%d %s", node, pick(p, "how=kill", p.blow()))
 		p.wait()
 		p.add("start node=%d", node)
 	}

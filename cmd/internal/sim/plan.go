@@ -147,6 +147,7 @@ type planner struct {
 	otherSettings    string // what a change of policy may bring instead
 	moves            []move // of its features
 	weakened         bool   // some messages may be less safe than storage says
+	lazy             bool   // a home may have durability=disk, whatever storage says
 	nearlyFull       bool
 }
 

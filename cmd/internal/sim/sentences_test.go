@@ -17,7 +17,8 @@ var withoutControl = map[string][]string{
 	"it says what is not promised": {"it may be there or not", "It comes with another id", "There is no order between", "may restore a deleted topic",
 		"also comes again if", "At most 64 MB", "An id is forgotten early", "The same happens beyond"},
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
-		"until its last known timeout", "this was its last attempt", "A message that is not due holds up only"},
+		"until its last known timeout", "this was its last attempt"},
+	"the step await-due checks it in scripts, and no fault is seeded yet": {"A message that is not due holds up only"},
 	"the model allows either way; the tests of node/internal/durable compare the storages": {"Settings, actions and counters", "`backend_depth`",
 		"a deferred publish that becomes due", "messages of a drained node", "in flight or requeued at a restart"},
 }
