@@ -61,16 +61,21 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	defer c.mu.Unlock()
 	_, now := c.clock()
 	staying := !c.options.stopping.Load()
+	madeAgain := map[Delivery]bool{} // an attempt that was returned has the same number the next time
 	for i := range c.inFlight.slots {
 		f := &c.inFlight.slots[i]
+		if f.consumer == nil || f.consumer.zone == remote || !isAsked[deliveryOf(&f.message)] {
+			continue
+		}
+		madeAgain[deliveryOf(&f.message)] = true
 		takenAway := c.held&suspended != 0 && f.message.Origin != message.FromRelay // by this node's drain
-		if staying && !takenAway && c.isConnected(f.consumer) && isAsked[deliveryOf(&f.message)] {
+		if staying && !takenAway && c.isConnected(f.consumer) {
 			all = append(all, Claim{Delivery: deliveryOf(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)})
 		}
 	}
 	for log := c.witnessed().answered; log != nil; log = log.next {
 		for a := range log.all {
-			if isAsked[a.delivery()] {
+			if isAsked[a.delivery()] && (a.outcome != Returned || !madeAgain[a.delivery()]) {
 				all = append(all, a.claim(now))
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // fakeSource has messages, which it delivers when the test says so.
@@ -201,4 +202,22 @@ func TestMessageThatIsLentAgainIsDeliveredAtOnce(t *testing.T) {
 		wantIDs(t, take(first), 1)
 		f.wantAnswers(Answer{ID: 1, Outcome: Superseded})
 	})
+}
+
+func TestAReturnedAttemptIsNotClaimedOnceItIsMadeAgain(t *testing.T) {
+	c, f := withSource(t, testOptions(t))
+	c.policy = &policy.Limits{Replicas: 3}
+	s, _ := subscribe(t, c, 1, Terms{MsgTimeout: time.Hour})
+	f.inlet.Deliver(numbered(1, 1))
+	asked := []Delivery{deliveryOf(&take(s)[0])}
+	s.Return([]message.ID{1})
+	if got := c.Claims(asked); len(got) != 1 || got[0].Outcome != Returned {
+		t.Fatalf("got %+v, want a claim that it was returned", got)
+	}
+	f.inlet.Deliver(numbered(1, 1))
+	wantIDs(t, take(s), 1)
+	s.Close()
+	if got := c.Claims(asked); len(got) != 0 {
+		t.Errorf("got %+v, want none, so that it waits for its timeout", got)
+	}
 }
