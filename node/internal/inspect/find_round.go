@@ -148,12 +148,23 @@ func (a *asking) round(ctx context.Context, q search.Question) (all []search.Ans
 	return all
 }
 
+// missedReplicas reports whether a node was away when a topic became replicated, so that its messages have no copies.
+func (a *asking) missedReplicas(node, topic string) bool {
+	for _, e := range a.in.o.Policies().Effective(topic) {
+		if e.Setting == "replicas" {
+			return a.in.o.Registry.MissedPolicy(node, e.Pattern)
+		}
+	}
+	return false
+}
+
 // noteMissing names the nodes that gave no answer, and may have messages that no other node has searched.
 func (a *asking) noteMissing(scopes []search.Scope, c *peers.Coverage) {
 	for i := 0; i < len(scopes) && len(c.Missing) > 0; i++ {
 		holders, replicas := a.in.o.Peers.Holders(scopes[i].Topic), a.in.o.Policies().For(scopes[i].Topic).Replicas
 		for _, m := range c.Missing {
-			if _, holds := holders.Find(m.ID); holds && (a.only != nil || !c.DoesWithout(m, replicas)) {
+			unraised := !c.HasCopyOf(m.Member) && a.missedReplicas(m.ID, scopes[i].Topic)
+			if _, holds := holders.Find(m.ID); holds && (a.only != nil || unraised || !c.DoesWithout(m, replicas)) {
 				a.missing[m.Name] = unsearched(m.Why)
 			}
 		}
