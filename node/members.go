@@ -1,9 +1,11 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Members returns the members for GET /mesh, with what gossip knows of each. One that it has not met since the start has the status unknown.
@@ -17,4 +19,17 @@ func (n *Node) Members() (all []api.Member) {
 		all = append(all, one)
 	}
 	return all
+}
+
+// AwaitStarters waits a moment for the documents of the nodes that start together with this one. Each holds its own back until it is in
+// sync, so the first sync has not brought their deletes and pauses.
+func (n *Node) AwaitStarters(ctx context.Context) {
+	const limit, pause = time.Second, 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for _, m := range n.peers.Others() {
+		for !n.registry.HasDocument(m.ID) && ctx.Err() == nil {
+			sleep.For(ctx, pause)
+		}
+	}
 }

@@ -99,9 +99,11 @@ func (s *Server) firstSync(ctx context.Context) error {
 		return err
 	}
 	s.node.ApplyRegistry()
+	s.registry.Advertise()
+	s.node.AwaitStarters(ctx)
+	s.node.ApplyRegistry()
 	s.node.MatchChannels()
 	s.broker.SetJoining(false)
-	s.registry.Advertise()
 	s.markSynced()
 	s.ready.joined.Store(true)
 	return nil
