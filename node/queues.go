@@ -2,10 +2,12 @@ package node
 
 import (
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -96,6 +98,10 @@ func (m *meshOf) Deleted(topic, channel string, created uint64) bool {
 		return n.wasJustDeleted(topic)
 	}
 	return n.registry.DeletedSince(topic, channel, created)
+}
+
+func (m *meshOf) ReadsJournal2() bool {
+	return !slices.ContainsFunc(m.node.Load().peers.Members(), func(other peers.Member) bool { return !other.Can(peers.ReadsJournal2) })
 }
 
 func (m *meshOf) PolicyVersion(topic string) (sum uint64) {

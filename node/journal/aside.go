@@ -92,14 +92,3 @@ func (c *Cursor) LendAside(numbers []uint64, batch []message.Message) ([]message
 	c.aside.update(lastOfEach(gone))
 	return r.batch, true
 }
-
-// skippedAside returns the messages that are set aside and that a move to a number skips: no consumer has seen them. Topic.mu is held.
-func (c *Cursor) skippedAside(to uint64) (gone []change) {
-	now := c.topic.clock().Now()
-	for p := range c.aside.between(0, to) {
-		if p.attempts == 0 && p.due <= now {
-			gone = append(gone, change{p, true})
-		}
-	}
-	return gone
-}

@@ -40,6 +40,8 @@ type Cursor struct {
 	requeued requeued
 	parking
 
+	picked map[message.ID]uint64 // the numbers of the latest batch of Pick
+
 	changes []change // that have yet to be proposed, in order of time. One with number 0 is void
 	earlier uint64   // how many came before them
 	logged  uint64   // the value of next that was proposed last
@@ -293,7 +295,7 @@ func (c *Cursor) Preview(to uint64) Moved {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	to = c.clamp(to)
-	skipped := t.count(c.next, to) + int64(len(c.skippedAside(to)))
+	skipped := t.count(c.next, to)
 	return Moved{Again: t.count(to, c.next), Skipped: skipped - t.shelf.countDeferred(t.clock(), &t.header, c.next, to)}
 }
 
@@ -315,18 +317,11 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 		}
 	}
 	returned := c.returned()
-	begin := len(c.changes)
-	for _, gone := range c.skippedAside(to) {
-		c.note(gone)
-	}
+	var gone []change
 	for p := range returned.between(to, noNumber) {
-		c.note(change{p, true})
+		gone = append(gone, change{p, true})
 	}
-	c.ripe.update(c.changes[begin:])
-	c.parked.update(c.changes[begin:])
-	c.aside.update(c.changes[begin:])
-	c.front = slices.DeleteFunc(c.front, func(p pending) bool { return p.number >= to })
-	c.requeued.removeFrom(to)
+	c.dropReturned(gone)
 	c.keepDeferred(to)
 	c.next, c.logged = to, min(c.logged, to)
 	c.proposeChanges()
@@ -366,6 +361,8 @@ func (c *Cursor) appendFinished(b []byte, ids []message.ID) []byte {
 	for _, id := range ids {
 		if l := c.lent.get(id); l != nil {
 			rec.changes = append(rec.changes, change{l.pending, true})
+		} else if number, picked := c.picked[id]; picked {
+			rec.changes = append(rec.changes, change{pending{number: number}, true})
 		}
 	}
 	if c.ended || c.topic.removed || len(rec.changes) == 0 {

@@ -94,7 +94,7 @@ func (e *Export) renumber(number uint64) uint64 {
 // Outline holds all of a topic but its messages, by the numbers of a copy. It travels between nodes, so its fields keep their names.
 type Outline struct {
 	Last, Released, FirstRetained uint64
-	Dropped                       [][2]uint64 // first and last numbers, in order
+	Dropped                       [][2]uint64 // first and last numbers, in order; also among those that wait in the topic
 	Retention                     Retention
 	Created                       uint64 // stamp
 	Cursors                       []CursorOutline
@@ -156,7 +156,7 @@ func (e *Export) outlineOf(c *Cursor) CursorOutline {
 func (o *Outline) fits(last uint64) bool {
 	fits, before := o.Last == last && o.Released <= last, uint64(0)
 	for _, s := range o.Dropped {
-		fits = fits && before < s[0] && s[0] <= s[1] && s[1] <= o.Released
+		fits = fits && before < s[0] && s[0] <= s[1] && s[1] <= last
 		before = s[1]
 	}
 	for _, c := range o.Cursors {
@@ -183,11 +183,19 @@ func (t *Topic) Import(o Outline) error {
 	release := func(through uint64) { t.changeHeader(kindOpen, appendUints(appendBool(nil, false), through)) }
 
 	retain(true, 1) // keeps all messages until the cursors do
+	var picked []span
 	for _, s := range o.Dropped {
+		if s[0] > o.Released {
+			picked = append(picked, span{s[0], s[1]})
+			continue
+		}
 		release(s[0] - 1)
 		t.changeHeader(kindDropWaiting, appendUints(nil, s[1]))
 	}
-	release(o.Released)
+	release(max(o.Released, t.released))
+	if len(picked) > 0 {
+		t.dropSpans(picked)
+	}
 	for _, c := range o.Cursors {
 		t.importCursor(c)
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 func TestCopyHasWhatItsChannelNeedsAtTheEnd(t *testing.T) {
@@ -26,7 +28,11 @@ func TestCopyHasWhatItsChannelNeedsAtTheEnd(t *testing.T) {
 	catchUp()
 	c.finish("finished meanwhile")
 	must(t, original.Empty())
-	publish(t, original, "waiting")
+	publish(t, original, "waiting", "picked meanwhile", "last")
+	catchUp()
+	_, remove, err := original.Pick(func(m *message.Message) bool { return m.Body == "picked meanwhile" })(1, 1<<20)
+	must(t, err)
+	must(t, remove())
 	original.Seal(true)
 	if err := original.Publish(batch("late")); !errors.Is(err, ErrSealed) {
 		t.Errorf("a sealed topic answers %v", err)
@@ -41,7 +47,7 @@ func TestCopyHasWhatItsChannelNeedsAtTheEnd(t *testing.T) {
 	must(t, j.Close())
 
 	_, c = orders(t, open(t, dir, Options{}))
-	if got, want := c.take(t, 3), []string{"in flight", "unread", "waiting"}; !slices.Equal(got, want) {
+	if got, want := c.take(t, 4), []string{"in flight", "unread", "waiting", "last"}; !slices.Equal(got, want) {
 		t.Errorf("the copy delivers %q, want %q", got, want)
 	}
 }

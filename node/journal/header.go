@@ -1,10 +1,12 @@
 package journal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"iter"
 	"slices"
+	"sort"
 	"time"
 )
 
@@ -39,7 +41,12 @@ func (h *header) apply(kind byte, r *reader, unread uint64) error {
 			h.released = min(r.Uint(), h.last)
 		}
 	case kindDropWaiting:
-		h.dropThrough(min(r.Uint(), h.last), h.oldestKept(unread))
+		through := min(r.Uint(), h.last)
+		var later []span
+		if len(r.Rest) > 0 {
+			later = r.spans()
+		}
+		h.drop(through, later, h.oldestKept(unread))
 	case kindRetain:
 		h.retains, h.firstRetained = r.bool(), r.Uint()
 		h.readFacts(r)
@@ -56,18 +63,49 @@ func (h *header) extend(n uint64) {
 	}
 }
 
-// dropThrough drops the messages that wait in the topic up to a number, and forgets those that were dropped before the oldest kept one.
-func (h *header) dropThrough(last, oldest uint64) {
-	if last <= h.released {
+// drop drops the messages that wait in the topic up to a number, and some later ones. It forgets those that were dropped before the oldest
+// kept one.
+func (h *header) drop(through uint64, later []span, oldest uint64) {
+	var all []span
+	for _, s := range append(later, span{0, through}) {
+		if s := (span{max(s.from, h.released+1), min(s.to, h.last)}); s.from <= s.to {
+			all = append(all, s)
+		}
+	}
+	if len(all) == 0 {
 		return
 	}
-	spans := slices.DeleteFunc(slices.Clone(h.dropped), func(s span) bool { return s.to < oldest || s.from > h.released })
-	if n := len(spans); n > 0 && spans[n-1].to >= h.released {
-		spans[n-1].to = max(spans[n-1].to, last)
-	} else {
-		spans = append(spans, span{h.released + 1, last})
+	all = append(all, h.droppedFrom(oldest)...)
+	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from, b.from) })
+	h.dropped, h.released = nil, max(h.released, through)
+	for _, s := range all {
+		h.dropped = appendSpan(h.dropped, s)
 	}
-	h.dropped, h.released = spans, last
+}
+
+// droppedFrom returns the spans that end at a number or later.
+func (h *header) droppedFrom(number uint64) []span {
+	return h.dropped[sort.Search(len(h.dropped), func(i int) bool { return h.dropped[i].to >= number }):]
+}
+
+// appendSpan appends a span that begins no earlier than the last one, or joins the two.
+func appendSpan(spans []span, s span) []span {
+	if n := len(spans); n > 0 && spans[n-1].to+1 >= s.from {
+		spans[n-1].to = max(spans[n-1].to, s.to)
+		return spans
+	}
+	return append(spans, s)
+}
+
+// after returns the number that follows n messages from one on, without those that were dropped.
+func (h *header) after(number, n uint64) uint64 {
+	for from, to := range h.undropped(number, noNumber) {
+		if n <= to-from {
+			return from + n
+		}
+		n -= to - from
+	}
+	return noNumber
 }
 
 // oldestKept returns the first message that is retained, or else unread.
@@ -81,7 +119,10 @@ func (h *header) oldestKept(unread uint64) uint64 {
 // undropped returns the parts of [from, to) that were not dropped.
 func (h *header) undropped(from, to uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(from, to uint64) bool) {
-		for _, s := range h.dropped {
+		for _, s := range h.droppedFrom(from) {
+			if from >= to {
+				return
+			}
 			if end := min(s.from, to); from < end && !yield(from, end) {
 				return
 			}
@@ -131,16 +172,25 @@ func (h *header) readFacts(r *reader) {
 
 // appendNumbering appends the fields before retains, for a snapshot.
 func (h *header) appendNumbering(b []byte) []byte {
-	b = appendUints(appendBool(appendUints(b, h.last, h.released), h.open), uint64(len(h.dropped)))
-	for _, s := range h.dropped {
+	return appendSpans(appendBool(appendUints(b, h.last, h.released), h.open), h.dropped)
+}
+
+func (h *header) readNumbering(r *reader) {
+	h.last, h.released, h.open = r.Uint(), r.Uint(), r.bool()
+	h.dropped = r.spans()
+}
+
+func appendSpans(b []byte, spans []span) []byte {
+	b = appendUints(b, uint64(len(spans)))
+	for _, s := range spans {
 		b = appendUints(b, s.from, s.to)
 	}
 	return b
 }
 
-func (h *header) readNumbering(r *reader) {
-	h.last, h.released, h.open = r.Uint(), r.Uint(), r.bool()
+func (r *reader) spans() (all []span) {
 	for range r.count(2) {
-		h.dropped = append(h.dropped, span{r.Uint(), r.Uint()})
+		all = append(all, span{r.Uint(), r.Uint()})
 	}
+	return all
 }

@@ -23,7 +23,7 @@ const (
 	kindCursor        = 'c' // a cursorRecord
 	kindRemoveChannel = 'r' // channel
 	kindOpen          = 'o' // whether messages go to the channels, number of the last that did
-	kindDropWaiting   = 'w' // number of the last dropped message
+	kindDropWaiting   = 'w' // number up to which messages are dropped, spans of later ones (see Topic.Pick)
 	kindRemoveTopic   = 'x'
 	kindRetain        = 'k' // whether finished messages stay, number of the first that does, facts
 )

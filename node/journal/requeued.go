@@ -71,17 +71,42 @@ func (q *requeued) addTo(s *pendingSet) {
 	}
 }
 
-// removeFrom removes the messages from a number on.
-func (q *requeued) removeFrom(number uint64) {
+// remove removes messages, which are sorted by number.
+func (q *requeued) remove(gone []change) {
+	isGone := func(p pending) bool { return changesAny(gone, p.number, p.number) }
 	all := q.turns
 	*q = requeued{}
 	for _, t := range all {
-		if t.many != nil {
-			var kept pendingSet
-			kept.add(slices.DeleteFunc(t.appendTo(nil), func(p pending) bool { return p.number >= number }))
-			q.pushAll(kept, t.behind)
-		} else if t.one.number < number {
-			q.push(t.one, t.behind)
+		switch {
+		case t.many != nil && changesAny(gone, t.many.first, t.many.last):
+			q.pushList(slices.DeleteFunc(decodeBlock(nil, t.many.bytes), isGone), t.behind)
+		case t.many != nil || !isGone(t.one):
+			q.pushTurn(t)
 		}
+	}
+}
+
+// insertUnread adds the first unread messages, which are sorted, so that the order of delivery stays the same.
+func (q *requeued) insertUnread(unread []pending) {
+	all := q.turns
+	*q = requeued{}
+	for _, t := range all {
+		before, _ := slices.BinarySearchFunc(unread, t.behind+1, byNumber)
+		q.pushList(unread[:before], 0)
+		q.pushTurn(t)
+		unread = unread[before:]
+	}
+	q.pushList(unread, 0)
+}
+
+func (q *requeued) pushList(sorted []pending, behind uint64) {
+	q.pushAll(pendingSet{blocks: newBlocks(sorted)}, behind)
+}
+
+func (q *requeued) pushTurn(t turn) {
+	if t.many == nil {
+		q.push(t.one, t.behind)
+	} else {
+		q.pushAll(pendingSet{blocks: []*block{t.many}}, t.behind)
 	}
 }

@@ -7,33 +7,57 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Scan is like Topic.Scan, for the messages that the cursor has now, in the order of delivery. Parked ones come last.
-func (c *Cursor) Scan() func() ([]message.Message, error) {
+// lineup is a copy of the order in which a cursor delivers its messages. Parked ones come last.
+type lineup struct {
+	header
+	aside     pendingSet
+	front     []pending
+	ripe      pendingSet
+	requeued  requeued
+	next, end uint64 // of the unread messages
+	parked    pendingSet
+}
+
+func (c *Cursor) lineup() *lineup {
 	t := c.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	part, then := t.scanPending(nil, c.aside.clone()), t.scanPending(slices.Clone(c.front), c.ripe.clone())
-	next, last, back, parked := c.next, t.released, c.requeued.clone(), c.parked.clone()
-	return func() ([]message.Message, error) {
-		for {
-			switch batch, err := part(); {
-			case err != nil || len(batch) > 0:
-				return batch, err
-			case then != nil:
-				part, then = then, nil
-			case back.hasBefore(next):
-				part = t.scanPending(back.takeBefore(next), pendingSet{})
-			case back.count > 0:
-				behind := back.turns[0].behind
-				part, next = t.scan(next, min(behind, last)), behind+1
-			case next <= last:
-				part, next = t.scan(next, last), last+1
-			case parked.count > 0:
-				part, parked = t.scanPending(nil, parked), pendingSet{}
-			default:
-				return nil, nil
-			}
+	return &lineup{
+		header: t.header, aside: c.aside.clone(), front: slices.Clone(c.front), ripe: c.ripe.clone(), requeued: c.requeued.clone(),
+		next: c.next, end: t.released + 1, parked: c.parked.clone(),
+	}
+}
+
+// take removes and returns some of the first messages, and none at the end.
+func (l *lineup) take() (list []pending) {
+	next, undropped := l.nextUndropped(l.next)
+	switch {
+	case l.aside.count > 0:
+		list = l.aside.takeFirst()
+	case len(l.front) > 0:
+		list, l.front = l.front, nil
+	case l.ripe.count > 0:
+		list = l.ripe.takeFirst()
+	case l.requeued.hasBefore(next):
+		list = l.requeued.takeBefore(next)
+	case next < l.end:
+		l.next = min(l.end, undropped, next+readMessages)
+		if l.requeued.count > 0 {
+			l.next = min(l.next, l.requeued.turns[0].behind+1)
 		}
+		list = consecutive(next, l.next)
+	case l.parked.count > 0:
+		list = l.parked.takeFirst()
+	}
+	return list
+}
+
+// Scan is like Topic.Scan, for the messages that the cursor has now, in the order of delivery. Parked ones come last.
+func (c *Cursor) Scan() func() ([]message.Message, error) {
+	p := picker{topic: c.topic, lineup: c.lineup(), wants: func(*message.Message) bool { return true }}
+	return func() ([]message.Message, error) {
+		batch, _, err := p.next(readMessages, readBytes)
+		return batch, err
 	}
 }
 

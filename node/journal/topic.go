@@ -233,7 +233,7 @@ func (t *Topic) Trim(limit int64) (dropped int64) {
 	if dropped = t.countFrom(t.released+1) - limit; dropped <= 0 {
 		return 0
 	}
-	t.changeHeader(kindDropWaiting, appendUints(nil, t.released+uint64(dropped)))
+	t.changeHeader(kindDropWaiting, appendUints(nil, t.after(t.released+1, uint64(dropped))-1))
 	return dropped
 }
 

@@ -56,30 +56,16 @@ func withBodies(stores []store, batch []message.Message) (whole []message.Messag
 }
 
 // scanWithBodies returns a scanner for messages that may lack their bodies.
-func scanWithBodies(stores []store, rest []message.Message) Scanner {
+func scanWithBodies(stores []store, rest []message.Message, budget *readBudget) Scanner {
 	return func() (batch []message.Message, err error) {
-		for len(batch) == 0 && len(rest) > 0 && err == nil {
-			next := message.Front(rest, MoveMessages, MoveBytes)
-			if batch, err = withBodies(stores, next); err == nil {
-				rest = rest[len(next):]
+		for len(batch) == 0 && len(rest) > 0 && err == nil && *budget > 0 {
+			batch = message.Front(rest, maxWanted, MoveBytes)
+			rest = rest[len(batch):]
+			if slices.ContainsFunc(batch, func(m message.Message) bool { return lacksBody(&m) }) {
+				batch, err = withBodies(stores, batch)
+				budget.spend(batch)
 			}
 		}
 		return batch, err
-	}
-}
-
-// frontWithBodies returns the next front, whose messages may lack their bodies, with those. It removes the ones that are damaged.
-func (q *waitingQueue) frontWithBodies(next func() (Front, error)) (Front, error) {
-	for {
-		f, err := next()
-		if err != nil || !slices.ContainsFunc(f.Messages, func(m message.Message) bool { return lacksBody(&m) }) {
-			return f, err
-		}
-		if f.Messages, err = withBodies(q.byRank(), f.Messages); err != nil || len(f.Messages) > 0 {
-			return f, err
-		}
-		if err := f.Remove(nil); err != nil {
-			return Front{}, err
-		}
 	}
 }

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -13,24 +12,25 @@ import (
 // unique on this node.
 func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 	h, r := search.Holdings{Scope: scope}, t.route.Load()
-	add := func(q *waitingQueue, channel string, memory search.Memory) {
+	add := func(q *contents) {
+		channel := q.name
 		if q.disk.Available() > 0 && scope.Wants(api.Waiting, api.Deferred) {
 			h.Stores = append(h.Stores, search.Store{
 				Name: QueueName(t.name, channel), Browse: q.disk.Browse,
 				Places: func(_ uint64, m *message.Message) []api.Location { return []api.Location{search.Stored(channel, m)} },
 			})
 		}
-		h.Memories = append(h.Memories, memory)
+		h.Memories = append(h.Memories, q.browse)
 	}
 	if !scope.Wants(api.Waiting, api.Deferred, api.InFlight) {
 		return h
 	}
 	if scope.Channel == "" {
-		add(&t.queue.waitingQueue, "", t.queue.browse)
+		add(&t.queue.contents)
 	}
 	for _, c := range r.channels {
 		if c.name == scope.Channel || scope.Channel == "" && !r.isObserver(c.name) {
-			add(&c.waitingQueue, c.name, c.browse)
+			add(&c.contents)
 		}
 	}
 	return h
@@ -50,7 +50,7 @@ const browseSteps = 512
 // browser copies the messages in a queue's memory, and lets go of the lock between short runs of them. A queue with few messages is seen at
 // one moment. In a longer one a message that moves meanwhile may be seen twice or, if it moves against the order of browsing, not at all.
 type browser struct {
-	queue    *waitingQueue
+	queue    *contents
 	yield    func(*message.Message, api.Location)
 	copies   []browsed
 	steps    int
@@ -102,43 +102,35 @@ func (b *browser) waiting(channel string, at bookmark) bookmark {
 	return at
 }
 
-func (q *topicQueue) browse(yield func(*message.Message, api.Location)) {
-	b := browser{queue: &q.waitingQueue, yield: yield}
+// browse is list for a search, which must not hold up the queue. It follows the way of a message: waiting, in flight, deferred, and waiting
+// again. Parked messages are left to their journals.
+func (q *contents) browse(yield func(*message.Message, api.Location)) {
+	b := browser{queue: q, yield: yield}
 	q.mu.Lock()
 	defer b.unlock()
-	b.waiting("", bookmark{})
-	for i := range q.batch {
-		b.add(&q.batch[i], search.Stored("", &q.batch[i]))
+	end := b.waiting(q.name, bookmark{})
+	for _, m := range q.underWay() {
+		b.add(&m, search.Stored(q.name, &m))
 	}
-}
-
-// browse follows the way of a message: waiting, in flight, deferred, and waiting again.
-func (c *Channel) browse(yield func(*message.Message, api.Location)) {
-	b := browser{queue: &c.waitingQueue, yield: yield}
-	c.mu.Lock()
-	defer b.unlock()
-	end := b.waiting(c.name, bookmark{})
-	_, now := c.clock()
+	_, now := q.clock()
 	place := func(m *message.Message, state string, until int64) api.Location {
-		return api.Location{Channel: c.name, State: state, Attempts: int(m.Attempts), LeftMs: time.Duration(max(until-now, 0)).Milliseconds()}
+		return api.Location{Channel: q.name, State: state, Attempts: int(m.Attempts), LeftMs: time.Duration(max(until-now, 0)).Milliseconds()}
 	}
-	for slot := 0; slot < len(c.inFlight.slots); slot++ {
-		if f := &c.inFlight.slots[slot]; f.consumer != nil && f.message.Origin != message.FromRelay { // its owner lists it
+	for slot := 0; slot < len(q.inFlight.slots); slot++ {
+		if f := &q.inFlight.slots[slot]; f.consumer != nil && f.isOwn() {
 			where := place(&f.message, api.InFlight, f.deadline)
-			if named, ok := f.consumer.consumer.(fmt.Stringer); ok {
-				where.Client = named.String()
-			}
+			where.Client = f.consumer.name()
 			b.add(&f.message, where)
 		}
 		b.step(1)
 	}
-	for i := len(c.deferred.heap) - 1; i >= 0; i = min(i, len(c.deferred.heap)) - 1 { // backwards, as messages move in the heap
-		if m := &c.deferred.heap[i]; !lacksBody(m) { // its journal lists the others
+	for i := len(q.deferred.heap) - 1; i >= 0; i = min(i, len(q.deferred.heap)) - 1 { // backwards, as messages move in the heap
+		if m := &q.deferred.heap[i]; !lacksBody(m) { // its journal lists the others
 			b.add(m, place(m, api.Deferred, m.Due))
 		}
 		b.step(1)
 	}
 	if b.unlocked {
-		b.waiting(c.name, end)
+		b.waiting(q.name, end)
 	}
 }

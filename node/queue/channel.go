@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -22,7 +20,7 @@ import (
 // messages as ready consumers have room for. So messages are delivered in order of arrival, and those on disk stay safe there until a
 // consumer is ready. Messages that come back (requeued, timed out, due) go to the end.
 type Channel struct {
-	waitingQueue // its mu guards what follows, and all of each Subscription
+	contents // its mu guards what follows, and all of each Subscription
 
 	latency          *latency // nil if none is measured
 	health           *spool.Health
@@ -30,20 +28,14 @@ type Channel struct {
 	consumersChanged func()         // LocalConsumers has changed in a way that matters to a relay; may be nil
 	onIdle           func(*Channel) // the last consumer left an ephemeral channel
 	away             func() bool    // the topic has a home elsewhere
-	start            time.Time      // zero of the monotonic clock
 	durable          Durable        // of the topic
 	flightCopies     flightCopies
 
-	inFlight      inFlight
-	deferred      deferred
-	clockDiff     int64 // wall clock minus monotonic clock, as last seen
 	consumers     []*Subscription
 	departed      []*Subscription // left while messages were in flight to them
 	ready         ready
 	alarm         alarm
-	wanted        int                    // the last value passed to want
-	lastOrigin    message.Origin         // of the store that was added last
-	yielding      message.Origin         // of the store that lets the others go first once; FromTopic is none
+	wanting       bool                   // its stores were last asked for some messages
 	shared        atomic.Bool            // see Shared
 	view          *view                  // nil unless the channel is ephemeral
 	inlet         *Inlet                 // nil without a relay
@@ -86,7 +78,7 @@ func (h *holds) set(why holds, on bool) {
 // counts only rise.
 type counts struct {
 	requeues, timeouts uint64
-	lost               api.Lost      // without those that waitingQueue counts
+	lost               api.Lost      // without those that contents counts
 	deliveries         [zones]uint64 // of messages that never left memory, by zone of the consumer
 	unfiltered         uint64        // passed the filter because they lack its field
 	withoutKey         uint64        // messages whose bodies lack the key
@@ -96,8 +88,9 @@ type counts struct {
 // newChannel returns a channel that continues its disk queue. For an ephemeral one onIdle is called, without locks, when the
 // last consumer has left; the channel accepts nothing more then and waits to be removed.
 func newChannel(topic, name string, o *Options, h *spool.Health, changed func(), onIdle func(*Channel)) *Channel {
-	c := &Channel{latency: newLatency(o), health: h, changed: changed, onIdle: onIdle, start: time.Now()}
-	c.options, c.unlockAndWake, c.keepDeferred, c.durable = o, c.unlockAndDispatch, c.load, noJournals{}
+	c := &Channel{latency: newLatency(o), health: h, changed: changed, onIdle: onIdle}
+	c.start = time.Now()
+	c.options, c.unlockAndWake, c.channel, c.durable = o, c.unlockAndDispatch, c, noJournals{}
 	c.topic, c.name = topic, name
 	c.clockDiff = o.Clock.At(c.start)
 	c.alarm.at = never
@@ -119,29 +112,6 @@ func (c *Channel) Topic() string { return c.topic }
 
 // Ephemeral reports whether the channel ends with its last consumer.
 func (c *Channel) Ephemeral() bool { return c.disk == nil }
-
-// clock reads both clocks once for a batch: the wall clock, for times that clients and the disk see, and the monotonic clock since the
-// channel's start, for durations. So setting the wall clock neither shortens nor extends a timeout or a delay. c.mu is held.
-func (c *Channel) clock() (wall, now int64) {
-	t := time.Now()
-	wall, now = c.options.Clock.At(t), int64(t.Sub(c.start))
-	if set := wall - now - c.clockDiff; set > grain || set < -grain {
-		c.clockDiff += set
-		if seeded.Sometimes(seeded.DeferByWall, 1) {
-			c.deferred.shift(-set)
-		}
-	}
-	return wall, now
-}
-
-// onWallClock changes the due times of deferred messages to the wall clock, and returns the batch. c.mu is held.
-func (c *Channel) onWallClock(batch []message.Message) []message.Message {
-	c.clock()
-	for i := range batch {
-		batch[i].Due += c.clockDiff
-	}
-	return batch
-}
 
 // put appends a batch from the topic without modifying it, because other channels get it as well. The batch may also be stored in shared
 // blocks. If whole is set, the put can be retried after an error without creating duplicates.
@@ -169,7 +139,7 @@ func (c *Channel) add(batch []message.Message, shared *block, whole bool) (*poli
 			break
 		}
 	}
-	rest := c.waitingQueue.put(batch, shared, whole)
+	rest := c.contents.put(batch, shared, whole)
 	if len(rest) > 0 && c.disk == nil {
 		c.deliverOrDrop(rest)
 		rest = nil
@@ -263,8 +233,8 @@ func (c *Channel) unlockAfterTake(taking int) {
 	if c.lanes != nil {
 		want = c.readAhead()
 	}
-	if want > 0 || c.wanted > 0 {
-		c.wanted = want
+	if want > 0 || c.wanting {
+		c.wanting = want > 0
 		c.want(invariants.Batch(want))
 	}
 	if c.outlet != nil && next == nil && (want == 0 || waiting > 0) && c.deliverable() {
@@ -290,66 +260,14 @@ func (c *Channel) dispatch() {
 func (c *Channel) Empty() error {
 	c.moving.Lock()
 	defer c.moving.Unlock()
-	return errors.Join(c.empty(), c.emptyUnfinished(), c.flightCopies.remove())
-}
-
-// emptyUnfinished drops the messages that are in flight or deferred.
-func (c *Channel) emptyUnfinished() error {
 	c.mu.Lock()
-	defer c.unlockAndDispatch()
 	if c.exiting {
+		c.mu.Unlock()
 		return ErrExiting
 	}
-	c.emptied.Add(uint64(c.inFlight.own() + len(c.deferred.heap)))
 	c.answerAll(Finished)
-	c.tellAll(c.deferred.heap, Finished)
-	for i := range c.inFlight.slots {
-		c.tell(&c.inFlight.slots[i].message, Finished)
-	}
-	c.dropInFlightAndDeferred()
-	for _, s := range c.consumers {
-		s.roomChanged()
-	}
-	return nil
-}
-
-// SkipVolatile drops the waiting messages that no journal has, because they were published before the topic was durable. It returns how
-// many there are. With preview it only counts them.
-func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
-	if n = c.disk.Count().Waiting; n > 0 && !preview {
-		err = c.skipDiskQueue()
-	}
-	c.mu.Lock()
-	defer c.unlockAndDispatch()
-	volatile := func(m *message.Message) bool { return !m.Durable() }
-	if preview {
-		older, _ := split(c.memory.peek(math.MaxInt, math.MaxInt), volatile)
-		return n + int64(len(older)), nil
-	}
-	n += int64(len(c.memory.extract(volatile)))
-	c.emptied.Add(uint64(n))
-	return n, err
-}
-
-// skipDiskQueue empties the disk queue, after it has read the deferred messages from there.
-func (c *Channel) skipDiskQueue() error {
-	for c.disk.Deferred() > 0 {
-		if _, took, err := c.dropFrom(store{Store: c.disk, origin: message.FromDisk}, maxDropped, invariants.Skipped); err != nil || !took {
-			return err
-		}
-	}
-	return c.disk.Empty()
-}
-
-// dropInFlightAndDeferred removes those messages from memory, without an answer to their journal or source.
-func (c *Channel) dropInFlightAndDeferred() {
-	c.deferred = deferred{}
-	c.inFlight = inFlight{}
-	clear(c.diedAfter)
-	for s := range c.holders {
-		s.deadlines = deadlines{}
-	}
-	c.departed = nil
+	c.unlockAndDispatch()
+	return errors.Join(c.empty(), c.flightCopies.remove())
 }
 
 // Pause stops or resumes deliveries.
@@ -380,7 +298,7 @@ func (c *Channel) Paused() bool {
 func (c *Channel) Depth() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int64(c.memory.count) + c.countStored().Waiting
+	return c.count(allWaiting)
 }
 
 // close ends the channel and writes all its messages to disk: waiting, in flight and deferred, which keep their due times.
@@ -388,17 +306,7 @@ func (c *Channel) close() error {
 	if !c.end() {
 		return nil
 	}
-	c.mu.Lock()
-	rest := make([]message.Message, 0, c.inFlight.count+len(c.deferred.heap))
-	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil && f.message.Origin != message.FromRelay {
-			rest = append(rest, f.message)
-		}
-	}
-	rest = append(rest, c.onWallClock(c.deferred.heap)...)
-	c.dropInFlightAndDeferred()
-	c.mu.Unlock()
-	if err := c.waitingQueue.close(rest); err != nil {
+	if err := c.contents.close(); err != nil {
 		return err
 	}
 	return c.flightCopies.remove()
@@ -409,11 +317,7 @@ func (c *Channel) remove() error {
 	if !c.end() {
 		return nil
 	}
-	err := c.waitingQueue.remove()
-	c.mu.Lock()
-	c.dropInFlightAndDeferred()
-	c.mu.Unlock()
-	return errors.Join(err, c.flightCopies.remove())
+	return errors.Join(c.contents.remove(), c.flightCopies.remove())
 }
 
 // end stops everything and closes the consumers. It returns false if that was done before. When it returns no message is on

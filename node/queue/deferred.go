@@ -32,28 +32,51 @@ func (d *deferred) pop() message.Message {
 	return m
 }
 
-// remove removes the messages of a batch that are still here.
-func (d *deferred) remove(batch []message.Message) {
-	gone := identities(batch)
-	for i := len(d.heap) - 1; i >= 0 && len(gone) > 0; i-- { // most are at the end
-		for i < len(d.heap) && gone[identityOf(&d.heap[i])] { // Remove moves another element to i, which may also be gone
-			delete(gone, identityOf(&d.heap[i]))
-			heap.Remove(&d.heap, i)
+// extract removes up to n messages that are wanted, and returns them in order.
+func (d *deferred) extract(n int, wants filter) (taken []message.Message) {
+	for n < len(d.heap) && len(taken) < n && wants.passes(&d.heap[0]) { // a move takes the first, and need not look at the others
+		taken = append(taken, d.pop())
+	}
+	if len(taken) == n {
+		return taken
+	}
+	kept := d.heap[:0]
+	for i := range d.heap {
+		if len(taken) < n && wants.passes(&d.heap[i]) {
+			taken = append(taken, d.heap[i])
+		} else {
+			kept = append(kept, d.heap[i])
 		}
 	}
-	d.shrink()
+	if len(kept) < len(d.heap) {
+		clear(d.heap[len(kept):])
+		d.heap = kept
+		heap.Init(&d.heap)
+		d.shrink()
+	}
+	slices.SortFunc(taken, byDue)
+	return taken
 }
 
-// extract removes the messages that are wanted, and returns them in order.
-func (d *deferred) extract(wants func(*message.Message) bool) []message.Message {
-	if !slices.ContainsFunc(d.heap, func(m message.Message) bool { return wants(&m) }) {
-		return nil
+// some returns copies of up to n wanted messages: the first ones in order, if those are few and all wanted.
+func (d *deferred) some(n int, wants filter) (some []message.Message) {
+	if n <= MoveMessages {
+		some, _ = split(d.first(n), wants.passes)
+		if len(some) == min(n, len(d.heap)) {
+			return some
+		}
+		some = some[:0]
 	}
-	wanted, rest := split(d.heap, wants)
-	d.heap = rest
-	heap.Init(&d.heap)
-	slices.SortFunc(wanted, func(a, b message.Message) int { return cmp.Or(cmp.Compare(a.Due, b.Due), cmp.Compare(a.ID, b.ID)) })
-	return wanted
+	for i := 0; i < len(d.heap) && len(some) < n; i++ {
+		if wants.passes(&d.heap[i]) {
+			some = append(some, d.heap[i])
+		}
+	}
+	return some
+}
+
+func byDue(a, b message.Message) int {
+	return cmp.Or(cmp.Compare(a.Due, b.Due), cmp.Compare(a.ID, b.ID))
 }
 
 // dueHeap implements heap.Interface.

@@ -75,7 +75,7 @@ func TestDeferredFirstAndRemove(t *testing.T) {
 			gone = append(gone, m)
 			return true
 		})
-		d.remove(append(gone, message.Message{ID: 1000}))
+		d.extract(len(gone)+1, func(m *message.Message) bool { return slices.Contains(gone, *m) })
 		if got := d.first(len(want) + 1); !slices.Equal(got, want) {
 			t.Fatalf("after removing %v there are %v, want %v", gone, got, want)
 		}

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -57,7 +56,7 @@ func (t *Topic) trim(r *route) {
 }
 
 // beyond returns by how many messages the queue exceeds a limit.
-func (q *waitingQueue) beyond(limit int64) int64 {
+func (q *contents) beyond(limit int64) int64 {
 	q.mu.Lock()
 	n := q.excess(limit)
 	if len(q.answers) > 0 {
@@ -70,8 +69,8 @@ func (q *waitingQueue) beyond(limit int64) int64 {
 
 // excess is like beyond, but the caller holds q.mu. If it is positive, memory has only messages that count: it has returned the others to
 // their stores.
-func (q *waitingQueue) excess(limit int64) int64 {
-	n := int64(q.memory.count) + q.lanes.count() - limit
+func (q *contents) excess(limit int64) int64 {
+	n := q.countLoaded(allWaiting) - limit
 	var foreign []message.Origin
 	for _, s := range q.stores {
 		if s.Standing().Foreign {
@@ -82,7 +81,7 @@ func (q *waitingQueue) excess(limit int64) int64 {
 	}
 	if n > 0 && foreign != nil {
 		isForeign := func(m *message.Message) bool { return slices.Contains(foreign, m.Origin) }
-		theirs := append(q.memory.extract(isForeign), q.lanes.extract(isForeign)...)
+		theirs := q.take(selection{states: isWaiting, wants: isForeign})
 		q.tellAll(theirs, Returned)
 		n -= int64(len(theirs))
 	}
@@ -93,7 +92,7 @@ func (q *waitingQueue) excess(limit int64) int64 {
 const maxDropped = 4096
 
 // trim drops the oldest messages beyond a limit.
-func (q *waitingQueue) trim(limit int64) {
+func (q *contents) trim(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
 		excess := q.excess(limit)
@@ -104,7 +103,7 @@ func (q *waitingQueue) trim(limit int64) {
 			q.mu.Lock()
 			excess = q.excess(limit)
 		}
-		dropped := q.dropLoaded(int(min(max(excess, 0), maxDropped)))
+		dropped := int64(q.dropOldest(int(min(max(excess, 0), maxDropped))))
 		q.unlockAndWake()
 		if more = dropped > 0; !more && excess > 0 {
 			dropped, more = q.dropStored(excess)
@@ -113,27 +112,8 @@ func (q *waitingQueue) trim(limit int64) {
 	}
 }
 
-// dropLoaded drops up to n of the oldest messages that have left the stores, and returns how many. q.mu is held.
-func (q *waitingQueue) dropLoaded(n int) int64 {
-	if n > 0 && q.lanes.count() > 0 {
-		oldest := q.lanes.extractOldest(&q.memory, n)
-		q.reportAll(invariants.Trimmed, oldest)
-		q.tellAll(oldest, Finished)
-		return int64(len(oldest))
-	}
-	n = min(n, q.memory.count)
-	if invariants.Listening() {
-		q.reportAll(invariants.Trimmed, q.memory.peek(n, math.MaxInt))
-	}
-	if len(q.stores) > 1 {
-		q.tellAll(q.memory.peek(n, math.MaxInt), Finished)
-	}
-	q.memory.drop(n)
-	return int64(n)
-}
-
 // dropStored is dropFrom for the first store whose messages count.
-func (q *waitingQueue) dropStored(n int64) (dropped int64, took bool) {
+func (q *contents) dropStored(n int64) (dropped int64, took bool) {
 	for _, s := range q.byRank() {
 		if waiting := s.Count().Waiting; waiting > 0 && !s.Standing().Foreign {
 			dropped, took, _ = q.dropFrom(s, min(n, waiting), invariants.Trimmed) // a delivery meets the same error, and logs it
@@ -145,7 +125,7 @@ func (q *waitingQueue) dropStored(n int64) (dropped int64, took bool) {
 
 // dropFrom takes up to n of the oldest messages from a store and drops them, except for a channel's deferred ones. It reports whether it
 // has taken any.
-func (q *waitingQueue) dropFrom(s store, n int64, why invariants.Deed) (dropped int64, took bool, err error) {
+func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int64, took bool, err error) {
 	batch, err := s.Take(int(min(n, maxDropped)))
 	for i := range batch {
 		batch[i].Origin = s.origin
@@ -155,7 +135,7 @@ func (q *waitingQueue) dropFrom(s store, n int64, why invariants.Deed) (dropped 
 	q.mu.Lock()
 	defer q.unlockAndWake()
 	if len(deferred) > 0 && q.indexOf(s.Store) >= 0 {
-		q.keepDeferred(deferred, s.origin)
+		q.channel.load(deferred, s.origin)
 	}
 	q.reportAll(why, waiting)
 	q.tellAll(waiting, Finished)

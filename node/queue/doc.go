@@ -12,7 +12,7 @@
 //	relay       belong to another node        go to that node, which applies the policy
 //
 // A message in memory carries its origin, so each answer goes to the one source that needs it. The first two are Stores: their messages
-// count here, and everything that looks at waiting messages, moves or drops them treats both alike.
+// count here. Everything that counts, reads, moves or drops messages goes through contents, which alone knows their places.
 //
 // No lock named mu is held while waiting for a disk or another node; the others may be. So a slow disk holds up publishers, and the
 // deletes, drains, stops and new durable channels that wait for them. Everything else continues: consumers that take from memory, pauses,

@@ -101,21 +101,11 @@ func (in *incidents) read() (count int64, lately bool) {
 // Unfinished calls yield with the messages of the topic queue and of each lasting channel, until that returns false. It skips what it cannot
 // read.
 func (t *Topic) Unfinished(yield func(*message.Message) bool) {
-	all := t.scanBacklog()
+	all := []Scanner{t.queue.each(everything)}
 	for _, c := range t.Channels() {
 		if !c.Ephemeral() {
-			all = append(all, c.scan()...)
+			all = append(all, c.each(everything))
 		}
 	}
-	for len(all) > 0 {
-		batch, err := all[0]()
-		for i := range batch {
-			if !yield(&batch[i]) {
-				return
-			}
-		}
-		if err != nil || len(batch) == 0 {
-			all = all[1:]
-		}
-	}
+	scanInTurn(all).readable(yield)
 }

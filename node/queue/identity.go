@@ -17,12 +17,22 @@ type identity struct {
 
 func identityOf(m *message.Message) identity { return identity{m.ID, m.Timestamp} }
 
-func identities(batch []message.Message) map[identity]bool {
-	set := make(map[identity]bool, len(batch))
-	for i := range batch {
-		set[identityOf(&batch[i])] = true
+// fingerprint tells a loaded message from all others but its exact copies, in whichever place it is.
+type fingerprint struct {
+	identity
+	origin message.Origin
+	body   string // unless a journal has the message, which lends each id only once; coarse clocks give equal times
+}
+
+func fingerprintOf(m *message.Message) fingerprint {
+	f := fingerprint{identity: identityOf(m)}
+	if m.StoredElsewhere() {
+		f.origin = m.Origin
 	}
-	return set
+	if !m.Durable() {
+		f.body = m.Body
+	}
+	return f
 }
 
 // farFuture marks an alias. No node gives out such ids.

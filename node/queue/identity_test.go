@@ -53,3 +53,11 @@ func TestTransferMovesAllMessagesWithOneID(t *testing.T) {
 		}
 	})
 }
+
+func identities(batch []message.Message) map[identity]bool {
+	set := make(map[identity]bool, len(batch))
+	for i := range batch {
+		set[identityOf(&batch[i])] = true
+	}
+	return set
+}

@@ -1,5 +1,7 @@
 package queue
 
+import "slices"
+
 // An idle topic is deleted without anybody asking for it, so that must never cost a message.
 
 // Idle returns how many messages the topic has received, and whether it and its channels hold no message and have no consumer.
@@ -20,8 +22,8 @@ func (t *Topic) isIdle() bool {
 func (c *Channel) isIdle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	stored := c.countStored()
-	return len(c.consumers)+c.memory.count+c.inFlight.count+len(c.deferred.heap) == 0 && stored.Waiting+stored.Deferred+stored.Lent == 0
+	hasLent := func(s store) bool { return s.Count().Lent > 0 }
+	return len(c.consumers)+c.inFlight.count == 0 && c.count(everything) == 0 && !slices.ContainsFunc(c.stores, hasLent)
 }
 
 // DeleteIdle removes a topic if it is idle and its message count is still the one that Topic.Idle returned. It does nothing while

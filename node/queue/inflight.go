@@ -26,6 +26,8 @@ type flight struct {
 	next          uint32 // in the chain
 }
 
+func (f *flight) isOwn() bool { return f.message.Origin != message.FromRelay }
+
 // deadlines is the list of one consumer's flights, the earliest deadline first. All deliveries to a consumer have one timeout,
 // so a new one goes to the end and nothing is ever sorted. A list per consumer rather than one per timeout value: it goes away
 // with the consumer's last flight, and it counts the consumer's messages in flight as well.

@@ -141,6 +141,7 @@ func (c *Channel) answerSource(m *message.Message, outcome Outcome, delay time.D
 
 // answerAll ends all deliveries of messages from the source. c.mu is held.
 func (c *Channel) answerAll(outcome Outcome) {
+	relayed := c.take(selection{states: isInFlight, delivery: func(f *flight) bool { return !f.isOwn() }})
 	if c.inlet == nil {
 		return
 	}
@@ -149,9 +150,7 @@ func (c *Channel) answerAll(outcome Outcome) {
 		arrived = Returned
 	}
 	c.inlet.returnArrived(c.inlet.arrived.count, arrived)
-	for n := range c.inFlight.slots {
-		if f := &c.inFlight.slots[n]; f.consumer != nil && c.answerSource(&f.message, outcome, 0) {
-			c.inFlight.remove(uint32(n))
-		}
+	for i := range relayed {
+		c.answerSource(&relayed[i], outcome, 0)
 	}
 }

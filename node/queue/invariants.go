@@ -20,14 +20,14 @@ func (c *Channel) check() {
 }
 
 // checkMemory checks that the counts of waiting messages add up.
-func (c *Channel) checkMemory() {
+func (q *contents) checkMemory() {
 	count, bytes := 0, int64(0)
-	for m := range c.memory.all {
+	for m := range q.memory.all {
 		count, bytes = count+1, bytes+int64(len(m.Body))
 	}
-	if count != c.memory.count || bytes != c.memory.bytes {
-		invariants.Broken("channel %s of %s has %d messages of %d bytes in memory, and counts %d of %d", c.name, c.topic, count, bytes,
-			c.memory.count, c.memory.bytes)
+	if count != q.memory.count || bytes != q.memory.bytes {
+		invariants.Broken("channel %s of %s has %d messages of %d bytes in memory, and counts %d of %d", q.name, q.topic, count, bytes,
+			q.memory.count, q.memory.bytes)
 	}
 }
 
@@ -42,21 +42,8 @@ func (c *Channel) checkCopies() {
 		return
 	}
 	copies := map[message.Origin]int64{}
-	count := func(m *message.Message) bool {
+	for _, m := range c.list(everything) {
 		copies[m.Origin]++
-		return true
-	}
-	c.memory.all(count)
-	for _, m := range c.lanes.all() {
-		count(&m)
-	}
-	for i := range c.deferred.heap {
-		count(&c.deferred.heap[i])
-	}
-	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil {
-			count(&f.message)
-		}
 	}
 	for _, s := range c.stores[1:] {
 		lent := s.Count().Lent

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -46,7 +45,7 @@ func (c *Channel) setKeys(p *policy.Limits) {
 		}
 		return
 	}
-	c.tellAll(c.takeWaiting((*message.Message).Durable), Returned)
+	c.tellAll(c.take(selection{states: notInFlight, spares: onlyInMemory}), Returned)
 	old := c.lanes
 	c.lanes = nil
 	if keyed {
@@ -54,10 +53,8 @@ func (c *Channel) setKeys(p *policy.Limits) {
 		if old != nil {
 			c.lanes.raised = old.raised
 		}
-		for i := range c.inFlight.slots {
-			if m := &c.inFlight.slots[i].message; m.Durable() {
-				c.lanes.placeInFlight(m)
-			}
+		for _, m := range c.list(selection{states: isInFlight, wants: (*message.Message).Durable}) {
+			c.lanes.placeInFlight(&m)
 		}
 	}
 	c.rewindStores()
@@ -272,17 +269,6 @@ func (ls *lanes) nextBodiless() (waiting []*lane, wanted []message.Message) {
 	return waiting, wanted
 }
 
-// scanParked returns a scanner for the messages that wait behind their keys now, the oldest first.
-func (q *waitingQueue) scanParked() Scanner {
-	q.mu.Lock()
-	rest, stores := q.lanes.all(), q.stores
-	q.mu.Unlock()
-	slices.SortFunc(rest, func(a, b message.Message) int {
-		return cmp.Or(cmp.Compare(a.Timestamp, b.Timestamp), cmp.Compare(a.ID, b.ID))
-	})
-	return scanWithBodies(stores, rest)
-}
-
 // commit makes deliveries of a channel with keys durable, and returns those that the consumer may still get.
 //
 // The same write has the FINs before them, so after a crash no message comes again behind a later one of its key. A leader that was cut off
@@ -318,28 +304,4 @@ func (c *Channel) Keyed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lanes != nil
-}
-
-// SkipUnseen drops the older ones among a store's messages that the channel has read ahead, and that no consumer has seen. It returns how
-// many there are, and how many stay. With preview it only counts them.
-func (c *Channel) SkipUnseen(s Store, older func(*message.Message) bool, preview bool) (skipped, staying int64) {
-	c.mu.Lock()
-	defer c.unlockAndDispatch()
-	if c.lanes == nil {
-		return 0, 0
-	}
-	isCopy, now := c.copiesOf(s), c.options.Clock.Now()
-	skips := func(m *message.Message) bool {
-		switch {
-		case !isCopy(m) || m.Attempts > 0:
-			return false
-		case !older(m) || m.Due > now:
-			staying++
-			return false
-		}
-		skipped++
-		return !preview
-	}
-	c.tellAll(append(c.memory.extract(skips), c.lanes.extract(skips)...), Finished)
-	return skipped, staying
 }

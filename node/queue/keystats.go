@@ -17,7 +17,7 @@ func (c *Channel) keyStats() *api.Keys {
 	if ls == nil {
 		return nil
 	}
-	k := &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.count(), Full: ls.full(), WithoutKey: int64(c.counts.withoutKey)}
+	k := &api.Keys{Keys: int64(len(ls.byKey)), Behind: lanePlace{&c.contents}.count(isWaiting), Full: ls.full(), WithoutKey: int64(c.counts.withoutKey)}
 	if ls.strict() {
 		k.Delayed = min(int64(len(c.deferred.heap)), k.Keys)
 	}
@@ -111,16 +111,13 @@ func (c *Channel) longestLanes(n int) []api.Key {
 		keys[i].Attempts = max(keys[i].Attempts, int(m.Attempts))
 		return &keys[i]
 	}
-	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil {
-			keyOf(&f.message).InFlight++
-		}
+	for _, m := range c.list(allInFlight) {
+		keyOf(&m).InFlight++
 	}
-	_, now := c.clock()
-	for i := range c.deferred.heap {
-		m := &c.deferred.heap[i]
-		k := keyOf(m)
-		k.DelayedMs = max(k.DelayedMs, time.Duration(m.Due-now).Milliseconds())
+	wall := c.options.Clock.Now()
+	for _, m := range c.list(selection{states: isDeferred, spares: c.lanes.lacksPlace}) {
+		k := keyOf(&m)
+		k.DelayedMs = max(k.DelayedMs, time.Duration(m.Due-wall).Milliseconds())
 	}
 	return keys
 }

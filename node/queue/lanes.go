@@ -29,7 +29,8 @@ type lanes struct {
 	raised map[identity]*raisedFlight // whose copies the channel has yet to read
 
 	parked    int
-	bodyBytes int // of the parked messages that have their bodies
+	bodyBytes int      // of the parked messages that have their bodies
+	notDue    dueTimes // of the parked messages
 
 	changed  []*lane // may be able to give a message a place
 	bodiless []*lane // would, if they had its body
@@ -172,6 +173,7 @@ func (ls *lanes) park(l *lane, m message.Message) {
 	}
 	l.parked = append(l.parked, m)
 	ls.parked++
+	ls.notDue.add(m.Due)
 }
 
 // setBody copies the body, which would otherwise keep alive all that was read with it.
@@ -187,6 +189,7 @@ func (ls *lanes) parkFirst(m message.Message) bool {
 		ls.note(&m, Returned)
 		l.parked = slices.Insert(l.parked, 0, m)
 		ls.parked++
+		ls.notDue.add(m.Due)
 	}
 	return l != nil
 }
@@ -198,8 +201,7 @@ func (ls *lanes) unpark(l *lane) message.Message {
 	if l.parked = l.parked[1:]; len(l.parked) == 0 {
 		l.parked = nil
 	}
-	ls.parked--
-	ls.bodyBytes -= len(m.Body)
+	ls.uncount(&m)
 	m.Source = 0
 	return m
 }
@@ -255,63 +257,6 @@ func (ls *lanes) advance(ready []message.Message) []message.Message {
 	return ready
 }
 
-// extract removes the parked messages that are wanted, and returns them. Most have no body.
-func (ls *lanes) extract(wants func(*message.Message) bool) (taken []message.Message) {
-	if ls.count() == 0 {
-		return nil
-	}
-	for _, l := range ls.byKey {
-		before := len(l.parked)
-		l.parked = slices.DeleteFunc(l.parked, func(m message.Message) bool {
-			if !wants(&m) {
-				return false
-			}
-			ls.bodyBytes -= len(m.Body)
-			taken = append(taken, m)
-			return true
-		})
-		if len(l.parked) < before {
-			ls.parked -= before - len(l.parked)
-			ls.markChanged(l)
-		}
-	}
-	return taken
-}
-
-// extractOldest removes the n oldest among the parked messages and those in memory, and returns them. It is for drop-oldest, where the
-// front of memory alone would leave a blocked key all the room.
-func (ls *lanes) extractOldest(memory *memoryQueue, n int) []message.Message {
-	var times []int64
-	for m := range memory.all {
-		times = append(times, m.Timestamp)
-	}
-	for _, l := range ls.byKey {
-		for i := range l.parked[:min(n, len(l.parked))] {
-			times = append(times, l.parked[i].Timestamp)
-		}
-	}
-	if n = min(n, len(times)); n == 0 {
-		return nil
-	}
-	slices.Sort(times)
-	last, ties := times[n-1], n-slices.Index(times, times[n-1]) // the messages of a batch have one time
-	isOld := func(m *message.Message) bool {
-		if m.Timestamp == last && ties > 0 {
-			ties--
-			return true
-		}
-		return m.Timestamp < last
-	}
-	taken := memory.extract(isOld)
-	for _, l := range ls.byKey {
-		for len(taken) < n && len(l.parked) > 0 && isOld(&l.parked[0]) {
-			taken = append(taken, ls.unpark(l))
-			ls.markChanged(l)
-		}
-	}
-	return taken
-}
-
 // oldest returns the earlier of a publish time and that of the oldest parked message that is due. 0 is none.
 func (ls *lanes) oldest(published, wall int64) int64 {
 	if ls.count() == 0 {
@@ -323,17 +268,6 @@ func (ls *lanes) oldest(published, wall int64) int64 {
 		}
 	}
 	return published
-}
-
-// all returns copies of the parked messages, lane by lane.
-func (ls *lanes) all() []message.Message {
-	all := make([]message.Message, 0, ls.count())
-	if ls != nil {
-		for _, l := range ls.byKey {
-			all = append(all, l.parked...)
-		}
-	}
-	return all
 }
 
 // longest returns up to n lanes with the most messages behind.

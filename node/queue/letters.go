@@ -212,26 +212,23 @@ func (b *Broker) LearnLetters(all []Letter) { b.othersLetters.add(all, false) }
 // WithoutOrigin returns the ids of up to n waiting messages of a channel or, without one, of the topic queue, whose origin this node does
 // not know.
 func (b *Broker) WithoutOrigin(t *Topic, c *Channel, n int) (ids []message.ID) {
-	scans := t.scanBacklog
+	q := &t.queue.contents
 	if c != nil {
-		scans = c.scan
+		q = &c.contents
 	}
-	for all := scans(); len(all) > 0 && len(ids) < n; {
-		batch, _ := all[0]() // sending back meets the same error, and reports it
-		if len(batch) == 0 {
-			all = all[1:]
+	for m := range q.each(everything).readable {
+		if len(ids) >= n {
+			break
 		}
-		for i := range batch {
-			if _, known := b.Letter(batch[i].ID); !known {
-				ids = append(ids, batch[i].ID)
-			}
+		if _, known := b.Letter(m.ID); !known {
+			ids = append(ids, m.ID)
 		}
 	}
 	return ids
 }
 
 // sendBack returns dead letters of a queue to the channels they came from. The other channels of those topics do not get them again.
-func (b *Broker) sendBack(q *waitingQueue, batch []message.Message) error {
+func (b *Broker) sendBack(q *contents, batch []message.Message) error {
 	type origin struct{ topic, channel string }
 	back := map[origin][]message.Message{}
 	for _, m := range batch {

@@ -2,8 +2,6 @@ package queue
 
 import (
 	"context"
-	"math"
-	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -23,7 +21,7 @@ type Losses struct {
 // Losses returns what would happen to the messages in the topic queue if the policy changed from now to next. If ctx ends before all
 // messages on disk are read, the others are taken to be like those that were.
 func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) Losses {
-	l := countLosses(ctx, t.Clock(), now, next, t.depth(), t.scanBacklog)
+	l := t.queue.countLosses(ctx, now, next, t.depth())
 	if next.TrimsMoreThan(now) {
 		l.Overflowed = max(t.queue.depth()+t.route.Load().waitingInOwnStreams()-next.MaxDepth, 0)
 	}
@@ -33,7 +31,7 @@ func (t *Topic) Losses(ctx context.Context, now, next policy.Limits) Losses {
 // Losses is like Topic.Losses for the messages of a channel.
 func (c *Channel) Losses(ctx context.Context, now, next policy.Limits) Losses {
 	s := c.stats()
-	l := countLosses(ctx, c.options.Clock, now, next, s.Depth+s.InFlight+s.Deferred, c.scan)
+	l := c.countLosses(ctx, now, next, s.Depth+s.InFlight+s.Deferred)
 	if next.TrimsMoreThan(now) {
 		l.Overflowed = max(c.beyond(next.MaxDepth), 0)
 	}
@@ -41,17 +39,17 @@ func (c *Channel) Losses(ctx context.Context, now, next policy.Limits) Losses {
 }
 
 // countLosses counts the losses that depend on each message.
-func countLosses(ctx context.Context, clock *message.Clock, now, next policy.Limits, held int64, scan func() []Scanner) Losses {
+func (q *contents) countLosses(ctx context.Context, now, next policy.Limits, held int64) Losses {
 	l := Losses{Unfinished: held}
 	if next.ExpiresSoonerThan(now) {
-		tooOld := clock.Now() - int64(next.MessageTTL)
-		l.Expired = l.countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
+		tooOld := q.options.Clock.Now() - int64(next.MessageTTL)
+		l.Expired = l.countMatching(ctx, q.each(everything), held, func(m *message.Message) bool { return m.Timestamp < tooOld })
 	}
 	if next.GivesUpSoonerThan(now) {
-		l.Exhausted = l.countMatching(ctx, scan(), held, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
+		l.Exhausted = l.countMatching(ctx, q.each(everything), held, func(m *message.Message) bool { return m.Attempts >= next.MaxAttempts })
 	}
 	if next.FiltersOtherThan(now) {
-		l.Filtered = l.countMatching(ctx, scan(), held, func(m *message.Message) bool {
+		l.Filtered = l.countMatching(ctx, q.each(everything), held, func(m *message.Message) bool {
 			passes, _ := now.Filter.Passes(m.Body)
 			willPass, _ := next.Filter.Passes(m.Body)
 			return passes && !willPass
@@ -61,10 +59,10 @@ func countLosses(ctx context.Context, clock *message.Clock, now, next policy.Lim
 }
 
 // countMatching returns how many of total messages match. If ctx ends before it has read them all, it extrapolates.
-func (l *Losses) countMatching(ctx context.Context, all []Scanner, total int64, match func(*message.Message) bool) (n int64) {
+func (l *Losses) countMatching(ctx context.Context, next Scanner, total int64, match func(*message.Message) bool) (n int64) {
 	seen := int64(0)
-	for len(all) > 0 {
-		batch, err := all[0]()
+	for {
+		batch, err := next()
 		for i := range batch {
 			if match(&batch[i]) {
 				n++
@@ -79,33 +77,7 @@ func (l *Losses) countMatching(ctx context.Context, all []Scanner, total int64, 
 			return int64(float64(n) / float64(seen) * float64(max(total, seen)))
 		}
 		if len(batch) == 0 {
-			all = all[1:]
+			return n
 		}
 	}
-	return n
-}
-
-// scan returns scanners for the messages that the channel has now, those in flight and deferred excepted if they are another node's.
-func (c *Channel) scan() []Scanner {
-	c.mu.Lock()
-	inMemory := slices.Concat(c.memory.peek(math.MaxInt, math.MaxInt), c.deferred.heap)
-	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil && f.message.Origin != message.FromRelay {
-			inMemory = append(inMemory, f.message)
-		}
-	}
-	stores := c.stores
-	c.mu.Unlock()
-	return append([]Scanner{scanWithBodies(stores, inMemory)}, c.scanStores()...)
-}
-
-// scanStores returns scanners for the messages outside memory.
-func (c *Channel) scanStores() (all []Scanner) {
-	all = append(all, c.scanParked())
-	for _, s := range c.byRank() {
-		if n := s.Count(); n.Waiting+n.Deferred > 0 {
-			all = append(all, s.Scan())
-		}
-	}
-	return all
 }

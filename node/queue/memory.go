@@ -227,11 +227,28 @@ func (m *memoryQueue) drop(n int) {
 	}
 }
 
-// extract removes the messages that are wanted, and returns them.
-func (m *memoryQueue) extract(wants func(*message.Message) bool) []message.Message {
-	wanted, rest := split(m.take(nil, math.MaxInt, math.MaxInt), wants)
-	m.push(rest, nil)
-	return wanted
+// extract removes the first n messages that are wanted, and returns them.
+func (m *memoryQueue) extract(n int, wants filter) (taken []message.Message) {
+	if wants == nil {
+		return m.take(nil, n, math.MaxInt)
+	}
+	var passed []message.Message
+	keep := 0 // of them, which come before a wanted one
+	for one := range m.all {
+		if len(taken) == n {
+			break
+		}
+		if wants(one) {
+			taken, keep = append(taken, *one), len(passed)
+		} else {
+			passed = append(passed, *one)
+		}
+	}
+	m.drop(len(taken) + keep)
+	if keep > 0 {
+		m.pushFront(passed[:keep])
+	}
+	return taken
 }
 
 func split(batch []message.Message, wants func(*message.Message) bool) (wanted, rest []message.Message) {
@@ -263,27 +280,3 @@ func (m *memoryQueue) oldest() int64 {
 	}
 	return m.head.block.messages[m.head.read].Timestamp
 }
-
-// peek returns copies of up to n messages at the front, and no more than maxBytes of bodies except for a first one that is
-// larger alone.
-func (m *memoryQueue) peek(n, maxBytes int) (batch []message.Message) {
-	for one := range m.all {
-		maxBytes -= len(one.Body)
-		if len(batch) > 0 && maxBytes < 0 || len(batch) == n {
-			break
-		}
-		batch = append(batch, *one)
-	}
-	return batch
-}
-
-// dropPeeked removes the messages of a batch from peek that are still at the front.
-func (m *memoryQueue) dropPeeked(batch []message.Message) {
-	n, front := 0, m.peek(len(batch), math.MaxInt)
-	for n < len(front) && identityOf(&front[n]) == identityOf(&batch[n]) {
-		n++
-	}
-	m.drop(n)
-}
-
-func everyMessage(*message.Message) bool { return true }

@@ -17,18 +17,10 @@ import (
 
 // view holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
 type view struct {
-	backlog []Scanner   // of the topic queue, the oldest part first
+	backlog Scanner     // of the topic queue; nil once that is read
 	later   memoryQueue // published while the backlog is read, the topic is paused, or a tail is behind
 	loading bool        // showBacklog runs
 	paused  func() bool
-}
-
-func scanSlice(rest []message.Message) Scanner {
-	return func() (batch []message.Message, _ error) {
-		n := min(len(rest), maxWanted)
-		batch, rest = rest[:n], rest[n:]
-		return batch, nil
-	}
 }
 
 // Limits of view.later. An observer misses new messages beyond them, like any ephemeral channel that is full.
@@ -59,34 +51,11 @@ func (t *Topic) addEphemeral(c *Channel) error {
 	if r := t.route.Load(); r.isObserver(c.name) && (!r.open || t.depth() > 0) {
 		t.publishing.Lock()
 		defer t.publishing.Unlock()
-		c.view.backlog = t.scanBacklog()
-	}
-	return t.insert(c, nil)
-}
-
-// scanBacklog returns scanners for the messages that are in the topic queue now.
-func (t *Topic) scanBacklog() (all []Scanner) {
-	q := &t.queue
-	q.mu.Lock()
-	inMemory := slices.Concat(q.batch, q.memory.peek(math.MaxInt, math.MaxInt))
-	q.mu.Unlock()
-	if len(inMemory) > 0 {
-		all = append(all, scanSlice(inMemory))
-	}
-	return append(all, t.scanStored()...)
-}
-
-// scanStored is like scanBacklog for the messages outside memory.
-func (t *Topic) scanStored() (all []Scanner) {
-	if disk := t.queue.disk; disk.Available() > 0 {
-		all = append(all, disk.Scan())
-	}
-	for _, s := range t.route.Load().streams {
-		if s.Count().Waiting > 0 {
-			all = append(all, s.Scan())
+		if t.depth() > 0 {
+			c.view.backlog = t.queue.each(everything)
 		}
 	}
-	return all
+	return t.insert(c, nil)
 }
 
 // observe gives an observer a batch that the topic has stored.
@@ -94,7 +63,7 @@ func (c *Channel) observe(batch []message.Message) {
 	c.mu.Lock()
 	v := c.view
 	overflows := names.Tail(c.name) && int64(c.memory.count+len(batch)) > c.options.MemQueueSize // a tail should show a burst, too
-	if len(v.backlog) == 0 && v.later.count == 0 && !v.paused() && !overflows {
+	if v.backlog == nil && v.later.count == 0 && !v.paused() && !overflows {
 		c.mu.Unlock()
 		_ = c.put(batch, nil, false) // fails only if the channel has ended
 		return
@@ -113,11 +82,11 @@ func (c *Channel) refill() {
 	if c.exiting || v.paused() {
 		return
 	}
-	if len(v.backlog) > 0 && !v.loading {
+	if v.backlog != nil && !v.loading {
 		v.loading = true
-		go c.showBacklog(v.backlog[0])
+		go c.showBacklog(v.backlog)
 	}
-	for len(v.backlog) == 0 && v.later.count > 0 && c.memory.count == 0 {
+	for v.backlog == nil && v.later.count > 0 && c.memory.count == 0 {
 		c.show(v.later.take(nil, maxWanted, math.MaxInt))
 	}
 }
@@ -131,7 +100,7 @@ func (c *Channel) showBacklog(next Scanner) {
 	c.mu.Lock()
 	c.view.loading = false
 	if len(batch) == 0 {
-		c.view.backlog = c.view.backlog[1:]
+		c.view.backlog = nil
 	}
 	c.show(batch)
 	c.unlockAndDispatch()

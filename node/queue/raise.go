@@ -1,9 +1,8 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
-	"math"
-	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -83,18 +82,12 @@ func (t *Topic) raiseBatch(r *route) (int, error) {
 	if now := t.route.Load(); now.open || now.held&suspended != 0 { // the channels, or another node, are about to get them
 		return 0, nil
 	}
-	f, err := q.oldest()
-	if err == nil && len(f.Messages) == 0 {
-		f, err = oldestIn(below(r.policy.Safety(), r.streams))
+	sel := selection{states: anyState, from: below(r.policy.Safety()), oneBatch: true}
+	n, err := q.claim(sel, func(batch []message.Message) error { return r.sink.Publish(batch, Replaced{}) })
+	if n > 0 {
+		t.route.Load().dispatchReleased()
 	}
-	if err != nil || len(f.Messages) == 0 {
-		return 0, err
-	}
-	if err := r.sink.Publish(f.Messages, Replaced{}); err != nil {
-		return 0, err
-	}
-	t.route.Load().dispatchReleased()
-	return len(f.Messages), f.Remove(nil)
+	return n, err
 }
 
 // raiseBatch stores a batch again, for this channel alone, which reads such messages first. It delivers nothing meanwhile.
@@ -117,7 +110,7 @@ func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
 			}
 		}
 	})
-	if errors.Is(err, ErrBusy) { // another node is about to get them
+	if errors.Is(err, ErrBusy) || errors.Is(err, errNotDurable) { // another node is about to get them, or they may stay
 		return 0, nil
 	}
 	return n, err
@@ -125,63 +118,33 @@ func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
 
 // raiseOldest moves the oldest less safe messages, and returns how many. The channel is frozen.
 func (c *Channel) raiseOldest(want policy.Safety) (int, error) {
-	f, err := c.frontWithBodies(func() (Front, error) { return c.oldestLessSafe(want) })
-	if err != nil || len(f.Messages) == 0 {
-		return 0, err
+	sel := selection{states: notInFlight, from: below(want), oneBatch: true}
+	sel.spares = func(m *message.Message) bool { return m.Due != 0 || c.lanes.isRaised(m) } // a deferred one would hold up its new key
+	n, err := c.claim(sel, c.storeSafer)
+	if n > 0 || err != nil {
+		return n, err
 	}
-	if stored, err := c.storeSafer(f.Messages); !stored {
-		return 0, err
-	}
-	return len(f.Messages), f.Remove(nil)
+	sel.spares = func(m *message.Message) bool { return c.lanes.isRaised(m) }
+	return c.claim(sel, c.storeSafer)
 }
+
+var errNotDurable = errors.New("the topic is no longer durable")
 
 // storeSafer copies messages of the channel to the journal that its policy asks for.
-func (c *Channel) storeSafer(batch []message.Message) (stored bool, err error) {
-	stored, err = c.durable.PublishFor(c, withoutOrigins(batch))
-	if stored {
-		c.mu.Lock()
-		c.stored -= uint64(len(batch)) // the channel has received them before
-		c.mu.Unlock()
-	}
-	return stored, err
-}
-
-// oldestLessSafe returns the oldest messages that are less safe than wanted, the deferred ones last. The channel is frozen.
-func (c *Channel) oldestLessSafe(want policy.Safety) (Front, error) {
-	stores := below(want, c.byRank())
-	stored, err := oldestIn(stores) // first, because it waits for a batch that is on its way to memory
-	isLessSafe := func(m *message.Message) bool {
-		return !m.StoredElsewhere() || !c.lanes.isRaised(m) && slices.ContainsFunc(stores, func(s store) bool { return s.origin == m.Origin })
+func (c *Channel) storeSafer(batch []message.Message) error {
+	stored, err := c.durable.PublishFor(c, withoutOrigins(batch))
+	if !stored {
+		return cmp.Or(err, errNotDurable)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	batch, _ := split(c.memory.peek(math.MaxInt, math.MaxInt), isLessSafe)
-	if len(batch) == 0 && (err != nil || len(stored.Messages) > 0) {
-		return stored, err
-	}
-	if len(batch) == 0 {
-		batch, _ = split(c.deferred.heap, isLessSafe)
-		c.onWallClock(batch)
-	}
-	batch = message.Front(batch, MoveMessages, MoveBytes)
-	return Front{batch, func([]message.Message) error {
-		moved := identities(batch)
-		c.mu.Lock()
-		defer c.unlockAndDispatch()
-		c.takeWaiting(func(m *message.Message) bool { return moved[identityOf(m)] && isLessSafe(m) })
-		c.tellAll(batch, Finished)
-		return nil
-	}}, nil
+	c.stored -= uint64(len(batch)) // the channel has received them before
+	return nil
 }
 
-// below returns the backlogs that are less safe than wanted.
-func below[B Backlog](want policy.Safety, all []B) (less []B) {
-	for _, b := range all {
-		if b.Standing().Safety < want {
-			less = append(less, b)
-		}
-	}
-	return less
+// below returns a selection.from for the backlogs that are less safe than wanted.
+func below(want policy.Safety) func(Backlog) bool {
+	return func(b Backlog) bool { return b.Standing().Safety < want }
 }
 
 // lessSafe counts the topic's messages that are less safe than its policy asks.
@@ -192,8 +155,10 @@ func (t *Topic) lessSafe() int64 {
 	}
 	_, n := t.durable.Retained()
 	n += t.queue.depth()
-	for _, s := range below(r.policy.Safety(), r.streams) {
-		n += s.Count().Waiting
+	for _, s := range r.streams {
+		if below(r.policy.Safety())(s) {
+			n += s.Count().Waiting
+		}
 	}
 	for _, c := range r.takers {
 		n += c.lessSafe(r.policy.Safety())
@@ -213,16 +178,8 @@ func (t *Topic) NotDurable() int64 {
 }
 
 // lessSafe counts the channel's messages that are less safe than wanted.
-func (c *Channel) lessSafe(want policy.Safety) int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	n := c.loaded()
-	for _, s := range c.stores {
-		if counts := s.Count(); s.Standing().Safety < want {
-			n += counts.Waiting + counts.Deferred
-		} else {
-			n -= counts.Lent // copies in memory
-		}
-	}
-	return max(n, 0)
+func (q *contents) lessSafe(want policy.Safety) int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.count(selection{states: anyState, from: below(want)})
 }

@@ -28,17 +28,13 @@ func (ls *lanes) isRaised(m *message.Message) bool {
 
 // prepareKeysToRaise empties the lanes and copies the less safe messages in flight. The channel is frozen.
 func (c *Channel) prepareKeysToRaise(want policy.Safety) error {
-	stores := c.byRank()
-	for _, s := range stores {
-		if _, lends := s.Store.(Lender); lends {
-			_, _ = s.Take(0) // reads nothing, but waits for a batch that is on its way to the lanes
-		}
+	for _, b := range c.backlogs(everything) {
+		b.awaitDelivery()
 	}
-	ls, flights := c.recallLanes(below(want, stores))
+	ls, flights := c.recallLanes(want)
 	for len(flights) > 0 {
 		batch := message.Front(flights, MoveMessages, MoveBytes)
-		stored, err := c.storeSafer(batch)
-		if !stored {
+		if err := c.storeSafer(batch); err != nil {
 			c.mu.Lock()
 			for _, m := range flights {
 				delete(ls.raised, identityOf(&m))
@@ -51,68 +47,62 @@ func (c *Channel) prepareKeysToRaise(want policy.Safety) error {
 	return nil
 }
 
-// recallLanes returns all waiting messages to their stores. It marks those of some stores that are in flight as raised, and returns them.
-func (c *Channel) recallLanes(lessSafe []store) (ls *lanes, flights []message.Message) {
+// recallLanes returns all waiting messages to their stores. It marks the less safe ones in flight as raised, and returns them.
+func (c *Channel) recallLanes(want policy.Safety) (ls *lanes, flights []message.Message) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	if c.lanes == nil {
 		return nil, nil
 	}
 	c.dropRaised()
-	c.tellAll(c.takeWaiting((*message.Message).Durable), Returned)
-	for i := range c.inFlight.slots {
-		f := &c.inFlight.slots[i]
-		m := &f.message
-		if f.consumer != nil && m.Durable() && !c.lanes.isRaised(m) && slices.ContainsFunc(lessSafe, func(s store) bool { return s.origin == m.Origin }) {
-			c.lanes.raised[identityOf(m)] = &raisedFlight{origin: m.Origin, attempts: m.Attempts, due: m.Due}
-			flights = append(flights, *m)
-		}
+	c.tellAll(c.take(selection{states: notInFlight, spares: onlyInMemory}), Returned)
+	flights = c.list(selection{states: isInFlight, from: below(want), wants: (*message.Message).Durable, spares: c.lanes.isRaised})
+	for _, m := range flights {
+		c.lanes.raised[identityOf(&m)] = &raisedFlight{origin: m.Origin, attempts: m.Attempts, due: m.Due}
 	}
 	return c.lanes, flights
 }
 
-// dropRaised removes the originals that have come back. Their copies get their attempts and delays. c.mu is held.
-func (c *Channel) dropRaised() {
-	for _, m := range c.takeWaiting(c.lanes.isRaised) {
-		c.tell(&m, Finished)
-		c.lanes.raised[identityOf(&m)] = &raisedFlight{attempts: m.Attempts, due: m.Due}
+// dropRaised removes the originals that have come back. Their copies get their attempts and delays. q.mu is held.
+func (q *contents) dropRaised() {
+	for _, m := range q.take(selection{states: notInFlight, wants: q.lanes.isRaised}) {
+		q.tell(&m, Finished)
+		q.lanes.raised[identityOf(&m)] = &raisedFlight{attempts: m.Attempts, due: m.Due}
 	}
 }
 
 // replaceRaised lets a message that was just read take the place of its original, if it is such a copy. It reports whether the message is
-// then in flight or finished, and so must not enter its lane. c.mu is held.
-func (c *Channel) replaceRaised(m *message.Message) (done bool) {
-	ls := c.lanes
+// then in flight or finished, and so must not enter its lane. q.mu is held.
+func (q *contents) replaceRaised(m *message.Message) (done bool) {
+	ls := q.lanes
 	r := ls.raised[identityOf(m)]
-	if r == nil || r.origin == m.Origin || !c.storeOf(m.Origin).Standing().Beside {
+	if r == nil || r.origin == m.Origin || !q.storeOf(m.Origin).Standing().Beside {
 		return false
 	}
 	defer delete(ls.raised, identityOf(m))
 	if r.finished {
-		c.tell(m, Finished)
+		q.tell(m, Finished)
 		return true
 	}
-	if f, _ := c.inFlight.get(c.inFlight.idFor(m)); f != nil && f.message.Origin == r.origin {
-		c.tell(&f.message, Finished)
+	if f, _ := q.inFlight.get(q.inFlight.idFor(m)); f != nil && f.message.Origin == r.origin {
+		q.tell(&f.message, Finished)
 		f.message.Origin = m.Origin
 		ls.placeInFlight(&f.message)
-		c.tell(&f.message, Kept)
+		q.tell(&f.message, Kept)
 		return true
 	}
 	if r.origin != message.FromTopic { // the original still waits
-		c.dropRaised()
+		q.dropRaised()
 		r = ls.raised[identityOf(m)]
 	}
 	m.Attempts, m.Due = r.attempts, r.due
-	c.tell(m, Kept)
+	q.tell(m, Kept)
 	return false
 }
 
 // hasLessSafeOfItsOwn reports whether less safe messages wait in a store of this channel alone. It would read those before the ones that
 // have been moved, which are older.
-func (c *Channel) hasLessSafeOfItsOwn(want policy.Safety) bool {
-	return slices.ContainsFunc(below(want, c.byRank()), func(s store) bool {
-		n := s.Count()
-		return s.Standing().Beside && n.Waiting+n.Deferred > 0
-	})
+func (q *contents) hasLessSafeOfItsOwn(want policy.Safety) bool {
+	lessSafe := q.backlogs(selection{states: anyState, from: below(want)})
+	return slices.ContainsFunc(lessSafe, func(b backlog) bool { return b.Standing().Beside && b.count(anyState) > 0 })
 }

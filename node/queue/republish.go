@@ -98,11 +98,12 @@ func (b *Broker) Number(batch []message.Message) {
 }
 
 // again prepares messages of the queue to be published on a topic. q.mu is held.
-func (q *waitingQueue) again(topic string, originals []message.Message) Again {
+func (q *contents) again(topic string, originals []message.Message) Again {
 	a := Again{Topic: topic, Messages: make([]message.Message, len(originals))}
 	for i := range originals {
 		m := &originals[i]
-		if a.Messages[i].Body = m.Body; m.Origin == message.FromRelay {
+		a.Messages[i].Body = m.Body
+		if m.Origin == message.FromRelay {
 			a.Messages[i].Body = strings.Clone(m.Body) // the relay uses its memory again
 		}
 		if s := q.storeOf(m.Origin); s != nil && m.Durable() {
@@ -115,7 +116,7 @@ func (q *waitingQueue) again(topic string, originals []message.Message) Again {
 }
 
 // republish publishes messages that the caller has taken from the queue on a topic, or for one channel of it.
-func (q *waitingQueue) republish(topic, channel string, originals []message.Message) error {
+func (q *contents) republish(topic, channel string, originals []message.Message) error {
 	q.mu.Lock()
 	a := q.again(topic, originals)
 	q.mu.Unlock()

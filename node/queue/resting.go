@@ -84,7 +84,7 @@ func (c *Channel) restDelayed() {
 		l := ls.placed[idOf(m)]
 		return l != nil && l.taken == 1 && !ls.isRaised(m) && c.shelf(m.Origin) != nil
 	}
-	ls.resting.add(c.onWallClock(c.deferred.extract(holdsItsKey)))
+	ls.resting.add(c.onWallClock(c.deferred.extract(len(c.deferred.heap), holdsItsKey)))
 	ls.restless = len(c.deferred.heap)
 }
 
@@ -151,15 +151,6 @@ func (c *Channel) checkResting() {
 		c.rewindStores()
 	case len(r.byKey) == 0:
 		c.lanes.resting = nil
-	}
-}
-
-// endResting makes the stores hand out all their messages again, for a withdrawal.
-func (c *Channel) endResting() {
-	c.mu.Lock()
-	defer c.unlockAndDispatch()
-	if c.lanes != nil && c.lanes.resting != nil {
-		c.lanes.resting.outdated = true
 	}
 }
 

@@ -3,7 +3,6 @@ package queue
 import (
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -117,7 +116,7 @@ type Front struct {
 	Messages []message.Message
 
 	// Remove takes the batch out of the queue. Those of its messages that are in keep go to the end of the queue instead.
-	// A Lender keeps none: messages are picked from it by Take, which leaves the others in their places.
+	// A Lender keeps none, so it must be a Picker.
 	Remove func(keep []message.Message) error
 }
 
@@ -126,13 +125,3 @@ const (
 	MoveMessages = 1000
 	MoveBytes    = 512 << 10 // of bodies, except for one that is larger alone
 )
-
-// oldestIn returns the front of the first backlog that has messages.
-func oldestIn[B Backlog](all []B) (Front, error) {
-	for _, b := range all {
-		if f, err := b.Oldest(invariants.Batch(MoveMessages)); err != nil || len(f.Messages) > 0 {
-			return f, err
-		}
-	}
-	return Front{}, nil
-}

@@ -81,7 +81,7 @@ func (t *Topic) stats(only string) api.Topic {
 func (c *Channel) stats() api.Channel {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	stored, local := c.countStored(), c.localConsumers()
+	depth, local := c.count(allWaiting), c.localConsumers()
 	lost := c.counts.lost
 	lost.Overflowed, lost.Emptied = int64(c.trimmed.Load()), int64(c.emptied.Load())
 	var replicated int64
@@ -90,11 +90,11 @@ func (c *Channel) stats() api.Channel {
 	}
 	s := api.Channel{
 		Name:             c.name,
-		Depth:            int64(c.memory.count) + stored.Waiting,
-		BackendDepth:     stored.Waiting,
-		InFlight:         int64(c.inFlight.own()),
-		Deferred:         int64(len(c.deferred.heap)) + stored.Deferred,
-		MessageCount:     int64(c.stored + stored.Received),
+		Depth:            depth,
+		BackendDepth:     depth - int64(c.memory.count),
+		InFlight:         c.count(allInFlight),
+		Deferred:         c.count(allDeferred),
+		MessageCount:     int64(c.received()),
 		ZoneLocalCount:   int64(c.counts.deliveries[zoneLocal]),
 		RegionLocalCount: int64(c.counts.deliveries[regionLocal]),
 		GlobalCount:      int64(c.counts.deliveries[global]),
@@ -115,15 +115,10 @@ func (c *Channel) stats() api.Channel {
 }
 
 // volatile counts the messages that are in memory alone.
-func (c *Channel) volatile() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return max(c.loaded()-c.countStored().Lent, 0)
-}
-
-// loaded counts the channel's own messages that are in memory, in any state. c.mu is held.
-func (c *Channel) loaded() int64 {
-	return int64(c.memory.count+len(c.deferred.heap)+c.inFlight.own()) + c.lanes.count()
+func (q *contents) volatile() int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.countLoaded(selection{states: anyState, from: only(q.disk)})
 }
 
 // replicatedIn counts the unfinished messages of a backlog if other nodes have copies of them.
@@ -135,20 +130,15 @@ func replicatedIn(b Backlog) int64 {
 	return n.Waiting + n.Deferred + n.Lent
 }
 
-// oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if none waits. q.mu is held.
-func (q *waitingQueue) oldestWaiting() int64 {
-	oldest := q.memory.oldest()
+// oldestWaiting returns the earliest publish time among the first messages of all places, or 0 if none waits. q.mu is held.
+func (q *contents) oldestWaiting() int64 {
+	oldest := q.lanes.oldest(q.memory.oldest(), q.options.Clock.Now())
 	for _, s := range q.stores {
 		if s.Count().Waiting > 0 { // and not only deferred ones
 			oldest = earlier(oldest, s.OldestTime())
 		}
 	}
 	return oldest
-}
-
-// oldestWaiting also looks at the messages that wait for their turn. c.mu is held.
-func (c *Channel) oldestWaiting() int64 {
-	return c.lanes.oldest(c.waitingQueue.oldestWaiting(), c.options.Clock.Now())
 }
 
 // oldestWaiting returns the same for the messages that the channels do not have yet.
@@ -240,12 +230,11 @@ func (t *Topic) statsHash() uint64 {
 func (c *Channel) statsHash(m uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	stored := c.countStored()
 	for _, n := range [...]uint64{
-		stored.Received, uint64(stored.Deferred),
+		c.received(), uint64(c.count(allDeferred)),
 		uint64(c.start.UnixNano()), // distinguishes it from a deleted one of the same name
-		c.stored, c.counts.requeues, c.counts.timeouts, uint64(c.counts.lost.Expired), c.trimmed.Load(), c.emptied.Load(), c.moved.Load(),
-		uint64(c.held), uint64(c.depth()), uint64(c.inFlight.count), uint64(len(c.deferred.heap)), c.counts.relayed, uint64(len(c.consumers)),
+		c.counts.requeues, c.counts.timeouts, uint64(c.counts.lost.Expired), c.trimmed.Load(), c.emptied.Load(), c.moved.Load(),
+		uint64(c.held), uint64(c.depth()), uint64(c.inFlight.count), c.counts.relayed, uint64(len(c.consumers)),
 		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())),
 		uint64(c.lanes.count()),
 		uint64(c.oldestWaiting()), // a journal may find it later

@@ -51,7 +51,7 @@ func (b *Broker) Save() error {
 
 func (q *topicQueue) save() error {
 	q.mu.Lock()
-	return q.unlockAndSave(q.memory.extract(onlyInMemory), q.memory.pushFront)
+	return q.unlockAndSave(q.take(everything), q.memory.pushFront)
 }
 
 func (c *Channel) save() error {
@@ -59,7 +59,8 @@ func (c *Channel) save() error {
 	copyErr := c.flightCopies.write(c.openCopies, c.volatileInFlight) // first, because the disk queue's next sync forgets those that came from it
 
 	c.mu.Lock()
-	waiting, deferred := c.memory.extract(onlyInMemory), c.onWallClock(c.deferred.extract(onlyInMemory))
+	waiting := c.take(selection{states: isWaiting, wants: onlyInMemory})
+	deferred := c.take(selection{states: isDeferred, wants: onlyInMemory})
 	if seeded.Sometimes(seeded.SkipFlush, 1) {
 		waiting = nil
 	}
@@ -72,20 +73,15 @@ func (c *Channel) save() error {
 func onlyInMemory(m *message.Message) bool { return !m.StoredElsewhere() }
 
 // volatileInFlight returns the messages in flight that no journal and no other node has.
-func (c *Channel) volatileInFlight() (all []message.Message) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i := range c.inFlight.slots {
-		if f := &c.inFlight.slots[i]; f.consumer != nil && onlyInMemory(&f.message) {
-			all = append(all, f.message)
-		}
-	}
-	return all
+func (q *contents) volatileInFlight() (all []message.Message) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.list(selection{states: isInFlight, wants: onlyInMemory})
 }
 
 // unlockAndSave writes messages that the caller has taken out of memory. It calls keep, under q.mu, with those that the disk refuses.
-func (q *waitingQueue) unlockAndSave(batch []message.Message, keep func([]message.Message)) error {
-	q.saving = len(batch)
+func (q *contents) unlockAndSave(batch []message.Message, keep func([]message.Message)) error {
+	q.saving = int32(len(batch))
 	q.unlockAndWake()
 	n, err := q.disk.Save(batch)
 	q.mu.Lock()

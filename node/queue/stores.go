@@ -50,7 +50,7 @@ func (c *Channel) RemoveStore(s Store) {
 	if (isReplicated(s) || c.hasHome()) && c.options.Claims != nil {
 		c.disown(s)
 	}
-	c.tellAll(c.takeEverywhere(c.copiesOf(s)), Returned)
+	c.tellAll(c.take(selection{states: anyState, from: only(s)}), Returned)
 	c.sendAnswers()
 	if i := c.indexOf(s); i >= 0 {
 		c.stored += s.Count().Received
@@ -63,15 +63,14 @@ func (c *Channel) Recall(s Store) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	c.deeds().Report(invariants.Recalled, "")
-	c.tellAll(c.takeWaiting(c.copiesOf(s)), Returned)
+	c.tellAll(c.take(selection{states: notInFlight, from: only(s)}), Returned)
 }
 
 // Forget drops copies that a halted store is going to deliver again.
 func (c *Channel) Forget(s Store, ids map[message.ID]bool) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
-	isCopy := c.copiesOf(s)
-	for _, m := range c.takeEverywhere(func(m *message.Message) bool { return isCopy(m) && ids[m.ID] }) {
+	for _, m := range c.take(selection{states: anyState, from: only(s), wants: func(m *message.Message) bool { return ids[m.ID] }}) {
 		if c.lanes != nil {
 			c.lanes.note(&m, Finished)
 		}
@@ -133,13 +132,13 @@ func (c *Channel) pushLoaded(batch []message.Message) {
 	c.memory.push(batch, nil)
 }
 
-// want asks the store whose turn it is for n messages, and the others for none. c.mu is held.
-func (c *Channel) want(n int) {
+// want asks the store whose turn it is for n messages, and the others for none. q.mu is held.
+func (q *contents) want(n int) {
 	next := message.FromDisk
-	if n > 0 && len(c.stores) > 1 {
-		next = c.nextStore()
+	if n > 0 && len(q.stores) > 1 {
+		next = q.nextStore()
 	}
-	for _, s := range c.stores {
+	for _, s := range q.stores {
 		if s.origin == next && !s.inheriting {
 			s.Want(n)
 		} else {
@@ -156,14 +155,14 @@ const (
 
 // nextStore returns the store of the lowest rank that has messages. One that has just delivered only messages that came back lets the
 // others go first, so that a message which keeps failing does not block them.
-func (c *Channel) nextStore() message.Origin {
+func (q *contents) nextStore() message.Origin {
 	next, lowest := message.FromDisk, math.MaxInt
-	for _, s := range c.stores {
-		if s.Available() == 0 || c.lanes == nil && s.inheriting { // with keys the others must not overtake it
+	for _, s := range q.stores {
+		if s.Available() == 0 || q.lanes == nil && s.inheriting { // with keys the others must not overtake it
 			continue
 		}
-		rank := c.rankOf(s)
-		if s.origin == c.yielding && c.lanes == nil { // lanes keep it from blocking others
+		rank := q.rankOf(s)
+		if s.origin == q.yielding && q.lanes == nil { // lanes keep it from blocking others
 			rank = yieldingRank
 		}
 		if rank < lowest {
@@ -173,9 +172,9 @@ func (c *Channel) nextStore() message.Origin {
 	return next
 }
 
-// inDoubt returns the origins of the messages that another node may be delivering by now. c.mu is held.
-func (c *Channel) inDoubt() (all []message.Origin) {
-	for _, s := range c.stores {
+// inDoubt returns the origins of the messages that another node may be delivering by now. q.mu is held.
+func (q *contents) inDoubt() (all []message.Origin) {
+	for _, s := range q.stores {
 		if s.InDoubt() {
 			all = append(all, s.origin)
 		}
@@ -183,40 +182,19 @@ func (c *Channel) inDoubt() (all []message.Origin) {
 	return all
 }
 
-// copiesOf returns a test for the messages in memory that came from a store. c.mu is held.
-func (c *Channel) copiesOf(s Store) func(*message.Message) bool {
-	i := c.indexOf(s)
-	return func(m *message.Message) bool { return i >= 0 && m.Origin == c.stores[i].origin }
-}
-
-// takeWaiting removes the wanted messages that wait in memory or behind their keys, or are deferred, and returns them. c.mu is held.
-func (c *Channel) takeWaiting(wants func(*message.Message) bool) []message.Message {
-	return slices.Concat(c.memory.extract(wants), c.onWallClock(c.deferred.extract(wants)), c.lanes.extract(wants))
-}
-
-// takeEverywhere is like takeWaiting, and also takes messages away from the consumers that have them.
-func (c *Channel) takeEverywhere(wants func(*message.Message) bool) []message.Message {
-	taken := c.takeWaiting(wants)
-	for n := range c.inFlight.slots {
-		if f := &c.inFlight.slots[n]; f.consumer != nil && wants(&f.message) {
-			taken = append(taken, f.message)
-			delete(c.diedAfter, f.id)
-			c.inFlight.remove(uint32(n))
-		}
-	}
-	for _, s := range c.consumers {
-		s.roomChanged()
-	}
-	return taken
+// copiesOf returns a test for the messages in memory that came from a store. q.mu is held.
+func (q *contents) copiesOf(s Store) func(*message.Message) bool {
+	i := q.indexOf(s)
+	return func(m *message.Message) bool { return i >= 0 && m.Origin == q.stores[i].origin }
 }
 
 // The remaining functions need q.mu, except for byRank.
 
-func (q *waitingQueue) indexOf(s Store) int {
+func (q *contents) indexOf(s Store) int {
 	return slices.IndexFunc(q.stores, func(other store) bool { return other.Store == s })
 }
 
-func (q *waitingQueue) storeOf(origin message.Origin) Store {
+func (q *contents) storeOf(origin message.Origin) Store {
 	for _, s := range q.stores {
 		if s.origin == origin {
 			return s.Store
@@ -227,7 +205,7 @@ func (q *waitingQueue) storeOf(origin message.Origin) Store {
 
 // rankOf returns the rank of a store at this moment. So a letter that is sent back goes to the end of a durable channel, as it does in
 // memory, and a backlog that is made safer stays at the front. With keys the order must not depend on clocks.
-func (q *waitingQueue) rankOf(s store) int {
+func (q *contents) rankOf(s store) int {
 	standing := s.Standing()
 	if !standing.Beside || q.lanes != nil {
 		return standing.Rank
@@ -244,7 +222,7 @@ func (q *waitingQueue) rankOf(s store) int {
 }
 
 // available returns how many messages the stores could deliver. Some may turn out to be deferred.
-func (q *waitingQueue) available() (n int64) {
+func (q *contents) available() (n int64) {
 	if len(q.stores) <= 1 { // the way of a message in memory stays free of indirect calls
 		return q.disk.Available()
 	}
@@ -254,18 +232,17 @@ func (q *waitingQueue) available() (n int64) {
 	return n
 }
 
-// countStored adds up the messages outside memory: those of the stores, and those that wait behind their keys.
-func (q *waitingQueue) countStored() (sum Counts) {
-	sum.Waiting = q.lanes.count() + int64(q.saving)
+// received counts the messages that ever came to the channel, without those that came back.
+func (q *contents) received() uint64 {
+	n := q.stored
 	for _, s := range q.stores {
-		n := s.Count()
-		sum = Counts{sum.Waiting + n.Waiting, sum.Deferred + n.Deferred, sum.Lent + n.Lent, sum.Received + n.Received}
+		n += s.Count().Received
 	}
-	return sum
+	return n
 }
 
 // tell notes an answer for the store of a durable message. It is sent when the queue is unlocked, together with the others.
-func (q *waitingQueue) tell(m *message.Message, outcome Outcome) {
+func (q *contents) tell(m *message.Message, outcome Outcome) {
 	if !m.Durable() {
 		return
 	}
@@ -278,14 +255,14 @@ func (q *waitingQueue) tell(m *message.Message, outcome Outcome) {
 	}
 }
 
-func (q *waitingQueue) tellAll(batch []message.Message, outcome Outcome) {
+func (q *contents) tellAll(batch []message.Message, outcome Outcome) {
 	for i := range batch {
 		q.tell(&batch[i], outcome)
 	}
 }
 
 // giveBack gives the durable messages of a batch to their stores, and returns the others.
-func (q *waitingQueue) giveBack(batch []message.Message, outcome Outcome) (others []message.Message) {
+func (q *contents) giveBack(batch []message.Message, outcome Outcome) (others []message.Message) {
 	q.tellAll(batch, outcome)
 	return slices.DeleteFunc(batch, func(m message.Message) bool { return m.Durable() })
 }
@@ -294,7 +271,7 @@ func (q *waitingQueue) giveBack(batch []message.Message, outcome Outcome) (other
 const maxKeptAnswers = 8192
 
 // sendAnswers sends what tell has noted. Answers for a store that has gone are dropped: another node delivers those messages.
-func (q *waitingQueue) sendAnswers() {
+func (q *contents) sendAnswers() {
 	for rest := q.answers; len(rest) > 0; {
 		n := 1
 		for n < len(rest) && rest[n].origin == rest[0].origin {
@@ -311,7 +288,7 @@ func (q *waitingQueue) sendAnswers() {
 }
 
 // byRank returns the stores in the order in which they are read, for work that must not hold q.mu.
-func (q *waitingQueue) byRank() []store {
+func (q *contents) byRank() []store {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return slices.SortedStableFunc(slices.Values(q.stores), func(a, b store) int { return cmp.Compare(q.rankOf(a), q.rankOf(b)) })

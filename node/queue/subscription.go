@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -489,6 +490,20 @@ func (s *Subscription) setAttention(a attention) {
 
 // roomChanged keeps the consumer in line exactly while it is asleep and has room.
 func (s *Subscription) roomChanged() { s.setAttention(s.attention) }
+
+// lose notes that a message in flight was taken away without an answer.
+func (s *Subscription) lose(id message.ID) {
+	delete(s.channel.diedAfter, id)
+	s.roomChanged()
+}
+
+// name returns the consumer's, if it has one.
+func (s *Subscription) name() string {
+	if named, ok := s.consumer.(fmt.Stringer); ok {
+		return named.String()
+	}
+	return ""
+}
 
 // callNext returns the consumer to wake, or nil if enough are called for the waiting messages.
 func (c *Channel) callNext(waiting int) *Subscription {

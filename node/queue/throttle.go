@@ -126,7 +126,7 @@ func (c *Channel) throttledAllowance() int {
 }
 
 // hasWaiting is false for a channel whose stores have only deferred messages. c.mu is held.
-func (c *Channel) hasWaiting() bool { return c.memory.count > 0 || c.countStored().Waiting > 0 }
+func (c *Channel) hasWaiting() bool { return c.memory.count > 0 || c.count(allWaiting) > 0 }
 
 // deliverable reports whether messages of the channel's own wait, and its limits allow one more. c.mu is held.
 func (c *Channel) deliverable() bool {

@@ -78,6 +78,7 @@ func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, c
 	}
 	t.free = sync.NewCond(&t.mu)
 	t.queue.init(name, o, h)
+	t.queue.streams = func() []Stream { return t.route.Load().streams }
 	t.route.Store(&route{})
 	t.durable = o.Journals.Topic(t)
 	return t
@@ -460,13 +461,7 @@ func (t *Topic) Empty() error {
 	}
 	t.queue.moving.Lock()
 	defer t.queue.moving.Unlock()
-	failed := t.queue.empty()
-	for _, s := range t.route.Load().streams {
-		waiting := s.Count().Waiting
-		failed = errors.Join(failed, s.Empty())
-		t.queue.emptied.Add(uint64(waiting))
-	}
-	return failed
+	return t.queue.empty()
 }
 
 // EmptyQueue empties a channel, or the topic queue if channel is empty.
@@ -528,7 +523,7 @@ func (t *Topic) stopIf(should func() bool) bool {
 // close writes the messages of the topic and its channels to disk. It follows stop.
 func (t *Topic) close() error {
 	t.queue.finishCopy()
-	return t.end((*Channel).close, func() error { return t.queue.close(nil) })
+	return t.end((*Channel).close, t.queue.close)
 }
 
 // remove drops everything, with the files. It follows stop.

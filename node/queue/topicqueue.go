@@ -22,7 +22,8 @@ const (
 // topicQueue keeps a topic's messages while its channels cannot take them. Afterwards they are copied to the channels, in
 // order, by a goroutine and by the publishers.
 type topicQueue struct {
-	waitingQueue
+	contents
+	streams func() []Stream
 	failing atomic.Bool // a channel refused a batch, which is tried again later
 
 	// Messages in transit to the channels, in the order in which isEmpty must check them.
@@ -31,20 +32,21 @@ type topicQueue struct {
 
 	copying sleep.Mutex       // held while copying, also while waiting for a channel's disk; above mu
 	batch   []message.Message // taken from the queue and not in all channels yet; written with copying and mu held
-	missing []*Channel        // the channels that still need it
+	missing []*Channel        // the channels that still need the batch
 	reached bool              // some channel has it
 }
 
 func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
 	q.options, q.unlockAndWake = o, q.unlockCounted
-	q.topic = topic
+	q.ofTopic = q
+	q.topic, q.start = topic, time.Now()
 	if !names.Ephemeral(topic) {
 		q.openDisk(QueueName(topic, ""), h, nil)
 	}
 }
 
 func (q *topicQueue) unlockCounted() {
-	q.inMemory.Store(int64(q.memory.count + len(q.batch) + q.saving))
+	q.inMemory.Store(int64(q.memory.count + len(q.batch) + int(q.saving)))
 	q.mu.Unlock()
 }
 
@@ -193,5 +195,5 @@ func (q *topicQueue) empty() error {
 	q.mu.Lock()
 	q.batch, q.missing = nil, nil
 	q.mu.Unlock()
-	return q.waitingQueue.empty()
+	return q.contents.empty()
 }

@@ -77,25 +77,8 @@ func (b *Broker) InFlight() (n int) {
 	return n
 }
 
-// transfer sends each batch that next returns, and then removes it.
-func transfer(send func([]message.Message) error, next func() (Front, error)) (sent int, err error) {
-	for {
-		f, err := next()
-		if err == nil && len(f.Messages) > 0 {
-			err = send(f.Messages)
-		}
-		if err != nil || len(f.Messages) == 0 {
-			return sent, err
-		}
-		sent += len(f.Messages)
-		if err := f.Remove(nil); err != nil {
-			return sent, err
-		}
-	}
-}
-
 // awaitMove returns when messages that are being moved elsewhere have arrived. No other move begins in a suspended queue.
-func (q *waitingQueue) awaitMove() {
+func (q *contents) awaitMove() {
 	q.moving.Lock()
 	q.moving.Unlock() //nolint:staticcheck // an empty critical section is the point
 }
@@ -104,69 +87,39 @@ func (q *waitingQueue) awaitMove() {
 func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err error) {
 	t.queue.awaitMove()
 	t.queue.finishCopy()
-	if sent, err = transfer(send, t.queue.oldest); err != nil {
-		return sent, err
-	}
-	n, err := transfer(send, func() (Front, error) { return oldestIn(t.route.Load().streams) })
-	return sent + n, err
+	return t.queue.transfer(everything, send)
 }
 
-// Transfer sends away the waiting and deferred messages of the channel, and then, if inFlight is set, those in flight. The
-// channel is suspended.
+// Transfer sends away the waiting and deferred messages of the channel and, if inFlight is set, those in flight. Each key keeps its order.
+// The channel is suspended.
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
 	c.awaitMove()
-	defer func() { c.moved.Add(uint64(sent)) }()
-	next := func() (Front, error) {
-		if f, err := c.oldest(); err != nil || len(f.Messages) > 0 {
-			return f, err
-		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		switch {
-		case c.exiting:
-			return Front{}, ErrExiting
-		case len(c.deferred.heap) > 0:
-			return c.lastDeferred(), nil
-		case inFlight:
-			return c.someInFlight(), nil
-		}
-		return Front{}, nil
+	if !inFlight || !c.Keyed() { // consumers may answer meanwhile
+		sent, err = c.transfer(selection{states: notInFlight}, send)
 	}
-	return transfer(send, func() (Front, error) { return c.frontWithBodies(next) })
+	if inFlight && err == nil {
+		var n int
+		n, err = c.transfer(everything, send)
+		sent += n
+	}
+	c.moved.Add(uint64(sent))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil && c.exiting {
+		err = ErrExiting
+	}
+	return sent, err
 }
 
-// lastDeferred returns deferred messages from the end of the heap, which can be cut off. c.mu is held.
-func (c *Channel) lastDeferred() Front {
-	batch := slices.Clone(c.deferred.heap[max(len(c.deferred.heap)-MoveMessages, 0):])
-	slices.Reverse(batch)
-	batch = c.onWallClock(message.Front(batch, MoveMessages, MoveBytes))
-	return Front{batch, func([]message.Message) error {
-		c.mu.Lock()
-		defer c.unlockAndDispatch()
-		c.tellAll(batch, Finished)
-		c.deferred.remove(batch)
-		return nil
-	}}
-}
-
-// someInFlight returns messages in flight that this channel owns. c.mu is held.
-func (c *Channel) someInFlight() Front {
-	var batch []message.Message
-	var ids []message.ID
-	for s := range c.holders {
-		for slot := s.deadlines.first; slot != 0 && len(batch) < MoveMessages; slot = c.inFlight.slots[slot].after {
-			if f := &c.inFlight.slots[slot]; f.message.Origin != message.FromRelay {
-				batch, ids = append(batch, f.message), append(ids, f.id)
-			}
+// transfer claims messages until none is left, because some may come back meanwhile.
+func (q *contents) transfer(sel selection, send func([]message.Message) error) (sent int, err error) {
+	for {
+		n, err := q.claim(sel, send)
+		sent += n
+		if n == 0 || err != nil {
+			return sent, err
 		}
 	}
-	batch = message.Front(batch, MoveMessages, MoveBytes)
-	return Front{batch, func([]message.Message) error {
-		c.mu.Lock()
-		defer c.unlockAndDispatch()
-		c.endFlights(ids[:len(batch)], Finished)
-		return nil
-	}}
 }
 
 // Accept stores messages for this channel alone. They keep their ids, attempts and due times. Like messages that come back, they may

@@ -176,9 +176,6 @@ func (p *planner) add(format string, args ...any) {
 		line = strings.ReplaceAll(line, "relay=false", "")
 	}
 	step, named := stepf("%s", line), map[string]bool{}
-	if strings.Contains(p.keying, "key=") && strings.Contains(p.settings+p.otherSettings, "drop-oldest") {
-		named["defer"] = true // see testdata/drop-oldest-spares-what-is-deferred-behind-its-key.txt
-	}
 	step.Args = slices.DeleteFunc(step.Args, func(arg string) bool {
 		name, _, _ := strings.Cut(arg, "=")
 		again := named[name]

@@ -83,6 +83,14 @@ func (c *cursor) Oldest(n int) (queue.Front, error) {
 	return queue.Front{Messages: batch, Remove: func([]message.Message) error { drop(); return nil }}, err
 }
 
+func (c *cursor) Pick(wants func(*message.Message) bool) func(int) (queue.Front, error) {
+	next := c.Cursor.Pick(wants)
+	return func(n int) (queue.Front, error) {
+		batch, remove, err := next(n, queue.MoveBytes)
+		return queue.Front{Messages: batch, Remove: func([]message.Message) error { return remove() }}, err
+	}
+}
+
 func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) error {
 	for scan := c.ScanTried(); ; {
 		tried, err := scan()
@@ -105,5 +113,7 @@ func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) erro
 // A channel asks for these at run time.
 var (
 	_ queue.Shelf     = (*cursor)(nil)
+	_ queue.Picker    = (*cursor)(nil)
+	_ queue.Picker    = (*stream)(nil)
 	_ queue.Inherited = (*cursor)(nil)
 )

@@ -86,7 +86,7 @@ func TestOperatorsActionsReachDeferredMessagesWithoutBodies(t *testing.T) {
 			b.Suspend(true)
 			var sent []string
 			_, err := c.Transfer(func(batch []message.Message) error { sent = append(sent, bodiesOf(batch)...); return nil }, true)
-			if want := []string{"b1", "a1", "a2"}; err != nil || !slices.Equal(sent, want) {
+			if want := []string{"a1", "b1", "a2"}; err != nil || !slices.Equal(sent, want) {
 				t.Errorf("got %q (%v), want %q", sent, err, want)
 			}
 			b.Suspend(false)

@@ -84,7 +84,9 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
 	skipped, staying := c.channel.SkipUnseen(c, func(m *message.Message) bool { // the journal takes them for delivered
 		return p.End || p.ID != 0 && m.ID < p.ID || p.ID == 0 && m.Timestamp < p.Time
 	}, preview)
-	moved.Again, moved.Skipped = max(moved.Again-staying, 0), moved.Skipped+skipped
+	passed, ahead := c.SkipUnseen(to, preview)
+	moved.Again = max(moved.Again-staying-ahead, 0)
+	moved.Skipped += skipped + passed
 	if preview {
 		return moved, nil
 	}

@@ -105,6 +105,25 @@ func (s *stream) Oldest(n int) (queue.Front, error) {
 	}}, err
 }
 
+func (s *stream) Pick(wants func(*message.Message) bool) func(int) (queue.Front, error) {
+	if !s.canPick() {
+		return nil
+	}
+	next := s.stored.Pick(wants)
+	return func(n int) (queue.Front, error) {
+		batch, remove, err := next(n, queue.MoveBytes)
+		return queue.Front{Messages: batch, Remove: func([]message.Message) error {
+			s.topic.js.moves.Add(1)
+			return remove()
+		}}, err
+	}
+}
+
+func (s *stream) canPick() bool {
+	mesh := s.topic.js.Mesh
+	return !s.journal.replicated() || mesh == nil || mesh.ReadsJournal2()
+}
+
 // The ranks of a channel's cursors, around that of its disk queue, which is 0. In each group the journal that takes new messages comes
 // last: the others only shrink, and could wait forever behind it.
 const (

@@ -38,7 +38,7 @@ func TestMemoryQueueRespectsItsLimits(t *testing.T) {
 		"all of an empty batch, which is no one": {size: 1, batch: nil, want: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			q := waitingQueue{options: &Options{MemQueueSize: c.size, MemQueueBytes: c.bytes}}
+			q := contents{options: &Options{MemQueueSize: c.size, MemQueueBytes: c.bytes}}
 			q.memory.push(bodies(1, c.held...), nil)
 			if got := len(c.batch) - len(q.put(bodies(9, c.batch...), nil, false)); got != c.want {
 				t.Errorf("%d fit, want %d", got, c.want)

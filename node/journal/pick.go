@@ -1,0 +1,214 @@
+package journal
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Any message can be taken out of a backlog, and no other is written again or changes its turn. A topic notes the number as dropped. A
+// cursor moves past the message, and lists the ones before it as unfinished, in a few bytes each.
+
+// Picking returns the next chosen messages, up to n and maxBytes of bodies, and a function that removes them. At the end it returns none.
+type Picking func(n, maxBytes int) (batch []message.Message, remove func() error, err error)
+
+// Pick chooses among the messages that wait in the topic now. The topic is not open. Releases up to 0.3 ignore the removal, so no replica
+// may run one.
+func (t *Topic) Pick(wants func(*message.Message) bool) Picking {
+	h, _ := t.view()
+	waiting := lineup{header: h, next: h.released + 1, end: h.last + 1}
+	p := picker{topic: t, lineup: &waiting, wants: wants}
+	return func(n, maxBytes int) ([]message.Message, func() error, error) {
+		batch, numbers, err := p.next(n, maxBytes)
+		return batch, func() error { return t.dropNumbers(numbers) }, err
+	}
+}
+
+// dropNumbers drops waiting messages, whose numbers are sorted, and waits for the disk.
+func (t *Topic) dropNumbers(numbers []uint64) error {
+	var spans []span
+	for _, number := range numbers {
+		spans = appendSpan(spans, span{number, number})
+	}
+	unlock := t.lockToPropose()
+	t.dropSpans(spans)
+	unlock()
+	return t.Flush()
+}
+
+// dropSpans needs the locks of lockToPropose.
+func (t *Topic) dropSpans(spans []span) {
+	through := t.released
+	for ; len(spans) > 0 && t.count(through+1, spans[0].from) == 0; spans = spans[1:] {
+		through = max(through, spans[0].to)
+	}
+	t.changeHeader(kindDropWaiting, appendSpans(appendUints(nil, through), spans))
+}
+
+// Pick chooses among the messages that the cursor has now. The caller ensures that nothing is delivered meanwhile. Topic.Move can finish
+// the latest batch.
+func (c *Cursor) Pick(wants func(*message.Message) bool) Picking {
+	p := picker{topic: c.topic, lineup: c.lineup(), wants: wants}
+	return func(n, maxBytes int) ([]message.Message, func() error, error) {
+		batch, numbers, err := p.next(n, maxBytes)
+		if len(batch) == 0 || c.halted.Load() {
+			return nil, nil, err
+		}
+		if err := c.passOver(slices.Max(numbers) + 1); err != nil {
+			return nil, nil, err
+		}
+		c.topic.mu.Lock()
+		defer c.topic.mu.Unlock()
+		c.picked = make(map[message.ID]uint64, len(batch))
+		for i := range batch {
+			c.picked[batch[i].ID] = numbers[i]
+		}
+		return batch, func() error {
+			c.dropPicked(numbers)
+			return nil
+		}, nil
+	}
+}
+
+func (c *Cursor) dropPicked(numbers []uint64) {
+	gone := make([]change, len(numbers))
+	for i, number := range numbers {
+		gone[i] = change{pending{number: number}, true}
+	}
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	c.picked = nil
+	c.dropReturned(lastOfEach(gone))
+}
+
+// dropReturned finishes messages that the channel does not have. They are sorted by number. Topic.mu is held.
+func (c *Cursor) dropReturned(gone []change) {
+	for _, one := range gone {
+		c.note(one)
+	}
+	c.front = slices.DeleteFunc(c.front, func(p pending) bool { return changesAny(gone, p.number, p.number) })
+	c.ripe.update(gone)
+	c.parked.update(gone)
+	c.aside.update(gone)
+	c.requeued.remove(gone)
+}
+
+// changesAny reports whether sorted changes have a number in a range, both ends included.
+func changesAny(changes []change, from, to uint64) bool {
+	i, _ := slices.BinarySearchFunc(changes, from, func(c change, number uint64) int { return byNumber(c.pending, number) })
+	return i < len(changes) && changes[i].number <= to
+}
+
+// passStep is how many messages a cursor passes under one lock and in one write.
+const passStep = 1 << 16
+
+// passOver moves the cursor forward to a number. The messages before it keep their turns.
+func (c *Cursor) passOver(to uint64) error {
+	for c.passSome(to) {
+		if err := c.Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Cursor) passSome(to uint64) (more bool) {
+	t := c.topic
+	defer t.lockToPropose()()
+	if c.next >= to || c.ended {
+		return false
+	}
+	end := min(to, c.next+passStep)
+	deferred := c.keepDeferred(end)
+	var passed []pending
+	for from, to := range t.undropped(c.next, end) {
+		passed = append(passed, consecutive(from, to)...)
+	}
+	passed = slices.DeleteFunc(passed, func(p pending) bool {
+		_, found := slices.BinarySearchFunc(deferred, p.number, byNumber)
+		return found
+	})
+	for _, p := range passed {
+		c.note(change{pending: p})
+	}
+	if c.ordered {
+		c.ripe.add(passed)
+	} else {
+		c.requeued.insertUnread(passed)
+	}
+	c.next = end
+	c.proposeChanges()
+	return end < to
+}
+
+// SkipUnseen finishes the messages before a number that the cursor has passed, and that are due and were never delivered. It returns how many
+// there are, and how many later ones were never delivered. With preview it only counts them.
+func (c *Cursor) SkipUnseen(before uint64, preview bool) (skipped, staying int64) {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	returned, now := c.returned(), c.topic.clock().Now()
+	var gone []change
+	for p := range returned.all() {
+		switch {
+		case p.attempts > 0:
+		case p.number >= before:
+			staying++
+		case p.due <= now:
+			gone = append(gone, change{p, true})
+		}
+	}
+	if !preview {
+		c.dropReturned(gone)
+	}
+	return int64(len(gone)), staying
+}
+
+// picker reads the messages of a lineup, and returns the wanted ones.
+type picker struct {
+	topic  *Topic
+	lineup *lineup
+	wants  func(*message.Message) bool
+
+	list  []pending         // that it has yet to look at
+	read  []message.Message // that it has read last
+	first uint64            // their number
+}
+
+func (p *picker) next(n, maxBytes int) (batch []message.Message, numbers []uint64, err error) {
+	for ; len(batch) < n; p.list = p.list[1:] {
+		if len(p.list) == 0 {
+			p.list = p.lineup.take()
+		}
+		if len(p.list) == 0 {
+			break
+		}
+		m, found, err := p.message(p.list[0])
+		if err != nil {
+			return nil, nil, err
+		}
+		if !found || !p.wants(&m) {
+			continue
+		}
+		maxBytes -= len(m.Body)
+		if maxBytes < 0 && len(batch) > 0 {
+			break
+		}
+		m.Body = strings.Clone(m.Body) // which would keep alive all that was read with it
+		batch = append(batch, m)
+		numbers = append(numbers, p.list[0].number)
+	}
+	return batch, numbers, nil
+}
+
+func (p *picker) message(one pending) (m message.Message, found bool, err error) {
+	if one.number-p.first >= uint64(len(p.read)) {
+		p.first, p.read, err = p.topic.read(one.number)
+	}
+	if one.number-p.first >= uint64(len(p.read)) {
+		return m, false, err
+	}
+	m = p.read[one.number-p.first]
+	one.applyTo(&m)
+	return m, true, nil
+}

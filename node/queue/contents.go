@@ -1,0 +1,363 @@
+package queue
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// contents holds the messages of a channel, or those of a topic that cannot go to channels yet. Only it knows their places and the order of
+// those: in flight, waiting in memory, deferred, parked behind a key, and then the backlogs by rank. The messages of a key are in that order.
+// A message in one of the first four places is loaded.
+//
+// Whatever counts, reads or removes messages names them by a selection:
+//
+//	all places   loaded ones only
+//	count        countLoaded        how many there are
+//	each         list               copies
+//	claim        take               removes them; claim first stores them elsewhere
+//
+// Publishing, delivering and answering go to their places directly, because they do so for every message.
+type contents struct {
+	options       *Options
+	topic, name   string // of the channel; the topic queue has no name
+	unlockAndWake func() // unlocks mu after messages were added or removed, and wakes their readers
+
+	channel *Channel    // nil in a topic
+	ofTopic *topicQueue // nil in a channel
+	start   time.Time   // zero of the monotonic clock
+
+	trimmed atomic.Uint64 // messages that were dropped because the queue was full
+	emptied atomic.Uint64 // messages that a user dropped
+
+	moving sleep.Mutex // held while messages are moved elsewhere, skipped or all dropped; above mu, and above topicQueue.copying
+
+	mu       sync.Mutex // guards what follows, and all else of the owner
+	inFlight inFlight
+	memory   memoryQueue
+	deferred deferred
+	lanes    *lanes     // nil unless it is a channel whose policy names a key
+	disk     *diskQueue // nil for an ephemeral queue
+	stores   []store    // the disk queue first
+
+	// Messages between two places, which nothing may remove.
+	writes sync.WaitGroup // on their way to disk; rises under mu
+	saving int32          // that a stop is moving to disk; they count, or a drain would take the queue for empty
+
+	claiming   int16          // calls of claimLoaded, during which no loaded message goes to disk
+	lastOrigin message.Origin // of the store that was added last
+	yielding   message.Origin // of the store that lets the others go first once; FromTopic is none
+	clockDiff  int64          // wall clock minus monotonic clock, as last seen
+	answers    []Answer       // for the stores, not sent yet
+	stored     uint64         // messages that were ever put here, without those that came back
+}
+
+func (q *contents) isOfTopic() bool { return q.ofTopic != nil }
+
+// underWay returns the messages of a topic that are not in all channels yet. Nothing may remove them. q.mu is held.
+func (q *contents) underWay() []message.Message {
+	if !q.isOfTopic() {
+		return nil
+	}
+	return q.ofTopic.batch
+}
+
+// states is a set of the states of a message. In a topic all messages are waiting, due or not.
+type states uint8
+
+const (
+	isWaiting states = 1 << iota
+	isDeferred
+	isInFlight
+
+	notInFlight = isWaiting | isDeferred
+	anyState    = notInFlight | isInFlight
+)
+
+// covers reports whether a message that is not in flight, and is due by the wall clock, is in one of the states.
+func (s states) covers(m *message.Message, wall int64) bool {
+	if m.Due > wall {
+		return s&isDeferred != 0
+	}
+	return s&isWaiting != 0
+}
+
+// sum adds up those of two counts whose states are in the set.
+func (s states) sum(waiting, deferred int64) (n int64) {
+	if s&isWaiting != 0 {
+		n += waiting
+	}
+	if s&isDeferred != 0 {
+		n += deferred
+	}
+	return n
+}
+
+// filter is a test for messages. Nil passes all.
+type filter func(*message.Message) bool
+
+func (f filter) passes(m *message.Message) bool { return f == nil || f(m) }
+
+func (f filter) and(other filter) filter {
+	if f == nil {
+		return other
+	}
+	return func(m *message.Message) bool { return f(m) && other(m) }
+}
+
+func everyMessage(*message.Message) bool { return true }
+
+// selection names some messages of a queue. All but states may be zero.
+type selection struct {
+	states states
+	from   func(Backlog) bool // a loaded message belongs to its journal or, without one, to the disk queue
+	wants  filter             // gets some durable messages without their bodies
+	spares filter             // leaves out loaded messages; unlike wants, it makes no backlog be searched
+
+	// delivery chooses among the messages in flight. Without it the relayed ones are left to the nodes that own them.
+	delivery func(*flight) bool
+
+	limit      int  // of messages; for each, it is that of one place
+	readBytes  int  // after which each reads no more from disk
+	oneBatch   bool // claim ends after its first
+	rotatesAll bool // claim keeps the order of a backlog that is no Picker, however long that is
+}
+
+var (
+	everything  = selection{states: anyState}
+	allWaiting  = selection{states: isWaiting}
+	allDeferred = selection{states: isDeferred}
+	allInFlight = selection{states: isInFlight}
+)
+
+func (sel selection) most() int { return cmp.Or(sel.limit, math.MaxInt) }
+
+func (sel selection) reads(b Backlog) bool {
+	return sel.states&notInFlight != 0 && (sel.from == nil || sel.from(b))
+}
+
+// only returns a selection.from for one store.
+func only(s Store) func(Backlog) bool { return func(b Backlog) bool { return b == s } }
+
+// forPlaces folds from and spares into wants. q.mu is held.
+func (q *contents) forPlaces(sel selection) selection {
+	if sel.from != nil {
+		volatile := sel.from(q.disk)
+		var origins []message.Origin
+		for _, s := range q.stores {
+			if sel.from(s.Store) {
+				origins = append(origins, s.origin)
+			}
+		}
+		sel.wants = sel.wants.and(func(m *message.Message) bool {
+			return volatile && onlyInMemory(m) || slices.Contains(origins, m.Origin)
+		})
+	}
+	if spares := sel.spares; spares != nil {
+		sel.wants = sel.wants.and(func(m *message.Message) bool { return !spares(m) })
+	}
+	return sel
+}
+
+// inBacklogs returns the test for the selected messages of a backlog, where deferred ones are among the others.
+func (q *contents) inBacklogs(sel selection) filter {
+	if q.isOfTopic() || sel.states&notInFlight == notInFlight {
+		return sel.wants
+	}
+	wall := q.options.Clock.Now()
+	return sel.wants.and(func(m *message.Message) bool { return sel.states.covers(m, wall) })
+}
+
+// backlog is a store, or a stream of a topic.
+type backlog struct {
+	Backlog
+	origin message.Origin
+}
+
+// backlogs returns those that a selection reads, in order. q.mu is not held.
+func (q *contents) backlogs(sel selection) (all []backlog) {
+	for _, s := range q.byRank() {
+		all = append(all, backlog{s.Store, s.origin})
+	}
+	if q.isOfTopic() {
+		for _, s := range q.ofTopic.streams() {
+			all = append(all, backlog{Backlog: s})
+		}
+	}
+	return slices.DeleteFunc(all, func(b backlog) bool { return !sel.reads(b.Backlog) })
+}
+
+func (b backlog) count(s states) int64 {
+	n := b.Count()
+	return s.sum(n.Waiting, n.Deferred)
+}
+
+// count counts the selected messages of a channel. It reads no disk, so the selection must have no wants. q.mu is held.
+func (q *contents) count(sel selection) int64 {
+	n := q.countLoaded(sel)
+	for _, s := range q.stores {
+		if sel.reads(s.Store) {
+			n += backlog{Backlog: s.Store}.count(sel.states)
+		}
+	}
+	if q.saving > 0 && sel.reads(q.disk) {
+		n += sel.states.sum(int64(q.saving), 0)
+	}
+	return n
+}
+
+// countLoaded is count without the backlogs. It looks at no message for states alone, or for from with any state. q.mu is held.
+func (q *contents) countLoaded(sel selection) (n int64) {
+	if sel.wants != nil || sel.spares != nil || sel.from != nil && (sel.states != anyState || !sel.from(q.disk)) {
+		return int64(len(q.list(sel)))
+	}
+	for _, p := range q.places() {
+		n += p.count(sel.states)
+	}
+	for _, s := range q.stores {
+		if sel.from != nil && !sel.from(s.Store) {
+			n -= s.Count().Lent
+		}
+	}
+	return max(n, 0) // a store counts a batch as lent while that is on its way
+}
+
+// list returns copies of the selected messages that are loaded. Some may lack their bodies. q.mu is held.
+func (q *contents) list(sel selection) []message.Message { return q.collect(sel, place.list) }
+
+// take is like list, and removes the messages. The caller answers their sources.
+func (q *contents) take(sel selection) []message.Message { return q.collect(sel, place.take) }
+
+func (q *contents) collect(sel selection, from func(place, selection, int) []message.Message) (all []message.Message) {
+	sel = q.forPlaces(sel)
+	for _, p := range q.places() {
+		if left := sel.most() - len(all); left > 0 {
+			all = append(all, from(p, sel, left)...)
+		}
+	}
+	return all
+}
+
+// each returns a scanner for the selected messages that are there now, with their bodies. It holds q.mu while it copies the loaded ones.
+func (q *contents) each(sel selection) Scanner {
+	budget := readBudget(cmp.Or(sel.readBytes, math.MaxInt))
+	var parts []Scanner
+	q.mu.Lock()
+	loaded := q.forPlaces(sel)
+	underWay, _ := split(q.underWay(), loaded.wants.passes)
+	parts = append(parts, scanWithBodies(nil, underWay, &budget))
+	for _, p := range q.places() {
+		parts = append(parts, scanWithBodies(q.stores, p.list(loaded, sel.most()), &budget))
+	}
+	q.mu.Unlock()
+
+	for _, b := range q.backlogs(sel) {
+		if b.count(sel.states) > 0 {
+			parts = append(parts, scanWanted(b.scan(sel), q.inBacklogs(sel), sel.most(), &budget))
+		}
+	}
+	return scanInTurn(parts)
+}
+
+func (b backlog) scan(sel selection) Scanner {
+	if s, isStore := b.Backlog.(Store); isStore && sel.states == isDeferred && sel.wants == nil && sel.limit > 0 {
+		return s.ScanDeferred(sel.limit)
+	}
+	return b.Scan()
+}
+
+// empty drops all messages. The backlogs come first, because they deliver until they are empty.
+func (q *contents) empty() (failed error) {
+	for _, b := range q.backlogs(everything) {
+		before := b.count(anyState)
+		failed = errors.Join(failed, b.Empty())
+		q.emptied.Add(uint64(max(before-b.count(anyState), 0)))
+	}
+	q.mu.Lock()
+	q.emptied.Add(uint64(q.countLoaded(everything)))
+	var volatile memoryQueue
+	if len(q.stores) <= 1 { // no journal needs an answer, so a long queue can be freed without the lock
+		volatile = q.memory.takeAll()
+	}
+	q.tellAll(q.take(everything), Finished)
+	q.unlockAndWake()
+	volatile.drop(math.MaxInt)
+	return failed
+}
+
+// halt returns when no message is on its way to or from a store. The owner must have stopped calling put.
+func (q *contents) halt() {
+	q.writes.Wait()
+	for _, s := range q.byRank() {
+		s.Halt()
+	}
+}
+
+// close returns the loaded messages to their journals or writes them to disk, the waiting ones first. It follows halt.
+func (q *contents) close() error {
+	q.mu.Lock()
+	waiting := q.take(allWaiting)
+	rest := q.giveBack(append(waiting, q.take(everything)...), Returned)
+	q.sendAnswers()
+	q.mu.Unlock()
+	if q.disk == nil {
+		return nil
+	}
+	return q.disk.Close(rest)
+}
+
+// remove drops the loaded messages and the disk queue, with its files. It follows halt.
+func (q *contents) remove() (err error) {
+	if q.disk != nil {
+		err = q.disk.Remove()
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.memory.drop(math.MaxInt) // which copies nothing
+	q.take(everything)
+	return err
+}
+
+// clock reads both clocks once for a batch: the wall clock, for times that clients and the disk see, and the monotonic clock since the
+// channel's start, for durations. So setting the wall clock neither shortens nor extends a timeout or a delay. q.mu is held.
+func (q *contents) clock() (wall, now int64) {
+	t := time.Now()
+	wall, now = q.options.Clock.At(t), int64(t.Sub(q.start))
+	if set := wall - now - q.clockDiff; set > grain || set < -grain {
+		q.clockDiff += set
+		if seeded.Sometimes(seeded.DeferByWall, 1) {
+			q.deferred.shift(-set)
+		}
+	}
+	return wall, now
+}
+
+// onWallClock changes the due times of deferred messages to the wall clock, and returns the batch. q.mu is held.
+func (q *contents) onWallClock(batch []message.Message) []message.Message {
+	q.clock()
+	for i := range batch {
+		batch[i].Due += q.clockDiff
+	}
+	return batch
+}
+
+// deeds names the queue in reports of what it does to messages.
+func (q *contents) deeds() *invariants.Queue {
+	return &invariants.Queue{DataPath: q.options.DataPath, Topic: q.topic, Channel: q.name}
+}
+
+// reportAll tells a simulation what the queue does with some messages.
+func (q *contents) reportAll(deed invariants.Deed, batch []message.Message) {
+	for i := range batch {
+		q.deeds().Report(deed, batch[i].Body)
+	}
+}

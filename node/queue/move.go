@@ -1,0 +1,225 @@
+package queue
+
+import (
+	"cmp"
+	"math"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// claim passes the selected messages to send, in order and with their bodies, and returns how many it has taken. A batch stays in its place
+// until send has returned nil. So an error changes nothing, and a crash may leave a message in two places, but never in none.
+//
+// Unless only messages in flight are selected, the caller has stopped deliveries. q.mu is not held.
+func (q *contents) claim(sel selection, send func([]message.Message) error) (int, error) {
+	m := move{selection: sel, send: send}
+	backlogs := q.backlogs(sel)
+	for _, b := range backlogs {
+		b.awaitDelivery()
+	}
+	err := q.claimLoaded(&m)
+	for _, b := range backlogs {
+		if err == nil && m.nextBatch() > 0 && b.count(sel.states) > 0 {
+			err = m.drain(b, q.inBacklogs(sel))
+		}
+	}
+	return m.done, err
+}
+
+func sendNowhere([]message.Message) error { return nil }
+
+// move is the state of a running claim.
+type move struct {
+	selection
+	send func([]message.Message) error
+	done int
+}
+
+// nextBatch returns the largest size of the next batch, which is 0 at the end.
+func (m *move) nextBatch() int {
+	if m.oneBatch && m.done > 0 {
+		return 0
+	}
+	return min(m.most()-m.done, invariants.Batch(MoveMessages))
+}
+
+func (m *move) commit(batch []message.Message) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	if err := m.send(batch); err != nil {
+		return err
+	}
+	m.done += len(batch)
+	return nil
+}
+
+// awaitDelivery returns when a batch that is on its way to memory has arrived. It leaves errors to the reads that follow.
+func (b backlog) awaitDelivery() {
+	switch s := b.Backlog.(type) {
+	case Lender:
+		_, _ = s.Take(0)
+	case Store:
+		_, _ = s.Oldest(1)
+	}
+}
+
+// claimLoaded takes no more messages than are loaded at first, so that publishers cannot keep it going.
+func (q *contents) claimLoaded(m *move) error {
+	q.mu.Lock()
+	q.claiming++
+	left := int(q.countLoaded(selection{states: m.states})) + int(q.inFlight.foreign)
+	q.mu.Unlock()
+	defer func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.claiming--
+	}()
+	for left > 0 && m.nextBatch() > 0 {
+		next := m.selection
+		next.limit = min(left, m.nextBatch())
+		q.mu.Lock()
+		batch, stores := message.Front(q.list(next), next.limit, MoveBytes), q.stores
+		q.mu.Unlock()
+		if len(batch) == 0 {
+			break
+		}
+		whole, err := withBodies(stores, batch) // without the damaged ones, which their journals have reported
+		if err == nil {
+			err = m.commit(whole)
+		}
+		if err != nil {
+			return err
+		}
+		q.finishListed(batch, m.states)
+		left -= len(batch)
+	}
+	return nil
+}
+
+func (q *contents) finishListed(batch []message.Message, were states) {
+	q.mu.Lock()
+	defer q.unlockAndWake()
+	for _, m := range q.takeListed(batch, were) {
+		if q.isOfTopic() || !q.channel.answerSource(&m, Finished, 0) {
+			q.tell(&m, Finished)
+		}
+	}
+}
+
+// takeListed takes messages that list has returned for some states, also if they have gone to another place since. q.mu is held.
+func (q *contents) takeListed(batch []message.Message, were states) (taken []message.Message) {
+	missing := make(map[fingerprint]int, len(batch))
+	ids := idSet(message.IDs(batch)) // spares hashing the bodies of all others
+	for i := range batch {
+		missing[fingerprintOf(&batch[i])]++
+	}
+	sel := selection{delivery: func(*flight) bool { return true }, wants: func(m *message.Message) bool {
+		if !ids[m.ID] || missing[fingerprintOf(m)] == 0 {
+			return false
+		}
+		missing[fingerprintOf(m)]--
+		return true
+	}}
+	for _, in := range [...]states{were, anyState} {
+		if len(taken) < len(batch) {
+			sel.states, sel.limit = in, len(batch)-len(taken)
+			taken = append(taken, q.take(sel)...)
+		}
+	}
+	return taken
+}
+
+// Picker is a Backlog from which any message can be removed, without moving the others.
+type Picker interface {
+	// Pick returns a function that is like Oldest, for the wanted messages among those that are there now. It returns nil if the backlog
+	// cannot do that at present.
+	Pick(wants func(*message.Message) bool) func(n int) (Front, error)
+}
+
+// pick is Picker.Pick for any backlog.
+func (b backlog) pick(wants filter) func(n int) (Front, error) {
+	if wants == nil {
+		return b.Oldest
+	}
+	if p, picks := b.Backlog.(Picker); picks {
+		return p.Pick(wants)
+	}
+	return nil
+}
+
+// drain takes the wanted messages of a backlog.
+func (m *move) drain(b backlog, wants filter) error {
+	next := b.pick(wants)
+	if next == nil {
+		return m.rotate(b, wants)
+	}
+	for m.nextBatch() > 0 {
+		f, err := next(m.nextBatch())
+		if err != nil || len(f.Messages) == 0 {
+			return err
+		}
+		if b.origin >= message.FromJournal { // so that a move within one journal is one write
+			for i := range f.Messages {
+				f.Messages[i].Origin = b.origin
+			}
+		}
+		if err := m.commit(f.Messages); err != nil {
+			return err
+		}
+		if err := f.Remove(nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxRotated is the largest backlog that is written again to keep its order. As many messages stay in memory by default.
+const maxRotated = 10_000
+
+// rotate is drain for a backlog of which only the front can be removed, such as a disk queue. The other messages there go to the end. The
+// rest follows them, which restores the order, unless the backlog is too long.
+func (m *move) rotate(b backlog, wants filter) error {
+	var refused error
+	all := b.count(anyState)
+	left, err := countWanted(b.Scan(), wants, m.most()-m.done)
+	for unseen, rotating := all, false; err == nil && unseen > 0 && (left > 0 || rotating); {
+		n := min(unseen, int64(invariants.Batch(MoveMessages)))
+		if unseen == all { // so that taking the first few moves no others
+			n = min(n, int64(left))
+		}
+		var f Front
+		f, err = b.Oldest(int(n))
+		if err != nil || len(f.Messages) == 0 {
+			break
+		}
+		wanted, rest := split(f.Messages, wants)
+		if refused == nil {
+			refused = m.commit(wanted)
+		}
+		if refused != nil && !rotating {
+			break
+		}
+		if refused != nil { // the order has to be restored all the same
+			rest = f.Messages
+		}
+		err = f.Remove(rest)
+		left -= len(wanted)
+		unseen -= int64(len(f.Messages))
+		rotating = rotating || len(rest) > 0 && (all <= maxRotated || m.rotatesAll)
+	}
+	return cmp.Or(refused, err)
+}
+
+// countWanted counts the wanted messages of a scan, up to a limit.
+func countWanted(all Scanner, wants filter, limit int) (n int, err error) {
+	budget := readBudget(math.MaxInt)
+	for next := scanWanted(all, wants, limit, &budget); ; {
+		batch, err := next()
+		if len(batch) == 0 {
+			return n, err
+		}
+		n += len(batch)
+	}
+}

@@ -1,0 +1,99 @@
+package queue
+
+import (
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/spool"
+)
+
+// Waiting messages are in memory first, and then in the stores. While a store has messages, later ones go to the disk queue, and they leave a
+// store only when memory is empty.
+//
+// Appending has two steps, so that no goroutine waits for the disk with a lock held: put under the lock returns the messages that
+// do not fit into memory, and overflow writes those afterwards.
+
+// openDisk gives the queue its disk queue, which calls deliver with the messages that are wanted.
+func (q *contents) openDisk(name string, h *spool.Health, deliver func([]message.Message)) {
+	q.disk = &diskQueue{spool.Open(name, q.options.spool(h), deliver), !q.isOfTopic()}
+	q.stores = []store{{Store: q.disk, origin: message.FromDisk}}
+}
+
+// bypassesMemory reports whether new messages go straight to disk, because the node stops.
+func (q *contents) bypassesMemory() bool { return q.disk != nil && q.options.stopping.Load() }
+
+// put appends the messages of a publisher that fit into memory and returns the others, for overflow. If whole is set, the batch is not
+// split: if the disk refuses it, no part of it is here. The batch may be stored in shared blocks as well. mu is held.
+func (q *contents) put(batch []message.Message, shared *block, whole bool) (rest []message.Message) {
+	n := 0
+	if q.available() == 0 && !q.bypassesMemory() {
+		n = int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
+		if limit := q.options.MemQueueBytes; limit > 0 {
+			size := q.memory.bytes
+			for i := range n {
+				if size += int64(len(batch[i].Body)); size > limit {
+					n = i
+					break
+				}
+			}
+		}
+	}
+	if n < len(batch) && q.disk != nil {
+		q.writes.Add(1)
+		if whole {
+			n = 0
+		}
+	}
+	q.memory.push(batch[:n], shared)
+	q.stored += uint64(n)
+	return batch[n:]
+}
+
+// overflow writes the messages that put returned to disk. After an error some of them may be stored.
+func (q *contents) overflow(rest []message.Message) error {
+	err := q.disk.Put(rest)
+	q.mu.Lock()
+	q.writes.Done()
+	if err == nil {
+		q.stored += uint64(len(rest))
+	}
+	q.unlockAndWake() // consumers may have emptied memory meanwhile
+	return err
+}
+
+// unlockWith appends messages that were here before, and unlocks. It loses none: if the disk refuses them, or the queue is ephemeral,
+// they stay in memory beyond its limits.
+func (q *contents) unlockWith(back []message.Message) {
+	if len(back) > 0 && seeded.Sometimes(seeded.RequeueToFront, 1) {
+		q.memory.pushFront(back)
+		back = nil
+	}
+	rest := back
+	// A message with a key keeps its place, a claim has to find it again, and a stop saves it only once.
+	if q.disk == nil || q.lanes != nil || q.claiming > 0 || q.options.stopping.Load() {
+		q.memory.push(back, nil)
+		rest = nil
+	} else if len(back) > 0 {
+		rest = q.put(back, nil, false)
+		q.stored -= uint64(len(back) - len(rest))
+	}
+	if len(rest) > 0 {
+		rest = q.giveBack(rest, Requeued)
+		if len(rest) == 0 {
+			q.writes.Done()
+		}
+	}
+	q.unlockAndWake()
+	if len(rest) == 0 {
+		return
+	}
+	err := q.disk.Put(rest)
+	q.mu.Lock()
+	q.writes.Done()
+	if err != nil {
+		q.memory.push(rest, nil)
+	}
+	q.unlockAndWake()
+}
+
+// depth returns the number of messages in memory and in the stores, where some may be deferred. mu is held.
+func (q *contents) depth() int64 { return int64(q.memory.count) + q.lanes.count() + q.available() }

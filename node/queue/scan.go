@@ -1,0 +1,59 @@
+package queue
+
+import "github.com/nsqmesh/nsqmesh/node/message"
+
+// readBudget is how many more bytes the scanners that share it may read from disk. Each ends once that is spent.
+type readBudget int
+
+func (b *readBudget) spend(batch []message.Message) {
+	*b -= readBudget(message.HeaderSize*len(batch) + bodyBytes(batch))
+}
+
+// scanWanted returns a scanner for up to n wanted messages of another.
+func scanWanted(next Scanner, wants filter, n int, budget *readBudget) Scanner {
+	return func() ([]message.Message, error) {
+		for n > 0 && *budget > 0 {
+			batch, err := next()
+			if err != nil || len(batch) == 0 {
+				return nil, err
+			}
+			budget.spend(batch)
+			if wants != nil {
+				batch, _ = split(batch, wants)
+			}
+			batch = batch[:min(n, len(batch))]
+			n -= len(batch)
+			if len(batch) > 0 {
+				return batch, nil
+			}
+		}
+		return nil, nil
+	}
+}
+
+// scanInTurn returns a scanner that reads others one after the other. If one fails it goes on with the next, and reports that at the end.
+func scanInTurn(parts []Scanner) Scanner {
+	var failed error
+	return func() ([]message.Message, error) {
+		for ; len(parts) > 0; parts = parts[1:] {
+			batch, err := parts[0]()
+			if err != nil {
+				failed = err
+			} else if len(batch) > 0 {
+				return batch, nil
+			}
+		}
+		return nil, failed
+	}
+}
+
+// readable yields the messages of a scanner until it ends or fails. It is for callers that leave the error to the delivery which meets it too.
+func (next Scanner) readable(yield func(*message.Message) bool) {
+	for batch, _ := next(); len(batch) > 0; batch, _ = next() {
+		for i := range batch {
+			if !yield(&batch[i]) {
+				return
+			}
+		}
+	}
+}

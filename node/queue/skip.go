@@ -1,0 +1,56 @@
+package queue
+
+import (
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A replay moves a channel's cursors. This file does the same for the messages that are not behind them.
+
+// SkipVolatile drops the waiting messages that no journal has, because they were published before the topic was durable. It returns how
+// many there are. With preview it only counts them.
+func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
+	n = c.disk.Count().Waiting
+	if n > 0 && !preview {
+		err = c.skipDiskQueue()
+	}
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	n += c.skip(selection{states: isWaiting, from: only(c.disk)}, preview)
+	if !preview {
+		c.emptied.Add(uint64(n))
+	}
+	return n, err
+}
+
+// SkipUnseen drops the older ones among a store's messages that the channel has read ahead, and that no consumer has seen. It returns how
+// many there are, and how many stay. With preview it only counts them.
+func (c *Channel) SkipUnseen(s Store, older func(*message.Message) bool, preview bool) (skipped, staying int64) {
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	wasSeen := func(m *message.Message) bool { return m.Attempts > 0 }
+	newer := func(m *message.Message) bool { return !older(m) }
+	staying = c.countLoaded(selection{states: notInFlight, from: only(s), wants: newer, spares: wasSeen})
+	return c.skip(selection{states: isWaiting, from: only(s), wants: older, spares: wasSeen}, preview), staying
+}
+
+// skip drops loaded messages, or only counts them. q.mu is held.
+func (q *contents) skip(sel selection, preview bool) int64 {
+	if preview {
+		return q.countLoaded(sel)
+	}
+	skipped := q.take(sel)
+	q.tellAll(skipped, Finished)
+	return int64(len(skipped))
+}
+
+// skipDiskQueue empties the disk queue, after it has read the deferred messages from there.
+func (q *contents) skipDiskQueue() error {
+	for q.disk.Deferred() > 0 {
+		_, took, err := q.dropFrom(store{Store: q.disk, origin: message.FromDisk}, maxDropped, invariants.Skipped)
+		if err != nil || !took {
+			return err
+		}
+	}
+	return q.disk.Empty()
+}
