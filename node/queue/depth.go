@@ -11,6 +11,34 @@ import (
 // max-depth limits the waiting messages that this node has accepted. Those of a journal that it only delivers, after a takeover, were within
 // the limit of another node, so they neither count nor are dropped.
 
+// Mixed is a Backlog to which this node may add messages while it is Foreign.
+type Mixed interface {
+	// Added counts those of them that wait.
+	Added() int64
+
+	// DropAdded drops up to n of the oldest of them, and returns how many. It may wait for the disk.
+	DropAdded(n int64) int64
+}
+
+// accepted returns the number of messages in a backlog that count for max-depth.
+func accepted(b Backlog) int64 {
+	if !b.Standing().Foreign {
+		return b.Count().Waiting
+	}
+	if m, mixed := b.(Mixed); mixed {
+		return m.Added()
+	}
+	return 0
+}
+
+// dropAdded is Mixed.DropAdded for any foreign backlog.
+func dropAdded(b Backlog, n int64) int64 {
+	if m, mixed := b.(Mixed); mixed && n > 0 {
+		return m.DropAdded(n)
+	}
+	return 0
+}
+
 // checkDepth refuses n messages if they do not fit everywhere. Publishers at the same moment do not count each other's messages.
 func (t *Topic) checkDepth(r *route, n int64) error {
 	limit, full := r.policy.MaxDepth, ""
@@ -27,9 +55,7 @@ func (t *Topic) checkDepth(r *route, n int64) error {
 
 func (r *route) waitingInOwnStreams() (n int64) {
 	for _, s := range r.streams {
-		if !s.Standing().Foreign {
-			n += s.Count().Waiting
-		}
+		n += accepted(s)
 	}
 	return n
 }
@@ -44,13 +70,16 @@ func (t *Topic) trim(r *route) {
 		return
 	}
 	for _, s := range r.streams {
-		if !s.Standing().Foreign {
+		var dropped int64
+		if s.Standing().Foreign {
+			dropped = dropAdded(s, r.waitingInOwnStreams()-r.policy.MaxDepth)
+		} else {
 			others := r.waitingInOwnStreams() - s.Count().Waiting
-			dropped := s.Trim(max(r.policy.MaxDepth-others, 0))
-			if dropped > 0 {
-				t.queue.trimmed.Add(uint64(dropped))
-				t.queue.deeds().ReportUnread(invariants.Trimmed, dropped)
-			}
+			dropped = s.Trim(max(r.policy.MaxDepth-others, 0))
+		}
+		if dropped > 0 {
+			t.queue.trimmed.Add(uint64(dropped))
+			t.queue.deeds().ReportUnread(invariants.Trimmed, dropped)
 		}
 	}
 }
@@ -75,9 +104,8 @@ func (q *contents) excess(limit int64) int64 {
 	for _, s := range q.stores {
 		if s.Standing().Foreign {
 			foreign = append(foreign, s.origin)
-		} else {
-			n += s.Count().Waiting
 		}
+		n += accepted(s.Store)
 	}
 	if n > 0 && foreign != nil {
 		isForeign := func(m *message.Message) bool { return slices.Contains(foreign, m.Origin) }
@@ -115,12 +143,18 @@ func (q *contents) trim(limit int64) {
 // dropStored is dropFrom for the first store whose messages count.
 func (q *contents) dropStored(n int64) (dropped int64, took bool) {
 	for _, s := range q.byRank() {
-		if waiting := s.Count().Waiting; waiting > 0 && !s.Standing().Foreign {
+		switch waiting := accepted(s.Store); {
+		case waiting == 0:
+		case s.Standing().Foreign:
+			dropped = dropAdded(s.Store, n)
+			q.deeds().ReportUnread(invariants.Trimmed, dropped)
+			return dropped, dropped > 0
+		default:
 			dropped, took, _ = q.dropFrom(s, min(n, waiting), invariants.Trimmed) // a delivery meets the same error, and logs it
-			break
+			return dropped, took
 		}
 	}
-	return dropped, took
+	return 0, false
 }
 
 // dropFrom takes up to n of the oldest messages from a store and drops them, except for a channel's deferred ones. It reports whether it

@@ -103,7 +103,7 @@ type Counts struct {
 // Standing says how a queue treats the messages of a Backlog. It changes with the policy.
 type Standing struct {
 	Safety  policy.Safety
-	Foreign bool // another node accepted them within its own max-depth, so they do not count for this node's
+	Foreign bool // another node accepted them within its own max-depth, so they do not count for this node's; but see Mixed
 	Rank    int  // a channel reads the lowest first; its disk queue has 0
 	Beside  bool // its messages came past the topic, so they let those of the topic go first that were published before them
 }

@@ -169,9 +169,6 @@ func (p *planner) add(format string, args ...any) {
 	}
 	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky", "slow", "names"),
 		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
-	if strings.Contains(line, "replicas=") && p.keying == "" { // not mended: a node that publishes into a journal which it took over trims that
-		line = strings.ReplaceAll(line, "drop-oldest", "refuse")
-	}
 	if p.keying != "" { // a node refuses the two together
 		line = strings.ReplaceAll(line, "relay=false", "")
 	}

@@ -115,5 +115,7 @@ var (
 	_ queue.Shelf     = (*cursor)(nil)
 	_ queue.Picker    = (*cursor)(nil)
 	_ queue.Picker    = (*stream)(nil)
+	_ queue.Mixed     = (*cursor)(nil)
+	_ queue.Mixed     = (*stream)(nil)
 	_ queue.Inherited = (*cursor)(nil)
 )

@@ -84,9 +84,10 @@ type openJournal struct {
 	*journal.Journal
 	name   string
 	safety policy.Safety
-	own    bool              // this node owns it
-	users  map[string]*Topic // that may have a stream or a cursor in it
-	hidden sync.Map          // has the names of the topics whose Part is hidden
+	own    bool                      // this node owns it
+	found  map[*journal.Topic]uint64 // otherwise, where its streams ended at the takeover
+	users  map[string]*Topic         // that may have a stream or a cursor in it
+	hidden sync.Map                  // has the names of the topics whose Part is hidden
 }
 
 func (j *openJournal) replicated() bool { return j.safety > policy.Safety(policy.Synced) }
@@ -175,6 +176,9 @@ func (js *Journals) change(change func(*journalSet)) {
 
 func (js *Journals) add(name string, j *journal.Journal, safety policy.Safety, own bool) *openJournal {
 	added := &openJournal{Journal: j, name: name, safety: safety, own: own, users: map[string]*Topic{}}
+	if !own {
+		added.found = endsIn(j)
+	}
 	for _, topic := range j.Noted() {
 		if markIn(j, topic) != Shown {
 			added.hidden.Store(topic, true)

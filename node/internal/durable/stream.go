@@ -142,5 +142,6 @@ func (s *stream) Standing() queue.Standing {
 	if s.journal == now.growing {
 		rank++
 	}
-	return queue.Standing{Safety: s.journal.safety, Foreign: s.journal.replicated() && s.journal != now.growing, Rank: rank, Beside: s.kind == own}
+	foreign := s.journal.replicated() && (s.journal != now.growing || s.firstAdded() > 0)
+	return queue.Standing{Safety: s.journal.safety, Foreign: foreign, Rank: rank, Beside: s.kind == own}
 }

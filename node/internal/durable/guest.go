@@ -1,0 +1,57 @@
+package durable
+
+import "github.com/nsqmesh/nsqmesh/node/journal"
+
+// A node that leads no journal of its own publishes into one that it has taken over. This file implements queue.Mixed, so that max-depth
+// tells its messages from those that it found there.
+
+// endsIn returns the number of the next message of each stream in a journal.
+func endsIn(j *journal.Journal) map[*journal.Topic]uint64 {
+	ends := map[*journal.Topic]uint64{}
+	for _, t := range j.Topics() {
+		ends[t] = t.End()
+	}
+	return ends
+}
+
+// firstAdded returns the number at which this node's messages begin, if it publishes behind those of another node, and otherwise 0. A home
+// is one queue, whoever leads it.
+func (s *stream) firstAdded() uint64 {
+	now := s.topic.now.Load()
+	if s.journal != now.growing || now.policy.Homed() {
+		return 0
+	}
+	return s.journal.found[s.stored]
+}
+
+func (s *stream) Added() int64 {
+	first := s.firstAdded()
+	if first == 0 {
+		return 0
+	}
+	return s.stored.WaitingFrom(first)
+}
+
+func (s *stream) DropAdded(n int64) int64 {
+	first := s.firstAdded()
+	if first == 0 || s.stored.WaitingFrom(first) < s.stored.Waiting() && !s.canPick() {
+		return 0
+	}
+	return s.stored.DropFrom(first, n)
+}
+
+func (c *cursor) Added() int64 {
+	first := c.stream.firstAdded()
+	if first == 0 {
+		return 0
+	}
+	return c.WaitingFrom(first)
+}
+
+func (c *cursor) DropAdded(n int64) int64 {
+	first := c.stream.firstAdded()
+	if first == 0 {
+		return 0
+	}
+	return c.DropFrom(first, n)
+}

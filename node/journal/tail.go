@@ -1,0 +1,87 @@
+package journal
+
+import "slices"
+
+// A node that publishes into a journal which it has taken over limits only its own messages: those after the End that it found.
+
+// End returns the number that the next message gets.
+func (t *Topic) End() uint64 {
+	h, _ := t.view()
+	return h.last + 1
+}
+
+// WaitingFrom is Waiting for the messages from a number on.
+func (t *Topic) WaitingFrom(first uint64) int64 {
+	h, _ := t.view()
+	return h.countFrom(max(first, h.released+1))
+}
+
+// DropFrom drops up to n of the oldest of those, and returns how many. If earlier ones wait, it needs the same of the replicas as Pick.
+func (t *Topic) DropFrom(first uint64, n int64) int64 {
+	defer t.lockToPropose()()
+	first = max(first, t.released+1)
+	n = min(n, t.countFrom(first))
+	if n <= 0 {
+		return 0
+	}
+	t.dropSpans([]span{{first, t.after(first, uint64(n)) - 1}})
+	return n
+}
+
+// WaitingFrom counts the cursor's messages from a number on that are due. The cursor is not ordered.
+func (c *Cursor) WaitingFrom(first uint64) int64 {
+	t := c.topic
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	end := t.released + 1
+	if c.ended || first >= end {
+		return 0
+	}
+	unread := max(first, c.next)
+	return int64(len(c.dueFrom(first))) + t.count(unread, end) - t.shelf.countDeferred(t.clock(), &t.header, unread, end)
+}
+
+// dueFrom returns those of them that the cursor has passed. Topic.mu is held.
+func (c *Cursor) dueFrom(first uint64) []pending {
+	all := slices.AppendSeq(slices.Clone(c.front), c.ripe.between(first, noNumber))
+	for _, t := range c.requeued.turns {
+		if t.many == nil || t.many.last >= first {
+			all = t.appendTo(all)
+		}
+	}
+	now := c.topic.clock().Now()
+	return slices.DeleteFunc(all, func(p pending) bool { return p.number < first || p.due > now })
+}
+
+// DropFrom drops up to n of the oldest messages that WaitingFrom counts, and returns how many.
+func (c *Cursor) DropFrom(first uint64, n int64) int64 {
+	c.delivering.Lock()
+	defer c.delivering.Unlock()
+	if c.halted.Load() || c.WaitingFrom(first) == 0 {
+		return 0
+	}
+	if err := c.passOver(first); err != nil { // the next publish meets the same error
+		return 0
+	}
+	t := c.topic
+	defer t.lockToPropose()()
+	if c.ended {
+		return 0
+	}
+	var gone []change
+	for _, p := range c.dueFrom(first) {
+		gone = append(gone, change{p, true})
+	}
+	dropped := min(n, int64(len(gone)))
+	if dropped > 0 {
+		c.dropReturned(lastOfEach(gone)[:dropped])
+	}
+	for dropped < n && c.next <= t.released {
+		end := min(t.after(c.next, uint64(n-dropped)), t.released+1)
+		deferred := c.keepDeferred(end)
+		dropped += t.count(c.next, end) - int64(len(deferred))
+		c.next = end
+	}
+	c.proposeChanges()
+	return dropped
+}
