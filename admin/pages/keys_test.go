@@ -13,10 +13,10 @@ func TestKeysAreTextAndOnlyForThoseWhoMayConsume(t *testing.T) {
 		"GET /stats": api.Stats{Health: "OK", Topics: []api.Topic{{Name: "orders", Duplicates: 12, WithoutID: 3, Channels: []api.Channel{
 			{Name: "billing", Depth: 40, InFlight: 1, Keys: &api.Keys{Keys: 1, Behind: 40, WithoutKey: 2}},
 		}}}},
-		"GET /channel/keys": api.LongestKeys{Keys: []api.Key{{Key: "<b>secret</b>", Waiting: 40, InFlight: 1, Attempts: 4}}},
+		"GET /channel/keys": api.LongestKeys{Keys: []api.Key{{Key: "<b>secret</b>", Waiting: 40, InFlight: 1, Attempts: 4, ID: "00000000000000a1"}}},
 	})
 	text, page := read(t, site(t, node, admin.AdminRole), "/topics/orders/billing")
-	for _, want := range []string{"&lt;b&gt;secret", "1 in flight, 4 attempts so far", "2 messages had no key"} {
+	for _, want := range []string{"&lt;b&gt;secret", "1 in flight, 4 attempts so far 00000000000000a1", "Only the key", "2 messages had no key"} {
 		if !strings.Contains(text, want) || strings.Contains(page, "<b>secret") {
 			t.Errorf("the page lacks %q, or has the key as markup: %s", want, text)
 		}

@@ -183,13 +183,22 @@ func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) 
 	return f
 }
 
-// messageActions are the actions on messages of one queue, each with the state that they must be in.
+// messageActions are the actions on messages of one queue, each with the states that chosen ones may be in. "All" means the first state.
 var messageActions = []struct {
-	kind         admin.Kind
-	state, label string
+	kind   admin.Kind
+	states []string
+	label  string
 }{
-	{admin.SendBack, api.Waiting, "Send back"}, {admin.MoveWaiting, api.Waiting, "Move"}, {admin.DropWaiting, api.Waiting, "Delete"},
-	{admin.Requeue, api.InFlight, "Requeue in flight"}, {admin.Move, api.InFlight, "Move in flight"},
+	{admin.SendBack, []string{api.Waiting, api.Deferred}, "Send back"},
+	{admin.MoveWaiting, []string{api.Waiting, api.Deferred}, "Move"},
+	{admin.DropWaiting, []string{api.Waiting, api.Deferred, api.InFlight}, "Delete"},
+	{admin.Requeue, []string{api.InFlight}, "Requeue in flight"},
+	{admin.Move, []string{api.InFlight}, "Move in flight"},
+}
+
+// isIn reports whether a channel, or the topic queue, has the message in one of some states.
+func (m *foundMessage) isIn(channel string, states ...string) bool {
+	return slices.ContainsFunc(m.Places, func(w api.Location) bool { return w.Channel == channel && slices.Contains(states, w.State) })
 }
 
 // addQueueActions offers actions on the messages that the queue of the page holds itself. Actions on all of them are not offered beside a
@@ -197,19 +206,20 @@ var messageActions = []struct {
 func (p *Pages) addQueueActions(v *visit, body *messages) {
 	searches := body.Text+body.ID+body.From+body.Until != ""
 	for _, a := range messageActions {
-		offered := false
+		offered, forAll := false, false
 		for i := range body.Found {
 			m := &body.Found[i]
-			here := slices.ContainsFunc(m.Places, func(w api.Location) bool { return w.Channel == body.Channel && w.State == a.state })
+			here := m.isIn(body.Channel, a.states...)
 			if here && m.Topic == body.Topic && (a.kind != admin.SendBack || m.Letter != nil) && v.MayOn(a.kind, body.Topic, body.Channel) {
 				m.Selectable, offered = true, true
+				forAll = forAll || m.isIn(body.Channel, a.states[0])
 			}
 		}
 		if !offered {
 			continue
 		}
 		body.Actions = append(body.Actions, link{Label: a.label, Path: p.actionLink(a.kind)})
-		if verb, rest, _ := strings.Cut(a.label, " in "); !searches && a.kind != admin.DropWaiting { // deleting all is the Empty action
+		if verb, rest, _ := strings.Cut(a.label, " in "); forAll && !searches && a.kind != admin.DropWaiting { // deleting all is the Empty action
 			body.Bar = append(body.Bar, link{Label: strings.TrimSuffix(verb+" all in "+rest, " in "),
 				Path: p.actionLink(a.kind, "topic", body.Topic, "channel", body.Channel, "node", v.param("node"))})
 		}

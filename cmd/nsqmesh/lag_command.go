@@ -172,10 +172,10 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 }
 
 func printKeys(rows []lagRow, std cli.Stdio, p cli.Paint) {
-	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "LONGEST KEYS", " WAITING", "HELD BY"}}
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "LONGEST KEYS", " WAITING", "HELD BY", "MESSAGE"}}
 	for _, r := range rows {
 		for _, k := range r.LongestKeys {
-			table.Add(r.Topic, r.Channel, k.Name(), k.Waiting, k.Holder())
+			table.Add(r.Topic, r.Channel, k.Name(), k.Waiting, k.Holder(), k.ID)
 		}
 	}
 	if slices.ContainsFunc(rows, func(r lagRow) bool { return len(r.LongestKeys) > 0 }) {

@@ -40,12 +40,15 @@ usage: nsqmesh channel create TOPIC CHANNEL...     it gets messages from now on
        nsqmesh channel pause TOPIC CHANNEL...      stop delivering messages
        nsqmesh channel unpause TOPIC CHANNEL...    resume delivering
        nsqmesh channel empty TOPIC CHANNEL...      drop all of its messages
+       nsqmesh channel drop TOPIC CHANNEL ID...    drop these, also if deferred
+       nsqmesh channel move TOPIC CHANNEL TO ID...  move these to the topic TO
 
     nsqmesh channel create orders billing
 
     nsqmesh channel pause orders billing
 
-nsqmesh channels TOPIC lists them.
+nsqmesh channels TOPIC lists them. nsqmesh find and nsqmesh lag show the ids
+of messages.
 `
 
 // Topic returns the command that changes topics.
@@ -77,8 +80,11 @@ type change struct {
 var doneWords = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
 
 func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
-	if words[0] == "info" {
+	switch words[0] {
+	case "info":
 		return showTopic(ctx, mesh, words[1], std)
+	case "drop", "move":
+		return takeMessages(ctx, mesh, words, std)
 	}
 	var all []change
 	if t.kind == "topic" {

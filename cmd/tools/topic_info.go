@@ -168,10 +168,10 @@ func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 }
 
 func (t topicInfo) keyTable() *cli.Table {
-	table := &cli.Table{Head: []string{"LONGEST KEYS", "CHANNEL", " WAITING", "HELD BY"}}
+	table := &cli.Table{Head: []string{"LONGEST KEYS", "CHANNEL", " WAITING", "HELD BY", "MESSAGE"}}
 	for _, c := range t.ChannelRows {
 		for _, k := range t.LongestKeys[c.Name] {
-			table.Add(k.Name(), c.Name, k.Waiting, k.Holder())
+			table.Add(k.Name(), c.Name, k.Waiting, k.Holder(), k.ID)
 		}
 	}
 	return table

@@ -21,4 +21,5 @@ type Key struct {
 	InFlight  int    `json:"in_flight"`
 	DelayedMs int64  `json:"delayed_ms,omitempty"` // until a deferred or requeued message of it is due
 	Attempts  int    `json:"attempts,omitempty"`   // the most of a message that is in flight or delayed
+	ID        string `json:"id,omitempty"`         // of that message
 }

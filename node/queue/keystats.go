@@ -63,7 +63,7 @@ func (c *Channel) LongestKeys(n int) []api.Key {
 		if len(read) > 0 && read[0].ID != 0 {
 			m := &read[0]
 			keys = append(keys, api.Key{
-				Key: keyText(ls.keyOf(m.Body).name()), Waiting: h.behind, Attempts: int(m.Attempts),
+				Key: keyText(ls.keyOf(m.Body).name()), Waiting: h.behind, Attempts: int(m.Attempts), ID: m.ID.String(),
 				DelayedMs: max(time.Duration(m.Due-c.options.Clock.Now()).Milliseconds(), 0),
 			})
 		}
@@ -108,7 +108,9 @@ func (c *Channel) longestLanes(n int) []api.Key {
 		if i < 0 {
 			return &api.Key{}
 		}
-		keys[i].Attempts = max(keys[i].Attempts, int(m.Attempts))
+		if int(m.Attempts) >= keys[i].Attempts {
+			keys[i].Attempts, keys[i].ID = int(m.Attempts), m.ID.String()
+		}
 		return &keys[i]
 	}
 	for _, m := range c.list(allInFlight) {

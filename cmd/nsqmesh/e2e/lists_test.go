@@ -210,6 +210,16 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 			t.Errorf("after the pause: %+v", c)
 		}
 	}
+	deferredID := func(n int) string {
+		post(t, nodes[n].nsqd("/pub?topic=orders&defer=600000"), "later")
+		peeked := get(t, nodes[n].nsqd("/channel/peek?topic=orders&channel=billing&state=deferred"))
+		_, rest, _ := strings.Cut(peeked, `"id":"`)
+		id, _, _ := strings.Cut(rest, `"`)
+		return id
+	}
+	do("dropped 2 messages", "channel", "drop", "orders", "billing", deferredID(0), deferredID(1))
+	do("moved 1 message", "channel", "move", "orders", "billing", "aside", deferredID(1))
+	do("deleted", "topic", "delete", "aside")
 	do("emptied", "channel", "empty", "orders", "billing")
 	do("unpaused", "channel", "unpause", "orders", "billing")
 	for _, n := range nodes {

@@ -91,7 +91,7 @@ func TestKeyWaitsForItsMessageHoweverThatComesBack(t *testing.T) {
 		s.Requeue(a1, []time.Duration{time.Hour}, noFailure(t))
 		wantNow(t, s)
 		if keys, st := c.LongestKeys(5), b.stats(c); len(keys) != 1 || keys[0].Key != "a" || keys[0].Waiting != 2 || keys[0].DelayedMs == 0 ||
-			keys[0].Attempts != 2 || st.Depth != 2 || st.Keys.Behind != 2 || st.Oldest == 0 {
+			keys[0].ID == "" || keys[0].Attempts != 2 || st.Depth != 2 || st.Keys.Behind != 2 || st.Oldest == 0 {
 			t.Errorf("the longest keys are %+v and the channel is %+v, want two messages behind the delayed key", keys, st)
 		}
 		time.Sleep(time.Hour + time.Second)
