@@ -101,6 +101,11 @@ func TestHomeOfAnEarlierReleaseGetsNothingNew(t *testing.T) {
 		if !errors.Is(err, policy.ErrInvalid) {
 			t.Errorf("several fields got %v, want a refusal", err)
 		}
+		home.registry.SetNote(registry.AbilityNote, []byte(strings.Join(abilities, " ")))
+		syncRegistries(t, away, home)
+		if got, err := away.repeatsOf(t, "a"); got != "1" || err != nil {
+			t.Errorf("after its upgrade got %q (%v), want to be told of the duplicate", got, err)
+		}
 	})
 }
 

@@ -66,9 +66,9 @@ type shipment struct {
 	home       policy.Home   // zero if any node may take it
 }
 
-// kindFor returns the kind in which the release of a node takes the shipment.
-func (sh *shipment) kindFor(to peers.Member) Kind {
-	if sh.kind == Deduped && !to.Can(peers.TellsRepeats) {
+// kindFor returns the kind in which a node takes a shipment. It asks anew, because a remembered leader may have been upgraded since.
+func (s *Sender) kindFor(sh *shipment, to peers.Member) Kind {
+	if sh.kind == Deduped && !s.o.Peers.Can(to.ID, peers.TellsRepeats) {
 		return Forwarded
 	}
 	return sh.kind
@@ -126,7 +126,7 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Resul
 
 func (s *Sender) deliver(ctx context.Context, sh *shipment, to peers.Member, frame []byte, decode func([]byte) Result) (r Result) {
 	began := time.Now()
-	answer, lost, err := s.streams.send(ctx, route{to.ID, string(sh.kindFor(to))}, frame, sh.repeatable)
+	answer, lost, err := s.streams.send(ctx, route{to.ID, string(s.kindFor(sh, to))}, frame, sh.repeatable)
 	if err != nil {
 		s.o.Peers.Unanswered(to.ID, began)
 		r = Decline(err)
