@@ -7,6 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
@@ -36,6 +37,7 @@ func TestQuestionsKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, claimQuestion{"t", "c", []queue.Delivery{d}}, `{"topic":"t","channel":"c","deliveries":[{"id":1,"published":2,"attempt":3}]}`)
 	wiretest.JSON(t, queue.Claim{Delivery: d, Outcome: queue.Requeued, Left: 4, Delay: 5, Ago: 6},
 		`{"id":1,"published":2,"attempt":3,"outcome":1,"left":4,"delay":5,"ago":6}`)
+	wiretest.JSON(t, journal.Cut{Name: "t", Created: 1, Limit: 2, Before: 3}, `{"name":"t","created":1,"limit":2,"before":3}`)
 	wiretest.JSON(t, emptying{Topic: "t", Channel: "c"}, `{"Topic":"t","Channel":"c"}`)
 	wiretest.JSON(t, lossQuestion{Pattern: "t*", Policy: policy.Policy{"max-depth": "1"}}, `{"pattern":"t*","policy":{"max-depth":"1"}}`)
 	wiretest.JSON(t, lossQuestion{Coverage: true}, `{"pattern":"","policy":null,"coverage":true}`)

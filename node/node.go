@@ -98,6 +98,7 @@ type Node struct {
 	policies   *policies
 	homes      *homes.Homes
 	changer    *policyChanger
+	history    *historySize
 	relaying   *relaying // nil if the node does not relay
 	sender     *transfer.Sender
 	inspector  *inspect.Inspector
@@ -114,8 +115,9 @@ func New(o Options) *Node {
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.policies = newPolicies(&n.o)
 	n.homes = newHomes(&n.o, n.peers, n.policies, func() { n.missing.wake() })
-	n.changer = &policyChanger{o: &n.o, peers: n.peers, policies: n.policies, homes: n.homes}
 	n.Replication = newReplication(&n.o, n.peers, n.policies, n.homes.InUse, n.Appeared)
+	n.history = &historySize{replicas: n.Replication.replicas, registry: o.Registry, peers: n.peers, policies: n.policies, leads: o.Queues.Journals.Leads}
+	n.changer = &policyChanger{o: &n.o, peers: n.peers, policies: n.policies, homes: n.homes, history: n.history}
 	if o.Mesh != nil && o.Relay != nil {
 		n.relaying = n.newRelaying()
 	}
@@ -137,6 +139,7 @@ func New(o Options) *Node {
 	n.idle = &idleDeleter{broker: n.broker, registry: o.Registry, policies: n.policies, local: n.local}
 	n.neighbours.answerWith(answerer{channels: n.KnownChannels, register: n.local.refresh, heed: n.intents.heed})
 	lossCall.Handle(n.peers, n.changer.lossesHere)
+	cutCall.Handle(n.peers, n.history.answer)
 	trialCall.Handle(n.peers, n.changer.samplesHere)
 	claimCall.Handle(n.peers, o.Queues.answerClaims)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
@@ -179,6 +182,7 @@ func (n *Node) Run(ctx context.Context) error {
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
 	keeping.Go(func() { n.older.Run(ctx) })
+	keeping.Go(func() { n.history.run(ctx) })
 	keeping.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
 	keeping.Go(func() { n.channels.run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
 	view := n.registry.View()

@@ -27,6 +27,7 @@ type policyChanger struct {
 	peers    *peers.Peers
 	policies *policies
 	homes    *homes.Homes
+	history  *historySize
 	mu       sleep.Mutex // held while a change is judged and stored; above policies.mu
 }
 
@@ -185,6 +186,7 @@ func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []
 	rules := pc.policies.rules()
 	changed := rules.With(q.Pattern, q.Policy)
 	_, channels := policy.SplitPattern(q.Pattern)
+	cut := pc.history.expiring(changed)
 	for _, t := range pc.o.Queues.Topics() {
 		if names.Ephemeral(t.Name()) {
 			continue
@@ -203,9 +205,9 @@ func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []
 				judge(c.Name(), c.Losses)
 			}
 		}
-		if next := changed.For(t.Name()); rules.For(t.Name()).RetainsMoreThan(next) {
+		if next := changed.For(t.Name()); rules.For(t.Name()).RetainsMoreThan(next) || cut[t.Name()] > 0 {
 			affected = true
-			if expiring := durable.Of(t).Expiring(next); expiring > 0 {
+			if expiring := max(durable.Of(t).Expiring(next), cut[t.Name()]); expiring > 0 {
 				all = append(all, topicLoss{Topic: t.Name(), Setting: "retain", Messages: expiring, Effect: "retained for replay will be removed"})
 			}
 		}

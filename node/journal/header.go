@@ -158,15 +158,30 @@ func (h *header) appendRetain(b []byte) []byte {
 	return h.appendFacts(binary.AppendUvarint(appendBool(b, h.retains), h.firstRetained))
 }
 
+// The flags of a Retention. 0.3.0 takes any for the first, which only makes it keep more.
+const (
+	retentionFromFile = 1 << iota
+	retentionShared
+)
+
 func (h *header) appendFacts(b []byte) []byte {
-	return appendBool(appendUints(b, h.created, uint64(h.recorded.Age), uint64(h.recorded.Bytes), h.recorded.Version), h.recorded.FromFile)
+	var flags uint64
+	if h.recorded.FromFile {
+		flags |= retentionFromFile
+	}
+	if h.recorded.Shared {
+		flags |= retentionShared
+	}
+	return appendUints(b, h.created, uint64(h.recorded.Age), uint64(h.recorded.Bytes), h.recorded.Version, flags)
 }
 
 // readFacts reads the output of appendFacts, if there is any.
 func (h *header) readFacts(r *reader) {
 	if len(r.Rest) > 0 {
 		h.created = r.Uint()
-		h.recorded = Retention{Age: time.Duration(r.Uint()), Bytes: int64(r.Uint()), Version: r.Uint(), FromFile: r.bool()}
+		h.recorded = Retention{Age: time.Duration(r.Uint()), Bytes: int64(r.Uint()), Version: r.Uint()}
+		flags := r.Uint()
+		h.recorded.FromFile, h.recorded.Shared = flags&retentionFromFile != 0, flags&retentionShared != 0
 	}
 }
 

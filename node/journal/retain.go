@@ -14,8 +14,9 @@ import (
 // Retention says for how long a topic keeps messages that all channels have finished, so that they can be delivered again. The zero
 // value keeps none.
 type Retention struct {
-	Age   time.Duration // since they were published; 0 is no limit
-	Bytes int64         // of all messages of the topic; 0 is no limit
+	Age    time.Duration // since they were published; 0 is no limit
+	Bytes  int64         // of all messages of the topic; 0 is no limit
+	Shared bool          // Bytes is also for all copies of journals on a node together; see Excess
 
 	// The policy that asks for it. They are only stored.
 	Version  uint64 // rises with each change in the mesh

@@ -204,7 +204,15 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	if l := after.For(topics); l.NoRelay && (own.needsHome() || own[HomeSetting] != "" && own[HomeSetting] != NoHome || l.Homed() && c.Set["relay"] != "") {
 		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
 	}
-	return slices.Concat(after.notes(c, own), after.letterNotes(c), homeNotes(r.For(topics), after.For(topics))), nil
+	now, next := r.For(topics), after.For(topics)
+	return slices.Concat(after.notes(c, own), after.letterNotes(c), homeNotes(now, next), sizeNotes(now, next)), nil
+}
+
+func sizeNotes(now, next Limits) []string {
+	if now.Retains() && next.RetainBytes > 0 && next.Replicas > max(now.Replicas, 1) && !now.Homed() {
+		return []string{"the new copies count for retain-bytes too, so the oldest retained messages may be removed: raise it with replicas"}
+	}
+	return nil
 }
 
 // notes returns what a user should know about a change that has led to r, and to the policy own.

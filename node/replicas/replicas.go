@@ -17,6 +17,7 @@
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
 //	bystanders.go which nodes of a large mesh keep none
+//	sizes.go      how much history the copies on this node have together
 //	marks.go      how a copy that was set back in time is found
 //	repair.go     how a copy gets the entries that are damaged on its disk
 //	dispute.go    who is wrong if an entry contradicts a copy

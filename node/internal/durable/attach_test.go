@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -153,6 +154,23 @@ func TestOnlyACertainPolicyEndsARetention(t *testing.T) {
 				t.Errorf("the journal has the retention %+v, want the first one kept: %v", r, tc.kept)
 			}
 		})
+	}
+}
+
+func TestALimitOfAnEarlierReleaseIsSharedOnlyAfterAChange(t *testing.T) {
+	limits := policy.Limits{Replicas: 3, RetainBytes: 1000}
+	h := newHandOver(t, limits, limits)
+	tp, _ := durableChannel(t, h.first, "orders", "billing")
+	stored := Of(tp).streams()[0].stored
+	if !stored.Recorded().Shared {
+		t.Error("a new limit is not shared")
+	}
+	stored.Retain(journal.Retention{Bytes: limits.RetainBytes})
+	for _, bytes := range []int64{1000, 2000} {
+		h.first.setPolicy(policy.Limits{Replicas: 3, RetainBytes: bytes, Retain: time.Hour})
+		if r := stored.Recorded(); r.Age != time.Hour || r.Shared != (bytes != limits.RetainBytes) {
+			t.Errorf("with %d bytes the journal has %+v", bytes, r)
+		}
 	}
 }
 

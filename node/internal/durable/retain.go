@@ -32,6 +32,7 @@ func (t *Topic) retain() {
 		if s.journal.replicated() && t.js.Mesh != nil {
 			r.Version = t.js.Mesh.PolicyVersion(t.name)
 			recorded := s.stored.Recorded()
+			r.Shared = r.Bytes > 0 && !s.hasOldLimit(r.Bytes)
 			private := r.FromFile || recorded.FromFile && !r.Keeps()
 			if recorded.Keeps() && (r.Version < recorded.Version || private && !s.journal.own) {
 				r = recorded
@@ -39,6 +40,13 @@ func (t *Topic) retain() {
 		}
 		s.stored.Retain(r)
 	}
+}
+
+// hasOldLimit reports whether an earlier release has set a limit of bytes. It was one for each journal then, and stays so, because an upgrade
+// must remove no history. 0.2.0 has not recorded its value.
+func (s *stream) hasOldLimit(bytes int64) bool {
+	recorded := s.stored.Recorded()
+	return s.stored.Retains() && !recorded.Shared && (recorded.Bytes == bytes || !recorded.Keeps())
 }
 
 // Retained implements queue.Durable.

@@ -1,0 +1,106 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/replicas"
+)
+
+var cutCall = peers.Call[map[string][]journal.Cut, peers.None]{
+	Name: "cut-history", OnStream: true, Question: peers.JSON[map[string][]journal.Cut](64 << 20), Answer: peers.JSON[peers.None](16),
+	Terms: peers.Terms{Needs: peers.ReadsJournal2, Timeout: time.Second},
+}
+
+// historySize keeps the replicated topics on this node within retain-bytes, over all journals that it has a copy of.
+//
+// It leaves out a topic with a home. That has one journal, which keeps to the limit itself, and a handover would count it twice.
+type historySize struct {
+	replicas *replicas.Replicas // nil if the node keeps no copies
+	registry *registry.Registry
+	peers    *peers.Peers
+	policies *policies
+	leads    func(journal string) bool
+}
+
+func (h *historySize) run(ctx context.Context) {
+	const interval, pauseFactor = time.Second, 20 // a long history takes a twentieth of a core at most
+	if h.replicas == nil {
+		return
+	}
+	changed := h.policies.changes()
+	for {
+		var again <-chan time.Time
+		if slices.ContainsFunc(h.policies.rules(), limitsBytes) {
+			began := time.Now()
+			cuts := h.replicas.Excess(h.limitOf)
+			again = time.After(max(interval, pauseFactor*time.Since(began)))
+			h.send(ctx, cuts)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+func limitsBytes(r policy.Rule) bool { return policy.Rules{r}.ForPattern(r.Pattern).RetainBytes > 0 }
+
+func (h *historySize) limitOf(topic string, recorded journal.Retention) int64 {
+	if !recorded.Shared || h.policies.rules().For(topic).Homed() {
+		return 0
+	}
+	return recorded.Bytes
+}
+
+// send gives the cuts to the nodes that may lead their journals. The next round makes up for one that is missing.
+func (h *historySize) send(ctx context.Context, cuts map[string][]journal.Cut) {
+	if len(cuts) == 0 {
+		return
+	}
+	mayLead := func(m peers.Member) bool {
+		for id := range cuts {
+			if replicas.MayHaveCopy(h.registry.NoteOf(m.ID, registry.JournalNote), id) {
+				return true
+			}
+		}
+		return false
+	}
+	cutCall.AskAll(ctx, h.peers, h.peers.Members().Where(mayLead), cuts)
+}
+
+func (h *historySize) answer(_ context.Context, cuts map[string][]journal.Cut) (peers.None, error) {
+	if h.replicas != nil {
+		h.replicas.Cut(cuts)
+	}
+	return peers.None{}, nil
+}
+
+// expiring returns how many messages of each topic other rules would cut from the journals that this node leads.
+func (h *historySize) expiring(next policy.Rules) map[string]int64 {
+	if h.replicas == nil {
+		return nil
+	}
+	all := h.replicas.Excess(func(topic string, recorded journal.Retention) int64 {
+		if l := next.For(topic); l.RetainBytes != recorded.Bytes && !l.Homed() {
+			return l.RetainBytes
+		}
+		return 0
+	})
+	counts := map[string]int64{}
+	for id, cuts := range all {
+		for _, cut := range cuts {
+			if h.leads(id) {
+				counts[journal.ParseName(cut.Name).Topic] += cut.Messages
+			}
+		}
+	}
+	return counts
+}

@@ -1,0 +1,103 @@
+package journal
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A node has copies of several journals with the same topic, and Retention.Bytes is for all of them together. Only that node knows what they
+// add up to, and only a leader can expire messages. So the node finds the Excess, and each leader gets its Cut.
+
+// Cut asks a leader to expire the oldest messages of a name. It travels between nodes.
+type Cut struct {
+	Name    string `json:"name"`
+	Created uint64 `json:"created"` // stamp; a topic that is created again has the same numbers
+	Limit   int64  `json:"limit"`   // that it is for
+	Before  uint64 `json:"before"`
+
+	Messages int64 `json:"-"` // about how many those are
+}
+
+// Excess returns the cuts that bring each topic in some copies within its limit, by the keys of the copies. The oldest messages go first,
+// whichever journal has them. limit returns 0 for messages that do not count.
+func Excess(copies map[string]*Replica, limit func(topic string, recorded Retention) int64) map[string][]Cut {
+	byTopic := map[string][]*keptRuns{}
+	for id, r := range copies {
+		for _, k := range r.keptRuns(id, limit) {
+			topic := ParseName(k.name).Topic
+			byTopic[topic] = append(byTopic[topic], k)
+		}
+	}
+	cuts := map[string][]Cut{}
+	for _, all := range byTopic {
+		dropOldestRuns(all)
+		for _, k := range all {
+			if n := k.count(k.firstRetained, k.before); n > 0 {
+				cuts[k.journal] = append(cuts[k.journal], Cut{k.name, k.created, k.limit, k.before, n})
+			}
+		}
+	}
+	return cuts
+}
+
+// keptRuns holds the retained and the unread messages of one name in one copy.
+type keptRuns struct {
+	header
+	journal, name  string
+	limit          int64
+	runs           []*run
+	unread, before uint64
+}
+
+func (r *Replica) keptRuns(id string, limit func(string, Retention) int64) (all []*keptRuns) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, t := range r.state.topics {
+		if bytes := limit(ParseName(name).Topic, t.recorded); t.retains && bytes > 0 {
+			all = append(all, &keptRuns{
+				header: t.header, journal: id, name: name, limit: bytes,
+				runs: runsFrom(t.shelf.all(), t.firstRetained), unread: t.firstUnread(), before: t.firstRetained,
+			})
+		}
+	}
+	return all
+}
+
+// dropOldestRuns leaves the newest runs that fit into the limit. What stays depends only on newer runs, so a copy that is behind never
+// makes it drop more.
+func dropOldestRuns(all []*keptRuns) {
+	var size, limit int64
+	for _, k := range all {
+		limit = max(limit, k.limit) // they differ while a change is on its way
+		for _, one := range k.runs {
+			size += int64(one.length)
+		}
+	}
+	for left := slices.Clone(all); size > limit; {
+		left = slices.DeleteFunc(left, func(k *keptRuns) bool { return len(k.runs) == 0 })
+		k := slices.MinFunc(left, func(a, b *keptRuns) int {
+			return cmp.Or(cmp.Compare(a.runs[0].newest, b.runs[0].newest), cmp.Compare(a.journal, b.journal), cmp.Compare(a.name, b.name))
+		})
+		size -= int64(k.runs[0].length)
+		k.before, k.runs = min(k.runs[0].end, k.unread), k.runs[1:]
+	}
+}
+
+// Cut applies a cut if this copy leads, and the cut is for the retention in force.
+func (r *Replica) Cut(c Cut) {
+	r.mu.Lock()
+	j := r.leader
+	r.mu.Unlock()
+	if j == nil {
+		return
+	}
+	if t := j.Find(ParseName(c.Name)); t != nil && t.accepts(c) {
+		t.expireBefore(c.Before)
+	}
+}
+
+func (t *Topic) accepts(c Cut) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.retention.Shared && t.retention.Bytes == c.Limit && t.created == c.Created && t.firstRetained < c.Before
+}
