@@ -444,8 +444,8 @@ func TestJournalWithoutAnIntactSnapshotStaysAsItIs(t *testing.T) {
 	flipAfter(t, disk, filepath.Join(older, "state.bin"), "orders")
 	before := slices.Sorted(maps.Keys(disk.Contents()))
 	_, err := Open(Options{Dir: "journal", Log: slog.New(slog.DiscardHandler), Disk: disk})
-	if err == nil || !strings.Contains(err.Error(), "restore this directory from a copy") {
-		t.Errorf("got %v, want advice to restore the directory", err)
+	if err == nil || !strings.Contains(err.Error(), "nsqmesh journal discard") {
+		t.Errorf("got %v, want the command that lets the node start", err)
 	}
 	if after := slices.Sorted(maps.Keys(disk.Contents())); !slices.Equal(after, before) {
 		t.Errorf("the files were %q and are %q", before, after)

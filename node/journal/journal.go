@@ -31,7 +31,9 @@ package journal
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,7 +112,9 @@ type Journal struct {
 // Open opens a journal that only this node has, or creates one.
 func Open(o Options) (*Journal, error) {
 	r, err := openFiles(ReplicaOptions{Options: o, Salvage: true}, wal.Options{})
-	if err != nil {
+	if errors.Is(err, wal.ErrDamaged) {
+		return nil, fmt.Errorf("%w; to start without its messages: nsqmesh journal discard %s", err, filepath.Base(o.Dir))
+	} else if err != nil {
 		return nil, err
 	}
 	if err := r.replay(); err != nil {

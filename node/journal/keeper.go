@@ -88,12 +88,15 @@ func (k *keeper) idle(ctx context.Context) {
 	}
 }
 
-// saveIdle saves a snapshot, unless the newest one has all entries.
+// saveIdle saves a snapshot, unless the newest one has all entries, or is large and lacks only a few.
 func (k *keeper) saveIdle() {
 	k.work.Lock()
 	defer k.work.Unlock()
 	u, all := k.sweep(), k.files.Snapshots()
 	if u.index == 0 || len(all) > 0 && all[0].Index >= u.index || k.sending.Load() > 0 {
+		return
+	}
+	if len(all) > 0 && all[0].Size > max(k.o.fileBytes/quietShare, u.written-k.saved) { // deferred messages can make it large
 		return
 	}
 	if saved, err := k.save(u, k.o.fileBytes); err != nil {

@@ -7,13 +7,14 @@ import (
 	"maps"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // A run that cannot be read is fetched from another member. Its messages are given up only if its bytes are certainly wrong and every other
-// member has said that it has none. A failed read proves nothing.
+// member has said that it has none. A failed read proves nothing until the files call its sector bad, so the keeper repeats it.
 
 const (
 	repairRetry = time.Second
@@ -62,12 +63,31 @@ func (r *Replica) noteTrouble(at shelved, err error) {
 		}
 		r.o.Log.Error("failed to read journal messages, fetching them from another node", "topic", at.shelf.topic, "messages", at.count,
 			"damaged", damaged, "err", err)
+		r.repairing.Store(true)
 		signal(r.wake)
-	case !r.shared && damaged && at.health.CompareAndSwap(intact, givenUp):
-		r.o.Counters.Damaged.Add(1)
-		r.reportLost(at.shelf.topic, at.count, err)
+	case r.shared:
+	case damaged:
+		r.giveUp(at, err)
+	case at.health.CompareAndSwap(intact, ailing):
+		signal(r.wake)
 	}
 }
+
+// giveUp makes channels skip a damaged run of a journal without other members.
+func (r *Replica) giveUp(at shelved, err error) {
+	if at.health.Swap(givenUp) == givenUp {
+		return
+	}
+	r.o.Counters.Damaged.Add(1)
+	r.reportLost(at.shelf.topic, at.count, err)
+	if errors.Is(err, files.ErrBadSector) { // the log may be about to write there
+		r.suspect.Store(true)
+		signal(r.wake)
+	}
+}
+
+// Repairing reports whether this copy has messages that it cannot read and has yet to fetch. Channels that need them wait.
+func (r *Replica) Repairing() bool { return r.repairing.Load() }
 
 // isCurrent reports whether a shelf belongs to the state.
 func (r *Replica) isCurrent(s *shelf) bool { return r.shelfOf(s.topic) == s }
@@ -79,24 +99,33 @@ func (r *Replica) reportLost(topic string, messages int, err error) {
 // repair tries to replace runs.
 func (k *keeper) repair(ctx context.Context, all []shelved) {
 	maps.DeleteFunc(k.moments, func(_ *shelf, m moment) bool { return time.Since(m.at) > momentLife })
+	k.repairing.Store(len(all) > 0)
 	if len(all) == 0 || time.Now().Before(k.repairAt) {
 		return
 	}
-	files := k.files.NewReader()
-	defer files.Close()
+	reader := k.files.NewReader()
+	defer reader.Close()
 	unreachable := map[string]error{}
 	for _, at := range all {
 		if ctx.Err() != nil {
 			return
 		}
-		_, trouble := at.bytes(files)
+		_, trouble := at.bytes(reader)
 		if trouble == nil {
-			at.health.Store(intact)
+			at.health.CompareAndSwap(ailing, intact)
+			continue
+		}
+		if !k.shared {
+			k.noteTrouble(at, trouble)
+			k.repairAt = time.Now().Add(repairRetry)
 			continue
 		}
 		switch replaced, err := k.replaceRun(at, unreachable); {
 		case replaced:
 			k.o.Log.Info("journal messages repaired from another node", "topic", at.shelf.topic, "messages", at.count)
+			if files.IOError(trouble) { // noteTrouble could not tell yet
+				k.o.Counters.Damaged.Add(1)
+			}
 			k.suspect.Store(true) // the snapshots still have the old place
 		case err == nil && errors.Is(trouble, wal.ErrDamaged):
 			at.health.Store(givenUp)
@@ -185,6 +214,9 @@ func (r *Replica) scrub(ctx context.Context) {
 			return
 		case <-timer.C:
 		case <-r.scrubNow:
+		}
+		if r.shared { // without other members, the cache may have the last good copy
+			r.files.Uncache()
 		}
 		begin, owed := time.Now(), time.Duration(0)
 		r.checkAll(func(bytes int) bool {

@@ -29,6 +29,7 @@ type Replica struct {
 	wake       chan struct{} // for the keeper
 	scrubNow   chan struct{}
 	suspect    atomic.Bool  // the log or a snapshot is damaged, so new snapshots should take their place
+	repairing  atomic.Bool  // some runs are ailing
 	sending    atomic.Int32 // whole snapshots on their way to other nodes
 
 	mu       sync.Mutex // guards what follows
@@ -53,6 +54,9 @@ type ReplicaOptions struct {
 
 	// Counters may be shared by several replicas.
 	Counters *Counters
+
+	// Suspects is for the options of its files.
+	Suspects *files.Suspects
 }
 
 // Counters count the troubles of journals.
@@ -129,6 +133,7 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	r.cache.limit = o.cacheBytes
 	r.keeper.Replica, r.keeper.moments = r, map[*shelf]moment{}
 	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, o.Disk
+	how.Suspects = o.Suspects
 	how.Damaged = func() {
 		o.Counters.Damaged.Add(1)
 		r.suspect.Store(true)
@@ -169,8 +174,7 @@ func (r *Replica) restoreAny(readOnly bool) error {
 		}
 		return err
 	}
-	return fmt.Errorf("%w: no snapshot can be read from which the log goes on: restore this directory from a copy, "+
-		"or move it away to start without its messages", wal.ErrDamaged)
+	return fmt.Errorf("%w: no snapshot can be read from which the log goes on", wal.ErrDamaged)
 }
 
 // replay applies the entries after the snapshot, where no raft says which are committed.

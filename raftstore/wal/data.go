@@ -23,6 +23,22 @@ type Place struct {
 	Offset int64
 }
 
+// sectorReader returns a reader for a file of the store.
+func (s *Store) sectorReader(name string, file io.ReaderAt, doubt files.Doubt) *files.SectorReader {
+	if s.o.ReadOnly {
+		doubt = files.SkipInDoubt
+	}
+	return &files.SectorReader{Disk: files.On(s.o.Disk), Path: s.path(name), File: file, Root: s.dir, Suspects: s.o.Suspects, Doubt: doubt}
+}
+
+// Uncache makes the next reads of all files come from the disk, as far as that is possible.
+func (s *Store) Uncache() {
+	all, _ := s.Files()
+	for _, f := range all {
+		_ = files.On(s.o.Disk).Uncache(s.path(f.Name))
+	}
+}
+
 // Reader reads from the files of a store, and keeps the last few open. One goroutine uses it.
 type Reader struct {
 	store *Store
@@ -32,7 +48,7 @@ type Reader struct {
 // NewReader returns a Reader, which has to be closed.
 func (s *Store) NewReader() *Reader { return &Reader{s, map[string]files.Handle{}} }
 
-// Read fills b with the bytes at a place. It returns ErrDamaged if they are not there, and ErrUnreadable after any other error.
+// Read fills b with the bytes at a place. It returns ErrDamaged if they are gone for good, and ErrUnreadable after any other error.
 func (r *Reader) Read(at Place, b []byte) (err error) {
 	const mostOpen = 8
 	file := r.open[at.File]
@@ -45,12 +61,13 @@ func (r *Reader) Read(at Place, b []byte) (err error) {
 	if err == nil {
 		r.open[at.File] = file
 		var n int
-		if n, err = file.ReadAt(b, at.Offset); n == len(b) {
+		n, err = r.store.sectorReader(at.File, file, files.FailInDoubt).ReadAt(b, at.Offset)
+		if n == len(b) && !errors.Is(err, files.ErrBadSector) {
 			return nil
 		}
 	}
 	kind := ErrUnreadable
-	if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, files.ErrBadSector) {
 		kind = ErrDamaged
 	}
 	return fmt.Errorf("%w: read %d bytes at %d of %s: %w", kind, len(b), at.Offset, at.File, err)
@@ -139,7 +156,7 @@ func (s *Store) SetNote(b []byte) error {
 }
 
 func (s *Store) readFile(name string) ([]byte, error) {
-	return files.On(s.o.Disk).ReadFile(s.path(name))
+	return s.sectorReader(name, nil, files.WaitInDoubt).ReadFile()
 }
 
 // replaceFile writes a small file in one step.

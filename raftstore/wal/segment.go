@@ -10,9 +10,10 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"syscall"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // The log is a list of segments. A segment is a range of a file: a sector with its mark, and then a frame for each entry. A new one begins
@@ -38,7 +39,8 @@ type segment struct {
 	First, Last uint64 // its entries that belong to the log
 	Open        bool   `json:",omitempty"` // it may have more entries after Last, beyond End
 
-	entries []entryAt // from First on
+	entries   []entryAt // from First on
+	badSector bool      // scan has met one in its file
 }
 
 func (seg *segment) isLegacy() bool { return seg.Salt == 0 }
@@ -123,15 +125,12 @@ func findFrames(w *window, seg *segment) (all []frame, torn bool, err error) {
 func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 	var found []frame
 	var torn bool
+	var around skippingReader
 	file, err := s.o.Disk.Open(s.path(s.inner("log", seg.File)), os.O_RDONLY)
 	if err == nil {
 		defer file.Close()
-		w := &window{file: file}
-		if s.o.ReadOnly { // which drops nothing for good
-			w.file = &skippingReader{file: file, report: func(err error) {
-				s.reportDamage("a part of the log cannot be read, reading on behind it", "file", seg.File, "err", err)
-			}}
-		}
+		around.sectors = s.sectorReader(s.inner("log", seg.File), file, files.WaitInDoubt)
+		w := &window{file: &around}
 		if seg.isLegacy() {
 			found, err = findLegacyFrames(w, s.o.Lazy)
 		} else {
@@ -141,7 +140,17 @@ func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
 	}
+	if seg.Open && around.end > seg.Start && len(found) > 0 && !s.needsVote() { // no torn write explains that gap
+		seg.Last = max(seg.Last, found[len(found)-1].index)
+	}
 	unsynced, behind := seg.takeFrames(found)
+	if around.end > 0 {
+		s.reportDamage("a part of the log cannot be read, reading on behind it", "file", seg.File, "offset", around.end-files.SectorSize)
+		seg.badSector, unsynced = true, max(unsynced, around.end)
+	}
+	if seg.Open && around.end > seg.End && s.needsVote() {
+		return 0, fmt.Errorf("%w: a bad sector of %s may hide entries that this member has confirmed", ErrDamaged, seg.File)
+	}
 	if err != nil && len(seg.entries) == 0 { // format 1 does not say how many entries its last file has
 		s.reportDamage("a file of the log is missing, with all messages that it had", "file", seg.File)
 	}
@@ -207,34 +216,20 @@ func (s *Store) readEntry(seg *segment, at entryAt, index uint64, l *raft.Log) e
 	return nil
 }
 
-// mostSkipped limits the reads that a skippingReader tries in vain. More are no bad spot, but a disk that fails.
-const mostSkipped = 1024
-
-// skippingReader reads zeros in the place of sectors that the disk cannot read.
+// skippingReader reads zeros in the place of bad sectors.
 type skippingReader struct {
-	file    io.ReaderAt
-	report  func(error) // called for the first of them
-	skipped int
+	sectors *files.SectorReader
+	end     int64 // of the last of them; 0 if it has met none
 }
 
-func (r *skippingReader) ReadAt(b []byte, offset int64) (n int, err error) {
-	if n, err = r.file.ReadAt(b, offset); !errors.Is(err, syscall.EIO) {
+func (r *skippingReader) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := r.sectors.ReadAt(b, offset)
+	if !errors.Is(err, files.ErrBadSector) {
 		return n, err
 	}
-	for n < len(b) {
-		at := offset + int64(n)
-		sector := b[n:min(len(b), n+int(sectorSize-at%sectorSize))]
-		got, err := r.file.ReadAt(sector, at)
-		if errors.Is(err, syscall.EIO) && r.skipped < mostSkipped {
-			if r.skipped == 0 {
-				r.report(err)
-			}
-			r.skipped++
-			clear(sector)
-		} else if err != nil {
-			return n + got, err
-		}
-		n += len(sector)
+	r.end = max(r.end, slices.Max(r.sectors.Bad)+files.SectorSize)
+	if n < len(b) {
+		return n, io.EOF
 	}
 	return n, nil
 }

@@ -89,7 +89,7 @@ func (s *Store) listSnapshots() error {
 		text, err := s.readFile(s.inner("snapshots", d.Name, descriptionName))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
-		} else if err != nil {
+		} else if err != nil && !errors.Is(err, files.ErrBadSector) {
 			return err
 		}
 		snap := Snapshot{File: named.File, stamp: named.stamp}
@@ -144,7 +144,8 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return nil, nil, err
 	}
 	meta := snap.SnapshotMeta
-	return &meta, &checkedReader{Closer: file, file: file, store: s, snap: snap, sum: crc64.New(ecma)}, nil
+	content := s.sectorReader(snap.File, file, files.WaitInDoubt)
+	return &meta, &checkedReader{Closer: file, file: content, store: s, snap: snap, sum: crc64.New(ecma)}, nil
 }
 
 // markDamaged reports a damaged snapshot once, and returns the error for its readers.
@@ -179,6 +180,8 @@ func (r *checkedReader) Read(b []byte) (int, error) {
 	r.offset += int64(n)
 	_, _ = r.sum.Write(b[:n]) // never fails
 	switch atEnd := r.offset >= r.snap.Size; {
+	case errors.Is(err, files.ErrBadSector):
+		r.err = r.store.markDamaged(r.snap.ID)
 	case n < len(b) && !errors.Is(err, io.EOF):
 		r.err = fmt.Errorf("%w: %w", ErrUnreadable, err)
 	case n < len(b) || atEnd && !bytes.Equal(r.sum.Sum(nil), r.snap.CRC):

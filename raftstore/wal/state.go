@@ -56,7 +56,7 @@ func (s *Store) openState() (saved savedState, err error) {
 	}
 	var copies stateCopies
 	if s.state.file, err = s.o.Disk.Open(s.path(s.inner("log", stateName)), flags); err == nil {
-		copies, err = s.state.read()
+		copies, err = readCopies(s.sectorReader(s.inner("log", stateName), s.state.file, files.WaitInDoubt))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return saved, err
@@ -89,7 +89,7 @@ func (s *Store) openState() (saved savedState, err error) {
 	return saved, s.o.Disk.SyncDir(dir)
 }
 
-var errStateLost = fmt.Errorf("%w: file %s cannot be read: restore it from a copy of the directory", ErrDamaged, stateName)
+var errStateLost = fmt.Errorf("%w: file %s cannot be read", ErrDamaged, stateName)
 
 // needsVote reports whether the log must stay closed if it may have forgotten a term or a vote.
 func (s *Store) needsVote() bool { return s.o.Member && !s.o.ReadOnly && !s.o.Salvage }
@@ -124,10 +124,10 @@ func decodeState(data []byte) (saved savedState, err error) {
 	return saved, nil
 }
 
-// read returns the copies. A file that is too short reads as if it ended with zeros.
-func (f *stateFile) read() (all stateCopies, err error) {
+// readCopies reads the file. A missing end and bad sectors read as zeros.
+func readCopies(file io.ReaderAt) (all stateCopies, err error) {
 	b := make([]byte, 2*slotSize)
-	if _, err := f.file.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
+	if _, err := file.ReadAt(b, 0); err != nil && !errors.Is(err, files.ErrBadSector) && !errors.Is(err, io.EOF) {
 		return all, err
 	}
 	for i := range all {
@@ -219,9 +219,20 @@ func (f *stateFile) writeSlot(turn, version uint64, data []byte) error {
 		if int(offset)+len(b) > slotSize { // a long list of format 1
 			continue
 		}
-		if _, err := f.file.WriteAt(b, int64(turn%2)*slotSize+offset); err != nil {
+		if err := f.writeCopy(b, int64(turn%2)*slotSize+offset); err != nil {
 			return err
 		}
 	}
 	return f.file.Sync()
+}
+
+// writeCopy also writes over a bad sector, which a disk replaces only when it is written as a whole.
+func (f *stateFile) writeCopy(b []byte, offset int64) error {
+	_, err := f.file.WriteAt(b, offset)
+	if files.IOError(err) {
+		whole := make([]byte, (len(b)+files.SectorSize-1)/files.SectorSize*files.SectorSize)
+		copy(whole, b)
+		_, err = f.file.WriteAt(whole, offset)
+	}
+	return err
 }

@@ -37,7 +37,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// ErrDamaged is returned when data on disk differs from what was written.
+// ErrDamaged is returned when data on disk differs from what was written, or lies in a bad sector.
 var ErrDamaged = errors.New("the log is damaged")
 
 // ErrUnreadable is returned when a read fails. That may pass, and says nothing about the data.
@@ -64,6 +64,9 @@ type Options struct {
 	Damaged func() // called for each damaged part of the log, and for each damaged snapshot; must not block
 	Log     *slog.Logger
 	Disk    files.System // nil is the real one
+
+	// Suspects lets a store that is opened again know the bad sectors at once. It may be nil.
+	Suspects *files.Suspects
 }
 
 // Store holds the files in the directory of a journal. Names of files are relative to that directory, with slashes.
@@ -93,6 +96,7 @@ func Open(dir string, o Options) (*Store, error) {
 	o.FileSize = cmp.Or(o.FileSize, files.On(o.Disk).Scale(defaultFileSize))
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	o.Disk = cmp.Or[files.System](o.Disk, files.OS{})
+	o.Suspects = cmp.Or(o.Suspects, new(files.Suspects))
 	s := &Store{dir: dir, o: o, closed: o.ReadOnly, unsaved: map[string]bool{}}
 	if err := s.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open log %s: %w", dir, err), s.closeFiles())
@@ -130,6 +134,9 @@ func (s *Store) open() error {
 	}
 	if err := s.reopenTail(unsynced); err != nil {
 		return err
+	}
+	if s.tail != nil && s.segments[len(s.segments)-1].badSector { // a write to a part of that sector would fail
+		s.closeTail()
 	}
 	return s.commit(s.sealedBefore(noLimit), s.stable) // also the step from format 1 to this one
 }

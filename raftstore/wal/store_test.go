@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -237,38 +236,42 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// badSector is a disk that cannot read the third sector of any log file.
-type badSector struct{ files.System }
-
-type badSectorFile struct{ files.Handle }
-
-func (d badSector) Open(path string, flags int) (files.Handle, error) {
-	f, err := d.System.Open(path, flags)
-	if err == nil && isLogFile(path) {
-		f = badSectorFile{f}
-	}
-	return f, err
-}
-
-func (f badSectorFile) ReadAt(b []byte, at int64) (int, error) {
-	if at < 3*sectorSize && at+int64(len(b)) > 2*sectorSize {
-		return 0, syscall.EIO
-	}
-	return f.Handle.ReadAt(b, at)
-}
-
-func TestOnlyAReaderSkipsABadSector(t *testing.T) {
-	d := newDisk()
-	open(t, d, Options{}).append(t, 1, 20)
-	bad := badSector{d.Restart(true)}
-	if _, err := Open("x", Options{Disk: bad}); !errors.Is(err, syscall.EIO) {
-		t.Errorf("a log that would drop the entries opens with %v", err)
-	}
-	s, err := Open("x", Options{Disk: bad, ReadOnly: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if lost := (&testStore{Store: s}).unreadable(t, 20); !slices.Equal(lost, []int{4, 5, 6, 7}) {
-		t.Errorf("lost the entries %v, want those in that sector", lost)
+func TestBadSectorCostsItsEntries(t *testing.T) {
+	for name, c := range map[string]struct {
+		o       Options
+		hit     int
+		refused bool
+	}{
+		"reader":                          {o: Options{ReadOnly: true}, hit: 50},
+		"writer":                          {hit: 50},
+		"writer that had not synced":      {o: Options{Lazy: true}, hit: 50},
+		"member":                          {o: Options{Member: true}, hit: 50},
+		"member that cannot know its end": {o: Options{Member: true}, hit: 100, refused: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDisk()
+			first := open(t, d, Options{Member: c.o.Member, Lazy: c.o.Lazy, FileSize: 1 << 20})
+			first.append(t, 1, 100)
+			hit, _ := first.PlaceOf(uint64(c.hit))
+			var want []int
+			for i, at := range first.segments[0].entries {
+				if sector := hit.Offset / files.SectorSize; int64(at.offset)/files.SectorSize == sector || (at.end()-1)/files.SectorSize == sector {
+					want = append(want, i+1)
+				}
+			}
+			bad := &simdisk.BadDisk{System: d.Restart(true)}
+			_ = first.Close()
+			bad.Spoil(first.path(hit.File), int(hit.Offset))
+			c.o.Disk = bad
+			s, err := Open("x", c.o)
+			if c.refused && errors.Is(err, ErrDamaged) {
+				return
+			} else if c.refused || err != nil {
+				t.Fatalf("%s: got %v", name, err)
+			}
+			if lost := (&testStore{Store: s}).unreadable(t, 100); !slices.Equal(lost, want) {
+				t.Errorf("%s: lost the entries %v, want %v", name, lost, want)
+			}
+		})
 	}
 }

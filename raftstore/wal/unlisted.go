@@ -101,7 +101,7 @@ func (s *Store) findSegments(name string) (all []foundSegment, err error) {
 		return nil, err
 	}
 	defer file.Close()
-	w := &window{file: file}
+	w := &window{file: &skippingReader{sectors: s.sectorReader(s.inner("log", name), file, files.WaitInDoubt)}}
 	for offset := int64(0); ; offset += sectorSize {
 		head, err := w.read(offset, frameHead)
 		if len(head) < frameHead {
