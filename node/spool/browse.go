@@ -39,8 +39,8 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 			}
 			at.offset += 4 + message.HeaderSize + int64(len(batch[i].Body))
 		}
-		if at.offset = p.end; size < pullBytes { // the end of the file
-			at = at.next()
+		if at.offset = p.end; size < pullBytes { // the end of the part
+			at = at.after(p)
 		}
 	}
 	return end.bookmark(), nil

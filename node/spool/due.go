@@ -30,6 +30,7 @@ const (
 // it is obsolete, and removed when nothing is left. It is synced only when it is closed: a power failure may cost a delay, but no
 // message. Its owner guards it.
 type dueFile struct {
+	suspects  *files.Suspects
 	disk      files.Volume
 	path      string
 	maxDefer  time.Duration
@@ -54,6 +55,9 @@ func CheckOn(disk files.System, dir string) error {
 	for _, e := range all {
 		if path := filepath.Join(dir, e.Name); strings.HasSuffix(path, ".due.dat") {
 			content, readErr := files.On(disk).ReadFile(path)
+			if files.IOError(readErr) { // its queue tries again, and checks the format then
+				continue
+			}
 			err = errors.Join(err, readErr, checkFormat(path, content))
 		}
 	}
@@ -65,8 +69,7 @@ func checkFormat(path string, content []byte) error {
 		return nil
 	}
 	if format := binary.BigEndian.Uint64(content[8:]); format > dueFormat {
-		return fmt.Errorf("%s has format %d, this release reads up to %d: written by a newer release: "+
-			"start that release, or remove the file to have its deferred messages delivered at once",
+		return fmt.Errorf("%s has format %d, this release reads up to %d: written by a newer release: start that release",
 			path, format, dueFormat)
 	}
 	return nil
@@ -78,7 +81,11 @@ func (d *dueFile) load(now int64) error {
 	if d.loaded {
 		return nil
 	}
-	content, err := d.disk.ReadFile(d.path)
+	r := files.SectorReader{Disk: d.disk, Path: d.path, Root: filepath.Dir(d.path), Suspects: d.suspects}
+	content, err := r.ReadFile()
+	if errors.Is(err, files.ErrBadSector) { // the messages whose times it had are due at once
+		err = d.disk.Replace(d.path, content)
+	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read due times: %w", err)
 	}

@@ -20,6 +20,7 @@ type queueFiles struct {
 	disk      files.Volume
 	dir, name string
 	maxRecord int64
+	suspects  files.Suspects
 }
 
 // position is a place in the data files, which are written and read in the order of their numbers.
@@ -84,7 +85,11 @@ func (f *queueFiles) size(n int64) int64 {
 
 // overwrite writes the meta file in place, which needs no free space, and does not sync it.
 func (f *queueFiles) overwrite(s state) error {
-	return f.disk.Overwrite(f.meta(), s.encode())
+	err := f.disk.Overwrite(f.meta(), s.encode())
+	if files.IOError(err) { // its sector may be bad
+		return f.disk.Replace(f.meta(), s.encode())
+	}
+	return err
 }
 
 // save writes the meta file so that it survives a power failure.
@@ -113,8 +118,9 @@ func (f *queueFiles) load() (s state, recounted bool, err error) {
 	if recount || (s.depth <= 0) != (s.read == s.write) {
 		s.write, s.depth = s.read, 0
 	}
-	for ; s.write.file <= last || f.size(s.write.file) >= 0; s.write = s.write.next() {
+	for s.write.file <= last || f.size(s.write.file) >= 0 {
 		if f.size(s.write.file) <= s.write.offset {
+			s.write = s.write.next()
 			continue
 		}
 		p, err := f.scan(s.write, never, nil)
@@ -125,6 +131,7 @@ func (f *queueFiles) load() (s state, recounted bool, err error) {
 			_ = f.disk.Truncate(f.data(s.write.file), p.end) // for a stock nsqd; this package skips it
 		}
 		s.depth += p.records
+		s.write = s.write.after(p)
 	}
 	f.skipRead(&s)
 	return s, s.depth != depth, nil
@@ -142,11 +149,11 @@ func (f *queueFiles) skipRead(s *state) (missing bool) {
 
 // loadMeta reads the meta file. Without a usable one reading starts at the first data file.
 func (f *queueFiles) loadMeta() (s state, known bool, err error) {
-	content, err := f.disk.ReadFile(f.meta())
+	content, err := f.reader(f.meta(), nil).ReadFile()
 	if errors.Is(err, fs.ErrNotExist) {
 		return state{}, false, nil
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, files.ErrBadSector) {
 		return state{}, false, err
 	}
 	if s, err = parseState(content); err == nil {
@@ -173,10 +180,19 @@ type part struct {
 	records int64
 	end     int64 // offset after the last one
 	damaged bool  // the bytes that follow are not a record or the beginning of one
+	resume  int64 // if they are a bad sector, the offset of the first record behind it; 0 is none
 }
 
-// scan counts the records from a position to an offset or the end of the file. If visit is not nil, scan calls it for each record
-// until it returns false.
+// after returns where to go on when a part that began at p has been read to its end.
+func (p position) after(read part) position {
+	if read.resume > 0 {
+		return position{p.file, read.resume}
+	}
+	return p.next()
+}
+
+// scan counts the records from a position to an offset, damage or the end of the file. If visit is not nil, scan calls it for each
+// record until it returns false.
 func (f *queueFiles) scan(from position, to int64, visit func(record []byte) bool) (part, error) {
 	p := part{end: from.offset}
 	file, err := f.disk.Open(f.data(from.file), os.O_RDONLY)
@@ -187,7 +203,17 @@ func (f *queueFiles) scan(from position, to int64, visit func(record []byte) boo
 		return p, err
 	}
 	defer file.Close()
-	in := bufio.NewReaderSize(io.NewSectionReader(file, from.offset, to-from.offset), 64<<10)
+	r := &dataReader{sectors: f.reader(f.data(from.file), file)}
+	p, err = f.scanRecords(r.between(from.offset, to), from.offset, visit)
+	if errors.Is(err, files.ErrBadSector) {
+		p.damaged = true
+		p.resume, err = f.findRecord(r, to)
+	}
+	return p, err
+}
+
+func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(record []byte) bool) (part, error) {
+	p := part{end: offset}
 	for more := true; more; {
 		head, err := in.Peek(4)
 		if err != nil {

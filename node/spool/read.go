@@ -193,7 +193,7 @@ func (q *Queue) advance() (more bool, err error) {
 		if err := q.discard(p); err != nil {
 			return false, err
 		}
-		q.read = q.read.next()
+		q.read = q.read.after(p)
 	}
 	if q.unread > 0 {
 		q.o.Log.Error("disk queue ended early, messages are lost", "queue", q.files.name, "count", q.unread)
@@ -202,9 +202,15 @@ func (q *Queue) advance() (more bool, err error) {
 	return false, nil
 }
 
-// discard removes a file that has no more records. If the rest of the file is damaged, it renames it to .bad instead.
+// discard removes a file that has no more records. If the rest of the file is damaged, it renames it to .bad instead. A file with
+// records behind a bad sector stays.
 func (q *Queue) discard(p part) error {
 	file := q.files.data(q.read.file)
+	if p.resume > 0 {
+		q.o.Log.Error("disk queue has a bad sector, its messages were skipped", "queue", q.files.name, "file", file, "offset", p.end,
+			"bytes", p.resume-p.end)
+		return nil
+	}
 	if !p.damaged {
 		return removeFile(q.files.disk, file)
 	}
@@ -264,7 +270,7 @@ func (q *Queue) Scan() func() ([]message.Message, error) {
 // copyBetween returns up to n messages between two positions, with bodies of about maxBytes, and the position after them.
 func (q *Queue) copyBetween(at, end position, n, maxBytes int, now int64) (batch []message.Message, _ position, _ error) {
 	wantsMore := func() bool { return len(batch) < n && maxBytes > 0 }
-	for ; at.before(end); at = at.next() {
+	for at.before(end) {
 		p, err := q.files.scan(at, end.limitFor(at.file), func(record []byte) bool {
 			m, _ := message.ParseRecord(record) // it is long enough, or it would be damage
 			if due := q.due.due[m.ID]; due > now {
@@ -280,6 +286,7 @@ func (q *Queue) copyBetween(at, end position, n, maxBytes int, now int64) (batch
 		if err != nil || !wantsMore() { // an error will recur on the next call
 			return batch, position{at.file, p.end}, nil
 		}
+		at = at.after(p)
 	}
 	return batch, at, nil
 }
