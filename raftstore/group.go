@@ -55,7 +55,6 @@ func startGroup(o groupOptions) (*group, error) {
 		return nil, errors.Join(fmt.Errorf("read raft's log: %w", err), o.disk.close())
 	}
 	g.disk.last.Store(last)
-	g.disk.lastChange.Store(last)
 	if g.snapshots, err = watchSnapshots(o.disk, g.applied, g.disk.fail); err != nil {
 		return nil, errors.Join(err, o.disk.close())
 	}

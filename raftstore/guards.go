@@ -51,13 +51,14 @@ func (d *guardedDisk) fail(err error) {
 func (d *guardedDisk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs retries until it succeeds if this server leads and the entries change the group's members. Otherwise raft would use the
-// new members without having stored that entry.
+// new members without having stored that entry. So it does if raft could not take back a replacement of entries.
 func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one batch at a time
 	begin := time.Now()
 	d.writing.Store(&begin)
 	defer d.writing.Store(nil)
 	r := d.raft.Load()
-	if r != nil && r.State() == raft.Follower && d.room != nil && !d.room(sizeOf(logs)) {
+	halfDone := d.isHalfReplaced(logs[0].Index)
+	if !halfDone && r != nil && r.State() == raft.Follower && d.room != nil && !d.room(sizeOf(logs)) {
 		return errNoRoom
 	}
 	if slices.ContainsFunc(logs, isOfOtherTerm) {
@@ -67,12 +68,15 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	if changes {
 		d.lastChange.Store(logs[len(logs)-1].Index)
 	}
-	insist := changes && r != nil && r.State() == raft.Leader // even if it loses the leadership meanwhile
+	insist := halfDone || changes && r != nil && r.State() == raft.Leader // even if it loses the leadership meanwhile
 	for {
 		err := d.store(logs)
 		d.writeFailed.Store(err != nil)
 		if mapped, is := d.StableStore.(*mappedStore); is && mapped.unreadable.Load() { // raft's cache hides the error in a text
 			d.fail(errUnreadable)
+		}
+		if err != nil && halfDone && d.closing.Load() {
+			runtime.Goexit() // raft must answer no further request
 		}
 		if err == nil || !insist || d.closing.Load() {
 			return err
@@ -80,6 +84,14 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 		d.writing.Store(&time.Time{}) // hung, so that the others elect another leader
 		time.Sleep(retryWrite)
 	}
+}
+
+// isHalfReplaced reports whether raft and the log disagree until the entries from an index on are stored. Raft has by then forgotten a
+// change of members among those that they replace, and would not read it again if a later leader committed it after all. The catalog's
+// log has already lost the old entries, which raft would go on confirming.
+func (d *guardedDisk) isHalfReplaced(index uint64) bool {
+	_, keepsEnd := d.LogStore.(*wal.Store)
+	return index <= d.last.Load() && (index <= d.lastChange.Load() || !keepsEnd)
 }
 
 // store writes entries. If they do not continue the log, a leader's snapshot has replaced that, and it is removed first.
@@ -140,6 +152,9 @@ func (d *guardedDisk) GetLog(index uint64, log *raft.Log) error {
 		}
 	}
 	r := d.raft.Load()
+	if r == nil && err == nil && log.Type == raft.LogConfiguration { // at its start raft reads all entries after the snapshot, in order
+		d.lastChange.Store(index)
+	}
 	applied := r != nil && index <= r.AppliedIndex()
 	switch {
 	case err == nil, errors.Is(err, raft.ErrLogNotFound) && (r == nil || applied || index > r.LastIndex()):

@@ -126,3 +126,28 @@ func TestFailedMemberSavesNoSnapshot(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedWriteNeverLeavesAChangeOfMembersHalfReplaced(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		stale := all[0]
+		all[1].close()
+		all[2].close()
+		if stale.Change(AddSpare, all[1].id+"-spare") == nil || len(stale.Status().Members) != 4 {
+			t.Fatalf("got %+v, want a change that is only stored", stale.Status())
+		}
+		index := stale.Status().Last
+		stale.close()
+		all[1].open()
+		all[2].open()
+		testkit.WaitWithin(t, time.Minute, "another one leads", func() bool { return c.leader() != nil })
+		stale.full.Store(true)
+		stale.open()
+		testkit.WaitWithin(t, time.Minute, "raft forgets the change", func() bool { return len(stale.Status().Members) == 3 })
+		time.Sleep(memberTimeout)
+		var l raft.Log
+		if err := stale.log.GetLog(index, &l); err != nil || l.Type == raft.LogConfiguration {
+			t.Errorf("its log still has the change (%v)", err)
+		}
+	})
+}
