@@ -130,7 +130,7 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 		Options: journal.Options{
 			Dir: o.Dir, Disk: o.Disk, Clock: rn.o.Queues.Clock(), Overruled: o.Overruled, Room: rn.o.Disk.HasRoom, Shortage: o.Shortage, Log: rn.o.Log,
 		},
-		Salvage: o.Recovered, Counters: o.Counters,
+		Salvage: o.Recovered, Counters: o.Counters, Suspects: o.Suspects,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener := rn.o.Mesh.StreamListener(journalPurpose(o.Server))
 			m, err := raftstore.OpenMember(raftstore.MemberOptions{

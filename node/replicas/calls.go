@@ -117,7 +117,7 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 			}
 			g = r.group(q.ID)
 		}
-		if s := g.currentState(); s.Damaged || s.Ended != 0 || s.leaving {
+		if s := g.currentState(); !s.isUsable() || s.leaving {
 			return nil, errCannotAccept
 		}
 		g.update(func(st *state) { st.invitedAt = time.Now() })

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
@@ -53,6 +54,8 @@ type group struct {
 	returning  atomic.Bool // it was on disk at the start, and has not caught up since
 	leaderDead atomic.Bool // this member believes that the process of its leader has ended
 
+	suspects files.Suspects // among the sectors of its files, from one opening to the next
+
 	meetings  sync.Map // the last meeting, by server
 	supplying sync.Map // the frames that another copy is fetching page by page, by wal.Gap
 
@@ -81,6 +84,12 @@ type state struct {
 
 // isUsable reports whether the copy is open or being opened.
 func (s state) isUsable() bool { return s.Ended == 0 && !s.Damaged && s.fault == "" }
+
+// isRepairing reports whether the copy is open, and has messages that it must fetch again.
+func (s state) isRepairing() bool {
+	r, ok := s.replica.(interface{ Repairing() bool })
+	return ok && r.Repairing()
+}
 
 const retryOpen = 5 * time.Second
 
@@ -134,7 +143,7 @@ func (g *group) saveMembership(change func(*membership)) error {
 // run serves the group until ctx is done or this member is no longer needed. It gives up a copy with damage that cannot be repaired, and
 // retries after other errors, such as a full disk.
 func (g *group) run(ctx context.Context) {
-	var unreadable diskFailures
+	var failed failures
 	for ctx.Err() == nil {
 		err := g.serve(ctx)
 		if errors.Is(err, errRemoved) || errors.Is(err, errUnused) {
@@ -151,7 +160,8 @@ func (g *group) run(ctx context.Context) {
 		if errors.Is(err, raftstore.ErrDamaged) && !g.membership().SetBack && g.repairInTime(ctx) {
 			continue
 		}
-		if unreadable.isLasting(err) && g.isLedElsewhere(ctx) {
+		failed.add(err)
+		if failed.areLasting(g.o.Grace) && g.isLedElsewhere(ctx) {
 			err = fmt.Errorf("%w: %w", raftstore.ErrDamaged, err)
 		}
 		if ctx.Err() != nil { // the next start looks again
@@ -181,7 +191,7 @@ func (g *group) serve(ctx context.Context) error {
 	}
 	member, replica, err := g.o.Open(Opening{
 		Server: s.Server, Dir: g.memberDir(), Disk: g.o.Disk, Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
-		Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: g.shortage,
+		Suspects: &g.suspects, Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: g.shortage,
 	})
 	if err != nil {
 		return err

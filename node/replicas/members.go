@@ -29,6 +29,7 @@ type manager struct {
 	replica  Replica
 	takeover takeover
 	since    raftstore.Times
+	term     uint64        // in which it last led
 	nextTry  time.Time     // to transfer the leadership back to the owner
 	backoff  time.Duration // before the try after that
 	movedAt  time.Time     // when the last move of a copy ended
@@ -92,6 +93,10 @@ func (mg *manager) follow(ctx context.Context) {
 // do.
 func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (more bool) {
 	st := mg.member.Status()
+	if st.Term != mg.term { // it has not watched the members meanwhile
+		mg.term = st.Term
+		clear(mg.since)
+	}
 	if to, must := mg.successor(st, nodes); to != "" {
 		mg.transferLeadership(ctx, to, must)
 		return false
@@ -135,6 +140,9 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 	}
 	for _, m := range st.Members {
 		node, known := nodes[NodeOf(m.Server)]
+		if !known { // it may have been down since before this node's start
+			node, known = mg.g.r.namedNodes()[NodeOf(m.Server)]
+		}
 		server, _ := node.copyOf(mg.g.id)
 		has := server == m.Server
 		self := m.Server == mg.g.membership().Server
@@ -151,8 +159,9 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 			lostCopy := mg.since.Lasts("without "+m.Server, node.Alive && !has && node.copies() < maxAnnounced) > 2*gossipDelay
 			dead := mg.since.Lasts("dead "+m.Server, !node.Alive) > grace
 			draining := mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace
+			silent := node.Alive && m.Silent > max(grace, gossipDelay)
 			state.Gone = mg.g.o.Forgotten(NodeOf(m.Server)) || unknown || damaged || stuck || lostCopy
-			state.Overdue = dead || draining
+			state.Overdue = dead || silent || draining
 		}
 		all = append(all, state)
 	}

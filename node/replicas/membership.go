@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -92,7 +91,7 @@ func (c storedCopy) read(node string) (s membership, damage, err error) {
 	switch {
 	case damage == nil && errors.Is(secondErr, files.ErrDamaged):
 		return s, secondErr, nil
-	case errors.Is(damage, syscall.EIO) && secondErr == nil:
+	case files.IOError(damage) && secondErr == nil:
 		return second, damage, nil
 	case !isLost(damage):
 		return s, nil, damage
@@ -113,7 +112,7 @@ func isLost(err error) bool {
 
 func (c storedCopy) readFile(name string, members []string) (s membership, err error) {
 	path := filepath.Join(c.dir, name)
-	b, err := c.disk.ReadFile(path)
+	b, err := c.disk.ReadAround(path)
 	if err != nil {
 		return s, err
 	}

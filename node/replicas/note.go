@@ -13,6 +13,7 @@ const (
 	noteFull    = 'f' // after the version: the node's disk has reached its reserve
 
 	noteDamaged   = 'x' // the copy is damaged and is to be removed from the group
+	noteRepairing = 'r' // it cannot read some messages, and tries to fetch them
 	noteWantsZone = 'z' // it leads, and waits for its turn to move another copy to a better zone
 	noteWantsRoom = 'w' // the same, to a node with fewer copies
 	noteMoving    = 'm' // it leads, and moves another copy
@@ -29,6 +30,9 @@ func (r *Replicas) announce() {
 		note += " " + s.ID + "/" + ServerName(s.Server)
 		if s.Damaged {
 			note += string(noteDamaged)
+		}
+		if s.isRepairing() {
+			note += string(noteRepairing)
 		}
 		if s.move != 0 {
 			note += string(s.move)
@@ -73,6 +77,12 @@ func (n Node) copyOf(id string) (server, letters string) {
 func (n Node) hasDamaged(id, server string) bool {
 	has, letters := n.copyOf(id)
 	return n.Alive && has == server && strings.ContainsRune(letters, noteDamaged)
+}
+
+// isRepairing reports whether a node's copy of a journal has messages that it cannot read.
+func (n Node) isRepairing(id string) bool {
+	_, letters := n.copyOf(id)
+	return strings.ContainsRune(letters, noteRepairing)
 }
 
 // moves returns the journals for which a node announces a move, with its letter.

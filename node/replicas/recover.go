@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -15,6 +16,9 @@ import (
 
 // ErrNoCopy means that a data directory has no copy of a journal.
 var ErrNoCopy = errors.New("no copy of that journal")
+
+// DirOf returns the directory of a copy, relative to the data directory, and whether id can be that of a journal.
+func DirOf(id string) (dir string, ok bool) { return filepath.Join(replicasDir, id), validID(id) }
 
 // Copies returns the journals of which a stopped node has a copy.
 func Copies(dataPath string) (ids []string, err error) { return CopiesOn(nil, dataPath) }

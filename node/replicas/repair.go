@@ -3,9 +3,9 @@ package replicas
 import (
 	"context"
 	"errors"
-	"syscall"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
@@ -44,23 +44,29 @@ func (g *group) isLedElsewhere(ctx context.Context) bool {
 	return false
 }
 
-// unreadableTime is how long a copy may fail with I/O errors before that counts as damage. Disks report a bad sector that way.
+// unreadableTime is how long a copy may fail with I/O errors before that counts as damage. Other errors have the grace of a dead node.
 const unreadableTime = 30 * time.Second
 
-// diskFailures tracks an unbroken series of such failures.
-type diskFailures struct{ first, last time.Time }
+// failures tracks an unbroken series of failures of a copy.
+type failures struct {
+	first, last time.Time
+	lastOther   time.Time // that was no I/O error, or first
+}
 
-// isLasting notes why a copy has failed, and reports whether it has had nothing but I/O errors for unreadableTime.
-func (f *diskFailures) isLasting(err error) bool {
-	if !errors.Is(err, syscall.EIO) {
-		*f = diskFailures{}
-		return false
+func (f *failures) add(err error) {
+	now := time.Now()
+	if now.Sub(f.last) > unreadableTime {
+		f.first, f.lastOther = now, now
 	}
-	if time.Since(f.last) > unreadableTime {
-		f.first = time.Now()
+	if !files.IOError(err) {
+		f.lastOther = now
 	}
-	f.last = time.Now()
-	return f.last.Sub(f.first) >= unreadableTime
+	f.last = now
+}
+
+// areLasting reports whether a new copy is better than more tries.
+func (f *failures) areLasting(grace time.Duration) bool {
+	return f.last.Sub(f.lastOther) >= unreadableTime || f.last.Sub(f.first) >= max(grace, unreadableTime)
 }
 
 // logRepair repairs the log of a closed copy, and keeps it open from one try to the next.
@@ -72,7 +78,7 @@ type logRepair struct {
 // try replaces the damaged entries.
 func (r *logRepair) try(ctx context.Context) (err error) {
 	if r.files == nil {
-		if r.files, err = wal.Open(r.memberDir(), wal.Options{Member: true, Disk: r.o.Disk}); err != nil {
+		if r.files, err = wal.Open(r.memberDir(), wal.Options{Member: true, Disk: r.o.Disk, Suspects: &r.suspects}); err != nil {
 			return err
 		}
 		r.update(func(st *state) { st.closedLog = r.files })

@@ -15,6 +15,8 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
@@ -185,6 +187,59 @@ func TestUnreadableCopyIsReplacedOnlyIfTheOthersCanDoWithoutIt(t *testing.T) {
 		if s := b.replicas.group(id).currentState(); !s.isUsable() || s.Server == server {
 			t.Errorf("got %+v, want a new copy", s)
 		}
+		w.endRealGroups()
+	})
+}
+
+func TestAbsentAndSilentMembersHaveTheGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const grace = time.Minute
+		id, name := newID(), newID()
+		r := New(Options{
+			Grace: grace, Log: slog.New(slog.DiscardHandler), Forgotten: func(string) bool { return false },
+			Nodes: func() []Node {
+				return []Node{{ID: "silent", Name: "silent", Alive: true, Note: "1 " + id + "/" + name}}
+			},
+			Names: func() map[string]string { return map[string]string{"stopped": "since before this start"} },
+		})
+		mg := manager{g: newGroup(r, membership{ID: id}), since: raftstore.Times{}}
+		for away := time.Duration(0); away < 2*grace; away += tick {
+			st := raftstore.MemberStatus{Members: []raftstore.ReplicaStatus{
+				{Server: "silent/" + name, Voter: true, Silent: away}, {Server: "stopped/" + name, Voter: true, Silent: away},
+			}}
+			for _, s := range mg.serverStates(st, r.nodes()) {
+				if s.Gone || s.Overdue != (away > grace) {
+					t.Fatalf("after %v: %+v", away, s)
+				}
+			}
+			wait(tick)
+		}
+	})
+}
+
+func TestStatusWarnsWhileMessagesWaitForARepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3)
+		w.real = newRealGroups()
+		a, b, _ := w.boot("a"), w.boot("b"), w.boot("c")
+		wait(10 * time.Second)
+		id, j := a.target()
+		topic := j.Topic(journal.Name{Topic: "orders"})
+		if err := topic.Publish([]message.Message{{ID: 1, Body: "needed"}}); err != nil {
+			t.Fatal(err)
+		}
+		wait(3 * time.Second)
+		w.kill("c")
+		a.spoil(id, "needed")
+		b.spoil(id, "needed")
+		warnings := func() string { return fmt.Sprint(a.replicas.group(id).status(a.replicas.nodes()).Warnings) }
+		_, _, _, err := topic.ReadFrom(1)
+		wait(2 * tick)
+		if err == nil || !strings.Contains(warnings(), "the copy on a cannot read some messages") {
+			t.Errorf("got %v and the warnings %s", err, warnings())
+		}
+		w.boot("c")
+		testkit.WaitWithin(t, time.Minute, "the warnings end", func() bool { return warnings() == "[]" })
 		w.endRealGroups()
 	})
 }

@@ -114,7 +114,7 @@ type Options struct {
 	Space func() (free, reserve int64) // of the disk, in bytes
 
 	Broker Broker
-	Grace  time.Duration // a member that is dead for longer is replaced
+	Grace  time.Duration // a member that is dead or silent for longer is replaced
 	Log    *slog.Logger
 }
 
@@ -124,6 +124,7 @@ type Opening struct {
 	Dir       string
 	Disk      files.System
 	Counters  *journal.Counters
+	Suspects  *files.Suspects
 	Recovered bool                                           // the journal was made of one copy by Recover
 	Overruled []journal.Dispute                              // for the options of the journal
 	Shortage  func() int64                                   // the same
@@ -357,7 +358,7 @@ func (r *Replicas) Yield(ctx context.Context) {
 
 // Needed counts the journals with messages that this node leads, or that would have no majority without it.
 func (r *Replicas) Needed() (n int) {
-	nodes := r.nodes()
+	nodes := r.namedNodes()
 	for _, g := range r.all() {
 		if g.needed(nodes) {
 			n++

@@ -140,7 +140,7 @@ func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Nod
 		node := nodes[NodeOf(m.Server)]
 		damaged := node.hasDamaged(j.ID, m.Server)
 		c := Copy{Node: nameOf(m.Server, nodes), Voter: m.Voter, Alive: node.Alive && !damaged && m.Silent < time.Minute, Behind: -1}
-		flaw := flawOf(m, node, damaged)
+		flaw := flawOf(j.ID, m, node)
 		if leads {
 			c.Behind, c.InStep = int64(m.Behind), flaw == ""
 		}
@@ -175,12 +175,14 @@ func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Nod
 }
 
 // flawOf says why a member would not help its leader's group to survive a loss, or returns "".
-func flawOf(m raftstore.ReplicaStatus, node Node, damaged bool) string {
+func flawOf(id string, m raftstore.ReplicaStatus, node Node) string {
 	switch {
-	case damaged:
+	case node.hasDamaged(id, m.Server):
 		return "is damaged"
 	case !node.Alive || m.Silent > 0:
 		return "does not answer"
+	case node.isRepairing(id):
+		return "cannot read some messages, and waits for another copy to supply them"
 	case m.Refuses:
 		return "cannot be written"
 	case node.isFull():
