@@ -91,7 +91,7 @@ const finalAfter = time.Minute
 // fileFormat is that of the files which this package writes. One with a higher number was written by a later release.
 const fileFormat = 1
 
-var errLaterFormat = errors.New("written by a newer release: start that release, or move the file away")
+var errLaterFormat = errors.New("written by a newer release: start that release")
 
 type identityFile struct {
 	Format int    `json:"format"`
@@ -103,7 +103,7 @@ func (i *identity) load() error {
 	if i.file == "" {
 		return nil
 	}
-	b, err := files.On(i.disk).ReadFile(i.file)
+	b, err := files.On(i.disk).ReadAround(i.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -145,7 +145,7 @@ var errOtherMesh = errors.New("it belongs to another mesh")
 func (j *joiner) logRefusedMesh(peer meta, addr netip.AddrPort) {
 	j.warnOnceFor("other mesh"+peer.mesh.String(),
 		"refused a node of another mesh: take its address out of the seeds or, if the two are to be one mesh, "+
-			"stop the nodes of one, remove the file with their mesh id and start them with a seed of the other",
+			"stop the nodes of one, run nsqmesh mesh leave on each and start them with a seed of the other",
 		"node", peer.name, "address", addr.String(), "its_mesh", peer.mesh.String(), "our_mesh", j.identity.get().String(),
 		"file", j.identity.file)
 }

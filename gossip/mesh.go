@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
 
@@ -109,7 +110,9 @@ func (m *Mesh) Listen() error {
 	if m.configErr != nil {
 		return m.configErr
 	}
-	if err := m.identity.load(); err != nil {
+	if err := m.identity.load(); errors.Is(err, files.ErrBadSector) {
+		m.log.Error("failed to read mesh id, taking that of the members", "err", err)
+	} else if err != nil {
 		return err
 	}
 	m.membersFile.load(m.node)

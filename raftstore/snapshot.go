@@ -134,14 +134,14 @@ const (
 )
 
 func (r *replica) loadCache(on files.Volume, file string) error {
-	b, err := on.ReadFile(file)
+	b, err := on.ReadAround(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil {
 		err = checkSnapshotFormat(b)
 	}
-	if err == nil && (len(b) < 4 || crc32.ChecksumIEEE(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:])) {
+	if errors.Is(err, files.ErrBadSector) || err == nil && (len(b) < 4 || crc32.ChecksumIEEE(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:])) {
 		err = errSnapshotFormat
 	}
 	if err != nil {

@@ -48,6 +48,9 @@ func (s *Server) openRegistry() error {
 	if err != nil {
 		return err
 	}
+	if identity.Restored {
+		s.log.Error("the file with this node's id was damaged, and is restored from the registry")
+	}
 	s.id = identity.ID
 	s.chooseNodeID(identity)
 	s.registry = registry.New(registry.Options{

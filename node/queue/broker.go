@@ -83,6 +83,11 @@ func (b *Broker) Load() (err error) {
 	}
 	removeLeftovers(b.options.Disk, b.options.DataPath)
 	topics, err := b.metadata.load()
+	if errors.Is(err, files.ErrBadSector) {
+		b.options.Log.Error("failed to read nsqd.dat; pauses and empty queues that no other node knows are lost", "err", err)
+		topics, err = b.metadata.fromDiskQueues()
+		defer b.metadata.changed()
+	}
 	if err != nil {
 		return fmt.Errorf("failed to load metadata - %w", err)
 	}

@@ -94,7 +94,10 @@ func newLetters(disk files.System, file string, log *slog.Logger) *letters {
 func (l *letters) load() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	b, err := l.disk.ReadFile(l.file)
+	b, err := l.disk.ReadAround(l.file)
+	if errors.Is(err, files.ErrBadSector) { // it costs the origins that it had, and must not fail the next append
+		err = l.disk.Replace(l.file, b)
+	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read dead letters: %w", err)
 	}

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -134,7 +137,7 @@ func (m *metadata) write() error {
 
 // load reads the file. A missing file means a fresh node. An unreadable one is an error, because continuing would overwrite it.
 func (m *metadata) load() ([]metaTopic, error) {
-	content, err := m.disk.ReadFile(m.path)
+	content, err := m.disk.ReadAround(m.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -146,6 +149,29 @@ func (m *metadata) load() ([]metaTopic, error) {
 		return nil, fmt.Errorf("parse %s: %w", m.path, err)
 	}
 	return topics, nil
+}
+
+// fromDiskQueues returns the topics and channels that have a disk queue, for when the file is lost.
+func (m *metadata) fromDiskQueues() (topics []metaTopic, err error) {
+	all, err := m.disk.List(filepath.Dir(m.path))
+	channels := map[string][]metaChannel{}
+	for _, e := range all {
+		queue, isMeta := strings.CutSuffix(e.Name, ".diskqueue.meta.dat")
+		if !isMeta {
+			continue
+		}
+		queue, _, _ = strings.Cut(queue, "+")                                      // copies of messages in flight
+		topic, channel, _ := strings.Cut(strings.Replace(queue, ";", ":", 1), ":") // as it is on Windows
+		known := channels[topic]
+		if channel != "" && !slices.Contains(known, metaChannel{Name: channel}) {
+			known = append(known, metaChannel{Name: channel})
+		}
+		channels[topic] = known
+	}
+	for _, topic := range slices.Sorted(maps.Keys(channels)) {
+		topics = append(topics, metaTopic{Name: topic, Channels: channels[topic]})
+	}
+	return topics, err
 }
 
 // parseMetadata returns the topics and ignores all other fields. It fails if the file has a later format.

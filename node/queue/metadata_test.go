@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"reflect"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -196,4 +197,17 @@ func FuzzMetadata(f *testing.F) {
 			t.Errorf("%s became %s: %v", content, again, err)
 		}
 	})
+}
+
+func TestDiskQueuesNameTheirTopicsAndChannels(t *testing.T) {
+	m := newMetadata(nil, t.TempDir(), "", nil)
+	for _, queue := range []string{"a", "b;c", "b;c+flight", "b;d+flight"} {
+		if err := m.disk.Overwrite(filepath.Join(filepath.Dir(m.path), queue+".diskqueue.meta.dat"), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := []metaTopic{{Name: "a"}, {Name: "b", Channels: []metaChannel{{Name: "c"}, {Name: "d"}}}}
+	if got, err := m.fromDiskQueues(); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v and %v, want %v", got, err, want)
+	}
 }

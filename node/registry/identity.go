@@ -29,6 +29,9 @@ type Identity struct {
 	ID         string `json:"id"`
 	Generation uint64 `json:"generation"`
 	NodeID     *int   `json:"node_id,omitempty"` // set if the node changed it after a conflict
+
+	// Restored reports that its file was damaged, and that the id comes from the registry's file.
+	Restored bool `json:"-"`
 }
 
 const generationStep = 1 << 16
@@ -45,12 +48,17 @@ func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
 	if isNew {
 		i, err = Identity{ID: newID()}, nil
 	}
+	if errors.Is(err, files.ErrDamaged) {
+		if s, _, failed := st.readState(); failed == nil && validID(s.Owner) {
+			i, err = Identity{ID: s.Owner, Restored: true}, nil // the others tell it that its generation is too low
+		}
+	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("read identity: %w", err)
 	}
 	i.Generation = i.Generation/generationStep*generationStep + generationStep + mrand.Uint64N(generationStep)
 	if !sealed { // an identity with a checksum promises a state file
-		err = st.create(stateFile, sealedLine(savedState{Format: stateFormat}))
+		err = st.create(stateFile, sealedLine(savedState{Format: stateFormat, Owner: i.ID}))
 	}
 	if err == nil {
 		err = i.write(st.disk, st.path(identityFile))
@@ -68,7 +76,7 @@ func newID() string {
 }
 
 func readIdentity(disk files.Volume, path string) (i Identity, sealed bool, err error) {
-	b, err := disk.ReadFile(path)
+	b, err := disk.ReadAround(path)
 	if err != nil {
 		return i, false, err
 	}

@@ -169,6 +169,7 @@ func TestIdentityKeepsIDAndRaisesGeneration(t *testing.T) {
 	if len(left) != 0 {
 		t.Errorf("left behind: %v", left)
 	}
+	os.Remove(filepath.Join(dir, stateFile)) // which has the id too
 	for _, bad := range []string{"", "{}", `{"id":"xyz","generation":1}`, `{"id":"` + id(1) + `","generation":1,"node_id":1024}`, "\x00"} {
 		if err := os.WriteFile(filepath.Join(dir, identityFile), []byte(bad), 0o600); err != nil {
 			t.Fatal(err)
@@ -215,8 +216,8 @@ func TestStateOutlivesRestart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, stateFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := again.Load(); err == nil {
-		t.Error("a damaged file was accepted")
+	if err := again.Load(); err != nil {
+		t.Errorf("a damaged file stops the start: %v", err)
 	}
 }
 

@@ -41,23 +41,23 @@ func Verify(dataPath string) (faults []error) {
 
 func (st *stateFiles) path(name string) string { return filepath.Join(st.dir, name) }
 
-// read returns the saved state. After errStateLost it is what is left.
+// read returns the saved state. After errStateLost or files.ErrDamaged it is what is left.
 func (st *stateFiles) read() (savedState, error) {
 	s, sealed, err := st.readState()
 	if err != nil {
-		return s, fmt.Errorf("read %s: %w", st.path(stateFile), err)
+		return savedState{}, fmt.Errorf("read %s: %w", st.path(stateFile), err)
 	}
 	if s.Log == "" {
 		return s, nil
 	}
-	log, err := st.disk.ReadFile(st.path(logFile))
+	log, err := st.disk.ReadAround(st.path(logFile))
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && !sealed: // earlier releases name the log that a stop has removed
 		return s, nil
 	case missing:
 		err = errStateLost
-	case err == nil:
-		err = s.addLog(log)
+	case err == nil || errors.Is(err, files.ErrBadSector):
+		err = errors.Join(err, s.addLog(log))
 	}
 	if err != nil {
 		return s, fmt.Errorf("read %s: %w", st.path(logFile), err)
@@ -66,7 +66,7 @@ func (st *stateFiles) read() (savedState, error) {
 }
 
 func (st *stateFiles) readState() (s savedState, sealed bool, err error) {
-	b, err := st.disk.ReadFile(st.path(stateFile))
+	b, err := st.disk.ReadAround(st.path(stateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, expected, _ := readIdentity(st.disk, st.path(identityFile)); expected {
 			return s, false, errStateLost
@@ -83,23 +83,36 @@ func (st *stateFiles) readState() (s savedState, sealed bool, err error) {
 }
 
 // addLog adds the changes in a log. Its first line is written in one step, and each further one is synced before the next. So only the
-// last of those can be torn, and it then lacks its end or has zeros.
-func (s *savedState) addLog(log []byte) error {
+// last of those can be torn, and it then lacks its end or has zeros. A damaged line costs only its own changes, unless it is the first.
+func (s *savedState) addLog(log []byte) (damage error) {
 	for n := 1; ; n++ {
 		line, rest, whole := bytes.Cut(log, []byte("\n"))
 		if n > 1 && len(rest) == 0 && (!whole || bytes.IndexByte(line, 0) >= 0) {
-			return nil
+			return damage
 		}
 		var c loggedChange
 		if _, err := files.Unseal(line, &c); err != nil {
-			return fmt.Errorf("line %d: %w", n, err)
+			c, damage = loggedChange{}, fmt.Errorf("line %d: %w", n, err)
 		}
 		if n == 1 && c.Log != s.Log {
-			return nil
+			return damage
 		}
 		s.Counter = max(s.Counter, c.Counter)
 		s.Entries = append(s.Entries, c.Entries...)
 		log = rest
+	}
+}
+
+// keepRemains copies what can be read of both files before they are replaced, so that an operator can look up lost policies.
+func (st *stateFiles) keepRemains() {
+	var remains []byte
+	for _, name := range []string{stateFile, logFile} {
+		r := files.SectorReader{Disk: st.disk, Path: st.path(name), Suspects: new(files.Suspects), Doubt: files.SkipInDoubt}
+		content, _ := r.ReadFile()
+		remains = append(remains, content...)
+	}
+	if len(remains) > 0 {
+		_ = st.disk.Replace(st.path(stateFile+".damaged"), remains) // a full disk must not stop the start
 	}
 }
 

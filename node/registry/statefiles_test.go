@@ -33,9 +33,18 @@ func TestDamagedFileNeverExposesATopicToAnEarlierDelete(t *testing.T) {
 			if err := errors.Join(os.CopyFS(dir, os.DirFS(intact)), os.WriteFile(filepath.Join(dir, file), content, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			if err := New(Options{ID: identity.ID, DataPath: dir}, nil).Load(); !errors.Is(err, files.ErrDamaged) || len(Verify(dir)) != 1 {
-				t.Errorf("%s %s: got %v, and verify finds %v", name, file, err, Verify(dir))
+			if len(Verify(dir)) != 1 {
+				t.Errorf("%s %s: verify finds %v", name, file, Verify(dir))
 			}
+			damaged := reopened(t, dir)
+			damaged.SetTopic("a", with())
+			if created, _ := damaged.Created("a", ""); deleted.Covers(created) || damaged.Persist() != nil || Verify(dir) != nil {
+				t.Errorf("%s %s: the topic has the stamp %v, and verify then finds %v", name, file, created, Verify(dir))
+			}
+			if kept, _ := os.ReadFile(filepath.Join(dir, stateFile+".damaged")); !bytes.Contains(kept, content) {
+				t.Errorf("%s %s: its text was not kept", name, file)
+			}
+			damaged.store.closeLog()
 			os.Remove(filepath.Join(dir, file))
 			again := reopened(t, dir)
 			again.SetTopic("a", with())
@@ -43,6 +52,17 @@ func TestDamagedFileNeverExposesATopicToAnEarlierDelete(t *testing.T) {
 				t.Errorf("without %s the topic has the stamp %v, and verify finds %v", file, created, Verify(dir))
 			}
 		}
+	}
+}
+
+func TestDamagedIdentityIsRestoredFromTheRegistry(t *testing.T) {
+	dir := t.TempDir()
+	first, err := OpenIdentity(dir)
+	if err = errors.Join(err, os.WriteFile(filepath.Join(dir, identityFile), make([]byte, 50), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := OpenIdentity(dir); err != nil || got.ID != first.ID || !got.Restored || Verify(dir) != nil {
+		t.Errorf("got %+v and %v, want the id %s", got, err, first.ID)
 	}
 }
 

@@ -31,6 +31,7 @@ const (
 // which only reads and replaces the state file. A clean stop leaves no log, so a downgrade loses nothing.
 type savedState struct {
 	Format  int              `json:"format"`
+	Owner   string           `json:"owner,omitempty"` // the node's id, in case its own file is damaged
 	Log     string           `json:"log,omitempty"`
 	Counter uint64           `json:"counter"`
 	Created map[string]Stamp `json:"created"` // by key
@@ -72,19 +73,21 @@ func (r *Registry) Load() error {
 		return nil
 	}
 	s, err := r.store.read()
-	if errors.Is(err, errStateLost) {
-		r.log.Error("a file of the registry is missing; all topics are kept, but policies and pauses that no other node knows are lost", "err", err)
+	lost := errors.Is(err, errStateLost) || errors.Is(err, files.ErrDamaged)
+	if lost {
+		r.log.Error("a file of the registry is damaged or missing; all topics are kept, but policies and pauses that no other node knows may be lost",
+			"err", err)
+		r.store.keepRemains()
 		s.forgetStamps()
-		err = nil
-	}
-	if errors.Is(err, files.ErrDamaged) {
-		return fmt.Errorf("%w: remove that file, which costs the policies and pauses that no other node knows", err)
 	} else if err != nil {
 		return err
 	}
 	r.mu.Lock()
 	defer r.commit()
 	r.restore(s)
+	if lost {
+		r.saveWithin(saveDelay)
+	}
 	return nil
 }
 
@@ -135,7 +138,7 @@ func (r *Registry) entryToSave(k string) savedEntry {
 
 // stateToSave returns the complete state to write.
 func (r *Registry) stateToSave() savedState {
-	s := savedState{Format: stateFormat, Counter: r.counter, Created: map[string]Stamp{}}
+	s := savedState{Format: stateFormat, Owner: r.opts.ID, Counter: r.counter, Created: map[string]Stamp{}}
 	for k := range r.created {
 		s.add(r.entryToSave(k))
 	}
