@@ -36,7 +36,7 @@ func (w *world) backUp(s Step) {
 	w.traffic.Go(func() {
 		file, err := take(mesh)
 		if w.say("  the backup ends: %v", err); err != nil {
-			if s.text("must", "") != "" || errors.Is(err, context.DeadlineExceeded) {
+			if s.text("must", "") != "" || errors.Is(err, errEndless) {
 				w.broken("progress", "a backup fails: %v", err)
 			}
 			return
@@ -52,12 +52,15 @@ func (w *world) backUp(s Step) {
 // spareHosts is the number of the first machine that is no part of the mesh.
 const spareHosts = 150
 
+// errEndless tells a backup that hangs from one that gives up on a node after a timeout of its own.
+var errEndless = errors.New("it does not end")
+
 func take(mesh backup.Mesh) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), 10*patience, errEndless)
 	defer cancel()
 	var file bytes.Buffer
 	_, err := backup.Take(ctx, mesh, &file, false)
-	return file.Bytes(), err
+	return file.Bytes(), errors.Join(err, context.Cause(ctx))
 }
 
 // placesIn returns where a backup has each unfinished message, or with history each message. Deleted topics and channels do not count.

@@ -46,6 +46,8 @@ type drive struct {
 	syncTime time.Duration // at most
 	synced   func(messages []string)
 	logged   func(dir string, messages []string) // synced, and in a journal's log
+
+	forbidden string // a directory whose files cannot be opened, if any
 }
 
 // fileState is what a disk knows of a file, under whatever name.

@@ -46,6 +46,9 @@ func (d *disk) changeName(path, from string, do func() error) error {
 func (d *disk) Open(path string, flags int) (files.Handle, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.forbidden != "" && strings.HasPrefix(path, d.dir+d.forbidden) {
+		return nil, &os.PathError{Op: "open", Path: path, Err: syscall.EACCES}
+	}
 	var f files.Handle
 	open := func() (err error) {
 		f, err = d.OS.Open(path, flags)

@@ -73,6 +73,9 @@ var verbs = map[string]verb{
 	"spoil":  {(*world).spoil, "node=N file=S"},
 	"heal":   {(*world).heal, ""},
 
+	"sector":  {(*world).badSector, "node=N file=S for=D"},
+	"silence": {(*world).silence, "node=N"},
+
 	"restore":     {(*world).restore, ""},
 	"recover":     {(*world).recover, ""},
 	"await-whole": {(*world).awaitWhole, ""},
