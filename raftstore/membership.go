@@ -174,9 +174,9 @@ func (s *Store) checkOtherGroups(peers []peer) {
 		}
 		if !s.loggedForeign[p.Node+p.Cluster] {
 			s.loggedForeign[p.Node+p.Cluster] = true
-			text := "a node of the mesh belongs to another catalog group: remove one of the two groups"
+			text := "a node of the mesh belongs to another catalog group: stop the nodes of one group, and run nsqmesh raft discard catalog on each"
 			if p.Cluster == at.Cluster {
-				text = "the catalog group was recovered without this node: remove its raft directory and restart it"
+				text = "the catalog group was recovered without this node: stop it, run nsqmesh raft discard server, and start it"
 			}
 			s.log.Error(text, "node", p.Name, "its-cluster", p.Cluster, "its-generation", p.Generation,
 				"cluster", at.Cluster, "generation", at.Generation)

@@ -19,7 +19,7 @@ var directFileUse = regexp.MustCompile(`^(os\.(Open|Create|Read|Write|Remove|Ren
 var directFileUsers = map[string][]string{
 	"the System itself, and its default":  {"node/files/", "raftstore/wal/store.go"},
 	"commands":                            {"cmd/nsqmesh/", "cmd/cli/", "cmd/cluster/", "cmd/keyring/", "cmd/tools/", "cmd/bench/"},
-	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go"},
+	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go", "cmd/server/discard.go"},
 	"test rigs":                           {"cmd/torture/", "cmd/conformance/", "cmd/internal/sim/", "node/seeded/", "node/testkit/"},
 	"the operator's files and sockets":    {"gossip/seeds.go", "node/access/users", "cmd/server/listen.go"},
 	"the lock that excludes a stock nsqd": {"node/queue/datadir_"},

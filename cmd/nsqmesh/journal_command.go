@@ -39,6 +39,8 @@ usage: nsqmesh journal status                   copies of replicated topics
        nsqmesh journal recover --data-path=DIR [JOURNAL...]
                                                 deliver this copy's messages
                                                 when the majority is lost
+       nsqmesh journal discard --data-path=DIR JOURNAL...
+                                                delete journals of this node
 
     nsqmesh journal export --data-path=/var/lib/nsqmesh orders |
         jq -r .body | nsqmesh pub orders --nsqd-tcp-address=10.0.0.7:4150
@@ -60,6 +62,10 @@ recover without a JOURNAL lists the journals of which the node has a copy. With
 one, the node delivers that journal's messages after its next start. Use it only
 if the other copies are damaged or permanently lost. Messages that only they had
 are missing; others may be redelivered, also if a lost node returns.
+
+discard deletes journals with all their messages, so export those first. JOURNAL
+is an id, "replicas" for all copies of replicated journals, "disk", "fsync" or
+"all". The node gets new copies of the journals that have a majority without it.
 `
 
 func journalCommand() cli.Command {
@@ -118,6 +124,8 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 		return t.status(inspect, std)
 	case "verify":
 		return verifyJournals(t.dataPath, inspect, std)
+	case "discard":
+		return cli.Done(std, server.DiscardJournals(t.dataPath, words[1:]), "discarded: %s", strings.Join(words[1:], " "))
 	case "recover":
 		return t.recover(words[1:], std)
 	}

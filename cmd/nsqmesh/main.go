@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/bench"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/tools"
 	"github.com/nsqmesh/nsqmesh/cmd/user"
 )
@@ -42,7 +43,7 @@ func commands() []cli.Command {
 		tools.Nodes(),
 		tools.Risk(),
 		tools.Disk(),
-		tools.Mesh(),
+		tools.MeshWith(server.DiscardMesh),
 		tools.Policy(),
 		tools.Events(),
 		tools.Health(),

@@ -27,6 +27,11 @@ usage: nsqmesh raft status             show the leader and the voters
        nsqmesh raft on                 let the group decide again
        nsqmesh raft recover --data-path=DIR
                                        make a stopped node the only voter
+       nsqmesh raft discard --data-path=DIR PART
+                                       delete a part of a stopped node's state
+
+PART is "server", after which the node joins its group as a new server, or
+"catalog", after which it has also forgotten that group and all it decided.
 
 NODE is a node's name or id, or a server id or a prefix of one, as status shows
 them.
@@ -41,7 +46,7 @@ them.
 func raftCommand() cli.Command {
 	return cli.ToolCommand("raft", "show, operate and recover the catalog group of a mesh", raftManual, func(f *cli.Flags) cli.Run {
 		t := &raftTool{}
-		f.Add(&t.dataPath, "data-path", "with recover, the data `directory` of the stopped node")
+		f.Add(&t.dataPath, "data-path", "with recover and discard, the data `directory` of the stopped node")
 		return cluster.NewFlags().Add(f).With(t.run)
 	})
 }
@@ -55,6 +60,8 @@ func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	switch verb {
 	case "recover":
 		return t.recover(std)
+	case "discard":
+		return t.discard(arg, std)
 	case "status":
 		var st api.Raft
 		if err := c.Get(ctx, "/raft", nil, &st); err != nil {
@@ -82,8 +89,20 @@ func (t *raftTool) recover(std cli.Stdio) error {
 		return err
 	}
 	fmt.Fprintf(std.Out, "server %s is now the only voter of group %s, generation %d\n", r.Server, r.Cluster, r.Generation)
-	fmt.Fprintf(std.Out, "start its node; on every other candidate remove the directory raft in its data directory, then start it\n")
+	fmt.Fprintf(std.Out, "start its node; on every other candidate run nsqmesh raft discard server, then start it\n")
 	return nil
+}
+
+func (t *raftTool) discard(part string, std cli.Stdio) error {
+	switch {
+	case t.dataPath == "":
+		return cli.WrongUsage("--data-path is missing")
+	case part == "server":
+		return cli.Done(std, server.DiscardRaftServer(t.dataPath), "start this node: it joins as a new server")
+	case part == "catalog":
+		return cli.Done(std, server.DiscardCatalog(t.dataPath), "this node has forgotten the catalog and its group")
+	}
+	return cli.WrongUsage("PART is server or catalog")
 }
 
 func (t *raftTool) print(st api.Raft, std cli.Stdio) {

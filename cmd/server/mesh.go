@@ -13,6 +13,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
+const meshFile = "nsqmesh.mesh"
+
 const (
 	defaultSeedTimeout = 3 * time.Second  // after this a node that finds none of its seeds advertises its topics anyway
 	firstSyncTimeout   = 30 * time.Second // limit for the first sync of a node that has links to others
@@ -37,7 +39,7 @@ func (s *Server) openMesh() error {
 		ID: s.id, Name: s.name(), Cluster: o.ClusterName,
 		Bind: o.GossipAddress, Advertise: o.GossipAdvertise,
 		LinkBind: o.ClusterAddress, LinkAdvertise: o.ClusterAdvertise,
-		Seeds: o.GossipSeeds, MembersFile: s.file(membersFile), MeshFile: s.file("nsqmesh.mesh"),
+		Seeds: o.GossipSeeds, MembersFile: s.file(membersFile), MeshFile: s.file(meshFile),
 		Keys: keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network, Disk: s.volume,
 		State: s.registry, OnChange: s.membersChanged,
 		OnRefused: s.onRefused, Retired: s.retired, Log: s.log,

@@ -187,7 +187,7 @@ func mayReplace(name string, taken *backup.Summary) error {
 		err = taken.MayReplace(old)
 	}
 	if err != nil {
-		return fmt.Errorf("%s is not replaced: %w. Choose another name, or move it away", name, err)
+		return fmt.Errorf("%s is not replaced: %w. Choose another name", name, err)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package tools
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"time"
@@ -15,6 +16,7 @@ const meshManual = `nsqmesh mesh shows the members of a mesh and whether their r
 
 usage: nsqmesh mesh [options]
        nsqmesh mesh forget NODE
+       nsqmesh mesh leave --data-path=DIR
 
     nsqmesh mesh
         as the node on this host sees it
@@ -29,11 +31,19 @@ usage: nsqmesh mesh [options]
     nsqmesh mesh forget node-c
         remove node-c, which is permanently gone, so that other nodes stop
         trying to reach it; NODE is a name, an id or a gossip address
+
+    nsqmesh mesh leave --data-path=/var/lib/nsqmesh
+        make a stopped node forget its mesh, so that it can join another one
 `
 
-func Mesh() cli.Command {
+// Mesh returns the command for a program that has no node, and so cannot change a data directory.
+func Mesh() cli.Command { return MeshWith(func(string) error { return errors.ErrUnsupported }) }
+
+// MeshWith returns the command, with the function that makes a stopped node forget its mesh.
+func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
-		t := &meshTool{}
+		t := &meshTool{leave: leave}
+		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
 		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, and replicated topics have all copies in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
@@ -42,13 +52,21 @@ func Mesh() cli.Command {
 }
 
 type meshTool struct {
-	check  bool
-	expect int
-	wait   time.Duration
+	leave    func(dataPath string) error
+	dataPath string
+	check    bool
+	expect   int
+	wait     time.Duration
 }
 
 func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
-	if len(words) > 0 {
+	switch {
+	case len(words) == 0:
+	case words[0] == "leave" && t.dataPath == "":
+		return cli.WrongUsage("--data-path is missing")
+	case words[0] == "leave":
+		return cli.Done(std, t.leave(t.dataPath), "start this node with a seed of its new mesh")
+	default:
 		return t.forget(ctx, c, words[1], std)
 	}
 	var report *cluster.Report

@@ -1,0 +1,74 @@
+package server
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/replicas"
+)
+
+// DiscardJournals deletes journals of a stopped node with their messages. A name is the id of a replicated journal, "disk", "fsync",
+// "replicas" for all replicated ones, or "all". It deletes nothing if one of them is missing.
+func DiscardJournals(dataPath string, names []string) error {
+	var dirs []string
+	for _, name := range names {
+		dir, ok := replicas.DirOf(name)
+		switch name {
+		case "all":
+			dir, ok = "journal", true
+		case "disk", "fsync", "replicas":
+			dir, ok = filepath.Join("journal", name), true
+		}
+		if !ok || !has(dataPath, dir) {
+			return fmt.Errorf("this node has no journal %q", name)
+		}
+		dirs = append(dirs, dir)
+	}
+	return discard(dataPath, dirs...)
+}
+
+// DiscardRaftServer makes a stopped node join the catalog group as a new server.
+func DiscardRaftServer(dataPath string) error { return discard(dataPath, raftDir) }
+
+// DiscardCatalog makes a stopped node forget the catalog and its group.
+func DiscardCatalog(dataPath string) error { return discard(dataPath, raftDir, catalogCache) }
+
+// DiscardMesh makes a stopped node forget the id and the members of its mesh, so that it can join another one.
+func DiscardMesh(dataPath string) error { return discard(dataPath, membersFile, meshFile) }
+
+func has(dataPath, name string) bool {
+	_, err := files.On(nil).Stat(filepath.Join(dataPath, name))
+	return err == nil
+}
+
+// discard deletes parts of a stopped node's data directory. It renames each first, so that a crash leaves no half of a log to vote with.
+func discard(dataPath string, names ...string) error {
+	if !slices.ContainsFunc([]string{"nsqmesh.id", "nsqd.dat"}, func(name string) bool { return has(dataPath, name) }) {
+		return fmt.Errorf("%s is not the data directory of a node", dataPath)
+	}
+	lock, err := queue.LockDir(dataPath)
+	if err != nil {
+		return fmt.Errorf("lock %s, which a running node uses: %w", dataPath, err)
+	}
+	defer lock.Close()
+	disk, bin := files.On(nil), filepath.Join(dataPath, "nsqmesh.discarded")
+	for _, name := range names {
+		if !has(dataPath, name) {
+			continue
+		}
+		if err := disk.RemoveAll(bin); err != nil {
+			return err
+		}
+		path := filepath.Join(dataPath, name)
+		if err := disk.Rename(path, bin); err != nil {
+			return err
+		}
+		if err := disk.SyncDir(filepath.Dir(path)); err != nil {
+			return err
+		}
+	}
+	return disk.RemoveAll(bin)
+}
