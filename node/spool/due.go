@@ -30,9 +30,7 @@ const (
 // it is obsolete, and removed when nothing is left. It is synced only when it is closed: a power failure may cost a delay, but no
 // message. Its owner guards it.
 type dueFile struct {
-	suspects  *files.Suspects
-	disk      files.Volume
-	path      string
+	queue     *queueFiles
 	maxDefer  time.Duration
 	loaded    bool
 	due       map[message.ID]int64
@@ -81,20 +79,19 @@ func (d *dueFile) load(now int64) error {
 	if d.loaded {
 		return nil
 	}
-	r := files.SectorReader{Disk: d.disk, Path: d.path, Root: filepath.Dir(d.path), Suspects: d.suspects}
-	content, err := r.ReadFile()
+	content, err := d.queue.reader(d.queue.due(), nil).ReadFile()
 	if errors.Is(err, files.ErrBadSector) { // the messages whose times it had are due at once
-		err = d.disk.Replace(d.path, content)
+		err = d.queue.disk.Replace(d.queue.due(), content)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read due times: %w", err)
 	}
-	if err := checkFormat(d.path, content); err != nil {
+	if err := checkFormat(d.queue.due(), content); err != nil {
 		return err
 	}
 	d.count = len(content) / dueSize
 	if len(content)%dueSize > 0 { // a crash tore the last entry
-		if err := d.disk.Truncate(d.path, int64(d.count)*dueSize); err != nil {
+		if err := d.queue.disk.Truncate(d.queue.due(), int64(d.count)*dueSize); err != nil {
 			return fmt.Errorf("truncate due times: %w", err)
 		}
 	}
@@ -163,7 +160,7 @@ func appendDue(b []byte, id message.ID, at int64) []byte {
 // append writes what buf holds, all or nothing: half an entry would garble those that follow.
 func (d *dueFile) append() (err error) {
 	if d.file == nil {
-		if d.file, err = d.disk.Open(d.path, os.O_RDWR|os.O_CREATE); err != nil {
+		if d.file, err = d.queue.disk.Open(d.queue.due(), os.O_RDWR|os.O_CREATE); err != nil {
 			return err
 		}
 	}
@@ -209,7 +206,7 @@ func (d *dueFile) compact() error {
 	for id, at := range d.due {
 		d.buf = appendDue(d.buf, id, at)
 	}
-	if err := d.disk.Replace(d.path, d.buf); err != nil {
+	if err := d.queue.disk.Replace(d.queue.due(), d.buf); err != nil {
 		d.compactAt = 2 * d.count
 		return fmt.Errorf("rewrite due times: %w", err)
 	}
@@ -238,7 +235,7 @@ func (d *dueFile) remove() error {
 	d.closeFile()
 	d.due, d.copies, d.loaded, d.count, d.compactAt = map[message.ID]int64{}, map[message.ID]int{}, true, 0, 0
 	d.notDue.reset()
-	if err := removeFile(d.disk, d.path); err != nil {
+	if err := removeFile(d.queue.disk, d.queue.due()); err != nil {
 		return fmt.Errorf("remove due times: %w", err)
 	}
 	return nil

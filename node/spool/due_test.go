@@ -140,7 +140,7 @@ func TestDueFileSizeIsBounded(t *testing.T) {
 				t.Fatalf("due %d, want %d", due, future)
 			}
 		}
-		info, err := os.Stat(d.due.path)
+		info, err := os.Stat(d.files.due())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,7 +212,7 @@ func TestNewerFormatOfDueTimesIsRefused(t *testing.T) {
 	if err := q.Close(nil); err != nil {
 		t.Error(err)
 	}
-	if left, err := os.ReadFile(q.due.path); err != nil || !bytes.Equal(left, content) {
+	if left, err := os.ReadFile(q.files.due()); err != nil || !bytes.Equal(left, content) {
 		t.Errorf("the file holds %q, %v", left, err)
 	}
 }

@@ -72,7 +72,7 @@ type Queue struct {
 func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	q := &Queue{o: o.withDefaults(), deliver: deliver}
 	q.files = queueFiles{disk: files.On(o.Disk), dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
-	q.due = dueFile{disk: q.files.disk, path: q.files.due(), suspects: &q.files.suspects, maxDefer: o.MaxDefer}
+	q.due = dueFile{queue: &q.files, maxDefer: o.MaxDefer}
 	if err := q.load(); err != nil {
 		o.Log.Error("failed to open disk queue, trying again every second", "queue", name, "err", err)
 		time.AfterFunc(pullRetry, q.retryLoad)
