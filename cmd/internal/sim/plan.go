@@ -63,6 +63,7 @@ func Plan(seed uint64) Script {
 			p.take(pick(p, quick...))
 		}
 	}
+	p.wearOutDisk()
 	return p.script
 }
 

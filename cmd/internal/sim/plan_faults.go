@@ -45,11 +45,6 @@ func (p *planner) longFaults() []move {
 	if p.replicated() {
 		all = append(all, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).wipe,
 			(*planner).loseBesideABadDisk, (*planner).loseBesideABadDisk, (*planner).outageUnderLoad)
-	} else {
-		all = append(all, (*planner).meetBadSector)
-	}
-	if p.replicated() && p.script[0].duration("replica-grace", 0) > 0 {
-		all = append(all, (*planner).silenceReplica, (*planner).silenceReplica)
 	}
 	return all
 }

@@ -99,3 +99,14 @@ func (p *planner) silenceReplica() {
 	p.add("hum node=NODE every=300ms")
 	p.add("silence node=NODE")
 }
+
+// wearOutDisk ends some plans with one of these faults, when the disks hold the most.
+func (p *planner) wearOutDisk() {
+	switch {
+	case p.nodes > 5 || p.IntN(4) > 0:
+	case !p.replicated():
+		p.meetBadSector()
+	case p.script[0].duration("replica-grace", 0) > 0:
+		p.silenceReplica()
+	}
+}
