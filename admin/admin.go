@@ -43,6 +43,9 @@ type Options struct {
 	// MeshVersion returns a number that changes whenever the members in /mesh do. With nil, or 0, Run reads them each time.
 	MeshVersion func() uint64
 
+	// RemovedEarly returns how many retained messages each topic has lost to a full disk since the last call. It may be nil.
+	RemovedEarly func() map[string]int64
+
 	Timeout     time.Duration     // timeout of a request to one node; 0 means 2 s
 	TLS         *tls.Config       // for nodes that require HTTPS
 	TLSRequired bool              // this node does, so the token of nodes is never sent without it

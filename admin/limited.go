@@ -84,6 +84,7 @@ func (m member) only(sees sight) *member {
 	if m.Vitals != nil {
 		m.Vitals = new(*m.Vitals)
 		m.Vitals.Drain = nil
+		m.Vitals.DiskRefuses = visible(sees, m.Vitals.DiskRefuses, func(topic string) string { return topic })
 	}
 	return &m
 }
@@ -109,6 +110,9 @@ func visibleClients(ctx context.Context, rows []ClientRow) []ClientRow {
 // Shows reports whether the user of ctx may know of an action or event.
 func Shows(ctx context.Context, act *Action) bool {
 	sees := sightOf(ctx)
+	if act.Kind == HistoryRemoved {
+		return sees == nil || sees(act.Topic)
+	}
 	return sees == nil || act.Kind.IsEvent() || actions[act.Kind].about < ofNode && sees(act.Topic) && (act.To == "" || sees(act.To))
 }
 

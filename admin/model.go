@@ -464,6 +464,8 @@ const (
 	Stopped  Kind = "stopped"
 	Died     Kind = "died"
 	Upgraded Kind = "upgraded"
+
+	HistoryRemoved Kind = "history-removed" // of Topic, because the disk was nearly full
 )
 
 // Audit lists the actions taken through all nodes, the latest first.

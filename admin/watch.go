@@ -27,7 +27,11 @@ func (a *Admin) Run(ctx context.Context) error {
 	for sleep.For(ctx, memberInterval) {
 		w.checkMembers(ctx)
 		w.checkReleases(ctx)
+		if time.Since(w.removalAt) >= removalInterval {
+			w.recordRemovals()
+		}
 	}
+	w.recordRemovals()
 	if len(w.known) > 0 { // other nodes may miss the event if they stop too
 		w.record(Stopped, &api.Member{Name: a.Name}, "stopped")
 	}
@@ -39,6 +43,8 @@ type watcher struct {
 	a       *Admin
 	known   map[string]memberState // by id
 	version uint64                 // of the mesh, at the last check
+
+	removalAt time.Time // of the last HistoryRemoved
 
 	mu       sync.Mutex
 	followed memberList
@@ -140,7 +146,7 @@ func (w *watcher) recordEvents(view *MeshView) {
 // crashed reports whether the log has no Stopped event for a node since its last start.
 func (l *auditLog) crashed(node string) bool {
 	for _, e := range l.latest(maxAuditEntries) {
-		if k := e.Action.Kind; k.IsEvent() && slices.Equal(e.Action.Nodes, []string{node}) && k != Upgraded && k != Joined {
+		if k := e.Action.Kind; k.IsEvent() && slices.Equal(e.Action.Nodes, []string{node}) && k != Upgraded && k != Joined && k != HistoryRemoved {
 			return k != Stopped
 		}
 	}
@@ -180,9 +186,24 @@ func (w *watcher) record(k Kind, m *api.Member, text string) {
 	w.a.events.add(AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{cmp.Or(m.Name, m.ID)}}, Result: Result{OK: true, Summary: text}})
 }
 
+// removalInterval is the time for which removals are added up, so that a disk that stays full does not push out all other events.
+const removalInterval = 5 * time.Minute
+
+func (w *watcher) recordRemovals() {
+	if w.a.RemovedEarly == nil {
+		return
+	}
+	for topic, n := range w.a.RemovedEarly() {
+		w.removalAt = time.Now()
+		text := "removed " + Plural(n, "retained message") + " of " + topic + " early, because its disk is nearly full"
+		action := Action{Kind: HistoryRemoved, Topic: topic, Nodes: []string{w.a.Name}}
+		w.a.events.add(AuditEntry{When: w.removalAt, Via: w.a.Name, Action: action, Result: Result{OK: true, Summary: text}})
+	}
+}
+
 // IsEvent reports whether k is a node event rather than a user's action.
 func (k Kind) IsEvent() bool {
-	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Upgraded}, k)
+	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Upgraded, HistoryRemoved}, k)
 }
 
 // RecordChanges wraps an HTTP API of this node and records the changes that arrive over the network, such as those from curl, nsqadmin

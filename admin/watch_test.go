@@ -206,3 +206,13 @@ func TestEachChangeOfAPolicyIsAnEventWithItsValues(t *testing.T) {
 		t.Errorf("got %+v, want three events, the latest from 3h to 4h", all)
 	}
 }
+
+func TestRemovedHistoryIsAnEventAndNoSignOfACrash(t *testing.T) {
+	a := newFakeFleet(1, fakeStats(1)).admin()
+	a.RemovedEarly = func() map[string]int64 { return map[string]int64{"logs": 12} }
+	w := watcher{a: a}
+	w.recordRemovals()
+	if got := a.events.latest(2); len(got) != 1 || !strings.Contains(got[0].Result.Summary, "12 retained messages of logs") || a.events.crashed(a.Name) {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -203,6 +203,9 @@ func (a *Nsqd) vitals(req *http.Request, _ *params) (any, error) {
 	metrics.Read(samples)
 	answer := a.Vitals()
 	answer.TailLooks = true
+	if a.routes.hidden(req) != nil {
+		answer.DiskRefuses = nil
+	}
 	answer.HeapBytes, answer.SystemBytes, answer.Goroutines = samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
 	if a.Draining.Draining() && a.routes.hidden(req) == nil { // not always, because it visits all queues; its errors may name any
 		status := a.Draining.Status()

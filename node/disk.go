@@ -1,49 +1,55 @@
 package node
 
 import (
-	"math"
-	"sync/atomic"
-	"time"
+	"log/slog"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/diskuse"
+	"github.com/nsqmesh/nsqmesh/node/internal/room"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 
-// Disk keeps a reserve on the disk of a node, so that consumers can still finish durable messages when it is nearly full.
-type Disk struct {
-	measure   func() (free, total int64)
-	started   time.Time
-	roomUntil atomic.Int64 // nanoseconds after started until which HasRoom need not measure
+// Disk is the keeper of a node's disk, which decides who may write when room is short.
+type Disk = room.Keeper
+
+// KeepDisk returns the Disk whose available and total bytes measure returns. They are -1 if they are unknown.
+func KeepDisk(measure func() (free, total int64), log *slog.Logger) *Disk {
+	return room.New(measure, log)
 }
 
-// NewDisk returns the Disk whose available and total bytes measure returns. They are -1 if they are unknown.
-func NewDisk(measure func() (free, total int64)) *Disk {
-	return &Disk{measure: measure, started: time.Now()}
+// NewDisk is KeepDisk without a log.
+func NewDisk(measure func() (free, total int64)) *Disk { return KeepDisk(measure, nil) }
+
+// DiskUse returns the response of GET /disk.
+func (n *Node) DiskUse(topic string) (api.Disk, error) {
+	own, copies := n.journalUsage()
+	d, err := diskuse.MeasureOn(n.o.Queues.volume, n.o.Queues.dir, topic, own, copies)
+	d.Free, _ = n.o.Disk.Size()
+	return d, err
 }
 
-// HasRoom reports whether the disk has room for more durable messages. Each publish calls it, so it spares the system call while the disk
-// is far from full.
-func (d *Disk) HasRoom() bool {
-	const ample, ampleFor = 2 << 30, 100 * time.Millisecond // no node writes that much in that time
-	now := time.Since(d.started)
-	if now < time.Duration(d.roomUntil.Load()) {
-		return true
+// journalUsage describes the journals that this node delivers from, and those that it only has copies of.
+func (n *Node) journalUsage() (own, copies []map[string]journal.Usage) {
+	if r := n.Replication.replicas; r != nil {
+		own, copies = r.Usage()
 	}
-	free, reserve := d.space()
-	if free >= reserve+ample {
-		d.roomUntil.Store(int64(now + ampleFor))
-	}
-	return free >= reserve
+	return append(own, n.o.Queues.Journals.Usage()...), copies
 }
 
-// Shortage returns the bytes that the disk lacks of its reserve.
-func (d *Disk) Shortage() int64 {
-	free, reserve := d.space()
-	return max(0, reserve-free)
-}
-
-// space returns the free bytes of the disk, and how many of them are its reserve. A journal needs up to 192 MB to free space.
-func (d *Disk) space() (free, reserve int64) {
-	free, total := d.measure()
-	if free < 0 { // unknown
-		return math.MaxInt64, 0
+// measureUse gives the keeper the figures that operators see in DiskUse, and the memory of the topics that have a budget.
+func (n *Node) measureUse() (room.Use, error) {
+	own, copies := n.journalUsage()
+	d, err := diskuse.MeasureOn(n.o.Queues.volume, n.o.Queues.dir, "", own, copies)
+	use := room.Use{OnDisk: map[string]int64{}, InMemory: map[string]int64{}}
+	use.Durable = slices.ContainsFunc(slices.Concat(own, copies), func(topics map[string]journal.Usage) bool { return len(topics) > 0 })
+	for _, t := range d.Topics {
+		use.OnDisk[t.Topic] = t.Bytes()
 	}
-	return free, max(min(1<<30, total/20), min(192<<20, total/2))
+	for _, t := range n.broker.Topics() {
+		if p := t.Policy(); p != nil && p.Budget.Bytes > 0 {
+			use.InMemory[t.Name()] = t.MemoryBytes()
+		}
+	}
+	return use, err
 }

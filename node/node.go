@@ -21,6 +21,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/room"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -158,6 +159,7 @@ func New(o Options) *Node {
 		broker: n.broker, peers: n.peers, sender: n.sender, intents: n.intents, missing: n.missing, homes: n.homes,
 	}
 	emptyCall.Handle(n.peers, n.emptier.answer)
+	o.Disk.Watch(room.Users{Measure: n.measureUse, Rules: n.Policies})
 	o.Queues.mesh.node.Store(n)
 	return n
 }

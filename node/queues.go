@@ -26,8 +26,15 @@ type Queues struct {
 	synced <-chan struct{} // see queue.Options
 }
 
-// NewQueues returns queues that are not loaded yet. It sets the options that ask the Node. room reports whether the disk has room for more
-// durable messages; nil is always.
+// NewQueuesOn returns queues on a disk, which are not loaded yet. It sets the options that ask the Node.
+func NewQueuesOn(disk *Disk, o queue.Options) *Queues {
+	o.Room = disk
+	q := NewQueues(o, nil)
+	q.Journals.Space = func() journal.Space { return disk.ForJournal(nil) }
+	return q
+}
+
+// NewQueues is NewQueuesOn without a keeper of the disk. room reports whether there is room for more durable messages; nil is always.
 func NewQueues(o queue.Options, room func() bool) *Queues {
 	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish

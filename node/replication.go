@@ -44,7 +44,7 @@ func newReplication(o *Options, p *peers.Peers, rules *policies, homes func() []
 		Announce: func(note string) { o.Registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return rules.rules().Replicas() },
 		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced,
-		Open: rn.open, Space: o.Disk.space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
+		Open: rn.open, Space: o.Disk.Space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
 	o.Replicated, o.Copies, o.OwnJournal = rn.replicas.Needed, rn.copiesOf, rn.replicas.OwnJournal
@@ -128,7 +128,7 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 	var member *raftstore.Member
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{
-			Dir: o.Dir, Disk: o.Disk, Clock: rn.o.Queues.Clock(), Overruled: o.Overruled, Room: rn.o.Disk.HasRoom, Shortage: o.Shortage, Log: rn.o.Log,
+			Dir: o.Dir, Disk: o.Disk, Clock: rn.o.Queues.Clock(), Overruled: o.Overruled, Space: rn.o.Disk.ForJournal(o.Others), Log: rn.o.Log,
 		},
 		Salvage: o.Recovered, Counters: o.Counters, Suspects: o.Suspects,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {

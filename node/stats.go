@@ -2,7 +2,6 @@ package node
 
 import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/diskuse"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 
@@ -13,17 +12,6 @@ func (n *Node) Stats(topic, channel string) []api.Topic {
 		n.relaying.addCounters(all)
 	}
 	return all
-}
-
-// DiskUse returns the response of GET /disk.
-func (n *Node) DiskUse(topic string) (api.Disk, error) {
-	var led, copies []map[string]journal.Usage
-	if r := n.Replication.replicas; r != nil {
-		led, copies = r.Usage()
-	}
-	d, err := diskuse.MeasureOn(n.o.Queues.volume, n.o.Queues.dir, topic, append(led, n.o.Queues.Journals.Usage()...), copies)
-	d.Free, _ = n.o.Disk.measure()
-	return d, err
 }
 
 // JournalStats returns the figures of the journals by durability. All replicas on this node count as one journal, "replicated".

@@ -48,7 +48,7 @@ func eventRow(e admin.AuditEntry) event {
 	}
 	if e.Action.Kind.IsEvent() {
 		row.What, row.On, row.Label = "", strings.Join(e.Action.Nodes, " "), string(e.Action.Kind)
-		if e.Action.Kind == admin.Died || e.Action.Kind == admin.Crashed {
+		if e.Action.Kind == admin.Died || e.Action.Kind == admin.Crashed || e.Action.Kind == admin.HistoryRemoved {
 			row.Class = "bad"
 		}
 		if row.Summary = row.On + " " + row.Text; row.Text == row.Label {

@@ -116,7 +116,7 @@ func (q confirmation) SettingGroups() []settingGroup {
 		{Title: "Retention", names: []string{"retain", "retain-bytes", "new-channel-from"}},
 		{Title: "Failing messages", names: []string{"max-attempts", "dead-letter-topic", "retry-delay"}},
 		{Title: "Deliveries", names: []string{"max-rate", "max-in-flight", "filter"}},
-		{Title: "Limits", names: []string{"message-ttl", "max-depth", "when-full", "max-defer"}},
+		{Title: "Limits", names: []string{"message-ttl", "max-depth", "when-full", "max-bytes", "max-defer"}},
 		{Title: "Alerts", names: []string{"alert-depth", "alert-behind"}},
 		{Title: "Other settings"},
 	}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
@@ -52,7 +53,11 @@ type Build struct{ Version, Nsqd, Name, Cluster, Zone, Region string }
 type Node struct {
 	Healthy, Ready, Draining bool
 	Connections              int
-	DiskFree, DiskTotal      int64                    // bytes; -1 if not known
+	DiskFree, DiskTotal      int64 // bytes; -1 if not known
+	DiskReserve              int64
+	DiskRefusals             int64
+	RemovedEarly             int64                    // retained messages
+	Budgets                  map[policy.Budget]int64  // used bytes
 	Journals                 map[string]journal.Stats // by durability
 	Replicated               []replicas.Journal
 	DeadLetterTopics         []string // that policies name, each once

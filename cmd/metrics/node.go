@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
@@ -21,7 +22,7 @@ func (s *scrape) build(b Build) {
 
 func (s *scrape) node(n Node) {
 	gauge(s, "healthy", "1 if the last disk write succeeded, as /ping reports.", oneIf(n.Healthy))
-	gauge(s, "ready", "1 if the node accepts messages, as /health/ready reports.", oneIf(n.Ready))
+	gauge(s, "ready", "1 if the node serves clients, as /health/ready reports.", oneIf(n.Ready))
 	gauge(s, "draining", "1 if the node is draining, and forwards publishes to other nodes.", oneIf(n.Draining))
 	gauge(s, "connections", "Open TCP connections of publishers and consumers.", n.Connections)
 	for _, topic := range n.DeadLetterTopics {
@@ -39,6 +40,13 @@ func (s *scrape) node(n Node) {
 	}
 	if n.DiskTotal >= 0 {
 		gauge(s, "disk_size_bytes", "Size of the disk of the data directory. Absent on Windows.", n.DiskTotal)
+		gauge(s, "disk_reserve_bytes", "Free space below which a node with durable topics refuses its largest topics. Absent on Windows.", n.DiskReserve)
+	}
+	counter(s, "disk_refused_publishes_total", "Publishes that this node did not store because a disk was nearly full. Another node may have.", n.DiskRefusals)
+	counter(s, "disk_removed_messages_total", "Retained messages that were removed early because the disk was nearly full.", n.RemovedEarly)
+	for _, b := range slices.SortedFunc(maps.Keys(n.Budgets), func(a, b policy.Budget) int { return cmp.Compare(a.Pattern, b.Pattern) }) {
+		gauge(s, "pattern_limit_bytes", "The max-bytes of a policy.", b.Bytes, "pattern", b.Pattern)
+		gauge(s, "pattern_used_bytes", "Bytes on this node that count for that max-bytes.", n.Budgets[b], "pattern", b.Pattern)
 	}
 }
 

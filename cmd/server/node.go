@@ -20,8 +20,8 @@ func (s *Server) openQueues() error {
 	gc := newGCTuner()
 	synced := make(chan struct{}) // closed after the first sync, or when the node stops
 	s.markSynced = sync.OnceFunc(func() { close(synced) })
-	s.disk = node.NewDisk(s.diskSpace)
-	s.broker = node.NewQueues(queue.Options{
+	s.disk = node.KeepDisk(s.diskSpace, s.log)
+	s.broker = node.NewQueuesOn(s.disk, queue.Options{
 		DataPath: o.DataPath, Disk: s.volume, Clock: s.clock, NodeID: o.NodeID, Version: cli.StockVersion,
 		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
 		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
@@ -29,8 +29,7 @@ func (s *Server) openQueues() error {
 		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
 		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow,
 		Synced: synced, OnOverflow: gc.onOverflow, Log: s.log,
-	}, s.disk.HasRoom)
-	s.broker.Journals.Shortage = s.disk.Shortage
+	})
 	if o.TuneGC {
 		s.life.run("gc tuner", gc.run)
 	}

@@ -98,6 +98,8 @@ func (s *Server) vitals() api.Vitals {
 	if s.history != nil {
 		v.History = s.history.Bytes()
 	}
+	const named = 5
+	v.DiskRefuses = s.disk.Largest(named)
 	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
 	return v
 }
@@ -128,10 +130,12 @@ func (s *Server) metrics() http.Handler {
 
 func (s *Server) nodeMetrics() metrics.Node {
 	free, total := s.diskSpace()
+	_, reserve := s.disk.Space()
 	return metrics.Node{
 		Healthy: s.broker.Health() == nil, Ready: len(s.ready.reasons()) == 0,
 		Draining:    s.ready.draining(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
+		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),
 		DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(),
 	}

@@ -1,18 +1,20 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 
 // probeEvery is how long the result of a test write to the data directory is cached.
 const probeEvery = time.Second
 
-// readiness tracks whether the node should receive messages, for orchestrators and load balancers.
+// readiness tracks whether the node should get clients, for orchestrators and load balancers.
 type readiness struct {
 	started, joined, stopping atomic.Bool
 	refused                   atomic.Bool // by the mesh (mesh.go)
@@ -39,14 +41,23 @@ func (r *readiness) reasons() (all []string) {
 	if r.draining() {
 		all = append(all, "draining")
 	}
-	err := r.health()
+	err := unlessFull(r.health())
 	if err == nil {
-		err = r.probe.check()
+		err = unlessFull(r.probe.check())
 	}
 	if err != nil {
 		all = append(all, "the disk: "+err.Error())
 	}
 	return all
+}
+
+// unlessFull leaves out the error of a full disk. Only consumers and operators can empty it, so they have to reach the node, which forwards
+// publishes meanwhile.
+func unlessFull(err error) error {
+	if files.NoSpace(err) || errors.Is(err, journal.ErrFull) {
+		return nil
+	}
+	return err
 }
 
 // diskProbe finds out whether a file can be written.

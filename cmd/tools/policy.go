@@ -59,6 +59,7 @@ settings:
     require-fields=true        refuse a body without the field of key or dedupe
     home=auto                  the node that stores all publishes
     max-depth=100000           limit for waiting messages in a channel
+    max-bytes=10GB             limit for all topics of the pattern on a node
     when-full=refuse           refuse the publish, or drop-oldest
     max-defer=10m              longest delay of a publish or a requeue
     idle-delete=7d             a node deletes a topic unused for this long

@@ -135,6 +135,27 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
           description: "Look for a channel that nobody consumes."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+      - alert: NsqmeshDiskRefusesPublishes
+        expr: increase(nsqmesh_disk_refused_publishes_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses its largest topics"
+          description: "A disk is nearly full. The log names the topics."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+      - alert: NsqmeshHistoryRemovedEarly
+        expr: increase(nsqmesh_disk_removed_messages_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has removed retained messages to make room"
+          description: "nsqmesh events names the topics."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+      - alert: NsqmeshPatternAlmostFull
+        expr: nsqmesh_pattern_used_bytes / nsqmesh_pattern_limit_bytes > 0.9
+        labels: {severity: warning}
+        annotations:
+          summary: "The topics of {{ $labels.pattern }} are near their max-bytes on {{ $labels.instance }}"
+          description: "At the limit their publishes are refused."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
       - alert: NsqmeshDiskFullInFourHours
         expr: predict_linear(nsqmesh_disk_free_bytes[1h], 4 * 3600) < 0
         for: 15m

@@ -152,6 +152,21 @@ tests:
           - {labels: '{alertname="NsqmeshJournalWriteFailed"}', value: 1}
           - {labels: '{alertname="NsqmeshDiskWriteFailed"}', value: 1}
       - {expr: *firing, eval_time: 25m, exp_samples: []}
+  - name: room is short
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_disk_refused_publishes_total{job="mq",instance="a"}', values: 0x5 3x25}
+      - {series: 'nsqmesh_disk_removed_messages_total{job="mq",instance="a"}', values: 0x5 9x25}
+      - {series: 'nsqmesh_pattern_used_bytes{job="mq",instance="a",pattern="logs*"}', values: 0x5 95x5 50x20}
+      - {series: 'nsqmesh_pattern_limit_bytes{job="mq",instance="a",pattern="logs*"}', values: 100x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshDiskRefusesPublishes"}', value: 1}
+          - {labels: '{alertname="NsqmeshHistoryRemovedEarly"}', value: 1}
+          - {labels: '{alertname="NsqmeshPatternAlmostFull"}', value: 1}
+      - {expr: *firing, eval_time: 25m, exp_samples: []}
   - name: a disk fills up
     interval: 1m
     input_series:

@@ -43,7 +43,7 @@ type Topic struct {
 	BackendDepth int64     `json:"backend_depth"` // how many of them are on disk
 	MessageCount int64     `json:"message_count"` // published since the node started
 	MessageBytes int64     `json:"message_bytes"`
-	Refused      int64     `json:"refused_publishes,omitempty"` // by max-depth
+	Refused      int64     `json:"refused_publishes,omitempty"` // by max-depth or max-bytes
 	Lost         Lost      `json:"lost,omitzero"`               // messages that no channel got
 	Duplicates   int64     `json:"duplicates,omitempty"`        // publishes that dedupe has left out
 	WithoutID    int64     `json:"without_id,omitempty"`        // publishes whose bodies lack the field of dedupe
@@ -208,6 +208,8 @@ type Vitals struct {
 
 	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
+
+	DiskRefuses []string `json:"disk_refuses,omitempty"` // the largest topics that are refused because the disk is nearly full
 
 	Exposure string `json:"exposure,omitempty"` // why anybody can read the messages of a node that checks its clients
 }

@@ -12,13 +12,19 @@ const (
 	runsPerJoin   = 8       // small runs that are worth joining, at least
 )
 
-// copyOut copies the needed messages out of files, so that those can be removed. It stops after two files' worth, which bounds the space that
-// it needs, and then reports that there is more to do.
+// easyBytes returns how much may be copied in one step without crowding the disk.
+func (k *keeper) easyBytes() int64 { return k.o.space().Free() / 3 }
+
+// copyOut copies the needed messages out of files, so that those can be removed. It takes only as many files as there is space for, and
+// two files' worth at most, and reports whether there are more. The first one may take nearly all space, because it frees twice as much.
 func (k *keeper) copyOut(ctx context.Context, sparse []sparseFile) (more bool, err error) {
+	easy, utmost := k.easyBytes(), k.o.space().Free()+k.spare.bytes()-k.recordBytes()/2
 	chosen, bytes := fileSet{}, int64(0)
 	for _, f := range sparse {
-		if more = bytes > 2*k.o.fileBytes; more {
-			break
+		fits := f.needed == 0 || bytes+f.needed <= easy || bytes == 0 && f.needed <= utmost
+		if !fits || bytes > 2*k.o.fileBytes {
+			more = true
+			continue
 		}
 		if k.out != nil && k.out.Name == f.Name {
 			k.closeData()
@@ -32,6 +38,7 @@ func (k *keeper) copyOut(ctx context.Context, sparse []sparseFile) (more bool, e
 
 // join joins small runs, as publishes of single messages to many topics leave them.
 func (k *keeper) join(ctx context.Context) error {
+	space := k.easyBytes()
 	err := k.copyForward(ctx, func(runs []*run) (groups [][]*run) {
 		for _, group := range neighbours(runs, func(r *run) bool { return r.length < smallRun }) {
 			rest := 0
@@ -41,7 +48,8 @@ func (k *keeper) join(ctx context.Context) error {
 			for ; len(group) > 0 && 2*group[0].length > rest; group = group[1:] { // or it would be copied again for each few that follow it
 				rest -= group[0].length
 			}
-			if len(group) >= runsPerJoin {
+			if len(group) >= runsPerJoin && int64(rest) <= space {
+				space -= int64(rest)
 				groups = append(groups, group)
 			}
 		}

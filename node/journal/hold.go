@@ -58,7 +58,7 @@ func (h *Hold) Release() {
 func (k *keeper) heldFiles() fileSet {
 	all := fileSet{}
 	for _, files := range k.held.Range {
-		if !k.o.isFull() {
+		if !k.isFull() {
 			maps.Copy(all, files.(func() fileSet)())
 		}
 	}

@@ -12,6 +12,7 @@
 //	pending.go                       sets of unfinished messages, a few bytes for each
 //	snapshot.go, legacy.go           the state on disk, without bodies; and as earlier releases have it
 //	keeper.go, copy.go               frees space, and copies messages forward if they hold much of it
+//	space.go, spare.go               what it asks of the disk, and the file that lets it write on a full one
 //	fetch.go, repair.go              gets messages from other members, for a new copy or after damage
 //
 // A Journal is what the leader has in flight on top of that. It is ahead of the state, changes it only by proposing records, and is thrown
@@ -66,10 +67,12 @@ type Options struct {
 	Clock *message.Clock // nil is the machine's
 	Lazy  bool           // Publish returns when the operating system has the messages, which survive a kill and not a power cut
 
-	// Room reports whether the disk has room for more messages. Nil means always.
-	Room func() bool
+	// Space is the keeper of the disk. With one, the journal also has a spare file.
+	Space Space
 
-	// Shortage returns the bytes that the disk lacks, if retained messages may be removed early to free them. Nil is never.
+	// Without Space, Room reports whether the disk has room for more messages, and Shortage returns the bytes for which retained messages
+	// may be removed early. Both may be nil.
+	Room     func() bool
 	Shortage func() int64
 
 	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
@@ -81,8 +84,6 @@ type Options struct {
 	cacheBytes, fileBytes int64
 	maxChanges            int
 }
-
-func (o *Options) isFull() bool { return o.Room != nil && !o.Room() }
 
 // Journal is a journal that this node leads, with the topics that it stores.
 type Journal struct {
@@ -210,7 +211,7 @@ func (j *Journal) Err() error {
 	j.mu.Lock()
 	used := len(j.topics) > 0
 	j.mu.Unlock()
-	if used && j.o.isFull() {
+	if used && j.replica.isFull() {
 		return ErrFull
 	}
 	return nil

@@ -128,6 +128,7 @@ func (k *keeper) round(ctx context.Context) time.Duration {
 	if !begin.Before(k.notBefore) {
 		busy, err = k.freeSpace(ctx, u)
 	}
+	k.keepSpare(u.total)
 	if err != nil && ctx.Err() == nil {
 		k.o.Counters.Failures.Add(1)
 		k.o.Log.Error("failed to free space of the journal", "dir", k.o.Dir, "err", err)
@@ -135,6 +136,9 @@ func (k *keeper) round(ctx context.Context) time.Duration {
 	}
 	if busy || err != nil || len(u.ailing) > 0 || k.owed > 0 || !k.checkAt.IsZero() {
 		return pause
+	}
+	if k.spare.used.Load() { // publishers wait until it is filled again
+		return max(pause, tidyStep)
 	}
 	return 0
 }
@@ -335,7 +339,7 @@ func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
 	if k.checkAt, k.checked = now.Add(tidyDelay), u.written; quiet {
 		k.checkAt = time.Time{}
 	}
-	return (quiet || k.o.isFull()) && wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
+	return (quiet || k.isFull()) && wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
 }
 
 // tidy empties the sparse files, the last one of the log included, and plans the snapshots that free them.

@@ -19,6 +19,7 @@ import (
 type Replica struct {
 	o      ReplicaOptions
 	files  *wal.Store
+	spare  *spare
 	member Member
 	shared bool // other nodes have replicas
 	cache  cache
@@ -132,7 +133,8 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	r := &Replica{o: o, shared: how.Member && !how.ReadOnly, wake: make(chan struct{}, 1), scrubNow: make(chan struct{}, 1), stop: func() {}}
 	r.cache.limit = o.cacheBytes
 	r.keeper.Replica, r.keeper.moments = r, map[*shelf]moment{}
-	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, o.Disk
+	r.spare = openSpare(files.On(o.Disk), o.Dir, r.wake)
+	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, r.spare
 	how.Suspects = o.Suspects
 	how.Damaged = func() {
 		o.Counters.Damaged.Add(1)
@@ -202,6 +204,9 @@ func (r *Replica) replay() error {
 }
 
 func (r *Replica) startBackground() {
+	if r.spare.bytes() == 0 {
+		r.keepSpare(0)
+	}
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
 	r.background.Go(func() { r.keeper.run(ctx) })

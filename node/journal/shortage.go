@@ -9,44 +9,46 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
-// On a full disk publishers wait, so the oldest retained messages may expire early. They do so only as far as that ends the shortage, and
-// not at all if it cannot. Space comes back file by file, so the plan counts files as the keeper does.
+// On a full disk publishers wait, so the oldest retained messages of their topics may expire early. They do so only as far as that ends
+// the shortage, and not at all if it cannot. Space comes back file by file, so the plan counts files as the keeper does.
 
 const shortageCheck = time.Second // between plans, at least
 
 // endShortage removes retained messages early, if that gives the disk its reserve back.
 func (j *Journal) endShortage() {
 	begin := time.Now()
-	if begin.Before(j.shortageAt) || j.o.Shortage == nil || !j.o.isFull() {
+	if begin.Before(j.shortageAt) || j.o.space().HasRoom() {
 		return
 	}
 	defer func() { j.shortageAt = time.Now().Add(max(shortageCheck, pauseFactor*time.Since(begin))) }()
 	plan, lacking := j.planRoom()
 	if seeded.Sometimes(seeded.ShedHistory, 1) {
-		j.expireEarly(plan.history, lacking)
+		j.expireEarly(plan.history)
 	}
 	if lacking <= 0 || len(plan.history) == 0 {
 		return
 	}
 	if oldest, enough := plan.oldestFreeing(max(lacking, j.o.fileBytes/wasteShare+1)); enough { // the keeper frees no less
-		j.expireEarly(oldest, lacking)
+		j.o.space().Shed(func() map[string]int64 { return j.expireEarly(oldest) })
 	} else if _, ok := j.shortageLog.Allow("kept"); ok {
 		j.o.Log.Warn("the disk is nearly full; retained messages stay, because removing them would not free enough", "dir", j.o.Dir, "lacking_bytes", lacking)
 	}
 }
 
-// expireEarly ends the retention of runs.
-func (j *Journal) expireEarly(runs []retainedRun, lacking int64) {
+// expireEarly ends the retention of runs, and returns how many messages each topic has lost.
+func (j *Journal) expireEarly(runs []retainedRun) map[string]int64 {
 	ends := map[*Topic]uint64{}
 	for _, r := range runs {
 		ends[r.topic] = r.end
 	}
+	lost := map[string]int64{}
 	for t, end := range ends {
 		removed := t.expireBefore(end)
 		if removed > 0 {
-			j.o.Log.Warn("retained messages removed early, because the disk is nearly full", "topic", t.name, "messages", removed, "lacking_bytes", lacking)
+			lost[t.Name().Topic] += removed
 		}
 	}
+	return lost
 }
 
 // roomPlan holds what the files of a journal are needed for.
@@ -67,22 +69,22 @@ type retainedRun struct {
 // planRoom returns a plan, and the bytes that the disk lacks. Both are empty if it cannot tell now.
 func (j *Journal) planRoom() (p roomPlan, lacking int64) {
 	r := j.replica
-	before := j.o.Shortage()
+	before := j.o.space().Lacking()
 	all, err := r.files.Files()
 	if err != nil { // the keeper logs it
 		return p, 0
 	}
-	lacking = min(before, j.o.Shortage()) // the keeper may have removed or written a file meanwhile
+	lacking = min(before, j.o.space().Lacking()) // the keeper may have removed or written a file meanwhile
 	p = roomPlan{size: map[string]int64{}, needed: map[string]int64{}}
 	for _, f := range all {
 		if f.Role != wal.InSnapshot {
 			p.size[f.Name] = f.Size
 		}
 	}
-	committed := r.currentState()
+	committed, expendable := r.currentState(), j.o.space().Expendable()
 	for _, t := range j.allTopics() {
 		if state := committed.topics[t.name]; state != nil {
-			p.add(t, state)
+			p.add(t, state, expendable(t.Name().Topic))
 		}
 	}
 	slices.SortStableFunc(p.history, func(a, b retainedRun) int { return cmp.Compare(a.time, b.time) })
@@ -90,7 +92,7 @@ func (j *Journal) planRoom() (p roomPlan, lacking int64) {
 }
 
 // add counts the runs of a topic.
-func (p *roomPlan) add(t *Topic, committed *topicState) {
+func (p *roomPlan) add(t *Topic, committed *topicState, expendable bool) {
 	t.mu.Lock()
 	inForce := t.retention.Keeps()
 	t.mu.Unlock()
@@ -102,7 +104,7 @@ func (p *roomPlan) add(t *Topic, committed *topicState) {
 		if unfinished > 0 && r.health.Load() != intact { // it cannot be copied
 			delete(p.size, r.at.File)
 		}
-		if inForce && needed > unfinished {
+		if expendable && inForce && needed > unfinished {
 			p.history = append(p.history, retainedRun{t, r.at.File, r.end, needed - unfinished, newest})
 		}
 	}

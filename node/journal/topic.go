@@ -47,8 +47,8 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 	if t.sealed {
 		return ErrSealed
 	}
-	if t.journal.o.isFull() {
-		return ErrFull
+	if err := t.journal.replica.admit(t.Name().Topic); err != nil {
+		return err
 	}
 	size := encodedSize(batch)
 	if size > MaxBatch {

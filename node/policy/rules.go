@@ -132,6 +132,7 @@ func (f inForce) limits() (l Limits) {
 		_ = l.set(e.Setting, e.Value) // matching has validated it
 	}
 	l.RetainFromFile = f[retain].Source == File || f[retainBytes].Source == File
+	l.Budget.Pattern = f[MaxBytes].Pattern
 	l.complete()
 	return l
 }

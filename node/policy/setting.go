@@ -19,6 +19,7 @@ type Limits struct {
 	MessageTTL     time.Duration // from publish to delivery; 0 is no limit
 	MaxDepth       int64         // messages waiting in one channel, or in a topic without channels; 0 is no limit
 	DropOldest     bool          // make room in a full queue instead of rejecting the publish
+	Budget         Budget        // of bytes, which it shares with other topics
 	IdleDelete     time.Duration // delete a topic that was idle this long; 0 is never
 	MaxDefer       time.Duration // longest delay of a publish or requeue; 0 leaves it to --max-req-timeout
 	Durability     Durability
@@ -88,7 +89,7 @@ func (s Safety) String() string {
 
 // Queues reports whether l has a limit that the queues enforce. The node enforces the others.
 func (l Limits) Queues() bool {
-	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.MaxDefer > 0 || l.Durable() ||
+	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.Budget.Bytes > 0 || l.MaxDefer > 0 || l.Durable() ||
 		l.RetryDelay.First > 0 || l.Throttles() || !l.Filter.IsZero()
 }
 
@@ -187,6 +188,8 @@ var settings = []Setting{
 		number(math.MaxInt64, func(l *Limits, n int64) { l.MaxDepth = n })},
 	{whenFull, 0, "refuse or drop-oldest", "what a publish to a full queue does",
 		choice(func(l *Limits, i int) { l.DropOldest = i == 1 }, "refuse", "drop-oldest")},
+	{MaxBytes, recent, "size", "bytes that all topics of the pattern may hold together on each node; further publishes are refused",
+		orNoLimit(size(func(l *Limits, n int64) { l.Budget.Bytes = n }))},
 	{"idle-delete", 0, "duration", "time without consumers and publishes after which a node deletes an empty topic",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.IdleDelete = d }))},
 	{"max-defer", 0, "duration", "longest delay of a publish or a requeue; up to 366d on durable topics",

@@ -67,6 +67,9 @@ type Options struct {
 	// Journals keeps the messages of durable topics. Nil is none.
 	Journals Journals
 
+	// Room decides whether a topic may grow. Nil is always.
+	Room Room
+
 	// OnOverflow is called with true when a queue begins to use its files, and with false when it ends. It must not block.
 	OnOverflow func(begins bool)
 

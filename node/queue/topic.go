@@ -185,6 +185,9 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		}
 	}
 	if from == client {
+		if err := t.checkRoom(r, batch); err != nil {
+			return err
+		}
 		if err := t.fields.require(r.policy, batch); err != nil {
 			return err
 		}

@@ -53,6 +53,7 @@ type group struct {
 
 	returning  atomic.Bool // it was on disk at the start, and has not caught up since
 	leaderDead atomic.Bool // this member believes that the process of its leader has ended
+	cramped    atomic.Bool // see OtherDisks.Cramped
 
 	suspects files.Suspects // among the sectors of its files, from one opening to the next
 
@@ -191,7 +192,7 @@ func (g *group) serve(ctx context.Context) error {
 	}
 	member, replica, err := g.o.Open(Opening{
 		Server: s.Server, Dir: g.memberDir(), Disk: g.o.Disk, Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
-		Suspects: &g.suspects, Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: g.shortage,
+		Suspects: &g.suspects, Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: g.shortage, Others: OtherDisks{g},
 	})
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 const (
 	noteVersion = "1"
 	noteFull    = 'f' // after the version: the node's disk has reached its reserve
+	noteSmall   = 's' // after that: it has over half of the reserve, and so takes small topics
 
 	noteDamaged   = 'x' // the copy is damaged and is to be removed from the group
 	noteRepairing = 'r' // it cannot read some messages, and tries to fetch them
@@ -25,6 +26,9 @@ func (r *Replicas) announce() {
 	note := noteVersion
 	if len(r.all()) > 0 && !r.hasRoom(0) { // a node without copies sleeps, and would not take it back
 		note += string(noteFull)
+		if free, reserve := r.o.Space(); free > reserve/2 {
+			note += string(noteSmall)
+		}
 	}
 	for _, s := range r.announced() {
 		note += " " + s.ID + "/" + ServerName(s.Server)
@@ -58,6 +62,12 @@ func (r *Replicas) announced() (all []state) {
 func (n Node) isFull() bool {
 	version, _, _ := strings.Cut(n.Note, " ")
 	return strings.ContainsRune(version, noteFull)
+}
+
+// takesSmall reports whether a node's disk has room at least for small topics.
+func (n Node) takesSmall() bool {
+	version, _, _ := strings.Cut(n.Note, " ")
+	return !n.isFull() || strings.ContainsRune(version, noteSmall)
 }
 
 // copies counts the copies that a node announces.

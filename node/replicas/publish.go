@@ -15,6 +15,7 @@ type preference int
 
 const (
 	unsuited    preference = iota
+	cramped                // most copies have room only for small topics
 	ownerless              // it is to become empty and end
 	otherOwners            // it is to return to its owner
 	own
@@ -23,11 +24,14 @@ const (
 // preference rates a journal that this member leads.
 func (s state) preference(st raftstore.MemberStatus, nodes map[string]Node) preference {
 	hasRoom := func(node string) bool { return !nodes[node].isFull() }
+	takesSmall := func(node string) bool { return nodes[node].takesSmall() }
 	switch {
 	case !s.delivering || s.transferring || voters(st) <= s.Replicas/2: // a recovered journal begins with one copy
 		return unsuited
-	case hasRoom(NodeOf(s.Server)) && !majorityHasRoom(st, hasRoom): // if this disk is full, the journal itself says so
+	case takesSmall(NodeOf(s.Server)) && !majorityHasRoom(st, takesSmall): // if this disk is full, the journal itself says so
 		return unsuited
+	case !majorityHasRoom(st, hasRoom):
+		return cramped
 	case s.isOwner():
 		return own
 	case isMember(st, s.Owner):
@@ -45,6 +49,7 @@ func (r *Replicas) routePublishes() {
 	for _, g := range r.all() {
 		if s := g.currentState(); s.delivering {
 			p := s.preference(s.member.Status(), nodes)
+			g.cramped.Store(p == cramped)
 			if p > best[s.Replicas] {
 				targets[s.Replicas], best[s.Replicas] = s.ID, p
 			}

@@ -131,6 +131,7 @@ type Opening struct {
 	Changed   func()                                         // to be called when the member's role, leader or group may have changed
 	Admit     func(ctx context.Context, server string) error // to be asked before each connection to another member
 	Room      func(bytes int64) bool                         // to be asked before bytes of the leader are stored
+	Others    OtherDisks                                     // for the keeper of this one
 }
 
 // Replicas are the copies of journals on one node.

@@ -9,9 +9,9 @@ import (
 
 // Every copy looks after its own disk:
 //
-//   - At the disk's reserve its node announces that. A leader takes publishes only while a majority has room; finishes go on.
+//   - At the disk's reserve its node announces that. Without a majority that has room, a leader takes only small topics; finishes go on.
 //   - A leader at its reserve hands over to that majority. It removes history only if no copy has room, because that goes on all of them.
-//   - At half of the reserve the copy takes no more entries, if the others are a majority with room. If they are not, no publishes come.
+//   - At half of the reserve the copy takes no more entries, if the others are a majority with room. If most are that full, no publishes come.
 //   - It then misses the finishes that would free its space. So the leader removes it, and invites a node that has room for the journal,
 //     which may be the same one later.
 
@@ -35,16 +35,25 @@ func (g *group) mayStore(bytes int64) bool {
 	return voters(st) > 0 && !majorityHasRoom(st, func(n string) bool { return nodes[n].Alive && !nodes[n].isFull() })
 }
 
+// OtherDisks describes the disks of the other copies of a journal.
+type OtherDisks struct{ g *group }
+
+// Cramped reports whether most copies of a journal that this node leads are below their reserve.
+func (d OtherDisks) Cramped() bool { return d.g.cramped.Load() }
+
+// RoomElsewhere reports whether another copy may have room.
+func (d OtherDisks) RoomElsewhere() bool {
+	m, nodes := d.g.currentState().member, d.g.r.nodes()
+	return m == nil || slices.ContainsFunc(m.Status().Members, func(one raftstore.ReplicaStatus) bool {
+		node := NodeOf(one.Server)
+		return node != d.g.o.Node && !nodes[node].isFull()
+	})
+}
+
 // shortage returns the bytes that this disk lacks of its reserve, or 0 if another copy may have room.
 func (g *group) shortage() int64 {
-	m, nodes := g.currentState().member, g.r.nodes()
-	if m == nil {
+	if (OtherDisks{g}).RoomElsewhere() {
 		return 0
-	}
-	for _, one := range m.Status().Members {
-		if node := NodeOf(one.Server); node != g.o.Node && !nodes[node].isFull() {
-			return 0
-		}
 	}
 	free, reserve := g.o.Space()
 	return max(0, reserve-free)

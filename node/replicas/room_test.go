@@ -22,6 +22,12 @@ func TestPublishesNeedAMajorityWithRoom(t *testing.T) {
 		}
 		w.nodes["c"].used.Store(testDisk - testReserve + 1)
 		check("c at its reserve", true, true)
+		w.nodes["b"].used.Store(testDisk - testReserve + 1)
+		check("b as well, which leaves room for small topics", true, true)
+		if !(OtherDisks{w.nodes["a"].replicas.group(id)}).Cramped() {
+			t.Error("a takes large topics too")
+		}
+		w.nodes["b"].used.Store(0)
 		w.nodes["c"].used.Store(testDisk - testReserve/2)
 		check("c at half of it", true, false)
 		w.nodes["b"].used.Store(testDisk - testReserve/2)

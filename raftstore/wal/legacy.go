@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // Format 1 is that of hashicorp/raft-wal. A file is one segment: a header, and frames that begin at multiples of eight bytes with a type
@@ -122,4 +125,14 @@ func decodeLegacy(b []byte, l *raft.Log) (head int, ok bool) {
 	summed := append(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, l.Index), l.Term), byte(l.Type))
 	sum := crc32.Update(crc32.Checksum(summed, castagnoli), castagnoli, covered)
 	return head, len(b) > end+4 && b[end] == 4 && binary.LittleEndian.Uint32(b[end+1:]) == sum
+}
+
+// trimLegacy gives back the space that format 1 has reserved in its last file. On a full disk the next entries have no other.
+func (s *Store) trimLegacy(segments []segment) {
+	for _, seg := range segments {
+		damaged := seg.badSector || slices.ContainsFunc(seg.entries, func(at entryAt) bool { return at.size == 0 }) // its end is not certain then
+		if seg.isLegacy() && seg.Open && len(seg.entries) > 0 && !damaged {
+			_ = files.On(s.o.Disk).Truncate(s.path(s.inner("log", seg.File)), seg.End) // or it goes with the file
+		}
+	}
 }

@@ -138,7 +138,12 @@ func (s *Store) open() error {
 	if s.tail != nil && s.segments[len(s.segments)-1].badSector { // a write to a part of that sector would fail
 		s.closeTail()
 	}
-	return s.commit(s.sealedBefore(noLimit), s.stable) // also the step from format 1 to this one
+	found := s.segments
+	if err := s.commit(s.sealedBefore(noLimit), s.stable); err != nil { // also the step from format 1 to this one
+		return err
+	}
+	s.trimLegacy(found)
+	return nil
 }
 
 func (s *Store) path(name string) string { return filepath.Join(s.dir, filepath.FromSlash(name)) }

@@ -33,6 +33,7 @@ type disk struct {
 	mu      sync.Mutex
 	rng     *rand.Rand
 	fault   string   // see the step "disk"
+	freed   int64    // bytes that files have given up while the disk is full, and none has taken
 	stalled []string // the logs that have had their stall
 	trap    *trap
 	files   []*fileState
@@ -90,6 +91,8 @@ func (d *disk) Space() (free, total int64) {
 	switch d.fault {
 	case "full":
 		return 0, diskSize
+	case "short": // just above half of the reserve, so that only small topics go on
+		return 1<<29 + 2<<10, diskSize
 	case "low":
 		return 100 << 20, diskSize
 	}
@@ -168,7 +171,7 @@ func (d *disk) nextSyncTime(f *diskFile) time.Duration {
 func (d *disk) setFault(fault string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fault, d.stalled = fault, nil
+	d.fault, d.stalled, d.freed = fault, nil, 0
 }
 
 func (d *disk) currentFault() string {

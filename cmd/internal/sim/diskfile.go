@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"sort"
 	"syscall"
 	"time"
 
@@ -54,8 +55,9 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 	defer d.mu.Unlock()
 	clear(d.listed)
 	var failure error
+	fits := f.claim(at + int64(len(b)))
 	switch {
-	case d.fault == "full" && f.grows(at+int64(len(b))):
+	case !fits:
 		invariants.Sometimes("fault: a write finds no space")
 		return 0, syscall.ENOSPC
 	case d.fails("writes"):
@@ -84,6 +86,10 @@ func (f *diskFile) Reserve(offset, length int64) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	clear(f.disk.listed)
+	fits := f.claim(offset + length)
+	if !fits {
+		return syscall.ENOSPC
+	}
 	return f.Handle.Reserve(offset, length)
 }
 
@@ -91,13 +97,31 @@ func (f *diskFile) Truncate(size int64) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	clear(f.disk.listed)
+	if f.disk.fault == "full" {
+		f.disk.freed += max(f.size()-size, 0)
+	}
 	return f.Handle.Truncate(size)
 }
 
-// grows reports whether a write that ends there needs more room than the file has.
-func (f *diskFile) grows(end int64) bool {
-	n, _ := f.Handle.ReadAt(make([]byte, 1), end-1)
-	return n == 0
+// claim takes the room for a write that ends there, and reports whether the disk has it. disk.mu is held.
+func (f *diskFile) claim(end int64) bool {
+	if f.disk.fault != "full" {
+		return true
+	}
+	growth := max(end-f.size(), 0)
+	if growth > f.disk.freed {
+		return false
+	}
+	f.disk.freed -= growth
+	return true
+}
+
+// size asks the open file, whose name may be gone.
+func (f *diskFile) size() int64 {
+	return int64(sort.Search(1<<30, func(offset int) bool {
+		n, _ := f.Handle.ReadAt(make([]byte, 1), int64(offset))
+		return n == 0
+	}))
 }
 
 func (f *diskFile) hasMessages() bool {

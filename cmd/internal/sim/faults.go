@@ -258,7 +258,7 @@ func (w *world) setLinks(s Step) {
 	w.net.SetBandwidth(s.number("bytes-per-second", 0))
 }
 
-// breakDisk gives a disk a fault: it is low on space or full, its reads, its writes or its syncs fail, one in ten writes and syncs does, no name
+// breakDisk gives a disk a fault: it has room for small topics, for none, or no byte, its reads, its writes or its syncs fail, one in ten writes and syncs does, no name
 // can change, one in four syncs takes seconds, or the next sync of each log does.
 // Another program has filled it, so removing retained messages would not help, and is not excused.
 func (w *world) breakDisk(s Step) {

@@ -111,7 +111,7 @@ var features = []feature{
 	{"{,relay=false}", []move{one(consumeLine + "ready={1,5} work={3s,8s} {,answer=touch}"), following}},
 	{"", []move{failing, following, closing}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
-	{"max-depth=60 when-full={refuse,refuse,drop-oldest}", []move{(*planner).nearLimit}},
+	{"max-depth=60 when-full={refuse,refuse,drop-oldest} {,max-bytes=100MB}", []move{(*planner).nearLimit}}, // no plan has that many bytes
 	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
 	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
 	{"", []move{one("{pause,pause,unpause} node=NODE TOPIC {,CHANNEL}"), (*planner).usePaused}},
@@ -168,7 +168,7 @@ func (p *planner) add(format string, args ...any) {
 	for strings.Contains(line, "NODE") {
 		line = strings.Replace(line, "NODE", fmt.Sprint(p.node()), 1)
 	}
-	line = strings.NewReplacer("DISK", pick(p, "low", "full", "reads", "writes", "syncs", "flaky", "slow", "names"),
+	line = strings.NewReplacer("DISK", pick(p, "short", "low", "full", "reads", "writes", "syncs", "flaky", "slow", "names"),
 		"TOPIC", "topic="+pick(p, p.topics...), "CHANNEL", "channel="+pick(p, p.channels...)).Replace(line)
 	if p.keying != "" { // a node refuses the two together
 		line = strings.ReplaceAll(line, "relay=false", "")

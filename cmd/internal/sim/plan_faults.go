@@ -12,7 +12,7 @@ func (p *planner) quickFaults() []move {
 	all := []move{(*planner).restartOne, (*planner).restartOne, (*planner).restartAll, (*planner).pauseBriefly, (*planner).stepClock,
 		(*planner).workOnABadDisk}
 	if p.durable() {
-		all = append(all, briefly("disk node=%d fault=DISK"))
+		all = append(all, briefly("disk node=%d fault=DISK"), (*planner).fillAllDisks)
 	}
 	if p.nodes > 1 {
 		all = append(all, briefly("cut node=%d {,,also=NODE,from=NODE,way=out}"), (*planner).interruptDrain)
@@ -108,6 +108,18 @@ func (p *planner) workOnABadDisk() {
 	p.take(pick(p, p.moves...))
 	p.add("{look node=NODE,consume id=8 node=%d TOPIC CHANNEL ready=5,consume id=8 node=NODE TOPIC channel=late}", node)
 	p.add("wait for={300ms,2s}")
+	p.add("heal")
+}
+
+// fillAllDisks leaves no node to hand over or forward to, while clients go on.
+func (p *planner) fillAllDisks() {
+	for _, node := range p.members() {
+		p.add("disk node=%d fault={short,short,low,full}", node)
+	}
+	p.add("wait for={300ms,6s}")
+	p.add("publish node=NODE TOPIC count=3")
+	p.add("consume id=8 node=NODE TOPIC CHANNEL ready=5")
+	p.add("wait for={2s,12s}")
 	p.add("heal")
 }
 

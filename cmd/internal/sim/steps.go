@@ -68,7 +68,7 @@ var verbs = map[string]verb{
 	"leader": {(*world).moveLeader, "node=N"},
 	"cut":    {(*world).cut, "node=N also=N from=N way=both|out"},
 	"links":  {(*world).degradeLinks, "delay=D loss=N bytes-per-second=N"},
-	"disk":   {(*world).breakDisk, "node=N fault=low|full|reads|writes|syncs|flaky|slow|stall|names"},
+	"disk":   {(*world).breakDisk, "node=N fault=short|low|full|reads|writes|syncs|flaky|slow|stall|names"},
 	"clock":  {(*world).setClock, "node=N ahead=D"},
 	"spoil":  {(*world).spoil, "node=N file=S"},
 	"heal":   {(*world).heal, ""},

@@ -28,10 +28,12 @@ import (
 
 // Options configures Journals.
 type Options struct {
-	Mesh Mesh        // nil knows no stamps, deletes or versions
-	Room func() bool // reports whether the disk has room for more durable messages; nil is always
+	Mesh Mesh // nil knows no stamps, deletes or versions
 
-	Shortage func() int64 // returns the bytes that the disk lacks for that; may be nil, and may be set until Load
+	// Space returns the keeper of the disk for a journal. If it is nil, journals get Room and Shortage; see journal.Options.
+	Space    func() journal.Space
+	Room     func() bool
+	Shortage func() int64
 }
 
 // Mesh says what the mesh has decided. A replicated journal needs that, because it may have had no leader when the decision was made.
@@ -205,9 +207,13 @@ func (js *Journals) get(name string) (*openJournal, error) {
 	if js.closed {
 		return nil, queue.ErrExiting
 	}
+	var space journal.Space
+	if js.Space != nil {
+		space = js.Space()
+	}
 	j, err := journal.Open(journal.Options{
 		Dir: localDir(js.dir, name), Lazy: name == diskJournal || seeded.Sometimes(seeded.SkipSync, 1),
-		Disk: js.disk, Clock: js.broker.Clock(), Room: js.Room, Shortage: js.Shortage, Log: js.log,
+		Disk: js.disk, Clock: js.broker.Clock(), Space: space, Room: js.Room, Shortage: js.Shortage, Log: js.log,
 	})
 	if err != nil {
 		return nil, err
@@ -359,10 +365,15 @@ func (js *Journals) Close() (failed error) {
 	return failed
 }
 
-// Err implements queue.Journals. A replicated journal that cannot write is not this node's fault.
+// Err implements queue.Journals. A replicated journal that cannot write is not this node's fault, unless this disk is full.
 func (js *Journals) Err() error {
 	for j := range js.local {
 		if err := j.Err(); err != nil {
+			return err
+		}
+	}
+	for _, j := range js.opened() {
+		if err := j.Err(); errors.Is(err, journal.ErrFull) {
 			return err
 		}
 	}

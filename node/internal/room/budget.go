@@ -1,0 +1,60 @@
+package room
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// overdraftShare is the part of a budget that may be published beyond it before the use is measured again.
+const overdraftShare = 16
+
+// account is the use of a budget.
+type account struct {
+	measured int64
+	admitted atomic.Int64 // since then; consumers may have finished them
+}
+
+// AdmitWithin returns queue.ErrFull if some more bytes do not fit into a budget. Only measured bytes refuse, so a topic whose consumers
+// keep up may carry any rate.
+func (k *Keeper) AdmitWithin(b policy.Budget, bytes int64) error {
+	r := k.ledger.recent()
+	a := r.account(b.Pattern, k.ledger.rules())
+	if since := a.admitted.Load(); since > b.Bytes/overdraftShare && a.measured+since+bytes > b.Bytes {
+		a = k.ledger.renew(r).account(b.Pattern, k.ledger.rules())
+	}
+	if a.measured+bytes > b.Bytes {
+		return fmt.Errorf("%w: the topics of %s may hold %s on this node (%s)", queue.ErrFull, b.Pattern, typed.FormatSize(b.Bytes), policy.MaxBytes)
+	}
+	a.admitted.Add(bytes)
+	return nil
+}
+
+// account adds up the topics that have their budget from a pattern.
+func (r *reading) account(pattern string, rules policy.Rules) *account {
+	if known, ok := r.accounts.Load(pattern); ok {
+		return known.(*account)
+	}
+	a := &account{}
+	for _, part := range []map[string]int64{r.OnDisk, r.InMemory} {
+		for topic, bytes := range part {
+			if policy.Matches(pattern, topic) && rules.For(topic).Budget.Pattern == pattern {
+				a.measured += bytes
+			}
+		}
+	}
+	known, _ := r.accounts.LoadOrStore(pattern, a)
+	return known.(*account)
+}
+
+// Budgets returns the used bytes of each budget.
+func (k *Keeper) Budgets() map[policy.Budget]int64 {
+	all, rules := map[policy.Budget]int64{}, k.ledger.rules()
+	for _, b := range rules.Budgets() {
+		all[b] = k.ledger.recent().account(b.Pattern, rules).measured
+	}
+	return all
+}

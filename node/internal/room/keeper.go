@@ -1,0 +1,145 @@
+// Package room decides who may write to the disk of a node, for journals and disk queues alike.
+//
+//	free space             what happens
+//	above the reserve      only max-bytes refuses a publish (budget.go)
+//	below it               the disk is short: the largest topic is refused, and smaller ones as space shrinks. Only their history may go
+//	below half of it       the floor: all durable topics are refused, and the rest is for finishes and tidying
+//
+// A node without durable topics needs no reserve, and writes until the disk is full. ledger.go knows the use of each topic, and history.go
+// what was removed. Package replicas hands over the journals of a short disk.
+package room
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
+)
+
+// harmlessShare is the part of the reserve that the disk queues of a topic may always have: refusing them would gain nothing.
+const harmlessShare = 64
+
+// Keeper is the keeper of one disk. It has no goroutine: it measures when somebody asks.
+type Keeper struct {
+	size      func() (free, total int64)
+	log       *slog.Logger
+	started   time.Time
+	roomUntil atomic.Int64 // nanoseconds after started until which HasRoom need not measure
+	journals  atomic.Bool  // one has been opened
+	refusals  atomic.Int64
+	logLimit  loglimit.Limiter
+	ledger    ledger
+	history   history
+}
+
+// New returns the keeper of the disk whose available and total bytes size returns. They are -1 if they are unknown.
+func New(size func() (free, total int64), log *slog.Logger) *Keeper {
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	return &Keeper{size: size, log: log, started: time.Now()}
+}
+
+// Watch tells the keeper who uses the disk. Until then every topic counts as empty.
+func (k *Keeper) Watch(u Users) { k.ledger.users.Store(&u) }
+
+// Space returns the free bytes of the disk, and how many of them are its reserve. A disk of unknown size is never short.
+func (k *Keeper) Space() (free, reserve int64) {
+	free, total := k.size()
+	if free < 0 {
+		return math.MaxInt64 / 2, 0
+	}
+	return free, max(min(1<<30, total/20), min(192<<20, total/2))
+}
+
+// Size returns the available and total bytes of the disk, or -1.
+func (k *Keeper) Size() (free, total int64) { return k.size() }
+
+// HasRoom reports whether the disk has its reserve. Publishes call it, so it spares the system call for as long as the disk cannot fill.
+func (k *Keeper) HasRoom() bool {
+	const bytesPerNanosecond, longest = 20, 100 * time.Millisecond // no node writes that fast
+	now := time.Since(k.started)
+	if now < time.Duration(k.roomUntil.Load()) {
+		return true
+	}
+	free, reserve := k.Space()
+	k.roomUntil.Store(int64(now + min(time.Duration((free-reserve)/bytesPerNanosecond), longest)))
+	return free >= reserve
+}
+
+// Shortage returns the bytes that the disk lacks of its reserve.
+func (k *Keeper) Shortage() int64 {
+	free, reserve := k.Space()
+	return max(0, reserve-free)
+}
+
+// refusedFrom returns the size from which a topic is refused. It sinks from that of the largest topic at the reserve to 0 at the floor. A
+// topic that is smaller than the space above the floor always goes on.
+func (k *Keeper) refusedFrom(free, reserve int64) int64 {
+	floor := reserve / 2
+	switch {
+	case free >= reserve:
+		return math.MaxInt64
+	case free <= floor:
+		return 0
+	}
+	left := float64(free-floor) / float64(reserve-floor)
+	return max(int64(left*float64(k.ledger.recent().largest)), free-floor)
+}
+
+// AdmitQueued returns journal.ErrFull if the disk queues of a topic have to leave the remaining space to the journals.
+func (k *Keeper) AdmitQueued(topic string) error {
+	if !k.journals.Load() || k.HasRoom() {
+		return nil
+	}
+	free, reserve := k.Space()
+	use := k.ledger.recent()
+	if !use.Durable || use.OnDisk[topic] < reserve/harmlessShare {
+		return nil
+	}
+	return k.admit(topic, free, reserve)
+}
+
+func (k *Keeper) admit(topic string, free, reserve int64) error {
+	used, limit := k.ledger.recent().OnDisk[topic], k.refusedFrom(free, reserve)
+	if used < limit {
+		return nil
+	}
+	k.refusals.Add(1)
+	if repeated, ok := k.logLimit.Allow(topic); ok {
+		k.log.Warn("publish refused, because the disk is nearly full", "topic", topic, "used_bytes", used, "repeated", repeated)
+	}
+	if limit == 0 {
+		return journal.ErrFull
+	}
+	return fmt.Errorf("%w, and topic %s is among its largest users", journal.ErrFull, topic)
+}
+
+// Largest returns the largest of the topics that a short disk refuses, up to n, the largest first.
+func (k *Keeper) Largest(n int) (topics []string) {
+	if !k.journals.Load() || k.HasRoom() {
+		return nil
+	}
+	free, reserve := k.Space()
+	use := k.ledger.recent()
+	if !use.Durable {
+		return nil
+	}
+	limit := max(k.refusedFrom(free, reserve), reserve/harmlessShare)
+	for topic, bytes := range use.OnDisk {
+		if bytes >= limit {
+			topics = append(topics, topic)
+		}
+	}
+	slices.SortFunc(topics, func(a, b string) int { return cmp.Or(cmp.Compare(use.OnDisk[b], use.OnDisk[a]), cmp.Compare(a, b)) })
+	return topics[:min(n, len(topics))]
+}
+
+// Refusals counts the writes that were refused for lack of room.
+func (k *Keeper) Refusals() int64 { return k.refusals.Load() }

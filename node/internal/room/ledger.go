@@ -1,0 +1,91 @@
+package room
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Users are the topics of a node.
+type Users struct {
+	Measure func() (Use, error) // may read the disk
+	Rules   func() policy.Rules
+}
+
+// Use holds the bytes of each topic.
+type Use struct {
+	OnDisk, InMemory map[string]int64
+	Durable          bool // some journal has a topic
+}
+
+const (
+	shortestLife = 250 * time.Millisecond // of a reading
+	longestLife  = 5 * time.Second
+	lifeFactor   = 20 // times as long as it took
+)
+
+// ledger has the latest reading of the users.
+type ledger struct {
+	users     atomic.Pointer[Users]
+	last      atomic.Pointer[reading]
+	measuring sleep.Mutex
+}
+
+// reading is the use at one moment.
+type reading struct {
+	Use
+	largest  int64 // on disk
+	until    time.Time
+	renewing atomic.Bool
+	accounts sync.Map // an *account for each pattern that was asked for
+}
+
+// recent returns a reading. One caller renews it when it is old, and the others wait for that only if it is very old.
+func (l *ledger) recent() *reading {
+	r := l.last.Load()
+	if r == nil {
+		return l.renew(r)
+	}
+	overdue := time.Since(r.until)
+	if overdue < 0 {
+		return r
+	}
+	first := !r.renewing.Swap(true)
+	if first || overdue > time.Second {
+		return l.renew(r)
+	}
+	return r
+}
+
+// renew returns a reading that is later than old.
+func (l *ledger) renew(old *reading) *reading {
+	l.measuring.Lock()
+	defer l.measuring.Unlock()
+	if r := l.last.Load(); r != old {
+		return r
+	}
+	users, begin := l.users.Load(), time.Now()
+	if users == nil {
+		return &reading{}
+	}
+	use, err := users.Measure()
+	if err != nil && old != nil { // writers report a failing disk
+		use = old.Use
+	}
+	r := &reading{Use: use, until: time.Now().Add(min(max(lifeFactor*time.Since(begin), shortestLife), longestLife))}
+	for _, bytes := range use.OnDisk {
+		r.largest = max(r.largest, bytes)
+	}
+	l.last.Store(r)
+	return r
+}
+
+func (l *ledger) rules() policy.Rules {
+	if users := l.users.Load(); users != nil {
+		return users.Rules()
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package journal
+
+import "math"
+
+// Space is the keeper of the node's disk, which a journal shares with other journals and with disk queues.
+type Space interface {
+	// HasRoom reports whether the disk has its reserve.
+	HasRoom() bool
+
+	// Free returns the bytes that can be written, those of the reserve included.
+	Free() int64
+
+	// Admit returns ErrFull if a topic must not grow.
+	Admit(topic string) error
+
+	// Lacking returns the bytes for which retained messages may be removed early.
+	Lacking() int64
+
+	// Expendable returns a test for the topics whose messages those may be.
+	Expendable() func(topic string) bool
+
+	// Shed calls remove, unless another journal is making room. That returns how many messages each topic has lost.
+	Shed(remove func() map[string]int64)
+}
+
+// space returns the keeper of the disk, or one that asks Room and Shortage.
+func (o *Options) space() Space {
+	if o.Space != nil {
+		return o.Space
+	}
+	return soleUser{o}
+}
+
+// soleUser is the Space of a journal outside of a node. It treats all topics alike.
+type soleUser struct{ o *Options }
+
+func (s soleUser) HasRoom() bool                       { return s.o.Room == nil || s.o.Room() }
+func (s soleUser) Free() int64                         { return math.MaxInt64 / 2 }
+func (s soleUser) Expendable() func(string) bool       { return func(string) bool { return true } }
+func (s soleUser) Shed(remove func() map[string]int64) { remove() }
+
+func (s soleUser) Admit(string) error {
+	if !s.HasRoom() {
+		return ErrFull
+	}
+	return nil
+}
+
+func (s soleUser) Lacking() int64 {
+	if s.o.Shortage == nil {
+		return 0
+	}
+	return s.o.Shortage()
+}
+
+// isFull reports whether the disk lacks its reserve. A quota shows only in that a write has needed the spare file.
+func (r *Replica) isFull() bool { return r.spare.used.Load() || !r.o.space().HasRoom() }
+
+// admit returns ErrFull if a topic must not grow.
+func (r *Replica) admit(topic string) error {
+	err := r.o.space().Admit(topic)
+	if err == nil && r.spare.used.Load() {
+		return ErrFull
+	}
+	return err
+}

@@ -1,0 +1,157 @@
+package journal
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+)
+
+// Freeing space needs space: for finishes, snapshots, and the messages that are copied out of a file. The disk's reserve does not hold that
+// against other programs, so a journal keeps it in a file. A write that finds the disk full takes a piece of that file, and no more, because
+// whoever has filled the disk takes the rest at once.
+
+const (
+	spareName  = "spare"
+	spareShare = 64       // that part of a log file is kept for finishes
+	sparePiece = 16 << 10 // given up beyond the size of a write, for the file system's own blocks
+)
+
+// spare is the file system of a journal, which falls back on the spare file.
+type spare struct {
+	files.System
+	path  string
+	piece int64
+	used  atomic.Bool // and not filled again since
+	wake  chan struct{}
+
+	mu   sync.Mutex // guards size and the file
+	size int64
+}
+
+func openSpare(disk files.Volume, dir string, wake chan struct{}) *spare {
+	s := &spare{System: disk.System, path: filepath.Join(dir, spareName), piece: int64(disk.Scale(sparePiece)), wake: wake}
+	found, _ := disk.Stat(s.path) // it is made again if it is missing
+	s.size = found.Size
+	return s
+}
+
+func (s *spare) bytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.size
+}
+
+// keep brings the file to about a size. It grows by no more than some bytes, and not at all on a file system that cannot reserve space.
+func (s *spare) keep(size, growth int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var err error
+	switch {
+	case s.size > size+size/4:
+		err = s.resize(size)
+	case s.size < size && growth > 0:
+		err = s.resize(min(size+size/8, s.size+growth))
+	}
+	if s.size >= size || err != nil && !files.NoSpace(err) {
+		s.used.Store(false)
+	}
+}
+
+// resize needs s.mu.
+func (s *spare) resize(size int64) error {
+	f, err := s.System.Open(s.path, os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	if size < s.size {
+		err = f.Truncate(size)
+	} else {
+		err = f.Reserve(0, size) // from the start, because a copy of the directory may have holes
+	}
+	if err == nil {
+		s.size = size
+	} else {
+		_ = f.Truncate(s.size) // it may have got a part
+	}
+	return errors.Join(err, f.Close())
+}
+
+// release gives up the space for a write, and reports whether there was any.
+func (s *spare) release(bytes int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.size == 0 {
+		return false
+	}
+	s.used.Store(true)
+	signal(s.wake)
+	return s.resize(max(s.size-int64(bytes)-s.piece, 0)) == nil
+}
+
+// retry repeats a write while the disk is full and the file has space to give.
+func (s *spare) retry(bytes int, write func() error) error {
+	const tries = 4 // space that does not help, as under another user's quota, is not given up all at once
+	err := write()
+	for try := 0; try < tries && err != nil && files.NoSpace(err); try++ {
+		released := s.release(bytes)
+		if !released {
+			break
+		}
+		err = write()
+	}
+	return err
+}
+
+func (s *spare) MakeDir(dir string) error {
+	return s.retry(0, func() error { return s.System.MakeDir(dir) })
+}
+
+func (s *spare) Rename(from, to string) error {
+	return s.retry(0, func() error { return s.System.Rename(from, to) })
+}
+
+func (s *spare) Open(path string, flags int) (f files.Handle, err error) {
+	err = s.retry(0, func() error {
+		f, err = s.System.Open(path, flags)
+		return err
+	})
+	if err != nil || flags == os.O_RDONLY {
+		return f, err
+	}
+	return sparedFile{f, s}, nil
+}
+
+// sparedFile is a file whose writes fall back on the spare file.
+type sparedFile struct {
+	files.Handle
+	spare *spare
+}
+
+func (f sparedFile) WriteAt(b []byte, offset int64) (n int, err error) {
+	err = f.spare.retry(len(b), func() error {
+		n, err = f.Handle.WriteAt(b, offset)
+		return err
+	})
+	return n, err
+}
+
+// recordBytes returns the space for finishes and for the snapshots of a tidying.
+func (r *Replica) recordBytes() int64 {
+	bytes := r.o.fileBytes / spareShare
+	if all := r.files.Snapshots(); len(all) > 0 {
+		bytes += 3 * min(all[0].Size, r.o.fileBytes/2) // one of an earlier release has messages in it
+	}
+	return bytes
+}
+
+// keepSpare sizes the spare file for a journal that needs some bytes of messages. Of four sparse files, one has at most a quarter of them.
+func (r *Replica) keepSpare(needed int64) {
+	if r.o.Space != nil {
+		forOthers := r.o.fileBytes / spareShare / 4
+		r.spare.keep(r.recordBytes()+min(needed/4, r.o.fileBytes/2), r.o.Space.Free()/2-forOthers)
+	}
+}
