@@ -20,6 +20,7 @@ type member struct {
 	lookup     string        // address of its lookup API; empty if it has none
 	producer   *api.Producer // as lookups describe it; nil if it is down
 	reportsRDY bool          // its counters include the consumers' RDY counts
+	clockAhead time.Duration // of this node's, or behind; 0 unless they differ
 }
 
 // reachable reports whether the member is this node, alive or suspect. Other members are not queried.
@@ -154,6 +155,7 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 
 func memberOf(m *api.Member) *member {
 	one := &member{NodeRow: rowOfMember(m), lookup: joinPort(m.BroadcastAddress, m.LookupHTTPPort)}
+	one.clockAhead = time.Duration(m.ClockAheadMs) * time.Millisecond
 	one.gossip, _, _ = net.SplitHostPort(m.Address)
 	return one
 }

@@ -316,6 +316,10 @@ func (s *MeshState) findAlerts() []Alert {
 		list = append(list, Alert{Grave: grave, Kind: "raft", Text: text})
 	}
 	for _, m := range s.members {
+		if m.clockAhead != 0 {
+			text := "its clock differs by " + FormatDuration(m.clockAhead.Abs()) + " from that of " + s.members.self().Name
+			list = append(list, Alert{Kind: "clock", Node: m.Name, Text: text})
+		}
 		if m.Answers {
 			list = append(list, nodeAlerts(&m.NodeRow)...)
 		} else if n := s.riskOf(m); m.Status != "left" || n.OnDisk > 0 {

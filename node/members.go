@@ -11,7 +11,7 @@ import (
 // Members returns the members for GET /mesh, with what gossip knows of each. One that it has not met since the start has the status unknown.
 func (n *Node) Members() (all []api.Member) {
 	for _, m := range n.peers.WithLeavers() {
-		one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self}
+		one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
 		if g := m.Met; g != nil {
 			one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
 			one.Empty, one.Linked, one.RoundTripMs = g.Empty, g.Linked, float64(g.RoundTrip.Microseconds())/1000
@@ -33,3 +33,9 @@ func (n *Node) AwaitStarters(ctx context.Context) {
 		}
 	}
 }
+
+// CompareClocks compares this node's clock with those of the others now, which Run does from time to time.
+func (n *Node) CompareClocks(ctx context.Context) { n.clocks.Compare(ctx) }
+
+// ClockDifference returns the largest difference between the clocks of this node and of another one, if they are known to differ.
+func (n *Node) ClockDifference() time.Duration { return n.clocks.Largest() }

@@ -18,6 +18,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/clocks"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -88,6 +89,7 @@ type Node struct {
 	registry   *registry.Registry
 	peers      *peers.Peers
 	older      *peers.Older
+	clocks     *clocks.Watch
 	neighbours neighbours
 	local      *applier
 	intents    *intents
@@ -123,6 +125,7 @@ func New(o Options) *Node {
 		n.relaying = n.newRelaying()
 	}
 	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, append(policy.Abilities(), peers.HandsOver), o.Log)
+	n.clocks = clocks.New(n.broker.Clock(), n.peers, o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
 	n.local = &applier{broker: n.broker, registry: o.Registry, policies: n.policies, log: o.Log}
 	n.channels = &channelKeeper{
@@ -184,6 +187,11 @@ func (n *Node) Run(ctx context.Context) error {
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
 	keeping.Go(func() { n.older.Run(ctx) })
+	keeping.Go(func() {
+		if n.broker.SyncedBefore(ctx.Done()) { // until then the members are not known
+			n.clocks.Run(ctx, func() <-chan struct{} { return n.registry.View().Changed() })
+		}
+	})
 	keeping.Go(func() { n.history.run(ctx) })
 	keeping.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
 	keeping.Go(func() { n.channels.run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum

@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -36,6 +37,9 @@ func NewQueuesOn(disk *Disk, o queue.Options) *Queues {
 
 // NewQueues is NewQueuesOn without a keeper of the disk. room reports whether there is room for more durable messages; nil is always.
 func NewQueues(o queue.Options, room func() bool) *Queues {
+	if o.Clock == nil {
+		o.Clock = new(message.Clock)
+	}
 	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced}
 	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
 	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused, q.mesh.creating

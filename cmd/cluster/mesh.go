@@ -120,6 +120,8 @@ func note(m *api.Member) string {
 		return m.Error
 	case m.Self:
 		return "the node that was asked"
+	case m.ClockAheadMs != 0:
+		return "its clock differs by " + cli.Brief((time.Duration(m.ClockAheadMs) * time.Millisecond).Abs())
 	case m.Empty:
 		return "holds nothing"
 	case m.Draining:

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -68,6 +69,8 @@ type Node struct {
 type Mesh struct {
 	gossip.Stats
 	Members []gossip.Member
+
+	ClockDifference time.Duration // the largest, to the clock of another member
 }
 
 // Registry holds the size of the registry and its counts of rejected input.

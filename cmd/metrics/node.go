@@ -132,6 +132,7 @@ func (s *scrape) mesh(m Mesh) {
 		gauge(s, "mesh_members", "Members by status, this node included.", members[status], "status", status.String())
 	}
 	s.leavers(m.Members)
+	gauge(s, "mesh_clock_difference_seconds", "Largest difference between the clocks of this node and of a member; 0 up to 5 s.", m.ClockDifference.Seconds())
 	gauge(s, "mesh_links", "Open links to other members.", m.Links)
 	gauge(s, "mesh_serving", "1 if this node takes part in gossip.", oneIf(m.Serving))
 	gauge(s, "mesh_isolated", "1 if this node receives nothing from any member. Silent members then keep their status.", oneIf(m.Isolated))

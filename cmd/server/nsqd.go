@@ -119,7 +119,9 @@ func (s *Server) metrics() http.Handler {
 		MaxQueues: int(o.MetricsMaxQueues), ExcludeEphemeral: o.MetricsExcludeEphemeral, Log: s.log,
 	}
 	if mesh := s.mesh; mesh != nil {
-		source.Mesh = func() metrics.Mesh { return metrics.Mesh{Stats: mesh.Stats(), Members: mesh.Members()} }
+		source.Mesh = func() metrics.Mesh {
+			return metrics.Mesh{Stats: mesh.Stats(), Members: mesh.Members(), ClockDifference: s.node.ClockDifference()}
+		}
 	}
 	if raft := s.raft; raft != nil {
 		source.Raft = raft.Status

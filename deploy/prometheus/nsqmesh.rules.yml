@@ -44,6 +44,14 @@ groups:
           summary: "{{ $labels.instance }} receives nothing from other nodes"
           description: "It is cut off, or all others are down."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-mesh-is-split
+      - alert: NsqmeshClocksDiffer
+        expr: max by (job, namespace) (nsqmesh_mesh_clock_difference_seconds) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of nodes differ by {{ $value | humanizeDuration }}"
+          description: "Messages expire by the one that is behind."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#clocks-differ
       - alert: NsqmeshMembersDisagree
         expr: max by (job, namespace) (nsqmesh_mesh_members{status="alive"}) != min by (job, namespace) (nsqmesh_mesh_members{status="alive"})
         for: 2m

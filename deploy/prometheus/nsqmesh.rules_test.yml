@@ -300,6 +300,13 @@ tests:
         exp_samples:
           - {labels: '{alertname="NsqmeshRaftTwoGroups"}', value: 1}
           - {labels: '{alertname="NsqmeshRaftBehind"}', value: 1}
+  - name: a clock is wrong
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_mesh_clock_difference_seconds{job="mq",instance="a"}', values: 0x5 3600x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="NsqmeshClocksDiffer"}', value: 1}]}
   - name: fields and ids go wrong once
     interval: 1m
     input_series:

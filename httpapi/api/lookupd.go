@@ -56,6 +56,7 @@ type Member struct {
 	Self             bool    `json:"self"`
 	Linked           bool    `json:"linked"`
 	RoundTripMs      float64 `json:"round_trip_ms"`
+	ClockAheadMs     int64   `json:"clock_ahead_ms,omitempty"` // of the answering node's; negative if it is behind
 	Hostname         string  `json:"hostname"`
 	BroadcastAddress string  `json:"broadcast_address"`
 	TCPPort          int     `json:"tcp_port"`

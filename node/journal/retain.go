@@ -67,7 +67,7 @@ func (j *Journal) expire() (again bool) {
 		if again = again || retains; !retains || !r.Keeps() || begin.Before(t.nextExpiry) {
 			continue // the retention may not be set yet
 		}
-		through := t.firstUnexpired(r, t.clock().Now())
+		through := t.firstUnexpired(r, t.sureExpiry(r.Age))
 		if t.nextExpiry = begin.Add(pauseFactor * time.Since(begin)); through > kept {
 			t.expireBefore(through)
 		}
@@ -89,8 +89,16 @@ func (t *Topic) expireBefore(number uint64) int64 {
 	return t.count(first, t.firstRetained)
 }
 
+// sureExpiry returns the timestamp before which messages have an age by the clock of every node.
+func (t *Topic) sureExpiry(age time.Duration) int64 {
+	if t.clock().Unchecked() {
+		return 0
+	}
+	return t.clock().Expiry(age)
+}
+
 // firstUnexpired returns the number of the first message to keep. It never passes a message that some channel has not read.
-func (t *Topic) firstUnexpired(r Retention, now int64) uint64 {
+func (t *Topic) firstUnexpired(r Retention, expiry int64) uint64 {
 	t.mu.Lock()
 	unread, stored := t.firstUnread(), t.shelf
 	kept := max(t.firstRetained, min(t.transferred, unread))
@@ -101,9 +109,20 @@ func (t *Topic) firstUnexpired(r Retention, now int64) uint64 {
 			size += int64(one.length)
 		}
 	}
-	for _, one := range runs {
-		if kept >= unread || (r.Bytes == 0 || size <= r.Bytes) && (r.Age == 0 || now-t.newestOf(stored, one) <= int64(r.Age)) {
-			break
+	future := t.clock().Now() + int64(message.Tolerance)
+	for i := 0; i < len(runs) && kept < unread; i++ {
+		one := runs[i]
+		if r.Bytes == 0 || size <= r.Bytes {
+			if r.Age == 0 {
+				break
+			}
+			newest := t.newestOf(stored, one)
+			if newest > future { // a wrong clock has stamped it, so it goes with the next run, which is younger
+				continue
+			}
+			if newest >= expiry {
+				break
+			}
 		}
 		size, kept = size-int64(one.length), min(one.end, unread)
 	}
@@ -130,7 +149,7 @@ func (t *Topic) newestOf(stored *shelf, r *run) (newest int64) {
 func (t *Topic) Expiring(r Retention) int64 {
 	through := uint64(noNumber)
 	if r.Keeps() {
-		through = t.firstUnexpired(r, t.clock().Now())
+		through = t.firstUnexpired(r, t.clock().Now()-int64(r.Age))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

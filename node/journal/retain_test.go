@@ -231,6 +231,24 @@ func TestHistoryExpiresEarlyOnlyAsFarAsThatEndsAShortage(t *testing.T) {
 	}
 }
 
+func TestAMessageFromTheFutureHoldsNoOtherBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		topic := open(t, t.TempDir(), Options{cacheBytes: 1}).topic("orders")
+		topic.SetOpen(true)
+		topic.Retain(Retention{Age: time.Hour})
+		c := subscribe(t, topic, "billing")
+		for i, age := range []time.Duration{-24 * time.Hour, 2 * time.Hour, -24 * time.Hour, 0} { // each is a run
+			publishOld(t, topic, age, fmt.Sprint(i, strings.Repeat("x", 1000)))
+		}
+		c.take(t, 4)
+		for _, m := range slices.Collect(maps.Values(c.got)) {
+			c.finish(m.Body)
+		}
+		expireNow()
+		rewind(t, c, "start", 2)
+	})
+}
+
 func TestHistoryHasWaitingButNotDroppedMessages(t *testing.T) {
 	for name, o := range map[string]Options{"from memory": {}, "from disk": {cacheBytes: 1}} {
 		t.Run(name, func(t *testing.T) {

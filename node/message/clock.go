@@ -7,7 +7,10 @@ import (
 
 // Clock is the wall clock of a node. Code that sets a Timestamp or a Due, or compares one with the present, reads it instead of time.Now, so
 // that the nodes of a test can disagree about the time. Timeouts and other durations do not. A nil Clock is the machine's.
-type Clock struct{ ahead atomic.Int64 }
+type Clock struct {
+	ahead atomic.Int64
+	doubts
+}
 
 // Now returns the time in nanoseconds since the Unix epoch.
 func (c *Clock) Now() int64 { return c.At(time.Now()) }

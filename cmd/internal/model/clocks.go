@@ -6,7 +6,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// Timeouts and delays do not depend on a wall clock, except for due times on disk. The age of a message does (docs/storage.md).
+// Timeouts and delays do not depend on a wall clock, except for due times on disk. The age of a message does, and a node in doubt
+// lets it live longer by the difference (docs/storage.md).
 
 // Skew says by how much the wall clocks of the run differ at most: from each other, from the true time, and from what they showed earlier.
 // Call it before the first message.

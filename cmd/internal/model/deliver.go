@@ -112,7 +112,7 @@ func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (prom
 		return "again", "its node has confirmed the FIN"
 	case m.surelyDeferred(msg):
 		return "early", "it is deferred"
-	case onePolicy && m.calm() && p.ttl > 0 && msg.acknowledged && !msg.roaming && m.now() > msg.ended+p.ttl+m.timeout+m.skew:
+	case onePolicy && m.calm() && p.ttl > 0 && msg.acknowledged && !msg.roaming && m.now() > msg.ended+p.ttl+m.timeout+2*m.skew:
 		return "limit", "it is older than message-ttl"
 	case onePolicy && d.exact && p.maxAttempts > 0 && attempts > p.maxAttempts:
 		return "limit", "it has used up max-attempts"

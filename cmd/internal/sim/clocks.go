@@ -33,9 +33,9 @@ func (s Script) skew() time.Duration {
 	return ahead - behind
 }
 
-// setClock gives a node a wrong clock. It is only a little wrong for retention and de-duplication, which trust the clock of one node.
+// setClock gives a node a wrong clock. It is only a little wrong for de-duplication, whose ids are read again by the clock of one node.
 func (p *planner) setClock(node int) {
-	if all := p.settings + p.otherSettings + p.keying; strings.Contains(all, "retain") || strings.Contains(all, "dedupe") {
+	if strings.Contains(p.settings+p.otherSettings+p.keying, "dedupe") {
 		p.add("clock node=%d ahead={-,}{3ms,200ms}", node)
 		return
 	}

@@ -1,0 +1,13 @@
+package clocks
+
+import (
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/wiretest"
+)
+
+// The simulation tests whole nodes with wrong clocks.
+func TestReadingsKeepTheirFormat(t *testing.T) {
+	wiretest.JSON(t, reading{1, []message.Doubt{{Lead: 2, Ago: 3}}}, `{"now":1,"doubts":[{"lead":2,"ago":3}]}`)
+}
