@@ -64,8 +64,8 @@ func (a *Nsqd) backupPage(_ *http.Request, q *params) (any, error) {
 }
 
 func (a *Nsqd) restore(req *http.Request, q *params) (any, error) {
-	channel, history := q.Get("channel"), q.optIn("history")
-	if channel != "" && (!names.ValidChannel(channel) || history) {
+	channel, history, log := q.Get("channel"), q.optIn("history"), q.optIn("log")
+	if channel != "" && (!names.ValidChannel(channel) || history || log) || history && log {
 		q.fail(errInvalidArgChannel)
 	}
 	if req.ContentLength > backup.MaxBatch {
@@ -82,7 +82,12 @@ func (a *Nsqd) restore(req *http.Request, q *params) (any, error) {
 	if err != nil || len(body) > backup.MaxBatch {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_BODY"}
 	}
-	switch err := a.Node.Restore(batch, channel, history); {
+	if log {
+		err = a.Node.RestoreLog(batch)
+	} else {
+		err = a.Node.Restore(batch, channel, history)
+	}
+	switch {
 	case errors.Is(err, node.ErrNotStored):
 		return nil, &apiError{http.StatusServiceUnavailable, backup.NotStored + ": " + err.Error()}
 	case err != nil:

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -34,7 +36,32 @@ var ErrNotStored = errors.New("not stored")
 // Restore stores messages of a backup as it would those of a node that drains: for all channels of a topic that exists here, for one
 // channel, or as history. They keep their ids, times and attempts.
 func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
-	b := transfer.Batch{Topic: batch.Topic, Channel: channel, History: history, Safety: n.Policies().For(batch.Topic).Safety()}
+	return n.restoreWith(batch, func(_ *queue.Topic, b transfer.Batch) transfer.Result {
+		b.Channel, b.History = channel, history
+		return n.receiveMoved(b)
+	})
+}
+
+// RestoreLog is like Restore for a durable topic. It stores each message once, for the channels that its record names.
+func (n *Node) RestoreLog(batch backup.Batch) error {
+	return n.restoreWith(batch, func(t *queue.Topic, b transfer.Batch) transfer.Result {
+		if err := cmp.Or(n.checkBatch(b), n.checkSafety(b)); err != nil {
+			return transfer.Decline(err)
+		}
+		defer n.broker.KeepIdle()()
+		err := durable.Of(t).Load(b.Messages, batch.Records)
+		if errors.Is(err, journal.ErrWaiting) {
+			return transfer.Decline(err)
+		}
+		return transfer.ResultOf(err)
+	})
+}
+
+// storeRestored stores the messages of a backup in a topic that is ready for them.
+type storeRestored func(*queue.Topic, transfer.Batch) transfer.Result
+
+func (n *Node) restoreWith(batch backup.Batch, store storeRestored) error {
+	b := transfer.Batch{Topic: batch.Topic, Safety: n.Policies().For(batch.Topic).Safety()}
 	var letters []queue.Letter
 	for _, r := range batch.Records {
 		b.Messages = append(b.Messages, message.Message{ID: r.ID, Timestamp: r.Timestamp, Attempts: r.Attempts, Due: r.Due, Body: r.Body})
@@ -46,14 +73,14 @@ func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
 			})
 		}
 	}
-	r := n.restore(b, letters)
+	r := n.restore(b, letters, store)
 	if r.Fate == transfer.Refused || r.Fate == transfer.TryAnother {
 		return fmt.Errorf("%w: %w", ErrNotStored, r.Err)
 	}
 	return r.Err
 }
 
-func (n *Node) restore(b transfer.Batch, letters []queue.Letter) transfer.Result {
+func (n *Node) restore(b transfer.Batch, letters []queue.Letter, store storeRestored) transfer.Result {
 	t := n.broker.FindTopic(b.Topic)
 	if t == nil {
 		return transfer.Decline(queue.ErrTopicNotFound)
@@ -69,5 +96,5 @@ func (n *Node) restore(b transfer.Batch, letters []queue.Letter) transfer.Result
 	}
 	n.broker.LearnLetters(letters)
 	n.sender.Origins.Share(b.Topic, letters)
-	return n.receiveMoved(b)
+	return store(t, b)
 }

@@ -75,6 +75,12 @@ func (f *forecast) queue(at queueAt) *queueForecast {
 
 // add takes note of messages that a node has stored.
 func (f *forecast) add(t Topic, at place, records []Record) {
+	if at.log {
+		for queue, part := range byQueue(at.node, len(t.Channels), records) {
+			f.add(t, queue, part)
+		}
+		return
+	}
 	if at.history {
 		f.addHistory(queueAt{at.node, t.Name, ""}, records)
 		return

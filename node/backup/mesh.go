@@ -34,6 +34,7 @@ type State struct {
 	Mesh     string `json:"mesh,omitempty"`     // its id, if it has one
 	Unjoined bool   `json:"unjoined,omitempty"` // the node has seeds, and has never met another one
 	Holds    bool   `json:"holds,omitempty"`    // it keeps the streams as they are now, under the name that it was asked for
+	Loads    bool   `json:"loads,omitempty"`    // POST /restore knows the argument log
 }
 
 // Member is a node as another one knows it.

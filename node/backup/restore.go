@@ -37,7 +37,7 @@ func Restore(ctx context.Context, m Mesh, backup *Summary, in io.Reader, startOv
 		return nil, err
 	}
 	r := &restorer{mesh: &m, backup: backup, nodes: s.nodes, plan: newPlan(&backup.Catalog, s), marker: marker(backup.Head),
-		read: map[string]int64{}, taker: map[detour]int{}}
+		taker: map[detour]int{}}
 	r.inForce, r.forecast = r.plan.inForce(s), newForecast(&backup.Catalog, r.plan, s)
 	if s.policies().Of(r.marker) == nil {
 		err = r.plan.checkEmpty(s)
@@ -64,8 +64,7 @@ type restorer struct {
 	marker   string
 	done     Restored
 
-	read  map[string]int64 // records of each topic so far
-	taker map[detour]int   // how many nodes further the last batch was taken
+	taker map[detour]int // how many nodes further the last batch was taken
 }
 
 func (r *restorer) run(ctx context.Context, in io.Reader) error {

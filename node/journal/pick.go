@@ -55,7 +55,7 @@ func (c *Cursor) Pick(wants func(*message.Message) bool) Picking {
 		if len(batch) == 0 || c.halted.Load() {
 			return nil, nil, err
 		}
-		if err := c.passOver(slices.Max(numbers) + 1); err != nil {
+		if err := c.passOver(slices.Max(numbers)+1, c.keepTurns); err != nil {
 			return nil, nil, err
 		}
 		c.topic.mu.Lock()
@@ -103,9 +103,9 @@ func changesAny(changes []change, from, to uint64) bool {
 // passStep is how many messages a cursor passes under one lock and in one write.
 const passStep = 1 << 16
 
-// passOver moves the cursor forward to a number. The messages before it keep their turns.
-func (c *Cursor) passOver(to uint64) error {
-	for c.passSome(to) {
+// passOver moves the cursor forward to a number. It calls keep with the messages before it that are due, under Topic.mu.
+func (c *Cursor) passOver(to uint64, keep func([]pending)) error {
+	for c.passSome(to, keep) {
 		if err := c.Flush(); err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func (c *Cursor) passOver(to uint64) error {
 	return nil
 }
 
-func (c *Cursor) passSome(to uint64) (more bool) {
+func (c *Cursor) passSome(to uint64, keep func([]pending)) (more bool) {
 	t := c.topic
 	defer t.lockToPropose()()
 	if c.next >= to || c.ended {
@@ -132,14 +132,19 @@ func (c *Cursor) passSome(to uint64) (more bool) {
 	for _, p := range passed {
 		c.note(change{pending: p})
 	}
+	keep(passed)
+	c.next = end
+	c.proposeChanges()
+	return end < to
+}
+
+// keepTurns keeps unread messages so that the order of delivery stays the same.
+func (c *Cursor) keepTurns(passed []pending) {
 	if c.ordered {
 		c.ripe.add(passed)
 	} else {
 		c.requeued.insertUnread(passed)
 	}
-	c.next = end
-	c.proposeChanges()
-	return end < to
 }
 
 // SkipUnseen finishes the messages before a number that the cursor has passed, and that are due and were never delivered. It returns how many

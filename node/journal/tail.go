@@ -60,7 +60,7 @@ func (c *Cursor) DropFrom(first uint64, n int64) int64 {
 	if c.halted.Load() || c.WaitingFrom(first) == 0 {
 		return 0
 	}
-	if err := c.passOver(first); err != nil { // the next publish meets the same error
+	if err := c.passOver(first, c.keepTurns); err != nil { // the next publish meets the same error
 		return 0
 	}
 	t := c.topic

@@ -44,18 +44,12 @@ func (t *Topic) Publish(batch []message.Message) error { return t.Move(batch, ni
 func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
-	if t.sealed {
-		return ErrSealed
-	}
-	if err := t.journal.replica.admit(t.Name().Topic); err != nil {
+	size, err := t.admit(batch)
+	if err != nil {
 		return err
 	}
-	size := encodedSize(batch)
-	if size > MaxBatch {
-		return fmt.Errorf("%w: the batch has %d bytes, and one publish may have %d", ErrTooLarge, size, MaxBatch)
-	}
 	return t.journal.submit(func(e *entry) {
-		e.batches, e.bytes = append(e.batches, published{t, batch}), e.bytes+size+2*len(t.name)
+		e.batches, e.bytes = append(e.batches, published{t, batch}), e.bytes+size
 		for _, c := range from {
 			if c.topic.journal == t.journal {
 				e.moves = append(e.moves, move{c, ids})
@@ -64,12 +58,31 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 	})
 }
 
-// add takes note of messages that the state has just got, and wakes the channels.
-func (t *Topic) add(batch []message.Message) {
+// admit returns the bytes that a batch adds to an entry, or why it is refused. t.publishing is held.
+func (t *Topic) admit(batch []message.Message) (int, error) {
+	if t.sealed {
+		return 0, ErrSealed
+	}
+	if err := t.journal.replica.admit(t.Name().Topic); err != nil {
+		return 0, err
+	}
+	size := encodedSize(batch)
+	if size > MaxBatch {
+		return 0, fmt.Errorf("%w: the batch has %d bytes, and one publish may have %d", ErrTooLarge, size, MaxBatch)
+	}
+	return size + 2*len(t.name), nil
+}
+
+// add takes note of messages that the state has just got, and wakes the channels. l is nil for a publish.
+func (t *Topic) add(batch []message.Message, l *load) {
 	r := t.journal.replica
 	stored := r.shelfOf(t.name)
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	if l != nil {
+		defer t.lockToPropose()()
+	} else {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+	}
 	if t.shelf = stored; t.open { // so consumers are about to ask for them
 		for _, run := range runsFrom(stored.all(), t.last+1) {
 			begin, end := run.first-t.last-1, run.end-t.last-1 // the keeper, or the next leader, may have changed the runs by now
@@ -80,6 +93,9 @@ func (t *Topic) add(batch []message.Message) {
 	}
 	before := t.released
 	t.extend(uint64(len(batch)))
+	if l != nil {
+		l.apply()
+	}
 	t.offerReleased(before)
 }
 

@@ -28,6 +28,7 @@ type entry struct {
 	batches []published
 	bytes   int
 	moves   []move
+	loads   []*load
 	done    chan struct{}
 	err     error
 }
@@ -259,7 +260,7 @@ func (j *Journal) store(e *entry) error {
 		m.from.dropMoved(m.ids)
 	}
 	for _, p := range topics {
-		p.topic.add(p.batch)
+		p.topic.add(p.batch, e.loadOf(p.topic))
 	}
 	return nil
 }
@@ -274,7 +275,7 @@ func (j *Journal) storeParts(leave int) error {
 	return nil
 }
 
-// takeProposed takes all records with those for the changes of cursors, and returns the records of an entry's moves. It drops the publishes
+// takeProposed takes all records with those for the changes of cursors, and returns those of an entry's moves and loads. It drops the publishes
 // to removed topics: in the log they would follow the removal, and so belong to a new topic of that name.
 func (j *Journal) takeProposed(e *entry) (moves []byte) {
 	j.mu.Lock()
@@ -291,6 +292,9 @@ func (j *Journal) takeProposed(e *entry) (moves []byte) {
 	}
 	for _, m := range e.moves {
 		moves = m.from.appendFinished(moves, m.ids)
+	}
+	for _, l := range e.loads {
+		moves = l.append(moves)
 	}
 	e.batches = slices.DeleteFunc(e.batches, func(p published) bool { return p.topic.removed })
 	j.unwritten, j.proposed = j.proposed, nil

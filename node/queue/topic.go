@@ -139,6 +139,18 @@ func (t *Topic) Accept(batch []message.Message) error {
 	return t.publish(batch, otherNode, Replaced{})
 }
 
+// AcceptThrough is like Accept for a durable topic. It publishes to what wrap makes of the topic's stream.
+func (t *Topic) AcceptThrough(batch []message.Message, wrap func(Stream) Stream) error {
+	t.publishing.RLock()
+	defer t.publishing.RUnlock()
+	r := *t.route.Load()
+	if r.sink == nil {
+		return ErrNoJournal
+	}
+	r.sink = wrap(r.sink)
+	return t.publishBy(&r, batch, otherNode, Replaced{})
+}
+
 // publisher says where a batch comes from.
 type publisher int
 

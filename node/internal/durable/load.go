@@ -1,0 +1,47 @@
+package durable
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Load stores the messages of a backup once, each for the channels that its record names. All channels get a waiting one.
+func (t *Topic) Load(batch []message.Message, records []backup.Record) error {
+	var byAll []journal.Owed
+	owed := map[string][]journal.Owed{}
+	for i, r := range records {
+		if r.Waiting {
+			byAll = append(byAll, journal.Owed{Index: i, Attempts: r.Attempts, Due: r.Due})
+		}
+		for _, p := range r.Channels {
+			owed[p.Channel] = append(owed[p.Channel], journal.Owed{Index: i, Attempts: p.Attempts, Due: p.Due})
+		}
+	}
+	for channel := range owed {
+		if _, err := t.queue.Channel(channel); err != nil {
+			return err
+		}
+	}
+	return t.queue.AcceptThrough(batch, func(sink queue.Stream) queue.Stream { return &loader{sink.(*stream), byAll, owed} })
+}
+
+// loader is a stream for the publish of one batch of a backup.
+type loader struct {
+	*stream
+	byAll []journal.Owed
+	owed  map[string][]journal.Owed // by channel
+}
+
+func (l *loader) Publish(batch []message.Message, _ queue.Replaced) error {
+	return l.stored.Load(batch, l.owedBy)
+}
+
+func (l *loader) owedBy(channel string) []journal.Owed {
+	all := slices.Concat(l.owed[channel], l.byAll)
+	slices.SortStableFunc(all, func(a, b journal.Owed) int { return a.Index - b.Index })
+	return slices.CompactFunc(all, func(a, b journal.Owed) bool { return a.Index == b.Index }) // a record may name a channel twice
+}

@@ -1,0 +1,169 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A restore appends messages that only some channels need. Each is stored once. A cursor stays before the messages that its channel needs
+// without exception. It moves past the others, and lists those that it needs as unfinished, in a few bytes each.
+
+// Owed is a message that a channel has yet to finish.
+type Owed struct {
+	Index    int // in its batch
+	Attempts uint16
+	Due      int64
+}
+
+// ErrWaiting refuses a load that would release earlier messages. Nothing was stored.
+var ErrWaiting = errors.New("messages wait in the topic")
+
+// changeBytes is the most that a change takes in a record.
+const changeBytes = 24
+
+// load holds what an entry does beside publishing the messages with numbers in [first, end).
+type load struct {
+	topic      *Topic
+	first, end uint64
+	jumps      []jump
+}
+
+// jump moves a cursor from the first message of a load to a later one.
+type jump struct {
+	cursor     *Cursor
+	to         uint64
+	unfinished []change
+}
+
+// Load is like Publish, but each channel gets only the messages that owed returns for it, by rising index, even if the topic is not open.
+// The messages and the places of the channels are stored together, or not at all.
+func (t *Topic) Load(batch []message.Message, owed func(channel string) []Owed) error {
+	t.publishing.Lock() // so that the numbers of the messages are known
+	defer t.publishing.Unlock()
+	size, err := t.admit(batch)
+	if err != nil || len(batch) == 0 {
+		return err
+	}
+	if t.Waiting() > 0 {
+		return ErrWaiting
+	}
+	l, listed := t.planLoad(batch, owed)
+	if size+listed*changeBytes > MaxBatch+partBytes/2 { // the largest message has places too
+		return fmt.Errorf("%w: the channels have %d places in the batch", ErrTooLarge, listed)
+	}
+	for _, j := range l.jumps {
+		if err := j.cursor.passOver(l.first, j.cursor.keepUnfinished); err != nil {
+			return err
+		}
+	}
+	return t.journal.submit(func(e *entry) {
+		e.batches = append(e.batches, published{t, batch})
+		e.loads = append(e.loads, l)
+		e.bytes += size + listed*changeBytes
+	})
+}
+
+// planLoad returns the load for the next batch, and how many messages its cursors list.
+func (t *Topic) planLoad(batch []message.Message, owed func(channel string) []Owed) (l *load, listed int) {
+	t.mu.Lock()
+	first, cursors := t.last+1, maps.Clone(t.cursors)
+	t.mu.Unlock()
+	l = &load{topic: t, first: first, end: first + uint64(len(batch))}
+	for _, channel := range slices.Sorted(maps.Keys(cursors)) {
+		earlier, unread := cutUnread(batch, owed(channel))
+		if unread == 0 {
+			continue
+		}
+		j := jump{cursor: cursors[channel], to: first + uint64(unread)}
+		for _, o := range earlier {
+			j.unfinished = append(j.unfinished, change{pending: pending{first + uint64(o.Index), o.Due, o.Attempts}})
+		}
+		l.jumps = append(l.jumps, j)
+		listed += len(earlier)
+	}
+	return l, listed
+}
+
+// cutUnread returns the index from which on all messages are owed as they were published, and the owed ones before it.
+func cutUnread(batch []message.Message, owed []Owed) (earlier []Owed, unread int) {
+	for unread = len(batch); len(owed) > 0; unread-- {
+		m := &batch[unread-1]
+		if owed[len(owed)-1] != (Owed{unread - 1, m.Attempts, m.Due}) {
+			break
+		}
+		owed = owed[:len(owed)-1]
+	}
+	return owed, unread
+}
+
+// append appends the records that follow the messages. Journal.mu is held.
+func (l *load) append(b []byte) []byte {
+	t := l.topic
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.open && !t.removed {
+		b = appendRecord(b, kindOpen, t.name, l.appendRelease)
+	}
+	for _, j := range l.jumps {
+		if !j.cursor.ended {
+			rec := cursorRecord{channel: j.cursor.channel, next: j.to, changes: j.unfinished}
+			b = appendRecord(b, kindCursor, t.name, rec.append)
+		}
+	}
+	return b
+}
+
+func (l *load) appendRelease(b []byte) []byte { return appendUints(appendBool(b, false), l.end-1) }
+
+// apply takes note of the stored records, before any cursor can read the messages. The locks of lockToPropose are held.
+func (l *load) apply() {
+	if t := l.topic; !t.open {
+		t.changeHeader(kindOpen, l.appendRelease(nil)) // again, because the topic may have been closed during the write
+	}
+	for _, j := range l.jumps {
+		c := j.cursor
+		c.markDirty()         // a record that was proposed during the write has the old place
+		if c.next < l.first { // a replay has begun meanwhile, and covers these messages
+			for _, one := range j.unfinished {
+				c.note(change{one.pending, true})
+			}
+			continue
+		}
+		list := make([]pending, len(j.unfinished))
+		for i, one := range j.unfinished {
+			list[i] = one.pending
+		}
+		c.keepUnfinished(list)
+		c.next, c.logged = j.to, j.to
+		c.received -= j.to - l.first - uint64(len(list)) // offerReleased adds the whole batch
+	}
+}
+
+// keepUnfinished keeps messages as a new leader does: those that are due come first, by number. Topic.mu is held.
+func (c *Cursor) keepUnfinished(list []pending) {
+	now := c.topic.clock().Now()
+	var due, later []pending
+	for _, p := range list {
+		if p.due > now && !c.ordered {
+			later = append(later, p)
+		} else {
+			due = append(due, p)
+		}
+	}
+	c.ripe.add(due)
+	c.park(later)
+}
+
+// loadOf returns the entry's load for a topic, or nil.
+func (e *entry) loadOf(t *Topic) *load {
+	for _, l := range e.loads {
+		if l.topic == t {
+			return l
+		}
+	}
+	return nil
+}
