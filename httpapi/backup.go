@@ -22,6 +22,7 @@ func (a *Nsqd) addBackup(r *router) {
 	r.quiet("GET", "/backup", isAdmin, a.backupState)
 	r.quiet("GET", "/backup/messages", isAdmin, a.backupPage)
 	r.quiet("POST", "/backup/hold", isAdmin, a.backupHold)
+	r.quiet("POST", "/backup/done", isAdmin, a.backupDone)
 	r.quiet("POST", "/restore", isAdmin, a.restore)
 }
 
@@ -45,6 +46,18 @@ func (a *Nsqd) backupHold(_ *http.Request, q *params) (any, error) {
 		a.Node.ReleaseBackup(id)
 	default:
 		a.Node.RenewBackup(id)
+	}
+	return nil, nil
+}
+
+func (a *Nsqd) backupDone(_ *http.Request, q *params) (any, error) {
+	q.required("age")
+	age := q.duration("age", 0, 0, &apiError{http.StatusBadRequest, "INVALID_AGE"})
+	if q.err != nil {
+		return nil, q.err
+	}
+	if err := a.Node.LastBackup.Record(age); err != nil {
+		return nil, &apiError{http.StatusServiceUnavailable, "STORE_FAILED: " + err.Error()}
 	}
 	return nil, nil
 }

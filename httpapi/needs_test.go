@@ -76,7 +76,7 @@ var rules = map[rule]string{
 	{topicAdmins, byAuthServer}: "POST /channel/replay, POST /channel/create from=start, " +
 		"POST /channel/move to=orders2, POST /topic/waiting/move to=orders2, POST /channel/waiting/move to=orders2",
 	{admins, byAuthServer}: `POST /channel/move, POST /topic/waiting/move, POST /channel/waiting/move, POST /policy/set {"dead\u002dletter-topic":"a"}, ` +
-		`POST /policy/change {"dead-letter-topic":7}, POST /policy/change {"Dead_Letter_Topic":"a"}, GET /backup, GET /backup/messages, POST /backup/hold, POST /restore`,
+		`POST /policy/change {"dead-letter-topic":7}, POST /policy/change {"Dead_Letter_Topic":"a"}, GET /backup, GET /backup/messages, POST /backup/hold, POST /backup/done, POST /restore`,
 }
 
 // testUsers returns a users file with a token for every kind of user.

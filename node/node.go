@@ -83,6 +83,7 @@ type Mesh = peers.Mesh
 // Node is one node of the mesh.
 type Node struct {
 	Replication *Replication
+	LastBackup  *LastBackup
 
 	o          Options
 	broker     *queue.Broker
@@ -115,6 +116,7 @@ func New(o Options) *Node {
 		o.Disk = NewDisk(func() (free, total int64) { return -1, -1 })
 	}
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
+	n.LastBackup = loadLastBackup(&n.o)
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.policies = newPolicies(&n.o)
 	n.homes = newHomes(&n.o, n.peers, n.policies, func() { n.missing.wake() })

@@ -63,6 +63,7 @@ type Node struct {
 	Replicated               []replicas.Journal
 	DeadLetterTopics         []string // that policies name, each once
 	Refusals                 map[access.Refused]uint64
+	BackupAge                time.Duration // 0 without a backup
 }
 
 // Mesh holds the node's gossip statistics and member list.

@@ -35,6 +35,9 @@ func (s *scrape) node(n Node) {
 			"Requests refused at tcp, http or admin, by the right that was missing; login means no valid credentials, connection too many.",
 			n.Refusals[kind], "door", string(kind.Door), "right", kind.Right)
 	}
+	if n.BackupAge > 0 {
+		gauge(s, "backup_age_seconds", "Time since the last complete backup began that this node took part in. Absent before the first.", n.BackupAge.Seconds())
+	}
 	if n.DiskFree >= 0 {
 		gauge(s, "disk_free_bytes", "Free space on the disk of the data directory. Absent on Windows.", n.DiskFree)
 	}

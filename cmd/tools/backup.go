@@ -32,6 +32,9 @@ usage: nsqmesh backup [options] FILE
     nsqmesh backup - | zstd > monday.backup.zst
         to standard output; choose a new name, which the shell empties at once
 
+    nsqmesh backup --pipe='rclone rcat store:nsq/monday.backup'
+        to any storage tool; the backup fails if the tool does
+
     zstdcat monday.backup.zst | nsqmesh backup verify -
         read all of it, and list its topics
 
@@ -53,6 +56,7 @@ func Backup() cli.Command {
 		t := &backupTool{}
 		t.add(f)
 		f.Add(&t.overwrite, "overwrite", "replace FILE if it exists, once the new backup is whole, unless FILE is of another mesh")
+		f.Add(&t.pipe, "pipe", "shell `command` that reads the backup from its input and stores it, in place of FILE")
 		f.Add(&t.partial, "partial", "leave out what cannot be reached in time, instead of failing; the backup is marked as incomplete")
 		return t.run
 	})
@@ -118,17 +122,22 @@ func explainRelease(err error) error {
 type backupTool struct {
 	meshCopy
 	overwrite bool
+	pipe      string
 }
 
 func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	switch {
 	case len(words) == 2 && words[0] == "verify":
 		return verifyBackup(ctx, words[1], std)
+	case t.pipe != "" && len(words) > 0:
+		return cli.WrongUsage("--pipe takes the place of FILE; put quotes around its command")
+	case t.pipe != "":
+		words = []string{standardStream}
 	case len(words) != 1 || words[0] == "verify":
 		return cli.WrongUsage("name one file: nsqmesh backup FILE, or nsqmesh backup verify FILE")
 	}
 	name := words[0]
-	write, err := t.destination(name, std)
+	write, err := t.destination(ctx, name, std)
 	if err != nil {
 		return err
 	}
@@ -151,7 +160,12 @@ func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	if err != nil {
 		return err
 	}
-	if name == standardStream {
+	if err := backup.Confirm(ctx, mesh.Client, summary); err != nil {
+		t.console.Say("note: %v", err)
+	}
+	if t.pipe != "" {
+		name = "the pipe"
+	} else if name == standardStream {
 		name, std.Out = "standard output", std.Err
 	}
 	return std.Show(summary, func(std cli.Stdio) {
@@ -161,7 +175,10 @@ func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) err
 }
 
 // destination returns the function that stores what take writes.
-func (t *backupTool) destination(name string, std cli.Stdio) (func(take func(io.Writer) error) error, error) {
+func (t *backupTool) destination(ctx context.Context, name string, std cli.Stdio) (func(take func(io.Writer) error) error, error) {
+	if t.pipe != "" {
+		return func(take func(io.Writer) error) error { return pipeTo(ctx, t.pipe, std, take) }, nil
+	}
 	if name == standardStream {
 		if cli.IsTerminal(std.Out) {
 			return nil, cli.WrongUsage("a backup is not text: name a file, or redirect the output")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -22,6 +21,9 @@ usage: nsqmesh restore [options] FILE
 
     nsqmesh restore monday.backup --start-over
         after a restore that was interrupted
+
+    zstdcat monday.backup.zst | nsqmesh restore -
+        from a pipe, by way of a temporary file in $TMPDIR
 
 It checks the whole file before it changes anything. Each channel continues
 where it was, and messages keep their ids, attempts and due times. A mesh with
@@ -50,14 +52,14 @@ func (t *restoreTool) run(ctx context.Context, words []string, std cli.Stdio) er
 		return cli.WrongUsage("name one file: nsqmesh restore FILE")
 	}
 	name := words[0]
-	if info, err := os.Stat(name); name == standardStream || err == nil && !info.Mode().IsRegular() {
-		return cli.WrongUsage("%s is not a regular file: a backup is read twice, to check it before anything is changed", name)
-	}
-	f, err := os.Open(name)
+	f, err := openBackup(ctx, name, std)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+	if name == standardStream {
+		name = "standard input"
+	}
 	mesh, err := t.open(ctx, std)
 	if err != nil {
 		return err

@@ -150,6 +150,14 @@ groups:
           summary: "{{ $labels.instance }} refuses its largest topics"
           description: "A disk is nearly full. The log names the topics."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+      - alert: NsqmeshBackupOld
+        expr: min by (job, namespace) (nsqmesh_backup_age_seconds) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last good backup is {{ $value | humanizeDuration }} old"
+          description: "The daily backup fails, or does not run."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-last-backup-is-old
       - alert: NsqmeshHistoryRemovedEarly
         expr: increase(nsqmesh_disk_removed_messages_total[10m]) > 0
         labels: {severity: warning}

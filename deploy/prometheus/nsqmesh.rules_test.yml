@@ -322,3 +322,11 @@ tests:
           - {labels: '{alertname="NsqmeshDedupeWindowShort"}', value: 1}
           - {labels: '{alertname="NsqmeshMissingFields"}', value: 1}
       - {expr: *firing, eval_time: 38m, exp_samples: []}
+  - name: one node has missed a backup, and then none is taken
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_backup_age_seconds{job="mq",instance="a"}', values: 92400+60x40}
+      - {series: 'nsqmesh_backup_age_seconds{job="mq",instance="b"}', values: 178800+60x40}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - {expr: *firing, eval_time: 35m, exp_samples: [{labels: '{alertname="NsqmeshBackupOld"}', value: 1}]}

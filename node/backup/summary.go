@@ -16,6 +16,8 @@ type Summary struct {
 	largest int            // body
 	voids   map[string]int // batches of each topic that cancel those before them
 	members []string       // the ids of all nodes; only Take knows them
+
+	addresses []string // of the nodes that Take has read
 }
 
 // Contents counts the messages of a topic.

@@ -50,6 +50,7 @@ func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, e
 		return nil, err
 	}
 	t.summary.members = slices.Collect(maps.Keys(m.members))
+	t.summary.addresses = m.Addresses
 	c := &t.summary.Catalog
 	c.Ended, c.Nodes, c.Policies, c.Topics = time.Now().UTC(), s.size(), s.policies(), s.topics()
 	t.summary.dropDeleted()

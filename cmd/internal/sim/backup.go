@@ -59,7 +59,10 @@ func take(mesh backup.Mesh) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), 10*patience, errEndless)
 	defer cancel()
 	var file bytes.Buffer
-	_, err := backup.Take(ctx, mesh, &file, false)
+	taken, err := backup.Take(ctx, mesh, &file, false)
+	if err == nil {
+		defer func() { _ = backup.Confirm(ctx, mesh.Client, taken) }() // a node may have stopped by now
+	}
 	return file.Bytes(), errors.Join(err, context.Cause(ctx))
 }
 

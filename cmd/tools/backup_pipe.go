@@ -1,0 +1,102 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+)
+
+// pipeTo gives a shell command what take writes. Unlike a pipe of the user's shell, it learns whether the command has succeeded.
+func pipeTo(ctx context.Context, command string, std cli.Stdio, take func(io.Writer) error) error {
+	shell, option := "sh", "-c"
+	if runtime.GOOS == "windows" {
+		shell, option = "cmd", "/C"
+	}
+	cmd := exec.CommandContext(ctx, shell, option, command)
+	cmd.Stdout, cmd.Stderr = std.Err, std.Err // the standard output is for the result
+	in, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return fmt.Errorf("start the command of --pipe: %w", err)
+	}
+	defer context.AfterFunc(ctx, func() { _ = in.Close() })() // a child of the shell may block the pipe
+	failed := take(in)
+	if failed != nil {
+		_ = cmd.Process.Kill() // so that a later step, such as a rename, does not take the part for the whole
+	}
+	_ = in.Close()
+	err = cmd.Wait()
+	if err != nil && (failed == nil || cmd.ProcessState.Exited()) {
+		return errors.Join(fmt.Errorf("the command of --pipe has failed: %w", err), failed)
+	}
+	return failed
+}
+
+// openBackup opens a backup that can be read several times, so that it is checked before anything changes. That of a pipe is copied first.
+func openBackup(ctx context.Context, name string, std cli.Stdio) (io.ReadSeekCloser, error) {
+	if name == standardStream {
+		if f, isFile := std.In.(*os.File); isFile && cli.IsTerminal(f) {
+			return nil, cli.WrongUsage("a backup is not text: name a file, or redirect the input")
+		}
+		return copyAside(ctx, std.In, std)
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.Stat()
+	if err == nil && info.Mode().IsRegular() {
+		return f, nil
+	}
+	defer f.Close()
+	if err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return nil, cmp.Or(err, cli.WrongUsage("%s is not a regular file or a pipe", name))
+	}
+	return copyAside(ctx, f, std)
+}
+
+// copyAside returns a temporary file with all of a stream.
+func copyAside(ctx context.Context, in io.Reader, std cli.Stdio) (io.ReadSeekCloser, error) {
+	const failure = "copy the backup to a temporary file, whose directory TMPDIR sets: %w"
+	f, err := os.CreateTemp("", "nsqmesh-restore-")
+	if err != nil {
+		return nil, fmt.Errorf(failure, err)
+	}
+	_ = os.Remove(f.Name()) // so that not even a kill leaves bodies behind
+	counted, copied := &countingReader{in: in}, make(chan error, 1)
+	defer cli.NewConsole(std).Follow(func() string { return "receiving: " + cli.ByteSize(counted.bytes.Load()) })()
+	go func() { // a read of the standard input cannot be interrupted
+		_, err := io.Copy(f, counted)
+		copied <- err
+	}()
+	select {
+	case err = <-copied:
+	case <-ctx.Done():
+		err = errInterrupted
+	}
+	if err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf(failure, err), temporaryFile{f}.Close())
+	}
+	return temporaryFile{f}, nil
+}
+
+// temporaryFile is removed when it is closed, because Windows cannot remove an open file.
+type temporaryFile struct{ *os.File }
+
+func (f temporaryFile) Close() error {
+	err := f.File.Close()
+	_ = os.Remove(f.Name())
+	return err
+}

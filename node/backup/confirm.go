@@ -1,0 +1,38 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"sync"
+	"time"
+)
+
+// Confirm tells the nodes that a backup which Take has returned is safely stored, so that they report its age. A partial one does not count.
+func Confirm(ctx context.Context, c Client, taken *Summary) error {
+	if len(taken.Gaps) > 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	query := url.Values{"age": {max(time.Since(taken.Began).Round(time.Millisecond), 0).String()}}
+	failed := make([]error, len(taken.addresses))
+	var calls sync.WaitGroup
+	for i, address := range taken.addresses {
+		calls.Go(func() {
+			err := c.Post(ctx, address, "/backup/done", query, nil, nil)
+			if err != nil && !isUnknownRoute(err) {
+				failed[i] = fmt.Errorf("%s has not recorded the time of the backup: %w", address, err)
+			}
+		})
+	}
+	calls.Wait()
+	return errors.Join(failed...)
+}
+
+// isUnknownRoute reports whether an error is the answer of an earlier release to a new request.
+func isUnknownRoute(err error) bool {
+	var answer CodedError
+	return errors.As(err, &answer) && answer.Code() == "NOT_FOUND"
+}

@@ -1,0 +1,66 @@
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const lastBackupFile = "nsqmesh.last-backup"
+
+// LastBackup remembers when the last good backup of the mesh began. The backup tells every node, so the loss of some does not lose it.
+type LastBackup struct {
+	disk files.Volume
+	path string
+	now  func() time.Time
+
+	saving sleep.Mutex
+	last   atomic.Pointer[savedBackup] // nil if there has been none
+}
+
+type savedBackup struct {
+	Began time.Time `json:"began"` // by this node's clock
+}
+
+func loadLastBackup(o *Options) *LastBackup {
+	b := &LastBackup{disk: files.On(o.Queues.volume), path: filepath.Join(o.Queues.dir, lastBackupFile), now: o.Queues.Broker.Clock().Time}
+	var saved savedBackup
+	content, err := b.disk.ReadFile(b.path)
+	if err == nil {
+		_, err = files.Unseal(content, &saved)
+	}
+	if err == nil {
+		b.last.Store(&saved)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		o.Log.Warn("failed to read the time of the last backup", "file", b.path, "err", err)
+	}
+	return b
+}
+
+// Record notes a backup by its age, because the clock of its machine may differ. After an error only a restart forgets it.
+func (b *LastBackup) Record(age time.Duration) error {
+	b.saving.Lock()
+	defer b.saving.Unlock()
+	saved := &savedBackup{b.now().Add(-age).UTC()}
+	b.last.Store(saved)
+	content, err := json.Marshal(saved)
+	if err != nil {
+		return err
+	}
+	return b.disk.Replace(b.path, files.Seal(content))
+}
+
+// Age returns the time since the last backup began. It is 0 if there has been none, or if the clock has been set back before it.
+func (b *LastBackup) Age() time.Duration {
+	last := b.last.Load()
+	if last == nil {
+		return 0
+	}
+	return max(b.now().Sub(last.Began), 0)
+}
