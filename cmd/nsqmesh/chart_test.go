@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v2"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 )
 
 const chartFolder, allValues = deployFolder + "/helm/nsqmesh", "--values=" + deployFolder + "/helm/all-values.yaml"
@@ -53,7 +55,7 @@ func TestChartWritesFilesThatANodeReads(t *testing.T) {
 	}
 	users, _ := base64.StdEncoding.DecodeString(renderedData(t, "secret.yaml")["users"])
 	_, out, errOut := nsqmesh("user", "list", "--file="+tempFile(t, string(users)))
-	for _, want := range []string{"admin", "anna.b", "prometheus", "orders*:billing"} {
+	for _, want := range []string{"admin", "anna.b", "prometheus", "backup", "orders*:billing"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the users lack %s: %s%s", want, out, errOut)
 		}
@@ -62,15 +64,41 @@ func TestChartWritesFilesThatANodeReads(t *testing.T) {
 
 func TestChartRefusesValuesThatCannotWork(t *testing.T) {
 	for set, want := range map[string]string{
-		"replicaCount=5":                         "replicaCount",
-		"policies.orders.replicas=3,nodes=2":     "has 3 replicas, but nodes is 2",
-		"tls.required=true":                      "needs tls.existingSecret",
-		"login.clients=true,login.enabled=false": "needs login.enabled",
-		"login.users.admin.password=short":       "password",
-		"config.drain_timeout=1h":                "timing.drainSeconds",
+		"replicaCount=5":                          "replicaCount",
+		"policies.orders.replicas=3,nodes=2":      "has 3 replicas, but nodes is 2",
+		"backup.schedules.daily=@daily":           "needs backup.existingClaim",
+		"backup.schedules.a=@daily,backup.pipe=x": "needs a backup.image",
+		"tls.required=true":                       "needs tls.existingSecret",
+		"login.clients=true,login.enabled=false":  "needs login.enabled",
+		"login.users.admin.password=short":        "password",
+		"config.drain_timeout=1h":                 "timing.drainSeconds",
 	} {
 		if _, errOut, err := helm(t, "template", chartFolder, "--set="+set); err == nil || !strings.Contains(errOut, want) {
 			t.Errorf("%s: got %v: %s", set, err, errOut)
+		}
+	}
+}
+
+// The command gets as far as the files that only its pod has.
+func TestChartSchedulesBackupsWithValidArguments(t *testing.T) {
+	for _, set := range []string{"nodes=5", "backup.pipe=cat > /backup/$SCHEDULE,backup.image=tools"} {
+		out, errOut, err := helm(t, "template", chartFolder, allValues, "--set="+set, "--show-only=templates/backup.yaml")
+		_, container, _ := strings.Cut(out, "containers:\n")
+		container, _, _ = strings.Cut(container, "volumes:")
+		var containers []struct{ Args []string }
+		if err != nil || yaml.Unmarshal([]byte(container), &containers) != nil || len(containers) != 1 || strings.Count(out, "kind: CronJob") != 2 {
+			t.Fatalf("%v: %s%s", err, out, errOut)
+		}
+		missing := t.TempDir()
+		args := containers[0].Args
+		for i := range args {
+			args[i] = strings.Replace(args[i], "/etc/nsqmesh", missing, 1)
+			if strings.HasPrefix(args[i], "--lookupd-http-address=") {
+				args[i] = "--lookupd-http-address=" + servertest.Start(t).LookupHTTP
+			}
+		}
+		if _, _, errOut := nsqmesh(args...); !strings.Contains(errOut, missing) {
+			t.Errorf("%q: %s", args, errOut)
 		}
 	}
 }

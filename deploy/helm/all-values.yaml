@@ -30,3 +30,4 @@ podLabels: {team: shop}
 extraEnv: [{name: GOMAXPROCS, value: "4"}]
 extraVolumes: [{name: extra, secret: {secretName: extra}}]
 extraVolumeMounts: [{name: extra, mountPath: /etc/extra}]
+backup: {schedules: {daily: "0 3 * * *", weekly: "0 5 * * 0"}, existingClaim: backups}

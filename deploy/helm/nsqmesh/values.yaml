@@ -84,6 +84,23 @@ ingress:
   tlsSecret: ""
   annotations: {}
 
+backup:
+  # A CronJob for each name. With login the chart adds the admin token "backup"; an existingSecret needs it as "token-backup".
+  schedules: {}
+  #  daily: "0 3 * * *"
+  # A PersistentVolumeClaim for /backup, where each job replaces NAME.backup.
+  existingClaim: ""
+  # Or a shell command that stores its input, such as: rclone rcat store:nsq/$SCHEDULE-$(date +%F).backup
+  pipe: ""
+  image: "" # for pipe: one with /usr/bin/nsqmesh, a shell and the tool
+  extraEnv: []
+  serviceAccountName: ""
+  # A job that takes longer is ended, so that it does not hold up the next ones.
+  deadlineSeconds: 21600
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 1Gi}
+
 # These two need the Prometheus Operator. Its selectors may ask for labels.
 podMonitor:
   enabled: false

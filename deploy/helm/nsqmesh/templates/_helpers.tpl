@@ -13,6 +13,12 @@ app.kubernetes.io/name: nsqmesh
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* The pods of backups have another name, so that Services and the disruption budget do not take them for nodes. */}}
+{{- define "nsqmesh.backupSelector" -}}
+app.kubernetes.io/name: nsqmesh-backup
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{- define "nsqmesh.labels" -}}
 {{ include "nsqmesh.selector" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}

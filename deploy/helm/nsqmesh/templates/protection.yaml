@@ -24,6 +24,13 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "nsqmesh.selector" . | nindent 14 }}
+    {{- if (.Values.backup).schedules }}
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "nsqmesh.backupSelector" . | nindent 14 }}
+      ports: [{port: 4151}, {port: 4152}, {port: 4161}]
+    {{- end }}
     - ports:
         {{- range include "nsqmesh.clientPorts" . | fromYaml }}
         - {port: {{ . }}}

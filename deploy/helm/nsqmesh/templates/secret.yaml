@@ -27,6 +27,9 @@
 {{- if .Values.login.clients }}
 {{- $tokens = merge $tokens (dict "prometheus" (dict "role" "viewer")) }}
 {{- end }}
+{{- if (.Values.backup).schedules }}
+{{- $tokens = merge $tokens (dict "backup" (dict "role" "admin")) }}
+{{- end }}
 {{- range $name, $account := $tokens }}
 {{- $tokenKey := print "token-" $name }}
 {{- $token := $account.token | default (get $old $tokenKey) | default (print "nsq_" (randAlphaNum 52)) }}

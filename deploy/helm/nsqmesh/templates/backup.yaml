@@ -1,0 +1,99 @@
+{{- $name := include "nsqmesh.name" . }}
+{{- /* An upgrade with --reuse-values may have no backup. */}}
+{{- $backup := .Values.backup | default dict }}
+{{- range $job, $schedule := $backup.schedules }}
+{{- if not (or $backup.existingClaim $backup.pipe) }}
+{{- fail "backup.schedules needs backup.existingClaim or backup.pipe" }}
+{{- else if and $backup.pipe (not $backup.image) }}
+{{- fail "backup.pipe needs a backup.image with a shell and the storage tool" }}
+{{- end }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- /* The name of a CronJob has at most 52 characters. */}}
+  name: {{ $name | trunc (int (sub 44 (len $job))) | trimSuffix "-" }}-backup-{{ $job }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "nsqmesh.labels" $ | nindent 4 }}
+spec:
+  schedule: {{ quote $schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      {{- with $backup.deadlineSeconds }}
+      activeDeadlineSeconds: {{ int . }}
+      {{- end }}
+      template:
+        metadata:
+          labels:
+            {{- include "nsqmesh.backupSelector" $ | nindent 12 }}
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          {{- with $backup.serviceAccountName }}
+          serviceAccountName: {{ quote . }}
+          {{- end }}
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
+          nodeSelector: {{ toJson $.Values.placement.nodeSelector }}
+          tolerations: {{ toJson $.Values.placement.tolerations }}
+          imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
+          containers:
+            - name: backup
+              image: {{ $backup.image | default (printf "%s:%s" $.Values.image.repository ($.Values.image.tag | default $.Chart.AppVersion)) | quote }}
+              imagePullPolicy: {{ $.Values.image.pullPolicy }}
+              command: [/usr/bin/nsqmesh]
+              args:
+                - backup
+                - --lookupd-http-address={{ $name }}.{{ $.Release.Namespace }}.svc:4161
+                - --wait=5m # for a node that an upgrade restarts
+                {{- if $.Values.login.enabled }}
+                - --token-file=/etc/nsqmesh/secrets/token
+                {{- end }}
+                {{- if $.Values.tls.existingSecret }}
+                - --http-client-tls-root-ca-file=/etc/nsqmesh/tls/ca.crt
+                {{- end }}
+                {{- if $backup.pipe }}
+                - {{ print "--pipe=" $backup.pipe | quote }}
+                {{- else }}
+                - --overwrite
+                - /backup/{{ $job }}.backup
+                {{- end }}
+              env: {{ prepend ($backup.extraEnv | default list) (dict "name" "SCHEDULE" "value" $job) | toJson }}
+              resources: {{ toJson $backup.resources }}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: tmp, mountPath: /tmp}
+                {{- if $backup.existingClaim }}
+                - {name: backup, mountPath: /backup}
+                {{- end }}
+                {{- if $.Values.login.enabled }}
+                - {name: secrets, mountPath: /etc/nsqmesh/secrets, readOnly: true}
+                {{- end }}
+                {{- if $.Values.tls.existingSecret }}
+                - {name: tls, mountPath: /etc/nsqmesh/tls, readOnly: true}
+                {{- end }}
+          volumes:
+            - {name: tmp, emptyDir: {}}
+            {{- with $backup.existingClaim }}
+            - {name: backup, persistentVolumeClaim: {claimName: {{ quote . }}}}
+            {{- end }}
+            {{- if $.Values.login.enabled }}
+            - name: secrets
+              secret: {secretName: {{ $.Values.existingSecret | default $name | quote }}, defaultMode: 0440, items: [{key: token-backup, path: token}]}
+            {{- end }}
+            {{- with $.Values.tls.existingSecret }}
+            - name: tls
+              secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
+            {{- end }}
+{{- end }}
