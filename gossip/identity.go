@@ -109,14 +109,14 @@ func (i *identity) load() error {
 	}
 	var f identityFile
 	if err == nil {
-		err = json.Unmarshal(b, &f)
+		_, err = files.Unseal(b, &f)
 	}
 	if f.Format > fileFormat {
 		err = errLaterFormat
 	}
-	var number uint64
-	if err == nil {
-		number, err = strconv.ParseUint(f.Mesh, 16, 64)
+	number, malformed := strconv.ParseUint(f.Mesh, 16, 64)
+	if err == nil && malformed != nil {
+		err = fmt.Errorf("%w: %w", files.ErrDamaged, malformed)
 	}
 	if err != nil {
 		return fmt.Errorf("read mesh id: %s: %w", i.file, err)
@@ -136,7 +136,7 @@ func (i *identity) save() error {
 	if err != nil {
 		return err
 	}
-	return files.On(i.disk).Replace(i.file, append(b, '\n'))
+	return files.On(i.disk).Replace(i.file, append(files.Seal(b), '\n'))
 }
 
 var errOtherMesh = errors.New("it belongs to another mesh")

@@ -214,9 +214,26 @@ func TestFilesOfALaterReleaseAreLeftAlone(t *testing.T) {
 	if b, _ := os.ReadFile(members); !strings.Contains(string(b), "format 2") || log.count("newer release") != 1 {
 		t.Errorf("%q, %q", b, log.text)
 	}
-	write(mesh, "{")
-	if err := New(cfg).Listen(); err == nil {
-		t.Error("a damaged file was accepted")
+}
+
+func TestDamagedMeshIDIsNotUsedAndStopsNoStart(t *testing.T) {
+	saved := identity{file: filepath.Join(t.TempDir(), "mesh"), id: meshID{0xabc, true}}
+	if err := saved.save(); err != nil {
+		t.Fatal(err)
+	}
+	intact, _ := os.ReadFile(saved.file)
+	for _, text := range []string{"", "{", `{"mesh":"x"}`, strings.Replace(string(intact), "abc", "abb", 1)} {
+		var log logRecorder
+		cfg := Config{ID: "i", Name: "n", Bind: "127.0.0.1:0", LinkBind: "127.0.0.1:0", MeshFile: saved.file}
+		log.config(&cfg)
+		m := New(cfg)
+		if err := errors.Join(os.WriteFile(saved.file, []byte(text), 0o600), m.Listen()); err != nil {
+			t.Fatal(err)
+		}
+		m.Close()
+		if id := m.identity.get(); id.number != 0 || log.count("failed to read mesh id") != 1 {
+			t.Errorf("%q gives the id %v and the log %q", text, id, log.text)
+		}
 	}
 }
 

@@ -110,7 +110,7 @@ func (m *Mesh) Listen() error {
 	if m.configErr != nil {
 		return m.configErr
 	}
-	if err := m.identity.load(); errors.Is(err, files.ErrBadSector) {
+	if err := m.identity.load(); errors.Is(err, files.ErrDamaged) {
 		m.log.Error("failed to read mesh id, taking that of the members", "err", err)
 	} else if err != nil {
 		return err
