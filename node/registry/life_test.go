@@ -301,7 +301,7 @@ func TestACrashLosesNothingThatWasWritten(t *testing.T) {
 	if err := os.Remove(logPath); err != nil {
 		t.Fatal(err)
 	}
-	check("no log", 0, "old", 0)
+	check("no log", 0, "new", 0) // from the copy of the policies
 }
 
 func TestAStopLeavesOneFileForOlderReleases(t *testing.T) {

@@ -103,7 +103,7 @@ func (s *savedState) addLog(log []byte) (damage error) {
 	}
 }
 
-// keepRemains copies what can be read of both files before they are replaced, so that an operator can look up lost policies.
+// keepRemains copies what can be read of both files before they are replaced, so that an operator can look up what is lost.
 func (st *stateFiles) keepRemains() {
 	var remains []byte
 	for _, name := range []string{stateFile, logFile} {

@@ -3,6 +3,7 @@ package registry
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -50,6 +51,27 @@ func TestDamagedFileNeverExposesATopicToAnEarlierDelete(t *testing.T) {
 			again.SetTopic("a", with())
 			if created, _ := again.Created("a", ""); deleted.Covers(created) || len(Verify(dir)) != 1 {
 				t.Errorf("without %s the topic has the stamp %v, and verify finds %v", file, created, Verify(dir))
+			}
+		}
+	}
+}
+
+func TestPoliciesOutliveDamageToAnyOneFile(t *testing.T) {
+	for _, file := range []string{stateFile, logFile, policyFile} {
+		dir := t.TempDir()
+		r := reopened(t, dir)
+		r.SetPolicy("early", "a")
+		r.SetPolicy("removed", "b")
+		err := r.Persist()
+		r.SetPolicy("late", "c")
+		r.SetPolicy("removed", "")
+		for _, damaged := range []string{file, stateFile} { // a start mends the first damage
+			err = errors.Join(err, r.Persist())
+			r.store.closeLog()
+			err = errors.Join(err, os.WriteFile(filepath.Join(dir, damaged), []byte("{\n"), 0o600))
+			r = reopened(t, dir)
+			if got := r.Policies(); err != nil || !maps.Equal(got, map[string]string{"early": "a", "late": "c"}) {
+				t.Errorf("after damage to %s got %v, %v", damaged, got, err)
 			}
 		}
 	}

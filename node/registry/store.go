@@ -60,6 +60,8 @@ type store struct {
 	changed map[string]struct{} // keys
 	saveAt  instant             // 0 while nothing is to be written
 
+	policiesChanged bool // since policyFile was written
+
 	deletes      uint64 // calls of saveDelete
 	savedDeletes uint64 // those whose effects are on disk
 
@@ -75,10 +77,11 @@ func (r *Registry) Load() error {
 	s, err := r.store.read()
 	lost := errors.Is(err, errStateLost) || errors.Is(err, files.ErrDamaged)
 	if lost {
-		r.log.Error("a file of the registry is damaged or missing; all topics are kept, but policies and pauses that no other node knows may be lost",
+		r.log.Error("a file of the registry is damaged or missing; all topics are kept, but deletes and pauses that no other node knows may be lost",
 			"err", err)
 		r.store.keepRemains()
 		s.forgetStamps()
+		s.addLater(r.store.readPolicies())
 	} else if err != nil {
 		return err
 	}
@@ -99,7 +102,16 @@ func (s *savedState) forgetStamps() {
 	s.Counter = max(s.Counter, uint64(time.Now().UnixMilli())) // no node has counted this far
 }
 
-// restore applies a saved state: of entries with the same key the last one counts.
+// latest returns the entry that counts for each key, which is the last one.
+func (s *savedState) latest() map[string]savedEntry {
+	last := make(map[string]savedEntry, len(s.Entries))
+	for _, e := range s.Entries {
+		last[e.Key] = e
+	}
+	return last
+}
+
+// restore applies a saved state.
 func (r *Registry) restore(s savedState) {
 	r.counter = max(r.counter, min(s.Counter, maxNumber))
 	for k, stamp := range s.Created {
@@ -107,11 +119,7 @@ func (r *Registry) restore(s savedState) {
 			r.created[k] = stamped{stamp: stamp}
 		}
 	}
-	last := make(map[string]savedEntry, len(s.Entries))
-	for _, e := range s.Entries {
-		last[e.Key] = e
-	}
-	for k, e := range last {
+	for k, e := range s.latest() {
 		life := time.Duration(e.Remaining) * time.Millisecond
 		v := stamped{flag: e.Paused, shared: e.Shared, stamp: e.Stamp, text: e.Policy}
 		switch value := v.encode(r.own.owner); {
@@ -183,6 +191,9 @@ func (r *Registry) saveKey(k string, removed bool) {
 	}
 	if r.store.changed[k] = struct{}{}; removed {
 		r.saveDelete()
+	}
+	if k[0] == kindPolicy {
+		r.store.policiesChanged = true
 	}
 	if !removed && (k[0] == kindTopic || k[0] == kindChannel) {
 		r.saveWithin(saveDelay)
@@ -271,6 +282,7 @@ func (r *Registry) saveLocked(now instant) error {
 		r.mu.Unlock()
 		return fmt.Errorf("write %s: %w", stateFile, err)
 	}
+	r.copyPolicies()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st.savedDeletes = deletes
