@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
@@ -36,16 +37,28 @@ func DiscardRaftServer(dataPath string) error { return discard(dataPath, raftDir
 // DiscardCatalog makes a stopped node forget the catalog and its group.
 func DiscardCatalog(dataPath string) error { return discard(dataPath, raftDir, catalogCache) }
 
-// DiscardMesh makes a stopped node forget the id and the members of its mesh, so that it can join another one.
-func DiscardMesh(dataPath string) error { return discard(dataPath, membersFile, meshFile) }
+// DiscardMesh makes a stopped node forget its mesh and what that has decided, so that it can join another one.
+func DiscardMesh(dataPath string) error {
+	return whileStopped(dataPath, func() error {
+		if err := registry.ForgetMesh(nil, dataPath); err != nil {
+			return err
+		}
+		return removeWhole(dataPath, raftDir, catalogCache, membersFile, meshFile) // until the id is gone, other meshes refuse the node
+	})
+}
 
 func has(dataPath, name string) bool {
 	_, err := files.On(nil).Stat(filepath.Join(dataPath, name))
 	return err == nil
 }
 
-// discard deletes parts of a stopped node's data directory. It renames each first, so that a crash leaves no half of a log to vote with.
+// discard deletes parts of a stopped node's data directory.
 func discard(dataPath string, names ...string) error {
+	return whileStopped(dataPath, func() error { return removeWhole(dataPath, names...) })
+}
+
+// whileStopped makes a change with the lock of a node's data directory.
+func whileStopped(dataPath string, change func() error) error {
 	if !slices.ContainsFunc([]string{"nsqmesh.id", "nsqd.dat"}, func(name string) bool { return has(dataPath, name) }) {
 		return fmt.Errorf("%s is not the data directory of a node", dataPath)
 	}
@@ -54,6 +67,11 @@ func discard(dataPath string, names ...string) error {
 		return fmt.Errorf("lock %s, which a running node uses: %w", dataPath, err)
 	}
 	defer lock.Close()
+	return change()
+}
+
+// removeWhole renames each part before it deletes it, so that a crash leaves no half of a log to vote with.
+func removeWhole(dataPath string, names ...string) error {
 	disk, bin := files.On(nil), filepath.Join(dataPath, "nsqmesh.discarded")
 	for _, name := range names {
 		if !has(dataPath, name) {

@@ -26,7 +26,7 @@ func TestDiscardDeletesOnlyWhatIsNamedAndOnlyOnAStoppedNode(t *testing.T) {
 		"a path":      {journals(".."), nil},
 		"server":      {DiscardRaftServer, all[3:4]},
 		"catalog":     {DiscardCatalog, all[3:5]},
-		"mesh":        {DiscardMesh, all[5:]},
+		"mesh":        {DiscardMesh, all[3:]},
 	} {
 		dir, content := t.TempDir(), fstest.MapFS{}
 		for _, file := range all {

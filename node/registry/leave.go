@@ -1,0 +1,37 @@
+package registry
+
+import (
+	"errors"
+	"io/fs"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+)
+
+// ForgetMesh prepares the registry of a stopped node for another mesh. The stamps of two meshes cannot be compared, so a delete of either
+// one could hit a topic of the other. Only the policies stay, because stored messages rely on them. They give way to those of the new mesh.
+func ForgetMesh(disk files.System, dataPath string) error {
+	st := stateFiles{disk: files.On(disk), dir: dataPath, closed: true}
+	identity, _, err := readIdentity(st.disk, st.path(identityFile))
+	if errors.Is(err, fs.ErrNotExist) { // the directory of a stock nsqd
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	old, err := st.read()
+	if err != nil {
+		return err
+	}
+	s := savedState{Format: stateFormat, Owner: identity.ID, Counter: old.Counter}
+	s.forgetStamps()
+	for k, e := range old.latest() {
+		if subject, ok := parseKey(k); ok && subject.kind == kindPolicy && e.Policy != "" {
+			e.Stamp = Stamp{Node: identity.ID}
+			s.add(e)
+		}
+	}
+	if err := st.disk.RemoveAll(st.path(policyFile)); err != nil { // the next start writes it with the new stamps
+		return err
+	}
+	return st.replace(s)
+}
