@@ -16,7 +16,7 @@ import (
 func newHomes(o *Options, p *peers.Peers, rules *policies, changed func()) *homes.Homes {
 	return homes.New(homes.Options{
 		Broker: o.Queues.Broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: p, Policies: rules.rules, Changed: changed, Log: o.Log,
-		OwnJournal: o.ownJournal,
+		Disk: o.Disk, OwnJournal: o.ownJournal,
 		MayHaveCopy: func(node, id string) bool {
 			return replicas.MayHaveCopy(o.Registry.NoteOf(node, registry.JournalNote), id)
 		},

@@ -63,3 +63,28 @@ func TestMaxBytesLimitsTheTopicsOfAPatternTogether(t *testing.T) {
 		})
 	}
 }
+
+func TestHomeLeavesAFullDiskUnlessAPolicyNamesIt(t *testing.T) {
+	for home, moves := range map[string]bool{"auto": true, "node1": false} {
+		const keyed = "policy topic=orders durability=fsync key=/key home="
+		script := "mesh nodes=3\n" + keyed + "node1\ncreate topic=orders channel=c\nwait for=6s\npublish topic=orders count=7\n" + keyed + home +
+			"\nwait for=40s\ndisk node=1 fault=full\ndisk node=2 fault=short\nwait for=15s\n"
+		byHand(t, script, func(w *world, _ func(string)) {
+			stats := w.call(3, nsqdPort, "GET /stats", "", "format", "json").text
+			answer := w.call(1, nsqdPort, "POST /pub", "x", "topic", "orders").text
+			if strings.Contains(stats, `"depth":7`) != moves || (answer == "OK") != moves {
+				t.Errorf("home=%s: a publish gets %q, and the node with room has %s", home, answer, stats)
+			}
+		})
+	}
+}
+
+func TestNewHomesAvoidAFullDisk(t *testing.T) {
+	byHand(t, "mesh nodes=3\npolicy topic=* durability=fsync key=/key\nwait for=6s\ndisk node=1 fault=full\nwait for=2s\n", func(w *world, _ func(string)) {
+		for topic := range strings.SplitSeq("abcdefghijkl", "") {
+			if answer := w.call(2, nsqdPort, "POST /pub", "x", "topic", topic).text; answer != "OK" {
+				t.Errorf("topic %s gets %q", topic, answer)
+			}
+		}
+	})
+}

@@ -46,6 +46,7 @@ type opinion struct {
 	Vote     string        `json:"vote"`
 	Safety   policy.Safety `json:"safety"` // that its policy asks of a home; 0 if it asks for none
 	Messages int64         `json:"messages"`
+	Room     int64         `json:"room"` // see Homes.room
 }
 
 func (h *Homes) answerBallot(_ context.Context, b ballot) (opinion, error) {
@@ -61,7 +62,7 @@ func (h *Homes) answerBallot(_ context.Context, b ballot) (opinion, error) {
 	r := h.recordOf(b.Topic)
 	o := opinion{
 		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0,
-		Vote: h.stateOf(b.Topic).voteFor(parseRecord(b.Proposal), r).String(),
+		Vote: h.stateOf(b.Topic).voteFor(parseRecord(b.Proposal), r).String(), Room: h.room(),
 	}
 	if l := h.o.Policies().For(b.Topic); l.Homed() {
 		o.Safety = l.Safety()
@@ -190,6 +191,7 @@ func (h *Homes) poll(ctx context.Context, topic string, j jury) []peers.Answer[o
 }
 
 // first chooses a home among the nodes that have the same policy. The one with most messages of the topic keeps their order and their ids.
+// Of the others, those with a short disk come last.
 func (h *Homes) first(ctx context.Context, l policy.Limits, opinions []peers.Answer[opinion], members peers.Members) (place, error) {
 	if named := h.named(l, members); !named.isZero() {
 		return named, nil
@@ -197,7 +199,9 @@ func (h *Homes) first(ctx context.Context, l policy.Limits, opinions []peers.Ans
 	if !l.Home.IsZero() && isReplicated(l.Safety()) && !slices.ContainsFunc(opinions, hasRecord) { // the news of that journal is on its way
 		return place{l.Safety(), l.Home.ID}, nil
 	}
-	slices.SortStableFunc(opinions, func(a, b peers.Answer[opinion]) int { return cmp.Compare(b.Value.Messages, a.Value.Messages) })
+	slices.SortStableFunc(opinions, func(a, b peers.Answer[opinion]) int {
+		return cmp.Or(cmp.Compare(b.Value.Messages, a.Value.Messages), cmp.Compare(min(b.Value.Room, 0), min(a.Value.Room, 0)))
+	})
 	var willing peers.Members
 	for _, o := range opinions {
 		if o.Value.Safety == l.Safety() || o.From.Self {

@@ -55,6 +55,11 @@ func (h *Homes) handOver(ctx context.Context, topic string) error {
 		h.adopt(topic, r.replaced(to, 0))
 		return nil
 	}
+	return h.move(ctx, topic, r, to)
+}
+
+// move offers a topic to another place, and copies it there.
+func (h *Homes) move(ctx context.Context, topic string, r record, to place) (err error) {
 	ho := &handover{h: h, topic: topic, record: r.towards(to), exports: map[*journal.Topic]*journal.Export{}}
 	ho.taker, err = h.askLeader(ctx, to, step{Do: doOffer, Topic: topic, Record: ho.record.String()})
 	if err != nil {

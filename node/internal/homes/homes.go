@@ -3,6 +3,7 @@
 //	record.go    where a home is: gossip carries it, and journals keep it as a note
 //	keeper.go    compares each record with the policy and the members
 //	choose.go    where a home should be
+//	room.go      a home leaves a full disk
 //	found.go     the vote on a first home
 //	handover.go  the side that gives
 //	arrival.go   the side that takes
@@ -36,6 +37,7 @@ type Options struct {
 	Journals *durable.Journals
 	Registry *registry.Registry
 	Peers    *peers.Peers
+	Disk     Disk
 	Policies func() policy.Rules
 
 	// OwnJournal returns the journal with a number of replicas that a node owns, founded if necessary.
@@ -61,6 +63,8 @@ type Homes struct {
 	leaving atomic.Bool   // this node drains
 	topics  sync.Map      // maps each name to its *state
 
+	makingRoom sleep.Mutex // held while a home leaves a full disk, so that no two count on the same room
+
 	// older holds the members while one of them runs a release that finds homes only in policies.
 	older atomic.Pointer[peers.Members]
 }
@@ -76,6 +80,7 @@ type state struct {
 	vote      record
 	voted     time.Time
 	missed    time.Time     // since when the home is nowhere
+	cramped   time.Time     // since when its disk refuses it
 	needed    policy.Safety // see Need
 	neededAt  time.Time
 	began     time.Time // of the work that is not done yet

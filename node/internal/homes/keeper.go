@@ -102,6 +102,8 @@ func (h *Homes) taskOf(topic string, members peers.Members) task {
 		}
 	case !h.suits(r.at, l, members):
 		return h.handOver
+	case h.staysCramped(topic, r.at, members):
+		return h.moveToRoom
 	}
 	return nil
 }

@@ -6,7 +6,7 @@
 //	below half of it       the floor: all durable topics are refused, and the rest is for finishes and tidying
 //
 // A node without durable topics needs no reserve, and writes until the disk is full. ledger.go knows the use of each topic, and history.go
-// what was removed. Package replicas hands over the journals of a short disk.
+// what was removed. Packages replicas and homes hand over what a node with a short disk leads.
 package room
 
 import (
@@ -119,6 +119,15 @@ func (k *Keeper) admit(topic string, free, reserve int64) error {
 		return journal.ErrFull
 	}
 	return fmt.Errorf("%w, and topic %s is among its largest users", journal.ErrFull, topic)
+}
+
+// Refuses reports whether the disk is too full for a durable topic, and if so the bytes of that.
+func (k *Keeper) Refuses(topic string) (bytes int64, refused bool) {
+	if k.HasRoom() {
+		return 0, false
+	}
+	bytes = k.ledger.recent().OnDisk[topic]
+	return bytes, bytes >= k.refusedFrom(k.Space())
 }
 
 // Largest returns the largest of the topics that a short disk refuses, up to n, the largest first.
