@@ -289,6 +289,7 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 	}
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
+	s.uncommitted = nil
 	batch = slices.DeleteFunc(batch, func(m message.Message) bool { // it was returned, or has timed out meanwhile
 		_, _, err := s.delivery(m.ID)
 		return err != nil
@@ -297,6 +298,22 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 		s.setAttention(asleep)
 	}
 	return batch
+}
+
+// undoUncommitted gives a store that goes the deliveries back that still wait for it, and so will not be sent to a relay. Its next leader
+// would count each as an attempt, and hold its key until the timeout. Local consumers keep theirs (disown). c.mu is held.
+func (c *Channel) undoUncommitted(from Store) {
+	isCopy := c.copiesOf(from)
+	var back []message.Message
+	for _, s := range c.consumers {
+		for i := range s.uncommitted {
+			if f, slot, err := s.delivery(s.uncommitted[i].ID); err == nil && s.zone == remote && isCopy(&f.message) {
+				back = c.endFlight(slot, Returned, 0, back)
+				s.roomChanged()
+			}
+		}
+	}
+	c.tellAll(back, Returned)
 }
 
 // Keyed reports whether the channel's policy names a key. Subscription.Take may then wait for a journal.

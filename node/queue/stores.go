@@ -47,6 +47,7 @@ func (c *Channel) RemoveStore(s Store) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	c.deeds().Report(invariants.Recalled, "")
+	c.undoUncommitted(s)
 	if (isReplicated(s) || c.hasHome()) && c.options.Claims != nil {
 		c.disown(s)
 	}

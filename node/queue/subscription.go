@@ -45,6 +45,8 @@ type Subscription struct {
 	entry      lineEntry // in line; zero if it is in none
 	closed     bool
 
+	uncommitted []message.Message // in flight, but not sent before commit returns; guarded by Channel.mu
+
 	borrows atomic.Bool // it has taken messages of a relay since the last Release
 
 	messages, finishes, requeues uint64
@@ -146,9 +148,12 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		room = 0
 		s.setAttention(asleep)
 	}
-	keyed, stores := c.lanes != nil, c.stores
+	mustCommit, stores := c.lanes != nil && len(into) > before, c.stores
+	if mustCommit {
+		s.uncommitted = into[before:]
+	}
 	c.unlockAfterTake(room)
-	if keyed && len(into) > before {
+	if mustCommit {
 		return into[:before+len(s.commit(into[before:], stores))]
 	}
 	return into
