@@ -195,7 +195,7 @@ func homeNotes(before, after Limits) (all []string) {
 		all = append(all, "order and limits by key begin when all nodes have this policy and the older messages are finished")
 	}
 	if before.Homed() && after.Homed() && after.Safety() > before.Safety() {
-		all = append(all, "publishers wait while the stored messages are copied to a safer journal")
+		all = append(all, "publishers wait while the stored messages are copied to a safer journal, and get errors if that takes more than 20 s")
 	}
 	if after.Homed() && after.Replicas <= 1 && (!before.Homed() || before.Replicas > 1) {
 		all = append(all, "one node stores each of these topics, which refuses publishes while it is down; with replicas=3 another one takes over")

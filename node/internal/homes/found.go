@@ -26,7 +26,7 @@ const (
 	foundTimeout = 5 * time.Second  // for a publisher
 )
 
-var errNoMajority = errors.New("too few nodes answer")
+var errNoMajority = errors.New("too few nodes answer; start them, forget those that are gone for good, or set home=NODE in the policy")
 
 var voteCall = peers.Call[ballot, opinion]{
 	Name: "home-vote", Question: peers.JSON[ballot](4 << 10), Answer: peers.JSON[opinion](4 << 10),
