@@ -119,7 +119,10 @@ func New(o Options) *Node {
 	n.LastBackup = loadLastBackup(&n.o)
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.policies = newPolicies(&n.o)
-	n.homes = newHomes(&n.o, n.peers, n.policies, func() { n.missing.wake() })
+	n.sender = transfer.New(transfer.Options{
+		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+	})
+	n.homes = newHomes(&n.o, n.peers, n.policies, n.sender.Origins, func() { n.missing.wake() })
 	n.Replication = newReplication(&n.o, n.peers, n.policies, n.homes.InUse, n.Appeared)
 	n.history = &historySize{replicas: n.Replication.replicas, registry: o.Registry, peers: n.peers, policies: n.policies, leads: o.Queues.Journals.Leads}
 	n.changer = &policyChanger{o: &n.o, peers: n.peers, policies: n.policies, homes: n.homes, history: n.history}
@@ -150,9 +153,6 @@ func New(o Options) *Node {
 	claimCall.Handle(n.peers, o.Queues.answerClaims)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.announce()
-	n.sender = transfer.New(transfer.Options{
-		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
-	})
 	n.sender.Receive(transfer.Forwarded, n.receiveForwarded)
 	n.sender.Receive(transfer.Deduped, n.receiveForwarded)
 	n.sender.Receive(transfer.Moved, n.receiveMoved)

@@ -153,3 +153,48 @@ wait for=6s`, func(w *world, take func(string)) {
 		}
 	})
 }
+
+func TestHandoverUsesUpNoAttempt(t *testing.T) {
+	const policy = keyedPolicy + "durability=fsync max-attempts=1 home=node"
+	byHand(t, "mesh nodes=3 keys=3 delay=1ms sync=20ms\n"+policy+`1
+create topic=orders channel=billing
+publish topic=orders count=300 by=tcp-batch
+consume id=1 node=3 topic=orders ready=3 work=1ms`, func(w *world, take func(string)) {
+		for i := range 6 {
+			take(fmt.Sprintf("%s%d\nwait for=700ms", policy, 2-i%2))
+		}
+		take("wait for=10s")
+		if stats := w.call(3, nsqdPort, "GET /stats", "", "format", "json").text; !strings.Contains(stats, `"finish_count":300,`) {
+			t.Errorf("the consumer has not finished all 300 messages: %s", stats)
+		}
+	})
+}
+
+func TestDeadLettersKeepTheirOriginsWhenTheirHomeLeaves(t *testing.T) {
+	byHand(t, `mesh nodes=2
+policy topic=orders* key=topic max-attempts=1 dead-letter-topic=orders_dead home=node1
+create topic=orders channel=billing
+publish topic=orders count=3
+consume id=1 node=2 topic=orders answer=requeue
+wait for=2s
+close id=1
+drain node=1 wait=0s then=leave
+wait for=10s`, func(w *world, _ func(string)) {
+		if got := w.call(2, nsqdPort, "POST /topic/waiting/return", "", "topic", "orders_dead").text; !strings.Contains(got, `"messages":3`) {
+			t.Errorf("got %s, want three letters sent back", got)
+		}
+	})
+}
+
+func TestNewTopicWithoutAMajorityNamesTheWayOut(t *testing.T) {
+	byHand(t, "mesh nodes=3\n"+keyedPolicy+"\nstop node=1 how=kill\nstop node=2 how=kill\nwait for=20s", func(w *world, take func(string)) {
+		publish := func() string { return w.call(3, nsqdPort, "POST /pub", "x", "topic", "orders").text }
+		if got := publish(); !strings.Contains(got, "home=NODE") {
+			t.Errorf("got %s, want a refusal that says what to do", got)
+		}
+		take(keyedPolicy + "home=node3")
+		if got := publish(); got != "OK" {
+			t.Errorf("got %s after following the advice", got)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -174,7 +175,7 @@ func (ho *handover) copyPages(ctx context.Context) (more bool, _ error) {
 	for _, s := range ho.from.Streams() {
 		page, full, err := ho.exportOf(s).Read(invariants.BatchBytes(pageBytes))
 		if err == nil && len(page) > 0 {
-			_, err = ho.ask(ctx, step{Do: doAppend, Stream: s.Name().String(), Messages: toWire(page)})
+			err = ho.sendPage(ctx, s, page)
 		}
 		if err != nil {
 			return false, err
@@ -183,6 +184,15 @@ func (ho *handover) copyPages(ctx context.Context) (more bool, _ error) {
 		more = more || full
 	}
 	return more, nil
+}
+
+// sendPage sends the origins of dead letters first, because this node may be the only one that knows them, and may be leaving.
+func (ho *handover) sendPage(ctx context.Context, s *journal.Topic, page []message.Message) error {
+	if err := ho.h.o.PassOrigins(ctx, ho.taker, ho.topic, page); err != nil {
+		return err
+	}
+	_, err := ho.ask(ctx, step{Do: doAppend, Stream: s.Name().String(), Messages: toWire(page)})
+	return err
 }
 
 // complete stops the topic, copies the rest and writes the record that names the new home. It leaves the original hidden.

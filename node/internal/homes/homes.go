@@ -24,6 +24,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -48,6 +49,9 @@ type Options struct {
 
 	// Pin writes a home into the mesh's policy for one topic.
 	Pin func(ctx context.Context, topic string, home policy.Home) error
+
+	// PassOrigins tells the next home where the dead letters among some messages come from.
+	PassOrigins func(ctx context.Context, to peers.Member, topic string, batch []message.Message) error
 
 	// Changed is called after a topic has got another home. It must not block.
 	Changed func()

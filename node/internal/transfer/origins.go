@@ -15,7 +15,8 @@ import (
 //
 //   - before a replicated letter is stored, to all other nodes, one of which may take its journal over;
 //   - with a letter that a drain moves, or before it to an earlier release;
-//   - to a node that has missed both, when it asks, before it lists or sends back letters.
+//   - before a letter that a handover copies;
+//   - to a node that has missed them, when it asks, before it lists or sends back letters.
 type Origins struct {
 	o       Options
 	streams *streams
@@ -74,6 +75,18 @@ func (or *Origins) Share(topic string, letters []queue.Letter) {
 	or.o.Peers.Visit(context.Background(), or.o.Peers.Others(), originsCall.Terms, func(ctx context.Context, m peers.Member) error {
 		return or.send(ctx, m, letters)
 	})
+}
+
+// Pass sends the origins of the dead letters among some messages to the node that is about to store them in a topic, and shares them.
+func (or *Origins) Pass(ctx context.Context, to peers.Member, topic string, batch []message.Message) error {
+	letters := or.known(message.IDs(batch))
+	or.Share(topic, letters)
+	if to.Self {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	return or.send(ctx, to, letters)
 }
 
 func (or *Origins) send(ctx context.Context, to peers.Member, letters []queue.Letter) error {
