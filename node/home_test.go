@@ -302,3 +302,17 @@ func TestPublishThatLooksForItsHomeGoesToTheNewOne(t *testing.T) {
 		}
 	})
 }
+
+func TestPublisherLearnsThatItWaitedForASaferHome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "topic"})
+		away.put(t, "t", "x")
+		home.broker.Refuse(errors.New("broken")) // holds the handover up
+		if _, err := away.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"durability": "fsync"}}); err != nil {
+			t.Fatal(err)
+		}
+		if err := away.publish("y"); !errors.Is(err, queue.ErrNoQuorum) || !strings.Contains(err.Error(), "safer home") {
+			t.Errorf("got %v before the handover, want an error that names it", err)
+		}
+	})
+}

@@ -89,12 +89,20 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere
 		case sh.settledBy(r):
 			return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)
 		case time.Now().After(deadline):
-			return s.HomeError(sh.home, r.Err)
+			return s.timeoutError(t, sh, r.Err)
 		}
 		time.Sleep(pause)
 		here = storeHere()
 	}
 	return here
+}
+
+// timeoutError tells a home that waits for its handover from one that is down, which a user might give up.
+func (s *Sender) timeoutError(t *queue.Topic, sh *shipment, last error) error {
+	if p := t.Policy(); p != nil && p.AwaitsSaferHome() {
+		return fmt.Errorf("%w: its stored messages have yet to be copied to a safer home; see nsqmesh topic info", queue.ErrNoQuorum)
+	}
+	return s.HomeError(sh.home, last)
 }
 
 // sendHome offers a shipment to the node that has last led its home. Only if that fails does it list the others.
