@@ -72,7 +72,8 @@ func errorPaths(t *testing.T) (required, all []string) {
 
 // checkErrorPaths compares that list with the source, and returns the paths of the source.
 func checkErrorPaths(t *testing.T) []string {
-	paths := literals(t, `(?:(?:[lL]og|log\(\))\.(?:Warn|Error)|warnOnce|logFailure|reportDamage)\("([^"]*[^" ])`, "gossip", "node", "raftstore")
+	paths := literals(t, `(?:(?:[lL]og|log\(\))\.(?:Warn|Error)|warnOnce|logFailure|reportDamage)\("([^"]*[^" ])`,
+		"cmd/server/node.go", "gossip", "node", "raftstore")
 	_, listed := errorPaths(t)
 	for _, path := range paths {
 		if !slices.Contains(listed, path) {
