@@ -388,7 +388,11 @@ func (w *world) readHistory(topic string) {
 	var check func([]string)
 	w.tell(func(m *model.Model) { check = m.History(topic) })
 	var bodies []string
-	for page := []string{"from", "start", "until", "0s", "max", "20", "topic", topic}; ; {
+	until := "0s"
+	if w.script.skew() > 0 { // a timestamp may be in the reader's future
+		until = "end"
+	}
+	for page := []string{"from", "start", "until", until, "max", "20", "topic", topic}; ; {
 		a := w.call(running[len(running)-1].number, nsqdPort, "GET /messages", "", page...)
 		if a.outcome == model.Unknown || a.header.Get(api.MissingHeader) != "" {
 			return
@@ -400,7 +404,7 @@ func (w *world) readHistory(topic string) {
 			}
 		}
 		next := a.header.Get(api.NextHeader)
-		if next == "" {
+		if next == "" || until == "end" && a.text == "" {
 			break
 		}
 		page = []string{"next", next, "max", "20", "topic", topic}
