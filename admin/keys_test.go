@@ -83,10 +83,11 @@ func TestHomeThatIsDownNeedsAttention(t *testing.T) {
 	}
 }
 
-func TestDedupeNeedsAttentionWhileItGoesWrong(t *testing.T) {
+func TestTopicNeedsAttentionWhileItsNodeSaysSo(t *testing.T) {
 	for want, topic := range map[string]api.Topic{
 		SharedIDs:   {Name: "orders", OtherBodies: 2, OtherBodiesLately: true},
 		ShortWindow: {Name: "orders", OtherBodies: 2, ForgottenIDs: 3, ForgottenIDsLately: true},
+		Restoring:   {Name: "orders", OtherBodies: 2, Restoring: true},
 		"":          {Name: "orders", OtherBodies: 2, ForgottenIDs: 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -117,6 +117,7 @@ type TopicRow struct {
 	ForgottenIDs int64 `json:"forgotten_ids"`              // that dedupe-max-ids has pushed out within their window, since the start
 
 	otherBodiesLately, forgottenIDsLately bool
+	restoring                             bool
 }
 
 // ChannelRow is a channel in a list.
@@ -224,7 +225,7 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, node, drain, disk, clock, health, replicas, security, release; of channels and topics: home, handover, ready, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, node, drain, disk, clock, health, replicas, security, release; of channels and topics: restoring, home, handover, ready, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`

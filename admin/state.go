@@ -197,6 +197,7 @@ func (j *aggregator) node(m *member, at statsPair) {
 		row.add(m, counts, t.Paused, t.Latency)
 		row.TopicDepth += t.Depth
 		row.Safety.LessSafe += t.LessSafe
+		row.restoring = row.restoring || t.Restoring
 		row.addDuplicates(t)
 		row.OldestMs = max(row.OldestMs, AgeMs(t.Oldest))
 		if m.hides(t.Name) {

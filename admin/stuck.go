@@ -21,6 +21,7 @@ type Thresholds struct {
 
 // The kinds of alerts about channels and topics. StuckKinds orders them by urgency.
 const (
+	Restoring   = "restoring"    // the topic is closed until a restore has made it whole
 	NoHome      = "home"         // the topic refuses publishes, because its home is down
 	Handover    = "handover"     // the topic cannot move to its new home
 	NotReady    = "ready"        // consumers are connected, but none is ready
@@ -182,6 +183,8 @@ func (j *stuckDetector) topic(t *TopicRow) {
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
 	waiting := Plural(t.TopicDepth, "message")
 	switch from := j.deadLetterSources[t.Name]; {
+	case t.restoring:
+		say(Restoring, "it is being restored, and is closed to clients; if nsqmesh restore has stopped, run it again")
 	case t.Safety.Home != nil && t.Safety.Home.Down != "":
 		say(NoHome, "publishes are refused: %s", t.Safety.Home.Down)
 	case t.Safety.Home != nil && t.Safety.Home.Waits:
@@ -200,17 +203,17 @@ func (j *stuckDetector) topic(t *TopicRow) {
 }
 
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
-var StuckKinds = []string{NoHome, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, SharedIDs, ShortWindow, TimingOut, DeadLetters, Deep, NoConsumer}
+var StuckKinds = []string{Restoring, NoHome, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, SharedIDs, ShortWindow, TimingOut, DeadLetters, Deep, NoConsumer}
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuckAlerts() (list []Alert) {
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.Stuck != "" {
-			list = append(list, Alert{Grave: t.Stuck == NoHome, Kind: t.Stuck, Topic: t.Name, Text: t.Why, urgency: float64(t.Depth)})
+			list = append(list, Alert{Grave: t.Stuck == NoHome || t.Stuck == Restoring, Kind: t.Stuck, Topic: t.Name, Text: t.Why, urgency: float64(t.Depth)})
 		}
 	}
 	for i := range s.Channels {
-		if c := &s.Channels[i]; c.Stuck != "" && s.topic(c.Topic).Stuck != DeadLetters {
+		if c := &s.Channels[i]; c.Stuck != "" && !slices.Contains([]string{DeadLetters, Restoring}, s.topic(c.Topic).Stuck) {
 			urgency := float64(c.Depth)
 			if c.Growth > 0 {
 				urgency += 3600 * float64(c.Growth)

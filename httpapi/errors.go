@@ -47,6 +47,7 @@ var errorResponses = []struct {
 	{node.ErrNoPolicy, http.StatusNotFound, "POLICY_NOT_FOUND"},
 	{queue.ErrExiting, http.StatusServiceUnavailable, "EXITING"},
 	{queue.ErrDraining, http.StatusServiceUnavailable, "DRAINING"},
+	{queue.ErrRestoring, http.StatusServiceUnavailable, "RESTORING: "},
 	{node.ErrIsHome, http.StatusConflict, "IS_HOME: "},
 	{node.ErrLeaving, http.StatusServiceUnavailable, "LEAVING"},
 	{node.ErrNoQuorum, http.StatusServiceUnavailable, "NO_QUORUM: "},

@@ -23,7 +23,26 @@ func (n *Node) RenewBackup(id string) { n.o.Queues.Journals.Holds.Renew(id) }
 func (n *Node) ReleaseBackup(id string) { n.o.Queues.Journals.Holds.Release(id) }
 
 // HoldForBackup is like BackupState, and keeps the streams as they are now, under a name of the form BACKUP.SURVEY.
-func (n *Node) HoldForBackup(name string) backup.State { return n.inspector.HoldForBackup(name) }
+func (n *Node) HoldForBackup(name string) backup.State {
+	s := n.inspector.HoldForBackup(name)
+	if name == "" {
+		s.Target = n.restoreTarget()
+	}
+	return s
+}
+
+func (n *Node) restoreTarget() *backup.Target {
+	n.policies.apply() // waits until the topics follow the policies that the answer lists
+	free, reserve := n.o.Disk.Space()
+	target := &backup.Target{Room: max(free-reserve, 0), MaxTopics: n.o.MaxTopics, MaxTopicChannels: n.o.MaxTopicChannels}
+	for _, t := range n.broker.Topics() {
+		target.Topics = append(target.Topics, t.Name())
+		if published, _ := t.Idle(); published > 0 {
+			target.Published = append(target.Published, t.Name())
+		}
+	}
+	return target
+}
 
 // BackupPage reads a stream that BackupState has listed, from a number on.
 func (n *Node) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page, error) {

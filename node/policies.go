@@ -107,10 +107,13 @@ func (p *policies) apply() {
 	}
 }
 
-// mayCreate returns an error if no node has a topic and auto-create or max-topics forbid it. It waits until this node has the policies
-// of the mesh.
+// mayCreate returns an error if no node has a topic and auto-create, max-topics or a restore forbid it. It waits until this node has
+// the policies of the mesh.
 func (n *Node) mayCreate(topic string) error {
 	n.broker.AwaitSync()
+	if err := n.policies.checkOpen(topic); err != nil {
+		return err
+	}
 	if !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
 		return n.policies.checkTopicLimit(topic)
 	}
@@ -118,10 +121,15 @@ func (n *Node) mayCreate(topic string) error {
 		queue.ErrNoAutoCreate, topic)
 }
 
-// checkTopicLimit refuses a topic that no node has, if its pattern has as many as max-topics allows.
+// checkOpen refuses a topic that is being restored, whether or not this node has it.
+func (p *policies) checkOpen(topic string) error {
+	return queue.CheckOpen(topic, new(p.rules().For(topic)))
+}
+
+// checkTopicLimit refuses a topic that no node has, if its pattern has as many as max-topics allows. A restore has checked that in its plan.
 func (p *policies) checkTopicLimit(topic string) error {
 	pattern, limit := p.rules().TopicLimit(topic)
-	if limit == 0 || p.o.Registry.Known(topic, "") {
+	if limit == 0 || p.o.Registry.Known(topic, "") || p.rules().For(topic).Restoring {
 		return nil
 	}
 	all := slices.Clone(p.o.Registry.View().Topics())

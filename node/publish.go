@@ -35,7 +35,7 @@ func (n *Node) Topic(name string) (*queue.Topic, error) {
 
 func (n *Node) findOrCreate(name string) (*queue.Topic, error) {
 	if t := n.broker.FindTopic(name); t != nil {
-		return t, nil
+		return t, queue.CheckOpen(name, t.Policy())
 	}
 	if err := n.mayCreate(name); err != nil {
 		return nil, err
@@ -96,6 +96,9 @@ func othersMayTake(err error) bool {
 
 // republish publishes dead letters and moved messages. Without a home, dead letters wait for this node, which records their origins.
 func (n *Node) republish(a queue.Again) error {
+	if err := n.policies.checkOpen(a.Topic); err != nil {
+		return err
+	}
 	n.broker.RecordLetters(a)
 	n.sender.Origins.Share(a.Topic, a.Letters)
 	if a.Letters == nil || n.Policies().For(a.Topic).Homed() {

@@ -77,7 +77,7 @@ type alertGroup struct {
 var alertLabels = map[string]string{
 	admin.NotReady: "not ready", admin.Unfinished: "not finishing", admin.Behind: "falling behind", admin.Losing: "losing messages",
 	admin.TimingOut: "timing out", admin.DeadLetters: "dead letters", admin.NoConsumer: "no consumer", admin.Deep: "deep", "raft": "catalog",
-	admin.SharedIDs: "same id, other body", admin.ShortWindow: "short window",
+	admin.SharedIDs: "same id, other body", admin.ShortWindow: "short window", admin.Restoring: "being restored",
 	admin.NoHome: "home is down", admin.Handover: "handover waits", admin.BusyKeys: "busy keys", "release": "old release",
 }
 

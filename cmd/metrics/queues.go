@@ -61,6 +61,9 @@ func (s *scrape) topic(t *api.Topic) {
 	counter(s, "topic_messages_total", "Messages published to the topic on this node.", t.MessageCount, of...)
 	counter(s, "topic_message_bytes_total", "Bytes of message bodies published to the topic on this node.", t.MessageBytes, of...)
 	gauge(s, "topic_less_safe_messages", "Messages of the topic and its channels that are yet to get a raised durability or replicas.", t.LessSafe, of...)
+	if t.Restoring {
+		gauge(s, "topic_restoring", "1 while a restore keeps the topic closed to clients. Absent otherwise.", int64(1), of...)
+	}
 	counter(s, "topic_refused_publishes_total", "Publishes rejected because the topic or one of its channels was at max-depth, or its pattern at max-bytes.",
 		t.Refused, of...)
 	if t.Duplicates+t.WithoutID+t.RememberedIDs+t.ForgottenIDs > 0 {

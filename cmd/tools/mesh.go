@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const meshManual = `nsqmesh mesh shows the members of a mesh and whether their registries agree.
@@ -44,7 +46,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{leave: leave}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
-		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, and replicated topics have all copies in step")
+		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, no restore is unfinished, and replicated topics have all copies in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)
@@ -89,11 +91,24 @@ func (t *meshTool) checkAll(ctx context.Context, c *cluster.Cluster, report *clu
 	if err := report.Check(t.expect); err != nil {
 		return err
 	}
+	if err := checkRestores(ctx, c); err != nil {
+		return err
+	}
 	journals, failed := c.Journals(ctx)
 	if len(journals) == 0 {
 		return nil // a mesh without them can be checked from where only the lookup address is reachable
 	}
 	return cmp.Or(failed, cluster.CheckJournals(journals))
+}
+
+// checkRestores returns an error while topics are being restored.
+func checkRestores(ctx context.Context, c *cluster.Cluster) error {
+	var answer struct{ Rules policy.Rules }
+	_ = c.Get(ctx, "/policy", nil, &answer) // the check also serves those who may not read policies
+	if closed := answer.Rules.Restoring(); len(closed) > 0 {
+		return fmt.Errorf("topics are being restored, and are closed to clients (%s): if nsqmesh restore has stopped, run it again", strings.Join(closed, ", "))
+	}
+	return nil
 }
 
 // forget makes the mesh forget a member.

@@ -65,6 +65,7 @@ settings:
     idle-delete=7d             a node deletes a topic unused for this long
     auto-create=false          publishing and subscribing create no topic
     max-topics=100             how many topics may match the pattern
+    restoring=NAME             set by nsqmesh restore: closed until it is whole
     relay=false                messages stay on the node that received them
 
 settings that TOPIC:CHANNEL may have too:

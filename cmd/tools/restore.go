@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -12,31 +11,39 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/backup"
 )
 
-const restoreManual = `nsqmesh restore fills an empty mesh of any size from a file of nsqmesh backup.
+const restoreManual = `nsqmesh restore brings back a mesh or some topics from a file of nsqmesh backup.
 
 usage: nsqmesh restore [options] FILE
 
     nsqmesh restore monday.backup
-        into a mesh that has no topics; start the clients afterwards
+        everything, into a new mesh of any size
 
-    nsqmesh restore monday.backup --start-over
-        after a restore that was interrupted
+    nsqmesh restore monday.backup --topic=orders
+        one topic with its policy, into a running mesh
+
+    nsqmesh restore monday.backup --topic=orders --as=orders_monday
+        beside the topic that is in use
 
     zstdcat monday.backup.zst | nsqmesh restore -
         from a pipe, by way of a temporary file in $TMPDIR
 
-It checks the whole file before it changes anything. Each channel continues
-where it was, and messages keep their ids, attempts and due times. A mesh with
-too few nodes gets fewer replicas, and the command says so. It needs the rights
-of an admin.
+Before it changes anything, it checks the whole file and the limits and disks of
+the nodes, and says what will differ. Topics are closed to clients until they
+are whole. If it is interrupted, run it again: it goes on where it was.
+
+Each channel continues where it was, and messages keep their ids, attempts and
+due times. It needs the rights of an admin.
 `
 
 // Restore returns the command that restores a backup.
 func Restore() cli.Command {
-	return cli.ToolCommand("restore", "fill an empty mesh from a backup", restoreManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("restore", "bring back a mesh or some topics from a backup", restoreManual, func(f *cli.Flags) cli.Run {
 		t := &restoreTool{}
 		t.add(f)
-		f.Add(&t.startOver, "start-over", "if a restore of this backup has not finished, delete the backup's topics with all their messages, and begin again")
+		f.Add(&t.topics, "topic", "restore only this `topic`, into a mesh that may have others; may be repeated")
+		f.Add(&t.as, "as", "the new `name` of the topic; one for each --topic")
+		f.Add(&t.dryRun, "dry-run", "say what would be restored and what would differ, and change nothing")
+		f.Add(&t.startOver, "start-over", "if a restore of this backup has not finished, delete what it has stored and begin again, instead of going on")
 		f.Add(&t.partial, "partial", "accept a backup that is marked as incomplete")
 		return t.run
 	})
@@ -44,12 +51,35 @@ func Restore() cli.Command {
 
 type restoreTool struct {
 	meshCopy
-	startOver bool
+	topics, as        []string
+	startOver, dryRun bool
+}
+
+// chosen returns the new name of each topic that the flags select.
+func (t *restoreTool) chosen() (map[string]string, error) {
+	if len(t.as) > 0 && len(t.as) != len(t.topics) {
+		return nil, cli.WrongUsage("give one --as for each --topic, or none")
+	}
+	all := map[string]string{}
+	for i, topic := range t.topics {
+		if _, twice := all[topic]; twice {
+			return nil, cli.WrongUsage("--topic=%s is given twice", topic)
+		}
+		all[topic] = topic
+		if len(t.as) > 0 {
+			all[topic] = t.as[i]
+		}
+	}
+	return all, nil
 }
 
 func (t *restoreTool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	if len(words) != 1 {
 		return cli.WrongUsage("name one file: nsqmesh restore FILE")
+	}
+	topics, err := t.chosen()
+	if err != nil {
+		return err
 	}
 	name := words[0]
 	f, err := openBackup(ctx, name, std)
@@ -71,21 +101,40 @@ func (t *restoreTool) run(ctx context.Context, words []string, std cli.Stdio) er
 	if len(summary.Gaps) > 0 && !t.partial {
 		return fmt.Errorf("%s is incomplete, and --partial restores it all the same. When it was taken: %s", name, strings.Join(summary.Gaps, "; "))
 	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	started, end := time.Now(), t.follow(summary.Messages)
-	done, err := backup.Restore(ctx, mesh, summary, f, t.startOver)
-	end()
-	if errors.Is(err, backup.ErrUnfinished) || errors.Is(err, backup.ErrInterrupted) {
-		cause := strings.Replace(err.Error(), context.Canceled.Error(), "interrupted", 1)
-		return fmt.Errorf("%s. Keep the clients stopped, and run the command again with --start-over: that deletes the backup's topics first", cause)
+	restorer, err := backup.Plan(ctx, mesh, summary, f, backup.Options{Topics: topics, StartOver: t.startOver})
+	if errors.Is(err, backup.ErrInterrupted) {
+		return fmt.Errorf("%w, and an earlier release cannot go on. Keep the clients stopped, and add --start-over: that deletes the backup's topics first", err)
 	}
 	if err != nil {
 		return explainRelease(err)
 	}
+	return t.carryOut(ctx, restorer, std)
+}
+
+func (t *restoreTool) carryOut(ctx context.Context, restorer *backup.Restorer, std cli.Stdio) error {
+	summary, planned := restorer.Summary(), restorer.Planned()
+	what := describeBackup(summary) + " to " + cli.Plural(int64(planned.Nodes), "node")
+	if t.dryRun {
+		return showRestored(std, "would restore "+what, summary, planned)
+	}
+	for _, note := range planned.Notes {
+		fmt.Fprintf(std.Err, "plan: %s\n", note)
+	}
+	started, end := time.Now(), t.follow(summary.Messages)
+	done, err := restorer.Run(ctx)
+	end()
+	if errors.Is(err, backup.ErrUnfinished) {
+		return fmt.Errorf("%s. Run the same command again to go on", strings.Replace(err.Error(), context.Canceled.Error(), "interrupted", 1))
+	}
+	if err != nil {
+		return err
+	}
+	return showRestored(std, "restored "+what+" in "+cli.Brief(time.Since(started)), summary, done)
+}
+
+func showRestored(std cli.Stdio, headline string, summary *backup.Summary, done *backup.Restored) error {
 	return std.Show(done, func(std cli.Stdio) {
-		fmt.Fprintf(std.Out, "restored %s to %s in %s\n", describeBackup(summary), cli.Plural(int64(done.Nodes), "node"), cli.Brief(time.Since(started)))
+		fmt.Fprintln(std.Out, headline)
 		printOmissions(std.Out, summary)
 		if done.MaybeTwice > 0 {
 			fmt.Fprintf(std.Out, "note: up to %s may be there twice, because the answer of a node was lost\n", cli.Plural(done.MaybeTwice, "message"))

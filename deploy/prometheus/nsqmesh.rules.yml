@@ -52,6 +52,14 @@ groups:
           summary: "The clocks of nodes differ by {{ $value | humanizeDuration }}"
           description: "Messages expire by the one that is behind."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#clocks-differ
+      - alert: NsqmeshRestoreUnfinished
+        expr: max by (job, namespace, topic) (nsqmesh_topic_restoring) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }} is still being restored"
+          description: "It refuses publishers and consumers."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-restore-has-not-finished
       - alert: NsqmeshMembersDisagree
         expr: max by (job, namespace) (nsqmesh_mesh_members{status="alive"}) != min by (job, namespace) (nsqmesh_mesh_members{status="alive"})
         for: 2m

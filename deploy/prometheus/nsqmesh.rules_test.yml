@@ -300,6 +300,13 @@ tests:
         exp_samples:
           - {labels: '{alertname="NsqmeshRaftTwoGroups"}', value: 1}
           - {labels: '{alertname="NsqmeshRaftBehind"}', value: 1}
+  - name: a restore stops
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_topic_restoring{job="mq",instance="a",topic="orders"}', values: 1x40}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - {expr: *firing, eval_time: 35m, exp_samples: [{labels: '{alertname="NsqmeshRestoreUnfinished"}', value: 1}]}
   - name: a clock is wrong
     interval: 1m
     input_series:

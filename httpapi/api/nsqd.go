@@ -60,6 +60,8 @@ type Topic struct {
 	ForgottenIDs        int64 `json:"forgotten_ids,omitempty"`                     // that dedupe-max-ids has pushed out within their window
 	ForgottenIDsLately  bool  `json:"forgotten_ids_lately,omitempty"`              // there was one in the last ten minutes
 	RefusedWithoutField int64 `json:"refused_without_field,omitempty"`             // publishes that require-fields has refused
+
+	Restoring bool `json:"restoring,omitempty"` // it is closed to clients until a restore has made it whole
 }
 
 // Channel is a channel in /stats.

@@ -35,6 +35,17 @@ type State struct {
 	Unjoined bool   `json:"unjoined,omitempty"` // the node has seeds, and has never met another one
 	Holds    bool   `json:"holds,omitempty"`    // it keeps the streams as they are now, under the name that it was asked for
 	Loads    bool   `json:"loads,omitempty"`    // POST /restore knows the argument log
+
+	Target *Target `json:"target,omitempty"` // nil from a release that cannot close topics
+}
+
+// Target holds what the plan of a restore needs to know of a node.
+type Target struct {
+	Room             int64    `json:"room"`               // free bytes of its disk, less the reserve
+	MaxTopics        int      `json:"max_topics"`         // 0 is no limit
+	MaxTopicChannels int      `json:"max_topic_channels"` // 0 is no limit
+	Topics           []string `json:"topics"`             // that it has itself
+	Published        []string `json:"published"`          // those of them that got messages since it started
 }
 
 // Member is a node as another one knows it.
@@ -84,7 +95,7 @@ type Client interface {
 	Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error
 }
 
-// CodedError is a Client's error for a request that a node has refused. After any other error a restore counts the batch in MaybeTwice.
+// CodedError is a Client's error for a request that a node has refused. After any other error a restore asks whether the batch is stored.
 type CodedError interface {
 	error
 	// Code returns the part of the node's message before the colon, such as NotStored.

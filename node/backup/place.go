@@ -57,7 +57,6 @@ type placer struct {
 	read     int64           // records so far
 	logs     bool            // the log takes the next record
 	outlived map[string]bool // channels with a message in the log that has outlived the retention
-	expired  bool            // finished messages were left out, because the topic no longer retains any
 }
 
 func newPlacer(t Topic, contents *Contents, limits policy.Limits, nodes []surveyed, hasHome bool) *placer {
@@ -72,16 +71,20 @@ func newPlacer(t Topic, contents *Contents, limits policy.Limits, nodes []survey
 // split returns the next records by their places, which are to be stored in the order of ownFirst.
 func (p *placer) split(records []Record) map[place][]Record {
 	parts := map[place][]Record{}
-	firstNode := uint64(crc32.ChecksumIEEE([]byte(p.topic.Name)))
 	for _, r := range records {
 		p.read++
 		r.Channels = slices.DeleteFunc(r.Channels, func(c Pending) bool { return !p.exists[c.Channel] })
 		if p.hasHome {
 			r.Source = 0
 		}
-		p.add(parts, int((firstNode+uint64(r.Source))%uint64(p.nodes)), r)
+		p.add(parts, nodeOf(p.topic.Name, r.Source, p.nodes), r)
 	}
 	return parts
+}
+
+// nodeOf returns the node for the records of one source.
+func nodeOf(topic string, source uint32, nodes int) int {
+	return int((uint64(crc32.ChecksumIEEE([]byte(topic))) + uint64(source)) % uint64(nodes))
 }
 
 func (p *placer) add(parts map[place][]Record, node int, r Record) {
@@ -91,8 +94,7 @@ func (p *placer) add(parts map[place][]Record, node int, r Record) {
 	case r.Waiting && (!p.logs || p.topic.Paused || len(p.topic.Channels) == 0):
 		p.logs = false // nothing in a log can pass a message that waits
 		addCopy(place{node: node}, r.Progress)
-	case !r.Waiting && !retained && len(r.Channels) == 0:
-		p.expired = p.expired || r.Retained
+	case !r.Waiting && !retained && len(r.Channels) == 0: // nobody needs it any more
 	case p.logs && !p.isOwn(&r):
 		p.noteOutlived(&r)
 		to := place{node: node, log: true}
@@ -137,20 +139,4 @@ func alike(all []Pending) bool {
 // copyWith returns the message of a record alone.
 func (r *Record) copyWith(p Progress) Record {
 	return Record{ID: r.ID, Timestamp: r.Timestamp, Body: r.Body, Progress: p, Letter: r.Letter}
-}
-
-// byQueue returns the records for a node's log by who has them there: the topic, single channels, and the history once a channel has finished them.
-func byQueue(node, channels int, records []Record) map[place][]Record {
-	parts := map[place][]Record{}
-	for _, r := range records {
-		if r.Waiting || r.Retained && len(r.Channels) < channels || len(r.Channels) == 0 {
-			to := place{node: node, history: !r.Waiting}
-			parts[to] = append(parts[to], r)
-		}
-		for _, c := range r.Channels {
-			to := place{node: node, channel: c.Channel}
-			parts[to] = append(parts[to], r.copyWith(c.Progress))
-		}
-	}
-	return parts
 }

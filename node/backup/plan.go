@@ -2,7 +2,6 @@ package backup
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,35 +11,33 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// A restore begins by setting a policy for a name of this form, and ends by deleting it. So the whole mesh knows of one that has not finished,
-// also after a restart.
-const markerPrefix = "nsqmesh-restore-"
-
-func marker(h Head) string { return markerPrefix + h.Began.UTC().Format("20060102-150405.000") }
-
-func isMarker(r policy.Rule) bool { return strings.HasPrefix(r.Pattern, markerPrefix) }
-
-// Errors of a mesh that Restore leaves as it is.
-var (
-	ErrNotEmpty    = errors.New("the mesh is not empty")
-	ErrInterrupted = errors.New("a restore of this backup has not finished in the mesh")
-)
-
 // plan holds the policies that a backup gets in a mesh.
 type plan struct {
-	rules policy.Rules // of the mesh
-	notes []string     // how they differ from those of the backup
+	rules policy.Rules // all that the mesh has in the end
+	notes []string     // how the mesh will differ from the backup
 }
 
 func (p *plan) note(format string, args ...any) {
 	p.notes = append(p.notes, fmt.Sprintf(format, args...))
 }
 
+// noteAbout adds a note that names some topics, if there are any.
+func (p *plan) noteAbout(topics []string, sentence string) {
+	if len(topics) > 0 {
+		p.notes = append(p.notes, fmt.Sprintf(sentence, strings.Join(slices.Sorted(slices.Values(topics)), ", ")))
+	}
+}
+
+// set adds settings to the policy for a pattern.
+func (p *plan) set(pattern string, settings policy.Policy) {
+	p.rules = p.rules.With(pattern, policy.Change{Verb: policy.Merge, Set: settings}.Apply(p.rules.Of(pattern)))
+}
+
 // newPlan adapts the policies of a backup to the nodes of a survey.
 func newPlan(c *Catalog, s *survey) *plan {
-	p, original, wanted := &plan{}, policy.NewRules(c.Policies), map[string]policy.Policy{}
+	p, original, wanted := &plan{}, opened(c.Policies), map[string]policy.Policy{}
 	for _, rule := range original { // for each pattern the file's comes first, and the mesh's overrides it
-		if rule.Source == policy.File && s.allHave(rule) || isMarker(rule) {
+		if rule.Source == policy.File && s.allHave(rule) {
 			continue
 		}
 		if rule.Source == policy.File {
@@ -76,8 +73,7 @@ func newPlan(c *Catalog, s *survey) *plan {
 	inForce := p.inForce(s)
 	for _, t := range c.Topics { // one may have had replicas from a general policy, and durability=memory from its own
 		if original.For(t.Name).Replicas > 1 && !inForce.For(t.Name).Durable() {
-			own := policy.Change{Verb: policy.Merge, Set: policy.Policy{"durability": "fsync"}}.Apply(p.rules.Of(t.Name))
-			p.rules = p.rules.With(t.Name, own)
+			p.set(t.Name, policy.Policy{"durability": "fsync"})
 			p.note("%s gets durability=fsync, so that it stays durable", t.Name)
 		}
 	}
@@ -88,6 +84,10 @@ func newPlan(c *Catalog, s *survey) *plan {
 func (p *plan) inForce(s *survey) policy.Rules {
 	files := slices.DeleteFunc(s.policies(), func(r policy.Rule) bool { return r.Source != policy.File })
 	return policy.NewRules(append(files, p.rules...))
+}
+
+func (p *plan) inForceOn(node surveyed) policy.Rules {
+	return p.inForce(&survey{nodes: []surveyed{node}})
 }
 
 // fitReplicas lowers the replicas of a policy to what a number of nodes allows.
@@ -112,44 +112,4 @@ func (s *survey) allHave(rule policy.Rule) bool {
 			return r.Pattern == rule.Pattern && r.Source == rule.Source && maps.Equal(r.Policy, rule.Policy)
 		})
 	})
-}
-
-// checkNodes returns an error unless every node is up and can store the messages of a backup. One that is away may hold data.
-func (s *survey) checkNodes(backup *Summary) error {
-	if len(s.unheard) > 0 {
-		return errors.New(s.unheard[0])
-	}
-	if len(s.absent) > 0 {
-		return fmt.Errorf("%s is down: start it, or run nsqmesh mesh forget %[1]s if it is gone for good", s.absent[0].Name)
-	}
-	for _, node := range s.nodes {
-		if node.Unjoined {
-			return errors.New(unjoined(node.Name))
-		}
-		if node.Draining {
-			return fmt.Errorf("%s is draining: stop it, or cancel the drain", node.Name)
-		}
-		if node.MaxMsgSize > 0 && int64(backup.largest) > node.MaxMsgSize {
-			return fmt.Errorf("the backup has a message of %d bytes: raise --max-msg-size of %s, which is %d", backup.largest, node.Name, node.MaxMsgSize)
-		}
-	}
-	return nil
-}
-
-// checkEmpty returns an error if the mesh has a lasting topic, or a policy that the plan does not have as it is.
-func (p *plan) checkEmpty(s *survey) error {
-	const advice = "a restore would mix with that, or deliver messages twice. Use a new mesh, or stop all clients and delete it"
-	if topics := s.topics(); len(topics) > 0 {
-		more := ""
-		if len(topics) > 1 {
-			more = fmt.Sprintf(" and %d more", len(topics)-1)
-		}
-		return fmt.Errorf("%w: it has the topic %s%s, and %s", ErrNotEmpty, topics[0].Name, more, advice)
-	}
-	for _, rule := range s.policies() {
-		if rule.Source == policy.Mesh && !maps.Equal(rule.Policy, p.rules.Of(rule.Pattern)) {
-			return fmt.Errorf("%w: it has a policy for %s, and %s", ErrNotEmpty, rule.Pattern, advice)
-		}
-	}
-	return nil
 }

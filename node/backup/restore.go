@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
+// A restore has two halves. Plan only reads:
+//
+//	choice.go            which topics, under which names
+//	target.go            whether the mesh may take them
+//	plan.go, adopt.go    the policies of a whole mesh, and of single topics
+//	forecast.go, fit.go  what policies, limits and disks would do to the messages
+//	tally.go             how far an earlier run has come
+//
+// Run closes the topics (mark.go), fills them (store.go), and opens them when their counts match the file.
+
 // Restored describes a restore.
 type Restored struct {
 	Nodes      int      `json:"nodes"`
@@ -19,94 +30,168 @@ type Restored struct {
 	Topics     int      `json:"topics"`
 	Messages   int64    `json:"messages"`
 	Bytes      int64    `json:"bytes"`
-	MaybeTwice int64    `json:"maybe_twice"` // messages that were sent again because a node's answer was lost
+	MaybeTwice int64    `json:"maybe_twice"` // messages that were sent again after a lost answer, to a memory topic or an earlier release
 	Notes      []string `json:"notes"`       // how the mesh differs from the one that was backed up
 }
+
+// Errors of a mesh that a restore leaves as it is.
+var (
+	ErrNotEmpty    = errors.New("the mesh is not empty")
+	ErrInterrupted = errors.New("a restore of this backup has not finished in the mesh") // and cannot go on, because of an earlier release
+)
 
 // ErrUnfinished wraps the errors of a restore that has begun to change the mesh.
 var ErrUnfinished = errors.New("the restore has not finished")
 
-// Restore fills an empty mesh from a backup, whose summary Verify has returned. If an earlier restore of the same backup has not finished, it
-// returns ErrInterrupted or, with startOver, deletes the backup's topics and begins again.
+// Options configures a restore.
+type Options struct {
+	Topics    map[string]string // the name in the mesh for each name in the backup; none restores everything
+	StartOver bool              // delete what an interrupted restore has stored, instead of going on
+}
+
+// Restore plans and runs the restore of a whole backup. It holds the file in memory unless in can seek.
 func Restore(ctx context.Context, m Mesh, backup *Summary, in io.Reader, startOver bool) (*Restored, error) {
-	s, err := m.survey(ctx)
+	file, seeks := in.(io.ReadSeeker)
+	if !seeks {
+		all, err := io.ReadAll(in)
+		if err != nil {
+			return nil, err
+		}
+		file = bytes.NewReader(all)
+	}
+	r, err := Plan(ctx, m, backup, file, Options{StartOver: startOver})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkNodes(backup); err != nil {
-		return nil, err
-	}
-	r := &restorer{mesh: &m, backup: backup, nodes: s.nodes, plan: newPlan(&backup.Catalog, s), marker: marker(backup.Head),
-		taker: map[detour]int{}}
-	r.inForce, r.forecast = r.plan.inForce(s), newForecast(&backup.Catalog, r.plan, s)
-	if s.policies().Of(r.marker) == nil {
-		err = r.plan.checkEmpty(s)
-	} else if !startOver {
-		err = ErrInterrupted
-	}
+	return r.Run(ctx)
+}
+
+// Restorer is a restore that is planned.
+type Restorer struct {
+	mesh    *Mesh
+	file    io.ReadSeeker
+	backup  *choice
+	found   *survey // the mesh before this run
+	marks   marks
+	plan    *plan
+	inForce policy.Rules      // once the plan is carried out
+	tallies map[string]*tally // of the topics whose stored records can be counted
+
+	maybeTwice int64
+	taker      map[detour]int // how many nodes further the last batch was taken
+}
+
+// Plan prepares the restore of a backup, whose summary Verify has returned. It changes nothing.
+func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Options) (*Restorer, error) {
+	chosen, err := choose(backup, o.Topics)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.run(ctx, in); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrUnfinished, err)
+	found, err := m.surveyTarget(ctx)
+	if err != nil {
+		return nil, err
 	}
-	r.done.Nodes, r.done.Policies, r.done.Topics, r.done.Notes = len(r.nodes), len(r.plan.rules), len(backup.Topics), append([]string{}, r.plan.notes...)
-	return &r.done, nil
+	r := &Restorer{mesh: &m, file: file, backup: chosen, found: found, marks: newMarks(chosen, found), taker: map[detour]int{}}
+	finished := chosen.names()[:r.marks.finished(chosen.names())]
+	chosen.leaveOut(len(finished))
+	if err := r.checkTarget(ctx, o.StartOver); err != nil {
+		return nil, err
+	}
+	if err := r.planPolicies(); err != nil {
+		return nil, err
+	}
+	r.plan.noteAbout(finished, "an earlier run has finished %s")
+	if err := r.readTallies(ctx, o.StartOver); err != nil {
+		return nil, err
+	}
+	if err := r.rehearse(ctx); err != nil {
+		return nil, err
+	}
+	return r, nil
 }
 
-type restorer struct {
-	mesh     *Mesh
-	backup   *Summary
-	nodes    []surveyed
-	plan     *plan
-	inForce  policy.Rules // once the plan is carried out
-	forecast *forecast
-	marker   string
-	done     Restored
-
-	taker map[detour]int // how many nodes further the last batch was taken
-}
-
-func (r *restorer) run(ctx context.Context, in io.Reader) error {
-	if err := r.changePolicy(ctx, policy.Change{Verb: policy.Replace, Pattern: r.marker, Set: policy.Policy{"auto-create": "false"}}); err != nil {
+func (r *Restorer) planPolicies() (err error) {
+	if r.backup.whole {
+		r.plan = newPlan(&r.backup.Catalog, r.found)
+		err = r.checkPolicies()
+	} else {
+		r.plan, err = adopt(r.backup, r.found)
+	}
+	if err != nil {
 		return err
 	}
+	if !r.marks.closing {
+		r.plan.note("a node runs an earlier release, so the topics are not closed meanwhile: keep the clients stopped")
+	}
+	r.inForce = r.plan.inForce(r.found)
+	return nil
+}
+
+// rehearse goes through the messages as Run will, and completes the plan.
+func (r *Restorer) rehearse(ctx context.Context) error {
+	f, needs := newForecast(r.backup, r.plan, r.found), newNeeds(r.inForce, r.found)
+	err := r.walk(ctx, f.add, func(t Topic, to place, records []Record) error {
+		needs.add(t.Name, to.node, records)
+		if counted := r.tallies[t.Name]; counted != nil {
+			counted.rehearse(records)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	r.settleTallies()
+	f.mend(r.plan)
+	if err := needs.measure(ctx, r.mesh); err != nil {
+		return err
+	}
+	return needs.check(r.backup, r.plan)
+}
+
+// Summary describes the part of the backup that is restored. For single topics it has the policies that they get.
+func (r *Restorer) Summary() *Summary {
+	s := r.backup.Summary
+	if !r.backup.whole {
+		s.Policies = slices.DeleteFunc(slices.Clone(r.inForce), func(rule policy.Rule) bool {
+			return !slices.ContainsFunc(s.Topics, func(t Topic) bool {
+				return policy.Concerns(rule.Pattern, t.Name) || rule.Policy[policy.DeadLetter] == t.Name
+			})
+		})
+	}
+	return &s
+}
+
+// Planned describes what Run will do.
+func (r *Restorer) Planned() *Restored {
+	return &Restored{
+		Nodes: len(r.found.nodes), Policies: len(r.ownRules()), Topics: len(r.backup.Topics), Messages: r.backup.Messages, Bytes: r.backup.Bytes,
+		MaybeTwice: r.maybeTwice, Notes: append([]string{}, r.plan.notes...),
+	}
+}
+
+// Run carries out the plan.
+func (r *Restorer) Run(ctx context.Context) (*Restored, error) {
 	for _, step := range []func(context.Context) error{
-		r.clear, r.suspendDropping, r.setStorage, r.awaitPolicies, r.createTopics,
-		func(ctx context.Context) error { return r.storeAll(ctx, in) },
-		r.setLimits, r.awaitPolicies, r.resumeDropping,
+		r.closeTopics, r.clear, r.claimTopics, r.unsetLeftovers, r.setPolicies, r.createTopics, r.storeAll, r.checkCounts, r.keepChannels, r.openTopics,
 	} {
-		if err := step(ctx); err != nil {
-			return err
+		err := step(ctx)
+		if errors.Is(err, ErrNotEmpty) {
+			return nil, err
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrUnfinished, err)
 		}
 	}
-	return r.remove(ctx, nil, []string{r.marker})
+	return r.Planned(), nil
 }
 
 // post sends a request that may be repeated to a node.
-func (r *restorer) post(ctx context.Context, node int, path string, query url.Values, content []byte, into any) error {
-	return r.mesh.retry(ctx, func() error { return r.mesh.Client.Post(ctx, r.nodes[node].HTTP, path, query, content, into) })
+func (r *Restorer) post(ctx context.Context, node int, path string, query url.Values, content []byte, into any) error {
+	return r.mesh.retry(ctx, func() error { return r.mesh.Client.Post(ctx, r.found.nodes[node].HTTP, path, query, content, into) })
 }
 
-// changePolicy asks the same node each time, because a change builds on the policy that its node has.
-func (r *restorer) changePolicy(ctx context.Context, c policy.Change) error {
-	return r.post(ctx, 0, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
-}
-
-// clear removes what an earlier restore has left, and policies that would act on the messages while they arrive.
-func (r *restorer) clear(ctx context.Context) error {
-	var topics, patterns []string
-	for _, t := range r.backup.Topics {
-		topics = append(topics, t.Name)
-	}
-	for _, rule := range r.plan.rules {
-		patterns = append(patterns, rule.Pattern)
-	}
-	return r.remove(ctx, topics, patterns)
-}
-
-// remove deletes topics, which are sorted, and policies. It returns when no node has any of them.
-func (r *restorer) remove(ctx context.Context, topics, patterns []string) error {
+// clear deletes the topics that are not continued, which also ends their subscriptions. It returns when no node has any of them.
+func (r *Restorer) clear(ctx context.Context) error {
 	deleted := map[string]bool{} // each only once: a second delete that arrives late could meet the new topic
 	return r.mesh.retry(ctx, func() error {
 		s, err := r.mesh.survey(ctx)
@@ -114,75 +199,99 @@ func (r *restorer) remove(ctx context.Context, topics, patterns []string) error 
 			return err
 		}
 		var left error
-		remove := func(kind, argument, name string) {
-			left = fmt.Errorf("the %s %s is not deleted on all nodes yet: is a client using it?", kind, name)
-			for _, node := range s.nodes {
-				if key := kind + " " + name; !deleted[key] {
-					deleted[key] = r.mesh.Client.Post(ctx, node.HTTP, "/"+kind+"/delete", url.Values{argument: {name}, "scope": {"mesh"}}, nil, nil) == nil
-				}
-			}
-		}
 		for _, t := range s.topics() {
-			if _, found := slices.BinarySearch(topics, t.Name); found {
-				remove("topic", "topic", t.Name)
+			if !r.backup.has(t.Name) || r.tallies[t.Name].continues() {
+				continue
 			}
-		}
-		for _, rule := range s.policies() {
-			if rule.Source == policy.Mesh && slices.Contains(patterns, rule.Pattern) {
-				remove("policy", "pattern", rule.Pattern)
+			left = fmt.Errorf("the topic %s is not deleted on all nodes yet: is a client using it?", t.Name)
+			for _, node := range s.nodes {
+				if !deleted[t.Name] {
+					deleted[t.Name] = r.mesh.Client.Post(ctx, node.HTTP, "/topic/delete", url.Values{"topic": {t.Name}, "scope": {"mesh"}}, nil, nil) == nil
+				}
 			}
 		}
 		return left
 	})
 }
 
-// A policy is set in parts. The first two say where messages are stored, and a home must fit the replicas of all policies. The other
-// settings are limits, which could refuse messages while they arrive, or drop them (limits.go).
-var (
-	storageSettings = []string{"durability", "replicas", "retain", "retain-bytes", policy.DeadLetter}
-	homeSettings    = []string{policy.Key, policy.Dedupe, "dedupe-window", policy.HomeSetting}
-)
+// homeSettings are set after all others, because a home must fit the replicas of all policies.
+var homeSettings = []string{policy.Key, policy.Dedupe, policy.HomeSetting}
 
-// changes returns the changes that set the settings which wanted selects. The most specific come first, because they may lift the limits of
-// the others.
-func (r *restorer) changes(wanted func(setting string) bool) (all []policy.Change) {
-	for _, rule := range slices.Backward(r.plan.rules) {
-		c := policy.Change{Verb: policy.Merge, Pattern: rule.Pattern, Set: maps.Clone(rule.Policy)}
-		if maps.DeleteFunc(c.Set, func(name, _ string) bool { return !wanted(name) }); len(c.Set) > 0 {
-			all = append(all, c)
-		}
-	}
-	return all
+// ownRules returns the rules of the plan that the restore may change.
+func (r *Restorer) ownRules() policy.Rules {
+	return slices.DeleteFunc(slices.Clone(r.plan.rules), func(rule policy.Rule) bool {
+		topic, _ := policy.SplitPattern(rule.Pattern)
+		return !r.backup.whole && !r.backup.has(topic)
+	})
 }
 
-// setStorage sets where messages are stored.
-func (r *restorer) setStorage(ctx context.Context) error {
-	for _, settings := range [][]string{storageSettings, homeSettings} {
-		for _, c := range r.changes(func(name string) bool { return slices.Contains(settings, name) }) {
-			if err := r.changePolicy(ctx, c); err != nil {
-				return err
-			}
+// unsetLeftovers removes the settings of an earlier run that had another plan, as for fewer nodes.
+func (r *Restorer) unsetLeftovers(ctx context.Context) error {
+	for _, rule := range opened(r.found.policies()) {
+		isPlanned := func(name string) bool { return name == policy.HomeSetting || r.plan.rules.Of(rule.Pattern)[name] != "" }
+		left := slices.DeleteFunc(slices.Sorted(maps.Keys(rule.Policy)), isPlanned)
+		if rule.Source != policy.Mesh || len(left) == 0 {
+			continue
+		}
+		if err := r.changePolicy(ctx, policy.Change{Verb: policy.Merge, Pattern: rule.Pattern, Unset: left}); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// awaitPolicies waits until all nodes have the same policies of the mesh.
-func (r *restorer) awaitPolicies(ctx context.Context) error {
+// setPolicies sets what the mesh lacks of the plan. The most specific rules come first, because they may lift the limits of the others.
+func (r *Restorer) setPolicies(ctx context.Context) error {
+	present := r.found.policies()
+	for _, ofHome := range []bool{false, true} {
+		for _, rule := range slices.Backward(r.ownRules()) {
+			c := policy.Change{Verb: policy.Merge, Pattern: rule.Pattern, Set: maps.Clone(rule.Policy)}
+			maps.DeleteFunc(c.Set, func(name, value string) bool {
+				return slices.Contains(homeSettings, name) != ofHome || present.Of(rule.Pattern)[name] == value
+			})
+			if len(c.Set) == 0 {
+				continue
+			}
+			if err := r.changePolicy(ctx, c); err != nil {
+				return err
+			}
+		}
+	}
+	return r.awaitPolicies(ctx)
+}
+
+// changePolicy asks the same node each time, because a change builds on the policy that its node has.
+func (r *Restorer) changePolicy(ctx context.Context, c policy.Change) error {
 	return r.mesh.retry(ctx, func() error {
-		s, err := r.mesh.survey(ctx)
-		if err == nil && slices.ContainsFunc(s.policies(), func(rule policy.Rule) bool { return rule.Source == policy.Mesh && !s.allHave(rule) }) {
-			err = errors.New("the policies have not reached all nodes yet")
+		err := r.mesh.Client.Post(ctx, r.found.nodes[0].HTTP, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
+		if codeOf(err) == "POLICY_NOT_FOUND" { // it was to be removed
+			return nil
 		}
 		return err
 	})
 }
 
-// createTopics creates and pauses topics and channels: those with messages on all nodes, the others on one.
-func (r *restorer) createTopics(ctx context.Context) error {
+// awaitPolicies waits until all nodes follow the same policies of the mesh.
+func (r *Restorer) awaitPolicies(ctx context.Context) error {
+	return r.mesh.retry(ctx, func() error {
+		s, err := r.mesh.survey(ctx)
+		switch {
+		case err != nil:
+			return err
+		case len(s.unheard) > 0:
+			return errors.New(s.unheard[0])
+		case slices.ContainsFunc(s.policies(), func(rule policy.Rule) bool { return rule.Source == policy.Mesh && !s.allHave(rule) }):
+			return errors.New("the policies have not reached all nodes yet")
+		}
+		return nil
+	})
+}
+
+// createTopics creates and pauses topics and channels.
+func (r *Restorer) createTopics(ctx context.Context) error {
 	for i, t := range r.backup.Topics {
-		for n := range r.nodes {
-			if r.backup.Contents[t.Name] == nil && n != i%len(r.nodes) {
+		for n := range r.found.nodes {
+			if !r.backup.isOn(i, n, len(r.found.nodes)) {
 				continue
 			}
 			for _, queue := range append([]Channel{{Paused: t.Paused}}, t.Channels...) {
@@ -195,8 +304,24 @@ func (r *restorer) createTopics(ctx context.Context) error {
 	return nil
 }
 
+// keepChannels creates the channels again that the empty topics had and the backup lacks, so that they miss no later publish.
+func (r *Restorer) keepChannels(ctx context.Context) error {
+	for _, t := range r.found.topics() {
+		i, chosen := r.backup.index(t.Name)
+		for _, c := range t.Channels {
+			if !chosen || slices.ContainsFunc(r.backup.Topics[i].Channels, func(saved Channel) bool { return saved.Name == c.Name }) {
+				continue
+			}
+			if err := r.create(ctx, i%len(r.found.nodes), t.Name, c); err != nil {
+				return fmt.Errorf("create channel %s of topic %s: %w", c.Name, t.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
 // create creates a channel or, for one without a name, its topic.
-func (r *restorer) create(ctx context.Context, node int, topic string, c Channel) error {
+func (r *Restorer) create(ctx context.Context, node int, topic string, c Channel) error {
 	kind, query := "/topic", url.Values{"topic": {topic}}
 	if c.Name != "" {
 		kind = "/channel"
@@ -206,16 +331,4 @@ func (r *restorer) create(ctx context.Context, node int, topic string, c Channel
 		return err
 	}
 	return r.post(ctx, node, kind+"/pause", query, nil, nil)
-}
-
-// setLimits sets the limits that drop nothing.
-func (r *restorer) setLimits(ctx context.Context) error {
-	for _, c := range r.changes(func(name string) bool {
-		return !slices.Contains(storageSettings, name) && !slices.Contains(homeSettings, name) && harmless[name] == ""
-	}) {
-		if err := r.changePolicy(ctx, c); err != nil {
-			return err
-		}
-	}
-	return nil
 }

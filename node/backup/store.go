@@ -1,67 +1,86 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
-
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // NotStored is the code of a node's answer to POST /restore if it has certainly stored nothing of the batch.
 const NotStored = "NOT_STORED"
 
 // mayBeStored reports whether a node may have stored a batch in spite of an error.
-func mayBeStored(err error) bool {
-	var answer CodedError
-	return !errors.As(err, &answer) || answer.Code() != NotStored
+func mayBeStored(err error) bool { return codeOf(err) != NotStored }
+
+// codeOf returns the code of a node's refusal, or "" for any other error.
+func codeOf(err error) string {
+	if answer, refused := errors.AsType[CodedError](err); refused {
+		return answer.Code()
+	}
+	return ""
 }
 
-// storeAll stores the messages of the backup.
-func (r *restorer) storeAll(ctx context.Context, in io.Reader) error {
-	topics := map[string]Topic{}
-	for _, t := range r.backup.Topics {
-		topics[t.Name] = t
+// walk reads the file. It calls whole with each batch of the chosen topics, and then part with its records for each place, always in the
+// same order.
+func (r *Restorer) walk(ctx context.Context, whole func(Topic, []Record), part func(Topic, place, []Record) error) error {
+	if _, err := r.file.Seek(0, io.SeekStart); err != nil {
+		return err
 	}
-	placers := map[string]*placer{}
-	voids := maps.Clone(r.backup.voids)
-	head, _, err := Read(in, func(b Batch) error {
+	placers, voids := map[string]*placer{}, maps.Clone(r.backup.voids)
+	head, _, err := Read(r.file, func(b Batch) error {
 		if voids[b.Topic] > 0 {
 			if b.Voids() {
 				voids[b.Topic]--
 			}
 			return nil
 		}
-		t, kept := topics[b.Topic]
-		if !kept || r.backup.Contents[b.Topic] == nil { // it was deleted during the backup
-			return nil
+		name := r.backup.newName[b.Topic]
+		i, chosen := r.backup.index(name)
+		if !chosen || r.backup.Contents[name] == nil {
+			return ctx.Err()
 		}
-		hasHome := slices.ContainsFunc(r.inForce.Effective(t.Name), func(e policy.Effective) bool { return slices.Contains(homeSettings, e.Setting) })
-		if placers[t.Name] == nil {
-			placers[t.Name] = newPlacer(t, r.backup.Contents[t.Name], r.inForce.For(t.Name), r.nodes, hasHome)
+		t := r.backup.Topics[i]
+		if placers[name] == nil {
+			limits := r.inForce.For(name)
+			placers[name] = newPlacer(t, r.backup.Contents[name], limits, r.found.nodes, limits.Homed())
 		}
-		parts := placers[t.Name].split(b.Records)
-		if placers[t.Name].expired {
-			r.forecast.expiring[t.Name] = true
-		}
+		whole(t, b.Records)
+		parts := placers[name].split(b.Records)
 		for _, to := range slices.SortedFunc(maps.Keys(parts), ownFirst) {
-			if err := r.store(ctx, t, to, parts[to], hasHome); err != nil {
-				return fmt.Errorf("store messages of topic %s: %w", t.Name, err)
+			if err := part(t, to, parts[to]); err != nil {
+				return fmt.Errorf("store messages of topic %s: %w", name, err)
 			}
 		}
-		for i := range b.Records {
-			r.done.Messages, r.done.Bytes = r.done.Messages+1, r.done.Bytes+int64(len(b.Records[i].Body))
-		}
-		r.mesh.report(r.done.Messages, r.done.Bytes)
-		return nil
+		return ctx.Err()
 	})
 	if err == nil && !head.Began.Equal(r.backup.Began) {
 		err = errors.New("the file has changed meanwhile")
 	}
 	return err
+}
+
+// storeAll stores the messages that no earlier run has stored.
+func (r *Restorer) storeAll(ctx context.Context) error {
+	var messages, bytes int64
+	report := func(_ Topic, records []Record) {
+		for i := range records {
+			messages, bytes = messages+1, bytes+int64(len(records[i].Body))
+		}
+		r.mesh.report(messages, bytes)
+	}
+	return r.walk(ctx, report, func(t Topic, to place, records []Record) error {
+		if counted := r.tallies[t.Name]; counted != nil {
+			counted.passed += uint64(len(records))
+			if counted.passed <= counted.found {
+				return nil
+			}
+		}
+		return r.store(ctx, to, Batch{t.Name, records})
+	})
 }
 
 // detour names the messages that another node takes than the one of their place: those of a topic with a home, or all if topic is empty.
@@ -74,36 +93,52 @@ type detour struct {
 const attemptsAtOneNode = 20
 
 // store sends a batch to the node of its place or, if that does not take it, to the next ones.
-func (r *restorer) store(ctx context.Context, t Topic, to place, records []Record, hasHome bool) error {
-	b := Batch{t.Name, records}
-	way := detour{node: to.node}
-	if hasHome {
+func (r *Restorer) store(ctx context.Context, to place, b Batch) error {
+	nodes, way := r.found.nodes, detour{node: to.node}
+	if r.inForce.For(b.Topic).Homed() {
 		way.topic = b.Topic
 	}
-	encoded, doubtful, attempts := b.Append(nil), false, 0
-	err := r.mesh.retry(ctx, func() (err error) {
+	s, attempts := &shipment{restorer: r, to: to, batch: b, encoded: b.Append(nil)}, 0
+	err := r.mesh.retry(ctx, func() (failed error) {
 		attempts++
-		for i := range r.nodes {
-			further := (r.taker[way] + i) % len(r.nodes)
-			at := to
-			at.node = (to.node + further) % len(r.nodes)
-			err = r.mesh.Client.Post(ctx, r.nodes[at.node].HTTP, "/restore", to.query(), encoded, nil)
-			if err == nil || mayBeStored(err) {
-				r.forecast.add(t, at, records)
-				doubtful = doubtful || err != nil
-			}
+		for i := range nodes {
+			further := (r.taker[way] + i) % len(nodes)
+			err := s.offer(ctx, nodes[(to.node+further)%len(nodes)].HTTP)
 			if err == nil {
 				r.taker[way] = further
-				break
+				return nil
 			}
-			if !hasHome && attempts < attemptsAtOneNode {
+			failed = cmp.Or(failed, err)
+			if way.topic == "" && attempts < attemptsAtOneNode {
 				break
 			}
 		}
-		return err
+		return failed
 	})
-	if doubtful {
-		r.done.MaybeTwice += int64(len(b.Records))
+	if s.doubtful && r.tallies[b.Topic] == nil {
+		r.maybeTwice += int64(len(b.Records))
 	}
+	return err
+}
+
+// shipment is a batch on its way.
+type shipment struct {
+	restorer *Restorer
+	to       place
+	batch    Batch
+	encoded  []byte
+	doubtful bool // a node may have stored it
+}
+
+// offer sends the batch to a node, unless an earlier try turns out to have stored it.
+func (s *shipment) offer(ctx context.Context, address string) error {
+	r := s.restorer
+	if s.doubtful && r.tallies[s.batch.Topic] != nil {
+		if arrived, err := r.hasArrived(ctx, s.batch.Topic, len(s.batch.Records)); arrived || err != nil {
+			return err
+		}
+	}
+	err := r.mesh.Client.Post(ctx, address, "/restore", s.to.query(), s.encoded, nil)
+	s.doubtful = s.doubtful || err != nil && mayBeStored(err)
 	return err
 }

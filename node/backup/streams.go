@@ -101,17 +101,9 @@ func (t *taker) readTopic(ctx context.Context, topic string) (obstacles []string
 // fetch gets the next messages of a stream, unless it has some or is at its end.
 func (t *taker) fetch(ctx context.Context, s *stream, bytes int) error {
 	for len(s.fetched) == 0 && s.node != nil && s.next <= s.Last {
-		var encoded string
-		err := t.mesh.Client.Get(ctx, s.node.HTTP, "/backup/messages", url.Values{
-			"journal": {s.Journal}, "stream": {s.Name}, "hold": {s.Hold}, "bytes": {strconv.Itoa(bytes)},
-			"first": {strconv.FormatUint(s.next, 10)}, "last": {strconv.FormatUint(s.Last, 10)},
-		}, &encoded)
+		page, err := t.mesh.readPage(ctx, s, bytes)
 		if err != nil {
 			return err
-		}
-		page, err := decodePage([]byte(encoded))
-		if err != nil || page.Next <= s.next {
-			return ErrMalformed
 		}
 		if page.Lost > 0 {
 			t.addGaps(fmt.Sprintf("messages of topic %s are damaged on the disk of %s", s.Topic, s.node.Name))
@@ -127,6 +119,23 @@ func (t *taker) fetch(ctx context.Context, s *stream, bytes int) error {
 		s.next, s.fetched = page.Next, page.Records
 	}
 	return nil
+}
+
+// readPage returns the page of a stream that begins at s.next.
+func (m *Mesh) readPage(ctx context.Context, s *stream, bytes int) (Page, error) {
+	var encoded string
+	err := m.Client.Get(ctx, s.node.HTTP, "/backup/messages", url.Values{
+		"journal": {s.Journal}, "stream": {s.Name}, "hold": {s.Hold}, "bytes": {strconv.Itoa(bytes)},
+		"first": {strconv.FormatUint(s.next, 10)}, "last": {strconv.FormatUint(s.Last, 10)},
+	}, &encoded)
+	if err != nil {
+		return Page{}, err
+	}
+	page, err := decodePage([]byte(encoded))
+	if err != nil || page.Next <= s.next {
+		return Page{}, ErrMalformed
+	}
+	return page, nil
 }
 
 // checkDamage fails at once if messages are damaged, because waiting does not help then.

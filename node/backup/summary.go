@@ -13,7 +13,6 @@ type Summary struct {
 	Messages int64                `json:"messages"`
 	Bytes    int64                `json:"bytes"` // of the bodies
 
-	largest int            // body
 	voids   map[string]int // batches of each topic that cancel those before them
 	members []string       // the ids of all nodes; only Take knows them
 
@@ -66,7 +65,6 @@ func (s *Summary) count(b Batch) {
 		r := &b.Records[i]
 		c.Messages++
 		c.Bytes += int64(len(r.Body))
-		s.largest = max(s.largest, len(r.Body))
 		c.noteEvenness(r)
 		due := int64(0)
 		for _, p := range r.Channels {

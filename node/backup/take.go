@@ -273,7 +273,7 @@ func (s *survey) obstacles() []string {
 			all = append(all, fmt.Sprintf("the replicated journal %s has no leader: see nsqmesh journal status", journal))
 		}
 	}
-	if slices.ContainsFunc(rules, isMarker) {
+	if slices.ContainsFunc(rules, isMarker) || len(rules.Restoring()) > 0 {
 		all = append(all, "a restore into this mesh has not finished")
 	}
 	return all

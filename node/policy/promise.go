@@ -15,7 +15,7 @@ var (
 	safetySettings = []string{durability, replicas, retain, retainBytes}
 
 	// kept lists the settings that only go when a user names them.
-	kept = append([]string{Key, keyInFlight, Dedupe, dedupeWindow, dedupeMaxIDs, RequireFields, HomeSetting}, safetySettings...)
+	kept = append([]string{Key, keyInFlight, Dedupe, dedupeWindow, dedupeMaxIDs, RequireFields, HomeSetting, Restoring}, safetySettings...)
 )
 
 // Apply returns the policy of a pattern after a change. Beyond Change.Apply it keeps each omitted setting without which messages would be
@@ -81,7 +81,7 @@ func (r Rules) Ends(c Change) (all []string) {
 	after, said := r.With(c.Pattern, own), map[string]bool{"": true}
 	for _, name := range r.reachOf(c.Pattern) {
 		now, next := r.ForPattern(name), after.ForPattern(name)
-		for _, end := range []string{endOfOrder(now, next), endOfDedupe(now, next)} {
+		for _, end := range []string{endOfOrder(now, next), endOfDedupe(now, next), endOfRestore(now, next)} {
 			if !said[end] {
 				said[end] = true
 				all = append(all, name+": "+end)
@@ -112,6 +112,13 @@ func endOfDedupe(now, next Limits) string {
 		return "dedupe forgets the ids that are older than " + typed.FormatDuration(next.DedupeWindow)
 	case next.MaxIDs() < now.MaxIDs():
 		return fmt.Sprintf("dedupe forgets all but the last %d ids", next.MaxIDs())
+	}
+	return ""
+}
+
+func endOfRestore(now, next Limits) string {
+	if now.Restoring && !next.Restoring {
+		return "the restore ends, and clients get the messages that it has stored so far"
 	}
 	return ""
 }

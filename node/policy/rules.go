@@ -41,7 +41,9 @@ func (r Rules) For(topic string) Limits { return r.ForChannel(topic, "") }
 
 // ForChannel returns the effective policy of a channel: that of its topic, with what the rules for channels change. An empty channel is
 // the topic itself.
-func (r Rules) ForChannel(topic, channel string) Limits { return r.inForce(topic, channel).limits() }
+func (r Rules) ForChannel(topic, channel string) Limits {
+	return r.inForce(topic, channel).limits().whileRestoring()
+}
 
 // ForPattern returns the effective policy of a topic or channel that matches a pattern, and no more specific one.
 func (r Rules) ForPattern(pattern string) Limits { return r.ForChannel(SplitPattern(pattern)) }

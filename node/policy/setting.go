@@ -30,7 +30,8 @@ type Limits struct {
 	NewChannelFrom string        // where new channels begin in the retained messages; "" is at the end
 	NoRelay        bool
 	NoAutoCreate   bool
-	MaxTopics      int // see Rules.TopicLimit
+	MaxTopics      int  // see Rules.TopicLimit
+	Restoring      bool // the topic takes no clients, and removes no message
 
 	RetryDelay  Backoff
 	MaxRate     Rate // deliveries of a channel in the whole mesh
@@ -90,7 +91,7 @@ func (s Safety) String() string {
 // Queues reports whether l has a limit that the queues enforce. The node enforces the others.
 func (l Limits) Queues() bool {
 	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.Budget.Bytes > 0 || l.MaxDefer > 0 || l.Durable() ||
-		l.RetryDelay.First > 0 || l.Throttles() || !l.Filter.IsZero()
+		l.RetryDelay.First > 0 || l.Throttles() || !l.Filter.IsZero() || l.Restoring
 }
 
 // Throttles reports whether l limits the rate of deliveries or the messages in flight.
@@ -219,6 +220,7 @@ var settings = []Setting{
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},
 	{MaxTopics, recent, "number", "topics in the mesh that may match the pattern; further ones are refused",
 		number(math.MaxInt32, func(l *Limits, n int64) { l.MaxTopics = int(n) })},
+	{Restoring, recent, "name of a restore", "set by nsqmesh restore, which closes a topic to clients until it is whole", setRestoring},
 	{AlertDepth, forChannels, "number", "depth at which the admin pages report a channel; 0 is never",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.AlertDepth = cmp.Or(n, -1) })},
 	{AlertBehind, forChannels, "duration", "how far consumers may fall behind before the admin pages report the channel; 0 is never",

@@ -115,7 +115,8 @@ var (
 
 // Refused reports whether a publish failed because of a limit. Nothing of it was stored, and another node would refuse it too.
 func Refused(err error) bool {
-	return errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrNoField)
+	return errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrNoField) ||
+		errors.Is(err, ErrRestoring)
 }
 
 // withDefaults returns the options with the optional ones filled in.

@@ -34,7 +34,11 @@ func (t *Topic) Enforce() {
 		return
 	}
 	p := t.options.policy(t.name)
+	closes := restoring(p) && !restoring(t.Policy())
 	err := t.openJournals(p)
+	if closes { // the restore looks next whether the topic is empty
+		t.awaitPublishers()
+	}
 	for _, c := range t.Channels() {
 		own := c.policyUnder(p)
 		c.mu.Lock()

@@ -51,6 +51,7 @@ func (t *Topic) stats(only string) api.Topic {
 		LessSafe:     t.lessSafe(),
 		Oldest:       t.oldestWaiting(),
 		Paused:       t.Paused(),
+		Restoring:    restoring(r.policy),
 		Channels:     make([]api.Channel, 0, len(r.channels)),
 	}
 	t.fields.addStats(&s, r.sink)
@@ -215,6 +216,9 @@ func (t *Topic) statsHash() uint64 {
 	m = mix(mix(m, uint64(t.lessSafe())), t.fields.state(t.route.Load().sink))
 	m = mix(m, uint64(t.oldestWaiting()))
 	r := t.route.Load()
+	if restoring(r.policy) {
+		m = mix(m, 1)
+	}
 	if t.Paused() {
 		m++
 	}

@@ -181,6 +181,8 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	switch {
 	case r.exiting, from == client && !r.durable && t.options.stopping.Load():
 		return ErrExiting
+	case restoring(r.policy) && from != otherNode:
+		return CheckOpen(t.name, r.policy)
 	case r.refusal != nil && from == client:
 		return r.refusal
 	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):

@@ -45,6 +45,12 @@ func TestBackupAndRestoreByCommand(t *testing.T) {
 	expect(fresh, "", cli.ExitFault, "the right to", "restore", file, operator)
 	expect(fresh, "", cli.ExitOK, "restored 3 messages", "restore", file, admin)
 	expect(fresh, "", cli.ExitFault, "not empty", "restore", file, admin, "--start-over")
+	expect(fresh, "", cli.ExitFault, "with --as", "restore", file, admin, "--topic=orders")
+	expect(fresh, "", cli.ExitOK, "would restore 3 messages", "restore", file, admin, "--topic=orders", "--as=copy", "--dry-run")
+	expect(fresh, "", cli.ExitOK, "restored 3 messages", "restore", file, admin, "--topic=orders", "--as=copy")
+	expect(fresh, "", cli.ExitOK, "", "policy", "change", "copy", "restoring=monday", admin)
+	expect(fresh, "", cli.ExitFault, "being restored", "mesh", "--check", admin)
+	expect(fresh, "", cli.ExitOK, "being restored", "topic", "info", "copy", admin)
 	fresh.Kill()
 	fresh.start()
 	if got := takeAll(t, fresh, "orders", 3); !slices.Equal(got, want) {

@@ -177,3 +177,14 @@ func TestDeferredMessagesStayDeferredThroughReplays(t *testing.T) {
 		})
 	}
 }
+
+func TestHistoryDoesNotExpireDuringARestore(t *testing.T) {
+	limits := policy.Limits{Durability: policy.OnDisk, Retain: time.Hour, Restoring: true}
+	tp := topicOf(t, durableBroker(t, t.TempDir(), limits), "orders")
+	must(t, Of(tp).AcceptHistory([]message.Message{{ID: 1, Timestamp: 1, Body: "ancient"}}))
+	closed := Of(tp).Expiring(limits)
+	limits.Restoring = false
+	if open := Of(tp).Expiring(limits); closed != 0 || open != 1 {
+		t.Errorf("%d messages expire while the topic is closed, and %d once it is open", closed, open)
+	}
+}

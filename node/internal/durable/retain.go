@@ -17,6 +17,10 @@ func retentionOf(p *policy.Limits) journal.Retention {
 	if p == nil {
 		return journal.Retention{}
 	}
+	if p.Restoring && p.Retains() {
+		const everything = 1 << 60
+		return journal.Retention{Bytes: everything, FromFile: p.RetainFromFile}
+	}
 	return journal.Retention{Age: p.Retain, Bytes: p.RetainBytes, FromFile: p.RetainFromFile}
 }
 

@@ -100,7 +100,7 @@ func weight(err error) int {
 }
 
 // causes are the errors that keep their identity on the way to the sender. Each travels as its position, from 1, so new ones go to the end.
-var causes = []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge, queue.ErrAway, queue.ErrNoQuorum, queue.ErrNoField}
+var causes = []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge, queue.ErrAway, queue.ErrNoQuorum, queue.ErrNoField, queue.ErrRestoring}
 
 // remoteError is an error of another node.
 type remoteError struct {

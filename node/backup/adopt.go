@@ -1,0 +1,114 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// adopt plans the policies of single topics in a running mesh. Each gets the settings that were in force for it, as far as they differ now.
+// They go into policies for its own name, because those for patterns would change other topics.
+func adopt(c *choice, s *survey) (*plan, error) {
+	p := &plan{rules: slices.DeleteFunc(opened(s.policies()), func(r policy.Rule) bool { return r.Source != policy.Mesh })}
+	original := opened(c.Policies)
+	for _, t := range c.Topics {
+		old := c.oldName[t.Name]
+		for _, channel := range channelPatterns(original, old, t.Channels) {
+			saved := valuesOf(original.EffectiveForChannel(old, channel))
+			if renamed := c.newName[saved[policy.DeadLetter]]; renamed != "" {
+				saved[policy.DeadLetter] = renamed
+			}
+			if channel == "" {
+				p.fitStorage(t.Name, saved, original.For(old), s)
+			}
+			if err := p.give(patternOf(t.Name, channel), saved, s); err != nil {
+				return nil, err
+			}
+		}
+		p.noteAdditions(t.Name, valuesOf(original.Effective(old)), s)
+	}
+	return p, nil
+}
+
+func patternOf(topic, channel string) string {
+	if channel == "" {
+		return topic
+	}
+	return topic + ":" + channel
+}
+
+// channelPatterns returns "" for a topic itself, the patterns that rules have for its channels, and the channels, the most general first.
+func channelPatterns(rules policy.Rules, topic string, channels []Channel) []string {
+	all := []string{""}
+	for _, rule := range rules {
+		if _, channel := policy.SplitPattern(rule.Pattern); channel != "" && policy.Concerns(rule.Pattern, topic) {
+			all = append(all, channel)
+		}
+	}
+	for _, c := range channels {
+		all = append(all, c.Name)
+	}
+	return all
+}
+
+// valuesOf returns an effective policy, without the limits that all topics of a pattern share.
+func valuesOf(all []policy.Effective) policy.Policy {
+	values := policy.Policy{}
+	for _, e := range all {
+		if e.Setting != policy.MaxTopics && e.Setting != policy.MaxBytes {
+			values[e.Setting] = e.Value
+		}
+	}
+	return values
+}
+
+// fitStorage adapts the saved settings of a topic to the nodes. It never makes the topic less safe than the mesh asks now.
+func (p *plan) fitStorage(topic string, saved policy.Policy, was policy.Limits, s *survey) {
+	now := p.inForce(s).For(topic)
+	if now.Safety() > was.Safety() {
+		delete(saved, "durability")
+		delete(saved, "replicas")
+	}
+	p.fitReplicas(topic, saved, len(s.nodes))
+	switch {
+	case !was.Homed():
+	case !now.Homed() && (was.Key.IsZero() && was.Dedupe.IsZero() || valuesOf(p.inForce(s).Effective(topic))[policy.HomeSetting] != ""):
+		saved[policy.HomeSetting] = policy.AutoHome
+	default: // the saved home may be gone
+		delete(saved, policy.HomeSetting)
+	}
+}
+
+// give sets those of the saved settings for a pattern that are not in force on all nodes.
+func (p *plan) give(pattern string, saved policy.Policy, s *survey) error {
+	c := policy.Change{Verb: policy.Merge, Pattern: pattern, Set: policy.Policy{}}
+	for _, node := range s.nodes {
+		now := valuesOf(p.inForceOn(node).EffectiveForChannel(policy.SplitPattern(pattern)))
+		for name, value := range saved {
+			if now[name] != value && policy.Check(pattern, policy.Policy{name: value}) == nil { // a channel cannot have all settings
+				c.Set[name] = value
+			}
+		}
+	}
+	if len(c.Set) == 0 {
+		return nil
+	}
+	if _, err := p.inForce(s).Judge(c); cmp.Or(c.Check(), err) != nil {
+		return fmt.Errorf("the policies of the mesh do not allow %v: %w", c.Set, cmp.Or(c.Check(), err))
+	}
+	p.set(pattern, c.Set)
+	p.note("%s gets the policy %v", pattern, c.Set)
+	return nil
+}
+
+// noteAdditions names the settings that a topic did not have, and that the mesh gives it now.
+func (p *plan) noteAdditions(topic string, saved policy.Policy, s *survey) {
+	added := valuesOf(p.inForce(s).Effective(topic))
+	maps.DeleteFunc(added, func(name, value string) bool { return saved[name] == value })
+	if len(added) > 0 {
+		p.note("unlike in the backup, %s has %v", topic, added)
+	}
+}

@@ -1,0 +1,74 @@
+package backup
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// choice is the part of a backup that is restored. Its topics and contents have their new names, and its policies the old ones.
+type choice struct {
+	Summary
+	whole   bool
+	newName map[string]string
+	oldName map[string]string
+}
+
+func choose(backup *Summary, wanted map[string]string) (*choice, error) {
+	c := &choice{Summary: *backup, whole: len(wanted) == 0, newName: map[string]string{}, oldName: map[string]string{}}
+	c.Topics, c.Contents = nil, map[string]*Contents{}
+	for _, t := range backup.Topics {
+		name, chosen := wanted[t.Name]
+		switch {
+		case c.whole:
+			name = t.Name
+		case !chosen:
+			continue
+		case !names.ValidTopic(name) || names.Ephemeral(name):
+			return nil, fmt.Errorf("%q is not the name of a lasting topic", name)
+		case c.oldName[name] != "":
+			return nil, fmt.Errorf("%s and %s cannot both become %s", c.oldName[name], t.Name, name)
+		}
+		c.newName[t.Name], c.oldName[name], c.Contents[name] = name, t.Name, backup.Contents[t.Name]
+		t.Name = name
+		c.Topics = append(c.Topics, t)
+	}
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		if c.newName[name] == "" {
+			return nil, fmt.Errorf("the backup has no topic %q: nsqmesh backup verify lists its topics", name)
+		}
+	}
+	slices.SortFunc(c.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
+	c.leaveOut(0)
+	return c, nil
+}
+
+// leaveOut removes the first n topics, and adds up the others.
+func (c *choice) leaveOut(n int) {
+	c.Topics, c.Messages, c.Bytes = c.Topics[n:], 0, 0
+	c.dropDeleted()
+}
+
+func (c *choice) names() (all []string) {
+	for _, t := range c.Topics {
+		all = append(all, t.Name)
+	}
+	return all
+}
+
+func (c *choice) index(name string) (int, bool) {
+	return slices.BinarySearchFunc(c.Topics, name, func(t Topic, name string) int { return strings.Compare(t.Name, name) })
+}
+
+func (c *choice) has(name string) bool {
+	_, found := c.index(name)
+	return found
+}
+
+// isOn reports whether the topic with an index is created on a node: one with messages on all, any other on one.
+func (c *choice) isOn(topic, node, nodes int) bool {
+	return c.Contents[c.Topics[topic].Name] != nil || node == topic%nodes
+}

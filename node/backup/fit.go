@@ -1,0 +1,193 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// needs compares what a restore takes with the limits and disks of the nodes.
+type needs struct {
+	rules   policy.Rules
+	mesh    *survey
+	largest int                // body
+	bytes   map[string][]int64 // that are sent to each node, by topic
+	used    []api.Disk         // of each node
+}
+
+func newNeeds(rules policy.Rules, s *survey) *needs {
+	return &needs{rules: rules, mesh: s, bytes: map[string][]int64{}, used: make([]api.Disk, len(s.nodes))}
+}
+
+// storedSize returns about how many bytes a journal takes for a record.
+func storedSize(r *Record) int64 { return 32 + int64(len(r.Body)) }
+
+func (n *needs) add(topic string, node int, records []Record) {
+	if n.bytes[topic] == nil {
+		n.bytes[topic] = make([]int64, len(n.mesh.nodes))
+	}
+	for i := range records {
+		n.bytes[topic][node] += storedSize(&records[i])
+		n.largest = max(n.largest, len(records[i].Body))
+	}
+}
+
+// measure asks the nodes what their topics take now.
+func (n *needs) measure(ctx context.Context, m *Mesh) error {
+	if len(n.mesh.topics()) == 0 {
+		return nil
+	}
+	for i, node := range n.mesh.nodes {
+		if err := m.retry(ctx, func() error { return m.Client.Get(ctx, node.HTTP, "/disk", nil, &n.used[i]) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// check returns an error if the topics do not fit. A limit that a pattern shares stops only a restore into a running mesh, where it
+// protects other topics. A new mesh gets all that the old one had.
+func (n *needs) check(c *choice, p *plan) error {
+	for i := range n.mesh.nodes {
+		if err := n.checkOptions(c, i); err != nil {
+			return err
+		}
+	}
+	for _, excess := range append(n.beyondMaxTopics(c), n.beyondMaxBytes(c)...) {
+		if !c.whole {
+			return errors.New(excess + ": raise that limit first")
+		}
+		p.note("%s, so clients cannot add more", excess)
+	}
+	return n.checkDisks(c, p)
+}
+
+func (n *needs) checkOptions(c *choice, i int) error {
+	node := n.mesh.nodes[i]
+	if node.MaxMsgSize > 0 && int64(n.largest) > node.MaxMsgSize {
+		return fmt.Errorf("the backup has a message of %d bytes: raise --max-msg-size of %s, which is %d", n.largest, node.Name, node.MaxMsgSize)
+	}
+	target := cmp.Or(node.Target, &Target{})
+	topics := len(slices.DeleteFunc(slices.Clone(target.Topics), c.has))
+	for index, t := range c.Topics {
+		if !c.isOn(index, i, len(n.mesh.nodes)) {
+			continue
+		}
+		topics++
+		if limit := target.MaxTopicChannels; limit > 0 && len(t.Channels) > limit {
+			return fmt.Errorf("the topic %s has %d channels: raise --max-topic-channels of %s, which is %d", t.Name, len(t.Channels), node.Name, limit)
+		}
+	}
+	if target.MaxTopics > 0 && topics > target.MaxTopics {
+		return fmt.Errorf("%s would have %d topics: raise its --max-topics, which is %d", node.Name, topics, target.MaxTopics)
+	}
+	return nil
+}
+
+func (n *needs) beyondMaxTopics(c *choice) (all []string) {
+	topics, limits := map[string]bool{}, map[string]int{}
+	for _, t := range n.mesh.topics() {
+		topics[t.Name] = true
+	}
+	for _, t := range c.Topics {
+		if pattern, limit := n.rules.TopicLimit(t.Name); limit > 0 && !topics[t.Name] {
+			limits[pattern] = limit
+		}
+		topics[t.Name] = true
+	}
+	for _, pattern := range slices.Sorted(maps.Keys(limits)) {
+		matching := slices.DeleteFunc(slices.Collect(maps.Keys(topics)), func(topic string) bool { return !policy.Matches(pattern, topic) })
+		if len(matching) > limits[pattern] {
+			all = append(all, fmt.Sprintf("%s gets %d topics, and has %s=%d", pattern, len(matching), policy.MaxTopics, limits[pattern]))
+		}
+	}
+	return all
+}
+
+func (n *needs) beyondMaxBytes(c *choice) (all []string) {
+	for i, node := range n.mesh.nodes {
+		sums := map[policy.Budget]int64{}
+		for topic, sent := range n.bytes {
+			if l := n.rules.For(topic); l.Homed() { // on any node
+				sums[l.Budget] += sum(sent)
+			} else {
+				sums[l.Budget] += n.share(topic, i)
+			}
+		}
+		for _, t := range n.used[i].Topics {
+			if budget := n.rules.For(t.Topic).Budget; sums[budget] > 0 && !c.has(t.Topic) {
+				sums[budget] += t.Bytes()
+			}
+		}
+		for budget, bytes := range sums {
+			if budget.Bytes > 0 && bytes > budget.Bytes {
+				all = append(all, fmt.Sprintf("%s may get %s on %s, which is more than its %s", budget.Pattern, megabytes(bytes), node.Name, policy.MaxBytes))
+			}
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// share returns the bytes of a topic that a node can expect. The mesh spreads homes and copies by itself.
+func (n *needs) share(topic string, node int) int64 {
+	if l := n.rules.For(topic); l.Replicas > 1 || l.Homed() {
+		return sum(n.bytes[topic]) * int64(max(l.Replicas, 1)) / int64(len(n.mesh.nodes))
+	}
+	return n.bytes[topic][node]
+}
+
+// checkDisks returns an error if the messages cannot fit, however they are spread.
+func (n *needs) checkDisks(c *choice, p *plan) error {
+	const ample = 1 << 50 // for a disk of unknown size, and so that sums do not overflow
+	room, shares := make([]int64, len(n.mesh.nodes)), make([]int64, len(n.mesh.nodes))
+	for i, node := range n.mesh.nodes {
+		room[i] = min(cmp.Or(node.Target, &Target{Room: ample}).Room, ample)
+		for _, t := range n.used[i].Topics {
+			if c.has(t.Topic) { // an earlier run has stored it
+				room[i] += t.Bytes()
+			}
+		}
+		for topic := range n.bytes {
+			shares[i] += n.share(topic, i)
+		}
+		if shares[i] > room[i] {
+			p.note("the disk of %s has room for %s of its share of %s, so it may fill up", node.Name, megabytes(room[i]), megabytes(shares[i]))
+		}
+	}
+	if sum(shares) > sum(room) {
+		return fmt.Errorf("the messages need %s, and the disks have %s beyond their reserve: make room, or add a node", megabytes(sum(shares)), megabytes(sum(room)))
+	}
+	for _, topic := range slices.Sorted(maps.Keys(n.bytes)) {
+		if l, bytes := n.rules.For(topic), sum(n.bytes[topic]); !fits(l, bytes, room) {
+			return fmt.Errorf("too few disks have room for the %s of topic %s, with %v: make room, or add a node", megabytes(bytes), topic, l.Safety())
+		}
+	}
+	return nil
+}
+
+// fits reports whether all copies of a topic find room. No node holds a message twice, and a home is in one piece.
+func fits(l policy.Limits, bytes int64, room []int64) bool {
+	var usable int64
+	for _, free := range room {
+		if free >= bytes || !l.Homed() {
+			usable += min(free, bytes)
+		}
+	}
+	return usable >= bytes*int64(max(l.Replicas, 1))
+}
+
+func sum(all []int64) (total int64) {
+	for _, n := range all {
+		total += n
+	}
+	return total
+}
+
+func megabytes(bytes int64) string { return fmt.Sprintf("%.1f MB", float64(bytes)/1e6) }

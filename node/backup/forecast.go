@@ -1,0 +1,192 @@
+package backup
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// A restore drops no message that the old mesh would have delivered. It works out what each node's policies would do to that node's share
+// once the topics are open, and turns off the settings that would do harm. A policy of the mesh overrides that of a config file.
+
+const (
+	whenFull    = "when-full"
+	messageTTL  = "message-ttl"
+	filter      = "filter"
+	maxAttempts = "max-attempts"
+)
+
+// harmless holds the value that turns off each setting that a forecast can blame.
+var harmless = policy.Policy{whenFull: "refuse", messageTTL: "0", filter: "off", maxAttempts: "0"}
+
+// forecast finds out what the policies will do to the restored messages.
+type forecast struct {
+	backup   *choice
+	original policy.Rules
+	final    []policy.Rules // of each node
+
+	queues   map[queueAt]*queueForecast
+	retained map[queueAt]int64  // bytes
+	harmful  map[setting]string // with its value
+	dropped  map[setting]int64  // messages of a queue that the old mesh would drop too
+	full     map[string]bool    // topics that will refuse publishes
+	expiring map[string]bool    // topics that lose retained messages
+}
+
+// setting is one setting of the policy for a pattern.
+type setting struct{ pattern, name string }
+
+func compareSettings(a, b setting) int {
+	return cmp.Or(cmp.Compare(a.pattern, b.pattern), cmp.Compare(a.name, b.name))
+}
+
+// queueAt is a channel on one node or, without a name, its topic.
+type queueAt struct {
+	node           int
+	topic, channel string
+}
+
+type queueForecast struct {
+	before, after policy.Limits
+	inForce       []policy.Effective
+	messages      int64 // unfinished, deferred ones too
+}
+
+func newForecast(c *choice, p *plan, s *survey) *forecast {
+	f := &forecast{
+		backup: c, original: opened(c.Policies), queues: map[queueAt]*queueForecast{}, retained: map[queueAt]int64{},
+		harmful: map[setting]string{}, dropped: map[setting]int64{}, full: map[string]bool{}, expiring: map[string]bool{},
+	}
+	for _, node := range s.nodes {
+		f.final = append(f.final, p.inForceOn(node))
+	}
+	return f
+}
+
+func (f *forecast) queue(at queueAt) *queueForecast {
+	if f.queues[at] == nil {
+		final := f.final[at.node]
+		f.queues[at] = &queueForecast{
+			before: f.original.ForChannel(f.backup.oldName[at.topic], at.channel), after: final.ForChannel(at.topic, at.channel),
+			inForce: final.EffectiveForChannel(at.topic, at.channel),
+		}
+	}
+	return f.queues[at]
+}
+
+// add takes note of a batch of the file.
+func (f *forecast) add(t Topic, records []Record) {
+	now, hasHome := time.Now().UnixNano(), f.queue(queueAt{topic: t.Name}).after.Homed()
+	for i := range records {
+		first := nodeOf(t.Name, records[i].Source, len(f.final))
+		for node := range f.final {
+			if hasHome || node == first { // a home may be on any node
+				f.addRecord(t, node, &records[i], now)
+			}
+		}
+	}
+}
+
+func (f *forecast) addRecord(t Topic, node int, r *Record, now int64) {
+	if r.Retained {
+		f.addRetained(queueAt{node, t.Name, ""}, r, now)
+	}
+	for _, p := range r.Channels {
+		f.addUnfinished(queueAt{node, t.Name, p.Channel}, r, p.Progress, now)
+	}
+	if !r.Waiting {
+		return
+	}
+	for _, c := range t.Channels {
+		f.addUnfinished(queueAt{node, t.Name, c.Name}, r, r.Progress, now)
+	}
+	if len(t.Channels) == 0 {
+		f.addUnfinished(queueAt{node, t.Name, ""}, r, r.Progress, now)
+	}
+}
+
+func (f *forecast) addUnfinished(at queueAt, r *Record, p Progress, now int64) {
+	q := f.queue(at)
+	q.messages++
+	switch {
+	case q.after.MaxDepth == 0 || q.messages <= q.after.MaxDepth:
+	case q.after.DropOldest:
+		f.blame(at, whenFull)
+	default:
+		f.full[at.topic] = true
+	}
+	switch names := dropping(&q.after, r, p, now); {
+	case names == nil:
+	case dropping(&q.before, r, p, now) == nil:
+		f.blame(at, names...)
+	case at.node == 0 || !q.after.Homed(): // once, though add tries each node as the home
+		f.dropped[setting{patternOf(at.topic, at.channel), names[0]}]++
+	}
+}
+
+func (f *forecast) addRetained(at queueAt, r *Record, now int64) {
+	l, bytes := &f.queue(at).after, storedSize(r)
+	if l.Replicas > 1 && !l.Homed() { // the copies of all journals on a node count together
+		at.node, bytes = 0, bytes*int64(l.Replicas)/int64(len(f.final))
+	}
+	f.retained[at] += bytes
+	tooOld := !l.Retains() || l.Retain > 0 && now-r.Timestamp > int64(l.Retain)
+	tooLarge := l.RetainBytes > 0 && f.retained[at] > l.RetainBytes
+	if tooOld && !r.Waiting && len(r.Channels) == 0 || tooLarge && f.backup.Contents[at.topic].Retained > 0 {
+		f.expiring[at.topic] = true
+	}
+}
+
+// blame notes settings that do harm in a queue. In a running mesh they stay on for all other topics.
+func (f *forecast) blame(at queueAt, names ...string) {
+	for _, e := range f.queue(at).inForce {
+		if !slices.Contains(names, e.Setting) {
+			continue
+		}
+		if _, channels := policy.SplitPattern(e.Pattern); !f.backup.whole {
+			e.Pattern = patternOf(at.topic, channels)
+		}
+		f.harmful[setting{e.Pattern, e.Setting}] = e.Value
+	}
+}
+
+// dropping returns the settings that would drop a message instead of delivering it.
+func dropping(l *policy.Limits, r *Record, p Progress, now int64) (names []string) {
+	if l.MessageTTL > 0 && max(now, p.Due)-r.Timestamp > int64(l.MessageTTL) {
+		names = append(names, messageTTL)
+	}
+	if passes, _ := l.Filter.Passes(r.Body); !passes {
+		names = append(names, filter)
+	}
+	if l.MaxAttempts > 0 && l.DeadLetter == "" && p.Attempts >= l.MaxAttempts {
+		names = append(names, maxAttempts)
+	}
+	return names
+}
+
+// mend turns off the harmful settings in a plan, and notes what will be lost all the same.
+func (f *forecast) mend(p *plan) {
+	for _, s := range slices.SortedFunc(maps.Keys(f.harmful), compareSettings) {
+		p.turnOff(s, f.harmful[s])
+	}
+	for _, s := range slices.SortedFunc(maps.Keys(f.dropped), compareSettings) {
+		p.note("%s will drop %d of the messages of %s, as it would have in the old mesh", s.name, f.dropped[s], s.pattern)
+	}
+	p.noteAbout(slices.Collect(maps.Keys(f.full)), "a node gets more of %s than max-depth, and refuses publishes until consumers have caught up")
+	p.noteAbout(slices.Collect(maps.Keys(f.expiring)), "finished messages of %s expire by retain or retain-bytes, and cannot be replayed")
+}
+
+func (p *plan) turnOff(s setting, value string) {
+	why, undo := s.name+"="+value+" would drop restored messages", "unset '"+s.pattern+"' "+s.name
+	if s.name == whenFull {
+		why = "a node now has more messages than max-depth"
+	}
+	if p.rules.Of(s.pattern)[s.name] != "" {
+		undo = "change '" + s.pattern + "' " + s.name + "=" + value
+	}
+	p.set(s.pattern, policy.Policy{s.name: harmless[s.name]})
+	p.note("%s gets %s=%s, because %s; once they are consumed, run nsqmesh policy %s", s.pattern, s.name, harmless[s.name], why, undo)
+}

@@ -1,0 +1,178 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// A restore marks its topics with the setting policy.Restoring: each by its name, or a whole mesh by the pattern *. The mark has two stages:
+//
+//	ID        closed. A client may have published just before, so the topic must still be found empty
+//	ID/NODES  claimed: all its messages are from this restore, which has placed them for that many nodes
+//
+// Earlier releases cannot close topics. They mark a restore by a policy for a name with markerPrefix, which has no effect.
+const markerPrefix = "nsqmesh-restore-"
+
+func isMarker(r policy.Rule) bool { return strings.HasPrefix(r.Pattern, markerPrefix) }
+
+// opened returns rules without the marks of restores.
+func opened(rules []policy.Rule) policy.Rules {
+	var all []policy.Rule
+	for _, rule := range rules {
+		rule.Policy = maps.Clone(rule.Policy)
+		delete(rule.Policy, policy.Restoring)
+		if len(rule.Policy) > 0 && !isMarker(rule) {
+			all = append(all, rule)
+		}
+	}
+	return policy.NewRules(all)
+}
+
+// marks holds the marks of one restore, and those that it has found in the mesh.
+type marks struct {
+	closed, claimed string
+	marker          string
+	closing         bool // all nodes can close topics
+	whole           bool
+	found           policy.Rules
+}
+
+func newMarks(c *choice, s *survey) marks {
+	id := c.Began.UTC().Format("20060102-150405.000")
+	if !c.whole {
+		id += fmt.Sprintf("-%08x", crc32.ChecksumIEEE(fmt.Append(nil, c.newName))) // fmt sorts a map
+	}
+	return marks{
+		closed: id, claimed: fmt.Sprintf("%s/%d", id, len(s.nodes)), marker: markerPrefix + id, whole: c.whole, found: s.policies(),
+		closing: !slices.ContainsFunc(s.nodes, func(node surveyed) bool { return node.Target == nil }),
+	}
+}
+
+// of returns the mark that a topic had before this run.
+func (m *marks) of(topic string) string {
+	if m.whole {
+		topic = "*"
+	}
+	return m.found.Of(topic)[policy.Restoring]
+}
+
+func (m *marks) isOurs(mark string) bool {
+	return mark == m.closed || strings.HasPrefix(mark, m.closed+"/")
+}
+
+func (m *marks) hasMarker() bool { return m.found.Of(m.marker) != nil }
+
+// owns reports whether an earlier run has claimed a topic.
+func (m *marks) owns(topic string) bool {
+	return m.hasMarker() || strings.HasPrefix(m.of(topic), m.closed+"/")
+}
+
+// finished returns how many topics an earlier run has opened. It claims all, and in the end opens them in order.
+func (m *marks) finished(topics []string) int {
+	first := slices.IndexFunc(topics, func(topic string) bool { return m.isOurs(m.of(topic)) })
+	if first < 0 || !m.owns(topics[first]) {
+		return 0
+	}
+	return first
+}
+
+func (r *Restorer) markedPatterns() []string {
+	switch {
+	case !r.marks.closing:
+		return nil
+	case r.backup.whole:
+		return []string{"*"}
+	}
+	return r.backup.names()
+}
+
+// mark sets the mark of some patterns on all nodes, or removes it if it is empty.
+func (r *Restorer) mark(ctx context.Context, patterns []string, mark string) error {
+	for _, pattern := range patterns {
+		if err := r.changePolicy(ctx, marking(pattern, mark)); err != nil {
+			return err
+		}
+	}
+	return r.awaitPolicies(ctx)
+}
+
+func marking(pattern, mark string) policy.Change {
+	if mark == "" {
+		return policy.Change{Verb: policy.Merge, Pattern: pattern, Unset: []string{policy.Restoring}}
+	}
+	return policy.Change{Verb: policy.Merge, Pattern: pattern, Set: policy.Policy{policy.Restoring: mark}}
+}
+
+// closeTopics closes the topics, and opens them again if a client has published since the plan was made.
+func (r *Restorer) closeTopics(ctx context.Context) error {
+	if !r.marks.closing {
+		return r.changePolicy(ctx, policy.Change{Verb: policy.Replace, Pattern: r.marks.marker, Set: policy.Policy{"auto-create": "false"}})
+	}
+	open := slices.DeleteFunc(r.markedPatterns(), func(pattern string) bool { return r.marks.of(pattern) != "" })
+	if err := r.mark(ctx, open, r.marks.closed); err != nil {
+		return err
+	}
+	s, err := r.mesh.surveyTarget(ctx)
+	if err != nil {
+		return err
+	}
+	err = r.checkEmpty(ctx, s)
+	if errors.Is(err, ErrNotEmpty) {
+		return errors.Join(err, r.mark(ctx, slices.DeleteFunc(r.markedPatterns(), r.marks.owns), ""))
+	}
+	return err
+}
+
+func (r *Restorer) claimTopics(ctx context.Context) error {
+	return r.mark(ctx, r.markedPatterns(), r.marks.claimed)
+}
+
+func (r *Restorer) openTopics(ctx context.Context) error {
+	for _, pattern := range r.markedPatterns() {
+		if err := r.spareOverflow(ctx, pattern); err != nil {
+			return err
+		}
+	}
+	if !r.marks.closing || r.marks.hasMarker() {
+		if err := r.changePolicy(ctx, policy.Change{Verb: policy.Delete, Pattern: r.marks.marker}); err != nil {
+			return err
+		}
+	}
+	return r.mark(ctx, r.markedPatterns(), "")
+}
+
+// spareOverflow turns off drop-oldest where a node has more messages than planned, because it has taken the share of another.
+func (r *Restorer) spareOverflow(ctx context.Context, pattern string) error {
+	for spared := true; spared; { // a report names only some topics
+		var report api.PolicyChange
+		if err := r.post(ctx, 0, "/policy/preview", url.Values{"pattern": {pattern}, "action": {string(policy.Merge)}}, marking(pattern, "").Body(), &report); err != nil {
+			return err
+		}
+		spared = false
+		for _, loss := range report.Losses {
+			for _, topic := range loss.Topics {
+				if loss.Setting != "max-depth" || r.plan.rules.Of(topic)[whenFull] == harmless[whenFull] {
+					continue
+				}
+				spared = true
+				r.plan.turnOff(setting{topic, whenFull}, "drop-oldest")
+				if err := r.changePolicy(ctx, policy.Change{Verb: policy.Merge, Pattern: topic, Set: policy.Policy{whenFull: harmless[whenFull]}}); err != nil {
+					return err
+				}
+			}
+		}
+		if err := r.awaitPolicies(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}

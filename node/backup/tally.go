@@ -1,0 +1,146 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A restore writes down no progress, because such a note could disagree with the journals after a crash. It sends the records of a topic in
+// a fixed order, one batch at a time, and nobody else writes to a closed topic. So the length of its streams says where to go on.
+
+// tally counts the records of a topic.
+type tally struct {
+	found  uint64 // that an earlier run has stored
+	passed uint64 // in this walk through the file
+
+	// If a node has lost records or has some twice, those that were found are not the first ones of the file. The ends of the streams show
+	// that: each must be the end of a batch among the first ones, and one that of the last of these.
+	ends    []identity // that the rehearsal has not met yet
+	matches bool
+}
+
+type identity struct {
+	id        message.ID
+	timestamp int64
+}
+
+// continues reports whether the topic keeps what an earlier run has stored. t may be nil.
+func (t *tally) continues() bool { return t != nil && t.found > 0 }
+
+func (t *tally) rehearse(batch []Record) {
+	t.passed += uint64(len(batch))
+	last := &batch[len(batch)-1]
+	if i := slices.Index(t.ends, identity{last.ID, last.Timestamp}); i >= 0 && t.passed <= t.found {
+		t.ends = slices.Delete(t.ends, i, i+1)
+		t.matches = len(t.ends) == 0 && t.passed == t.found
+	}
+}
+
+func length(streams []stream) (records uint64) {
+	for _, s := range streams {
+		records += s.Last
+	}
+	return records
+}
+
+// readTallies finds out what an earlier run has stored.
+func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
+	r.tallies = map[string]*tally{}
+	streams := r.found.streamsByTopic()
+	for topic := range r.backup.Contents {
+		if !r.marks.closing || !r.isDurable(topic) {
+			continue
+		}
+		t := &tally{}
+		r.tallies[topic] = t
+		if startOver || r.marks.of(topic) != r.marks.claimed {
+			continue
+		}
+		t.found = length(streams[topic])
+		for _, s := range streams[topic] {
+			last, err := r.mesh.firstRecord(ctx, s, s.Last)
+			if err != nil {
+				return err
+			}
+			last = cmp.Or(last, &Record{}) // somebody has emptied the topic, so nothing matches
+			t.ends = append(t.ends, identity{last.ID, last.Timestamp})
+		}
+	}
+	return nil
+}
+
+// isDurable reports whether a topic will be durable on all nodes, whose config files may differ.
+func (r *Restorer) isDurable(topic string) bool {
+	return !slices.ContainsFunc(r.found.nodes, func(node surveyed) bool { return !r.plan.inForceOn(node).For(topic).Durable() })
+}
+
+// settleTallies decides after the rehearsal which topics are continued.
+func (r *Restorer) settleTallies() {
+	var continued, again []string
+	for topic, t := range r.tallies {
+		if t.matches {
+			continued = append(continued, topic)
+		} else if t.found > 0 {
+			again, t.found = append(again, topic), 0
+		}
+		t.passed = 0
+	}
+	r.plan.noteAbout(continued, "the restore of %s goes on where it was interrupted")
+	r.plan.noteAbout(again, "the restore of %s begins again, because the stored part has changed")
+}
+
+// surveyStreams returns an error while the streams of a node that is up, or of a replicated journal, cannot be seen.
+func (m *Mesh) surveyStreams(ctx context.Context) (*survey, error) {
+	s, err := m.survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(s.unheard) > 0 {
+		return nil, errors.New(s.unheard[0])
+	}
+	return s, s.checkLeaders()
+}
+
+// hasArrived reports whether the last batch of a topic is stored, after its answer was lost.
+func (r *Restorer) hasArrived(ctx context.Context, topic string, records int) (bool, error) {
+	s, err := r.mesh.surveyStreams(ctx)
+	if err != nil {
+		return false, err
+	}
+	stored, sent := length(s.streamsByTopic()[topic]), r.tallies[topic].passed
+	switch {
+	case stored == sent:
+		return true, nil
+	case len(s.absent) > 0 && r.inForce.For(topic).Replicas <= 1: // that node may have it
+		return false, s.checkNodes()
+	case stored+uint64(records) == sent:
+		return false, nil
+	}
+	return false, miscounted(topic, stored, sent)
+}
+
+func miscounted(topic string, stored, sent uint64) error {
+	return fmt.Errorf("the nodes have %d records of topic %s, and %d were sent", stored, topic, sent)
+}
+
+// checkCounts returns an error unless the nodes have as many records as the file.
+func (r *Restorer) checkCounts(ctx context.Context) error {
+	return r.mesh.retry(ctx, func() error {
+		s, err := r.mesh.surveyStreams(ctx)
+		if err != nil {
+			return err
+		}
+		streams := s.streamsByTopic()
+		for topic, t := range r.tallies {
+			if stored := length(streams[topic]); stored != t.passed {
+				return cmp.Or(s.checkNodes(), miscounted(topic, stored, t.passed))
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,175 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// surveyTarget returns a survey that shows all messages of the mesh. It waits for elections, but not for a node.
+func (m *Mesh) surveyTarget(ctx context.Context) (*survey, error) {
+	for p := (patience{mesh: m}); ; {
+		s, err := m.survey(ctx)
+		if err == nil {
+			err = s.checkNodes()
+		}
+		if err != nil {
+			return nil, err
+		}
+		if err := s.checkLeaders(); err == nil || !p.wait(ctx, err.Error()) {
+			return s, err
+		}
+	}
+}
+
+// checkNodes returns an error unless every node is up and takes messages. One that is away may hold data.
+func (s *survey) checkNodes() error {
+	if len(s.unheard) > 0 {
+		return errors.New(s.unheard[0])
+	}
+	if len(s.absent) > 0 {
+		return fmt.Errorf("%s is down: start it, or run nsqmesh mesh forget %[1]s if it is gone for good", s.absent[0].Name)
+	}
+	for _, node := range s.nodes {
+		if node.Unjoined {
+			return errors.New(unjoined(node.Name))
+		}
+		if node.Draining {
+			return fmt.Errorf("%s is draining: stop it, or cancel the drain", node.Name)
+		}
+	}
+	return nil
+}
+
+// checkLeaders returns an error unless exactly one node has answered for each replicated journal.
+func (s *survey) checkLeaders() error {
+	leaders := map[string]int{}
+	for _, node := range s.nodes {
+		for _, journal := range node.Leads {
+			leaders[journal]++
+		}
+	}
+	for _, node := range s.nodes {
+		for _, journal := range node.Copies {
+			if leaders[journal] != 1 {
+				return fmt.Errorf("the replicated journal %s has no settled leader: see nsqmesh journal status", journal)
+			}
+		}
+	}
+	return nil
+}
+
+// checkTarget returns an error if the restore would meet another one, or messages that are not its own.
+func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
+	if !r.marks.closing && !r.backup.whole {
+		return errors.New("a node runs a release that cannot restore single topics: upgrade all nodes first")
+	}
+	if r.marks.hasMarker() && !startOver {
+		return ErrInterrupted
+	}
+	for _, rule := range r.marks.found {
+		mark := rule.Policy[policy.Restoring]
+		isMarked := func(t Topic) bool { return policy.Matches(rule.Pattern, t.Name) }
+		switch {
+		case isMarker(rule) && rule.Pattern != r.marks.marker:
+			return fmt.Errorf("%w: another restore has not finished, as the policy %s says", ErrNotEmpty, rule.Pattern)
+		case mark != "" && !r.marks.isOurs(mark) && (r.backup.whole || slices.ContainsFunc(r.backup.Topics, isMarked)):
+			return fmt.Errorf("%w: another restore of %s has not finished. Repeat that command, or delete its topics and run nsqmesh policy unset '%[2]s' %s",
+				ErrNotEmpty, rule.Pattern, policy.Restoring)
+		}
+	}
+	if slices.ContainsFunc(r.markedPatterns(), func(pattern string) bool { return r.marks.of(pattern) == r.marks.closed }) {
+		return nil // closeTopics checks, and then does not leave a topic closed that is in use
+	}
+	return r.checkEmpty(ctx, r.found)
+}
+
+const useANewMesh = "a restore would mix with that, or deliver messages twice. Use a new mesh, or restore single topics with --topic"
+
+// checkEmpty returns an error if a chosen topic has messages. For a whole backup no topic must ever have had any, or a wrong address could
+// hit a mesh whose consumers are merely up to date.
+func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
+	streams, published := s.streamsByTopic(), map[string]bool{}
+	for _, node := range s.nodes {
+		if node.Target != nil {
+			for _, topic := range node.Target.Published {
+				published[topic] = true
+			}
+		}
+	}
+	for _, t := range s.topics() {
+		switch {
+		case r.marks.owns(t.Name):
+		case r.backup.whole:
+			if !r.marks.closing || published[t.Name] || t.InMemory > 0 || len(streams[t.Name]) > 0 {
+				return fmt.Errorf("%w: it has the topic %s, and %s", ErrNotEmpty, t.Name, useANewMesh)
+			}
+		case r.backup.has(t.Name):
+			stored, err := r.mesh.hasRecords(ctx, streams[t.Name])
+			if err != nil {
+				return err
+			}
+			if stored || t.InMemory > 0 {
+				return fmt.Errorf("%w: the topic %s has messages. Restore it under another name with --as, or delete it first", ErrNotEmpty, t.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// checkPolicies returns an error if a new mesh has a policy that the plan does not have as it is. After an earlier run only its
+// pattern must be known.
+func (r *Restorer) checkPolicies() error {
+	inForce := r.plan.inForce(r.found)
+	for _, rule := range opened(r.found.policies()) {
+		known := r.backup.has(rule.Pattern) || slices.ContainsFunc(inForce, func(planned policy.Rule) bool { return planned.Pattern == rule.Pattern })
+		if known && r.marks.owns("*") {
+			continue
+		}
+		if rule.Source == policy.Mesh && !maps.Equal(rule.Policy, r.plan.rules.Of(rule.Pattern)) {
+			return fmt.Errorf("%w: it has a policy for %s, and %s", ErrNotEmpty, rule.Pattern, useANewMesh)
+		}
+	}
+	return nil
+}
+
+// streamsByTopic returns the streams that have had messages.
+func (s *survey) streamsByTopic() map[string][]stream {
+	all := map[string][]stream{}
+	for n := range s.nodes {
+		for _, one := range s.nodes[n].Streams {
+			if one.Last > 0 {
+				all[one.Topic] = append(all[one.Topic], stream{Stream: one, node: &s.nodes[n]})
+			}
+		}
+	}
+	return all
+}
+
+func (m *Mesh) hasRecords(ctx context.Context, streams []stream) (bool, error) {
+	for _, s := range streams {
+		if record, err := m.firstRecord(ctx, s, 1); err != nil || record != nil {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// firstRecord returns the first unfinished or retained message of a stream from a number on, or nil.
+func (m *Mesh) firstRecord(ctx context.Context, s stream, from uint64) (*Record, error) {
+	for s.next = from; s.next <= s.Last; {
+		page, err := m.readPage(ctx, &s, batchBytes)
+		if err != nil {
+			return nil, fmt.Errorf("read topic %s on %s: %w", s.Topic, s.node.Name, err)
+		}
+		if len(page.Records) > 0 {
+			return &page.Records[0], nil
+		}
+		s.next = page.Next
+	}
+	return nil, nil
+}

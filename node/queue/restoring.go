@@ -1,0 +1,27 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// ErrRestoring refuses publishers and consumers of a topic that a restore has not finished.
+var ErrRestoring = errors.New("being restored")
+
+// CheckOpen returns ErrRestoring if a topic is closed by its policy, which may be nil.
+func CheckOpen(topic string, p *policy.Limits) error {
+	if restoring(p) {
+		return fmt.Errorf("%w: topic %s is closed until it is whole", ErrRestoring, topic)
+	}
+	return nil
+}
+
+func restoring(p *policy.Limits) bool { return p != nil && p.Restoring }
+
+// awaitPublishers returns when the publishes that have read an earlier route are over.
+func (t *Topic) awaitPublishers() {
+	t.publishing.Lock()
+	defer t.publishing.Unlock()
+}
