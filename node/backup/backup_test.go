@@ -443,11 +443,10 @@ func TestNodeThatNeverReachedItsSeedsIsNoMesh(t *testing.T) {
 	file := seed.take() // being its own only seed is no obstacle
 	seed.nodes[0].Stop()
 	m := startMesh(t, 1, func(o *server.Options) { o.GossipSeeds = []string{seed.nodes[0].Gossip} })
-	_, errTake := backup.Take(t.Context(), m.waiting(0), io.Discard, false)
-	_, errRestore := m.restore(t.Context(), file, false)
-	for _, err := range []error{errTake, errRestore} {
-		if err == nil || !strings.Contains(err.Error(), "never reached its seeds") {
-			t.Errorf("got %v", err)
-		}
+	if _, err := backup.Take(t.Context(), m.waiting(0), io.Discard, false); err == nil || !strings.Contains(err.Error(), "never reached its seeds") {
+		t.Errorf("got %v", err)
+	}
+	if done, err := m.restore(t.Context(), file, false); err != nil || !strings.Contains(fmt.Sprint(done.Notes), "never reached its seeds") {
+		t.Errorf("a restore, after which the seeds may be gone for good: %+v, %v", done, err)
 	}
 }

@@ -100,6 +100,7 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 	if err := r.planPolicies(); err != nil {
 		return nil, err
 	}
+	r.noteNodes()
 	r.plan.noteAbout(finished, "an earlier run has finished %s")
 	if err := r.readTallies(ctx, o.StartOver); err != nil {
 		return nil, err
@@ -119,9 +120,6 @@ func (r *Restorer) planPolicies() (err error) {
 	}
 	if err != nil {
 		return err
-	}
-	if !r.marks.closing {
-		r.plan.note("a node runs an earlier release, so the topics are not closed meanwhile: keep the clients stopped")
 	}
 	r.inForce = r.plan.inForce(r.found)
 	return nil

@@ -35,9 +35,6 @@ func (s *survey) checkNodes() error {
 		return fmt.Errorf("%s is down: start it, or run nsqmesh mesh forget %[1]s if it is gone for good", s.absent[0].Name)
 	}
 	for _, node := range s.nodes {
-		if node.Unjoined {
-			return errors.New(unjoined(node.Name))
-		}
 		if node.Draining {
 			return fmt.Errorf("%s is draining: stop it, or cancel the drain", node.Name)
 		}
@@ -86,6 +83,18 @@ func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
 		return nil // closeTopics checks, and then does not leave a topic closed that is in use
 	}
 	return r.checkEmpty(ctx, r.found)
+}
+
+// noteNodes adds to the plan what a user should know of the nodes.
+func (r *Restorer) noteNodes() {
+	if !r.marks.closing {
+		r.plan.note("a node runs an earlier release, so the topics are not closed meanwhile: keep the clients stopped")
+	}
+	for _, node := range r.found.nodes {
+		if node.Unjoined { // no obstacle, because its seeds may be the very nodes that were lost
+			r.plan.note("%s has never reached its seeds, and is restored alone: if they return with their data, messages are there twice", node.Name)
+		}
+	}
 }
 
 const useANewMesh = "a restore would mix with that, or deliver messages twice. Use a new mesh, or restore single topics with --topic"
