@@ -24,3 +24,26 @@ func ShiftDue(due, ahead int64) int64 {
 	}
 	return due + DelayUntil(ahead)
 }
+
+// TimeLeft returns the nanoseconds until the message is due, or 0, for a node with another clock. They are rounded like its Due.
+func (m *Message) TimeLeft(now int64) int64 {
+	if m.Due <= now {
+		return 0
+	}
+	return m.roundLike(m.Due, m.Due-now)
+}
+
+// SetTimeLeft sets Due from a positive result of TimeLeft. The message has its attempts.
+func (m *Message) SetTimeLeft(left, now int64) { m.Due = m.roundLike(left, now+left) }
+
+// roundLike makes a time a delay if the model is one, and otherwise a timeout. Before the first attempt nobody needs to tell them apart.
+func (m *Message) roundLike(model, at int64) int64 {
+	switch {
+	case m.Attempts == 0:
+	case model%delayStep == 0:
+		return DelayUntil(at)
+	case at%delayStep == 0:
+		return InFlightUntil(at)
+	}
+	return at
+}

@@ -59,7 +59,7 @@ func (b Batch) appendTo(out []byte, clock *message.Clock) []byte {
 		out = binary.BigEndian.AppendUint64(out, uint64(m.ID))
 		out = binary.BigEndian.AppendUint64(out, uint64(m.Timestamp))
 		out = binary.BigEndian.AppendUint16(out, m.Attempts)
-		out = binary.AppendUvarint(out, uint64(max(m.Due-now, 0)))
+		out = binary.AppendUvarint(out, uint64(m.TimeLeft(now)))
 		out = message.AppendText(out, m.Body)
 	}
 	return out
@@ -89,7 +89,7 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 		m.ID, m.Timestamp = message.ID(binary.BigEndian.Uint64(fixed)), int64(binary.BigEndian.Uint64(fixed[8:]))
 		m.Attempts = binary.BigEndian.Uint16(fixed[16:])
 		if delay := r.Uint(); delay > 0 {
-			m.Due = now + int64(min(delay, math.MaxInt64/2))
+			m.SetTimeLeft(int64(min(delay, math.MaxInt64/2)), now)
 		}
 		m.Body = r.Text()
 	}

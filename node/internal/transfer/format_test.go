@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -118,4 +119,23 @@ func must(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestBatchesTellDelaysFromTimeouts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, underWay := range []time.Duration{0, 1<<16 - 1, 1, 2, time.Second} {
+			at := message.DelayUntil(time.Now().Add(time.Minute).UnixNano())
+			sent := []message.Message{{Attempts: 1, Due: at}, {Attempts: 1, Due: message.InFlightUntil(at)}}
+			encoded := Batch{Topic: "t", Messages: sent}.encode(nil)
+			time.Sleep(underWay)
+			got, err := decodeBatch(encoded, nil)
+			must(t, err)
+			for i, m := range got.Messages {
+				late, inFlight := time.Duration(m.Due-sent[i].Due)-underWay, message.MayBeInFlight(m.Attempts, m.Due)
+				if inFlight != (i == 1) || late < 0 || late > time.Millisecond {
+					t.Errorf("after %v message %d is %v late, and may be in flight: %v", underWay, i, late, inFlight)
+				}
+			}
+		}
+	})
 }
