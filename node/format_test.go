@@ -25,7 +25,7 @@ func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 	n := newNode(t, 1)
 	for word := range strings.FieldsSeq(`batch-2 policy-losses observers backup search origins tell fates
 		channel-patterns retry-delay max-rate max-in-flight filter key key-in-flight dedupe dedupe-window home
-		repeats field-trial several-fields require-fields dedupe-max-ids`) {
+		repeats field-trial several-fields require-fields dedupe-max-ids journal-2 replicated`) {
 		if !n.peers.Can(n.registry.ID(), word) {
 			t.Errorf("%s is not announced", word)
 		}

@@ -316,3 +316,28 @@ func TestPublisherLearnsThatItWaitedForASaferHome(t *testing.T) {
 		}
 	})
 }
+
+func TestSearchAwaitsTheLastStepOfAHandover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1)
+		_, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"durability": "disk"}})
+		must(t, err)
+		must(t, n.publish("x"))
+		part, err := n.o.Queues.Journals.Part("disk", "t")
+		must(t, err)
+		want := func(messages, missing int) {
+			t.Helper()
+			found, err := n.Find(t.Context(), Search{Topics: []string{"t"}, Most: 10, Timeout: time.Minute})
+			must(t, err)
+			if len(found.Messages) != messages || len(found.Missing) != missing {
+				t.Errorf("got %+v, want %d messages and %d missing nodes", found, messages, missing)
+			}
+		}
+		part.Hide()
+		want(0, 1)
+		shown := make(chan error, 1)
+		time.AfterFunc(time.Second, func() { shown <- part.Show("") })
+		want(1, 0)
+		must(t, <-shown)
+	})
+}

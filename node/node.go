@@ -194,6 +194,7 @@ func (n *Node) Run(ctx context.Context) error {
 			n.clocks.Run(ctx, func() <-chan struct{} { return n.registry.View().Changed() })
 		}
 	})
+	keeping.Go(func() { n.inspector.AnnounceReplicated(ctx, n.PolicyChanges()) })
 	keeping.Go(func() { n.history.run(ctx) })
 	keeping.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
 	keeping.Go(func() { n.channels.run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum

@@ -166,6 +166,12 @@ func (t *Topic) lessSafe() int64 {
 	return n
 }
 
+// IsReplicated reports whether all messages that the topic has here, and all that it will get, are in replicated journals.
+func (t *Topic) IsReplicated() bool {
+	r := t.route.Load()
+	return t.wantsJournal(r.policy) && (r.policy.Replicas > 1 || r.away && len(r.streams) == 0) && t.lessSafe() == 0
+}
+
 // NotDurable counts the topic's messages that are in no journal, once for each channel that has them.
 func (t *Topic) NotDurable() int64 {
 	n := t.queue.depth()

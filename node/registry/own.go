@@ -149,6 +149,8 @@ const (
 	JournalNote NoteKind = "j" // of node/replicas
 	AbilityNote NoteKind = "a" // of node
 	RelayNote   NoteKind = "w" // of node/relay; it changes often, so NotesChanged leaves it out
+
+	ReplicatedNote NoteKind = "e" // of node/internal/inspect; NotesChanged leaves it out
 )
 
 func isNote(k string) bool {

@@ -34,6 +34,9 @@ type roundAnswer struct {
 	Error    string       `json:"error"`    // why it has not searched all
 }
 
+// handingOver is the Error of a node while the last step of a handover hides messages there. It is asked again.
+const handingOver = "has a topic that is moving to another home"
+
 func newSearchCall(maxMsgSize int64) peers.Call[search.Question, roundAnswer] {
 	return peers.Call[search.Question, roundAnswer]{
 		Name: SearchPurpose, OnStream: true, Terms: peers.Terms{Needs: peers.Searches, Timeout: roundTimeout},
@@ -59,6 +62,7 @@ func (in *Inspector) readRound(ctx context.Context, q *search.Question) (a round
 	case <-ctx.Done():
 		return roundAnswer{Answer: search.Nothing(), Error: "is busy with other searches"}, nil
 	}
+	hid := in.hides(q.Query.Scopes)
 	var all []search.Holdings
 	for i := range q.Query.Scopes {
 		scope := &q.Query.Scopes[i]
@@ -85,11 +89,22 @@ func (in *Inspector) readRound(ctx context.Context, q *search.Question) (a round
 		}
 		return DescribeLetter(l, known)
 	})
+	if hid || in.hides(q.Query.Scopes) {
+		a.Error = handingOver
+	}
 	if err != nil {
 		in.o.Log.Error("failed to search messages", "err", err)
 		a.Error = "failed to " + err.Error()
 	}
 	return a, unknown
+}
+
+// hides reports whether a handover hides messages of a search here.
+func (in *Inspector) hides(scopes []search.Scope) bool {
+	return slices.ContainsFunc(scopes, func(s search.Scope) bool {
+		t := in.o.Broker.FindTopic(s.Topic)
+		return t != nil && durable.Of(t).CheckShown() != nil
+	})
 }
 
 // asking puts the rounds of one page to the nodes.
@@ -123,9 +138,10 @@ func (a *asking) round(ctx context.Context, q search.Question) (all []search.Ans
 	covered := peers.Cover(ctx, a.patience, func(c *peers.Coverage) bool {
 		members := p.Members().Where(func(m peers.Member) bool { return a.only == nil || slices.Contains(a.only, m.ID) })
 		answers, c.Missing = a.in.searchCall.AskAll(ctx, p, members, q)
-		c.Answered = nil // only the latest answers are used
+		c.Answered, c.Handover = nil, false // only the latest answers are used
 		for _, r := range answers {
 			c.Add(r.From, r.Value.Journals, r.Value.Copies)
+			c.Handover = c.Handover || r.Value.Error == handingOver
 		}
 		upgrading := slices.ContainsFunc(c.Missing, func(m peers.Absence) bool { return errors.Is(m.Why, peers.ErrTooOld) })
 		return a.only == nil && !upgrading // otherwise the leader may be a node that is not asked
@@ -148,23 +164,12 @@ func (a *asking) round(ctx context.Context, q search.Question) (all []search.Ans
 	return all
 }
 
-// missedReplicas reports whether a node was away when a topic became replicated, so that its messages have no copies.
-func (a *asking) missedReplicas(node, topic string) bool {
-	for _, e := range a.in.o.Policies().Effective(topic) {
-		if e.Setting == "replicas" {
-			return a.in.o.Registry.MissedPolicy(node, e.Pattern)
-		}
-	}
-	return false
-}
-
 // noteMissing names the nodes that gave no answer, and may have messages that no other node has searched.
 func (a *asking) noteMissing(scopes []search.Scope, c *peers.Coverage) {
 	for i := 0; i < len(scopes) && len(c.Missing) > 0; i++ {
-		holders, replicas := a.in.o.Peers.Holders(scopes[i].Topic), a.in.o.Policies().For(scopes[i].Topic).Replicas
+		holders := a.in.o.Peers.Holders(scopes[i].Topic)
 		for _, m := range c.Missing {
-			unraised := !c.HasCopyOf(m.Member) && a.missedReplicas(m.ID, scopes[i].Topic)
-			if _, holds := holders.Find(m.ID); holds && (a.only != nil || unraised || !c.DoesWithout(m, replicas)) {
+			if _, holds := holders.Find(m.ID); holds && (a.only != nil || a.in.needs(m, scopes[i].Topic, c)) {
 				a.missing[m.Name] = unsearched(m.Why)
 			}
 		}

@@ -151,17 +151,15 @@ func (in *Inspector) askHolders(ctx context.Context, q question, alone bool, tak
 	if alone || refused && !retained { // then no other node has anything to add
 		return map[string]error{}
 	}
-	return uncovered(covered, limits.Replicas)
+	return in.uncovered(covered, q.Topic)
 }
 
 // uncovered returns why history is missing, by the name of a node.
-func uncovered(c *peers.Coverage, replicas int) map[string]error {
+func (in *Inspector) uncovered(c *peers.Coverage, topic string) map[string]error {
 	missing := map[string]error{}
 	for _, m := range c.Missing {
-		// A node that was away when the topic became replicated still has its history in a local journal. 0.2.0 does not announce one.
-		unraised := !m.Remembered && !c.HasCopyOf(m.Member) && (m.Can(peers.HasLocalJournal) || m.Lacks(peers.BacksUp))
 		switch {
-		case c.DoesWithout(m, replicas) && !unraised:
+		case !in.needs(m, topic, c):
 		case errors.Is(m.Why, peers.ErrDown):
 			missing[m.Name] = errNodeDown
 		default:

@@ -25,6 +25,7 @@ type Copy struct {
 type Coverage struct {
 	Answered []string // journals
 	Missing  Missing  // from the latest round
+	Handover bool     // it hid messages from that round, and is awaited like a takeover
 
 	copies map[string][]Copy // by member, from its latest answer
 }
@@ -37,7 +38,7 @@ func Cover(ctx context.Context, until time.Time, round func(*Coverage) (mayWait 
 	c := &Coverage{copies: map[string][]Copy{}}
 	for {
 		mayWait := round(c)
-		takeover := slices.ContainsFunc(c.leaderless(), func(j Copy) bool { return j.Led })
+		takeover := c.Handover || slices.ContainsFunc(c.leaderless(), func(j Copy) bool { return j.Led })
 		if !mayWait || !takeover || time.Now().After(until) || !sleep.For(ctx, takeoverPause) {
 			return c
 		}

@@ -25,6 +25,7 @@ const (
 	TellsRepeats    = "repeats"       // it takes batches of the kind transfer.Deduped
 	Claims          = "claims"        // it tells a new leader what its consumers have done with their messages
 	ComparesClocks  = "clocks"        // it tells the time
+	NotesReplicated = "replicated"    // it keeps registry.ReplicatedNote
 	HandsOver       = "handover"      // it finds the home of a topic in the registry, and gives and takes homes
 
 	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.

@@ -1,0 +1,121 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// A policy does not tell whether other nodes have copies of all messages of a node that is down. It may have missed the policy, or stopped
+// before its backlog had moved. So each node announces what it has achieved, in a note of words PATTERN=REPLICAS. The first that matches a
+// topic counts, and without one the topic has no copies. So a note that is late for a raise, or cut short, promises too little.
+
+const (
+	replicasSetting = "replicas"
+	raisePause      = 200 * time.Millisecond // between two looks at the topics whose backlogs are moving
+)
+
+// replicatedNote returns the note of a node whose topics follow the rules, except for some that are behind.
+func replicatedNote(rules policy.Rules, behind []string) (note []byte) {
+	if len(rules.Replicas()) == 0 {
+		return nil
+	}
+	for _, topic := range behind {
+		note = fmt.Appendf(note, "%s=1 ", topic)
+	}
+	for _, topic := range rules.DeadLetterTopics() { // they inherit from their sources
+		note = fmt.Appendf(note, "%s=%d ", topic, rules.For(topic).Replicas)
+	}
+	for _, rule := range slices.Backward(rules) {
+		if n, sets := rule.Policy[replicasSetting]; sets {
+			note = fmt.Appendf(note, "%s=%s ", rule.Pattern, n)
+		}
+	}
+	return note
+}
+
+// replicasIn returns how many copies a note promises of each message of a topic.
+func replicasIn(note, topic string) int {
+	for word := range strings.FieldsSeq(note) {
+		pattern, number, _ := strings.Cut(word, "=")
+		if policy.Matches(pattern, topic) {
+			n, _ := strconv.Atoi(number)
+			return max(n, 1)
+		}
+	}
+	return 1
+}
+
+// AnnounceReplicated keeps this node's note up to date until ctx is done. policyChanges receives when the topics have new policies.
+func (in *Inspector) AnnounceReplicated(ctx context.Context, policyChanges <-chan struct{}) {
+	for ctx.Err() == nil {
+		in.announceUnder(ctx, in.o.Policies(), policyChanges)
+	}
+}
+
+// announceUnder returns when the rules have changed.
+func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, policyChanges <-chan struct{}) {
+	watch := in.o.Broker.Watch()
+	defer watch.Close()
+	behind, replicates := map[string]bool{}, len(rules.Replicas()) > 0
+	suspect := func(topic string) {
+		if replicates && !names.Ephemeral(topic) && rules.For(topic).Replicas > 1 {
+			behind[topic] = true
+		}
+	}
+	for _, t := range in.o.Broker.Topics() {
+		suspect(t.Name())
+	}
+	for {
+		maps.DeleteFunc(behind, func(topic string, _ bool) bool {
+			t := in.o.Broker.FindTopic(topic)
+			return t == nil || t.IsReplicated()
+		})
+		in.o.Registry.SetNote(registry.ReplicatedNote, replicatedNote(rules, slices.Sorted(maps.Keys(behind))))
+		var again <-chan time.Time
+		if len(behind) > 0 {
+			again = time.After(raisePause)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-policyChanges:
+			return
+		case <-again:
+		case <-watch.C():
+			for _, topic := range watch.Names() {
+				suspect(topic)
+			}
+		}
+	}
+}
+
+// needs reports whether a member that has a topic and gave no answer may have messages of it that no other node has.
+func (in *Inspector) needs(m peers.Absence, topic string, c *peers.Coverage) bool {
+	replicas := in.o.Policies().For(topic).Replicas
+	switch {
+	case m.Remembered: // its note is unknown
+	case m.Can(peers.NotesReplicated):
+		replicas = min(replicas, replicasIn(in.o.Registry.NoteOf(m.ID, registry.ReplicatedNote), topic))
+	case !c.HasCopyOf(m.Member) && in.seemsUnraised(m.Member, topic):
+		return true
+	}
+	return names.Ephemeral(topic) || !c.DoesWithout(m, replicas)
+}
+
+// seemsUnraised guesses for a member of an earlier release. 0.2.0 does not announce a local journal.
+func (in *Inspector) seemsUnraised(m peers.Member, topic string) bool {
+	missed := func(e policy.Effective) bool {
+		return e.Setting == replicasSetting && in.o.Registry.MissedPolicy(m.ID, e.Pattern)
+	}
+	return m.Can(peers.HasLocalJournal) || m.Lacks(peers.BacksUp) || slices.ContainsFunc(in.o.Policies().Effective(topic), missed)
+}
