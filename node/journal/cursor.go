@@ -272,15 +272,22 @@ func (c *Cursor) endLoan(m *message.Message) (pending, bool) {
 
 // Empty drops all messages of the channel, those in flight as well.
 func (c *Cursor) Empty() error {
+	_, err := c.DropAll()
+	return err
+}
+
+// DropAll is like Empty, and returns how many messages it has dropped that the channel does not have.
+func (c *Cursor) DropAll() (int64, error) {
 	c.delivering.Lock() // waits for a delivery in progress
 	defer c.delivering.Unlock()
 	unlock := c.topic.lockToPropose()
+	n := c.depth() + int64(c.aside.count+c.parked.count)
 	c.next, c.front, c.ripe, c.requeued, c.parked = c.topic.released+1, nil, pendingSet{}, requeued{}, pendingSet{}
 	c.lent, c.aside = loans{}, pendingSet{}
 	c.takeChanges()
 	c.propose(cursorRecord{whole: true, next: c.next, created: c.created})
 	unlock()
-	return c.Flush()
+	return n, c.Flush()
 }
 
 // Moved describes the effect of moving a cursor.

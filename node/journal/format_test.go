@@ -47,3 +47,25 @@ func TestMembersKeepTheirFormat(t *testing.T) {
 	must(t, r.Supply(wiretest.Bytes(t, q.append(nil), "01 01 01 01't' 01 03"), &supplied))
 	wiretest.Bytes(t, supplied.Bytes(), "1b000000 'r' 01 02 02 00"+run+"02"+messages+"01000000 'e'")
 }
+
+// These fields came with the ability journal-2.
+func TestHeadersKeepTheirFormat(t *testing.T) {
+	read := func(b []byte) *reader { return &reader{message.Reader{Rest: b}} }
+	h := header{last: 9}
+	drop := wiretest.Bytes(t, h.appendDrop(nil, []span{{1, 2}, {4, 4}, {6, 8}}), "02  02 04 04 06 08")
+	must(t, h.apply(kindDropWaiting, read(drop), 1))
+	var restored header
+	restored.readNumbering(read(wiretest.Bytes(t, h.appendNumbering(nil), "09 02 00  03 01 02 04 04 06 08")))
+	must(t, restored.apply(kindDropWaiting, read(wiretest.Parse(t, "03")), 1)) // as earlier releases write it
+	if n := restored.countFrom(1); n != 2 {
+		t.Errorf("%d messages are left, want the fifth and the ninth", n)
+	}
+
+	for flags, want := range map[string]Retention{"00": {}, "01": {FromFile: true}, "02": {Shared: true}, "03": {FromFile: true, Shared: true}} {
+		h.recorded = want
+		must(t, restored.apply(kindRetain, read(wiretest.Bytes(t, h.appendRetain(nil), "00 00  00 00 00 00 "+flags)), 1))
+		if restored.recorded != want {
+			t.Errorf("the flags %s are read as %+v, want %+v", flags, restored.recorded, want)
+		}
+	}
+}

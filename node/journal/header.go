@@ -15,10 +15,11 @@ import (
 // It includes the facts that a later leader needs: when the topic was created, so that a delete covers it whenever it gets a leader, and
 // which retention was set, by which policy. They follow the fields of a record, where 0.2.0 does not read. What it writes has no facts.
 type header struct {
-	last     uint64 // number of the newest message
-	released uint64 // up to this one messages go to the channels; later ones wait in the topic
-	open     bool   // new messages are released at once
-	dropped  []span // messages that were dropped before they were released, in order; replaced, never modified
+	last     uint64   // number of the newest message
+	released uint64   // up to this one messages go to the channels; later ones wait in the topic
+	open     bool     // new messages are released at once
+	dropped  []span   // messages that were dropped before they were released, in order; replaced, never modified
+	sums     []uint64 // for each of those spans, the messages in it and in the earlier ones
 
 	retains       bool   // finished messages are retained
 	firstRetained uint64 // number of the first retained message
@@ -77,10 +78,33 @@ func (h *header) drop(through uint64, later []span, oldest uint64) {
 	}
 	all = append(all, h.droppedFrom(oldest)...)
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from, b.from) })
-	h.dropped, h.released = nil, max(h.released, through)
+	joined := all[:0]
 	for _, s := range all {
-		h.dropped = appendSpan(h.dropped, s)
+		joined = appendSpan(joined, s)
 	}
+	h.setDropped(joined)
+	h.released = max(h.released, through)
+}
+
+func (h *header) setDropped(spans []span) {
+	h.dropped, h.sums = spans, slices.Grow([]uint64(nil), len(spans))
+	var sum uint64
+	for _, s := range spans {
+		sum += s.to + 1 - s.from
+		h.sums = append(h.sums, sum)
+	}
+}
+
+// droppedBefore counts the dropped messages before a number.
+func (h *header) droppedBefore(number uint64) (n uint64) {
+	later := h.droppedFrom(number)
+	if i := len(h.dropped) - len(later); i > 0 {
+		n = h.sums[i-1]
+	}
+	if len(later) > 0 && later[0].from < number {
+		n += number - later[0].from
+	}
+	return n
 }
 
 // droppedFrom returns the spans that end at a number or later.
@@ -143,11 +167,11 @@ func (h *header) nextUndropped(number uint64) (from, to uint64) {
 }
 
 // count counts the messages with numbers in [from, to) that were not dropped.
-func (h *header) count(from, to uint64) (n int64) {
-	for from, to := range h.undropped(from, to) {
-		n += int64(to - from)
+func (h *header) count(from, to uint64) int64 {
+	if from >= to {
+		return 0
 	}
-	return n
+	return int64(to - from - (h.droppedBefore(to) - h.droppedBefore(from)))
 }
 
 // countFrom counts the messages from a number on.
@@ -192,7 +216,7 @@ func (h *header) appendNumbering(b []byte) []byte {
 
 func (h *header) readNumbering(r *reader) {
 	h.last, h.released, h.open = r.Uint(), r.Uint(), r.bool()
-	h.dropped = r.spans()
+	h.setDropped(r.spans())
 }
 
 func appendSpans(b []byte, spans []span) []byte {

@@ -69,7 +69,10 @@ func (k *keeper) heldFiles() fileSet {
 func (t *HeldTopic) Last() uint64 { return t.state.last }
 
 // Places is like Topic.Places.
-func (t *HeldTopic) Places() Places { return t.places() }
+func (t *HeldTopic) Places() Places { return t.places().listed() }
+
+// CompactPlaces is like Topic.CompactPlaces.
+func (t *HeldTopic) CompactPlaces() Places { return t.places() }
 
 func (t *topicState) places() Places {
 	p := Places{Retained: t.last + 1, Released: t.released, Last: t.last, Channels: map[string]Progress{}}
@@ -77,11 +80,7 @@ func (t *topicState) places() Places {
 		p.Retained = t.oldestKept(t.firstUnread())
 	}
 	for name, c := range t.cursors {
-		unfinished := make(map[uint64]Unfinished, c.unfinished.count)
-		for u := range c.unfinished.all() {
-			unfinished[u.number] = Unfinished{Attempts: u.attempts, Due: u.dueTime()}
-		}
-		p.Channels[name] = Progress{c.next, unfinished}
+		p.Channels[name] = newProgress(c.next, pendingSet{}, c.unfinished)
 	}
 	return p
 }

@@ -38,12 +38,15 @@ func (t *Topic) dropNumbers(numbers []uint64) error {
 }
 
 // dropSpans needs the locks of lockToPropose.
-func (t *Topic) dropSpans(spans []span) {
-	through := t.released
-	for ; len(spans) > 0 && t.count(through+1, spans[0].from) == 0; spans = spans[1:] {
+func (t *Topic) dropSpans(spans []span) { t.changeHeader(kindDropWaiting, t.appendDrop(nil, spans)) }
+
+// appendDrop appends the fields of a kindDropWaiting record. Every release reads the first, which covers the spans at the front.
+func (h *header) appendDrop(b []byte, spans []span) []byte {
+	through := h.released
+	for ; len(spans) > 0 && h.count(through+1, spans[0].from) == 0; spans = spans[1:] {
 		through = max(through, spans[0].to)
 	}
-	t.changeHeader(kindDropWaiting, appendSpans(appendUints(nil, through), spans))
+	return appendSpans(appendUints(b, through), spans)
 }
 
 // Pick chooses among the messages that the cursor has now. The caller ensures that nothing is delivered meanwhile. Topic.Move can finish

@@ -1,9 +1,16 @@
 package journal
 
+import (
+	"slices"
+	"sync/atomic"
+)
+
 // Progress says which of a topic's messages a cursor has not finished.
 type Progress struct {
 	Next       uint64                // number of the first message that it has never delivered
-	Unfinished map[uint64]Unfinished // the earlier ones, by number
+	Unfinished map[uint64]Unfinished // the earlier ones, by number; nil in CompactPlaces
+
+	lent, returned *setReader
 }
 
 // Unfinished is the state of a message that a cursor has delivered.
@@ -13,20 +20,65 @@ type Unfinished struct {
 	Lent     bool // the channel has it; otherwise it waits to be delivered again
 }
 
-// progress returns a function that describes the cursor as it is now. That takes long, and needs no lock. Topic.mu is held.
+func newProgress(next uint64, lent, returned pendingSet) Progress {
+	return Progress{Next: next, lent: &setReader{set: lent}, returned: &setReader{set: returned}}
+}
+
+// Lookup returns the state of an unfinished message before Next. It is quickest for rising numbers.
+func (p Progress) Lookup(number uint64) (_ Unfinished, found bool) {
+	if u := p.returned.firstFrom(number); u.number == number {
+		return Unfinished{u.attempts, u.dueTime(), false}, true
+	}
+	if u := p.lent.firstFrom(number); u.number == number {
+		return Unfinished{u.attempts, u.due, true}, true
+	}
+	return Unfinished{}, false
+}
+
+// FirstFrom returns the first number, from one on, that the cursor has not finished.
+func (p Progress) FirstFrom(number uint64) uint64 {
+	return min(p.returned.firstFrom(number).number, p.lent.firstFrom(number).number, max(number, p.Next))
+}
+
+// listed returns the progress with Unfinished filled in.
+func (p Progress) listed() Progress {
+	p.Unfinished = map[uint64]Unfinished{}
+	for number := p.FirstFrom(1); number < p.Next; number = p.FirstFrom(number + 1) {
+		p.Unfinished[number], _ = p.Lookup(number)
+	}
+	return p
+}
+
+// progress returns a function that describes the cursor as it is now. That may take long, and needs no lock. Topic.mu is held.
 func (c *Cursor) progress() func() Progress {
-	next, returned, lent := c.next, c.returned(), make([]pending, 0, c.lent.count)
+	next, returned, list := c.next, c.returned(), make([]pending, 0, c.lent.count)
 	for l := range c.lent.all() {
-		lent = append(lent, l.pending)
+		list = append(list, l.pending)
 	}
 	return func() Progress {
-		p := Progress{Next: next, Unfinished: make(map[uint64]Unfinished, len(lent)+returned.count)}
-		for _, u := range lent {
-			p.Unfinished[u.number] = Unfinished{u.attempts, u.due, true}
-		}
-		for u := range returned.all() {
-			p.Unfinished[u.number] = Unfinished{u.attempts, u.dueTime(), false}
-		}
-		return p
+		var lent pendingSet
+		lent.add(list)
+		return newProgress(next, lent, returned)
 	}
+}
+
+// setReader searches a set that no longer changes, and keeps one block decoded. Several goroutines may use it.
+type setReader struct {
+	set     pendingSet
+	decoded atomic.Pointer[[]pending]
+}
+
+// firstFrom returns the first message from a number on, or else one with noNumber.
+func (r *setReader) firstFrom(number uint64) pending {
+	i := r.set.search(number)
+	if i == len(r.set.blocks) {
+		return pending{number: noNumber}
+	}
+	b, list := r.set.blocks[i], r.decoded.Load()
+	if list == nil || (*list)[0].number != b.first {
+		list = new(decodeBlock(make([]pending, 0, b.count), b.bytes))
+		r.decoded.Store(list)
+	}
+	at, _ := slices.BinarySearchFunc(*list, number, byNumber)
+	return (*list)[at]
 }

@@ -64,11 +64,28 @@ func (q *requeued) hasBefore(unread uint64) bool {
 
 func (q *requeued) clone() requeued { return requeued{slices.Clone(q.turns), q.count} }
 
-// addTo adds all messages to a set.
+// addTo adds all messages to a set, which shares the large blocks where their order allows it.
 func (q *requeued) addTo(s *pendingSet) {
-	for rest := *q; rest.count > 0; {
-		s.add(rest.takeBefore(noNumber))
+	var shared pendingSet
+	var others []pending
+	var last uint64
+	for _, t := range q.turns {
+		if b := t.many; b != nil && b.count >= blockLength/2 && b.first > last {
+			shared.push(b)
+			last = b.last
+			continue
+		}
+		others = t.appendTo(others)
+		if len(others) >= readMessages {
+			s.add(others)
+			others = others[:0]
+		}
 	}
+	s.add(others)
+	if shared.count > s.count { // the smaller one is copied
+		shared, *s = *s, shared
+	}
+	s.addAll(shared)
 }
 
 // remove removes messages, which are sorted by number.

@@ -111,7 +111,7 @@ func (s *state) applyNumber(t *topicState, r *record, how applying) error {
 // skipThrough counts the messages up to a number as dropped, if the topic has not got them.
 func (t *topicState) skipThrough(last uint64) {
 	if last > t.last {
-		t.dropped = append(slices.Clip(t.dropped), span{t.last + 1, last})
+		t.setDropped(append(slices.Clip(t.dropped), span{t.last + 1, last}))
 		t.lost += last - t.last
 		t.extend(last - t.last)
 	}

@@ -233,7 +233,19 @@ func (t *Topic) Waiting() int64 {
 }
 
 // Empty drops the messages that wait in the topic.
-func (t *Topic) Empty() error { return t.dropWaiting(noNumber) }
+func (t *Topic) Empty() error {
+	_, err := t.DropAll()
+	return err
+}
+
+// DropAll is like Empty, and returns how many messages it has dropped.
+func (t *Topic) DropAll() (int64, error) {
+	unlock := t.lockToPropose()
+	n := t.countFrom(t.released + 1)
+	t.changeHeader(kindDropWaiting, appendUints(nil, t.last))
+	unlock()
+	return n, t.Flush()
+}
 
 // dropWaiting drops the messages that wait in the topic up to a number, and waits for the disk.
 func (t *Topic) dropWaiting(last uint64) error {
@@ -356,7 +368,8 @@ func (t *Topic) remove() {
 		c.ended = true
 	}
 	clear(t.cursors)
-	t.released, t.dropped, t.removed, t.retains = t.last, nil, true, false
+	t.released, t.removed, t.retains = t.last, true, false
+	t.setDropped(nil)
 }
 
 func (t *Topic) clock() *message.Clock { return t.journal.o.Clock }

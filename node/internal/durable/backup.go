@@ -34,7 +34,7 @@ func (js *Journals) Streams() (all []backup.Stream, leads []string) {
 			if markIn(j.Journal, t.Name().Topic) == Copy {
 				continue
 			}
-			name, places := t.Name(), t.Places()
+			name, places := t.Name(), t.CompactPlaces()
 			streams = append(streams, backup.Stream{Journal: j.name, Name: name.String(), Topic: name.Topic, Last: places.Last})
 			certain = certain && !places.InDoubt
 		}
@@ -75,13 +75,13 @@ func (js *Journals) ReadStream(s backup.Stream, first uint64, bytes int) (page b
 
 // readable is a stream as it was held or, for the command of an earlier release, as it is now.
 type readable interface {
-	Places() journal.Places
+	CompactPlaces() journal.Places
 	ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error)
 }
 
 // fillPage adds the messages from first up to page.Next, and lowers that if they do not fit. Only in a shared stream do messages wait.
 func fillPage(page *backup.Page, t readable, shared bool, first uint64, bytes int) error {
-	places := t.Places() // before the messages are read: what channels need only shrinks, so nothing is missed
+	places := t.CompactPlaces() // before the messages are read: what channels need only shrinks, so nothing is missed
 	if places.InDoubt {
 		return queue.ErrNoQuorum
 	}
@@ -116,7 +116,7 @@ func recordOf(m *message.Message, number uint64, places *journal.Places, channel
 	}
 	for _, name := range channels {
 		cursor := places.Channels[name]
-		if u, delivered := cursor.Unfinished[number]; delivered || number >= cursor.Next {
+		if u, delivered := cursor.Lookup(number); delivered || number >= cursor.Next {
 			r.Channels = append(r.Channels, backup.Pending{Channel: name, Progress: cmp.Or(backup.Progress{Attempts: u.Attempts, Due: u.Due}, r.Progress)})
 		}
 	}

@@ -1,8 +1,6 @@
 package durable
 
 import (
-	"slices"
-
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -36,9 +34,7 @@ type browser struct {
 	scope  *search.Scope
 	period search.Period
 
-	places     journal.Places
-	unread     uint64   // from this number on some channel, or the topic, needs all messages
-	unfinished []uint64 // the earlier ones that are needed, sorted
+	places journal.Places
 }
 
 func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool) (_ uint64, err error) {
@@ -47,7 +43,7 @@ func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool)
 			return 0, err
 		}
 	}
-	b.notePlaces()
+	b.places = b.stored.CompactPlaces()
 	finished := b.scope.Channel == "" && b.scope.Wants(api.Retained) // are read too
 	for {
 		next = b.nextWanted(next, finished)
@@ -66,30 +62,16 @@ func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool)
 	}
 }
 
-// notePlaces notes which messages the queues of the scope need.
-func (b *browser) notePlaces() {
-	b.places = b.stored.Places()
-	b.unread = b.places.Released + 1
-	for channel, p := range b.places.Channels {
-		if !b.scope.Covers(channel) {
-			continue
-		}
-		b.unread = min(b.unread, p.Next)
-		for number := range p.Unfinished {
-			b.unfinished = append(b.unfinished, number)
-		}
-	}
-	slices.Sort(b.unfinished)
-}
-
 // nextWanted returns the first number, from one on, of a message that is needed or, if finished is set, retained.
 func (b *browser) nextWanted(from uint64, finished bool) uint64 {
-	next := max(from, b.unread)
+	next := max(from, b.places.Released+1)
 	if finished {
 		next = min(next, max(from, b.places.Retained))
 	}
-	if i, _ := slices.BinarySearch(b.unfinished, from); i < len(b.unfinished) {
-		next = min(next, b.unfinished[i])
+	for channel, p := range b.places.Channels {
+		if b.scope.Covers(channel) {
+			next = min(next, p.FirstFrom(from))
+		}
 	}
 	return next
 }
@@ -99,7 +81,7 @@ func (b *browser) placesOf(number uint64, m *message.Message) (all []api.Locatio
 		return []api.Location{search.Stored("", m)}
 	}
 	for channel, p := range b.places.Channels {
-		switch u, delivered := p.Unfinished[number]; {
+		switch u, delivered := p.Lookup(number); {
 		case delivered && u.Lent && b.isInFlight(channel, m.ID): // the channel's memory tells more, unless it is finished before that is read
 			all = append(all, api.Location{Channel: channel, State: api.InFlight, Attempts: int(u.Attempts)})
 		case delivered: // it waits in the journal, in memory or behind its key
