@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const benchBatch = 200
@@ -189,4 +190,25 @@ func benchmarkTopicPut(b *testing.B, channels, size int) {
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(size), "ns/message")
+}
+
+// BenchmarkMaxDepth publishes to a full channel that drops its oldest messages, and to one that would refuse more but never fills.
+func BenchmarkMaxDepth(b *testing.B) {
+	for _, drops := range []bool{true, false} {
+		b.Run("drop-oldest="+strconv.FormatBool(drops), func(b *testing.B) {
+			limits := map[string]*policy.Limits{"t": {MaxDepth: 1000, DropOldest: drops}}
+			t := topicOf(b, brokerWithPolicies(b, testOptions(b), limits), "t")
+			c := channelOf(b, t, "c")
+			batch := numbered(1, 1)
+			b.ReportAllocs()
+			for b.Loop() {
+				if err := t.Put(batch); err != nil {
+					b.Fatal(err)
+				}
+				if !drops {
+					c.memory.drop(1)
+				}
+			}
+		})
+	}
 }

@@ -40,6 +40,7 @@ type contents struct {
 	emptied atomic.Uint64 // messages that a user dropped
 
 	moving sleep.Mutex // held while messages are moved elsewhere, skipped or all dropped; above mu, and above topicQueue.copying
+	trims  trimGate    // below those two, and above mu
 
 	mu       sync.Mutex // guards what follows, and all else of the owner
 	inFlight inFlight
@@ -275,12 +276,27 @@ func (b backlog) scan(sel selection) Scanner {
 	return b.Scan()
 }
 
+// Dropper is a Backlog that counts the messages while it drops them, so that traffic does not falsify the number.
+type Dropper interface {
+	// DropAll is like Empty, and returns how many messages were there and not lent.
+	DropAll() (int64, error)
+}
+
+// dropAll is Dropper.DropAll for any backlog.
+func (b backlog) dropAll() (int64, error) {
+	if d, counts := b.Backlog.(Dropper); counts {
+		return d.DropAll()
+	}
+	n := b.count(anyState)
+	return n, b.Empty()
+}
+
 // empty drops all messages. The backlogs come first, because they deliver until they are empty.
 func (q *contents) empty() (failed error) {
 	for _, b := range q.backlogs(everything) {
-		before := b.count(anyState)
-		failed = errors.Join(failed, b.Empty())
-		q.emptied.Add(uint64(max(before-b.count(anyState), 0)))
+		n, err := b.dropAll()
+		q.emptied.Add(uint64(n))
+		failed = errors.Join(failed, err)
 	}
 	q.mu.Lock()
 	q.emptied.Add(uint64(q.countLoaded(everything)))

@@ -65,7 +65,11 @@ func (t *Topic) trim(r *route) {
 	if !dropsOldest(r.policy) || r.open && t.queue.isEmpty() {
 		return
 	}
-	t.queue.trim(max(r.policy.MaxDepth-r.waitingInOwnStreams(), 0))
+	if !t.queue.trims.enter() {
+		return
+	}
+	defer t.queue.trims.leave()
+	t.queue.dropBeyond(max(r.policy.MaxDepth-r.waitingInOwnStreams(), 0))
 	if r.policy.Retains() && len(r.takers) > 0 && r.held&paused == 0 { // the channels will get them soon, and drop them without harm to the history
 		return
 	}
@@ -109,7 +113,11 @@ func (q *contents) excess(limit int64) int64 {
 	}
 	if n > 0 && foreign != nil {
 		isForeign := func(m *message.Message) bool { return slices.Contains(foreign, m.Origin) }
-		theirs := q.take(selection{states: isWaiting, wants: isForeign})
+		sel := selection{states: isWaiting, wants: isForeign}
+		if q.claiming > 0 { // the claim has to find them again, and nothing is dropped meanwhile
+			return n - q.countLoaded(sel)
+		}
+		theirs := q.take(sel)
 		q.tellAll(theirs, Returned)
 		n -= int64(len(theirs))
 	}
@@ -119,8 +127,30 @@ func (q *contents) excess(limit int64) int64 {
 // maxDropped bounds how many messages are dropped under one lock.
 const maxDropped = 4096
 
-// trim drops the oldest messages beyond a limit.
-func (q *contents) trim(limit int64) {
+// trim drops the oldest messages of the channel beyond a limit.
+func (c *Channel) trim(limit int64) {
+	if c.trims.enter() {
+		c.dropBeyond(limit)
+		c.trims.leave()
+	}
+}
+
+// trimToPolicy trims the topic or channel as a publish does.
+func (q *contents) trimToPolicy() {
+	if q.isOfTopic() {
+		q.ofTopic.trim()
+		return
+	}
+	q.mu.Lock()
+	p := q.channel.policy
+	q.mu.Unlock()
+	if dropsOldest(p) {
+		q.channel.trim(p.MaxDepth)
+	}
+}
+
+// dropBeyond drops the oldest messages beyond a limit. The caller has entered q.trims.
+func (q *contents) dropBeyond(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
 		excess := q.excess(limit)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -220,4 +221,23 @@ func TestAReturnedAttemptIsNotClaimedOnceItIsMadeAgain(t *testing.T) {
 	if got := c.Claims(asked); len(got) != 0 {
 		t.Errorf("got %+v, want none, so that it waits for its timeout", got)
 	}
+}
+
+func TestRelayedMessagesArePublishedAgainWithTheirOwnBodies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, f := withSource(t, testOptions(t))
+		s, _ := subscribe(t, c, 1, Terms{})
+		buffer := []byte("first")
+		f.inlet.Deliver([]message.Message{{ID: 1, Body: unsafe.String(&buffer[0], len(buffer))}})
+		wantIDs(t, take(s), 1)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		held, _ := c.inFlight.get(1)
+		letters := c.again("dead", []message.Message{held.message}).Messages
+		listed := c.list(selection{states: isInFlight, delivery: func(*flight) bool { return true }})
+		copy(buffer, "later")
+		if letters[0].Body != "first" || listed[0].Body != "first" {
+			t.Errorf("got %q and %q after the relay has used its memory again", letters[0].Body, listed[0].Body)
+		}
+	})
 }

@@ -13,6 +13,8 @@ import (
 //
 // Unless only messages in flight are selected, the caller has stopped deliveries. q.mu is not held.
 func (q *contents) claim(sel selection, send func([]message.Message) error) (int, error) {
+	q.trims.shut()
+	defer q.trims.open(q.trimToPolicy)
 	m := move{selection: sel, send: send}
 	backlogs := q.backlogs(sel)
 	for _, b := range backlogs {

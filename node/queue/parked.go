@@ -37,6 +37,7 @@ func (ls *lanes) first(n int, wants filter) (some []message.Message) {
 }
 
 // extract removes up to n parked messages that are wanted. It looks at the fronts of all lanes before it goes deeper into any.
+// Each key keeps its order, but the keys have none. So a caller that wants the oldest chooses them with first.
 func (ls *lanes) extract(n int, wants filter) (taken []message.Message) {
 	for depth, deeper := 1, true; deeper; depth *= 16 {
 		deeper = false

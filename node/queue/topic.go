@@ -78,6 +78,7 @@ func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, c
 	}
 	t.free = sync.NewCond(&t.mu)
 	t.queue.init(name, o, h)
+	t.queue.trim = func() { t.trim(t.route.Load()) }
 	t.queue.streams = func() []Stream { return t.route.Load().streams }
 	t.route.Store(&route{})
 	t.durable = o.Journals.Topic(t)

@@ -24,6 +24,7 @@ const (
 type topicQueue struct {
 	contents
 	streams func() []Stream
+	trim    func()
 	failing atomic.Bool // a channel refused a batch, which is tried again later
 
 	// Messages in transit to the channels, in the order in which isEmpty must check them.
@@ -193,6 +194,7 @@ func (q *topicQueue) empty() error {
 	q.copying.Lock()
 	defer q.copying.Unlock()
 	q.mu.Lock()
+	q.emptied.Add(uint64(len(q.batch)))
 	q.batch, q.missing = nil, nil
 	q.mu.Unlock()
 	return q.contents.empty()

@@ -142,3 +142,28 @@ func TestLettersWithEqualIDsGoBackToTheirOwnChannels(t *testing.T) {
 		}
 	})
 }
+
+func TestDropOldestSparesMessagesThatAreBeingMoved(t *testing.T) {
+	for _, memory := range []int64{0, 100} {
+		for _, channel := range []string{"", "c"} {
+			synctest.Test(t, func(t *testing.T) {
+				o := testOptions(t)
+				o.MemQueueSize = memory
+				topic := topicOf(t, brokerWithPolicies(t, o, map[string]*policy.Limits{"t": {MaxDepth: 2, DropOldest: true}}), "t")
+				q := &topic.queue.contents
+				if channel != "" {
+					q = &channelOf(t, topic, channel).contents
+				}
+				publish(t, topic, "moved", "dropped")
+				n, err := q.claim(selection{states: isWaiting, limit: 1}, func([]message.Message) error {
+					publish(t, topic, "a", "b")
+					return nil
+				})
+				if n != 1 || err != nil || q.trimmed.Load() != 1 {
+					t.Errorf("memory %d, channel %q: moved %d (%v) and dropped %d, want one each", memory, channel, n, err, q.trimmed.Load())
+				}
+				wantBodies(t, drain(t, channelOf(t, topic, "c")), "a", "b")
+			})
+		}
+	}
+}

@@ -28,7 +28,16 @@ func (m *RWMutex) RLock() {
 	m.writer.Unlock()
 }
 
-// RUnlock undoes RLock.
+// TryRLock is like RLock, but reports false instead of waiting.
+func (m *RWMutex) TryRLock() bool {
+	if m.state.Add(1) > 0 {
+		return true
+	}
+	m.RUnlock()
+	return false
+}
+
+// RUnlock undoes RLock or TryRLock.
 func (m *RWMutex) RUnlock() {
 	if m.state.Add(-1) == -writing {
 		select {

@@ -452,17 +452,24 @@ func (q *Queue) closeAll() {
 
 // Empty drops all messages.
 func (q *Queue) Empty() error {
+	_, err := q.DropAll()
+	return err
+}
+
+// DropAll is like Empty, and returns how many messages it has dropped.
+func (q *Queue) DropAll() (int64, error) {
 	q.deliverMu.Lock()
 	defer q.deliverMu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
-		return ErrClosed
+		return 0, ErrClosed
 	}
 	if err := q.load(); err != nil || q.timer == nil && q.Depth() == 0 {
-		return err
+		return 0, err
 	}
-	return errors.Join(q.clear(), q.due.remove())
+	n := q.unread
+	return n, errors.Join(q.clear(), q.due.remove())
 }
 
 // Close appends the remaining messages and closes the files.

@@ -3,6 +3,7 @@ package durable
 import (
 	"errors"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -270,6 +271,49 @@ func TestEveryOperationFindsMessagesInEveryPlace(t *testing.T) {
 					f.wantOrder(got)
 				})
 			})
+		}
+	}
+}
+
+func TestDropOldestGoesByAgeAcrossKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &filled{T: t, ids: map[string]message.ID{}}
+		f.b = durableBroker(t, t.TempDir(), limitsOf(t, byLetter+" max-depth=6 when-full=drop-oldest"))
+		f.tp, f.c = durableChannel(t, f.b, "orders", "billing")
+		s := subscribe(t, f.c, 10)
+		f.put("a0", "b0", "c0", "d0")
+		wantNow(t, s, "a0", "b0", "c0", "d0")
+		parked := []string{"c5", "c6", "a5", "d5", "c7", "b5", "a6", "b6", "d6", "a7", "d7"}
+		for i, body := range parked {
+			f.put(body)
+			f.want("waiting", peekedBodies(f.c.Peek(queue.Waiting, 100)), parked[max(i-5, 0):i+1])
+		}
+	})
+}
+
+func TestEmptyCountsExactlyUnderTraffic(t *testing.T) {
+	const publishers, each = 4, 100
+	for _, settings := range []string{"max-depth=1000", "durability=disk"} {
+		b := durableBroker(t, t.TempDir(), limitsOf(t, settings), func(o *queue.Options) { o.MemQueueSize = 0 })
+		bare := topicOf(t, b, "bare")
+		tp, c := durableChannel(t, b, "orders", "billing")
+		var all sync.WaitGroup
+		for range publishers {
+			all.Go(func() {
+				for i := 1; i <= each; i++ {
+					err := errors.Join(bare.Put([]message.Message{{Body: "x"}}), tp.Put([]message.Message{{Body: "x"}}))
+					if i%10 == 0 {
+						err = errors.Join(err, bare.Empty(), c.Empty())
+					}
+					if err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		all.Wait()
+		if ofTopic, ofChannel := b.topicStats(bare).Lost.Emptied, b.stats(c).Lost.Emptied; ofTopic != publishers*each || ofChannel != ofTopic {
+			t.Errorf("%s: the topic counts %d and the channel %d, want %d", settings, ofTopic, ofChannel, publishers*each)
 		}
 	}
 }

@@ -92,6 +92,8 @@ func (s *stream) OldestTime() int64      { return s.stored.OldestTime() }
 func (s *stream) Scan() queue.Scanner    { return s.stored.Scan() }
 func (s *stream) Empty() error           { return s.stored.Empty() }
 
+func (s *stream) DropAll() (int64, error) { return s.stored.DropAll() }
+
 func (s *stream) Oldest(n int) (queue.Front, error) {
 	batch, remove, err := s.stored.Oldest(n)
 	return queue.Front{Messages: batch, Remove: func(keep []message.Message) error {

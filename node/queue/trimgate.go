@@ -1,0 +1,38 @@
+package queue
+
+import (
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// trimGate keeps drop-oldest out of a queue while messages are claimed. It would count a moved message as lost. It would also count a
+// message twice that is being made safer, and could drop the copy just before the original is removed.
+//
+// A publisher does not wait at the gate, because the claim may be the publisher. The claim trims for it afterwards.
+type trimGate struct {
+	lock sleep.RWMutex
+	owed atomic.Bool
+}
+
+// enter reports whether the caller may trim. If so, it calls leave afterwards.
+func (g *trimGate) enter() bool {
+	if g.lock.TryRLock() {
+		return true
+	}
+	g.owed.Store(true)
+	return g.lock.TryRLock() // the claim may have ended without seeing that
+}
+
+func (g *trimGate) leave() { g.lock.RUnlock() }
+
+// shut waits for the trims that are under way, and for another claim.
+func (g *trimGate) shut() { g.lock.Lock() }
+
+// open undoes shut, and calls trim if somebody was turned away.
+func (g *trimGate) open(trim func()) {
+	g.lock.Unlock()
+	if g.owed.Swap(false) {
+		trim()
+	}
+}
