@@ -103,7 +103,7 @@ func (q *contents) beyond(limit int64) int64 {
 // excess is like beyond, but the caller holds q.mu. If it is positive, memory has only messages that count: it has returned the others to
 // their stores.
 func (q *contents) excess(limit int64) int64 {
-	n := q.countLoaded(allWaiting) - limit
+	n := q.loadedWaiting() - limit
 	var foreign []message.Origin
 	for _, s := range q.stores {
 		if s.Standing().Foreign {
@@ -163,7 +163,8 @@ func (q *contents) dropBeyond(limit int64) {
 		}
 		dropped := int64(q.dropOldest(int(min(max(excess, 0), maxDropped))))
 		q.unlockAndWake()
-		if more = dropped > 0; !more && excess > 0 {
+		more = dropped < excess
+		if more && dropped == 0 {
 			dropped, more = q.dropStored(excess)
 		}
 		q.trimmed.Add(uint64(dropped))

@@ -26,6 +26,11 @@ func (q *contents) places() [4]place {
 	return [...]place{flightPlace{q}, memoryPlace{q}, deferredPlace{q}, lanePlace{q}}
 }
 
+// loadedWaiting is countLoaded(allWaiting) for max-depth, which asks at each publish (BenchmarkMaxDepth). q.mu is held.
+func (q *contents) loadedWaiting() int64 {
+	return memoryPlace{q}.count(isWaiting) + lanePlace{q}.count(isWaiting)
+}
+
 // firstOf returns copies of the first n wanted messages. n is positive.
 func firstOf(all iter.Seq[*message.Message], n int, wants filter) (some []message.Message) {
 	for m := range all {
