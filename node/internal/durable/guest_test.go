@@ -25,6 +25,7 @@ func TestDropOldestSparesWhatWasInAJournalAtItsTakeover(t *testing.T) {
 				putBodies(t, tp, "added 1", "added 2", "added 3")
 				putBodies(t, tp, "added 4")
 				tp.Pause(false)
+				synctest.Wait() // for the trim that follows, which returns loaded messages and so would leave the first Take empty
 				wantNow(t, subscribe(t, c, 10), "found 1", "found 2", "added 3", "added 4")
 				must(t, first.replica.Close())
 				must(t, second.replica.Close())
