@@ -37,7 +37,7 @@ func (t *Topic) Enforce() {
 	closes := restoring(p) && !restoring(t.Policy())
 	err := t.openJournals(p)
 	if closes { // the restore looks next whether the topic is empty
-		t.awaitPublishers()
+		t.AwaitPublishers()
 	}
 	for _, c := range t.Channels() {
 		own := c.policyUnder(p)

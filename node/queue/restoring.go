@@ -19,9 +19,3 @@ func CheckOpen(topic string, p *policy.Limits) error {
 }
 
 func restoring(p *policy.Limits) bool { return p != nil && p.Restoring }
-
-// awaitPublishers returns when the publishes that have read an earlier route are over.
-func (t *Topic) awaitPublishers() {
-	t.publishing.Lock()
-	defer t.publishing.Unlock()
-}
