@@ -1,6 +1,7 @@
 package model
 
 import (
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -65,12 +66,10 @@ func (m *Model) savedFor(msg *message, channel string, places []Saved) bool {
 // checkNoGap checks that a backup which has a message of an ordered key for a channel also has the later ones that consumers have finished
 // meanwhile. A restore would otherwise set the key back, and then skip them.
 func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, began time.Duration) {
-	t, e := msg.topic, msg.era
-	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.movable && msg.excused == ""
-	if !ordered || p.Channel == "" || m.keyInFlight(t.channel(p.Channel), msg) > 1 {
+	if !m.isOrderedIn(msg, p) {
 		return
 	}
-	for _, later := range e.lanes[msg.key] {
+	for _, later := range msg.era.lanes[msg.key] {
 		d := later.debts[p.Channel]
 		if d == nil || !d.turn.finished || !later.acknowledged || later.ended > began || later.movable || !msg.precedes(later) {
 			continue
@@ -79,5 +78,31 @@ func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, bega
 		if !m.savedFor(later, p.Channel, saved[later.body]) {
 			m.Broken("backup", "a backup has %s for channel %s, and lacks %s, which follows it in its key", msg, p.Channel, later)
 		}
+	}
+}
+
+// isOrderedIn reports whether a channel has to deliver a message in the order of its key.
+func (m *Model) isOrderedIn(msg *message, p Saved) bool {
+	t, e := msg.topic, msg.era
+	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.movable && msg.excused == ""
+	return ordered && p.Channel != "" && m.keyInFlight(t.channel(p.Channel), msg) <= 1
+}
+
+// Restored says in which order a channel has delivered its messages in a new mesh, after the restore of a backup.
+func (m *Model) Restored(channel Saved, bodies []string) {
+	m.advance()
+	lanes := map[string][]*message{}
+	for _, body := range bodies {
+		msg := m.messages[body]
+		if msg == nil || !msg.acknowledged || !m.isOrderedIn(msg, channel) || !slices.Contains(msg.era.lanes[msg.key], msg) {
+			continue
+		}
+		for _, before := range lanes[msg.key] {
+			invariants.Sometimes("check: a restored key keeps its order")
+			if msg.precedes(before) {
+				m.Broken("restore", "the restored channel %s delivers %s after %s, which follows it in its key", channel.Channel, msg, before)
+			}
+		}
+		lanes[msg.key] = append(lanes[msg.key], msg)
 	}
 }

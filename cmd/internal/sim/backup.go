@@ -13,16 +13,13 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
-	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/node/backup"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const backupArgs = "pace=D page=N must=succeed"
 
 // backUp takes a backup in the background, with a pause before each request, so that the following steps meet it. It may fail, unless the
-// step says otherwise. If it succeeds, the model judges it, and a restore must bring back all its unfinished messages.
+// step says otherwise. If it succeeds, the model judges it, and a new node that is restored from it.
 func (w *world) backUp(s Step) {
 	mesh := backup.Mesh{Client: backupClient{w, s.duration("pace", 0), s.text("page", "")}, Wait: model.Recovery}
 	for _, n := range w.running() {
@@ -98,49 +95,6 @@ func placesIn(file []byte, history bool) (map[string][]model.Saved, backup.Catal
 		saved[body] = slices.DeleteFunc(places, func(p model.Saved) bool { return !exists[p] })
 	}
 	return saved, catalog
-}
-
-// restoreAlone restores a backup on a new node without a mesh, and compares a backup of that with it.
-func (w *world) restoreAlone(file []byte, dir, at string) error {
-	o := server.Defaults()
-	o.DataPath, o.BroadcastAddress, o.HTTPAddress, o.TCPAddress = dir, at, at+nsqdPort, at+tcpPort
-	o.HTTPSAddress, o.LookupTCPAddress, o.LookupHTTPAddress, o.AdminHTTPAddress, o.GossipAddress = "", "", "", "", ""
-	ctx, stop := context.WithCancel(sockets.With(context.Background(), w.net.Host(at)))
-	defer stop()
-	node, ended := server.New(o), make(chan error, 1)
-	go func() { ended <- node.Run(ctx) }()
-	select {
-	case <-node.Ready():
-		defer func() { stop(); <-ended }()
-	case err := <-ended:
-		return fmt.Errorf("start a node: %w", err)
-	}
-	mesh := backup.Mesh{Client: backupClient{w: w}, Addresses: []string{o.HTTPAddress}, Wait: patience}
-	summary, err := backup.Verify(bytes.NewReader(file))
-	must(err)
-	if _, err := backup.Restore(ctx, mesh, summary, bytes.NewReader(file), false); err != nil {
-		return err
-	}
-	second, err := take(mesh)
-	if err != nil {
-		return fmt.Errorf("back up the restored node: %w", err)
-	}
-	return compareBackups(file, second)
-}
-
-// compareBackups returns an error if the second backup lacks an unfinished message of the first, in a topic that is still durable.
-func compareBackups(first, second []byte) error {
-	want, catalog := placesIn(first, false)
-	got, _ := placesIn(second, false)
-	for body, places := range want {
-		for _, p := range places {
-			there := func(other model.Saved) bool { return other == p || other.Topic == p.Topic && p.Channel == "" }
-			if policy.NewRules(catalog.Policies).For(p.Topic).Durable() && !slices.ContainsFunc(got[body], there) {
-				return fmt.Errorf("the backup has %s in %v, and the restored node in %v", model.Name(body), places, got[body])
-			}
-		}
-	}
-	return nil
 }
 
 // backupClient is a backup.Client.
