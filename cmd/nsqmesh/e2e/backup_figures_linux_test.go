@@ -29,7 +29,6 @@ func TestBackupFigures(t *testing.T) {
 	node.Kill() // so that the memory for publishing does not count
 	node.start()
 	t.Logf("backup: %s; the node has %d MB on disk, the file %d MB", measureTool(t, node, "backup", file), megabytesIn(dir), megabytesIn(file))
-	node.Kill()
 	os.RemoveAll(dir)
 
 	dir = t.TempDir()
@@ -37,7 +36,7 @@ func TestBackupFigures(t *testing.T) {
 	t.Logf("restore: %s; the node has %d MB on disk", measureTool(t, node, "restore", file), megabytesIn(dir))
 }
 
-// measureTool runs a command, however long it takes.
+// measureTool runs a command, however long it takes, and then ends the node.
 func measureTool(t *testing.T, node *process, args ...string) string {
 	begin := time.Now()
 	p := startTool(t, node, args...)
@@ -46,8 +45,13 @@ func measureTool(t *testing.T, node *process, args ...string) string {
 	if !state.Success() {
 		t.Fatal(p.err.String())
 	}
-	return fmt.Sprintf("%v, %d MB of memory in the command and %d MB in the node", time.Since(begin).Round(100*time.Millisecond),
-		state.SysUsage().(*syscall.Rusage).Maxrss>>10, node.procValue("status", "VmHWM")>>10)
+	took := time.Since(begin).Round(100 * time.Millisecond)
+	node.Kill()
+	return fmt.Sprintf("%v; the command takes %s, the node %s", took, describeUsage(state), describeUsage(node.Cmd.ProcessState))
+}
+
+func describeUsage(p *os.ProcessState) string {
+	return fmt.Sprintf("%.1f s of CPU and %d MB", (p.UserTime() + p.SystemTime()).Seconds(), p.SysUsage().(*syscall.Rusage).Maxrss>>10)
 }
 
 func megabytesIn(path string) int64 {
