@@ -15,11 +15,7 @@ import (
 
 // pipeTo gives a shell command what take writes. Unlike a pipe of the user's shell, it learns whether the command has succeeded.
 func pipeTo(ctx context.Context, command string, std cli.Stdio, take func(io.Writer) error) error {
-	shell, option := "sh", "-c"
-	if runtime.GOOS == "windows" {
-		shell, option = "cmd", "/C"
-	}
-	cmd := exec.CommandContext(ctx, shell, option, command)
+	cmd := shellCommand(ctx, command)
 	cmd.Stdout, cmd.Stderr = std.Err, std.Err // the standard output is for the result
 	in, err := cmd.StdinPipe()
 	if err == nil {
@@ -39,6 +35,20 @@ func pipeTo(ctx context.Context, command string, std cli.Stdio, take func(io.Wri
 		return errors.Join(fmt.Errorf("the command of --pipe has failed: %w", err), failed)
 	}
 	return failed
+}
+
+// shellCommand prefers a shell with pipefail. In any other, "zstd | store" succeeds if zstd fails and nothing is stored.
+func shellCommand(ctx context.Context, command string) *exec.Cmd {
+	if runtime.GOOS == "windows" {
+		return exec.CommandContext(ctx, "cmd", "/C", command)
+	}
+	for _, shell := range []string{"sh", "bash"} {
+		err := exec.CommandContext(ctx, shell, "-o", "pipefail", "-c", ":").Run()
+		if err == nil {
+			return exec.CommandContext(ctx, shell, "-o", "pipefail", "-c", command)
+		}
+	}
+	return exec.CommandContext(ctx, "sh", "-c", command)
 }
 
 // openBackup opens a backup that can be read several times, so that it is checked before anything changes. That of a pipe is copied first.
