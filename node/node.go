@@ -130,7 +130,8 @@ func New(o Options) *Node {
 		n.relaying = n.newRelaying()
 	}
 	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, append(policy.Abilities(), peers.HandsOver), o.Log)
-	n.clocks = clocks.New(n.broker.Clock(), n.peers, o.Log)
+	clockFile := clocks.NewFile(files.On(o.Queues.volume), o.Queues.dir, n.policies.limitAge, o.Log)
+	n.clocks = clocks.New(n.broker.Clock(), n.peers, clockFile, o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
 	n.local = &applier{broker: n.broker, registry: o.Registry, policies: n.policies, log: o.Log}
 	n.channels = &channelKeeper{
@@ -173,6 +174,7 @@ func New(o Options) *Node {
 // node.
 func (n *Node) Start() {
 	n.older.Load()
+	n.clocks.Load()
 	n.homes.Load()
 	n.ApplyRegistry()
 	n.changes.Names()

@@ -163,3 +163,14 @@ func (n *Node) awaitTopic(topic string) bool {
 		}
 	}
 }
+
+// limitAge reports whether any policy judges messages by their age.
+func (p *policies) limitAge() bool {
+	for _, r := range p.rules() {
+		l := policy.Rules{r}.ForPattern(r.Pattern)
+		if l.Retain > 0 || l.MessageTTL > 0 || !l.Dedupe.IsZero() {
+			return true
+		}
+	}
+	return false
+}

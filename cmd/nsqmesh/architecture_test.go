@@ -72,7 +72,7 @@ var allowedImports = map[string][]string{
 	"node/internal/homes":     {"httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
 	"node/internal/transfer":  {"node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/inspect":   {"httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/internal/search", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
-	"node/internal/clocks":    {"node/internal/peers", "node/message"},
+	"node/internal/clocks":    {"node/files", "node/internal/peers", "node/message"},
 	"node/internal/room":      {"node/journal", "node/policy", "node/queue"},
 	"node/internal/search":    {"httpapi/api", "node/message"},
 	"node/internal/trial":     {"node/internal/dedupe", "node/message", "node/policy"},

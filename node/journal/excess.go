@@ -3,6 +3,8 @@ package journal
 import (
 	"cmp"
 	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // A node has copies of several journals with the same topic, and Retention.Bytes is for all of them together. Only that node knows what they
@@ -47,6 +49,17 @@ type keptRuns struct {
 	limit          int64
 	runs           []*run
 	unread, before uint64
+	future         int64 // later timestamps are wrong
+	odd            int   // runs at the front that are known to have such timestamps
+}
+
+// firstTime returns when the first run was published. One from the future counts as old as the next, or it would keep all behind it at the
+// cost of newer messages in other journals.
+func (k *keptRuns) firstTime() int64 {
+	for k.odd < len(k.runs)-1 && k.runs[k.odd].newest > k.future {
+		k.odd++
+	}
+	return k.runs[k.odd].newest
 }
 
 func (r *Replica) keptRuns(id string, limit func(string, Retention) int64) (all []*keptRuns) {
@@ -55,7 +68,7 @@ func (r *Replica) keptRuns(id string, limit func(string, Retention) int64) (all 
 	for name, t := range r.state.topics {
 		if bytes := limit(ParseName(name).Topic, t.recorded); t.retains && bytes > 0 {
 			all = append(all, &keptRuns{
-				header: t.header, journal: id, name: name, limit: bytes,
+				header: t.header, journal: id, name: name, limit: bytes, future: r.o.Clock.Now() + int64(message.Tolerance),
 				runs: runsFrom(t.shelf.all(), t.firstRetained), unread: t.firstUnread(), before: t.firstRetained,
 			})
 		}
@@ -76,10 +89,11 @@ func dropOldestRuns(all []*keptRuns) {
 	for left := slices.Clone(all); size > limit; {
 		left = slices.DeleteFunc(left, func(k *keptRuns) bool { return len(k.runs) == 0 })
 		k := slices.MinFunc(left, func(a, b *keptRuns) int {
-			return cmp.Or(cmp.Compare(a.runs[0].newest, b.runs[0].newest), cmp.Compare(a.journal, b.journal), cmp.Compare(a.name, b.name))
+			return cmp.Or(cmp.Compare(a.firstTime(), b.firstTime()), cmp.Compare(a.journal, b.journal), cmp.Compare(a.name, b.name))
 		})
 		size -= int64(k.runs[0].length)
 		k.before, k.runs = min(k.runs[0].end, k.unread), k.runs[1:]
+		k.odd = max(k.odd-1, 0)
 	}
 }
 
@@ -88,9 +102,25 @@ func (r *Replica) Cut(c Cut) {
 	r.mu.Lock()
 	j := r.leader
 	r.mu.Unlock()
-	if j == nil {
-		return
+	if j != nil {
+		j.cut(c)
 	}
+}
+
+// shareLimit keeps a topic and its archive within one limit.
+func (j *Journal) shareLimit(topic string, bytes int64) {
+	cuts := Excess(map[string]*Replica{"": j.replica}, func(other string, recorded Retention) int64 {
+		if other != topic || !recorded.Shared {
+			return 0
+		}
+		return bytes
+	})
+	for _, c := range cuts[""] {
+		j.cut(c)
+	}
+}
+
+func (j *Journal) cut(c Cut) {
 	if t := j.Find(ParseName(c.Name)); t != nil && t.accepts(c) {
 		t.expireBefore(c.Before)
 	}

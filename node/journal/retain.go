@@ -67,7 +67,10 @@ func (j *Journal) expire() (again bool) {
 		if again = again || retains; !retains || !r.Keeps() || begin.Before(t.nextExpiry) {
 			continue // the retention may not be set yet
 		}
-		through := t.firstUnexpired(r, t.sureExpiry(r.Age))
+		if r.Shared && t.Name().Archive {
+			j.shareLimit(t.Name().Topic, r.Bytes)
+		}
+		through := t.firstUnexpired(r, t.clock().HistoryExpiry(r.Age))
 		if t.nextExpiry = begin.Add(pauseFactor * time.Since(begin)); through > kept {
 			t.expireBefore(through)
 		}
@@ -87,14 +90,6 @@ func (t *Topic) expireBefore(number uint64) int64 {
 		t.changeHeader(kindRetain, next.appendRetain(nil))
 	}
 	return t.count(first, t.firstRetained)
-}
-
-// sureExpiry returns the timestamp before which messages have an age by the clock of every node.
-func (t *Topic) sureExpiry(age time.Duration) int64 {
-	if t.clock().Unchecked() {
-		return 0
-	}
-	return t.clock().Expiry(age)
 }
 
 // firstUnexpired returns the number of the first message to keep. It never passes a message that some channel has not read.

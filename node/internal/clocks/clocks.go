@@ -17,6 +17,7 @@ import (
 const (
 	interval = 15 * time.Second
 	pause    = 200 * time.Millisecond // between two rounds, at least
+	glance   = time.Second            // between two looks whether the clock was set
 	timeout  = time.Second
 	patience = 10 * time.Minute // after a start; then a node trusts its clock although the others are still down
 )
@@ -36,6 +37,7 @@ var call = peers.Call[reading, reading]{
 type Watch struct {
 	clock *message.Clock
 	peers *peers.Peers
+	file  *File
 	log   *slog.Logger
 	began time.Time
 	wake  chan struct{}
@@ -45,13 +47,32 @@ type Watch struct {
 }
 
 // New returns a Watch, which answers other nodes from now on.
-func New(clock *message.Clock, p *peers.Peers, log *slog.Logger) *Watch {
-	w := &Watch{clock: clock, peers: p, log: log, began: time.Now(), wake: make(chan struct{}, 1)}
+func New(clock *message.Clock, p *peers.Peers, file *File, log *slog.Logger) *Watch {
+	w := &Watch{clock: clock, peers: p, file: file, log: log, began: time.Now(), wake: make(chan struct{}, 1)}
 	w.ahead.Store(&map[string]time.Duration{})
 	clock.Doubt(message.Doubt{}) // from this reading on it notices when it is set
 	clock.SetUnchecked(true)
 	call.Handle(p, w.answer)
 	return w
+}
+
+// Load resumes the clock from its file. It comes before Run. A node that joins a mesh then holds its queues back until Compare has returned.
+func (w *Watch) Load() {
+	defer w.clock.SetUnchecked(false)
+	last, found := w.file.load()
+	if !found {
+		return
+	}
+	gap := w.clock.Resume(last)
+	if gap < -message.Tolerance {
+		w.reportStep(gap)
+	} else if gap > patience {
+		w.log.Info("node was down, or its clock was set forward", "for", gap.Round(time.Second))
+	}
+}
+
+func (w *Watch) reportStep(by time.Duration) {
+	w.log.Warn("clock was set", "by", by.Round(time.Second))
 }
 
 // Ahead returns by how much the clock of a member is ahead of this node's, or behind. It is 0 within the tolerance, and for members
@@ -68,47 +89,69 @@ func (w *Watch) Largest() (largest time.Duration) {
 
 // answer begins a round if the asker's clock seems to have changed. The question alone proves nothing, because it may have been held up.
 func (w *Watch) answer(ctx context.Context, asker reading) (reading, error) {
-	now := w.clock.Now()
-	change := time.Duration(asker.Now-now) - w.Ahead(peers.Asker(ctx))
+	own := w.clock.State()
+	change := time.Duration(asker.Now-own.Now) - w.Ahead(peers.Asker(ctx))
 	if change.Abs() > message.Tolerance+timeout {
 		select {
 		case w.wake <- struct{}{}:
 		default:
 		}
 	}
-	return reading{now, w.clock.Doubts()}, nil
+	return reading{own.Now, own.Doubts}, nil
 }
 
 // Run compares until ctx is done. news returns a channel that is closed when there may be new members.
 func (w *Watch) Run(ctx context.Context, news func() <-chan struct{}) {
-	for {
-		changed := news()
+	for ctx.Err() == nil {
+		changed, origin := news(), w.origin()
 		w.Compare(ctx)
+		w.file.refresh(w.clock.State())
 		if w.answered.Load() {
 			changed = nil
 		}
 		sleep.For(ctx, pause)
+		w.rest(ctx, changed, origin)
+		if step := w.origin() - origin; step.Abs() > message.Tolerance {
+			w.reportStep(step)
+		}
+	}
+	w.file.save(w.clock.State())
+}
+
+// origin returns when the Watch began, by the clock as it is now. It changes only when that is set.
+func (w *Watch) origin() time.Duration {
+	now := time.Now()
+	return time.Duration(w.clock.At(now)) - now.Sub(w.began)
+}
+
+// rest waits for the next round. That begins early if the clock is set, because other nodes may soon get messages with its timestamps.
+func (w *Watch) rest(ctx context.Context, changed <-chan struct{}, origin time.Duration) {
+	for range interval / glance {
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.wake:
+			return
 		case <-changed:
-		case <-time.After(interval):
+			return
+		case <-time.After(glance):
+		}
+		if (w.origin() - origin).Abs() > message.Tolerance {
+			return
 		}
 	}
 }
 
 // Compare asks the neighbours once.
 func (w *Watch) Compare(ctx context.Context) {
-	sent := w.clock.Now()
+	began, sent := time.Now(), w.clock.Now()
 	answers, _ := call.AskAll(ctx, w.peers, w.peers.Near(), reading{Now: sent})
 	received := w.clock.Now()
 	all := map[string]time.Duration{}
 	for _, a := range answers {
-		if !w.answered.Load() { // this node may have stamped messages wrongly before its restart
-			for _, d := range a.Value.Doubts {
-				w.clock.Doubt(d)
-			}
+		// Its messages may come here. The round trip counts against a doubt, so that none grows or lasts by going back and forth.
+		for _, d := range a.Value.Doubts {
+			w.clock.Doubt(message.Doubt{Lead: d.Lead + time.Duration(sent-a.Value.Now), Ago: d.Ago + time.Since(began)})
 		}
 		ahead := time.Duration(a.Value.Now - min(max(a.Value.Now, sent), received))
 		if ahead.Abs() <= message.Tolerance {
@@ -123,9 +166,8 @@ func (w *Watch) Compare(ctx context.Context) {
 	w.ahead.Store(&all)
 	if len(answers) > 0 {
 		w.answered.Store(true)
+		w.clock.Confirm()
 	}
 	mayAnswer := func(m peers.Member) bool { return !m.Self && !m.Lacks(peers.ComparesClocks) }
-	if w.answered.Load() || time.Since(w.began) > patience || !slices.ContainsFunc(w.peers.Members(), mayAnswer) {
-		w.clock.SetUnchecked(false)
-	}
+	w.clock.SetUnchecked(!w.answered.Load() && time.Since(w.began) < patience && slices.ContainsFunc(w.peers.Members(), mayAnswer))
 }

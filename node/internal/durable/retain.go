@@ -33,10 +33,10 @@ func (t *Topic) retain() {
 			continue
 		}
 		r := retentionOf(now.policy)
+		r.Shared = r.Bytes > 0 && !s.hasOldLimit(r.Bytes)
 		if s.journal.replicated() && t.js.Mesh != nil {
 			r.Version = t.js.Mesh.PolicyVersion(t.name)
 			recorded := s.stored.Recorded()
-			r.Shared = r.Bytes > 0 && !s.hasOldLimit(r.Bytes)
 			private := r.FromFile || recorded.FromFile && !r.Keeps()
 			if recorded.Keeps() && (r.Version < recorded.Version || private && !s.journal.own) {
 				r = recorded
