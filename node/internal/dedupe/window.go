@@ -203,8 +203,8 @@ const maxReaders = 16
 
 // load reads the history, on several cores because publishers wait for it. w.mu is held.
 func (w *Window) load() error {
-	now, elapsed := w.clock.Now(), time.Since(w.began)
-	pieces, err := w.history(now-int64(w.Length), w.MaxIDs)
+	ages := w.ages()
+	pieces, err := w.history(ages.earliest(), w.MaxIDs)
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func (w *Window) load() error {
 		var readers sync.WaitGroup
 		errs := make([]error, len(round))
 		for i, piece := range round {
-			readers.Go(func() { found[i], errs[i] = w.read(found[i][:0], piece, now) })
+			readers.Go(func() { found[i], errs[i] = w.read(found[i][:0], piece, ages) })
 		}
 		readers.Wait()
 		if err := errors.Join(errs...); err != nil {
@@ -222,7 +222,7 @@ func (w *Window) load() error {
 		}
 		for i := range round {
 			for _, one := range found[i] {
-				stored.push(one.Digest, elapsed-one.age)
+				stored.push(one.Digest, ages.elapsed-one.age)
 			}
 		}
 	}
@@ -233,10 +233,13 @@ func (w *Window) load() error {
 }
 
 // read appends the ids of a piece that are within the window.
-func (w *Window) read(found []aged, piece Piece, now int64) ([]aged, error) {
+func (w *Window) read(found []aged, piece Piece, ages ages) ([]aged, error) {
 	err := piece(func(m *message.Message) bool {
-		age := time.Duration(max(now-m.Timestamp, 0)) // the clock that has stamped it may have been ahead
-		if d := DigestOf(w.Field, m.Body); d.HasID() && age < w.Length {
+		age := ages.of(m.Timestamp)
+		if age >= w.Length {
+			return true
+		}
+		if d := DigestOf(w.Field, m.Body); d.HasID() {
 			found = append(found, aged{d, age})
 		}
 		return true

@@ -54,11 +54,13 @@ func TestFailedPublishLeavesNoTrace(t *testing.T) {
 	wantRepeats(t, w, "012", one, one, `{"id":1.0}`)
 }
 
+// at returns a message that is stamped some time from now.
+func at(d time.Duration, body string) message.Message {
+	return message.Message{Timestamp: time.Now().Add(d).UnixNano(), Body: body}
+}
+
 func TestEachIDHasItsOwnAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		at := func(d time.Duration, body string) message.Message {
-			return message.Message{Timestamp: time.Now().Add(d).UnixNano(), Body: body}
-		}
 		w := windowOver(10, at(24*time.Hour, one), at(-24*time.Hour, three), at(-50*time.Second, two))
 		wantRepeats(t, w, "110", one, two, three)
 		time.Sleep(10 * time.Second)
@@ -69,6 +71,24 @@ func TestEachIDHasItsOwnAge(t *testing.T) {
 		if w.Len() != 0 {
 			t.Errorf("a quiet topic keeps %d ids", w.Len())
 		}
+	})
+}
+
+func TestIDsAreAgedByTheClockThatStampedThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := windowOver(10, at(-24*time.Hour-2*time.Minute, one), at(-24*time.Hour-50*time.Second, two), at(-time.Hour, three))
+		w.clock.Doubt(message.Doubt{Lead: 24 * time.Hour})
+		wantRepeats(t, w, "010", one, two, three)
+		time.Sleep(10 * time.Second)
+		wantRepeats(t, w, "", two)
+	})
+}
+
+func TestIDFromTheFutureAgesBeforeTheFirstPublish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := windowOver(10, at(24*time.Hour, one))
+		time.Sleep(time.Minute)
+		wantRepeats(t, w, "", one)
 	})
 }
 
