@@ -42,6 +42,8 @@ func (r *Report) Check(expect int) error {
 			return fmt.Errorf("member %s is suspect", label(m))
 		case m.Status == "dead" && (expect == 0 || alive < expect):
 			return fmt.Errorf("member %s is dead; if it is gone for good: nsqmesh mesh forget %s", label(m), label(m))
+		case m.Status == "alive" && m.ClockAheadMs != 0:
+			return fmt.Errorf("the clocks of member %s and of the node that was asked differ", label(m))
 		}
 	}
 	switch {

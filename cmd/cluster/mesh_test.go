@@ -24,6 +24,7 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 		"a dead member that has been replaced": {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "alive", "dead")}}, 2, false},
 		"members that left or are long gone":   {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "left", "unknown")}}, 0, false},
 		"a suspect":                            {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "alive", "suspect")}}, 2, true},
+		"different clocks":                     {Report{Mesh: api.Mesh{Agree: true, Members: []api.Member{{Status: "alive", ClockAheadMs: -9000}}}}, 0, true},
 		"different topics":                     {Report{Mesh: api.Mesh{Members: members("alive")}}, 0, true},
 		"isolated":                             {Report{Mesh: api.Mesh{Agree: true, Isolated: true, Members: members("alive")}}, 0, true},
 	}

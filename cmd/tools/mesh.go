@@ -46,7 +46,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{leave: leave}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
-		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, no restore is unfinished, and replicated topics have all copies in step")
+		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, also on the time, no restore is unfinished, and replicated topics have all copies in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)
