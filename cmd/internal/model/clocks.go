@@ -9,6 +9,9 @@ import (
 // Timeouts and delays do not depend on a wall clock, except for due times on disk. The age of a message does, and a node in doubt
 // lets it live longer by the difference (docs/storage.md).
 
+// unnoticed is the largest difference of clocks that nodes may miss: their tolerance, and the time that an answer may take.
+const unnoticed = 6 * time.Second
+
 // Skew says by how much the wall clocks of the run differ at most: from each other, from the true time, and from what they showed earlier.
 // Call it before the first message.
 func (m *Model) Skew(most time.Duration) { m.skew = most }

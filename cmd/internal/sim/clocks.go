@@ -33,10 +33,11 @@ func (s Script) skew() time.Duration {
 	return ahead - behind
 }
 
-// setClock gives a node a wrong clock. It is only a little wrong for de-duplication, whose ids are read again by the clock of one node.
+// setClock gives a node a wrong clock. Where age matters, the error is too small to count, or larger than most limits of a plan.
 func (p *planner) setClock(node int) {
-	if strings.Contains(p.settings+p.otherSettings+p.keying, "dedupe") {
-		p.add("clock node=%d ahead={-,}{3ms,200ms}", node)
+	settings := p.settings + p.otherSettings + p.keying
+	if strings.Contains(settings, "dedupe") || strings.Contains(settings, "retain=") || strings.Contains(settings, "message-ttl") {
+		p.add("clock node=%d ahead={-,}{200ms,25s,45s}", node)
 		return
 	}
 	p.add("clock node=%d ahead={-,}{200ms,3s,15s}", node)

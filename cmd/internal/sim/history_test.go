@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The model lets retain-bytes and wrong clocks remove any history, so these tests count what is left.
+// The model lets retain-bytes remove any history and sets no time for an expiry, so these tests count what is left.
 
 // historyAfter takes the steps of a script, and returns the retained messages as the first node lists them.
 func historyAfter(t *testing.T, steps string) (history string, messages int) {
@@ -45,11 +45,13 @@ func TestNoClockRemovesHistory(t *testing.T) {
 		return "stop node=2; clock node=2 ahead=" + clock + "; start node=2; wait for=2s; "
 	}
 	for name, steps := range map[string]string{
-		"it is set forward":          publish + "clock node=2 ahead=24h; wait for=20s; clock node=2 ahead=0s; ",
-		"all are set forward":        publish + "clock node=1 ahead=24h; clock node=2 ahead=24h; ",
-		"it is ahead from the start": publish + restartWith("24h"),
-		"the other node is down":     publish + "stop node=1 how=kill; " + restartWith("24h") + "wait for=10s; start node=1; ",
-		"it was behind":              restartWith("-24h") + publish + restartWith("0s"),
+		"it is set forward":               publish + "clock node=2 ahead=24h; wait for=20s; clock node=2 ahead=0s; ",
+		"all are set forward":             publish + "clock node=1 ahead=24h; clock node=2 ahead=24h; ",
+		"it is ahead from the start":      publish + restartWith("24h"),
+		"the other node is down":          publish + "stop node=1 how=kill; " + restartWith("24h") + "wait for=10s; start node=1; ",
+		"it was behind":                   restartWith("-24h") + publish + restartWith("0s"),
+		"all are set forward twice":       publish + "clock node=1 ahead=1h; clock node=2 ahead=1h; wait for=2s; clock node=1 ahead=2h; clock node=2 ahead=2h; ",
+		"all restart after it was behind": restartWith("-24h") + publish + restartWith("0s") + "stop node=1 how=kill; " + restartWith("0s") + "start node=1; ",
 	} {
 		t.Run(name, func(t *testing.T) {
 			for wait, want := range map[string]int{"10s": 5, "90s": 0} {
@@ -58,5 +60,34 @@ func TestNoClockRemovesHistory(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestDowntimeOfALoneNodeRemovesNoHistory(t *testing.T) {
+	const steps = "mesh; policy retain=1m; create; consume; publish count=5; wait for=2s; stop; clock ahead=24h; start; publish count=1; wait for=2s; stop; start; "
+	for wait, want := range map[string]int{"10s": 6, "90s": 0} {
+		if history, n := historyAfter(t, steps+"wait for="+wait); n != want {
+			t.Errorf("after %s, %d messages are retained, want %d: %s", wait, n, want, history)
+		}
+	}
+}
+
+func TestOddTimestampCostsNoNewerHistory(t *testing.T) {
+	history, _ := historyAfter(t, `mesh nodes=3; policy replicas=3 retain-bytes=52kB; wait for=10s; create; consume node=1
+clock node=2 ahead=24h; publish node=2 count=1; wait for=2s; clock node=2 ahead=0s
+publish node=2 count=8 size=5000; wait for=2s
+publish node=3 count=8 size=5000; wait for=5s`)
+	if !strings.Contains(history, "m0011") {
+		t.Error("newer messages were removed before older ones")
+	}
+}
+
+func TestDrainedHistoryCountsForRetainBytes(t *testing.T) {
+	history, n := historyAfter(t, `mesh nodes=2; policy retain-bytes=52kB; create; consume node=1; wait for=1s
+publish node=2 count=8 size=5000; wait for=2s
+publish node=1 count=8 size=5000; wait for=2s
+drain node=2 then=leave; wait for=5s`)
+	if n < 8 || n > 10 || !strings.Contains(history, "m0010") {
+		t.Errorf("%d of 16 messages are retained, want about the newest 10", n)
 	}
 }
