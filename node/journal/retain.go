@@ -214,6 +214,19 @@ func (t *Topic) Find(p Point) (uint64, error) {
 	}
 }
 
+// LaterFrom returns the number from which on a message after a time may end a read up to that time. Before it, earlier messages may follow
+// such a one, because a clock was set back. It reads nothing from disk.
+func (t *Topic) LaterFrom(time int64) (number uint64) {
+	_, stored := t.view()
+	for _, r := range slices.Backward(stored.all()) {
+		if r.newest != 0 && r.newest <= time {
+			return max(number, r.end)
+		}
+		number = r.end // it may begin before that time
+	}
+	return number
+}
+
 // oldest returns the number from which on all messages can be delivered, again or for the first time. t.mu is held.
 func (t *Topic) oldest() uint64 {
 	unread := t.firstUnread()

@@ -8,7 +8,7 @@ import (
 // The model lets retain-bytes remove any history and sets no time for an expiry, so these tests count what is left.
 
 // historyAfter takes the steps of a script, and returns the retained messages as the first node lists them.
-func historyAfter(t *testing.T, steps string) (history string, messages int) {
+func historyAfter(t *testing.T, steps string, args ...string) (history string, messages int) {
 	t.Helper()
 	script, err := Parse(strings.ReplaceAll(steps, "; ", "\n"))
 	if err != nil {
@@ -18,7 +18,7 @@ func historyAfter(t *testing.T, steps string) (history string, messages int) {
 		for _, s := range script {
 			verbs[s.Verb].take(w, s)
 		}
-		history = w.call(1, nsqdPort, "GET /messages", "", "topic", "orders", "from", "start").text
+		history = w.call(1, nsqdPort, "GET /messages", "", append(args, "topic", "orders", "from", "start")...).text
 	})
 	if stalled != "" {
 		t.Fatal(stalled)
@@ -89,5 +89,12 @@ publish node=1 count=8 size=5000; wait for=2s
 drain node=2 then=leave; wait for=5s`)
 	if n < 8 || n > 10 || !strings.Contains(history, "m0010") {
 		t.Errorf("%d of 16 messages are retained, want about the newest 10", n)
+	}
+}
+
+func TestOddTimestampEndsNoRead(t *testing.T) {
+	const steps = "mesh; policy retain=1h; create; consume; clock ahead=24h; publish count=2; clock ahead=0s; publish count=5; wait for=1s"
+	if history, n := historyAfter(t, steps, "until", "0s"); n != 5 {
+		t.Errorf("%d messages were published until now, want 5: %s", n, history)
 	}
 }

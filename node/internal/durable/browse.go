@@ -1,6 +1,8 @@
 package durable
 
 import (
+	"sync"
+
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -45,6 +47,7 @@ func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool)
 	}
 	b.places = b.stored.CompactPlaces()
 	finished := b.scope.Channel == "" && b.scope.Wants(api.Retained) // are read too
+	laterFrom := sync.OnceValue(func() uint64 { return b.stored.LaterFrom(b.period.Until) })
 	for {
 		next = b.nextWanted(next, finished)
 		first, batch, _, err := b.stored.ReadFrom(next)
@@ -56,7 +59,7 @@ func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool)
 				return next, nil
 			}
 		}
-		if until := b.period.Until; until > 0 && b.kind == shared && batch[0].Timestamp-int64(Disorder) > until {
+		if until := b.period.Until; until > 0 && b.kind == shared && batch[0].Timestamp-int64(Disorder) > until && next >= laterFrom() {
 			finished = false // as in History; unfinished ones are still read, because those of a drained node may be older
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -72,10 +73,11 @@ func (s *stream) read(r *Reading) (p Page, err error) {
 		}
 	}
 	size := 0
+	laterFrom := sync.OnceValue(func() uint64 { return s.stored.LaterFrom(r.Until.Time) })
 	p.Next, err = s.stored.History(next, func(number uint64, m *message.Message) bool {
 		switch {
 		case !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder) && s.kind != archive: // which may have older ones of another node
-			return false
+			return number < laterFrom()
 		case !r.Until.End && m.Timestamp >= r.Until.Time || r.From.ID == 0 && m.Timestamp < r.From.Time:
 			return true
 		case len(p.Messages) == r.Most || size > pageBytes:
