@@ -80,7 +80,7 @@ func FuzzValues(f *testing.F) {
 }
 
 func FuzzKey(f *testing.F) {
-	for _, k := range []string{"n", "t/a", "c/a/b", "g/1", "r/1/a", "h/1/a/b", "k/a", "x/a/" + id(1) + "/2"} {
+	for _, k := range []string{"n", "t/a", "c/a/b", "g/1", "r/1/a", "h/1/a/b", "k/a", "o/a", "x/a/" + id(1) + "/2"} {
 		f.Add(k)
 	}
 	f.Fuzz(func(t *testing.T, k string) {
@@ -91,7 +91,7 @@ func FuzzKey(f *testing.F) {
 		parts := map[byte][]string{
 			kindNsqd: {s.nsqd}, kindTombstone: {s.topic, s.owner, s.nsqd},
 			kindNsqdTopic: {s.nsqd, s.topic}, kindNsqdChannel: {s.nsqd, s.topic, s.channel},
-			kindPolicy: {s.pattern},
+			kindPolicy: {s.pattern}, kindHome: {s.pattern},
 		}[s.kind]
 		if parts == nil {
 			parts = []string{s.topic, s.channel}
