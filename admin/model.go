@@ -230,6 +230,7 @@ type Alert struct {
 	Channel string `json:"channel"`
 	Node    string `json:"node"`
 	Text    string `json:"text"` // human-readable
+	Next    string `json:"next"` // what to do about it, human-readable
 
 	urgency float64 // orders alerts of the same kind
 }
