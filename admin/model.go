@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"encoding/json"
 	"math"
 	"strconv"
 	"time"
@@ -14,6 +15,12 @@ type Rate float64
 
 // MarshalJSON writes null for NaN and infinities.
 func (r Rate) MarshalJSON() ([]byte, error) { return appendNumber(nil, float64(r)), nil }
+
+// UnmarshalJSON reads null as UnknownRate.
+func (r *Rate) UnmarshalJSON(text []byte) error {
+	*r = UnknownRate
+	return json.Unmarshal(text, (*float64)(r))
+}
 
 func appendNumber(b []byte, x float64) []byte {
 	if math.IsNaN(x) || math.IsInf(x, 0) {

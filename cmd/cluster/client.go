@@ -78,13 +78,16 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 type NodeFlags struct {
 	APIFlags
 	Address string // of its nsqd's HTTP API
+
+	addresses addressFlag
 }
 
 const defaultNode = "127.0.0.1:" + httpPort
 
 // AddNode declares the flags of a command that talks to one node, by default the local one.
 func AddNode(f *cli.Flags) *NodeFlags {
-	n := &NodeFlags{NewAPIFlags(), defaultNode}
+	n := &NodeFlags{APIFlags: NewAPIFlags(), Address: defaultNode}
+	n.addresses.add(f)
 	f.Add(&n.Address, "nsqd-http-address", "`host:port` of the node's nsqd HTTP, or its URL")
 	n.APIFlags.Add(f)
 	return n

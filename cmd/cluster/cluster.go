@@ -26,6 +26,8 @@ import (
 )
 
 const (
+	// AddressVariableName is the environment variable for --address. It wins over LookupVariableName.
+	AddressVariableName = cli.EnvPrefix + "ADDRESS"
 	// LookupVariableName is the environment variable with the lookup addresses of all tools, separated by commas.
 	LookupVariableName = cli.EnvPrefix + "LOOKUPD"
 	defaultLookupd     = "127.0.0.1:" + lookupPort
@@ -46,7 +48,21 @@ type Flags struct {
 	Nodes    []string
 	API      APIFlags
 
+	addresses addressFlag
 	nodesFlag string
+}
+
+// addressFlag is --address, which all commands share. Their older flags for addresses win over it.
+type addressFlag []string
+
+func (a *addressFlag) add(f *cli.Flags) {
+	f.Add((*[]string)(a), "address", "`host:port` or URL of any HTTP port of any node; repeat for spares (default $"+AddressVariableName+" or this host)")
+}
+
+// given returns the addresses from the flag or else from the environment.
+func (a addressFlag) given(std cli.Stdio) []string {
+	return cli.SplitCommas(cmp.Or(strings.Join(a, ","),
+		cli.LookupVariable(std.Environ, AddressVariableName), cli.LookupVariable(std.Environ, LookupVariableName)))
 }
 
 // NewFlags returns the defaults.
@@ -60,6 +76,7 @@ func (c *Flags) WithTimeout(d time.Duration) *Flags {
 
 // Add declares the flags of a command.
 func (c *Flags) Add(f *cli.Flags) *Flags {
+	c.addresses.add(f)
 	f.Add(&c.Lookupds, "lookupd-http-address", "lookup `address` of any node, or of an nsqlookupd; repeat for more (default $"+
 		LookupVariableName+" or "+defaultLookupd+")")
 	c.API.Add(f)
@@ -103,7 +120,7 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	}
 	addresses := c.Lookupds
 	if len(addresses) == 0 {
-		addresses = cli.SplitCommas(cli.LookupVariable(std.Environ, LookupVariableName))
+		addresses = c.addresses.given(std)
 	}
 	usesDefault := len(addresses) == 0
 	if usesDefault {
