@@ -4,29 +4,17 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
-	"strconv"
 	"strings"
-	"unicode"
 	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // Bodies, and the names that clients give themselves, may hold anything. These functions make them safe for pages and terminals alike.
 
 // OneLine returns text with escapes, such as \n and \x1b, for the characters that would steer a terminal, end the line, or change the
 // direction of writing.
-func OneLine(text string) string { return escape(text, "") }
-
-func escape(text, except string) string {
-	var b strings.Builder
-	for _, r := range text {
-		if (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) && !strings.ContainsRune(except, r) {
-			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
-		} else {
-			b.WriteRune(r)
-		}
-	}
-	return b.String()
-}
+func OneLine(text string) string { return plaintext.OneLine(text) }
 
 // The formats of FormatBody besides the empty one, which indents JSON.
 const (
@@ -46,7 +34,7 @@ func FormatBody(body []byte, as string) string {
 	if as != AsText && nesting(body) <= maxNesting && json.Indent(&indented, bytes.TrimSpace(body), "", "  ") == nil {
 		body = indented.Bytes()
 	}
-	return escape(string(body), "\n\t")
+	return plaintext.Lines(string(body))
 }
 
 // maxNesting limits the JSON that is indented: 20 KB of brackets would become 200 MB.

@@ -1,19 +1,19 @@
 package gossip
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 const (
@@ -114,12 +114,11 @@ var (
 
 // readSeeds reads one seed a line; what follows a '#' is a comment. It fails if there is none.
 func readSeeds(path string) (seeds []string, err error) {
-	b, err := os.ReadFile(path)
+	b, err := plaintext.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	b = bytes.TrimPrefix(b, []byte("\uFEFF")) // the byte order mark that Windows editors write
-	if !utf8.Valid(b) || bytes.IndexByte(b, 0) >= 0 {
+	if !utf8.Valid(b) {
 		return nil, errNotUTF8
 	}
 	for line := range strings.Lines(string(b)) {

@@ -128,7 +128,8 @@ func TestSeedFileEncodings(t *testing.T) {
 		"lines as on Windows": {"a:1\r\nb:1\r\n", []string{"a:1", "b:1"}, nil},
 		"a byte-order mark":   {"\uFEFFa:1\n", []string{"a:1"}, nil},
 		"no final newline":    {"a:1\nb:1", []string{"a:1", "b:1"}, nil},
-		"UTF-16":              {"\xff\xfea\x00:\x001\x00", nil, errNotUTF8},
+		"UTF-16":              {"\xff\xfea\x00:\x001\x00", []string{"a:1"}, nil},
+		"Latin-1":             {"m\xfcller:1", nil, errNotUTF8},
 		"nothing":             {"", nil, errNoSeeds},
 		"comments alone":      {"# a:1\r\n\r\n", nil, errNoSeeds},
 	}

@@ -66,10 +66,10 @@ func Done(std Stdio, err error, format string, args ...any) error {
 }
 
 // CheckOutput runs a command and fails if its output could not be written, on a full disk for example. Commands need not look at
-// the errors of single writes.
+// the errors of single writes, nor at what their text would do to a terminal.
 func CheckOutput(std Stdio, run func(Stdio) int) int {
-	out := &checkedWriter{Writer: std.Out}
-	std.Out = out
+	out := &checkedWriter{Writer: guarded(std.Out)}
+	std.Out, std.Err = out, guarded(std.Err)
 	status := run(std)
 	if out.err == nil || status != ExitOK {
 		return status

@@ -5,14 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"sync"
 	"time"
 	"unicode"
 	"unicode/utf8"
-
-	"golang.org/x/term"
 )
 
 const redrawEvery = 250 * time.Millisecond // of the line that shows progress
@@ -50,7 +47,7 @@ func (c *Console) show(status string) {
 
 func (c *Console) erase() {
 	if c.status != "" {
-		fmt.Fprint(c.w, "\r\x1b[K")
+		Steer(c.w, "\r\x1b[K")
 	}
 }
 
@@ -97,15 +94,6 @@ func (c *Console) Output(_ int, line string) error {
 	return nil
 }
 
-// IsTerminal reports whether a stream of Stdio is a terminal.
-func IsTerminal(stream any) bool {
-	if c, ok := stream.(*checkedWriter); ok {
-		stream = c.Writer
-	}
-	f, ok := stream.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
-}
-
 // steersTerminal matches the control characters that JSON may hold unescaped.
 var steersTerminal = regexp.MustCompile(`[\x7f-\x9f]`)
 
@@ -127,6 +115,9 @@ type Paint bool
 
 // NewPaint enables colours if w is a terminal, NO_COLOR is empty and TERM is not dumb.
 func NewPaint(w io.Writer, environ []string) Paint {
+	if t := terminalOf(w); t != nil {
+		t.painted.Store(true)
+	}
 	return Paint(IsTerminal(w) && LookupVariable(environ, "NO_COLOR") == "" && LookupVariable(environ, "TERM") != "dumb")
 }
 
@@ -135,7 +126,7 @@ func (p Paint) Warn(s string) string  { return p.colour("33", s) }
 func (p Paint) Bad(s string) string   { return p.colour("31", s) }
 func (p Paint) Title(s string) string { return p.colour("1", s) }
 
-var colours = regexp.MustCompile("\x1b\\[[0-9]+m")
+var colours = regexp.MustCompile("\x1b\\[(0|1|3[123])m")
 
 // visibleWidth counts the characters of s, without colour codes.
 func visibleWidth(s string) int { return utf8.RuneCountInString(colours.ReplaceAllString(s, "")) }

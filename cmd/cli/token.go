@@ -3,10 +3,10 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"io"
-	"os"
 	"regexp"
 	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // Token is the secret with which a command logs in: the token of a user, or a secret for an authorization server. Its zero value is none.
@@ -50,13 +50,8 @@ func (t *Token) Read(std Stdio) (token string, err error) {
 }
 
 func readToken(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxToken+1))
-	return strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")), err
+	text, err := plaintext.ReadFile(path)
+	return strings.TrimSpace(string(text)), err
 }
 
 // secrets matches, after a first part that may stay, our tokens, the password of a URL and the value of go-nsq's option auth_secret.

@@ -7,12 +7,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // keyFile holds all lines of a gossip key file, so that an edit preserves comments.
@@ -39,14 +38,11 @@ func Fingerprint(key []byte) string {
 // parseKeyFile reads one base64 key per line. Lines that begin with # are comments. Errors never quote a line, since that would put
 // a key into the log.
 func parseKeyFile(text string) (*keyFile, error) {
-	skip, err := cli.TextStart([]byte(text))
-	if err != nil {
-		return nil, err
-	}
 	var f keyFile
-	for i, line := range strings.Split(strings.TrimRight(text[skip:], "\n"), "\n") {
+	for i, line := range strings.Split(strings.TrimRight(text, "\n"), "\n") {
 		var key []byte
 		if word := strings.TrimSpace(line); word != "" && word[0] != '#' {
+			var err error
 			if key, err = base64.StdEncoding.DecodeString(word); err != nil {
 				return nil, fmt.Errorf("line %d is not base64", i+1)
 			}
@@ -138,7 +134,7 @@ func (f keyFile) text() []byte {
 }
 
 func readKeyFile(path string) (*keyFile, error) {
-	text, err := os.ReadFile(path)
+	text, err := plaintext.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -10,10 +10,10 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 const keyringManual = `nsqmesh keyring generates keys for gossip and edits the file that
@@ -65,7 +65,7 @@ func (t *keyringTool) run(_ context.Context, words []string, std cli.Stdio) erro
 	case "list":
 		return t.list(std)
 	case "add":
-		text, err := io.ReadAll(io.LimitReader(std.In, 4096))
+		text, err := plaintext.Read(std.In)
 		if err != nil {
 			return fmt.Errorf("read key: %w", err)
 		}

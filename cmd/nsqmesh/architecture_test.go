@@ -57,6 +57,7 @@ var allowedImports = map[string][]string{
 	"node/loglimit":   {},
 	"node/sleep":      {},
 	"node/typed":      {},
+	"node/plaintext":  {},
 	"node/field":      {},
 	"node/invariants": {},
 	"node/seeded":     {},
@@ -93,7 +94,7 @@ var allowedImports = map[string][]string{
 }
 
 // anywhere are the packages that all others may import.
-var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep", "node/typed", "node/field"}
+var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep", "node/typed", "node/field", "node/plaintext"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{
@@ -113,7 +114,7 @@ var libraryOwners = map[string]string{
 	"github.com/klauspost/compress/snappy":  "node/nsqd",
 	"github.com/klauspost/compress/flate":   "node/nsqd",
 	"html/template":                         "admin",
-	"golang.org/x/text":                     "cmd/tools",
+	"golang.org/x/text":                     "node/plaintext",
 	"golang.org/x/crypto":                   "node/access",
 }
 

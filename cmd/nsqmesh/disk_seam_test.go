@@ -21,7 +21,7 @@ var directFileUsers = map[string][]string{
 	"commands":                            {"cmd/nsqmesh/", "cmd/cli/", "cmd/cluster/", "cmd/keyring/", "cmd/tools/", "cmd/bench/"},
 	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go", "cmd/server/discard.go"},
 	"test rigs":                           {"cmd/torture/", "cmd/conformance/", "cmd/internal/sim/", "node/seeded/", "node/testkit/"},
-	"the operator's files and sockets":    {"gossip/seeds.go", "node/access/users", "cmd/server/listen.go"},
+	"the operator's files and sockets":    {"node/plaintext/", "node/access/users", "cmd/server/listen.go"},
 	"the lock that excludes a stock nsqd": {"node/queue/datadir_"},
 	"the free space of a real disk":       {"cmd/server/system_"},
 	"the file that bbolt opens itself":    {"raftstore/pages.go"},

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
@@ -154,7 +154,7 @@ func setFromText(v cli.Value, text string) error {
 
 // readFile reads a TOML config file of nsqmesh, stock nsqd or nsqlookupd.
 func (s *settings) readFile(path string) error {
-	data, err := os.ReadFile(path)
+	data, err := plaintext.ReadFile(path)
 	if err != nil {
 		return err
 	}

@@ -48,8 +48,9 @@ func newCSVRecords(text *bufio.Reader, f inputFormat, say func(format string, ar
 		}
 		c.guessed = f.separator == 0
 	}
-	c.rows = csv.NewReader(io.MultiReader(bytes.NewReader(first), text))
-	c.rows.Comma, c.rows.FieldsPerRecord = rune(cmp.Or(f.separator, ',')), -1
+	separator := cmp.Or(f.separator, ',')
+	c.rows = csv.NewReader(&narrowRows{in: io.MultiReader(bytes.NewReader(first), text), separator: separator, lines: c.skipped})
+	c.rows.Comma, c.rows.FieldsPerRecord = rune(separator), -1
 	c.rows.TrimLeadingSpace = c.rows.Comma != '\t' && bytes.Contains(first, []byte{f.separator, ' '}) // as typed by hand: a, b, c
 	if c.columns != nil {
 		return c, nil
@@ -59,6 +60,39 @@ func newCSVRecords(text *bufio.Reader, f inputFormat, say func(format string, ar
 	}
 	say("the columns are %q", c.columns)
 	return c, nil
+}
+
+// maxColumns is four times what a spreadsheet can have.
+const maxColumns = 1 << 16
+
+// narrowRows fails at a row of more than maxColumns, before encoding/csv spends forty bytes on each cell of it.
+type narrowRows struct {
+	in           io.Reader
+	separator    byte
+	inQuotes     bool
+	lines, cells int
+}
+
+func (r *narrowRows) Read(p []byte) (int, error) {
+	n, err := r.in.Read(p)
+	for i, b := range p[:n] {
+		if b == '\n' {
+			r.lines++
+		}
+		switch {
+		case b == '"':
+			r.inQuotes = !r.inQuotes
+		case r.inQuotes:
+		case b == '\n':
+			r.cells = 0
+		case b == r.separator:
+			r.cells++
+		}
+		if r.cells >= maxColumns {
+			return i, fmt.Errorf("line %d: the row has more than %d columns", r.lines+1, maxColumns)
+		}
+	}
+	return n, err
 }
 
 var (

@@ -2,15 +2,11 @@ package tools
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 
-	"golang.org/x/text/encoding/charmap"
-	"golang.org/x/text/encoding/unicode"
-
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // The formats of pub's input.
@@ -92,34 +88,13 @@ func (s *recordSource) Read(p []byte) (int, error) {
 
 // text returns the input in UTF-8, without a byte-order mark and the lines to skip.
 func (f inputFormat) text(in io.Reader) (*bufio.Reader, error) {
-	text := bufio.NewReaderSize(in, inputBuffer)
-	head, err := text.Peek(2)
-	if len(head) == 0 {
-		return nil, err
+	assumed := plaintext.UTF8
+	if f.encoding == encodingWindows {
+		assumed = plaintext.Windows1252
 	}
-	if bytes.Equal(head, []byte("\xef\xbb")) {
-		_, _ = text.Peek(3) // the rest of the mark
-	}
-	switch start := string(head); {
-	case start == "\xff\xfe", len(start) == 2 && start[0] != 0 && start[1] == 0:
-		text = bufio.NewReaderSize(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder().Reader(text), inputBuffer)
-	case start == "\xfe\xff", start[0] == 0:
-		text = bufio.NewReaderSize(unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder().Reader(text), inputBuffer)
-	}
-	if head, err = arrived(text); err != nil {
-		return nil, err
-	}
-	mark, err := cli.TextStart(bytes.ReplaceAll(head, []byte("\r"), newline))
+	text, err := plaintext.NewReader(in, assumed)
 	if err != nil {
 		return nil, err
-	}
-	onlyCR := !bytes.Contains(head, newline) && bytes.Contains(bytes.TrimRight(head, "\r"), []byte("\r"))
-	_, _ = text.Discard(mark) // it has arrived
-	if f.encoding == encodingWindows && mark == 0 {
-		text = bufio.NewReaderSize(charmap.Windows1252.NewDecoder().Reader(text), inputBuffer)
-	}
-	if onlyCR {
-		text = bufio.NewReaderSize(macLines{text}, inputBuffer)
 	}
 	for range f.skipLines {
 		if _, err := text.ReadBytes('\n'); err != nil {
@@ -127,23 +102,6 @@ func (f inputFormat) text(in io.Reader) (*bufio.Reader, error) {
 		}
 	}
 	return text, nil
-}
-
-// macLines reads a text whose lines end in a carriage return alone, as in Excel's "CSV (Macintosh)", with newlines.
-type macLines struct{ in io.Reader }
-
-func (m macLines) Read(p []byte) (int, error) {
-	n, err := m.in.Read(p)
-	copy(p, bytes.ReplaceAll(p[:n], []byte("\r"), newline))
-	return n, err
-}
-
-// arrived waits for the first bytes of an input and returns them, without taking them.
-func arrived(b *bufio.Reader) ([]byte, error) {
-	if _, err := b.Peek(1); err != nil {
-		return nil, err
-	}
-	return b.Peek(min(b.Buffered(), textHead))
 }
 
 // formatWarning returns what to tell a user whose input is read as lines although it looks like another format, or "".

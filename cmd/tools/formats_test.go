@@ -69,6 +69,7 @@ func TestCSVIsPublishedRowByRow(t *testing.T) {
 		"plain":                 {in: "id,name\n007,Zoë", want: row},
 		"from Excel":            {in: "\ufeffid;name;;\r\n007;Zoë;;\r\n;;;\r\n", want: row},
 		"a named separator":     {in: "sep=:\nid:name\n007:Zoë\n", want: row},
+		"endless cells":         {in: "id,name\n007,Zoë\n" + strings.Repeat("1,", maxColumns), want: row, err: "line 3: the row has more than"},
 		"tabs in UTF-16":        {in: utf16Text("id\tname\r\n007\tZoë\r\n"), want: row},
 		"typed by hand":         {in: "\nid, name\n\n007, Zoë\n", want: row},
 		"from Windows":          {in: "id,name\n007,Zo\xeb\n", format: inputFormat{encoding: encodingWindows}, want: row},

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 const (
@@ -19,7 +19,6 @@ const (
 	batchBytes     = 512 << 10
 	maxRecordBytes = 64 << 20 // far more than any node accepts
 	inputBuffer    = 256 << 10
-	textHead       = 4 << 10 // bytes that show whether a file is text
 )
 
 // batch holds records that are published together.
@@ -146,7 +145,7 @@ func (r *recordReader) readPlain(in io.Reader, interrupted func() bool) (err err
 
 // checkTextStart skips a byte-order mark and rejects input that is not text. It looks only at the first bytes that arrive.
 func (r *recordReader) checkTextStart(b *bufio.Reader) error {
-	head, err := arrived(b)
+	head, err := plaintext.Head(b)
 	if err != nil {
 		return err
 	}
@@ -163,7 +162,7 @@ func (r *recordReader) checkTextStart(b *bufio.Reader) error {
 }
 
 func textStart(head []byte) (skip int, err error) {
-	if skip, err = cli.TextStart(head); err != nil {
+	if skip, err = plaintext.Start(head); err != nil {
 		err = fmt.Errorf("%w (--whole publishes it as one message, --delimiter='\\n' its lines as they are; "+
 			"--format=csv and --format=json also read UTF-16)", err)
 	}
@@ -177,8 +176,8 @@ func checkText(name string) error {
 		return err
 	}
 	defer f.Close()
-	head, err := io.ReadAll(io.LimitReader(f, textHead))
-	if err == nil {
+	head, err := plaintext.Head(bufio.NewReader(f))
+	if err == nil || errors.Is(err, io.EOF) {
 		_, err = textStart(head)
 	}
 	if err != nil {

@@ -238,11 +238,13 @@ func (s *statTable) show(rates map[channelKey]rate, failed []error) error {
 			r.Clients, r.state(s.paint))
 	}
 	var frame bytes.Buffer
+	if s.live {
+		cli.Steer(s.out, "\x1b[?7l") // turn off line wrapping, which would break the line count
+		defer cli.Steer(s.out, "\x1b[?7h")
+	}
 	switch {
 	case s.live && s.drawn > 0: // back to where the last table began
-		fmt.Fprintf(&frame, "\x1b[?7l\x1b[%dA\x1b[J", s.drawn)
-	case s.live:
-		frame.WriteString("\x1b[?7l") // turn off line wrapping, which would break the line count
+		cli.Steer(s.out, fmt.Sprintf("\x1b[%dA\x1b[J", s.drawn))
 	case s.drawn > 0:
 		frame.WriteByte('\n')
 	}
@@ -259,9 +261,6 @@ func (s *statTable) show(rates map[channelKey]rate, failed []error) error {
 	for _, err := range failed {
 		fmt.Fprintln(&frame, s.paint.Bad(err.Error()))
 		s.drawn++
-	}
-	if s.live {
-		frame.WriteString("\x1b[?7h")
 	}
 	_, err := s.out.Write(frame.Bytes())
 	return err

@@ -1,17 +1,18 @@
 package user
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/term"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 var (
@@ -24,9 +25,16 @@ func askPassword(ctx context.Context, name string, std cli.Stdio) (string, error
 	if in, ok := std.In.(*os.File); ok && term.IsTerminal(int(in.Fd())) {
 		return promptPassword(ctx, name, int(in.Fd()), std.Err)
 	}
-	line, err := bufio.NewReader(io.LimitReader(std.In, 4096)).ReadString('\n')
+	text, err := plaintext.NewReader(io.LimitReader(std.In, 4096), plaintext.UTF8)
+	if err != nil {
+		return "", fmt.Errorf("read password: %w", err)
+	}
+	line, err := text.ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", fmt.Errorf("read password: %w", err)
+	}
+	if !utf8.ValidString(line) {
+		return "", errors.New("the password is not in UTF-8, so no browser could send it")
 	}
 	return strings.TrimRight(line, "\r\n"), nil
 }

@@ -1,11 +1,11 @@
-package cli
+package plaintext
 
 import (
 	"strings"
 	"testing"
 )
 
-func TestTextStartNamesOtherFormats(t *testing.T) {
+func TestStartNamesOtherFormats(t *testing.T) {
 	for head, want := range map[string]string{
 		"":                                   "",
 		"one\ntwo\r\n":                       "",
@@ -19,12 +19,12 @@ func TestTextStartNamesOtherFormats(t *testing.T) {
 		"\x1f\x8b\x08\x00\x00\x00\x00\x00\n": "gzip",
 		"PK\x03\x04\x14":                     "zip archive",
 	} {
-		_, err := TextStart([]byte(head))
+		_, err := Start([]byte(head))
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: got %v, want %q", head, err, want)
 		}
 	}
-	if skip, err := TextStart([]byte("\xef\xbb\xbf{}\n")); skip != 3 || err != nil {
+	if skip, err := Start([]byte("\xef\xbb\xbf{}\n")); skip != 3 || err != nil {
 		t.Errorf("a byte-order mark: got skip %d, %v, want 3", skip, err)
 	}
 }
