@@ -174,7 +174,7 @@ func (g *Graph) marksAt(before time.Duration) string {
 	return strings.Join(all, "; ")
 }
 
-// timeLabel formats g.End minus before in g.End's time zone, which is that of the node's logs.
+// timeLabel formats g.End minus before in g.End's time zone.
 func (g *Graph) timeLabel(before time.Duration, layout string) string {
 	if before == 0 {
 		return "now"

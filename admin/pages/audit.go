@@ -10,7 +10,7 @@ import (
 
 // event is a table row for a node event or a user's action.
 type event struct {
-	Stamp, When        string
+	When               time.Time
 	Summary            string // in a few words
 	What, On           string
 	Class, Label, Text string // the result
@@ -37,11 +37,8 @@ func (p *Pages) audit(v *visit) error {
 
 func eventRow(e admin.AuditEntry) event {
 	row := event{
-		Stamp: e.When.UTC().Format("2006-01-02 15:04:05 UTC"), When: e.When.Local().Format("Mon 15:04:05"),
-		Who: e.Who, From: e.From, What: kindLabel(e.Action.Kind), On: subject(e.Action), Text: e.Result.Summary, Node: e.Via,
-	}
-	if time.Since(e.When) > 6*24*time.Hour {
-		row.When = e.When.Local().Format("2006-01-02 15:04")
+		When: e.When,
+		Who:  e.Who, From: e.From, What: kindLabel(e.Action.Kind), On: subject(e.Action), Text: e.Result.Summary, Node: e.Via,
 	}
 	if e.Through != "" {
 		row.Node = e.Through + " on " + e.Via

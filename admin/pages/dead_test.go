@@ -54,7 +54,7 @@ func TestReplayPreviewNamesMissingNodes(t *testing.T) {
 	h := site(t, node, admin.AdminRole)
 	const form = "topic=orders&channel=billing&back=/&from="
 	for sent, want := range map[string]string{
-		"15m&since=2020-01-02T03:04:05Z": "delivers 7 messages again: those since 2020-01-0", // in the zone of this machine
+		"15m&since=2020-01-02T03:04:05Z": "delivers 7 messages again: those since 2020-01-02 03:04:05",
 		"15m&since=soon":                 "must be start, end, a time such as",
 		"2020-01-02T03:04:05Z&since=":    "redelivering 7 messages on 1 of 2 nodes",
 	} {

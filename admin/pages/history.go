@@ -14,6 +14,7 @@ type graphs struct {
 	All       []template.HTML
 	Hour, Day string // addresses of the page with the other span
 	IsDay     bool   // a day is shown
+	Zone      string // of the times
 }
 
 // sparkPoints is the number of values in a sparkline.
@@ -35,12 +36,13 @@ func (p *Pages) history(v *visit, span admin.Span, of ...admin.Of) []admin.Serie
 // graphs fetches the history of one subject and returns its large graphs and the series.
 func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
 	l := v.list("")
-	g := graphs{Hour: l.link("span", ""), Day: l.link("span", "day"), IsDay: v.param("span") == "day"}
+	g := graphs{Hour: l.link("span", ""), Day: l.link("span", "day"), IsDay: v.param("span") == "day", Zone: v.Zone.String()}
 	span := admin.Hour
 	if g.IsDay {
 		span = admin.Day
 	}
 	s := p.history(v, span, of)[0]
+	s.End = s.End.In(v.Zone)
 	g.All = drawGraphs(s, p.marks(v, of, s))
 	return g, s
 }

@@ -13,8 +13,7 @@ func (p *Pages) nodes(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	l := v.list("name")
 	v.Title, v.JSON = "Nodes", "/api/v1/nodes"
-	v.Body = table{list: l, Caption: "Nodes", Noun: "node", Members: p.members(v, arrange(l, v.mesh.Nodes, admin.NodeColumns)), All: len(v.mesh.Nodes),
-		Bar: []link{{Label: "What is at risk", Path: p.BasePath + "/risk"}}}
+	v.Body = table{list: l, Caption: "Nodes", Noun: "node", Members: p.members(v, arrange(l, v.mesh.Nodes, admin.NodeColumns)), All: len(v.mesh.Nodes)}
 	return nil
 }
 

@@ -61,7 +61,8 @@ type visit struct {
 	User                    admin.User
 	Open, ReadOnly          bool
 	JSON                    string // API path of the page's data
-	Nav                     []link
+	Nav                     []tab
+	Zone                    *time.Location // of the reader
 	admin.Coverage
 	Took string
 	Done *outcome // of the action that led here
@@ -86,12 +87,6 @@ type link struct {
 	Danger      bool
 }
 
-var navigation = []link{
-	{Label: "Overview", Path: "/"}, {Label: "Channels", Path: "/channels"}, {Label: "Topics", Path: "/topics"}, {Label: "Nodes", Path: "/nodes"},
-	{Label: "Disk", Path: "/disk"}, {Label: "Consumers", Path: "/consumers"}, {Label: "Policies", Path: "/policies"}, {Label: "Mesh", Path: "/mesh"},
-	{Label: "Lookup", Path: "/lookup"}, {Label: "Counter", Path: "/counter"}, {Label: "Events", Path: "/events"},
-}
-
 // route is a page.
 type route struct {
 	path, template, here string
@@ -109,7 +104,7 @@ func (p *Pages) routes() []route {
 		{"/nodes", "nodes_page", "/nodes", admin.ViewsSome, p.nodes},
 		{"/nodes/{node}", "node", "/nodes", admin.ViewsSome, p.node},
 		{"/nodes/{node}/drain", "drain", "/nodes", admin.ViewsAll, p.drain},
-		{"/risk", "risk", "/nodes", admin.ViewsSome, p.risk},
+		{"/risk", "risk", "/risk", admin.ViewsSome, p.risk},
 		{"/disk", "disk", "/disk", admin.ViewsSome, p.disk},
 		{"/consumers", "consumers", "/consumers", admin.ViewsSome, p.consumers},
 		{"/policies", "policies", "/policies", admin.ViewsAll, p.policies},
@@ -118,7 +113,7 @@ func (p *Pages) routes() []route {
 		{"/counter", "counter", "/counter", admin.ViewsSome, p.counter},
 		{"/events", "audit", "/events", admin.ViewsSome, p.audit},
 		{"/audit", "audit", "/events", admin.ViewsSome, p.audit},
-		{"/messages", "peek", "/topics", readsMessages, p.messages},
+		{"/messages", "peek", "/messages", readsMessages, p.messages},
 		{"/search", "search", "", admin.ViewsSome, p.search},
 		{"/actions/{kind}", "confirm", "", admin.ViewsSome, p.showConfirmation},
 	}
@@ -134,6 +129,7 @@ func (p *Pages) Handler() http.Handler {
 	mux.HandleFunc("GET "+p.BasePath+"/login", p.login)
 	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.guarded(admin.ViewsSome, p.do))
 	mux.HandleFunc("POST "+p.BasePath+"/theme", p.setTheme)
+	mux.HandleFunc("POST "+p.BasePath+"/zone", p.setZone)
 	mux.HandleFunc("GET "+p.BasePath+"/assets/{name}", serveAsset)
 	mux.HandleFunc(p.BasePath+"/", p.notFound)
 	return mux
@@ -182,12 +178,10 @@ func (v *visit) list(byDefault string) *list { return readList(v.req.URL, byDefa
 func (p *Pages) visit(req *http.Request) *visit {
 	v := &visit{
 		Base: p.BasePath, Back: req.URL.RequestURI(), Cluster: p.Cluster, Node: p.Name, Version: p.Version,
-		Theme: theme(req), Nav: navigation, Token: admin.FormToken(req.Context()),
+		Theme: theme(req), Zone: readerZone(req), Token: admin.FormToken(req.Context()),
 		User: admin.UserOf(req.Context()), Open: p.Users == nil, ReadOnly: p.ReadOnly, req: req,
 	}
-	if !v.User.Sees("") {
-		v.Nav = slices.DeleteFunc(slices.Clone(navigation), func(l link) bool { return l.Path == "/policies" || l.Path == "/mesh" })
-	}
+	v.Nav = p.tabsFor(v)
 	if req.Method != http.MethodGet {
 		v.Back = p.BasePath + "/"
 	}
@@ -270,11 +264,20 @@ func theme(req *http.Request) string {
 }
 
 func (p *Pages) setTheme(w http.ResponseWriter, req *http.Request) {
+	name := req.FormValue("theme")
+	if name != "dark" && name != "light" {
+		name = ""
+	}
+	p.setPreference(w, req, themeCookie, name)
+}
+
+// setPreference stores a cookie, or removes it if value is empty, and returns to the page of the form.
+func (p *Pages) setPreference(w http.ResponseWriter, req *http.Request, name, value string) {
 	cookie := &http.Cookie{
-		Name: themeCookie, Value: req.FormValue("theme"), Path: p.BasePath + "/", MaxAge: 365 * 24 * 3600,
+		Name: name, Value: value, Path: p.BasePath + "/", MaxAge: 365 * 24 * 3600,
 		HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	}
-	if cookie.Value != "dark" && cookie.Value != "light" {
+	if value == "" {
 		cookie.MaxAge = -1
 	}
 	http.SetCookie(w, cookie)
@@ -285,7 +288,7 @@ func (p *Pages) setTheme(w http.ResponseWriter, req *http.Request) {
 var templateFiles embed.FS
 
 // sharedTemplates lists the templates that all pages use; every other file is one page.
-var sharedTemplates = []string{"templates/layout.html", "templates/parts.html", "templates/nodes.html"}
+var sharedTemplates = []string{"templates/layout.html", "templates/parts.html", "templates/nodes.html", "templates/policy_form.html"}
 
 // functions returns the functions available to templates.
 func (p *Pages) functions() template.FuncMap {
@@ -304,8 +307,7 @@ func (p *Pages) functions() template.FuncMap {
 		"microseconds": func(n any) string { return chart.Duration.Text(number(n) * 1e3) },
 		"milliseconds": func(n any) string { return chart.Duration.Text(number(n) * 1e6) },
 		"duration":     formatMs, "age": formatAge, "since": formatSince,
-		"unix": func(ns int64) time.Time { return time.Unix(0, ns) },
-		"yes":  func(b *bool) bool { return *b },
+		"yes": func(b *bool) bool { return *b },
 		"channelNames": func(all []admin.ChannelRow) string {
 			return joinNames(convert(all, func(c admin.ChannelRow) string { return c.Name }))
 		},

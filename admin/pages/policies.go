@@ -102,31 +102,6 @@ func (p *Pages) preparePolicy(v *visit, q *confirmation) error {
 	return nil
 }
 
-// settingGroup is a part of the form of a policy.
-type settingGroup struct {
-	Title    string
-	names    []string
-	Settings []admin.PolicySetting
-}
-
-// SettingGroups arranges the settings by what they are for, the most consequential first. The last group takes all others.
-func (q confirmation) SettingGroups() []settingGroup {
-	groups := []settingGroup{
-		{Title: "Safety", names: []string{"durability", "replicas"}},
-		{Title: "Retention", names: []string{"retain", "retain-bytes", "new-channel-from"}},
-		{Title: "Failing messages", names: []string{"max-attempts", "dead-letter-topic", "retry-delay"}},
-		{Title: "Deliveries", names: []string{"max-rate", "max-in-flight", "filter"}},
-		{Title: "Limits", names: []string{"message-ttl", "max-depth", "when-full", "max-bytes", "max-defer"}},
-		{Title: "Alerts", names: []string{"alert-depth", "alert-behind"}},
-		{Title: "Other settings"},
-	}
-	for _, s := range q.Settings {
-		i := slices.IndexFunc(groups, func(g settingGroup) bool { return g.names == nil || slices.Contains(g.names, s.Name) })
-		groups[i].Settings = append(groups[i].Settings, s)
-	}
-	return slices.DeleteFunc(groups, func(g settingGroup) bool { return len(g.Settings) == 0 })
-}
-
 // Consent returns the value of the form's field that says which change the warnings were shown for.
 func (q confirmation) Consent() string { return consentFor(q.Action) }
 

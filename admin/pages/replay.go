@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -24,7 +23,7 @@ func typedPoint(req *http.Request) string { return strings.TrimSpace(req.FormVal
 // previewReplay fills in the choices. The previews run concurrently, because an unreachable node delays each of them.
 func (p *Pages) previewReplay(v *visit, q *confirmation) error {
 	q.Choices = choices(q.From, "15m", "in the last 15 minutes", "1h", "in the last hour", "6h", "in the last 6 hours", "24h", "in the last day", "start", "at any time (all retained messages)")
-	text, now := typedPoint(v.req), time.Now()
+	text, now := typedPoint(v.req), v.now()
 	if text == "" && !slices.ContainsFunc(q.Choices, func(c choice) bool { return c.Chosen }) {
 		text = q.From // of a link
 	}

@@ -101,6 +101,7 @@ type tile struct {
 	Name, Value string
 	Note        string // below the number
 	Spark       template.HTML
+	Bad         bool
 }
 
 func (p *Pages) topicRow(t *admin.TopicRow) row {
@@ -198,21 +199,38 @@ func localityBar(z admin.Zones) template.HTML {
 		`<rect class="near" width="%d" height="8"/><rect class="region" x="%[2]d" width="%d" height="8"/></svg>`, title, zone, region))
 }
 
-// trafficTiles returns the first tiles of a topic, channel or node page.
-func trafficTiles(c admin.Counts, s admin.Series) []tile {
-	tiles := []tile{
-		{Name: "In", Value: chart.Rate.Text(float64(c.Rates.In)), Spark: sparkRate(s.In)},
-		{Name: "Out", Value: chart.Rate.Text(float64(c.Rates.Out)), Spark: sparkRate(s.Out)},
-		{Name: "Depth", Value: formatCount(c.Depth), Spark: sparkCount(s.Depth)},
-		{Name: "In flight", Value: formatCount(c.InFlight), Spark: sparkCount(s.InFlight)},
+// traffic holds the tiles that the mesh, a node, a topic and a channel all have.
+type traffic struct{ in, out, depth, inFlight tile }
+
+func trafficTiles(c admin.Counts, s admin.Series) traffic {
+	t := traffic{
+		in:       tile{Name: "In", Value: chart.Rate.Text(float64(c.Rates.In)), Spark: sparkRate(s.In)},
+		out:      tile{Name: "Out", Value: chart.Rate.Text(float64(c.Rates.Out)), Spark: sparkRate(s.Out)},
+		depth:    tile{Name: "Depth", Value: formatCount(c.Depth), Spark: sparkCount(s.Depth)},
+		inFlight: tile{Name: "In flight", Value: formatCount(c.InFlight), Spark: sparkCount(s.InFlight)},
 	}
 	if c.OnDisk > 0 {
-		tiles[2].Note = chart.Count.Short(float64(c.OnDisk)) + " on disk"
+		t.depth.Note = chart.Count.Short(float64(c.OnDisk)) + " on disk"
 	}
 	if c.Deferred > 0 {
-		tiles[3].Note = chart.Count.Short(float64(c.Deferred)) + " deferred"
+		t.inFlight.Note = chart.Count.Short(float64(c.Deferred)) + " deferred"
 	}
-	return tiles
+	return t
+}
+
+// ofQueue returns the numbers that say whether a topic or channel keeps up.
+func (t traffic) ofQueue(q *admin.Queue) []tile {
+	return []tile{t.depth, {Name: "Oldest", Value: formatAge(q.OldestMs)}, t.in, t.out}
+}
+
+// minorTiles returns the other numbers of a topic or channel.
+func minorTiles(c admin.Counts) []tile {
+	return append([]tile{
+		countTile("In flight", c.InFlight),
+		countTile("Deferred", c.Deferred),
+		{Name: "Consumers", Value: formatCount(c.Clients), Note: "ready for " + formatCount(c.Ready)},
+		countTile("Messages", c.Messages),
+	}, lostTiles(c)...)
 }
 
 // lostTiles say how many messages left without being finished, and why. Dead letters and filtered messages get tiles of their own.
@@ -227,7 +245,7 @@ func lostTiles(c admin.Counts) []tile {
 			why = append(why, formatCount(one.n)+" "+one.word)
 		}
 	}
-	tiles := []tile{{Name: "Lost", Value: formatCount(c.LostForGood()), Note: joinNames(why)}}
+	tiles := []tile{{Name: "Lost", Value: formatCount(c.LostForGood()), Note: joinNames(why), Bad: c.LostForGood() > 0}}
 	if l.DeadLettered > 0 {
 		tiles = append(tiles, countTile("Dead-lettered", l.DeadLettered))
 	}

@@ -115,7 +115,7 @@ func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 		})},
 		{Title: "Events", More: "/events", candidates: convert(log.Latest(), func(e admin.AuditEntry) candidate {
 			row := eventRow(e)
-			return candidate{row.On, link{Label: row.When + ": " + row.Summary, Path: p.BasePath + "/events" + admin.Query("q", text)}}
+			return candidate{row.On, link{Label: v.shortTime(row.When) + ": " + row.Summary, Path: p.BasePath + "/events" + admin.Query("q", text)}}
 		})},
 	}, nil
 }

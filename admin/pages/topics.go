@@ -73,15 +73,16 @@ func pointers[T any](all []T) []*T {
 type detail struct {
 	Tags                             []tag
 	Bar                              []link
-	Tiles                            []tile
+	Tiles, Minor                     []tile // Minor is a line of small print
 	Graphs                           graphs
 	Topics, Channels, Nodes, Clients table
 }
 
-// detail returns the tiles and graphs for such a page.
+// detail returns the tiles and graphs for the mesh or a node.
 func (p *Pages) detail(v *visit, of admin.Of, c admin.Counts, more ...tile) detail {
 	g, s := p.graphs(v, of)
-	return detail{Graphs: g, Tiles: append(trafficTiles(c, s), more...)}
+	t := trafficTiles(c, s)
+	return detail{Graphs: g, Tiles: append([]tile{t.in, t.out, t.depth, t.inFlight}, more...)}
 }
 
 type topic struct {
@@ -97,20 +98,18 @@ func (p *Pages) topic(v *visit) error {
 	}
 	v.addCoverage(t.Coverage)
 	of := admin.Of{Topic: name}
-	body := topic{t, p.detail(v, of, t.Counts, tile{Name: "Oldest", Value: formatAge(t.OldestMs)}, countTile("Messages", t.Messages))}
-	body.Tiles = append(append(body.Tiles, lostTiles(t.Counts)...), countTile("Channels", len(t.ChannelRows)), countTile("Consumers", t.Clients))
-	body.Tiles = append(body.Tiles, duplicateTiles(t)...)
-	body.Tags, body.Channels = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...), p.channelsOf(v, t)
-	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
+	g, series := p.graphs(v, of)
+	tiles := trafficTiles(t.Counts, series)
 	if len(t.ChannelRows) > 1 {
-		body.Tiles[1].Note = "of " + plural(len(t.ChannelRows), "channel")
+		tiles.out.Note = "of " + plural(len(t.ChannelRows), "channel")
 	}
 	if t.TopicDepth > 0 {
-		body.Tiles[2].Note = formatCount(t.TopicDepth) + " in the topic itself"
+		tiles.depth.Note = formatCount(t.TopicDepth) + " in the topic itself"
 	}
-	if v.May(admin.PauseTopic) {
-		body.Bar = p.actionBar(v, name, "", &t.Queue)
-	}
+	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(t.Counts), duplicateTiles(t)...)}}
+	body.Tags, body.Channels = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...), p.channelsOf(v, t)
+	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
+	body.Bar = p.actionBar(v, name, "", &t.Queue)
 	v.Title, v.JSON, v.Body = name, "/api/v1/topics/"+url.PathEscape(name), body
 	return nil
 }
@@ -162,16 +161,14 @@ func (p *Pages) channel(v *visit) error {
 	}
 	v.addCoverage(c.Coverage)
 	of := admin.Of{Topic: topic, Channel: name}
-	body := channel{c, p.detail(v, of, c.Counts, countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))}
-	body.Tiles = append(append(body.Tiles, lostTiles(c.Counts)...), tile{Name: "Oldest", Value: formatAge(c.OldestMs)}, countTile("Messages", c.Messages),
-		tile{Name: "Consumers", Value: formatCount(c.Counts.Clients), Note: "ready for " + formatCount(c.Ready)})
+	g, series := p.graphs(v, of)
+	body := channel{c, detail{Graphs: g, Tiles: trafficTiles(c.Counts, series).ofQueue(&c.Queue)}}
+	body.Minor = append(minorTiles(c.Counts), countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))
 	body.Tags = append(safetyTags(c.Safety), channelTags(&c.ChannelRow)...)
 	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones, OldestMs: c.OldestMs})
 	body.Clients = table{list: unsorted, Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),
 		Actions: v.May(admin.Disconnect), Empty: "No consumers are connected."}
-	if v.May(admin.PauseChannel) {
-		body.Bar = p.actionBar(v, topic, name, &c.Queue)
-	}
+	body.Bar = p.actionBar(v, topic, name, &c.Queue)
 	v.Title, v.Body = topic+" / "+name, body
 	v.JSON = "/api/v1/topics/" + url.PathEscape(topic) + "/channels/" + url.PathEscape(name)
 	return nil

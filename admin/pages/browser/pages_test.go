@@ -259,6 +259,7 @@ func testTasks(t *testing.T, page *tab, s *shop) {
 
 	t.Log("see why messages were lost")
 	page.visit("/actions/set-policy?pattern=quotes")
+	page.run(chromedp.Click(chromedp.CSS(".more > summary")), chromedp.Click(chromedp.CSS(`.more details:has([name="set.message-ttl"]) summary`)))
 	page.run(chromedp.SendKeys(chromedp.CSS(`input[name="set.message-ttl"]`), "1ms"))
 	page.press("Set the policy")
 	post(t, anna.nsqd("/topic/create?topic=quotes"), "")

@@ -1,0 +1,87 @@
+package pages
+
+import (
+	"fmt"
+	"html/template"
+	"net/http"
+	"regexp"
+	"strings"
+	"time"
+	_ "time/tzdata" // containers and Windows have no files of zones
+)
+
+// The node writes and reads all times in the reader's zone, so tables, graphs and typed times agree, with or without scripts. The zone of
+// the node itself is never used.
+
+const (
+	chosenZoneCookie  = "nsqmesh-zone"         // set by the form in the footer
+	browserZoneCookie = "nsqmesh-browser-zone" // set by zone.js
+)
+
+var zoneName = regexp.MustCompile(`^[A-Z][\w+/-]{1,63}$`)
+
+// loadZone returns the zone with a name such as Europe/Paris, or nil.
+func loadZone(name string) *time.Location {
+	if !zoneName.MatchString(name) || name == "Local" {
+		return nil
+	}
+	zone, err := time.LoadLocation(name)
+	if err != nil {
+		return nil
+	}
+	return zone
+}
+
+// readerZone returns the zone that the user chose, else that of her browser, else UTC.
+func readerZone(req *http.Request) *time.Location {
+	for _, name := range []string{chosenZoneCookie, browserZoneCookie} {
+		cookie, err := req.Cookie(name)
+		if err != nil {
+			continue
+		}
+		if zone := loadZone(cookie.Value); zone != nil {
+			return zone
+		}
+	}
+	return time.UTC
+}
+
+// setZone stores the user's choice. An empty name returns to the zone of the browser.
+func (p *Pages) setZone(w http.ResponseWriter, req *http.Request) {
+	name := strings.ReplaceAll(strings.TrimSpace(req.FormValue("zone")), " ", "_")
+	if strings.EqualFold(name, "UTC") {
+		name = "UTC"
+	}
+	if name != "" && loadZone(name) == nil {
+		problem := fmt.Sprintf("There is no zone %.80q. Write it like America/New_York, Europe/Paris or UTC.", name)
+		p.render(w, p.visit(req), http.StatusBadRequest, "error", "Unknown time zone", problem)
+		return
+	}
+	p.setPreference(w, req, chosenZoneCookie, name)
+}
+
+// now returns the time in the reader's zone. Package typed reads a typed time in the zone of now.
+func (v *visit) now() time.Time { return time.Now().In(v.Zone) }
+
+// FullTime formats a time to the millisecond, with its zone.
+func (v *visit) FullTime(t time.Time) string {
+	return t.In(v.Zone).Format("2006-01-02 15:04:05.000 MST")
+}
+
+// shortTime formats a time for a list, with its zone. It leaves out the present year.
+func (v *visit) shortTime(t time.Time) string {
+	t = t.In(v.Zone)
+	if t.Year() != v.now().Year() {
+		return t.Format("2006-01-02 15:04 MST")
+	}
+	return t.Format("Jan 2 15:04:05 MST")
+}
+
+// Time returns shortTime as an element. Its tooltip is in UTC, for comparing with logs and with readers elsewhere.
+func (v *visit) Time(t time.Time) template.HTML {
+	utc := t.UTC().Format("2006-01-02T15:04:05.000Z")
+	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%[1]s">%s</time>`, utc, template.HTMLEscapeString(v.shortTime(t))))
+}
+
+// Reloadable reports whether zone.js may ask for the page again. That would repeat a submitted form.
+func (v *visit) Reloadable() bool { return v.req.Method == http.MethodGet }
