@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -128,6 +129,9 @@ func (t *restoreTool) carryOut(ctx context.Context, restorer *backup.Restorer, s
 	}
 	if err != nil {
 		return err
+	}
+	if cli.IsTerminal(std.Out) && !std.JSON { // the plan is still on the screen
+		done.Notes = slices.DeleteFunc(slices.Clone(done.Notes), func(note string) bool { return slices.Contains(planned.Notes, note) })
 	}
 	return showRestored(std, "restored "+what+" in "+cli.Brief(time.Since(started)), summary, done)
 }

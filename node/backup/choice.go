@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"strings"
@@ -44,6 +45,21 @@ func choose(backup *Summary, wanted map[string]string) (*choice, error) {
 	slices.SortFunc(c.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
 	c.leaveOut(0)
 	return c, nil
+}
+
+// renameOrigins gives dead letters to the copy of their topic, so that sending them back leaves the original alone.
+func (c *choice) renameOrigins(records []Record) {
+	for i := range records {
+		r := &records[i]
+		if r.Letter == nil {
+			continue
+		}
+		if name, chosen := c.newName[r.Letter.Topic]; chosen && name != r.Letter.Topic {
+			// Nodes tell the origins of letters with one id apart by their time, so each copy gets its own, within a millisecond.
+			r.Timestamp += 1 + int64(crc32.ChecksumIEEE([]byte(name))%1e6)
+			r.Letter.Topic, r.Letter.Died = name, r.Timestamp
+		}
+	}
 }
 
 // leaveOut removes the first n topics, and adds up the others.

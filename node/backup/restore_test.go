@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"reflect"
 	"slices"
@@ -266,4 +267,26 @@ func TestNodeThatTakesTheShareOfAnotherDropsNothing(t *testing.T) {
 	meddler{mesh: m, taker: m.nodes[0].HTTP}.finish(m.take(), topics{"orders": "copy"})
 	_ = m.Post(t.Context(), m.nodes[0].HTTP, "/pub", url.Values{"topic": {"copy"}}, []byte("5"), nil) // which a full queue refuses
 	m.awaitPlaces("copy:c 1 2 3 4; orders:c 1 2 3 4")
+}
+
+func TestDeadLettersFollowTheCopyOfTheirTopic(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 1)
+	m.create("dead", `{"durability":"disk"}`, "c")
+	m.create("orders", `{"durability":"disk","max-attempts":1,"dead-letter-topic":"dead"}`, "c")
+	m.post(0, "/pub?topic=orders", "order")
+	m.consume(0, "orders", "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
+	m.awaitPlaces("dead:c order")
+	file := m.take()
+	meddler{mesh: m}.finish(file, topics{"orders": "copy", "dead": "together"})
+	meddler{mesh: m}.finish(file, topics{"dead": "alone"})
+
+	origins := map[string]string{}
+	letters, _ := contents(t, m.take())
+	for _, letter := range letters {
+		origins[letter.place] = letter.Topic
+	}
+	if want := map[string]string{"dead:c": "orders", "together:c": "copy", "alone:c": "orders"}; !maps.Equal(origins, want) {
+		t.Errorf("got %v, want %v", origins, want)
+	}
 }

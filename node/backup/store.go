@@ -48,6 +48,7 @@ func (r *Restorer) walk(ctx context.Context, whole func(Topic, []Record), part f
 			limits := r.inForce.For(name)
 			placers[name] = newPlacer(t, r.backup.Contents[name], limits, r.found.nodes, limits.Homed())
 		}
+		r.backup.renameOrigins(b.Records)
 		whole(t, b.Records)
 		parts := placers[name].split(b.Records)
 		for _, to := range slices.SortedFunc(maps.Keys(parts), ownFirst) {
