@@ -212,6 +212,9 @@ func (ds *documents) applySnapshot(q *request, d *document, rec record) {
 // replace gives the document the entries of a snapshot, and no others.
 func (ds *documents) replace(d *document, s *staging) {
 	old, same := d.entries, d.generation == s.generation
+	if !same {
+		ds.registry.inheritLostPauses(d, s.entries)
+	}
 	d.entries, d.generation, d.version = s.entries, s.generation, s.version
 	d.floor, d.recent, d.staged = s.version, nil, nil
 	d.updatedAt = time.Now()

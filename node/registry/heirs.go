@@ -53,6 +53,28 @@ func (r *Registry) inheritEarly(d *document) {
 	}
 }
 
+// inheritLostPauses keeps the pauses and resumes that a node has announced, but could not save before it crashed. The others have applied
+// them, so it has to learn them again. restarted is what its document has now.
+func (r *Registry) inheritLostPauses(d *document, restarted map[string]entry) {
+	savedStamp := func(k string) Stamp { return decodeStamped(restarted[k].value, d.owner).stamp }
+	lost := map[string]entry{}
+	for k, e := range d.entries {
+		s, valid := parseKey(k)
+		if !valid || s.kind != kindPause || e.deleted {
+			continue
+		}
+		announced := decodeStamped(e.value, d.owner).stamp
+		deleted := later(savedStamp(key(kindDelete, s.topic)), savedStamp(key(kindDelete, s.topic, s.channel)))
+		saved := later(savedStamp(k), deleted)
+		if inForce, _ := r.findIntent(Pause, s.topic, s.channel); inForce.Stamp == announced && saved.Less(announced) {
+			lost[k] = e
+		}
+	}
+	if len(lost) > 0 && r.placeInLine(d.owner) < heirs {
+		r.inheritFrom(d.owner, lost)
+	}
+}
+
 func (r *Registry) inheritFrom(owner string, heirlooms map[string]entry) {
 	for k, e := range heirlooms {
 		e.value = decodeStamped(e.value, owner).encode(r.own.owner)
