@@ -13,6 +13,7 @@ import (
 	"os"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
@@ -87,11 +88,14 @@ func (t *keyringTool) generate(std cli.Stdio) error {
 		text := base64.StdEncoding.EncodeToString(key)
 		return std.Show(map[string]string{"key": text}, func(std cli.Stdio) { fmt.Fprintln(std.Out, text) })
 	}
-	if _, err := os.Lstat(t.file); err == nil {
-		return fmt.Errorf("%s exists: use keyring add to add a key to it", t.file)
-	}
-	f := &keyFile{}
-	if err := errors.Join(f.add(key), f.write(t.file)); err != nil {
+	err := files.Edit(t.file, func(target string) error {
+		if _, err := os.Stat(target); err == nil {
+			return fmt.Errorf("%s exists: use keyring add to add a key to it", t.file)
+		}
+		f := &keyFile{}
+		return errors.Join(f.add(key), f.write(target))
+	})
+	if err != nil {
 		return err
 	}
 	return t.list(std)
@@ -99,14 +103,16 @@ func (t *keyringTool) generate(std cli.Stdio) error {
 
 // edit reads the file, applies change and writes it back.
 func (t *keyringTool) edit(change func(*keyFile) error) error {
-	f, err := readKeyFile(t.file)
-	if err != nil {
-		return err
-	}
-	if err := change(f); err != nil {
-		return fmt.Errorf("%s: %w", t.file, err)
-	}
-	return f.write(t.file)
+	return files.Edit(t.file, func(target string) error {
+		f, err := readKeyFile(target)
+		if err != nil {
+			return err
+		}
+		if err := change(f); err != nil {
+			return fmt.Errorf("%s: %w", t.file, err)
+		}
+		return f.write(target)
+	})
 }
 
 func (t *keyringTool) list(std cli.Stdio) error {
