@@ -16,8 +16,8 @@ type Principal struct {
 	withheld    Rights
 	connections int // that she may have on a node; 0 is any number
 
-	file    *usersFile // the version of the users file that she is from, if any
-	expires time.Time  // of an authorization server's answer
+	roster  *roster   // the version of the accounts that she is from, if any
+	expires time.Time // of an authorization server's answer
 }
 
 // grant gives rights to some topics.
@@ -68,13 +68,13 @@ func (p Principal) Without(r Rights) Principal {
 // Count returns the number of her grants, a role included. With none she may do nothing.
 func (p *Principal) Count() int { return len(p.grants) + min(int(p.Role), 1) }
 
-// BuiltIn reports whether she is from the users file.
-func (p *Principal) BuiltIn() bool { return p.file != nil }
+// BuiltIn reports whether she is from the users file or a user of the mesh.
+func (p *Principal) BuiltIn() bool { return p.roster != nil }
 
 // Expired reports whether her rights may have changed, so that she must be identified again.
 func (p *Principal) Expired(now time.Time) bool {
-	if p.file != nil {
-		return p.file != p.file.users.at(now)
+	if p.roster != nil {
+		return p.roster != p.roster.users.at(now)
 	}
 	return !now.Before(p.expires)
 }

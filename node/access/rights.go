@@ -1,8 +1,8 @@
 // Package access knows who asks, and whether she may.
 //
-// A Principal is a user of the users file (users.go), known by a token, a password, a certificate or a trusted proxy, or a client that an
-// authorization server vouches for (servers.go). Every door of a node states what a request requires as a Need, and asks the node's one
-// Gate (gate.go), which counts and logs refusals.
+// A Principal is a user of the users file or of the mesh (roster.go), known by a token, a password, a certificate or a trusted proxy,
+// or a client that an authorization server vouches for (servers.go). Every door of a node states what a request requires as a Need,
+// and asks the node's one Gate (gate.go), which counts and logs refusals.
 //
 // Only the node that has the client's connection asks. Members of a mesh trust each other, so relays, forwarded publishes and dead
 // letters are not checked again.
@@ -133,6 +133,9 @@ func (n Need) String() string {
 	const longest = 2*64 + 1 // a request may name anything, and refusals are logged
 	return "the right to " + n.Rights.String() + " on " + on[:min(len(on), longest)]
 }
+
+// ToManageUsers is the need of listing and changing users. Whoever adds one can give her any right.
+var ToManageUsers = Need{Rights: AllRights}
 
 // ToMove returns the needs of moving messages to another topic. Whoever may consume that topic sees them afterwards.
 func ToMove(topic, channel, to string) []Need {

@@ -12,17 +12,17 @@ import (
 )
 
 // A session is the user's name and an expiry time, signed with the secret of the users file. Nodes store nothing, so it is valid on
-// every node with the same file. It ends when the user's password or role changes. Her grants are those of the present file.
+// every node with the same file. It ends when the user's password or role changes. Her grants are those in force.
 
 // sign returns an HMAC of words, which must not contain line breaks.
-func (f *usersFile) sign(words ...string) string {
-	mac := hmac.New(sha256.New, []byte(f.secret))
+func (r *roster) sign(words ...string) string {
+	mac := hmac.New(sha256.New, []byte(r.secret))
 	mac.Write([]byte(strings.Join(words, "\n")))
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
 func (a *Account) signSession(end string) string {
-	return a.file.sign("session", a.Name, end, a.hash, a.Role.String())
+	return a.roster.sign("session", a.Name, end, a.hash, a.Role.String())
 }
 
 // Session returns the value of a session cookie.
@@ -55,4 +55,4 @@ func (u *Users) FormToken(of string) string { return u.current().sign("form", of
 // NodeToken returns the token that nodes use among themselves.
 func (u *Users) NodeToken() string { return u.current().nodeToken() }
 
-func (f *usersFile) nodeToken() string { return "node_" + f.sign("node") }
+func (r *roster) nodeToken() string { return "node_" + r.sign("node") }

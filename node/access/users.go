@@ -19,29 +19,21 @@ import (
 // ReloadInterval is the interval at which the users file is checked for changes, while it is in use.
 const ReloadInterval = 2 * time.Second
 
-// Account is a user or a token of the file. It does not change.
-type Account struct {
-	Principal
-	Grants []Grant
-	Token  bool
-	hash   string
-}
-
-// Passwordless reports whether the user can log in only through a proxy or with a certificate.
-func (a *Account) Passwordless() bool { return !a.Token && a.hash == noPassword }
-
-// Users holds the accounts of a users file, which is reloaded when it changes.
+// Users holds the accounts in force: those of a users file, which is reloaded when it changes, and those of the mesh.
 type Users struct {
 	path   string
 	log    *slog.Logger
 	opened time.Time
+	hold   hold
 
-	file atomic.Pointer[usersFile]
-	due  atomic.Int64 // nanoseconds after opened at which the file is read again
+	inForce atomic.Pointer[roster]
+	due     atomic.Int64 // nanoseconds after opened at which the file is read again
 
 	reading sync.Mutex // guards what follows
-	text    []byte     // of file
-	failure string     // of the last attempt to read it
+	mesh    map[string]*Account
+	file    *usersFile
+	text    []byte // of file
+	failure string // of the last attempt to read it
 }
 
 // OpenUsers reads a users file, which must exist.
@@ -67,10 +59,44 @@ func (u *Users) load() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read users from %s: %w", u.path, err)
 	}
-	f.users, u.text = u, text
-	u.file.Store(f)
+	u.file, u.text = f, text
+	u.combine()
 	return true, nil
 }
+
+// SetMesh replaces the accounts of the mesh, and keeps the map. A name without an account has been removed.
+func (u *Users) SetMesh(accounts map[string]*Account) {
+	u.reading.Lock()
+	defer u.reading.Unlock()
+	u.mesh = accounts
+	u.combine()
+}
+
+// combine puts a new roster in force, which makes all clients be identified again. The caller holds u.reading.
+func (u *Users) combine() {
+	r := newRoster(u, u.file, u.mesh)
+	u.inForce.Store(r)
+	if len(r.overruled) > 0 {
+		u.log.Warn("the mesh has removed or replaced users of the file: take them out of it", "file", u.path, "users", r.overruled)
+	}
+}
+
+// Digest is the same on two nodes if they have the same secret and the same accounts in force. It reveals neither.
+func (u *Users) Digest() string { return u.current().digest }
+
+// Failure returns why the file cannot be read, so that an earlier version is in force, or nothing.
+func (u *Users) Failure() string {
+	u.current() // reads the file if that is due
+	u.reading.Lock()
+	defer u.reading.Unlock()
+	return u.failure
+}
+
+// Source returns where the account with a name comes from.
+func (u *Users) Source(name string) Source { return u.current().sources[name] }
+
+// Overruled returns the names in the file that the mesh has removed or replaced.
+func (u *Users) Overruled() []string { return slices.Clone(u.current().overruled) }
 
 // Reload reads the file now. If that fails, the last valid users stay, and the log says so once.
 func (u *Users) Reload() {
@@ -89,15 +115,15 @@ func (u *Users) reload() {
 	case err != nil && failure != u.failure:
 		u.log.Error("failed to read users, keeping the old ones", "file", u.path, "err", err)
 	case err == nil && (changed || u.failure != ""):
-		u.log.Info("users file reloaded", "file", u.path, "accounts", len(u.file.Load().accounts))
+		u.log.Info("users file reloaded", "file", u.path, "accounts", len(u.file.accounts))
 	}
 	u.failure = failure
 	u.due.Store(int64(time.Since(u.opened) + ReloadInterval))
 }
 
-// at returns the file as it was at most ReloadInterval before now. Every publish calls it, so it takes no lock in between. Callers that
+// at returns the accounts with the file as it was at most ReloadInterval before now. Every publish calls it, so it takes no lock in between. Callers that
 // come during a reload wait for it: after a quiet night, the old file may be hours old.
-func (u *Users) at(now time.Time) *usersFile {
+func (u *Users) at(now time.Time) *roster {
 	if age := int64(now.Sub(u.opened)); age > u.due.Load() {
 		u.reading.Lock()
 		defer u.reading.Unlock()
@@ -105,23 +131,26 @@ func (u *Users) at(now time.Time) *usersFile {
 			u.reload()
 		}
 	}
-	return u.file.Load()
+	return u.inForce.Load()
 }
 
-func (u *Users) current() *usersFile { return u.at(time.Now()) }
+func (u *Users) current() *roster { return u.at(time.Now()) }
 
-// List returns all accounts, in the order of the file.
+// List returns the accounts in force: those of the file in its order, then those of the mesh by name.
 func (u *Users) List() []*Account { return slices.Clone(u.current().accounts) }
 
 // ByName returns the user with a name, or nil. It ignores tokens.
-func (u *Users) ByName(name string) *Account { return u.current().byName[name] }
+func (u *Users) ByName(name string) *Account {
+	return u.find(func(r *roster) *Account { return r.byName[name] })
+}
 
 // ByToken returns the account of a token, or nil. The time that it takes depends on the token's hash alone, which reveals nothing.
 func (u *Users) ByToken(token string) *Account {
 	if token == "" {
 		return nil
 	}
-	return u.current().byHash[tokenHash(token)]
+	hash := tokenHash(token)
+	return u.find(func(r *roster) *Account { return r.byHash[hash] })
 }
 
 func tokenHash(token string) string {

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"golang.org/x/crypto/bcrypt"
 )
 
 // The users file has a line for each account. Empty lines and comments are kept.
@@ -47,11 +46,8 @@ var (
 
 // usersFile is one version of the users file. It does not change.
 type usersFile struct {
-	users    *Users // which has the present version
 	secret   string
 	accounts []*Account
-	byName   map[string]*Account // users
-	byHash   map[string]*Account // tokens, that of nodes included
 }
 
 // parseUsers reads a file. Its errors never quote the file, because any part of it may be a secret.
@@ -62,7 +58,7 @@ func parseUsers(b []byte) (*usersFile, error) {
 	case bytes.Count(bytes.TrimSpace(b), []byte("\r")) > bytes.Count(b, []byte("\r\n")):
 		return nil, errors.New("its lines end with CR alone; save it with LF or CRLF line ends")
 	}
-	f := &usersFile{byName: map[string]*Account{}, byHash: map[string]*Account{}}
+	f := &usersFile{}
 	number := 0
 	for line := range strings.Lines(strings.TrimPrefix(string(b), byteOrderMark)) {
 		number++
@@ -72,14 +68,6 @@ func parseUsers(b []byte) (*usersFile, error) {
 	}
 	if f.secret == "" {
 		return nil, errors.New("it has no secret; nsqmesh user add creates one")
-	}
-	f.byHash[tokenHash(f.nodeToken())] = &Account{Principal: Principal{Name: nodeName, Role: Admin, file: f}, Token: true}
-	for _, a := range slices.Backward(f.accounts) { // the first line with a name wins
-		if a.file = f; a.Token {
-			f.byHash[a.hash] = a
-		} else {
-			f.byName[a.Name] = a
-		}
 	}
 	return f, nil
 }
@@ -109,25 +97,17 @@ func isAccount(words []string) bool {
 	return len(words) >= 4 && (words[0] == "user" || words[0] == "token")
 }
 
-func parseAccount(words []string) (a *Account, err error) {
-	a = &Account{Principal: Principal{Name: words[1]}, Token: words[0] == "token", hash: words[3]}
-	for _, word := range words[4:] {
-		kind, pattern, _ := strings.Cut(word, "=")
-		g, err := ParseGrant(kind, pattern)
-		if err != nil {
-			return nil, err
-		}
-		a.Grants = append(a.Grants, g)
-		if g.hasRights() {
-			a.grants = append(a.grants, g)
-		} else {
-			a.connections = g.connections
-		}
+func parseAccount(words []string) (*Account, error) {
+	role, grants, err := ParseRights(words[2], words[4:])
+	if err != nil {
+		return nil, err
 	}
-	if words[2] != Nobody.String() || len(a.grants) == 0 {
-		a.Role, err = ParseRole(words[2])
+	a := &Account{Principal: Principal{Name: words[1], Role: role}, Token: words[0] == "token", hash: words[3]}
+	a.grant(grants)
+	if a.Count() == 0 {
+		return nil, ErrBadRole
 	}
-	return a, err
+	return a, nil
 }
 
 // line returns the account as the file has it.
@@ -136,59 +116,59 @@ func (a *Account) line() string {
 	if a.Token {
 		words[0] = "token"
 	}
-	for _, g := range a.Grants {
-		words = append(words, g.String())
-	}
-	return strings.Join(words, " ")
+	return strings.Join(append(words, a.GrantWords()...), " ")
 }
 
-// AddUser adds a user to a file, or replaces the user's rights and password. An empty password makes the user passwordless. A missing
-// file is created.
-func AddUser(path, name string, role Role, password string, grants ...Grant) error {
-	hash := noPassword
+// AddUser is Add for a user. An empty password makes her passwordless.
+func AddUser(path, name string, role Role, password string, grants ...Grant) (err error) {
+	login := Login{Way: WithProxy}
 	if password != "" {
-		if len(password) < 8 || len(password) > 72 {
-			return ErrPasswordLength
-		}
-		h, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
-		if err != nil {
-			return fmt.Errorf("hash password: %w", err)
-		}
-		hash = string(h)
-	}
-	return addAccount(path, &Account{Principal: Principal{Name: name, Role: role}, Grants: grants, hash: hash}, func() error { return nil })
-}
-
-// AddToken generates a token and passes it to show. If show succeeds, it adds or replaces the account in the file, which stores only
-// the token's hash.
-func AddToken(path, name string, role Role, show func(token string) error, grants ...Grant) error {
-	token := "nsq_" + newSecret()
-	a := &Account{Principal: Principal{Name: name, Role: role}, Grants: grants, Token: true, hash: tokenHash(token)}
-	return addAccount(path, a, func() error { return show(token) })
-}
-
-func addAccount(path string, a *Account, ready func() error) error {
-	switch {
-	case len(a.Name) > MaxNameLength || !validName.MatchString(a.Name):
-		return ErrBadName
-	case a.Role == Nobody && !slices.ContainsFunc(a.Grants, Grant.hasRights):
-		return ErrNoRights
-	}
-	lines, err := readLines(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		lines, err = []string{usersHead + "1", "# All nodes need the same file.", "secret " + newSecret()}, nil
-	}
-	if err == nil {
-		err = ready()
+		login, err = NewPassword(password)
 	}
 	if err != nil {
 		return err
 	}
-	lines = slices.DeleteFunc(lines, func(line string) bool {
+	a, err := NewAccount(name, login, role, grants...)
+	if err != nil {
+		return err
+	}
+	_, err = Add(path, a, func() error { return nil })
+	return err
+}
+
+// AddToken is Add for a new token, which it passes to show.
+func AddToken(path, name string, role Role, show func(token string) error, grants ...Grant) error {
+	token, login := NewToken()
+	a, err := NewAccount(name, login, role, grants...)
+	if err != nil {
+		return err
+	}
+	_, err = Add(path, a, func() error { return show(token) })
+	return err
+}
+
+// Add writes an account to a file, in place of a user or a token of the same kind and name. A missing file is created. If ready fails,
+// which is called last before the write, nothing changes.
+func Add(path string, a *Account, ready func() error) (replaced bool, err error) {
+	same := func(line string) bool {
 		old := accountOf(line)
 		return old != nil && old.Name == a.Name && old.Token == a.Token
+	}
+	err = files.Edit(path, func(target string) error {
+		lines, err := readLines(target)
+		if errors.Is(err, fs.ErrNotExist) {
+			lines, err = []string{usersHead + "1", "# All nodes need the same file.", "secret " + newSecret()}, nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := ready(); err != nil {
+			return err
+		}
+		replaced = slices.ContainsFunc(lines, same)
+		return writeLines(target, append(slices.DeleteFunc(lines, same), a.line()))
 	})
-	return writeLines(path, append(lines, a.line()))
+	return replaced, err
 }
 
 // SetRights replaces the role and the grants of the user and the token with a name. Password and token stay valid.
@@ -209,23 +189,25 @@ func Remove(path, name string) error {
 
 // editAccounts replaces the line of each account with a name by those that edit returns.
 func editAccounts(path, name string, edit func(*Account) []string) error {
-	lines, err := readLines(path)
-	if err != nil {
-		return err
-	}
-	var edited []string
-	found := false
-	for _, line := range lines {
-		if a := accountOf(line); a != nil && a.Name == name {
-			edited, found = append(edited, edit(a)...), true
-		} else {
-			edited = append(edited, line)
+	return files.Edit(path, func(target string) error {
+		lines, err := readLines(target)
+		if err != nil {
+			return err
 		}
-	}
-	if !found {
-		return ErrNoUser
-	}
-	return writeLines(path, edited)
+		var edited []string
+		found := false
+		for _, line := range lines {
+			if a := accountOf(line); a != nil && a.Name == name {
+				edited, found = append(edited, edit(a)...), true
+			} else {
+				edited = append(edited, line)
+			}
+		}
+		if !found {
+			return ErrNoUser
+		}
+		return writeLines(target, edited)
+	})
 }
 
 // accountOf returns the account in a line of a valid file, or nil for another line.

@@ -1,0 +1,87 @@
+package access
+
+import (
+	"maps"
+	"slices"
+)
+
+// roster is one version of the accounts that are in force on a node. It does not change.
+//
+// The mesh decides about each name that it has or has removed, so an old users file brings nobody back. The admins of the file are the
+// exception: whatever happens to the mesh, they can log in.
+type roster struct {
+	users  *Users // which has the present version
+	secret string
+	digest string
+
+	accounts  []*Account
+	byName    map[string]*Account // users
+	byHash    map[string]*Account // tokens, that of nodes included
+	sources   map[string]Source   // by name
+	overruled []string            // names in the file about which the mesh decides
+}
+
+// Source says where the account with a name comes from.
+type Source int
+
+// The sources.
+const (
+	Nowhere Source = iota
+	TheMesh
+	TheFile
+	AdminOfFile // the mesh cannot change her
+)
+
+func newRoster(u *Users, f *usersFile, mesh map[string]*Account) *roster {
+	r := &roster{users: u, secret: f.secret, byName: map[string]*Account{}, byHash: map[string]*Account{}}
+	r.sources = map[string]Source{nodeName: AdminOfFile}
+	r.byHash[tokenHash(r.nodeToken())] = &Account{Principal: Principal{Name: nodeName, Role: Admin, roster: r}, Token: true}
+	for _, a := range f.accounts {
+		if a.IsAdmin() {
+			r.sources[a.Name] = AdminOfFile
+		}
+	}
+	for _, a := range f.accounts {
+		_, inMesh := mesh[a.Name]
+		switch {
+		case r.sources[a.Name] == AdminOfFile:
+			r.add(*a, AdminOfFile)
+		case inMesh:
+			r.overruled = append(r.overruled, a.Name)
+		default:
+			r.add(*a, TheFile)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(mesh)) {
+		if mesh[name] != nil && r.sources[name] != AdminOfFile {
+			r.add(*mesh[name], TheMesh)
+		}
+	}
+	r.digest = r.sum()
+	return r
+}
+
+// add puts an account in force. Of two with the same name or token, the first counts.
+func (r *roster) add(a Account, from Source) {
+	a.roster = r
+	r.accounts = append(r.accounts, &a)
+	r.sources[a.Name] = from
+	index, key := r.byName, a.Name
+	if a.Token {
+		index, key = r.byHash, a.hash
+	}
+	if index[key] == nil {
+		index[key] = &a
+	}
+}
+
+func (r *roster) sum() string {
+	lines := []string{"digest"}
+	for _, index := range []map[string]*Account{r.byName, r.byHash} {
+		for _, a := range index {
+			lines = append(lines, a.line())
+		}
+	}
+	slices.Sort(lines[1:])
+	return r.sign(lines...)[:16]
+}
