@@ -32,6 +32,8 @@ type Stdio struct {
 	Out, Err io.Writer
 	Environ  []string
 	JSON     bool // print results as JSON
+
+	object *object // nil without -o json
 }
 
 // Command is a subcommand of nsqmesh. Run gets the arguments after its name and handles -h itself.
@@ -41,10 +43,15 @@ type Command struct {
 	Run     func(args []string, std Stdio) int
 	Flags   func() *flag.FlagSet // for shell completion; nil if it has no flags
 	Usage   Usage                // for shell completion
+	Manual  string
+	Tool    Tool // nil if Run parses the arguments in its own way
 }
 
 // Show prints v as JSON if std.JSON is set. Otherwise it calls text, which writes to std.Out.
 func (std Stdio) Show(v any, text func(std Stdio)) error {
+	if std.object != nil {
+		return std.object.show(std.Out, v)
+	}
 	if std.JSON {
 		return PrintJSON(std.Out, v)
 	}
@@ -59,6 +66,9 @@ func (std Stdio) Show(v any, text func(std Stdio)) error {
 
 // Done returns err if it is not nil. Otherwise it prints a confirmation, unless std.JSON is set.
 func Done(std Stdio, err error, format string, args ...any) error {
+	if err == nil && std.object != nil {
+		std.object.done = fmt.Sprintf(format, args...)
+	}
 	if err == nil && !std.JSON {
 		_, err = fmt.Fprintf(std.Out, format+"\n", args...)
 	}

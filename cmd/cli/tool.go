@@ -32,8 +32,10 @@ func ToolCommand(name, summary, manual string, t Tool) Command {
 		Run: func(args []string, std Stdio) int {
 			return UntilSignal(func(ctx context.Context) int { return RunTool(ctx, name, manual, t, args, std) })
 		},
-		Flags: func() *flag.FlagSet { return NewFlags(name, t).FlagSet },
-		Usage: UsageOf(name, manual),
+		Flags:  func() *flag.FlagSet { return NewFlags(name, t).FlagSet },
+		Usage:  UsageOf(name, manual),
+		Manual: manual,
+		Tool:   t,
 	}
 }
 
@@ -46,39 +48,10 @@ func UntilSignal(run func(ctx context.Context) (status int)) int {
 	return run(ctx)
 }
 
+// RunTool runs a tool with its command line and returns the exit status.
 func RunTool(ctx context.Context, name, manual string, t Tool, args []string, std Stdio) int {
-	table := NewFlags(name, t)
-	words, err := table.ParseWords(args)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		printManual(std.Out, manual, table)
-		return ExitOK
-	case err == nil && table.version:
-		fmt.Fprintln(std.Out, VersionLine())
-		return ExitOK
-	case err == nil:
-		std.JSON = table.output.Word == "json"
-		if err = cmp.Or(UsageOf(name, manual).check(words), table.check()); err == nil {
-			err = table.run(ctx, words, std)
-		}
-	}
-	return reportError(name, err, std.Err)
-}
-
-// reportError prints the error of a tool and returns the exit status.
-func reportError(name string, err error, w io.Writer) int {
-	var usage UsageError
-	switch {
-	case err == nil:
-		return ExitOK
-	case errors.As(err, &usage):
-		fmt.Fprintf(w, "nsqmesh %s: %s (nsqmesh %s -h explains)\n", name, HideSecrets(err.Error()), name)
-		return ExitUsage
-	case errors.Is(err, context.Canceled):
-		err = errors.New("interrupted")
-	}
-	fmt.Fprintf(w, "nsqmesh %s: %s\n", name, HideSecrets(err.Error()))
-	return ExitFault
+	help := func(w io.Writer, f *Flags) { PrintManual(w, manual, f.FlagSet) }
+	return Call{Name: name, Hint: name, Tool: t, Usage: UsageOf(name, manual), Help: help}.Run(ctx, args, std)
 }
 
 // UsageError is a mistake in the command line, with exit status 2 instead of 1.
@@ -103,14 +76,16 @@ type Flags struct {
 	run     Run
 	version bool
 	output  Choice
+	format  Choice             // of -o
 	checks  map[string][]Check // by flag
 }
 
 // NewFlags returns the flags that a tool declares, and those that all tools have.
 func NewFlags(name string, t Tool) *Flags {
-	f := &Flags{FlagSet: NewFlagSet(name), output: OneOf("text", "json"), checks: map[string][]Check{}}
+	f := &Flags{FlagSet: NewFlagSet(name), output: OneOf("text", "json"), format: OneOf("text", "json"), checks: map[string][]Check{}}
 	f.run = t(f)
-	f.Add(&f.output, "output", "print results as `text|json`")
+	f.Add(&f.format, "o", "print the result and errors as `text|json`")
+	f.Add(&f.output, "output", "like -o `text|json`, but some lists are arrays or an object on each line, and errors are text")
 	f.BoolFunc("json", "the same as --output=json", func(s string) error {
 		on, err := typed.Switch(s)
 		if err == nil {
@@ -143,6 +118,12 @@ func (f *Flags) Add(field any, name, usage string, checks ...Check) {
 	}
 }
 
+// Given reports whether the command line has set a flag.
+func (f *Flags) Given(name string) (given bool) {
+	f.Visit(func(g *flag.Flag) { given = given || g.Name == name })
+	return given
+}
+
 // check returns a UsageError for the first invalid value.
 func (f *Flags) check() (err error) {
 	f.Visit(func(g *flag.Flag) {
@@ -173,30 +154,44 @@ func (f *Flags) ParseWords(args []string) (words []string, err error) {
 	}
 }
 
-var attachedNumber = regexp.MustCompile(`^-([a-z])([0-9]+)$`)
+var attachedValue = regexp.MustCompile(`^-([a-z])([0-9]+|json|text)$`)
 
 // Respell returns args with the usual names of flags that are typed in another case or with underscores. It reads -n1 as -n=1.
 func Respell(f *flag.FlagSet, args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
-		if short := attachedNumber.FindStringSubmatch(args[i]); short != nil && f.Lookup(short[1]) != nil {
+		if short := attachedValue.FindStringSubmatch(args[i]); short != nil && f.Lookup(short[1]) != nil {
 			args[i] = "-" + short[1] + "=" + short[2]
 		}
 		rest, isFlag := strings.CutPrefix(args[i], "-")
 		name, _, hasValue := strings.Cut(strings.TrimPrefix(rest, "-"), "=")
-		known := f.Lookup(name)
-		if known == nil && len(name) > 1 { // a single letter may mean something else as a capital
-			known = f.Lookup(typed.Name(name))
-		}
+		known := LookupFlag(f, name)
 		if !isFlag || known == nil {
 			continue
 		}
 		args[i] = strings.Replace(args[i], name, known.Name, 1)
-		if onOff, ok := known.Value.(interface{ IsBoolFlag() bool }); !hasValue && (!ok || !onOff.IsBoolFlag()) {
+		if !hasValue && TakesValue(known) {
 			i++ // its value
 		}
 	}
 	return args
+}
+
+// otherNames maps a name that a command may lack to the one that it has for the same thing.
+var otherNames = map[string]string{"dry-run": "preview", "preview": "dry-run"}
+
+// LookupFlag returns the flag that a name means in any spelling, or nil.
+func LookupFlag(f *flag.FlagSet, name string) *flag.Flag {
+	if len(name) <= 1 { // a single letter may mean something else as a capital
+		return f.Lookup(name)
+	}
+	return cmp.Or(f.Lookup(name), f.Lookup(typed.Name(name)), f.Lookup(otherNames[typed.Name(name)]))
+}
+
+// TakesValue reports whether a flag needs a value, unlike one that turns something on.
+func TakesValue(f *flag.Flag) bool {
+	onOff, ok := f.Value.(interface{ IsBoolFlag() bool })
+	return !ok || !onOff.IsBoolFlag()
 }
 
 // ExplainFlagError turns an error of Parse into a UsageError, with a suggestion for a misspelt flag. It returns flag.ErrHelp
@@ -215,9 +210,13 @@ func ExplainFlagError(f *flag.FlagSet, err error) error {
 	return UsageError{err}
 }
 
-func printManual(w io.Writer, manual string, f *Flags) {
-	fmt.Fprintf(w, "%s\nOptions:\n", manual)
+// PrintManual writes a manual and the flags below it.
+func PrintManual(w io.Writer, manual string, f *flag.FlagSet) {
+	fmt.Fprint(w, manual)
+	title := "\nOptions:\n"
 	f.VisitAll(func(g *flag.Flag) {
+		fmt.Fprint(w, title)
+		title = ""
 		kind, usage := flag.UnquoteUsage(g)
 		if g.DefValue != "0" && g.DefValue != "0s" { // zero defaults are not shown
 			usage += DefaultNote(g.DefValue, kind)
@@ -231,11 +230,19 @@ const helpWidth = 80
 
 // PrintOption writes a flag for --help.
 func PrintOption(w io.Writer, name, kind, text string) {
+	if len(name) > 1 {
+		name = "-" + name
+	}
 	if kind != "" {
 		name += " <" + kind + ">"
 	}
-	fmt.Fprintf(w, "  --%s\n", name)
-	const indent = "       "
+	fmt.Fprintf(w, "  -%s\n", name)
+	PrintWrapped(w, "        ", text)
+}
+
+// PrintWrapped writes a text in indented lines that fit a terminal.
+func PrintWrapped(w io.Writer, indent, text string) {
+	indent = strings.TrimSuffix(indent, " ") // each word brings one
 	line := indent
 	for _, word := range strings.Fields(text) {
 		if len(line)+1+len(word) > helpWidth && line != indent {

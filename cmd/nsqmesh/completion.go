@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/contexts"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/grammar"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -101,7 +104,8 @@ func runCompletion(ctx context.Context, words []string, std cli.Stdio) error {
 
 // partialLine is a partly typed command line.
 type partialLine struct {
-	command cli.Command
+	command grammar.Match
+	option  func(name string) *flag.Flag
 	words   []string // without flags and without the last one
 	flags   map[string]string
 	flag    string // the flag whose value is being typed
@@ -111,12 +115,18 @@ type partialLine struct {
 }
 
 func parsePartialLine(words []string) *partialLine {
-	t := &partialLine{flags: map[string]string{}}
-	for _, c := range commands() {
-		if len(words) > 1 && c.Name == words[0] {
-			t.command = c
-		}
+	table := commands()
+	m, _ := table.Find(sortPartialLine(table.Option, words).words)
+	if m.Name == "" {
+		return sortPartialLine(table.Option, words)
 	}
+	t := sortPartialLine(m.Flags().Lookup, words) // two commands may differ in whether an option has a value
+	t.command, _ = table.Find(t.words)
+	return t
+}
+
+func sortPartialLine(option func(name string) *flag.Flag, words []string) *partialLine {
+	t := &partialLine{option: option, flags: map[string]string{}}
 	words, t.kept = joinAtColons(words)
 	last := len(words) - 1
 	t.last = words[last]
@@ -165,10 +175,7 @@ func joinAtColons(words []string) (joined []string, kept string) {
 
 // kind returns the placeholder for a flag's value, as shown in help; empty if the flag takes no value.
 func (t *partialLine) kind(name string) string {
-	if t.command.Flags == nil {
-		return ""
-	}
-	f := t.command.Flags().Lookup(name)
+	f := t.option(name)
 	if f == nil {
 		return ""
 	}
@@ -187,11 +194,19 @@ func describeFlag(f *flag.Flag) (kind, usage string) {
 
 // complete returns the candidates for the last word.
 func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string) {
+	table, name := commands(), t.words
+	if len(name) > 0 && name[0] == "help" {
+		name = name[1:]
+	}
 	switch {
 	case t.flag != "":
 		all = t.values(ctx, t.kind(t.flag), std)
-	case strings.HasPrefix(t.last, "-") && t.command.Flags != nil:
-		t.command.Flags().VisitAll(func(f *flag.Flag) {
+	case strings.HasPrefix(t.last, "-"):
+		command := t.command.Command
+		if command.Name == "" {
+			command.Runs = table.Common
+		}
+		command.Flags().VisitAll(func(f *flag.Flag) {
 			kind, usage := describeFlag(f)
 			name := "--" + f.Name
 			if kind != "" {
@@ -199,12 +214,18 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 			}
 			all = append(all, name+"\t"+usage)
 		})
-	case len(t.words) == 0 || len(t.words) == 1 && t.words[0] == "help":
-		for _, c := range commands() {
-			all = append(all, c.Name+"\t"+c.Summary)
+	case len(name) == 0:
+		for _, g := range table.Groups {
+			for _, e := range g.Entries() {
+				all = append(all, e.Word+"\t"+e.Text)
+			}
+		}
+	case len(name) == 1 && len(table.Verbs(name[0])) > 0:
+		for _, c := range table.Verbs(name[0]) {
+			all = append(all, c.Verb()+"\t"+c.Summary)
 		}
 	default:
-		for _, next := range t.command.Usage.Next(t.words[1:]) {
+		for _, next := range t.command.Runs.Usage.Next(t.toolWords()) {
 			all = append(all, t.values(ctx, next, std)...)
 		}
 	}
@@ -215,47 +236,68 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 	return all
 }
 
+// toolWords returns the words so far as the usage lines have them.
+func (t *partialLine) toolWords() []string {
+	args, _ := t.command.Args() // a wrong line has no words
+	return args[slices.Index(args, "--")+1:]
+}
+
 // values returns the candidates for a value of the given kind, if they are known.
 func (t *partialLine) values(ctx context.Context, kind string, std cli.Stdio) []string {
-	mesh := cluster.NewFlags().WithTimeout(time.Second) // the user is waiting
-	if address := t.flags["lookupd-http-address"]; address != "" {
-		mesh.Lookupds = []string{address}
+	switch strings.ToUpper(kind) {
+	case "TOPIC", "PATTERN", "CHANNEL", "NODE":
+		return t.askMesh(ctx, strings.ToUpper(kind), std)
+	case "CONTEXT":
+		return contexts.Names(std.Environ)
+	case "SETTING":
+		return t.settings("")
+	case "SETTING=VALUE":
+		return t.settings("=")
 	}
-	c, err := mesh.Open(std)
-	if err != nil {
-		return nil
+	if kind == strings.ToLower(kind) && kind != "file" && (strings.Contains(kind, "|") || t.flag == "") {
+		return strings.Split(kind, "|")
 	}
-	var all []string
-	switch kind {
-	case "topic", "TOPIC", "PATTERN":
-		if topic, _, ofChannel := strings.Cut(t.last, ":"); !ofChannel {
-			all, _ = c.Topics(ctx)
-		} else if t.command.Name == "policy" {
-			channels, _ := c.Channels(ctx, topic)
-			for _, channel := range channels {
-				all = append(all, topic+":"+channel)
-			}
+	return nil
+}
+
+// askMesh returns names from the mesh that the command would ask.
+func (t *partialLine) askMesh(ctx context.Context, kind string, std cli.Stdio) (all []string) {
+	tool := contexts.With(func(f *cli.Flags) cli.Run {
+		mesh := cluster.NewFlags().WithTimeout(time.Second).Add(f) // the user is waiting
+		return mesh.With(func(ctx context.Context, c *cluster.Cluster, _ []string, _ cli.Stdio) (err error) {
+			all, err = t.names(ctx, c, kind)
+			return err
+		})
+	})
+	var args []string
+	cli.NewFlags("", tool).VisitAll(func(f *flag.Flag) {
+		if value, given := t.flags[f.Name]; given {
+			args = append(args, "--"+f.Name+"="+value)
 		}
-	case "SETTING", "SETTING=VALUE":
-		all = t.settings(strings.TrimSuffix(strings.TrimPrefix(kind, "SETTING"), "VALUE"))
-	case "channel", "CHANNEL":
-		topic := t.flags["topic"]
-		for _, word := range t.words[1:] {
-			if topic == "" && !slices.Contains(t.command.Usage.Next(nil), word) {
-				topic = word
-			}
-		}
-		all, _ = c.Channels(ctx, topic)
-	case "node", "NODE":
-		if mesh, err := c.Mesh(ctx); err == nil {
-			all = mesh.Names()
-		}
-	default:
-		if kind == strings.ToLower(kind) && kind != "file" && (strings.Contains(kind, "|") || t.flag == "") {
-			all = strings.Split(kind, "|")
-		}
-	}
+	})
+	cli.Call{Tool: tool}.Run(ctx, args, cli.Stdio{Out: io.Discard, Err: io.Discard, Environ: std.Environ})
 	return all
+}
+
+func (t *partialLine) names(ctx context.Context, c *cluster.Cluster, kind string) ([]string, error) {
+	switch at := strings.IndexAny(t.last, "/:"); {
+	case kind == "NODE":
+		mesh, err := c.Mesh(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return mesh.Names(), nil
+	case at > 0 && t.command.Channel != nil:
+		channels, err := c.Channels(ctx, t.last[:at])
+		for i := range channels {
+			channels[i] = t.last[:at+1] + channels[i]
+		}
+		return channels, err
+	case kind == "CHANNEL":
+		topic, _, _ := grammar.CutChannel(cmp.Or(t.flags["topic"], cmp.Or(t.command.Words()...)))
+		return c.Channels(ctx, topic)
+	}
+	return c.Topics(ctx)
 }
 
 // settings returns the names of the settings that the line's pattern may have, each followed by end.
@@ -263,7 +305,7 @@ func (t *partialLine) settings(end string) (all []string) {
 	if t.words[len(t.words)-1] == "=" { // bash has split a setting, and its value is being typed
 		return nil
 	}
-	ofChannels := strings.Contains(t.words[2], ":") // after "policy" and its verb
+	ofChannels := strings.ContainsAny(t.command.Words()[0], "/:") || t.flags["channel"] != ""
 	for _, s := range policy.Settings() {
 		if s.ForChannels() || !ofChannels {
 			all = append(all, s.Name+end+"\t"+s.Help)

@@ -18,7 +18,7 @@ var directFileUse = regexp.MustCompile(`^(os\.(Open|Create|Read|Write|Remove|Ren
 // directFileUsers gives the paths that may do so, by their beginning and under their reason.
 var directFileUsers = map[string][]string{
 	"the System itself, and its default":  {"node/files/", "raftstore/wal/store.go"},
-	"commands":                            {"cmd/nsqmesh/", "cmd/cli/", "cmd/cluster/", "cmd/keyring/", "cmd/tools/", "cmd/bench/"},
+	"commands":                            {"cmd/nsqmesh/", "cmd/cli/", "cmd/cluster/", "cmd/keyring/", "cmd/tools/", "cmd/bench/", "cmd/internal/contexts/"},
 	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go", "cmd/server/discard.go"},
 	"test rigs":                           {"cmd/torture/", "cmd/conformance/", "cmd/internal/sim/", "node/seeded/", "node/testkit/"},
 	"the operator's files and sockets":    {"node/plaintext/", "node/access/users", "cmd/server/listen.go"},

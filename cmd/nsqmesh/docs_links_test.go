@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
 // Every link of a page to another one, or to a heading, has a target.
@@ -101,14 +99,11 @@ func TestCommandsInDocsParse(t *testing.T) {
 	files, _ := filepath.Glob("../../docs/*.md")
 	for _, file := range append(files, "../../README.md", "../../deploy/README.md") {
 		for _, words := range exampleCommands(readPage(t, file)) {
-			for _, c := range commands() {
-				if c.Name != words[0] || c.Flags == nil || strings.Contains(strings.Join(words, " "), "$(") {
-					continue
-				}
-				f := &cli.Flags{FlagSet: c.Flags()}
-				if _, err := f.ParseWords(words[1:]); err != nil {
-					t.Errorf("%s: %v: %v", file, words, err)
-				}
+			if _, found := commands().Find(words); !found {
+				continue // prose in a table
+			}
+			if err := parseExample(words); err != nil {
+				t.Errorf("%s: %v: %v", file, words, err)
 			}
 		}
 	}

@@ -299,7 +299,7 @@ func TestANodeAsksForOriginsThatItHasMissed(t *testing.T) {
 }
 
 func TestWordsThatPeopleTryNameTheCommand(t *testing.T) {
-	for word, want := range map[string]string{"dlq": "dead-letters", "redrive": "dead-letters send-back", "get": "find TOPIC --id=ID", "search": "find"} {
+	for word, want := range map[string]string{"dlq": "dead-letter list", "redrive": "dead-letter send-back", "get": "message find", "search": "message find"} {
 		if _, _, errOut := nsqmesh(word); !strings.Contains(errOut, "did you mean "+want+"?") {
 			t.Errorf("%s: %s", word, errOut)
 		}

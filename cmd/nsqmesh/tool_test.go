@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -91,41 +92,50 @@ func TestToolCommandLines(t *testing.T) {
 
 // Help fits a terminal, and every command has --json.
 func TestHelpFitsATerminal(t *testing.T) {
-	for _, c := range commands() {
-		_, help, _ := nsqmesh(c.Name, "-h")
+	for _, c := range commands().Commands() {
+		_, help, _ := nsqmesh(strings.Fields(c.Name + " -h")...)
 		for _, line := range strings.Split(help, "\n") {
 			if len(line) > 80 {
 				t.Errorf("%s -h has %d letters in a line: %s", c.Name, len(line), line)
 			}
 		}
-		if c.Flags != nil && c.Name != "serve" && c.Flags().Lookup("json") == nil {
+		if c.Runs.Flags != nil && c.Name != "serve" && c.Flags().Lookup("json") == nil {
 			t.Errorf("%s has no --json", c.Name)
 		}
 	}
 }
 
-// Every example in help uses only options that exist.
+// Every example in help names a command, and uses only options that exist.
 func TestExamplesInHelp(t *testing.T) {
-	for _, c := range commands() {
-		if c.Flags == nil {
+	for _, c := range commands().Commands() {
+		if c.Runs.Flags == nil {
 			continue
 		}
-		_, help, _ := nsqmesh(c.Name, "-h")
+		_, help, _ := nsqmesh(strings.Fields(c.Name + " -h")...)
 		help, _, _ = strings.Cut(help, "\nOptions:")
 		examples := exampleCommands(help)
 		if len(examples) < 2 {
 			t.Errorf("%s -h has no examples", c.Name)
 		}
 		for _, words := range examples {
-			if words[0] != c.Name || strings.Contains(strings.Join(words, " "), "$(") {
-				continue // another command, or one that needs shell expansion
-			}
-			f := &cli.Flags{FlagSet: c.Flags()}
-			if _, err := f.ParseWords(words[1:]); err != nil {
+			if err := parseExample(words); err != nil {
 				t.Errorf("%s -h: %v: %v", c.Name, words, err)
 			}
 		}
 	}
+}
+
+func parseExample(words []string) error {
+	if strings.Contains(strings.Join(words, " "), "$(") {
+		return nil // it needs shell expansion
+	}
+	m, found := commands().Find(words)
+	if !found {
+		return errors.New("no such command")
+	}
+	f := &cli.Flags{FlagSet: m.Flags()}
+	_, err := f.ParseWords(words)
+	return err
 }
 
 // exampleCommands finds the nsqmesh commands in a text and splits them into words as a shell would.

@@ -24,6 +24,7 @@ const (
 type source struct {
 	create      bool // a new channel is meant
 	tool        string
+	flags       *cli.Flags
 	topics      []string
 	channel     string
 	cluster     *cluster.Flags
@@ -41,7 +42,7 @@ type source struct {
 
 // newSource declares the flags of a tool.
 func newSource(f *cli.Flags, tool, channel string, timeout time.Duration) *source {
-	s := &source{tool: tool, channel: channel, cluster: cluster.NewFlags().WithTimeout(timeout), maxInFlight: 200, opts: nsq.NewConfig()}
+	s := &source{tool: tool, flags: f, channel: channel, cluster: cluster.NewFlags().WithTimeout(timeout), maxInFlight: 200, opts: nsq.NewConfig()}
 	// Retry forever: giving up on a message would lose it.
 	s.opts.MaxAttempts = 0
 	s.opts.LookupdPollInterval, s.opts.LookupdPollTimeout = pollEvery, pollTimeout

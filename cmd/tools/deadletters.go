@@ -115,7 +115,7 @@ func (t *lettersTool) list(ctx context.Context, c *cluster.Cluster, std cli.Stdi
 	table := &cli.Table{Head: []string{"ID", "IN", "FROM", " ATTEMPTS", "REASON", "GIVEN UP", "BODY"}}
 	err := t.eachLetter(ctx, c, std, func(m *api.FoundMessage) error {
 		if std.JSON {
-			return cli.PrintJSON(std.Out, m)
+			return std.Show(m, nil)
 		}
 		from, attempts, reason := "unknown", "", ""
 		if l := m.Letter; l != nil {

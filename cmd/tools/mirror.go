@@ -56,7 +56,8 @@ func Mirror() cli.Command {
 			source: newSource(f, "mirror", "nsq_to_nsq", cluster.DefaultTimeout), delivery: newDelivery(f), opts: producerOptions(),
 		}
 		f.Add(&t.nsqds, "destination-nsqd-tcp-address", "TCP `address` of a node to copy to; repeat for more")
-		f.Add(&t.lookupds, "destination-lookupd-http-address", "lookup `address` of any node of the mesh to copy to; repeat for more")
+		f.Add(&t.lookupds, "destination-address", "`address` of any HTTP port of the mesh to copy to; repeat for more")
+		f.Add(&t.lookupds, "destination-lookupd-http-address", "the same as --destination-`address`")
 		f.Add(&cli.Once{Text: &t.topic}, "destination-topic", "`topic` to copy to (default: the source topic)", isTopic)
 		t.token.Add(f, "destination-token", "to log in with at the destination")
 		t.filter.add(f)
@@ -143,8 +144,8 @@ func (t *mirrorTool) readsItsDestination() bool {
 // destinations returns the nodes to copy to. If they come from lookups, it refreshes them until ctx ends.
 func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string, error) {
 	t.delivery.destinations = newDestinations(t.delivery.mode.Word, t.nsqds)
-	flags := cluster.Flags{Lookupds: t.lookupds, API: t.source.cluster.API}
-	flags.API.Token = t.token // that of the source must not go to another mesh
+	flags := cluster.Flags{Lookupds: t.lookupds, API: *t.source.cluster.API.Elsewhere(t.source.flags)}
+	flags.API.Token = t.token
 	c, err := flags.Open(std)
 	if err != nil {
 		return nil, err

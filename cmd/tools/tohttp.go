@@ -126,7 +126,7 @@ func (t *toHTTPTool) run(ctx context.Context, _ []string, std cli.Stdio) (err er
 	if err := t.check(); err != nil {
 		return err
 	}
-	if t.client, err = t.source.cluster.API.Client(std); err != nil {
+	if t.client, err = t.source.cluster.API.Elsewhere(t.source.flags).Client(std); err != nil {
 		return err
 	}
 	t.client.HTTP.Transport.(*http.Transport).MaxIdleConnsPerHost = t.handlers

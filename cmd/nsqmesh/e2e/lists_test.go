@@ -151,14 +151,15 @@ try nsqmesh drain ""
 try nsqmesh completion ""
 try nsqmesh policy change orders:b
 try nsqmesh policy change orders:billing re
+try nsqmesh -o json message list orders/
 `
 	for shell, script := range scripts {
 		path, err := exec.LookPath(shell)
 		if err != nil {
 			continue
 		}
-		want := []string{"orders other", "other", "to-file to-http", "--topic=", "orders", "mesh", "pause", "billing", "NODES", "bash zsh fish",
-			"orders:billing", "retry-delay="}
+		want := []string{"orders other", "other", "to-file to-http", "--topic=", "orders", "mesh message", "pause", "billing", "NODES", "bash zsh fish",
+			"orders:billing", "retry-delay=", "orders/billing"}
 		for i, word := range want[:2] {
 			if shell != "bash" { // which has cut it off
 				want[i] = "--topic=" + strings.ReplaceAll(word, " ", " --topic=")
@@ -217,8 +218,8 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 		id, _, _ := strings.Cut(rest, `"`)
 		return id
 	}
-	do("dropped 2 messages", "channel", "drop", "orders", "billing", deferredID(0), deferredID(1))
-	do("moved 1 message", "channel", "move", "orders", "billing", "aside", deferredID(1))
+	do("dropped 2 messages", "message", "drop", "orders", "billing", deferredID(0), deferredID(1))
+	do("moved 1 message", "message", "move", "orders", "billing", "aside", deferredID(1))
 	do("deleted", "topic", "delete", "aside")
 	do("emptied", "channel", "empty", "orders", "billing")
 	do("unpaused", "channel", "unpause", "orders", "billing")

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"cmp"
+	"io"
+	"reflect"
+	"strings"
+)
+
+// object turns the result of a command into the one JSON object that -o json promises. With --json it is an array, lines or nothing,
+// which scripts rely on.
+type object struct {
+	lines bool // each value is an item of a list
+	shown bool
+	done  string // the confirmation of a command that has no other result
+}
+
+func (o *object) show(w io.Writer, v any) error {
+	first := !o.shown
+	o.shown = true
+	if o.lines {
+		before := ","
+		if first {
+			before = `{"items":[`
+		}
+		_, err := io.WriteString(w, before)
+		return cmp.Or(err, PrintJSON(w, v))
+	}
+	list := reflect.ValueOf(v)
+	if list.Kind() != reflect.Slice {
+		return PrintJSON(w, v)
+	}
+	if list.IsNil() {
+		v = []any{}
+	}
+	return PrintJSON(w, map[string]any{"items": v})
+}
+
+// end completes the object. A command that fails before it has a result prints none.
+func (o *object) end(w io.Writer, succeeded bool) (err error) {
+	switch {
+	case o.shown && o.lines:
+		_, err = io.WriteString(w, "]}\n")
+	case o.shown || !succeeded:
+	case o.lines:
+		err = PrintJSON(w, map[string]any{"items": []any{}})
+	case o.done != "":
+		err = PrintJSON(w, map[string]string{"done": o.done})
+	}
+	return err
+}
+
+// asksForObject looks for -o json in a command line that may not parse.
+func asksForObject(args []string) bool {
+	for i, arg := range args {
+		if arg == "--" {
+			break
+		}
+		if (arg == "-o" || arg == "--o") && i+1 < len(args) {
+			arg += "=" + args[i+1]
+		}
+		switch strings.ToLower(arg) {
+		case "-o=json", "--o=json", "-ojson":
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,153 @@
+package grammar
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+)
+
+// Match is the command that a command line names.
+type Match struct {
+	Command
+	spelling []string // of the name, as typed
+	line     line     // the rest
+}
+
+// Words returns the words after the command's name, as typed.
+func (m Match) Words() []string { return m.line.words }
+
+// Args returns the arguments for the command's tool.
+func (m Match) Args() ([]string, error) {
+	l := m.line
+	if m.Channel != nil && !l.stopped {
+		if err := m.Channel(&l); err != nil {
+			return nil, err
+		}
+	}
+	l.words = m.ToolWords(l.words)
+	return l.args(), nil
+}
+
+// Find returns the command with the longest spelling that args begin with, options aside.
+func (t Table) Find(args []string) (best Match, found bool) {
+	for _, c := range t.Commands() {
+		for _, spelling := range []string{c.Name, c.Alias} {
+			m, ok := t.match(c, spelling, args)
+			if ok && len(m.spelling) > len(best.spelling) {
+				best, found = m, true
+			}
+		}
+	}
+	return best, found
+}
+
+func (t Table) match(c Command, spelling string, args []string) (Match, bool) {
+	spelling, takesWords := strings.CutSuffix(spelling, " ...")
+	name := strings.Fields(spelling)
+	if len(name) == 0 || !slices.Contains(args, name[len(name)-1]) {
+		return Match{}, false
+	}
+	l := t.split(c.Flags(), args)
+	if len(l.words) < len(name) || !slices.Equal(l.words[:len(name)], name) {
+		return Match{}, false
+	}
+	l.words = l.words[len(name):]
+	bareNoun := spelling == c.Noun() && c.Verb() != ""
+	if bareNoun && (l.asksForHelp() || len(l.words) > 0 && !takesWords) {
+		return Match{}, false
+	}
+	return Match{c, name, l}, true
+}
+
+// Run runs a command line and returns the exit status.
+func (t Table) Run(args []string, std cli.Stdio) int {
+	m, found := t.Find(args)
+	switch {
+	case !found:
+		return t.runWithoutCommand(args, std)
+	case m.Runs.Tool != nil:
+		return t.runTool(m, std)
+	case args[0] == m.Name: // it parses its line itself, as serve must for stock's sake
+		return m.Runs.Run(args[1:], std)
+	}
+	return m.Runs.Run(slices.Concat(m.line.words, m.line.options), std)
+}
+
+func (t Table) runTool(m Match, std cli.Stdio) int {
+	call := cli.Call{
+		Name: m.Runs.Name, Hint: m.Name, Tool: m.tool, Usage: m.Runs.Usage, Lines: m.Lines,
+		Help: func(w io.Writer, f *cli.Flags) { t.printManual(w, m.Runs.Manual, f.FlagSet) },
+	}
+	if strings.Join(m.spelling, " ") != m.Name {
+		call.Name = m.spelling[0] // scripts may look for it
+	}
+	args, err := m.Args()
+	if err != nil {
+		return call.Fail(err, m.line.options, std)
+	}
+	return cli.UntilSignal(func(ctx context.Context) int { return call.Run(ctx, args, std) })
+}
+
+// runWithoutCommand prints the help that a line asks for, or what it lacks.
+func (t Table) runWithoutCommand(args []string, std cli.Stdio) int {
+	l := t.split(cli.NewFlagSet(""), args)
+	switch {
+	case len(args) == 0:
+		t.printOverview(std.Err)
+		return cli.ExitUsage
+	case len(l.words) == 0 && l.asksForHelp():
+		return t.runHelp(nil, std)
+	case len(l.words) == 0:
+		return cli.Call{}.Fail(t.missingCommand(l.options), args, std)
+	case l.words[0] == "help" || l.words[0] == "h":
+		return t.runHelp(l.words[1:], std)
+	case len(t.Verbs(l.words[0])) > 0:
+		return t.runNoun(l.words[0], args, std)
+	}
+	return cli.Call{}.Fail(t.unknownCommand(l.words[0]), args, std)
+}
+
+// runHelp treats "help topic list" as "topic list -h".
+func (t Table) runHelp(words []string, std cli.Stdio) int {
+	switch {
+	case len(words) == 0 || words[0] == "help":
+		t.printOverview(std.Out)
+	case words[0] == t.Common.Name:
+		cli.PrintManual(std.Out, t.Common.Manual, t.commonFlags())
+	default:
+		return t.Run(append([]string{"-h"}, words[:min(2, len(words))]...), std)
+	}
+	return cli.ExitOK
+}
+
+// runNoun answers a noun that has no known verb. It accepts the options of all its verbs.
+func (t Table) runNoun(noun string, args []string, std cli.Stdio) int {
+	verbs := t.Verbs(noun)
+	flags := &cli.Flags{FlagSet: cli.NewFlagSet(noun)}
+	for _, c := range verbs {
+		c.Flags().VisitAll(func(f *flag.Flag) {
+			if flags.Lookup(f.Name) == nil {
+				flags.Var(f.Value, f.Name, f.Usage)
+			}
+		})
+	}
+	words, err := flags.ParseWords(args)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		t.printNoun(std.Out, verbs)
+		return cli.ExitOK
+	case err != nil:
+	case flags.Lookup("version").Value.String() == "true":
+		return cli.VersionCommand().Run(nil, std)
+	case len(words) < 2:
+		err = cli.WrongUsage("what to do? %s", strings.Join(verbsOf(verbs), ", "))
+	default:
+		err = t.unknownVerb(verbs, words[1])
+	}
+	return cli.Call{Name: noun, Hint: verbs[0].Noun()}.Fail(err, args, std)
+}

@@ -1,0 +1,89 @@
+package grammar
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// ourVerbs maps the verbs of other programs to ours.
+var ourVerbs = map[string]string{
+	"ls": "list", "get": "info", "show": "info", "describe": "info", "status": "info", "add": "create", "new": "create",
+	"rm": "delete", "remove": "delete", "purge": "empty", "resume": "unpause", "edit": "change", "update": "change", "select": "use",
+}
+
+const seeHelp = "\nRun nsqmesh help for the list."
+
+func (t Table) missingCommand(options []string) error {
+	serve, _ := t.Find([]string{"serve"})
+	for _, option := range options {
+		name, _, _ := cutOption(option)
+		if cli.LookupFlag(serve.Flags(), name) != nil && cli.LookupFlag(t.commonFlags(), name) == nil {
+			return cli.WrongUsage("the command is missing (did you mean nsqmesh serve %s ...?)", option)
+		}
+	}
+	return cli.WrongUsage("the command is missing%s", seeHelp)
+}
+
+func (t Table) unknownCommand(word string) error {
+	near := meantBy(t.Commands(), word)
+	if near == "" {
+		near = t.nearestName(typed.Name(word))
+	}
+	if near == "" {
+		return cli.WrongUsage("unknown command %q%s", word, seeHelp)
+	}
+	return cli.WrongUsage("unknown command %q (did you mean %s?)%s", word, near, seeHelp)
+}
+
+// nearestName returns the noun or command that a mistyped word resembles, or nothing.
+func (t Table) nearestName(word string) string {
+	var spellings []string
+	meant := map[string]string{}
+	for _, c := range t.Commands() {
+		spellings = append(spellings, c.Noun(), c.Alias)
+		meant[c.Alias], meant[c.Noun()] = c.Name, c.Noun()
+	}
+	if near, ok := cli.Nearest(word, spellings); ok {
+		return meant[near]
+	}
+	return ""
+}
+
+func (t Table) unknownVerb(verbs []Command, word string) error {
+	near := meantBy(verbs, word)
+	if near == "" {
+		near, _ = cli.Nearest(typed.Name(word), verbsOf(verbs))
+	}
+	if elsewhere := meantBy(t.Commands(), word); near == "" && !strings.Contains(elsewhere, " or ") {
+		near = elsewhere
+	}
+	if near == "" {
+		return cli.WrongUsage("unknown: %s (there are %s)", word, strings.Join(verbsOf(verbs), ", "))
+	}
+	return cli.WrongUsage("unknown: %s (did you mean %s?)", word, near)
+}
+
+// meantBy names up to two commands that have a word as their verb, alias or guess.
+func meantBy(commands []Command, word string) string {
+	word = typed.Name(word)
+	var names []string
+	for _, c := range commands {
+		if slices.Contains(strings.Fields(c.Verb()+" "+c.Guesses), word) || word != "" && c.Alias == word {
+			names = append(names, c.Name)
+		}
+	}
+	if len(names) == 0 && ourVerbs[word] != "" {
+		return meantBy(commands, ourVerbs[word])
+	}
+	return strings.Join(names[:min(2, len(names))], " or ")
+}
+
+func verbsOf(commands []Command) (verbs []string) {
+	for _, c := range commands {
+		verbs = append(verbs, c.Verb())
+	}
+	return verbs
+}

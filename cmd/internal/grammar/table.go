@@ -1,0 +1,117 @@
+// Package grammar reads a command line by one table of commands: it finds the command under any of its spellings, with options
+// anywhere and a channel in any form, and runs its tool. Help and suggestions come from the same table.
+package grammar
+
+import (
+	"flag"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/contexts"
+)
+
+// Table describes all commands.
+type Table struct {
+	Intro  string // above the groups in the help
+	Groups []Group
+	Common cli.Command // declares and explains the options that commands share
+}
+
+// Group is a section of the help.
+type Group struct {
+	Title    string
+	Brief    bool // the help has room only for the names
+	Commands []Command
+}
+
+// Command is a row of the table. Several verbs may share a tool, which then gets the verb as its first word.
+type Command struct {
+	Name    string // a word, or a noun and a verb
+	Summary string // of a verb; a single word has that of its tool
+	Runs    cli.Command
+	Channel ChannelForm // nil if it takes no channel
+	Lines   bool        // see cli.Call
+
+	// Alias is a spelling that works but is not shown. If it is the bare noun, it takes no words, unless it ends in " ...".
+	Alias string
+	// Guesses are words, separated by spaces, for which this command is suggested.
+	Guesses string
+}
+
+// Commands returns all rows, in the order of the help.
+func (t Table) Commands() (all []Command) {
+	for _, g := range t.Groups {
+		all = append(all, g.Commands...)
+	}
+	return all
+}
+
+// Verbs returns the commands of a noun, which may be spelt as in an alias.
+func (t Table) Verbs(noun string) []Command {
+	var own, aliased []Command
+	for _, c := range t.Commands() {
+		switch noun + " " + c.Verb() {
+		case c.Name:
+			own = append(own, c)
+		case c.Alias:
+			aliased = append(aliased, c)
+		}
+	}
+	if len(own) == 0 {
+		return aliased
+	}
+	return own
+}
+
+// Noun returns the first word of the name.
+func (c Command) Noun() string {
+	noun, _, _ := strings.Cut(c.Name, " ")
+	return noun
+}
+
+// Verb returns the second word of the name, or nothing.
+func (c Command) Verb() string {
+	_, verb, _ := strings.Cut(c.Name, " ")
+	return verb
+}
+
+// ToolWords returns the words that the tool gets for those that follow the command's name.
+func (c Command) ToolWords(words []string) []string {
+	if slices.Contains(c.Runs.Usage.Next(nil), c.Verb()) {
+		return append([]string{c.Verb()}, words...)
+	}
+	return words
+}
+
+// Flags returns a new set of all options of the command.
+func (c Command) Flags() *flag.FlagSet {
+	switch {
+	case c.Runs.Tool != nil:
+		return cli.NewFlags(c.Name, c.tool).FlagSet
+	case c.Runs.Flags != nil:
+		return c.Runs.Flags()
+	}
+	return cli.NewFlagSet(c.Name)
+}
+
+// tool adds the options that the grammar provides to those of the command's own tool.
+func (c Command) tool(f *cli.Flags) cli.Run {
+	run := contexts.With(c.Runs.Tool)(f)
+	for _, name := range []string{"topic", "channel"} {
+		if c.Channel != nil && f.Lookup(name) == nil {
+			f.Add(new(string), name, "the `"+name+"`, in place of the argument") // the ChannelForm takes it from the line
+		}
+	}
+	return run
+}
+
+// Option returns the option of that name of any command, or nil.
+func (t Table) Option(name string) *flag.Flag {
+	for _, c := range t.Commands() {
+		if f := cli.LookupFlag(c.Flags(), name); f != nil {
+			return f
+		}
+	}
+	return nil
+}

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"flag"
+
+	"github.com/nsqmesh/nsqmesh/cmd/bench"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/contexts"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/grammar"
+	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/tools"
+	"github.com/nsqmesh/nsqmesh/cmd/user"
+)
+
+// commands returns the one table that dispatch, help, suggestions and shell completion follow. An alias is a released spelling, and stays.
+func commands() grammar.Table {
+	mesh := tools.MeshWith(server.DiscardMesh)
+	return grammar.Table{Intro: intro, Common: commonOptions(), Groups: []grammar.Group{
+		{Title: "Commands", Commands: []grammar.Command{
+			{Name: "serve", Runs: serveCommand(), Guesses: "start run server daemon join nsqlookupd nsqadmin"},
+			{Name: "pub", Runs: tools.Pub(), Guesses: "publish produce send to-nsq"},
+			{Name: "tail", Runs: tools.Tail(), Channel: grammar.AsOptionsOfTopics, Guesses: "consume subscribe sub read nsq-tail"},
+			{Name: "stat", Runs: tools.Stat(), Channel: grammar.AsOptions, Guesses: "top watch stats nsq-stat"},
+		}},
+		{Title: "Topics and messages", Commands: []grammar.Command{
+			{Name: "topic list", Summary: "topics and their backlogs", Runs: tools.Topics(), Alias: "topics"},
+			{Name: "topic info", Summary: "safety, channels, consumers and policy of a topic", Runs: tools.Topic()},
+			{Name: "topic create", Summary: "create topics", Runs: tools.Topic()},
+			{Name: "topic delete", Summary: "delete topics, with their channels and messages", Runs: tools.Topic()},
+			{Name: "topic pause", Summary: "stop passing messages to the channels", Runs: tools.Topic()},
+			{Name: "topic unpause", Summary: "resume passing them", Runs: tools.Topic()},
+			{Name: "topic empty", Summary: "drop the messages in the topic queue", Runs: tools.Topic()},
+
+			{Name: "channel list", Summary: "channels and their depths", Runs: tools.Channels(), Alias: "channels"},
+			{Name: "channel lag", Summary: "which channels are behind, and why", Runs: lagCommand(), Channel: grammar.AsPaths, Alias: "lag"},
+			{Name: "channel create", Summary: "create channels, which get messages from now on", Runs: tools.Channel(), Channel: grammar.AsWords},
+			{Name: "channel delete", Summary: "delete channels, with their messages", Runs: tools.Channel(), Channel: grammar.AsWords},
+			{Name: "channel pause", Summary: "stop delivering messages", Runs: tools.Channel(), Channel: grammar.AsWords},
+			{Name: "channel unpause", Summary: "resume delivering", Runs: tools.Channel(), Channel: grammar.AsWords},
+			{Name: "channel empty", Summary: "drop all messages of channels", Runs: tools.Channel(), Channel: grammar.AsWords},
+			{Name: "channel replay", Summary: "redeliver the messages that the topic retains", Runs: tools.Replay(),
+				Channel: grammar.AsOption, Alias: "replay", Guesses: "seek rewind"},
+
+			{Name: "consumer list", Summary: "the consumers of all channels, or of one", Runs: tools.Consumers(),
+				Channel: grammar.AsFirstWords, Alias: "consumers", Guesses: "clients connections subscribers"},
+
+			{Name: "message list", Summary: "show waiting messages without taking them", Runs: tools.Peek(),
+				Channel: grammar.AsFirstWords, Lines: true, Alias: "peek", Guesses: "view browse messages"},
+			{Name: "message find", Summary: "find messages by text, id or time", Runs: tools.Find(),
+				Channel: grammar.AsOptionBeforeText, Lines: true, Alias: "find", Guesses: "search grep get"},
+			{Name: "message drop", Summary: "drop messages of a channel, by id", Runs: tools.Channel(),
+				Channel: grammar.AsFirstWords, Alias: "channel drop", Guesses: "delete"},
+			{Name: "message move", Summary: "move messages of a channel to another topic, by id", Runs: tools.Channel(),
+				Channel: grammar.AsFirstWords, Alias: "channel move"},
+
+			{Name: "dead-letter list", Summary: "dead letters, with origin and reason", Runs: tools.DeadLetters(),
+				Channel: grammar.AsOption, Lines: true, Alias: "dead-letters list", Guesses: "dlq dlx dead"},
+			{Name: "dead-letter send-back", Summary: "send each to the channel that it came from", Runs: tools.DeadLetters(),
+				Channel: grammar.AsOption, Alias: "dead-letters send-back", Guesses: "redrive requeue retry"},
+			{Name: "dead-letter drop", Summary: "drop dead letters for good", Runs: tools.DeadLetters(),
+				Channel: grammar.AsOption, Alias: "dead-letters drop", Guesses: "delete"},
+
+			{Name: "policy list", Summary: "all policies", Runs: tools.Policy(),
+				Channel: grammar.AsPattern, Alias: "policy", Guesses: "policies"},
+			{Name: "policy change", Summary: "add or change settings, and leave the others", Runs: tools.Policy(),
+				Channel: grammar.AsPatternBeforeSettings, Guesses: "create"},
+			{Name: "policy unset", Summary: "remove settings", Runs: tools.Policy(), Channel: grammar.AsPatternBeforeSettings},
+			{Name: "policy set", Summary: "replace a policy", Runs: tools.Policy(), Channel: grammar.AsPatternBeforeSettings},
+			{Name: "policy delete", Summary: "delete a policy", Runs: tools.Policy(), Channel: grammar.AsPattern},
+		}},
+		{Title: "The mesh", Commands: []grammar.Command{
+			{Name: "node list", Summary: "nodes and their health", Runs: tools.Nodes(), Alias: "nodes"},
+			{Name: "node health", Summary: "whether one node is ready for messages, for probes", Runs: tools.Health(),
+				Alias: "health", Guesses: "ready ping"},
+			{Name: "node risk", Summary: "what a node that is down means, and what to do", Runs: tools.Risk(), Alias: "risk"},
+			{Name: "node disk", Summary: "what fills the disks, by topic and by node", Runs: tools.Disk(),
+				Alias: "disk", Guesses: "du df storage usage"},
+			{Name: "node drain", Summary: "move a node's messages to other nodes and stop it", Runs: tools.Drain(),
+				Alias: "drain", Guesses: "delete decommission"},
+
+			{Name: "mesh info", Summary: "the members, and whether they agree", Runs: mesh,
+				Alias: "mesh", Guesses: "members cluster peers check"},
+			{Name: "mesh events", Summary: "what happened to nodes, and what users changed", Runs: tools.Events(),
+				Alias: "events", Guesses: "audit log history"},
+			{Name: "mesh forget", Summary: "remove a node that is permanently gone", Runs: mesh},
+			{Name: "mesh leave", Summary: "make a stopped node forget its mesh", Runs: mesh},
+
+			{Name: "user list", Summary: "users and tokens, with their rights", Runs: user.Command(), Guesses: "users"},
+			{Name: "user add", Summary: "create a user or a token", Runs: user.Command()},
+			{Name: "user set", Summary: "replace the rights of a user or token", Runs: user.Command()},
+			{Name: "user remove", Summary: "delete a user or token", Runs: user.Command()},
+
+			{Name: "backup create", Summary: "copy a running mesh into a file", Runs: tools.Backup(), Alias: "backup ..."},
+			{Name: "backup verify", Summary: "check a backup and show it, without a mesh", Runs: tools.Backup()},
+			{Name: "backup restore", Summary: "bring back a mesh, or some topics", Runs: tools.Restore(), Alias: "restore"},
+
+			{Name: "context list", Summary: "the saved contexts", Runs: contexts.Command()},
+			{Name: "context info", Summary: "the options of a context", Runs: contexts.Command()},
+			{Name: "context create", Summary: "save an address, with token file and TLS options", Runs: contexts.Command(), Guesses: "login"},
+			{Name: "context use", Summary: "make a context the current one", Runs: contexts.Command()},
+			{Name: "context unset", Summary: "use no context", Runs: contexts.Command()},
+			{Name: "context delete", Summary: "delete a context", Runs: contexts.Command()},
+		}},
+		{Title: "More", Brief: true, Commands: []grammar.Command{
+			{Name: "to-file", Runs: tools.ToFile(), Channel: grammar.AsOptions, Guesses: "nsq-to-file"},
+			{Name: "to-http", Runs: tools.ToHTTP(), Channel: grammar.AsOptions, Guesses: "nsq-to-http"},
+			{Name: "mirror", Runs: tools.Mirror(), Channel: grammar.AsOptions, Guesses: "nsq-to-nsq"},
+			{Name: "bench", Runs: bench.Command(), Guesses: "benchmark"},
+			{Name: "config", Runs: configCommand()},
+			{Name: "keyring", Runs: keyring.Command(), Guesses: "keys"},
+			{Name: "journal", Runs: journalCommand()},
+			{Name: "raft", Runs: raftCommand()},
+			{Name: "pre-stop", Runs: preStopCommand()},
+			{Name: "completion", Runs: completionCommand()},
+			{Name: "version", Runs: cli.VersionCommand()},
+		}},
+	}}
+}
+
+const intro = `nsqmesh is nsqd, nsqlookupd and nsqadmin in one, with nodes that find each other
+
+    nsqmesh serve --data-path=/var/lib/nsq --gossip-seed=10.0.0.7
+    echo hello | nsqmesh pub orders
+    nsqmesh channel pause orders/billing --address=10.0.0.7
+`
+
+func serveCommand() cli.Command {
+	return cli.Command{Name: "serve", Summary: "run a node", Run: runServe, Flags: func() *flag.FlagSet { return defaults().flags() }}
+}
+
+const optionsManual = `Options may stand before or after the command. --dry-run means --preview.
+
+A command asks the first of these:
+    1. --address, or the saved context that --context names
+    2. $NSQMESH_ADDRESS, $NSQMESH_LOOKUPD, or the context in $NSQMESH_CONTEXT
+    3. the current context (nsqmesh context use)
+    4. the node on this host
+It logs in with --token-file or --token, else with the token of its context,
+else with $NSQMESH_TOKEN.
+
+A channel is orders/billing, orders:billing, "orders --channel=billing" or two
+words. Only for tail and message find is a second word a topic or a text.
+
+-o json prints one object; tail, stat and journal export print one on each line.
+An error is the last line of standard error, {"error":{"code":_,"message":_}},
+with the code usage (exit status 2), or not_found, incomplete, interrupted or
+failed (status 1).
+`
+
+func commonOptions() cli.Command {
+	return cli.ToolCommand("options", "", optionsManual, func(f *cli.Flags) cli.Run {
+		cluster.NewFlags().Add(f)
+		return nil
+	})
+}

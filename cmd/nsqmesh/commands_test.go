@@ -1,0 +1,162 @@
+package main
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// understood returns the command that a line names and the arguments of its tool, or the error.
+func understood(line string) string {
+	m, found := commands().Find(shellWords(line))
+	if !found {
+		return "no command"
+	}
+	args, err := m.Args()
+	if err != nil {
+		return err.Error()
+	}
+	return m.Name + ": " + strings.Join(args, " ")
+}
+
+func TestLinesThatMeanTheSame(t *testing.T) {
+	for line, others := range map[string][]string{
+		"topic list --address=a -o=json": {"--address a -o json topic list", "topic --address a list -ojson", "--ADDRESS=a topics -o json"},
+		"pub --topic=tail":               {"--topic tail pub"},
+		"pub t -m=--dry-run":             {"pub -m --dry-run t"},
+		"policy delete t --preview":      {"--dry-run policy delete t", "policy delete t --dry_run"},
+		"channel pause t c d":            {"channel pause t/c t:d", "channel pause t/c d", "channel pause t --channel=c --channel=d"},
+		"tail t u --channel=c":           {"tail t/c u/c"},
+		"tail t --channel=c":             {"tail t/c", "tail t:c", "tail --topic=t/c", "tail --channel=t/c"},
+		"message find t a/b --channel=c": {"message find t/c a/b", "find t:c a/b"},
+		"channel lag t/c":                {"lag t --channel=c", "lag --topic=t --channel=c", "lag --channel=t:c"},
+	} {
+		for _, other := range others {
+			if got, want := understood(other), understood(line); got != want || !strings.Contains(got, ": -") {
+				t.Errorf("%s: got %q, want %q", other, got, want)
+			}
+		}
+	}
+}
+
+func TestAnySpellingOfAChannel(t *testing.T) {
+	for line, want := range map[string]string{
+		"channel delete X": "delete t c", "message list X": "-- t c", "consumer list X": "-- t c", "message move X u 1": "move t c u 1",
+		"channel replay X": "--channel=c -- t", "dead-letter drop X": "--channel=c -- drop t",
+		"stat X": "--topic=t --channel=c", "to-file X": "--topic=t --channel=c", "mirror X": "--topic=t --channel=c",
+		"policy change X filter=/a=b:c": "change t:c filter=/a=b:c", "policy unset X filter": "unset t:c filter", "policy delete X": "delete t:c",
+	} {
+		for _, channel := range []string{"t c", "t/c", "t:c", "t --channel c", "--topic=t --channel=c", "--channel=t/c", "t --channel=t/c"} {
+			typed := strings.Replace(line, "X", channel, 1)
+			if got := understood(typed); !strings.HasSuffix(got, want) {
+				t.Errorf("%s: got %q, want ...%q", typed, got, want)
+			}
+		}
+	}
+}
+
+func TestDoubtfulChannelIsNotGuessed(t *testing.T) {
+	for line, want := range map[string]string{
+		"channel delete t/c u/d":             "one topic at a time",
+		"channel delete --channel=c":         "which topic?",
+		"message drop t/c --channel=d 1":     "one channel at a time",
+		"tail t/c u":                         "the same channel for all topics",
+		"dead-letter drop t/ --all":          "-- drop t/",
+		"policy unset t retian max-attempts": "unset t retian max-attempts",
+		"topic delete t/c":                   "delete t/c",
+		"pub t logs/monday":                  "-- t logs/monday",
+	} {
+		if got := understood(line); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", line, got, want)
+		}
+	}
+}
+
+// releasedSpellings may only grow. Each is followed by today's.
+var releasedSpellings = [][2]string{
+	{"topics", "topic list"}, {"channels t", "channel list t"}, {"lag t", "channel lag t"}, {"consumers", "consumer list"},
+	{"replay t", "channel replay t"}, {"peek t", "message list t"}, {"find t x", "message find t x"},
+	{"dead-letters list", "dead-letter list"}, {"dead-letters send-back t", "dead-letter send-back t"}, {"dead-letters drop t", "dead-letter drop t"},
+	{"policy", "policy list"}, {"nodes", "node list"}, {"health", "node health"}, {"risk n", "node risk n"}, {"disk", "node disk"},
+	{"drain n", "node drain n"}, {"mesh --check", "mesh info --check"}, {"events x", "mesh events x"},
+	{"backup f", "backup create f"}, {"backup -", "backup create -"}, {"restore f", "backup restore f"},
+}
+
+func TestReleasedSpellingsRunTheSameTools(t *testing.T) {
+	for _, s := range releasedSpellings {
+		if got, want := understood(s[0]), understood(s[1]); got != want || got == "no command" {
+			t.Errorf("%s: got %q, want %q", s[0], got, want)
+		}
+		status, _, errOut := nsqmesh(strings.Fields(s[0] + " --json --colour")...)
+		if status != 2 || !strings.HasPrefix(errOut, "nsqmesh "+strings.Fields(s[0])[0]+": ") {
+			t.Errorf("%s with a wrong option: got status %d and %q", s[0], status, errOut)
+		}
+	}
+	for name := range strings.SplitSeq("serve,pub,tail,stat,to-file,to-http,mirror,bench,config,keyring,journal,raft,pre-stop,completion,version,"+
+		"topic info,topic create,topic delete,topic pause,topic unpause,topic empty,channel create,channel delete,channel pause,channel unpause,"+
+		"channel empty,policy list,policy set,policy change,policy unset,policy delete,mesh forget,backup verify,user set,user list", ",") {
+		if got := understood(name); !strings.HasPrefix(got, name+":") {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
+
+func TestShapesOfJSON(t *testing.T) {
+	o := startOperator(t)
+	o.run("channel", "create", "t/c")
+	o.await(0, `^\{"items":\[\]\}\n`, "message", "list", "t/c", "-o", "json")
+	o.post(0, "/mpub?topic=t", "a\nb")
+	o.await(0, `^(\{.*"body":"[ab]".*\}\n){2}$`, "peek", "t", "c", "--json")
+	o.await(0, `^\[\{"topic":"t","channel":"c","waiting":2,`, "lag", "--output=json")
+	o.await(1, `^nsqmesh find: no message matches`, "find", "t", "x", "--json")
+	for line, want := range map[string]int{"message list t/c": 2, "message find t a": 1, "channel lag": 1, "dead-letter list": 0, "channel pause t:c": 1} {
+		var result struct{ Items []map[string]any }
+		out := o.run(strings.Fields("-o json " + line)...)
+		if err := json.Unmarshal([]byte(out), &result); err != nil || result.Items == nil || len(result.Items) != want {
+			t.Errorf("%s: got %s (%v), want %d items", line, out, err, want)
+		}
+	}
+	for _, line := range []string{"topik", "topic", "topic list --colour", "channel pause t/c u/c"} {
+		o.await(2, `^\{"error":\{"code":"usage","message":".+"\}\}\n$`, strings.Fields(line+" -o json")...)
+	}
+}
+
+func TestSuggestions(t *testing.T) {
+	for line, want := range map[string]string{
+		"topcs": "mean topic", "peak": "mean message list?", "ls": "mean topic list or channel list?", "topic rm t": "mean topic delete?",
+		"node forget n": "mean mesh forget?", "mesh frget n": "mean forget?", "dead-letters": "what to do? list, send-back, drop",
+		"--address a": "is missing\n", "--top 3 topic list": "not defined: -top", "tail t --channel": "needs an argument",
+	} {
+		if status, _, errOut := nsqmesh(strings.Fields(line)...); status != 2 || !strings.Contains(errOut, want) {
+			t.Errorf("%s: got status %d and %q, want %q", line, status, errOut, want)
+		}
+	}
+}
+
+func TestOverviewFitsAScreen(t *testing.T) {
+	_, help, _ := nsqmesh("help")
+	lines := strings.Split(help, "\n")
+	if len(lines) > 36 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > 80 }) {
+		t.Errorf("the help is larger than 80 by 36:\n%s", help)
+	}
+}
+
+func FuzzCommandLine(f *testing.F) {
+	for _, s := range releasedSpellings {
+		f.Add(s[1] + " t/c --channel=c -o json -- -")
+	}
+	table := commands()
+	f.Fuzz(func(t *testing.T, line string) {
+		words := strings.Split(line, " ")
+		if len(words) > 12 {
+			return
+		}
+		parsePartialLine(slices.Clone(words)).toolWords()
+		m, _ := table.Find(words)
+		first, _ := m.Args()
+		if again, _ := m.Args(); !slices.Equal(first, again) || strings.Join(words, " ") != line {
+			t.Errorf("reading %q has changed it", line)
+		}
+	})
+}
