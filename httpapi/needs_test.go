@@ -65,7 +65,7 @@ var rules = map[rule]string{
 		"POST /policy/change, POST /policy/preview, " +
 		"POST /raft/transfer, POST /raft/remove, POST /raft/snapshot, POST /raft/on, POST /raft/off",
 
-	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /topic/waiting/return, POST /channel/waiting/return",
+	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /channel/release, POST /topic/waiting/return, POST /channel/waiting/return",
 	{topicAdmins, byUsersFile}:   "POST /topic/waiting/drop, POST /channel/waiting/drop",
 	{operators, byUsersFile}: "GET /audit, POST /client/disconnect, " +
 		"POST /topic/waiting/return topic=orders_of_all, POST /channel/waiting/return topic=orders_of_none",

@@ -37,6 +37,7 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api("GET", "/channel/keys", ofChannel(access.Consume), a.longestKeys)
 	r.api("GET", "/message/peek", ofMesh(access.Consume), a.findMessage)
 	r.api("POST", "/channel/requeue", ofChannel(access.Requeue), a.requeueInFlight)
+	r.api("POST", "/channel/release", ofChannel(access.Requeue), a.releaseMessages)
 	r.api("POST", "/channel/move", movesChannel, a.moveInFlight)
 	r.api("POST", "/topic/waiting/move", movesTopic, a.withdraw("move"))
 	r.api("POST", "/topic/waiting/drop", ofTopic(access.Move), a.withdraw("drop"))
@@ -109,6 +110,19 @@ func (a *Nsqd) requeueInFlight(_ *http.Request, q *params) (any, error) {
 		return nil, q.err
 	}
 	return api.Affected{Messages: channel.Reclaim(which)}, nil
+}
+
+// releaseMessages makes the messages given by id= wait for a consumer, if they are deferred or in flight.
+func (a *Nsqd) releaseMessages(_ *http.Request, q *params) (any, error) {
+	channel, ids := a.findChannel(q), reclaimArg(q).IDs
+	if len(ids) == 0 {
+		q.fail(missingArg("id"))
+	}
+	if q.err != nil {
+		return nil, q.err
+	}
+	n, err := channel.Release(ids)
+	return api.Affected{Messages: n}, err
 }
 
 func (a *Nsqd) moveInFlight(_ *http.Request, q *params) (any, error) {

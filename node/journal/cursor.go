@@ -209,7 +209,7 @@ func (c *Cursor) Update(batch []message.Message) {
 	defer c.topic.mu.Unlock()
 	for i := range batch {
 		if l := c.lent.get(batch[i].ID); l != nil {
-			l.attempts, l.due = batch[i].Attempts, batch[i].Due
+			l.takeFrom(&batch[i])
 			c.noteOf(l, false)
 		}
 	}
@@ -263,7 +263,7 @@ func (c *Cursor) endLoan(m *message.Message) (pending, bool) {
 	if l == nil {
 		return pending{}, false
 	}
-	l.due, l.attempts = m.Due, m.Attempts
+	l.takeFrom(m)
 	p := l.pending
 	c.noteOf(l, false)
 	c.lent.remove(l)

@@ -227,7 +227,7 @@ func (r *reading) read(n int) error {
 		}
 		one := *m
 		p.applyTo(&one)
-		p.due, p.attempts = one.Due, one.Attempts
+		p.takeFrom(&one)
 		if horizon == 0 && p.due != 0 {
 			horizon = r.topic.clock().Now() + int64(parkAfter)
 		}

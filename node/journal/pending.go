@@ -26,6 +26,14 @@ func (p pending) applyTo(m *message.Message) {
 	}
 }
 
+// takeFrom is the reverse of applyTo. A delay that has ended stays noted, or a released message would get it back.
+func (p *pending) takeFrom(m *message.Message) {
+	ended := p.due == answered && p.attempts == 0 && m.Due == 0 && m.Attempts == 0
+	if !ended {
+		p.attempts, p.due = m.Attempts, m.Due
+	}
+}
+
 // dueTime returns the Due of the message.
 func (p pending) dueTime() int64 {
 	if p.due == answered {

@@ -85,6 +85,49 @@ func (c *Cursor) dropPicked(numbers []uint64) {
 	c.dropReturned(lastOfEach(gone))
 }
 
+// Release ends the delays of up to n wanted messages that the channel does not have, and returns how many. The caller ensures that nothing
+// is delivered meanwhile.
+func (c *Cursor) Release(wants func(*message.Message) bool, n int) (released int, _ error) {
+	p := picker{topic: c.topic, lineup: c.lineup(), wants: wants}
+	for released < n {
+		batch, numbers, err := p.next(n-released, readBytes)
+		if len(batch) == 0 || c.halted.Load() {
+			return released, err
+		}
+		if err := c.passOver(slices.Max(numbers)+1, c.keepTurns); err != nil {
+			return released, err
+		}
+		for i, number := range numbers {
+			c.makeDue(pending{number: number, attempts: batch[i].Attempts, due: answered})
+		}
+		released += len(batch)
+	}
+	return released, nil
+}
+
+// makeDue replaces a message that the channel does not have, in its place.
+func (c *Cursor) makeDue(p pending) {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	if _, isAside := c.aside.get(p.number); isAside { // the channel notices, and reads its keys again
+		c.rewind()
+	}
+	for i := range c.front {
+		if c.front[i].number == p.number {
+			c.front[i] = p
+			c.note(change{pending: p})
+		}
+	}
+	for _, set := range []*pendingSet{&c.ripe, &c.parked} {
+		if _, found := set.get(p.number); found {
+			set.update([]change{{pending: p}})
+			c.note(change{pending: p})
+		}
+	}
+	c.earliest = 0
+	c.ripen()
+}
+
 // dropReturned finishes messages that the channel does not have. They are sorted by number. Topic.mu is held.
 func (c *Cursor) dropReturned(gone []change) {
 	for _, one := range gone {

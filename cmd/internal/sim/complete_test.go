@@ -22,7 +22,8 @@ var leftOut = map[string]string{
 	"it is about the process, which all nodes share here": "GET /debug*, POST /debug*, PUT /debug*, GET /config/:opt, PUT /config/:opt",
 	"it tells clients where to connect, and consumers here are told by their script": "GET /watch, POST /topic/tombstone, " +
 		"POST /topic/untombstone",
-	"it is a repair by hand, which the tests of raftstore make": "POST /raft/remove, POST /raft/off, POST /raft/on",
+	"it breaks a delay on purpose; package durable tries it in every place": "POST /channel/release",
+	"it is a repair by hand, which the tests of raftstore make":             "POST /raft/remove, POST /raft/off, POST /raft/on",
 }
 
 // TestNothingIsLeftOut fails for a route, a TCP command or a setting of policies that is neither in the plans nor in leftOut, or in both.

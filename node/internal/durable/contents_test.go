@@ -135,8 +135,10 @@ func (f *filled) transfer(inFlight bool, refusal error) (sent []string) {
 }
 
 // consume returns all that the channel delivers, once its deferred messages are due.
-func (f *filled) consume() (bodies []string) {
-	time.Sleep(2*time.Minute + time.Second)
+func (f *filled) consume() []string { return f.consumeAfter(2*time.Minute + time.Second) }
+
+func (f *filled) consumeAfter(wait time.Duration) (bodies []string) {
+	time.Sleep(wait)
 	f.c.Pause(false)
 	s := subscribe(f.T, f.c, 1)
 	for got := takeNow(s); len(got) > 0; got = takeNow(s) {
@@ -240,31 +242,37 @@ func operations() map[string]func(*filled) []string {
 	return all
 }
 
+var filledStorages = map[string]struct {
+	settings string
+	memory   int64
+	restart  bool
+}{
+	"memory":                {"", 100, false},
+	"memory and disk queue": {"", 2, false},
+	"disk queue, restarted": {"", 0, true},
+	"journal":               {"durability=disk", 100, false},
+	"journal, restarted":    {"durability=disk", 100, true},
+	"replicas":              {"replicas=3", 100, false},
+	"keys":                  {byLetter, 100, false},
+	"keys, restarted":       {byLetter, 100, true},
+}
+
+func (f *filled) restart() {
+	limits := *f.tp.Policy()
+	must(f.T, f.b.Close())
+	f.b = durableBroker(f.T, f.b.js.dir, limits)
+	f.tp, f.c = durableChannel(f.T, f.b, "orders", "billing")
+}
+
 func TestEveryOperationFindsMessagesInEveryPlace(t *testing.T) {
-	for storage, s := range map[string]struct {
-		settings string
-		memory   int64
-		restart  bool
-	}{
-		"memory":                {"", 100, false},
-		"memory and disk queue": {"", 2, false},
-		"disk queue, restarted": {"", 0, true},
-		"journal":               {"durability=disk", 100, false},
-		"journal, restarted":    {"durability=disk", 100, true},
-		"replicas":              {"replicas=3", 100, false},
-		"keys":                  {byLetter, 100, false},
-		"keys, restarted":       {byLetter, 100, true},
-	} {
+	for storage, s := range filledStorages {
 		for name, operate := range operations() {
 			t.Run(storage+"/"+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					f := fill(t, s.settings, s.memory)
 					gone := operate(f)
 					if s.restart {
-						limits := *f.tp.Policy()
-						must(t, f.b.Close())
-						f.b = durableBroker(t, f.b.js.dir, limits)
-						f.tp, f.c = durableChannel(t, f.b, "orders", "billing")
+						f.restart()
 					}
 					got := f.consume()
 					f.want("delivered", got, without(filledAll, gone...))
@@ -272,6 +280,31 @@ func TestEveryOperationFindsMessagesInEveryPlace(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestReleasedMessagesComeAtOnceAndInOrder(t *testing.T) {
+	for storage, s := range filledStorages {
+		t.Run(storage, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := fill(t, s.settings, s.memory)
+				for _, body := range filledAll {
+					n, err := f.c.Release([]message.ID{f.ids[body]})
+					if (n == 1) == slices.Contains(filledWaiting, body) || err != nil {
+						t.Errorf("%s: released %d: %v", body, n, err)
+					}
+				}
+				time.Sleep(time.Second)
+				wantCounts(t, f.b, f.c, 11, 0, 11)
+				if s.restart {
+					f.restart()
+				}
+				got := f.consumeAfter(time.Second)
+				f.want("delivered", got, filledAll)
+				f.wantOrder(got)
+				f.want("delivered again", f.consume(), nil)
+			})
+		})
 	}
 }
 

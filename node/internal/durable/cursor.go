@@ -113,6 +113,7 @@ func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) erro
 // A channel asks for these at run time.
 var (
 	_ queue.Shelf     = (*cursor)(nil)
+	_ queue.Releaser  = (*cursor)(nil)
 	_ queue.Picker    = (*cursor)(nil)
 	_ queue.Picker    = (*stream)(nil)
 	_ queue.Mixed     = (*cursor)(nil)

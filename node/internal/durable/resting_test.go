@@ -103,6 +103,11 @@ func TestOperatorsActionsReachRestingKeys(t *testing.T) {
 		"give up the order":    {change(byWord + "key-in-flight=2"), "234", "1"},
 		"remove the key":       {change("durability=disk"), "234", "1"},
 		"filter":               {change(byWord + "filter=bytes:6-7!=1"), "234", ""},
+		"release the delayed one": {func(t *testing.T, s scene) {
+			some, _, _ := s.c.Peek(queue.Deferred, 1)
+			_, err := s.c.Release([]message.ID{some[0].ID})
+			must(t, err)
+		}, "1234", ""},
 		"skip to the end": {func(t *testing.T, s scene) {
 			_, _, err := Of(s.tp).Replay(s.c, journal.Point{End: true}, false)
 			must(t, err)
