@@ -28,6 +28,7 @@ var (
 	errInvalidDefer   = &apiError{http.StatusBadRequest, "INVALID_DEFER: the delay must be a duration, such as 90s or 1h"}
 	errInvalidBody    = &apiError{http.StatusBadRequest, "INVALID_BODY"}
 	errInvalidClient  = &apiError{http.StatusBadRequest, "INVALID_CLIENT"}
+	errInvalidID      = &apiError{http.StatusBadRequest, "INVALID_ID"}
 	errNothingToDo    = &apiError{http.StatusNotFound, "NOTHING_TO_DO"}
 )
 
@@ -36,20 +37,11 @@ const actionTimeout = 8 * time.Second
 
 // Do performs an action as the user of ctx. An error means that nothing was changed; otherwise the result reports on each node.
 func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
-	u := UserOf(ctx)
-	if a.ReadOnly {
-		return nil, ErrForbidden
-	}
-	if err := a.Allow(ctx, a.needs(ctx, &act)...); err != nil {
-		return nil, err
-	}
-	if err := act.check(); err != nil {
-		return nil, err
-	}
-	mesh, _, err := a.members(ctx)
+	mesh, err := a.admit(ctx, &act)
 	if err != nil {
 		return nil, err
 	}
+	plan := a.newPlanner(act, mesh).justBefore(ctx)
 	// The action continues if the user closes the page, so that it is not left half done.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(a.Timeout, actionTimeout))
 	defer cancel()
@@ -62,11 +54,34 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 		body, _ := act.message()
 		act.Body, act.Base64 = fmt.Sprintf("%d bytes", len(body)), false
 	}
-	now := time.Now()
-	r := &Result{Action: act, Nodes: nodes, Key: strconv.FormatInt(now.UnixNano(), 36)}
+	now, u := time.Now(), UserOf(ctx)
+	r := &Result{Action: act, Nodes: nodes, Plan: plan, Key: strconv.FormatInt(now.UnixNano(), 36)}
 	r.summarize()
-	a.audit.add(AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r})
+	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
+		"ok", r.OK, "result", r.Account())
+	e := AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r}
+	a.audit.add(e)
+	a.share(e)
 	return r, nil
+}
+
+// admit checks an action and the rights of its user, and returns the members.
+func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
+	if a.ReadOnly {
+		return nil, ErrForbidden
+	}
+	if err := a.Allow(ctx, a.needs(ctx, act)...); err != nil {
+		return nil, err
+	}
+	if err := act.check(); err != nil {
+		return nil, err
+	}
+	mesh, _, err := a.members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_, err = mesh.targets(act.Topic, act.Nodes)
+	return mesh, err
 }
 
 // RecentResult returns the result with the given key if its action was performed through this node in the last minute, and nil otherwise.
@@ -100,6 +115,8 @@ func (act *Action) check() error {
 		return errInvalidNode
 	case act.Kind == Disconnect && act.Client == "":
 		return errInvalidClient
+	case act.Kind == ReleaseMessage && len(act.IDs) == 0, slices.Contains(act.IDs, ""): // a call without an id takes all messages
+		return errInvalidID
 	case act.Defer < 0:
 		return errInvalidDefer
 	case act.Kind == Publish:
@@ -173,6 +190,7 @@ var actions = map[Kind]actionSpec{
 	Untombstone:    {path: "/topic/untombstone", done: "no longer tombstoned"},
 	Publish:        {path: "/pub", done: "published", rights: access.Publish},
 	Requeue:        {path: "/channel/requeue", done: "requeued", about: ofChannel, rights: access.Requeue},
+	ReleaseMessage: {path: "/channel/release", done: "released", about: ofChannel, rights: access.Requeue},
 	Move:           {path: "/channel/move", done: "moved", about: ofChannel, rights: access.Move | access.Consume},
 	MoveWaiting:    {path: "/waiting/move", done: "moved", about: ofQueue, rights: access.Move | access.Consume}, // below /topic or /channel
 	DropWaiting:    {path: "/waiting/drop", done: "deleted", about: ofQueue, rights: access.Move},
@@ -185,18 +203,6 @@ var actions = map[Kind]actionSpec{
 	ForgetNode:     {path: "/mesh/forget", done: "forgotten", about: ofNode},
 	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, rights: access.Requeue},
 }
-
-// kindByPath holds the Kind of action that a POST to each path performs.
-var kindByPath = func() map[string]Kind {
-	all := map[string]Kind{}
-	for kind, spec := range actions {
-		all[spec.path] = kind
-		if spec.about == ofQueue {
-			all["/topic"+spec.path], all["/channel"+spec.path] = kind, kind
-		}
-	}
-	return all
-}()
 
 // Known reports whether there is such an action.
 func (k Kind) Known() bool { return actions[k].path != "" }
@@ -230,7 +236,7 @@ func (a *Admin) perform(ctx context.Context, mesh memberList, act Action) ([]Nod
 		})
 	case Tombstone, Untombstone:
 		return a.tombstone(ctx, mesh, act)
-	case Requeue, Move, MoveWaiting, DropWaiting, SendBack:
+	case Requeue, ReleaseMessage, Move, MoveWaiting, DropWaiting, SendBack:
 		return a.takeMessages(ctx, mesh, act)
 	case Replay:
 		return a.replay(ctx, mesh, act), nil
@@ -267,8 +273,13 @@ type nodeFunc func(context.Context, *member, *NodeResult) error
 func runOnEach(ctx context.Context, members memberList, do nodeFunc) []NodeResult {
 	all := make([]NodeResult, len(members))
 	for i, r := range ask(members, func(m *member) (*NodeResult, error) {
-		r := &NodeResult{Node: m.Name, Address: m.Address, away: !m.reachable(), stock: m.Stock}
-		if r.err = m.unreachableError(); r.err == nil {
+		r := &NodeResult{Node: m.Name, Address: m.Address, Away: !m.reachable(), stock: m.Stock}
+		switch {
+		case r.Away:
+			r.err = m.unreachableError()
+		case m.lacksPort():
+			r.err = fmt.Errorf("node %s has no HTTP port", m.TCPAddress)
+		default:
 			r.err = do(ctx, m, r)
 		}
 		return r, nil
@@ -278,6 +289,8 @@ func runOnEach(ctx context.Context, members memberList, do nodeFunc) []NodeResul
 	}
 	return all
 }
+
+func (m *member) lacksPort() bool { return m.reachable() && m.Address == "" && !m.Self }
 
 // onTopicNodes calls do for the nodes that the action names or, if it names none, for those that have the topic. In the second case a
 // node that answers 404, such as one without the channel, is left out of the results.
@@ -289,11 +302,14 @@ func (a *Admin) onTopicNodes(ctx context.Context, mesh memberList, act Action, d
 	if len(act.Nodes) > 0 {
 		return runOnEach(ctx, targets, do), nil
 	}
+	if actions[act.Kind].meshWide || act.Kind == CreateChannel { // the mesh tells them
+		targets = slices.DeleteFunc(targets, (*member).lacksPort)
+	}
 	if actions[act.Kind].meshWide && !slices.ContainsFunc(targets, (*member).reachable) { // this node propagates it to the unreachable ones
 		targets = append(targets, mesh.self())
 	}
 	all := slices.DeleteFunc(runOnEach(ctx, targets, do), func(r NodeResult) bool { return hasStatus(r.err, http.StatusNotFound) })
-	if !slices.ContainsFunc(all, func(r NodeResult) bool { return !r.away }) {
+	if !slices.ContainsFunc(all, func(r NodeResult) bool { return !r.Away }) {
 		return nil, errNothingToDo
 	}
 	return all, nil
@@ -302,7 +318,7 @@ func (a *Admin) onTopicNodes(ctx context.Context, mesh memberList, act Action, d
 // onLookupd sends an action to this node's own lookupd, which passes it on to the whole mesh.
 func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, body []byte, done string, more ...string) []NodeResult {
 	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, m *member, r *NodeResult) error {
-		r.Text = done
+		r.Text, r.Lookups = done, true
 		return a.own.lookupd.post(ctx, act.requestURI(more...), body, nil)
 	})
 }
@@ -311,7 +327,7 @@ func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, body
 // nodes that have its topic.
 func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	known := a.onLookupd(ctx, mesh, act, nil, "known to lookups")
-	if !known[0].OK || len(act.Nodes) == 0 && (act.Kind == CreateTopic || !slices.ContainsFunc(mesh, func(m *member) bool { return m.has(act.Topic) })) {
+	if !known[0].OK || len(act.Nodes) == 0 && (act.Kind == CreateTopic || !slices.ContainsFunc(mesh, func(m *member) bool { return m.has(act.Topic) && !m.lacksPort() })) {
 		return known, nil
 	}
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
@@ -391,36 +407,47 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var taken api.Affected
 		err := a.nsqd(m).post(ctx, act.requestURI(more...), nil, &taken)
-		r.messages = int64(taken.Messages)
-		r.Text = actions[act.Kind].done + " " + Plural(r.messages, "message")
+		if refused, ok := errors.AsType[*statusError](err); ok && refused.message == "NOT_FOUND" && !m.Stock {
+			return errors.New("runs an earlier release, which cannot do this")
+		}
+		r.Messages = int64(taken.Messages)
+		r.Text = actions[act.Kind].done + " " + Plural(r.Messages, "message")
 		return err
 	})
 }
 
-// summarize sets the text of each node's result and the overall summary.
+// summarize sets the text of each node's result and the overall summary, and completes the plan.
 func (r *Result) summarize() {
 	spec, all, failed := actions[r.Action.Kind], len(r.Nodes), 0
 	var messages, skipped int64
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
-		messages, skipped = messages+n.messages, skipped+n.skipped
+		messages, skipped = messages+n.Messages, skipped+n.skipped
 		if n.err == nil {
 			n.Text = cmp.Or(n.Text, spec.done)
 			continue
 		}
 		failed++
 		n.Text = n.err.Error()
-		if spec.meshWide && n.away && !n.stock {
+		if spec.meshWide && n.Away && !n.stock {
 			n.Text += "; it will apply this when it returns"
 		}
 	}
 	r.OK = failed == 0
-	if r.Action.Kind == Replay {
+	if !slices.ContainsFunc(r.Nodes, func(n NodeResult) bool { return n.OK || errors.Is(n.err, errTimeout) }) { // nothing was taken away
+		r.Plan = api.Plan{}
+	}
+	switch act := &r.Action; act.Kind {
+	case DropWaiting:
+		r.Plan = act.dropped(int(messages))
+	case Replay:
+		r.Plan = api.Replay{Skipped: skipped}.Plan(act.Topic, act.Channel)
 		spec.done, messages = replayText(messages, skipped), 0
 	}
 	switch {
 	case r.OK && all == 1 && spec.about == ofPattern:
 		r.Summary, r.Policy = r.Nodes[0].Text, r.Nodes[0].policy
+		r.Plan = r.Policy.Plan()
 	case r.OK && all == 1:
 		r.Summary = r.Nodes[0].Text + " on " + r.Nodes[0].Node
 	case r.OK && messages > 0:
@@ -433,6 +460,9 @@ func (r *Result) summarize() {
 		r.Summary = fmt.Sprintf("failed on all %d nodes", all)
 	default:
 		r.Summary = fmt.Sprintf("%s on %d of %d nodes, failed on %d", spec.done, all-failed, all, failed)
+	}
+	if i := slices.IndexFunc(r.Nodes, func(n NodeResult) bool { return !n.OK }); i >= 0 {
+		r.Summary += fmt.Sprintf(" (%s: %s)", r.Nodes[i].Node, r.Nodes[i].Text)
 	}
 }
 
@@ -459,7 +489,7 @@ func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []
 		if m := mesh.named(n.Node); m != nil {
 			one.Node, one.Address = m.Name, m.Address
 		}
-		one.messages, one.skipped, one.Text = n.Again, n.Skipped, replayText(n.Again, n.Skipped)
+		one.Messages, one.skipped, one.Text = n.Again, n.Skipped, replayText(n.Again, n.Skipped)
 		if n.Error != "" {
 			one.OK, one.err = false, errors.New(n.Error)
 		}

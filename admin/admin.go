@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -46,6 +47,13 @@ type Options struct {
 	// RemovedEarly returns how many retained messages each topic has lost to a full disk since the last call. It may be nil.
 	RemovedEarly func() map[string]int64
 
+	// Holders returns the members that may have a topic, and Tombstoned whether lookups of it hide this node. Both or neither are nil.
+	Holders    func(topic string) []api.Member
+	Tombstoned func(topic string) bool
+
+	// Share gives a batch of events to other nodes, for their KeepCopies. It may be nil.
+	Share func(batch []byte)
+
 	Timeout     time.Duration     // timeout of a request to one node; 0 means 2 s
 	TLS         *tls.Config       // for nodes that require HTTPS
 	TLSRequired bool              // this node does, so the token of nodes is never sent without it
@@ -54,7 +62,8 @@ type Options struct {
 	BasePath  string       // "" or "/nsq"
 	AuditFile string       // the log of actions; empty keeps it in memory only
 	EventFile string       // the same for node events
-	Disk      files.System // holds both files; nil is that of the operating system
+	CopyFile  string       // the same for the changes that other nodes have recorded
+	Disk      files.System // holds these files; nil is that of the operating system
 
 	Alerts Thresholds
 
@@ -76,6 +85,7 @@ type Admin struct {
 	lastKnown lastKnown
 	audit     auditLog
 	events    auditLog
+	copies    auditLog
 	logins    *loginLimiter
 	ended     chan struct{} // closed by End to stop event streams
 }
@@ -98,12 +108,13 @@ func New(o Options) *Admin {
 	}
 	a.audit = auditLog{disk: files.On(o.Disk), file: o.AuditFile, log: o.Log}
 	a.events = auditLog{disk: files.On(o.Disk), file: o.EventFile, log: o.Log}
+	a.copies = auditLog{disk: files.On(o.Disk), file: o.CopyFile, log: o.Log}
 	a.own.nsqd, a.own.lookupd = caller{own: o.Nsqd, base: "http://own"}, caller{own: o.Lookupd, base: "http://own"}
 	return a
 }
 
 // Load reads the audit log and the event log.
-func (a *Admin) Load() error { return errors.Join(a.audit.load(), a.events.load()) }
+func (a *Admin) Load() error { return errors.Join(a.audit.load(), a.events.load(), a.copies.load()) }
 
 // End stops all event streams, so that their server can shut down. Call it only once.
 func (a *Admin) End() { close(a.ended) }

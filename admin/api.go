@@ -56,7 +56,8 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/topics/{topic}/channels/{channel}/messages", ofPath(access.Consume), a.showMessages, nil},
 		{"GET", apiBase + "/messages", ofSomeTopic(access.Consume), func(req *http.Request) (any, error) { return a.Find(req.Context(), req.URL.Query()) }, nil},
 		{"GET", apiBase + "/events", ViewsSome, nil, a.stream},
-		{"POST", apiBase + "/actions", ViewsSome, a.act, nil},
+		{"POST", apiBase + "/actions", ViewsSome, onAction(a.Do), nil},
+		{"POST", apiBase + "/actions/preview", ViewsSome, onAction(a.Preview), nil},
 	}
 }
 
@@ -98,13 +99,15 @@ func (a *Admin) showMessages(req *http.Request) (any, error) {
 // maxActionBytes limits the request body of an action, which may include a message to publish.
 const maxActionBytes = 8 << 20
 
-// act performs an Action. Do checks the rights, which depend on the action's kind.
-func (a *Admin) act(req *http.Request) (any, error) {
-	var act Action
-	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes)).Decode(&act); err != nil {
-		return nil, &apiError{http.StatusBadRequest, "INVALID_JSON"}
+// onAction passes the Action of a request to do. That checks the rights, which depend on the action's kind.
+func onAction(do func(context.Context, Action) (*Result, error)) func(*http.Request) (any, error) {
+	return func(req *http.Request) (any, error) {
+		var act Action
+		if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes)).Decode(&act); err != nil {
+			return nil, &apiError{http.StatusBadRequest, "INVALID_JSON"}
+		}
+		return do(req.Context(), act)
 	}
-	return a.Do(req.Context(), act)
 }
 
 // apiError is an error with the HTTP status and message to respond with.

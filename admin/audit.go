@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -58,20 +59,8 @@ func (l *auditLog) load() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	newer := 0
-	for text := range bytes.Lines(b) {
-		var line auditLine
-		l.lines++
-		if json.Unmarshal(bytes.TrimPrefix(text, []byte(byteOrderMark)), &line) != nil {
-			continue
-		}
-		if line.Format > auditFormat {
-			newer = line.Format
-			continue
-		}
-		l.entries = append(l.entries, line.AuditEntry)
-	}
-	l.entries = l.entries[max(len(l.entries)-maxAuditEntries, 0):]
+	entries, newer := decodeLines(b)
+	l.entries, l.lines = trim(entries), bytes.Count(b, []byte("\n"))
 	if newer > 0 {
 		l.log.Error("audit log has a newer format, keeping new entries in memory only", "file", l.file, "format", newer)
 		l.file = ""
@@ -82,43 +71,120 @@ func (l *auditLog) load() error {
 	return nil
 }
 
-// add records an entry. A write error is only logged, because the action has already happened.
-func (l *auditLog) add(e AuditEntry) {
-	if e.Through == "" && !e.Action.Kind.IsEvent() { // other entries are already in the node's log
-		l.log.Info("admin action", "who", e.Who, "from", e.From, "action", e.Action.Kind, "topic", e.Action.Topic,
-			"channel", e.Action.Channel, "ok", e.Result.OK, "result", e.Result.Summary)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.entries = append(l.entries, e)
-	if len(l.entries) > maxAuditEntries {
-		l.entries = slices.Delete(l.entries, 0, 1)
-	}
-	if err := l.write(e); err != nil {
-		l.log.Error("failed to write audit log", "err", err)
-	}
-}
-
-// write appends an entry or, when the file has grown long, replaces it with those in memory.
-func (l *auditLog) write(e AuditEntry) error {
-	if l.file == "" {
-		return nil
-	}
-	entries, long := []AuditEntry{e}, l.lines >= 2*maxAuditEntries
-	if long {
-		entries, l.lines = l.entries, 0
-	}
-	var text bytes.Buffer
-	for _, one := range entries {
-		if err := json.NewEncoder(&text).Encode(auditLine{auditFormat, one}); err != nil {
-			return err
+// decodeLines returns the entries that it can read, and the format of any line that is too new for that.
+func decodeLines(b []byte) (entries []AuditEntry, newer int) {
+	for text := range bytes.Lines(b) {
+		var line auditLine
+		switch err := json.Unmarshal(bytes.TrimPrefix(text, []byte(byteOrderMark)), &line); {
+		case err != nil:
+		case line.Format > auditFormat:
+			newer = line.Format
+		default:
+			entries = append(entries, line.AuditEntry)
 		}
 	}
-	l.lines += len(entries)
-	if long {
-		return l.disk.Replace(l.file, text.Bytes())
+	return entries, newer
+}
+
+func encodeLines(entries ...AuditEntry) []byte {
+	var text bytes.Buffer
+	for _, e := range entries {
+		_ = json.NewEncoder(&text).Encode(auditLine{auditFormat, e}) // plain data cannot fail
 	}
-	return l.disk.Append(l.file, text.Bytes())
+	return text.Bytes()
+}
+
+// trim shortens a list, oldest first, to maxAuditEntries. It removes the oldest of the most frequent kind, so that a thousand nodes that
+// start, or a script that creates topics, push out no delete.
+func trim(list []AuditEntry) []AuditEntry {
+	if len(list) <= maxAuditEntries {
+		return list
+	}
+	counts, surplus := map[Kind]int{}, map[Kind]int{}
+	for i := range list {
+		counts[list[i].Action.Kind]++
+	}
+	kinds := slices.Sorted(maps.Keys(counts))
+	for range len(list) - maxAuditEntries {
+		most := slices.MaxFunc(kinds, func(a, b Kind) int { return counts[a] - counts[b] })
+		counts[most]--
+		surplus[most]++
+	}
+	return slices.DeleteFunc(list, func(e AuditEntry) bool {
+		surplus[e.Action.Kind]--
+		return surplus[e.Action.Kind] >= 0
+	})
+}
+
+// newest is trim for a list in any order. Its result has the latest first.
+func newest(list []AuditEntry) []AuditEntry {
+	sortNewestFirst(list)
+	slices.Reverse(list)
+	list = trim(list)
+	slices.Reverse(list)
+	return list
+}
+
+// add records an entry.
+func (l *auditLog) add(e AuditEntry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.entries = trim(append(l.entries, e))
+	l.write(e)
+}
+
+// merge adds the entries that the log lacks, each at its time.
+func (l *auditLog) merge(entries []AuditEntry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var added []AuditEntry
+	for _, e := range slices.Backward(entries) { // a batch has the latest first
+		if l.indexOf(e.id()) >= 0 {
+			continue
+		}
+		at := len(l.entries)
+		for at > 0 && l.entries[at-1].When.After(e.When) {
+			at--
+		}
+		l.entries, added = slices.Insert(l.entries, at, e), append(added, e)
+	}
+	l.entries = trim(l.entries)
+	l.write(slices.DeleteFunc(added, func(e AuditEntry) bool { return l.indexOf(e.id()) < 0 })...)
+}
+
+func (l *auditLog) has(id entryID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.indexOf(id) >= 0
+}
+
+// indexOf returns -1 for an entry that the log lacks. l.mu is held.
+func (l *auditLog) indexOf(id entryID) int {
+	for i := range l.entries {
+		if l.entries[i].id() == id {
+			return i
+		}
+	}
+	return -1
+}
+
+// write appends entries to the file or, when that has grown long, replaces it with those in memory. An error is only logged, because the
+// action has already happened.
+func (l *auditLog) write(entries ...AuditEntry) {
+	if l.file == "" || len(entries) == 0 {
+		return
+	}
+	var err error
+	if l.lines >= 2*maxAuditEntries {
+		l.lines = len(l.entries)
+		err = l.disk.Replace(l.file, encodeLines(l.entries...))
+	} else {
+		l.lines += len(entries)
+		err = l.disk.Append(l.file, encodeLines(entries...))
+	}
+	if err != nil {
+		l.log.Error("failed to write audit log", "err", err)
+	}
 }
 
 // latest returns up to n entries, the latest first.
@@ -132,21 +198,25 @@ func (l *auditLog) latest(n int) []AuditEntry {
 
 // AuditJSON returns the audit log of this node, for other nodes.
 func (a *Admin) AuditJSON() (json.RawMessage, error) {
-	return json.Marshal(auditAnswer{time.Now(), a.audit.latest(maxAuditEntries), a.events.latest(maxAuditEntries)})
+	return json.Marshal(auditAnswer{time.Now(), a.audit.latest(maxAuditEntries), a.events.latest(maxAuditEntries), a.copies.latest(maxAuditEntries)})
 }
 
 type auditAnswer struct {
 	Now     time.Time    `json:"now"`
 	Entries []AuditEntry `json:"entries"`
 	Events  []AuditEntry `json:"events"` // node events, and changes made through the HTTP APIs
+	Copies  []AuditEntry `json:"copies"` // of both, from other nodes
 }
+
+// mergedLogs is the key of the merged log in the cache.
+const mergedLogs = "merged logs"
 
 // auditTTL is how long a merged log is cached. Pages request it every two seconds, to mark events in their graphs.
 const auditTTL = 10 * time.Second
 
 // Audit returns the actions and events of all nodes, each timed by the clock of the node that recorded it.
 func (a *Admin) Audit(ctx context.Context) (*Audit, error) {
-	all, err := cached(ctx, a.cache, cacheKey{target: "merged logs"}, auditTTL, func() (*Audit, error) { return a.mergeLogs(context.Background()) })
+	all, err := cached(ctx, a.cache, cacheKey{target: mergedLogs}, auditTTL, func() (*Audit, error) { return a.mergeLogs(context.Background()) })
 	if err == nil && sightOf(ctx) != nil {
 		return all.only(ctx), nil
 	}
@@ -164,12 +234,35 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 		all.Entries = append(all.Entries, answer.Entries...)
 		all.Events = append(all.Events, answer.Events...)
 	}
+	all.addCopies(replies)
 	all.Events = slices.DeleteFunc(all.Events, func(e AuditEntry) bool {
 		return e.Through == "HTTP "+api.QuietAgent && slices.ContainsFunc(all.Entries, e.isPartOf)
 	})
-	sortNewestFirst(all.Entries)
-	all.Entries, all.Events = all.Entries[:min(len(all.Entries), maxAuditEntries)], mergeDuplicates(all.Events)
+	all.Entries, all.Events = newest(all.Entries), mergeDuplicates(all.Events)
 	return all, nil
+}
+
+// addCopies adds the entries whose own nodes no longer report them.
+func (a *Audit) addCopies(answers replies[auditAnswer]) {
+	listed := map[entryID]bool{}
+	for _, list := range [][]AuditEntry{a.Entries, a.Events} {
+		for i := range list {
+			listed[list[i].id()] = true
+		}
+	}
+	for _, answer := range answers.answered() {
+		for _, e := range answer.Copies {
+			switch {
+			case listed[e.id()]:
+			case e.Through == "" && e.Action.Kind.Known():
+				e.Result.Action = e.Action
+				a.Entries = append(a.Entries, e)
+			default:
+				a.Events = append(a.Events, e)
+			}
+			listed[e.id()] = true
+		}
+	}
 }
 
 // Latest returns actions and events together, the latest first.
@@ -189,13 +282,27 @@ func mergeDuplicates(list []AuditEntry) []AuditEntry {
 	kept := []AuditEntry{}
 	for _, e := range list {
 		last := kept[max(len(kept)-50, 0):]
-		if i := slices.IndexFunc(last, e.sameAs); i < 0 {
+		i := len(last) - 1
+		for i >= 0 && !e.sameAs(last[i]) {
+			i--
+		}
+		if i < 0 || slices.ContainsFunc(last[i:], e.isFollowedBy) {
 			kept = append(kept, e)
-		} else if len(e.Result.Summary) > len(last[i].Result.Summary) { // keep the more detailed one
+			continue
+		}
+		plan := e.Result.Plan // each node has counted what its own call took
+		plan.Add(last[i].Result.Plan)
+		if len(e.Result.Summary) > len(last[i].Result.Summary) { // keep the more detailed one
 			last[i] = e
 		}
+		last[i].Result.Plan = plan
 	}
-	return kept[:min(len(kept), maxAuditEntries)]
+	return newest(kept)
+}
+
+// isFollowedBy reports whether a later entry is another change of the same queue, as an unpause between two pauses is.
+func (e AuditEntry) isFollowedBy(later AuditEntry) bool {
+	return e.Action.Topic != "" && e.Action.queue() == later.Action.queue() && e.Action.Kind != later.Action.Kind
 }
 
 // duplicateWindow is the window in which different nodes record the same event, or a program such as nsqadmin calls all of them.
@@ -207,6 +314,9 @@ func (e AuditEntry) isPartOf(action AuditEntry) bool {
 		return false
 	}
 	call, act := &e.Action, &action.Action
+	if call.Kind == CreateTopic && act.Kind == CreateChannel {
+		return call.Topic == act.Topic
+	}
 	sameKind := call.Kind == act.Kind || call.Kind == DeleteTopic && act.Kind == Tombstone && act.Delete
 	return sameKind && (call.Topic == "" || call.Topic == act.Topic && call.Channel == act.Channel)
 }
@@ -217,5 +327,6 @@ func (e AuditEntry) sameAs(f AuditEntry) bool {
 	a, b := &e.Action, &f.Action
 	starts := func(k Kind) bool { return k == Started || k == Crashed }
 	return (a.Kind == b.Kind || starts(a.Kind) && starts(b.Kind)) && a.Topic == b.Topic && a.Channel == b.Channel && a.Pattern == "" && slices.Equal(a.Nodes, b.Nodes) &&
-		slices.Equal(a.IDs, b.IDs) && e.When.Sub(f.When).Abs() < duplicateWindow
+		slices.Equal(a.IDs, b.IDs) && a.Name == "" && b.Name == "" && a.From == b.From && a.Client == b.Client && e.Who == f.Who &&
+		e.When.Sub(f.When).Abs() < duplicateWindow
 }

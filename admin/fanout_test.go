@@ -186,7 +186,7 @@ func TestActionsReportResultPerNode(t *testing.T) {
 			!strings.Contains(got["n3"], "dead for 5 s; it will apply this") {
 			t.Errorf("results by node: %v", got)
 		}
-		if r.OK || r.Summary != "paused on 1 of 3 nodes, failed on 2" {
+		if r.OK || r.Summary != "paused on 1 of 3 nodes, failed on 2 (n2: did not answer in time)" {
 			t.Errorf("OK %v, summary %q", r.OK, r.Summary)
 		}
 		if log := a.audit.latest(10); len(log) != 1 || log[0].Who != "anna" || log[0].Result.OK {

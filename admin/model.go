@@ -386,24 +386,25 @@ const (
 	UnpauseTopic   Kind = "unpause-topic"
 	PauseChannel   Kind = "pause-channel" // messages wait in the channel and reach no consumer
 	UnpauseChannel Kind = "unpause-channel"
-	EmptyTopic     Kind = "empty-topic"   // drops the messages in the topic queue, not those in its channels
-	EmptyChannel   Kind = "empty-channel" // drops waiting, in-flight and deferred messages
-	Tombstone      Kind = "tombstone"     // hides Nodes from lookups of Topic for --tombstone-lifetime; Delete also deletes it there
-	Untombstone    Kind = "untombstone"   // removes the tombstone
-	Publish        Kind = "publish"       // Body to Topic on one of Nodes; Defer is optional
-	Requeue        Kind = "requeue"       // requeues a channel's messages in flight on Nodes: IDs, or all of Client, or all
-	Move           Kind = "move"          // the same, but to the end of topic To on the same node
-	MoveWaiting    Kind = "move-waiting"  // moves waiting messages (IDs, or all) of a channel or topic to topic To on the same node
-	DropWaiting    Kind = "drop-waiting"  // the same, but they are deleted
-	SendBack       Kind = "send-back"     // the same, but dead letters return to their original channels
-	Replay         Kind = "replay"        // moves a channel to position From in its topic's history, on all nodes
-	SetPolicy      Kind = "set-policy"    // Policy replaces the mesh's policy for Pattern; durability, replicas and retention stay unless named
-	ChangePolicy   Kind = "change-policy" // changes the settings in Policy, removes those in Unset, and leaves the others
-	DeletePolicy   Kind = "delete-policy" // removes the mesh's policy for Pattern
-	DrainNode      Kind = "drain"         // moves the messages of Nodes[0] to other nodes; the node forwards publishes and keeps running
-	CancelDrain    Kind = "cancel-drain"  // cancels a drain; the node stores publishes again
-	ForgetNode     Kind = "forget"        // removes Nodes[0], which is permanently gone, from the mesh
-	Disconnect     Kind = "disconnect"    // closes Client's connection on Nodes[0]; its messages in flight return when they time out
+	EmptyTopic     Kind = "empty-topic"     // drops the messages in the topic queue, not those in its channels
+	EmptyChannel   Kind = "empty-channel"   // drops waiting, in-flight and deferred messages
+	Tombstone      Kind = "tombstone"       // hides Nodes from lookups of Topic for --tombstone-lifetime; Delete also deletes it there
+	Untombstone    Kind = "untombstone"     // removes the tombstone
+	Publish        Kind = "publish"         // Body to Topic on one of Nodes; Defer is optional
+	Requeue        Kind = "requeue"         // requeues a channel's messages in flight on Nodes: IDs, or all of Client, or all
+	Move           Kind = "move"            // the same, but to the end of topic To on the same node
+	MoveWaiting    Kind = "move-waiting"    // moves waiting messages (IDs, or all) of a channel or topic to topic To on the same node
+	DropWaiting    Kind = "drop-waiting"    // the same, but they are deleted; IDs may be in any state
+	SendBack       Kind = "send-back"       // the same, but dead letters return to their original channels
+	ReleaseMessage Kind = "release-message" // makes the messages IDs of a channel wait for a consumer, if they are deferred or in flight
+	Replay         Kind = "replay"          // moves a channel to position From in its topic's history, on all nodes
+	SetPolicy      Kind = "set-policy"      // Policy replaces the mesh's policy for Pattern; durability, replicas and retention stay unless named
+	ChangePolicy   Kind = "change-policy"   // changes the settings in Policy, removes those in Unset, and leaves the others
+	DeletePolicy   Kind = "delete-policy"   // removes the mesh's policy for Pattern
+	DrainNode      Kind = "drain"           // moves the messages of Nodes[0] to other nodes; the node forwards publishes and keeps running
+	CancelDrain    Kind = "cancel-drain"    // cancels a drain; the node stores publishes again
+	ForgetNode     Kind = "forget"          // removes Nodes[0], which is permanently gone, from the mesh
+	Disconnect     Kind = "disconnect"      // closes Client's connection on Nodes[0]; its messages in flight return when they time out
 )
 
 // Action is an operation and its target. Nodes holds names or addresses; empty means all nodes that have the topic.
@@ -423,6 +424,7 @@ type Action struct {
 	Pattern string        `json:"pattern,omitempty"` // of a policy
 	Policy  policy.Policy `json:"policy,omitempty"`  // value by setting
 	Unset   []string      `json:"unset,omitempty"`   // names of settings to remove from a policy
+	Name    string        `json:"name,omitempty"`    // in an event: a subject of another kind, such as a user or an option
 }
 
 // Result is the result of an action.
@@ -432,6 +434,7 @@ type Result struct {
 	Summary string       `json:"summary"` // human-readable
 	Nodes   []NodeResult `json:"nodes"`   // one per target node, including unreachable ones
 
+	Plan   api.Plan          `json:"plan"`             // what the action takes away
 	Policy *api.PolicyChange `json:"policy,omitempty"` // for an action on a policy: its settings before and after
 
 	Key string `json:"-"` // for RecentResult
@@ -445,12 +448,14 @@ type NodeResult struct {
 	Text    string  `json:"text"` // human-readable
 	TookMs  float64 `json:"took_ms"`
 
-	away     bool // the node was unreachable and not called
-	stock    bool // the node is a stock nsqd
-	err      error
-	messages int64 // affected on this node
-	skipped  int64 // by a replay
-	policy   *api.PolicyChange
+	Away     bool  `json:"away,omitempty"`     // the node is down, and was not called
+	Lookups  bool  `json:"lookups,omitempty"`  // the call went to its lookups, which stand for the whole mesh
+	Messages int64 `json:"messages,omitempty"` // that were requeued, released, moved, dropped or replayed there
+
+	stock   bool // the node is a stock nsqd
+	err     error
+	skipped int64 // by a replay
+	policy  *api.PolicyChange
 }
 
 // AuditEntry is an action performed through a node, or an event.
@@ -473,6 +478,7 @@ const (
 	Stopped  Kind = "stopped"
 	Died     Kind = "died"
 	Upgraded Kind = "upgraded"
+	Drained  Kind = "drained" // and left the mesh
 
 	HistoryRemoved Kind = "history-removed" // of Topic, because the disk was nearly full
 )

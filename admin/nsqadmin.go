@@ -452,7 +452,7 @@ func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 	}
 	var failed []error
 	for _, n := range r.Nodes {
-		if !n.OK && !n.away {
+		if !n.OK && !n.Away {
 			failed = append(failed, errors.New(n.Node+" "+n.Text))
 		}
 	}
@@ -474,7 +474,7 @@ func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 	}
 	asked := req.Clone(req.Context())
 	asked.URL.Path, asked.URL.RawPath = "/config/"+req.PathValue("option"), ""
-	a.Nsqd.ServeHTTP(w, asked)
+	a.RecordChanges(a.Nsqd).ServeHTTP(w, asked)
 }
 
 // lookupdAddresses returns the addresses of the lookup APIs. Nodes discover each other, so a PUT is validated and then ignored.

@@ -62,6 +62,7 @@ var operations = map[string]operation{
 	"GET /history":                                    {"History of depth, rates and latency", historyQuery, nil, History{}},
 	"GET /audit":                                      {"Actions and node events", nil, nil, Audit{}},
 	"POST /actions":                                   {"Perform an action", nil, Action{}, Result{}},
+	"POST /actions/preview":                           {"The plan of an action, which is not performed", nil, Action{}, Result{}},
 	"GET /events":                                     {"Changes as server-sent events, the data of each a Change", []string{"of: topic, topic:channel or *; repeatable"}, nil, nil},
 }
 
@@ -155,7 +156,7 @@ func described(schema object, comment string) object {
 func comments(t *testing.T) map[string]string {
 	docs := map[string]string{}
 	const shared = "../httpapi/api/"
-	for _, name := range []string{shared + "lookupd.go", shared + "nsqd.go", shared + "journals.go", "model.go", "events.go", "api.go", "safety.go", "stakes.go", "risk.go", "disk.go", shared + "disk.go"} {
+	for _, name := range []string{shared + "lookupd.go", shared + "nsqd.go", shared + "plan.go", shared + "journals.go", "model.go", "events.go", "api.go", "safety.go", "stakes.go", "risk.go", "disk.go", shared + "disk.go"} {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

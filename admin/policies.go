@@ -107,16 +107,11 @@ func (act *Action) checkPolicy() error {
 
 // PreviewPolicy returns what an action on a policy would do, and changes nothing.
 func (a *Admin) PreviewPolicy(ctx context.Context, act Action) (report api.PolicyChange, err error) {
-	if a.ReadOnly {
-		return report, ErrForbidden
+	r, err := a.Preview(ctx, act)
+	if err != nil || r.Policy == nil {
+		return report, cmp.Or(err, error(errUnknownKind))
 	}
-	if err := cmp.Or(a.Allow(ctx, a.needs(ctx, &act)...), act.checkPolicy()); err != nil {
-		return report, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, max(a.Timeout, actionTimeout))
-	defer cancel()
-	c := act.policyChange()
-	return report, a.own.lookupd.post(ctx, "/policy/preview"+Query("pattern", c.Pattern, "action", string(c.Verb)), c.Body(), &report)
+	return *r.Policy, nil
 }
 
 // changePolicy performs an action on a policy. Its text has the previous settings, so that the change can be undone from the log.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -66,7 +67,7 @@ func whoMay(t *testing.T, lists map[string]string, entry string) []string {
 func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 	lists := map[string]string{
 		viewers: "GET /v1/overview, GET /v1/topics, GET /v1/channels, GET /v1/nodes, GET /v1/risk, GET /v1/disk, GET /v1/nodes/n, GET /v1/consumers, GET /v1/lookup, " +
-			"GET /v1/counter, GET /v1/history, GET /v1/audit, GET /v1/events, POST /v1/actions",
+			"GET /v1/counter, GET /v1/history, GET /v1/audit, GET /v1/events, POST /v1/actions, POST /v1/actions/preview",
 		topicViewers: "GET /v1/topics/orders, GET /v1/topics/orders/channels/billing",
 		meshViewers: "GET /v1/mesh, GET /v1/policies, GET /topics, GET /topics/orders, GET /topics/orders/billing, GET /nodes, GET /nodes/n, " +
 			"GET /counter",
@@ -96,7 +97,7 @@ func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 func TestEveryActionAgainstEveryKindOfUser(t *testing.T) {
 	lists := map[string]string{
 		"publisher " + topicOperators: "publish",
-		topicOperators:                "pause-topic, unpause-topic, pause-channel, unpause-channel, requeue",
+		topicOperators:                "pause-topic, unpause-topic, pause-channel, unpause-channel, requeue, release-message",
 		topicAdmins: "create-topic, create-channel, delete-topic, delete-channel, empty-topic, empty-channel, replay, tombstone, untombstone, " +
 			"drop-waiting",
 		operators: "disconnect, send-back", // no policy says where the letters are from
@@ -106,9 +107,11 @@ func TestEveryActionAgainstEveryKindOfUser(t *testing.T) {
 	for kind := range actions {
 		may := whoMay(t, lists, string(kind))
 		for name, u := range users {
-			_, err := a.Do(WithUser(t.Context(), u), Action{Kind: kind, Topic: "orders", Channel: "billing", To: "secrets", Pattern: "orders"})
-			if errors.Is(err, ErrForbidden) == slices.Contains(may, name) {
-				t.Errorf("%s by %s: %v", kind, name, err)
+			for _, do := range []func(context.Context, Action) (*Result, error){a.Do, a.Preview} {
+				_, err := do(WithUser(t.Context(), u), Action{Kind: kind, Topic: "orders", Channel: "billing", To: "secrets", Pattern: "orders"})
+				if errors.Is(err, ErrForbidden) == slices.Contains(may, name) {
+					t.Errorf("%s by %s: %v", kind, name, err)
+				}
 			}
 		}
 	}

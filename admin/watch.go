@@ -1,11 +1,8 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -146,7 +143,7 @@ func (w *watcher) recordEvents(view *MeshView) {
 // crashed reports whether the log has no Stopped event for a node since its last start.
 func (l *auditLog) crashed(node string) bool {
 	for _, e := range l.latest(maxAuditEntries) {
-		if k := e.Action.Kind; k.IsEvent() && slices.Equal(e.Action.Nodes, []string{node}) && k != Upgraded && k != Joined && k != HistoryRemoved {
+		if k := e.Action.Kind; k.seenByAll() && k != Joined && slices.Equal(e.Action.Nodes, []string{node}) {
 			return k != Stopped
 		}
 	}
@@ -197,66 +194,11 @@ func (w *watcher) recordRemovals() {
 		w.removalAt = time.Now()
 		text := "removed " + Plural(n, "retained message") + " of " + topic + " early, because its disk is nearly full"
 		action := Action{Kind: HistoryRemoved, Topic: topic, Nodes: []string{w.a.Name}}
-		w.a.events.add(AuditEntry{When: w.removalAt, Via: w.a.Name, Action: action, Result: Result{OK: true, Summary: text}})
+		w.a.Record(AuditEntry{Action: action, Result: Result{OK: true, Summary: text}})
 	}
 }
 
 // IsEvent reports whether k is a node event rather than a user's action.
 func (k Kind) IsEvent() bool {
-	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Upgraded, HistoryRemoved}, k)
-}
-
-// RecordChanges wraps an HTTP API of this node and records the changes that arrive over the network, such as those from curl, nsqadmin
-// or the CLI. That includes the calls of other nodes' pages, because any client can send their user agent; mergeLogs leaves out those
-// that an action explains. Creates and publishes are not recorded.
-func (a *Admin) RecordChanges(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		kind := kindByPath[req.URL.Path]
-		recorded := kind != "" && !slices.Contains([]Kind{CreateTopic, CreateChannel, Publish}, kind)
-		if !recorded || req.Method != http.MethodPost || req.RemoteAddr == localCaller {
-			h.ServeHTTP(w, req)
-			return
-		}
-		q, answer := req.URL.Query(), &statusWriter{ResponseWriter: w, status: http.StatusOK}
-		ofPolicy := actions[kind].about == ofPattern
-		if ofPolicy {
-			answer.body = &bytes.Buffer{}
-		}
-		h.ServeHTTP(answer, req)
-		if answer.status != http.StatusOK || q.Get("preview") == "true" && (kind == Replay || ofPolicy) { // a preview changes nothing
-			return
-		}
-		e := AuditEntry{When: time.Now(), From: a.Proxy.client(req), Via: a.Name, Through: "HTTP " + req.UserAgent()}
-		e.Who = a.Gate.Sender(req).Name
-		e.Action = Action{Kind: kind, Topic: q.Get("topic"), Channel: q.Get("channel"), Pattern: q.Get("pattern"), To: q.Get("to"), Client: q.Get("address")}
-		if node := q.Get("node"); node != "" {
-			e.Action.Nodes = []string{node}
-		} else if actions[kind].about == ofNode {
-			e.Action.Nodes = []string{a.Name}
-		}
-		e.Result = Result{OK: true, Summary: actions[kind].done}
-		if report := (api.PolicyChange{}); ofPolicy && json.Unmarshal(answer.body.Bytes(), &report) == nil {
-			e.Result.Summary, e.Result.Policy = describeChange(kind, report), &report
-		}
-		a.events.add(e)
-	})
-}
-
-// statusWriter remembers the status of an answer.
-type statusWriter struct {
-	http.ResponseWriter
-	status int
-	body   *bytes.Buffer // gets a copy; may be nil
-}
-
-func (w *statusWriter) Write(b []byte) (int, error) {
-	if w.body != nil {
-		w.body.Write(b)
-	}
-	return w.ResponseWriter.Write(b)
-}
-
-func (w *statusWriter) WriteHeader(status int) {
-	w.status = status
-	w.ResponseWriter.WriteHeader(status)
+	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died, Drained, Upgraded, HistoryRemoved}, k)
 }

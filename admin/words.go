@@ -3,31 +3,17 @@ package admin
 import (
 	"fmt"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Plural formats a number with its noun, as in "1 node", "2 policies", "3 keys" and "1,204 messages".
-func Plural(n int64, one string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	digits := Grouped(n)
-	if stem, ok := strings.CutSuffix(one, "y"); ok && !strings.HasSuffix(stem, "e") {
-		return digits + " " + stem + "ies"
-	}
-	return digits + " " + one + "s"
-}
+// Plural is typed.Plural.
+func Plural(n int64, one string) string { return typed.Plural(n, one) }
 
-// Grouped writes 1234567 as 1,234,567. n is not negative.
-func Grouped(n int64) string {
-	digits := strconv.FormatInt(n, 10)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
-}
+// Grouped is typed.Grouped.
+func Grouped(n int64) string { return typed.Grouped(n) }
 
 // JoinNames joins names as "a", "a and b" or "a, b and c". It shortens a long list to its first few.
 func JoinNames(names []string) string {

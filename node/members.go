@@ -5,20 +5,35 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Members returns the members for GET /mesh, with what gossip knows of each. One that it has not met since the start has the status unknown.
 func (n *Node) Members() (all []api.Member) {
 	for _, m := range n.peers.WithLeavers() {
-		one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
-		if g := m.Met; g != nil {
-			one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
-			one.Empty, one.Linked, one.RoundTripMs = g.Empty, g.Linked, float64(g.RoundTrip.Microseconds())/1000
-		}
+		all = append(all, n.describeMember(m))
+	}
+	return all
+}
+
+// Holders returns the members that may have a topic, with their HTTP addresses.
+func (n *Node) Holders(topic string) (all []api.Member) {
+	for _, m := range n.peers.Holders(topic) {
+		one := n.describeMember(m)
+		one.BroadcastAddress, one.HTTPPort = m.BroadcastAddress, m.HTTPPort
 		all = append(all, one)
 	}
 	return all
+}
+
+func (n *Node) describeMember(m peers.Member) api.Member {
+	one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
+	if g := m.Met; g != nil {
+		one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
+		one.Empty, one.Linked, one.RoundTripMs = g.Empty, g.Linked, float64(g.RoundTrip.Microseconds())/1000
+	}
+	return one
 }
 
 // AwaitStarters waits a moment for the documents of the nodes that start together with this one. Each holds its own back until it is in

@@ -84,6 +84,7 @@ type Mesh = peers.Mesh
 type Node struct {
 	Replication *Replication
 	LastBackup  *LastBackup
+	Witnesses   *Witnesses
 
 	o          Options
 	broker     *queue.Broker
@@ -118,6 +119,7 @@ func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.LastBackup = loadLastBackup(&n.o)
 	n.peers = peers.New(o.Mesh, o.Registry)
+	n.Witnesses = newWitnesses(n.peers, o.Registry.ID())
 	n.policies = newPolicies(&n.o)
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,

@@ -2,6 +2,7 @@ package pages
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
@@ -59,7 +61,7 @@ type confirmation struct {
 	Rule       admin.PolicyRule      // the current policy
 	Settings   []admin.PolicySetting // that a policy can have
 	Values     map[string]string     // of the form's settings
-	Warnings   []string              // what the action does that the user may not expect
+	Plan       api.Plan              // of the action as the form has it
 	Since      string                // the typed point of a replay, if it cannot be used
 	Understood string                // how a typed value was read
 }
@@ -99,8 +101,56 @@ func (p *Pages) confirm(v *visit, a admin.Action, wrong string) error {
 	}
 	q := confirmation{Action: a, Problem: wrong, Back: p.cameFrom(v, a)}
 	err := p.prepare(v, &q)
+	if err == nil && wrong == "" {
+		q.Plan = p.planOf(v.ctx(), q.Action)
+	}
 	v.Title, v.Body = kindLabel(a.Kind)+" "+subject(a), q
 	return err
+}
+
+// planOf returns the plan of an action. A form that is not filled in has none, and its error is shown when it is sent.
+func (p *Pages) planOf(ctx context.Context, a admin.Action) api.Plan {
+	r, err := p.Admin.Preview(ctx, a)
+	if err != nil {
+		return api.Plan{}
+	}
+	return r.Plan
+}
+
+// Warnings returns what the action takes away. Only a sentence that begins with no name gets a capital.
+func (q confirmation) Warnings() []string {
+	return convert(q.Plan.Warnings(), func(w string) string {
+		if first, _, _ := strings.Cut(w, " "); slices.Contains([]string{"this", "only", "messages", "ephemeral"}, first) {
+			return capital(w)
+		}
+		return w
+	})
+}
+
+// Consent returns the value of the form's field that says which change the warnings were shown for.
+func (q confirmation) Consent() string { return consentFor(q.Action) }
+
+// consentFor returns the fields of a form that can change the plan. It is empty for a form without any.
+func consentFor(a admin.Action) string {
+	switch {
+	case a.Pattern != "":
+		return fmt.Sprint(a.Pattern, " ", a.Policy, " ", a.Unset)
+	case a.Delete:
+		return "delete"
+	}
+	return a.From + a.To
+}
+
+// needsConsent reports whether a form was sent with a loss that its user has not seen.
+func (p *Pages) needsConsent(req *http.Request, a admin.Action) (bool, error) {
+	if a.Kind == admin.Replay && typedPoint(req) != "" {
+		return true, nil
+	}
+	if req.FormValue("consent") == consentFor(a) {
+		return false, nil
+	}
+	r, err := p.Admin.Preview(req.Context(), a)
+	return err == nil && len(r.Plan.Warnings()) > 0, err
 }
 
 // prepare loads the details of the action's subject and the available choices.
@@ -140,8 +190,6 @@ func (p *Pages) prepare(v *visit, q *confirmation) (err error) {
 		}
 	case admin.Replay:
 		return p.previewReplay(v, q)
-	case admin.DrainNode:
-		q.Warnings = convert(v.mesh.DrainWarnings(q.OfNode.Name), func(w string) string { return capital(w) + "." })
 	case admin.SetPolicy, admin.ChangePolicy, admin.DeletePolicy:
 		return p.preparePolicy(v, q)
 	}
@@ -197,7 +245,7 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 		what.Topic, what.Channel = "", ""
 	}
 	mustAsk, err := p.needsConsent(req, a)
-	if mustAsk || a.Kind == admin.Replay && typedPoint(req) != "" {
+	if mustAsk {
 		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "") })(w, req)
 		return
 	}

@@ -38,7 +38,7 @@ func (p *Pages) audit(v *visit) error {
 func eventRow(e admin.AuditEntry) event {
 	row := event{
 		When: e.When,
-		Who:  e.Who, From: e.From, What: kindLabel(e.Action.Kind), On: subject(e.Action), Text: e.Result.Summary, Node: e.Via,
+		Who:  e.Who, From: e.From, What: kindLabel(e.Action.Kind), On: subject(e.Action), Text: e.Result.Account(), Node: e.Via,
 	}
 	if e.Through != "" {
 		row.Node = e.Through + " on " + e.Via
@@ -76,7 +76,7 @@ func capital(words string) string {
 
 // subject formats the target of an action: "orders / billing on n1".
 func subject(a admin.Action) string {
-	names := []string{strings.TrimSpace(a.Pattern + " " + a.Policy.String()), a.Topic, a.Channel}
+	names := []string{strings.TrimSpace(a.Pattern + " " + a.Policy.String()), a.Topic, a.Channel, a.Name}
 	s := strings.TrimSpace(a.Client + " " + strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" }), " / "))
 	if len(a.Nodes) > 0 {
 		s += " on " + joinNames(a.Nodes)

@@ -70,7 +70,7 @@ func TestEveryPageRenders(t *testing.T) {
 		"/actions/forget?node=n1":                "Forget n1?",
 		"/actions/send-back?topic=orders":        "Send back all waiting messages of orders?",
 		"/actions/move-waiting?topic=orders&id=1":             "Move 1 message of orders",
-		"/actions/drop-waiting?topic=orders&id=1":             "Delete 1 message of orders?",
+		"/actions/drop-waiting?topic=orders&id=1":             "Drop 1 message of orders?",
 		"/actions/set-policy":                                 "Set a policy",
 		"/actions/empty-channel?topic=orders&channel=billing": "This drops 9 messages",
 	} {

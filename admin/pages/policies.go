@@ -74,7 +74,7 @@ func parsePolicy(req *http.Request) (set map[string]string, unset []string) {
 	return set, unset
 }
 
-// preparePolicy fills in the form of a policy: the current settings with the user's changes, and what those do to stored messages.
+// preparePolicy fills in the form of a policy: the current settings with the user's changes.
 func (p *Pages) preparePolicy(v *visit, q *confirmation) error {
 	all, err := p.Admin.Policies(v.ctx())
 	if err != nil {
@@ -95,23 +95,5 @@ func (p *Pages) preparePolicy(v *visit, q *confirmation) error {
 	for _, name := range q.Unset {
 		delete(q.Values, name)
 	}
-	if q.Problem == "" && (q.Kind == admin.DeletePolicy || len(q.Policy)+len(q.Unset) > 0) {
-		report, _ := p.Admin.PreviewPolicy(v.ctx(), q.Action) // an error is shown when the form is sent
-		q.Warnings = report.Warnings()
-	}
 	return nil
-}
-
-// Consent returns the value of the form's field that says which change the warnings were shown for.
-func (q confirmation) Consent() string { return consentFor(q.Action) }
-
-func consentFor(a admin.Action) string { return fmt.Sprint(a.Pattern, " ", a.Policy, " ", a.Unset) }
-
-// needsConsent reports whether an action changes a policy in a way that the user has to be warned of first.
-func (p *Pages) needsConsent(req *http.Request, a admin.Action) (bool, error) {
-	if a.Kind != admin.SetPolicy && a.Kind != admin.ChangePolicy && a.Kind != admin.DeletePolicy || req.FormValue("consent") == consentFor(a) {
-		return false, nil
-	}
-	report, err := p.Admin.PreviewPolicy(req.Context(), a)
-	return len(report.Warnings()) > 0, err
 }

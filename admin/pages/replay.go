@@ -54,9 +54,7 @@ func (p *Pages) previewReplay(v *visit, q *confirmation) error {
 		q.Choices, previews, errs = q.Choices[1:], previews[1:], errs[1:]
 	} else if own {
 		q.Understood = "This delivers " + plural(previews[0].Again, "message") + " again: those since " + point.Describe(now) + "."
-		if previews[0].Skipped > 0 {
-			q.Warnings = []string{"This skips " + plural(previews[0].Skipped, "older message") + " that the channel has not delivered."}
-		}
+		q.From = q.Choices[0].Value
 	}
 	for _, n := range previews[0].Nodes {
 		if n.Error != "" && q.Problem == "" {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // openTerminal returns both ends of a new pseudo-terminal.
@@ -53,5 +55,34 @@ func TestOnlyAPersonIsAsked(t *testing.T) {
 	err := new(Consent).Ask(t.Context(), Stdio{In: strings.NewReader("n\n"), Err: &said}, "Go on?", warnings)
 	if err != nil || said.String() != "warning: 5 messages will be removed\n" {
 		t.Errorf("a script got %v and %q, want only the warning", err, said.String())
+	}
+}
+
+func TestAChangeWaitsForAnAnswerOnlyIfSomethingMayBeLost(t *testing.T) {
+	loss := api.Plan{Drops: []api.Drop{{Topic: "orders", Messages: 5}}}
+	for name, tc := range map[string]struct {
+		plan            api.Plan
+		err             error
+		script, preview bool
+		approved        bool
+	}{
+		"a loss":             {plan: loss},
+		"an uncounted node":  {plan: api.Plan{Uncounted: []string{"n2"}}},
+		"no plan":            {err: errors.New("no answer")},
+		"only a note":        {plan: api.Plan{Notes: []string{"the channels keep theirs"}}, approved: true},
+		"a script":           {plan: loss, script: true, approved: true},
+		"a script's preview": {script: true, preview: true},
+	} {
+		keyboard, terminal := openTerminal(t)
+		fmt.Fprint(keyboard, "n\n")
+		std := Stdio{In: terminal, Out: terminal, Err: terminal}
+		if tc.script {
+			std.In = strings.NewReader("")
+		}
+		review := Review{&Consent{}, tc.preview}
+		approved, err := review.Approve(t.Context(), std, "Go on?", func() (api.Plan, error) { return tc.plan, tc.err })
+		if approved != tc.approved || (err == nil) != (approved || tc.preview) {
+			t.Errorf("%s: got %v, %v", name, approved, err)
+		}
 	}
 }

@@ -5,9 +5,10 @@ import (
 	"io"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // Table prints rows in aligned columns. A column whose head starts with a space is aligned to the right, for numbers.
@@ -71,26 +72,11 @@ func (t *Table) Show(std Stdio, v any, none string) error {
 	})
 }
 
-// Grouped writes 1234567 as 1,234,567.
-func Grouped(n int64) string {
-	digits := strconv.FormatInt(n, 10)
-	sign := ""
-	if n < 0 {
-		sign, digits = "-", digits[1:]
-	}
-	for at := len(digits) - 3; at > 0; at -= 3 {
-		digits = digits[:at] + "," + digits[at:]
-	}
-	return sign + digits
-}
+// Grouped is typed.Grouped.
+func Grouped(n int64) string { return typed.Grouped(n) }
 
-// Plural writes "1 message" and "2 messages".
-func Plural(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return Grouped(n) + " " + noun + "s"
-}
+// Plural is typed.Plural.
+func Plural(n int64, noun string) string { return typed.Plural(n, noun) }
 
 // ByteSize writes 1536 as 1.5 KiB.
 func ByteSize(n int64) string {

@@ -28,7 +28,7 @@ var allowedImports = map[string][]string{
 	"cmd/keyring":     {"cmd/cli", "node/files"},
 	"cmd/user":        {"cmd/cli", "node/access"},
 	"cmd/metrics":     {"node/policy", "node/access", "gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
-	"cmd/cli":         {},
+	"cmd/cli":         {"httpapi/api"},
 	"admin":           {"node/access", "httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
 	"admin/pages":     {"node/access", "admin", "admin/chart", "httpapi/api"},

@@ -53,7 +53,8 @@ func (s *Server) newAdmin() error {
 		MeshVersion:  func() uint64 { return s.registry.Hash() + s.memberChanges.Load() },
 		RemovedEarly: s.disk.TakeRemoved,
 		TLS:          s.tls.peers, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
-		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file("nsqmesh.events"), Disk: s.volume,
+		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file(admin.EventFileName), CopyFile: s.file("nsqmesh.events-of-others"), Disk: s.volume,
+		Share: s.node.Witnesses.Tell, Holders: s.node.Holders, Tombstoned: s.registry.Tombstoned,
 		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
@@ -84,6 +85,7 @@ func (s *Server) startAdmin() error {
 		return nil
 	}
 	s.serveHTTP("admin HTTP", s.listeners.admin, a.Handler(pages.New(a).Handler()), s.tls.admin)
+	s.shareEvents()
 	s.life.run("admin watch", a.Run)
 	s.life.onStop("admin events", a.End)
 	return nil

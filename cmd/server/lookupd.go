@@ -26,7 +26,7 @@ func (s *Server) startLookupd() error {
 	s.life.onStop("lookupd TCP", func() { tcp.Stop(0) })
 	done := make(chan struct{})
 	s.lookupdAPI = s.lookupAPI(done)
-	plain := s.recorded(s.lookupdAPI)
+	plain := s.recordedLookups(s.lookupdAPI)
 	s.serveHTTP("lookupd HTTPS", s.listeners.lookupHTTPS, plain, s.tls.clients)
 	if l := s.listeners.lookupHTTPS; l != nil {
 		plain = httpapi.ReadsOnly(s.lookupdAPI, portOf(l))

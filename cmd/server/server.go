@@ -227,11 +227,7 @@ func (s *Server) handleReloadAndDrain() error {
 			s.users.Reload()
 		}
 	})
-	s.life.onSignal("drains", s.drain, func() {
-		if err := s.drainer.Drain(s.drainer.Defaults()); err != nil {
-			s.log.Warn("failed to drain", "err", err)
-		}
-	})
+	s.life.onSignal("drains", s.drain, s.drainOnSignal)
 	return nil
 }
 

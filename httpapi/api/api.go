@@ -9,8 +9,6 @@
 // docs/http.md lists the paths. The exported API of this package is stable: programs that use it keep working with later releases.
 package api
 
-import "strings"
-
 // Error is the body of every answer that is not 200, except for the plain-text endpoints.
 type Error struct {
 	Message   string `json:"message"`
@@ -70,16 +68,7 @@ type PolicyLoss struct {
 }
 
 // Warnings returns the sentences to show before the change is made.
-func (c PolicyChange) Warnings() (all []string) {
-	for _, l := range c.Losses {
-		all = append(all, l.Text)
-	}
-	if len(c.Uncounted) > 0 {
-		all = append(all, "messages on "+strings.Join(c.Uncounted, ", ")+" could not be counted")
-	}
-	all = append(all, c.Doubts...)
-	return append(all, c.Ends...)
-}
+func (c PolicyChange) Warnings() (all []string) { return c.Plan().Warnings() }
 
 // Refusal is the answer with status 401 or 403 to a request that lacks a right.
 type Refusal struct {

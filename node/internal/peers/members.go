@@ -26,6 +26,7 @@ const (
 	Claims          = "claims"        // it tells a new leader what its consumers have done with their messages
 	ComparesClocks  = "clocks"        // it tells the time
 	NotesReplicated = "replicated"    // it keeps registry.ReplicatedNote
+	KeepsEvents     = "events"        // it takes copies of the events of other nodes
 	HandsOver       = "handover"      // it finds the home of a topic in the registry, and gives and takes homes
 
 	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.
@@ -149,6 +150,15 @@ func (p *Peers) Near() Members {
 	}
 	ids := p.mesh.Neighbours()
 	return p.describe(slices.DeleteFunc(p.registry.Members(), func(d registry.DocumentStatus) bool { return !slices.Contains(ids, d.Owner) }))
+}
+
+// NearWith returns the sorted ids of those of Near that have an ability. Unlike Near it does not look at all members.
+func (p *Peers) NearWith(ability string) []string {
+	if p.mesh == nil {
+		return nil
+	}
+	ids := slices.Sorted(slices.Values(p.mesh.Neighbours()))
+	return slices.DeleteFunc(ids, func(id string) bool { return !p.Can(id, ability) })
 }
 
 // Can reports whether a member has announced an ability.

@@ -1,0 +1,92 @@
+package admin
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// A change outlives the node that recorded it, because other nodes keep copies (node.Witnesses). A batch of copies has the lines of a log file.
+
+const (
+	maxEntryBytes = 8 << 10
+	maxBatchBytes = 256 << 10
+)
+
+// entryID tells an entry from all others, whichever node has it.
+type entryID struct {
+	when int64
+	via  string
+	kind Kind
+}
+
+func (e *AuditEntry) id() entryID { return entryID{e.When.UnixNano(), e.Via, e.Action.Kind} }
+
+// seenByAll reports whether every member records an event of this kind by itself.
+func (k Kind) seenByAll() bool {
+	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died}, k)
+}
+
+// brief returns the entry in a size that depends neither on the mesh nor on the request. A large plan keeps its words and its sum.
+func (e AuditEntry) brief() AuditEntry {
+	const longestList, longestName, longestText = 20, 200, 2000
+	e.Result.Action, e.Result.Nodes = Action{}, []NodeResult{}
+	e.Action.IDs = slices.Clone(e.Action.IDs[:min(len(e.Action.IDs), longestList)])
+	if text, _ := json.Marshal(e); len(text) <= maxEntryBytes {
+		return e
+	}
+	sum := api.Drop{Topic: e.Action.Topic, Channel: e.Action.Channel}
+	for _, d := range e.Result.Plan.Drops {
+		sum.Messages += d.Messages
+	}
+	e.Result = Result{OK: e.Result.OK, Summary: clip(e.Result.Account(), longestText), Nodes: e.Result.Nodes}
+	e.Result.Plan.AddDrop(sum)
+	act := e.Action
+	e.Action = Action{Kind: act.Kind, Topic: clip(act.Topic, longestName), Channel: act.Channel, To: act.To, Pattern: act.Pattern, Name: clip(act.Name, longestName)}
+	if len(act.Nodes) == 1 {
+		e.Action.Nodes = []string{clip(act.Nodes[0], longestName)}
+	}
+	e.Who, e.From, e.Through = clip(e.Who, longestName), clip(e.From, longestName), clip(e.Through, longestName)
+	return e
+}
+
+func clip(text string, most int) string {
+	if len(text) <= most {
+		return strings.Clone(text) // it may be a part of a huge request
+	}
+	return strings.ToValidUTF8(text[:most], "") + "..."
+}
+
+// share gives other nodes a copy of a new entry.
+func (a *Admin) share(e AuditEntry) {
+	a.cache.invalidate(mergedLogs)
+	if a.Share != nil {
+		a.Share(encodeLines(e.brief()))
+	}
+}
+
+// Copies returns the latest changes that this node knows of, its own and those of others, in batches.
+func (a *Admin) Copies() (batches [][]byte) {
+	all := slices.Concat(a.audit.latest(maxAuditEntries), a.events.latest(maxAuditEntries), a.copies.latest(maxAuditEntries))
+	all = slices.DeleteFunc(all, func(e AuditEntry) bool { return e.Action.Kind.seenByAll() })
+	for _, e := range newest(all) {
+		line := encodeLines(e.brief())
+		if last := len(batches) - 1; last >= 0 && len(batches[last])+len(line) <= maxBatchBytes {
+			batches[last] = append(batches[last], line...)
+		} else {
+			batches = append(batches, line)
+		}
+	}
+	return batches
+}
+
+// KeepCopies stores the entries of another node's batch that this node lacks.
+func (a *Admin) KeepCopies(batch []byte) {
+	entries, _ := decodeLines(batch)
+	a.copies.merge(slices.DeleteFunc(entries, func(e AuditEntry) bool {
+		return e.Via == a.Name && (a.audit.has(e.id()) || a.events.has(e.id())) // a new node may have the name of one that is gone
+	}))
+	a.cache.invalidate(mergedLogs)
+}

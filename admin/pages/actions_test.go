@@ -1,0 +1,29 @@
+package pages
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+)
+
+func TestDialogShowsThePlanBeforeAnyLoss(t *testing.T) {
+	deleted := false
+	h := site(t, singleNode(fakeNode{
+		"GET /lookup": struct{}{}, "POST /topic/tombstone": nil,
+		"POST /topic/delete": func(*http.Request) any { deleted = true; return nil },
+	}), admin.AdminRole)
+	const loss, form = "This drops 4 messages of orders: 4 waiting", "topic=orders&node=n1&delete=1"
+	for _, kind := range []string{"delete-topic", "empty-topic", "drop-waiting"} {
+		if text, _ := read(t, h, "/actions/"+kind+"?topic=orders"); !strings.Contains(text, loss) {
+			t.Errorf("%s: %s", kind, text)
+		}
+	}
+	if text := send(t, h, "/actions/tombstone", form); !strings.Contains(text, loss) || deleted {
+		t.Errorf("a loss that was chosen in the form is not shown first: %s", text)
+	}
+	if text := send(t, h, "/actions/tombstone", form+"&consent=delete"); !deleted {
+		t.Errorf("not deleted after the consent: %s", text)
+	}
+}

@@ -1,0 +1,409 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Preview returns the plan of an action, and changes nothing. It needs the same rights as Do.
+func (a *Admin) Preview(ctx context.Context, act Action) (*Result, error) {
+	mesh, err := a.admit(ctx, &act)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(a.Timeout, actionTimeout))
+	defer cancel()
+	r, p := &Result{Action: act, OK: true, Nodes: []NodeResult{}}, a.newPlanner(act, mesh)
+	switch {
+	case actions[act.Kind].about == ofPattern:
+		r.Policy = new(api.PolicyChange)
+		c := act.policyChange()
+		err = a.own.lookupd.post(ctx, "/policy/preview"+Query("pattern", c.Pattern, "action", string(c.Verb)), c.Body(), r.Policy)
+		r.Plan = r.Policy.Plan()
+	case act.Kind == Replay:
+		var moved api.Replay
+		moved, err = a.PreviewReplay(ctx, act.Topic, act.Channel, act.From)
+		r.Plan = moved.Plan(act.Topic, act.Channel)
+	case act.Kind == DropWaiting:
+		r.Plan = p.chosen(ctx)
+	default:
+		r.Plan = p.before(ctx)
+	}
+	if err != nil {
+		return nil, refusalOf(err)
+	}
+	r.Summary = cmp.Or(strings.Join(r.Plan.Warnings(), "; "), "nothing is lost")
+	return r, nil
+}
+
+// refusalOf passes the reason for which a node has refused a preview on to the user.
+func refusalOf(err error) error {
+	if errors.Is(err, ErrNotRetained) {
+		return &apiError{http.StatusConflict, "NOT_RETAINED: " + err.Error()}
+	}
+	if refused, ok := errors.AsType[*statusError](err); ok {
+		return &apiError{refused.status, refused.message}
+	}
+	return err
+}
+
+// planner works out the plan of one action. It asks nodes only what a stock nsqd or an earlier release can answer too.
+type planner struct {
+	a     *Admin
+	act   Action
+	nodes memberList // that the action concerns
+	plan  api.Plan
+}
+
+// newPlanner returns a planner for the nodes that an action names or, if it names none, for all that may have its topic.
+func (a *Admin) newPlanner(act Action, mesh memberList) *planner {
+	p := &planner{a: a, act: act}
+	if len(act.Nodes) > 0 {
+		p.nodes, _ = mesh.targets(act.Topic, act.Nodes) // admit has checked the names
+		return p
+	}
+	for _, m := range mesh {
+		if m.Self || !m.reachable() || m.has(act.Topic) {
+			p.nodes = append(p.nodes, m)
+		}
+	}
+	return p
+}
+
+// countTimeout is how long a change waits for its plan. A node that is slower counts as not counted.
+const countTimeout = 500 * time.Millisecond
+
+// justBefore is like before, for a change that is waiting.
+func (p *planner) justBefore(ctx context.Context) api.Plan {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	return p.before(ctx)
+}
+
+// before returns the part of the plan that only the state before the action tells. For policies, replays and dropped messages the nodes
+// report the rest in their answers.
+func (p *planner) before(ctx context.Context) api.Plan {
+	switch p.act.Kind {
+	case DeleteTopic, DeleteChannel:
+		p.delete(ctx)
+	case Tombstone:
+		if p.act.Delete {
+			p.delete(ctx)
+		}
+	case EmptyTopic, EmptyChannel:
+		p.empty(ctx)
+	case Move, MoveWaiting:
+		p.move(ctx)
+	case DrainNode:
+		p.drain(ctx)
+	case ForgetNode:
+		p.forget(ctx)
+	}
+	return p.plan
+}
+
+// count asks the nodes, past the cache, and notes those that do not answer.
+func count[T any](ctx context.Context, p *planner, nodes memberList, target string) (answers []*T) {
+	for _, r := range ask(nodes, func(m *member) (*T, error) {
+		if err := m.unreachableError(); err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, p.a.timeoutFor(m))
+		defer cancel()
+		answer := new(T)
+		return answer, p.a.nsqd(m).get(ctx, target, answer)
+	}) {
+		if r.err == nil {
+			answers = append(answers, r.value)
+		} else {
+			p.plan.Add(api.Plan{Uncounted: []string{r.member.Name}})
+		}
+	}
+	return answers
+}
+
+// topics returns each node's part of the action's topic, or of all topics, with the channels that the action concerns.
+func (p *planner) topics(ctx context.Context) (all []api.Topic) {
+	for _, s := range count[api.Stats](ctx, p, p.nodes, statsTarget+"&topic="+url.QueryEscape(p.act.Topic)) {
+		for _, t := range s.Topics {
+			t.Channels = slices.DeleteFunc(t.Channels, func(c api.Channel) bool {
+				return c.Name != p.act.Channel && (p.act.Channel != "" || names.Tail(c.Name)) // a tail has only copies
+			})
+			all = append(all, t)
+		}
+	}
+	return all
+}
+
+// rules returns the policies of a topic, or all. A stock nsqd has none.
+func (p *planner) rules(ctx context.Context, topic string) policy.Rules {
+	var answer policyAnswer
+	_ = p.a.own.nsqd.get(ctx, "/policy"+Query("topic", topic), &answer)
+	return policy.NewRules(answer.Rules)
+}
+
+func (p *planner) drop(topic, channel, state string, n int64) {
+	p.plan.AddDrop(api.Drop{Topic: topic, Channel: channel, State: state, Messages: n})
+}
+
+func (p *planner) dropChannel(topic string, c *api.Channel) {
+	p.drop(topic, c.Name, api.Waiting, c.Depth)
+	p.drop(topic, c.Name, api.InFlight, c.InFlight)
+	p.drop(topic, c.Name, api.Deferred, c.Deferred)
+}
+
+// markLetters gives the messages that wait in a dead-letter topic their own state.
+func (p *planner) markLetters(ctx context.Context) {
+	if len(p.plan.Drops) == 0 || !slices.Contains(p.rules(ctx, "").DeadLetterTopics(), p.act.Topic) {
+		return
+	}
+	for i := range p.plan.Drops {
+		if d := &p.plan.Drops[i]; d.State == api.Waiting {
+			d.State = api.Dead
+		}
+	}
+}
+
+func (p *planner) delete(ctx context.Context) {
+	var consumers, ids int64
+	topic, whole := p.act.Topic, p.act.Channel == ""
+	for _, t := range p.topics(ctx) {
+		for i := range t.Channels {
+			p.dropChannel(topic, &t.Channels[i])
+			consumers += t.Channels[i].ClientCount
+		}
+		if whole {
+			p.drop(topic, "", api.Waiting, t.Depth)
+			ids += t.RememberedIDs
+		}
+	}
+	p.markLetters(ctx)
+	if whole {
+		p.dropHistory(ctx)
+	}
+	if consumers > 0 {
+		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this disconnects %s of %s", Plural(consumers, "consumer"), p.act.queue()))
+	}
+	if ids > 0 {
+		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("%s forgets %s of dedupe, so repeats of those publishes are stored again", topic, Plural(ids, "id")))
+	}
+}
+
+func (p *planner) dropHistory(ctx context.Context) {
+	topic := p.act.Topic
+	if l := p.rules(ctx, topic).For(topic); l.Retain == 0 && l.RetainBytes == 0 { // measuring a disk is expensive
+		return
+	}
+	for _, d := range count[api.Disk](ctx, p, p.nodes.withoutStock(), "/disk"+Query("topic", topic)) {
+		for _, t := range d.Topics {
+			if t.Topic == topic {
+				p.drop(topic, "", api.Retained, t.RetainedMessages)
+			}
+		}
+	}
+}
+
+// leaveOutAbsent is for the actions that never reach a node that is down.
+func (p *planner) leaveOutAbsent() {
+	p.nodes = slices.DeleteFunc(p.nodes, func(m *member) bool { return !m.reachable() })
+}
+
+func (p *planner) empty(ctx context.Context) {
+	p.leaveOutAbsent()
+	kept, total := map[string]bool{}, int64(0)
+	for _, t := range p.topics(ctx) {
+		if p.act.Kind == EmptyTopic {
+			p.drop(t.Name, "", api.Waiting, t.Depth)
+		}
+		for i := range t.Channels {
+			c := &t.Channels[i]
+			if p.act.Kind == EmptyChannel {
+				p.dropChannel(t.Name, c)
+			} else if held(c) > 0 {
+				kept[t.Name+"/"+c.Name] = true
+				total += held(c)
+			}
+		}
+	}
+	p.markLetters(ctx)
+	if total > 0 {
+		note := fmt.Sprintf("the channels keep %s: to drop those, empty %s", Plural(total, "message"), JoinNames(slices.Sorted(maps.Keys(kept))))
+		p.plan.Notes = append(p.plan.Notes, note)
+	}
+}
+
+// maxSought is the number of ids up to which a preview searches for each message.
+const maxSought = 20
+
+// chosen returns the plan of dropping the messages with some ids, or all that wait.
+func (p *planner) chosen(ctx context.Context) api.Plan {
+	topic, channel := p.act.Topic, p.act.Channel
+	switch ids := len(p.act.IDs); {
+	case ids > maxSought:
+		p.drop(topic, channel, "", int64(ids))
+	case ids > 0:
+		for _, id := range p.act.IDs {
+			p.dropByID(ctx, id)
+		}
+	default:
+		p.leaveOutAbsent()
+		for _, t := range p.topics(ctx) {
+			if channel == "" {
+				p.drop(topic, "", api.Waiting, t.Depth)
+			} else if len(t.Channels) > 0 {
+				p.drop(topic, channel, api.Waiting, t.Channels[0].Depth)
+			}
+		}
+	}
+	p.markLetters(ctx)
+	return p.plan
+}
+
+func (p *planner) dropByID(ctx context.Context, id string) {
+	topic, channel := p.act.Topic, p.act.Channel
+	var found api.Found
+	err := p.a.own.lookupd.get(ctx, "/messages/find"+Query("topic", topic, "channel", channel, "id", id), &found)
+	for _, m := range found.Messages {
+		for _, place := range m.Places {
+			if m.Topic == topic && m.ID == id && place.Channel == channel && place.State != api.Retained {
+				p.drop(topic, channel, place.State, 1)
+				return
+			}
+		}
+	}
+	if err != nil || found.Next != "" || len(found.Missing) > 0 { // it may be there
+		p.drop(topic, channel, "", 1)
+		return
+	}
+	p.plan.Notes = append(p.plan.Notes, p.act.queue()+" has no message "+id)
+}
+
+func (p *planner) move(ctx context.Context) {
+	rules := p.rules(ctx, "")
+	if names.Ephemeral(p.act.To) || rules.For(p.act.To).Safety() < rules.For(p.act.Topic).Safety() {
+		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("%s stores the messages less safely than %s", p.act.To, p.act.Topic))
+	}
+}
+
+func (p *planner) drain(ctx context.Context) {
+	var ephemeral int64
+	for _, t := range p.topics(ctx) {
+		if names.Ephemeral(t.Name) {
+			ephemeral += heldInTopic(&t)
+			continue
+		}
+		for i := range t.Channels {
+			if names.Ephemeral(t.Channels[i].Name) {
+				ephemeral += held(&t.Channels[i])
+			}
+		}
+	}
+	if ephemeral > 0 {
+		text := "ephemeral topics and channels are not moved: the node drops their " + Plural(ephemeral, "message") + " when it stops"
+		p.plan.AddDrop(api.Drop{Messages: ephemeral, Text: text})
+	}
+	if !slices.ContainsFunc(p.rules(ctx, ""), func(r policy.Rule) bool { return r.Policy["replicas"] != "" }) { // the state asks every node
+		return
+	}
+	if s, err := p.a.wholeState(ctx); err == nil {
+		p.plan.Ends = s.DrainWarnings(p.act.Nodes[0])
+	}
+}
+
+// forget goes by the last numbers that any node has of the one that is gone.
+func (p *planner) forget(ctx context.Context) {
+	s, err := p.a.wholeState(ctx)
+	if err != nil {
+		p.plan.Uncounted = p.act.Nodes
+		return
+	}
+	m := s.members.named(p.act.Nodes[0])
+	if m == nil { // it has left empty
+		return
+	}
+	if m.reachable() {
+		p.plan.Notes = []string{m.Name + " counts as alive, and only a node that is down can be forgotten"}
+		return
+	}
+	risk := s.riskOf(m)
+	if risk.SeenMs < 0 {
+		p.plan.Uncounted = []string{m.Name}
+	}
+	var topics, homes []string
+	for _, t := range risk.Topics {
+		if t.OnDisk+t.InMemory > 0 {
+			topics = append(topics, t.Topic)
+		}
+	}
+	if n := risk.OnDisk + risk.InMemory; n > 0 {
+		text := fmt.Sprintf("this gives up %s of %s that only %s had when it was last seen", Plural(n, "message"), theTopics(topics), m.Name)
+		p.plan.AddDrop(api.Drop{Messages: n, Text: text})
+	}
+	for i := range s.Topics {
+		if home := s.Topics[i].Safety.Home; home != nil && home.Journal == "" && home.Node == m.Name {
+			homes = append(homes, s.Topics[i].Name)
+		}
+	}
+	if homes != nil {
+		p.plan.Ends = []string{fmt.Sprintf("%s is the home of %s: order by key and dedupe no longer cover what it has stored", m.Name, theTopics(homes))}
+	}
+}
+
+// queue returns the name of the action's topic or channel.
+func (act *Action) queue() string { return strings.TrimSuffix(act.Topic+"/"+act.Channel, "/") }
+
+// dropped returns the plan of a DropWaiting that has taken n messages.
+func (act *Action) dropped(n int) (p api.Plan) {
+	d := api.Drop{Topic: act.Topic, Channel: act.Channel, Messages: int64(n)}
+	if len(act.IDs) == 0 {
+		d.State = api.Waiting
+	}
+	p.AddDrop(d)
+	return p
+}
+
+// Account returns the summary together with what the action has taken away.
+func (r *Result) Account() string {
+	all := []string{r.Summary}
+	for _, warning := range r.Plan.Warnings() {
+		if !strings.Contains(r.Summary, warning) {
+			all = append(all, warning)
+		}
+	}
+	return strings.Join(all, "; ")
+}
+
+// Err returns the reasons for which nodes have failed, or nil. It leaves out the nodes that are down.
+func (r *Result) Err() (failed error) {
+	for _, n := range r.Nodes {
+		if !n.OK && !n.Away {
+			failed = errors.Join(failed, fmt.Errorf("%s: %s", n.Node, n.Text))
+		}
+	}
+	return failed
+}
+
+// Plan returns what an action of this kind takes away in any state of the mesh.
+func (k Kind) Plan() api.Plan { return api.Plan{Ends: alwaysEnds[k]} }
+
+var alwaysEnds = map[Kind][]string{
+	RaftOff:        {"creates, deletes and pauses no longer have one order: in a partition, each side decides for itself"},
+	RaftRemove:     {"the catalog group has one server less, and may survive fewer failures"},
+	RecoverRaft:    {"creates, deletes, pauses and policies that only the other voters had are lost"},
+	DiscardRaft:    {"this node forgets its votes and its log, so the catalog group needs a majority without it"},
+	DiscardCatalog: {"this node forgets the catalog group and all that it has decided"},
+	RecoverJournal: {"messages that only the other copies had are lost, and finished ones may be delivered again"},
+	LeaveMesh:      {"this node forgets its mesh and what that has decided"},
+}

@@ -1,0 +1,180 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+const statsInEveryState = `{"topics":[{"topic_name":"topic-1","depth":1000,"remembered_ids":4,"channels":[
+	{"channel_name":"a","depth":100,"in_flight_count":10,"deferred_count":1,"client_count":1},{"channel_name":"b#ephemeral","depth":5}]}]}`
+
+var anAdmin = User{Principal: access.Principal{Name: "anna", Role: AdminRole}}
+
+func TestPreviewSaysWhatIsLostAndChangesNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		act    Action
+		policy policy.Policy
+		want   string
+	}{
+		"delete a topic": {Action{Kind: DeleteTopic}, policy.Policy{"retain": "1h"},
+			"this drops 2,246 messages of topic-1: 2,210 waiting, 20 in flight, 2 deferred, 14 retained for replay; " +
+				"messages on n3, n4 could not be counted; this disconnects 2 consumers of topic-1; " +
+				"topic-1 forgets 8 ids of dedupe, so repeats of those publishes are stored again"},
+		"delete a channel": {Action{Kind: DeleteChannel, Channel: "b#ephemeral"}, nil,
+			"this drops 10 messages of topic-1/b#ephemeral: 10 waiting; messages on n3, n4 could not be counted"},
+		"empty dead letters": {Action{Kind: EmptyChannel, Channel: "a"}, policy.Policy{policy.DeadLetter: "topic-1"},
+			"this drops 222 messages of topic-1/a: 20 in flight, 2 deferred, 200 dead-lettered; messages on n4 could not be counted"},
+		"empty a topic": {Action{Kind: EmptyTopic, Nodes: []string{"n2"}}, nil,
+			"this drops 1,000 messages of topic-1: 1,000 waiting | the channels keep 116 messages: to drop those, empty topic-1/a and topic-1/b#ephemeral"},
+		"drop all that wait": {Action{Kind: DropWaiting, Channel: "a", Nodes: []string{"n1"}}, nil, "this drops 100 messages of topic-1/a: 100 waiting"},
+		"move":               {Action{Kind: MoveWaiting, To: "other"}, policy.Policy{"durability": "fsync"}, "other stores the messages less safely than topic-1"},
+		"drain": {Action{Kind: DrainNode, Nodes: []string{"n2"}}, nil,
+			"ephemeral topics and channels are not moved: the node drops their 5 messages when it stops"},
+		"forget":    {Action{Kind: ForgetNode, Nodes: []string{"n3"}}, nil, "messages on n3 could not be counted"},
+		"tombstone": {Action{Kind: Tombstone, Nodes: []string{"n2"}}, nil, "nothing is lost"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeFleet(4, []byte(statsInEveryState))
+				f.nodes[2].status, f.nodes[3].hangs = "dead", true
+				f.answers = map[string]any{
+					"/policy": policyAnswer{Rules: policy.Rules{{Pattern: "topic*", Source: "mesh", Policy: c.policy}}},
+					"/disk":   api.Disk{Topics: []api.TopicDisk{{Topic: "topic-1", RetainedMessages: 7}, {Topic: "topic-10", RetainedMessages: 9}}},
+				}
+				c.act.Topic = "topic-1"
+				r, err := f.admin().Preview(WithUser(t.Context(), anAdmin), c.act)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if got := strings.Join(append([]string{r.Summary}, r.Plan.Notes...), " | "); got != c.want {
+					t.Errorf("got  %s\nwant %s", got, c.want)
+				}
+				time.Sleep(time.Minute) // for the requests to the node that hangs
+				if slices.ContainsFunc(f.nodes, func(n *fakeNode) bool { return n.posts != nil }) {
+					t.Error("a node was changed")
+				}
+			})
+		})
+	}
+}
+
+func TestFailureHasItsReasonInTheSummary(t *testing.T) {
+	f := newFakeFleet(2, []byte(statsInEveryState))
+	f.lost = true
+	r, err := f.patientAdmin().Do(WithUser(t.Context(), anAdmin), Action{Kind: DeleteTopic, Topic: "topic-1"})
+	if err != nil || !strings.Contains(r.Summary, "no quorum") || r.Err() == nil || len(r.Plan.Warnings()) > 0 {
+		t.Errorf("got %+v, %v; want the reason, and no loss", r, err)
+	}
+}
+
+func TestEmptyIDDoesNotStandForAllMessages(t *testing.T) {
+	a := newFakeFleet(1, []byte(statsInEveryState)).patientAdmin()
+	if _, err := a.Do(WithUser(t.Context(), anAdmin), Action{Kind: DropWaiting, Topic: "topic-1", IDs: []string{""}}); err != errInvalidID {
+		t.Errorf("got %v, want %v", err, errInvalidID)
+	}
+}
+
+func TestHTTPCallIsRecordedWithWhatItsScopeHolds(t *testing.T) {
+	for target, want := range map[string]string{
+		"/channel/delete?topic=topic-1&channel=a":             "222 messages",
+		"/channel/delete?topic=topic-1&channel=a&scope=local": "111 messages",
+		"/channel/empty?topic=topic-1&channel=a&preview=true": "111 messages", // the route has no preview
+		"/topic/delete?topic=topic-1&channel=a":               "2,232 messages",
+		"/raft/off":                                           "no longer have one order",
+		"/topic/create?topic=new":                             "created",
+		"/topic/create?topic=topic-1":                         "",
+		"/policy/delete?pattern=t&preview=1":                  "",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newFakeFleet(2, []byte(statsInEveryState)).admin()
+			a.Tombstoned = func(string) bool { return false }
+			a.Holders = func(string) []api.Member {
+				return []api.Member{{Self: true}, {Name: "n2", Status: "alive", BroadcastAddress: "10.0.0.2", HTTPPort: 4151}}
+			}
+			h := a.RecordChanges(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, target, nil))
+			got := ""
+			for _, e := range a.events.latest(1) {
+				got = e.Result.Account()
+			}
+			if !strings.Contains(got, want) || want == "" && got != "" {
+				t.Errorf("%s: recorded %q, want %q", target, got, want)
+			}
+		})
+	}
+}
+
+func TestCallsOfOneChangeAddUpAndOtherChangesStayApart(t *testing.T) {
+	var list []AuditEntry
+	for i, call := range []string{"anna empty-topic", "anna empty-topic", "bert empty-topic", "bert pause-topic", "bert unpause-topic", "bert pause-topic"} {
+		who, kind, _ := strings.Cut(call, " ")
+		act := Action{Kind: Kind(kind), Topic: "t"}
+		list = append(list, AuditEntry{When: time.Unix(int64(i), 0), Who: who, Action: act, Result: Result{Plan: act.dropped(3)}})
+	}
+	for range 2 { // the answers of nodes are cached
+		if got := mergeDuplicates(slices.Clone(list)); len(got) != 5 || got[4].Result.Plan.Drops[0].Messages != 6 {
+			t.Errorf("got %+v, want 5 events, the first with 6 messages", got)
+		}
+	}
+}
+
+func TestCopiesAreBoundedAndAFloodPushesOutOnlyItsOwnKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, witness := newFakeFleet(1, nil).admin(), newFakeFleet(1, nil).admin()
+		a.Share = witness.KeepCopies
+		a.Record(AuditEntry{Through: strings.Repeat("x", 1<<20), Action: Action{Kind: DeleteTopic, Topic: "orders"}})
+		for i := range maxAuditEntries + 50 {
+			time.Sleep(time.Millisecond)
+			a.Record(AuditEntry{Action: Action{Kind: CreateTopic, Topic: fmt.Sprint(i)}})
+		}
+		for _, batch := range a.Copies() {
+			if len(batch) > maxBatchBytes {
+				t.Errorf("a batch has %d bytes", len(batch))
+			}
+			witness.KeepCopies(batch)
+			a.KeepCopies(batch)
+		}
+		got := witness.copies.entries
+		if len(got) != maxAuditEntries || got[0].Action.Topic != "orders" || got[1].Action.Topic != "51" || len(a.copies.entries) > 0 {
+			t.Errorf("the witness has %d copies, first %+v; the node has %d of its own", len(got), got[:2], len(a.copies.entries))
+		}
+	})
+}
+
+func TestChangeOfAStoppedNodeIsInItsLog(t *testing.T) {
+	file := filepath.Join(t.TempDir(), EventFileName)
+	openAudit(t, file).add(AuditEntry{Via: "n1", Action: Action{Kind: Stopped}})
+	if err := RecordStopped(nil, file, AuditEntry{Action: Action{Kind: DiscardJournal}}); err != nil {
+		t.Fatal(err)
+	}
+	if got := openAudit(t, file).entries; len(got) != 2 || got[1].Via != "n1" || got[1].Action.Kind != DiscardJournal {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func FuzzKeepCopies(f *testing.F) {
+	f.Add(encodeLines(AuditEntry{Via: "n2", Result: Result{Plan: (&Action{Topic: "t"}).dropped(3)}}))
+	f.Fuzz(func(t *testing.T, batch []byte) {
+		a := newFakeFleet(1, nil).admin()
+		a.KeepCopies(batch)
+		once := len(a.copies.entries)
+		a.KeepCopies(batch)
+		if got := len(a.copies.entries); got != once {
+			t.Errorf("%d copies became %d", once, got)
+		}
+		for _, e := range mergeDuplicates(a.copies.entries) {
+			_ = e.Result.Account()
+		}
+	})
+}

@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Review stands between a command and its change: it shows the plan, and asks a person if something is lost.
+type Review struct {
+	*Consent
+	Preview bool
+}
+
+// NewReview declares --yes and --preview.
+func NewReview(f *Flags) *Review {
+	r := &Review{Consent: NewConsent(f)}
+	f.Add(&r.Preview, "preview", "change nothing, only show what would be lost")
+	return r
+}
+
+// Approve reports whether the command may make its change. It calls plan only for a preview or a terminal, so scripts run as they would
+// without it.
+func (r *Review) Approve(ctx context.Context, std Stdio, question string, plan func() (api.Plan, error)) (bool, error) {
+	if !r.Preview && !IsTerminal(std.Err) {
+		return true, nil
+	}
+	p, err := plan()
+	switch {
+	case err != nil && r.Preview:
+		return false, err
+	case err != nil: // a repair must remain possible when much is broken
+		p.Doubts = append(p.Doubts, "it is not known what this takes away: "+HideSecrets(err.Error()))
+	}
+	return r.Decide(ctx, std, question, p)
+}
+
+// Decide is like Approve, and warns scripts too.
+func (r *Review) Decide(ctx context.Context, std Stdio, question string, p api.Plan) (bool, error) {
+	if !r.Preview {
+		err := r.Ask(ctx, std, question, p.Warnings())
+		return err == nil, err
+	}
+	return false, std.Show(map[string]any{"preview": true, "plan": p}, func(std Stdio) {
+		if len(p.Warnings()) == 0 {
+			fmt.Fprintln(std.Out, "nothing would be lost")
+		}
+		for _, w := range p.Warnings() {
+			fmt.Fprintln(std.Out, "warning:", w)
+		}
+		for _, note := range p.Notes {
+			fmt.Fprintln(std.Out, "note:", note)
+		}
+	})
+}

@@ -1,0 +1,50 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// recordedLookups is recorded for the lookup API.
+func (s *Server) recordedLookups(h http.Handler) http.Handler {
+	if s.admin == nil {
+		return h
+	}
+	return s.admin.RecordLookupChanges(h)
+}
+
+// shareEvents exchanges copies of events with other nodes.
+func (s *Server) shareEvents() {
+	s.node.Witnesses.Use(s.admin)
+	s.life.run("copies of events", s.node.Witnesses.Run)
+	s.life.onStop("last events", s.leaveEvents)
+}
+
+// leaveEvents records the end of a drain, and leaves all events to the nodes that stay.
+func (s *Server) leaveEvents() {
+	if !s.retired() {
+		return
+	}
+	status := s.drainer.Status()
+	result := admin.Result{OK: true, Summary: fmt.Sprintf("moved %s to other nodes and left the mesh", admin.Plural(status.Moved, "message"))}
+	if n := status.Dropped; n > 0 {
+		result.Plan.AddDrop(api.Drop{Messages: n, Text: "dropped " + admin.Plural(n, "message") + " of ephemeral topics and channels"})
+	}
+	if n := status.HistoryLeft; n > 0 {
+		result.Plan.AddDrop(api.Drop{State: api.Retained, Messages: n, Text: "left " + admin.Plural(n, "retained message") + " on its disk"})
+	}
+	s.admin.Record(admin.AuditEntry{Action: admin.Action{Kind: admin.Drained, Nodes: []string{s.name()}}, Result: result})
+	s.node.Witnesses.TellAll(s.hurry)
+}
+
+// drainOnSignal starts a drain with the node's own options.
+func (s *Server) drainOnSignal() {
+	err := s.admin.RecordDrain(context.Background(), "a signal", func() error { return s.drainer.Drain(s.drainer.Defaults()) })
+	if err != nil {
+		s.log.Warn("failed to drain", "err", err)
+	}
+}

@@ -1,0 +1,137 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// Plan says what a change takes away. Every change has one, and that of a harmless change is empty.
+type Plan struct {
+	Drops     []Drop   `json:"drops,omitempty"`
+	Uncounted []string `json:"uncounted,omitempty"` // nodes that did not answer, so that their messages are not in Drops
+	Ends      []string `json:"ends,omitempty"`      // promises to clients that end, such as the order by key
+	Doubts    []string `json:"doubts,omitempty"`    // signs that the change is a mistake
+	Notes     []string `json:"notes,omitempty"`     // other things that a user may not expect; they are no reason to ask
+}
+
+// Drop counts messages that a change removes. A message counts once for each channel that has it.
+type Drop struct {
+	Topic    string `json:"topic,omitempty"`   // empty for several
+	Channel  string `json:"channel,omitempty"` // empty for the topic itself
+	State    string `json:"state,omitempty"`   // waiting, in_flight, deferred, retained or dead; empty if it is not known
+	Messages int64  `json:"messages"`
+	Text     string `json:"text,omitempty"` // a sentence, where the other fields do not say enough
+}
+
+// AddDrop adds messages, unless there are none.
+func (p *Plan) AddDrop(d Drop) {
+	i := slices.IndexFunc(p.Drops, func(e Drop) bool {
+		return e.Topic == d.Topic && e.Channel == d.Channel && e.State == d.State && e.Text+d.Text == ""
+	})
+	switch {
+	case i >= 0:
+		p.Drops[i].Messages += d.Messages
+	case d.Messages > 0 || d.Text != "":
+		p.Drops = append(p.Drops, d)
+	}
+}
+
+// Add adds the plan of another change, or of the same change on another node. Copies of p stay as they are.
+func (p *Plan) Add(q Plan) {
+	p.Drops = slices.Clone(p.Drops)
+	for _, d := range q.Drops {
+		p.AddDrop(d)
+	}
+	p.Uncounted = union(p.Uncounted, q.Uncounted)
+	p.Ends = union(p.Ends, q.Ends)
+	p.Doubts = union(p.Doubts, q.Doubts)
+	p.Notes = union(p.Notes, q.Notes)
+}
+
+func union(list, more []string) []string {
+	list = slices.Clip(list)
+	for _, text := range more {
+		if !slices.Contains(list, text) {
+			list = append(list, text)
+		}
+	}
+	return list
+}
+
+// Warnings returns what the change takes away, in sentences. A person is asked first if there are any.
+func (p Plan) Warnings() (all []string) {
+	byTopic := map[string][]Drop{}
+	for _, d := range p.Drops {
+		if d.Text == "" {
+			byTopic[d.Topic] = append(byTopic[d.Topic], d)
+		}
+	}
+	for _, d := range p.Drops {
+		if d.Text != "" {
+			all = append(all, d.Text)
+		} else if drops := byTopic[d.Topic]; drops != nil {
+			all = append(all, describeDrops(drops))
+			delete(byTopic, d.Topic)
+		}
+	}
+	if len(p.Uncounted) > 0 {
+		all = append(all, "messages on "+strings.Join(p.Uncounted, ", ")+" could not be counted")
+	}
+	return slices.Concat(all, p.Doubts, p.Ends)
+}
+
+// describeDrops returns one sentence for the drops of one topic.
+func describeDrops(drops []Drop) string {
+	var total int64
+	inState, queue := map[string]int64{}, strings.TrimSuffix(drops[0].Topic+"/"+drops[0].Channel, "/")
+	for _, d := range drops {
+		total += d.Messages
+		inState[d.State] += d.Messages
+		if d.Channel != drops[0].Channel {
+			queue = d.Topic
+		}
+	}
+	words := map[string]string{InFlight: "in flight", Retained: "retained for replay", Dead: "dead-lettered"}
+	var parts []string
+	for _, state := range []string{Waiting, InFlight, Deferred, Dead, Retained} {
+		if n := inState[state]; n > 0 {
+			parts = append(parts, typed.Grouped(n)+" "+cmp.Or(words[state], state))
+		}
+	}
+	text := fmt.Sprintf("this drops %s of %s", typed.Plural(total, "message"), queue)
+	if parts != nil {
+		text += ": " + strings.Join(parts, ", ")
+	}
+	return text
+}
+
+// Plan returns the plan of a change of a policy.
+func (c PolicyChange) Plan() Plan {
+	p := Plan{Uncounted: c.Uncounted, Doubts: c.Doubts, Notes: c.Notes}
+	for _, l := range c.Losses {
+		if l.Setting == "durability" || l.Setting == "dead-letter-topic" { // the messages stay for now
+			p.Ends = append(p.Ends, l.Text)
+			continue
+		}
+		d := Drop{Messages: l.Messages, Text: l.Text}
+		if len(l.Topics) == 1 {
+			d.Topic = l.Topics[0]
+		}
+		p.Drops = append(p.Drops, d)
+	}
+	p.Ends = append(p.Ends, c.Ends...)
+	return p
+}
+
+// Plan returns the plan of a replay of a channel. A node that does not answer is not moved, and so drops nothing.
+func (r Replay) Plan(topic, channel string) (p Plan) {
+	if r.Skipped > 0 {
+		text := fmt.Sprintf("this skips %s that %s/%s has not delivered", typed.Plural(r.Skipped, "message"), topic, channel)
+		p.AddDrop(Drop{Topic: topic, Channel: channel, State: Waiting, Messages: r.Skipped, Text: text})
+	}
+	return p
+}

@@ -1,0 +1,133 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const (
+	witnessCount    = 2
+	witnessTimeout  = 250 * time.Millisecond // for one event, while its change waits
+	resendTimeout   = 2 * time.Second        // for all events
+	witnessInterval = 2 * time.Second        // between looks at the neighbours
+	resendRetry     = 30 * time.Second
+	witnessRounds   = 3 // in which others stand in for those that keep nothing
+)
+
+// witnessCall carries a batch of events. The answer is eventsKept, or nothing from a node that has no log.
+var witnessCall = peers.Call[string, string]{Name: "keep-events", Question: peers.Text, Answer: peers.Text}
+
+const eventsKept = "kept"
+
+// EventLog holds events, in batches that only it can read.
+type EventLog interface {
+	Copies() [][]byte // of all that should outlive this node
+	KeepCopies(batch []byte)
+}
+
+// Witnesses makes events outlive this node. Each goes to two of its neighbours, whatever the size of the mesh. When the neighbours change,
+// two get all events again, also those of others. So copies are renewed as nodes are replaced one by one.
+type Witnesses struct {
+	peers  *peers.Peers
+	self   string
+	log    atomic.Pointer[EventLog] // nil until Use
+	behind atomic.Bool              // some event has too few copies
+}
+
+func newWitnesses(p *peers.Peers, self string) *Witnesses {
+	w := &Witnesses{peers: p, self: self}
+	witnessCall.Handle(p, func(_ context.Context, batch string) (string, error) {
+		log := w.log.Load()
+		if log == nil {
+			return "", nil
+		}
+		(*log).KeepCopies([]byte(batch))
+		return eventsKept, nil
+	})
+	return w
+}
+
+// Use sets the log of this node. It comes before Run and TellAll.
+func (w *Witnesses) Use(log EventLog) { w.log.Store(&log) }
+
+// Tell gives the witnesses a new event. Run makes up for a failure.
+func (w *Witnesses) Tell(batch []byte) { w.send(context.Background(), witnessTimeout, [][]byte{batch}) }
+
+// TellAll gives the witnesses all events.
+func (w *Witnesses) TellAll(ctx context.Context) {
+	w.behind.Store(false)
+	if batches := (*w.log.Load()).Copies(); len(batches) > 0 {
+		w.send(ctx, resendTimeout, batches)
+	}
+}
+
+// Run renews the copies until ctx is done.
+func (w *Witnesses) Run(ctx context.Context) error {
+	var known []string
+	var told time.Time
+	for sleep.For(ctx, witnessInterval) {
+		near := w.peers.NearWith(peers.KeepsEvents)
+		if !slices.Equal(near, known) || w.behind.Load() && time.Since(told) >= resendRetry {
+			known, told = near, time.Now()
+			w.TellAll(ctx)
+		}
+	}
+	return ctx.Err()
+}
+
+func (w *Witnesses) send(ctx context.Context, timeout time.Duration, batches [][]byte) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	candidates := w.candidates()
+	needed := min(witnessCount, len(candidates))
+	terms := peers.Terms{Timeout: timeout, Hurried: true}
+	for range witnessRounds {
+		asked := candidates[:min(needed, len(candidates))]
+		candidates = candidates[len(asked):]
+		answers, _ := peers.Gather(ctx, w.peers, asked, terms, func(ctx context.Context, m peers.Member) (bool, error) {
+			return w.sendTo(ctx, m.ID, batches)
+		})
+		for _, a := range answers {
+			if a.Value {
+				needed--
+			}
+		}
+		if needed == 0 {
+			return
+		}
+	}
+	w.behind.Store(true)
+}
+
+func (w *Witnesses) sendTo(ctx context.Context, id string, batches [][]byte) (kept bool, _ error) {
+	for _, batch := range batches {
+		answer, err := witnessCall.Ask(ctx, w.peers, id, string(batch))
+		if answer != eventsKept {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// candidates returns the neighbours that follow this node by their ids, so that each node is a witness for about two. Those that are
+// leaving come last.
+func (w *Witnesses) candidates() peers.Members {
+	rank := func(m peers.Member) int {
+		switch {
+		case m.Draining:
+			return 2
+		case m.ID < w.self:
+			return 1
+		}
+		return 0
+	}
+	all := w.peers.Near().Where(func(m peers.Member) bool { return m.Can(peers.KeepsEvents) })
+	slices.SortFunc(all, func(a, b peers.Member) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.ID, b.ID)) })
+	return all
+}
