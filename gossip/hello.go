@@ -4,6 +4,7 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -149,6 +150,9 @@ func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ ne
 		hellos = [2][]byte{mine, theirs}
 	}
 	peer.credential, err = g.exchangeProofs(conn, dialler, hellos, "")
+	if secure, ok := conn.(*tls.Conn); ok {
+		peer.certified = new(secure.ConnectionState())
+	}
 	if err == nil && g.mine.encrypts && peer.encrypts {
 		conn, peer.credential, err = g.encrypt(conn, dialler, hellos)
 	}

@@ -36,7 +36,7 @@ func (m *Mesh) SetKeys(keys [][]byte) (added, removed int, err error) {
 		_ = m.keyring.RemoveKey(key) // it does not encrypt
 	}
 	if len(gone) > 0 {
-		m.reviewSessions()
+		m.ReviewSessions()
 	}
 	return added, len(gone), nil
 }

@@ -85,7 +85,7 @@ func New(cfg Config) *Mesh {
 	m := &Mesh{node: n, configErr: cfg.check(), changes: signal()}
 	n.table = newTable(n.profile.silence, (verifyProbes+1)*n.profile.probeTimeout, m.membersChanged)
 	n.keyring, _ = memberlist.NewKeyring(nil, nil)
-	n.sessions = &sessions{ring: n.keyring.GetKeys, keys: make(map[*session][]byte)}
+	n.sessions = &sessions{ring: n.keyring.GetKeys, tls: n.cfg.TLS, open: make(map[*session]credential)}
 	for _, key := range cfg.Keys {
 		if err := n.keyring.AddKey(key); err != nil && m.configErr == nil {
 			m.configErr = fmt.Errorf("%w: %w", ErrConfig, err)

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"errors"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -12,7 +14,8 @@ import (
 
 // A link or stream rests on the gossip key that its peer showed in the handshake. When that key is removed, the peer must vouch for the
 // connection over a new one, which takes a key that is still valid. Otherwise the connection is closed. So an orderly change of keys
-// interrupts nothing, and a node that has only the old key loses all its connections, whichever member it claimed to be.
+// interrupts nothing, and a node that has only the old key loses all its connections, whichever member it claimed to be. The same holds for a
+// certificate whose authority is removed.
 
 // purposeVouch is a stream on which the listener sends the ids of its sessions with the dialler.
 const purposeVouch = "\x00vouch"
@@ -24,9 +27,11 @@ type sessionID [sha256.Size]byte
 type credential struct {
 	session sessionID
 	key     []byte // that the peer has shown; nil in a mesh without keys
+
+	certified *tls.ConnectionState // has its certificate; nil in a mesh without certificates
 }
 
-// session is an open connection that rests on a key.
+// session is an open connection that rests on a key or a certificate.
 type session struct {
 	net.Conn
 	raw  net.Conn // below TLS, so closing it never waits
@@ -40,26 +45,40 @@ func (s *session) Close() error {
 	return s.Conn.Close()
 }
 
-// sessions holds the key that each session rests on.
+// sessions holds the credential that each session rests on.
 type sessions struct {
 	ring func() [][]byte
+	tls  *tls.Config // nil without certificates
 
 	mu   sync.Mutex
-	keys map[*session][]byte
+	open map[*session]credential
 }
 
-// add returns the connection to use after a handshake. It fails if the key was removed during the handshake.
+// check returns an error if a credential is not valid any more.
+func (ss *sessions) check(c credential) error {
+	if c.certified != nil && ss.tls.VerifyConnection != nil {
+		if err := ss.tls.VerifyConnection(*c.certified); err != nil {
+			return err
+		}
+	}
+	if c.key != nil && !hasKey(ss.ring(), c.key) {
+		return errRefused{refusedKey}
+	}
+	return nil
+}
+
+// add returns the connection to use after a handshake. It fails if the key or the authority was removed during the handshake.
 func (ss *sessions) add(conn, raw net.Conn, peer greeting) (net.Conn, error) {
-	if peer.key == nil {
+	if peer.key == nil && peer.certified == nil {
 		return conn, nil
 	}
 	s := &session{Conn: conn, raw: raw, id: peer.session, peer: peer.id, set: ss}
 	ss.mu.Lock()
-	ss.keys[s] = peer.key
+	ss.open[s] = peer.credential
 	ss.mu.Unlock()
-	if !hasKey(ss.ring(), peer.key) {
+	if err := ss.check(peer.credential); err != nil {
 		ss.remove(s)
-		return nil, errRefused{refusedKey}
+		return nil, err
 	}
 	return s, nil
 }
@@ -67,36 +86,39 @@ func (ss *sessions) add(conn, raw net.Conn, peer greeting) (net.Conn, error) {
 func (ss *sessions) remove(s *session) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	delete(ss.keys, s)
+	delete(ss.open, s)
 }
 
-// renew makes a session rest on another key, if it is still open.
-func (ss *sessions) renew(s *session, key []byte) {
+// renew makes a session rest on another credential, if it is still open.
+func (ss *sessions) renew(s *session, c credential) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	if ss.keys[s] != nil {
-		ss.keys[s] = key
+	if _, open := ss.open[s]; open {
+		ss.open[s] = c
 	}
 }
 
-// outdated returns the sessions whose key was removed, by the id of their peer.
-func (ss *sessions) outdated() map[string][]*session {
-	ring, byPeer := ss.ring(), make(map[string][]*session)
+// outdated returns the sessions whose credential is not valid any more, by the id of their peer. distrusted has the peers with a
+// certificate among those.
+func (ss *sessions) outdated() (byPeer map[string][]*session, distrusted map[string]bool) {
 	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	for s, key := range ss.keys {
-		if !hasKey(ring, key) {
+	open := maps.Clone(ss.open)
+	ss.mu.Unlock()
+	byPeer, distrusted = map[string][]*session{}, map[string]bool{}
+	for s, c := range open {
+		if err := ss.check(c); err != nil {
 			byPeer[s.peer] = append(byPeer[s.peer], s)
+			distrusted[s.peer] = distrusted[s.peer] || !errors.Is(err, errRefused{refusedKey})
 		}
 	}
-	return byPeer
+	return byPeer, distrusted
 }
 
 // idsWith returns the ids of all sessions with a peer, one after another.
 func (ss *sessions) idsWith(peer string) (ids []byte) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	for s := range ss.keys {
+	for s := range ss.open {
 		if s.peer == peer {
 			ids = append(ids, s.id[:]...)
 		}
@@ -113,34 +135,36 @@ func hasKey(ring [][]byte, key []byte) bool {
 	return slices.ContainsFunc(ring, func(one []byte) bool { return bytes.Equal(one, key) })
 }
 
-// reviewSessions renews or closes each session whose key was removed.
-func (m *Mesh) reviewSessions() {
+// ReviewSessions closes the links and streams that rest on a removed key, or on a certificate that VerifyConnection of Config.TLS no longer
+// accepts, unless their member can show a valid one. Call it when authorities have changed. A silent member delays it by some seconds.
+func (m *Mesh) ReviewSessions() {
 	var reviews sync.WaitGroup
-	for id, outdated := range m.sessions.outdated() {
-		reviews.Go(func() { m.reviewSessionsWith(id, outdated) })
+	byPeer, distrusted := m.sessions.outdated()
+	for id, outdated := range byPeer {
+		reviews.Go(func() { m.reviewSessionsWith(id, outdated, distrusted[id]) })
 	}
 	reviews.Wait()
 }
 
-func (m *Mesh) reviewSessionsWith(id string, outdated []*session) {
+func (m *Mesh) reviewSessionsWith(id string, outdated []*session, distrusted bool) {
 	member, _ := m.table.member(id)
 	l := m.membership.Load()
-	vouched, key, err := m.askToVouch(l, member)
+	vouched, shown, err := m.askToVouch(l, member)
 	switch {
 	case err == nil:
 	case errors.Is(err, errRefused{refusedKey}):
 		m.table.markExpelled(id, member.Instance)
-	case l != nil && m.answersAny(l, id):
+	case !distrusted && l != nil && m.answersAny(l, id):
 		// Earlier releases cannot vouch, but the answer to a probe takes a valid key too. It does not say which, so the next removal
 		// of a key reviews these sessions again.
 		return
 	}
 	if err != nil {
-		m.log.Warn("closed the connections of a member that showed no valid gossip key", "node", member.Name, "id", id, "err", err)
+		m.log.Warn("closed the connections of a member that showed no valid gossip key or certificate", "node", member.Name, "id", id, "err", err)
 	}
 	for _, s := range outdated {
 		if bytes.Contains(vouched, s.id[:]) {
-			m.sessions.renew(s, key)
+			m.sessions.renew(s, shown)
 			continue
 		}
 		m.sessions.remove(s)
@@ -148,19 +172,19 @@ func (m *Mesh) reviewSessionsWith(id string, outdated []*session) {
 	}
 }
 
-// askToVouch returns the ids of a member's sessions with this node, and the key that it shows now.
-func (m *Mesh) askToVouch(l *membership, member Member) (ids, key []byte, err error) {
+// askToVouch returns the ids of a member's sessions with this node, and what it shows now.
+func (m *Mesh) askToVouch(l *membership, member Member) (ids []byte, shown credential, err error) {
 	if l == nil {
-		return nil, nil, ErrNotRunning
+		return nil, shown, ErrNotRunning
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, m.profile.dial+handshakeTimeout)
 	defer cancel()
 	conn, peer, err := m.dialMember(ctx, l, member, purposeVouch)
 	if err != nil {
-		return nil, nil, err
+		return nil, shown, err
 	}
 	defer conn.Close()
 	defer deadline(conn, handshakeTimeout)()
 	_, ids, err = readFrame(conn, maxFrame)
-	return ids, peer.key, err
+	return ids, peer.credential, err
 }
