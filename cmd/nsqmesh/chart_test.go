@@ -4,11 +4,13 @@ import (
 	"encoding/base64"
 	"io"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v2"
 
+	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 )
 
@@ -59,6 +61,23 @@ func TestChartWritesFilesThatANodeReads(t *testing.T) {
 		if !strings.Contains(out, want) {
 			t.Errorf("the users lack %s: %s%s", want, out, errOut)
 		}
+	}
+}
+
+func TestDefaultChartGivesItsOperatorAToken(t *testing.T) {
+	out, errOut, err := helm(t, "template", chartFolder, "--show-only=templates/secret.yaml")
+	var secret struct{ Data map[string]string }
+	if err != nil || yaml.Unmarshal([]byte(out), &secret) != nil {
+		t.Fatalf("%v: %s%s", err, out, errOut)
+	}
+	file := func(key string) string {
+		text, _ := base64.StdEncoding.DecodeString(secret.Data[key])
+		return tempFile(t, string(text))
+	}
+	node := servertest.Start(t, func(o *server.Options) { o.AuthFile = file("users") })
+	backup := filepath.Join(t.TempDir(), "backup")
+	if status, out, errOut := nsqmesh("backup", backup, "--lookupd-http-address="+node.LookupHTTP, "--token-file="+file("token-kubectl")); status != 0 {
+		t.Errorf("a backup with the token: %s%s", out, errOut)
 	}
 }
 

@@ -57,7 +57,10 @@ type container struct {
 	Args []string
 	Env  []struct {
 		Name, Value string
-		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+		ValueFrom   struct {
+			FieldRef     struct{ FieldPath string }
+			SecretKeyRef *struct{ Name, Key string }
+		}
 	}
 	Ports []struct {
 		Name          string
@@ -236,6 +239,13 @@ func (k *kubelet) start(p *runningPod) error {
 	args := slices.Clone(p.Spec.Containers[0].Args)
 	for _, e := range p.Spec.Containers[0].Env {
 		value := e.Value + fields[e.ValueFrom.FieldRef.FieldPath]
+		if ref := e.ValueFrom.SecretKeyRef; ref != nil {
+			var secret struct{ Data map[string][]byte }
+			if err := k.api.do("GET", "/api/v1/namespaces/"+p.Metadata.Namespace+"/secrets/"+ref.Name, nil, &secret); err != nil {
+				return err
+			}
+			value = string(secret.Data[ref.Key])
+		}
 		p.env = append(p.env, e.Name+"="+value)
 		for i := range args {
 			args[i] = strings.ReplaceAll(args[i], "$("+e.Name+")", value)

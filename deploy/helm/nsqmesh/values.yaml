@@ -20,7 +20,7 @@ config: {}
 #  max_msg_size: 4194304
 
 login:
-  # The admin pages ask for a password.
+  # The admin pages ask for a password, and commands that handle messages for a token. The chart adds the admin's token "kubectl" for those.
   enabled: true
   # Publishers, consumers and commands must log in too, with a token. The chart then adds the token "prometheus" for the PodMonitor.
   clients: false
@@ -33,6 +33,7 @@ login:
   #  billing: {grants: ["publish=invoices*", "consume=orders*:billing"]}
 
 # A Secret with the keys "gossip.keys" and, if login is enabled, "users"; with login.clients the PodMonitor needs "token-prometheus".
+# Commands in the pods log in with its "token-kubectl", if it has one.
 # It replaces the generated Secret, login.users and login.tokens.
 # Set it if the chart is rendered without access to the cluster, as by Argo CD: each rendering would generate other keys.
 existingSecret: ""

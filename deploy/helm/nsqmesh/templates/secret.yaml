@@ -24,6 +24,9 @@
 {{- end }}
 
 {{- $tokens := deepCopy .Values.login.tokens }}
+{{- if not (or (hasKey $tokens "kubectl") (hasKey .Values.login.users "kubectl")) }}
+{{- $tokens = merge $tokens (dict "kubectl" (dict "role" "admin")) }}
+{{- end }}
 {{- if .Values.login.clients }}
 {{- $tokens = merge $tokens (dict "prometheus" (dict "role" "viewer")) }}
 {{- end }}

@@ -82,6 +82,11 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: POD_REGION
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
+            {{- if .Values.login.enabled }}
+            # For commands under kubectl exec. Whoever may do that can read the users file, whose secret is worth as much.
+            - name: NSQMESH_TOKEN
+              valueFrom: {secretKeyRef: {name: {{ .Values.existingSecret | default $name | quote }}, key: token-kubectl, optional: true}}
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
