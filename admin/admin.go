@@ -44,6 +44,9 @@ type Options struct {
 	// MeshVersion returns a number that changes whenever the members in /mesh do. With nil, or 0, Run reads them each time.
 	MeshVersion func() uint64
 
+	// Weaknesses compares the guards of all nodes. It may be nil.
+	Weaknesses func() []api.Weakness
+
 	// RemovedEarly returns how many retained messages each topic has lost to a full disk since the last call. It may be nil.
 	RemovedEarly func() map[string]int64
 
@@ -58,6 +61,9 @@ type Options struct {
 	TLS         *tls.Config       // for nodes that require HTTPS
 	TLSRequired bool              // this node does, so the token of nodes is never sent without it
 	Members     http.RoundTripper // outside a node, carries the requests to members with a user's token; may be nil
+
+	// Secure lets the authorities of TLS change later. It may be nil.
+	Secure func(*http.Transport)
 
 	BasePath  string       // "" or "/nsq"
 	AuditFile string       // the log of actions; empty keeps it in memory only
@@ -102,7 +108,7 @@ func New(o Options) *Admin {
 		o.Gate = access.NewGate(access.Options{Users: o.Users, Log: o.Log})
 	}
 	a := &Admin{
-		Options: o, http: newClient(o.Timeout, o.TLS), logins: newLoginLimiter(), ended: make(chan struct{}),
+		Options: o, http: newClient(o), logins: newLoginLimiter(), ended: make(chan struct{}),
 		lastKnown: lastKnown{stats: map[string]statsPair{}, histories: map[cacheKey]*storedHistory{}},
 		cache:     &cache{values: map[cacheKey]*cacheEntry{}, timedOut: map[string]bool{}},
 	}

@@ -156,6 +156,8 @@ func (a *Admin) routeHandler(r route) http.Handler {
 		}
 		e, ok := errors.AsType[*apiError](err)
 		switch r, refused := errors.AsType[refusal](err); {
+		case errors.Is(err, ErrTLSRequired):
+			writeJSON(w, e.status, api.Error{Message: "TLS_REQUIRED", HTTPSPort: access.PlainPortOf(req.Context()).BodiesAt})
 		case refused:
 			writeJSON(w, e.status, api.Refusal{Message: e.text, Reasons: []string{r.Error()}})
 		case err == nil:

@@ -57,13 +57,17 @@ func hasStatus(err error, status int) bool {
 }
 
 // newClient returns a client that keeps a few idle connections to each of many nodes.
-func newClient(connect time.Duration, config *tls.Config) *http.Client {
+func newClient(o Options) *http.Client {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
-	return &http.Client{Transport: &http.Transport{
-		DialContext:     nodeDialer{net.Dialer{Timeout: connect}}.dial,
-		TLSClientConfig: config, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 4, Protocols: protocols,
-	}}
+	transport := &http.Transport{
+		DialContext:     nodeDialer{net.Dialer{Timeout: o.Timeout}}.dial,
+		TLSClientConfig: o.TLS, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 4, Protocols: protocols,
+	}
+	if o.Secure != nil {
+		o.Secure(transport)
+	}
+	return &http.Client{Transport: transport}
 }
 
 // firstDialTimeout is the timeout for connecting to the client address when the gossip host is available as a fallback.

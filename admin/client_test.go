@@ -18,7 +18,7 @@ func TestDialFallsBackToGossipHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := newClient(time.Minute, nil)
+	client := newClient(Options{Timeout: time.Minute})
 	defer client.CloseIdleConnections()
 	for outside, reached := range map[string]bool{"127.9.9.9": true, host: true} { // nothing listens on the first
 		c := caller{client: client, base: "http://" + net.JoinHostPort(outside, port), gossip: host}
@@ -26,7 +26,7 @@ func TestDialFallsBackToGossipHost(t *testing.T) {
 			t.Errorf("at %s: %v", outside, err)
 		}
 	}
-	c := caller{client: newClient(time.Minute, nil), base: "http://" + net.JoinHostPort("127.9.9.9", port)}
+	c := caller{client: newClient(Options{Timeout: time.Minute}), base: "http://" + net.JoinHostPort("127.9.9.9", port)}
 	if err := c.get(t.Context(), "/", nil); err == nil {
 		t.Error("a node without a gossip address was reached at another one")
 	}
@@ -36,7 +36,7 @@ func TestUntrustedCertificateNamesTheOption(t *testing.T) {
 	node := httptest.NewTLSServer(http.NotFoundHandler())
 	defer node.Close()
 	node.Config.ErrorLog = nil
-	err := caller{client: newClient(time.Minute, nil), base: node.URL}.get(t.Context(), "/", nil)
+	err := caller{client: newClient(Options{Timeout: time.Minute}), base: node.URL}.get(t.Context(), "/", nil)
 	if err == nil || !strings.Contains(err.Error(), "--tls-root-ca-file") {
 		t.Errorf("got error %v", err)
 	}

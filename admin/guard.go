@@ -101,6 +101,9 @@ func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	} else if account, of = a.browserAccount(req); account != nil {
 		v.user.Principal, v.known, v.needForm = account.Principal, true, true
 	}
+	if access.PlainPortOf(req.Context()).NoBodies {
+		v.user.Principal = v.user.Without(access.Consume)
+	}
 	if a.ReadOnly {
 		v.user.Principal = v.user.Without(access.AllRights &^ access.View)
 		v.user.Role = min(v.user.Role, Viewer)

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -49,12 +50,18 @@ func ofSomeTopic(r access.Rights) Need {
 
 // Allow returns nil if the user of ctx meets the needs. Otherwise its error is ErrForbidden, and says which right is missing.
 func (a *Admin) Allow(ctx context.Context, needs ...access.Need) error {
+	if access.PlainPortOf(ctx).Withholds(needs...) {
+		return refusal{ErrTLSRequired}
+	}
 	u := UserOf(ctx)
 	if err := a.Gate.Check(access.Pages, u.From, &u.Principal, needs...); err != nil {
 		return refusal{err}
 	}
 	return nil
 }
+
+// ErrTLSRequired is the reason why a plain port shows no messages.
+var ErrTLSRequired = errors.New("this node handles messages only over HTTPS")
 
 // refusal is ErrForbidden with its reason.
 type refusal struct{ reason error }

@@ -29,6 +29,8 @@ type MeshState struct {
 	known    []string      // topics that lookups know
 	pause    time.Duration // minimum time until the next state is built
 	changes  int64         // Admin.changes when this state was begun
+
+	weaknesses []api.Weakness // left out for a user who sees only some topics
 }
 
 const vitalTarget = "/vitals"
@@ -91,6 +93,9 @@ func (a *Admin) invalidate() {
 func (a *Admin) buildState() (*MeshState, error) {
 	ctx, s := context.Background(), &MeshState{changes: a.changes.Load(), stats: map[*member]statsPair{}}
 	var err error
+	if a.Weaknesses != nil {
+		s.weaknesses = a.Weaknesses()
+	}
 	if s.members, s.raft, err = a.members(ctx); err != nil {
 		return nil, err
 	}

@@ -330,7 +330,7 @@ func (s *MeshState) findAlerts() []Alert {
 	if short := s.topicsIn(Short); len(short) > 0 {
 		list = append(list, Alert{Kind: "replicas", Text: "copies of " + theTopics(short) + " are missing; one more failure is survived"})
 	}
-	list = slices.Concat(list, s.safeties.ignoredPolicyAlerts(), s.stuckAlerts())
+	list = slices.Concat(list, s.safeties.ignoredPolicyAlerts(), s.stuckAlerts(), s.weakerNodeAlerts())
 	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })
 	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)
 }

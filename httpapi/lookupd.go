@@ -41,6 +41,8 @@ type LookupdOptions struct {
 	Done      <-chan struct{} // closed when the node stops, which ends all watches
 	Gate      *access.Gate    // nil lets everybody in
 	Log       *slog.Logger
+
+	Weaknesses func() []api.Weakness // of the whole mesh; may be nil
 }
 
 // lookupdAPI holds the immutable state of the nsqlookupd handlers.

@@ -30,9 +30,13 @@ type Mesh interface {
 	Forget(id string) error
 }
 
-// mesh returns the members with their registry documents and, unless compare=false, whether their registries agree.
+// mesh returns the members with their registry documents and, unless compare=false, whether their registries and guards agree.
 func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	answer := api.Mesh{Agree: true, Members: []api.Member{}, Raft: a.raftStatus()}
+	compare := q.onOff("compare", true)
+	if compare && a.Weaknesses != nil && a.routes.hidden(req) == nil { // they would show a stranger where to get in
+		answer.Weaknesses = a.Weaknesses()
+	}
 	if a.Mesh == nil {
 		return answer, nil
 	}
@@ -40,7 +44,7 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	members, isolated := a.Mesh.Members()
 	answer.Hash, answer.Isolated = hex64(hash), isolated
 	answer.Members = mergeMembers(members, documents)
-	if q.onOff("compare", true) {
+	if compare {
 		a.compare(req.Context(), answer.Members, hash, isolated)
 	}
 	for _, m := range answer.Members {

@@ -87,8 +87,23 @@ func (r *router) guarded(n need, a answerer) answerer {
 		*q = query(req)
 		err := r.gate.Admit(req, n(req, q)...)
 		queries.Put(q)
-		if err != nil {
-			return refuse(w, err)
+		if err == nil {
+			return a(w, req)
+		}
+		if port := access.PlainPortOf(req.Context()).LoginAt; port > 0 && access.BearerToken(req) == "" {
+			demandTLS(w, port) // stock nsqadmin follows, and shows its certificate there
+			return http.StatusForbidden
+		}
+		return refuse(w, err)
+	}
+}
+
+// encrypted sends a read of messages to HTTPS, if the node requires TLS and the port has none.
+func encrypted(n need, a answerer) answerer {
+	return func(w http.ResponseWriter, req *http.Request) int {
+		if port := access.PlainPortOf(req.Context()); port.NoBodies && port.Withholds(n(req, new(query(req)))...) {
+			demandTLS(w, port.BodiesAt)
+			return http.StatusForbidden
 		}
 		return a(w, req)
 	}

@@ -94,6 +94,9 @@ func (r *router) raw(method, path string, n need, h http.HandlerFunc) {
 // route is the only way to add a route, so each one is guarded.
 func (r *router) route(method, path string, n need, a answerer) {
 	r.routes, a = append(r.routes, method+" "+path), r.guarded(n, a)
+	if method == http.MethodGet { // no other answer has a body of a message
+		a = encrypted(n, a)
+	}
 	r.mux.Handle(method, path, func(w http.ResponseWriter, req *http.Request, _ httprouter.Params) { a(w, req) })
 }
 

@@ -220,6 +220,8 @@ func (p *Pages) cameFrom(v *visit, a admin.Action) string {
 func (v *visit) explain(err error) string {
 	r, known := errors.AsType[*access.Refusal](err)
 	switch {
+	case errors.Is(err, admin.ErrTLSRequired):
+		return "This node requires TLS, so it handles messages only over HTTPS. Give the pages a certificate with --admin-tls-cert."
 	case !known, v.ReadOnly && r.Need.Rights != access.View:
 		return "Actions and messages are turned off on this node (--admin-read-only)."
 	case v.Open && v.User.Role == access.Admin:

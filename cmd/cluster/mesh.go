@@ -11,6 +11,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // Report is the answer of /mesh.
@@ -83,6 +84,9 @@ func (r *Report) Print(std cli.Stdio, releases map[string]string) {
 		verdict = p.Bad(err.Error())
 	}
 	fmt.Fprintf(std.Out, "\n%s, %d alive: %s\n", cli.Plural(int64(len(r.Members)), "member"), r.alive(), verdict)
+	for _, w := range r.Weaknesses { // they do not fail the check, on which scripts wait while they secure one node after another
+		fmt.Fprintf(std.Out, "%s %s\n", p.Warn("warning:"), plaintext.OneLine(w.Text+". "+w.Next))
+	}
 }
 
 func label(m *api.Member) string { return cmp.Or(m.Name, m.ID) }

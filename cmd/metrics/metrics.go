@@ -37,6 +37,7 @@ type Source struct {
 	Mesh     func() Mesh              // nil for a node without a mesh
 	Raft     func() raftstore.Status  // nil for a node without a mesh
 	Registry func() Registry          // this node's copy of the registry
+	Guards   func() Guards            // may be nil
 
 	Process func(io.Writer) error // writes the metrics of the process; may be nil
 
@@ -125,6 +126,9 @@ func (s *Source) write(w io.Writer) error {
 	}
 	if s.Registry != nil {
 		now.registry(s.Registry())
+	}
+	if s.Guards != nil {
+		now.guards(s.Guards())
 	}
 	if s.Mesh != nil {
 		now.mesh(s.Mesh())

@@ -66,6 +66,9 @@ func busy() Source {
 				Servers: []raftstore.Server{{Voter: true, Alive: true}, {Voter: true, Alive: true}, {Voter: true}, {Alive: true}},
 			}
 		},
+		Guards: func() Guards {
+			return Guards{map[string]int64{"tls-cert": 1}, []api.Weakness{{Kind: "differs", Option: "auth-file", Nodes: []string{"b"}}}}
+		},
 		Registry:  func() Registry { return Registry{Documents: 3, Entries: 12, Garbage: 1} },
 		Build:     Build{"1.2.3", "1.3.0", "node1", "shop", "a", "eu"},
 		Log:       slog.New(slog.DiscardHandler),
@@ -272,6 +275,7 @@ var sections = []struct {
 	}},
 	{"The registry", func(now *scrape, s Source) { now.registry(s.Registry()) }},
 	{"The mesh", func(now *scrape, s Source) { now.mesh(s.Mesh()) }},
+	{"Security", func(now *scrape, s Source) { now.guards(s.Guards()) }},
 	{"Raft", func(now *scrape, s Source) { now.raft(s.Raft()) }},
 }
 

@@ -18,7 +18,7 @@ const module = "github.com/nsqmesh/nsqmesh/"
 // allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"cmd/internal/certs", "cmd/internal/guards", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/model", "httpapi/api", "node/client", "node/seeded"},
 	"cmd/tools":       {"admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
@@ -93,6 +93,10 @@ var allowedImports = map[string][]string{
 	"cmd/internal/sockets":    {"node/files", "gossip", "node/message"},
 	"cmd/internal/model":      {},
 	"cmd/internal/sim":        {"node/access", "node/seeded", "cmd/internal/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
+
+	"cmd/internal/guards":         {"httpapi/api"},
+	"cmd/internal/certs":          {},
+	"cmd/internal/certs/certtest": {},
 }
 
 // anywhere are the packages that all others may import.

@@ -24,7 +24,8 @@ usage: nsqmesh config show          options that differ from their defaults
         every option
 
     nsqmesh config check nsqd.cfg
-        without starting a node
+        find what would end a start on this host, as this user: options, files
+        and addresses; not ports that are in use, and not the stored data
 `
 
 func configCommand() cli.Command {
@@ -113,9 +114,7 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	err := s.readFile(path)
 	problems := s.warnings
 	if err == nil {
-		if err = s.resolve(); err == nil {
-			err = s.opts.CheckFiles()
-		}
+		err = s.rehearse(std.Environ)
 	}
 	if err != nil {
 		problems = append(splitProblems(err), problems...)
@@ -148,6 +147,17 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	}
 	fmt.Fprintf(std.Out, "%s: %s, all fine\n", path, cli.Plural(int64(len(s.set)), "option"))
 	return nil
+}
+
+// rehearse goes on from the config file as a start does.
+func (s *settings) rehearse(environ []string) error {
+	if err := s.readEnvironment(environ); err != nil {
+		return err
+	}
+	if err := s.resolve(); err != nil {
+		return err
+	}
+	return s.opts.Check()
 }
 
 // splitProblems splits an error into its problems.

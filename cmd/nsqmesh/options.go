@@ -153,7 +153,7 @@ func (o *Options) sections() []section {
 				check: checkAdvertised, nsqmeshOnly: true,
 				help: "link address that other nodes dial"},
 			{name: "cluster-tls-cert", field: &o.ClusterTLSCert, kind: "file", defaultText: "off", nsqmeshOnly: true,
-				help: "certificate of this node for links, PEM; both ends must show one that --cluster-tls-ca signed; reloaded on SIGHUP"},
+				help: "certificate of this node for links, PEM; both ends must show one that --cluster-tls-ca signed; reloaded when it changes"},
 			{name: "cluster-tls-key", field: &o.ClusterTLSKey, kind: "file", defaultText: "off", nsqmeshOnly: true,
 				help: "private key of that certificate, PEM"},
 			{name: "cluster-tls-ca", field: &o.ClusterTLSCA, kind: "file", defaultText: "off", nsqmeshOnly: true,
@@ -267,7 +267,7 @@ func (o *Options) sections() []section {
 				help: "report a growing channel whose consumers need this long to catch up at their current rate; " +
 					"0 disables the alert; the policy setting alert-behind overrides it"},
 			{name: "admin-tls-cert", field: &o.AdminTLSCert, kind: "file", defaultText: "off", nsqmeshOnly: true,
-				help: "certificate of the admin pages, PEM; with --admin-tls-key they are served over HTTPS; reloaded on SIGHUP"},
+				help: "certificate of the admin pages, PEM; with --admin-tls-key they are served over HTTPS; reloaded when it changes"},
 			{name: "admin-tls-key", field: &o.AdminTLSKey, kind: "file", defaultText: "off", nsqmeshOnly: true,
 				help: "private key of that certificate, PEM"},
 			{name: "auth-file", field: &o.AuthFile, kind: "file", defaultText: "open to everybody", nsqmeshOnly: true,
@@ -277,6 +277,9 @@ func (o *Options) sections() []section {
 			{name: "auth-clients", field: &o.AuthClients, nsqmeshOnly: true,
 				help: "require a user of that file from every client, on TCP and HTTP, except for lookups and health checks; " +
 					"turns --lookup-tcp-address off unless it is given"},
+			{name: "auth-client-ca-file", field: &o.AuthClientCAFile, kind: "file", defaultText: "off", nsqmeshOnly: true,
+				help: "authorities, PEM, whose certificates log in on the HTTPS APIs as the user of their common name, " +
+					"for programs that send no token, such as stock nsqadmin"},
 			{name: "auth-proxy-header", field: &o.AuthProxyHeader, kind: "header", defaultText: "none", nsqmeshOnly: true,
 				help: "header in which a proxy names the logged-in user, who must be in --auth-file"},
 			{name: "auth-proxy-from", field: &o.AuthProxyFrom, kind: "CIDR", defaultText: "nobody", check: checkPrefixes, nsqmeshOnly: true,
@@ -284,11 +287,11 @@ func (o *Options) sections() []section {
 		}},
 		{"TLS", []option{
 			{name: "tls-cert", field: &o.TLSCert, kind: "file", defaultText: "off",
-				help: "certificate, PEM; with --tls-key it turns on TLS for clients and the HTTPS listener; reloaded on SIGHUP"},
+				help: "certificate, PEM; with --tls-key it turns on TLS for clients and the HTTPS listener; reloaded when it changes"},
 			{name: "tls-key", field: &o.TLSKey, kind: "file", defaultText: "off",
 				help: "private key of the certificate, PEM"},
 			{name: "tls-root-ca-file", field: &o.TLSRootCAFile, kind: "file", defaultText: "those of the system",
-				help: "certificate authorities, PEM, that verify clients and authorization servers"},
+				help: "certificate authorities, PEM, that verify clients, other nodes and authorization servers; reloaded when it changes"},
 			{name: "tls-client-auth-policy", field: &o.TLSClientAuthPolicy, kind: "require|require-verify", word: true, defaultText: "none",
 				check: checkOneOf("", "require", "require-verify"),
 				help:  "require a client certificate: any (require) or one that --tls-root-ca-file signed (require-verify); implies --tls-required"},

@@ -121,6 +121,7 @@ var optionSpecs = map[string]optionSpec{
 	"tls-required":           {key: "tls_required", def: 0, flag: "TCP-https", toml: `"tcp-https"`, want: 1, alsoOpts: []string{"--tls-cert=c", "--tls-key=k"}},
 	"tls-min-version":        {key: "tls_min_version", def: 769, flag: "TLS1.3", toml: `"tls1.3"`, want: 772},
 
+	"auth-client-ca-file":         {key: "auth_client_ca_file", def: "", flag: "a", toml: `"a"`, want: "a", alsoOpts: []string{"--auth-file=u", "--auth-clients", "--tls-cert=c", "--tls-key=k"}},
 	"auth-http-address":           {key: "auth_http_addresses", def: []string{}, flag: "http://a/x,y", toml: `["http://a/x,y"]`, want: []string{"http://a/x,y"}},
 	"auth-http-request-method":    {key: "auth_http_request_method", def: "get", flag: "post", toml: `"post"`, want: "post"},
 	"http-client-connect-timeout": {key: "http_client_connect_timeout", def: 2 * sec, flag: "1s", toml: `"1s"`, want: sec},

@@ -5,18 +5,22 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// openGate creates the gate that all doors ask, from the users file and the authorization servers.
-func (s *Server) openGate() (err error) {
-	o := s.opts
-	if o.AuthFile != "" {
-		if files.Exposed(o.AuthFile) {
-			s.log.Warn("other users can read the users file, which holds the secret that signs sessions: make it readable only by this node",
-				"file", o.AuthFile)
-		}
-		if s.users, err = access.OpenUsers(o.AuthFile, s.log); err != nil {
-			return err
-		}
+// readUsers reads the users file, if there is one.
+func (s *Server) readUsers() (err error) {
+	file := s.opts.AuthFile
+	if file == "" {
+		return nil
 	}
+	if files.Exposed(file) {
+		s.log.Warn("other users can read the users file, which holds the secret that signs sessions: make it readable only by this node", "file", file)
+	}
+	s.users, err = access.OpenUsers(file, s.log)
+	return err
+}
+
+// openGate creates the gate that all doors ask, from the users and the authorization servers.
+func (s *Server) openGate() error {
+	o := s.opts
 	guards := access.Options{Users: s.users, Changes: o.AuthGuardAPI && s.users != nil, Clients: o.AuthClients, Log: s.log}
 	guards.CertificateOnTCP = o.TLSClientAuthPolicy != ""
 	guards.CertificateOnHTTP = guards.CertificateOnTCP && o.TLSRequired == TLSRequiredEverywhere
@@ -24,7 +28,7 @@ func (s *Server) openGate() (err error) {
 		guards.Servers = access.NewServers(access.ServerOptions{
 			Addresses: o.AuthHTTPAddresses, Post: o.AuthHTTPRequestMethod == "post",
 			ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout,
-			TLS: s.tls.outgoing, Log: s.log,
+			TLS: s.tls.outgoing, Secure: s.tls.secure, Log: s.log,
 		})
 	}
 	s.gate = access.NewGate(guards)

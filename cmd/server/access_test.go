@@ -10,6 +10,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/certs/certtest"
 )
 
 const privateBody = "a private body"
@@ -85,7 +87,7 @@ func TestAnAuthorizationServerGuardsBodiesOnEveryPort(t *testing.T) {
 }
 
 func TestWithLookupsOverHTTPSThePlainPortTakesNoChanges(t *testing.T) {
-	cert, key := newAuthority(t).issue("node")
+	cert, key := certtest.New(t).Issue("node")
 	a := startNode(t, func(o *Options) { o.TLSCert, o.TLSKey, o.LookupHTTPSAddress = cert, key, "127.0.0.1:0" }).Addresses()
 	_, port, _ := net.SplitHostPort(a.LookupHTTPS)
 	if status, text := call(t, "", "POST", a.LookupHTTP+"/topic/create?topic=orders", ""); status != http.StatusForbidden || !strings.Contains(text, port) {

@@ -42,7 +42,7 @@ func (s *Server) startLookupd() error {
 // lookupAPI returns the HTTP API of the lookupd role. Watch requests end when done is closed.
 func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 	o := httpapi.LookupdOptions{
-		Directory: s.registry, Metadata: s.node.Lookup(),
+		Directory: s.registry, Metadata: s.node.Lookup(), Weaknesses: s.sentry.weaknesses,
 		Node: s.node, Version: cli.StockVersion, HTTPSPort: portOf(s.listeners.lookupHTTPS), Done: done, Gate: s.gate, Log: s.log,
 	}
 	if s.mesh != nil {

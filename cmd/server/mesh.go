@@ -22,40 +22,58 @@ const (
 
 func (s *Server) hasSeeds() bool { return s.opts.GossipAddress != "" && len(s.opts.GossipSeeds) > 0 }
 
-// openMesh binds the gossip and link ports. It does not contact other nodes yet.
-func (s *Server) openMesh() error {
+// readKeys reads the gossip keys, if the node has any use for them.
+func (s *Server) readKeys() (err error) {
 	o := s.opts
 	if o.GossipAddress == "" {
 		return nil
 	}
-	keys, err := keyring.ReadFile(o.GossipKeyFile)
-	if err != nil {
-		return err
-	}
 	if files.Exposed(o.GossipKeyFile) {
 		s.log.Warn("other users can read the gossip keys: make the file readable only by this node", "file", o.GossipKeyFile)
 	}
-	s.mesh = gossip.New(gossip.Config{
-		ID: s.id, Name: s.name(), Cluster: o.ClusterName,
+	s.keys, err = keyring.ReadFile(o.GossipKeyFile)
+	return err
+}
+
+// meshConfig returns the part of the mesh's configuration that comes from the options.
+func (s *Server) meshConfig() gossip.Config {
+	o := s.opts
+	return gossip.Config{
+		ID: s.id, Name: s.name(), Cluster: o.ClusterName, Seeds: o.GossipSeeds,
 		Bind: o.GossipAddress, Advertise: o.GossipAdvertise,
 		LinkBind: o.ClusterAddress, LinkAdvertise: o.ClusterAdvertise,
-		Seeds: o.GossipSeeds, MembersFile: s.file(membersFile), MeshFile: s.file(meshFile),
-		Keys: keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network, Disk: s.volume,
-		State: s.registry, OnChange: s.membersChanged,
-		OnRefused: s.onRefused, Retired: s.retired, Log: s.log,
-	})
-	switch err := s.mesh.Listen(); {
-	case errors.Is(err, syscall.EADDRINUSE) && o.standsAlone(s.volume): // as the second nsqd of a host
+		Keys: s.keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network, Log: s.log,
+	}
+}
+
+// bindMesh binds the gossip and link ports, and sets s.mesh unless the node does without them.
+func (s *Server) bindMesh(mesh *gossip.Mesh) error {
+	switch err := mesh.Listen(); {
+	case errors.Is(err, syscall.EADDRINUSE) && s.opts.standsAlone(s.volume): // as the second nsqd of a host
 		s.log.Warn("port is in use, running without a mesh: give --gossip-address and --cluster-address other ports", "err", err)
-		s.mesh, o.GossipAddress = nil, ""
+		s.opts.GossipAddress = ""
 		return nil
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w (set by --gossip-address and --cluster-address)", err)
 	case err != nil:
 		return err
 	}
-	s.links = s.mesh
-	s.life.onStop("mesh ports", s.mesh.Close)
+	s.mesh, s.links = mesh, mesh
+	s.life.onStop("mesh ports", mesh.Close)
+	return nil
+}
+
+// openMesh prepares the node's part in the mesh. It does not contact other nodes yet.
+func (s *Server) openMesh() error {
+	if s.opts.GossipAddress == "" {
+		return nil
+	}
+	c := s.meshConfig()
+	c.MembersFile, c.MeshFile, c.Disk = s.file(membersFile), s.file(meshFile), s.volume
+	c.State, c.OnChange, c.OnRefused, c.Retired = s.registry, s.membersChanged, s.onRefused, s.retired
+	if err := s.bindMesh(gossip.New(c)); err != nil || s.mesh == nil {
+		return err
+	}
 	s.life.onStop("last word", s.sayEmpty)
 	s.registry.Connect(s.mesh)
 	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // the first node of a mesh often has no seed
@@ -140,26 +158,4 @@ func (s *Server) retired() bool {
 	default:
 		return false
 	}
-}
-
-// reloadKeys reloads the gossip key file. A node that started without keys cannot add any while it runs.
-func (s *Server) reloadKeys() {
-	if s.mesh == nil || len(s.mesh.Keys()) == 0 {
-		return
-	}
-	file := s.opts.GossipKeyFile
-	keys, err := keyring.ReadFile(file)
-	if err == nil && len(keys) == 0 {
-		err = errors.New("no keys in the file")
-	}
-	if err != nil {
-		s.log.Error("failed to reload gossip keys, keeping the old ones", "file", file, "err", err)
-		return
-	}
-	added, removed, err := s.mesh.SetKeys(keys)
-	if err != nil {
-		s.log.Error("failed to change gossip keys", "file", file, "err", err)
-		return
-	}
-	s.log.Info("gossip keys reloaded", "keys", len(keys), "encrypts", keyring.Fingerprint(keys[0]), "added", added, "removed", removed)
 }

@@ -14,6 +14,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 )
 
+func (s *Server) queueOptions() queue.Options {
+	o := s.opts
+	return queue.Options{
+		DataPath: o.DataPath, Disk: s.volume, Clock: s.clock, NodeID: o.NodeID, Version: cli.StockVersion,
+		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
+		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
+		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
+		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
+		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow, Log: s.log,
+	}
+}
+
 // openQueues locks the data directory and loads the queues in it.
 func (s *Server) openQueues() error {
 	o := s.opts
@@ -21,15 +33,9 @@ func (s *Server) openQueues() error {
 	synced := make(chan struct{}) // closed after the first sync, or when the node stops
 	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.disk = node.KeepDisk(s.diskSpace, s.log)
-	s.broker = node.NewQueuesOn(s.disk, queue.Options{
-		DataPath: o.DataPath, Disk: s.volume, Clock: s.clock, NodeID: o.NodeID, Version: cli.StockVersion,
-		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
-		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
-		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
-		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
-		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow,
-		Synced: synced, OnOverflow: gc.onOverflow, Log: s.log,
-	})
+	queues := s.queueOptions()
+	queues.Synced, queues.OnOverflow = synced, gc.onOverflow
+	s.broker = node.NewQueuesOn(s.disk, queues)
 	if o.TuneGC {
 		s.life.run("gc tuner", gc.run)
 	}

@@ -112,6 +112,9 @@ func (s *Server) metrics() http.Handler {
 		Node:     s.nodeMetrics,
 		Disk:     func() (api.Disk, error) { return s.node.DiskUse("") },
 		Registry: s.registryMetrics,
+		Guards: func() metrics.Guards {
+			return metrics.Guards{Expiry: s.sentry.expiry(), Weaknesses: s.sentry.weaknesses()}
+		},
 		Build: metrics.Build{
 			Version: cli.ProductVersion(), Nsqd: cli.StockVersion,
 			Name: s.name(), Cluster: o.ClusterName, Zone: o.TopologyZone, Region: o.TopologyRegion,

@@ -64,6 +64,7 @@ type Options struct {
 	AuthFile         string
 	AuthGuardAPI     bool
 	AuthClients      bool // LookupTCPAddress has no login, so turn it off as well
+	AuthClientCAFile string
 	AuthProxyHeader  string
 	AuthProxyFrom    []string
 

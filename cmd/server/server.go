@@ -61,6 +61,8 @@ type Server struct {
 	reload, drain chan struct{}      // pending requests, capacity 1
 
 	tls       tlsConfigs
+	keys      [][]byte // of gossip, at the start
+	sentry    *sentry
 	listeners *listeners
 	ready     *readiness
 	exposure  string // why anybody can read the messages of a node that checks its clients; empty otherwise
@@ -170,6 +172,7 @@ func (s *Server) start(ctx context.Context) error {
 		s.openRaft,
 		s.startNode,
 		s.openGate,
+		s.newSentry,
 		s.startDrainer,
 		s.newAdmin,
 		s.startNsqd,
@@ -193,6 +196,7 @@ func (s *Server) start(ctx context.Context) error {
 	return nil
 }
 
+// prepare completes the options and reads all files that they name. It changes nothing, so Options.Check runs it too.
 func (s *Server) prepare() (err error) {
 	if s.host, err = os.Hostname(); err != nil {
 		return fmt.Errorf("read host name: %w", err)
@@ -204,7 +208,7 @@ func (s *Server) prepare() (err error) {
 		o.TLSRequired = TLSRequiredEverywhere
 	}
 	s.tls, err = loadTLS(o)
-	return err
+	return errors.Join(err, s.readKeys(), s.readUsers())
 }
 
 func (s *Server) listen() (err error) {
@@ -220,13 +224,7 @@ func (s *Server) listen() (err error) {
 
 // handleReloadAndDrain starts handling Reload and Drain, including calls that were made earlier.
 func (s *Server) handleReloadAndDrain() error {
-	s.life.onSignal("reloads", s.reload, func() {
-		s.reloadCertificates()
-		s.reloadKeys()
-		if s.users != nil {
-			s.users.Reload()
-		}
-	})
+	s.life.run("guards", func(ctx context.Context) error { return s.sentry.run(ctx, s.reload) })
 	s.life.onSignal("drains", s.drain, s.drainOnSignal)
 	return nil
 }

@@ -13,3 +13,5 @@ func descriptor(net.Conn) int { return 0 }
 
 // diskSpace is not implemented on this platform and returns -1.
 func diskSpace(string) (free, total int64) { return -1, -1 }
+
+func checkWritable(string) error { return nil }

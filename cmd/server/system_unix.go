@@ -3,6 +3,7 @@
 package server
 
 import (
+	"fmt"
 	"math"
 	"net"
 	"syscall"
@@ -35,4 +36,13 @@ func diskSpace(dir string) (free, total int64) {
 	}
 	size := int64(s.Bsize) //nolint:unconvert // not an int64 on every system
 	return int64(s.Bavail) * size, int64(s.Blocks) * size
+}
+
+// checkWritable returns an error unless this process may list a directory and create files in it.
+func checkWritable(dir string) error {
+	const readWriteSearch = 7
+	if err := syscall.Access(dir, readWriteSearch); err != nil {
+		return fmt.Errorf("this user cannot write to %s: %w", dir, err)
+	}
+	return nil
 }

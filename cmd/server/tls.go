@@ -5,91 +5,79 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"sync/atomic"
+	"net/http"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/certs"
 )
 
 // tlsConfigs holds the TLS configurations of a node.
 type tlsConfigs struct {
-	clients  *tls.Config // of the TCP protocol and HTTPS; nil is off
-	outgoing *tls.Config // requests to authorization servers
-	peers    *tls.Config // requests of the admin pages to other nodes
-	cluster  *tls.Config // links between nodes, both ends; nil is off
-	admin    *tls.Config // of the admin pages; nil is off
-	files    []*credentials
+	clients *tls.Config // of the TCP protocol and HTTPS; nil is off
+	cluster *tls.Config // links between nodes, both ends; nil is off
+	admin   *tls.Config // of the admin pages; nil is off
+
+	outgoing *tls.Config           // requests to authorization servers
+	peers    *tls.Config           // requests of the admin pages to other nodes
+	secure   func(*http.Transport) // adds the authorities to those two
+
+	logins *certs.Source // of --auth-client-ca-file; nil is off
+	files  []tlsFiles
+}
+
+// tlsFiles is a source of certificates, with the options that name its files.
+type tlsFiles struct {
+	*certs.Source
+	certOption, authoritiesOption string
 }
 
 // loadTLS reads the files that opts name.
 func loadTLS(o *Options) (c tlsConfigs, err error) {
-	if err := c.loadClients(o); err != nil {
-		return c, fmt.Errorf("failed to build TLS config - %w", err)
-	}
-	if c.outgoing, err = outgoingTLS(o); err != nil {
-		return c, fmt.Errorf("failed to build client TLS config - %w", err)
-	}
-	if c.peers = c.outgoing.Clone(); c.clients != nil { // they may ask their clients for a certificate
-		c.peers.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.clients.GetCertificate(nil) }
-	}
-	if err := c.loadCluster(o); err != nil {
-		return c, fmt.Errorf("failed to build cluster TLS config - %w", err)
-	}
-	if err := c.loadAdmin(o); err != nil {
-		return c, fmt.Errorf("failed to build admin TLS config - %w", err)
-	}
-	return c, nil
+	err = errors.Join(c.loadClients(o), c.loadCluster(o), c.loadAdmin(o), c.loadLogins(o))
+	return c, err
 }
 
-// CheckFiles reads the certificates and keys that the options name, as a start does.
-func (o *Options) CheckFiles() error {
-	_, err := loadTLS(o)
-	_, keysErr := keyring.ReadFile(o.GossipKeyFile)
-	return errors.Join(err, keysErr)
-}
-
-// open loads a certificate and registers it for reloading.
-func (c *tlsConfigs) open(purpose, cert, key, ca string) (*credentials, error) {
-	own := &credentials{purpose: purpose, cert: cert, key: key, ca: ca}
-	c.files = append(c.files, own)
-	return own, own.read()
+// open reads files and registers them for reloading.
+func (c *tlsConfigs) open(files certs.Files, certOption, authoritiesOption string) (*certs.Source, error) {
+	source, err := certs.Open(files)
+	if err == nil && files != (certs.Files{}) {
+		c.files = append(c.files, tlsFiles{source, certOption, authoritiesOption})
+	}
+	return source, err
 }
 
 func (c *tlsConfigs) loadClients(o *Options) error {
-	if o.TLSCert == "" && o.TLSKey == "" {
+	serves := o.TLSCert != "" || o.TLSKey != ""
+	own, err := c.open(certs.Files{Cert: o.TLSCert, Key: o.TLSKey, Authorities: o.TLSRootCAFile}, "tls-cert", "tls-root-ca-file")
+	switch {
+	case err != nil && serves:
+		return fmt.Errorf("failed to build TLS config - %w", err)
+	case err != nil:
+		return fmt.Errorf("failed to build client TLS config - %w", err)
+	}
+	c.outgoing = &tls.Config{MinVersion: o.TLSMinVersion}
+	c.peers = &tls.Config{MinVersion: o.TLSMinVersion, GetClientCertificate: own.ForServer} // they may ask their clients for a certificate
+	c.secure = own.Secure
+	if !serves {
 		return nil
 	}
-	own, err := c.open("the client ports", o.TLSCert, o.TLSKey, o.TLSRootCAFile)
-	if err != nil {
-		return err
-	}
-	c.clients = &tls.Config{GetCertificate: own.forClient, MinVersion: o.TLSMinVersion}
+	c.clients = &tls.Config{GetCertificate: own.ForClient, MinVersion: o.TLSMinVersion}
 	switch o.TLSClientAuthPolicy {
 	case "require":
 		c.clients.ClientAuth = tls.RequireAnyClientCert
 	case "require-verify":
 		c.clients.ClientAuth = tls.RequireAndVerifyClientCert
-		c.clients.ClientCAs = own.current.Load().authorities
 		c.clients.GetConfigForClient = withAuthorities(c.clients.Clone(), own)
 	}
 	return nil
 }
 
 // withAuthorities returns a GetConfigForClient that verifies clients with the most recently loaded authorities.
-func withAuthorities(base *tls.Config, own *credentials) func(*tls.ClientHelloInfo) (*tls.Config, error) {
+func withAuthorities(base *tls.Config, own *certs.Source) func(*tls.ClientHelloInfo) (*tls.Config, error) {
 	return func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := base.Clone()
-		c.ClientCAs = own.current.Load().authorities
+		c.ClientCAs = own.Pool()
 		return c, nil
 	}
-}
-
-func outgoingTLS(o *Options) (*tls.Config, error) {
-	pool, err := cluster.Authorities(o.TLSRootCAFile)
-	if err != nil {
-		return nil, err
-	}
-	return &tls.Config{RootCAs: pool, MinVersion: o.TLSMinVersion}, nil
 }
 
 // loadCluster requires a certificate signed by the cluster's authority at both ends of a link. Host names are not verified, because
@@ -98,17 +86,20 @@ func (c *tlsConfigs) loadCluster(o *Options) error {
 	if o.ClusterTLSCert == "" {
 		return nil
 	}
-	own, err := c.open("cluster links", o.ClusterTLSCert, o.ClusterTLSKey, o.ClusterTLSCA)
+	own, err := c.open(certs.Files{Cert: o.ClusterTLSCert, Key: o.ClusterTLSKey, Authorities: o.ClusterTLSCA}, "cluster-tls-cert", "cluster-tls-ca")
 	if err != nil {
-		return err
+		return fmt.Errorf("failed to build cluster TLS config - %w", err)
 	}
 	c.cluster = &tls.Config{
-		GetCertificate:       own.forClient,
-		GetClientCertificate: own.forServer,
+		GetCertificate:       own.ForClient,
+		GetClientCertificate: own.ForServer,
 		MinVersion:           tls.VersionTLS13,
 		ClientAuth:           tls.RequireAnyClientCert,
 		InsecureSkipVerify:   true, // of the name only: VerifyConnection checks the chain, on both ends
-		VerifyConnection:     own.verify,
+		VerifyConnection: func(s tls.ConnectionState) error {
+			_, err := own.Verify(s.PeerCertificates, x509.ExtKeyUsageAny)
+			return err
+		},
 	}
 	return nil
 }
@@ -117,70 +108,20 @@ func (c *tlsConfigs) loadAdmin(o *Options) error {
 	if o.AdminTLSCert == "" {
 		return nil
 	}
-	own, err := c.open("the admin pages", o.AdminTLSCert, o.AdminTLSKey, "")
+	own, err := c.open(certs.Files{Cert: o.AdminTLSCert, Key: o.AdminTLSKey}, "admin-tls-cert", "")
 	if err != nil {
-		return err
+		return fmt.Errorf("failed to build admin TLS config - %w", err)
 	}
-	c.admin = &tls.Config{GetCertificate: own.forClient, MinVersion: tls.VersionTLS12}
+	c.admin = &tls.Config{GetCertificate: own.ForClient, MinVersion: tls.VersionTLS12}
 	return nil
 }
 
-// credentials holds a certificate, its key and the authorities that verify the other side. A reload replaces them atomically, and
-// only if all files are valid. New handshakes use the latest ones; existing connections are unaffected.
-type credentials struct {
-	purpose       string // what they are for, in log lines
-	cert, key, ca string
-	current       atomic.Pointer[keyMaterial]
-}
-
-type keyMaterial struct {
-	pair        tls.Certificate
-	authorities *x509.CertPool // nil is the system's
-}
-
-func (c *credentials) read() error {
-	pair, err := tls.LoadX509KeyPair(c.cert, c.key)
-	if err != nil {
-		return err
+func (c *tlsConfigs) loadLogins(o *Options) (err error) {
+	if o.AuthClientCAFile == "" {
+		return nil
 	}
-	authorities, err := cluster.Authorities(c.ca)
-	if err != nil {
-		return err
+	if c.logins, err = c.open(certs.Files{Authorities: o.AuthClientCAFile}, "", "auth-client-ca-file"); err != nil {
+		return fmt.Errorf("failed to read --auth-client-ca-file - %w", err)
 	}
-	c.current.Store(&keyMaterial{pair, authorities})
 	return nil
-}
-
-func (c *credentials) forClient(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	return &c.current.Load().pair, nil
-}
-
-func (c *credentials) forServer(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	return &c.current.Load().pair, nil
-}
-
-// verify checks the peer's certificate chain, ignoring host names.
-func (c *credentials) verify(s tls.ConnectionState) error {
-	if len(s.PeerCertificates) == 0 {
-		return errors.New("peer sent no certificate")
-	}
-	intermediates := x509.NewCertPool()
-	for _, cert := range s.PeerCertificates[1:] {
-		intermediates.AddCert(cert)
-	}
-	_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{
-		Roots: c.current.Load().authorities, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
-	})
-	return err
-}
-
-// reloadCertificates reloads all certificates. It keeps the old one where the files are invalid.
-func (s *Server) reloadCertificates() {
-	for _, c := range s.tls.files {
-		if err := c.read(); err != nil {
-			s.log.Error("failed to reload certificate, keeping the old one", "for", c.purpose, "file", c.cert, "err", err)
-			continue
-		}
-		s.log.Info("certificate reloaded", "for", c.purpose, "file", c.cert, "until", c.current.Load().pair.Leaf.NotAfter)
-	}
 }

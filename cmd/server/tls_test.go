@@ -1,16 +1,11 @@
 package server
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"io"
-	"math/big"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,60 +13,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/certs/certtest"
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// authority signs certificates for tests; its own certificate is in the file ca.
-type authority struct {
-	t    *testing.T
-	dir  string
-	ca   string
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-}
-
-func newAuthority(t *testing.T) *authority {
-	a := &authority{t: t, dir: t.TempDir()}
-	a.key = a.newKey()
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"},
-		NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &a.key.PublicKey, a.key)
-	a.must(err)
-	a.cert, err = x509.ParseCertificate(der)
-	a.must(err)
-	a.ca = a.write("ca", "CERTIFICATE", der)
-	return a
-}
-
-// issue returns the files of a new certificate and its key.
-func (a *authority) issue(name string) (cert, key string) {
-	private := a.newKey()
-	template := &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: name},
-		NotAfter: time.Now().Add(time.Hour), DNSNames: []string{name}}
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &private.PublicKey, a.key)
-	a.must(err)
-	keyDER, err := x509.MarshalECPrivateKey(private)
-	a.must(err)
-	return a.write(name+".cert", "CERTIFICATE", der), a.write(name+".key", "EC PRIVATE KEY", keyDER)
-}
-
-func (a *authority) newKey() *ecdsa.PrivateKey {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	a.must(err)
-	return key
-}
-
-func (a *authority) write(name, kind string, der []byte) string {
-	path := filepath.Join(a.dir, name)
-	a.must(os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
-	return path
-}
-
-func (a *authority) must(err error) {
-	a.t.Helper()
+func noError(t *testing.T, err error) {
+	t.Helper()
 	if err != nil {
-		a.t.Fatal(err)
+		t.Fatal(err)
 	}
 }
 
@@ -102,12 +53,12 @@ func handshake(t *testing.T, server, client *tls.Config) bool {
 }
 
 func TestClientTLS(t *testing.T) {
-	home, away := newAuthority(t), newAuthority(t)
-	cert, key := home.issue("server.example")
-	trusted, err := tls.LoadX509KeyPair(home.issue("client.example"))
-	home.must(err)
-	stranger, err := tls.LoadX509KeyPair(away.issue("stranger.example"))
-	home.must(err)
+	home, away := certtest.New(t), certtest.New(t)
+	cert, key := home.Issue("server.example")
+	trusted, err := tls.LoadX509KeyPair(home.Issue("client.example"))
+	noError(t, err)
+	stranger, err := tls.LoadX509KeyPair(away.Issue("stranger.example"))
+	noError(t, err)
 
 	for name, c := range map[string]struct {
 		policy  string
@@ -125,7 +76,7 @@ func TestClientTLS(t *testing.T) {
 		"require-verify refuses none, of course": {"require-verify", tls.VersionTLS10, &tls.Config{}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			configs, err := loadTLS(&Options{TLSCert: cert, TLSKey: key, TLSRootCAFile: home.ca, TLSClientAuthPolicy: c.policy, TLSMinVersion: c.minimum})
+			configs, err := loadTLS(&Options{TLSCert: cert, TLSKey: key, TLSRootCAFile: home.File, TLSClientAuthPolicy: c.policy, TLSMinVersion: c.minimum})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -145,10 +96,10 @@ func TestClientTLS(t *testing.T) {
 }
 
 func TestClusterTLS(t *testing.T) {
-	home, away := newAuthority(t), newAuthority(t)
-	member := func(ca *authority, name string) *tls.Config {
-		cert, key := ca.issue(name)
-		configs, err := loadTLS(&Options{ClusterTLSCert: cert, ClusterTLSKey: key, ClusterTLSCA: ca.ca})
+	home, away := certtest.New(t), certtest.New(t)
+	member := func(ca *certtest.Authority, name string) *tls.Config {
+		cert, key := ca.Issue(name)
+		configs, err := loadTLS(&Options{ClusterTLSCert: cert, ClusterTLSKey: key, ClusterTLSCA: ca.File})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -177,19 +128,24 @@ func TestClusterTLS(t *testing.T) {
 }
 
 func TestOutgoingTLS(t *testing.T) {
-	home, away := newAuthority(t), newAuthority(t)
-	cert, key := home.issue("auth.example")
-	configs, err := loadTLS(&Options{TLSCert: cert, TLSKey: key})
-	home.must(err)
-	server := configs.clients
-	for ca, ok := range map[string]bool{home.ca: true, away.ca: false} {
-		client, err := outgoingTLS(&Options{TLSRootCAFile: ca})
-		home.must(err)
-		client.ServerName = "auth.example"
-		if got := handshake(t, server, client); got != ok {
-			t.Errorf("accepted: %v, want %v", got, ok)
-		}
+	home, away := certtest.New(t), certtest.New(t)
+	pair, err := tls.LoadX509KeyPair(home.Issue("auth.example"))
+	noError(t, err)
+	authServer := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"ttl":60,"authorizations":[]}`)
+	}))
+	authServer.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	authServer.StartTLS()
+	defer authServer.Close()
+	n := startNode(t, func(o *Options) { o.AuthHTTPAddresses, o.TLSRootCAFile = []string{authServer.URL}, away.File })
+	ask := func() error {
+		_, err := n.gate.Identify(t.Context(), access.Credentials{Secret: "secret"})
+		return err
 	}
+	wantError(t, "a server of another authority", ask(), "unknown authority")
+	certtest.Copy(t, away.File, home.File)
+	n.Reload()
+	testkit.Retry(t, ask)
 }
 
 func tempFile(t *testing.T, content string) string {
@@ -202,8 +158,8 @@ func tempFile(t *testing.T, content string) string {
 }
 
 func TestInvalidTLSFilesAreRejected(t *testing.T) {
-	ca := newAuthority(t)
-	cert, key := ca.issue("a")
+	ca := certtest.New(t)
+	cert, key := ca.Issue("a")
 	junk := tempFile(t, "no PEM at all")
 	for name, c := range map[string]struct {
 		opts Options
@@ -225,17 +181,6 @@ func TestInvalidTLSFilesAreRejected(t *testing.T) {
 	}
 }
 
-// renew overwrites the files cert and key with a new certificate.
-func (a *authority) renew(cert, key, name string) {
-	a.t.Helper()
-	newCert, newKey := a.issue(name)
-	for from, to := range map[string]string{newCert: cert, newKey: key} {
-		b, err := os.ReadFile(from)
-		a.must(err)
-		a.must(os.WriteFile(to, b, 0o600))
-	}
-}
-
 // certificateName returns the common name of the certificate that a port serves.
 func certificateName(t *testing.T, address string) string {
 	t.Helper()
@@ -252,16 +197,16 @@ func (n testNode) linked() bool {
 }
 
 func TestCertificatesAreReloaded(t *testing.T) {
-	ca := newAuthority(t)
-	clientCert, clientKey := ca.issue("client-1")
-	adminCert, adminKey := ca.issue("admin-1")
-	linkCert, linkKey := ca.issue("link-1")
+	ca := certtest.New(t)
+	clientCert, clientKey := ca.Issue("client-1")
+	adminCert, adminKey := ca.Issue("admin-1")
+	linkCert, linkKey := ca.Issue("link-1")
 	one := startNode(t, func(o *Options) {
 		o.TLSCert, o.TLSKey, o.AdminTLSCert, o.AdminTLSKey = clientCert, clientKey, adminCert, adminKey
-		o.ClusterTLSCert, o.ClusterTLSKey, o.ClusterTLSCA = linkCert, linkKey, ca.ca
+		o.ClusterTLSCert, o.ClusterTLSKey, o.ClusterTLSCA = linkCert, linkKey, ca.File
 	})
 	joinOne := func(o *Options) {
-		o.ClusterTLSCert, o.ClusterTLSKey, o.ClusterTLSCA = linkCert, linkKey, ca.ca
+		o.ClusterTLSCert, o.ClusterTLSKey, o.ClusterTLSCA = linkCert, linkKey, ca.File
 		o.GossipSeeds = []string{one.Addresses().Gossip}
 	}
 	two := startNode(t, joinOne)
@@ -277,9 +222,9 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	}
 	see("1")
 
-	ca.renew(clientCert, clientKey, "client-2")
-	ca.renew(adminCert, adminKey, "admin-2")
-	ca.renew(linkCert, linkKey, "link-2")
+	ca.Renew(clientCert, clientKey, "client-2")
+	ca.Renew(adminCert, adminKey, "admin-2")
+	ca.Renew(linkCert, linkKey, "link-2")
 	one.Reload()
 	testkit.Wait(t, "three certificates to be read", func() bool { return strings.Count(one.log.String(), "certificate reloaded") == 3 })
 	see("2")
@@ -287,8 +232,8 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		t.Error("the link ended when the certificate was reloaded")
 	}
 
-	ca.must(os.WriteFile(adminCert, []byte("no PEM at all\n"), 0o600))
-	ca.renew(clientCert, clientKey, "client-3")
+	noError(t, os.WriteFile(adminCert, []byte("no PEM at all\n"), 0o600))
+	ca.Renew(clientCert, clientKey, "client-3")
 	one.Reload()
 	testkit.Wait(t, "the reload error", func() bool {
 		log := one.log.String()
@@ -306,28 +251,28 @@ func TestCertificatesAreReloaded(t *testing.T) {
 
 // Clients are verified with the most recently loaded authorities.
 func TestAuthoritiesAreReloaded(t *testing.T) {
-	home, away := newAuthority(t), newAuthority(t)
-	cert, key := home.issue("server")
+	home, away := certtest.New(t), certtest.New(t)
+	cert, key := home.Issue("server")
 	ca := tempFile(t, "")
-	trust := func(a *authority) {
+	trust := func(a *certtest.Authority) {
 		t.Helper()
-		b, err := os.ReadFile(a.ca)
-		a.must(err)
-		a.must(os.WriteFile(ca, b, 0o600))
+		b, err := os.ReadFile(a.File)
+		noError(t, err)
+		noError(t, os.WriteFile(ca, b, 0o600))
 	}
 	trust(home)
 	configs, err := loadTLS(&Options{TLSCert: cert, TLSKey: key, TLSRootCAFile: ca, TLSClientAuthPolicy: "require-verify", ClusterTLSCert: cert, ClusterTLSKey: key, ClusterTLSCA: ca})
-	home.must(err)
-	stranger, err := tls.LoadX509KeyPair(away.issue("stranger"))
-	home.must(err)
+	noError(t, err)
+	stranger, err := tls.LoadX509KeyPair(away.Issue("stranger"))
+	noError(t, err)
 	dial := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{stranger}}
 	for _, step := range []struct {
-		trusts *authority
+		trusts *certtest.Authority
 		ok     bool
 	}{{home, false}, {away, true}, {home, false}} {
 		trust(step.trusts)
 		for _, c := range configs.files {
-			home.must(c.read())
+			noError(t, c.Reload())
 		}
 		for port, server := range map[string]*tls.Config{"clients": configs.clients, "links": configs.cluster} {
 			if got := handshake(t, server, dial); got != step.ok {

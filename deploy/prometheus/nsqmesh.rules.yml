@@ -44,6 +44,30 @@ groups:
           summary: "{{ $labels.instance }} receives nothing from other nodes"
           description: "It is cut off, or all others are down."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-mesh-is-split
+      - alert: NsqmeshWeakerNode
+        expr: max by (job, namespace, option) (nsqmesh_weak_nodes{kind=~"differs|plain"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes differ in --{{ $labels.option }}, or lack it"
+          description: "The weakest node reaches the messages of all."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-guarded-less
+      - alert: NsqmeshSecretUnreadable
+        expr: max by (job, namespace, option) (nsqmesh_weak_nodes{kind="unreadable"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes failed to reload --{{ $labels.option }}"
+          description: "The old contents are still in force, and a restart may fail."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-guarded-less
+      - alert: NsqmeshCertificateExpires
+        expr: max by (job, namespace, option) (nsqmesh_weak_nodes{kind="expires"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of --{{ $labels.option }} expires soon, or has expired"
+          description: "New connections fail from then on."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-guarded-less
       - alert: NsqmeshClocksDiffer
         expr: max by (job, namespace) (nsqmesh_mesh_clock_difference_seconds) > 0
         for: 2m

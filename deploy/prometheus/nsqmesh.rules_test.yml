@@ -314,6 +314,20 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 5m, exp_samples: []}
       - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="NsqmeshClocksDiffer"}', value: 1}]}
+  - name: guards differ for a moment, and later go wrong for long
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_weak_nodes{job="mq",instance="a",kind="differs",option="auth-file"}', values: 1x2 stale _x6 1x10}
+      - {series: 'nsqmesh_weak_nodes{job="mq",instance="a",kind="unreadable",option="auth-file"}', values: _x10 1x10}
+      - {series: 'nsqmesh_weak_nodes{job="mq",instance="a",kind="expires",option="tls-cert"}', values: _x10 3x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshWeakerNode"}', value: 1}
+          - {labels: '{alertname="NsqmeshSecretUnreadable"}', value: 1}
+          - {labels: '{alertname="NsqmeshCertificateExpires"}', value: 1}
   - name: fields and ids go wrong once
     interval: 1m
     input_series:

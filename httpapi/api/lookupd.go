@@ -44,6 +44,8 @@ type Mesh struct {
 	Agree    bool     `json:"agree"`         // all present members have the same registry
 	Members  []Member `json:"members"`
 	Raft     *Raft    `json:"raft,omitempty"`
+
+	Weaknesses []Weakness `json:"weaknesses,omitempty"` // shown only to those who may view all topics
 }
 
 // Member is a member of the mesh.

@@ -29,6 +29,8 @@ type ServerOptions struct {
 	RequestTimeout time.Duration // for one server, connecting included
 	TLS            *tls.Config   // nil trusts the system's authorities
 	Log            *slog.Logger
+
+	Secure func(*http.Transport) // lets the authorities of TLS change later; may be nil
 }
 
 // maxAuthAnswer limits the size of an answer. It is larger than any sensible list of authorizations.
@@ -53,15 +55,16 @@ func NewServers(o ServerOptions) *Servers {
 		}
 		s.urls = append(s.urls, address)
 	}
-	s.client = &http.Client{
-		Timeout: o.RequestTimeout,
-		Transport: &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: o.ConnectTimeout}).DialContext,
-			TLSHandshakeTimeout: o.ConnectTimeout,
-			TLSClientConfig:     o.TLS,
-			IdleConnTimeout:     15 * time.Second, // clients that reconnect together share connections
-		},
+	transport := &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: o.ConnectTimeout}).DialContext,
+		TLSHandshakeTimeout: o.ConnectTimeout,
+		TLSClientConfig:     o.TLS,
+		IdleConnTimeout:     15 * time.Second, // clients that reconnect together share connections
 	}
+	if o.Secure != nil {
+		o.Secure(transport)
+	}
+	s.client = &http.Client{Timeout: o.RequestTimeout, Transport: transport}
 	return s
 }
 

@@ -66,7 +66,7 @@ func New(o Options) *Broker {
 // Load locks the data directory, reads nsqd.dat, opens the topics and channels in it and writes it back, which shows early
 // whether it can be written. It is called once, before anything else.
 func (b *Broker) Load() (err error) {
-	if err := b.options.check(); err != nil {
+	if err := b.options.Check(); err != nil {
 		return err
 	}
 	if b.lock, err = LockDir(b.options.DataPath); err != nil {

@@ -159,8 +159,8 @@ func (o *Options) spool(h *spool.Health) *spool.Options {
 	}
 }
 
-// check refuses options that would harm the files or the ids.
-func (o Options) check() error {
+// Check refuses options that would harm the files or the ids.
+func (o Options) Check() error {
 	if strings.Contains(o.DataPath, "%") {
 		return fmt.Errorf("data path %q contains a %%, which would garble the names of the disk queue files", o.DataPath)
 	}

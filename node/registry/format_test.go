@@ -50,7 +50,7 @@ func TestEntriesKeepTheirFormat(t *testing.T) {
 		'x': kindTombstone, 'm': kindCreate, 'd': kindDelete, 'p': kindPause, 'q': kindPolicy, 'z': kindDeclined, 'f': kindDeparture,
 	})
 	wiretest.Constants(t, map[byte]byte{1: flagSet, 2: flagForeign, 4: flagShared})
-	wiretest.Constants(t, map[NoteKind]NoteKind{"v": CatalogNote, "j": JournalNote, "a": AbilityNote, "e": ReplicatedNote})
+	wiretest.Constants(t, map[NoteKind]NoteKind{"v": CatalogNote, "j": JournalNote, "a": AbilityNote, "g": GuardNote, "e": ReplicatedNote})
 	wiretest.Constants(t, map[NodeIDOrigin]NodeIDOrigin{0: NoNodeID, 1: ChosenNodeID, 2: GivenNodeID})
 
 	const texts = "01'h' 01'b' 01'v' 01'z' 01'r'"

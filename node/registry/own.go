@@ -148,6 +148,7 @@ const (
 	CatalogNote NoteKind = "v" // of raftstore
 	JournalNote NoteKind = "j" // of node/replicas
 	AbilityNote NoteKind = "a" // of node
+	GuardNote   NoteKind = "g" // of cmd/internal/guards; NotesChanged leaves it out
 	RelayNote   NoteKind = "w" // of node/relay; it changes often, so NotesChanged leaves it out
 
 	ReplicatedNote NoteKind = "e" // of node/internal/inspect; NotesChanged leaves it out

@@ -1,0 +1,129 @@
+package certs
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/pem"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
+)
+
+// Files names PEM files. Cert and Key may be empty together, and so may Authorities.
+type Files struct{ Cert, Key, Authorities string }
+
+type contents struct{ cert, key, authorities string }
+
+func (f Files) read() (contents, error) {
+	cert, certErr := readOptional(f.Cert)
+	key, keyErr := readOptional(f.Key)
+	authorities, err := readOptional(f.Authorities)
+	return contents{cert, key, authorities}, cmp.Or(certErr, keyErr, err)
+}
+
+func readOptional(path string) (string, error) {
+	if path == "" {
+		return "", nil
+	}
+	text, err := plaintext.ReadFile(path)
+	return string(text), err
+}
+
+// material is one version of the files. It does not change.
+type material struct {
+	text contents
+
+	pair          tls.Certificate
+	firstToExpire *x509.Certificate
+
+	pool          *x509.CertPool
+	poolID        string
+	mainAuthority *x509.Certificate
+}
+
+func (f Files) parse(text contents) (m *material, err error) {
+	m = &material{text: text}
+	chain := certificatesIn(text.cert)
+	if f.Cert != "" || f.Key != "" {
+		if m.pair, err = tls.X509KeyPair([]byte(text.cert), []byte(text.key)); err != nil {
+			return nil, err
+		}
+		m.firstToExpire = slices.MinFunc(chain, byExpiry)
+	}
+	if f.Authorities == "" {
+		return m, nil
+	}
+	authorities := certificatesIn(text.authorities)
+	if len(authorities) == 0 {
+		return nil, errors.New("failed to append certificate to pool") // in stock nsqd's words
+	}
+	m.pool, m.poolID, m.mainAuthority = poolOf(authorities), idOf(authorities), mainAuthority(authorities, chain)
+	return m, nil
+}
+
+func (m *material) validAt(now time.Time) bool {
+	leaf := m.pair.Leaf
+	return leaf == nil || !now.Before(leaf.NotBefore) && !now.After(leaf.NotAfter)
+}
+
+// certificatesIn skips what is no certificate, as crypto/x509 does in a file of authorities.
+func certificatesIn(text string) (all []*x509.Certificate) {
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
+			all = append(all, cert)
+		}
+	}
+	return all
+}
+
+// cutShort reports whether the last block of a PEM file is unfinished. The blocks before it would pass for a whole file.
+func cutShort(text string) bool {
+	block, rest := pem.Decode([]byte(text))
+	for block != nil {
+		block, rest = pem.Decode(rest)
+	}
+	const begin = "-----BEGIN"
+	tail := strings.TrimSpace(string(rest))
+	return tail != "" && (strings.HasPrefix(begin, tail) || strings.Contains("\n"+tail, "\n"+begin))
+}
+
+func poolOf(all []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, cert := range all {
+		pool.AddCert(cert)
+	}
+	return pool
+}
+
+func idOf(all []*x509.Certificate) string {
+	var raw []string
+	for _, cert := range all {
+		raw = append(raw, string(cert.Raw))
+	}
+	slices.Sort(raw)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(raw), "")))
+	return hex.EncodeToString(sum[:4])
+}
+
+// mainAuthority returns the last to expire of the authorities that have signed the chain or, if none has, of all. A file may well keep
+// authorities that have expired and sign nothing.
+func mainAuthority(authorities, chain []*x509.Certificate) *x509.Certificate {
+	var signers []*x509.Certificate
+	for _, a := range authorities {
+		if slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return c.CheckSignatureFrom(a) == nil }) {
+			signers = append(signers, a)
+		}
+	}
+	if len(signers) == 0 {
+		signers = authorities
+	}
+	return slices.MaxFunc(signers, byExpiry)
+}
+
+func byExpiry(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }

@@ -1,0 +1,53 @@
+// Package guards compares how the nodes of a mesh guard its messages.
+//
+// Each node checks its own clients, but reaches the messages of all. So the mesh is as safe as its weakest node. Every node publishes a
+// Note in the registry, which costs nothing until it changes, and any node can compare them without asking another.
+package guards
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"time"
+)
+
+// Note says how a node is guarded, by the names of its options. It holds no secret.
+type Note struct {
+	// Settings should be equal on all nodes. One that a node leaves out does not apply there, or is unknown to its release.
+	Settings map[string]string `json:"settings"`
+
+	Expiry     map[string]Expiry `json:"expiry,omitempty"`
+	Unreadable []string          `json:"unreadable,omitempty"`  // options whose files the node cannot load any more
+	PlainLinks bool              `json:"plain_links,omitempty"` // it requires TLS of clients, but not of nodes
+}
+
+// The options whose settings stand for the contents of a file.
+const (
+	Users = "auth-file"
+	Keys  = "gossip-key-file"
+)
+
+// Expiry is the end of a certificate, and the time from which it should have been renewed, in Unix seconds.
+type Expiry struct {
+	At   int64 `json:"at"`
+	Warn int64 `json:"warn"`
+}
+
+// ExpiryOf warns 14 days ahead, but only in the last fifth of a short life: programs renew a certificate when a third is left.
+func ExpiryOf(cert *x509.Certificate) Expiry {
+	ahead := min(14*24*time.Hour, cert.NotAfter.Sub(cert.NotBefore)/5)
+	return Expiry{At: cert.NotAfter.Unix(), Warn: cert.NotAfter.Add(-ahead).Unix()}
+}
+
+// Encode returns the same text for equal notes.
+func (n Note) Encode() string {
+	text, _ := json.Marshal(n) // plain data cannot fail
+	return string(text)
+}
+
+// decode returns an empty note for a text that it cannot read.
+func decode(text string) (n Note) {
+	if json.Unmarshal([]byte(text), &n) != nil {
+		return Note{}
+	}
+	return n
+}

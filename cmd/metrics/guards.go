@@ -1,0 +1,25 @@
+package metrics
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Guards holds the expiry of this node's certificates, and the weaknesses that it sees in the mesh.
+type Guards struct {
+	Expiry     map[string]int64 // Unix seconds, by option
+	Weaknesses []api.Weakness
+}
+
+func (s *scrape) guards(g Guards) {
+	for _, option := range slices.Sorted(maps.Keys(g.Expiry)) {
+		gauge(s, "certificate_expiry_timestamp_seconds", "When the certificate or authority expires that this node has in force for an option.",
+			g.Expiry[option], "option", option)
+	}
+	for _, w := range g.Weaknesses {
+		gauge(s, "weak_nodes", "Nodes on which a security option differs from the others, has a file that is unreadable or expires soon, "+
+			"or leaves links plain. Absent while there are none.", len(w.Nodes), "kind", w.Kind, "option", w.Option)
+	}
+}

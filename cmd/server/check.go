@@ -1,0 +1,111 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+)
+
+// CheckFiles reads the certificates, keys and users that the options name, as a start does.
+func (o *Options) CheckFiles() error { return o.standIn().prepare() }
+
+// Check returns the errors that would end a start on this host. It runs the steps of a start that change nothing, and may do so beside a
+// running node. So it does not notice that a port or the data directory is in use, and reads none of the data.
+func (o *Options) Check() error {
+	s := o.standIn()
+	s.network = new(rehearsal)
+	err := errors.Join(s.prepare(), s.guardMesh(), s.queueOptions().Check(), checkDirectory(o.DataPath), s.listen(), s.rehearseMesh())
+	return errors.Join(err, s.stop())
+}
+
+// standIn returns a silent node with these options.
+func (o *Options) standIn() *Server {
+	silent := *o
+	silent.Log = nil
+	return New(silent)
+}
+
+func (s *Server) rehearseMesh() error {
+	if s.opts.GossipAddress == "" {
+		return nil
+	}
+	s.id = "rehearsal"
+	return s.bindMesh(gossip.New(s.meshConfig()))
+}
+
+// checkDirectory leaves out the default, which depends on where the node is started.
+func checkDirectory(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	if err := usableDirectory(dir); err != nil {
+		return fmt.Errorf("--data-path cannot be used: %w", err)
+	}
+	return nil
+}
+
+func usableDirectory(dir string) error {
+	info, err := os.Stat(dir)
+	switch {
+	case err != nil:
+		return err
+	case !info.IsDir():
+		return fmt.Errorf("%s is not a directory", dir)
+	}
+	return checkWritable(dir)
+}
+
+// rehearsal is a network that binds any free port of a host instead of the one that is asked for. It refuses an address that it has
+// given out, as the operating system would.
+type rehearsal struct {
+	ports   []*net.TCPAddr
+	sockets []string
+}
+
+func (r *rehearsal) Listen(address string) (net.Listener, error) {
+	if _, _, err := net.SplitHostPort(address); err != nil {
+		return r.listenUnix(address)
+	}
+	wanted, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(r.ports, func(taken *net.TCPAddr) bool { return overlap(taken, wanted) }) {
+		return nil, fmt.Errorf("another option has port %d: %w", wanted.Port, syscall.EADDRINUSE)
+	}
+	r.ports = append(r.ports, wanted)
+	anyPort := net.TCPAddr{IP: wanted.IP, Zone: wanted.Zone}
+	return net.Listen("tcp", anyPort.String())
+}
+
+func overlap(a, b *net.TCPAddr) bool {
+	everywhere := func(ip net.IP) bool { return ip == nil || ip.IsUnspecified() }
+	return a.Port != 0 && a.Port == b.Port && (everywhere(a.IP) || everywhere(b.IP) || a.IP.Equal(b.IP))
+}
+
+// listenUnix returns no listener, as for a port that is off.
+func (r *rehearsal) listenUnix(path string) (net.Listener, error) {
+	info, err := os.Lstat(path)
+	if slices.Contains(r.sockets, path) || err == nil && info.Mode().Type() != os.ModeSocket {
+		return nil, syscall.EADDRINUSE
+	}
+	r.sockets = append(r.sockets, path)
+	if path[0] == '@' { // it has no file
+		return nil, nil
+	}
+	return nil, usableDirectory(filepath.Dir(path))
+}
+
+// ListenPacket is called with an address that Listen has chosen.
+func (*rehearsal) ListenPacket(address string) (net.PacketConn, error) {
+	return net.ListenPacket("udp", address)
+}
+
+func (*rehearsal) Dial(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported }

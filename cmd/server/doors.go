@@ -1,0 +1,55 @@
+package server
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/certs"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// guardDoor returns the handler and the TLS configuration with which a listener serves an API. A nil config is plain HTTP.
+func (s *Server) guardDoor(l net.Listener, api http.Handler, config *tls.Config) (http.Handler, *tls.Config) {
+	switch {
+	case config == nil:
+		return s.plainPort(l).Mark(api), nil
+	case s.tls.logins != nil && config == s.tls.clients && config.ClientAuth == tls.NoClientCert:
+		config = config.Clone()
+		config.ClientAuth = tls.RequestClientCert
+		return withCertificateLogin(api, s.tls.logins), config
+	}
+	return api, config
+}
+
+// plainPort returns what a listener without TLS leaves to HTTPS.
+func (s *Server) plainPort(l net.Listener) (p access.PlainPort) {
+	o, all := s.opts, s.listeners
+	if o.TLSRequired == TLSRequiredEverywhere {
+		p.NoBodies, p.BodiesAt = true, portOf(all.https)
+	}
+	if o.AuthClients && (s.tls.logins != nil || o.TLSClientAuthPolicy == "require-verify") {
+		switch l {
+		case all.http:
+			p.LoginAt = portOf(all.https)
+		case all.lookupHTTP:
+			p.LoginAt = portOf(all.lookupHTTPS)
+		}
+	}
+	return p
+}
+
+// withCertificateLogin verifies the certificate of a request, and hides any that the authorities have not signed. The handshake must not
+// refuse those: nodes show their own to whoever asks, and log in with a token.
+func withCertificateLogin(api http.Handler, authorities *certs.Source) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		state, checked := *req.TLS, *req
+		chains, err := authorities.Verify(state.PeerCertificates, x509.ExtKeyUsageClientAuth)
+		if err != nil {
+			state.PeerCertificates = nil
+		}
+		state.VerifiedChains, checked.TLS = chains, &state
+		api.ServeHTTP(w, &checked)
+	})
+}

@@ -1,0 +1,37 @@
+package access
+
+import (
+	"context"
+	"net/http"
+	"slices"
+)
+
+// PlainPort says what an HTTP port without TLS leaves to HTTPS. The zero value leaves nothing.
+type PlainPort struct {
+	NoBodies bool // the node requires TLS, so this port shows no message to anybody
+	BodiesAt int  // the HTTPS port that does; 0 if there is none
+	LoginAt  int  // the HTTPS port of the same API, if a certificate logs in there
+}
+
+type plainPortKey struct{}
+
+// Mark returns a handler whose requests carry p.
+func (p PlainPort) Mark(h http.Handler) http.Handler {
+	if p == (PlainPort{}) {
+		return h
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		h.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), plainPortKey{}, p)))
+	})
+}
+
+// PlainPortOf returns the mark of a request, or the zero value.
+func PlainPortOf(ctx context.Context) PlainPort {
+	p, _ := ctx.Value(plainPortKey{}).(PlainPort)
+	return p
+}
+
+// Withholds reports whether the port refuses one of these needs, whoever asks.
+func (p PlainPort) Withholds(needs ...Need) bool {
+	return p.NoBodies && slices.ContainsFunc(needs, func(n Need) bool { return n.Rights&Consume != 0 })
+}
