@@ -74,7 +74,7 @@ func (b *Broker) Load() (err error) {
 	}
 	defer func() {
 		if err != nil {
-			b.lock.Close()
+			_ = unlockDir(b.lock)
 			b.lock = nil
 		}
 	}()
@@ -429,7 +429,7 @@ func (b *Broker) Close() error {
 		b.free.Wait()
 	}
 	b.mu.Unlock()
-	return errors.Join(failed, b.options.Journals.Close(), b.lock.Close())
+	return errors.Join(failed, b.options.Journals.Close(), unlockDir(b.lock))
 }
 
 // closingQueues is how many queues are closed at a time, because each waits for its own fsyncs.

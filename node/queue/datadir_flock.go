@@ -3,6 +3,7 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"syscall"
@@ -20,4 +21,9 @@ func LockDir(path string) (*os.File, error) {
 		return nil, fmt.Errorf("cannot flock directory %s - %w (possibly in use by another instance of nsqd)", path, err)
 	}
 	return f, nil
+}
+
+// unlockDir releases the lock at once. Closing alone does not while the program starts a child, which has all files until it calls exec.
+func unlockDir(f *os.File) error {
+	return errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_UN), f.Close())
 }
