@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -67,7 +68,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 
 // admit checks an action and the rights of its user, and returns the members.
 func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
-	if a.ReadOnly {
+	if a.readOnly(ctx) {
 		return nil, ErrForbidden
 	}
 	if err := a.Allow(ctx, a.needs(ctx, act)...); err != nil {
@@ -407,7 +408,7 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var taken api.Affected
 		err := a.nsqd(m).post(ctx, act.requestURI(more...), nil, &taken)
-		if refused, ok := errors.AsType[*statusError](err); ok && refused.message == "NOT_FOUND" && !m.Stock {
+		if refused, ok := errors.AsType[*nodehttp.StatusError](err); ok && refused.Text() == "NOT_FOUND" && !m.Stock {
 			return errors.New("runs an earlier release, which cannot do this")
 		}
 		r.Messages = int64(taken.Messages)

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -61,6 +62,8 @@ type Options struct {
 	TLS         *tls.Config       // for nodes that require HTTPS
 	TLSRequired bool              // this node does, so the token of nodes is never sent without it
 	Members     http.RoundTripper // outside a node, carries the requests to members with a user's token; may be nil
+	Outside     *Outside          // instead of Nsqd and Lookupd; nil inside a node
+	Doors       *Doors            // nil passes no requests on
 
 	// Secure lets the authorities of TLS change later. It may be nil.
 	Secure func(*http.Transport)
@@ -108,14 +111,20 @@ func New(o Options) *Admin {
 		o.Gate = access.NewGate(access.Options{Users: o.Users, Log: o.Log})
 	}
 	a := &Admin{
-		Options: o, http: newClient(o), logins: newLoginLimiter(), ended: make(chan struct{}),
+		Options: o, http: nodehttp.NewClient(o.Timeout, o.TLS), logins: newLoginLimiter(), ended: make(chan struct{}),
 		lastKnown: lastKnown{stats: map[string]statsPair{}, histories: map[cacheKey]*storedHistory{}},
-		cache:     &cache{values: map[cacheKey]*cacheEntry{}, timedOut: map[string]bool{}},
+		cache:     newCache(),
+	}
+	if o.Secure != nil {
+		o.Secure(a.http.Transport.(*http.Transport))
 	}
 	a.audit = auditLog{disk: files.On(o.Disk), file: o.AuditFile, log: o.Log}
 	a.events = auditLog{disk: files.On(o.Disk), file: o.EventFile, log: o.Log}
 	a.copies = auditLog{disk: files.On(o.Disk), file: o.CopyFile, log: o.Log}
-	a.own.nsqd, a.own.lookupd = caller{own: o.Nsqd, base: "http://own"}, caller{own: o.Lookupd, base: "http://own"}
+	a.own.nsqd, a.own.lookupd = caller{own: o.Nsqd, base: ownURL}, caller{own: o.Lookupd, base: ownURL}
+	if o.Outside != nil {
+		a.own.nsqd, a.own.lookupd = o.Outside.own(o.Address), caller{outside: o.Outside.Lookupd}
+	}
 	return a
 }
 
@@ -147,6 +156,8 @@ func (a *Admin) lookupd(m *member) caller {
 func (a *Admin) remote(m *member, address string) caller {
 	c := caller{client: a.http, base: "http://" + address, gossip: m.gossip}
 	switch {
+	case a.Outside != nil && (!m.Stock || a.Address == ""): // without a node there are no members to tell apart
+		c.outside = a.Outside.Nsqd(address)
 	case m.Stock: // anybody can register as one, so it gets no token
 	case a.Members != nil:
 		c.client = &http.Client{Transport: a.Members}
@@ -162,16 +173,12 @@ func (a *Admin) Handler(pages http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(base+"/", pages)
 	mux.HandleFunc("GET "+base+"/ping", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("OK")) })
-	for _, r := range a.routes() {
-		mux.Handle(r.method+" "+base+r.path, a.routeHandler(r))
-	}
-	mux.HandleFunc("GET "+base+apiBase+"/openapi.json", a.openAPI)
+	a.addAPI(mux, base, nodehttp.Entry{Port: nodehttp.PagesPort})
 	a.nsqadminAPI(mux)
 	if a.Users != nil {
 		mux.HandleFunc("POST "+base+"/login", a.login)
 		mux.HandleFunc("POST "+base+"/logout", a.logout)
 	}
-	mux.HandleFunc(base+"/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
 	return withSecurityHeaders(a.identify(mux))
 }
 

@@ -44,6 +44,8 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/nodes/{node}", ViewsSome, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
 		{"GET", apiBase + "/consumers", ViewsSome, listHandler(a.Clients, ClientColumns,
 			func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
+		{"GET", apiBase + "/listing", ViewsSome, a.showListing, nil},
+		{"GET", apiBase + "/traffic", ViewsSome, a.showTraffic, nil},
 		{"GET", apiBase + "/risk", ViewsSome, show(ofState(a, (*MeshState).Risk)), nil},
 		{"GET", apiBase + "/disk", ViewsSome, func(req *http.Request) (any, error) { return a.Disk(req.Context(), req.URL.Query().Get("node")) }, nil},
 		{"GET", apiBase + "/mesh", ViewsAll, show(a.Mesh), nil},
@@ -51,7 +53,7 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/lookup", ViewsSome, show(a.Lookup), nil},
 		{"GET", apiBase + "/counter", ViewsSome, show(ofState(a, (*MeshState).Counter)), nil},
 		{"GET", apiBase + "/history", ViewsSome, a.showHistory, nil},
-		{"GET", apiBase + "/audit", ViewsSome, show(a.Audit), nil},
+		{"GET", apiBase + "/audit", ViewsSome, a.showAudit, nil},
 		{"GET", apiBase + "/topics/{topic}/messages", ofPath(access.Consume), a.showMessages, nil},
 		{"GET", apiBase + "/topics/{topic}/channels/{channel}/messages", ofPath(access.Consume), a.showMessages, nil},
 		{"GET", apiBase + "/messages", ofSomeTopic(access.Consume), func(req *http.Request) (any, error) { return a.Find(req.Context(), req.URL.Query()) }, nil},
@@ -156,12 +158,12 @@ func (a *Admin) routeHandler(r route) http.Handler {
 		}
 		e, ok := errors.AsType[*apiError](err)
 		switch r, refused := errors.AsType[refusal](err); {
-		case errors.Is(err, ErrTLSRequired):
-			writeJSON(w, e.status, api.Error{Message: "TLS_REQUIRED", HTTPSPort: access.PlainPortOf(req.Context()).BodiesAt})
 		case refused:
-			writeJSON(w, e.status, api.Refusal{Message: e.text, Reasons: []string{r.Error()}})
+			writeRefusal(w, req, r)
 		case err == nil:
 			writeJSON(w, http.StatusOK, value)
+		case !ok && a.Outside != nil:
+			writeCause(w, err)
 		case !ok:
 			a.Log.Error("failed to answer admin request", "method", req.Method, "path", req.URL.Path, "err", err)
 			writeError(w, errInternal)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -216,7 +217,7 @@ const auditTTL = 10 * time.Second
 
 // Audit returns the actions and events of all nodes, each timed by the clock of the node that recorded it.
 func (a *Admin) Audit(ctx context.Context) (*Audit, error) {
-	all, err := cached(ctx, a.cache, cacheKey{target: mergedLogs}, auditTTL, func() (*Audit, error) { return a.mergeLogs(context.Background()) })
+	all, err := cached(ctx, a.cacheOf(ctx), cacheKey{target: mergedLogs}, auditTTL, func() (*Audit, error) { return a.mergeLogs(detached(ctx)) })
 	if err == nil && sightOf(ctx) != nil {
 		return all.only(ctx), nil
 	}
@@ -229,6 +230,11 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 		return nil, err
 	}
 	replies := askAll[auditAnswer](ctx, a, s.members.withoutStock(), "/audit")
+	for _, r := range replies {
+		if r.member.Self && nodehttp.Forbidden(r.err) { // a command asks with its user's token, and an empty log would mislead her
+			return nil, r.err
+		}
+	}
 	all := &Audit{Coverage: replies.coverage("keeps no audit log because its admin pages are off"), Entries: []AuditEntry{}, Events: []AuditEntry{}}
 	for _, answer := range replies.answered() {
 		all.Entries = append(all.Entries, answer.Entries...)

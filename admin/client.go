@@ -1,29 +1,26 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"maps"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
-// maxAnswer limits the size of a node's response, in bytes.
-const maxAnswer = 256 << 20
+// ownURL stands for the address of an API that is called in process.
+const ownURL = "http://own"
 
 // caller calls one HTTP API of one node.
 type caller struct {
@@ -34,70 +31,11 @@ type caller struct {
 	token  string       // of this node; empty if none is required
 
 	tokenNeedsTLS bool
-}
-
-// statusError is a response with a status other than 200.
-type statusError struct {
-	status  int
-	message string
-	port    int // the HTTPS port, if the node requires HTTPS
-}
-
-func (r *statusError) Error() string {
-	if r.message == "" {
-		return fmt.Sprintf("answered %d %s", r.status, http.StatusText(r.status))
-	}
-	return fmt.Sprintf("answered %d %s", r.status, r.message)
+	outside       Call // inside a command, instead of all of the above
 }
 
 // hasStatus reports whether err is a response with the given status.
-func hasStatus(err error, status int) bool {
-	r, ok := errors.AsType[*statusError](err)
-	return ok && r.status == status
-}
-
-// newClient returns a client that keeps a few idle connections to each of many nodes.
-func newClient(o Options) *http.Client {
-	protocols := new(http.Protocols)
-	protocols.SetHTTP1(true)
-	transport := &http.Transport{
-		DialContext:     nodeDialer{net.Dialer{Timeout: o.Timeout}}.dial,
-		TLSClientConfig: o.TLS, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 4, Protocols: protocols,
-	}
-	if o.Secure != nil {
-		o.Secure(transport)
-	}
-	return &http.Client{Transport: transport}
-}
-
-// firstDialTimeout is the timeout for connecting to the client address when the gossip host is available as a fallback.
-const firstDialTimeout = 300 * time.Millisecond
-
-// gossipHost is the context key of the fallback host.
-type gossipHost struct{}
-
-type nodeDialer struct{ net.Dialer }
-
-// dial connects to a node's client address. That address may be unreachable from other nodes, as in a container network, so dial
-// falls back to the same port on the node's gossip host.
-func (d nodeDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	host, port, _ := net.SplitHostPort(address)
-	gossip, _ := ctx.Value(gossipHost{}).(string)
-	if gossip == "" || gossip == host {
-		return d.DialContext(ctx, network, address)
-	}
-	first, cancel := context.WithTimeout(ctx, firstDialTimeout)
-	defer cancel()
-	conn, err := d.DialContext(first, network, address)
-	if err == nil {
-		return conn, nil
-	}
-	conn, gossipErr := d.DialContext(ctx, network, net.JoinHostPort(gossip, port))
-	if gossipErr != nil {
-		return nil, errors.Join(err, gossipErr)
-	}
-	return conn, nil
-}
+func hasStatus(err error, status int) bool { return nodehttp.Status(err) == status }
 
 // get sends a GET and decodes the response.
 func (c caller) get(ctx context.Context, target string, into any) error {
@@ -109,79 +47,24 @@ func (c caller) post(ctx context.Context, target string, body []byte, into any) 
 	return c.call(ctx, http.MethodPost, target, body, into)
 }
 
-// call sends a request, and repeats it over HTTPS if the node requires that.
 func (c caller) call(ctx context.Context, method, target string, body []byte, into any) error {
-	err := c.callOnce(ctx, c.base, method, target, body, into)
-	r, ok := errors.AsType[*statusError](err)
-	address, plain := strings.CutPrefix(c.base, "http://")
-	if !ok || r.status != http.StatusForbidden || r.port <= 0 || !plain {
-		return err
+	if c.outside != nil {
+		return shortError(c.outside(ctx, method, target, body, into))
 	}
-	host, _, _ := net.SplitHostPort(address)
-	return c.callOnce(ctx, "https://"+net.JoinHostPort(host, strconv.Itoa(r.port)), method, target, body, into)
+	return shortError(c.port().Call(ctx, nodehttp.Request{Method: method, Target: target, Body: body}, into))
 }
 
-func (c caller) callOnce(ctx context.Context, base, method, target string, body []byte, into any) error {
-	ctx = context.WithValue(ctx, gossipHost{}, c.gossip)
-	req, err := http.NewRequestWithContext(ctx, method, base+target, bytes.NewReader(body))
-	if err != nil {
-		return fmt.Errorf("create request for %s: %w", base, err)
-	}
-	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
-	req.Header.Set("User-Agent", api.QuietAgent)
-	if c.token != "" && (req.URL.Scheme == "https" || !c.tokenNeedsTLS) {
-		req.Header.Set("Authorization", "Bearer "+c.token)
-	}
-	status, answer, err := c.exchange(req)
-	switch {
-	case err != nil:
-		return shortError(err)
-	case status != http.StatusOK:
-		var said api.Error
-		_ = json.Unmarshal(answer, &said) // the body may not be JSON
-		if said.Reason != "" {
-			said.Message += ": " + said.Reason
-		}
-		return &statusError{status, said.Message, said.HTTPSPort}
-	case into == nil:
-		return nil
-	}
-	if err := json.Unmarshal(answer, into); err != nil {
-		return fmt.Errorf("decode response: %w", err)
-	}
-	return nil
-}
+var quietly = http.Header{"User-Agent": {api.QuietAgent}}
 
-// localCaller is the RemoteAddr of the requests that the pages pass to this node's own handlers. No connection has that address.
-const localCaller = "admin"
-
-func (c caller) exchange(req *http.Request) (status int, answer []byte, err error) {
+func (c caller) port() nodehttp.Port {
 	if c.own != nil {
-		req.RequestURI, req.RemoteAddr = req.URL.RequestURI(), localCaller
-		w := &localResponse{header: http.Header{}, status: http.StatusOK}
-		c.own.ServeHTTP(w, req)
-		return w.status, w.Bytes(), nil
+		c.client = nodehttp.InProcess(c.own)
 	}
-	resp, err := c.client.Do(req)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer resp.Body.Close()
-	var body bytes.Buffer
-	body.Grow(int(max(min(resp.ContentLength, maxAnswer), 0)) + bytes.MinRead)
-	_, err = body.ReadFrom(io.LimitReader(resp.Body, maxAnswer))
-	return resp.StatusCode, body.Bytes(), err
+	return nodehttp.Port{Client: c.client, URL: c.base, Fallback: c.gossip, Header: quietly, Token: c.token, TokenNeedsTLS: c.tokenNeedsTLS}
 }
 
-// localResponse records the response of a local handler.
-type localResponse struct {
-	bytes.Buffer
-	header http.Header
-	status int
-}
-
-func (w *localResponse) Header() http.Header    { return w.header }
-func (w *localResponse) WriteHeader(status int) { w.status = status }
+// localCaller is the RemoteAddr of the requests that the pages pass to this node's own handlers.
+const localCaller = nodehttp.LocalCaller
 
 // shortError shortens an error for display. It drops the URL, because the node is named next to the error.
 func shortError(err error) error {
@@ -189,7 +72,8 @@ func shortError(err error) error {
 		err = u.Err
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fmt.Errorf("requires HTTPS, and its certificate is not trusted (set its CA with --tls-root-ca-file on all nodes): %w", cert.Err)
+		return fmt.Errorf("requires HTTPS, and its certificate is not trusted (nodes take its CA from --tls-root-ca-file, commands from "+
+			"--http-client-tls-root-ca-file): %w", cert)
 	}
 	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() { // as context.DeadlineExceeded is
 		return errTimeout
@@ -207,6 +91,10 @@ type cache struct {
 	mu       sync.Mutex
 	values   map[cacheKey]*cacheEntry
 	timedOut map[string]bool // by address: whether the node's last request timed out
+}
+
+func newCache() *cache {
+	return &cache{values: map[cacheKey]*cacheEntry{}, timedOut: map[string]bool{}}
 }
 
 // cacheKey is a cache key: a request to a node or, without an address, the name of another cached value.
@@ -272,16 +160,16 @@ func (m *cache) noteResult(address string, err error) {
 }
 
 // timeoutFor returns how long a caller waits for a node.
-func (a *Admin) timeoutFor(node *member) time.Duration {
-	a.cache.mu.Lock()
-	defer a.cache.mu.Unlock()
+func (m *cache) timeoutFor(node *member, usual time.Duration) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	switch {
 	case node.Self: // the local node is up, however busy it is
-		return 5 * a.Timeout
-	case a.cache.timedOut[node.Address]:
-		return min(a.Timeout, shortTimeout)
+		return 5 * usual
+	case m.timedOut[node.Address]:
+		return min(usual, shortTimeout)
 	}
-	return a.Timeout
+	return usual
 }
 
 // fetch gets target from a member, or from the cache if it was fetched within cacheTTL.
@@ -292,14 +180,15 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	if m.Address == "" && !m.Self {
 		return nil, errNoAPI
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeoutFor(m))
+	cache, timeout := a.cacheOf(ctx), a.timeoutOf(ctx)
+	ctx, cancel := context.WithTimeout(ctx, cache.timeoutFor(m, timeout))
 	defer cancel()
-	return cached(ctx, a.cache, cacheKey{m.Address, target}, cacheTTL, func() (*T, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), a.Timeout)
+	return cached(ctx, cache, cacheKey{m.Address, target}, cacheTTL, func() (*T, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		into := new(T)
 		err := c.get(ctx, target, into)
-		a.cache.noteResult(m.Address, err)
+		cache.noteResult(m.Address, err)
 		if err != nil {
 			return nil, err
 		}

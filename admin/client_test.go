@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 // Nodes in a container network announce an address that works from outside only.
@@ -18,7 +20,7 @@ func TestDialFallsBackToGossipHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := newClient(Options{Timeout: time.Minute})
+	client := nodehttp.NewClient(time.Minute, nil)
 	defer client.CloseIdleConnections()
 	for outside, reached := range map[string]bool{"127.9.9.9": true, host: true} { // nothing listens on the first
 		c := caller{client: client, base: "http://" + net.JoinHostPort(outside, port), gossip: host}
@@ -26,7 +28,7 @@ func TestDialFallsBackToGossipHost(t *testing.T) {
 			t.Errorf("at %s: %v", outside, err)
 		}
 	}
-	c := caller{client: newClient(Options{Timeout: time.Minute}), base: "http://" + net.JoinHostPort("127.9.9.9", port)}
+	c := caller{client: nodehttp.NewClient(time.Minute, nil), base: "http://" + net.JoinHostPort("127.9.9.9", port)}
 	if err := c.get(t.Context(), "/", nil); err == nil {
 		t.Error("a node without a gossip address was reached at another one")
 	}
@@ -36,7 +38,7 @@ func TestUntrustedCertificateNamesTheOption(t *testing.T) {
 	node := httptest.NewTLSServer(http.NotFoundHandler())
 	defer node.Close()
 	node.Config.ErrorLog = nil
-	err := caller{client: newClient(Options{Timeout: time.Minute}), base: node.URL}.get(t.Context(), "/", nil)
+	err := caller{client: nodehttp.NewClient(time.Minute, nil), base: node.URL}.get(t.Context(), "/", nil)
 	if err == nil || !strings.Contains(err.Error(), "--tls-root-ca-file") {
 		t.Errorf("got error %v", err)
 	}
@@ -44,7 +46,7 @@ func TestUntrustedCertificateNamesTheOption(t *testing.T) {
 
 func TestTheTokenOfNodesStaysOffThePlainPortWhereTLSIsRequired(t *testing.T) {
 	secure := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		fmt.Fprintf(w, "%q", req.Header.Get("Authorization"))
+		fmt.Fprint(w, req.Header.Get("Authorization"))
 	}))
 	defer secure.Close()
 	plain := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {

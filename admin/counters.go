@@ -127,6 +127,9 @@ const maxCountersAge = 10 * time.Second
 func (a *Admin) counters(ctx context.Context, members memberList) replies[statsAnswer] {
 	return ask(members, func(m *member) (*statsAnswer, error) {
 		last, target := a.lastKnown.get(m.Address), statsTarget+"&since="
+		if roundOf(ctx) != nil { // a command gets no old numbers in the place of an answer
+			last = nil
+		}
 		if last != nil {
 			target += last.Cursor
 		}

@@ -78,6 +78,7 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 	})
 	d.Coverage = replies.coverage("")
 	sees, index := sightOf(ctx), map[string]int{}
+	d.Limited = sees != nil
 	for m, answer := range replies.answered() {
 		var sum api.TopicDisk
 		for _, t := range visible(sees, answer.Topics, func(t api.TopicDisk) string { return t.Topic }) {

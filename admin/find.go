@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -32,8 +33,8 @@ func (a *Admin) Find(ctx context.Context, q url.Values) (*api.Found, error) {
 	maps.Copy(asked, q)
 	asked["topic"] = topics
 	err = a.own.lookupd.get(ctx, "/messages/find?"+asked.Encode(), found)
-	if refused, ok := errors.AsType[*statusError](err); ok && refused.status/100 == 4 {
-		return nil, &apiError{refused.status, refused.message}
+	if refused, ok := errors.AsType[*nodehttp.StatusError](err); ok && refused.Status/100 == 4 {
+		return nil, &apiError{refused.Status, refused.Text()}
 	}
 	user := UserOf(ctx)
 	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { // a dead letter is in another topic

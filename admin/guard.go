@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
@@ -22,6 +23,9 @@ type visitor struct {
 	program  bool   // sent a bearer token, which browsers never send automatically
 	form     string // the CSRF token for this visitor's forms
 	needForm bool   // changes require the CSRF token
+
+	own     *access.Principal // on an API port: the user without the rights of a stranger; nil if she is one
+	refused error             // on an API port: why she may do nothing
 
 	refresh func() User // identifies the user again
 }
@@ -58,7 +62,7 @@ func FormToken(ctx context.Context) string { return visitorOf(ctx).form }
 // identify authenticates each request, redirects unknown users to the login page, and rejects cross-site request forgery.
 func (a *Admin) identify(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		v, api := a.authenticate(w, req), a.isAPI(req.URL.Path)
+		v, api := a.authenticate(w, req), a.isAPI(req.URL.Path) || onAPIPort(req.Context())
 		forged := !passesCSRF(req, v, api)
 		switch {
 		case forged && api:
@@ -81,7 +85,9 @@ func (a *Admin) identify(h http.Handler) http.Handler {
 // isPublic reports whether path is served without a login.
 func (a *Admin) isPublic(path string) bool {
 	path = strings.TrimPrefix(path, a.BasePath)
-	return path == "/login" || path == "/logout" || path == "/ping" || strings.HasPrefix(path, "/assets/")
+	const health = nodehttp.NsqdPath + nodehttp.Self + "/health/"
+	return slices.Contains([]string{"/login", "/logout", "/ping", nodehttp.EntryPath, health + "live", health + "ready"}, path) ||
+		strings.HasPrefix(path, "/assets/")
 }
 
 // pageOf returns the URL of the requested page or, for a submitted form, of the page that contains the form.
@@ -94,7 +100,9 @@ func pageOf(req *http.Request) string {
 
 func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	v, of := visitor{user: User{From: a.Proxy.client(req)}}, ""
-	if a.Users == nil {
+	if onAPIPort(req.Context()) {
+		a.identifyCaller(&v, req)
+	} else if a.Users == nil {
 		v.user.Principal, v.known = a.Gate.Stranger(req), true
 	} else if account := a.Users.ByToken(access.BearerToken(req)); account != nil {
 		v.user.Principal, v.known, v.program = account.Principal, true, true
@@ -104,7 +112,7 @@ func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	if access.PlainPortOf(req.Context()).NoBodies {
 		v.user.Principal = v.user.Without(access.Consume)
 	}
-	if a.ReadOnly {
+	if a.readOnly(req.Context()) {
 		v.user.Principal = v.user.Without(access.AllRights &^ access.View)
 		v.user.Role = min(v.user.Role, Viewer)
 	}

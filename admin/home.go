@@ -16,12 +16,17 @@ type Home struct {
 
 	Handover string `json:"handover"` // how far the move to another home is, or what holds it up, human-readable; empty if there is none
 	Waits    bool   `json:"waits"`    // the handover has been held up for some seconds
+
+	Unknown bool `json:"unknown,omitempty"` // no node has told the user who leads its journal
 }
 
 // String names the home for people.
 func (h Home) String() string {
 	if h.Journal == "" {
 		return cmp.Or(h.Node, "a node that is gone")
+	}
+	if h.Unknown {
+		return "journal " + h.Journal + ", whose leader you may not see"
 	}
 	return "journal " + h.Journal + ", led by " + cmp.Or(h.Node, "no node")
 }
@@ -57,7 +62,7 @@ func (s *Safeties) homeOf(h policy.Home) *Home {
 			return &Home{Node: m.Name}
 		}
 	}
-	home := &Home{Journal: h.ID}
+	home := &Home{Journal: h.ID, Unknown: !s.journalsKnown}
 	i := slices.IndexFunc(s.journals, func(j api.Journal) bool { return j.ID == h.ID })
 	if i < 0 {
 		if s.journalsKnown {

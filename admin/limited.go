@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
@@ -40,6 +41,11 @@ func visible[T any](sees sight, rows []T, topic func(T) string) []T {
 
 // allowView returns an error unless the user may know of a topic. Whether it exists makes no difference.
 func (a *Admin) allowView(ctx context.Context, topic string) error {
+	if a.Outside != nil { // only the nodes know her rights, and their lists would leave the topic out
+		if err := a.own.nsqd.get(ctx, "/policy"+Query("topic", topic), nil); nodehttp.Forbidden(err) {
+			return err
+		}
+	}
 	if sightOf(ctx) == nil {
 		return nil
 	}
@@ -62,6 +68,7 @@ func (s *MeshState) only(sees sight) *MeshState {
 		Channels: visible(sees, s.Channels, func(c ChannelRow) string { return c.Topic }),
 		raft:     s.raft, safeties: s.safeties, stats: map[*member]statsPair{},
 	}
+	part.Limited, part.trends = true, s.trends
 	sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
 	for _, whole := range s.members {
 		m := whole.only(sees)
@@ -119,6 +126,7 @@ func Shows(ctx context.Context, act *Action) bool {
 func (a Audit) only(ctx context.Context) *Audit {
 	hidden := func(e AuditEntry) bool { return !Shows(ctx, &e.Action) }
 	a.Entries, a.Events = slices.DeleteFunc(slices.Clone(a.Entries), hidden), slices.DeleteFunc(slices.Clone(a.Events), hidden)
+	a.Limited = true
 	return &a
 }
 

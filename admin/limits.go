@@ -14,7 +14,7 @@ func (c *ChannelRow) HeldBack() string {
 		return ""
 	}
 	text := "held back by " + c.Throttled
-	if c.sharedLimit {
+	if c.SharedLimit {
 		text += fmt.Sprintf(", which %d nodes share equally", len(c.Nodes))
 	}
 	return text
@@ -28,7 +28,7 @@ func (j *stuckDetector) describeThrottle(c *ChannelRow) {
 	for _, e := range j.all.EffectiveForChannel(c.Topic, c.Name) {
 		if e.Setting == c.Throttled {
 			c.Throttled += "=" + e.Value
-			c.sharedLimit = len(c.Nodes) > 1 && !j.all.For(c.Topic).Homed()
+			c.SharedLimit = len(c.Nodes) > 1 && !j.all.For(c.Topic).Homed()
 		}
 	}
 }

@@ -149,8 +149,23 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 			}
 		}
 	}
+	all = append(all, a.Outside.members()...)
 	all.nameAndSort()
 	return all, view.Raft, nil
+}
+
+// recentMembers returns the members of the mesh, without registered nsqds and without their topics. It is cheap enough for each request.
+func (a *Admin) recentMembers(ctx context.Context) (memberList, error) {
+	key := cacheKey{target: fmt.Sprint("members ", a.MeshVersion())}
+	return cached(ctx, a.cache, key, cacheTTL, func() (all memberList, err error) {
+		var mesh api.Mesh
+		err = a.own.lookupd.get(context.Background(), "/mesh?compare=false", &mesh)
+		for i := range mesh.Members {
+			all = append(all, memberOf(&mesh.Members[i]))
+		}
+		all.nameAndSort()
+		return all, err
+	})
 }
 
 func memberOf(m *api.Member) *member {

@@ -38,6 +38,8 @@ type Coverage struct {
 	TookMs  float64   `json:"took_ms"` // response time of the slowest node, summed over rounds of requests
 	Asked   int       `json:"asked"`
 	Missing []Missing `json:"missing"` // sorted by name; empty if all answered
+
+	Limited bool `json:"limited,omitempty"` // the user may see only some topics, and the answer has only those
 }
 
 // Missing is a node that an answer does not include.
@@ -114,11 +116,14 @@ type Queue struct {
 type TopicRow struct {
 	Name string `json:"name"`
 	Queue
-	TopicDepth int64    `json:"topic_depth"` // the part of Depth that waits in the topic itself, not in a channel
-	Channels   int      `json:"channels"`
-	Tombstoned []string `json:"tombstoned"` // nodes that lookups of it leave out
-	Duplicates int64    `json:"duplicates"` // publishes that dedupe has left out, since the start
-	WithoutID  int64    `json:"without_id"` // publishes whose bodies lack the field of dedupe, since the start
+	TopicDepth  int64    `json:"topic_depth"`   // the part of Depth that waits in the topic itself, not in a channel
+	TopicOnDisk int64    `json:"topic_on_disk"` // the part of TopicDepth that is on disk
+	Backlog     int64    `json:"backlog"`       // messages that its slowest channel has yet to deliver
+	Waiting     int64    `json:"waiting"`       // Depth, by the name that it has in commands too
+	Channels    int      `json:"channels"`
+	Tombstoned  []string `json:"tombstoned"` // nodes that lookups of it leave out
+	Duplicates  int64    `json:"duplicates"` // publishes that dedupe has left out, since the start
+	WithoutID   int64    `json:"without_id"` // publishes whose bodies lack the field of dedupe, since the start
 
 	OtherBodies  int64 `json:"duplicates_with_other_body"` // duplicates whose bodies differ from the stored one, since the start
 	ForgottenIDs int64 `json:"forgotten_ids"`              // that dedupe-max-ids has pushed out within their window, since the start
@@ -139,8 +144,10 @@ type ChannelRow struct {
 	Throttled  string `json:"throttled"`  // the limit that holds waiting messages back on some node, such as max-rate=50/s; empty if none does
 	Unfiltered int64  `json:"unfiltered"` // messages that passed the filter because their field is missing or cannot be compared, since the start
 
-	sharedLimit bool // several nodes have shares of the limit in Throttled
-	rdyUnknown  bool // some node does not report its consumers' RDY counts
+	ThrottledOn int  `json:"throttled_nodes"` // on how many nodes
+	SharedLimit bool `json:"shared_limit"`    // several nodes have shares of the limit in Throttled
+
+	rdyUnknown bool // some node does not report its consumers' RDY counts
 }
 
 // Zones count deliveries by the distance of the consumer, on nodes that measure it.

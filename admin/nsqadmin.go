@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
@@ -181,8 +182,8 @@ func stockText(errs []error) string {
 	texts := make([]string, len(errs))
 	for i, err := range errs {
 		texts[i] = err.Error()
-		if r, ok := errors.AsType[*statusError](err); ok {
-			texts[i] = fmt.Sprintf("got response %d %s %q", r.status, http.StatusText(r.status), fmt.Sprintf(`{"message":%q}`, r.message))
+		if r, ok := errors.AsType[*nodehttp.StatusError](err); ok {
+			texts[i] = fmt.Sprintf("got response %d %s %q", r.Status, http.StatusText(r.Status), fmt.Sprintf(`{"message":%q}`, r.Text()))
 		}
 	}
 	return strings.Join(texts, "\n")
@@ -445,7 +446,7 @@ func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 		if act.Channel != "" {
 			missing = "CHANNEL_NOT_FOUND"
 		}
-		return warning([]error{&statusError{status: http.StatusNotFound, message: missing}}), nil
+		return warning([]error{&nodehttp.StatusError{Status: http.StatusNotFound, Message: missing}}), nil
 	}
 	if err != nil {
 		return nil, err

@@ -37,6 +37,8 @@ var (
 		"ignore_case: true or false", "id: of the message, or of the original of a dead letter", "from: published then or later", "until: published before then",
 		"state: waiting, in_flight, deferred, dead or retained; repeatable", "node: name; repeatable", "max: up to 1000",
 		"timeout: after which the answer has what was found so far; up to 10s", "next: from the page before, whose other parameters stay"}
+	listingQuery = []string{"topic: repeatable; all if it is left out", "with: details, consumers or keys; repeatable",
+		"depth: instead of --admin-alert-depth", "behind: instead of --admin-alert-behind"}
 	historyQuery = []string{"of: topic, topic:channel or, for all, empty; repeatable", "node: on one node", "span: hour or day",
 		"points: maximum number of values"}
 )
@@ -53,6 +55,8 @@ var operations = map[string]operation{
 	"GET /nodes":                                      {"Nodes", listQuery, nil, NodeList{}},
 	"GET /nodes/{node}":                               {"Details of one node, by name, id or HTTP address", nil, nil, NodeDetail{}},
 	"GET /consumers":                                  {"Consumers", listQuery, nil, ClientList{}},
+	"GET /listing":                                    {"Nodes, topics and channels of one moment, without pages", listingQuery, nil, Listing{}},
+	"GET /traffic":                                    {"Only the counters, for polling", []string{"topic: the only one", "channel: the only one"}, nil, Traffic{}},
 	"GET /risk":                                       {"What nodes that are down mean for messages, and what the failure of each other node would", nil, nil, Risk{}},
 	"GET /disk":                                       {"What fills the data directories, by topic and by node", []string{"node: name, id or HTTP address of the only one"}, nil, Disk{}},
 	"GET /mesh":                                       {"Members, and whether their registries agree", nil, nil, MeshView{}},

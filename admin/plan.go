@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -53,8 +54,8 @@ func refusalOf(err error) error {
 	if errors.Is(err, ErrNotRetained) {
 		return &apiError{http.StatusConflict, "NOT_RETAINED: " + err.Error()}
 	}
-	if refused, ok := errors.AsType[*statusError](err); ok {
-		return &apiError{refused.status, refused.message}
+	if refused, ok := errors.AsType[*nodehttp.StatusError](err); ok {
+		return &apiError{refused.Status, refused.Text()}
 	}
 	return err
 }
@@ -120,7 +121,7 @@ func count[T any](ctx context.Context, p *planner, nodes memberList, target stri
 		if err := m.unreachableError(); err != nil {
 			return nil, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, p.a.timeoutFor(m))
+		ctx, cancel := context.WithTimeout(ctx, p.a.cacheOf(ctx).timeoutFor(m, p.a.timeoutOf(ctx)))
 		defer cancel()
 		answer := new(T)
 		return answer, p.a.nsqd(m).get(ctx, target, answer)

@@ -53,8 +53,7 @@ func (a *Admin) Allow(ctx context.Context, needs ...access.Need) error {
 	if access.PlainPortOf(ctx).Withholds(needs...) {
 		return refusal{ErrTLSRequired}
 	}
-	u := UserOf(ctx)
-	if err := a.Gate.Check(access.Pages, u.From, &u.Principal, needs...); err != nil {
+	if err := a.check(ctx, needs); err != nil {
 		return refusal{err}
 	}
 	return nil

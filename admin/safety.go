@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
@@ -123,6 +124,7 @@ type Safeties struct {
 	journals []api.Journal           // each as its leader reports it
 
 	journalsKnown bool // some node has answered for its journals
+	hidden        bool // the command that asks has the token of a user who may see only some topics
 }
 
 // Safeties returns what is needed to say how safe any topic is. It is cheaper than State.
@@ -146,6 +148,7 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 
 	for _, r := range s.policies {
 		if r.member.Self {
+			s.hidden = nodehttp.Forbidden(r.err)
 			if s.known = r.err == nil || hasStatus(r.err, http.StatusNotFound); r.err == nil {
 				s.rules = policy.NewRules(r.value.Rules)
 			}

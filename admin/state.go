@@ -26,6 +26,7 @@ type MeshState struct {
 	raft     *api.Raft             // nil without raft
 	stats    map[*member]statsPair // current or last known counters
 	safeties *Safeties
+	trends   map[channelName]api.Trend
 	known    []string      // topics that lookups know
 	pause    time.Duration // minimum time until the next state is built
 	changes  int64         // Admin.changes when this state was begun
@@ -47,8 +48,12 @@ const (
 
 // wholeState returns a recent state with all topics. While a page is open, its refreshes do not wait for nodes.
 func (a *Admin) wholeState(ctx context.Context) (*MeshState, error) {
+	build := func() (*MeshState, error) { return a.buildState(detached(ctx)) }
+	if roundOf(ctx) != nil {
+		return cached(ctx, a.cacheOf(ctx), cacheKey{target: "state"}, cacheTTL, build)
+	}
 	next := func(ctx context.Context) (*MeshState, error) {
-		return cached(ctx, a.cache, cacheKey{target: "state"}, 0, a.buildState)
+		return cached(ctx, a.cache, cacheKey{target: "state"}, 0, build)
 	}
 	latest := a.latest.Load()
 	if latest == nil || latest.changes != a.changes.Load() {
@@ -90,8 +95,8 @@ func (a *Admin) invalidate() {
 }
 
 // buildState queries all nodes and merges their answers into a new state.
-func (a *Admin) buildState() (*MeshState, error) {
-	ctx, s := context.Background(), &MeshState{changes: a.changes.Load(), stats: map[*member]statsPair{}}
+func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
+	s := &MeshState{changes: a.changes.Load(), stats: map[*member]statsPair{}}
 	var err error
 	if a.Weaknesses != nil {
 		s.weaknesses = a.Weaknesses()
@@ -106,10 +111,9 @@ func (a *Admin) buildState() (*MeshState, error) {
 	s.known = topics.Topics
 	began := time.Now()
 	var vitals replies[api.Vitals]
-	var trends map[channelName]api.Trend
 	var asked sync.WaitGroup
 	asked.Go(func() {
-		trends, _ = cached(ctx, a.cache, cacheKey{target: "trends"}, trendsTTL,
+		s.trends, _ = cached(ctx, a.cacheOf(ctx), cacheKey{target: "trends"}, trendsTTL,
 			func() (map[channelName]api.Trend, error) { return a.trends(ctx, s.members), nil })
 	})
 	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget) })
@@ -154,14 +158,17 @@ func (a *Admin) buildState() (*MeshState, error) {
 		s.Nodes = append(s.Nodes, m.NodeRow)
 	}
 	s.Coverage = counters.coverage("")
+	s.Limited = s.safeties.hidden
 	for i := range s.Missing {
 		s.Missing[i].SeenMs = max(s.members.named(s.Missing[i].Node).SeenMs, 0)
 	}
 	a.lastKnown.prune(s.members)
-	j.finish(s, a.newStuckDetector(s.safeties.rules, trends))
+	j.finish(s, a.newStuckDetector(s.safeties.rules, s.trends))
 	s.Alerts = sync.OnceValue(s.findAlerts)
 	s.pause = min(stateShare*time.Since(replied), maxPause)
-	a.latest.Store(s)
+	if roundOf(ctx) == nil { // a command chooses its own timeout
+		a.latest.Store(s)
+	}
 	return s, nil
 }
 
@@ -201,6 +208,7 @@ func (j *aggregator) node(m *member, at statsPair) {
 		row := j.topic(t.Name)
 		row.add(m, counts, t.Paused, t.Latency)
 		row.TopicDepth += t.Depth
+		row.TopicOnDisk += t.BackendDepth
 		row.Safety.LessSafe += t.LessSafe
 		row.restoring = row.restoring || t.Restoring
 		row.addDuplicates(t)
@@ -242,6 +250,7 @@ func (j *aggregator) channel(m *member, topic string, c *api.Channel, counts Cou
 	row.Unfiltered += c.Unfiltered
 	if m.Answers {
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)
+		row.ThrottledOn += oneIf(c.Throttled != "")
 		row.addKeys(c.Keys)
 	}
 	row.OldestMs = max(row.OldestMs, AgeMs(c.Oldest))
@@ -285,6 +294,7 @@ func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 	}
 	for _, t := range j.topics {
 		t.rate(s.safeties)
+		t.Waiting, t.Backlog = t.Depth, t.TopicDepth
 	}
 	s.Channels = make([]ChannelRow, 0, len(j.channels))
 	for _, c := range slices.SortedFunc(maps.Values(j.channels), func(a, b *ChannelRow) int {
@@ -293,7 +303,9 @@ func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 		judge.channel(c)
 		c.Safety = j.topics[c.Topic].Safety
 		s.Channels = append(s.Channels, *c)
-		j.topics[c.Topic].Channels++
+		t := j.topics[c.Topic]
+		t.Channels++
+		t.Backlog = max(t.Backlog, t.TopicDepth+c.Depth)
 	}
 	s.Topics = make([]TopicRow, 0, len(j.topics))
 	for _, t := range slices.SortedFunc(maps.Values(j.topics), func(a, b *TopicRow) int { return strings.Compare(a.Name, b.Name) }) {

@@ -19,6 +19,9 @@ type Thresholds struct {
 	Behind time.Duration // time that consumers would need for the waiting messages; 0 disables the alert
 }
 
+// DefaultThresholds are those of a node without options for them.
+var DefaultThresholds = Thresholds{Depth: 100_000, Behind: time.Minute}
+
 // The kinds of alerts about channels and topics. StuckKinds orders them by urgency.
 const (
 	Restoring   = "restoring"    // the topic is closed until a restore has made it whole

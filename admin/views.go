@@ -57,6 +57,10 @@ func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 	if err != nil {
 		return nil, err
 	}
+	return a.topicIn(ctx, s, name)
+}
+
+func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (_ *TopicDetail, err error) {
 	row := s.topic(name)
 	if row == nil {
 		return nil, fmt.Errorf("topic %s does not exist: %w", name, errNoTopic)

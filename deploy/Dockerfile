@@ -21,6 +21,6 @@ WORKDIR /data
 VOLUME /data
 # nsqd TCP, HTTP, HTTPS; mesh gossip (and UDP), links; lookup TCP, HTTP; admin
 EXPOSE 4150 4151 4152 4155 4155/udp 4156 4160 4161 4171
-HEALTHCHECK --interval=10s --timeout=5s --start-period=15s CMD ["/usr/bin/nsqmesh", "health"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=15s CMD ["/usr/bin/nsqmesh", "health", "--address=127.0.0.1:4151"]
 ENTRYPOINT ["/usr/bin/nsqmesh"]
 CMD ["serve", "--data-path=/data"]

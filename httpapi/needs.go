@@ -77,6 +77,22 @@ func (a *Nsqd) sendsBack(queue func(access.Rights) need) need {
 	}
 }
 
+// Needs returns the rights that a request requires, if it has a route. The handler that NewLookupd returns has this method too.
+func (r *router) Needs(req *http.Request) (needs []access.Need, known bool) {
+	route := req.URL.Path
+	if option, ok := strings.CutPrefix(route, "/config/"); ok && !strings.Contains(option, "/") {
+		route = "/config/:opt"
+	}
+	n := r.needs[req.Method+" "+route]
+	if n == nil {
+		return nil, false
+	}
+	return n(req, new(query(req))), true
+}
+
+// Needs returns the rights that a request requires, if it has a route.
+func (a *Nsqd) Needs(req *http.Request) (needs []access.Need, known bool) { return a.routes.Needs(req) }
+
 // guarded answers only the requests that meet a need.
 func (r *router) guarded(n need, a answerer) answerer {
 	if r.gate.Open() {
@@ -91,7 +107,7 @@ func (r *router) guarded(n need, a answerer) answerer {
 			return a(w, req)
 		}
 		if port := access.PlainPortOf(req.Context()).LoginAt; port > 0 && access.BearerToken(req) == "" {
-			demandTLS(w, port) // stock nsqadmin follows, and shows its certificate there
+			DemandTLS(w, port) // stock nsqadmin follows, and shows its certificate there
 			return http.StatusForbidden
 		}
 		return refuse(w, err)
@@ -102,7 +118,7 @@ func (r *router) guarded(n need, a answerer) answerer {
 func encrypted(n need, a answerer) answerer {
 	return func(w http.ResponseWriter, req *http.Request) int {
 		if port := access.PlainPortOf(req.Context()); port.NoBodies && port.Withholds(n(req, new(query(req)))...) {
-			demandTLS(w, port.BodiesAt)
+			DemandTLS(w, port.BodiesAt)
 			return http.StatusForbidden
 		}
 		return a(w, req)

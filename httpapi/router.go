@@ -53,7 +53,8 @@ type router struct {
 	mux    *httprouter.Router
 	gate   *access.Gate
 	log    *slog.Logger
-	routes []string // method and path of each
+	needs  map[string]need // by method and path
+	routes []string        // method and path of each
 }
 
 // newRouter returns a router without routes. A nil gate lets everybody in.
@@ -61,7 +62,7 @@ func newRouter(gate *access.Gate, log *slog.Logger) *router {
 	if gate == nil {
 		gate = access.NewGate(access.Options{})
 	}
-	r := &router{mux: httprouter.New(), gate: gate, log: log}
+	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}}
 	r.mux.NotFound = r.logged(r.respond(failWith(errNotFound), false))
 	r.mux.MethodNotAllowed = r.logged(r.respond(failWith(errMethodNotAllowed), false))
 	r.mux.PanicHandler = r.panicked
@@ -97,6 +98,7 @@ func (r *router) route(method, path string, n need, a answerer) {
 	if method == http.MethodGet { // no other answer has a body of a message
 		a = encrypted(n, a)
 	}
+	r.needs[method+" "+path] = n
 	r.mux.Handle(method, path, func(w http.ResponseWriter, req *http.Request, _ httprouter.Params) { a(w, req) })
 }
 

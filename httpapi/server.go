@@ -64,7 +64,7 @@ func (a *Nsqd) TLSRequired(httpsPort int) http.Handler {
 		case "GET/health/ready":
 			a.readiness(false)(w, req)
 		default:
-			demandTLS(w, httpsPort)
+			DemandTLS(w, httpsPort)
 		}
 	})
 }
@@ -75,13 +75,13 @@ func ReadsOnly(h http.Handler, httpsPort int) http.Handler {
 		if req.Method == http.MethodGet {
 			h.ServeHTTP(w, req)
 		} else {
-			demandTLS(w, httpsPort)
+			DemandTLS(w, httpsPort)
 		}
 	})
 }
 
-// demandTLS writes its answer by hand, to match the spacing and field order of stock nsqd.
-func demandTLS(w http.ResponseWriter, httpsPort int) {
+// DemandTLS writes its answer by hand, to match the spacing and field order of stock nsqd.
+func DemandTLS(w http.ResponseWriter, httpsPort int) {
 	w.Header()[markerHeader] = markerValue
 	write(w, http.StatusForbidden, jsonType, fmt.Appendf(nil, `{"message": "TLS_REQUIRED", "https_port": %d}`, httpsPort))
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"sync"
 	"time"
 
@@ -15,8 +14,10 @@ import (
 
 // Members returns the members of the mesh. It returns none if the lookups are stock nsqlookupds, or do not answer.
 func (c *Cluster) Members(ctx context.Context) []api.Member {
-	var mesh api.Mesh
-	_ = c.Get(ctx, "/mesh", url.Values{"compare": {"false"}}, &mesh)
+	mesh, err := c.report(ctx, withoutComparing)
+	if err != nil {
+		return nil
+	}
 	return mesh.Members
 }
 

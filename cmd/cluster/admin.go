@@ -5,84 +5,117 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
-// Admin returns an Admin that runs in this process, so that a command shows what the pages show. It asks the nodes over HTTP, with the
-// user's token, as it does inside a node. The caller closes it.
+// Admin returns an Admin that runs in this process and asks the nodes with the user's token. View and Do use one if no node can answer
+// for the mesh. The caller closes it.
 func (c *Cluster) Admin(ctx context.Context, alerts admin.Thresholds) (*admin.Admin, error) {
-	var mesh api.Mesh
-	var lookupd string
-	err := c.tryLookupds(ctx, func(address string) error {
-		lookupd = address
-		return c.API.Get(ctx, address, "/mesh", url.Values{"compare": {"false"}}, &mesh)
-	})
-	if IsNotFound(err) {
-		return nil, errors.New(lookupd + " is a stock nsqlookupd: name the lookup address of a node of nsqmesh")
-	}
-	if err != nil {
-		return nil, err
-	}
-	self, err := c.answeringNode(ctx, &Report{Mesh: mesh}, lookupd)
-	if err != nil {
-		return nil, err
-	}
-	for i := range mesh.Members {
-		c.API.addFallbacks(&mesh.Members[i])
+	outside := &admin.Outside{Lookupd: noLookupd, Nsqd: c.nsqdCall, Named: slices.Compact(slices.Sorted(slices.Values(c.Named)))}
+	var self Member
+	if len(c.Named) == 0 {
+		var err error
+		if self, err = c.answeringNode(ctx); err != nil {
+			return nil, err
+		}
+		outside.Lookupd = lookupds{c, self.Name == ""}.call
 	}
 	return admin.New(admin.Options{
-		Name: self.Name, Address: self.HTTP, Nsqd: c.API.proxyTo(self.HTTP), Lookupd: c.API.proxyTo(lookupd), Timeout: c.API.HTTP.Timeout,
-		TLS: c.API.tls, Members: c.API, Alerts: alerts, Log: slog.New(slog.DiscardHandler),
+		Name: self.Name, Address: self.HTTP, Outside: outside, Timeout: c.API.timeout(), TLS: c.API.tls, Alerts: alerts,
+		Log: slog.New(slog.DiscardHandler),
 	}), nil
 }
 
-// answeringNode returns the node that has answered at a lookup address. One without gossip is no member, and lists itself as a producer.
-func (c *Cluster) answeringNode(ctx context.Context, mesh *Report, lookupd string) (Member, error) {
-	if len(mesh.Members) > 0 {
+// answeringNode returns the node that answers lookups, or the zero Member for a stock nsqlookupd. A node without gossip is no member,
+// and lists itself as a producer.
+func (c *Cluster) answeringNode(ctx context.Context) (Member, error) {
+	mesh, err := c.report(ctx, withoutComparing)
+	switch {
+	case IsNotFound(err):
+		return Member{}, nil
+	case err != nil:
+		return Member{}, err
+	case len(mesh.Members) > 0:
 		return mesh.Find(mesh.Self)
 	}
 	var all lookup
-	if err := c.API.Get(ctx, lookupd, "/nodes", nil, &all); err != nil {
-		return Member{}, err
-	}
+	err = c.Get(ctx, "/nodes", nil, &all)
 	for _, p := range all.Producers {
 		if p.RemoteAddress == p.TCP() { // a registered nsqd has the address of its connection there
-			return Member{Name: p.HTTP(), HTTP: p.HTTP()}, nil
+			return Member{Name: p.HTTP(), HTTP: p.HTTP(), tcp: p.TCP()}, nil
 		}
 	}
-	return Member{}, errors.New(lookupd + " lists no node of nsqmesh")
+	return Member{}, err
 }
 
-// proxyTo returns a handler that passes requests on to an API of a node. It switches to HTTPS if the request names a port, as the Admin's
-// retry does for nodes that require TLS.
-func (c *Client) proxyTo(address string) http.Handler {
-	to, err := BaseURL(address)
+func (c *Cluster) nsqdCall(address string) admin.Call {
+	return func(ctx context.Context, method, target string, body []byte, into any) error {
+		r := nodehttp.Request{Method: method, Target: target, Body: body}
+		err := c.API.toNsqd(ctx, address, r, into)
+		if len(c.Named) > 0 { // the user may have named a wrong port
+			return describe(address, r, err)
+		}
+		return err
+	}
+}
+
+// noLookupd stands for lookups that know nothing.
+func noLookupd(_ context.Context, method, _ string, _ []byte, _ any) error {
+	if method != http.MethodGet {
+		return errors.New("this needs the address of a mesh, not those of single nsqds")
+	}
+	return nil
+}
+
+// lookupds makes all given addresses answer as one lookup API.
+type lookupds struct {
+	cluster *Cluster
+	stock   bool // they do not know each other
+}
+
+func (l lookupds) call(ctx context.Context, method, target string, body []byte, into any) error {
+	u, err := url.Parse(target)
 	if err != nil {
-		return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			badGateway(w, req, errors.New("the node has no HTTP port"))
-		})
+		return err
 	}
-	return &httputil.ReverseProxy{
-		Transport: c,
-		Rewrite: func(r *httputil.ProxyRequest) {
-			to := *to
-			if port := r.In.URL.Port(); port != "" {
-				to.Scheme, to.Host = "https", net.JoinHostPort(to.Hostname(), port)
-			}
-			r.SetURL(&to)
-		},
-		ErrorHandler: badGateway,
+	r := nodehttp.Request{Method: method, Target: target, Body: body}
+	send := func(lookupd string) error { return l.cluster.API.direct(ctx, lookupd, r, into) }
+	switch {
+	case slices.Contains([]string{"/nodes", "/topics", "/channels", "/lookup"}, u.Path):
+		return l.merged(ctx, u, into)
+	case l.stock && u.Path == "/mesh":
+		return nil
+	case l.stock && method == http.MethodPost:
+		return l.onAll(ctx, send)
 	}
+	return l.cluster.tryLookupds(ctx, send)
 }
 
-func badGateway(w http.ResponseWriter, _ *http.Request, err error) {
-	w.WriteHeader(http.StatusBadGateway)
-	text, _ := json.Marshal(api.Error{Message: err.Error()}) // a string cannot fail
-	_, _ = w.Write(text)
+func (l lookupds) merged(ctx context.Context, target *url.URL, into any) error {
+	all, unknown, err := l.cluster.Ask(ctx, target.Path, target.Query())
+	if unknown {
+		return &nodehttp.StatusError{Status: http.StatusNotFound, Message: "TOPIC_NOT_FOUND"}
+	}
+	if err != nil || into == nil {
+		return err
+	}
+	text, _ := json.Marshal(all) // it was decoded from JSON
+	return json.Unmarshal(text, into)
+}
+
+// onAll sends a change to each address. A name is missing only if none has it.
+func (l lookupds) onAll(ctx context.Context, send func(lookupd string) error) error {
+	var errs []error
+	for _, address := range l.cluster.Lookupds {
+		errs = append(errs, l.cluster.atLookupd(ctx, address, send))
+	}
+	if slices.Contains(errs, nil) {
+		errs = slices.DeleteFunc(errs, IsNotFound)
+	}
+	return errors.Join(errs...)
 }

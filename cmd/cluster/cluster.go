@@ -1,7 +1,8 @@
-// Package cluster lets the tools discover a mesh from the lookup address of any node: the producers of a topic, all nodes, and the
-// members as one node sees them. It also holds the tools' HTTP client.
+// Package cluster connects a command to a mesh through any HTTP port of any node.
 //
-// Nothing is cached or retried, except for the fallback address of a node (Client.dial).
+// View and Do let that node answer and act for the whole mesh (view.go). Requests for single members go through it (entry.go), and so
+// does the TCP protocol if there is no other way (tunnel.go). Stock daemons and earlier releases cannot do that, so for them the node's
+// code runs inside the command (admin.go). Only the ways to nodes are cached, never their answers.
 //
 // This package is a part of the program and may change.
 package cluster
@@ -12,16 +13,19 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -107,6 +111,12 @@ type Cluster struct {
 	Lookupds    []string
 	Named       []string // nodes to use instead of all
 	usesDefault bool     // no lookup address was given, so the default is used
+
+	entries    sync.Map                      // maps each address that has answered to its *entry
+	viewer     atomic.Pointer[nodehttp.Port] // who answers View and Do
+	local      atomic.Pointer[http.Client]   // calls the Admin in this process, if there is one
+	findTunnel sync.Once
+	tunnel     atomic.Pointer[string] // the TCP address that is reached through an HTTP port, if any
 }
 
 // Open checks the flags, adds the usual ports to addresses without one, and returns a Cluster. It does not contact any node.
@@ -140,7 +150,11 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	for i := range c.Nodes {
 		c.Nodes[i] = withPort(c.Nodes[i], port)
 	}
-	return &Cluster{client, addresses, c.Nodes, usesDefault}, nil
+	mesh := &Cluster{API: client, Lookupds: addresses, Named: c.Nodes, usesDefault: usesDefault}
+	if len(c.Nodes) == 0 {
+		client.door = mesh.door
+	}
+	return mesh, nil
 }
 
 // withPort adds a port to a host name or an IP address that has none. It leaves URLs and paths as they are.
@@ -195,7 +209,7 @@ func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all l
 	answered := false
 	for _, address := range c.Lookupds {
 		var one lookup
-		err := c.API.Get(ctx, address, path, query, &one)
+		err := c.getAt(ctx, address, path, query, &one)
 		if IsNotFound(err) {
 			if err := c.CheckPort(ctx, address); err != nil {
 				return all, false, err
@@ -219,18 +233,20 @@ func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all l
 
 // Get tries the lookup addresses in order until one responds, even if with an error status.
 func (c *Cluster) Get(ctx context.Context, path string, query url.Values, into any) error {
-	return c.tryLookupds(ctx, func(address string) error { return c.API.Get(ctx, address, path, query, into) })
+	r := newRequest(http.MethodGet, path, query, nil)
+	return c.tryLookupds(ctx, func(lookupd string) error { return c.API.direct(ctx, lookupd, r, into) })
 }
 
 // Post is like Get, but sends a POST.
 func (c *Cluster) Post(ctx context.Context, path string, query url.Values, content []byte, into any) error {
-	return c.tryLookupds(ctx, func(address string) error { return c.API.Post(ctx, address, path, query, content, into) })
+	r := newRequest(http.MethodPost, path, query, content)
+	return c.tryLookupds(ctx, func(lookupd string) error { return c.API.direct(ctx, lookupd, r, into) })
 }
 
 func (c *Cluster) tryLookupds(ctx context.Context, do func(address string) error) error {
 	var failed []error
 	for _, address := range c.Lookupds {
-		err := do(address)
+		err := c.atLookupd(ctx, address, do)
 		if _, refused := Refused(err); refused {
 			return cmp.Or(c.CheckPort(ctx, address), err)
 		}
@@ -242,11 +258,11 @@ func (c *Cluster) tryLookupds(ctx context.Context, do func(address string) error
 	return c.unreachableError(failed)
 }
 
-// CheckPort returns an error if address is the HTTP port of an nsqd instead of a lookup port. The two are easily confused, and the
-// nsqd's 404s would look like an empty mesh. It returns nil if address does not answer.
+// CheckPort returns an error if address is the HTTP port of a stock nsqd or an earlier release, which leads to no lookups. Its
+// 404s would look like an empty mesh. It returns nil if address does not answer.
 func (c *Cluster) CheckPort(ctx context.Context, address string) error {
 	var info api.Info
-	if err := c.API.Get(ctx, address, "/info", nil, &info); err != nil || info.StartTime == 0 {
+	if err := c.getAt(ctx, address, "/info", nil, &info); err != nil || info.StartTime == 0 {
 		return nil
 	}
 	return cli.WrongUsage("%s is the HTTP port of an nsqd, not a lookup port (4161 unless configured otherwise)", address)
@@ -255,7 +271,7 @@ func (c *Cluster) CheckPort(ctx context.Context, address string) error {
 func (c *Cluster) unreachableError(failed []error) error {
 	err := fmt.Errorf("find the nodes: %w", errors.Join(failed...))
 	if c.usesDefault {
-		err = fmt.Errorf("%w (name a node with --lookupd-http-address or $%s)", err, LookupVariableName)
+		err = fmt.Errorf("%w (name a node with --address or $%s)", err, AddressVariableName)
 	}
 	return err
 }
@@ -276,23 +292,11 @@ func (c *Cluster) Nodes(ctx context.Context) ([]Producer, error) {
 func (c *Cluster) learnFallbacks(ctx context.Context, addresses []string) {
 	known := func(address string) bool { _, known := c.API.fallbacks.Load(address); return known }
 	if slices.ContainsFunc(addresses, func(a string) bool { return !known(a) }) {
-		_, _ = c.Mesh(ctx)
+		c.Members(ctx)
 	}
 	for _, a := range addresses {
-		c.API.fallbacks.LoadOrStore(a, "") // a stock nsqd has no second address
+		c.API.fallbacks.LoadOrStore(a, fallback{}) // a stock nsqd has no second address
 	}
-}
-
-// Reach returns working node addresses for clients with their own dialer: each address unchanged or, if it is unreachable from here,
-// with the node's gossip host.
-func (c *Cluster) Reach(ctx context.Context, addresses []string) []string {
-	c.learnFallbacks(ctx, addresses)
-	reached := make([]string, len(addresses))
-	InParallel(len(addresses), func(i int) error {
-		reached[i] = c.API.reachableAddress(ctx, addresses[i])
-		return nil
-	})
-	return reached
 }
 
 // Topics returns the names of all topics.
@@ -363,7 +367,7 @@ func (c *Cluster) ExtendedLookupds(ctx context.Context) []string {
 		}
 		asks.Go(func() {
 			address := c.API.reachableAddress(ctx, joinPort(m.BroadcastAddress, m.LookupHTTPPort))
-			if c.API.Get(ctx, address, "/info", nil, new(struct{})) != nil {
+			if c.API.call(ctx, address, newRequest(http.MethodGet, "/info", nil, nil), new(struct{})) != nil {
 				return
 			}
 			mu.Lock()

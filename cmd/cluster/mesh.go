@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"time"
 
@@ -137,9 +138,14 @@ func note(m *api.Member) string {
 }
 
 // Mesh returns the mesh as the first responding node sees it, and records the members' fallback addresses.
-func (c *Cluster) Mesh(ctx context.Context) (*Report, error) {
+func (c *Cluster) Mesh(ctx context.Context) (*Report, error) { return c.report(ctx, nil) }
+
+// withoutComparing is the query of /mesh that asks no other member.
+var withoutComparing = url.Values{"compare": {"false"}}
+
+func (c *Cluster) report(ctx context.Context, query url.Values) (*Report, error) {
 	report := new(Report)
-	if err := c.Get(ctx, "/mesh", nil, &report.Raw); err != nil {
+	if err := c.Get(ctx, "/mesh", query, &report.Raw); err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(report.Raw, report); err != nil {
@@ -155,6 +161,8 @@ func (c *Cluster) Mesh(ctx context.Context) (*Report, error) {
 type Member struct {
 	ID, Name, Status string
 	HTTP             string // address of its nsqd's API
+
+	tcp string
 }
 
 // Names returns the names of all members.
@@ -171,7 +179,7 @@ func (r *Report) Find(word string) (Member, error) {
 		m := &r.Members[i]
 		http := joinPort(m.BroadcastAddress, m.HTTPPort)
 		if word == m.Name || word == m.ID || word == http || word == joinPort(m.BroadcastAddress, m.TCPPort) {
-			return Member{m.ID, label(m), m.Status, http}, nil
+			return Member{m.ID, label(m), m.Status, http, joinPort(m.BroadcastAddress, m.TCPPort)}, nil
 		}
 	}
 	if len(r.Members) == 0 {

@@ -1,15 +1,16 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"net"
+	"io"
 	"net/http"
 	"net/url"
 	"strconv"
 
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 // LogIn makes the token the secret of AUTH, unless config has one. If flags say how to use TLS for HTTP, it is used for TCP as well, so that
@@ -24,58 +25,77 @@ func (c *Client) LogIn(config *nsq.Config) {
 	}
 }
 
-// destination returns where to send a request for base, and the token that goes with it.
+// anonymous returns the port at a URL for requests without the token. Their contexts limit their time.
+func (c *Client) anonymous(base *url.URL) nodehttp.Port {
+	return nodehttp.Port{Client: &http.Client{Transport: c.HTTP.Transport}, URL: base.String(), Fallback: c.fallback(base.Host).host}
+}
+
+// port returns where to send the requests for an address, with the token that goes there.
 //
 // Anybody who reaches a node can register as an nsqd, so those get no token. A plain port may refuse in favour of HTTPS, and by then the
 // token would have been sent in the clear, so it is asked once without.
-func (c *Client) destination(ctx context.Context, base *url.URL) (_ *url.URL, token string, err error) {
+func (c *Client) port(ctx context.Context, address string) (nodehttp.Port, error) {
+	base, err := BaseURL(address)
+	if err != nil {
+		return nodehttp.Port{}, err
+	}
+	port := c.anonymous(base)
 	if _, registered := c.registered.Load(base.Host); registered || c.token == "" {
-		return base, "", nil
+		return port, nil
 	}
-	if base.Scheme == "https" {
-		return base, c.token, nil
+	if base.Scheme != "https" {
+		secure, err := c.httpsPort(ctx, base)
+		if err != nil {
+			return nodehttp.Port{}, err
+		}
+		if secure > 0 {
+			port.URL = nodehttp.OverHTTPS(base, secure).String()
+		}
 	}
-	if known, ok := c.secure.Load(base.String()); ok {
-		return known.(*url.URL), c.token, nil
+	port.Token = c.token
+	return port, nil
+}
+
+// httpsPort returns the port that a plain one refers to, or 0.
+func (c *Client) httpsPort(ctx context.Context, plain *url.URL) (int, error) {
+	if known, ok := c.secure.Load(plain.Host); ok {
+		return known.(int), nil
+	}
+	resp, err := c.anonymous(plain).Send(ctx, newRequest(http.MethodGet, "/info", nil, nil))
+	if err != nil {
+		return 0, err
 	}
 	var info api.LookupInfo
-	err = c.requestOnce(ctx, http.MethodGet, base, "", "/info", nil, nil, &info)
-	if r, refused := errors.AsType[*statusError](err); refused {
-		info.HTTPSPort, err = r.port, nil
+	if err := nodehttp.Read(resp, &info); err != nil && nodehttp.Status(err) == 0 {
+		return 0, err
 	}
-	if err != nil {
-		return base, "", err
+	return c.noteHTTPS(plain, resp, info.HTTPSPort), nil
+}
+
+// noteHTTPS records and returns the HTTPS port for an address: the one that has answered in its place, or else the one that it names.
+func (c *Client) noteHTTPS(asked *url.URL, resp *http.Response, named int) int {
+	if answered := resp.Request.URL; answered.Scheme == "https" {
+		named, _ = strconv.Atoi(cmp.Or(answered.Port(), "443"))
 	}
-	to := base
-	if info.HTTPSPort > 0 {
-		to = overHTTPS(base, info.HTTPSPort)
-	}
-	c.secure.Store(base.String(), to)
-	return to, c.token, nil
+	c.secure.Store(asked.Host, named)
+	return named
 }
 
 // RoundTrip sends a request to a member of the mesh, with the token.
 func (c *Client) RoundTrip(req *http.Request) (*http.Response, error) {
-	to, token, err := c.destination(req.Context(), &url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host})
+	r := nodehttp.Request{Method: req.Method, Target: req.URL.RequestURI(), Header: req.Header}
+	if req.Body != nil {
+		defer req.Body.Close()
+		var err error
+		if r.Body, err = io.ReadAll(req.Body); err != nil {
+			return nil, err
+		}
+	}
+	port, err := c.port(req.Context(), req.URL.Scheme+"://"+req.URL.Host)
 	if err != nil {
 		return nil, err
 	}
-	req = req.Clone(req.Context())
-	req.URL.Scheme, req.URL.Host = to.Scheme, to.Host
-	setToken(req, token)
-	return c.HTTP.Transport.RoundTrip(req)
-}
-
-func setToken(req *http.Request, token string) {
-	if token != "" {
-		req.Header.Set("Authorization", "Bearer "+token)
-	}
-}
-
-func overHTTPS(base *url.URL, port int) *url.URL {
-	secure := *base
-	secure.Scheme, secure.Host = "https", net.JoinHostPort(base.Hostname(), strconv.Itoa(port))
-	return &secure
+	return port.Send(req.Context(), r)
 }
 
 // noteRegistered remembers which producers are not members of the mesh, if there is a token to keep from them.
@@ -83,14 +103,12 @@ func (c *Cluster) noteRegistered(ctx context.Context, producers []Producer) {
 	if c.API.token == "" || len(producers) == 0 {
 		return
 	}
-	var mesh api.Mesh
-	err := c.Get(ctx, "/mesh", url.Values{"compare": {"false"}}, &mesh)
-	if err != nil || len(mesh.Members) == 0 { // a stock nsqlookupd, or a node without gossip: there is no telling
-		return
-	}
 	members := map[string]bool{}
-	for _, m := range mesh.Members {
-		members[joinPort(m.BroadcastAddress, m.HTTPPort)] = true
+	for _, m := range c.Members(ctx) {
+		members[HTTPOf(&m)] = true
+	}
+	if len(members) == 0 { // a stock nsqlookupd, or a node without gossip: there is no telling
+		return
 	}
 	for _, p := range producers {
 		if members[p.HTTP()] {

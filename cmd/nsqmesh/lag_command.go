@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -57,71 +57,41 @@ type lagRow struct {
 	Stuck    string     `json:"stuck"` // kind of alert, as in the admin API; empty if there is none
 	Why      string     `json:"why"`
 
-	LongestKeys []admin.Key       `json:"longest_keys,omitempty"`
-	channel     *admin.ChannelRow // nil for a topic
+	LongestKeys []admin.Key `json:"longest_keys,omitempty"`
 }
 
 func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, std cli.Stdio) error {
-	adm, err := c.Admin(ctx, t.limits)
+	list, err := c.List(ctx, url.Values{
+		"topic": topics, "with": {"keys"}, "depth": {fmt.Sprint(max(t.limits.Depth, 0))}, "behind": {t.limits.Behind.String()},
+	}, std)
 	if err != nil {
 		return err
 	}
-	defer adm.Close()
-	rows, unanswered, err := lagRows(ctx, adm)
-	if err != nil {
-		return err
-	}
-	if len(topics) > 0 {
-		rows = slices.DeleteFunc(rows, func(r lagRow) bool { return !slices.Contains(topics, r.Topic) })
-	}
-	for i, r := range rows {
-		if r.channel != nil && (t.top == 0 || i < t.top) { // each costs a round of requests
-			rows[i].LongestKeys = adm.LongestKeys(ctx, r.channel)
-		}
-	}
+	rows := lagRows(list)
 	err = std.Show(rows, func(std cli.Stdio) { t.print(rows, std) })
-	return cmp.Or(err, lagIncomplete(unanswered, std))
+	list.Missing = slices.DeleteFunc(list.Missing, func(m admin.Missing) bool { // as after a drain
+		return slices.ContainsFunc(list.Nodes, func(n admin.NodeRow) bool { return n.Name == m.Node && n.Status == "unknown" && n.Held() == 0 })
+	})
+	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std))
 }
 
-// lagIncomplete returns an error that names the nodes that did not answer, or nil. One that was stopped gets only a note, because
-// scripts must go on working during a planned restart.
-func lagIncomplete(unanswered []admin.NodeRow, std cli.Stdio) error {
-	var reasons []string
-	for _, n := range unanswered {
-		if n.Status == "left" {
-			fmt.Fprintf(std.Err, "note: node %s %s, and could not be asked (nsqmesh risk says what it holds)\n", n.Name, n.Why)
-		} else {
-			reasons = append(reasons, "node "+n.Name+": "+n.Why)
-		}
-	}
-	if reasons == nil {
-		return nil
-	}
-	return fmt.Errorf("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(reasons, "; "))
-}
-
-// lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first. It also
-// returns the nodes that did not answer.
-func lagRows(ctx context.Context, adm *admin.Admin) (rows []lagRow, unanswered []admin.NodeRow, err error) {
-	state, err := adm.State(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
+// lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first.
+func lagRows(list *admin.Listing) (rows []lagRow) {
 	type name struct{ topic, channel string }
 	all := map[name]lagRow{}
-	for _, r := range state.Topics {
+	for _, r := range list.Topics {
 		row := lagRow{Topic: r.Name, Waiting: r.TopicDepth, Growth: admin.UnknownRate}
 		if r.Channels == 0 {
 			row.OldestMs, row.Why = r.OldestMs, "the topic has no channel yet; the first one gets them"
 		}
 		all[name{r.Name, ""}] = row
 	}
-	for _, r := range state.Channels {
+	for _, r := range list.Channels {
 		all[name{r.Topic, r.Name}] = lagRow{Topic: r.Topic, Channel: r.Name, Waiting: r.Depth, Growth: r.Growth, OldestMs: r.OldestMs, Clients: r.Clients,
-			Why: cmp.Or(r.HeldBack(), r.WaitsForKeys()), channel: &r}
+			Why: cmp.Or(r.HeldBack(), r.WaitsForKeys()), LongestKeys: list.Keys[r.Topic+"/"+r.Name]}
 	}
 	rows = []lagRow{}
-	for _, a := range state.Alerts() {
+	for _, a := range list.Stuck {
 		if r, found := all[name{a.Topic, a.Channel}]; found {
 			r.Stuck, r.Why = a.Kind, a.Text
 			rows = append(rows, r)
@@ -137,10 +107,7 @@ func lagRows(ctx context.Context, adm *admin.Admin) (rows []lagRow, unanswered [
 	slices.SortFunc(rows[stuck:], func(a, b lagRow) int {
 		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
 	})
-	unanswered = slices.DeleteFunc(slices.Clone(state.Nodes), func(n admin.NodeRow) bool {
-		return n.Answers || n.Held() == 0 && n.Status == "unknown" // as after a drain
-	})
-	return rows, unanswered, nil
+	return rows
 }
 
 func (t *lagTool) print(rows []lagRow, std cli.Stdio) {

@@ -14,9 +14,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/history"
 )
 
+// hasPages reports whether the node serves the admin pages. Without them it keeps no history and no events, and still answers commands.
+func (s *Server) hasPages() bool { return s.listeners.admin != nil }
+
 // recorded wraps an HTTP API, so that changes appear in the admin's event log.
 func (s *Server) recorded(api http.Handler) http.Handler {
-	if s.admin == nil {
+	if !s.hasPages() {
 		return api
 	}
 	return s.admin.RecordChanges(api)
@@ -43,13 +46,10 @@ func ParsePrefix(text string) (netip.Prefix, error) {
 
 // newAdmin creates the Admin and the history. It runs before the HTTP APIs that the Admin calls are created.
 func (s *Server) newAdmin() error {
-	if s.listeners.admin == nil {
-		return nil
-	}
-	a := admin.New(admin.Options{
+	o := admin.Options{
 		Name: s.name(), Address: net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(s.opts.BroadcastHTTPPort)),
 		Version: cli.ProductVersion(), Cluster: s.opts.ClusterName,
-		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI},
+		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI}, Doors: new(admin.Doors),
 		MeshVersion:  func() uint64 { return s.registry.Hash() + s.memberChanges.Load() },
 		Weaknesses:   s.sentry.weaknesses,
 		RemovedEarly: s.disk.TakeRemoved,
@@ -59,8 +59,16 @@ func (s *Server) newAdmin() error {
 		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
-	})
-	s.admin = a
+	}
+	if !s.hasPages() {
+		o.AuditFile, o.EventFile, o.CopyFile = "", "", ""
+	}
+	a := admin.New(o)
+	s.admin, s.doorsOpen = a, make(chan struct{})
+	s.life.onStop("admin", a.Close)
+	if !s.hasPages() {
+		return nil
+	}
 	s.history = history.New(history.Options{
 		Queues: s.broker, Quantiles: s.opts.E2EPercentiles, File: s.file("nsqmesh.history"), Disk: s.volume, Log: s.log,
 	})
@@ -68,7 +76,6 @@ func (s *Server) newAdmin() error {
 		s.log.Warn("failed to load history, starting without it", "err", err)
 	}
 	s.life.run("history", s.history.Run)
-	s.life.onStop("admin", a.Close)
 	return a.Load()
 }
 
@@ -82,12 +89,11 @@ func (l lateHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 // startAdmin serves the admin pages and their API.
 func (s *Server) startAdmin() error {
 	a := s.admin
-	if a == nil {
-		return nil
+	if s.hasPages() {
+		s.serveHTTP("admin HTTP", s.listeners.admin, a.Handler(pages.New(a).Handler()), s.tls.admin)
+		s.shareEvents()
+		s.life.run("admin watch", a.Run)
 	}
-	s.serveHTTP("admin HTTP", s.listeners.admin, a.Handler(pages.New(a).Handler()), s.tls.admin)
-	s.shareEvents()
-	s.life.run("admin watch", a.Run)
 	s.life.onStop("admin events", a.End)
 	return nil
 }

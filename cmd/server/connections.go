@@ -8,8 +8,10 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
@@ -131,7 +133,7 @@ func sparingReserve(next http.Handler) http.Handler {
 		if inReserve {
 			w.Header().Set("Connection", "close")
 		}
-		if inReserve && slices.Contains(pathsOfClients, req.URL.Path) {
+		if inReserve && (slices.Contains(pathsOfClients, req.URL.Path) || strings.HasSuffix(req.URL.Path, nodehttp.TCPPath)) {
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_, _ = io.WriteString(w, fullHTTP)

@@ -11,7 +11,7 @@ import (
 
 // recordedLookups is recorded for the lookup API.
 func (s *Server) recordedLookups(h http.Handler) http.Handler {
-	if s.admin == nil {
+	if !s.hasPages() {
 		return h
 	}
 	return s.admin.RecordLookupChanges(h)
@@ -43,7 +43,13 @@ func (s *Server) leaveEvents() {
 
 // drainOnSignal starts a drain with the node's own options.
 func (s *Server) drainOnSignal() {
-	err := s.admin.RecordDrain(context.Background(), "a signal", func() error { return s.drainer.Drain(s.drainer.Defaults()) })
+	drain := func() error { return s.drainer.Drain(s.drainer.Defaults()) }
+	var err error
+	if s.hasPages() {
+		err = s.admin.RecordDrain(context.Background(), "a signal", drain)
+	} else {
+		err = drain()
+	}
 	if err != nil {
 		s.log.Warn("failed to drain", "err", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi"
@@ -26,12 +27,9 @@ func (s *Server) startLookupd() error {
 	s.life.onStop("lookupd TCP", func() { tcp.Stop(0) })
 	done := make(chan struct{})
 	s.lookupdAPI = s.lookupAPI(done)
-	plain := s.recordedLookups(s.lookupdAPI)
-	s.serveHTTP("lookupd HTTPS", s.listeners.lookupHTTPS, plain, s.tls.clients)
-	if l := s.listeners.lookupHTTPS; l != nil {
-		plain = httpapi.ReadsOnly(s.lookupdAPI, portOf(l))
-	}
-	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, plain, nil)
+	s.openDoors()
+	s.serveHTTP("lookupd HTTPS", s.listeners.lookupHTTPS, s.withEntry(s.recordedLookups(s.lookupdAPI), admin.APIPort{Lookupd: true}), s.tls.clients)
+	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.plainLookupd(), nil)
 	s.life.onStop("watchers", func() { close(done) })
 	s.life.onStop("consumers", s.quiesce)
 	s.join() // late, so that it stops early and other nodes stop sending clients here

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/metrics"
 	"github.com/nsqmesh/nsqmesh/httpapi"
@@ -28,7 +29,7 @@ func (s *Server) startNsqd() error {
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
 		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
 	}
-	if s.admin != nil {
+	if s.hasPages() {
 		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON
 	}
 	if s.mesh != nil {
@@ -43,8 +44,8 @@ func (s *Server) startNsqd() error {
 	if s.opts.AuthClients {
 		s.life.run("rights of consumers", s.tcp.RecheckConsumers)
 	}
-	s.serveHTTP("nsqd HTTPS", s.listeners.https, s.recorded(nsqdAPI), s.tls.clients)
-	plain := s.recorded(nsqdAPI)
+	plain := s.withEntry(s.recorded(nsqdAPI), admin.APIPort{})
+	s.serveHTTP("nsqd HTTPS", s.listeners.https, plain, s.tls.clients)
 	if s.opts.TLSRequired == TLSRequiredEverywhere {
 		plain = nsqdAPI.TLSRequired(max(portOf(s.listeners.https), 0))
 	}

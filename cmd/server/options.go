@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -153,7 +154,8 @@ func Defaults() Options {
 		StopGrace: 5 * time.Second, DrainWait: 30 * time.Second, DrainTimeout: 5 * time.Minute,
 
 		TCPAddress: "0.0.0.0:4150", HTTPAddress: "0.0.0.0:4151", HTTPSAddress: "0.0.0.0:4152",
-		LookupTCPAddress: "0.0.0.0:4160", LookupHTTPAddress: "0.0.0.0:4161", AdminHTTPAddress: "0.0.0.0:4171", AdminBasePath: "/", AdminAlertDepth: 100_000, AdminAlertBehind: time.Minute,
+		LookupTCPAddress: "0.0.0.0:4160", LookupHTTPAddress: "0.0.0.0:4161", AdminHTTPAddress: "0.0.0.0:4171", AdminBasePath: "/",
+		AdminAlertDepth: admin.DefaultThresholds.Depth, AdminAlertBehind: admin.DefaultThresholds.Behind,
 
 		Relay: true, GossipAddress: "0.0.0.0:4155", ClusterAddress: "0.0.0.0:4156", GossipProfile: "lan", ClusterName: "nsqmesh",
 		RaftSpares: 2, RaftGrace: 15 * time.Second, RaftTimeout: time.Second, ReplicaGrace: 10 * time.Minute,

@@ -84,7 +84,8 @@ type Server struct {
 	tcp          *nsqd.Server
 	drainer      *node.Drainer
 
-	admin               *admin.Admin    // nil when its pages are off
+	admin               *admin.Admin
+	doorsOpen           chan struct{}   // closed when the Admin can call both APIs
 	history             *history.Keeper // nil when the admin pages are off
 	memberChanges       atomic.Uint64   // spares the admin a look at members that have not changed
 	users               *access.Users   // nil without a users file

@@ -179,7 +179,8 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 		return done, errors.Join(errs...)
 	}
 	if verb == "create" || verb == "delete" {
-		if _, err := post(mesh.Lookupds); err != nil {
+		lookups, _ := mesh.Watch(ctx) // the given ones come first
+		if _, err := post(lookups[:len(mesh.Lookupds)]); err != nil {
 			return err
 		}
 	}

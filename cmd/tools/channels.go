@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
+	"slices"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -55,44 +58,38 @@ func (t *channelsTool) run(ctx context.Context, c *cluster.Cluster, words []stri
 	case len(words) > 0:
 		return cli.NoWords(words)
 	}
-	rows, failed, err := t.rows(ctx, c)
+	list, err := c.List(ctx, url.Values{"topic": {t.topic}}, std)
 	if err != nil {
 		return err
 	}
+	var known []string
+	if len(c.Named) == 0 {
+		if known, err = c.Channels(ctx, t.topic); err != nil {
+			return err
+		}
+		if len(list.Topics)+len(known) == 0 {
+			return errors.Join(append([]error{fmt.Errorf("topic %s is not known", t.topic)}, c.Missing(ctx, list.Coverage)...)...)
+		}
+	}
+	rows := channelRows(list.Channels, known)
 	table := channelTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"topic": t.topic, "channels": rows}, "no channels"), incomplete(std, failed))
+	return cmp.Or(table.Show(std, map[string]any{"topic": t.topic, "channels": rows}, "no channels"), c.Uncovered(ctx, list.Coverage, std))
 }
 
-func (t *channelsTool) rows(ctx context.Context, c *cluster.Cluster) (rows []channelRow, failed []error, err error) {
-	query := url.Values{"topic": {t.topic}}
-	nodes, failed, err := fetchStats(ctx, c, query)
-	if err != nil {
-		return nil, nil, err
+// channelRows returns the channels of a topic that nodes have, and those that lookups know without being on any node.
+func channelRows(onNodes []admin.ChannelRow, known []string) []channelRow {
+	all := map[string]counters{}
+	for _, name := range known {
+		all[name] = counters{}
 	}
-	sums := sumByKey(nodes)
-	found := len(c.Named) > 0 || len(sums) > 0
-	if len(c.Named) == 0 {
-		answer, unknown, err := c.Ask(ctx, "/lookup", query)
-		if err != nil {
-			return nil, nil, err
-		}
-		found = found || !unknown
-		for _, name := range answer.Channels { // which may be known without being on any node
-			if key := (channelKey{t.topic, name}); sums[key].Nodes == 0 {
-				sums[key] = counters{}
-			}
-		}
+	for i := range onNodes {
+		all[onNodes[i].Name] = channelCounters(&onNodes[i])
 	}
-	if !found {
-		return nil, nil, errors.Join(append([]error{fmt.Errorf("topic %s is not known", t.topic)}, failed...)...)
+	rows := []channelRow{}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		rows = append(rows, channelRow{name, all[name]})
 	}
-	rows = []channelRow{}
-	for _, key := range sortedChannelKeys(sums) {
-		if key.channel != "" {
-			rows = append(rows, channelRow{key.channel, sums[key]})
-		}
-	}
-	return rows, failed, nil
+	return rows
 }
 
 func channelTable(rows []channelRow, p cli.Paint) *cli.Table {

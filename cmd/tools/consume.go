@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -34,7 +35,8 @@ type source struct {
 	consent     *cli.Consent // to create a channel; nil if the tool only says so
 
 	mesh     *cluster.Cluster
-	lookupds []string // none if nodes were named
+	lookupds []string     // none if nodes were named
+	watcher  *http.Client // for lookupds; may be nil
 	console  *cli.Console
 
 	choose func(ctx context.Context, topic string, found []string) []string // of the nodes that lookups name; nil is all
@@ -83,7 +85,7 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 			return err
 		}
 	}
-	s.lookupds = s.mesh.ExtendedLookupds(ctx)
+	s.lookupds, s.watcher = s.mesh.Watch(ctx)
 	if s.create {
 		return nil
 	}
@@ -129,6 +131,7 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 	if s.verbose {
 		level = nsq.LogLevelInfo
 	}
+	c.SetDialer(s.mesh.Dialer(s.opts))
 	c.SetLogger(s.console, level)
 	c.SetBehaviorDelegate(discovery(func(found []string) []string {
 		if s.choose != nil {
@@ -147,7 +150,7 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 				s.console.Say("no node has the topic %s yet: waiting for it", topic)
 			}
 		}()
-		err = c.Follow(client.Mesh{Lookups: s.lookupds}) // it does not wait, so a node that hangs delays no other topic
+		err = c.Follow(client.Mesh{Lookups: s.lookupds, HTTP: s.watcher}) // it does not wait, so a node that hangs delays no other topic
 	} else {
 		err = s.connect(ctx, c)
 	}

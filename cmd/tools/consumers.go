@@ -3,6 +3,7 @@ package tools
 import (
 	"cmp"
 	"context"
+	"net/url"
 	"slices"
 	"time"
 
@@ -40,17 +41,16 @@ func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std c
 	if err != nil {
 		return err
 	}
-	adm, err := c.Admin(ctx, admin.Thresholds{})
+	query := url.Values{"with": {"consumers"}}
+	if topic != "" {
+		query.Set("topic", topic)
+	}
+	list, err := c.List(ctx, query, std)
 	if err != nil {
 		return err
 	}
-	defer adm.Close()
-	list, err := adm.Clients(ctx)
-	if err != nil {
-		return err
-	}
-	rows := slices.DeleteFunc(list.Clients, func(r admin.ClientRow) bool {
-		return r.Topic != cmp.Or(topic, r.Topic) || r.Channel != cmp.Or(channel, r.Channel)
+	rows := slices.DeleteFunc(append([]admin.ClientRow{}, list.Consumers...), func(r admin.ClientRow) bool {
+		return channel != "" && r.Channel != channel
 	})
 	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "NODE", "HOST", "ADDRESS", " IN FLIGHT", " READY", " FINISHED", " REQUEUED", " CONNECTED", "USER AGENT"}}
 	for _, r := range rows {
@@ -58,5 +58,5 @@ func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std c
 			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent))
 	}
 	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
-	return cmp.Or(err, uncovered(ctx, c, list.Coverage, std))
+	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std))
 }

@@ -266,3 +266,10 @@ func (t *destinations) recordFailure(x *destination, now time.Time, took time.Du
 	}
 	return report
 }
+
+func oneIf(b bool) int64 {
+	if b {
+		return 1
+	}
+	return 0
+}

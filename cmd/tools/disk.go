@@ -3,8 +3,8 @@ package tools
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -43,20 +43,18 @@ func (t *diskTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	if len(words) > 1 {
 		return cli.WrongUsage("name one node, or none")
 	}
-	var node cluster.Member
-	adm, err := c.Admin(ctx, admin.Thresholds{})
-	if err != nil {
-		return err
-	}
-	defer adm.Close()
+	query := url.Values{}
 	if len(words) == 1 {
-		if node, err = findNode(ctx, c, words[0]); err != nil {
+		node, err := findNode(ctx, c, words[0])
+		if err != nil {
 			return err
 		}
+		query.Set("node", cmp.Or(node.ID, node.HTTP))
 	}
-	d, err := adm.Disk(ctx, cmp.Or(node.ID, node.HTTP))
-	if text, missing := admin.NotFound(err); missing {
-		return errors.New(text)
+	d := new(admin.Disk)
+	err := c.View(ctx, "/disk", query, d)
+	if cluster.IsNotFound(err) && len(words) == 1 {
+		return fmt.Errorf("node %s does not exist", words[0])
 	}
 	if err != nil {
 		return err
@@ -64,7 +62,7 @@ func (t *diskTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	if len(d.Untold) > 0 {
 		fmt.Fprintf(std.Err, "note: %s not included: stock nsqds and nodes of earlier releases do not report their disk\n", strings.Join(d.Untold, ", "))
 	}
-	return cmp.Or(std.Show(d, func(std cli.Stdio) { t.print(d, std) }), uncovered(ctx, c, d.Coverage, std))
+	return cmp.Or(std.Show(d, func(std cli.Stdio) { t.print(d, std) }), c.Uncovered(ctx, d.Coverage, std))
 }
 
 func (t *diskTool) print(d *admin.Disk, std cli.Stdio) {
@@ -88,11 +86,14 @@ func (t *diskTool) print(d *admin.Disk, std cli.Stdio) {
 
 	nodes := &cli.Table{Head: []string{"NODE", " TOTAL", " WAITING", " RETAINED", " COPIES", " THE REST", " FREE"}}
 	for _, n := range d.Nodes {
-		free := ""
+		rest, free := size(n.Rest), ""
+		if d.Limited {
+			rest = "?"
+		}
 		if n.Free >= 0 {
 			free = size(n.Free)
 		}
-		nodes.Add(n.Node, size(n.Total), size(n.Waiting), size(n.Retained), size(n.Copies), size(n.Rest), free)
+		nodes.Add(n.Node, size(n.Total), size(n.Waiting), size(n.Retained), size(n.Copies), rest, free)
 	}
 	fmt.Fprintln(std.Out)
 	nodes.Print(std.Out, p)

@@ -49,13 +49,8 @@ func (t *eventsTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		return cli.WrongUsage("--from must be a time")
 	}
 	t.from.Understood("from", std)
-	adm, err := c.Admin(ctx, admin.Thresholds{})
-	if err != nil {
-		return err
-	}
-	defer adm.Close()
-	log, err := adm.Audit(ctx)
-	if err != nil {
+	var log admin.Audit
+	if err := c.View(ctx, "/audit", nil, &log); err != nil {
 		return err
 	}
 	text := strings.ToLower(strings.Join(words, " "))
@@ -72,8 +67,8 @@ func (t *eventsTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		cells := eventCells(e)
 		table.Add(e.When.Local().Format(time.DateTime), cells[0], cells[1], cells[2], cells[3])
 	}
-	err = table.Show(std, map[string]any{"events": list, "missing": log.Missing}, "no events")
-	return cmp.Or(err, uncovered(ctx, c, log.Coverage, std))
+	err := table.Show(std, map[string]any{"events": list, "missing": log.Missing}, "no events")
+	return cmp.Or(err, c.Uncovered(ctx, log.Coverage, std))
 }
 
 // eventCells returns what was done, to what, by whom, and with which result.

@@ -45,6 +45,7 @@ type healthTool struct {
 }
 
 func (t *healthTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
+	t.node.Choose(std)
 	if host, _, err := net.SplitHostPort(t.node.Address); err == nil && net.ParseIP(host).IsLoopback() {
 		t.node.SkipVerify = true // certificates name the host as others see it
 	}

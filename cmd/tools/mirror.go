@@ -108,7 +108,7 @@ func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	if len(t.source.cluster.Nodes) > 0 && t.readsItsDestination() { // the destination may be another node of their mesh
 		t.source.opts.UserAgent += " no-relay"
 	}
-	nodes, err := t.destinations(ctx, std)
+	nodes, err := t.destinations(ctx, std, out)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (t *mirrorTool) readsItsDestination() bool {
 }
 
 // destinations returns the nodes to copy to. If they come from lookups, it refreshes them until ctx ends.
-func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string, error) {
+func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio, pools map[string]*producerPool) ([]string, error) {
 	t.delivery.destinations = newDestinations(t.delivery.mode.Word, t.nsqds)
 	flags := cluster.Flags{Lookupds: t.lookupds, API: *t.source.cluster.API.Elsewhere(t.source.flags)}
 	flags.API.Token = t.token
@@ -152,6 +152,9 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio) ([]string,
 	}
 	if c.API.LogIn(t.opts); len(t.nsqds) > 0 {
 		return t.nsqds, nil
+	}
+	for _, pool := range pools {
+		pool.dialer = c.Dialer(t.opts)
 	}
 	c.Lookupds = c.ExtendedLookupds(ctx)
 	find := func() ([]string, error) {

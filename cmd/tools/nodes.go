@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 const nodesManual = `nsqmesh nodes lists all nodes with their health, stock nsqds and nodes that are
@@ -52,17 +52,12 @@ type NodeRow struct {
 }
 
 func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdio) error {
-	nodes, failed, err := fetchStats(ctx, c, nil)
+	list, err := c.List(ctx, nil, std)
 	if err != nil {
 		return err
 	}
-	var members []api.Member
-	for _, n := range nodes {
-		if n.member != nil {
-			members = append(members, *n.member)
-		}
-	}
-	rows, absent := nodeRows(nodes, c.Releases(ctx, members)), []cluster.Absent{}
+	cluster.NoteLimited(list.Coverage, std)
+	rows, absent, failed := nodeRows(list.Nodes), []cluster.Absent{}, c.Missing(ctx, list.Coverage)
 	failed = slices.DeleteFunc(failed, func(err error) bool {
 		a, is := errors.AsType[cluster.Absent](err)
 		if is {
@@ -74,27 +69,27 @@ func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdi
 	return cmp.Or(table.Show(std, map[string]any{"nodes": rows, "absent": absent}, "no nodes"), healthError(rows, failed))
 }
 
-func nodeRows(nodes []nodeStats, releases map[string]string) []NodeRow {
+// nodeRows returns the nodes that take part in the mesh, sorted by address.
+func nodeRows(nodes []admin.NodeRow) []NodeRow {
 	rows := []NodeRow{}
-	for _, s := range nodes {
-		n := s.node
+	for i := range nodes {
+		n := &nodes[i]
+		if n.Status != "alive" && n.Status != "suspect" {
+			continue
+		}
 		row := NodeRow{
-			Hostname: n.Hostname, TCP: n.TCP(), HTTP: n.HTTP(), Version: n.Version, Zone: n.Zone, Region: n.Region,
-			Topics: len(n.Topics), Health: "no answer",
+			Hostname: n.Hostname, TCP: n.TCPAddress, HTTP: n.Address, Version: n.Version, Zone: n.Zone, Region: n.Region,
+			Topics: n.Topics, Depth: n.Depth, Clients: n.Clients, Uptime: max(n.UpMs(), 0) / 1000, Health: "no answer",
 		}
-		if m := s.member; m != nil {
-			row.Name, row.Release = m.Name, releases[m.ID]
+		if !n.Stock {
+			row.Name, row.Release = n.Name, n.Release()
 		}
-		if s.err == nil {
-			row.Health, row.Topics = s.Health, len(s.Topics)
-			row.Uptime = max(0, int64(time.Since(time.Unix(s.StartTime, 0)).Seconds()))
-		}
-		for _, c := range s.byKey() {
-			row.Depth += c.Depth
-			row.Clients += c.Clients
+		if n.Answers {
+			row.Health = n.Health
 		}
 		rows = append(rows, row)
 	}
+	slices.SortStableFunc(rows, func(a, b NodeRow) int { return cmp.Compare(a.TCP, b.TCP) })
 	return rows
 }
 

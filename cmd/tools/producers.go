@@ -36,7 +36,8 @@ func producerOptions() *nsq.Config {
 // producerPool publishes to nodes, over a connection to each.
 type producerPool struct {
 	opts        *nsq.Config
-	sourceTopic string // of all messages, if they come from one
+	dialer      client.Dialer // may be nil
+	sourceTopic string        // of all messages, if they come from one
 	leftOut     leftOut
 
 	mu          sync.Mutex
@@ -64,6 +65,7 @@ func (o *producerPool) producer(node string) (*client.Producer, error) {
 		return nil, err
 	}
 	p.SetLogger(nil, nsq.LogLevelError) // callers report errors
+	p.SetDialer(o.dialer)
 	p.SetTimeout(producerTimeout)
 	p.SetSourceTopic(o.sourceTopic)
 	p = p.WithDuplicateHandler(o.leftOut.add)

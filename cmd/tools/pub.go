@@ -239,6 +239,7 @@ func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
 		return err
 	}
 	c.API.LogIn(t.opts)
+	t.pool.dialer = c.Dialer(t.opts)
 	nodes := unique(t.cluster.Nodes)
 	var find func(context.Context) ([]string, error)
 	if len(nodes) == 0 {

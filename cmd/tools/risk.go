@@ -52,13 +52,17 @@ func showRisk(ctx context.Context, c *cluster.Cluster, words []string, std cli.S
 	if len(words) > 1 {
 		return cli.WrongUsage("name one node, or none")
 	}
-	state, err := meshState(ctx, c)
-	if err != nil {
+	r := new(admin.Risk)
+	if err := c.View(ctx, "/risk", nil, r); err != nil {
 		return err
 	}
-	r := state.Risk()
+	cluster.NoteLimited(r.Coverage, std)
 	if len(words) == 1 {
 		node, err := findNode(ctx, c, words[0])
+		if err != nil {
+			return err
+		}
+		state, err := c.List(ctx, nil, std)
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
@@ -92,17 +93,18 @@ func (t *statTool) loop(ctx context.Context, c *cluster.Cluster, pause time.Dura
 	defer tick.Stop()
 	var m meter
 	for polls := 0; ; polls++ {
-		nodes, failed, err := fetchStats(ctx, c, query)
+		var traffic admin.Traffic
+		err := c.View(ctx, "/traffic", query, &traffic)
+		rates := m.measure(&traffic, time.Now())
+		failed := slices.DeleteFunc(c.Missing(ctx, traffic.Coverage), leftEmpty)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
 			return err
-		case len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n nodeStats) bool { return n.err == nil }):
+		case traffic.Asked > 0 && len(traffic.Flows) == 0:
 			return errors.Join(failed...)
 		}
-		failed = slices.DeleteFunc(failed, leftEmpty)
-		rates := m.measure(nodes, time.Now())
 		if _, found := rates[channelKey{t.topic, t.channel}]; t.channel != "" && !found {
 			return fmt.Errorf("failed to find channel(%s) in stats metadata for topic(%s)", t.channel, t.topic)
 		}
@@ -125,6 +127,12 @@ func (t *statTool) loop(ctx context.Context, c *cluster.Cluster, pause time.Dura
 	}
 }
 
+// leftEmpty reports whether a missing node holds nothing.
+func leftEmpty(err error) bool {
+	a, _ := errors.AsType[cluster.Absent](err)
+	return a.Empty
+}
+
 // rate holds the counters of a channel or topic, and its rates in an interval.
 type rate struct {
 	counters
@@ -135,24 +143,29 @@ type rate struct {
 // meter compares the counters of each node with its earlier ones, so that a node that starts or stops does not look like traffic.
 type meter struct {
 	at   time.Time
-	last map[string]map[channelKey]counters
+	last map[string]map[channelKey]admin.Flow
 }
 
-func (m *meter) measure(nodes []nodeStats, now time.Time) map[channelKey]rate {
+func (m *meter) measure(traffic *admin.Traffic, now time.Time) map[channelKey]rate {
 	all := map[channelKey]rate{}
-	next := map[string]map[channelKey]counters{}
+	for i := range traffic.Topics {
+		t := &traffic.Topics[i]
+		all[channelKey{t.Name, ""}] = rate{counters: topicCounters(t)}
+	}
+	for i := range traffic.Channels {
+		c := &traffic.Channels[i]
+		all[channelKey{c.Topic, c.Name}] = rate{counters: channelCounters(c)}
+	}
+	next := map[string]map[channelKey]admin.Flow{}
 	elapsed := now.Sub(m.at)
-	for _, n := range nodes {
-		if n.err != nil {
-			continue
-		}
-		counts := n.byKey()
-		next[n.address] = counts
-		for key, c := range counts {
+	for node, flows := range traffic.Flows {
+		next[node] = map[channelKey]admin.Flow{}
+		for _, flow := range flows {
+			key := channelKey{flow.Topic, flow.Channel}
+			next[node][key] = flow
 			r := all[key]
-			r.add(c)
-			if before, known := m.last[n.address]; known {
-				in, out := trafficBetween(before[key], c)
+			if before, known := m.last[node]; known {
+				in, out := trafficBetween(before[key], flow)
 				r.In += cli.PerSecond(in, elapsed)
 				r.Out += cli.PerSecond(out, elapsed)
 			}
@@ -164,9 +177,9 @@ func (m *meter) measure(nodes []nodeStats, now time.Time) map[channelKey]rate {
 }
 
 // trafficBetween returns the messages that came in and went out. A counter below its earlier value means that the node was restarted.
-func trafficBetween(before, now counters) (in, out int64) {
+func trafficBetween(before, now admin.Flow) (in, out int64) {
 	if now.Messages < before.Messages {
-		before = counters{}
+		before = admin.Flow{}
 	}
 	in = now.Messages - before.Messages
 	return in, max(0, in-(now.Depth-before.Depth))

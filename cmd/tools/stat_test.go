@@ -6,27 +6,28 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/admin"
 )
 
 func TestRates(t *testing.T) {
 	now := time.Now()
-	node := func(address string, messages, depth int64) nodeStats {
-		return nodeStats{address: address, Stats: api.Stats{Topics: []api.Topic{{Name: "t", MessageCount: messages, Depth: depth}}}}
+	type nodes = map[string][]admin.Flow
+	flow := func(messages, depth int64) []admin.Flow {
+		return []admin.Flow{{Topic: "t", Messages: messages, Depth: depth}}
 	}
 	var m meter
 	for step, c := range []struct {
-		nodes   []nodeStats
+		nodes   nodes
 		in, out float64
 	}{
-		{[]nodeStats{node("a", 1000, 1000)}, 0, 0},                     // the baseline
-		{[]nodeStats{node("a", 1100, 1050), node("b", 900, 0)}, 10, 5}, // b is new, so its counters are not traffic
-		{[]nodeStats{node("b", 950, 50)}, 5, 0},                        // a is gone
-		{[]nodeStats{node("b", 20, 0)}, 2, 2},                          // b has restarted
-		{[]nodeStats{node("b", 20, 30)}, 0, 0},                         // more on disk than came: never negative
+		{nodes{"a": flow(1000, 1000)}, 0, 0},                     // the baseline
+		{nodes{"a": flow(1100, 1050), "b": flow(900, 0)}, 10, 5}, // b is new, so its counters are not traffic
+		{nodes{"b": flow(950, 50)}, 5, 0},                        // a is gone
+		{nodes{"b": flow(20, 0)}, 2, 2},                          // b has restarted
+		{nodes{"b": flow(20, 30)}, 0, 0},                         // more on disk than came: never negative
 	} {
 		now = now.Add(10 * time.Second)
-		got := m.measure(c.nodes, now)[channelKey{"t", ""}]
+		got := m.measure(&admin.Traffic{Flows: c.nodes}, now)[channelKey{"t", ""}]
 		if got.In != c.in || got.Out != c.out {
 			t.Errorf("step %d: got in %v, out %v, want %v, %v", step, got.In, got.Out, c.in, c.out)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -29,35 +30,24 @@ func showTopic(ctx context.Context, c *cluster.Cluster, name string, std cli.Std
 	if !names.ValidTopic(name) {
 		return cli.WrongUsage("no topic can have the name %q", name)
 	}
-	adm, err := c.Admin(ctx, admin.Thresholds{})
+	list, err := c.List(ctx, url.Values{"topic": {name}, "with": {"details", "consumers", "keys"}}, std)
 	if err != nil {
 		return err
 	}
-	defer adm.Close()
-	info := topicInfo{Consumers: []admin.ClientRow{}, LongestKeys: map[string][]admin.Key{}}
-	info.TopicDetail, err = adm.Topic(ctx, name)
-	if _, missing := admin.NotFound(err); missing {
+	if len(list.Details) == 0 {
 		known, _ := c.Topics(ctx)
 		if near, found := cli.Nearest(name, known); found {
 			return fmt.Errorf("there is no topic %s (did you mean %s?)", name, near)
 		}
 		return fmt.Errorf("there is no topic %s", name)
 	}
-	if err != nil {
-		return err
-	}
+	info := topicInfo{TopicDetail: list.Details[0], Consumers: append([]admin.ClientRow{}, list.Consumers...), LongestKeys: map[string][]admin.Key{}}
 	for _, row := range info.ChannelRows {
-		if row.Clients == 0 {
-			continue
-		}
-		if channel, err := adm.Channel(ctx, name, row.Name); err == nil { // or it has just been deleted
-			info.Consumers = append(info.Consumers, channel.ClientRows...)
-			if len(channel.LongestKeys) > 0 {
-				info.LongestKeys[row.Name] = channel.LongestKeys
-			}
+		if keys := list.Keys[name+"/"+row.Name]; len(keys) > 0 {
+			info.LongestKeys[row.Name] = keys
 		}
 	}
-	return cmp.Or(std.Show(info, info.print), uncovered(ctx, c, info.Coverage, std))
+	return cmp.Or(std.Show(info, info.print), c.Uncovered(ctx, list.Coverage, std))
 }
 
 func (t topicInfo) print(std cli.Stdio) {
@@ -90,7 +80,11 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 		all = append(all, [2]string{label, fmt.Sprintf(format, args...)})
 	}
 	s := t.Safety
-	add("durability", "%s: messages survive %s", s.Durability, s.Survives())
+	if s.Durability == "" {
+		add("durability", "not known: no node has told its policies")
+	} else {
+		add("durability", "%s: messages survive %s", s.Durability, s.Survives())
+	}
 	if s.Home == nil {
 		add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on the node that took the message"))
 	} else {

@@ -45,9 +45,11 @@ type topicsTool struct {
 
 // TopicRow is a topic in the output of topics.
 type TopicRow struct {
-	Topic    string   `json:"topic"`
-	Channels []string `json:"channels"`
-	Backlog  int64    `json:"backlog"` // messages that the slowest channel has yet to deliver
+	Topic      string   `json:"topic"`
+	Channels   []string `json:"channels"`
+	Backlog    int64    `json:"backlog"`     // messages that the slowest channel has yet to deliver
+	Waiting    int64    `json:"waiting"`     // in the topic and all its channels together
+	TopicDepth int64    `json:"topic_depth"` // in the topic itself, which /stats calls its depth
 	counters
 	Safety admin.Safety `json:"safety"` // without a durability if nodes were named, or the lookups are stock nsqlookupds
 }
@@ -58,58 +60,27 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 			return cli.WrongUsage("pattern %s: %v", p, err)
 		}
 	}
-	var known []string
-	if len(c.Named) == 0 {
-		if known, err = c.Topics(ctx); err != nil {
+	if t.names && len(c.Named) == 0 {
+		known, err := c.Topics(ctx)
+		if err != nil {
 			return err
 		}
-	}
-	if t.names && len(c.Named) == 0 {
 		return t.printNames(slices.DeleteFunc(known, func(name string) bool { return !matches(name, patterns) }), std)
 	}
-	nodes, failed, err := fetchStats(ctx, c, nil)
+	list, err := c.List(ctx, nil, std)
 	if err != nil {
 		return err
 	}
-	rows := topicRows(known, sumByKey(nodes))
-	rows = slices.DeleteFunc(rows, func(r TopicRow) bool { return !matches(r.Topic, patterns) })
+	rows := slices.DeleteFunc(topicRows(list), func(r TopicRow) bool { return !matches(r.Topic, patterns) })
 	if t.names {
 		var all []string
 		for _, r := range rows {
 			all = append(all, r.Topic)
 		}
-		return cmp.Or(t.printNames(all, std), incomplete(std, failed))
-	}
-	if len(c.Named) == 0 {
-		addSafety(ctx, c, rows, nodes)
+		return cmp.Or(t.printNames(all, std), c.Uncovered(ctx, list.Coverage, std))
 	}
 	table := topicTable(rows, cli.NewPaint(std.Out, std.Environ))
-	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), incomplete(std, failed))
-}
-
-// addSafety says how safe each topic is, if the mesh tells. The numbers are of use without it.
-func addSafety(ctx context.Context, c *cluster.Cluster, rows []TopicRow, nodes []nodeStats) {
-	adm, err := c.Admin(ctx, admin.Thresholds{})
-	if err != nil {
-		return
-	}
-	defer adm.Close()
-	safeties, err := adm.Safeties(ctx)
-	if err != nil {
-		return
-	}
-	on, lessSafe := map[string][]string{}, map[string]int64{}
-	for _, n := range nodes {
-		for i := range n.Topics {
-			t := &n.Topics[i]
-			on[t.Name], lessSafe[t.Name] = append(on[t.Name], n.address), lessSafe[t.Name]+t.LessSafe
-		}
-	}
-	for i := range rows {
-		r := &rows[i]
-		r.Safety = safeties.Of(r.Topic, on[r.Topic])
-		r.Safety.LessSafe = lessSafe[r.Topic]
-	}
+	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), c.Uncovered(ctx, list.Coverage, std))
 }
 
 func (t *topicsTool) printNames(all []string, std cli.Stdio) error {
@@ -120,27 +91,21 @@ func (t *topicsTool) printNames(all []string, std cli.Stdio) error {
 	})
 }
 
-// topicRows returns the topics of lookups and of nodes.
-func topicRows(known []string, sums map[channelKey]counters) []TopicRow {
-	rows := []TopicRow{}          // never null in JSON
-	for _, topic := range known { // which may be on no node
-		if key := (channelKey{topic, ""}); sums[key].Nodes == 0 {
-			sums[key] = counters{}
-		}
+func topicRows(list *admin.Listing) []TopicRow {
+	channels := map[string][]string{}
+	for i := range list.Channels {
+		c := &list.Channels[i]
+		channels[c.Topic] = append(channels[c.Topic], c.Name)
 	}
-	for _, key := range sortedChannelKeys(sums) { // a topic before its channels
-		sum := sums[key]
-		if key.channel == "" {
-			rows = append(rows, TopicRow{Topic: key.topic, Channels: []string{}, Backlog: sum.Depth, counters: sum})
-			continue
+	rows := []TopicRow{} // never null in JSON
+	for i := range list.Topics {
+		t := &list.Topics[i]
+		r := TopicRow{
+			Topic: t.Name, Channels: append([]string{}, channels[t.Name]...), Backlog: t.Backlog, Waiting: t.Waiting, TopicDepth: t.TopicDepth,
+			counters: topicCounters(t), Safety: t.Safety,
 		}
-		r := &rows[len(rows)-1]
-		r.Channels = append(r.Channels, key.channel)
-		r.InFlight += sum.InFlight
-		r.Deferred += sum.Deferred
-		r.Clients += sum.Clients
-		r.OldestMs = max(r.OldestMs, sum.OldestMs)
-		r.Backlog = max(r.Backlog, r.Depth+sum.Depth)
+		r.InFlight, r.Deferred, r.Clients, r.Requeued, r.TimedOut = t.InFlight, t.Deferred, t.Clients, t.Requeues, t.Timeouts
+		rows = append(rows, r)
 	}
 	return rows
 }
@@ -150,7 +115,7 @@ func topicTable(rows []TopicRow, p cli.Paint) *cli.Table {
 		" OLDEST", "DURABILITY", "COPIES", "RETAINS", "STATE"}}
 	for _, r := range rows {
 		t.Add(r.Topic, len(r.Channels), r.Backlog, r.InFlight, r.Deferred, r.Messages, cli.ByteSize(r.Bytes), r.Clients, r.Nodes,
-			ageCell(r.OldestMs), r.Safety.Label(), copiesCell(r.Safety, p), r.Safety.Retention(), r.state(p))
+			ageCell(r.OldestMs), cmp.Or(r.Safety.Label(), "?"), copiesCell(r.Safety, p), r.Safety.Retention(), r.state(p))
 	}
 	return t
 }

@@ -13,10 +13,10 @@ import (
 func TestIncompleteErrorAndTopicJSON(t *testing.T) {
 	var notes strings.Builder
 	std, stopped := cli.Stdio{Err: &notes}, cluster.Absent{Name: "c", Status: "left"}
-	if err := incomplete(std, []error{stopped}); err != nil || !strings.Contains(notes.String(), "node c was stopped") {
+	if err := cluster.Incomplete(std, []error{stopped}); err != nil || !strings.Contains(notes.String(), "node c was stopped") {
 		t.Errorf("for a stopped node got %v and %q, want only a note", err, &notes)
 	}
-	err := incomplete(std, []error{cluster.Absent{Name: "a", Status: "dead", ForMs: 3000}, errors.New("b is silent")})
+	err := cluster.Incomplete(std, []error{cluster.Absent{Name: "a", Status: "dead", ForMs: 3000}, errors.New("b is silent")})
 	if err == nil || !strings.Contains(err.Error(), "node a has been dead for 3s; b is silent") {
 		t.Errorf("got %v, want both nodes", err)
 	}

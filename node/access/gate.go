@@ -70,6 +70,9 @@ func (g *Gate) Open() bool { return g.stranger.withheld == 0 && !g.o.Certificate
 
 // Stranger returns what the sender of a request may do without saying who she is.
 func (g *Gate) Stranger(req *http.Request) Principal {
+	if p := identified(req); p != nil {
+		return *p
+	}
 	if !g.o.CertificateOnTCP || req.TLS != nil && len(req.TLS.PeerCertificates) > 0 {
 		return g.stranger
 	}
@@ -180,6 +183,9 @@ var (
 func (g *Gate) sender(req *http.Request) (*Principal, error) {
 	if req.Context().Value(trustedKey{}) != nil {
 		return &thisNode, nil
+	}
+	if p := identified(req); p != nil {
+		return p, nil
 	}
 	c := NewCredentials(req.RemoteAddr, req.TLS, BearerToken(req))
 	c.Verified = c.Verified && crossSite.Check(req) == nil // a browser shows its certificate for the forms of any site

@@ -114,6 +114,9 @@ func New(o Options, b Broker) *Server {
 // Serve accepts connections until Close, or until l is closed. It returns an error if accepting ends for any other reason.
 func (s *Server) Serve(l net.Listener) error { return s.tcp.Serve(l) }
 
+// ServeConn serves a connection that was accepted elsewhere. It does not wait for its end.
+func (s *Server) ServeConn(conn net.Conn) { s.tcp.Start(conn) }
+
 // stopGrace is how long commands that have arrived may still be answered when the server closes.
 const stopGrace = time.Second
 

@@ -22,11 +22,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// onCall is a mesh with users and traffic, and an operator who has only the command line.
+// onCall is a mesh with users and traffic, and an operator who has only the command line and one forwarded port.
 type onCall struct {
 	t            *testing.T
 	nodes        []*process // anna, bert and carl
 	users, token string
+	laptop       *laptop
+	address      string // on the laptop
 
 	fixed    atomic.Bool  // the consumer no longer fails on the poisoned order
 	poisoned atomic.Int64 // how often it has finished that one
@@ -45,10 +47,12 @@ func TestOperatorDoesEveryJobByCommand(t *testing.T) {
 		o.nodes = append(o.nodes, startNode(t, t.TempDir(), append(flags, "--node-name="+name)...))
 		flags = append(flags, "--gossip-seed="+o.nodes[0].addr.Gossip)
 	}
+	o.laptop = newLaptop(t)
+	o.address = o.laptop.forward(o.nodes[0].addr.AdminHTTP)
 	o.await(cli.ExitOK, "mesh --check --expect=3", "3 alive")
 	for _, job := range []func(){
 		o.setPolicies, o.startTraffic, o.findTheStuckChannel, o.findAMessage, o.sendDeadLettersBack, o.replay, o.seeWhetherATopicIsSafe,
-		o.seeWhereTheDiskGoes, o.giveAccessToSomeTopics, o.drain, o.seeWhatIsAtRisk,
+		o.seeWhereTheDiskGoes, o.giveAccessToSomeTopics, o.letATeamDoTheSame, o.drain, o.seeWhatIsAtRisk,
 	} {
 		job()
 	}
@@ -56,7 +60,12 @@ func TestOperatorDoesEveryJobByCommand(t *testing.T) {
 
 // run runs a command as the operator, and returns all that it printed.
 func (o *onCall) run(command string) (status int, text string) {
-	status, out, errOut := nsqmesh("", append(strings.Fields(command), "--token="+o.token, "--lookupd-http-address="+o.nodes[0].addr.LookupHTTP)...)
+	args := append(strings.Fields(command), "--address="+o.address)
+	if o.token != "" {
+		args = append(args, "--token="+o.token)
+	}
+	var out, errOut string
+	o.laptop.do(func() { status, out, errOut = nsqmesh("", args...) })
 	return status, strings.Join(strings.Fields(out+errOut), " ")
 }
 
@@ -191,9 +200,43 @@ func (o *onCall) seeWhereTheDiskGoes() {
 	}
 }
 
+// team returns the user of a team, who has another port of the same node.
+func (o *onCall) team(name string, grants ...string) *onCall {
+	_, token, _ := nsqmesh("", append([]string{"user", "add", "--file=" + o.users, "--token", name}, grants...)...)
+	return &onCall{t: o.t, nodes: o.nodes, token: strings.TrimSpace(token), laptop: o.laptop, address: o.laptop.forward(o.nodes[0].addr.HTTP)}
+}
+
+// letATeamDoTheSame repeats the jobs with the rights to some topics. Those that concern the whole mesh are refused, with the reason.
+func (o *onCall) letATeamDoTheSame() {
+	tom := o.team("tom", "--manage=orders*", "--manage=payments", "--manage=failed")
+	for _, node := range o.nodes { // each reads the file by itself
+		testkit.Wait(o.t, "the new user", func() bool {
+			status, _, _ := runTool(o.t, node, "", "topics", "--names", "--token="+tom.token)
+			return status == cli.ExitOK
+		})
+	}
+	tom.findTheStuckChannel()
+	tom.findAMessage()
+	o.fixed.Store(false)
+	tom.must("pub orders --message=" + poisonedOrder)
+	tom.await(cli.ExitOK, "dead-letters list orders", "poisoned")
+	o.fixed.Store(true)
+	tom.must("dead-letters send-back orders --all")
+	tom.must("replay orders --channel=billing --from=10m", "will be redelivered")
+	tom.await(cli.ExitOK, "topics", "replicated 3 of 3 7d", "only the topics that you may see")
+	tom.await(cli.ExitOK, "topic info orders", "copies 3 of 3")
+	tom.await(cli.ExitOK, "disk", "orders")
+	tom.await(cli.ExitOK, "risk bert", "payments 20 0 0")
+	tom.await(cli.ExitOK, "events replay", "tom")
+	for _, command := range []string{
+		"drain carl", "policy change orders retain=1h", "journal status", "topic info invoices", "channels invoices", "lag invoices", "consumers invoices",
+	} {
+		tom.await(cli.ExitFault, command, "tom lacks the right")
+	}
+}
+
 func (o *onCall) giveAccessToSomeTopics() {
-	_, token, _ := nsqmesh("", "user", "add", "--file="+o.users, "--token", "vera", "--manage=invoices*")
-	vera := &onCall{t: o.t, nodes: o.nodes, token: strings.TrimSpace(token)}
+	vera := o.team("vera", "--manage=invoices*")
 	vera.await(cli.ExitOK, "topic info invoices", "durability fsync", "50 messages")
 	for _, command := range []string{"topics", "disk", "risk bert"} {
 		vera.await(cli.ExitOK, command, "invoices")
@@ -234,6 +277,9 @@ func (o *onCall) seeWhatIsAtRisk() {
 	o.await(cli.ExitFault, "topic info payments", "copies 2 of 3", "waiting 20 messages", "bert (down)")
 	for _, command := range []string{"topics", "channels payments", "nodes", "lag", "disk"} {
 		o.await(cli.ExitFault, command, "node bert", "has been dead")
+	}
+	for command, onBertAlone := range map[string]string{"topics": "invoices 0 50", "lag": "invoices 50", "topic info invoices": "50 messages"} {
+		o.await(cli.ExitFault, command, onBertAlone)
 	}
 	flowing := o.finished.Load()
 	testkit.Wait(o.t, "orders that still flow", func() bool { return o.finished.Load() > flowing })

@@ -1,0 +1,150 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// Every HTTP port of a node is an entry to the whole mesh. Each keeps its own rules of access: the port of the pages requires a login if
+// there are users, and may be read-only; on the others a caller has the rights that their own routes give her.
+
+// APIPort describes a port of the nsqd or the lookup API.
+type APIPort struct {
+	Lookupd   bool
+	HTTPSPort int  // of the same API, if this port is plain
+	Partial   bool // it refuses some requests for want of TLS
+}
+
+type apiPortKey struct{}
+
+func onAPIPort(ctx context.Context) bool { return ctx.Value(apiPortKey{}) != nil }
+
+// readOnly reports whether a request has come through pages that are read-only.
+func (a *Admin) readOnly(ctx context.Context) bool { return a.ReadOnly && !onAPIPort(ctx) }
+
+// APIHandler serves /api/v1 on another port than that of the pages.
+func (a *Admin) APIHandler(port APIPort) http.Handler {
+	entry := nodehttp.Entry{Port: nodehttp.NsqdPort, HTTPSPort: port.HTTPSPort}
+	if port.Lookupd {
+		entry.Port = nodehttp.LookupdPort
+	}
+	if port.Partial {
+		entry.Instead = a.Address
+	}
+	mux := http.NewServeMux()
+	a.addAPI(mux, "", entry)
+	guarded := withSecurityHeaders(a.identify(mux))
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		guarded.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), apiPortKey{}, true)))
+	})
+}
+
+// addAPI adds the paths that all ports have.
+func (a *Admin) addAPI(mux *http.ServeMux, base string, entry nodehttp.Entry) {
+	for _, r := range a.routes() {
+		mux.Handle(r.method+" "+base+r.path, a.freshIfAsked(a.routeHandler(r)))
+	}
+	mux.HandleFunc("GET "+base+apiBase+"/openapi.json", a.openAPI)
+	mux.HandleFunc(base+"/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
+	if a.Doors == nil {
+		return
+	}
+	mux.HandleFunc("GET "+base+nodehttp.EntryPath, func(w http.ResponseWriter, req *http.Request) {
+		answer := entry
+		answer.Stranger = req.URL.Query().Get("check") == "true" && a.isStranger(req.Context())
+		writeJSON(w, http.StatusOK, answer)
+	})
+	via := passage{a}
+	mux.HandleFunc(base+nodehttp.LookupdPath+"/{path...}", via.toLookupd)
+	mux.HandleFunc(base+nodehttp.NsqdPath+"{node}/{path...}", via.toNsqd)
+	mux.HandleFunc("GET "+base+nodehttp.TCPPath, via.toTCP)
+}
+
+// checkTimeout limits how long a neighbour that hangs delays a command.
+const checkTimeout = time.Second
+
+// isStranger reports whether other nodes refuse this one what they may give to a user. Only a users file gives nodes a token, and they
+// need not trust each other's certificates for clients.
+func (a *Admin) isStranger(ctx context.Context) bool {
+	if a.Users == nil && !a.Gate.Open() {
+		return true
+	}
+	members, err := a.recentMembers(ctx)
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	return slices.ContainsFunc(askAll[api.Vitals](ctx, a, members.neighbours(), vitalTarget), func(r reply[api.Vitals]) bool {
+		return nodehttp.Forbidden(r.err) || nodehttp.Distrusted(r.err)
+	})
+}
+
+// identifyCaller fills in the visitor of an API port.
+func (a *Admin) identifyCaller(v *visitor, req *http.Request) {
+	v.user.Principal, v.own, v.refused = a.Gate.Caller(req)
+	v.known = true
+}
+
+// check asks the gate for the door that a request has come through.
+func (a *Admin) check(ctx context.Context, needs []access.Need) error {
+	v := visitorOf(ctx)
+	switch {
+	case !onAPIPort(ctx):
+		return a.Gate.Check(access.Pages, v.user.From, &v.user.Principal, needs...)
+	case v.refused != nil:
+		return v.refused
+	}
+	err := a.Gate.Check(access.HTTP, v.user.From, &v.user.Principal, needs...)
+	if r, ok := errors.AsType[*access.Refusal](err); ok {
+		return &access.Refusal{Who: r.Who, Need: r.Need, Stranger: v.own == nil}
+	}
+	return err
+}
+
+// writeRefusal answers with an error of Allow.
+func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
+	refuse := func(status int, code string) {
+		writeJSON(w, status, api.Refusal{Message: code, Reasons: []string{err.Error()}})
+	}
+	demandTLS := func(port int) {
+		writeJSON(w, http.StatusForbidden, api.Error{Message: "TLS_REQUIRED", HTTPSPort: port})
+	}
+	r, lacksRight := errors.AsType[*access.Refusal](err)
+	stranger, plain := lacksRight && r.Stranger, access.PlainPortOf(req.Context())
+	switch {
+	case errors.Is(err, ErrTLSRequired):
+		demandTLS(plain.BodiesAt)
+	case errors.Is(err, access.ErrTooManyConnections):
+		w.Header().Set("Connection", "close")
+		refuse(http.StatusTooManyRequests, "LIMIT_REACHED")
+	case stranger && plain.LoginAt > 0 && access.BearerToken(req) == "": // she may have a certificate
+		demandTLS(plain.LoginAt)
+	case stranger:
+		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
+		refuse(errUnauthorized.status, errUnauthorized.text)
+	default:
+		refuse(errForbidden.status, errForbidden.text)
+	}
+}
+
+// showAudit answers with the log of actions. The API ports show all topics to a stranger, but not who did what, so there a caller
+// without the right to audit gets what the pages would show her.
+func (a *Admin) showAudit(req *http.Request) (any, error) {
+	ctx, audit := req.Context(), access.Need{Rights: access.Audit}
+	v := visitorOf(ctx)
+	switch {
+	case !onAPIPort(ctx) || v.user.May(audit):
+		return a.Audit(ctx)
+	case v.own == nil || !v.own.May(ViewsSome(req)):
+		return nil, a.Allow(ctx, audit)
+	}
+	return a.Audit(WithUser(ctx, User{Principal: *v.own, From: v.user.From}))
+}

@@ -1,0 +1,120 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// Listing has the rows of one moment, all at once. Commands print their lists from it.
+type Listing struct {
+	Coverage
+	Nodes    []NodeRow    `json:"nodes"`
+	Topics   []TopicRow   `json:"topics"`
+	Channels []ChannelRow `json:"channels"`
+	Stuck    []Alert      `json:"stuck"` // the alerts of these topics and channels, the most urgent first
+
+	Details    []*TopicDetail   `json:"details,omitempty"`     // with=details: of each named topic that exists
+	Consumers  []ClientRow      `json:"consumers,omitempty"`   // with=consumers
+	Keys       map[string][]Key `json:"keys,omitempty"`        // with=keys: the longest, by topic/channel
+	KeysHidden bool             `json:"keys_hidden,omitempty"` // some are left out, because the user may not consume their channel
+}
+
+var errInvalidThreshold = &apiError{http.StatusBadRequest, "INVALID_THRESHOLD"}
+
+// showListing answers with a Listing: ?topic= (repeatable), ?with= (repeatable), ?depth= and ?behind=.
+func (a *Admin) showListing(req *http.Request) (any, error) {
+	ctx, q := req.Context(), req.URL.Query()
+	limits, err := a.Alerts.changedBy(q)
+	if err != nil {
+		return nil, errInvalidThreshold
+	}
+	topics := q["topic"]
+	for _, topic := range topics {
+		if err := a.allowView(ctx, topic); err != nil {
+			return nil, err
+		}
+	}
+	s, err := a.State(ctx)
+	if err != nil {
+		return nil, err
+	}
+	named := func(topic string) bool { return len(topics) == 0 || slices.Contains(topics, topic) }
+	l := a.listing(s, named, limits)
+	l.Limited = l.Limited && len(topics) == 0
+	if slices.Contains(q["with"], "keys") {
+		a.addLongestKeys(ctx, l)
+	}
+	if slices.Contains(q["with"], "consumers") {
+		replies := askAll[statsAnswer](ctx, a, s.members.answering(), "/stats?format=json")
+		l.Coverage = l.And(replies.coverage(""))
+		l.Consumers = visible(named, visibleClients(ctx, consumersOf(replies)), func(c ClientRow) string { return c.Topic })
+	}
+	if slices.Contains(q["with"], "details") && len(topics) > 0 {
+		err = a.addDetails(ctx, s, l)
+	}
+	return l, err
+}
+
+// changedBy returns the thresholds with those that a query sets.
+func (t Thresholds) changedBy(q url.Values) (Thresholds, error) {
+	var depthErr, behindErr error
+	if q.Has("depth") {
+		t.Depth, depthErr = typed.Count(q.Get("depth"))
+	}
+	if q.Has("behind") {
+		t.Behind, behindErr = time.ParseDuration(q.Get("behind"))
+	}
+	return t, cmp.Or(depthErr, behindErr)
+}
+
+// listing copies the rows of some topics, and judges them by the given thresholds.
+func (a *Admin) listing(s *MeshState, named sight, limits Thresholds) *Listing {
+	part := *s
+	part.Topics = visible(named, s.Topics, func(t TopicRow) string { return t.Name })
+	part.Channels = visible(named, s.Channels, func(c ChannelRow) string { return c.Topic })
+	if limits != a.Alerts {
+		judge := a.newStuckDetector(s.safeties.rules, s.trends)
+		judge.Thresholds = limits
+		for i := range part.Channels {
+			part.Channels[i].Stuck, part.Channels[i].Why = "", ""
+			judge.channel(&part.Channels[i])
+		}
+		for i := range part.Topics {
+			part.Topics[i].Stuck, part.Topics[i].Why = "", ""
+			judge.topic(&part.Topics[i])
+		}
+	}
+	return &Listing{Coverage: s.Coverage, Nodes: s.Nodes, Topics: part.Topics, Channels: part.Channels, Stuck: append([]Alert{}, part.stuckAlerts()...)}
+}
+
+func (a *Admin) addLongestKeys(ctx context.Context, l *Listing) {
+	l.Keys = map[string][]Key{}
+	for i := range l.Channels {
+		c := &l.Channels[i]
+		switch {
+		case c.Keys == nil || c.Keys.Behind == 0:
+		case UserOf(ctx).May(access.Need{Rights: access.Consume, Topic: c.Topic, Channel: c.Name}):
+			l.Keys[c.Topic+"/"+c.Name] = a.LongestKeys(ctx, c)
+		default:
+			l.KeysHidden = true
+		}
+	}
+}
+
+func (a *Admin) addDetails(ctx context.Context, s *MeshState, l *Listing) error {
+	for i := range l.Topics {
+		d, err := a.topicIn(ctx, s, l.Topics[i].Name)
+		if err != nil {
+			return err
+		}
+		l.Details = append(l.Details, d)
+	}
+	return nil
+}

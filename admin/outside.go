@@ -1,0 +1,49 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+)
+
+// Call sends a request for a path and query to some HTTP API, and decodes the answer unless into is nil.
+type Call func(ctx context.Context, method, target string, body []byte, into any) error
+
+// Outside connects an Admin that runs inside a command, because no node can answer for the mesh: its lookups are stock nsqlookupds or
+// nodes of an earlier release, or nsqds were named. The calls carry the user's token, so the nodes check her rights. Options.Address is
+// empty unless the lookups are those of a node.
+type Outside struct {
+	Lookupd Call
+	Nsqd    func(address string) Call
+	Named   []string // addresses or URLs of nsqds, beside those that lookups list
+}
+
+// own returns the caller of the node whose lookups are used.
+func (o *Outside) own(address string) caller {
+	if address == "" {
+		return caller{own: http.NotFoundHandler(), base: ownURL}
+	}
+	return caller{outside: o.Nsqd(address)}
+}
+
+// members returns the named nsqds.
+func (o *Outside) members() (named memberList) {
+	if o == nil {
+		return nil
+	}
+	for _, address := range o.Named {
+		named = append(named, &member{NodeRow: NodeRow{Name: address, Address: address, Stock: true, Status: "alive"}})
+	}
+	return named
+}
+
+// writeCause gives a command the error that a node would only log.
+func writeCause(w http.ResponseWriter, err error) {
+	if refused, ok := errors.AsType[*nodehttp.StatusError](err); ok {
+		writeJSON(w, refused.Status, refused)
+		return
+	}
+	writeFailure(w, nodehttp.NoAnswer, err)
+}

@@ -1,0 +1,161 @@
+package admin
+
+import (
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// Doors are the ways into this node, as its clients use them. They must be set before the first request.
+type Doors struct {
+	Nsqd, Lookupd GuardedAPI
+	TCP           func(net.Conn) // serves a client of the TCP protocol; nil if the node has no such port
+}
+
+// GuardedAPI is an HTTP API that tells which rights a request needs.
+type GuardedAPI interface {
+	http.Handler
+	Needs(*http.Request) (needs []access.Need, known bool)
+}
+
+// passage passes the requests of a command, which reaches only one port, on to the other ports of this node and to other members. It
+// first checks each one as if it were for this node, because the next sees only this node's address and certificate.
+type passage struct{ admin *Admin }
+
+// maxPassedBody limits the body of a request for another node. The largest are the batches of a restore.
+const maxPassedBody = 64 << 20
+
+func (p passage) toLookupd(w http.ResponseWriter, req *http.Request) {
+	p.serveHere(w, inner(req), p.admin.Doors.Lookupd, p.admin.RecordLookupChanges)
+}
+
+func (p passage) toNsqd(w http.ResponseWriter, req *http.Request) {
+	node := req.PathValue("node")
+	if node == nodehttp.Self || node == p.admin.Address {
+		p.serveHere(w, inner(req), p.admin.Doors.Nsqd, p.admin.RecordChanges)
+		return
+	}
+	members, err := p.admin.recentMembers(req.Context())
+	if err != nil {
+		writeFailure(w, nodehttp.NotPassed, err)
+		return
+	}
+	// The address of a member that is down may belong to a stranger by now.
+	i := slices.IndexFunc(members, func(m *member) bool { return m.Address == node && m.reachable() })
+	if i < 0 {
+		writeFailure(w, nodehttp.NotPassed, errors.New("no live member has this address"))
+		return
+	}
+	p.passOn(w, inner(req), members[i])
+}
+
+// inner returns a request without the part of its path that has led it here.
+func inner(req *http.Request) *http.Request {
+	req = req.Clone(req.Context())
+	req.URL.Path, req.URL.RawPath = "/"+req.PathValue("path"), ""
+	req.RequestURI = req.URL.RequestURI()
+	return req
+}
+
+// admit reports whether the caller may send a request to an API, and answers her if not.
+func (p passage) admit(w http.ResponseWriter, req *http.Request, to GuardedAPI) (needs []access.Need, admitted bool) {
+	needs, known := to.Needs(req)
+	if !known {
+		writeError(w, errUnknownPath)
+		return nil, false
+	}
+	if err := p.admin.Allow(req.Context(), needs...); err != nil {
+		writeRefusal(w, req, err)
+		return nil, false
+	}
+	return needs, true
+}
+
+func (p passage) serveHere(w http.ResponseWriter, req *http.Request, to GuardedAPI, recorded func(http.Handler) http.Handler) {
+	if _, admitted := p.admit(w, req, to); !admitted {
+		return
+	}
+	user := UserOf(req.Context())
+	recorded(to).ServeHTTP(w, req.WithContext(access.As(req.Context(), &user.Principal)))
+}
+
+func (p passage) passOn(w http.ResponseWriter, req *http.Request, to *member) {
+	needs, admitted := p.admit(w, req, p.admin.Doors.Nsqd)
+	if !admitted {
+		return
+	}
+	user := UserOf(req.Context())
+	if slices.ContainsFunc(needs, func(n access.Need) bool { return n.SomeTopic && !user.May(access.Need{Rights: n.Rights}) }) {
+		writeFailure(w, nodehttp.NotPassed, errors.New("its answer may have topics that you may not see"))
+		return
+	}
+	port, limit := p.admin.nsqd(to).port(), int64(maxPassedBody)
+	if !user.May(access.Need{Rights: access.AllRights}) {
+		port.Token, limit = "", maxActionBytes // the token of nodes has all rights
+	}
+	if token := access.BearerToken(req); token != "" {
+		port.Token = token
+	}
+	port.Header = http.Header{"User-Agent": {req.UserAgent()}}
+	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, limit))
+	if err != nil {
+		writeFailure(w, nodehttp.NotPassed, err)
+		return
+	}
+	resp, err := port.Send(req.Context(), nodehttp.Request{Method: req.Method, Target: req.RequestURI, Body: body})
+	switch {
+	case nodehttp.NeverArrived(err):
+		writeFailure(w, nodehttp.NotPassed, shortError(err))
+	case err != nil:
+		writeFailure(w, nodehttp.NoAnswer, shortError(err))
+	default:
+		copyResponse(w, resp)
+	}
+}
+
+func copyResponse(w http.ResponseWriter, resp *http.Response) {
+	defer resp.Body.Close()
+	maps.Copy(w.Header(), resp.Header)
+	w.WriteHeader(resp.StatusCode)
+	if _, err := io.Copy(w, resp.Body); err != nil {
+		panic(http.ErrAbortHandler) // or a part of the answer would look like all of it
+	}
+}
+
+// writeFailure says why there is no answer of the member.
+func writeFailure(w http.ResponseWriter, message string, why error) {
+	writeJSON(w, http.StatusBadGateway, nodehttp.StatusError{Message: message, Reason: why.Error()})
+}
+
+// toTCP hands the connection to this node's TCP protocol, for pub and tail. Unless that has a login of its own, a client can publish
+// and consume anything there, so she needs those rights here.
+func (p passage) toTCP(w http.ResponseWriter, req *http.Request) {
+	a := p.admin
+	if a.Doors.TCP == nil || !strings.EqualFold(req.Header.Get("Upgrade"), nodehttp.TCPProtocol) {
+		writeError(w, errUnknownPath)
+		return
+	}
+	if !a.Gate.GuardsTCP() || a.readOnly(req.Context()) {
+		if err := a.Allow(req.Context(), access.Need{Rights: access.Publish | access.Consume}); err != nil {
+			writeRefusal(w, req, err)
+			return
+		}
+	}
+	conn, _, err := http.NewResponseController(w).Hijack() // nothing is buffered: the client waits for the answer
+	if err != nil {
+		writeError(w, errInternal)
+		return
+	}
+	_ = conn.SetDeadline(time.Time{})
+	// If this fails, so does the first read.
+	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+nodehttp.TCPProtocol+"\r\n\r\n")
+	a.Doors.TCP(conn)
+}

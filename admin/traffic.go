@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Traffic has only the counters of topics and channels. It costs one request to each node, so a command can poll it.
+type Traffic struct {
+	Coverage
+	Topics   []TopicRow        `json:"topics"`
+	Channels []ChannelRow      `json:"channels"`
+	Flows    map[string][]Flow `json:"flows"` // by the address of each node that answers
+}
+
+// Flow has what rates are computed from, of a channel or a topic's own queue on one node. Sums would not do: a node that starts or stops
+// would look like traffic.
+type Flow struct {
+	Topic    string `json:"topic"`
+	Channel  string `json:"channel"`
+	Messages int64  `json:"messages"`
+	Depth    int64  `json:"depth"`
+}
+
+// showTraffic answers with the Traffic of all topics, or of ?topic= and ?channel=.
+func (a *Admin) showTraffic(req *http.Request) (any, error) {
+	ctx, topic, channel := req.Context(), req.URL.Query().Get("topic"), req.URL.Query().Get("channel")
+	if topic != "" {
+		if err := a.allowView(ctx, topic); err != nil {
+			return nil, err
+		}
+	}
+	members, _, err := a.members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	target := "/stats" + Query("format", "json", "include_clients", "false", "include_mem", "false", "topic", topic, "channel", channel)
+	replies := askAll[statsAnswer](ctx, a, members, target)
+	t := &Traffic{Coverage: replies.coverage(""), Flows: map[string][]Flow{}}
+	sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
+	for _, r := range replies {
+		m, counters := r.member, r.value.only(sightOf(ctx))
+		m.Answers = r.err == nil
+		if m.Answers {
+			t.Flows[m.Address] = flowsOf(counters)
+		} else {
+			counters = a.remembered(ctx, m, topic, channel)
+		}
+		sums.node(m, statsPair{now: counters})
+	}
+	all := &MeshState{safeties: &Safeties{}}
+	sums.finish(all, &stuckDetector{})
+	t.Topics, t.Channels = all.Topics, all.Channels
+	return t, nil
+}
+
+// remembered returns what the pages count for a member that is down: of all topics, or of one and perhaps one of its channels.
+func (a *Admin) remembered(ctx context.Context, m *member, topic, channel string) *statsAnswer {
+	if m.reachable() { // it hangs, and would delay the state too
+		return &statsAnswer{}
+	}
+	s, err := a.State(WithUser(context.Background(), UserOf(ctx))) // from the cache, because those numbers do not change
+	if err != nil {
+		return &statsAnswer{}
+	}
+	away := s.members.named(m.Name)
+	at, seen := s.stats[away]
+	if !seen || away.reachable() {
+		return &statsAnswer{}
+	}
+	part := at.now.only(func(name string) bool { return topic == "" || name == topic })
+	for i := range part.Topics {
+		t := &part.Topics[i]
+		t.Channels = slices.DeleteFunc(slices.Clone(t.Channels), func(c api.Channel) bool { return channel != "" && c.Name != channel })
+	}
+	return part
+}
+
+func flowsOf(counters *statsAnswer) []Flow {
+	flows := []Flow{}
+	for i := range counters.Topics {
+		t := &counters.Topics[i]
+		flows = append(flows, Flow{t.Name, "", t.MessageCount, t.Depth})
+		for k := range t.Channels {
+			c := &t.Channels[k]
+			flows = append(flows, Flow{t.Name, c.Name, c.MessageCount, c.Depth})
+		}
+	}
+	return flows
+}

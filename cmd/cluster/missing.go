@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+)
+
+// Missing returns an error for each node that an answer lacks: an Absent for a member that is dead or was stopped, and the reason of any
+// other.
+func (c *Cluster) Missing(ctx context.Context, covered admin.Coverage) (missing []error) {
+	var absent []Absent
+	if len(c.Named) == 0 {
+		absent = AbsentOf(c.Members(ctx))
+	}
+	for _, a := range absent {
+		if a.Stopped() {
+			missing = append(missing, a)
+		}
+	}
+	for _, m := range covered.Missing {
+		switch i := slices.IndexFunc(absent, func(a Absent) bool { return a.Name == m.Node }); {
+		case i < 0:
+			missing = append(missing, fmt.Errorf("node %s does not answer: %s", m.Node, m.Reason))
+		case !absent[i].Stopped():
+			missing = append(missing, absent[i])
+		}
+	}
+	return missing
+}
+
+// Uncovered tells the user what an answer leaves out, as Incomplete does, and also if her rights have limited it.
+func (c *Cluster) Uncovered(ctx context.Context, covered admin.Coverage, std cli.Stdio) error {
+	NoteLimited(covered, std)
+	return Incomplete(std, c.Missing(ctx, covered))
+}
+
+// NoteLimited says if an answer has only some topics, so that "none" is not taken for the whole truth.
+func NoteLimited(covered admin.Coverage, std cli.Stdio) {
+	if covered.Limited {
+		fmt.Fprintln(std.Err, "note: this has only the topics that you may see")
+	}
+}
+
+// Incomplete returns an error that names the nodes whose numbers are missing, or nil. A node that somebody has stopped gets only a note,
+// because scripts must go on working during a planned restart. If it left empty, nothing is missing.
+func Incomplete(std cli.Stdio, missing []error) error {
+	var failed []string
+	for _, err := range missing {
+		switch a, _ := errors.AsType[Absent](err); {
+		case a.Empty:
+		case a.Stopped():
+			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh risk says what it holds)\n", a)
+		default:
+			failed = append(failed, err.Error())
+		}
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+	return cli.Incomplete("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(failed, "; "))
+}

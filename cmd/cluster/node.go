@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+)
+
+// NodeFlags names one node.
+type NodeFlags struct {
+	APIFlags
+	Address string // of its nsqd's HTTP API or, after Choose, of any HTTP port
+
+	addresses addressFlag
+	anyPort   bool // Address is the one that all commands share
+}
+
+const defaultNode = "127.0.0.1:" + httpPort
+
+// AddNode declares the flags of a command that talks to one node, by default the local one.
+func AddNode(f *cli.Flags) *NodeFlags {
+	n := &NodeFlags{APIFlags: NewAPIFlags()}
+	n.addresses.add(f)
+	f.Add(&n.Address, "nsqd-http-address", "`host:port` of the node's nsqd HTTP, or its URL")
+	n.APIFlags.Add(f)
+	return n
+}
+
+// Choose sets Address unless its flag has: to the first address that all commands share, or else to that of this host.
+func (n *NodeFlags) Choose(std cli.Stdio) {
+	switch shared := n.addresses.given(std); {
+	case n.Address != "":
+	case len(shared) > 0:
+		n.Address, n.anyPort = withPort(shared[0], lookupPort), true
+	default:
+		n.Address = defaultNode
+	}
+}
+
+// Client calls Choose, and returns a client for Get.
+func (n *NodeFlags) Client(std cli.Stdio) (*Client, error) {
+	n.Choose(std)
+	return n.APIFlags.Client(std)
+}
+
+// Get calls Client.Get for the node's nsqd API. If the default address is unreachable, the error names the flag to set.
+func (n *NodeFlags) Get(ctx context.Context, client *Client, path string, into any) error {
+	if n.anyPort {
+		nsqd, err := nsqdBehind(ctx, client, n.Address)
+		if err != nil {
+			return err
+		}
+		n.Address, n.anyPort = nsqd, false
+	}
+	err := client.Get(ctx, withPort(n.Address, httpPort), path, nil, into)
+	if _, refused := Refused(err); err != nil && !refused && n.Address == defaultNode {
+		return fmt.Errorf("%w (name a node with --address)", err)
+	}
+	return err
+}
+
+// nsqdBehind returns the address of the nsqd API of the node that has some HTTP port.
+func nsqdBehind(ctx context.Context, client *Client, address string) (string, error) {
+	c := &Cluster{API: client, Lookupds: []string{address}}
+	e, err := c.entry(ctx, address)
+	switch {
+	case nodehttp.Distrusted(err): // the plain port has referred to HTTPS, and still answers health checks
+		return address, nil
+	case err != nil:
+		return "", err
+	case e.Instead != "":
+		return e.Instead, nil
+	case e.Port == nodehttp.NsqdPort || c.CheckPort(ctx, address) != nil:
+		return address, nil
+	case e.Port != "":
+		return e.url + nodehttp.NsqdPath + nodehttp.Self, nil
+	}
+	self, err := c.answeringNode(ctx)
+	if err == nil && self.HTTP == "" {
+		err = fmt.Errorf("%s is an nsqlookupd without an nsqd: name one with --nsqd-http-address", address)
+	}
+	return self.HTTP, err
+}

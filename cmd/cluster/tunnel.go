@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"slices"
+	"strings"
+
+	"github.com/nsqio/go-nsq"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+)
+
+// Commands that publish or consume connect to the nodes as any client does. If none can be reached from here, they speak the TCP protocol
+// on the one HTTP port. Its node forwards what they publish, and relays the messages of the others.
+
+// triedMembers is how many members must be unreachable before a command takes all to be.
+const triedMembers = 4
+
+// Reach returns working node addresses for clients that use Dialer: each address unchanged or, if it is unreachable from here, with the
+// node's gossip host. If no member is reachable, the node of the given address stands for all of them.
+func (c *Cluster) Reach(ctx context.Context, addresses []string) []string {
+	c.learnFallbacks(ctx, addresses)
+	if len(addresses) > 0 {
+		c.findTunnel.Do(func() { c.tunnel.Store(c.tunnelledNode(ctx)) })
+	}
+	if node := c.tunnel.Load(); node != nil && slices.ContainsFunc(addresses, c.API.isMember) {
+		return append([]string{*node}, slices.DeleteFunc(slices.Clone(addresses), c.API.isMember)...)
+	}
+	reached := make([]string, len(addresses))
+	InParallel(len(addresses), func(i int) error {
+		reached[i] = c.API.reachableAddress(ctx, addresses[i])
+		return nil
+	})
+	return reached
+}
+
+// tunnelledNode returns the TCP address of the node that answers, if its HTTP port is the only way to the mesh, and otherwise nil.
+func (c *Cluster) tunnelledNode(ctx context.Context) *string {
+	if c.door(ctx) == nil {
+		return nil
+	}
+	self, err := c.answeringNode(ctx)
+	if err != nil || self.tcp == "" {
+		return nil
+	}
+	if _, err := c.API.tryAddress(ctx, self.tcp); err == nil {
+		return nil
+	}
+	others := slices.DeleteFunc(c.Members(ctx), func(m api.Member) bool { return m.Self || !m.Present() })
+	errs := InParallel(min(len(others), triedMembers), func(i int) error {
+		_, err := c.API.tryAddress(ctx, joinPort(others[i].BroadcastAddress, others[i].TCPPort))
+		return err
+	})
+	if slices.Contains(errs, nil) {
+		return nil
+	}
+	c.API.fallbacks.Store(self.tcp, fallback{member: true}) // also if it has no gossip
+	return &self.tcp
+}
+
+// Dialer returns the function that connects to the addresses of Reach.
+func (c *Cluster) Dialer(config *nsq.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
+	direct := net.Dialer{LocalAddr: config.LocalAddr}
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if node := c.tunnel.Load(); node != nil && address == *node {
+			return c.upgrade(ctx)
+		}
+		return direct.DialContext(ctx, network, address)
+	}
+}
+
+var errNoUpgrade = errors.New("no TCP port of the mesh is reachable, and its HTTP port does not switch protocols")
+
+// upgrade returns a connection to an HTTP port on which its node now speaks the TCP protocol.
+func (c *Cluster) upgrade(ctx context.Context) (conn net.Conn, err error) {
+	door, err := c.findDoor(ctx)
+	if door == nil {
+		return nil, cmp.Or(err, errNoUpgrade)
+	}
+	port, err := c.API.port(ctx, door.url)
+	if err != nil {
+		return nil, err
+	}
+	// The body of the response has no deadlines. It has buffered nothing, because a node says nothing before it is asked.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }})
+	r := newRequest(http.MethodGet, nodehttp.TCPPath, nil, nil)
+	r.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {nodehttp.TCPProtocol}}
+	resp, err := port.Send(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusSwitchingProtocols {
+		return nil, describe(door.url, r, cmp.Or(nodehttp.Read(resp, nil), errNoUpgrade))
+	}
+	return conn, nil
+}
+
+// Watch returns the lookup addresses for a consumer, those of ExtendedLookupds, and the HTTP client that they need, which may be nil.
+func (c *Cluster) Watch(ctx context.Context) (lookups []string, client *http.Client) {
+	lookups = c.ExtendedLookupds(ctx)
+	for i, address := range lookups {
+		if known, ok := c.entries.Load(address); ok {
+			lookups[i] = known.(*entry).lookupd()
+		}
+		if strings.HasSuffix(lookups[i], nodehttp.LookupdPath) || strings.HasPrefix(address, "https:") {
+			client = &http.Client{Transport: c.API}
+		}
+	}
+	return lookups, client
+}

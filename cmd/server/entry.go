@@ -1,0 +1,56 @@
+package server
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+)
+
+// withEntry adds the API for the whole mesh to a port of the nsqd or lookup API, so that commands need no other port.
+func (s *Server) withEntry(own http.Handler, port admin.APIPort) http.Handler {
+	mesh := s.admin.APIHandler(port)
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if !strings.HasPrefix(req.URL.Path, nodehttp.API+"/") {
+			own.ServeHTTP(w, req)
+			return
+		}
+		select {
+		case <-s.doorsOpen: // the nsqd API serves a moment before the lookup API exists
+			mesh.ServeHTTP(w, req)
+		case <-req.Context().Done():
+		}
+	})
+}
+
+// openDoors lets the Admin pass requests to this node's APIs, once all of them exist.
+func (s *Server) openDoors() {
+	doors := s.admin.Doors
+	doors.Nsqd, doors.Lookupd = s.nsqdAPI.(admin.GuardedAPI), s.lookupdAPI.(admin.GuardedAPI)
+	if s.listeners.tcp != nil {
+		doors.TCP = s.tcp.ServeConn
+	}
+	close(s.doorsOpen)
+}
+
+// plainLookupd returns the handler of the plain lookup port. Stock consumers ask there even if the node requires TLS, and it must be no
+// way around that.
+func (s *Server) plainLookupd() http.Handler {
+	twin, required := max(portOf(s.listeners.lookupHTTPS), 0), s.opts.TLSRequired == TLSRequiredEverywhere
+	plain := s.withEntry(s.recordedLookups(s.lookupdAPI), admin.APIPort{Lookupd: true, HTTPSPort: twin, Partial: twin > 0 || required})
+	if twin > 0 {
+		plain = httpapi.ReadsOnly(plain, twin)
+	}
+	if !required {
+		return plain
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if path := req.URL.Path; strings.HasPrefix(path, nodehttp.API+"/") && path != nodehttp.EntryPath {
+			httpapi.DemandTLS(w, max(portOf(s.listeners.https), 0))
+			return
+		}
+		plain.ServeHTTP(w, req)
+	})
+}
