@@ -24,6 +24,7 @@ const (
 	RaftOff      Kind = "raft-off"
 	RaftRemove   Kind = "raft-remove" // the server Name
 	RaftTransfer Kind = "raft-transfer"
+	TakeBackup   Kind = "backup" // changes nothing, but copies the messages of all users
 
 	// These change the data directory of a stopped node.
 	DiscardJournal Kind = "discard-journal"
@@ -76,6 +77,17 @@ func (a *Admin) RecordDrain(ctx context.Context, through string, start func() er
 		a.Record(AuditEntry{Through: through, Action: p.act, Result: Result{OK: true, Summary: actions[DrainNode].done, Plan: plan}})
 	}
 	return err
+}
+
+// RecordBackup records the request with which a backup begins.
+func (a *Admin) RecordBackup(req *http.Request) {
+	if a == nil {
+		return
+	}
+	a.Record(AuditEntry{
+		Who: a.Gate.Sender(req).Name, From: a.Proxy.client(req), Through: "HTTP " + req.UserAgent(),
+		Action: Action{Kind: TakeBackup}, Result: Result{OK: true, Summary: "began to copy the durable messages of all topics"},
+	})
 }
 
 func (a *Admin) onlySelf() memberList {

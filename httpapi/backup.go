@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -26,7 +27,23 @@ func (a *Nsqd) addBackup(r *router) {
 	r.quiet("POST", "/restore", isAdmin, a.restore)
 }
 
-func (a *Nsqd) backupState(_ *http.Request, q *params) (any, error) {
+// noteBackup reports that somebody copies all messages. It does so as she begins, because she need not say when she is done.
+func (a *Nsqd) noteBackup(req *http.Request, hold string) {
+	who := a.routes.gate.Sender(req).Name
+	id, _, _ := strings.Cut(hold, ".") // a backup numbers its holds
+	if _, isNew := a.backups.Allow(who + " " + id); !isNew {
+		return
+	}
+	a.Log.Info("backup started", "who", who, "from", req.RemoteAddr)
+	if a.OnBackup != nil {
+		a.OnBackup(req)
+	}
+}
+
+func (a *Nsqd) backupState(req *http.Request, q *params) (any, error) {
+	if hold := q.Get("hold"); hold != "" { // without one it is the survey of a restore
+		a.noteBackup(req, hold)
+	}
 	state := a.Node.HoldForBackup(q.Get("hold"))
 	if a.MeshID != nil {
 		state.Mesh, state.Unjoined = a.MeshID()
@@ -62,7 +79,7 @@ func (a *Nsqd) backupDone(_ *http.Request, q *params) (any, error) {
 	return nil, nil
 }
 
-func (a *Nsqd) backupPage(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) backupPage(req *http.Request, q *params) (any, error) {
 	s := backup.Stream{Journal: q.required("journal"), Name: q.required("stream"), Last: uint64(q.number("last", math.MaxInt, math.MaxInt, errInvalidRange))}
 	s.Hold = q.Get("hold")
 	first, bytes := q.number("first", 1, math.MaxInt, errInvalidRange), q.number("bytes", maxBackupPage, maxBackupPage, errInvalidRange)
@@ -72,6 +89,9 @@ func (a *Nsqd) backupPage(_ *http.Request, q *params) (any, error) {
 	page, err := a.Node.BackupPage(s, uint64(first), bytes)
 	if err != nil {
 		return nil, &apiError{http.StatusServiceUnavailable, "READ_FAILED: " + err.Error()}
+	}
+	if s.Hold == "" { // as the commands of earlier releases read
+		a.noteBackup(req, "")
 	}
 	return page.Encode(), nil
 }

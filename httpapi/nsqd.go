@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -81,6 +82,9 @@ type NsqdOptions struct {
 	// Disconnect closes the connections from a remote address and returns how many there were.
 	Disconnect func(address string) int
 
+	// OnBackup is called with the request that begins a backup. It may be nil.
+	OnBackup func(*http.Request)
+
 	// MeshID returns the id of the mesh, and whether the node still looks for its first member. It is nil without gossip.
 	MeshID func() (id string, unjoined bool)
 
@@ -107,6 +111,7 @@ type Nsqd struct {
 	batches    sync.Pool // of *batch
 	warnBinary sync.Once // about odd values of the parameter "binary"
 	changes    *changes
+	backups    loglimit.Limiter
 }
 
 // NewNsqd returns the API with these options.

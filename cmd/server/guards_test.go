@@ -179,3 +179,18 @@ func TestARemovedAuthorityEndsOnlyTheLinksOfTheNodeThatWasLeftOut(t *testing.T) 
 	_, err = stream.Write([]byte{1})
 	noError(t, err)
 }
+
+func TestABackupIsAnEvent(t *testing.T) {
+	users := filepath.Join(t.TempDir(), "users")
+	token := addAdmin(t, users, "nightly")
+	n := startNode(t, func(o *Options) { o.AuthFile = users })
+	at := n.Addresses().HTTP
+	call(t, "", "GET", at+"/backup?hold=refused.1", "")
+	for _, hold := range []string{"", "a.1", "a.2"} {
+		call(t, token, "GET", at+"/backup?hold="+hold, "")
+	}
+	events := awaitWords(t, token, at+"/audit", `"who":"nightly"`)
+	if strings.Count(events, `"kind":"backup"`) != 1 || strings.Count(n.log.String(), "backup started") != 1 {
+		t.Errorf("want one event and one line in the log, got %s", events)
+	}
+}

@@ -35,6 +35,7 @@ func (s *Server) startNsqd() error {
 	if s.mesh != nil {
 		o.MeshID = s.mesh.Identity
 	}
+	o.OnBackup = s.admin.RecordBackup
 	nsqdAPI := httpapi.NewNsqd(o)
 	s.nsqdAPI = nsqdAPI
 	if l := s.listeners.tcp; l != nil {
