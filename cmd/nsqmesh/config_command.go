@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -119,7 +121,7 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	if err != nil {
 		problems = append(splitProblems(err), problems...)
 	}
-	warnings := append(settingWarnings(s.opts), s.obsolete...)
+	warnings := append(settingWarnings(s.opts), s.notices...)
 	if text, _ := s.opts.Exposure(); text != "" {
 		warnings = append(warnings, text)
 	}
@@ -149,6 +151,9 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	return nil
 }
 
+// serviceDirectory is the StateDirectory of the service in deploy/debian, whose config file is checked before its first start.
+const serviceDirectory = "/var/lib/nsqmesh"
+
 // rehearse goes on from the config file as a start does.
 func (s *settings) rehearse(environ []string) error {
 	if err := s.readEnvironment(environ); err != nil {
@@ -157,7 +162,12 @@ func (s *settings) rehearse(environ []string) error {
 	if err := s.resolve(); err != nil {
 		return err
 	}
-	return s.opts.Check()
+	o := s.opts.Options
+	if _, err := os.Stat(o.DataPath); o.DataPath == serviceDirectory && errors.Is(err, fs.ErrNotExist) {
+		s.notices = append(s.notices, serviceDirectory+" does not exist: the systemd service creates it, and any other start needs it")
+		o.DataPath = ""
+	}
+	return o.Check()
 }
 
 // splitProblems splits an error into its problems.

@@ -49,6 +49,7 @@ func TestCommandLines(t *testing.T) {
 		"the strange key, too":      {[]string{"config", "check", typo}, 1, "", "unknown key colour"},
 		"files that the file names": {[]string{"config", "check", lost}, 1, "", "failed to build client TLS config"},
 		"and the other one":         {[]string{"config", "check", lost}, 1, "", "failed to read gossip keys"},
+		"a missing data directory":  {[]string{"config", "check", tempFile(t, "data_path = '/does/not/exist'")}, 1, "", "--data-path cannot be used"},
 		"a file that is not there":  {[]string{"config", "check", "/does/not/exist"}, 1, "", "no such file"},
 		"a bad option for serve":    {[]string{"serve", "--no-such-flag"}, 2, "", "flag provided but not defined"},
 		"a bad file for serve":      {[]string{"serve", "--config=" + typo}, 1, "", "FATAL: failed to load config file"},

@@ -27,7 +27,7 @@ type settings struct {
 	opts     *Options
 	set      map[string]bool // flag names of the options that a source has given
 	warnings []string
-	obsolete []string // warnings that are no mistake of the user
+	notices  []string // warnings that are no mistake of the user
 }
 
 func newSettings() *settings {
@@ -78,7 +78,7 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 		return nil, fmt.Errorf("failed to instantiate nsqd - %w", err)
 	}
 	log, _ := newLogger(s.opts, stderr)
-	for _, w := range slices.Concat(s.warnings, s.obsolete, settingWarnings(s.opts)) {
+	for _, w := range slices.Concat(s.warnings, s.notices, settingWarnings(s.opts)) {
 		log.Warn(w)
 	}
 	return s.opts, nil
@@ -190,7 +190,7 @@ func (s *settings) readTOML(text string) error {
 			continue
 		}
 		if successor, old := obsoleteKeys[usual]; old {
-			s.obsolete = append(s.obsolete, fmt.Sprintf("key %s in the config file has no effect, as in nsqd %s: use %s", key, cli.StockVersion, successor))
+			s.notices = append(s.notices, fmt.Sprintf("key %s in the config file has no effect, as in nsqd %s: use %s", key, cli.StockVersion, successor))
 			continue
 		}
 		if meant, ok := nearestKey(key, options); ok {

@@ -62,7 +62,7 @@ func (f *secrets) noteCertificate(c tlsFiles, reloaded bool, err error) {
 	}
 	isNew := f.noteFailure(option, err)
 	if isNew {
-		f.log.Error("failed to reload certificate, keeping the old one", "for", option, "file", file, "err", err)
+		f.log.Error("failed to reload certificate, keeping the old one", "for", option, "file", c.Cert, "authorities", c.Authorities, "err", err)
 	}
 	if !reloaded {
 		return
