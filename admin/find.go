@@ -113,26 +113,34 @@ func DescribePlace(p api.Location) string {
 	return text
 }
 
+func localTime(t time.Time) string { return t.Local().Format(time.DateTime) }
+
 // DescribeLetter says where a dead letter comes from, and why.
-func DescribeLetter(l *api.Letter) string {
+func DescribeLetter(l *api.Letter) string { return DescribeLetterAs(l, localTime) }
+
+// DescribeLetterAs is DescribeLetter with another format of times.
+func DescribeLetterAs(l *api.Letter, format func(time.Time) string) string {
 	text := fmt.Sprintf("Dead-lettered by %s / %s after %s", l.Topic, l.Channel, Plural(int64(l.Attempts), "attempt"))
 	if l.Reason != "" {
 		text += ", the last one " + l.Reason
 	}
-	if text += "; first published " + time.Unix(0, l.Published).Format(time.DateTime); l.OriginalID != "" {
+	if text += "; first published " + format(time.Unix(0, l.Published)); l.OriginalID != "" {
 		text += " as " + l.OriginalID
 	}
 	return text
 }
 
 // DescribeProgress says how far a search has come.
-func DescribeProgress(f *api.Found) string {
+func DescribeProgress(f *api.Found) string { return DescribeProgressAs(f, localTime) }
+
+// DescribeProgressAs is DescribeProgress with another format of times.
+func DescribeProgressAs(f *api.Found, format func(time.Time) string) string {
 	switch read := "about " + Plural(f.Searched, "message"); {
 	case f.Next == "":
 		return "The search is complete; it has read " + read + "."
 	case f.Reached.IsZero():
 		return "The search has read " + read + " so far."
 	default:
-		return "The search has read " + read + ", up to those of " + f.Reached.Local().Format(time.DateTime) + "."
+		return "The search has read " + read + ", up to those of " + format(f.Reached) + "."
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
@@ -20,6 +21,27 @@ func duplicateTiles(t *admin.TopicDetail) []tile {
 		left.Note += "; " + plural(t.WithoutID, "message") + " had no id"
 	}
 	return []tile{left}
+}
+
+// keyRow is one of the longest keys of a channel, with the actions on the message that holds it.
+type keyRow struct {
+	admin.Key
+	Actions []link
+}
+
+func (p *Pages) keyRows(v *visit, c *admin.ChannelDetail) []keyRow {
+	return convert(c.LongestKeys, func(k admin.Key) keyRow {
+		where := api.Location{Channel: c.Name, State: api.Waiting}
+		switch {
+		case k.ID == "":
+			return keyRow{Key: k}
+		case k.DelayedMs > 0:
+			where.State = api.Deferred
+		case k.InFlight > 0:
+			where.State = api.InFlight
+		}
+		return keyRow{k, p.actionsOn(v, api.FoundMessage{Topic: c.Topic, ID: k.ID}, where)}
+	})
 }
 
 // MayConsume reports whether the user may see the bodies of a channel, and so its keys.

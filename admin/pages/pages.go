@@ -113,7 +113,7 @@ func (p *Pages) routes() []route {
 		{"/counter", "counter", "/counter", admin.ViewsSome, p.counter},
 		{"/events", "audit", "/events", admin.ViewsSome, p.audit},
 		{"/audit", "audit", "/events", admin.ViewsSome, p.audit},
-		{"/messages", "peek", "/messages", readsMessages, p.messages},
+		{"/messages", "messages", "/messages", readsMessages, p.messages},
 		{"/search", "search", "", admin.ViewsSome, p.search},
 		{"/actions/{kind}", "confirm", "", admin.ViewsSome, p.showConfirmation},
 	}
@@ -314,7 +314,7 @@ func (p *Pages) functions() template.FuncMap {
 		"capital": capital,
 		"less":    func(a, b any) int64 { return int64(number(a) - number(b)) },
 
-		"describePlace": admin.DescribePlace, "describeLetter": admin.DescribeLetter,
+		"describePlace": admin.DescribePlace,
 
 		"spark": sparkCount, "sparkRate": sparkRate, "localityBar": localityBar,
 		"stakeTiles": stakeTiles, "firstTopics": firstTopics, "withCode": withCode, "ageOf": ageOf,

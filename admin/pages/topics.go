@@ -144,6 +144,7 @@ func (p *Pages) nodeTable(v *visit, of admin.Of, nodes []admin.OnNode, total row
 type channel struct {
 	*admin.ChannelDetail
 	detail
+	KeyRows []keyRow
 }
 
 // Relays reports whether the channel's messages were relayed to consumers on other nodes.
@@ -162,7 +163,7 @@ func (p *Pages) channel(v *visit) error {
 	v.addCoverage(c.Coverage)
 	of := admin.Of{Topic: topic, Channel: name}
 	g, series := p.graphs(v, of)
-	body := channel{c, detail{Graphs: g, Tiles: trafficTiles(c.Counts, series).ofQueue(&c.Queue)}}
+	body := channel{c, detail{Graphs: g, Tiles: trafficTiles(c.Counts, series).ofQueue(&c.Queue)}, p.keyRows(v, c)}
 	body.Minor = append(minorTiles(c.Counts), countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))
 	body.Tags = append(safetyTags(c.Safety), channelTags(&c.ChannelRow)...)
 	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones, OldestMs: c.OldestMs})

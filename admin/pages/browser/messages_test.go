@@ -6,7 +6,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -16,7 +18,7 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	t.Parallel()
 	b := startBrowser(t)
 	node := startNode(t, "--node-name=anna")
-	page := b.open("http://"+node.addr.AdminHTTP, 1280, 900)
+	page := b.open("http://"+node.addr.AdminHTTP, 1280, 800)
 	post(t, node.lookupd("/policy/change?pattern=orders"), `{"retain":"1h","max-attempts":"2","dead-letter-topic":"orders_dead"}`)
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	var finished atomic.Int64
@@ -39,6 +41,9 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 
 	t.Log("page through all")
 	page.visit("/messages?topic=orders&text=order")
+	if page.value(`document.querySelectorAll("article.message")[19].getBoundingClientRect().bottom <= innerHeight`) != "true" {
+		t.Error("twenty messages do not fit on the screen")
+	}
 	page.press("Next →")
 	if listed() != "5" || !strings.Contains(page.text("main pre"), `"order": 25,`) {
 		t.Errorf("the second page has %s messages, the first of them %s", listed(), page.text("main pre"))
@@ -47,7 +52,7 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	t.Log("find a dead letter from the page of its source, and copy it")
 	page.visit("/topics/orders")
 	page.press("View messages")
-	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=text]"), "refund"))
+	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=filter]"), kb.End+"refund"))
 	page.press("Search")
 	if text := page.text("main"); listed() != "3" || !strings.Contains(text, `<img src=x onerror=alert(1)>\r`) || !strings.Contains(text, "01 ff") ||
 		!strings.Contains(text, "Dead-lettered by orders / billing") {
@@ -56,6 +61,7 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	page.checkAccessibility()
 	page.checkNoErrors()
 	page.value(`addEventListener("copy", (e) => { window.copied = e.clipboardData.getData("text/plain") }), ""`)
+	page.run(chromedp.SendKeys(chromedp.CSS(".message summary"), kb.Enter))
 	page.run(chromedp.Click(chromedp.CSS("button[data-copy]"), chromedp.NodeVisible))
 	if got := page.value("window.copied"); got != hostile {
 		t.Errorf("copied %q, want %q", got, hostile)
@@ -74,14 +80,24 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 		t.Errorf("%d messages were delivered again, want 3", got-31)
 	}
 
+	t.Log("see its time in the zone of the browser")
+	if _, err := chromedp.Call(page.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}); err != nil {
+		t.Fatal(err)
+	}
+	page.value(`location.href = "/messages?state=dead"`) // not visit, because the page loads twice
+	testkit.Wait(t, "a time in Tokyo", func() bool {
+		shown, _ := chromedp.Run(page.ctx, chromedp.Evaluate[string](`document.querySelector(".message time").textContent`))
+		return strings.HasSuffix(shown, "JST")
+	})
+
 	t.Log("delete the dead letter, which needs a choice")
 	page.visit("/messages?topic=orders_dead")
 	if page.value(`document.querySelector(".chosen button").disabled`) != "true" {
 		t.Error("an action is offered although nothing is chosen")
 	}
 	page.run(chromedp.Click(chromedp.CSS(".message input")))
-	page.press("Delete")
-	page.press("Delete")
+	page.click(`.chosen button[formaction$=drop-waiting]`)
+	page.click(".ask button.danger")
 	if text := page.text("main"); !strings.Contains(text, "deleted 1 message") || listed() != "0" {
 		t.Errorf("after the action the page reads %s", text)
 	}

@@ -128,7 +128,7 @@ func (o *onCall) findTheStuckChannel() {
 func (o *onCall) findAMessage() {
 	o.visit("/topics/refunds")
 	o.press("View messages")
-	o.fill("text", "rare")
+	o.fill("filter", "topic:refunds rare")
 	o.press("Search")
 	if found := o.value(`document.querySelectorAll("article.message").length`); found != "1" || !strings.Contains(o.text("article.message pre"), `"rare"`) {
 		o.t.Errorf("found %s messages, want the rare one: %s", found, o.text("main"))
@@ -138,7 +138,8 @@ func (o *onCall) findAMessage() {
 func (o *onCall) sendDeadLettersBack() {
 	o.says("/", "1 dead letter of refunds")
 	o.says("/topics/refunds/bank", "Lost 0", "Dead-lettered 1")
-	o.says("/messages?topic=failed", "poisoned", "refunds / bank")
+	o.says("/messages?state=dead", "Dead letters 1", "poisoned", "from refunds/bank")
+	o.press("failed")
 	o.fixed.Store(true)
 	o.press("Send back all")
 	o.press("Send back")

@@ -20,7 +20,7 @@ import (
 var everyPage = []string{
 	"/", "/channels", "/events", "/search?q=or", "/actions/publish?topic=orders", "/actions/create-topic", "/actions/drain?node=bert",
 	"/actions/move-waiting?topic=reports&channel=archive", "/topics", "/topics?sort=depth&q=o", "/topics/orders", "/topics/orders?span=day", "/topics/orders/shipping", "/nodes", "/nodes/anna",
-	"/nodes/bert/drain", "/risk", "/disk", "/consumers", "/policies", "/actions/set-policy?pattern=ord*", "/mesh", "/lookup?topic=orders", "/counter", "/audit", "/messages?topic=reports&channel=archive",
+	"/nodes/bert/drain", "/risk", "/disk", "/consumers", "/policies", "/actions/set-policy?pattern=ord*", "/mesh", "/lookup?topic=orders", "/counter", "/audit", "/messages?state=dead", "/messages?topic=reports&channel=archive",
 	"/actions/delete-topic?topic=orders", "/actions/tombstone?topic=orders&node=bert", "/actions/move?topic=orders&channel=billing&node=anna",
 }
 

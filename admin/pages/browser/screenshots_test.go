@@ -27,7 +27,7 @@ var (
 var pictures = map[string]string{
 	"overview": "/", "channels": "/channels", "topics": "/topics", "topic": "/topics/orders", "channel": "/topics/orders/shipping", "nodes": "/nodes",
 	"node": "/nodes/anna", "consumers": "/consumers", "mesh": "/mesh", "lookup": "/lookup?topic=orders", "counter": "/counter", "events": "/events",
-	"messages": "/messages?topic=reports&text=report+1", "confirm": "/actions/delete-topic?topic=orders", "drain": "/nodes/bert/drain",
+	"messages": "/messages?topic=reports&channel=archive", "confirm": "/actions/delete-topic?topic=orders", "drain": "/nodes/bert/drain",
 	"disk": "/disk", "risk": "/risk",
 }
 

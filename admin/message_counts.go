@@ -1,0 +1,114 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// MessageCounts holds the number of messages in each state. As in Counts, a message counts once for each channel that has it.
+type MessageCounts struct {
+	Waiting, InFlight, Deferred int64
+	Dead, Retained              int64 // -1 if unknown
+	DeadIsShared                bool  // Dead may include the letters of other topics or channels
+}
+
+// CountMessages returns how many messages Find has to choose from, for the same topics and channel. It reads counters, and no message.
+func (a *Admin) CountMessages(ctx context.Context, topics []string, channel string) (n MessageCounts, err error) {
+	patterns, err := a.searchable(ctx, topics, channel)
+	if err != nil {
+		return n, err
+	}
+	s, err := a.State(ctx)
+	if err != nil {
+		return n, err
+	}
+	scope := messageScope{patterns, channel}
+	retains := false
+	for _, q := range scope.queues(s) {
+		n.Waiting += q.Depth
+		n.InFlight += q.InFlight
+		n.Deferred += q.Deferred
+		retains = retains || q.Safety.Retention() != ""
+	}
+	n.Dead, n.DeadIsShared = scope.deadLetters(s, UserOf(ctx))
+	if !retains || channel != "" {
+		return n, nil
+	}
+	disk, err := a.Disk(ctx, "")
+	if err != nil {
+		return n, err
+	}
+	n.Retained = scope.retained(disk)
+	return n, nil
+}
+
+// messageScope is the topics of some patterns, or one channel of each.
+type messageScope struct {
+	patterns []string
+	channel  string
+}
+
+func (m messageScope) has(topic string) bool {
+	return slices.ContainsFunc(m.patterns, func(pattern string) bool { return policy.Matches(pattern, topic) })
+}
+
+func (m messageScope) queues(s *MeshState) (all []*Queue) {
+	for i := range s.Topics {
+		if t := &s.Topics[i]; m.channel == "" && m.has(t.Name) {
+			all = append(all, &t.Queue)
+		}
+	}
+	for i := range s.Channels {
+		if c := &s.Channels[i]; c.Name == m.channel && m.has(c.Topic) {
+			all = append(all, &c.Queue)
+		}
+	}
+	return all
+}
+
+// deadLetters counts the messages of the dead-letter topics that are in the scope, or that its topics send to.
+func (m messageScope) deadLetters(s *MeshState, user User) (n int64, shared bool) {
+	rules := s.safeties.rules
+	ours, others := map[string]bool{}, map[string]bool{} // dead-letter topics, by who sends to them
+	for i := range s.Topics {
+		senders := others
+		if m.has(s.Topics[i].Name) {
+			senders = ours
+		}
+		for _, to := range rules.DeadLetterTopicsOf(s.Topics[i].Name) {
+			senders[to] = true
+		}
+	}
+	for _, topic := range rules.DeadLetterTopics() {
+		letters := messageScope{patterns: []string{topic}}
+		switch {
+		case m.has(topic):
+			letters.channel = m.channel
+		case !ours[topic]:
+			continue
+		case !user.May(access.Need{Rights: access.Consume, Topic: topic}):
+			return -1, false
+		case others[topic] || m.channel != "" || !user.Sees(""):
+			shared = true
+		}
+		for _, q := range letters.queues(s) {
+			n += q.Held()
+		}
+	}
+	return n, shared && n > 0
+}
+
+func (m messageScope) retained(d *Disk) (n int64) {
+	if len(d.Nodes) == 0 {
+		return -1
+	}
+	for _, t := range d.Topics {
+		if m.has(t.Topic) {
+			n += t.RetainedMessages
+		}
+	}
+	return n
+}

@@ -1,0 +1,108 @@
+package pages
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// messageAction is an action on messages of one queue.
+type messageAction struct {
+	kind           admin.Kind
+	states         []string // that a message may be in; "all" means the first of them
+	one, some, all string   // its labels; without all, it needs a choice of messages
+}
+
+var messageActions = []messageAction{
+	{admin.SendBack, []string{api.Waiting, api.Deferred}, "Send back", "Send back", "Send back all"},
+	{admin.ReleaseMessage, []string{api.Deferred}, "Deliver now", "Deliver now", ""},
+	{admin.Requeue, []string{api.InFlight}, "Requeue", "Requeue in flight", "Requeue all in flight"},
+	{admin.MoveWaiting, []string{api.Waiting, api.Deferred}, "Move", "Move", "Move all"},
+	{admin.Move, []string{api.InFlight}, "Move", "Move in flight", "Move all in flight"},
+	{admin.DropWaiting, []string{api.Waiting, api.Deferred, api.InFlight}, "Drop", "Drop", ""},
+}
+
+// applies reports whether the user can do this to a message in one of its places.
+func (a messageAction) applies(v *visit, m api.FoundMessage, where api.Location) bool {
+	if !slices.Contains(a.states, where.State) || !v.MayOn(a.kind, m.Topic, where.Channel) {
+		return false
+	}
+	switch a.kind {
+	case admin.SendBack:
+		return m.Letter != nil && v.MayOn(admin.Requeue, m.Letter.Topic, m.Letter.Channel)
+	case admin.ReleaseMessage:
+		return where.Channel != ""
+	case admin.Move, admin.MoveWaiting:
+		return v.May(admin.Publish)
+	}
+	return true
+}
+
+// actionsOn returns the links to the actions on a message in one of its places.
+func (p *Pages) actionsOn(v *visit, m api.FoundMessage, where api.Location) (all []link) {
+	for _, a := range messageActions {
+		if a.applies(v, m, where) {
+			all = append(all, link{
+				Label: a.one, Of: m.ID + " in " + queueName(m.Topic, where.Channel),
+				Path: p.actionLink(a.kind, "topic", m.Topic, "channel", where.Channel, "id", m.ID),
+			})
+		}
+	}
+	return all
+}
+
+// addQueueActions offers actions on several messages of the queue that the filter names. Actions on all of them are not offered beside a
+// search, where "all" would seem to mean the matches.
+func (p *Pages) addQueueActions(v *visit, body *messages) {
+	for _, a := range messageActions {
+		forSome, forAll := false, false
+		for i, m := range body.Found {
+			for _, where := range m.Places {
+				if m.Topic == body.Topic && where.Channel == body.Channel && a.applies(v, m.FoundMessage, where) {
+					body.Found[i].Selectable, forSome = true, true
+					forAll = forAll || where.State == a.states[0]
+				}
+			}
+		}
+		if forSome {
+			body.Actions = append(body.Actions, link{Label: a.some, Path: p.actionLink(a.kind)})
+		}
+		if forAll && a.all != "" && !body.Searches {
+			queue := []string{"topic", body.Topic, "channel", body.Channel}
+			for _, node := range formValues(v.req, "node") {
+				queue = append(queue, "node", node)
+			}
+			body.Bar = append(body.Bar, link{Label: a.all, Path: p.actionLink(a.kind, queue...)})
+		}
+	}
+}
+
+// queuesOf returns links that narrow the list to each queue whose messages have actions, because one action works on one queue.
+func queuesOf(v *visit, found []foundMessage) (all []link) {
+	for _, m := range found {
+		for _, where := range m.Actionable() {
+			l := link{Label: queueName(m.Topic, where.Channel), Path: v.firstPage("topic", m.Topic, "channel", where.Channel)}
+			if !slices.Contains(all, l) {
+				all = append(all, l)
+			}
+		}
+	}
+	return all
+}
+
+// replayableChannels returns the channels that the user can move to a message of a topic: only, or all if that is empty.
+func (p *Pages) replayableChannels(v *visit, topic, only string) (all []string) {
+	t, err := p.Admin.Topic(v.ctx(), topic)
+	if err != nil || !slices.ContainsFunc(t.Policy, func(s admin.HeldSetting) bool { return strings.HasPrefix(s.Setting, "retain") }) {
+		return nil
+	}
+	for _, c := range t.ChannelRows {
+		if c.Name == cmp.Or(only, c.Name) && !strings.HasSuffix(c.Name, "#ephemeral") && v.MayOn(admin.Replay, topic, c.Name) {
+			all = append(all, c.Name)
+		}
+	}
+	return all
+}

@@ -1,0 +1,95 @@
+package pages
+
+import (
+	"fmt"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// The filter of messages is one line, such as: topic:orders from:10m ago "total":12. It is only another way to write the parameters of
+// the page's address, so every address can be shown as a line and edited.
+
+// filterTerm matches NAME:VALUE. A value ends at a space, unless it is in quotes or one of the usual ways to write a time.
+var filterTerm = regexp.MustCompile(`(?:^|\s+)(?:` +
+	`(?:from|until):(?:\d+ [a-z]+ ago\b|[^\s"]+(?: \d\d?:\d\d\S*)?(?: (?i:ago|[ap]m|utc)\b)?)|` +
+	`(?:topic|channel|node|id|state|from|until|text):(?:"(?:[^"\\]|\\.)*"|\S+)|` +
+	`case:any\b)`)
+
+// parseFilter returns the parameters that a line stands for. All that is not a term is the text to look for, with its quotes.
+func parseFilter(line string) url.Values {
+	q := url.Values{}
+	for _, term := range filterTerm.FindAllString(line, -1) {
+		name, value, _ := strings.Cut(strings.TrimSpace(term), ":")
+		if unquoted, err := strconv.Unquote(value); err == nil && value[0] == '"' {
+			value = unquoted
+		}
+		switch end := strings.IndexAny(value, "/:"); {
+		case name == "case":
+			q.Set("ignore_case", "true")
+		case (name == "topic" || name == "channel") && end >= 0:
+			q.Add("topic", value[:end])
+			q.Set("channel", value[end+1:])
+		case name == "topic" || name == "node" || name == "text":
+			q.Add(name, value)
+		default:
+			q.Set(name, value)
+		}
+	}
+	if rest := strings.TrimSpace(filterTerm.ReplaceAllString(line, "")); rest != "" {
+		q.Add("text", rest)
+	}
+	if q.Has("text") {
+		q.Set("text", strings.Join(q["text"], " "))
+	}
+	return q
+}
+
+// formatFilter returns the line for some parameters. The state is not a part of it, because the page has tabs for that.
+func formatFilter(q url.Values) string {
+	var line string // each term ends in a space, so that the user can type on
+	for _, name := range []string{"topic", "channel", "node", "id", "from", "until"} {
+		for _, value := range q[name] {
+			if strings.ContainsAny(value, ` "`) || !isVisible(value) {
+				value = strconv.Quote(value)
+			}
+			line += name + ":" + value + " "
+		}
+	}
+	if ignores, _ := strconv.ParseBool(q.Get("ignore_case")); ignores {
+		line += "case:any "
+	}
+	text := q.Get("text")
+	if !isVisible(text) || parseFilter(line+text).Get("text") != text {
+		return line + "text:" + strconv.Quote(text)
+	}
+	return line + text
+}
+
+func isVisible(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) })
+}
+
+// resolvePeriod replaces the typed times of a query by ones that need no zone, and says how it has read them.
+func resolvePeriod(q url.Values, now time.Time) (string, error) {
+	var understood []string
+	for _, name := range []string{"from", "until"} {
+		text := strings.TrimSpace(q.Get(name))
+		if text == "" {
+			q.Del(name)
+			continue
+		}
+		point, err := typed.ParsePoint(text, now)
+		if err != nil {
+			return "", fmt.Errorf("%s: %q %w", name, text, err)
+		}
+		q.Set(name, point.String())
+		point.Time = point.Time.In(now.Location())
+		understood = append(understood, name+" "+point.Describe(now))
+	}
+	return strings.Join(understood, ", "), nil
+}

@@ -1,0 +1,127 @@
+package pages
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+const (
+	previewBytes = 200      // of a body, in its row
+	bodyShown    = 64 << 10 // in a row that is opened; the page of one message shows all
+)
+
+// foundMessage is a row of the list, with what it opens to.
+type foundMessage struct {
+	api.FoundMessage
+	Size           int
+	Preview, Shown string // the body on one line, and formatted
+	Cut            bool
+	Copy           string // the exact body as a JSON string, because HTML changes line ends; empty if it is binary or cut
+	Link, Download string
+	Selectable     bool
+	Where          []place
+	Replays        []link // by channel
+}
+
+// place is a queue that has a message, with the actions on the message there.
+type place struct {
+	api.Location
+	Actions []link
+}
+
+func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) foundMessage {
+	body, which := m.Bytes(), admin.Query("topic", m.Topic, "id", m.ID)
+	f := foundMessage{
+		FoundMessage: m, Size: len(body), Preview: preview(body), Cut: len(body) > bodyShown && v.param("id") == "",
+		Link: p.BasePath + "/messages" + which, Download: p.BasePath + "/messages/body" + which,
+	}
+	if f.Cut {
+		body = beginning(body, bodyShown)
+	} else if admin.IsText(body) {
+		text, _ := json.Marshal(m.Body) // a string cannot fail
+		f.Copy = string(text)
+	}
+	f.Shown = admin.FormatBody(body, v.param("as"))
+	for _, where := range m.Places {
+		f.Where = append(f.Where, place{where, p.actionsOn(v, m, where)})
+	}
+	for _, channel := range replayable {
+		f.Replays = append(f.Replays, link{Label: channel, Path: p.actionLink(admin.Replay, "topic", m.Topic, "channel", channel, "from", m.ID)})
+	}
+	return f
+}
+
+// beginning returns at most n bytes of a body, and splits no character of a text.
+func beginning(body []byte, n int) []byte {
+	if len(body) <= n {
+		return body
+	}
+	end := n
+	for end > n-utf8.UTFMax && !utf8.RuneStart(body[end]) {
+		end--
+	}
+	return body[:end]
+}
+
+func preview(body []byte) string {
+	start := beginning(body, previewBytes)
+	text := fmt.Sprintf("binary: % x", start)
+	if admin.IsText(body) {
+		text = admin.OneLine(string(start))
+	}
+	if len(start) < len(body) {
+		text += "…"
+	}
+	return text
+}
+
+// State returns the state that says most about a message, which may have another one in each channel.
+func (m foundMessage) State() tag {
+	has := func(state string) bool {
+		return slices.ContainsFunc(m.Places, func(w api.Location) bool { return w.State == state })
+	}
+	switch {
+	case has(api.InFlight):
+		return tag{Label: "in flight", Class: "note"}
+	case has(api.Deferred):
+		return tag{Label: "deferred", Class: "warn"}
+	case !has(api.Waiting):
+		return tag{Label: "retained", Class: "good"}
+	case m.Letter != nil:
+		return tag{Label: "dead", Class: "bad"}
+	}
+	return tag{Label: "waiting"}
+}
+
+// Queue says in a few words where a message is or, of a dead letter, where it comes from.
+func (m foundMessage) Queue() string {
+	if m.Letter != nil {
+		return "from " + queueName(m.Letter.Topic, m.Letter.Channel)
+	}
+	channels := convert(m.Places, func(w api.Location) string { return w.Channel })
+	return queueName(m.Topic, strings.Join(slices.DeleteFunc(channels, func(name string) bool { return name == "" }), ", "))
+}
+
+func queueName(topic, channel string) string { return strings.TrimSuffix(topic+"/"+channel, "/") }
+
+// Attempts returns the highest number of deliveries in any channel.
+func (m foundMessage) Attempts() (most int) {
+	if m.Letter != nil {
+		most = int(m.Letter.Attempts)
+	}
+	for _, w := range m.Places {
+		most = max(most, w.Attempts)
+	}
+	return most
+}
+
+// Actionable returns the places with actions. The row has room for those of one; with more, the user opens it to choose the channel.
+func (m foundMessage) Actionable() []place {
+	return slices.DeleteFunc(slices.Clone(m.Where), func(w place) bool { return len(w.Actions) == 0 })
+}
