@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/url"
@@ -250,7 +251,7 @@ func (p *Pages) render(w http.ResponseWriter, v *visit, status int, name, title 
 	h.Set("Cache-Control", "no-store")
 	h.Set("Vary", "Accept, Cookie")
 	w.WriteHeader(status)
-	_, _ = w.Write(page.Bytes())
+	_, _ = io.WriteString(w, showInvisible(page.String()))
 }
 
 const themeCookie = "nsqmesh-theme"
@@ -311,8 +312,8 @@ func (p *Pages) functions() template.FuncMap {
 		"channelNames": func(all []admin.ChannelRow) string {
 			return joinNames(convert(all, func(c admin.ChannelRow) string { return c.Name }))
 		},
-		"capital": capital,
-		"less":    func(a, b any) int64 { return int64(number(a) - number(b)) },
+		"capital": capital, "oneLine": admin.OneLine,
+		"less": func(a, b any) int64 { return int64(number(a) - number(b)) },
 
 		"describePlace": admin.DescribePlace,
 

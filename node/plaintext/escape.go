@@ -8,26 +8,44 @@ import (
 )
 
 // OneLine returns text with escapes, such as \n and \x1b, for the characters that would steer a terminal, end the line, or change the
-// direction of writing, and for bytes that are not UTF-8.
+// direction of writing, for invisible ones, and for bytes that are not UTF-8.
 func OneLine(text string) string { return escape(text, "") }
 
 // Lines is like OneLine, but keeps newlines and tabs.
 func Lines(text string) string { return escape(text, "\n\t") }
 
 func escape(text, except string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return text
+	}
 	var b strings.Builder
+	var before rune
 	for text != "" {
 		r, size := utf8.DecodeRuneInString(text)
 		char := text[:size]
-		if !utf8.ValidString(char) || steers(r) && !strings.Contains(except, char) {
+		if !utf8.ValidString(char) || hides(r, before) || steers(r) && !strings.Contains(except, char) {
 			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
 		}
 		b.WriteString(char)
-		text = text[size:]
+		text, before = text[size:], r
 	}
 	return b.String()
 }
 
 func steers(r rune) bool {
 	return unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+}
+
+// hides reports whether a character has no shape, so that two different texts look the same. A joiner or variation selector that shapes the
+// character before it, as in emoji and Persian, is a part of that character.
+func hides(r, before rune) bool {
+	switch {
+	case r < utf8.RuneSelf:
+		return false
+	case unicode.Is(unicode.Join_Control, r):
+		return before < utf8.RuneSelf || !unicode.IsPrint(before)
+	case unicode.Is(unicode.Variation_Selector, r):
+		return before < utf8.RuneSelf || !unicode.IsPrint(before) || unicode.Is(unicode.Variation_Selector, before)
+	}
+	return unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point)
 }
