@@ -7,12 +7,12 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 const (
@@ -61,7 +61,7 @@ func (p *Pages) messages(v *visit) error {
 		body.Heading, v.Here = "Dead letters", deadLettersPath
 	}
 	v.Title, v.Body = body.Heading, body
-	if len(q["topic"]) == 1 && names.ValidTopic(q.Get("topic")) {
+	if len(q["topic"]) == 1 && !strings.Contains(q.Get("topic"), "*") {
 		body.Topic, body.Channel = q.Get("topic"), q.Get("channel")
 		v.Title += " of " + queueName(body.Topic, body.Channel)
 	}

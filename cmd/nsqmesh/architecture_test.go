@@ -31,7 +31,7 @@ var allowedImports = map[string][]string{
 	"cmd/cli":         {"httpapi/api"},
 	"admin":           {"internal/nodehttp", "node/access", "httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
-	"admin/pages":     {"node/access", "node/names", "admin", "admin/chart", "httpapi/api"},
+	"admin/pages":     {"node/access", "admin", "admin/chart", "httpapi/api"},
 	"httpapi":         {"node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup"},
 	"httpapi/api":     {},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
