@@ -79,6 +79,7 @@ var alertLabels = map[string]string{
 	admin.TimingOut: "timing out", admin.DeadLetters: "dead letters", admin.NoConsumer: "no consumer", admin.Deep: "deep", "raft": "catalog",
 	admin.SharedIDs: "same id, other body", admin.ShortWindow: "short window", admin.Restoring: "being restored",
 	admin.NoHome: "home is down", admin.Handover: "handover waits", admin.BusyKeys: "busy keys", "release": "old release",
+	"refusing": "refuses publishes",
 }
 
 func alertLabel(kind string) string { return cmp.Or(alertLabels[kind], kind) }
