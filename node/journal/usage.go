@@ -30,7 +30,7 @@ func (u Usage) plus(other Usage) Usage {
 
 func (t *topicState) usage(n *need) (u Usage) {
 	oldest, _ := n.nextUndropped(n.oldestKept(n.unread))
-	u.RetainedMessages = n.count(oldest, n.unread)
+	u.RetainedMessages = max(0, n.count(oldest, n.unread)-n.unfinishedIn(oldest, n.unread))
 	for _, r := range t.shelf.all() {
 		unfinished := r.share(n.unfinishedIn(r.first, r.end))
 		if u.Unfinished += unfinished; u.RetainedMessages > 0 && r.end > oldest && r.first < n.unread {

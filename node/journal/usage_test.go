@@ -37,6 +37,9 @@ func TestUsageDividesATopicIntoUnfinishedAndRetained(t *testing.T) {
 		t.Fatal(err)
 	}
 	about := func(bytes, messages int64) bool { return bytes >= messages*size && bytes < messages*size*11/10 }
+	if n := j.Usage()["orders"].RetainedMessages; n != 30 {
+		t.Errorf("%d messages count as retained, want the 30 that are finished", n)
+	}
 	if u := j.Usage()["orders"]; !about(u.Unfinished, 70) || !about(u.Retained, 30) || u.OldestRetained != first || orders.OldestTime() != 0 {
 		t.Errorf("got %+v, want 70 unfinished and 30 retained messages of %d bytes", u, size)
 	}
