@@ -18,7 +18,7 @@ type messageAction struct {
 
 var messageActions = []messageAction{
 	{admin.SendBack, []string{api.Waiting, api.Deferred}, "Send back", "Send back", "Send back all"},
-	{"release-message", []string{api.Deferred}, "Deliver now", "Deliver now", ""},
+	{admin.ReleaseMessage, []string{api.Deferred}, "Deliver now", "Deliver now", ""},
 	{admin.Requeue, []string{api.InFlight}, "Requeue", "Requeue in flight", "Requeue all in flight"},
 	{admin.MoveWaiting, []string{api.Waiting, api.Deferred}, "Move", "Move", "Move all"},
 	{admin.Move, []string{api.InFlight}, "Move", "Move in flight", "Move all in flight"},
@@ -33,7 +33,7 @@ func (a messageAction) applies(v *visit, m api.FoundMessage, where api.Location)
 	switch a.kind {
 	case admin.SendBack:
 		return m.Letter != nil && v.MayOn(admin.Requeue, m.Letter.Topic, m.Letter.Channel)
-	case "release-message":
+	case admin.ReleaseMessage:
 		return where.Channel != ""
 	case admin.Move, admin.MoveWaiting:
 		return v.May(admin.Publish)
