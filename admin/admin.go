@@ -76,6 +76,8 @@ type Options struct {
 
 	Alerts Thresholds
 
+	UserKeeper UserKeeper // nil outside a node
+
 	ReadOnly bool          // rejects all actions
 	Users    *access.Users // nil gives everyone the rights of a stranger at the Gate
 	Gate     *access.Gate  // nil gives a stranger all rights

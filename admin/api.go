@@ -50,6 +50,8 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/disk", ViewsSome, func(req *http.Request) (any, error) { return a.Disk(req.Context(), req.URL.Query().Get("node")) }, nil},
 		{"GET", apiBase + "/mesh", ViewsAll, show(a.Mesh), nil},
 		{"GET", apiBase + "/policies", ViewsAll, show(a.Policies), nil},
+		{"GET", apiBase + "/users", ManagesUsers, show(a.ListUsers), nil},
+		{"POST", apiBase + "/users", ManagesUsers, a.postUserChange, nil},
 		{"GET", apiBase + "/lookup", ViewsSome, show(a.Lookup), nil},
 		{"GET", apiBase + "/counter", ViewsSome, show(ofState(a, (*MeshState).Counter)), nil},
 		{"GET", apiBase + "/history", ViewsSome, a.showHistory, nil},

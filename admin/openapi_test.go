@@ -61,6 +61,8 @@ var operations = map[string]operation{
 	"GET /disk":                                       {"What fills the data directories, by topic and by node", []string{"node: name, id or HTTP address of the only one"}, nil, Disk{}},
 	"GET /mesh":                                       {"Members, and whether their registries agree", nil, nil, MeshView{}},
 	"GET /policies":                                   {"Policies of the mesh and of the nodes' config files", nil, nil, PolicyList{}},
+	"GET /users":                                      {"Users of the mesh and of the users file", nil, nil, api.Users{}},
+	"POST /users":                                     {"Create, change or delete a user on all nodes", nil, api.UserChange{}, api.UserChanged{}},
 	"GET /lookup":                                     {"Topics without a producer, and the lookup addresses", nil, nil, LookupView{}},
 	"GET /counter":                                    {"Messages that channels received since their nodes started", nil, nil, Counter{}},
 	"GET /history":                                    {"History of depth, rates and latency", historyQuery, nil, History{}},

@@ -69,6 +69,7 @@ func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 		viewers: "GET /v1/overview, GET /v1/topics, GET /v1/channels, GET /v1/nodes, GET /v1/risk, GET /v1/disk, GET /v1/nodes/n, GET /v1/consumers, GET /v1/lookup, " +
 			"GET /v1/listing, GET /v1/traffic, " +
 			"GET /v1/counter, GET /v1/history, GET /v1/audit, GET /v1/events, POST /v1/actions, POST /v1/actions/preview",
+		admins:       "GET /v1/users, POST /v1/users",
 		topicViewers: "GET /v1/topics/orders, GET /v1/topics/orders/channels/billing",
 		meshViewers: "GET /v1/mesh, GET /v1/policies, GET /topics, GET /topics/orders, GET /topics/orders/billing, GET /nodes, GET /nodes/n, " +
 			"GET /counter",

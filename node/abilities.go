@@ -10,7 +10,7 @@ import (
 )
 
 var abilities = append([]string{
-	peers.ReadsJournal2, peers.NotesReplicated, peers.KeepsEvents,
+	peers.ReadsJournal2, peers.NotesReplicated, peers.KeepsEvents, peers.KeepsUsers,
 	peers.ReadsBatch2, peers.AnswersPolicies, peers.Observes, peers.BacksUp, peers.Searches, peers.KeepsOrigins, peers.TakesNews, peers.TellsFates,
 	peers.Claims, peers.HandsOver, peers.ComparesClocks, peers.TellsRepeats, peers.TriesFields,
 }, policy.Abilities()...)

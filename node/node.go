@@ -17,6 +17,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/clocks"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
@@ -24,6 +25,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/room"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/internal/users"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -62,6 +64,10 @@ type Options struct {
 	// OwnJournal returns the journal with a number of replicas that a node owns, founded if necessary.
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
 
+	// Users gets the users of the mesh, if ProtectedLinks says that a key or certificates protect the links. It is nil without a users file.
+	Users          *access.Users
+	ProtectedLinks bool
+
 	// Policies are those of this node's own config file.
 	Policies []policy.Rule
 
@@ -82,6 +88,7 @@ type Mesh = peers.Mesh
 
 // Node is one node of the mesh.
 type Node struct {
+	Users       *users.Keeper
 	Replication *Replication
 	LastBackup  *LastBackup
 	Witnesses   *Witnesses
@@ -120,6 +127,10 @@ func New(o Options) *Node {
 	n.LastBackup = loadLastBackup(&n.o)
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.Witnesses = newWitnesses(n.peers, o.Registry.ID())
+	n.Users = users.New(users.Options{
+		Users: o.Users, Protected: o.ProtectedLinks, Peers: n.peers, Registry: o.Registry, Synced: n.broker.SyncedBefore,
+		Disk: files.On(o.Queues.volume), Dir: o.Queues.dir, Log: o.Log,
+	})
 	n.policies = newPolicies(&n.o)
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
@@ -192,6 +203,7 @@ func (n *Node) Start() {
 func (n *Node) Run(ctx context.Context) error {
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
+	keeping.Go(func() { n.Users.Run(ctx) })
 	keeping.Go(func() { n.older.Run(ctx) })
 	keeping.Go(func() {
 		if n.broker.SyncedBefore(ctx.Done()) { // until then the members are not known

@@ -109,6 +109,7 @@ func (p *Pages) routes() []route {
 		{"/disk", "disk", "/disk", admin.ViewsSome, p.disk},
 		{"/consumers", "consumers", "/consumers", admin.ViewsSome, p.consumers},
 		{"/policies", "policies", "/policies", admin.ViewsAll, p.policies},
+		{"/users", "users", "/users", admin.ManagesUsers, p.users},
 		{"/mesh", "mesh", "/mesh", admin.ViewsAll, p.mesh},
 		{"/lookup", "lookup", "/lookup", admin.ViewsSome, p.lookup},
 		{"/counter", "counter", "/counter", admin.ViewsSome, p.counter},
@@ -129,6 +130,7 @@ func (p *Pages) Handler() http.Handler {
 	mux.HandleFunc("GET "+p.BasePath+"/messages/body", p.guarded(readsMessages, p.download))
 	mux.HandleFunc("GET "+p.BasePath+"/login", p.login)
 	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.guarded(admin.ViewsSome, p.do))
+	mux.HandleFunc("POST "+p.BasePath+"/users", p.guarded(admin.ManagesUsers, p.changeUser))
 	mux.HandleFunc("POST "+p.BasePath+"/theme", p.setTheme)
 	mux.HandleFunc("POST "+p.BasePath+"/zone", p.setZone)
 	mux.HandleFunc("GET "+p.BasePath+"/assets/{name}", serveAsset)

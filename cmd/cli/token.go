@@ -18,7 +18,9 @@ type Token struct {
 // Add declares the flags --NAME and --NAME-file. whose ends their help, as in "for the mesh".
 func (t *Token) Add(f *Flags, name, whose string) {
 	t.flag = name
-	f.Add(&t.given, name, "`token` "+whose+"; other users of the host can see it here (default $"+t.variable()+")")
+	if f.Lookup(name) == nil { // nsqmesh user has a --token of its own
+		f.Add(&t.given, name, "`token` "+whose+"; other users of the host can see it here (default $"+t.variable()+")")
+	}
 	f.Add(&t.file, name+"-file", "`file` that holds the token")
 }
 

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -40,6 +41,23 @@ func (c *Cluster) Do(ctx context.Context, path string, request, into any) error 
 		return err
 	}
 	return c.callViewer(ctx, newRequest(http.MethodPost, nodehttp.API+path, nil, body), changeTime, into)
+}
+
+// InsistOnNode makes the next View or Do go to a node even if that cannot ask the others by HTTP. It is for what nodes pass on over
+// their links, which this process cannot do in their place.
+func (c *Cluster) InsistOnNode(ctx context.Context) error {
+	door, err := c.findDoor(ctx)
+	if err != nil {
+		return err
+	}
+	if door == nil {
+		return errors.New("this needs a node of a later release: name an upgraded one with --address")
+	}
+	port, err := c.API.port(ctx, door.url)
+	if err == nil {
+		c.viewer.Store(&port)
+	}
+	return err
 }
 
 func (c *Cluster) callViewer(ctx context.Context, r nodehttp.Request, ownTime time.Duration, into any) error {

@@ -88,9 +88,9 @@ func commands() grammar.Table {
 			{Name: "mesh leave", Summary: "make a stopped node forget its mesh", Runs: mesh},
 
 			{Name: "user list", Summary: "users and tokens, with their rights", Runs: user.Command(), Guesses: "users"},
-			{Name: "user add", Summary: "create a user or a token", Runs: user.Command()},
+			{Name: "user create", Summary: "create a user or a token", Runs: user.Command(), Alias: "user add"},
 			{Name: "user set", Summary: "replace the rights of a user or token", Runs: user.Command()},
-			{Name: "user remove", Summary: "delete a user or token", Runs: user.Command()},
+			{Name: "user delete", Summary: "delete a user or token", Runs: user.Command(), Alias: "user remove"},
 
 			{Name: "backup create", Summary: "copy a running mesh into a file", Runs: tools.Backup(), Alias: "backup ..."},
 			{Name: "backup verify", Summary: "check a backup and show it, without a mesh", Runs: tools.Backup()},

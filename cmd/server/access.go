@@ -1,6 +1,8 @@
 package server
 
 import (
+	"context"
+
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -21,6 +23,9 @@ func (s *Server) readUsers() (err error) {
 // openGate creates the gate that all doors ask, from the users and the authorization servers.
 func (s *Server) openGate() error {
 	o := s.opts
+	if s.users != nil && s.hasOthers {
+		s.users.Hold() // until learnUsers
+	}
 	guards := access.Options{Users: s.users, Changes: o.AuthGuardAPI && s.users != nil, Clients: o.AuthClients, Log: s.log}
 	guards.CertificateOnTCP = o.TLSClientAuthPolicy != ""
 	guards.CertificateOnHTTP = guards.CertificateOnTCP && o.TLSRequired == TLSRequiredEverywhere
@@ -33,4 +38,13 @@ func (s *Server) openGate() error {
 	}
 	s.gate = access.NewGate(guards)
 	return nil
+}
+
+// learnUsers lets users log in, once the node knows what has happened to them in its absence. One that reaches nobody goes by its disk,
+// as it does for policies: otherwise the last node of a mesh could serve no client.
+func (s *Server) learnUsers(ctx context.Context) {
+	if s.users != nil {
+		s.node.Users.Learn(ctx)
+		s.users.Release(true)
+	}
 }

@@ -58,7 +58,7 @@ func (s *Server) newAdmin() error {
 		Share: s.node.Witnesses.Tell, Holders: s.node.Holders, Tombstoned: s.registry.Tombstoned,
 		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
-		Users:  s.users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
+		Users:  s.users, UserKeeper: s.node.Users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
 	}
 	if !s.hasPages() {
 		o.AuditFile, o.EventFile, o.CopyFile = "", "", ""

@@ -121,6 +121,7 @@ func (s *Server) firstSync(ctx context.Context) error {
 	s.node.ApplyRegistry()
 	s.registry.Advertise()
 	s.node.AwaitStarters(ctx)
+	s.learnUsers(ctx)
 	s.node.CompareClocks(ctx)
 	s.node.ApplyRegistry()
 	s.node.MatchChannels()

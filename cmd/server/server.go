@@ -131,6 +131,9 @@ func (s *Server) stop() error {
 	if s.ready != nil {
 		s.ready.stopping.Store(true)
 	}
+	if s.users != nil {
+		s.users.Release(false)
+	}
 	if s.broker != nil {
 		if err := s.broker.Save(); err != nil {
 			s.log.Error("failed to save messages, trying again at the end of the stop", "err", err)

@@ -1,68 +1,68 @@
-// Package user implements "nsqmesh user", which edits the users file of a mesh. Package access
-// defines the file's format and checks credentials. A password is never taken from the command line, where all users of the host
-// could see it.
+// Package user implements "nsqmesh user", which changes the users of a mesh (mesh.go) or of a users file (file.go). A password is never
+// taken from the command line, where all users of the host could see it.
 //
 // This package is a part of the program and may change.
 package user
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
-	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
-const manual = `nsqmesh user edits the file that --auth-file names: who may do what on the admin
-pages and, with --auth-clients, on every port.
+const manual = `nsqmesh user says who may do what on the admin pages and, with --auth-clients,
+on every port. It changes all nodes at once, or with --file one users file.
 
-usage: nsqmesh user add --file=FILE NAME [viewer|operator|admin]
-       nsqmesh user set --file=FILE NAME [viewer|operator|admin]
-       nsqmesh user remove --file=FILE NAME     also the token of that name
-       nsqmesh user list --file=FILE
+usage: nsqmesh user list
+       nsqmesh user create NAME [viewer|operator|admin]
+       nsqmesh user set NAME [viewer|operator|admin]
+       nsqmesh user delete NAME
 
-add asks for the password, or reads it from the first line of standard input.
-With --token it prints a token for a program, of which only a hash is stored.
-set replaces role, grants and limit, and keeps the password or token.
+    nsqmesh user create --file=/etc/nsqmesh/users --token root admin >root.token
+        the first admin; copy the file to all nodes, for --auth-file
+
+    nsqmesh user create --token-file=root.token --token billing \
+        --publish='invoices*' --consume='orders*:billing'
+
+create asks for the password, or reads the first line of standard input. With
+--token it prints a token for a program. Only a hash is sent and stored. set
+replaces role, grants and limit, and keeps the password or token. Nodes that
+lack a change are named; unless they are down, the exit status is 1.
 
 A role is for all topics. A viewer has read-only access and cannot view
 messages. An operator can also view messages, publish, pause, requeue and
 disconnect. An admin can do everything. A grant is for the topics that match a
 pattern, in which * stands for any characters. An account needs one of the two.
-
-The first add creates the file, with a secret that signs sessions. Copy the file
-to all nodes; they reload it when it changes.
-
-    printf '%s\n' "$PASSWORD" |
-        nsqmesh user add --file=/etc/nsqmesh/users anna admin
-
-    nsqmesh user add --file=/etc/nsqmesh/users --token billing \
-        --publish='invoices*' --consume='orders*:billing'
 `
 
 // Command is nsqmesh user.
 func Command() cli.Command {
 	return cli.ToolCommand("user", "manage users, tokens and their rights", manual, func(f *cli.Flags) cli.Run {
-		t := &tool{}
-		f.Add(&t.file, "file", "the users `file`")
-		f.Add(&t.token, "token", "add a token for a program")
-		f.Add(&t.noPassword, "no-password", "add a user who can log in only through a proxy or with a certificate")
+		t := &tool{consent: cli.NewConsent(f)}
+		f.Add(&t.file, "file", "edit this users `file`, and not the users of the mesh", notEmpty)
+		f.Add(&t.replace, "replace", "let create take a name that exists, whose token or password then ends")
+		f.Add(&t.token, "token", "create a token for a program; your own comes from --token-file or $NSQMESH_TOKEN")
+		f.Add(&t.noPassword, "no-password", "create a user who can log in only through a proxy or with a certificate")
 		f.Add(&t.view, "view", "grant the names and numbers of the topics that match a `pattern`; repeat for more")
 		f.Add(&t.publish, "publish", "grant publishing to the topics that match a `pattern`; repeat for more")
 		f.Add(&t.consume, "consume", "grant consuming and viewing messages, for a `pattern` TOPIC or TOPIC:CHANNEL; repeat for more")
 		f.Add(&t.manage, "manage", "grant all that an admin can do to topics and channels, for a `pattern` TOPIC or TOPIC:CHANNEL; repeat for more")
 		f.Add(&t.connections, access.MaxConnections, "limit the `connections` that the account has to each node, by TCP and HTTP together; 0 is no limit")
+		t.mesh = cluster.NewFlags().Add(f)
 		return t.run
 	})
 }
 
 type tool struct {
+	consent           *cli.Consent
 	file              string
+	mesh              *cluster.Flags
 	token, noPassword bool
+	replace           bool
 	connections       int
 
 	view, publish, consume, manage []string
@@ -70,33 +70,70 @@ type tool struct {
 
 func (t *tool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	switch {
-	case t.file == "":
-		return cli.WrongUsage("--file is missing")
 	case t.token && t.noPassword:
 		return cli.WrongUsage("--token and --no-password cannot be combined")
+	case t.file == "":
+		return t.mesh.With(t.runOnMesh)(ctx, words, std)
+	case words[0] == "list":
+		return listFile(t.file, std)
 	}
-	switch words[0] {
-	case "remove":
-		return cli.Done(std, access.Remove(t.file, words[1]), "removed %s", words[1])
-	case "list":
-		return t.list(std)
-	}
-	a, err := t.account(words[1], words[2:])
-	switch {
-	case err != nil:
+	c, token, err := t.change(ctx, words, std)
+	if err != nil {
 		return err
-	case words[0] == "set":
-		return cli.Done(std, access.SetRights(t.file, a.Name, a.Role, a.Grants...), "set %s to %s", a.Name, rights(a))
 	}
-	return t.add(ctx, a, std)
+	return changeFile(t.file, c, token, std)
 }
 
-// account returns the name and the rights that the command line gives.
-func (t *tool) account(name string, role []string) (a *access.Account, err error) {
-	a = &access.Account{Principal: access.Principal{Name: name}}
+func (t *tool) runOnMesh(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
+	if err := mesh.InsistOnNode(ctx); err != nil {
+		return err
+	}
+	if words[0] == "list" {
+		return listMesh(ctx, mesh, std)
+	}
+	c, token, err := t.change(ctx, words, std)
+	if err != nil {
+		return err
+	}
+	if (c.Verb == api.DeleteUser || c.Verb == api.ReplaceUser) && t.consent.Asks(std) {
+		ends := "the token or password of " + c.Name + " ends on all nodes, also for connected clients"
+		if err := t.consent.Ask(ctx, std, "Go on?", []string{ends}); err != nil {
+			return err
+		}
+	}
+	return changeMesh(ctx, mesh, c, token, std)
+}
+
+// change returns the change that the command line asks for, and a new token if it needs one.
+func (t *tool) change(ctx context.Context, words []string, std cli.Stdio) (c api.UserChange, token string, err error) {
+	verb, name := words[0], words[1]
+	if verb == "delete" {
+		return api.UserChange{Verb: api.DeleteUser, User: api.User{Name: name}}, "", nil
+	}
+	c.User, err = t.user(name, words[2:])
+	switch {
+	case err != nil:
+		return c, "", err
+	case verb == "set":
+		c.Verb = api.SetUser
+		return c, "", nil
+	case t.replace:
+		c.Verb = api.ReplaceUser
+	default:
+		c.Verb = api.CreateUser
+	}
+	token, login, err := t.login(ctx, name, std)
+	c.Login, c.Hash = login.Way, login.Hash
+	return c, token, err
+}
+
+// user returns the name and the rights that the command line gives.
+func (t *tool) user(name string, role []string) (api.User, error) {
+	u := api.User{Name: name, Role: access.Nobody.String()}
 	if len(role) > 0 {
-		if a.Role, err = access.ParseRole(role[0]); err != nil {
-			return nil, cli.WrongUsage("%s: %v", role[0], err)
+		u.Role = role[0]
+		if _, err := access.ParseRole(u.Role); err != nil {
+			return u, cli.WrongUsage("%s: %v", u.Role, err)
 		}
 	}
 	for _, given := range []struct {
@@ -106,88 +143,45 @@ func (t *tool) account(name string, role []string) (a *access.Account, err error
 		for _, pattern := range given.patterns {
 			g, err := access.ParseGrant(given.kind, pattern)
 			if err != nil {
-				return nil, cli.WrongUsage("--%s=%s: %v", given.kind, pattern, err)
+				return u, cli.WrongUsage("--%s=%s: %v", given.kind, pattern, err)
 			}
-			a.Grants = append(a.Grants, g)
+			u.Grants = append(u.Grants, g.String())
 		}
 	}
-	if rights(a) == "" {
-		return nil, cli.WrongUsage("give %s a role, or grants with --view, --publish, --consume or --manage", name)
+	if u.Rights() == "" {
+		return u, cli.WrongUsage("give %s a role, or grants with --view, --publish, --consume or --manage", name)
 	}
 	if t.connections != 0 {
 		limit, err := access.ParseGrant(access.MaxConnections, strconv.Itoa(t.connections))
 		if err != nil {
-			return nil, cli.WrongUsage("--%v", err)
+			return u, cli.WrongUsage("--%v", err)
 		}
-		a.Grants = append(a.Grants, limit)
+		u.Grants = append(u.Grants, limit.String())
 	}
-	return a, nil
+	return u, nil
 }
 
-// rights returns the role and the grants in words.
-func rights(a *access.Account) string {
-	words := grants(a)
-	if a.Role != access.Nobody {
-		words = slices.Insert(words, 0, a.Role.String())
+// login returns how a new account is recognized, and its token if it has one.
+func (t *tool) login(ctx context.Context, name string, std cli.Stdio) (token string, l access.Login, err error) {
+	switch {
+	case t.token:
+		token, l = access.NewToken()
+		return token, l, nil
+	case t.noPassword:
+		return "", access.Login{Way: access.WithProxy}, nil
 	}
-	return strings.Join(words, " ")
-}
-
-func grants(a *access.Account) (words []string) {
-	for _, g := range a.Grants {
-		words = append(words, g.String())
-	}
-	return words
-}
-
-func (t *tool) add(ctx context.Context, a *access.Account, std cli.Stdio) (err error) {
-	if t.token {
-		return access.AddToken(t.file, a.Name, a.Role, func(token string) error {
-			// A token that was not printed is not stored.
-			return std.Show(map[string]string{"name": a.Name, "role": a.Role.String(), "token": token}, func(std cli.Stdio) { fmt.Fprintln(std.Out, token) })
-		}, a.Grants...)
-	}
-	password := ""
-	if !t.noPassword {
-		if password, err = askPassword(ctx, a.Name, std); err != nil {
-			return err
-		}
-		if password == "" {
-			return access.ErrPasswordLength
-		}
-	}
-	return cli.Done(std, access.AddUser(t.file, a.Name, a.Role, password, a.Grants...), "added %s as %s", a.Name, rights(a))
-}
-
-func (t *tool) list(std cli.Stdio) error {
-	users, err := access.OpenUsers(t.file, slog.New(slog.DiscardHandler)) // it is read once
+	password, err := askPassword(ctx, name, std)
 	if err != nil {
-		return err
+		return "", l, err
 	}
-	rows := []row{}
-	for _, a := range users.List() {
-		kind := "password"
-		switch {
-		case a.Token:
-			kind = "token"
-		case a.Passwordless():
-			kind = "proxy"
-		}
-		rows = append(rows, row{a.Name, a.Role.String(), kind, grants(a)})
-	}
-	return std.Show(rows, func(std cli.Stdio) {
-		for _, r := range rows {
-			line := fmt.Sprintf("%-24s %-9s %-9s %s", r.Name, r.Role, r.Login, strings.Join(r.Grants, " "))
-			fmt.Fprintln(std.Out, strings.TrimSpace(line))
-		}
-	})
+	l, err = access.NewPassword(password)
+	return "", l, err
 }
 
-// row is a user or a token in a list.
-type row struct {
-	Name  string `json:"name"`
-	Role  string `json:"role"`
-	Login string `json:"login"` // by password, token or proxy
-
-	Grants []string `json:"grants,omitempty"`
+// notEmpty keeps a script whose variable for --file is not set from changing the whole mesh.
+func notEmpty(value any) string {
+	if value == "" {
+		return "is empty"
+	}
+	return ""
 }

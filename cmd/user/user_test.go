@@ -22,23 +22,23 @@ func TestUser(t *testing.T) {
 		exit  int
 		out   string
 	}{
-		{"a user with a password", []string{"add", file, "anna", "admin"}, "secret12345\n", cli.ExitOK, ""},
-		{"a password too short", []string{"add", file, "eve", "admin"}, "short\n", cli.ExitFault, ""},
-		{"no password at all", []string{"add", file, "eve", "admin"}, "", cli.ExitFault, ""},
-		{"an unknown role", []string{"add", file, "eve", "root"}, "secret12345\n", cli.ExitUsage, ""},
-		{"a token", []string{"add", file, "--token", "ci", "viewer"}, "", cli.ExitOK, "nsq_"},
-		{"a user of a proxy", []string{"add", file, "--no-password", "bob", "operator"}, "", cli.ExitOK, ""},
+		{"a user with a password", []string{"create", file, "anna", "admin"}, "secret12345\n", cli.ExitOK, ""},
+		{"a password too short", []string{"create", file, "eve", "admin"}, "short\n", cli.ExitFault, ""},
+		{"no password at all", []string{"create", file, "eve", "admin"}, "", cli.ExitFault, ""},
+		{"an unknown role", []string{"create", file, "eve", "root"}, "secret12345\n", cli.ExitUsage, ""},
+		{"a token", []string{"create", file, "--token", "ci", "viewer"}, "", cli.ExitOK, "nsq_"},
+		{"a user of a proxy", []string{"create", file, "--no-password", "bob", "operator"}, "", cli.ExitOK, ""},
 		{"all of them", []string{"list", file}, "", cli.ExitOK, "anna                     admin     password\nci                       viewer    token\nbob                      operator  proxy\n"},
-		{"remove a token", []string{"remove", file, "ci"}, "", cli.ExitOK, ""},
-		{"remove an unknown name", []string{"remove", file, "ci"}, "", cli.ExitFault, ""},
-		{"a token with grants", []string{"add", file, "--token", "billing", "--publish=in*", "--consume=out*:billing"}, "", cli.ExitOK, "nsq_"},
-		{"a grant with a bad pattern", []string{"add", file, "--token", "eve", "--publish=a b"}, "", cli.ExitUsage, ""},
+		{"remove a token", []string{"delete", file, "ci"}, "", cli.ExitOK, ""},
+		{"remove an unknown name", []string{"delete", file, "ci"}, "", cli.ExitFault, ""},
+		{"a token with grants", []string{"create", file, "--token", "billing", "--publish=in*", "--consume=out*:billing"}, "", cli.ExitOK, "nsq_"},
+		{"a grant with a bad pattern", []string{"create", file, "--token", "eve", "--publish=a b"}, "", cli.ExitUsage, ""},
 		{"other rights", []string{"set", file, "billing", "viewer", "--manage=out*"}, "", cli.ExitOK, "set billing to viewer manage=out*\n"},
 		{"rights of an unknown name", []string{"set", file, "eve", "admin"}, "", cli.ExitFault, ""},
-		{"remove that token", []string{"remove", file, "billing"}, "", cli.ExitOK, ""},
+		{"remove that token", []string{"delete", file, "billing"}, "", cli.ExitOK, ""},
 		{"nothing to do", []string{file}, "", cli.ExitUsage, ""},
-		{"no file", []string{"list"}, "", cli.ExitUsage, ""},
-		{"neither a role nor a grant", []string{"add", file, "anna"}, "", cli.ExitUsage, ""},
+		{"no file", []string{"list", "--file="}, "", cli.ExitUsage, ""},
+		{"neither a role nor a grant", []string{"create", file, "anna"}, "", cli.ExitUsage, ""},
 	} {
 		var out, errs bytes.Buffer
 		exit := Command().Run(c.args, cli.Stdio{In: strings.NewReader(c.input), Out: &out, Err: &errs})
@@ -62,7 +62,7 @@ func TestSecretsThatCannotBeShownAreNotStored(t *testing.T) {
 	if err := access.AddUser(file, "bob", access.Viewer, ""); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{{"add", "--file=" + file, "--token", "ci", "viewer"}, {"list", "--file=" + file}} {
+	for _, args := range [][]string{{"create", "--file=" + file, "--token", "ci", "viewer"}, {"list", "--file=" + file}} {
 		if exit := Command().Run(args, cli.Stdio{Out: full, Err: io.Discard}); exit != cli.ExitFault {
 			t.Errorf("%v: got status %d, want 1", args, exit)
 		}
@@ -70,5 +70,16 @@ func TestSecretsThatCannotBeShownAreNotStored(t *testing.T) {
 	users, err := access.OpenUsers(file, slog.New(slog.DiscardHandler))
 	if err != nil || len(users.List()) != 1 {
 		t.Errorf("got users %v, %v, want only bob", users.List(), err)
+	}
+}
+
+func TestAUserOfTheFileIsNotReplacedSilently(t *testing.T) {
+	create := []string{"create", "--file=" + filepath.Join(t.TempDir(), "users"), "--token", "ci", "viewer"}
+	for i, args := range [][]string{create, create, append(create, "--replace")} {
+		var errs bytes.Buffer
+		exit := Command().Run(args, cli.Stdio{Out: io.Discard, Err: &errs})
+		if warned := strings.Contains(errs.String(), "ci existed"); exit != cli.ExitOK || warned != (i == 1) {
+			t.Errorf("call %d: exit %d, %q", i+1, exit, errs.String())
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"golang.org/x/crypto/bcrypt"
 )
 
@@ -119,6 +120,11 @@ func ParseRights(role string, words []string) (r Role, grants []Grant, err error
 		r, err = ParseRole(role)
 	}
 	return r, grants, err
+}
+
+// Describe returns all that may be shown of the account.
+func (a *Account) Describe() api.User {
+	return api.User{Name: a.Name, Role: a.Role.String(), Login: a.Login().Way, Grants: a.GrantWords()}
 }
 
 // GrantWords returns the grants in the form of Grant.String.

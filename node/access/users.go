@@ -7,12 +7,12 @@ import (
 	"encoding/hex"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"golang.org/x/crypto/bcrypt"
 )
 
@@ -48,7 +48,7 @@ func OpenUsers(path string, log *slog.Logger) (*Users, error) {
 
 // load reads the file and reports whether it has changed. It compares the text, because a copy may keep the time of a file.
 func (u *Users) load() (changed bool, err error) {
-	text, err := os.ReadFile(u.path)
+	text, err := plaintext.ReadFile(u.path)
 	if err != nil {
 		return false, fmt.Errorf("read users: %w", err)
 	}

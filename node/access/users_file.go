@@ -1,17 +1,16 @@
 package access
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // The users file has a line for each account. Empty lines and comments are kept.
@@ -27,8 +26,7 @@ const (
 	usersFormat = 3
 	noPassword  = "-"
 
-	byteOrderMark = "\ufeff" // begins files that some editors save
-	nodeName      = "a node" // no account can have it
+	nodeName = "a node" // no account can have it
 )
 
 // MaxNameLength is the length of the longest name of an account.
@@ -52,22 +50,16 @@ type usersFile struct {
 
 // parseUsers reads a file. Its errors never quote the file, because any part of it may be a secret.
 func parseUsers(b []byte) (*usersFile, error) {
-	switch {
-	case bytes.IndexByte(b, 0) >= 0:
-		return nil, errors.New("it is not plain text; save it as UTF-8")
-	case bytes.Count(bytes.TrimSpace(b), []byte("\r")) > bytes.Count(b, []byte("\r\n")):
-		return nil, errors.New("its lines end with CR alone; save it with LF or CRLF line ends")
-	}
 	f := &usersFile{}
 	number := 0
-	for line := range strings.Lines(strings.TrimPrefix(string(b), byteOrderMark)) {
+	for line := range strings.Lines(string(b)) {
 		number++
 		if err := f.parseLine(strings.TrimSpace(line)); err != nil {
 			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
 	}
 	if f.secret == "" {
-		return nil, errors.New("it has no secret; nsqmesh user add creates one")
+		return nil, errors.New("it has no secret; nsqmesh user create --file makes one")
 	}
 	return f, nil
 }
@@ -222,14 +214,14 @@ func accountOf(line string) *Account {
 
 // readLines returns the lines of a valid file, without their ends.
 func readLines(path string) (lines []string, err error) {
-	text, err := os.ReadFile(path)
+	text, err := plaintext.ReadFile(path)
 	if err == nil {
 		_, err = parseUsers(text)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read users: %w", err)
 	}
-	for line := range strings.Lines(strings.TrimPrefix(string(text), byteOrderMark)) {
+	for line := range strings.Lines(string(text)) {
 		lines = append(lines, strings.TrimRight(line, "\r\n"))
 	}
 	return lines, nil

@@ -62,10 +62,10 @@ func TestUsersFile(t *testing.T) {
 		"an unknown role":         {secret + "user a root -\n", "line 2: a role must be"},
 		"a line of few words":     {secret + "user a\n", "line 2: expected"},
 		"from Windows":            {"\ufeff" + strings.ReplaceAll(secret+"user a viewer -\n", "\n", "\r\n"), ""},
-		"as UTF-16":               {"s\x00e\x00", "save it as UTF-8"},
+		"as UTF-16":               {"\xff\xfe" + strings.Join(strings.Split(secret, ""), "\x00") + "\x00", ""},
 		"this format":             {"# nsqmesh users, format 1\n" + secret, ""},
 		"a newer format":          {"# nsqmesh users, format 4\n" + secret, "format 4, this release reads up to 3"},
-		"with CR line ends":       {"# nsqmesh users, format 1\r" + strings.ReplaceAll(secret, "\n", "\r"), "CR alone"},
+		"with CR line ends":       {"# nsqmesh users, format 1\r" + strings.ReplaceAll(secret, "\n", "\r"), ""},
 		"without line ends":       {"# nsqmesh users, format 1 " + secret, "must be a number"},
 		"with grants":             {secret + "token a nobody x publish=in* consume=out*:a\n", ""},
 		"without any right":       {secret + "token a nobody x\n", "a role must be"},
@@ -76,7 +76,9 @@ func TestUsersFile(t *testing.T) {
 		"a very long line":        {secret + "# " + strings.Repeat("x", 100_000) + "\nuser a root -\n", "line 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := parseUsers([]byte(c.text))
+			path := filepath.Join(t.TempDir(), "users")
+			os.WriteFile(path, []byte(c.text), 0o600)
+			_, err := OpenUsers(path, slog.New(slog.DiscardHandler))
 			if (err == nil) != (c.fault == "") || err != nil && !strings.Contains(err.Error(), c.fault) {
 				t.Errorf("got error %v", err)
 			}

@@ -151,6 +151,7 @@ const (
 	GuardNote   NoteKind = "g" // of cmd/internal/guards; NotesChanged leaves it out
 	RelayNote   NoteKind = "w" // of node/relay; it changes often, so NotesChanged leaves it out
 
+	UsersNote      NoteKind = "u" // of node/internal/users; NotesChanged leaves it out
 	ReplicatedNote NoteKind = "e" // of node/internal/inspect; NotesChanged leaves it out
 )
 

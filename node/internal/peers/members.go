@@ -23,6 +23,7 @@ const (
 	TellsFates      = "fates"         // it reads a batch together with its origins, and answers with a transfer.Fate
 	TriesFields     = "field-trial"   // it tries the fields of a policy on its messages
 	TellsRepeats    = "repeats"       // it takes batches of the kind transfer.Deduped
+	KeepsUsers      = "users"         // it takes users of the mesh, and encrypts its links if it has a key
 	Claims          = "claims"        // it tells a new leader what its consumers have done with their messages
 	ComparesClocks  = "clocks"        // it tells the time
 	NotesReplicated = "replicated"    // it keeps registry.ReplicatedNote

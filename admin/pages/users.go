@@ -1,0 +1,83 @@
+package pages
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// usersPage is the list of users or, if Form has a verb, the form that changes one. It is not live, so that a new token stays on it.
+type usersPage struct {
+	List     *api.Users // nil without a users file
+	Form     api.UserChange
+	Problem  string
+	Changed  *api.UserChanged
+	NewToken string
+}
+
+// Roles returns the choices of the form.
+func (usersPage) Roles() []access.Role {
+	return []access.Role{access.Nobody, access.Viewer, access.Operator, access.Admin}
+}
+
+// users shows the list, or the form for ?verb= and ?name=.
+func (p *Pages) users(v *visit) (err error) {
+	page := &usersPage{}
+	v.Title, v.Body = "Users", page
+	page.List, err = p.Admin.ListUsers(v.ctx())
+	if errors.Is(err, admin.ErrNoUsers) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(page.List.Users, func(u api.ListedUser) bool { return u.Name == v.param("name") })
+	switch verb := v.param("verb"); {
+	case verb == api.CreateUser:
+		page.Form.Verb = verb
+	case i >= 0 && slices.Contains([]string{api.ReplaceUser, api.SetUser, api.DeleteUser}, verb):
+		page.Form = api.UserChange{Verb: verb, User: page.List.Users[i].User}
+	}
+	return nil
+}
+
+// changeUser answers the form with the list, and not with a redirect, because the token is stored nowhere.
+func (p *Pages) changeUser(w http.ResponseWriter, req *http.Request) {
+	v, page := p.visit(req), &usersPage{}
+	v.Here = "/users"
+	change, token, err := readUserForm(req)
+	if err == nil {
+		page.Changed, err = p.Admin.ChangeUser(v.ctx(), change)
+	}
+	if err != nil {
+		page.Form, page.Problem = change, err.Error()
+		p.render(w, v, http.StatusBadRequest, "users", "Users", page)
+		return
+	}
+	page.NewToken = token
+	page.List, _ = p.Admin.ListUsers(v.ctx()) // whoever may change them may list them
+	p.render(w, v, http.StatusOK, "users", "Users", page)
+}
+
+// readUserForm returns the change that a form asks for, and a new token if it needs one.
+func readUserForm(req *http.Request) (c api.UserChange, token string, err error) {
+	field := req.PostFormValue
+	c.Verb = field("verb")
+	c.User = api.User{Name: strings.TrimSpace(field("name")), Role: field("role"), Login: field("login"), Grants: strings.Fields(field("grants"))}
+	var login access.Login
+	switch {
+	case c.Login == access.WithPassword:
+		login, err = access.NewPassword(field("password"))
+	case field("password") != "":
+		err = errors.New("choose the login with a password, or leave the password empty")
+	case c.Login == access.WithToken:
+		token, login = access.NewToken()
+	}
+	c.Hash = login.Hash
+	return c, token, err
+}

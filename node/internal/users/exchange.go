@@ -1,0 +1,152 @@
+package users
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const (
+	lookInterval = 250 * time.Millisecond
+	callTimeout  = 3 * time.Second
+	maxRecord    = 64 << 10
+	maxLedger    = 256 << 20
+)
+
+// With a key or certificates, the links between two nodes that know these calls are encrypted.
+var (
+	terms     = peers.Terms{Needs: peers.KeepsUsers, Timeout: callTimeout}
+	fetchCall = peers.Call[peers.None, []record]{
+		Name: "users", OnStream: true, Question: peers.JSON[peers.None](16), Answer: peers.JSON[[]record](maxLedger), Terms: terms,
+	}
+	tellCall = peers.Call[record, receipt]{
+		Name: "user", Question: peers.JSON[record](2 * maxRecord), Answer: peers.JSON[receipt](2 * maxRecord), Terms: terms,
+	}
+)
+
+// receipt is a node's answer to a new record.
+type receipt struct {
+	Record  record `json:"record"`            // that it has for the name now
+	Problem string `json:"problem,omitempty"` // why that is not in force or not saved, as a sentence without the node's name
+}
+
+var errNotSharing = errors.New("the node does not share users")
+
+// shares reports whether records may come and go. Without protected links a stranger could read hashes, or add an admin.
+func (k *Keeper) shares() bool { return k.o.Users != nil && k.o.Protected }
+
+func (k *Keeper) answerFetch(context.Context, peers.None) ([]record, error) {
+	if !k.shares() {
+		return nil, errNotSharing
+	}
+	return k.ledger.all(), nil
+}
+
+func (k *Keeper) answerTell(_ context.Context, r record) (receipt, error) {
+	if k.o.Users == nil {
+		return receipt{Problem: "has no --auth-file, so it knows no users"}, nil
+	}
+	if !k.shares() {
+		return receipt{}, errNotSharing
+	}
+	k.ledger.merge(r)
+	return k.receiptFor(r.Name), nil
+}
+
+func (k *Keeper) receiptFor(name string) receipt {
+	answer := receipt{Record: k.ledger.get(name)}
+	err := k.ledger.flush()
+	switch {
+	case k.o.Users.Source(name) == access.AdminOfFile:
+		answer.Problem = "has an admin of that name in its users file, who stays as she is"
+	case err != nil:
+		answer.Problem = "has it only in memory: " + err.Error()
+	}
+	return answer
+}
+
+// tell gives a record to all members.
+func (k *Keeper) tell(ctx context.Context, r record) ([]peers.Answer[receipt], peers.Missing) {
+	p := k.o.Peers
+	return peers.Gather(ctx, p, p.WithLeavers(), terms, func(ctx context.Context, m peers.Member) (receipt, error) {
+		switch {
+		case m.Self:
+			return k.receiptFor(r.Name), nil
+		case !k.shares():
+			return receipt{}, errNotSharing
+		}
+		for !p.Can(m.ID, peers.KeepsUsers) { // it is starting, perhaps with a release that does not encrypt its links
+			if !sleep.For(ctx, lookInterval) {
+				return receipt{}, ctx.Err()
+			}
+		}
+		return tellCall.Ask(ctx, p, m.ID, r)
+	})
+}
+
+// Learn returns when this node has the records of all live nodes in its registry, or when ctx is done.
+func (k *Keeper) Learn(ctx context.Context) {
+	for k.shares() && ctx.Err() == nil {
+		complete := k.catchUp(ctx)
+		if complete {
+			return
+		}
+		sleep.For(ctx, lookInterval)
+	}
+}
+
+// Run fetches the records that this node has missed, and retries a failed save, until ctx is done.
+func (k *Keeper) Run(ctx context.Context) {
+	for k.o.Users != nil && sleep.For(ctx, lookInterval) {
+		_ = k.ledger.flush() // it logs
+		if k.shares() {
+			k.catchUp(ctx)
+		}
+	}
+}
+
+// catchUp asks one node for each new digest, and reports whether all have answered. Records only ever advance, so the same digest
+// cannot bring anything new twice.
+func (k *Keeper) catchUp(ctx context.Context) (complete bool) {
+	k.catchingUp.Lock()
+	defer k.catchingUp.Unlock()
+	own := k.o.Registry.NoteOf(k.o.Registry.ID(), registry.UsersNote)
+	merged, wanted := map[string]bool{}, map[string]string{} // wanted has digests by node
+	for _, note := range k.o.Registry.Notes(registry.UsersNote) {
+		if note.Text == own || k.merged[note.Text] {
+			merged[note.Text] = true
+		} else {
+			wanted[note.Owner] = note.Text
+		}
+	}
+	k.merged = merged
+	if len(wanted) == 0 {
+		return true
+	}
+	answers, missing := fetchCall.AskAll(ctx, k.o.Peers, k.oneForEach(wanted), peers.None{})
+	for _, a := range answers {
+		k.ledger.merge(a.Value...)
+		k.merged[wanted[a.From.ID]] = true
+	}
+	return len(missing) == 0
+}
+
+// oneForEach chooses a live node for each digest, at random so that no node serves all others.
+func (k *Keeper) oneForEach(digests map[string]string) (chosen peers.Members) {
+	others := k.o.Peers.Others()
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	k.o.Peers.AnsweringFirst(others)
+	taken := map[string]bool{}
+	for _, m := range others {
+		if digest, has := digests[m.ID]; has && !taken[digest] {
+			chosen, taken[digest] = append(chosen, m), true
+		}
+	}
+	return chosen
+}

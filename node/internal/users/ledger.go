@@ -1,0 +1,148 @@
+package users
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+const (
+	ledgerFile   = "nsqmesh.mesh-users"
+	ledgerFormat = 1
+)
+
+type savedLedger struct {
+	Format  int      `json:"format"`
+	Records []record `json:"records"`
+}
+
+// ledger holds this node's copy of the records, keeps them in force and saves them. Without any it has no file.
+type ledger struct {
+	disk     files.Volume
+	path     string
+	inForce  *access.Users
+	announce func(digest string)
+	log      *slog.Logger
+
+	mu      sleep.Mutex // held while the file is written
+	records map[string]record
+	unsaved error // why the file is behind
+}
+
+// load reads the file. A damaged one stays until other nodes have sent the records.
+func (l *ledger) load() error {
+	var saved savedLedger
+	content, err := l.disk.ReadFile(l.path)
+	if err == nil {
+		_, err = files.Unseal(content, &saved)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case saved.Format > ledgerFormat:
+		return fmt.Errorf("%s has format %d, this release reads up to %d: written by a newer release: start that release", l.path, saved.Format, ledgerFormat)
+	case err != nil:
+		l.log.Error("failed to read the users of the mesh, taking those of other nodes", "file", l.path, "err", err)
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.take(saved.Records)
+	return nil
+}
+
+func (l *ledger) get(name string) record {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.records[name]
+}
+
+func (l *ledger) all() []record {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sorted()
+}
+
+// sorted returns the records by name. The caller holds l.mu.
+func (l *ledger) sorted() (all []record) {
+	for _, name := range slices.Sorted(maps.Keys(l.records)) {
+		all = append(all, l.records[name])
+	}
+	return all
+}
+
+// edit replaces the record of a name by one that is made from it.
+func (l *ledger) edit(name string, next func(record) (record, error)) (record, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r, err := next(l.records[name])
+	if err != nil {
+		return r, err
+	}
+	l.take([]record{r})
+	l.save()
+	return r, nil
+}
+
+// merge takes the records that beat those of this node. They are in force even if the disk fails.
+func (l *ledger) merge(records ...record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	changed := l.take(records)
+	if changed {
+		l.save()
+	}
+}
+
+// flush writes the file if that has failed before.
+func (l *ledger) flush() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.unsaved != nil {
+		l.save()
+	}
+	return l.unsaved
+}
+
+// take is merge without the disk. The caller holds l.mu.
+func (l *ledger) take(records []record) (changed bool) {
+	for _, r := range records {
+		if access.ValidName(r.Name) && r.beats(l.records[r.Name]) {
+			l.records[r.Name], changed = r, true
+		}
+	}
+	if !changed {
+		return false
+	}
+	accounts, digest := map[string]*access.Account{}, sha256.New()
+	for _, r := range l.sorted() {
+		digest.Write(r.text())
+		accounts[r.Name] = nil
+		if r.exists() {
+			accounts[r.Name], _ = r.account() // a user with a grant of a later release stays out
+		}
+	}
+	l.inForce.SetMesh(accounts)
+	l.announce(hex.EncodeToString(digest.Sum(nil)[:16]))
+	return true
+}
+
+// save writes the file. The caller holds l.mu.
+func (l *ledger) save() {
+	content, _ := json.Marshal(savedLedger{ledgerFormat, l.sorted()}) // plain data cannot fail
+	err := l.disk.Replace(l.path, files.Seal(content))
+	if err != nil && l.unsaved == nil {
+		l.log.Error("failed to save the users of the mesh, retrying", "file", l.path, "err", err)
+	}
+	l.unsaved = err
+}

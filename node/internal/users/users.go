@@ -1,0 +1,81 @@
+// Package users keeps the users of the mesh the same on all nodes. Package access combines them with those of a node's users file.
+//
+//	record.go    what is known about a name, and which of two records counts
+//	ledger.go    this node's records, in force and on disk
+//	change.go    an admin's change, which goes to all nodes at once
+//	exchange.go  the calls, and catching up with a node that announces other records
+//
+// Unlike policies, the records are not in the registry, which earlier releases pass on over any link. It has only each node's digest.
+package users
+
+import (
+	"log/slog"
+	"path/filepath"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Options configures a Keeper.
+type Options struct {
+	Users     *access.Users // nil without a users file; then the node only says so to others
+	Protected bool          // a key or certificates protect the links
+	Peers     *peers.Peers
+	Registry  *registry.Registry
+	Synced    func(done <-chan struct{}) bool // waits for the first sync with the mesh
+	Disk      files.Volume
+	Dir       string
+	Log       *slog.Logger
+}
+
+// Keeper keeps the users of the mesh on one node.
+type Keeper struct {
+	o      Options
+	ledger ledger
+
+	catchingUp sleep.Mutex
+	merged     map[string]bool // the announced digests whose records the ledger has got
+}
+
+// New returns a Keeper that answers other nodes.
+func New(o Options) *Keeper {
+	k := &Keeper{o: o, ledger: ledger{
+		disk: o.Disk, path: filepath.Join(o.Dir, ledgerFile), inForce: o.Users, log: o.Log, records: map[string]record{},
+		announce: func(digest string) { o.Registry.SetNote(registry.UsersNote, []byte(digest)) },
+	}}
+	fetchCall.Handle(o.Peers, k.answerFetch)
+	tellCall.Handle(o.Peers, k.answerTell)
+	return k
+}
+
+// Load puts the saved users in force. It fails only for the file of a later release.
+func (k *Keeper) Load() error {
+	if k.o.Users == nil {
+		return nil
+	}
+	return k.ledger.load()
+}
+
+// List returns the accounts that are in force on this node, which must have a users file.
+func (k *Keeper) List() *api.Users {
+	list := &api.Users{Users: []api.ListedUser{}, Notes: []string{}}
+	for _, a := range k.o.Users.List() {
+		source := k.o.Users.Source(a.Name)
+		row := api.ListedUser{User: a.Describe(), Source: "file", Fixed: source == access.AdminOfFile}
+		if source == access.TheMesh {
+			row.Source = "mesh"
+		}
+		list.Users = append(list.Users, row)
+		if row.Fixed && k.ledger.get(a.Name).exists() {
+			list.Notes = append(list.Notes, a.Name+" is an admin in the users file, which hides the user of the mesh with that name")
+		}
+	}
+	for _, name := range k.o.Users.Overruled() {
+		list.Notes = append(list.Notes, name+" in the users file is ignored, because the mesh has deleted or replaced that user")
+	}
+	return list
+}
