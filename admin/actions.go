@@ -71,7 +71,7 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 	if a.readOnly(ctx) {
 		return nil, ErrForbidden
 	}
-	if err := a.Allow(ctx, a.needs(ctx, act)...); err != nil {
+	if err := a.Allow(ctx, act.needs()...); err != nil {
 		return nil, err
 	}
 	if err := act.check(); err != nil {
@@ -401,11 +401,17 @@ func (a *Admin) onLookupds(ctx context.Context, mesh memberList, target string) 
 
 // takeMessages requeues, moves, drops or sends back messages that are in flight or waiting.
 func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
-	more := []string{"client", act.Client, "to", act.To}
+	limits := originLimits(ctx, &act)
+	more := append([]string{"client", act.Client, "to", act.To}, limits...)
 	for _, id := range act.IDs {
 		more = append(more, "id", id)
 	}
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
+		if limits != nil && act.Kind == SendBack {
+			if err := a.allowSendBack(ctx, m, act.Topic); err != nil {
+				return err
+			}
+		}
 		var taken api.Affected
 		err := a.nsqd(m).post(ctx, act.requestURI(more...), nil, &taken)
 		if refused, ok := errors.AsType[*nodehttp.StatusError](err); ok && refused.Text() == "NOT_FOUND" && !m.Stock {
@@ -413,6 +419,9 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 		}
 		r.Messages = int64(taken.Messages)
 		r.Text = actions[act.Kind].done + " " + Plural(r.Messages, "message")
+		if taken.Withheld {
+			r.Text += " (" + LettersWithheld + ")"
+		}
 		return err
 	})
 }

@@ -40,6 +40,9 @@ func (a *Admin) Find(ctx context.Context, q url.Values) (*api.Found, error) {
 	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { // a dead letter is in another topic
 		return !slices.Contains(topics, m.Topic) && !user.May(access.Need{Rights: access.Consume, Topic: m.Topic})
 	})
+	all := len(found.Messages)
+	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return !user.mayRead(m.Letter) })
+	found.Withheld = found.Withheld || len(found.Messages) < all
 	return found, err
 }
 

@@ -85,7 +85,7 @@ func (k Kind) Need(topic, channel string) access.Need {
 }
 
 // needs returns all that an action requires. It is what the nodes' own routes ask for, which the Admin calls with the rights of a node.
-func (a *Admin) needs(ctx context.Context, act *Action) []access.Need {
+func (act *Action) needs() []access.Need {
 	switch {
 	case act.Kind == Move || act.Kind == MoveWaiting:
 		return access.ToMove(act.Topic, act.Channel, act.To)
@@ -94,10 +94,5 @@ func (a *Admin) needs(ctx context.Context, act *Action) []access.Need {
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
 	n.SomeTopic = false
-	if act.Kind != SendBack {
-		return []access.Need{n}
-	}
-	var own policyAnswer
-	_ = a.own.nsqd.get(ctx, "/policy", &own) // without policies it needs more
-	return append([]access.Need{n}, access.ToSendBack(act.Topic, own.Rules)...)
+	return []access.Need{n}
 }

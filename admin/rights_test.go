@@ -99,10 +99,10 @@ func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 func TestEveryActionAgainstEveryKindOfUser(t *testing.T) {
 	lists := map[string]string{
 		"publisher " + topicOperators: "publish",
-		topicOperators:                "pause-topic, unpause-topic, pause-channel, unpause-channel, requeue, release-message",
+		topicOperators:                "pause-topic, unpause-topic, pause-channel, unpause-channel, requeue, release-message, send-back",
 		topicAdmins: "create-topic, create-channel, delete-topic, delete-channel, empty-topic, empty-channel, replay, tombstone, untombstone, " +
 			"drop-waiting",
-		operators: "disconnect, send-back", // no policy says where the letters are from
+		operators: "disconnect",
 		admins:    "move, move-waiting, set-policy, change-policy, delete-policy, drain, cancel-drain, forget",
 	}
 	a, users := everyKindOfUser(t)

@@ -383,6 +383,9 @@ func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, no
 		p.Total += answer.Total
 		p.Hidden += answer.OnDisk
 		for _, one := range answer.Messages {
+			if !UserOf(ctx).mayRead(one.Letter) {
+				continue
+			}
 			p.Messages = append(p.Messages, Message{
 				Node: m.Name, ID: one.ID, Timestamp: time.Unix(0, one.Timestamp).UTC(), Attempts: one.Attempts, Size: one.Size,
 				Body: one.Body, Cut: one.Cut, Client: one.Client, Left: time.Duration(one.LeftMs) * time.Millisecond, Letter: one.Letter,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,7 +40,13 @@ func addFind(r *router, n *node.Node) {
 			s.May = func(topic string) bool { return sender.May(access.Need{Rights: access.Consume, Topic: topic}) }
 		}
 		found, err := n.Find(scope(req.Context(), q), s)
-		return found, findError(err)
+		if err != nil {
+			return nil, findError(err)
+		}
+		origins := r.checkOrigins(req, q, access.Consume)
+		found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return origins.hides(m.Letter) })
+		found.Withheld = origins.hasWithheld()
+		return found, nil
 	})
 }
 

@@ -70,13 +70,6 @@ func changesPolicy(req *http.Request, q *params) []access.Need {
 	return access.ToSetPolicy(change.Pattern, change.Set[policy.DeadLetter])
 }
 
-// sendsBack is the need of returning dead letters. queue is ofTopic or ofChannel.
-func (a *Nsqd) sendsBack(queue func(access.Rights) need) need {
-	return func(req *http.Request, q *params) []access.Need {
-		return append(queue(access.Requeue)(req, q), access.ToSendBack(q.Get("topic"), a.Policies())...)
-	}
-}
-
 // Needs returns the rights that a request requires, if it has a route. The handler that NewLookupd returns has this method too.
 func (r *router) Needs(req *http.Request) (needs []access.Need, known bool) {
 	route := req.URL.Path

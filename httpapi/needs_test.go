@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // Who may call a route for the topic orders and its channel billing, if every client must log in.
@@ -67,8 +66,7 @@ var rules = map[rule]string{
 
 	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /channel/release, POST /topic/waiting/return, POST /channel/waiting/return",
 	{topicAdmins, byUsersFile}:   "POST /topic/waiting/drop, POST /channel/waiting/drop",
-	{operators, byUsersFile}: "GET /audit, POST /client/disconnect, " +
-		"POST /topic/waiting/return topic=orders_of_all, POST /channel/waiting/return topic=orders_of_none",
+	{operators, byUsersFile}:     "GET /audit, POST /client/disconnect",
 
 	{topicReaders, byAuthServer}:  "GET /messages, GET /topic/peek",
 	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys",
@@ -111,16 +109,9 @@ func testUsers(t *testing.T) (*access.Users, map[string]string) {
 func fullRouters(gate *access.Gate) []*router {
 	log := slog.New(slog.DiscardHandler)
 	nsqd := NewNsqd(NsqdOptions{Metadata: struct{ Metadata }{}, History: struct{ History }{}, Audit: noAudit,
-		Policies: deadLetterRules, Gate: gate, Log: log})
+		Gate: gate, Log: log})
 	lookupd := NewLookupd(LookupdOptions{Metadata: struct{ LookupdMetadata }{}, Mesh: struct{ Mesh }{}, Raft: struct{ Raft }{}, Gate: gate, Log: log})
 	return []*router{nsqd.routes, lookupd.(*router)}
-}
-
-func deadLetterRules() policy.Rules {
-	return policy.Rules{
-		{Pattern: "orders_in*", Policy: policy.Policy{policy.DeadLetter: "orders"}},
-		{Pattern: "*", Policy: policy.Policy{policy.DeadLetter: "orders_of_all"}},
-	}
 }
 
 func noAudit() (json.RawMessage, error) { return nil, nil }

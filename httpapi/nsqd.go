@@ -99,7 +99,7 @@ type NsqdOptions struct {
 	// Remembered returns the last counters that this node has of the one with an HTTP address, or nil. It may be nil.
 	Remembered func(address string) json.RawMessage
 
-	Policies func() policy.Rules // say which topics send their dead letters where
+	Policies func() policy.Rules // is ignored; earlier releases needed it
 	Gate     *access.Gate        // nil lets everybody in
 	Log      *slog.Logger
 }
@@ -207,7 +207,7 @@ func (a *Nsqd) vitals(req *http.Request, _ *params) (any, error) {
 	}
 	metrics.Read(samples)
 	answer := a.Vitals()
-	answer.TailLooks = true
+	answer.TailLooks, answer.ChecksOrigins = true, true
 	if a.routes.hidden(req) != nil {
 		answer.DiskRefuses = nil
 	}

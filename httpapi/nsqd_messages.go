@@ -41,10 +41,10 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api("POST", "/channel/move", movesChannel, a.moveInFlight)
 	r.api("POST", "/topic/waiting/move", movesTopic, a.withdraw("move"))
 	r.api("POST", "/topic/waiting/drop", ofTopic(access.Move), a.withdraw("drop"))
-	r.api("POST", "/topic/waiting/return", a.sendsBack(ofTopic), a.withdraw("return"))
+	r.api("POST", "/topic/waiting/return", ofTopic(access.Requeue), a.withdraw("return"))
 	r.api("POST", "/channel/waiting/move", movesChannel, a.withdraw("move"))
 	r.api("POST", "/channel/waiting/drop", ofChannel(access.Move), a.withdraw("drop"))
-	r.api("POST", "/channel/waiting/return", a.sendsBack(ofChannel), a.withdraw("return"))
+	r.api("POST", "/channel/waiting/return", ofChannel(access.Requeue), a.withdraw("return"))
 	r.api("POST", "/client/disconnect", ofMesh(access.Requeue), a.disconnect)
 }
 
@@ -61,16 +61,24 @@ func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {
 	return answer
 }
 
+// visible leaves out the dead letters of others.
+func (a *Nsqd) visible(req *http.Request, q *params, p api.Peek) api.Peek {
+	origins := a.routes.checkOrigins(req, q, access.Consume)
+	p.Messages = slices.DeleteFunc(p.Messages, func(m api.Message) bool { return origins.hides(m.Letter) })
+	p.Withheld = origins.hasWithheld()
+	return p
+}
+
 // peekTopic shows the topic queue: messages that no channel has yet, because there is none or the topic is paused.
-func (a *Nsqd) peekTopic(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) peekTopic(req *http.Request, q *params) (any, error) {
 	topic, n := a.findTopic(q), q.number("max", peekDefault, peekMax, errInvalidMax)
 	if q.err != nil {
 		return nil, q.err
 	}
-	return a.peekAnswer(topic.Peek(n)), nil
+	return a.visible(req, q, a.peekAnswer(topic.Peek(n))), nil
 }
 
-func (a *Nsqd) peekChannel(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) peekChannel(req *http.Request, q *params) (any, error) {
 	channel, n := a.findChannel(q), q.number("max", peekDefault, peekMax, errInvalidMax)
 	state := cmp.Or(q.Get("state"), queue.Waiting)
 	if !slices.Contains([]string{queue.Waiting, queue.InFlight, queue.Deferred}, state) {
@@ -79,7 +87,7 @@ func (a *Nsqd) peekChannel(_ *http.Request, q *params) (any, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	return a.peekAnswer(channel.Peek(state, n)), nil
+	return a.visible(req, q, a.peekAnswer(channel.Peek(state, n))), nil
 }
 
 // longestKeys needs the right to consume, because keys are parts of bodies.
@@ -125,14 +133,16 @@ func (a *Nsqd) releaseMessages(_ *http.Request, q *params) (any, error) {
 	return api.Affected{Messages: n}, err
 }
 
-func (a *Nsqd) moveInFlight(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) moveInFlight(req *http.Request, q *params) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
 	to := targetTopic(q)
 	if q.err != nil {
 		return nil, q.err
 	}
+	origins := a.routes.checkOrigins(req, q, rightsTo["move"])
+	which.Spares = func(id message.ID) bool { return origins.hidesID(a.Queues, id) }
 	n, err := channel.Move(which, to)
-	return api.Affected{Messages: n}, err
+	return api.Affected{Messages: n, Withheld: origins.hasWithheld()}, err
 }
 
 // targetTopic returns the name of the topic that messages move to.
@@ -143,6 +153,9 @@ func targetTopic(q *params) string {
 	}
 	return to
 }
+
+// rightsTo has what each verb needs to the origin of a dead letter.
+var rightsTo = map[string]access.Rights{"move": access.Move | access.Consume, "drop": access.Move, "return": access.Requeue}
 
 // withdraw takes waiting messages out of a topic queue or a channel: those given by id=, or all. They are moved to another topic,
 // dropped or, if they are dead letters, returned to their original channel.
@@ -160,8 +173,12 @@ func (a *Nsqd) withdraw(verb string) handler {
 		if q.err != nil {
 			return nil, q.err
 		}
+		origins := a.routes.checkOrigins(req, q, rightsTo[verb])
+		if origins != nil {
+			w.Spares = origins.withholds
+		}
 		n, err := a.Withdraw(req.Context(), topic, channel, w)
-		return api.Affected{Messages: n}, err
+		return api.Affected{Messages: n, Withheld: origins.hasWithheld()}, err
 	}
 }
 

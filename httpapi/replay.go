@@ -6,12 +6,14 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/typed"
@@ -93,6 +95,10 @@ func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	}
 	if len(page.Missing) > 0 {
 		w.Header().Set(api.MissingHeader, strings.Join(page.Missing, ", "))
+	}
+	if origins := a.routes.checkOrigins(req, &q, access.Consume); origins != nil {
+		a.Node.LearnOrigins(req.Context(), name, page.Messages)
+		page.Messages = slices.DeleteFunc(page.Messages, func(m node.RetainedMessage) bool { return origins.hidesID(a.Queues, m.ID) })
 	}
 	var b bytes.Buffer
 	for i := range page.Messages {

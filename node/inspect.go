@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -41,6 +43,18 @@ func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 // History reads a page of a topic's retained messages from all nodes.
 func (n *Node) History(ctx context.Context, topic string, r Reading) (Page, error) {
 	return n.inspector.History(ctx, topic, r, isAlone(ctx))
+}
+
+// LearnOrigins asks the other nodes where messages of a topic's history come from, if that is a dead-letter topic.
+func (n *Node) LearnOrigins(ctx context.Context, topic string, messages []RetainedMessage) {
+	if !slices.Contains(n.Policies().DeadLetterTopics(), topic) {
+		return
+	}
+	ids := make([]message.ID, len(messages))
+	for i := range messages {
+		ids[i] = messages[i].ID
+	}
+	n.sender.Origins.Learn(ctx, ids)
 }
 
 // DescribeLetter returns an origin as the API shows it, or nil if it is not known.

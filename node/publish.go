@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
@@ -122,11 +123,12 @@ func (n *Node) republish(a queue.Again) error {
 	return err
 }
 
-// Withdraw is like queue.Broker.Withdraw. Before it sends dead letters back, it asks for the origins that this node does not know.
+// Withdraw is like queue.Broker.Withdraw. Before it sends back or spares dead letters, it asks for the origins that this node does not know.
 func (n *Node) Withdraw(ctx context.Context, t *queue.Topic, c *queue.Channel, w queue.Withdrawal) (int, error) {
-	if w.Back && len(w.IDs) > 0 {
+	byOrigin := w.Back || w.Spares != nil && slices.Contains(n.Policies().DeadLetterTopics(), t.Name())
+	if byOrigin && len(w.IDs) > 0 {
 		n.sender.Origins.Learn(ctx, w.IDs)
-	} else if w.Back && n.o.LiveNodes() > 0 {
+	} else if byOrigin && n.o.LiveNodes() > 0 {
 		n.sender.Origins.Learn(ctx, n.broker.WithoutOrigin(t, c, transfer.MaxLearntOrigins))
 	}
 	return n.broker.Withdraw(t, c, w)

@@ -99,6 +99,9 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 		return err
 	}
 	body.Missing, body.Progress = found.Missing, admin.DescribeProgressAs(found, v.FullTime)
+	if found.Withheld {
+		body.Progress += " " + capital(admin.LettersWithheld) + "."
+	}
 	if v.param("next") != "" {
 		body.First = v.firstPage()
 	}

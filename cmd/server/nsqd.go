@@ -27,7 +27,7 @@ func (s *Server) startNsqd() error {
 		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
-		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Policies: s.node.Policies, Log: s.log,
+		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
 	}
 	if s.hasPages() {
 		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON

@@ -92,6 +92,7 @@ type finder struct {
 	from, until              cli.Point
 	n                        int    // messages; 0 is all
 	next                     string // continues the search; empty at its start and at its end
+	withheld                 bool   // the user has been told so
 	missing                  []api.Unsearched
 	last                     atomic.Pointer[api.Found]
 }
@@ -129,6 +130,10 @@ func (s *finder) each(ctx context.Context, c *cluster.Cluster, std cli.Stdio, us
 		page, err := s.page(ctx, c, con, min(cmp.Or(s.n, n+findPageSize)-n, findPageSize))
 		if err != nil {
 			return n, err
+		}
+		if page.Withheld && !s.withheld {
+			s.withheld = true
+			fmt.Fprintln(std.Err, "note:", admin.LettersWithheld)
 		}
 		fresh := slices.DeleteFunc(page.Messages, func(m api.FoundMessage) bool { // one that was requeued meanwhile comes again
 			key := m.Topic + m.ID + strconv.FormatInt(m.Timestamp.UnixNano(), 36)

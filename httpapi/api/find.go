@@ -20,6 +20,8 @@ type Found struct {
 	Reached  time.Time      `json:"reached,omitzero"` // the search has come to the messages that were published then
 	Searched int64          `json:"searched"`         // about how many messages it has read, earlier pages included
 	Missing  []Unsearched   `json:"missing"`          // nodes whose messages this page may lack
+
+	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
 }
 
 // FoundMessage is a message with all places that have it.

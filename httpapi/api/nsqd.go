@@ -206,7 +206,8 @@ type Vitals struct {
 	Goroutines  uint64 `json:"goroutines"`
 	Drain       *Drain `json:"drain"` // null unless the node is being drained
 
-	TailLooks bool `json:"tail_looks,omitempty"` // the channel of a tail command takes no messages away
+	ChecksOrigins bool `json:"checks_origins,omitempty"` // moving, dropping and sending back heed the parameter origin
+	TailLooks     bool `json:"tail_looks,omitempty"`     // the channel of a tail command takes no messages away
 
 	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
@@ -305,6 +306,8 @@ type Peek struct {
 	Messages []Message `json:"messages"`
 	Total    int64     `json:"total"`
 	OnDisk   int64     `json:"on_disk"` // messages on disk, which peek does not read
+
+	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
 }
 
 // Message is a message in a queue.
@@ -348,6 +351,8 @@ type Letter struct {
 // Affected is the answer of /channel/requeue and /channel/move.
 type Affected struct {
 	Messages int `json:"messages"`
+
+	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
 }
 
 // Replay is the answer of /channel/replay: the effect of moving a channel, or its preview.

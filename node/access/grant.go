@@ -55,8 +55,10 @@ func (g Grant) String() string {
 	if !g.hasRights() {
 		return g.kind + "=" + strconv.Itoa(g.connections)
 	}
-	return g.kind + "=" + strings.TrimSuffix(g.topic+":"+g.channel, ":")
+	return g.kind + "=" + g.pattern()
 }
+
+func (g Grant) pattern() string { return strings.TrimSuffix(g.topic+":"+g.channel, ":") }
 
 func (g Grant) hasRights() bool { return g.rights != 0 }
 

@@ -59,6 +59,21 @@ func (p *Principal) granted(n Need) bool {
 	return false
 }
 
+// Patterns returns the patterns of her grants that give all these rights. Those of an authorization server have none.
+func (p Principal) Patterns(r Rights) (patterns []string) {
+	for _, g := range p.grants {
+		switch g := g.(type) {
+		case rightsOf:
+			patterns = append(patterns, g.Patterns(r)...)
+		case Grant:
+			if g.rights&r == r {
+				patterns = append(patterns, g.pattern())
+			}
+		}
+	}
+	return patterns
+}
+
 // Without returns a copy that never has these rights.
 func (p Principal) Without(r Rights) Principal {
 	p.withheld |= r

@@ -157,8 +157,8 @@ func toPattern(r Rights, pattern string) Need {
 	return Need{Rights: r, Topic: topic, Channel: channel}
 }
 
-// ToSendBack returns what sending back the dead letters in a topic needs, besides the right to that topic: they go to the topics whose
-// policies name it. If none does any more, they may go anywhere.
+// ToSendBack returns what sending back the dead letters in a topic needs on a node of an earlier release, which does not check each
+// letter's origin: they go to the topics whose policies name it. If none does any more, they may go anywhere.
 func ToSendBack(topic string, rules policy.Rules) (needs []Need) {
 	for _, r := range rules {
 		if r.Policy[policy.DeadLetter] == topic {

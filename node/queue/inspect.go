@@ -107,7 +107,8 @@ func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 // Reclaim says which messages in flight are taken away from their consumers. The zero value is all.
 type Reclaim struct {
 	IDs      []message.ID
-	Consumer string // as in Peeked
+	Consumer string                // as in Peeked
+	Spares   func(message.ID) bool // leaves some of them alone; may be nil
 }
 
 // maxReclaimed bounds how many messages are reclaimed under one lock.
@@ -162,6 +163,9 @@ func (c *Channel) inFlightIDs(r Reclaim) (ids []message.ID) {
 		}
 	}
 	c.mu.Unlock()
+	if r.Spares != nil {
+		ids = slices.DeleteFunc(ids, r.Spares)
+	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }

@@ -19,6 +19,9 @@ type Withdrawal struct {
 	IDs  []message.ID // these, also if they are deferred or, to be dropped, in flight; none means all that wait
 	To   string       // as new messages of this topic
 	Back bool         // return dead letters to their channels; those of unknown or ephemeral origin stay
+
+	// Spares reports whether the dead letters from a channel stay. It may be nil.
+	Spares func(topic, channel string) bool
 }
 
 // Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops them. It returns how many.
@@ -64,6 +67,12 @@ func (b *Broker) selectionOf(o Withdrawal) selection {
 	}
 	if o.Back {
 		sel.wants = sel.wants.and(b.canSendBack)
+	}
+	if o.Spares != nil {
+		sel.wants = sel.wants.and(func(m *message.Message) bool {
+			l, known := b.LetterAt(m.ID, m.Timestamp)
+			return !known || !o.Spares(l.Topic, l.Channel)
+		})
 	}
 	return sel
 }

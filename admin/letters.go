@@ -1,0 +1,47 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// A dead letter needs its right twice: to the queue in which it waits, and to the channel that it comes from. Nodes are asked with the
+// rights of a node, so the second is seen to here.
+
+// LettersWithheld tells a user why she has not seen or changed all messages of a queue.
+const LettersWithheld = "dead letters from channels to which you lack the right are left out"
+
+// mayRead reports whether she may see a message with this origin, which is nil if it is no dead letter.
+func (u User) mayRead(l *api.Letter) bool {
+	return l == nil || u.May(access.Need{Rights: access.Consume, Topic: l.Topic, Channel: l.Channel})
+}
+
+// originLimits returns the parameters that keep an action to the letters of its user, or nothing if it needs none.
+func originLimits(ctx context.Context, act *Action) (parameters []string) {
+	u, rights := UserOf(ctx), act.Kind.rights()
+	if !slices.Contains([]Kind{Move, MoveWaiting, DropWaiting, SendBack}, act.Kind) || u.May(access.Need{Rights: rights}) {
+		return nil
+	}
+	queue := act.Topic // she has the rights to it, and an empty list would limit nothing
+	if act.Channel != "" {
+		queue += ":" + act.Channel
+	}
+	for _, pattern := range append(u.Patterns(rights), queue) {
+		parameters = append(parameters, "origin", pattern)
+	}
+	return parameters
+}
+
+// allowSendBack applies the rule of earlier releases to a node that would ignore originLimits.
+func (a *Admin) allowSendBack(ctx context.Context, m *member, topic string) error {
+	vitals, err := fetch[api.Vitals](ctx, a, m, a.nsqd(m), vitalTarget)
+	if err != nil || vitals.ChecksOrigins {
+		return err
+	}
+	var known policyAnswer
+	_ = a.nsqd(m).get(ctx, "/policy", &known) // without policies it needs more
+	return a.Allow(ctx, access.ToSendBack(topic, known.Rules)...)
+}

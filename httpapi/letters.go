@@ -1,0 +1,60 @@
+package httpapi
+
+import (
+	"net/http"
+	"slices"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// originCheck keeps a request away from the dead letters of channels to which its sender lacks a right. The route's need is about the
+// queue in which they wait, which teams may share. A nil check withholds nothing.
+type originCheck struct {
+	sender   access.Principal
+	rights   access.Rights
+	patterns []string // of the parameter origin, by which pages narrow the rights of a node to those of their user
+	withheld atomic.Bool
+}
+
+// checkOrigins returns the check for a request, or nil if it has the rights to all channels.
+func (r *router) checkOrigins(req *http.Request, q *params, rights access.Rights) *originCheck {
+	c, everywhere := &originCheck{sender: r.gate.Stranger(req), rights: rights, patterns: q.all("origin")}, access.Need{Rights: rights}
+	if !c.sender.May(everywhere) {
+		c.sender, _, _ = r.gate.Caller(req) // the gate has admitted her
+	}
+	if c.sender.May(everywhere) && len(c.patterns) == 0 {
+		return nil
+	}
+	return c
+}
+
+// withholds reports whether the letters of a channel are none of the sender's, and remembers that.
+func (c *originCheck) withholds(topic, channel string) bool {
+	if c == nil {
+		return false
+	}
+	named := len(c.patterns) == 0 || slices.ContainsFunc(c.patterns, func(p string) bool { return policy.Applies(p, topic, channel) })
+	if named && c.sender.May(access.Need{Rights: c.rights, Topic: topic, Channel: channel}) {
+		return false
+	}
+	c.withheld.Store(true)
+	return true
+}
+
+// hides is withholds for a message that may be no letter.
+func (c *originCheck) hides(l *api.Letter) bool { return l != nil && c.withholds(l.Topic, l.Channel) }
+
+// hidesID is withholds for a message that has only its id.
+func (c *originCheck) hidesID(queues Queues, id message.ID) bool {
+	if c == nil {
+		return false
+	}
+	l, known := queues.Letter(id)
+	return known && c.withholds(l.Topic, l.Channel)
+}
+
+func (c *originCheck) hasWithheld() bool { return c != nil && c.withheld.Load() }
