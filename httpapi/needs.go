@@ -99,6 +99,7 @@ func (r *router) guarded(n need, a answerer) answerer {
 		if err == nil {
 			return a(w, req)
 		}
+		r.denied(req)
 		if port := access.PlainPortOf(req.Context()).LoginAt; port > 0 && access.BearerToken(req) == "" {
 			DemandTLS(w, port) // stock nsqadmin follows, and shows its certificate there
 			return http.StatusForbidden

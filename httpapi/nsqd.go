@@ -76,6 +76,13 @@ type NsqdOptions struct {
 	Info     api.Info // does not change while the node runs
 	Limits   Limits
 
+	// Refused is called for each publish that gets an error: with a reason if the protocol refuses it, else with the error of the node.
+	// It may be nil.
+	Refused func(topic string, reason api.Reason, err error)
+
+	// Refusals returns the topics that refuse publishes. It may be nil.
+	Refusals func(context.Context) []api.TopicRefusal
+
 	// Withdraw takes waiting messages out of a channel or, without one, out of the topic queue.
 	Withdraw func(context.Context, *queue.Topic, *queue.Channel, queue.Withdrawal) (int, error)
 
@@ -119,6 +126,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a := &Nsqd{NsqdOptions: o, changes: newChanges()}
 	a.batches.New = func() any { return new(batch) }
 	r := newRouter(o.Gate, o.Log)
+	r.denied = a.countDenied
 	a.routes = r
 	r.plain("GET", "/ping", nothing, a.ping)
 	r.api("GET", "/info", nothing, a.info)
@@ -143,8 +151,8 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	})
 	r.route("GET", "/health/ready", nothing, a.readiness(true))
 	r.raw("GET", "/metrics", viewsAll, func(w http.ResponseWriter, req *http.Request) { a.Metrics.ServeHTTP(w, req) })
-	r.quiet("POST", "/pub", ofTopic(access.Publish), a.pub)
-	r.quiet("POST", "/mpub", ofTopic(access.Publish), a.mpub)
+	r.quiet("POST", "/pub", ofTopic(access.Publish), a.counted(a.pub))
+	r.quiet("POST", "/mpub", ofTopic(access.Publish), a.counted(a.mpub))
 	a.addTopics(r)
 	a.addBackup(r)
 	addPolicies(r, a.Node)
@@ -201,13 +209,16 @@ func (a *Nsqd) info(*http.Request, *params) (any, error) {
 }
 
 // vitals serves /vitals. It is polled, so it uses runtime/metrics, which does not stop the world.
-func (a *Nsqd) vitals(req *http.Request, _ *params) (any, error) {
+func (a *Nsqd) vitals(req *http.Request, q *params) (any, error) {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/sched/goroutines:goroutines"},
 	}
 	metrics.Read(samples)
 	answer := a.Vitals()
 	answer.TailLooks, answer.ChecksOrigins = true, true
+	if q.Get("refusals") == "true" { // not always, because it may ask other nodes
+		answer.Refusals = a.visibleRefusals(req)
+	}
 	if a.routes.hidden(req) != nil {
 		answer.DiskRefuses = nil
 	}

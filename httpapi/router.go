@@ -55,6 +55,8 @@ type router struct {
 	log    *slog.Logger
 	needs  map[string]need // by method and path
 	routes []string        // method and path of each
+
+	denied func(*http.Request) // is called when the gate refuses a request
 }
 
 // newRouter returns a router without routes. A nil gate lets everybody in.
@@ -62,7 +64,7 @@ func newRouter(gate *access.Gate, log *slog.Logger) *router {
 	if gate == nil {
 		gate = access.NewGate(access.Options{})
 	}
-	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}}
+	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}, denied: func(*http.Request) {}}
 	r.mux.NotFound = r.logged(r.respond(failWith(errNotFound), false))
 	r.mux.MethodNotAllowed = r.logged(r.respond(failWith(errMethodNotAllowed), false))
 	r.mux.PanicHandler = r.panicked

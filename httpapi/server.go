@@ -64,6 +64,7 @@ func (a *Nsqd) TLSRequired(httpsPort int) http.Handler {
 		case "GET/health/ready":
 			a.readiness(false)(w, req)
 		default:
+			a.countDenied(req)
 			DemandTLS(w, httpsPort)
 		}
 	})

@@ -17,15 +17,16 @@ import (
 func newHomes(o *Options, p *peers.Peers, rules *policies, origins *transfer.Origins, changed func()) *homes.Homes {
 	return homes.New(homes.Options{
 		Broker: o.Queues.Broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: p, Policies: rules.rules, Changed: changed, Log: o.Log,
-		Disk: o.Disk, OwnJournal: o.ownJournal, PassOrigins: origins.Pass,
-		MayHaveCopy: func(node, id string) bool {
-			return replicas.MayHaveCopy(o.Registry.NoteOf(node, registry.JournalNote), id)
-		},
+		Disk: o.Disk, OwnJournal: o.ownJournal, PassOrigins: origins.Pass, MayHaveCopy: o.mayHaveCopy,
 		Pin: func(ctx context.Context, topic string, home policy.Home) error {
 			pinned := policy.Change{Verb: policy.Merge}.WithHome(home.String()).Apply(rules.rules().Of(topic))
 			return rules.store(ctx, topic, pinned.Encode())
 		},
 	})
+}
+
+func (o *Options) mayHaveCopy(node, journal string) bool {
+	return replicas.MayHaveCopy(o.Registry.NoteOf(node, registry.JournalNote), journal)
 }
 
 func (o *Options) ownJournal(ctx context.Context, node string, replicas int) (string, error) {

@@ -22,6 +22,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/clocks"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
+	"github.com/nsqmesh/nsqmesh/node/internal/intake"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/room"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
@@ -92,6 +93,7 @@ type Node struct {
 	Replication *Replication
 	LastBackup  *LastBackup
 	Witnesses   *Witnesses
+	Intake      *intake.Intake
 
 	o          Options
 	broker     *queue.Broker
@@ -134,6 +136,7 @@ func New(o Options) *Node {
 	n.policies = newPolicies(&n.o)
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+		MayHaveCopy: n.o.mayHaveCopy,
 	})
 	n.homes = newHomes(&n.o, n.peers, n.policies, n.sender.Origins, func() { n.missing.wake() })
 	n.Replication = newReplication(&n.o, n.peers, n.policies, n.homes.InUse, n.Appeared)
@@ -170,6 +173,10 @@ func New(o Options) *Node {
 	n.sender.Receive(transfer.Forwarded, n.receiveForwarded)
 	n.sender.Receive(transfer.Deduped, n.receiveForwarded)
 	n.sender.Receive(transfer.Moved, n.receiveMoved)
+	n.Intake = intake.New(intake.Options{
+		Broker: n.broker, Journals: o.Queues.Journals, Registry: n.registry, Homes: n.homes, Sender: n.sender, Disk: o.Disk,
+		Policies: n.Policies, CheckBatch: n.checkBatch,
+	})
 	n.inspector = inspect.New(inspect.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins, Journals: o.Queues.Journals,
 		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.copiesOf, Created: n.local.register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
@@ -69,6 +70,19 @@ func (n *Node) wasJustDeleted(topic string) bool {
 
 // Publish stores a client's batch here, or on another node if this one cannot take it. See queue.Topic.Put.
 func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
+	times := n.Intake.Times.For(t.Safety())
+	if times == nil {
+		return n.storeOrForward(t, batch)
+	}
+	began := time.Now()
+	err := n.storeOrForward(t, batch)
+	if err == nil {
+		times.Add(time.Since(began))
+	}
+	return err
+}
+
+func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
 	for {
 		if err := n.homes.Await(t); err != nil {
 			return err
@@ -76,7 +90,7 @@ func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 		p := t.Policy() // before the put, so that a change in between is noticed
 		err := t.Put(batch)
 		switch {
-		case !othersMayTake(err):
+		case !transfer.OthersMayTake(err):
 			return err
 		case homeOf(p).IsZero() && !homeOf(t.Policy()).IsZero():
 			continue
@@ -87,12 +101,6 @@ func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 			return err
 		}
 	}
-}
-
-// othersMayTake reports whether a publish that has failed here should be forwarded. A batch that a policy refuses is not: a limit that only
-// moves publishers to the next node would apply no backpressure.
-func othersMayTake(err error) bool {
-	return err != nil && !queue.Refused(err) && !errors.Is(err, queue.ErrExiting)
 }
 
 // republish publishes dead letters and moved messages. Without a home, dead letters wait for this node, which records their origins.

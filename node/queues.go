@@ -29,7 +29,7 @@ type Queues struct {
 
 // NewQueuesOn returns queues on a disk, which are not loaded yet. It sets the options that ask the Node.
 func NewQueuesOn(disk *Disk, o queue.Options) *Queues {
-	o.Room = disk
+	o.Room, o.NotStored = disk, disk.NoteRefusal
 	q := NewQueues(o, nil)
 	q.Journals.Space = func() journal.Space { return disk.ForJournal(nil) }
 	return q

@@ -14,6 +14,9 @@ func TestDeployedMetrics(t *testing.T) {
 		for _, l := range m.labels {
 			labels[m.name][l] = true
 		}
+		if m.series[0].Histogram != nil {
+			labels[m.name+"_bucket"] = labels[m.name]
+		}
 	}
 	name := regexp.MustCompile(`nsqmesh_[a-z_]+`)
 	selector := regexp.MustCompile(`(nsqmesh_[a-z_]+)\{([^}]*)\}`)

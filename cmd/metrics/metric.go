@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
@@ -38,6 +39,22 @@ func gauge[T number](s *scrape, name, help string, value T, labels ...string) {
 // counter sends a counter. labels are as for gauge.
 func counter[T number](s *scrape, name, help string, value T, labels ...string) {
 	s.send(dto.MetricType_COUNTER, name, help, labels).Counter = &dto.Counter{Value: new(float64(value))}
+}
+
+// Histogram counts durations.
+type Histogram struct {
+	AtMost map[time.Duration]uint64 // how many took no longer than each bound
+	Count  uint64
+	Sum    time.Duration
+}
+
+// histogram sends a histogram in seconds. labels are as for gauge.
+func histogram(s *scrape, name, help string, h Histogram, labels ...string) {
+	value := &dto.Histogram{SampleCount: &h.Count, SampleSum: new(h.Sum.Seconds())}
+	for _, bound := range slices.Sorted(maps.Keys(h.AtMost)) {
+		value.Bucket = append(value.Bucket, &dto.Bucket{UpperBound: new(bound.Seconds()), CumulativeCount: new(h.AtMost[bound])})
+	}
+	s.send(dto.MetricType_HISTOGRAM, name, help, labels).Histogram = value
 }
 
 // send adds a series that has no value yet. Prometheus requires labels in UTF-8, and a zone may be any bytes.

@@ -39,6 +39,8 @@ type Source struct {
 	Registry func() Registry          // this node's copy of the registry
 	Guards   func() Guards            // may be nil
 
+	Publishes func() Publishes // may be nil
+
 	Process func(io.Writer) error // writes the metrics of the process; may be nil
 
 	Build Build
@@ -118,6 +120,9 @@ func (s *Source) write(w io.Writer) error {
 	node := s.Node()
 	now.node(node)
 	now.journals(node)
+	if s.Publishes != nil {
+		now.publishes(s.Publishes(), s.MaxQueues, s.ExcludeEphemeral)
+	}
 	var shares map[string]api.TopicDisk
 	if s.Disk != nil {
 		if d, err := s.Disk(); err == nil { // the other metrics say more about a disk that cannot be read

@@ -46,6 +46,13 @@ func busy() Source {
 				Refusals: map[access.Refused]uint64{{Door: access.TCP, Right: "publish"}: 1},
 				Journals: map[string]journal.Stats{"fsync": {Bytes: 6, Retained: 5, Damaged: 7, Failures: 8}}}
 		},
+		Publishes: func() Publishes {
+			return Publishes{
+				Refusals: []api.TopicRefusal{{Topic: "orders", Reason: api.RefusedFull, Now: true}, {Topic: "orders", Reason: api.RefusedDenied, Lately: 1}},
+				Refused:  map[api.Reason]uint64{api.RefusedFull: 4},
+				Times:    map[string]Histogram{"fsync": {AtMost: map[time.Duration]uint64{time.Millisecond: 2}, Count: 3, Sum: time.Second}},
+			}
+		},
 		Disk: func() (api.Disk, error) {
 			return api.Disk{Topics: []api.TopicDisk{{Topic: "orders", Waiting: 1, Retained: 2, Copies: 3}, {Topic: "refunds", Waiting: 4}}, Rest: api.DiskRest{Journals: 9}}, nil
 		},
@@ -53,7 +60,7 @@ func busy() Source {
 			return Mesh{
 				Stats: gossip.Stats{Links: 2, InSync: true, LinkBytesIn: 70, DroppedPushes: 3},
 				Members: []gossip.Member{
-					{Status: gossip.Alive, Self: true}, {Status: gossip.Alive}, {Status: gossip.Dead},
+					{Status: gossip.Alive, Self: true}, {Status: gossip.Alive}, {Status: gossip.Dead}, {Status: gossip.Left, Name: "evicted"},
 					{Status: gossip.Left, Name: "sidecar", Empty: true, Since: time.Unix(90, 0)},
 					{Status: gossip.Left, Name: "sidecar", Empty: true, Since: time.Unix(60, 0)},
 				},
@@ -95,6 +102,10 @@ func TestMetrics(t *testing.T) {
 			`nsqmesh_topic_depth_messages{topic="orders"} 3`, `nsqmesh_topic_backend_depth_messages{topic="orders"} 1`,
 			`nsqmesh_topic_messages_total{topic="orders"} 10`, `nsqmesh_topic_message_bytes_total{topic="orders"} 200`,
 			`nsqmesh_topic_channels{topic="orders"} 2`, `nsqmesh_topic_paused{topic="orders"} 1`, `nsqmesh_topic_paused{topic="refunds"} 0`}, nil},
+		"publishes": {nil, []string{`nsqmesh_topic_refusing{reason="full",topic="orders"} 1`, `nsqmesh_refused_publishes_total{reason="full"} 4`,
+			`nsqmesh_publish_duration_seconds_bucket{durability="fsync",le="0.001"} 2`, `nsqmesh_publish_duration_seconds_bucket{durability="fsync",le="+Inf"} 3`},
+			[]string{`refusing{reason="denied"`}},
+		"a stopped member that is missed": {nil, []string{`nsqmesh_mesh_stopped_member{member="evicted"} 1`}, []string{`stopped_member{member="sidecar"`}},
 		"the use of the disk": {nil, []string{`nsqmesh_topic_disk_bytes{topic="orders",use="copies"} 3`,
 			`nsqmesh_disk_used_bytes{use="waiting"} 5`, `nsqmesh_disk_used_bytes{use="journals"} 9`}, nil},
 		"a channel": {nil, []string{
@@ -263,6 +274,7 @@ var sections = []struct {
 }{
 	{"Topics", func(now *scrape, s Source) { now.topic(&s.Queues()[0]) }},
 	{"Channels", func(now *scrape, s Source) { now.channel("", &s.Queues()[0].Channels[0]) }},
+	{"Publishes", func(now *scrape, s Source) { now.publishes(s.Publishes(), s.MaxQueues, false) }},
 	{"The node", func(now *scrape, s Source) {
 		now.queues(nil, nil, 0, false)
 		now.node(s.Node())

@@ -102,18 +102,21 @@ func (s *scrape) registry(r Registry) {
 	rejected(r.Foreign, "unknown")
 }
 
-// leaverReporters is how many nodes name the members that left empty. If all did, a rollout would make series by the square of their number.
+// leaverReporters is how many nodes name the members that have left. If all did, a rollout would make series by the square of their number.
 const leaverReporters = 3
 
 // leavers lets an alert tell a node that nobody misses from one that is down.
 func (s *scrape) leavers(members []gossip.Member) {
 	var live []gossip.Member
 	left := map[string]int64{} // by name, which several members may have had
+	stopped := map[string]bool{}
 	for _, m := range members {
 		if m.Status.Alive() {
 			live = append(live, m)
 		} else if m.Empty {
 			left[m.Name] = max(left[m.Name], m.Since.Unix())
+		} else if m.Status == gossip.Left {
+			stopped[m.Name] = true
 		}
 	}
 	slices.SortFunc(live, func(a, b gossip.Member) int { return cmp.Compare(a.ID, b.ID) })
@@ -122,6 +125,10 @@ func (s *scrape) leavers(members []gossip.Member) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(left)) {
 		gauge(s, "mesh_left_empty_timestamp_seconds", "When a member left empty. Only three nodes of the mesh report this.", left[name], "member", name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(stopped)) {
+		gauge(s, "mesh_stopped_member", "1 for a member that was stopped cleanly with messages, replicas or a vote. Only three nodes of the mesh report this.",
+			1, "member", name)
 	}
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -23,9 +25,11 @@ func (s *Server) startNsqd() error {
 	}
 	s.startReadiness()
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
+	s.tcp.Refused = s.node.Intake.Refused
 	o := httpapi.NsqdOptions{
 		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
+		Refused: s.node.Intake.Refused, Refusals: s.node.Intake.Refusals,
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
 		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
 	}
@@ -110,10 +114,11 @@ func (s *Server) vitals() api.Vitals {
 func (s *Server) metrics() http.Handler {
 	o := s.opts
 	source := metrics.Source{
-		Queues:   func() []api.Topic { return s.node.Stats("", "") },
-		Node:     s.nodeMetrics,
-		Disk:     func() (api.Disk, error) { return s.node.DiskUse("") },
-		Registry: s.registryMetrics,
+		Queues:    func() []api.Topic { return s.node.Stats("", "") },
+		Node:      s.nodeMetrics,
+		Publishes: s.publishMetrics,
+		Disk:      func() (api.Disk, error) { return s.node.DiskUse("") },
+		Registry:  s.registryMetrics,
 		Guards: func() metrics.Guards {
 			return metrics.Guards{Expiry: s.sentry.expiry(), Weaknesses: s.sentry.weaknesses()}
 		},
@@ -146,6 +151,18 @@ func (s *Server) nodeMetrics() metrics.Node {
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),
 		DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(), BackupAge: s.node.LastBackup.Age(),
 	}
+}
+
+func (s *Server) publishMetrics() metrics.Publishes {
+	in := s.node.Intake
+	p := metrics.Publishes{
+		Refusals: in.Refusals(context.Background()), Refused: in.Totals(),
+		Times: map[string]metrics.Histogram{}, Syncs: metrics.Histogram(files.SyncTimes()),
+	}
+	for durability, times := range in.Times.Read() {
+		p.Times[durability] = metrics.Histogram(times)
+	}
+	return p
 }
 
 func (s *Server) registryMetrics() (r metrics.Registry) {

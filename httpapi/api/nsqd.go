@@ -212,6 +212,8 @@ type Vitals struct {
 	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
 
+	Refusals []TopicRefusal `json:"refusals,omitempty"` // only with refusals=true
+
 	DiskRefuses []string `json:"disk_refuses,omitempty"` // the largest topics that are refused because the disk is nearly full
 
 	Exposure string `json:"exposure,omitempty"` // why anybody can read the messages of a node that checks its clients

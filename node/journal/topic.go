@@ -58,6 +58,17 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 	})
 }
 
+// Obstacle returns why the disk would refuse any publish now, or nil.
+func (t *Topic) Obstacle() error {
+	if err := t.journal.replica.admit(t.Name().Topic); err != nil {
+		return err
+	}
+	if err := t.journal.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
 // admit returns the bytes that a batch adds to an entry, or why it is refused. t.publishing is held.
 func (t *Topic) admit(batch []message.Message) (int, error) {
 	if t.sealed {

@@ -91,6 +91,7 @@ func (c *conn) Serve() {
 	c.out.setHeartbeat(0)
 	c.consumer.end()
 	if !c.endedByStop(err) {
+		c.server.reportRefusal(err)
 		c.sendFinalError(err)
 	}
 	c.raw.Close()
@@ -160,7 +161,7 @@ func (c *conn) handleCommand(line []byte) error {
 	first, rest, _ := bytes.Cut(rest, space)
 	second, rest, _ := bytes.Cut(rest, space)
 	if c.server.o.TLSRequired && c.tls == nil && string(verb) != "IDENTIFY" {
-		return fail(invalid, "cannot %s in current state (TLS required)", verb)
+		return demandTLS(string(verb), string(first))
 	}
 	k := other
 	switch string(verb) {
@@ -186,7 +187,10 @@ func (c *conn) handleCommand(line []byte) error {
 	}
 	switch k {
 	case pub, dpub, mpub:
-		return c.publish(k, first, second)
+		if err := c.publish(k, first, second); err != nil {
+			return c.markPublish(err)
+		}
+		return nil
 	case fin, req, unhandled, touch:
 		return c.gatherResponse(k, first, second)
 	}

@@ -36,6 +36,8 @@ type failure struct {
 	code code
 	text string
 	err  error // the cause, if the text does not say it
+
+	publish *refusedPublish // nil for other commands
 }
 
 func fail(c code, format string, args ...any) *failure {

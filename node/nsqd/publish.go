@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -27,7 +28,7 @@ type destination struct {
 func (c *conn) publish(k kind, topic, delay []byte) error {
 	verb := kinds[k].verb
 	if topic == nil || k == dpub && delay == nil {
-		return fail(invalid, "%s insufficient number of parameters", verb)
+		return fail(invalid, "%s insufficient number of parameters", verb).ofPublish(string(topic), api.RefusedInvalid)
 	}
 	if c.to == nil || c.to.name != string(topic) {
 		if err := c.setDestination(verb, topic); err != nil {
@@ -126,10 +127,10 @@ func (c *conn) openTopic(k kind) error {
 	}
 	topic, err := c.server.broker.Topic(c.to.name)
 	if errors.Is(err, queue.ErrNoAutoCreate) {
-		return fail(badTopic, "%s %v", kinds[k].verb, err)
+		return fail(badTopic, "%s %v", kinds[k].verb, err).because(err).ofPublish(c.to.name, "")
 	}
 	if err != nil {
-		return fail(kinds[k].failed, "%s failed %v", kinds[k].verb, err).because(err)
+		return fail(kinds[k].failed, "%s failed %v", kinds[k].verb, err).because(err).ofPublish(c.to.name, "")
 	}
 	c.to.topic = topic
 	c.mu.Lock()
@@ -173,9 +174,9 @@ func (c *conn) put() error {
 	}
 	k := kinds[w.kind]
 	if errors.Is(err, queue.ErrNoField) { // clients try a failed publish again, but not a bad message
-		return fail(badMessage, "%s %v", k.verb, err)
+		return fail(badMessage, "%s %v", k.verb, err).because(err).ofPublish(c.to.name, "")
 	}
-	return fail(k.failed, "%s failed %v", k.verb, err).because(err)
+	return fail(k.failed, "%s failed %v", k.verb, err).because(err).ofPublish(c.to.name, "")
 }
 
 // acknowledge answers the gathered commands whose messages end at these indexes.

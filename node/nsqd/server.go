@@ -22,6 +22,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -99,6 +100,10 @@ type Broker interface {
 
 // Server serves the connections of publishers and consumers.
 type Server struct {
+	// Refused is called for each publish that gets an error: with a reason if the protocol refuses it, else with the error of the node.
+	// It may be set before Serve.
+	Refused func(topic string, reason api.Reason, err error)
+
 	o      Options
 	broker Broker
 	tcp    *tcpserver.Server[*conn]

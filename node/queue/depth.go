@@ -49,7 +49,6 @@ func (t *Topic) checkDepth(r *route, n int64) error {
 	} else {
 		return nil
 	}
-	t.refusals.Add(1)
 	return fmt.Errorf("%w: %s may hold %d messages (max-depth)", ErrFull, full, limit)
 }
 

@@ -70,6 +70,9 @@ type Options struct {
 	// Room decides whether a topic may grow. Nil is always.
 	Room Room
 
+	// NotStored is called with the error of a batch that a topic has not taken. It may be nil.
+	NotStored func(topic string, err error)
+
 	// OnOverflow is called with true when a queue begins to use its files, and with false when it ends. It must not block.
 	OnOverflow func(begins bool)
 

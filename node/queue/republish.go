@@ -74,7 +74,7 @@ func (t *Topic) Republish(batch []message.Message) error {
 		return fmt.Errorf("%w, and only the home can check max-depth for dead letters: publish them there", ErrAway)
 	default:
 		if err := t.checkPolicy(r, batch); err != nil {
-			return err
+			return t.noteRefusal(err)
 		}
 	}
 	return t.options.Republish(Again{Topic: t.name, Messages: batch, ofClient: true})

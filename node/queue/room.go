@@ -29,11 +29,7 @@ func (t *Topic) checkRoom(r *route, batch []message.Message) error {
 	if r.policy == nil || r.policy.Budget.Bytes == 0 {
 		return nil
 	}
-	err := room.AdmitWithin(r.policy.Budget, int64(copies)*int64(bodyBytes(batch)+len(batch)*message.HeaderSize))
-	if err != nil {
-		t.refusals.Add(1)
-	}
-	return err
+	return room.AdmitWithin(r.policy.Budget, int64(copies)*int64(bodyBytes(batch)+len(batch)*message.HeaderSize))
 }
 
 // MemoryBytes returns the size of the bodies that wait only in memory, in the topic and in each channel.

@@ -179,30 +179,10 @@ func (t *Topic) publish(batch []message.Message, from publisher, replaced Replac
 
 // publishBy is publish with a route. The caller holds t.publishing for reading.
 func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, replaced Replaced) error {
-	switch {
-	case r.exiting, from == client && !r.durable && t.options.stopping.Load():
-		return ErrExiting
-	case restoring(r.policy) && from != otherNode:
-		return CheckOpen(t.name, r.policy)
-	case r.refusal != nil && from == client:
-		return r.refusal
-	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
-		return ErrAway
-	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
-		return ErrNotLeader
-	case r.unavailable:
-		return ErrNoJournal
-	case len(r.owed) > 0:
-		return r.owedError()
-	case r.policy != nil && from != otherNode:
-		if err := t.checkPolicy(r, batch); err != nil {
-			return err
-		}
+	if err := t.admit(r, batch, from); err != nil {
+		return t.noteRefusal(err)
 	}
 	if from == client {
-		if err := t.checkRoom(r, batch); err != nil {
-			return err
-		}
 		if err := t.fields.require(r.policy, batch); err != nil {
 			return err
 		}
@@ -247,7 +227,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		failed = t.enqueue(batch)
 	}
 	if failed != nil {
-		return failed
+		return t.noteRefusal(failed)
 	}
 	t.messages.Add(uint64(len(batch)))
 	t.bytes.Add(uint64(bodyBytes(batch)))
@@ -560,21 +540,4 @@ func (t *Topic) end(endChannel func(*Channel) error, endQueue func() error) erro
 	failed := inParallel(len(channels), closingQueues, func(i int) error { return endChannel(channels[i]) })
 	t.queue.halt()
 	return errors.Join(failed, endQueue())
-}
-
-// checkPolicy refuses a batch that is deferred too long, or for which there is no room.
-func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
-	p := r.policy
-	if p.MaxDefer > 0 {
-		latest := t.Clock().Now() + int64(p.MaxDefer)
-		for i := range batch {
-			if batch[i].Due > latest {
-				return fmt.Errorf("%w: topic %s may defer a message by %v (max-defer)", ErrTooLate, t.name, p.MaxDefer)
-			}
-		}
-	}
-	if p.MaxDepth == 0 || p.DropOldest {
-		return nil
-	}
-	return t.checkDepth(r, int64(len(batch)))
 }

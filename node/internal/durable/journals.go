@@ -272,6 +272,9 @@ func (js *Journals) isOpen(j *openJournal) bool { return js.opened()[j.name] == 
 // Leads reports whether this node leads a replicated journal.
 func (js *Journals) Leads(id string) bool { return js.opened()[id] != nil }
 
+// Takes reports whether this node has a journal for new messages under a durable policy.
+func (js *Journals) Takes(p *policy.Limits) bool { return js.wanted(p) != "" }
+
 // wanted returns the name of the journal for messages that are published under a policy. It is empty if they are not durable, or
 // if this node leads no replicated journal that takes them. It is the topic's home if that is here.
 func (t *Topic) wanted(p *policy.Limits) string {

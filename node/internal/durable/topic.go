@@ -89,6 +89,17 @@ func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
 	return sink, failed
 }
 
+// Obstacle returns why the journal that takes the topic's publishes would refuse one now, or nil.
+func (t *Topic) Obstacle() error {
+	now := t.now.Load()
+	for _, s := range now.streams {
+		if s.journal == now.growing && s.kind == shared {
+			return s.stored.Obstacle()
+		}
+	}
+	return nil
+}
+
 // OpenReplicated opens the journal that takes publishes with a number of replicas. The topic stays in it for as long as this node leads it.
 func (t *Topic) OpenReplicated(replicas int) (queue.Stream, error) {
 	t.opening.Lock()

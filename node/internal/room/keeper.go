@@ -11,6 +11,7 @@ package room
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -111,10 +112,6 @@ func (k *Keeper) admit(topic string, free, reserve int64) error {
 	if used < limit {
 		return nil
 	}
-	k.refusals.Add(1)
-	if repeated, ok := k.logLimit.Allow(topic); ok {
-		k.log.Warn("publish refused, because the disk is nearly full", "topic", topic, "used_bytes", used, "repeated", repeated)
-	}
 	if limit == 0 {
 		return journal.ErrFull
 	}
@@ -150,5 +147,16 @@ func (k *Keeper) Largest(n int) (topics []string) {
 	return topics[:min(n, len(topics))]
 }
 
-// Refusals counts the writes that were refused for lack of room.
+// NoteRefusal counts and logs the error of a publish, if it is for lack of room. Admitting does neither, because forecasts ask too.
+func (k *Keeper) NoteRefusal(topic string, err error) {
+	if !errors.Is(err, journal.ErrFull) {
+		return
+	}
+	k.refusals.Add(1)
+	if repeated, ok := k.logLimit.Allow(topic); ok {
+		k.log.Warn("publish refused, because the disk is nearly full", "topic", topic, "used_bytes", k.ledger.recent().OnDisk[topic], "repeated", repeated)
+	}
+}
+
+// Refusals counts the publishes that were refused for lack of room.
 func (k *Keeper) Refusals() int64 { return k.refusals.Load() }

@@ -6,6 +6,7 @@
 //	receive.go  the other end
 //	forward.go  chooses the nodes for forwarded publishes and drains
 //	home.go     finds the one node that takes a topic with a home
+//	forecast.go asks the same nodes whether they would take a publish
 //	origins.go  where dead letters come from
 //
 // The relay is apart: it lends messages, and their owner keeps them.

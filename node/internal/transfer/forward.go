@@ -25,6 +25,12 @@ const (
 	maxQuorumPause = 200 * time.Millisecond
 )
 
+// OthersMayTake reports whether a publish that has failed here should be forwarded. A batch that a policy refuses is not: a limit that only
+// moves publishers to the next node would apply no backpressure.
+func OthersMayTake(err error) bool {
+	return err != nil && !queue.Refused(err) && !errors.Is(err, queue.ErrExiting)
+}
+
 // Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error wraps reason.
 // Messages that some local channels stored before a disk failure become duplicates, as if the publisher had retried. While a
 // replicated topic has no leader, Forward keeps trying for about publishTimeout; if a leader refuses the batch itself, that is the error.

@@ -77,7 +77,7 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere
 		if p := t.Policy(); p == nil || p.Home != sh.home || p.Safety() != sh.Safety {
 			return ErrNewHome
 		}
-		if sh.home.Replicas == 1 && sh.home.ID == s.o.Registry.ID() && !errors.Is(here, queue.ErrAway) && !errors.Is(here, queue.ErrDraining) {
+		if s.failsAtOwnHome(sh.home, here) {
 			break
 		}
 		sh.repeated = sh.repeated || ResultOf(here).Fate == Unknown
@@ -89,7 +89,7 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere
 		case sh.settledBy(r):
 			return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)
 		case time.Now().After(deadline):
-			return s.timeoutError(t, sh, r.Err)
+			return s.timeoutError(t, sh.home, r.Err)
 		}
 		time.Sleep(pause)
 		here = storeHere()
@@ -97,12 +97,17 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere
 	return here
 }
 
+// failsAtOwnHome reports whether this node is a home and will stay it, so that its error is final.
+func (s *Sender) failsAtOwnHome(home policy.Home, err error) bool {
+	return home.Replicas == 1 && home.ID == s.o.Registry.ID() && !errors.Is(err, queue.ErrAway) && !errors.Is(err, queue.ErrDraining)
+}
+
 // timeoutError tells a home that waits for its handover from one that is down, which a user might give up.
-func (s *Sender) timeoutError(t *queue.Topic, sh *shipment, last error) error {
+func (s *Sender) timeoutError(t *queue.Topic, home policy.Home, last error) error {
 	if p := t.Policy(); p != nil && p.AwaitsSaferHome() {
 		return fmt.Errorf("%w: its stored messages have yet to be copied to a safer home; see nsqmesh topic info", queue.ErrNoQuorum)
 	}
-	return s.HomeError(sh.home, last)
+	return s.HomeError(home, last)
 }
 
 // sendHome offers a shipment to the node that has last led its home. Only if that fails does it list the others.

@@ -32,6 +32,9 @@ type Options struct {
 	Policies   func() policy.Rules
 	MaxMsgSize int64
 	Log        *slog.Logger
+
+	// MayHaveCopy is false for a node that certainly has no copy of a replicated journal.
+	MayHaveCopy func(node, journal string) bool
 }
 
 // Sender stores batches on other nodes.

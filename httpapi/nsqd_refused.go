@@ -1,0 +1,53 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// counted reports the refusals of a handler of publishes.
+func (a *Nsqd) counted(publish handler) handler {
+	if a.Refused == nil {
+		return publish
+	}
+	return func(req *http.Request, q *params) (any, error) {
+		answer, err := publish(req, q)
+		if err != nil && !errors.Is(err, errInternal) { // which means that the client has gone
+			a.countRefusal(q.Get("topic"), err)
+		}
+		return answer, err
+	}
+}
+
+func (a *Nsqd) countRefusal(topic string, err error) {
+	if hidden, ok := errors.AsType[withReason](err); ok {
+		err = hidden.reason
+	}
+	var reason api.Reason
+	if _, ofProtocol := errors.AsType[*apiError](err); ofProtocol {
+		reason = api.RefusedInvalid
+	}
+	a.Refused(topic, reason, err)
+}
+
+// countDenied reports a request that was not let in, if it is a publish.
+func (a *Nsqd) countDenied(req *http.Request) {
+	if a.Refused != nil && req.Method == http.MethodPost && (req.URL.Path == "/pub" || req.URL.Path == "/mpub") {
+		a.Refused(req.URL.Query().Get("topic"), api.RefusedDenied, nil)
+	}
+}
+
+// visibleRefusals returns the refusals of the topics that the sender may see.
+func (a *Nsqd) visibleRefusals(req *http.Request) []api.TopicRefusal {
+	if a.Refusals == nil {
+		return nil
+	}
+	all := a.Refusals(req.Context())
+	if hidden := a.routes.hidden(req); hidden != nil {
+		return slices.DeleteFunc(all, func(r api.TopicRefusal) bool { return hidden(r.Topic) })
+	}
+	return all
+}

@@ -1,0 +1,102 @@
+package intake
+
+import (
+	"cmp"
+	"context"
+	"maps"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// forecast returns the error that a client of this node would get now for the smallest message, by topic.
+func (in *Intake) forecast(ctx context.Context) map[string]error {
+	refused := map[string]error{}
+	forwarded := map[transfer.Way]map[string]error{}
+	for _, topic := range in.topics() {
+		err := in.obstacle(topic)
+		if queue.Refused(err) {
+			refused[topic] = err
+		}
+		if !transfer.OthersMayTake(err) {
+			continue
+		}
+		l := in.limits(topic)
+		w := transfer.Way{Safety: l.Safety(), Home: in.o.Homes.Of(topic)}
+		if l.Homed() && w.Home.IsZero() { // the first publish has one chosen
+			continue
+		}
+		if forwarded[w] == nil {
+			forwarded[w] = map[string]error{}
+		}
+		forwarded[w][topic] = err
+	}
+	maps.Copy(refused, in.o.Sender.Forecast(ctx, forwarded))
+	return refused
+}
+
+// topics returns those of this node, and those that no live node has to speak for them.
+func (in *Intake) topics() (all []string) {
+	for _, t := range in.o.Broker.Topics() {
+		if !t.Joining() { // or publishers wait for its policy
+			all = append(all, t.Name())
+		}
+	}
+	if len(in.o.Policies()) == 0 { // then any node takes a topic
+		return all
+	}
+	view := in.o.Registry.View()
+	for _, topic := range view.Topics() {
+		if t := view.Topic(topic); t != nil && in.o.Broker.FindTopic(topic) == nil && len(t.Producers()) == 0 {
+			all = append(all, topic)
+		}
+	}
+	return all
+}
+
+// obstacle returns why this node would not store a message itself, or nil.
+func (in *Intake) obstacle(topic string) error {
+	if t := in.o.Broker.FindTopic(topic); t != nil {
+		return cmp.Or(t.Obstacle(), durable.Of(t).Obstacle())
+	}
+	l := in.limits(topic)
+	if err := cmp.Or(queue.CheckOpen(topic, &l), in.o.Broker.Refusal()); err != nil {
+		return err
+	}
+	return in.obstacleOfNew(topic, &l)
+}
+
+// obstacleOfNew returns why a topic would find no journal here, if a publish created it.
+func (in *Intake) obstacleOfNew(topic string, l *policy.Limits) error {
+	switch {
+	case !l.Durable():
+		return nil
+	case l.Homed() && !in.o.Homes.Leads(topic):
+		return queue.ErrAway
+	case !in.o.Journals.Takes(l):
+		return queue.ErrNotLeader
+	}
+	if _, refused := in.o.Disk.Refuses(topic); refused {
+		return journal.ErrFull
+	}
+	return nil
+}
+
+// obstacleForOthers is like obstacle for a forwarded batch.
+func (in *Intake) obstacleForOthers(b transfer.Batch) error {
+	if err := in.o.CheckBatch(b); err != nil {
+		return err
+	}
+	return in.obstacle(b.Topic)
+}
+
+func (in *Intake) limits(topic string) policy.Limits {
+	if names.Ephemeral(topic) {
+		return policy.Limits{}
+	}
+	return in.o.Homes.Limit(topic, in.o.Policies().For(topic))
+}

@@ -1,0 +1,53 @@
+package intake
+
+import (
+	"errors"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// protocolTexts stand in for the errors of the protocols, which may quote what a stranger has sent.
+var protocolTexts = map[api.Reason]string{
+	api.RefusedInvalid: "a message was empty, too big, malformed or deferred too long",
+	api.RefusedDenied:  "a publisher lacks credentials, the right to publish, or TLS",
+}
+
+// reasons is in the order in which they count for an error that wraps several.
+var reasons = []struct {
+	err    error
+	reason api.Reason
+}{
+	{queue.ErrFull, api.RefusedFull},
+	{queue.ErrRestoring, api.RefusedRestoring},
+	{queue.ErrNoField, api.RefusedMissingField},
+	{queue.ErrTooLate, api.RefusedInvalid},
+	{queue.ErrTooLarge, api.RefusedInvalid},
+	{queue.ErrNoAutoCreate, api.RefusedUnknownTopic},
+	{queue.ErrTooMany, api.RefusedTooManyTopics},
+	{journal.ErrFull, api.RefusedDiskFull},
+	{queue.ErrAway, api.RefusedNoHome},
+	{journal.ErrSealed, api.RefusedNoHome},
+	{queue.ErrNoQuorum, api.RefusedNoQuorum},
+	{queue.ErrDraining, api.RefusedDraining},
+	{queue.ErrExiting, api.RefusedExiting},
+	{journal.ErrClosed, api.RefusedExiting},
+	{queue.ErrNoJournal, api.RefusedDiskFailed},
+}
+
+func (in *Intake) reasonOf(topic string, err error) api.Reason {
+	if files.NoSpace(err) {
+		return api.RefusedDiskFull
+	}
+	if errors.Is(err, queue.ErrNoQuorum) && in.o.Policies().For(topic).Homed() { // clients know only one error for both
+		return api.RefusedNoHome
+	}
+	for _, r := range reasons {
+		if errors.Is(err, r.err) {
+			return r.reason
+		}
+	}
+	return api.RefusedDiskFailed // the operating system has errors of its own
+}

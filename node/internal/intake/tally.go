@@ -1,0 +1,90 @@
+package intake
+
+import (
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+const (
+	burstPause = time.Minute // without a refusal, after which a burst is over
+	maxBursts  = 1000        // further ones are only in the totals
+)
+
+// tally counts refused publishes. A topic at its limit has room for a moment after each FIN, so a forecast alone would often miss it.
+type tally struct {
+	mu       sync.Mutex
+	byReason map[api.Reason]uint64
+	bursts   map[subject]*burst
+	swept    time.Time
+}
+
+type subject struct {
+	topic  string // empty if it is not known
+	reason api.Reason
+}
+
+// burst is a series of refusals.
+type burst struct {
+	count int64
+	last  time.Time
+	text  string // of the last one
+}
+
+// newTally begins with a zero for each reason, so that an alert sees the first refusal as an increase.
+func newTally() *tally {
+	t := &tally{byReason: map[api.Reason]uint64{}, bursts: map[subject]*burst{}}
+	for _, r := range reasons {
+		t.byReason[r.reason] = 0
+	}
+	for reason := range protocolTexts {
+		t.byReason[reason] = 0
+	}
+	return t
+}
+
+func (t *tally) add(s subject, text string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.byReason[s.reason]++
+	t.sweep()
+	b := t.bursts[s]
+	if b == nil {
+		if s.topic == "" || len(t.bursts) >= maxBursts {
+			return
+		}
+		s.topic = strings.Clone(s.topic) // it may be a part of a request
+		b = &burst{}
+		t.bursts[s] = b
+	}
+	b.count++
+	b.last, b.text = time.Now(), text
+}
+
+// sweep forgets the bursts that are over, at most once a second. t.mu is held.
+func (t *tally) sweep() {
+	if now := time.Now(); now.Sub(t.swept) >= time.Second {
+		maps.DeleteFunc(t.bursts, func(_ subject, b *burst) bool { return now.Sub(b.last) >= burstPause })
+		t.swept = now
+	}
+}
+
+func (t *tally) totals() map[api.Reason]uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.byReason)
+}
+
+func (t *tally) recent() map[subject]api.TopicRefusal {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sweep()
+	all := map[subject]api.TopicRefusal{}
+	for s, b := range t.bursts {
+		all[s] = api.TopicRefusal{Topic: s.topic, Reason: s.reason, Text: b.text, Lately: b.count}
+	}
+	return all
+}

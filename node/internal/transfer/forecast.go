@@ -1,0 +1,113 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// A forecast goes the way of a forwarded publish, and stores nothing. It reports only certain refusals: a node that was not asked, does not
+// answer in time or runs an earlier release might take the message.
+
+const (
+	forecastTimeout = 500 * time.Millisecond // a scrape or a page waits
+	forecastNodes   = 16                     // that are asked in turn, so that the cost does not grow with the mesh
+	forecastTopics  = 1000                   // in one question
+)
+
+// Way says which nodes may take a publish.
+type Way struct {
+	Safety policy.Safety
+	Home   policy.Home // zero if the topic has none
+}
+
+type forecastQuestion struct {
+	Safety policy.Safety `json:"safety"`
+	Topics []string      `json:"topics"`
+}
+
+// forecastCall is answered with the encoded Result for each topic that the node would not take.
+var forecastCall = peers.Call[forecastQuestion, map[string][]byte]{
+	Name: "forecast", Question: peers.JSON[forecastQuestion](1 << 20), Answer: peers.JSON[map[string][]byte](1 << 20),
+}
+
+// AnswerForecasts tells other nodes what obstacle returns for a batch without messages.
+func (s *Sender) AnswerForecasts(obstacle func(Batch) error) {
+	forecastCall.Handle(s.o.Peers, func(_ context.Context, q forecastQuestion) (map[string][]byte, error) {
+		declined := map[string][]byte{}
+		for _, topic := range q.Topics {
+			if err := obstacle(Batch{Topic: topic, Safety: q.Safety}); err != nil {
+				declined[topic] = Decline(err).encode()
+			}
+		}
+		return declined, nil
+	})
+}
+
+// Forecast takes this node's errors by way and topic. It returns the publisher's error for the topics that no other node would take either.
+func (s *Sender) Forecast(ctx context.Context, here map[Way]map[string]error) map[string]error {
+	ways := slices.Collect(maps.Keys(here))
+	results, _ := peers.Each(ctx, forecastTimeout, ways, func(ctx context.Context, w Way) (map[string]Result, error) {
+		declined := map[string]Result{}
+		for topics := range slices.Chunk(slices.Sorted(maps.Keys(here[w])), forecastTopics) {
+			maps.Copy(declined, s.declinedByAll(ctx, w, topics))
+		}
+		return declined, nil
+	})
+	refused := map[string]error{}
+	for i, w := range ways {
+		for topic, others := range results[i] {
+			refused[topic] = s.forecastError(w, topic, here[w][topic], others)
+		}
+	}
+	return refused
+}
+
+// declinedByAll returns those of some topics that every node on their way declines.
+func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[string]Result {
+	declined := map[string]Result{}
+	for _, topic := range topics {
+		declined[topic] = Decline(ErrNoTarget)
+	}
+	for asked, m := range s.nodesOn(w, topics[0]) {
+		if len(declined) == 0 || asked == forecastNodes {
+			return nil
+		}
+		answers, err := forecastCall.Ask(ctx, s.o.Peers, m.ID, forecastQuestion{w.Safety, slices.Sorted(maps.Keys(declined))})
+		if err != nil {
+			return nil
+		}
+		maps.DeleteFunc(declined, func(topic string, _ Result) bool { return answers[topic] == nil })
+		for topic, sum := range declined {
+			declined[topic] = sum.then(decodeResult(answers[topic]))
+		}
+	}
+	return declined
+}
+
+func (s *Sender) nodesOn(w Way, topic string) peers.Members {
+	if w.Home.IsZero() {
+		return s.targets(Batch{Topic: topic, Safety: w.Safety})
+	}
+	return s.MayLead(w.Home, topic).Where(func(m peers.Member) bool { return w.Home.Replicas == 1 || s.o.MayHaveCopy(m.ID, w.Home.ID) })
+}
+
+// forecastError chooses between this node's error and that of the others, as Forward and PublishAtHome do.
+func (s *Sender) forecastError(w Way, topic string, here error, others Result) error {
+	homed := !w.Home.IsZero()
+	switch t := s.o.Broker.FindTopic(topic); {
+	case queue.Refused(others.Err) && (homed || errors.Is(here, queue.ErrNoQuorum)):
+		return others.Err
+	case !homed || s.failsAtOwnHome(w.Home, here):
+		return here
+	case t != nil:
+		return s.timeoutError(t, w.Home, others.Err)
+	}
+	return s.HomeError(w.Home, others.Err)
+}

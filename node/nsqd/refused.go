@@ -1,0 +1,53 @@
+package nsqd
+
+import (
+	"errors"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// refusedPublish marks a failure as the answer to a publish.
+type refusedPublish struct {
+	topic  string
+	reason api.Reason // empty if the broker has refused it
+}
+
+// ofPublish marks the failure, unless it is that of an earlier publish.
+func (f *failure) ofPublish(topic string, reason api.Reason) *failure {
+	if f.publish == nil {
+		f.publish = &refusedPublish{topic, reason}
+	}
+	return f
+}
+
+// markPublish marks the error of a publish that was being read. One that the client has broken off was not refused.
+func (c *conn) markPublish(err error) error {
+	topic := ""
+	if c.to != nil {
+		topic = c.to.name
+	}
+	switch f, isFailure := errors.AsType[*failure](err); {
+	case !isFailure:
+	case f.ofAccess():
+		return f.ofPublish(topic, api.RefusedDenied)
+	case f.err == nil:
+		return f.ofPublish(topic, api.RefusedInvalid)
+	}
+	return err
+}
+
+// reportRefusal passes on the error that ends a connection, if it answers a publish. Every refused publish ends its connection.
+func (s *Server) reportRefusal(err error) {
+	if f, ok := errors.AsType[*failure](err); ok && f.publish != nil && s.Refused != nil {
+		s.Refused(f.publish.topic, f.publish.reason, f.err)
+	}
+}
+
+// demandTLS refuses a command on a connection without TLS.
+func demandTLS(verb, topic string) error {
+	f := fail(invalid, "cannot %s in current state (TLS required)", verb)
+	if verb == "PUB" || verb == "DPUB" || verb == "MPUB" {
+		return f.ofPublish(topic, api.RefusedDenied)
+	}
+	return f
+}

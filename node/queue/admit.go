@@ -1,0 +1,70 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// Obstacle returns the error with which Put would refuse the smallest message now, before it writes. It stores and counts nothing.
+func (t *Topic) Obstacle() error {
+	return t.admit(t.route.Load(), []message.Message{{Body: "x"}}, client)
+}
+
+// admit returns why the topic cannot take a batch in its present state, or nil.
+func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
+	switch {
+	case r.exiting, from == client && !r.durable && t.options.stopping.Load():
+		return ErrExiting
+	case restoring(r.policy) && from != otherNode:
+		return CheckOpen(t.name, r.policy)
+	case r.refusal != nil && from == client:
+		return r.refusal
+	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
+		return ErrAway
+	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
+		return ErrNotLeader
+	case r.unavailable:
+		return ErrNoJournal
+	case len(r.owed) > 0:
+		return r.owedError()
+	case r.policy != nil && from != otherNode:
+		if err := t.checkPolicy(r, batch); err != nil {
+			return err
+		}
+	}
+	if from == client {
+		return t.checkRoom(r, batch)
+	}
+	return nil
+}
+
+// noteRefusal counts the error of a batch, and returns it.
+func (t *Topic) noteRefusal(err error) error {
+	if errors.Is(err, ErrFull) {
+		t.refusals.Add(1)
+	}
+	if t.options.NotStored != nil {
+		t.options.NotStored(t.name, err)
+	}
+	return err
+}
+
+// checkPolicy refuses a batch that is deferred too long, or for which there is no room.
+func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
+	p := r.policy
+	if p.MaxDefer > 0 {
+		latest := t.Clock().Now() + int64(p.MaxDefer)
+		for i := range batch {
+			if batch[i].Due > latest {
+				return fmt.Errorf("%w: topic %s may defer a message by %v (max-defer)", ErrTooLate, t.name, p.MaxDefer)
+			}
+		}
+	}
+	if p.MaxDepth == 0 || p.DropOldest {
+		return nil
+	}
+	return t.checkDepth(r, int64(len(batch)))
+}
