@@ -28,6 +28,26 @@ groups:
           summary: "{{ $value }} members of the mesh are dead"
           description: "nsqmesh mesh names them. If one is gone for good: nsqmesh mesh forget NODE."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-down
+      # An evicted pod leaves the mesh in order, so it is never dead.
+      - alert: NsqmeshMemberStopped
+        expr: max by (job, namespace, member) (nsqmesh_mesh_stopped_member) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} was stopped with messages, replicas or a vote, and has not returned"
+          description: "Start it again. To remove it for good, drain it."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-down
+      # No node is left to miss the others. It ends a day after the last scrape.
+      - alert: NsqmeshAllNodesGone
+        expr: |
+          count by (job, namespace) (last_over_time(nsqmesh_ready[1d]))
+          unless count by (job, namespace) (nsqmesh_ready)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of the mesh reports metrics"
+          description: "All are down, or Prometheus does not find them."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#all-nodes-are-gone
       - alert: NsqmeshNodeNotReady
         expr: nsqmesh_ready == 0 and nsqmesh_draining == 0
         for: 5m
@@ -214,6 +234,46 @@ groups:
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
   - name: nsqmesh-messages
     rules:
+      - alert: NsqmeshTopicRefusesPublishes
+        expr: max by (job, namespace, topic, reason) (nsqmesh_topic_refusing{reason!="restoring"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.topic }} refuses every publish: {{ $labels.reason }}"
+          description: "nsqmesh status says where and why."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#publishes-are-refused
+      # Not for a single burst, as during an election. Missing fields have an alert of their own.
+      - alert: NsqmeshPublishesRefused
+        expr: sum by (job, namespace, reason) (increase(nsqmesh_refused_publishes_total{reason!~"exiting|missing-field"}[5m])) > 0
+        for: 6m
+        labels: {severity: warning}
+        annotations:
+          summary: "Publishes keep being refused: {{ $labels.reason }}"
+          description: "nsqmesh status names the topics."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#publishes-are-refused
+      - alert: NsqmeshTopicWithoutChannel
+        expr: |
+          sum by (job, namespace, topic) (
+            nsqmesh_topic_depth_messages and nsqmesh_topic_channels == 0 unless nsqmesh_dead_letter_topic
+          ) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} messages wait in {{ $labels.topic }}, which has no channel"
+          description: "Start a consumer, or correct the name in the publisher."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-wait-for-a-channel-or-an-unpause
+      - alert: NsqmeshPausedWithBacklog
+        expr: |
+          sum by (job, namespace, topic, channel) (
+            nsqmesh_topic_depth_messages and nsqmesh_topic_paused == 1
+            or nsqmesh_channel_depth_messages and nsqmesh_channel_paused == 1
+          ) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }}{{ with $labels.channel }}/{{ . }}{{ end }} is paused with {{ $value | humanize }} messages waiting"
+          description: "Unpause it, unless the pause is still needed."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-wait-for-a-channel-or-an-unpause
       - alert: NsqmeshOldMessage
         expr: |
           max by (job, namespace, topic, channel) (nsqmesh_channel_oldest_message_age_seconds) > 900

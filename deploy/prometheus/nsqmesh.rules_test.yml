@@ -8,6 +8,7 @@ tests:
     input_series:
       - {series: 'up{job="mq",instance="a"}', values: 1 1 0x20}
       - {series: 'nsqmesh_ready{job="mq",instance="a"}', values: 1 1 stale}
+      - {series: 'nsqmesh_ready{job="mq",instance="b"}', values: 1x45}
       - {series: 'up{job="mq",instance="web"}', values: 0x20}
       - {series: 'nsqmesh_mesh_members{job="mq",instance="b",status="dead"}', values: 0 0 1x20}
     promql_expr_test:
@@ -24,6 +25,7 @@ tests:
       - {series: 'nsqmesh_ready{job="mq",instance="a"}', values: 1 1 stale _x29 1 1 stale}
       - {series: 'nsqmesh_node_info{job="mq",instance="a",node="sidecar"}', values: 1 1 stale _x29 1 1 stale}
       - {series: 'process_start_time_seconds{job="mq",instance="a"}', values: 0 0 stale _x29 1900 1900 stale}
+      - {series: 'nsqmesh_ready{job="mq",instance="b"}', values: 1x45}
       - {series: 'nsqmesh_mesh_left_empty_timestamp_seconds{job="mq",instance="b",member="sidecar"}', values: _ _ 90x10 stale}
     promql_expr_test:
       - {expr: *firing, eval_time: 5m, exp_samples: []}
@@ -351,3 +353,61 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 20m, exp_samples: []}
       - {expr: *firing, eval_time: 35m, exp_samples: [{labels: '{alertname="NsqmeshBackupOld"}', value: 1}]}
+  - name: one node restarts, and another one stays stopped
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_mesh_stopped_member{job="mq",instance="a",member="b"}', values: 1x3 stale}
+      - {series: 'nsqmesh_mesh_stopped_member{job="mq",instance="a",member="c"}', values: 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="NsqmeshMemberStopped"}', value: 1}]}
+  - name: the pods of one mesh go one after the other
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_ready{job="mq",instance="a",namespace="x"}', values: 1 1 stale}
+      - {series: 'nsqmesh_ready{job="mq",instance="b",namespace="x"}', values: 1x10 stale}
+      - {series: 'nsqmesh_ready{job="mq",instance="c",namespace="y"}', values: 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="NsqmeshAllNodesGone"}', value: 1}]}
+  - name: a topic without publishers loses its home, and another one is restored
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_topic_refusing{job="mq",instance="a",topic="jobs",reason="home"}', values: 1x5 stale}
+      - {series: 'nsqmesh_topic_refusing{job="mq",instance="a",topic="old",reason="restoring"}', values: 1x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 4m, exp_samples: [{labels: '{alertname="NsqmeshTopicRefusesPublishes"}', value: 1}]}
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+  - name: publishes are refused once, and later again and again
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_refused_publishes_total{job="mq",instance="a",reason="no-quorum"}', values: 0 0 50x30}
+      - {series: 'nsqmesh_refused_publishes_total{job="mq",instance="a",reason="exiting"}', values: 0+5x30}
+      - {series: 'nsqmesh_refused_publishes_total{job="mq",instance="a",reason="full"}', values: 0x15 9+9x15}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="NsqmeshPublishesRefused"}', value: 1}]}
+  - name: a topic has no channel, beside an empty one
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="odrers"}', values: 7x40}
+      - {series: 'nsqmesh_topic_channels{job="mq",instance="a",topic="odrers"}', values: 0x40}
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="new"}', values: 0x40}
+      - {series: 'nsqmesh_topic_channels{job="mq",instance="a",topic="new"}', values: 0x40}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - {expr: *firing, eval_time: 35m, exp_samples: [{labels: '{alertname="NsqmeshTopicWithoutChannel"}', value: 1}]}
+  - name: a topic and a channel stay paused, beside an empty topic
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="a"}', values: 7x70}
+      - {series: 'nsqmesh_topic_paused{job="mq",instance="a",topic="a"}', values: 1x70}
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="b"}', values: 0x70}
+      - {series: 'nsqmesh_topic_paused{job="mq",instance="a",topic="b"}', values: 1x70}
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="c",channel="c"}', values: 7x70}
+      - {series: 'nsqmesh_channel_paused{job="mq",instance="a",topic="c",channel="c"}', values: 1x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 50m, exp_samples: []}
+      - {expr: *firing, eval_time: 65m, exp_samples: [{labels: '{alertname="NsqmeshPausedWithBacklog"}', value: 2}]}
