@@ -91,6 +91,7 @@ func (m member) only(sees sight) *member {
 	if m.Vitals != nil {
 		m.Vitals = new(*m.Vitals)
 		m.Vitals.Drain = nil
+		m.Vitals.Refusals = visible(sees, m.Vitals.Refusals, func(r api.TopicRefusal) string { return r.Topic })
 		m.Vitals.DiskRefuses = visible(sees, m.Vitals.DiskRefuses, func(topic string) string { return topic })
 	}
 	return &m

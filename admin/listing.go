@@ -91,7 +91,7 @@ func (a *Admin) listing(s *MeshState, named sight, limits Thresholds) *Listing {
 			judge.topic(&part.Topics[i])
 		}
 	}
-	return &Listing{Coverage: s.Coverage, Nodes: s.Nodes, Topics: part.Topics, Channels: part.Channels, Stuck: append([]Alert{}, part.stuckAlerts()...)}
+	return &Listing{Coverage: s.Coverage, Nodes: s.Nodes, Topics: part.Topics, Channels: part.Channels, Stuck: withNextSteps(part.stuckAlerts())}
 }
 
 func (a *Admin) addLongestKeys(ctx context.Context, l *Listing) {

@@ -20,6 +20,7 @@ type member struct {
 	lookup     string        // address of its lookup API; empty if it has none
 	producer   *api.Producer // as lookups describe it; nil if it is down
 	reportsRDY bool          // its counters include the consumers' RDY counts
+	isolated   bool          // it is this node, and hears from no other
 	clockAhead time.Duration // of this node's, or behind; 0 unless they differ
 }
 
@@ -130,6 +131,7 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 			continue
 		}
 		one := memberOf(m)
+		one.isolated = m.Self && view.Isolated
 		all = append(all, one)
 		at[one.Address] = one
 	}

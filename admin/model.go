@@ -128,6 +128,8 @@ type TopicRow struct {
 	OtherBodies  int64 `json:"duplicates_with_other_body"` // duplicates whose bodies differ from the stored one, since the start
 	ForgottenIDs int64 `json:"forgotten_ids"`              // that dedupe-max-ids has pushed out within their window, since the start
 
+	Refusals []PublishRefusal `json:"refusals"` // why publishes are refused, or were in the last minute; empty if none are
+
 	otherBodiesLately, forgottenIDsLately bool
 	restoring                             bool
 }
@@ -239,12 +241,14 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, node, drain, disk, clock, health, replicas, security, release; of channels and topics: restoring, home, handover, ready, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, isolated, node, drain, disk, clock, health, replicas, security, release; of channels and topics: restoring, home, refusing, handover, ready, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`
 	Text    string `json:"text"` // human-readable
 	Next    string `json:"next"` // what to do about it, human-readable
+
+	Refuses api.Reason `json:"refuses"` // why the topic refuses every publish now, on some node; empty if it does not
 
 	urgency float64 // orders alerts of the same kind
 }

@@ -14,7 +14,7 @@ import (
 
 // RaftProblem describes a fault of the catalog group; grave means that it has no quorum. Text is empty if all is well.
 func RaftProblem(r *api.Raft) (text string, grave bool) {
-	if r == nil || !r.Authority || r.Quorum && r.VotersAlive == r.Voters {
+	if r == nil || !r.Authority || r.Quorum && r.VotersAlive >= max(r.Voters, r.VotersWanted) {
 		return "", false
 	}
 	var seen, missed []string
@@ -27,7 +27,7 @@ func RaftProblem(r *api.Raft) (text string, grave bool) {
 			missed = append(missed, cmp.Or(s.Name, s.ID))
 		}
 	}
-	voters := fmt.Sprintf("%d of %d voters are alive; seen: %s; not seen: %s", r.VotersAlive, r.Voters,
+	voters := fmt.Sprintf("%d of %d voters are alive; seen: %s; not seen: %s", r.VotersAlive, max(r.Voters, r.VotersWanted),
 		cmp.Or(strings.Join(seen, ", "), "none"), cmp.Or(strings.Join(missed, ", "), "none"))
 	if r.Quorum {
 		return voters, false

@@ -27,6 +27,7 @@ func TestRaftProblem(t *testing.T) {
 		"all is well":             {group(func(*api.Raft) {}), nil, false},
 		"a spare that is away":    {group(func(r *api.Raft) { r.Servers[3].Alive = false }), nil, false},
 		"a voter that is away":    {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2].Alive = false }), []string{"2 of 3 voters are alive; seen: n1, n2; not seen: n3"}, false},
+		"too few voters":          {group(func(r *api.Raft) { r.VotersWanted = 5 }), []string{"3 of 5 voters"}, false},
 		"one without a name":      {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2] = server("", true, false) }), []string{"not seen: id-"}, false},
 		"a majority that is away": {group(func(r *api.Raft) { *r = withoutQuorum(*r) }), []string{"no quorum", "the last leader was n1 (no leader for 12s)", "1 of 3", "seen: n3; not seen: n1, n2"}, true},
 		"all that are away": {group(func(r *api.Raft) {

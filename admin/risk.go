@@ -17,6 +17,7 @@ type Risk struct {
 	Stopped  []api.JournalTopic `json:"stopped"`  // replicated topics with a journal that has no quorum; each count is a lower limit of the messages stuck there
 	AtRisk   []string           `json:"at_risk"`  // replicated topics that one more failure stops
 	Homeless []Homeless         `json:"homeless"` // other topics that refuse publishes, because their home is down
+	Refusing []Alert            `json:"refusing"` // further topics that refuse every publish
 	Advice   []string           `json:"advice"`   // what to do, human-readable; empty if all is well
 }
 
@@ -47,6 +48,7 @@ type TopicStakes struct {
 func (s *MeshState) Risk() *Risk {
 	r := &Risk{Coverage: s.Coverage, Nodes: []NodeRisk{}, Advice: []string{}}
 	r.Stopped, r.AtRisk, r.Homeless = s.stoppedTopics(), s.topicsIn(AtRisk), s.homelessTopics()
+	r.Refusing = s.refusingTopics()
 	for _, m := range s.members {
 		r.Nodes = append(r.Nodes, s.riskOf(m))
 	}
@@ -129,6 +131,13 @@ func (s *MeshState) homelessTopics() []Homeless {
 	return all
 }
 
+// refusingTopics returns the alerts of the topics that refuse publishes, except those that stoppedTopics or homelessTopics have.
+func (s *MeshState) refusingTopics() []Alert {
+	return slices.DeleteFunc(slices.Clone(s.Alerts()), func(a Alert) bool {
+		return a.Refuses == "" || a.Kind == NoHome || s.topic(a.Topic).Safety.CopyState == Halted
+	})
+}
+
 // Down returns the nodes that do not answer.
 func (r *Risk) Down() []NodeRisk {
 	return slices.DeleteFunc(slices.Clone(r.Nodes), func(n NodeRisk) bool { return !n.Down })
@@ -142,6 +151,9 @@ func (r *Risk) Warnings() (all []string) {
 			subject = "each of " + subject
 		}
 		all = append(all, subject+" refuses publishes: "+h.Why)
+	}
+	for _, a := range r.Refusing {
+		all = append(all, a.String())
 	}
 	for _, a := range copyAlerts(r.Stopped, r.AtRisk) {
 		all = append(all, a.Text)
@@ -236,6 +248,11 @@ func (r *Risk) advise() (all []string) {
 	}
 	if len(r.Homeless) > 0 {
 		all = append(all, "Only if a home can never return, choose another one with `nsqmesh policy change PATTERN home=auto`. `nsqmesh policy list` shows the patterns.")
+	}
+	for _, a := range r.Refusing {
+		if !slices.Contains(all, a.Next) {
+			all = append(all, a.Next)
+		}
 	}
 	if len(volatile) > 0 {
 		all = append(all, fmt.Sprintf("Publish the lost messages again if you can. `nsqmesh policy change %s durability=disk` keeps them through the next crash.", volatile[0]))

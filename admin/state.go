@@ -116,7 +116,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		s.trends, _ = cached(ctx, a.cacheOf(ctx), cacheKey{target: "trends"}, trendsTTL,
 			func() (map[channelName]api.Trend, error) { return a.trends(ctx, s.members), nil })
 	})
-	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget) })
+	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget+"?refusals=true") })
 	asked.Go(func() { s.safeties = a.fetchSafeties(ctx, s.members, "") })
 	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
 	counters := a.counters(ctx, s.members)
@@ -292,9 +292,11 @@ func (j *aggregator) finish(s *MeshState, judge *stuckDetector) {
 	for _, name := range s.known {
 		j.topic(name)
 	}
+	refusals := s.members.refusals()
 	for _, t := range j.topics {
 		t.rate(s.safeties)
 		t.Waiting, t.Backlog = t.Depth, t.TopicDepth
+		t.Refusals = append([]PublishRefusal{}, refusals[t.Name]...)
 	}
 	s.Channels = make([]ChannelRow, 0, len(j.channels))
 	for _, c := range slices.SortedFunc(maps.Values(j.channels), func(a, b *ChannelRow) int {

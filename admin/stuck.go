@@ -26,6 +26,7 @@ var DefaultThresholds = Thresholds{Depth: 100_000, Behind: time.Minute}
 const (
 	Restoring   = "restoring"    // the topic is closed until a restore has made it whole
 	NoHome      = "home"         // the topic refuses publishes, because its home is down
+	Refusing    = "refusing"     // it refuses publishes for another reason, or has lately
 	Handover    = "handover"     // the topic cannot move to its new home
 	NotReady    = "ready"        // consumers are connected, but none is ready
 	Unfinished  = "unfinished"   // consumers take messages and finish none
@@ -180,7 +181,7 @@ func lossReasons(l Lost) string {
 	return strings.Join(all, "; ")
 }
 
-// topic sets Stuck and Why of a topic, for its home, its ids, its topic queue or its dead letters.
+// topic sets Stuck and Why of a topic, for its refusals, its home, its ids, its topic queue or its dead letters.
 func (j *stuckDetector) topic(t *TopicRow) {
 	limits, least := j.limits(t.Name, "")
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
@@ -203,16 +204,17 @@ func (j *stuckDetector) topic(t *TopicRow) {
 	case limits.Depth > 0 && t.TopicDepth >= limits.Depth:
 		say(Deep, "%s waiting in the topic itself, which has no channel", waiting)
 	}
+	t.explainRefusals()
 }
 
 // StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
-var StuckKinds = []string{Restoring, NoHome, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, SharedIDs, ShortWindow, TimingOut, DeadLetters, Deep, NoConsumer}
+var StuckKinds = []string{Restoring, NoHome, Refusing, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, SharedIDs, ShortWindow, TimingOut, DeadLetters, Deep, NoConsumer}
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuckAlerts() (list []Alert) {
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.Stuck != "" {
-			list = append(list, Alert{Grave: t.Stuck == NoHome || t.Stuck == Restoring, Kind: t.Stuck, Topic: t.Name, Text: t.Why, urgency: float64(t.Depth)})
+			list = append(list, t.alert())
 		}
 	}
 	for i := range s.Channels {

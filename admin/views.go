@@ -310,56 +310,6 @@ func (a *Admin) Lookup(ctx context.Context) (*LookupView, error) {
 	return v, nil
 }
 
-// alertDiskFree is the fraction of free disk space below which a node raises an alert.
-const alertDiskFree = 0.1
-
-// findAlerts returns all alerts, grave ones first.
-func (s *MeshState) findAlerts() []Alert {
-	list := []Alert{}
-	if text, grave := RaftProblem(s.raft); text != "" {
-		list = append(list, Alert{Grave: grave, Kind: "raft", Text: text})
-	}
-	for _, m := range s.members {
-		if m.clockAhead != 0 {
-			text := "its clock differs by " + FormatDuration(m.clockAhead.Abs()) + " from that of " + s.members.self().Name
-			list = append(list, Alert{Kind: "clock", Node: m.Name, Text: text})
-		}
-		if m.Answers {
-			list = append(list, nodeAlerts(&m.NodeRow)...)
-		} else if n := s.riskOf(m); m.Status != "left" || n.OnDisk > 0 {
-			list = append(list, Alert{Grave: m.Status != "left", Kind: "node", Node: m.Name, Text: m.Why + "; " + n.Summary()})
-		}
-	}
-	list = append(list, copyAlerts(s.stoppedTopics(), s.topicsIn(AtRisk))...)
-	if short := s.topicsIn(Short); len(short) > 0 {
-		list = append(list, Alert{Kind: "replicas", Text: "copies of " + theTopics(short) + " are missing; one more failure is survived"})
-	}
-	list = slices.Concat(list, s.safeties.ignoredPolicyAlerts(), s.stuckAlerts(), s.weakerNodeAlerts())
-	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })
-	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)
-}
-
-// nodeAlerts returns the alerts of a node that answers.
-func nodeAlerts(n *NodeRow) (list []Alert) {
-	if n.Health != "" && n.Health != "OK" {
-		list = append(list, Alert{Grave: true, Kind: "health", Node: n.Name, Text: n.Health})
-	}
-	if v := n.Vitals; v != nil && v.Drain != nil && v.Drain.State == "failed" {
-		list = append(list, Alert{Kind: "drain", Node: n.Name, Text: fmt.Sprintf("draining failed, %s remaining: %s", Plural(v.Drain.Left(), "message"), v.Drain.Error)})
-	}
-	if v := n.Vitals; v != nil && v.Exposure != "" {
-		list = append(list, Alert{Grave: true, Kind: "security", Node: n.Name, Text: v.Exposure})
-	}
-	if v := n.Vitals; v != nil && len(v.DiskRefuses) > 0 {
-		list = append(list, Alert{Grave: true, Kind: "disk", Node: n.Name, Text: "its disk is nearly full, so it refuses " + theTopics(v.DiskRefuses)})
-	} else if v != nil && v.DiskTotal > 0 && v.DiskFree >= 0 {
-		if free := float64(v.DiskFree) / float64(v.DiskTotal); free < alertDiskFree {
-			list = append(list, Alert{Grave: free < alertDiskFree/4, Kind: "disk", Node: n.Name, Text: fmt.Sprintf("%.1f%% of its disk is free", 100*free)})
-		}
-	}
-	return list
-}
-
 // Peek returns messages of a channel or, without one, of the topic queue, from the named nodes or from all.
 func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, nodes []string, most int) (*Peek, error) {
 	if err := a.Allow(ctx, access.Need{Rights: access.Consume, Topic: topic, Channel: channel}); err != nil {

@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
@@ -35,10 +35,8 @@ func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error
 
 // CheckJournals returns an error unless every journal has all its copies in step, so that it survives the next loss.
 func CheckJournals(all []api.Journal) error {
-	for i := range all {
-		if j := &all[i]; len(j.Warnings) > 0 {
-			return fmt.Errorf("copies are missing: the journal of %s: %s", cmp.Or(j.Owner, "a removed node"), j.Warnings[len(j.Warnings)-1])
-		}
+	if alerts := admin.JournalAlerts(all); len(alerts) > 0 {
+		return fmt.Errorf("copies are missing: %v", alerts[0])
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
@@ -54,18 +55,11 @@ func (r *Report) Check(expect int) error {
 	case !r.Agree:
 		return errors.New("the members do not know the same topics")
 	}
-	return checkCatalog(r.Raft)
-}
-
-// checkCatalog returns an error if the catalog group has no quorum or lacks voters.
-func checkCatalog(g *api.Raft) error {
-	switch {
-	case g == nil || !g.Authority:
-		return nil
-	case !g.Quorum:
-		return fmt.Errorf("the catalog group has no quorum: %d of %d voters are alive", g.VotersAlive, g.Voters)
-	case g.VotersAlive < max(g.Voters, g.VotersWanted):
-		return fmt.Errorf("%d of %d voters of the catalog group are alive", g.VotersAlive, max(g.Voters, g.VotersWanted))
+	switch text, grave := admin.RaftProblem(r.Raft); {
+	case grave:
+		return errors.New("the catalog group has " + text)
+	case text != "":
+		return errors.New("in the catalog group, " + text)
 	}
 	return nil
 }

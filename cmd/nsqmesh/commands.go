@@ -19,6 +19,7 @@ func commands() grammar.Table {
 	mesh := tools.MeshWith(server.DiscardMesh)
 	return grammar.Table{Intro: intro, Common: commonOptions(), Groups: []grammar.Group{
 		{Title: "Commands", Commands: []grammar.Command{
+			{Name: "status", Runs: tools.Status(), Guesses: "overview check doctor"},
 			{Name: "serve", Runs: serveCommand(), Guesses: "start run server daemon join nsqlookupd nsqadmin"},
 			{Name: "pub", Runs: tools.Pub(), Guesses: "publish produce send to-nsq"},
 			{Name: "tail", Runs: tools.Tail(), Channel: grammar.AsOptionsOfTopics, Guesses: "consume subscribe sub read nsq-tail"},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
@@ -117,8 +118,8 @@ func (t *raftTool) print(st api.Raft, std cli.Stdio) {
 	default:
 		fmt.Fprintf(std.Out, "led by %s\n", st.Leader)
 	}
-	if wanted := max(st.Voters, st.VotersWanted); st.VotersAlive < wanted {
-		fmt.Fprintf(std.Out, "%d of %d voters are alive\n", st.VotersAlive, wanted)
+	if problem, _ := admin.RaftProblem(&st); problem != "" {
+		fmt.Fprintln(std.Out, problem)
 	}
 	fmt.Fprintf(std.Out, "group %s, generation %d; the node that was asked is %s, applied %d\n\n", st.ClusterID, st.Generation, st.Role, st.AppliedIndex)
 	table := cli.Table{Head: []string{"NODE", "ROLE", "ALIVE", "SERVER"}}

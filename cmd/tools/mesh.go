@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -46,7 +48,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{leave: leave}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
-		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, also on the time, no restore is unfinished, and replicated topics have all copies in step")
+		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, also on the time, no topic refuses publishes except at its own limits, and replicated topics have all copies in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)
@@ -59,6 +61,8 @@ type meshTool struct {
 	check    bool
 	expect   int
 	wait     time.Duration
+
+	unchecked []string // what the last check could not look at
 }
 
 func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
@@ -83,28 +87,61 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	if err = cmp.Or(interrupted, err); err != nil {
 		return err
 	}
+	for _, what := range t.unchecked {
+		fmt.Fprintf(std.Err, "note: not checked: %s\n", what)
+	}
 	return cmp.Or(std.Show(report.Raw, func(std cli.Stdio) { report.Print(std, c.Releases(ctx, report.Members)) }), unhealthy)
 }
 
 // checkAll returns an error if the mesh or one of its replicated journals is unhealthy.
 func (t *meshTool) checkAll(ctx context.Context, c *cluster.Cluster, report *cluster.Report) error {
+	t.unchecked = nil
 	if err := report.Check(t.expect); err != nil {
 		return err
 	}
-	if err := checkRestores(ctx, c); err != nil {
+	if err := t.checkRestores(ctx, c); err != nil {
 		return err
 	}
+	if err := t.checkJournals(ctx, c); err != nil {
+		return err
+	}
+	return t.checkPublishers(ctx, c)
+}
+
+// skipOn notes a part that could not be read. That fails no check, because scripts run it with few rights, or none.
+func (t *meshTool) skipOn(err error, what string) {
+	if err != nil {
+		first, _, _ := strings.Cut(err.Error(), "\n") // there may be a line for each node
+		t.unchecked = append(t.unchecked, what+": "+first)
+	}
+}
+
+// checkPublishers returns an error if the mesh is at fault for a topic that refuses publishes. A backlog must not hold up an upgrade.
+func (t *meshTool) checkPublishers(ctx context.Context, c *cluster.Cluster) error {
+	var o admin.Overview
+	t.skipOn(c.View(ctx, "/overview", nil, &o), "refused publishes")
+	if o.Limited {
+		t.unchecked = append(t.unchecked, "the topics that you may not see")
+	}
+	if i := slices.IndexFunc(o.Alerts, admin.Alert.FailsPublishers); i >= 0 {
+		return errors.New(o.Alerts[i].String())
+	}
+	return nil
+}
+
+func (t *meshTool) checkJournals(ctx context.Context, c *cluster.Cluster) error {
 	journals, failed := c.Journals(ctx)
 	if len(journals) == 0 {
+		t.skipOn(failed, "replicated journals")
 		return nil // a mesh without them can be checked from where only the lookup address is reachable
 	}
 	return cmp.Or(failed, cluster.CheckJournals(journals))
 }
 
 // checkRestores returns an error while topics are being restored.
-func checkRestores(ctx context.Context, c *cluster.Cluster) error {
+func (t *meshTool) checkRestores(ctx context.Context, c *cluster.Cluster) error {
 	var answer struct{ Rules policy.Rules }
-	_ = c.Get(ctx, "/policy", nil, &answer) // the check also serves those who may not read policies
+	t.skipOn(c.Get(ctx, "/policy", nil, &answer), "unfinished restores")
 	if closed := answer.Rules.Restoring(); len(closed) > 0 {
 		return fmt.Errorf("topics are being restored, and are closed to clients (%s): if nsqmesh restore has stopped, run it again", strings.Join(closed, ", "))
 	}

@@ -27,8 +27,9 @@ usage: nsqmesh risk [options] [NODE]
 
 A message counts once, however many channels wait for it. The numbers of a node
 that is down are those that the other nodes remember, with their age. It fails
-(exit status 1) if a node or the home of a topic is down, or if a replicated
-topic has stopped or would with the next failure.
+(exit status 1) if a node is down, if a topic refuses publishes for another
+reason than its own limits, or if a replicated topic has stopped or would with
+the next failure.
 `
 
 // Risk returns the command that says what is at risk.
@@ -58,21 +59,30 @@ func showRisk(ctx context.Context, c *cluster.Cluster, words []string, std cli.S
 	}
 	cluster.NoteLimited(r.Coverage, std)
 	if len(words) == 1 {
-		node, err := findNode(ctx, c, words[0])
+		name, err := listedName(ctx, c, words[0])
 		if err != nil {
 			return err
 		}
-		state, err := c.List(ctx, nil, std)
-		if err != nil {
-			return err
-		}
-		i := slices.IndexFunc(state.Nodes, func(n admin.NodeRow) bool { return n.Address == node.HTTP && n.ID == node.ID })
-		if i < 0 {
-			return fmt.Errorf("no node %s in the mesh", words[0])
-		}
-		r.Nodes = slices.DeleteFunc(r.Nodes, func(n admin.NodeRisk) bool { return n.Node != state.Nodes[i].Name })
+		r.Nodes = slices.DeleteFunc(r.Nodes, func(n admin.NodeRisk) bool { return n.Node != name })
 	}
 	return cmp.Or(std.Show(r, func(std cli.Stdio) { printRisk(std, r, len(words) == 1) }), riskError(r))
+}
+
+// listedName returns the name under which the mesh's answers list the node with a name, an id or an address.
+func listedName(ctx context.Context, c *cluster.Cluster, word string) (string, error) {
+	node, err := findNode(ctx, c, word)
+	if err != nil {
+		return "", err
+	}
+	var all admin.NodeList
+	if err := c.View(ctx, "/nodes", nil, &all); err != nil {
+		return "", err
+	}
+	i := slices.IndexFunc(all.Nodes, func(n admin.NodeRow) bool { return n.Address == node.HTTP && n.ID == node.ID })
+	if i < 0 {
+		return "", fmt.Errorf("no node %s in the mesh", word)
+	}
+	return all.Nodes[i].Name, nil
 }
 
 func printRisk(std cli.Stdio, r *admin.Risk, byTopic bool) {
@@ -124,6 +134,9 @@ func riskError(r *admin.Risk) error {
 	}
 	if len(r.Homeless) > 0 {
 		reasons = append(reasons, "the home of some topics is down")
+	}
+	if slices.ContainsFunc(r.Refusing, admin.Alert.FailsPublishers) {
+		reasons = append(reasons, "topics refuse publishes")
 	}
 	if len(r.Stopped) > 0 {
 		reasons = append(reasons, "replicated topics have no quorum")

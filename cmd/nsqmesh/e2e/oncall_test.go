@@ -104,6 +104,8 @@ func (o *onCall) setPolicies() {
 // startTraffic keeps orders flowing, and leaves a known number of messages of each durability on bert.
 func (o *onCall) startTraffic() {
 	o.await(cli.ExitOK, "mesh --check") // bert has the policies
+	_, _, withoutToken := runTool(o.t, o.nodes[0], "", "mesh", "--check", "--wait=30s")
+	wantWords(o.t, withoutToken, "not checked: replicated journals")
 	for topic, messages := range map[string]int{"payments": 20, "invoices": 50, "clicks": 30} {
 		lines := strings.Repeat(strings.Repeat("x", 1000)+"\n", messages)
 		if status, _, errOut := nsqmesh(lines, "pub", topic, "--token="+o.token, "--nsqd-tcp-address="+o.nodes[1].addr.TCP); status != cli.ExitOK {

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// Each node works out which publishes it refuses. This file only adds their answers up.
+
+// PublishRefusal is one reason for which a topic refuses publishes, or has lately.
+type PublishRefusal struct {
+	Reason api.Reason `json:"reason"` // full, disk-full, disk-failed, no-quorum, home, restoring, draining, exiting, unknown-topic, too-many-topics, missing-field, invalid or denied
+	Text   string     `json:"text"`   // the error of a publisher
+	Nodes  []string   `json:"nodes"`  // that would refuse any message now; of the live nodes, those without the topic may be left out
+	Lately int64      `json:"lately"` // refused publishes since the last minute without any
+}
+
+func (r PublishRefusal) holdsNow() bool { return len(r.Nodes) > 0 }
+
+// String describes the refusal for people.
+func (r PublishRefusal) String() string {
+	count := Grouped(r.Lately)
+	switch {
+	case !r.holdsNow():
+		return "publishes were refused (" + count + " lately): " + r.Text
+	case r.Lately > 0:
+		return "publishes are refused on " + JoinNames(r.Nodes) + " (" + count + " lately): " + r.Text
+	}
+	return "publishes are refused on " + JoinNames(r.Nodes) + ": " + r.Text
+}
+
+// refusals returns those of all nodes by topic. The ones that hold now come first.
+func (l memberList) refusals() map[string][]PublishRefusal {
+	all := map[string][]PublishRefusal{}
+	for _, m := range l {
+		if m.Vitals == nil {
+			continue
+		}
+		for _, r := range m.Vitals.Refusals {
+			all[r.Topic] = addRefusal(all[r.Topic], m.Name, r)
+		}
+	}
+	for _, list := range all {
+		slices.SortStableFunc(list, func(a, b PublishRefusal) int {
+			return cmp.Or(len(b.Nodes)-len(a.Nodes), cmp.Compare(b.Lately, a.Lately))
+		})
+	}
+	return all
+}
+
+func addRefusal(list []PublishRefusal, node string, r api.TopicRefusal) []PublishRefusal {
+	i := slices.IndexFunc(list, func(sum PublishRefusal) bool { return sum.Reason == r.Reason })
+	if i < 0 {
+		i, list = len(list), append(list, PublishRefusal{Reason: r.Reason, Text: r.Text, Nodes: []string{}})
+	}
+	sum := &list[i]
+	sum.Lately += r.Lately
+	if r.Now {
+		sum.Text, sum.Nodes = r.Text, append(sum.Nodes, node)
+	}
+	return list
+}
+
+// explainRefusals puts the refusals of a topic in front of what else is wrong with it, which is often their cause.
+func (t *TopicRow) explainRefusals() {
+	if len(t.Refusals) == 0 || t.Stuck == Restoring || t.Stuck == NoHome { // these say the same, with more detail
+		return
+	}
+	var texts []string
+	for _, r := range t.Refusals {
+		texts = append(texts, r.String())
+	}
+	if t.Why != "" {
+		texts = append(texts, t.Why)
+	}
+	t.Why = strings.Join(texts, "; ")
+	if t.Stuck == "" || t.Stuck != Handover && t.refusesNow() != "" {
+		t.Stuck = Refusing
+	}
+}
+
+// refusesNow returns why some node would refuse any publish to the topic, or "".
+func (t *TopicRow) refusesNow() api.Reason {
+	switch {
+	case t.Stuck == Restoring: // nodes of earlier releases report no refusals
+		return api.RefusedRestoring
+	case t.Stuck == NoHome:
+		return api.RefusedNoHome
+	case len(t.Refusals) > 0 && t.Refusals[0].holdsNow():
+		return t.Refusals[0].Reason
+	}
+	return ""
+}
+
+// alert returns the alert of a topic that is stuck.
+func (t *TopicRow) alert() Alert {
+	a := Alert{Kind: t.Stuck, Topic: t.Name, Text: t.Why, Refuses: t.refusesNow(), urgency: float64(t.Depth)}
+	a.Grave = a.Refuses != ""
+	if t.Stuck == Refusing {
+		a.Next = afterRefusal[t.Refusals[0].Reason]
+	}
+	return a
+}
+
+// uncreatedTopicAlerts returns the alerts for publishes that were not allowed to create their topic.
+func (s *MeshState) uncreatedTopicAlerts() (list []Alert) {
+	all := s.members.refusals()
+	for _, topic := range slices.Sorted(maps.Keys(all)) {
+		r := all[topic][0]
+		if s.topic(topic) == nil && (r.Reason == api.RefusedUnknownTopic || r.Reason == api.RefusedTooManyTopics) {
+			list = append(list, Alert{Kind: Refusing, Text: "for the new topic " + topic + ", " + r.String(), Next: afterRefusal[r.Reason]})
+		}
+	}
+	return list
+}
