@@ -158,7 +158,7 @@ func (a *Admin) lookupd(m *member) caller {
 func (a *Admin) remote(m *member, address string) caller {
 	c := caller{client: a.http, base: "http://" + address, gossip: m.gossip}
 	switch {
-	case a.Outside != nil && (!m.Stock || a.Address == ""): // without a node there are no members to tell apart
+	case a.Outside != nil && !m.Stock, a.onlyStock(): // without a node there are no members to tell apart
 		c.outside = a.Outside.Nsqd(address)
 	case m.Stock: // anybody can register as one, so it gets no token
 	case a.Members != nil:

@@ -225,6 +225,9 @@ func (a *Admin) Audit(ctx context.Context) (*Audit, error) {
 }
 
 func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
+	if a.onlyStock() {
+		return nil, errOnlyStock
+	}
 	s, err := a.wholeState(ctx)
 	if err != nil {
 		return nil, err

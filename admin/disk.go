@@ -57,6 +57,9 @@ func (d *Disk) Sum() (sum api.TopicDisk) {
 
 // Disk returns the use of the disks of all nodes, or of the one with a name, id or address.
 func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
+	if a.onlyStock() {
+		return nil, errOnlyStock
+	}
 	members, _, err := a.members(ctx)
 	if err != nil {
 		return nil, err

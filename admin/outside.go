@@ -39,6 +39,11 @@ func (o *Outside) members() (named memberList) {
 	return named
 }
 
+var errOnlyStock = &apiError{http.StatusBadRequest, "NO_NODE: stock daemons do not keep this: name the address of a node of nsqmesh"}
+
+// onlyStock reports whether no node of nsqmesh answers, so that an empty answer would mean nothing.
+func (a *Admin) onlyStock() bool { return a.Outside != nil && a.Name == "" }
+
 // writeCause gives a command the error that a node would only log.
 func writeCause(w http.ResponseWriter, err error) {
 	if refused, ok := errors.AsType[*nodehttp.StatusError](err); ok {

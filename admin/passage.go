@@ -68,7 +68,7 @@ func inner(req *http.Request) *http.Request {
 // admit reports whether the caller may send a request to an API, and answers her if not.
 func (p passage) admit(w http.ResponseWriter, req *http.Request, to GuardedAPI) (needs []access.Need, admitted bool) {
 	needs, known := to.Needs(req)
-	if !known {
+	if !known || req.Method == http.MethodPut || strings.HasPrefix(req.URL.Path, "/debug/") { // no command sets options or profiles
 		writeError(w, errUnknownPath)
 		return nil, false
 	}
@@ -103,6 +103,10 @@ func (p passage) passOn(w http.ResponseWriter, req *http.Request, to *member) {
 	}
 	if token := access.BearerToken(req); token != "" {
 		port.Token = token
+	}
+	if port.Token == "" && user.Name != "" { // some routes check each message, and the member would take this node's certificate for hers
+		writeFailure(w, nodehttp.NotPassed, errors.New("only a login by token can be passed on"))
+		return
 	}
 	port.Header = http.Header{"User-Agent": {req.UserAgent()}}
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, limit))

@@ -46,6 +46,10 @@ func addFind(r *router, n *node.Node) {
 		origins := r.checkOrigins(req, q, access.Consume)
 		found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return origins.hides(m.Letter) })
 		found.Withheld = origins.hasWithheld()
+		if s.May != nil {
+			topics := q.all("topic")
+			found.Limited = !s.May("") && (len(topics) == 0 || slices.ContainsFunc(topics, func(t string) bool { return !names.ValidTopic(t) }))
+		}
 		return found, nil
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // APIFlags configures the HTTP client of the tools.
@@ -65,7 +65,7 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
-	c := &Client{connectTimeout: a.connectTimeout, token: token, tls: config.Clone(), door: func(context.Context) *entry { return nil }}
+	c := &Client{connectTimeout: a.connectTimeout, token: token, tls: config.Clone()}
 	c.HTTP = *nodehttp.NewClient(a.connectTimeout, config)
 	c.HTTP.Timeout = a.RequestTimeout
 	return c, nil
@@ -76,7 +76,7 @@ type Client struct {
 	HTTP           http.Client // it adds no token, so it serves for other hosts, too
 	connectTimeout time.Duration
 
-	door      func(context.Context) *entry // the port that leads to the members, or nil
+	door      func(context.Context) *entry // returns the port that leads to the members; both may be nil
 	preferred sync.Map                     // maps the address of an nsqd to the way to try first
 	fallbacks sync.Map                     // maps a node's client address to its fallback
 
@@ -205,7 +205,7 @@ func Authorities(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := plaintext.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}

@@ -164,3 +164,57 @@ func TestAdminPortIsNotMistakenForLookupPort(t *testing.T) {
 		t.Errorf("got %v, want an error about the admin port", err)
 	}
 }
+
+func TestStockDaemonsAreAddedUpByTheSameCode(t *testing.T) {
+	var nsqds, lookupds []string
+	for range 2 { // each nsqlookupd knows another nsqd
+		nsqd := startServer(t, map[string]string{"/stats": `{"topics":[{"topic_name":"t","depth":1,"channels":[{"channel_name":"c","depth":5}]}]}`})
+		_, port, _ := net.SplitHostPort(nsqd)
+		nsqds, lookupds = append(nsqds, nsqd), append(lookupds, startServer(t, map[string]string{
+			"/topics": `{"topics":["t"]}`, "/nodes": `{"producers":[{"broadcast_address":"127.0.0.1","http_port":` + port + `}]}`,
+		}))
+	}
+	named := open(t, lookupds[0])
+	named.Named = nsqds
+	for _, c := range []*Cluster{open(t, lookupds...), named} {
+		list, err := c.List(t.Context(), nil, cli.Stdio{})
+		if err != nil || len(list.Topics) != 1 || list.Topics[0].Backlog != 12 {
+			t.Errorf("got %+v, %v, want a backlog of 12", list, err)
+		}
+		if err := c.View(t.Context(), "/audit", nil, nil); err == nil {
+			t.Error("stock daemons seem to have had no events")
+		}
+	}
+}
+
+func TestAChangeTakesTheOtherWayOnlyIfItWasNotPassedOn(t *testing.T) {
+	for report, repeated := range map[string]bool{"NOT_PASSED": true, "NO_ANSWER": false} {
+		door := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			if req.Method == http.MethodPost {
+				w.WriteHeader(http.StatusBadGateway)
+			}
+			fmt.Fprintf(w, `{"port":"lookupd","message":%q}`, report)
+		}))
+		defer door.Close()
+		c := open(t, door.URL)
+		c.Members(t.Context())
+		err := c.API.Post(t.Context(), startServer(t, map[string]string{"/restore": "{}"}), "/restore", nil, nil, nil)
+		if _, refused := Refused(err); refused || (err == nil) != repeated {
+			t.Errorf("after %s got %v", report, err)
+		}
+	}
+}
+
+func TestCommandsForOneNodeObeyTheSharedAddress(t *testing.T) {
+	node := startServer(t, map[string]string{"/api/v1/entry": `{"port":"lookupd"}`, "/api/v1/via/nsqd/self/health/ready": "this one"})
+	for _, variable := range []string{AddressVariableName, LookupVariableName} {
+		flags, answer := NodeFlags{APIFlags: NewAPIFlags()}, ""
+		client, err := flags.Client(cli.Stdio{Environ: []string{variable + "=" + node}})
+		if err != nil || flags.Address != node {
+			t.Fatalf("%s: got the address %s, %v", variable, flags.Address, err)
+		}
+		if err := flags.Get(t.Context(), client, "/health/ready", &answer); err != nil || answer != "this one" {
+			t.Errorf("%s: got %q, %v", variable, answer, err)
+		}
+	}
+}

@@ -104,7 +104,10 @@ func (c *Cluster) door(ctx context.Context) *entry {
 // toNsqd sends a request to the nsqd API of a node: through the door, which may be all that is reachable from here, or directly, which
 // also works for an nsqd that is no member and after the door's node has gone. The way that failed last is tried last.
 func (c *Client) toNsqd(ctx context.Context, address string, r nodehttp.Request, into any) error {
-	door := c.door(ctx)
+	var door *entry
+	if c.door != nil {
+		door = c.door(ctx)
+	}
 	if door == nil {
 		return c.call(ctx, address, r, into)
 	}

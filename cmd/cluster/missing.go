@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -37,6 +38,11 @@ func (c *Cluster) Missing(ctx context.Context, covered admin.Coverage) (missing 
 // Uncovered tells the user what an answer leaves out, as Incomplete does, and also if her rights have limited it.
 func (c *Cluster) Uncovered(ctx context.Context, covered admin.Coverage, std cli.Stdio) error {
 	NoteLimited(covered, std)
+	for _, m := range covered.Missing {
+		if m.SeenMs > 0 {
+			fmt.Fprintf(std.Err, "note: the numbers of node %s are those of %s ago\n", m.Node, cli.Brief(time.Duration(m.SeenMs)*time.Millisecond))
+		}
+	}
 	return Incomplete(std, c.Missing(ctx, covered))
 }
 

@@ -128,6 +128,9 @@ func (c *Cluster) List(ctx context.Context, query url.Values, std cli.Stdio) (*a
 	if err := c.View(ctx, "/listing", query, l); err != nil {
 		return nil, err
 	}
+	if len(c.Named) > 0 && len(l.Missing) == l.Asked { // an empty list would mislead, above all if they have refused the user
+		return nil, Incomplete(std, c.Missing(ctx, l.Coverage))
+	}
 	if l.KeysHidden {
 		fmt.Fprintln(std.Err, "note: the longest keys are shown only for channels that you may consume")
 	}

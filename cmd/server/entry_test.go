@@ -47,6 +47,7 @@ func TestRequestsArePassedOnOnlyToMembersAndWithTheCallersRights(t *testing.T) {
 		wantAnswer(t, m.admin, "GET", toA+"/backup", 200)
 		wantAnswer(t, m.admin, "GET", api+"/via/nsqd/"+other.Listener.Addr().String()+"/stats", 502)
 		wantAnswer(t, m.admin, "GET", toA+"/no-such-path", 404)
+		wantAnswer(t, m.admin, "PUT", toA+"/config/log_level", 404)
 		wantAnswer(t, m.team, "POST", toA+"/topic/pause?topic=invoices", 200)
 		for _, url := range []string{toA + "/backup", toA + "/topic/peek?topic=salaries", api + "/listing?topic=salaries", api + "/traffic?topic=salaries"} {
 			wantAnswer(t, m.team, "GET", url, 403)

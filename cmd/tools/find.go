@@ -178,6 +178,9 @@ func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console,
 			s.missing = append(s.missing, m)
 		}
 	}
+	if page.Limited && s.last.Load() == nil {
+		con.Say("note: only the topics that you may consume are searched")
+	}
 	s.next = page.Next
 	s.last.Store(page)
 	return page, nil

@@ -22,6 +22,7 @@ type Found struct {
 	Missing  []Unsearched   `json:"missing"`          // nodes whose messages this page may lack
 
 	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
+	Limited  bool `json:"limited,omitempty"`  // a pattern stands only for the topics that the user may consume
 }
 
 // FoundMessage is a message with all places that have it.

@@ -219,6 +219,7 @@ func (o *onCall) letATeamDoTheSame() {
 	}
 	tom.findTheStuckChannel()
 	tom.findAMessage()
+	tom.await(cli.ExitFault, "find in* xxx", "only the topics that you may consume")
 	o.fixed.Store(false)
 	tom.must("pub orders --message=" + poisonedOrder)
 	tom.await(cli.ExitOK, "dead-letters list orders", "poisoned")
