@@ -17,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/certs/certtest"
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -105,6 +106,8 @@ func TestPlainPortsShowNoBodyIfTLSIsRequiredEverywhere(t *testing.T) {
 		for url, hint := range map[string]string{
 			a.HTTP + find: port, a.HTTP + "/channel/peek?topic=orders&channel=c": port, a.LookupHTTP + find: port,
 			a.AdminHTTP + peek: port, a.AdminHTTP + "/api/v1/messages?topic=orders": port, a.AdminHTTP + page: "--admin-tls-cert",
+			a.HTTP + peek: port, a.LookupHTTP + peek: port,
+			a.AdminHTTP + nodehttp.LookupdPath + find: port, a.AdminHTTP + nodehttp.NsqdPath + nodehttp.Self + find: port,
 		} {
 			testkit.Retry(t, func() error {
 				if status, text := call(t, "", "GET", url, ""); showsBody(text) != shown || !shown && !strings.Contains(text, hint) {
