@@ -45,46 +45,27 @@ A change that removes stored messages or makes topics less safe says how many
 messages it concerns. It also warns if it ends order or de-duplication, and set
 names the settings that it removes. At a terminal it asks first.
 
-settings:
-    replicas=3                 messages survive the loss of a machine
-    durability=fsync           messages survive a power cut (disk: a crash)
-    retain=24h                 keep finished messages for nsqmesh replay
-    retain-bytes=50GB          size limit for retained messages on each node
-    new-channel-from=start     where new channels begin in retained messages
-    key=/customer/id           deliver the messages of each key in order
-    dedupe=/event_id           store a repeated publish once; an id or a key
-                               may be several fields, as in /source,/id
-    dedupe-window=5m           how long dedupe remembers an id
-    dedupe-max-ids=40000000    how many ids it keeps in memory for a topic
-    require-fields=true        refuse a body without the field of key or dedupe
-    home=auto                  the node that stores all publishes
-    max-depth=100000           limit for waiting messages in a channel
-    max-bytes=10GB             limit for all topics of the pattern on a node
-    when-full=refuse           refuse the publish, or drop-oldest
-    max-defer=10m              longest delay of a publish or a requeue
-    idle-delete=7d             a node deletes a topic unused for this long
-    auto-create=false          publishing and subscribing create no topic
-    max-topics=100             how many topics may match the pattern
-    restoring=NAME             set by nsqmesh restore: closed until it is whole
-    relay=false                messages stay on the node that received them
-
-settings that TOPIC:CHANNEL may have too:
-    max-attempts=5             limit for deliveries of a message on a channel
-    dead-letter-topic=failed   where it goes after that; otherwise it is dropped
-    message-ttl=24h            drop older messages instead of delivering them
-    retry-delay=1s..10m        wait after a failure, twice as long each time
-    max-rate=50/s              limit for deliveries of a channel, on all nodes
-    max-in-flight=20           limit for its messages in flight, on all nodes
-    key-in-flight=8            limit for those of one key; 1 keeps the order
-    filter=/type=paid,refunded deliver these and drop the others; != leaves out
-
 Values may be typed as 7d, 1h 30m, 50 GB, 1.5GiB, 100k or off, in any case. The
 answer shows how they were understood.
 `
 
+// settingsHelp lists all settings.
+func settingsHelp() string {
+	var ofTopics, ofChannels strings.Builder
+	for _, s := range policy.Settings() {
+		list := &ofTopics
+		if s.ForChannels() {
+			list = &ofChannels
+		}
+		fmt.Fprintf(list, "  %s=<%s>\n", s.Name, s.Form)
+		cli.PrintWrapped(list, "        ", s.Help)
+	}
+	return "\nSettings:\n" + ofTopics.String() + "\nSettings that a channel may have too:\n" + ofChannels.String()
+}
+
 // Policy returns the command that shows and changes policies.
 func Policy() cli.Command {
-	return cli.ToolCommand("policy", "show and change the limits of topics", policyManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("policy", "show and change the limits of topics", policyManual+settingsHelp(), func(f *cli.Flags) cli.Run {
 		t := &policyTool{consent: cli.NewConsent(f)}
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
 		return cluster.NewFlags().WithTimeout(historyTimeout).Add(f).With(t.run)
