@@ -168,11 +168,32 @@ func (r Rules) Of(pattern string) Policy {
 
 // With returns the rules with another policy of the mesh for a pattern, or without one if p is empty.
 func (r Rules) With(pattern string, p Policy) Rules {
-	others := slices.DeleteFunc(slices.Clone(r), func(one Rule) bool { return one.Pattern == pattern && one.Source == Mesh })
-	if len(p) > 0 {
-		others = append(others, Rule{pattern, p, Mesh})
+	return r.WithAll(map[string]Policy{pattern: p})
+}
+
+// OfMesh returns the policies of the mesh by pattern.
+func (r Rules) OfMesh() map[string]Policy {
+	all := map[string]Policy{}
+	for _, rule := range r {
+		if rule.Source == Mesh {
+			all[rule.Pattern] = rule.Policy
+		}
 	}
-	return NewRules(others)
+	return all
+}
+
+// WithAll is like With for several patterns.
+func (r Rules) WithAll(policies map[string]Policy) Rules {
+	all := slices.DeleteFunc(slices.Clone(r), func(one Rule) bool {
+		_, named := policies[one.Pattern]
+		return named && one.Source == Mesh
+	})
+	for pattern, p := range policies {
+		if len(p) > 0 {
+			all = append(all, Rule{pattern, p, Mesh})
+		}
+	}
+	return NewRules(all)
 }
 
 // Judge returns an error if a change cannot work together with the rules. Otherwise it returns notes on what a user may not expect. Faults
@@ -192,7 +213,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	case names.Ephemeral(c.Pattern) && NewRules([]Rule{{Pattern: c.Pattern, Policy: c.Set}}).For(c.Pattern).Durable():
 		return refuse("an ephemeral topic keeps nothing on disk, so it cannot be durable, replicated, retained or have keys")
 	}
-	if circle := after.newCircle(r); circle != "" {
+	if circle := after.newCircle(r, c.Pattern); circle != "" {
 		return refuse("dead letters would go round forever (%s): set max-attempts=0 for one of these topics", circle)
 	}
 	wrong := r.wrongHomes()

@@ -97,6 +97,9 @@ func (r Rules) letterNotes(c Change) (all []string) {
 	_, channels := SplitPattern(c.Pattern)
 	isChanged := func(e Effective) bool { return e.Pattern == c.Pattern && c.Set[e.Setting] != "" }
 	for _, topic := range r.DeadLetterTopics() {
+		if c.Set[DeadLetter] != topic && !Concerns(c.Pattern, topic) {
+			continue
+		}
 		for _, limit := range r.matching(topic, channels).dropping() {
 			switch e := limit[0]; {
 			case c.Set[DeadLetter] != topic && !slices.ContainsFunc(limit, isChanged):
@@ -165,7 +168,11 @@ func (w ways) circle(from, to string) []string {
 }
 
 // newCircle returns a way on which dead letters come back to a topic, as "a -> b -> a", if one of its steps was part of no circle before.
-func (r Rules) newCircle(before Rules) string {
+// The rules differ in the policy for one pattern.
+func (r Rules) newCircle(before Rules, pattern string) string {
+	if !slices.ContainsFunc(r.DeadLetterTopics(), func(topic string) bool { return Concerns(pattern, topic) }) {
+		return ""
+	}
 	now, old := r.ways(), before.ways()
 	for _, from := range r.DeadLetterTopics() {
 		for _, to := range now[from] {

@@ -78,8 +78,13 @@ func (r Rules) Ends(c Change) (all []string) {
 	if gone := c.omitted(r.Of(c.Pattern), own); len(gone) > 0 {
 		all = append(all, fmt.Sprintf("%s: set also removes %v; nsqmesh policy change leaves the other settings", c.Pattern, gone))
 	}
-	after, said := r.With(c.Pattern, own), map[string]bool{"": true}
-	for _, name := range r.reachOf(c.Pattern) {
+	return append(all, r.EndsUnder(r.With(c.Pattern, own), c.Pattern)...)
+}
+
+// EndsUnder returns a sentence for each promise that other rules end for the topics and channels of a pattern.
+func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
+	said := map[string]bool{"": true}
+	for _, name := range r.reachOf(pattern) {
 		now, next := r.ForPattern(name), after.ForPattern(name)
 		for _, end := range []string{endOfOrder(now, next), endOfDedupe(now, next), endOfRestore(now, next)} {
 			if !said[end] {

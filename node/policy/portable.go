@@ -1,0 +1,92 @@
+package policy
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Two settings describe the present state of one mesh, and not what it should be: the name of a restore, and the node or journal in home.
+// A file has neither, and applying it leaves both alone.
+
+// CheckPortable returns an error for a valid setting that a file for any mesh cannot have.
+func CheckPortable(pattern, name, value string) error {
+	switch {
+	case name == Restoring:
+		return fmt.Errorf("%w: %s: only a restore sets %s", ErrInvalid, pattern, name)
+	case name == HomeSetting && value != AutoHome && value != NoHome:
+		return fmt.Errorf("%w: %s: home must be auto or off in a file; name a node with nsqmesh policy change", ErrInvalid, pattern)
+	}
+	return nil
+}
+
+// Portable returns the rules without what ties the policies of the mesh to it. They have home=auto only where nothing else asks for a home.
+func (r Rules) Portable() Rules {
+	all := slices.Clone(r)
+	for i, rule := range r {
+		if rule.Source != Mesh {
+			continue
+		}
+		p := maps.Clone(rule.Policy)
+		all[i].Policy = p
+		delete(p, Restoring)
+		if !p.asksForHome() {
+			continue
+		}
+		delete(p, HomeSetting)
+		if !all.ForPattern(rule.Pattern).Homed() {
+			p[HomeSetting] = AutoHome
+		}
+	}
+	return slices.DeleteFunc(all, func(one Rule) bool { return len(one.Policy) == 0 })
+}
+
+func (p Policy) asksForHome() bool { return p[HomeSetting] != "" && p[HomeSetting] != NoHome }
+
+// Goal returns the portable rules that a file with these policies asks for. Other policies and settings of the mesh go only with prune.
+func (r Rules) Goal(wanted map[string]Policy, prune bool) Rules {
+	now := r.Portable()
+	next := now.OfMesh()
+	if prune {
+		for pattern := range next {
+			next[pattern] = nil
+		}
+	}
+	for pattern, p := range wanted {
+		next[pattern] = Change{Verb: Merge, Set: p}.Apply(next[pattern])
+	}
+	return now.WithAll(next).Portable()
+}
+
+// ChangesTo returns a change for each pattern whose policy differs from that of a Goal, the most general first.
+func (r Rules) ChangesTo(goal Rules) (all []Change) {
+	patterns := r.OfMesh()
+	maps.Copy(patterns, goal.OfMesh())
+	for _, pattern := range slices.SortedFunc(maps.Keys(patterns), comparePatterns) {
+		if c := r.changeTo(goal, pattern); len(c.Set)+len(c.Unset) > 0 {
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+func (r Rules) changeTo(goal Rules, pattern string) Change {
+	now, next := r.Of(pattern), goal.Of(pattern)
+	keepsHome := now.asksForHome() && goal.ForPattern(pattern).Homed()
+	stays := func(name string) bool { return name == Restoring || name == HomeSetting && keepsHome }
+	c := Change{Verb: Merge, Pattern: pattern, Set: Policy{}}
+	for name, value := range next {
+		if old, has := now[name]; (!has || old != value) && !stays(name) {
+			c.Set[name] = value
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(now)) {
+		if _, wanted := next[name]; !wanted && !stays(name) {
+			c.Unset = append(c.Unset, name)
+		}
+	}
+	if next.asksForHome() && now.needsHome() && !next.needsHome() { // or the home would go with key and dedupe
+		c.Set[HomeSetting] = AutoHome
+	}
+	return c
+}

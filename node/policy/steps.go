@@ -1,0 +1,171 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// The mesh changes one pattern at a time, and nodes enforce each state at once. So several changes need an order: a short message-ttl for
+// orders* must not come before its exception for orders.eu, and replicas must not leave one pattern before another has them.
+
+// Try returns the rules after a change, or why the mesh would refuse it.
+type Try func(Rules, Change) (Rules, error)
+
+// StepError says for which pattern Steps has found no way.
+type StepError struct {
+	Pattern string
+	Err     error
+}
+
+func (e *StepError) Error() string { return e.Err.Error() }
+func (e *StepError) Unwrap() error { return e.Err }
+
+var errNoSafeOrder = errors.New("could lose messages or a promise between two of these changes, in any order that was tried: apply them in two parts")
+
+// Steps returns changes that lead to a Goal, and the rules after them. In between, no topic or channel is worse off than both before and
+// after. Its error is a *StepError.
+func (r Rules) Steps(goal Rules, try Try) ([]Change, Rules, error) {
+	w := &walk{start: r, goal: goal, both: slices.Concat(r, goal), now: r, try: try, seen: map[string]bool{}}
+	for {
+		open := w.now.ChangesTo(goal)
+		if len(open) == 0 {
+			return w.steps, w.now, nil
+		}
+		slices.Reverse(open) // exceptions come before their rule
+		if err := w.advance(open); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// walk is the search of Steps.
+type walk struct {
+	start, goal, both Rules
+	try               Try
+
+	now   Rules
+	steps []Change
+	seen  map[string]bool // each pattern with the policies that it has had, so that the search ends
+}
+
+// advance takes the open changes that are safe now. If none is, it takes a part of one.
+func (w *walk) advance(open []Change) error {
+	before := len(w.steps)
+	var stuck error
+	for _, c := range open {
+		err := w.take(c)
+		if err != nil && (stuck == nil || errors.Is(stuck, errNoSafeOrder)) { // a refusal says more
+			stuck = &StepError{c.Pattern, err}
+		}
+	}
+	if len(w.steps) > before {
+		return nil
+	}
+	for _, c := range open {
+		for _, part := range c.parts() {
+			if err := w.take(part); err == nil {
+				return nil
+			}
+		}
+	}
+	return stuck
+}
+
+// parts returns smaller changes: all that c sets, and then each setting alone.
+func (c Change) parts() (all []Change) {
+	if len(c.Set) > 1 {
+		all = append(all, Change{Verb: Merge, Pattern: c.Pattern, Set: c.Set})
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
+		all = append(all, Change{Verb: Merge, Pattern: c.Pattern, Set: Policy{name: c.Set[name]}})
+	}
+	for _, name := range c.Unset {
+		all = append(all, Change{Verb: Merge, Pattern: c.Pattern, Unset: []string{name}})
+	}
+	return all
+}
+
+// take makes a change the next step, or returns why it cannot be.
+func (w *walk) take(c Change) error {
+	next, err := w.try(w.now, c)
+	if err != nil {
+		return err
+	}
+	state := c.Pattern + " " + next.Of(c.Pattern).Encode()
+	if w.seen[state] { // as with home=auto, which the mesh does not keep while another pattern asks for a home
+		return fmt.Errorf("%s %w", c.Pattern, errNoSafeOrder)
+	}
+	for _, name := range w.both.touchedBy(c.Pattern) {
+		if w.strays(next, name) || next.ForPattern(name).worseThanBoth(w.start.ForPattern(name), w.goal.ForPattern(name)) {
+			return fmt.Errorf("%s %w", name, errNoSafeOrder)
+		}
+	}
+	w.seen[state] = true
+	w.now, w.steps = next, append(w.steps, c)
+	return nil
+}
+
+// strays reports whether a setting has neither its first nor its last value for a name.
+func (w *walk) strays(r Rules, name string) bool {
+	topic, channel := SplitPattern(name)
+	first, now, last := w.start.matching(topic, channel), r.matching(topic, channel), w.goal.matching(topic, channel)
+	return slices.ContainsFunc(settings, func(s Setting) bool {
+		value := now[s.Name].Value
+		return s.Name != HomeSetting && value != first[s.Name].Value && value != last[s.Name].Value
+	})
+}
+
+// worseThanBoth reports whether a mix of the settings of a and b does a harm that neither does, as a new max-attempts without its
+// dead-letter topic.
+func (l Limits) worseThanBoth(a, b Limits) bool {
+	return slices.ContainsFunc(harms, func(harm func(l, o Limits) bool) bool { return harm(l, a) && harm(l, b) })
+}
+
+// harms lists the ways in which l can be worse than o.
+var harms = []func(l, o Limits) bool{
+	Limits.ExpiresSoonerThan, Limits.TrimsMoreThan, Limits.GivesUpSoonerThan, Limits.FiltersOtherThan,
+	func(l, o Limits) bool { return l.Safety() < o.Safety() },
+	func(l, o Limits) bool { return o.Retains() && (!l.Retains() || lower(l.Retain, o.Retain)) },
+	func(l, o Limits) bool { return o.Homed() && !l.Homed() },
+	func(l, o Limits) bool { return endOfOrder(o, l) != "" },
+	func(l, o Limits) bool { return endOfDedupe(o, l) != "" },
+}
+
+// touchedBy returns a name for each kind of topic or channel that the policy for a pattern can affect, also through dead letters.
+func (r Rules) touchedBy(pattern string) (all []string) {
+	roots := []string{pattern}
+	for i := 0; i < len(roots); i++ {
+		var overlapping []string
+		for _, rule := range r {
+			if _, overlaps := commonPattern(roots[i], rule.Pattern); !overlaps {
+				continue
+			}
+			overlapping = append(overlapping, rule.Pattern)
+			if letters := rule.Policy[DeadLetter]; letters != "" && !slices.Contains(roots, letters) {
+				roots = append(roots, letters)
+			}
+		}
+		slices.Sort(overlapping)
+		all = append(all, overlapsOf(roots[i], slices.Compact(overlapping))...)
+	}
+	return all
+}
+
+// maxOverlaps bounds the names that are divided further, because patterns such as *a* and *b* overlap in every combination.
+const maxOverlaps = 256
+
+// overlapsOf returns a pattern, and a name for each part of it to which some of the others apply together.
+func overlapsOf(pattern string, others []string) []string {
+	all, known := []string{pattern}, map[string]bool{pattern: true}
+	for _, other := range others {
+		for _, part := range all[:min(len(all), maxOverlaps)] {
+			if name, overlaps := commonPattern(part, other); overlaps && !known[name] {
+				known[name] = true
+				all = append(all, name)
+			}
+		}
+	}
+	return all
+}
