@@ -15,13 +15,13 @@ import (
 
 // policies holds the policies of this node's config file and those of the mesh.
 type policies struct {
-	o    *Options
-	file []policy.Rule
-	all  atomic.Pointer[policy.Rules]
+	o   *Options
+	all atomic.Pointer[policy.Rules]
 
 	counters atomic.Pointer[map[string]uint64] // of the latest change of each pattern; never newer than all
 
-	mu      sleep.Mutex       // held while policies are applied
+	mu      sleep.Mutex // held while policies are applied
+	file    []policy.Rule
 	applied map[string]string // those of the mesh, by pattern
 	readers []chan struct{}
 }
@@ -77,6 +77,21 @@ func (p *policies) apply() {
 	if p.applied != nil && maps.Equal(mesh, p.applied) && maps.Equal(counters, *p.counters.Load()) {
 		return
 	}
+	p.enforce(mesh, counters)
+}
+
+// SetFilePolicies replaces the policies of this node's config file, all at once.
+func (n *Node) SetFilePolicies(rules []policy.Rule) {
+	p := n.policies
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.file = rules
+	counters := p.o.Registry.PolicyCounters()
+	p.enforce(p.o.Registry.Policies(), counters)
+}
+
+// enforce puts the policies of the file and of the mesh into force. The caller holds p.mu.
+func (p *policies) enforce(mesh map[string]string, counters map[string]uint64) {
 	all := append([]policy.Rule(nil), p.file...)
 	for pattern, text := range mesh {
 		if p.applied[pattern] != text {
@@ -128,7 +143,7 @@ func (p *policies) checkOpen(topic string) error {
 
 // checkTopicLimit refuses a topic that no node has, if its pattern has as many as max-topics allows. A restore has checked that in its plan.
 func (p *policies) checkTopicLimit(topic string) error {
-	pattern, limit := p.rules().TopicLimit(topic)
+	_, limit := p.rules().TopicLimit(topic)
 	if limit == 0 || p.o.Registry.Known(topic, "") || p.rules().For(topic).Restoring {
 		return nil
 	}
@@ -136,7 +151,16 @@ func (p *policies) checkTopicLimit(topic string) error {
 	for _, t := range p.o.Queues.Topics() { // the registry follows them a moment later
 		all = append(all, t.Name())
 	}
-	all = slices.DeleteFunc(all, func(name string) bool { return !policy.Matches(pattern, name) })
+	return checkRoomInPattern(p.rules(), topic, all)
+}
+
+// checkRoomInPattern returns an error if max-topics forbids a topic beside the others.
+func checkRoomInPattern(rules policy.Rules, topic string, others []string) error {
+	pattern, limit := rules.TopicLimit(topic)
+	if limit == 0 {
+		return nil
+	}
+	all := slices.DeleteFunc(slices.Clone(others), func(name string) bool { return !policy.Matches(pattern, name) })
 	slices.Sort(all)
 	all = slices.Compact(all)
 	if len(all) < limit || slices.Contains(all, topic) {

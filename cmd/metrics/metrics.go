@@ -67,6 +67,7 @@ type Node struct {
 	DeadLetterTopics         []string // that policies name, each once
 	Refusals                 map[access.Refused]uint64
 	BackupAge                time.Duration // 0 without a backup
+	PolicyReloadFails        bool
 }
 
 // Mesh holds the node's gossip statistics and member list.

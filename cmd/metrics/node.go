@@ -35,6 +35,7 @@ func (s *scrape) node(n Node) {
 			"Requests refused at tcp, http or admin, by the right that was missing; login means no valid credentials, connection too many.",
 			n.Refusals[kind], "door", string(kind.Door), "right", kind.Right)
 	}
+	gauge(s, "policy_reload_failing", "1 while the policies of the config file cannot be read again, so that the old ones stay.", oneIf(n.PolicyReloadFails))
 	if n.BackupAge > 0 {
 		gauge(s, "backup_age_seconds", "Time since the last complete backup began that this node took part in. Absent before the first.", n.BackupAge.Seconds())
 	}

@@ -150,6 +150,7 @@ func (s *Server) nodeMetrics() metrics.Node {
 		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),
 		DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(), BackupAge: s.node.LastBackup.Age(),
+		PolicyReloadFails: s.policyReloads.failing.Load(),
 	}
 }
 

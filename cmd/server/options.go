@@ -71,6 +71,10 @@ type Options struct {
 
 	Policies []policy.Rule // of the config file
 
+	// ReadPolicies returns the present value of Policies. It is called every PolicyReloadInterval, if both are set.
+	ReadPolicies         func() ([]policy.Rule, error)
+	PolicyReloadInterval time.Duration
+
 	// Mesh
 	MeshGiven        bool // an option of the mesh was set, if only to its default; see Exposure
 	GossipAddress    string

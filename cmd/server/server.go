@@ -91,6 +91,8 @@ type Server struct {
 	users               *access.Users   // nil without a users file
 	gate                *access.Gate
 	nsqdAPI, lookupdAPI http.Handler
+
+	policyReloads *policyReloader
 }
 
 // New returns a node that does nothing before Run.
@@ -175,6 +177,7 @@ func (s *Server) start(ctx context.Context) error {
 		s.openMesh,
 		s.openRaft,
 		s.startNode,
+		s.startPolicyReloads,
 		s.openGate,
 		s.newSentry,
 		s.startDrainer,

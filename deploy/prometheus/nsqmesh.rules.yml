@@ -210,6 +210,14 @@ groups:
           summary: "The last good backup is {{ $value | humanizeDuration }} old"
           description: "The daily backup fails, or does not run."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-last-backup-is-old
+      - alert: NsqmeshPolicyReloadFails
+        expr: nsqmesh_policy_reload_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read its config file"
+          description: "It keeps its old policies, and may not start again. The log names the mistake."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#policies-are-not-reloaded
       - alert: NsqmeshHistoryRemovedEarly
         expr: increase(nsqmesh_disk_removed_messages_total[10m]) > 0
         labels: {severity: warning}

@@ -345,6 +345,14 @@ tests:
           - {labels: '{alertname="NsqmeshDedupeWindowShort"}', value: 1}
           - {labels: '{alertname="NsqmeshMissingFields"}', value: 1}
       - {expr: *firing, eval_time: 38m, exp_samples: []}
+  - name: a config file with a mistake
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_policy_reload_failing{job="mq",instance="a"}', values: 0 0 1 1 1 1}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 4m, exp_samples: [{labels: '{alertname="NsqmeshPolicyReloadFails"}', value: 1}]}
+
   - name: one node has missed a backup, and then none is taken
     interval: 1m
     input_series:

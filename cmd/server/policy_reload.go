@@ -1,0 +1,55 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"reflect"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// policyReloader follows the policies of the config file.
+type policyReloader struct {
+	read func() ([]policy.Rule, error)
+	set  func([]policy.Rule)
+	log  *slog.Logger
+
+	inForce, lastRead []policy.Rule
+	failing           atomic.Bool
+}
+
+func (s *Server) startPolicyReloads() error {
+	o := s.opts
+	s.policyReloads = &policyReloader{read: o.ReadPolicies, set: s.node.SetFilePolicies, log: s.log, inForce: o.Policies, lastRead: o.Policies}
+	if o.PolicyReloadInterval == 0 || o.ReadPolicies == nil {
+		return nil
+	}
+	s.life.run("policy reloads", func(ctx context.Context) error {
+		for sleep.For(ctx, o.PolicyReloadInterval) {
+			s.policyReloads.look()
+		}
+		return nil
+	})
+	return nil
+}
+
+// look takes over policies that it has read twice in a row, because a file that is half written could end retention.
+func (r *policyReloader) look() {
+	rules, err := r.read()
+	wasFailing := r.failing.Swap(err != nil)
+	if err != nil {
+		if !wasFailing {
+			r.log.Error("failed to reload the policies of the config file, keeping the old ones", "err", err)
+		}
+		r.lastRead = r.inForce
+		return
+	}
+	if reflect.DeepEqual(rules, r.lastRead) && !reflect.DeepEqual(rules, r.inForce) {
+		r.set(rules)
+		r.log.Info("policies of the config file reloaded", "before", r.inForce, "after", rules)
+		r.inForce = rules
+	}
+	r.lastRead = rules
+}
