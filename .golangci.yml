@@ -56,8 +56,8 @@ linters:
           files: ["!**/httpapi/*.go"]
           deny: [{pkg: github.com/julienschmidt/httprouter, desc: only httpapi routes}]
         toml:
-          files: ["!**/cmd/nsqmesh/*.go"]
-          deny: [{pkg: github.com/BurntSushi/toml, desc: only cmd reads config files}]
+          files: ["!**/cmd/internal/tomlfile/*.go"]
+          deny: [{pkg: github.com/BurntSushi/toml, desc: only tomlfile reads and writes TOML}]
   exclusions:
     rules:
       - path: _test\.go

@@ -52,6 +52,8 @@ func (a *Admin) routes() []route {
 		{"GET", apiBase + "/policies", ViewsAll, show(a.Policies), nil},
 		{"GET", apiBase + "/users", ManagesUsers, show(a.ListUsers), nil},
 		{"POST", apiBase + "/users", ManagesUsers, a.postUserChange, nil},
+		{"GET", apiBase + "/definition", ViewsAll, definitions{a}.export, nil},
+		{"POST", apiBase + "/definition/plan", ViewsSome, definitions{a}.plan, nil},
 		{"GET", apiBase + "/lookup", ViewsSome, show(a.Lookup), nil},
 		{"GET", apiBase + "/counter", ViewsSome, show(ofState(a, (*MeshState).Counter)), nil},
 		{"GET", apiBase + "/history", ViewsSome, a.showHistory, nil},

@@ -63,6 +63,8 @@ var operations = map[string]operation{
 	"GET /policies":                                   {"Policies of the mesh and of the nodes' config files", nil, nil, PolicyList{}},
 	"GET /users":                                      {"Users of the mesh and of the users file", nil, nil, api.Users{}},
 	"POST /users":                                     {"Create, change or delete a user on all nodes", nil, api.UserChange{}, api.UserChanged{}},
+	"GET /definition":                                 {"Policies, topics and channels", nil, nil, api.Export{}},
+	"POST /definition/plan":                           {"The actions that give the mesh a definition", nil, api.Wanted{}, Rollout{}},
 	"GET /lookup":                                     {"Topics without a producer, and the lookup addresses", nil, nil, LookupView{}},
 	"GET /counter":                                    {"Messages that channels received since their nodes started", nil, nil, Counter{}},
 	"GET /history":                                    {"History of depth, rates and latency", historyQuery, nil, History{}},

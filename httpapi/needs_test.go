@@ -50,7 +50,7 @@ var rules = map[rule]string{
 		"GET /nodes, GET /watch",
 	{viewers, byAuthClients}:      "GET /topics, GET /stats, GET /disk, GET /vitals",
 	{topicViewers, byAuthClients}: "GET /policy",
-	{meshViewers, byAuthClients}: "GET /drain, GET /journals, GET /remembered, GET /history, GET /history/base, " +
+	{meshViewers, byAuthClients}: "GET /definition, GET /drain, GET /journals, GET /remembered, GET /history, GET /history/base, " +
 		"GET /history/trends, GET /metrics, GET /config/:opt, GET /debug, GET /raft",
 
 	{publishers, byGuardAPI}:    "POST /pub, POST /mpub",
@@ -61,7 +61,7 @@ var rules = map[rule]string{
 	{topicAdmins, byGuardAPI}: "POST /topic/create, POST /topic/delete, POST /topic/empty, POST /topic/tombstone, POST /topic/untombstone, " +
 		"POST /channel/create, POST /channel/delete, POST /channel/empty",
 	{admins, byGuardAPI}: "POST /drain, POST /drain/cancel, PUT /config/:opt, POST /mesh/forget, POST /policy/set, POST /policy/delete, " +
-		"POST /policy/change, POST /policy/preview, " +
+		"POST /policy/change, POST /policy/preview, POST /definition/compare, " +
 		"POST /raft/transfer, POST /raft/remove, POST /raft/snapshot, POST /raft/on, POST /raft/off",
 
 	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /channel/release, POST /topic/waiting/return, POST /channel/waiting/return",

@@ -155,6 +155,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.quiet("POST", "/mpub", ofTopic(access.Publish), a.counted(a.mpub))
 	a.addTopics(r)
 	a.addBackup(r)
+	a.addDefinition(r)
 	addPolicies(r, a.Node)
 	a.addMessages(r)
 	addFind(r, a.Node)

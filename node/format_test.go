@@ -19,7 +19,7 @@ func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 		"publish": string(transfer.Forwarded), "hand-over": string(transfer.Moved), "history": inspect.HistoryPurpose,
 		"empty": emptyCall.Name, "search": inspect.SearchPurpose,
 		"origins": transfer.TellOriginsPurpose, "origins-of": transfer.AskOriginsPurpose,
-		"policy-losses": lossCall.Name, "local-journal": peers.HasLocalJournal,
+		"policy-losses": lossCall.Name, "policy-sets": peers.JudgesSeveral, "local-journal": peers.HasLocalJournal,
 		"registry-hash": hashCall.Name, "journal/server": journalPurpose("node/server"),
 	})
 	n := newNode(t, 1)
@@ -40,6 +40,7 @@ func TestQuestionsKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, journal.Cut{Name: "t", Created: 1, Limit: 2, Before: 3}, `{"name":"t","created":1,"limit":2,"before":3}`)
 	wiretest.JSON(t, emptying{Topic: "t", Channel: "c"}, `{"Topic":"t","Channel":"c"}`)
 	wiretest.JSON(t, lossQuestion{Pattern: "t*", Policy: policy.Policy{"max-depth": "1"}}, `{"pattern":"t*","policy":{"max-depth":"1"}}`)
+	wiretest.JSON(t, lossQuestion{Several: map[string]policy.Policy{"t": nil}}, `{"pattern":"","policy":null,"several":{"t":null}}`)
 	wiretest.JSON(t, lossQuestion{Coverage: true}, `{"pattern":"","policy":null,"coverage":true}`)
 	wiretest.JSON(t, topicLoss{Copies: []Copy{{Journal: "j"}}, Counted: []string{"j"}},
 		`{"topic":"","setting":"","messages":0,"effect":"","copies":[{"Journal":"j","Owner":"","Led":false}],"counted":["j"]}`)

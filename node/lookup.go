@@ -34,13 +34,30 @@ func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error 
 // node keeps it in memory.
 func (l Lookup) checkLimits(topic, channel string) error {
 	o, r := l.intents.o, l.intents.registry
-	switch topics, channels := r.Count(topic); {
-	case o.MaxTopics > 0 && topics >= o.MaxTopics && !r.Known(topic, ""):
-		return fmt.Errorf("%w topics: this node registers no more once the mesh has %d (max-topics)", queue.ErrTooMany, o.MaxTopics)
-	case o.MaxTopicChannels > 0 && channels >= o.MaxTopicChannels && !r.Known(topic, channel):
-		return fmt.Errorf("%w channels: this node registers no more once a topic has %d (max-topic-channels)", queue.ErrTooMany, o.MaxTopicChannels)
+	topics, channels := r.Count(topic)
+	if err := o.checkTopicCount(topics); err != nil && !r.Known(topic, "") {
+		return err
+	}
+	if err := o.checkChannelCount(channels); err != nil && !r.Known(topic, channel) {
+		return err
 	}
 	return l.intents.policies.checkTopicLimit(topic)
+}
+
+// checkTopicCount returns an error if a mesh with this many topics may get no other.
+func (o *Options) checkTopicCount(topics int) error {
+	if o.MaxTopics > 0 && topics >= o.MaxTopics {
+		return fmt.Errorf("%w topics: this node registers no more once the mesh has %d (max-topics)", queue.ErrTooMany, o.MaxTopics)
+	}
+	return nil
+}
+
+// checkChannelCount returns an error if a topic with this many channels may get no other.
+func (o *Options) checkChannelCount(channels int) error {
+	if o.MaxTopicChannels > 0 && channels >= o.MaxTopicChannels {
+		return fmt.Errorf("%w channels: this node registers no more once a topic has %d (max-topic-channels)", queue.ErrTooMany, o.MaxTopicChannels)
+	}
+	return nil
 }
 
 // DeleteTopic deletes a topic on every node.

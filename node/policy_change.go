@@ -89,43 +89,61 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 	if before == nil && len(c.Set) == 0 {
 		return report, fmt.Errorf("%w: %s", ErrNoPolicy, c.Pattern)
 	}
-	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: c.Pattern, Policy: c.Set}}).Replicas() {
-		if nodes := max(1, len(pc.o.Registry.Notes(registry.JournalNote))); nodes < wanted {
-			return report, fmt.Errorf("%w: replicas=%d needs %d nodes, and this mesh has %d", policy.ErrInvalid, wanted, wanted, nodes)
-		}
-	}
-	if err := pc.checkAbilities(c); err != nil {
+	if err := cmp.Or(pc.checkReplicas(c), pc.checkAbilities(c)); err != nil {
 		return report, err
 	}
 	asked := c
-	if c, err = pc.withHome(ctx, c, preview); err != nil {
+	if c, err = pc.withHome(ctx, rules, c, preview); err != nil {
 		return report, err
 	}
 	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: rules.Apply(c), Ends: rules.Ends(c)}
 	if report.Notes, err = rules.Judge(c); err != nil {
 		return report, err
 	}
-	pc.explainHomes(asked, &report)
+	changed := rules.With(c.Pattern, report.After)
+	pc.explainHomes(asked, changed, &report)
 	if maps.Equal(report.Before, report.After) {
 		return report, nil
 	}
-	next := rules.With(c.Pattern, report.After).ForPattern(c.Pattern)
-	if old := pc.lacking(peers.ReadsBatch2); next.Durable() && len(old) > 0 {
-		report.Notes = append(report.Notes, "an earlier release runs on "+strings.Join(old, ", ")+
+	report.Notes = append(report.Notes, pc.releaseNotes(c, changed)...)
+	pc.askNodes(ctx, rules, lossQuestion{Pattern: c.Pattern, Policy: report.After}, &report)
+	return report, nil
+}
+
+func (pc *policyChanger) checkReplicas(c policy.Change) error {
+	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: c.Pattern, Policy: c.Set}}).Replicas() {
+		if nodes := max(1, len(pc.o.Registry.Notes(registry.JournalNote))); nodes < wanted {
+			return fmt.Errorf("%w: replicas=%d needs %d nodes, and this mesh has %d", policy.ErrInvalid, wanted, wanted, nodes)
+		}
+	}
+	return nil
+}
+
+// releaseNotes says what nodes of earlier releases make of a change.
+func (pc *policyChanger) releaseNotes(c policy.Change, changed policy.Rules) (notes []string) {
+	if old := pc.lacking(peers.ReadsBatch2); changed.ForPattern(c.Pattern).Durable() && len(old) > 0 {
+		notes = append(notes, "an earlier release runs on "+strings.Join(old, ", ")+
 			": there only new messages get this safety, and dead letters only by a policy for their own topic")
 	}
 	unknown := pc.peers.Members().Where(func(m peers.Member) bool { return m.ReleaseUnknown && !m.Alive }).Names()
 	if len(unknown) > 0 && len(policy.Needs(c.Pattern, c.Set)) > 0 {
-		report.Notes = append(report.Notes, "this node has not met "+strings.Join(unknown, ", ")+
+		notes = append(notes, "this node has not met "+strings.Join(unknown, ", ")+
 			" since its start: an earlier release there would ignore a part of this policy")
 	}
-	pc.tryFields(ctx, rules, &report)
-	answers, missing := lossCall.AskAll(ctx, pc.peers, pc.peers.Members(), lossQuestion{Pattern: c.Pattern, Policy: report.After, Coverage: true})
+	return notes
+}
+
+// askNodes adds to a report what new policies would do to the messages of all nodes.
+func (pc *policyChanger) askNodes(ctx context.Context, rules policy.Rules, q lossQuestion, report *api.PolicyChange) {
+	pc.tryFields(ctx, rules, q, report)
+	call, changed := lossCall, rules.WithAll(q.policies())
+	call.Terms, q.Coverage = q.terms(call.Terms), true
+	answers, missing := call.AskAll(ctx, pc.peers, pc.peers.Members(), q)
 	report.Losses, report.Uncounted = sumLosses(answers), uncounted(answers, missing)
-	if report.Losses == nil && !rules.ForPattern(c.Pattern).MayLoseUnder(next) {
+	mayLose := func(pattern string) bool { return rules.ForPattern(pattern).MayLoseUnder(changed.ForPattern(pattern)) }
+	if report.Losses == nil && !slices.ContainsFunc(q.patterns(), mayLose) {
 		report.Uncounted = nil // whatever those nodes hold
 	}
-	return report, nil
 }
 
 // lacking returns the names of the nodes whose release lacks an ability, those that are down included.
@@ -151,12 +169,13 @@ func (pc *policyChanger) checkAbilities(c policy.Change) error {
 }
 
 const (
-	lossScanTime = time.Second // for a node to read messages on its disk
-	namedTopics  = 5           // of a loss
+	lossScanTime    = time.Second // for a node to read messages on its disk
+	maxLossQuestion = 16 << 20    // bytes
+	namedTopics     = 5           // of a loss
 )
 
 var lossCall = peers.Call[lossQuestion, []topicLoss]{
-	Name: "policy-losses", OnStream: true, Question: peers.JSON[lossQuestion](1 << 16), Answer: peers.JSON[[]topicLoss](64 << 20),
+	Name: "policy-losses", OnStream: true, Question: peers.JSON[lossQuestion](maxLossQuestion), Answer: peers.JSON[[]topicLoss](64 << 20),
 	Terms: peers.Terms{Needs: peers.AnswersPolicies, Timeout: 2 * lossScanTime},
 }
 
@@ -166,6 +185,44 @@ type lossQuestion struct {
 	Policy  policy.Policy `json:"policy"`
 
 	Coverage bool `json:"coverage,omitempty"` // asks for entries with Copies, which earlier releases would take for losses
+
+	Several map[string]policy.Policy `json:"several,omitempty"` // by pattern, in the place of Pattern and Policy
+}
+
+// questionAbout returns the question for new policies, by pattern. For a single one it is in the form that earlier releases read.
+func questionAbout(policies map[string]policy.Policy) lossQuestion {
+	q := lossQuestion{Several: policies}
+	if patterns := q.patterns(); len(patterns) == 1 {
+		return lossQuestion{Pattern: patterns[0], Policy: policies[patterns[0]]}
+	}
+	return q
+}
+
+func (q lossQuestion) policies() map[string]policy.Policy {
+	if q.Several != nil {
+		return q.Several
+	}
+	return map[string]policy.Policy{q.Pattern: q.Policy}
+}
+
+func (q lossQuestion) patterns() []string { return slices.Sorted(maps.Keys(q.policies())) }
+
+// terms leaves out the nodes that would misread the question.
+func (q lossQuestion) terms(t peers.Terms) peers.Terms {
+	if q.Several != nil {
+		t.Needs = peers.JudgesSeveral
+	}
+	return t
+}
+
+// channelParts returns what the patterns say of channels. The empty part of those for whole topics is first.
+func (q lossQuestion) channelParts() (all []string) {
+	for pattern := range q.policies() {
+		_, channels := policy.SplitPattern(pattern)
+		all = append(all, channels)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 type topicLoss struct {
@@ -184,8 +241,7 @@ func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
 	rules := pc.policies.rules()
-	changed := rules.With(q.Pattern, q.Policy)
-	_, channels := policy.SplitPattern(q.Pattern)
+	changed, parts := rules.WithAll(q.policies()), q.channelParts()
 	cut := pc.history.expiring(changed)
 	for _, t := range pc.o.Queues.Topics() {
 		if names.Ephemeral(t.Name()) {
@@ -199,7 +255,9 @@ func (pc *policyChanger) lossesHere(ctx context.Context, q lossQuestion) (all []
 				all = append(all, explainLosses(t.Name(), l, now, next)...)
 			}
 		}
-		judge(channels, t.Losses) // what waits in the topic is yet to reach those channels
+		for i, known := 0, len(all); i < len(parts) && len(all) == known; i++ {
+			judge(parts[i], t.Losses) // what waits in the topic is yet to reach those channels, and counts once
+		}
 		for _, c := range t.Channels() {
 			if !c.Ephemeral() {
 				judge(c.Name(), c.Losses)

@@ -13,13 +13,13 @@ import (
 
 // withHome replaces the name of a node by the home that it stands for. Beside an earlier release it also chooses one, because that finds
 // homes only in policies. A preview founds no journal, and leaves a wish as it is.
-func (pc *policyChanger) withHome(ctx context.Context, c policy.Change, preview bool) (policy.Change, error) {
+func (pc *policyChanger) withHome(ctx context.Context, rules policy.Rules, c policy.Change, preview bool) (policy.Change, error) {
 	if c.Verb == policy.Delete {
 		return c, nil
 	}
-	wish, replicas := pc.policies.rules().HomeWish(c)
+	wish, replicas := rules.HomeWish(c)
 	if len(pc.lacking(peers.HandsOver)) == 0 {
-		wish, replicas = pc.policies.rules().OpenWish(c)
+		wish, replicas = rules.OpenWish(c)
 		if wish == policy.AutoHome {
 			return c.WithHome(wish), nil
 		}
@@ -28,7 +28,7 @@ func (pc *policyChanger) withHome(ctx context.Context, c policy.Change, preview 
 		return c, nil
 	}
 	if home := policy.ParseHome(wish); wish == "" || !home.IsZero() {
-		if wish != "" && (home.Replicas != replicas || !slices.Contains(pc.policies.rules().Homes(), home)) {
+		if wish != "" && (home.Replicas != replicas || !slices.Contains(rules.Homes(), home)) {
 			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",
 				policy.ErrInvalid, c.Pattern, wish, replicas)
 		}
@@ -59,10 +59,10 @@ func (pc *policyChanger) withHome(ctx context.Context, c policy.Change, preview 
 func givesUp(c policy.Change) bool { return c.Set[policy.HomeSetting] == policy.AutoHome }
 
 // explainHomes adds to a report the homes that are not simply handed over.
-func (pc *policyChanger) explainHomes(c policy.Change, report *api.PolicyChange) {
+func (pc *policyChanger) explainHomes(c policy.Change, changed policy.Rules, report *api.PolicyChange) {
 	const lost = "new messages may overtake the stored ones of their key, and dedupe may forget the ids that it has seen"
 	rules := pc.policies.rules()
-	now, next := rules.ForPattern(c.Pattern), rules.With(c.Pattern, report.After).ForPattern(c.Pattern)
+	now, next := rules.ForPattern(c.Pattern), changed.ForPattern(c.Pattern)
 	if !now.Homed() || !next.Homed() {
 		return
 	}

@@ -24,7 +24,7 @@ const (
 )
 
 var trialCall = peers.Call[trialQuestion, map[string]trial.Sample]{
-	Name: "policy-trial", OnStream: true, Question: peers.JSON[trialQuestion](1 << 16), Answer: peers.JSON[map[string]trial.Sample](64 << 20),
+	Name: "policy-trial", OnStream: true, Question: peers.JSON[trialQuestion](maxLossQuestion), Answer: peers.JSON[map[string]trial.Sample](64 << 20),
 	Terms: peers.Terms{Needs: peers.TriesFields, Timeout: 2 * lossScanTime},
 }
 
@@ -35,16 +35,21 @@ type trialQuestion struct {
 }
 
 // tryFields adds to a report what is doubtful about its fields.
-func (pc *policyChanger) tryFields(ctx context.Context, rules policy.Rules, report *api.PolicyChange) {
-	changes := func(setting string) bool { return report.Before[setting] != report.After[setting] }
-	if !changes(policy.Key) && !changes(policy.Dedupe) && !changes(policy.RequireFields) {
+func (pc *policyChanger) tryFields(ctx context.Context, rules policy.Rules, q lossQuestion, report *api.PolicyChange) {
+	changed := rules.WithAll(q.policies())
+	changesFields := func(pattern string) bool {
+		differs := func(setting string) bool { return rules.Of(pattern)[setting] != changed.Of(pattern)[setting] }
+		return differs(policy.Key) || differs(policy.Dedupe) || differs(policy.RequireFields)
+	}
+	if !slices.ContainsFunc(q.patterns(), changesFields) {
 		return
 	}
-	members, changed := pc.peers.Members(), rules.With(report.Pattern, report.After)
-	question := trialQuestion{lossQuestion{Pattern: report.Pattern, Policy: report.After}, trialMessages / max(len(members), 1)}
-	answers, missing := trialCall.AskAll(ctx, pc.peers, members, question)
+	call, members := trialCall, pc.peers.Members()
+	call.Terms = q.terms(call.Terms)
+	answers, missing := call.AskAll(ctx, pc.peers, members, trialQuestion{q, trialMessages / max(len(members), 1)})
 	report.Doubts = doubtsOf(answers, changed)
-	if absent := missing.Names(); len(absent) > 0 && trial.IsDue(rules.ForPattern(report.Pattern), changed.ForPattern(report.Pattern)) {
+	isDue := func(pattern string) bool { return trial.IsDue(rules.ForPattern(pattern), changed.ForPattern(pattern)) }
+	if absent := missing.Names(); len(absent) > 0 && slices.ContainsFunc(q.patterns(), isDue) {
 		report.Notes = append(report.Notes, "the fields were not tried on the messages of "+strings.Join(absent, ", "))
 	}
 }
@@ -74,7 +79,7 @@ func (pc *policyChanger) samplesHere(ctx context.Context, q trialQuestion) (map[
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
 	rules := pc.policies.rules()
-	changed := rules.With(q.Pattern, q.Policy)
+	changed := rules.WithAll(q.policies())
 	topics := slices.DeleteFunc(pc.o.Queues.Topics(), func(t *queue.Topic) bool {
 		return names.Ephemeral(t.Name()) || !trial.IsDue(rules.For(t.Name()), changed.For(t.Name()))
 	})

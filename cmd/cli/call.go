@@ -42,14 +42,21 @@ func (c Call) Run(ctx context.Context, args []string, std Stdio) int {
 	}
 	std.JSON = flags.output.Word == "json" || std.object != nil
 	err = flags.run(ctx, words, std)
+	status := ExitOK
+	if errors.Is(err, ErrWouldChange) {
+		status, err = ExitWouldChange, nil
+	}
 	if std.object != nil {
 		err = cmp.Or(err, std.object.end(std.Out, err == nil))
 	}
 	if err != nil {
 		return c.Fail(err, args, std)
 	}
-	return ExitOK
+	return status
 }
+
+// ErrWouldChange ends a tool with ExitWouldChange. It is no failure, and is not printed.
+var ErrWouldChange = errors.New("something would change")
 
 // Fail prints an error, as JSON if args hold -o json, and returns the exit status.
 func (c Call) Fail(err error, args []string, std Stdio) int {

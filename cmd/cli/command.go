@@ -26,6 +26,9 @@ const (
 	ExitUsage = 2 // the command line is invalid
 )
 
+// ExitWouldChange tells a CI job that a preview has found differences.
+const ExitWouldChange = 3
+
 // Stdio holds the streams and environment that a command may use.
 type Stdio struct {
 	In       io.Reader

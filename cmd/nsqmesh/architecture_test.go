@@ -17,11 +17,11 @@ const module = "github.com/nsqmesh/nsqmesh/"
 
 // allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
-	"cmd/nsqmesh":     {"cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
+	"cmd/nsqmesh":     {"cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
 	"cmd/server":      {"internal/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/model", "httpapi/api", "node/client", "node/seeded"},
-	"cmd/tools":       {"admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
+	"cmd/tools":       {"cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"internal/nodehttp", "admin", "cmd/cli", "httpapi/api"},
@@ -89,6 +89,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/grammar":    {"cmd/cli", "cmd/internal/contexts", "node/policy"},
 	"cmd/internal/contexts":   {"cmd/cli", "cmd/cluster", "node/files"},
 	"internal/nodehttp":       {},
+	"cmd/internal/tomlfile":   {"httpapi/api", "node/policy"},
 	"cmd/internal/ports":      {},
 	"cmd/internal/locked":     {},
 	"node/client/integration": {},
@@ -117,7 +118,7 @@ var libraryOwners = map[string]string{
 	"github.com/hanwen/go-fuse":             "cmd/torture",
 	"github.com/prometheus":                 "cmd/metrics",
 	"github.com/julienschmidt/httprouter":   "httpapi",
-	"github.com/BurntSushi/toml":            "cmd/nsqmesh",
+	"github.com/BurntSushi/toml":            "cmd/internal/tomlfile",
 	"github.com/KimMachineGun/automemlimit": "cmd/nsqmesh",
 	"github.com/golang/snappy":              "node/client",
 	"github.com/klauspost/compress/s2":      "node/nsqd",

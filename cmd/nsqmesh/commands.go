@@ -24,6 +24,8 @@ func commands() grammar.Table {
 			{Name: "pub", Runs: tools.Pub(), Guesses: "publish produce send to-nsq"},
 			{Name: "tail", Runs: tools.Tail(), Channel: grammar.AsOptionsOfTopics, Guesses: "consume subscribe sub read nsq-tail"},
 			{Name: "stat", Runs: tools.Stat(), Channel: grammar.AsOptions, Guesses: "top watch stats nsq-stat"},
+			{Name: "export", Runs: tools.Export()},
+			{Name: "apply", Runs: tools.Apply(), Guesses: "diff plan"},
 		}},
 		{Title: "Topics and messages", Commands: []grammar.Command{
 			{Name: "topic list", Summary: "topics and their backlogs", Runs: tools.Topics(), Alias: "topics"},

@@ -100,6 +100,8 @@ func (o *Options) sections() []section {
 		{"Start", []option{
 			{name: "config", field: &o.ConfigFile, kind: "file", defaultText: "none", flagOnly: true,
 				help: "TOML config file, with the keys of a stock nsqd and more"},
+			{name: "policy-reload-interval", field: &o.PolicyReloadInterval, check: checkNotNegative, nsqmeshOnly: true,
+				help: "how often to read the policies of --config again; a change counts when it is read twice, and 0 reads them only at the start"},
 			{name: "version", field: &o.ShowVersion, flagOnly: true,
 				help: "print the version and exit"},
 		}},

@@ -11,9 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/BurntSushi/toml"
-
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/tomlfile"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/typed"
@@ -74,6 +73,9 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 		return nil, err
 	}
 	s.opts.ConfigFile = file
+	if file != "" && s.opts.PolicyReloadInterval > 0 {
+		s.opts.ReadPolicies = func() ([]policy.Rule, error) { return readPolicies(file) }
+	}
 	if err := s.resolve(); err != nil {
 		return nil, fmt.Errorf("failed to instantiate nsqd - %w", err)
 	}
@@ -164,10 +166,11 @@ func (s *settings) readFile(path string) error {
 // readTOML applies the text of a config file. An unknown key that resembles a known one is rejected as a typo. Other unknown keys
 // only cause a warning, because stock nsqd accepts them.
 func (s *settings) readTOML(text string) error {
-	var keys map[string]any
-	if _, err := toml.Decode(text, &keys); err != nil {
+	doc, err := tomlfile.Parse(text)
+	if err != nil {
 		return err
 	}
+	keys := doc.Keys
 	var wrong problems
 	options := s.opts.byKey()
 	spelt := map[string]string{} // the keys so far, by their usual spelling
@@ -177,9 +180,12 @@ func (s *settings) readTOML(text string) error {
 			wrong = append(wrong, fmt.Sprintf("%s and %s are the same key", other, key))
 		}
 		spelt[usual] = key
-		if usual == policyKey {
-			rules, bad := readPolicies(keys[key])
-			s.opts.Policies, wrong = rules, append(wrong, bad...)
+		if usual == tomlfile.PolicyKey {
+			rules, bad := tomlfile.Policies(keys[key])
+			s.opts.Policies = rules
+			for _, problem := range bad {
+				wrong = append(wrong, problem.Text)
+			}
 			continue
 		}
 		if o, known := options[usual]; known {
@@ -266,31 +272,14 @@ func nearestKey(key string, options map[string]option) (string, bool) {
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// policyKey names the config file's table of policies, which are keyed by pattern.
-const policyKey = "policy"
-
-// readPolicies parses that table. Unknown settings are errors, because a limit that is silently ignored is worse than none.
-func readPolicies(value any) (rules []policy.Rule, wrong problems) {
-	table, ok := value.(map[string]any)
-	if !ok {
-		return nil, problems{`policy is a table of tables, such as [policy."orders.*"]`}
+// readPolicies reads the policies of a config file again. It refuses an empty one, as a failed write leaves it.
+func readPolicies(path string) ([]policy.Rule, error) {
+	s := newSettings()
+	if err := s.readFile(path); err != nil {
+		return nil, err
 	}
-	for _, pattern := range sortedKeys(table) {
-		settings, ok := table[pattern].(map[string]any)
-		if !ok {
-			wrong = append(wrong, fmt.Sprintf(`policy.%s is not a table; a policy has the form [policy."PATTERN"]`, pattern))
-			continue
-		}
-		p := policy.Policy{}
-		for name, v := range settings {
-			p[name] = fmt.Sprint(v)
-		}
-		p = p.Normal()
-		if err := policy.Check(pattern, p); err != nil {
-			wrong = append(wrong, err.Error())
-			continue
-		}
-		rules = append(rules, policy.Rule{Pattern: pattern, Policy: p, Source: policy.File})
+	if len(s.set)+len(s.opts.Policies) == 0 {
+		return nil, fmt.Errorf("%s sets nothing", path)
 	}
-	return rules, wrong
+	return s.opts.Policies, nil
 }

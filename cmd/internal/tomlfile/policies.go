@@ -1,0 +1,60 @@
+package tomlfile
+
+import (
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// PolicyKey names the table of policies, which are keyed by pattern.
+const PolicyKey = "policy"
+
+type problems []api.Problem
+
+func (p *problems) add(key []string, format string, args ...any) {
+	*p = append(*p, api.Problem{Key: key, Text: fmt.Sprintf(format, args...)})
+}
+
+// Policies reads the value of PolicyKey. Unknown settings are problems, because a limit that is silently ignored is worse than none.
+func Policies(value any) ([]policy.Rule, []api.Problem) {
+	var rules []policy.Rule
+	var wrong problems
+	table, ok := value.(map[string]any)
+	if !ok {
+		wrong.add([]string{PolicyKey}, `policy is a table of tables, such as [policy."orders.*"]`)
+	}
+	for _, pattern := range sortedKeys(table) {
+		p, bad := readPolicy(pattern, table[pattern])
+		if bad == nil {
+			rules = append(rules, policy.Rule{Pattern: pattern, Policy: p, Source: policy.File})
+		}
+		wrong = append(wrong, bad...)
+	}
+	return rules, wrong
+}
+
+func readPolicy(pattern string, value any) (p policy.Policy, wrong problems) {
+	settings, ok := value.(map[string]any)
+	if !ok {
+		wrong.add(api.PolicyKey(pattern), `policy.%s is not a table; a policy has the form [policy."PATTERN"]`, pattern)
+	}
+	p = policy.Policy{}
+	for _, name := range sortedKeys(settings) {
+		if _, nested := settings[name].(map[string]any); nested {
+			wrong.add(api.PolicyKey(pattern, name), `a pattern with a dot needs quotes, as in [policy."%s.%s"]`, pattern, name)
+		} else {
+			p[name] = fmt.Sprint(settings[name])
+		}
+	}
+	p = p.Normal()
+	for _, name := range sortedKeys(p) {
+		if err := policy.Check(pattern, policy.Policy{name: p[name]}); err != nil && policy.ValidPattern(pattern) {
+			wrong.add(api.PolicyKey(pattern, name), "%v", err)
+		}
+	}
+	if err := policy.Check(pattern, p); err != nil && wrong == nil {
+		wrong.add(api.PolicyKey(pattern), "%v", err)
+	}
+	return p, wrong
+}

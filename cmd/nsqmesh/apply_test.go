@@ -1,0 +1,174 @@
+package main
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+const shopFile = `# The policies, topics and channels of a mesh, for nsqmesh apply.
+
+[policy."orders*"]
+dead-letter-topic = "failed"
+key = "/customer"
+max-attempts = 5
+
+[policy."orders:mail"]
+max-rate = "50/s"
+
+[topic.orders]
+channels = ["billing", "mail"]
+
+[topic."orders.eu"]
+channels = []
+
+[end] # Keep this last: --prune refuses a file that may have been cut short.
+`
+
+// applies runs apply once with a file, and compares its status and output.
+func (o operator) applies(text string, wantStatus int, pattern string, flags ...string) {
+	o.Helper()
+	status, out, errOut := o.try(append([]string{"apply", tempFile(o.T, text)}, flags...)...)
+	if status != wantStatus || !regexp.MustCompile(pattern).MatchString(out+errOut) {
+		o.Errorf("apply %v of\n%s\ngot status %d and\n%s%s\nwant %d and %s", flags, text, status, out, errOut, wantStatus, pattern)
+	}
+}
+
+func (o operator) exports(want string) {
+	o.Helper()
+	if got := o.run("export"); got != want {
+		o.Errorf("exported\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestAFileComesBackAsItWasApplied(t *testing.T) {
+	o := startOperator(t)
+	empty := o.run("export")
+	o.applies(shopFile, 3, `(?s)\+ policy orders\*: .*\+ channel orders/mail.*would make 6 changes`, "--preview")
+	o.exports(empty)
+	o.applies(shopFile, 0, "made 6 changes")
+	o.run("policy", "change", "orders*", "home=node2")
+	o.run("channel", "pause", "orders", "mail")
+	stop := o.consume(0, "orders", "look#ephemeral", func(*nsq.Message) {})
+	o.exports(shopFile)
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(shopFile, ""), "\x00") + "\x00"
+	for _, text := range []string{shopFile, "\ufeff" + strings.ReplaceAll(shopFile, "\n", "\r\n"), utf16} {
+		o.applies(text, 0, "^nothing to change", "--prune", "--preview")
+	}
+	stop()
+
+	o.publish(2, "logs", "m", 1)
+	o.nodes[2].Stop()
+	o.await(1, `(?s)# INCOMPLETE: .*the export is incomplete: node node3 is down`, "export")
+	o.applies("[topic.logs]\nchannels = ['a', 'b']", 0, "(?s)node3 is down.*made")
+}
+
+func TestABadFileChangesNothing(t *testing.T) {
+	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t)}}
+	o.applies(shopFile, 0, "made")
+	const good = "[topic.new]\n[policy.new]\nretain = '1h'\n"
+	for rest, want := range map[string]string{
+		"[policy.a]\nretain = 'soon'":                                   ":5: .*retain",
+		"[policy.a]\nreplicas = 3":                                      ":5: .*needs 3 nodes",
+		"[policy.a]\nhome = 'node/1'":                                   ":5: .*home must be auto or off",
+		"[policy.orders]\nrelay = false":                                ":4: .*relay=false cannot go with key",
+		"[policy.failed]\nmax-attempts = 1\ndead-letter-topic='orders'": ":4: .*go round forever",
+		"[topic.a]\nchannels = [\n'b c']":                               `:6: "b c" is no name`,
+		"[topic.'a#ephemeral']":                                         ":4: .*only while it has consumers",
+		"[policy.'a*']\nmax-topics = 1\n[topic.a1]\n[topic.a2]":         ":7: .*max-topics",
+	} {
+		o.applies(good+rest, 1, want)
+	}
+	for text, want := range map[string]string{"": "is empty", "[end]": "would remove everything", good: "cut short"} {
+		o.applies(text, 1, want, "--prune")
+	}
+	o.exports(shopFile)
+}
+
+func TestOnlyPruneRemovesAndSaysWhatItDrops(t *testing.T) {
+	o := startOperator(t)
+	o.applies(shopFile, 0, "made")
+	o.publish(1, "orders", "m", 7)
+	o.publish(1, "failed", "m", 1)
+	less := strings.NewReplacer(`, "mail"`, "", "key = \"/customer\"\n", "").Replace(shopFile)
+	o.applies(less, 0, `(?s)removes policy orders\*: key.*removes channel orders/mail\nnothing to change`)
+	o.applies(less, 3, `(?s)- channel orders/mail.*warning: [^\n]*7 .*order by key /customer ends`, "--prune", "--preview")
+	o.applies(less, 0, "made 2 changes", "--prune")
+	o.exports(strings.Replace(less, "[topic.orders]", "[topic.failed]\nchannels = []\n\n[topic.orders]", 1))
+}
+
+func TestApplyLosesNoMessageOnTheWay(t *testing.T) {
+	o := startOperator(t)
+	topics := map[string]string{"a.memory": "durability=memory", "a.fsync": "durability=fsync", "a.copies": "replicas=3"}
+	file := "[policy.'a*']\nmessage-ttl = '1ms'\n[policy.'a.*']\nmessage-ttl = 0\n"
+	for topic, setting := range topics {
+		o.run("policy", "change", topic, setting)
+		o.publish(0, topic, "m", 10)
+		file += "[topic.'" + topic + "']\nchannels = ['x', 'y']\n"
+	}
+	o.publish(1, "aside", "m", 3)
+	o.await(3, `\nwarning: aside: 3 messages older than message-ttl[^\n]*\nwould`, "apply", tempFile(t, file), "--preview")
+	o.applies(file, 0, "made 8 changes")
+	for topic := range topics {
+		o.await(0, `(?s)\bx +10 .*\by +10 `, "channels", topic)
+	}
+}
+
+func TestATeamAppliesOnlyItsOwnTopics(t *testing.T) {
+	users := filepath.Join(t.TempDir(), "users")
+	_, token, errOut := nsqmesh("user", "add", "team", "--token", "--manage=orders*", "--consume=logs", "--file="+users)
+	if token == "" {
+		t.Fatal(errOut)
+	}
+	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t, func(o *server.Options) { o.AuthFile, o.AuthClients = users, true })}}
+	as := "--token-file=" + tempFile(t, token)
+	const own = "[topic.orders]\nchannels = ['billing']\n"
+	o.applies(own+"[topic.logs]", 1, ":3: topic logs: .*manage", as)
+	o.applies(own+"[topic.secret]", 1, ":3: topic secret: ", as)
+	o.applies(own+"[policy.orders]\nretain = '1h'", 1, ":3: policy orders: ", as)
+	o.applies(own+"[end]", 1, "prune: ", as, "--prune")
+	o.applies(own, 0, "made 2 changes", as)
+	if status, out, errOut := o.try("export", as); status != 1 || out != "" || !strings.Contains(errOut, "view") {
+		t.Errorf("export: status %d: %s%s", status, out, errOut)
+	}
+}
+
+func TestANodeTakesUpThePoliciesOfItsFile(t *testing.T) {
+	const options = "policy_reload_interval = '10ms'\n"
+	file := tempFile(t, options+"[policy.a]\nmax-depth = 1")
+	given, err := parseServe([]string{"--config", file}, nil, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t, func(o *server.Options) {
+		o.Policies, o.ReadPolicies, o.PolicyReloadInterval = given.Policies, given.ReadPolicies, given.PolicyReloadInterval
+	})}}
+	o.publish(0, "a", "m", 1)
+	for _, bad := range []string{"", options + "[policy.a]\nmax-dpeth = 1"} {
+		os.WriteFile(file, []byte(bad), 0o600)
+		if _, err := given.ReadPolicies(); err == nil {
+			t.Errorf("%q is accepted", bad)
+		}
+	}
+	os.WriteFile(file, []byte(options+"[policy.a]\nmax-depth = 9"), 0o600)
+	o.await(0, "a +file +max-depth=9", "policy", "list")
+	o.publish(0, "a", "m", 5)
+}
+
+func TestHelpOfPolicyHasEverySetting(t *testing.T) {
+	_, out, _ := nsqmesh("policy", "--help")
+	for _, s := range policy.Settings() {
+		if !strings.Contains(out, "\n  "+s.Name+"=") {
+			t.Errorf("%s is missing", s.Name)
+		}
+	}
+}

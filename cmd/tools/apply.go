@@ -1,0 +1,210 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/tomlfile"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+const applyManual = `nsqmesh apply gives the mesh the policies, topics and channels of a file. It
+checks the whole file first, and asks at a terminal if anything would be lost.
+
+usage: nsqmesh apply FILE    - is standard input
+
+    nsqmesh apply mesh.toml --preview
+        ends with 0 if nothing would change, 3 if something would, 1 on errors
+
+    nsqmesh apply mesh.toml --prune
+        also remove the settings, policies, topics and channels that the file
+        does not have, except ephemeral names and its dead-letter topics
+
+nsqmesh export writes such a file, and nsqmesh policy --help has the settings.
+--prune needs [end] at the bottom, which shows that the file is whole.
+
+    [policy."orders*"]
+    replicas = 3
+
+    [topic.orders]
+    channels = ["billing", "mail"]
+
+    [end]
+`
+
+// Apply returns the command that applies the file of a mesh.
+func Apply() cli.Command {
+	return cli.ToolCommand("apply", "make the mesh match such a file", applyManual, func(f *cli.Flags) cli.Run {
+		t := &applyTool{review: cli.NewReview(f)}
+		f.Add(&t.prune, "prune", "remove what the file does not have")
+		return cluster.NewFlags().WithTimeout(2 * time.Minute).Add(f).With(t.run)
+	})
+}
+
+type applyTool struct {
+	review *cli.Review
+	prune  bool
+}
+
+// applied is the result for --json.
+type applied struct {
+	admin.Rollout
+	Done int `json:"done"` // of the actions
+}
+
+func (t *applyTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	if len(words) != 1 {
+		return cli.WrongUsage("name one file, or - for standard input")
+	}
+	r, err := t.plan(ctx, c, words[0], std.In)
+	if err != nil {
+		return err
+	}
+	if !std.JSON {
+		printDifferences(std.Out, r.Comparison)
+	}
+	changes := admin.Plural(int64(len(r.Policies)+len(r.Create)+len(r.Delete)), "change")
+	show := func(done int, lines ...string) error {
+		return std.Show(applied{r, done}, func(std cli.Stdio) { fmt.Fprintln(std.Out, strings.Join(lines, "\n")) })
+	}
+	switch {
+	case len(r.Actions) == 0:
+		return show(0, "nothing to change")
+	case t.review.Preview:
+		return cmp.Or(show(0, append(prefixed("warning: ", r.Plan.Warnings()), "would make "+changes)...), cli.ErrWouldChange)
+	}
+	if err := t.review.Ask(ctx, std, "Make "+changes+"?", r.Plan.Warnings()); err != nil {
+		return err
+	}
+	done, err := doInOrder(ctx, c, r.Actions)
+	if err != nil {
+		return cmp.Or(err, show(done, fmt.Sprintf("stopped after %d of %d steps; applying the file again does the rest", done, len(r.Actions))))
+	}
+	return show(done, "made "+changes)
+}
+
+func (t *applyTool) plan(ctx context.Context, c *cluster.Cluster, path string, in io.Reader) (r admin.Rollout, err error) {
+	file, err := readMeshFile(path, in)
+	if err != nil {
+		return r, err
+	}
+	if t.prune && !file.Whole {
+		return r, file.Explain([]api.Problem{{Text: "it may have been cut short: --prune needs [end] as its last line"}})
+	}
+	if err := c.Do(ctx, "/definition/plan", api.Wanted{Definition: file.Definition, Prune: t.prune}, &r); err != nil {
+		return r, explainNoDefinition(err)
+	}
+	return r, file.Explain(r.Problems)
+}
+
+func readMeshFile(path string, in io.Reader) (_ *tomlfile.Mesh, err error) {
+	var text []byte
+	if path == "-" {
+		path = "standard input"
+		text, err = plaintext.Read(in)
+	} else {
+		text, err = plaintext.ReadFile(path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return tomlfile.ParseMesh(path, string(text))
+}
+
+// doInOrder returns how many actions it has done. It heeds an interrupt only between two of them, and not while it has a topic paused.
+func doInOrder(ctx context.Context, c *cluster.Cluster, actions []admin.Action) (int, error) {
+	paused := ""
+	for done, act := range actions {
+		if ctx.Err() != nil && paused == "" {
+			return done, ctx.Err()
+		}
+		if act.Kind == admin.PauseTopic {
+			paused = act.Topic
+		}
+		err := doStep(context.WithoutCancel(ctx), c, act)
+		if err != nil && paused != "" {
+			err = fmt.Errorf("%w; %s may be paused, so that all its new channels get its messages: "+
+				"apply the file again, then run nsqmesh topic unpause %[2]s", err, paused)
+		}
+		if err != nil {
+			return done, fmt.Errorf("%s %s: %w", act.Kind, cmp.Or(act.Pattern, strings.TrimSuffix(act.Topic+"/"+act.Channel, "/")), err)
+		}
+		if act.Kind == admin.UnpauseTopic {
+			paused = ""
+		}
+	}
+	return len(actions), nil
+}
+
+func doStep(ctx context.Context, c *cluster.Cluster, act admin.Action) error {
+	var result admin.Result
+	err := c.Do(ctx, "/actions", act, &result)
+	if cluster.IsNotFound(err) && (act.Kind == admin.DeleteTopic || act.Kind == admin.DeleteChannel) { // somebody was quicker
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return result.Err()
+}
+
+const maxKeptShown = 10
+
+func printDifferences(w io.Writer, c api.Comparison) {
+	var lines []string
+	for _, p := range c.Policies {
+		lines = append(lines, policyDifference(p))
+	}
+	kept := c.Kept
+	if len(kept) > maxKeptShown {
+		kept = append(kept[:maxKeptShown:maxKeptShown], fmt.Sprintf("%d more", len(kept)-maxKeptShown))
+	}
+	lines = slices.Concat(lines, prefixed("+ ", c.Create), prefixed("- ", c.Delete), prefixed("note: ", c.Plan.Notes),
+		prefixed("note: only --prune removes ", kept), prefixed("note: the mesh may have more than was compared: ", c.Gaps))
+	for _, line := range lines {
+		fmt.Fprintln(w, line)
+	}
+}
+
+func prefixed[T any](prefix string, all []T) (lines []string) {
+	for _, one := range all {
+		lines = append(lines, prefix+fmt.Sprint(one))
+	}
+	return lines
+}
+
+func policyDifference(p api.PolicyChange) string {
+	switch {
+	case len(p.Before) == 0:
+		return fmt.Sprintf("+ policy %s: %v", p.Pattern, policy.Policy(p.After))
+	case len(p.After) == 0:
+		return fmt.Sprintf("- policy %s: %v", p.Pattern, policy.Policy(p.Before))
+	}
+	both := maps.Clone(p.Before)
+	maps.Copy(both, p.After)
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(both)) {
+		if before, after := valueOrUnset(p.Before, name), valueOrUnset(p.After, name); before != after {
+			parts = append(parts, name+" "+before+" -> "+after)
+		}
+	}
+	return fmt.Sprintf("~ policy %s: %s", p.Pattern, strings.Join(parts, ", "))
+}
+
+func valueOrUnset(p policy.Policy, name string) string {
+	if value, set := p[name]; set {
+		return cmp.Or(value, `""`)
+	}
+	return "(unset)"
+}

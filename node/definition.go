@@ -1,0 +1,206 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Definitions describes the mesh as a file does, and compares it with one. It changes nothing.
+type Definitions struct {
+	o       *Options
+	peers   *peers.Peers
+	changer *policyChanger
+}
+
+// Definitions returns the part that export and apply ask.
+func (n *Node) Definitions() Definitions { return Definitions{&n.o, n.peers, n.changer} }
+
+// Export returns the policies, topics and channels of the mesh. Its error is ErrNoQuorum.
+func (d Definitions) Export(ctx context.Context) (api.Export, error) {
+	rules, gaps, err := d.catchUp(ctx)
+	if err != nil {
+		return api.Export{}, err
+	}
+	e := api.Export{Definition: api.Definition{Policies: map[string]map[string]string{}, Topics: d.topics()}, Gaps: gaps}
+	for _, rule := range rules.Portable() {
+		if rule.Source == policy.Mesh {
+			e.Policies[rule.Pattern] = rule.Policy
+		} else {
+			e.Notes = append(e.Notes, "the policy for "+rule.Pattern+" in the node's config file is left out")
+		}
+	}
+	return e, nil
+}
+
+var surveyTerms = peers.Terms{Timeout: 3 * time.Second}
+
+// catchUp learns what all nodes have. It returns the policies, and why the registry may still lack something.
+func (d Definitions) catchUp(ctx context.Context) (rules policy.Rules, gaps []string, err error) {
+	d.o.Queues.AwaitSync()
+	if catalog := d.o.Catalog; catalog != nil && catalog.Active() {
+		if err := catalog.ReadBarrier(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	others := d.peers.Members().Where(func(m peers.Member) bool { return !m.Self })
+	missing := d.peers.Visit(ctx, others, surveyTerms, func(ctx context.Context, m peers.Member) error { return d.peers.CatchUp(ctx, m.ID) })
+	for _, m := range missing {
+		gaps = append(gaps, fmt.Sprintf("node %s %v", m.Name, m.Why))
+	}
+	d.changer.policies.apply()
+	rules = d.changer.policies.rules()
+	if patterns := rules.Restoring(); patterns != nil {
+		gaps = append(gaps, "a restore of "+someOf(patterns)+" has not ended")
+	}
+	return rules, gaps, nil
+}
+
+// topics returns the sorted channels of each topic, without ephemeral names.
+func (d Definitions) topics() map[string][]string {
+	all, view := map[string][]string{}, d.o.Registry.View()
+	for _, name := range view.Topics() {
+		all[name] = append([]string{}, view.Topic(name).Channels()...)
+	}
+	for _, t := range d.o.Queues.Topics() { // the registry follows them a moment later
+		channels := append([]string{}, all[t.Name()]...)
+		for _, c := range t.Channels() {
+			channels = append(channels, c.Name())
+		}
+		all[t.Name()] = channels
+	}
+	maps.DeleteFunc(all, func(name string, _ []string) bool { return names.Ephemeral(name) })
+	for name, channels := range all {
+		slices.Sort(channels)
+		all[name] = slices.DeleteFunc(slices.Compact(channels), names.Ephemeral)
+	}
+	return all
+}
+
+// Compare returns what must change for the mesh to have a definition. Its plan covers the policies, not the deletes.
+func (d Definitions) Compare(ctx context.Context, w api.Wanted) (api.Comparison, error) {
+	wanted, problems := checkPolicies(w.Policies)
+	problems = append(problems, checkNames(w.Topics)...)
+	if w.Prune && len(w.Policies)+len(w.Topics) == 0 {
+		problems = append(problems, api.Problem{Text: "it has no policy and no topic, so pruning would remove everything"})
+	}
+	if problems != nil {
+		return api.Comparison{Problems: problems}, nil
+	}
+	rules, gaps, err := d.catchUp(ctx)
+	if err != nil {
+		return api.Comparison{}, err
+	}
+	goal := rules.Goal(wanted, w.Prune)
+	c := d.changer.compare(ctx, rules, goal)
+	for _, rest := range goal.ChangesTo(rules.Goal(wanted, true)) {
+		c.Kept = append(c.Kept, fmt.Sprintf("policy %s: %s", rest.Pattern, strings.Join(rest.Unset, ", ")))
+	}
+	present := d.topics()
+	c.Create, c.Unread = missingNames(present, w.Topics)
+	for _, q := range extraNames(present, w.Topics, goal.DeadLetterTopics()) {
+		switch {
+		case !w.Prune:
+			c.Kept = append(c.Kept, q.String())
+		case rules.For(q.Topic).Restoring:
+			c.Problems = append(c.Problems, api.Problem{Text: fmt.Sprintf("%v would be pruned, but is being restored", q)})
+		default:
+			c.Delete = append(c.Delete, q)
+		}
+	}
+	c.Gaps, c.Problems = gaps, append(c.Problems, d.checkLimits(c.Create, goal)...)
+	if c.Problems != nil {
+		c = api.Comparison{Problems: c.Problems}
+	}
+	return c, nil
+}
+
+func checkNames(topics map[string][]string) (problems []api.Problem) {
+	check := func(q api.QueueName, name string) {
+		if !names.ValidTopic(name) {
+			problems = append(problems, api.Problem{Key: q.Key(), Text: fmt.Sprintf("%.100q is no name: use 1 to 64 letters, digits, '.', '_' and '-'", name)})
+		} else if names.Ephemeral(name) {
+			problems = append(problems, api.Problem{Key: q.Key(), Text: name + " exists only while it has consumers, so it cannot be created"})
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(topics)) {
+		check(api.QueueName{Topic: topic}, topic)
+		for _, channel := range topics[topic] {
+			check(api.QueueName{Topic: topic, Channel: channel}, channel)
+		}
+	}
+	return problems
+}
+
+// missingNames returns what is wanted and not present, each topic before its channels, and the topics that get several first channels.
+func missingNames(present, wanted map[string][]string) (all []api.QueueName, unread []string) {
+	for _, topic := range slices.Sorted(maps.Keys(wanted)) {
+		has, exists := present[topic]
+		channels := channelsBeyond(topic, wanted[topic], has)
+		if !exists {
+			all = append(all, api.QueueName{Topic: topic})
+		} else if len(has) == 0 && len(channels) > 1 {
+			unread = append(unread, topic)
+		}
+		all = append(all, channels...)
+	}
+	return all, unread
+}
+
+// extraNames returns what is present and not wanted. A policy that names a topic for dead letters wants it.
+func extraNames(present, wanted map[string][]string, deadLetterTopics []string) (all []api.QueueName) {
+	for _, topic := range slices.Sorted(maps.Keys(present)) {
+		if channels, listed := wanted[topic]; listed {
+			all = append(all, channelsBeyond(topic, present[topic], channels)...)
+		} else if !slices.Contains(deadLetterTopics, topic) {
+			all = append(all, api.QueueName{Topic: topic})
+		}
+	}
+	return all
+}
+
+// channelsBeyond returns the channels that are not among the others, sorted.
+func channelsBeyond(topic string, channels, others []string) (all []api.QueueName) {
+	others = slices.Sorted(slices.Values(others))
+	for _, channel := range slices.Compact(slices.Sorted(slices.Values(channels))) {
+		if _, found := slices.BinarySearch(others, channel); !found {
+			all = append(all, api.QueueName{Topic: topic, Channel: channel})
+		}
+	}
+	return all
+}
+
+// checkLimits names the first of the new names that Lookup would refuse. Deletes come last, so they make no room.
+func (d Definitions) checkLimits(create []api.QueueName, rules policy.Rules) []api.Problem {
+	topics, added := slices.Clone(d.o.Registry.View().Topics()), map[string]int{}
+	for _, q := range create {
+		var err error
+		if q.Channel == "" {
+			err = d.checkNewTopic(q.Topic, topics, rules)
+			topics = append(topics, q.Topic)
+		} else {
+			_, channels := d.o.Registry.Count(q.Topic)
+			err = d.o.checkChannelCount(channels + added[q.Topic])
+			added[q.Topic]++
+		}
+		if err != nil {
+			return []api.Problem{{Key: q.Key(), Text: fmt.Sprintf("%v: %v", q, err)}}
+		}
+	}
+	return nil
+}
+
+func (d Definitions) checkNewTopic(topic string, others []string, rules policy.Rules) error {
+	if err := d.o.checkTopicCount(len(others)); err != nil {
+		return err
+	}
+	return checkRoomInPattern(rules, topic, others)
+}

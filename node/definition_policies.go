@@ -1,0 +1,99 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// checkPolicies returns the policies of a definition in their normal form, and what is wrong with each by itself.
+func checkPolicies(given map[string]map[string]string) (all map[string]policy.Policy, problems []api.Problem) {
+	all = map[string]policy.Policy{}
+	for _, pattern := range slices.Sorted(maps.Keys(given)) {
+		p := policy.Policy(given[pattern]).Normal()
+		all[pattern] = p
+		if err := policy.Check(pattern, p); err != nil {
+			problems = append(problems, api.Problem{Key: api.PolicyKey(pattern), Text: err.Error()})
+		}
+		for _, name := range slices.Sorted(maps.Keys(p)) {
+			if err := policy.CheckPortable(pattern, name, p[name]); err != nil {
+				problems = append(problems, api.Problem{Key: api.PolicyKey(pattern, name), Text: err.Error()})
+			}
+		}
+	}
+	return all, problems
+}
+
+// compare judges the changes from the rules to a goal together. One by one they would warn of losses that another of them prevents.
+func (pc *policyChanger) compare(ctx context.Context, rules, goal policy.Rules) (c api.Comparison) {
+	changes, portable := rules.ChangesTo(goal), rules.Portable()
+	var effects api.PolicyChange
+	for _, change := range changes {
+		if ctx.Err() != nil {
+			return api.Comparison{Problems: []api.Problem{{Text: "there are too many changes of policies to compare in time: apply them in parts"}}}
+		}
+		before, after := portable.Of(change.Pattern), goal.Of(change.Pattern)
+		c.Policies = append(c.Policies, api.PolicyChange{Pattern: change.Pattern, Before: before, After: after})
+		c.Problems = append(c.Problems, pc.checkEachSetting(change)...)
+		notes, err := goal.With(change.Pattern, before).Judge(change) // as if it came last
+		if err != nil {
+			c.Problems = append(c.Problems, api.Problem{Key: api.PolicyKey(change.Pattern), Text: err.Error()})
+		}
+		for _, note := range append(notes, pc.releaseNotes(change, goal)...) {
+			effects.Notes = append(effects.Notes, change.Pattern+": "+note)
+		}
+	}
+	if changes == nil || c.Problems != nil {
+		return c
+	}
+	steps, end, err := rules.Steps(goal, func(r policy.Rules, step policy.Change) (policy.Rules, error) { return pc.try(ctx, r, step) })
+	if stuck, is := errors.AsType[*policy.StepError](err); is {
+		return api.Comparison{Problems: []api.Problem{{Key: api.PolicyKey(stuck.Pattern), Text: stuck.Error()}}}
+	}
+	for _, step := range steps {
+		c.PolicySteps = append(c.PolicySteps, api.PolicyStep{Pattern: step.Pattern, Set: step.Set, Unset: step.Unset})
+	}
+	changed := map[string]policy.Policy{}
+	for _, change := range changes {
+		changed[change.Pattern] = end.Of(change.Pattern)
+		effects.Ends = append(effects.Ends, rules.EndsUnder(end, change.Pattern)...)
+		pc.explainHomes(change, end, &effects)
+	}
+	slices.Sort(effects.Ends)
+	effects.Ends = slices.Compact(effects.Ends)
+	pc.askNodes(ctx, rules, questionAbout(changed), &effects)
+	c.Plan = effects.Plan()
+	return c
+}
+
+func (pc *policyChanger) checkEachSetting(c policy.Change) (problems []api.Problem) {
+	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
+		one := policy.Change{Pattern: c.Pattern, Set: policy.Policy{name: c.Set[name]}}
+		if err := cmp.Or(pc.checkReplicas(one), pc.checkAbilities(one)); err != nil {
+			problems = append(problems, api.Problem{Key: api.PolicyKey(c.Pattern, name), Text: err.Error()})
+		}
+	}
+	return problems
+}
+
+// try is the policy.Try of this mesh.
+func (pc *policyChanger) try(ctx context.Context, rules policy.Rules, c policy.Change) (policy.Rules, error) {
+	if err := cmp.Or(ctx.Err(), c.Check()); err != nil {
+		return nil, err
+	}
+	if givesUp(c) && len(pc.homes.Down(c.Pattern)) > 0 {
+		return nil, fmt.Errorf("%s: home=auto would give up a home that is down; only nsqmesh policy change does that", c.Pattern)
+	}
+	c, err := pc.withHome(ctx, rules, c, true)
+	if err != nil {
+		return nil, err
+	}
+	_, err = rules.Judge(c)
+	return rules.With(c.Pattern, rules.Apply(c)), err
+}
