@@ -52,7 +52,7 @@ func TestChartWritesFilesThatANodeReads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if o.MaxMsgSize != 4194304 || o.Snappy || !o.AuthClients || len(o.Policies) != 2 {
+	if o.MaxMsgSize != 4194304 || o.Snappy || !o.AuthClients || len(o.Policies) != 2 || o.ReadPolicies == nil {
 		t.Errorf("the values did not all arrive: %+v", o.Options)
 	}
 	users, _ := base64.StdEncoding.DecodeString(renderedData(t, "secret.yaml")["users"])
@@ -78,6 +78,24 @@ func TestDefaultChartGivesItsOperatorAToken(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	if status, out, errOut := nsqmesh("backup", backup, "--lookupd-http-address="+node.LookupHTTP, "--token-file="+file("token-kubectl")); status != 0 {
 		t.Errorf("a backup with the token: %s%s", out, errOut)
+	}
+}
+
+func TestChartRestartsNodesOnlyForWhatTheyDoNotReload(t *testing.T) {
+	pods := func(set string) string {
+		out, errOut, err := helm(t, "template", chartFolder, "--set="+set, "--show-only=templates/statefulset.yaml")
+		if err != nil {
+			t.Fatal(errOut)
+		}
+		return out
+	}
+	const retains, off = "policies.orders.retain=1h", "config.policy_reload_interval=0"
+	plain, withoutReloads := pods("nodes=3"), pods(off)
+	if plain != pods(retains) {
+		t.Error("a policy restarts the nodes")
+	}
+	if withoutReloads == plain || withoutReloads == pods(off+","+retains) {
+		t.Error("the nodes would not get an option, or a policy that they do not reload")
 	}
 }
 

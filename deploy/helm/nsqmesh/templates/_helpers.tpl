@@ -44,10 +44,11 @@ lookup-http: 4161
 admin: 4171
 {{- end }}
 
-{{/* The config file. Values are written as JSON, which TOML reads alike, because toToml turns whole numbers into floats. */}}
-{{- define "nsqmesh.config" -}}
+{{/* The options in the config file. Values are written as JSON, which TOML reads alike, because toToml turns whole numbers into floats. */}}
+{{- define "nsqmesh.options" -}}
 {{- $config := dict
   "data_path" "/data"
+  "policy_reload_interval" "5s"
   "gossip_seeds" (list (printf "%s:4155" (include "nsqmesh.domain" .)))
   "gossip_key_file" "/etc/nsqmesh/secrets/gossip.keys" }}
 {{- if .Values.login.enabled }}
@@ -73,6 +74,17 @@ admin: 4171
 {{- range $key, $value := mergeOverwrite $config .Values.config }}
 {{ $key }} = {{ toJson $value }}
 {{- end }}
+{{- end }}
+
+{{/* The part of the config file whose change restarts the nodes. They reload policies, unless that is turned off. */}}
+{{- define "nsqmesh.readAtStart" -}}
+{{ include "nsqmesh.options" . }}
+{{- if not (regexMatch "[1-9]" (toString (dig "policy_reload_interval" "5s" (.Values.config | default dict)))) }}
+{{- include "nsqmesh.policies" . }}
+{{- end }}
+{{- end }}
+
+{{- define "nsqmesh.policies" -}}
 {{- range $pattern, $settings := .Values.policies }}
 {{- if and $.Values.nodes (gt (int $settings.replicas) (int $.Values.nodes)) }}
 {{- fail (printf "the policy for %s has %v replicas, but nodes is %v" $pattern $settings.replicas $.Values.nodes) }}

@@ -4,4 +4,4 @@ metadata:
   {{- include "nsqmesh.metadata" . | nindent 2 }}
 data:
   nsqmesh.toml: |
-    {{- include "nsqmesh.config" . | trim | nindent 4 }}
+    {{- print (include "nsqmesh.options" .) (include "nsqmesh.policies" .) | trim | nindent 4 }}

@@ -20,7 +20,7 @@ spec:
       labels:
         {{- merge (include "nsqmesh.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
-        {{- merge (dict "checksum/config" (include "nsqmesh.config" . | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
+        {{- merge (dict "checksum/config" (include "nsqmesh.readAtStart" . | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ $name }}
       # An upper limit: a restart takes only as long as the node needs to stop.
