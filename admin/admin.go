@@ -22,6 +22,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -171,17 +172,20 @@ func (a *Admin) remote(m *member, address string) caller {
 
 // Handler serves the API and passes all other paths unchanged to pages. It authenticates requests to both.
 func (a *Admin) Handler(pages http.Handler) http.Handler {
-	base := a.BasePath
-	mux := http.NewServeMux()
-	mux.Handle(base+"/", pages)
-	mux.HandleFunc("GET "+base+"/ping", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("OK")) })
-	a.addAPI(mux, base, nodehttp.Entry{Port: nodehttp.PagesPort})
+	return withSecurityHeaders(a.identify(a.pagesRouter(pages).mux))
+}
+
+func (a *Admin) pagesRouter(pages http.Handler) *router {
+	mux := newRouter(a.BasePath)
+	mux.otherwise("/", pages.ServeHTTP)
+	mux.handle(openapi.Ping, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("OK")) })
+	a.addAPI(mux, nodehttp.Entry{Port: nodehttp.PagesPort})
 	a.nsqadminAPI(mux)
 	if a.Users != nil {
-		mux.HandleFunc("POST "+base+"/login", a.login)
-		mux.HandleFunc("POST "+base+"/logout", a.logout)
+		mux.handle(opLogIn, a.login)
+		mux.handle(opLogOut, a.logout)
 	}
-	return withSecurityHeaders(a.identify(mux))
+	return mux
 }
 
 // withSecurityHeaders sets security headers on every response. Pages may replace the Content-Security-Policy with a looser one.

@@ -14,56 +14,67 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// route is one operation of the API. A test checks that the routes match openapi.json.
+// route is one operation of the API.
 type route struct {
-	method, path string
-	need         Need
-	answer       func(*http.Request) (any, error)
-	stream       http.HandlerFunc // instead of answer
+	openapi.Operation
+	need   Need
+	answer func(*http.Request) (any, error)
+	stream http.HandlerFunc // instead of answer
 }
 
-const apiBase = "/api/v1"
+// described returns the operation with the rights that the route asks for.
+func (r route) described() openapi.Operation {
+	example := new(http.Request)
+	for _, part := range []string{"topic", "channel"} {
+		if strings.Contains(r.Route, "{"+part+"}") {
+			example.SetPathValue(part, strings.ToUpper(part))
+		}
+	}
+	r.Rights = r.need(example).String()
+	return r.Operation
+}
 
 func (a *Admin) routes() []route {
 	return []route{
-		{"GET", apiBase + "/overview", ViewsSome, show(ofState(a, (*MeshState).Overview)), nil},
-		{"GET", apiBase + "/topics", ViewsSome, listHandler(ofState(a, (*MeshState).topicList), TopicColumns,
+		{opGetOverview, ViewsSome, show(ofState(a, (*MeshState).Overview)), nil},
+		{opListTopics, ViewsSome, listHandler(ofState(a, (*MeshState).topicList), TopicColumns,
 			func(l *TopicList) (*[]TopicRow, **Page) { return &l.Topics, &l.Page }), nil},
-		{"GET", apiBase + "/topics/{topic}", ofPath(access.View), func(req *http.Request) (any, error) { return a.Topic(req.Context(), req.PathValue("topic")) }, nil},
-		{"GET", apiBase + "/topics/{topic}/channels/{channel}", ofPath(access.View), func(req *http.Request) (any, error) {
+		{opGetTopic, ofPath(access.View), func(req *http.Request) (any, error) { return a.Topic(req.Context(), req.PathValue("topic")) }, nil},
+		{opGetChannel, ofPath(access.View), func(req *http.Request) (any, error) {
 			return a.Channel(req.Context(), req.PathValue("topic"), req.PathValue("channel"))
 		}, nil},
-		{"GET", apiBase + "/channels", ViewsSome, listHandler(ofState(a, (*MeshState).channelList), ChannelColumns,
+		{opListChannels, ViewsSome, listHandler(ofState(a, (*MeshState).channelList), ChannelColumns,
 			func(l *ChannelList) (*[]ChannelRow, **Page) { return &l.Channels, &l.Page }), nil},
-		{"GET", apiBase + "/nodes", ViewsSome, listHandler(ofState(a, (*MeshState).nodeList), NodeColumns,
+		{opListNodes, ViewsSome, listHandler(ofState(a, (*MeshState).nodeList), NodeColumns,
 			func(l *NodeList) (*[]NodeRow, **Page) { return &l.Nodes, &l.Page }), nil},
-		{"GET", apiBase + "/nodes/{node}", ViewsSome, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
-		{"GET", apiBase + "/consumers", ViewsSome, listHandler(a.Clients, ClientColumns,
+		{opGetNode, ViewsSome, func(req *http.Request) (any, error) { return a.Node(req.Context(), req.PathValue("node")) }, nil},
+		{opListConsumers, ViewsSome, listHandler(a.Clients, ClientColumns,
 			func(l *ClientList) (*[]ClientRow, **Page) { return &l.Clients, &l.Page }), nil},
-		{"GET", apiBase + "/listing", ViewsSome, a.showListing, nil},
-		{"GET", apiBase + "/traffic", ViewsSome, a.showTraffic, nil},
-		{"GET", apiBase + "/risk", ViewsSome, show(ofState(a, (*MeshState).Risk)), nil},
-		{"GET", apiBase + "/disk", ViewsSome, func(req *http.Request) (any, error) { return a.Disk(req.Context(), req.URL.Query().Get("node")) }, nil},
-		{"GET", apiBase + "/mesh", ViewsAll, show(a.Mesh), nil},
-		{"GET", apiBase + "/policies", ViewsAll, show(a.Policies), nil},
-		{"GET", apiBase + "/users", ManagesUsers, show(a.ListUsers), nil},
-		{"POST", apiBase + "/users", ManagesUsers, a.postUserChange, nil},
-		{"GET", apiBase + "/definition", ViewsAll, definitions{a}.export, nil},
-		{"POST", apiBase + "/definition/plan", ViewsSome, definitions{a}.plan, nil},
-		{"GET", apiBase + "/lookup", ViewsSome, show(a.Lookup), nil},
-		{"GET", apiBase + "/counter", ViewsSome, show(ofState(a, (*MeshState).Counter)), nil},
-		{"GET", apiBase + "/history", ViewsSome, a.showHistory, nil},
-		{"GET", apiBase + "/audit", ViewsSome, a.showAudit, nil},
-		{"GET", apiBase + "/topics/{topic}/messages", ofPath(access.Consume), a.showMessages, nil},
-		{"GET", apiBase + "/topics/{topic}/channels/{channel}/messages", ofPath(access.Consume), a.showMessages, nil},
-		{"GET", apiBase + "/messages", ofSomeTopic(access.Consume), func(req *http.Request) (any, error) { return a.Find(req.Context(), req.URL.Query()) }, nil},
-		{"GET", apiBase + "/events", ViewsSome, nil, a.stream},
-		{"POST", apiBase + "/actions", ViewsSome, onAction(a.Do), nil},
-		{"POST", apiBase + "/actions/preview", ViewsSome, onAction(a.Preview), nil},
+		{opGetListing, ViewsSome, a.showListing, nil},
+		{opGetTraffic, ViewsSome, a.showTraffic, nil},
+		{opGetRisk, ViewsSome, show(ofState(a, (*MeshState).Risk)), nil},
+		{opGetDisk, ViewsSome, func(req *http.Request) (any, error) { return a.Disk(req.Context(), req.URL.Query().Get("node")) }, nil},
+		{opGetMesh, ViewsAll, show(a.Mesh), nil},
+		{opListPolicies, ViewsAll, show(a.Policies), nil},
+		{opListUsers, ManagesUsers, show(a.ListUsers), nil},
+		{opChangeUser, ManagesUsers, a.postUserChange, nil},
+		{opExportDefinition, ViewsAll, definitions{a}.export, nil},
+		{opPlanDefinition, ViewsSome, definitions{a}.plan, nil},
+		{opGetLookups, ViewsSome, show(a.Lookup), nil},
+		{opGetCounter, ViewsSome, show(ofState(a, (*MeshState).Counter)), nil},
+		{opGetHistory, ViewsSome, a.showHistory, nil},
+		{opGetAudit, ViewsSome, a.showAudit, nil},
+		{opListTopicMessages, ofPath(access.Consume), a.showMessages, nil},
+		{opListChannelMessages, ofPath(access.Consume), a.showMessages, nil},
+		{opSearchMessages, ofSomeTopic(access.Consume), func(req *http.Request) (any, error) { return a.Find(req.Context(), req.URL.Query()) }, nil},
+		{opFollowChanges, ViewsSome, nil, a.stream},
+		{opDoAction, ViewsSome, onAction(a.Do), nil},
+		{opPreviewAction, ViewsSome, onAction(a.Preview), nil},
 	}
 }
 
@@ -367,7 +378,7 @@ func parsePositive(text string, otherwise, most int) (int, error) {
 	return int(n), nil
 }
 
-// openAPIDocument describes the API. A test writes it from the routes and types (go test ./admin -run OpenAPI -update) and compares.
+// openAPIDocument describes all ports. A test writes it from the routes and types (go test ./admin -run OpenAPI -update) and compares.
 //
 //go:embed openapi.json
 var openAPIDocument []byte

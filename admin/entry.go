@@ -38,33 +38,35 @@ func (a *Admin) APIHandler(port APIPort) http.Handler {
 	if port.Partial {
 		entry.Instead = a.Address
 	}
-	mux := http.NewServeMux()
-	a.addAPI(mux, "", entry)
-	guarded := withSecurityHeaders(a.identify(mux))
+	routes := newRouter("")
+	a.addAPI(routes, entry)
+	guarded := withSecurityHeaders(a.identify(routes.mux))
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		guarded.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), apiPortKey{}, true)))
 	})
 }
 
 // addAPI adds the paths that all ports have.
-func (a *Admin) addAPI(mux *http.ServeMux, base string, entry nodehttp.Entry) {
+func (a *Admin) addAPI(mux *router, entry nodehttp.Entry) {
 	for _, r := range a.routes() {
-		mux.Handle(r.method+" "+base+r.path, a.freshIfAsked(a.routeHandler(r)))
+		mux.handle(r.described(), a.freshIfAsked(a.routeHandler(r)).ServeHTTP)
 	}
-	mux.HandleFunc("GET "+base+apiBase+"/openapi.json", a.openAPI)
-	mux.HandleFunc(base+"/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
+	mux.handle(opGetOpenAPI, a.openAPI)
+	mux.otherwise("/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
 	if a.Doors == nil {
 		return
 	}
-	mux.HandleFunc("GET "+base+nodehttp.EntryPath, func(w http.ResponseWriter, req *http.Request) {
+	mux.handle(opGetEntry, func(w http.ResponseWriter, req *http.Request) {
 		answer := entry
 		answer.Stranger = req.URL.Query().Get("check") == "true" && a.isStranger(req.Context())
 		writeJSON(w, http.StatusOK, answer)
 	})
 	via := passage{a}
-	mux.HandleFunc(base+nodehttp.LookupdPath+"/{path...}", via.toLookupd)
-	mux.HandleFunc(base+nodehttp.NsqdPath+"{node}/{path...}", via.toNsqd)
-	mux.HandleFunc("GET "+base+nodehttp.TCPPath, via.toTCP)
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut} {
+		mux.handle(opVia(method, "Lookupd", nodehttp.LookupdPath, "this node's lookup API"), via.toLookupd)
+		mux.handle(opVia(method, "Nsqd", nodehttp.NsqdPath+"{node}", "the nsqd API of `self`, or of a member by its HTTP address"), via.toNsqd)
+	}
+	mux.handle(opOpenTCP, via.toTCP)
 }
 
 // checkTimeout limits how long a neighbour that hangs delays a command.

@@ -251,7 +251,7 @@ func TestListsAreSearchedSortedAndPaged(t *testing.T) {
 		"nothing": "404",
 	} {
 		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest("GET", apiBase+"/"+target, nil))
+		h.ServeHTTP(w, httptest.NewRequest("GET", "/api/v1/"+target, nil))
 		if got := listed(t, w); got != want {
 			t.Errorf("%s lists %s, want %s", target, got, want)
 		}
@@ -262,7 +262,7 @@ func TestEventsReportChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, fakeStats(3))
 		a := f.admin()
-		req := httptest.NewRequest("GET", apiBase+"/events?of=topic-0001&of=topic-0002:metrics", nil)
+		req := httptest.NewRequest("GET", "/api/v1/events?of=topic-0001&of=topic-0002:metrics", nil)
 		follow := &eventStream{a: a, wants: map[string]bool{"topic-0001": true, "topic-0002:metrics": true}, sent: map[string][]byte{}}
 		first := string(follow.next(req.Context()))
 		for _, part := range []string{"event: change\ndata: {", `"totals":{`, `"name":"topic-0001"`, `"topic":"topic-0002"`} {
@@ -292,7 +292,7 @@ func TestTopicNamesDoNotCollideWithEventParts(t *testing.T) {
 		f := newFakeFleet(1, fakeStats(1))
 		f.known = []string{"missing", "totals"}
 		follow := &eventStream{a: f.admin(), wants: map[string]bool{"*": true}, sent: map[string][]byte{}}
-		req := httptest.NewRequest("GET", apiBase+"/events?of=*", nil)
+		req := httptest.NewRequest("GET", "/api/v1/events?of=*", nil)
 		for range 3 { // until rates are known
 			follow.next(req.Context())
 			time.Sleep(10 * time.Second)
@@ -310,7 +310,7 @@ func TestStreamsEndWithTheNode(t *testing.T) {
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			a.Handler(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", apiBase+"/events", nil))
+			a.Handler(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", "/api/v1/events", nil))
 		}()
 		time.Sleep(time.Second)
 		a.End()
@@ -328,7 +328,7 @@ func TestFiveThousandTopics(t *testing.T) {
 	for _, target := range []string{"overview", "topics?sort=-depth&per_page=50", "topics/topic-4321", "channels?search=432"} {
 		began := time.Now()
 		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest("GET", apiBase+"/"+target, nil))
+		h.ServeHTTP(w, httptest.NewRequest("GET", "/api/v1/"+target, nil))
 		if w.Code != 200 {
 			t.Fatalf("%s is %d %s", target, w.Code, w.Body)
 		}

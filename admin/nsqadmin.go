@@ -16,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
@@ -25,38 +26,40 @@ import (
 // nsqadminRoutes returns the operations by method and path. Those that change something are checked again by Do.
 func (a *Admin) nsqadminRoutes() []route {
 	return []route{
-		{"GET", "/api/topics", ViewsAll, a.stockTopics, nil},
-		{"GET", "/api/topics/{topic}", ViewsAll, a.stockTopic, nil},
-		{"GET", "/api/topics/{topic}/{channel}", ViewsAll, a.stockTopic, nil},
-		{"GET", "/api/nodes", ViewsAll, a.stockNodes, nil},
-		{"GET", "/api/nodes/{node}", ViewsAll, a.stockNode, nil},
-		{"GET", "/api/counter", ViewsAll, a.stockCounter, nil},
-		{"POST", "/api/topics", ofSomeTopic(access.Manage), a.stockCreate, nil},
-		{"POST", "/api/topics/{topic}", ofPath(access.Pause), a.stockAct, nil},
-		{"POST", "/api/topics/{topic}/{channel}", ofPath(access.Pause), a.stockAct, nil},
-		{"DELETE", "/api/topics/{topic}", ofPath(access.Manage), a.stockDelete, nil},
-		{"DELETE", "/api/topics/{topic}/{channel}", ofPath(access.Manage), a.stockDelete, nil},
-		{"DELETE", "/api/nodes/{node}", ofSomeTopic(access.Manage), a.stockTombstone, nil},
+		{opNsqadminTopics, ViewsAll, a.stockTopics, nil},
+		{opNsqadminTopic, ViewsAll, a.stockTopic, nil},
+		{opNsqadminChannel, ViewsAll, a.stockTopic, nil},
+		{opNsqadminNodes, ViewsAll, a.stockNodes, nil},
+		{opNsqadminNode, ViewsAll, a.stockNode, nil},
+		{opNsqadminCounter, ViewsAll, a.stockCounter, nil},
+		{opNsqadminCreate, ofSomeTopic(access.Manage), a.stockCreate, nil},
+		{opNsqadminActOnTopic, ofPath(access.Pause), a.stockAct, nil},
+		{opNsqadminActOnChannel, ofPath(access.Pause), a.stockAct, nil},
+		{opNsqadminDeleteTopic, ofPath(access.Manage), a.stockDelete, nil},
+		{opNsqadminDeleteChannel, ofPath(access.Manage), a.stockDelete, nil},
+		{opNsqadminTombstone, ofSomeTopic(access.Manage), a.stockTombstone, nil},
 	}
 }
 
 // nsqadminAPI adds the routes, and answers the other methods of their paths.
-func (a *Admin) nsqadminAPI(mux *http.ServeMux) {
+func (a *Admin) nsqadminAPI(mux *router) {
 	paths := map[string]bool{}
 	for _, r := range a.nsqadminRoutes() {
-		paths[r.path] = true
+		paths[r.Path()] = true
 		answer := a.routeHandler(r)
-		mux.HandleFunc(r.method+" "+a.BasePath+r.path, func(w http.ResponseWriter, req *http.Request) {
+		mux.handle(r.described(), func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 			answer.ServeHTTP(w, req)
 		})
 	}
 	for path := range paths {
-		mux.HandleFunc(a.BasePath+path, func(w http.ResponseWriter, _ *http.Request) {
+		mux.otherwise(path, func(w http.ResponseWriter, _ *http.Request) {
 			writeError(w, &apiError{http.StatusMethodNotAllowed, "METHOD_NOT_ALLOWED"})
 		})
 	}
-	mux.HandleFunc(a.BasePath+"/config/{option}", a.serveConfig)
+	mux.handle(openapi.GetOption, a.serveConfig)
+	mux.handle(openapi.SetOption, a.serveConfig)
+	mux.otherwise(openapi.GetOption.Path(), a.serveConfig) // which passes on the refusal of the nsqd API
 }
 
 // stockMessage is in every answer: an error, a warning about nodes that did not answer, or nothing.
@@ -469,12 +472,12 @@ func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 	case !u.May(access.Need{Rights: access.Manage}), u.Name == "" && (err != nil || !from.IsLoopback()):
 		writeError(w, errForbidden)
 		return
-	case req.PathValue("option") == "nsqlookupd_http_addresses":
+	case req.PathValue("opt") == "nsqlookupd_http_addresses":
 		a.routeHandler(route{need: ViewsAll, answer: a.lookupdAddresses}).ServeHTTP(w, req)
 		return
 	}
 	asked := req.Clone(req.Context())
-	asked.URL.Path, asked.URL.RawPath = "/config/"+req.PathValue("option"), ""
+	asked.URL.Path, asked.URL.RawPath = "/config/"+req.PathValue("opt"), ""
 	a.RecordChanges(a.Nsqd).ServeHTTP(w, asked)
 }
 

@@ -83,14 +83,14 @@ func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 	names := strings.NewReplacer("{topic}", "orders", "{channel}", "billing", "{node}", "n")
 	for _, r := range slices.Concat(a.routes(), a.nsqadminRoutes()) {
 		r.answer, r.stream = func(*http.Request) (any, error) { return nil, nil }, nil
-		mux, path := http.NewServeMux(), names.Replace(r.path)
-		mux.Handle(r.path, a.routeHandler(r))
-		may := whoMay(t, lists, r.method+" "+strings.TrimPrefix(path, "/api"))
+		mux, path := http.NewServeMux(), names.Replace(r.Path())
+		mux.Handle(r.Path(), a.routeHandler(r))
+		may := whoMay(t, lists, r.Method()+" "+strings.TrimPrefix(path, "/api"))
 		for name, u := range users {
 			w := httptest.NewRecorder()
-			mux.ServeHTTP(w, httptest.NewRequestWithContext(WithUser(t.Context(), u), r.method, path, nil))
+			mux.ServeHTTP(w, httptest.NewRequestWithContext(WithUser(t.Context(), u), r.Method(), path, nil))
 			if (w.Code == http.StatusOK) != slices.Contains(may, name) {
-				t.Errorf("%s %s by %s: %d %s", r.method, path, name, w.Code, w.Body)
+				t.Errorf("%s %s by %s: %d %s", r.Method(), path, name, w.Code, w.Body)
 			}
 		}
 	}

@@ -20,11 +20,11 @@ var errInvalidRange = &apiError{http.StatusBadRequest, "INVALID_RANGE"}
 
 func (a *Nsqd) addBackup(r *router) {
 	isAdmin := ofMesh(access.AllRights)
-	r.quiet("GET", "/backup", isAdmin, a.backupState)
-	r.quiet("GET", "/backup/messages", isAdmin, a.backupPage)
-	r.quiet("POST", "/backup/hold", isAdmin, a.backupHold)
-	r.quiet("POST", "/backup/done", isAdmin, a.backupDone)
-	r.quiet("POST", "/restore", isAdmin, a.restore)
+	r.quiet(opGetBackupState, isAdmin, a.backupState)
+	r.quiet(opReadBackupPage, isAdmin, a.backupPage)
+	r.quiet(opHoldBackup, isAdmin, a.backupHold)
+	r.quiet(opNoteBackup, isAdmin, a.backupDone)
+	r.quiet(opRestoreBatch, isAdmin, a.restore)
 }
 
 // noteBackup reports that somebody copies all messages. It does so as she begins, because she need not say when she is done.

@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 const (
@@ -15,11 +17,11 @@ const (
 )
 
 // addPprof adds Go's profiles. The two daemons of stock NSQ have their index at different paths.
-func addPprof(r *router, index string) {
-	r.raw("GET", index, profiles, servePprof)
-	r.raw("POST", pprofPath+"symbol", profiles, http.MaxBytesHandler(http.HandlerFunc(servePprof), maxSymbolBody).ServeHTTP)
+func addPprof(r *router, index openapi.Operation) {
+	r.raw(index, profiles, servePprof)
+	r.raw(opResolveSymbols, profiles, http.MaxBytesHandler(http.HandlerFunc(servePprof), maxSymbolBody).ServeHTTP)
 	for _, name := range []string{"cmdline", "profile", "symbol", "heap", "goroutine", "block", "threadcreate"} {
-		r.raw("GET", pprofPath+name, profiles, servePprof)
+		r.raw(opProfile(name), profiles, servePprof)
 	}
 }
 

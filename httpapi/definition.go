@@ -10,8 +10,8 @@ import (
 const maxDefinition = 16 << 20
 
 func (a *Nsqd) addDefinition(r *router) {
-	r.api("GET", "/definition", viewsAll, a.export)
-	r.api("POST", "/definition/compare", managesAll, a.compareDefinition)
+	r.api(opGetNodeDefinition, viewsAll, a.export)
+	r.api(opCompareDefinition, managesAll, a.compareDefinition)
 }
 
 func (a *Nsqd) export(req *http.Request, _ *params) (any, error) {

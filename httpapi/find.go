@@ -30,7 +30,7 @@ const (
 
 // addFind adds the search, which both APIs have. It is not logged, because its text may be as private as a body.
 func addFind(r *router, n *node.Node) {
-	r.quiet("GET", "/messages/find", searches, func(req *http.Request, q *params) (any, error) {
+	r.quiet(opFindMessages, searches, func(req *http.Request, q *params) (any, error) {
 		s := parseSearch(q)
 		if q.err != nil {
 			return nil, q.err

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -56,34 +57,34 @@ type lookupdAPI struct {
 func NewLookupd(o LookupdOptions) http.Handler {
 	r := newRouter(o.Gate, o.Log)
 	a := &lookupdAPI{LookupdOptions: o, routes: r, instance: rand.Text()[:8]}
-	r.plain("GET", "/ping", nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
-	r.api("GET", "/info", nothing, func(*http.Request, *params) (any, error) {
+	r.plain(openapi.Ping, nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
+	r.api(opGetInfo, nothing, func(*http.Request, *params) (any, error) {
 		return api.LookupInfo{Version: a.Version, HTTPSPort: a.HTTPSPort}, nil
 	})
-	r.quiet("GET", "/topics", viewsSome, a.consistent(a.topics))
-	r.quiet("GET", "/channels", nothing, a.consistent(a.channels))
-	r.quiet("GET", "/lookup", nothing, a.consistent(a.lookup))
-	r.quiet("GET", "/nodes", nothing, a.consistent(a.nodes))
-	r.api("GET", "/debug", viewsAll, func(*http.Request, *params) (any, error) { return a.Directory.Registrations(), nil })
+	r.quiet(opLookupTopics, viewsSome, a.consistent(a.topics))
+	r.quiet(opLookupChannels, nothing, a.consistent(a.channels))
+	r.quiet(opLookup, nothing, a.consistent(a.lookup))
+	r.quiet(opLookupNodes, nothing, a.consistent(a.nodes))
+	r.api(opListRegistrations, viewsAll, func(*http.Request, *params) (any, error) { return a.Directory.Registrations(), nil })
 	m := a.Metadata
-	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidArgTopic, m.CreateTopic))
-	r.api("POST", "/topic/delete", ofTopic(access.Manage), onTopic(nil, a.deleteTopic))
-	r.api("POST", "/topic/tombstone", ofTopic(access.Manage), onProducer(a.tombstone))
-	r.api("POST", "/topic/untombstone", ofTopic(access.Manage), onProducer(a.untombstone))
-	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
-	r.api("POST", "/channel/replay", replays, replay(a.Node))
-	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(a.deleteChannel))
+	r.api(opCreateTopic, ofTopic(access.Manage), onTopic(errInvalidArgTopic, m.CreateTopic))
+	r.api(opDeleteTopic, ofTopic(access.Manage), onTopic(nil, a.deleteTopic))
+	r.api(opTombstone, ofTopic(access.Manage), onProducer(a.tombstone))
+	r.api(opUntombstone, ofTopic(access.Manage), onProducer(a.untombstone))
+	r.api(opCreateChannel, createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
+	r.api(opReplayChannel, replays, replay(a.Node))
+	r.api(opDeleteChannel, ofChannel(access.Manage), onChannel(a.deleteChannel))
 	addFind(r, a.Node)
-	r.raw("GET", "/watch", nothing, a.watch)
-	r.api("GET", "/mesh", nothing, a.mesh)
+	r.raw(opWatch, nothing, a.watch)
+	r.api(opListMembers, nothing, a.mesh)
 	if a.Mesh != nil {
-		r.api("POST", "/mesh/forget", managesAll, a.forget)
+		r.api(opForgetMember, managesAll, a.forget)
 	}
 	if a.Raft != nil {
 		a.addRaft(r)
 	}
 	addPolicies(r, a.Node)
-	addPprof(r, "/debug/pprof")
+	addPprof(r, opListLookupProfiles)
 	return r
 }
 

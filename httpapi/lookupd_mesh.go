@@ -158,12 +158,12 @@ type Raft interface {
 }
 
 func (a *lookupdAPI) addRaft(r *router) {
-	r.api("GET", "/raft", viewsAll, func(*http.Request, *params) (any, error) { return a.Raft.Status(), nil })
-	r.api("POST", "/raft/transfer", managesAll, onRaft("to", a.Raft.Transfer))
-	r.api("POST", "/raft/remove", managesAll, onRaft("server", a.Raft.Remove))
-	r.api("POST", "/raft/snapshot", managesAll, onRaft("", func(context.Context, string) error { return a.Raft.Snapshot() }))
-	r.api("POST", "/raft/on", managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, false) }))
-	r.api("POST", "/raft/off", managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, true) }))
+	r.api(opGetRaft, viewsAll, func(*http.Request, *params) (any, error) { return a.Raft.Status(), nil })
+	r.api(opTransferRaft, managesAll, onRaft("to", a.Raft.Transfer))
+	r.api(opRemoveFromRaft, managesAll, onRaft("server", a.Raft.Remove))
+	r.api(opSnapshotRaft, managesAll, onRaft("", func(context.Context, string) error { return a.Raft.Snapshot() }))
+	r.api(opTurnRaftOn, managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, false) }))
+	r.api(opTurnRaftOff, managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, true) }))
 }
 
 // onRaft shows the text of unexpected errors, because these requests come from operators.

@@ -140,7 +140,7 @@ func passes(t *testing.T, r *router, call, token string) bool {
 func eachRule(t *testing.T, gate *access.Gate, check func(r *router, call string, want rule)) {
 	t.Helper()
 	for _, r := range fullRouters(gate) {
-		for _, route := range r.routes {
+		for _, route := range r.Routes() {
 			listed := false
 			for want, calls := range rules {
 				for call := range strings.SplitSeq(calls, ", ") {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
@@ -128,42 +129,42 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r := newRouter(o.Gate, o.Log)
 	r.denied = a.countDenied
 	a.routes = r
-	r.plain("GET", "/ping", nothing, a.ping)
-	r.api("GET", "/info", nothing, a.info)
-	r.api("GET", "/stats", viewsSome, a.stats)
-	r.quiet("GET", "/drain", viewsAll, a.drainStatus)
-	r.api("POST", "/drain", managesAll, a.drain)
-	r.api("POST", "/drain/cancel", managesAll, a.cancelDrain)
-	r.quiet("GET", "/journals", viewsAll, func(*http.Request, *params) (any, error) { return api.Journals{Journals: a.Journals()}, nil })
-	r.quiet("GET", "/disk", viewsSome, a.disk)
-	r.quiet("GET", "/vitals", viewsSome, a.vitals)
+	r.plain(openapi.Ping, nothing, a.ping)
+	r.api(opGetInfo, nothing, a.info)
+	r.api(opGetStats, viewsSome, a.stats)
+	r.quiet(opGetDrain, viewsAll, a.drainStatus)
+	r.api(opStartDrain, managesAll, a.drain)
+	r.api(opCancelDrain, managesAll, a.cancelDrain)
+	r.quiet(opListJournals, viewsAll, func(*http.Request, *params) (any, error) { return api.Journals{Journals: a.Journals()}, nil })
+	r.quiet(opGetNodeDisk, viewsSome, a.disk)
+	r.quiet(opGetVitals, viewsSome, a.vitals)
 	if a.History != nil {
-		r.quiet("GET", "/history", viewsAll, a.history)
-		r.quiet("GET", "/history/base", viewsAll, a.historyBase)
-		r.quiet("GET", "/history/trends", viewsAll, func(*http.Request, *params) (any, error) { return a.History.Trends(), nil })
+		r.quiet(opGetNodeHistory, viewsAll, a.history)
+		r.quiet(opGetHistoryBase, viewsAll, a.historyBase)
+		r.quiet(opGetTrends, viewsAll, func(*http.Request, *params) (any, error) { return a.History.Trends(), nil })
 	}
 	if a.Audit != nil {
-		r.quiet("GET", "/audit", ofMesh(access.Audit), func(*http.Request, *params) (any, error) { return a.Audit() })
+		r.quiet(opGetNodeAudit, ofMesh(access.Audit), func(*http.Request, *params) (any, error) { return a.Audit() })
 	}
-	r.quiet("GET", "/remembered", viewsAll, a.remembered)
-	r.quiet("GET", "/health/live", nothing, func(*http.Request, *params) (any, error) {
+	r.quiet(opGetRemembered, viewsAll, a.remembered)
+	r.quiet(opCheckLive, nothing, func(*http.Request, *params) (any, error) {
 		return api.Health{Status: "live", Reasons: []string{}}, nil
 	})
-	r.route("GET", "/health/ready", nothing, a.readiness(true))
-	r.raw("GET", "/metrics", viewsAll, func(w http.ResponseWriter, req *http.Request) { a.Metrics.ServeHTTP(w, req) })
-	r.quiet("POST", "/pub", ofTopic(access.Publish), a.counted(a.pub))
-	r.quiet("POST", "/mpub", ofTopic(access.Publish), a.counted(a.mpub))
+	r.route(opCheckReady, nothing, a.readiness(true))
+	r.raw(opGetMetrics, viewsAll, func(w http.ResponseWriter, req *http.Request) { a.Metrics.ServeHTTP(w, req) })
+	r.quiet(opPublish, ofTopic(access.Publish), a.counted(a.pub))
+	r.quiet(opPublishBatch, ofTopic(access.Publish), a.counted(a.mpub))
 	a.addTopics(r)
 	a.addBackup(r)
 	a.addDefinition(r)
 	addPolicies(r, a.Node)
 	a.addMessages(r)
 	addFind(r, a.Node)
-	r.api("GET", "/config/:opt", viewsAll, a.getConfig)
-	r.api("PUT", "/config/:opt", managesAll, a.putConfig)
-	addPprof(r, "/debug/pprof/")
-	r.plain("PUT", "/debug/setblockrate", profiles, setBlockRate)
-	r.plain("POST", "/debug/freememory", profiles, freeMemory)
+	r.api(openapi.GetOption, viewsAll, a.getConfig)
+	r.api(openapi.SetOption, managesAll, a.putConfig)
+	addPprof(r, opListProfiles)
+	r.plain(opSetBlockRate, profiles, setBlockRate)
+	r.plain(opFreeMemory, profiles, freeMemory)
 	return a
 }
 

@@ -32,20 +32,20 @@ var (
 
 // addMessages adds the routes for single messages and connections, which a stock nsqd does not have.
 func (a *Nsqd) addMessages(r *router) {
-	r.api("GET", "/topic/peek", ofTopic(access.Consume), a.peekTopic)
-	r.api("GET", "/channel/peek", ofChannel(access.Consume), a.peekChannel)
-	r.api("GET", "/channel/keys", ofChannel(access.Consume), a.longestKeys)
-	r.api("GET", "/message/peek", ofMesh(access.Consume), a.findMessage)
-	r.api("POST", "/channel/requeue", ofChannel(access.Requeue), a.requeueInFlight)
-	r.api("POST", "/channel/release", ofChannel(access.Requeue), a.releaseMessages)
-	r.api("POST", "/channel/move", movesChannel, a.moveInFlight)
-	r.api("POST", "/topic/waiting/move", movesTopic, a.withdraw("move"))
-	r.api("POST", "/topic/waiting/drop", ofTopic(access.Move), a.withdraw("drop"))
-	r.api("POST", "/topic/waiting/return", ofTopic(access.Requeue), a.withdraw("return"))
-	r.api("POST", "/channel/waiting/move", movesChannel, a.withdraw("move"))
-	r.api("POST", "/channel/waiting/drop", ofChannel(access.Move), a.withdraw("drop"))
-	r.api("POST", "/channel/waiting/return", ofChannel(access.Requeue), a.withdraw("return"))
-	r.api("POST", "/client/disconnect", ofMesh(access.Requeue), a.disconnect)
+	r.api(opPeekTopic, ofTopic(access.Consume), a.peekTopic)
+	r.api(opPeekChannel, ofChannel(access.Consume), a.peekChannel)
+	r.api(opListKeys, ofChannel(access.Consume), a.longestKeys)
+	r.api(opLocateMessage, ofMesh(access.Consume), a.findMessage)
+	r.api(opRequeueInFlight, ofChannel(access.Requeue), a.requeueInFlight)
+	r.api(opReleaseMessages, ofChannel(access.Requeue), a.releaseMessages)
+	r.api(opMoveInFlight, movesChannel, a.moveInFlight)
+	r.api(opMoveFromTopic, movesTopic, a.withdraw("move"))
+	r.api(opDropFromTopic, ofTopic(access.Move), a.withdraw("drop"))
+	r.api(opSendBackFromTopic, ofTopic(access.Requeue), a.withdraw("return"))
+	r.api(opMoveFromChannel, movesChannel, a.withdraw("move"))
+	r.api(opDropFromChannel, ofChannel(access.Move), a.withdraw("drop"))
+	r.api(opSendBackFromChannel, ofChannel(access.Requeue), a.withdraw("return"))
+	r.api(opDisconnectClient, ofMesh(access.Requeue), a.disconnect)
 }
 
 func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {

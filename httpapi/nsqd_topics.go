@@ -12,24 +12,30 @@ import (
 
 func (a *Nsqd) addTopics(r *router) {
 	m := a.Metadata
-	r.api("POST", "/topic/create", ofTopic(access.Manage), onTopic(errInvalidTopic, m.CreateTopic))
-	r.api("POST", "/topic/delete", ofTopic(access.Manage), localForStockTools(onTopic(nil, m.DeleteTopic)))
-	r.api("POST", "/topic/empty", ofTopic(access.Manage), onTopic(errInvalidTopic, func(ctx context.Context, topic string) error {
+	r.api(opCreateTopic, ofTopic(access.Manage), onTopic(errInvalidTopic, m.CreateTopic))
+	r.api(opDeleteTopic, ofTopic(access.Manage), localForStockTools(onTopic(nil, m.DeleteTopic)))
+	r.api(opEmptyTopic, ofTopic(access.Manage), onTopic(errInvalidTopic, func(ctx context.Context, topic string) error {
 		return m.Empty(ctx, topic, "")
 	}))
-	r.api("POST", "/channel/create", createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
-	r.api("POST", "/channel/replay", replays, replay(a.Node))
-	r.route("GET", "/messages", ofTopic(access.Consume), r.logged(a.messages))
-	r.api("POST", "/channel/delete", ofChannel(access.Manage), onChannel(m.DeleteChannel))
-	r.api("POST", "/channel/empty", ofChannel(access.Manage), onChannel(m.Empty))
-	for verb, paused := range map[string]bool{"pause": true, "unpause": false} {
-		r.api("POST", "/topic/"+verb, ofTopic(access.Pause), onTopic(nil, func(ctx context.Context, topic string) error {
-			return m.PauseTopic(ctx, topic, paused)
-		}))
-		r.api("POST", "/channel/"+verb, ofChannel(access.Pause), onChannel(func(ctx context.Context, topic, channel string) error {
-			return m.PauseChannel(ctx, topic, channel, paused)
-		}))
-	}
+	r.api(opCreateChannel, createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
+	r.api(opReplayChannel, replays, replay(a.Node))
+	r.route(opReadMessages, ofTopic(access.Consume), r.logged(a.messages))
+	r.api(opDeleteChannel, ofChannel(access.Manage), onChannel(m.DeleteChannel))
+	r.api(opEmptyChannel, ofChannel(access.Manage), onChannel(m.Empty))
+	r.api(opPauseTopic, ofTopic(access.Pause), a.pauseTopic(true))
+	r.api(opUnpauseTopic, ofTopic(access.Pause), a.pauseTopic(false))
+	r.api(opPauseChannel, ofChannel(access.Pause), a.pauseChannel(true))
+	r.api(opUnpauseChannel, ofChannel(access.Pause), a.pauseChannel(false))
+}
+
+func (a *Nsqd) pauseTopic(paused bool) handler {
+	return onTopic(nil, func(ctx context.Context, topic string) error { return a.Metadata.PauseTopic(ctx, topic, paused) })
+}
+
+func (a *Nsqd) pauseChannel(paused bool) handler {
+	return onChannel(func(ctx context.Context, topic, channel string) error {
+		return a.Metadata.PauseChannel(ctx, topic, channel, paused)
+	})
 }
 
 // onTopic acts on the topic of a request, whose name is checked as params.topic does. Names are copied, so that a topic that is created

@@ -17,11 +17,11 @@ type policyAPI struct{ *node.Node }
 
 func addPolicies(r *router, n *node.Node) {
 	a := policyAPI{n}
-	r.api("GET", "/policy", ofTopic(access.View), a.list)
-	r.api("POST", "/policy/set", changesPolicy, a.change(policy.Replace))
-	r.api("POST", "/policy/change", changesPolicy, a.change(policy.Merge))
-	r.api("POST", "/policy/delete", managesAll, a.change(policy.Delete))
-	r.api("POST", "/policy/preview", changesPolicy, a.preview) // safe on earlier releases too, which ignore preview=true
+	r.api(opListNodePolicies, ofTopic(access.View), a.list)
+	r.api(opSetPolicy, changesPolicy, a.change(policy.Replace))
+	r.api(opChangePolicy, changesPolicy, a.change(policy.Merge))
+	r.api(opDeletePolicy, managesAll, a.change(policy.Delete))
+	r.api(opPreviewPolicy, changesPolicy, a.preview) // safe on earlier releases too, which ignore preview=true
 }
 
 // list returns all policies, or those of a topic and its channels, or those of one channel, the most general first.

@@ -1,8 +1,8 @@
 // Package httpapi serves the HTTP APIs of a node: that of an nsqd and that of an nsqlookupd, on one small router.
 //
 // It owns routes, parameters and status codes; the JSON documents are in package api. It reads and changes the node through small
-// interfaces that it declares and package node satisfies, and keeps no state of its own. It never listens. Each route
-// declares the rights that it needs (needs.go), and the node's access.Gate decides.
+// interfaces that it declares and package node satisfies, and keeps no state of its own. It never listens. Each route has a
+// description (operations_*.go) and declares the rights that it needs (needs.go), and the node's access.Gate decides.
 //
 // This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
 package httpapi
@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/julienschmidt/httprouter"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -54,7 +55,7 @@ type router struct {
 	gate   *access.Gate
 	log    *slog.Logger
 	needs  map[string]need // by method and path
-	routes []string        // method and path of each
+	routes []openapi.Operation
 
 	denied func(*http.Request) // is called when the gate refuses a request
 }
@@ -72,31 +73,32 @@ func newRouter(gate *access.Gate, log *slog.Logger) *router {
 }
 
 // api adds a route with V1 answers and an access log line: nearly every route.
-func (r *router) api(method, path string, n need, h handler) {
-	r.route(method, path, n, r.logged(r.respond(h, false)))
+func (r *router) api(op openapi.Operation, n need, h handler) {
+	r.route(op, n, r.logged(r.respond(h, false)))
 }
 
 // quiet adds a route with V1 answers that is too busy for the access log.
-func (r *router) quiet(method, path string, n need, h handler) {
-	r.route(method, path, n, r.respond(h, false))
+func (r *router) quiet(op openapi.Operation, n need, h handler) {
+	r.route(op, n, r.respond(h, false))
 }
 
 // plain adds a route whose answers and errors are bare text, for people and load balancers.
-func (r *router) plain(method, path string, n need, h handler) {
-	r.route(method, path, n, r.logged(r.respond(h, true)))
+func (r *router) plain(op openapi.Operation, n need, h handler) {
+	r.route(op, n, r.logged(r.respond(h, true)))
 }
 
 // raw adds a route that writes its own answer.
-func (r *router) raw(method, path string, n need, h http.HandlerFunc) {
-	r.route(method, path, n, func(w http.ResponseWriter, req *http.Request) int {
+func (r *router) raw(op openapi.Operation, n need, h http.HandlerFunc) {
+	r.route(op, n, func(w http.ResponseWriter, req *http.Request) int {
 		h(w, req)
 		return http.StatusOK // not logged
 	})
 }
 
-// route is the only way to add a route, so each one is guarded.
-func (r *router) route(method, path string, n need, a answerer) {
-	r.routes, a = append(r.routes, method+" "+path), r.guarded(n, a)
+// route is the only way to add a route, so each one is guarded and described.
+func (r *router) route(op openapi.Operation, n need, a answerer) {
+	method, path := op.Method(), routerPath(op)
+	r.routes, a = append(r.routes, op), r.guarded(n, a)
 	if method == http.MethodGet { // no other answer has a body of a message
 		a = encrypted(n, a)
 	}

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 // exchange is one request over a real connection and its expected response. Header values of "-" must be missing.
@@ -72,23 +74,23 @@ func testRouter(log *slog.Logger) *router {
 	answer := func(value any, err error) handler {
 		return func(*http.Request, *params) (any, error) { return value, err }
 	}
-	r.api("GET", "/string", nothing, answer("text <b>", nil))
-	r.api("GET", "/bytes", nothing, answer([]byte("bytes"), nil))
-	r.api("GET", "/json", nothing, answer(map[string]string{"a": "<&>"}, nil))
-	r.api("GET", "/encoded", nothing, answer(json.RawMessage(`{"b": 1}`), nil))
-	r.api("POST", "/nothing", nothing, answer(nil, nil))
-	r.api("GET", "/empty", nothing, answer("", nil))
-	r.api("GET", "/known", nothing, answer(nil, &apiError{http.StatusTeapot, `SAYS "NO"`}))
-	r.api("GET", "/wrapped", nothing, answer(nil, errors.Join(errors.New("x"), errNotFound)))
-	r.api("GET", "/unknown", nothing, answer(nil, errors.New("secret detail")))
-	r.api("GET", "/unencodable", nothing, answer(make(chan int), nil))
-	r.api("GET", "/panic", nothing, func(*http.Request, *params) (any, error) { panic("at the disco") })
-	r.plain("GET", "/plain", nothing, answer("fine", nil))
-	r.plain("GET", "/plain/error", nothing, answer(nil, &apiError{http.StatusInternalServerError, "NOK - full"}))
-	r.plain("PUT", "/plain/nothing", nothing, answer(nil, nil))
-	r.quiet("POST", "/quiet", nothing, answer("OK", nil))
-	r.api("GET", "/both/:arg", nothing, func(req *http.Request, _ *params) (any, error) { return path.Base(req.URL.Path), nil })
-	r.api("PUT", "/both/:arg", nothing, answer(nil, nil))
+	r.api(openapi.Operation{Route: "GET /string"}, nothing, answer("text <b>", nil))
+	r.api(openapi.Operation{Route: "GET /bytes"}, nothing, answer([]byte("bytes"), nil))
+	r.api(openapi.Operation{Route: "GET /json"}, nothing, answer(map[string]string{"a": "<&>"}, nil))
+	r.api(openapi.Operation{Route: "GET /encoded"}, nothing, answer(json.RawMessage(`{"b": 1}`), nil))
+	r.api(openapi.Operation{Route: "POST /nothing"}, nothing, answer(nil, nil))
+	r.api(openapi.Operation{Route: "GET /empty"}, nothing, answer("", nil))
+	r.api(openapi.Operation{Route: "GET /known"}, nothing, answer(nil, &apiError{http.StatusTeapot, `SAYS "NO"`}))
+	r.api(openapi.Operation{Route: "GET /wrapped"}, nothing, answer(nil, errors.Join(errors.New("x"), errNotFound)))
+	r.api(openapi.Operation{Route: "GET /unknown"}, nothing, answer(nil, errors.New("secret detail")))
+	r.api(openapi.Operation{Route: "GET /unencodable"}, nothing, answer(make(chan int), nil))
+	r.api(openapi.Operation{Route: "GET /panic"}, nothing, func(*http.Request, *params) (any, error) { panic("at the disco") })
+	r.plain(openapi.Operation{Route: "GET /plain"}, nothing, answer("fine", nil))
+	r.plain(openapi.Operation{Route: "GET /plain/error"}, nothing, answer(nil, &apiError{http.StatusInternalServerError, "NOK - full"}))
+	r.plain(openapi.Operation{Route: "PUT /plain/nothing"}, nothing, answer(nil, nil))
+	r.quiet(openapi.Operation{Route: "POST /quiet"}, nothing, answer("OK", nil))
+	r.api(openapi.Operation{Route: "GET /both/:arg"}, nothing, func(req *http.Request, _ *params) (any, error) { return path.Base(req.URL.Path), nil })
+	r.api(openapi.Operation{Route: "PUT /both/:arg"}, nothing, answer(nil, nil))
 	return r
 }
 
@@ -165,7 +167,7 @@ func TestAccessLog(t *testing.T) {
 
 func TestAbortHandlerPanicIsPassedOn(t *testing.T) {
 	r := testRouter(slog.New(slog.DiscardHandler))
-	r.raw("GET", "/abort", nothing, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	r.raw(openapi.Operation{Route: "GET /abort"}, nothing, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	defer func() {
 		if err, _ := recover().(error); !errors.Is(err, http.ErrAbortHandler) {
 			t.Error("the abort did not reach net/http")

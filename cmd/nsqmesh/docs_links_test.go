@@ -66,34 +66,6 @@ func TestReadmeMatchesTheDocs(t *testing.T) {
 	}
 }
 
-// The HTTP reference has every path of the two daemons' APIs, and every argument.
-func TestHTTPReferenceIsComplete(t *testing.T) {
-	page := readPage(t, "../../docs/http.md")
-	path := regexp.MustCompile(`\.\w+\("(?:GET|POST|PUT)", "(/[\w/]+)`)
-	argument := regexp.MustCompile(`(?:Get|lookup|Has|flag)\("(\w+)"\)|(?:q|values)\["(\w+)"\]`)
-	files, _ := filepath.Glob("../../httpapi/*.go")
-	found := 0
-	for _, file := range files {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		source := readPage(t, file)
-		for _, m := range path.FindAllStringSubmatch(source, -1) {
-			if found++; !strings.Contains(page, m[1]) && !strings.HasPrefix(m[1], "/debug/pprof/") {
-				t.Errorf("%s is missing", m[1])
-			}
-		}
-		for _, m := range argument.FindAllStringSubmatch(strings.ReplaceAll(source, "Header.Get", ""), -1) {
-			if found++; !strings.Contains(page, m[1]+m[2]+"=") {
-				t.Errorf("argument %s%s is missing", m[1], m[2])
-			}
-		}
-	}
-	if found < 80 {
-		t.Errorf("found %d paths and arguments, want at least 80", found)
-	}
-}
-
 // Every nsqmesh command in the docs parses, including those that no test runs.
 func TestCommandsInDocsParse(t *testing.T) {
 	files, _ := filepath.Glob("../../docs/*.md")

@@ -6,7 +6,7 @@
 //	var stats api.Stats
 //	err = json.NewDecoder(resp.Body).Decode(&stats)
 //
-// docs/http.md lists the paths. The exported API of this package is stable: programs that use it keep working with later releases.
+// /api/v1/openapi.json lists the paths. The exported API of this package is stable: programs that use it keep working with later releases.
 package api
 
 // Error is the body of every answer that is not 200, except for the plain-text endpoints.

@@ -1,0 +1,38 @@
+package admin
+
+import "github.com/nsqmesh/nsqmesh/internal/openapi"
+
+// anyAction describes each kind of action, with the fields that it requires and those that it may have.
+var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.Variant{
+	variant(CreateTopic, "topic", "nodes", "Make a topic known to lookups, and create it on `nodes`"),
+	variant(CreateChannel, "topic channel", "nodes", "Create a channel where its topic is, or on `nodes`"),
+	variant(DeleteTopic, "topic", "", "Delete a topic everywhere, with its channels and messages"),
+	variant(DeleteChannel, "topic channel", "", "Delete a channel everywhere, with its messages"),
+	variant(PauseTopic, "topic", "", "Let messages wait in a topic, and reach no channel"),
+	variant(UnpauseTopic, "topic", "", "Resume a topic"),
+	variant(PauseChannel, "topic channel", "", "Let messages wait in a channel, and reach no consumer"),
+	variant(UnpauseChannel, "topic channel", "", "Resume a channel"),
+	variant(EmptyTopic, "topic", "nodes", "Drop the messages that no channel has yet"),
+	variant(EmptyChannel, "topic channel", "nodes", "Drop the waiting, in-flight and deferred messages of a channel"),
+	variant(Tombstone, "topic nodes", "delete", "Hide nodes from the lookups of a topic; `delete` also deletes it there"),
+	variant(Untombstone, "topic nodes", "", "Remove tombstones"),
+	variant(Publish, "topic body", "base64 defer nodes", "Publish a message, on this node or the one in `nodes`"),
+	variant(Requeue, "topic channel", "ids client nodes", "Requeue messages in flight: `ids`, those of `client`, or all"),
+	variant(ReleaseMessage, "topic channel ids", "nodes", "Make deferred messages, or those in flight, wait for a consumer now"),
+	variant(Move, "topic channel to", "ids client nodes", "Move messages in flight to another topic"),
+	variant(MoveWaiting, "topic to", "channel ids nodes", "Move waiting messages to another topic: `ids`, or all"),
+	variant(DropWaiting, "topic", "channel ids nodes", "Drop waiting messages: `ids`, or all"),
+	variant(SendBack, "topic", "channel ids nodes", "Send dead letters back to where they failed: `ids`, or all"),
+	variant(Replay, "topic channel from", "", "Move a channel to a point in the retained messages"),
+	variant(SetPolicy, "pattern policy", "unset", "Replace a policy, except the settings that clients rely on"),
+	variant(ChangePolicy, "pattern", "policy unset", "Change the settings in `policy`, and remove those in `unset`"),
+	variant(DeletePolicy, "pattern", "", "Delete a policy of the mesh"),
+	variant(DrainNode, "nodes", "", "Move the messages of one node to the others; it keeps running"),
+	variant(CancelDrain, "nodes", "", "Let one node store publishes again"),
+	variant(ForgetNode, "nodes", "", "Forget one node that is gone for good"),
+	variant(Disconnect, "nodes client", "", "Close a connection to one node"),
+}}
+
+func variant(kind Kind, required, optional, help string) openapi.Variant {
+	return openapi.Variant{Value: string(kind), Required: required, Optional: optional, Help: help}
+}

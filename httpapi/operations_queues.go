@@ -1,0 +1,95 @@
+package httpapi
+
+import (
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
+)
+
+// The routes that publish, and that change topics and channels.
+var (
+	topicArg   = openapi.Text("topic", "name of the topic").Required()
+	channelArg = openapi.Text("channel", "name of the channel").Required()
+	scopeArg   = openapi.Text("scope", "local is this node alone; not in NSQ", "local", "mesh")
+
+	opPublish = openapi.Operation{
+		ID: "publish", Route: "POST /pub", Tag: openapi.Publishing, Stock: true,
+		Summary: "Publish the body as one message",
+		Args: []openapi.Arg{
+			topicArg,
+			openapi.Number("defer", "milliseconds until it is delivered, at most --max-req-timeout or the policy's max-defer"),
+		},
+		Body:   openapi.Bytes,
+		Answer: openapi.PlainText,
+		Headers: []openapi.Arg{
+			openapi.Header("X-Nsqmesh-Duplicates", "how many messages dedupe has left out"),
+			openapi.Header("X-Nsqmesh-Duplicate-Positions", "which, as in 0,3-5: from 0, without empty lines. Absent beyond 3,000 bytes"),
+			openapi.Header("X-Nsqmesh-Other-Bodies", "how many of them differ from the stored message with their id"),
+		},
+		Errors: openapi.Errors{
+			400: "INVALID_TOPIC, MSG_EMPTY, INVALID_DEFER, MISSING_FIELD",
+			404: "TOPIC_NOT_FOUND, by auto-create=false",
+			413: "MSG_TOO_BIG, BODY_TOO_BIG; for a binary batch BAD_BODY, BAD_MESSAGE",
+			429: "QUEUE_FULL by a policy, LIMIT_REACHED by a limit",
+			503: "DRAINING, RESTORING, NO_QUORUM; EXITING, as in NSQ also if the disk refuses, and `reason` then says why",
+		},
+	}
+	opPublishBatch = openapi.Operation{
+		ID: "publishBatch", Route: "POST /mpub", Tag: openapi.Publishing, Stock: true,
+		Summary: "Publish each line of the body as a message",
+		Details: "An invalid batch stores nothing. After a 503, a part of it may be stored.",
+		Args: []openapi.Arg{
+			topicArg,
+			openapi.Switch("binary", "the body is a count and that many messages, each behind its size: 32-bit numbers, big endian"),
+		},
+		Body:    openapi.Bytes,
+		Answer:  openapi.PlainText,
+		Headers: opPublish.Headers,
+		Errors:  opPublish.Errors,
+	}
+	opCreateTopic = openapi.Operation{
+		ID: "createTopic", Route: "POST /topic/create", Tag: openapi.Queues, Stock: true,
+		Summary: "Create a topic",
+		Details: "The nsqd port creates it on this node. The lookup port makes its name known to all nodes.",
+		Args:    []openapi.Arg{topicArg},
+		Errors:  openapi.Errors{429: "LIMIT_REACHED"},
+	}
+	opDeleteTopic = openapi.Operation{
+		ID: "deleteTopic", Route: "POST /topic/delete", Tag: openapi.Queues, Stock: true,
+		Summary: "Delete a topic with its channels and messages, on all nodes",
+		Details: "Without `scope`, the nsqd port deletes it only on this node if the node is tombstoned for the topic, or if the header " +
+			"`Accept` has `application/vnd.nsq`, as from stock nsqadmin. Lookups then still know the name, and after a tombstone also the " +
+			"channels. Replicated messages that the node has taken over from another stay, and keep the topic there.",
+		Args:   []openapi.Arg{topicArg, scopeArg},
+		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND, on the nsqd port", 503: "NO_QUORUM"},
+	}
+	opPauseTopic = openapi.Operation{
+		ID: "pauseTopic", Route: "POST /topic/pause", Tag: openapi.Queues, Stock: true,
+		Summary: "Stop passing messages to the channels, on all nodes",
+		Args:    []openapi.Arg{topicArg, scopeArg},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 503: "NO_QUORUM"},
+	}
+	opUnpauseTopic = opPauseTopic.Like("unpauseTopic", "POST /topic/unpause", "Resume a topic on all nodes")
+	opEmptyTopic   = opPauseTopic.Like("emptyTopic", "POST /topic/empty",
+		"Drop the messages that no channel has yet, on this node and at the topic's home")
+	opCreateChannel = openapi.Operation{
+		ID: "createChannel", Route: "POST /channel/create", Tag: openapi.Queues, Stock: true,
+		Summary: "Create a channel",
+		Details: "The nsqd port needs the topic on this node. The lookup port makes both names known, and the nodes that have the topic create " +
+			"the channel.",
+		Args: []openapi.Arg{
+			topicArg,
+			channelArg,
+			openapi.Text("from", "begin in the retained messages, on all nodes, and answer as /channel/replay does; not in NSQ"),
+		},
+		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "NOT_RETAINED", 429: "LIMIT_REACHED"},
+	}
+	opDeleteChannel = openapi.Operation{
+		ID: "deleteChannel", Route: "POST /channel/delete", Tag: openapi.Queues, Stock: true,
+		Summary: "Delete a channel with its messages, on all nodes",
+		Args:    []openapi.Arg{topicArg, channelArg, scopeArg},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 503: "NO_QUORUM"},
+	}
+	opPauseChannel   = opDeleteChannel.Like("pauseChannel", "POST /channel/pause", "Stop delivering, on all nodes")
+	opUnpauseChannel = opDeleteChannel.Like("unpauseChannel", "POST /channel/unpause", "Resume a channel on all nodes")
+	opEmptyChannel   = opDeleteChannel.Like("emptyChannel", "POST /channel/empty",
+		"Drop the messages of a channel, on this node and at the topic's home")
+)

@@ -1,0 +1,126 @@
+// Package openapi describes HTTP routes. The routers of all ports take method and path from an Operation, so no route can lack its
+// description. Document makes one OpenAPI document of them, which a test of package admin keeps in admin/openapi.json.
+//
+// This package is a part of the program and may change.
+package openapi
+
+import "strings"
+
+// Operation describes a route. One that several ports have is the same value on each.
+type Operation struct {
+	ID, Route string // "publish", "POST /pub"; a part of the path may be {name}, and its rest {name...}
+	Tag       Tag
+	Stock     bool // NSQ has it too
+
+	Summary, Details string
+	Args             []Arg
+
+	// Body and Answer are a value of the type that is sent as JSON, a Media, an Either or a OneOf. Nil is no body.
+	Body, Answer any
+
+	Status  int    // of success; 0 means 200
+	Headers []Arg  // of the answer
+	Errors  Errors // besides those that any route may have
+
+	Rights string // that it needs; its router fills this in
+}
+
+// Method returns the first part of the route.
+func (o Operation) Method() string {
+	method, _, _ := strings.Cut(o.Route, " ")
+	return method
+}
+
+// Path returns the second part of the route.
+func (o Operation) Path() string {
+	_, path, _ := strings.Cut(o.Route, " ")
+	return path
+}
+
+// Like returns a copy for a route that takes and answers the same.
+func (o Operation) Like(id, route, summary string) Operation {
+	o.ID, o.Route, o.Summary = id, route, summary
+	return o
+}
+
+// Errors holds the codes of errors, with any explanation, by their status.
+type Errors map[int]string
+
+// Tag is a chapter of the reference.
+type Tag string
+
+// The chapters.
+const (
+	Publishing Tag = "Publish"
+	Queues     Tag = "Topics and channels"
+	Messages   Tag = "Messages"
+	Policies   Tag = "Policies"
+	Lookups    Tag = "Lookups"
+	Node       Tag = "One node"
+	Members    Tag = "Members"
+	Mesh       Tag = "The whole mesh"
+	Nsqadmin   Tag = "The API of nsqadmin"
+	Debugging  Tag = "Debugging"
+	Internal   Tag = "For nodes and commands only"
+)
+
+var tags = []Tag{Publishing, Queues, Messages, Policies, Lookups, Node, Members, Mesh, Nsqadmin, Debugging, Internal}
+
+// Arg is an argument in the query, or a header.
+type Arg struct {
+	name, help, kind           string
+	words                      []string
+	required, repeated, header bool
+}
+
+// Text returns an argument that is any text, or one of some words.
+func Text(name, help string, words ...string) Arg {
+	return Arg{name: name, help: help, kind: "string", words: words}
+}
+
+// Number returns an argument that is a whole number.
+func Number(name, help string) Arg { return Arg{name: name, help: help, kind: "integer"} }
+
+// Switch returns an argument that is true or false.
+func Switch(name, help string) Arg { return Arg{name: name, help: help, kind: "boolean"} }
+
+// Header returns a header.
+func Header(name, help string) Arg { return Arg{name: name, help: help, kind: "string", header: true} }
+
+// Required returns the argument as one that must be given.
+func (a Arg) Required() Arg {
+	a.required = true
+	return a
+}
+
+// Repeated returns the argument as one that may be given several times.
+func (a Arg) Repeated() Arg {
+	a.repeated = true
+	return a
+}
+
+// Media is a body that is not one JSON value. Of has the type of its events, lines or fields, if it has any.
+type Media struct {
+	Type string
+	Of   any
+}
+
+// Bodies without a structure.
+var (
+	PlainText = Media{Type: "text/plain"}
+	Bytes     = Media{Type: "application/octet-stream"}
+	Anything  = Media{Type: "*/*"}
+)
+
+// Either lists bodies of different media types.
+type Either []any
+
+// OneOf is a struct whose Field says which of its other fields count.
+type OneOf struct {
+	Of       any
+	Field    string
+	Variants []Variant
+}
+
+// Variant is one value of that field. Required and Optional are names of fields, with spaces between them.
+type Variant struct{ Value, Required, Optional, Help string }

@@ -1,0 +1,51 @@
+package openapi
+
+// The routes that the admin port has in common with the others.
+var (
+	Ping = Operation{
+		ID: "ping", Route: "GET /ping", Tag: Node, Stock: true, Summary: "Answer OK", Answer: PlainText,
+		Errors: Errors{500: "On the nsqd port, if the last write to the disk has failed"},
+	}
+	GetOption = Operation{
+		ID: "getOption", Route: "GET /config/{opt}", Tag: Node, Stock: true, Summary: "Read an option, by its name in the config file",
+		Details: "The admin port answers only the same host, and admins who are logged in.",
+		Answer:  Anything, Errors: Errors{400: "INVALID_OPTION"},
+	}
+	SetOption = Operation{
+		ID: "setOption", Route: "PUT /config/{opt}", Tag: Node, Stock: true,
+		Summary: "Change `log_level` or `nsqlookupd_tcp_addresses` until the next start",
+		Details: GetOption.Details + " It also accepts `nsqlookupd_http_addresses`, without effect.",
+		Body:    PlainText, Answer: Anything, Errors: Errors{400: "INVALID_OPTION, INVALID_VALUE"},
+	}
+)
+
+// SearchArgs are the arguments of both routes that find messages.
+var SearchArgs = []Arg{
+	Text("topic", "name or pattern; all by default").Repeated(),
+	Text("channel", "only messages that it has"),
+	Text("text", "part of the body, or an id"),
+	Switch("ignore_case", "for text"),
+	Text("id", "of the message, or of the original of a dead letter"),
+	Text("from", "published then or later"),
+	Text("until", "published before then"),
+	Text("state", "all by default", "waiting", "in_flight", "deferred", "dead", "retained").Repeated(),
+	Text("node", "name; all by default").Repeated(),
+	Number("max", "messages, 1 to 1000; 100 by default"),
+	Text("timeout", "after which the answer has what was found so far; 2s by default, up to 10s"),
+	Text("next", "from the page before, whose other arguments stay"),
+}
+
+const introduction = "Every node has the HTTP APIs of an nsqd, an nsqlookupd and an nsqadmin. Each operation lists the ports that serve it, " +
+	"and `x-stock` marks those that NSQ has too. Arguments go in the URL, also those of a POST. " +
+	"Topics and channels have names of 1 to 64 letters, digits, `.`, `_` and `-`; with `#ephemeral` at the end nothing is kept on disk, " +
+	"and the name goes with its last consumer. `x-rights` names what a user needs where a login is required. " +
+	"Under /api/v1, nodes that did not answer are named in `missing`, and unknown numbers are null. " +
+	"Answers there may be a second old, unless the header `Nsqmesh-Fresh` gives a time to wait for each node, such as 5s."
+
+// failure is the body of an error.
+type failure struct {
+	Message   string   `json:"message"`    // a code such as TOPIC_NOT_FOUND, which a colon and a sentence may follow
+	Reason    string   `json:"reason"`     // the cause, where NSQ's clients need a bare code
+	Reasons   []string `json:"reasons"`    // with 401 and 403, the missing rights
+	HTTPSPort int      `json:"https_port"` // with TLS_REQUIRED
+}
