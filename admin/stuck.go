@@ -188,7 +188,7 @@ func (j *stuckDetector) topic(t *TopicRow) {
 	waiting := Plural(t.TopicDepth, "message")
 	switch from := j.deadLetterSources[t.Name]; {
 	case t.restoring:
-		say(Restoring, "it is being restored, and is closed to clients; if nsqmesh restore has stopped, run it again")
+		say(Restoring, "it is being restored, and is closed to clients; if nsqmesh backup restore has stopped, run it again")
 	case t.Safety.Home != nil && t.Safety.Home.Down != "":
 		say(NoHome, "publishes are refused: %s", t.Safety.Home.Down)
 	case t.Safety.Home != nil && t.Safety.Home.Waits:

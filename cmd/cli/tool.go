@@ -124,6 +124,12 @@ func (f *Flags) Given(name string) (given bool) {
 	return given
 }
 
+// FromContext reports whether a flag has its value from a saved context.
+func (f *Flags) FromContext(name string) bool {
+	g := f.Lookup(name)
+	return !f.Given(name) && g.Value.String() != g.DefValue
+}
+
 // check returns a UsageError for the first invalid value.
 func (f *Flags) check() (err error) {
 	f.Visit(func(g *flag.Flag) {
@@ -178,7 +184,7 @@ func Respell(f *flag.FlagSet, args []string) []string {
 }
 
 // otherNames maps a name that a command may lack to the one that it has for the same thing.
-var otherNames = map[string]string{"dry-run": "preview", "preview": "dry-run"}
+var otherNames = map[string]string{"dry-run": "preview", "preview": "dry-run", "wait": "grace"}
 
 // LookupFlag returns the flag that a name means in any spelling, or nil.
 func LookupFlag(f *flag.FlagSet, name string) *flag.Flag {

@@ -179,5 +179,5 @@ func (r *Report) Find(word string) (Member, error) {
 	if len(r.Members) == 0 {
 		return Member{}, fmt.Errorf("no node %s: the node that was asked has no mesh", word)
 	}
-	return Member{}, fmt.Errorf("no node %s in the mesh (there are %s)", word, strings.Join(r.Names(), ", "))
+	return Member{}, cli.NotFound("no node %s in the mesh (there are %s)", word, strings.Join(r.Names(), ", "))
 }

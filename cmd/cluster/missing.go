@@ -61,7 +61,7 @@ func Incomplete(std cli.Stdio, missing []error) error {
 		switch a, _ := errors.AsType[Absent](err); {
 		case a.Empty:
 		case a.Stopped():
-			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh risk says what it holds)\n", a)
+			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh node risk says what it holds)\n", a)
 		default:
 			failed = append(failed, err.Error())
 		}
@@ -69,5 +69,5 @@ func Incomplete(std cli.Stdio, missing []error) error {
 	if len(failed) == 0 {
 		return nil
 	}
-	return cli.Incomplete("the numbers are incomplete: %s (nsqmesh risk says what that means)", strings.Join(failed, "; "))
+	return cli.Incomplete("the numbers are incomplete: %s (nsqmesh node risk says what that means)", strings.Join(failed, "; "))
 }

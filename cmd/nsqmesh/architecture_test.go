@@ -26,7 +26,7 @@ var allowedImports = map[string][]string{
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"internal/nodehttp", "admin", "cmd/cli", "httpapi/api"},
 	"cmd/keyring":     {"cmd/cli", "node/files"},
-	"cmd/user":        {"cmd/cli", "cmd/cluster", "httpapi/api", "node/access"},
+	"cmd/user":        {"cmd/internal/grammar", "cmd/cli", "cmd/cluster", "httpapi/api", "node/access"},
 	"cmd/metrics":     {"node/policy", "node/access", "gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
 	"cmd/cli":         {"httpapi/api"},
 	"admin":           {"internal/openapi", "internal/nodehttp", "node/access", "httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},

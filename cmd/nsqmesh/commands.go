@@ -37,6 +37,7 @@ func commands() grammar.Table {
 			{Name: "topic empty", Summary: "drop the messages in the topic queue", Runs: tools.Topic()},
 
 			{Name: "channel list", Summary: "channels and their depths", Runs: tools.Channels(), Alias: "channels"},
+			{Name: "channel info", Summary: "backlog, consumers and policy of a channel", Runs: tools.ChannelInfo(), Channel: grammar.AsFirstWords},
 			{Name: "channel lag", Summary: "which channels are behind, and why", Runs: lagCommand(), Channel: grammar.AsPaths, Alias: "lag"},
 			{Name: "channel create", Summary: "create channels, which get messages from now on", Runs: tools.Channel(), Channel: grammar.AsWords},
 			{Name: "channel delete", Summary: "delete channels, with their messages", Runs: tools.Channel(), Channel: grammar.AsWords},
@@ -53,9 +54,9 @@ func commands() grammar.Table {
 				Channel: grammar.AsFirstWords, Lines: true, Alias: "peek", Guesses: "view browse messages"},
 			{Name: "message find", Summary: "find messages by text, id or time", Runs: tools.Find(),
 				Channel: grammar.AsOptionBeforeText, Lines: true, Alias: "find", Guesses: "search grep get"},
-			{Name: "message drop", Summary: "drop messages of a channel, by id", Runs: tools.Channel(),
+			{Name: "message drop", Summary: "drop messages of a channel, by id", Runs: tools.Message(),
 				Channel: grammar.AsFirstWords, Alias: "channel drop", Guesses: "delete"},
-			{Name: "message move", Summary: "move messages of a channel to another topic, by id", Runs: tools.Channel(),
+			{Name: "message move", Summary: "move messages of a channel to another topic, by id", Runs: tools.Message(),
 				Channel: grammar.AsFirstWords, Alias: "channel move"},
 
 			{Name: "dead-letter list", Summary: "dead letters, with origin and reason", Runs: tools.DeadLetters(),
@@ -67,6 +68,7 @@ func commands() grammar.Table {
 
 			{Name: "policy list", Summary: "all policies", Runs: tools.Policy(),
 				Channel: grammar.AsPattern, Alias: "policy", Guesses: "policies"},
+			{Name: "policy info", Summary: "the policies of a topic or channel", Runs: tools.Policy(), Channel: grammar.AsPattern},
 			{Name: "policy change", Summary: "add or change settings, and leave the others", Runs: tools.Policy(),
 				Channel: grammar.AsPatternBeforeSettings, Guesses: "create"},
 			{Name: "policy unset", Summary: "remove settings", Runs: tools.Policy(), Channel: grammar.AsPatternBeforeSettings},
@@ -75,6 +77,7 @@ func commands() grammar.Table {
 		}},
 		{Title: "The mesh", Commands: []grammar.Command{
 			{Name: "node list", Summary: "nodes and their health", Runs: tools.Nodes(), Alias: "nodes"},
+			{Name: "node info", Summary: "one node, and its part of each topic", Runs: tools.NodeInfo()},
 			{Name: "node health", Summary: "whether one node is ready for messages, for probes", Runs: tools.Health(),
 				Alias: "health", Guesses: "ready ping"},
 			{Name: "node risk", Summary: "what a node that is down means, and what to do", Runs: tools.Risk(), Alias: "risk"},

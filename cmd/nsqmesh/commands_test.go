@@ -2,9 +2,16 @@ package main
 
 import (
 	"encoding/json"
+	"io/fs"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // understood returns the command that a line names and the arguments of its tool, or the error.
@@ -79,8 +86,9 @@ var releasedSpellings = [][2]string{
 	{"replay t", "channel replay t"}, {"peek t", "message list t"}, {"find t x", "message find t x"},
 	{"dead-letters list", "dead-letter list"}, {"dead-letters send-back t", "dead-letter send-back t"}, {"dead-letters drop t", "dead-letter drop t"},
 	{"policy", "policy list"}, {"nodes", "node list"}, {"health", "node health"}, {"risk n", "node risk n"}, {"disk", "node disk"},
-	{"drain n", "node drain n"}, {"mesh --check", "mesh info --check"}, {"events x", "mesh events x"},
+	{"drain n --wait 1s", "node drain n --grace=1s"}, {"mesh --check", "mesh info --check"}, {"events x", "mesh events x"},
 	{"backup f", "backup create f"}, {"backup -", "backup create -"}, {"restore f", "backup restore f"},
+	{"user add u", "user create u"}, {"user remove u", "user delete u"},
 }
 
 func TestReleasedSpellingsRunTheSameTools(t *testing.T) {
@@ -117,15 +125,98 @@ func TestShapesOfJSON(t *testing.T) {
 			t.Errorf("%s: got %s (%v), want %d items", line, out, err, want)
 		}
 	}
+	o.await(1, `^\{"error":\{"code":"not_found"`, "message", "find", "t", "x", "-o", "json")
 	for _, line := range []string{"topik", "topic", "topic list --colour", "channel pause t/c u/c"} {
 		o.await(2, `^\{"error":\{"code":"usage","message":".+"\}\}\n$`, strings.Fields(line+" -o json")...)
+	}
+}
+
+func TestListAndInfo(t *testing.T) {
+	o := startOperator(t)
+	o.run("channel", "create", "t/c", "d")
+	o.await(0, `t/c +0 .*\nt/d +0 `, "channel", "list")
+	o.await(0, `channel t/c\n`, "channel", "info", "t/c")
+	o.run("policy", "change", "t/c", "max-attempts=7")
+	o.post(0, "/mpub?topic=t", "a\nb")
+	o.await(0, `t/c +2 .*\nt/d +2 `, "channel", "list")
+	o.await(0, `(?s)\nc +2 .*no consumers.*max-attempts +7`, "channel", "info", "t", "c")
+	o.await(0, `t:c .*max-attempts=7`, "policy", "info", "t/c")
+	o.await(0, `(?s)node1 .*\nt +2 +4 `, "node", "info", "node1")
+	for _, name := range []string{"t/d", "t:d", "t d", "t --channel=d"} {
+		o.await(0, `^TOPIC.*\nt +d +2 .*\n$`, strings.Fields("channel lag "+name)...)
+	}
+	for _, line := range []string{"lag x", "lag t/x", "channel info t/x", "node info x"} {
+		o.await(1, `^nsqmesh .*no (topic|channel|node) x`, strings.Fields(line)...)
+	}
+}
+
+func TestContextReachesOnlyItsMesh(t *testing.T) {
+	o, stranger := startOperator(t), servertest.Start(t)
+	environ := []string{"HOME=" + t.TempDir()}
+	for _, step := range [][2]string{
+		{"context create a --address=" + o.nodes[1].HTTP, "saved"},
+		{"--context a topic create orders", "created"},
+		{"completion words -- --context a node info node2", "node2"},
+		{"context use a", "is a"},
+		{"node list", "node3"},
+		{"node drain " + stranger.HTTP, "not in the mesh of the context"},
+	} {
+		var out strings.Builder
+		run(strings.Fields(step[0]), cli.Stdio{Out: &out, Err: &out, Environ: environ})
+		if !strings.Contains(out.String(), step[1]) {
+			t.Fatalf("%s: got %q, want %q", step[0], &out, step[1])
+		}
+	}
+}
+
+// A verb that only a manual knows could not be run.
+func TestTableAndManualsAgree(t *testing.T) {
+	for _, c := range commands().Commands() {
+		if c.Runs.Tool != nil && len(cli.UsageOf(c.Name, c.Runs.Manual)) == 0 {
+			t.Errorf("%s has no usage line", c.Name)
+		}
+		if c.Runs.Name == c.Name {
+			continue
+		}
+		for _, verb := range c.Runs.Usage.Next(nil) {
+			if m, _ := commands().Find([]string{c.Runs.Name, verb}); m.Verb() != verb {
+				t.Errorf("%s %s is not in the table", c.Runs.Name, verb)
+			}
+		}
+	}
+	_, help, _ := nsqmesh("policy", "-h")
+	for _, s := range policy.Settings() {
+		if !strings.Contains(help, " "+s.Name+"=") {
+			t.Errorf("policy -h leaves out %s", s.Name)
+		}
+	}
+}
+
+func TestHintsShowNoAlias(t *testing.T) {
+	var aliases []string
+	for _, c := range commands().Commands() {
+		if c.Alias != "" && strings.TrimSuffix(c.Alias, " ...") != c.Noun() {
+			aliases = append(aliases, c.Alias)
+		}
+	}
+	alias := regexp.MustCompile(`nsqmesh (` + strings.Join(aliases, "|") + `)\b`)
+	for _, dir := range []string{"admin", "cmd", "gossip", "httpapi", "node", "deploy/prometheus"} {
+		filepath.WalkDir("../../"+dir, func(file string, _ fs.DirEntry, _ error) error {
+			if !slices.Contains([]string{".go", ".html", ".yml"}, filepath.Ext(file)) || strings.HasSuffix(file, "_test.go") {
+				return nil
+			}
+			if found := alias.FindString(readPage(t, file)); found != "" {
+				t.Errorf("%s says %q", file, found)
+			}
+			return nil
+		})
 	}
 }
 
 func TestSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"topcs": "mean topic", "peak": "mean message list?", "ls": "mean topic list or channel list?", "topic rm t": "mean topic delete?",
-		"node forget n": "mean mesh forget?", "mesh frget n": "mean forget?", "dead-letters": "what to do? list, send-back, drop",
+		"policy get t": "mean policy info?", "node forget n": "mean mesh forget?", "mesh frget n": "mean forget?", "dead-letters": "what to do? list, send-back, drop",
 		"--address a": "is missing\n", "--top 3 topic list": "not defined: -top", "tail t --channel": "needs an argument",
 	} {
 		if status, _, errOut := nsqmesh(strings.Fields(line)...); status != 2 || !strings.Contains(errOut, want) {

@@ -19,7 +19,7 @@ usage: nsqmesh config show          options that differ from their defaults
        nsqmesh config check FILE    report all errors in a file
        nsqmesh config docs          the page of all options, in Markdown
 
-    nsqmesh config show --nsqd-http-address=10.0.0.7:4151 > nsqmesh.toml
+    nsqmesh config show --address=10.0.0.7:4151 > nsqmesh.toml
         the options of that node, as a config file
 
     nsqmesh config show --all

@@ -14,21 +14,24 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const lagManual = `nsqmesh lag shows which channels are behind and why, on all nodes together, the
-worst first. Where messages wait behind others of their key, it names the
-longest keys, if you may consume the channel.
+const lagManual = `nsqmesh channel lag shows which channels are behind and why, on all nodes
+together, the worst first. Where messages wait behind others of their key, it
+names the longest keys, if you may consume the channel.
 
-usage: nsqmesh lag [options] [TOPIC...]
+usage: nsqmesh channel lag [options] [TOPIC...]
 
-    nsqmesh lag
+    nsqmesh channel lag
         channels that are stuck, then the others with messages waiting
 
-    nsqmesh lag orders --json
+    nsqmesh channel lag orders -o json
         those of one topic, for scripts
+
+    nsqmesh channel lag orders/billing
+        one channel; a name that does not exist is an error
 `
 
 func lagCommand() cli.Command {
-	return cli.ToolCommand("lag", "which channels are behind, and why", lagManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("channel lag", "which channels are behind, and why", lagManual, func(f *cli.Flags) cli.Run {
 		o := defaults()
 		t := &lagTool{
 			top:    20,
@@ -60,19 +63,24 @@ type lagRow struct {
 	LongestKeys []admin.Key `json:"longest_keys,omitempty"`
 }
 
-func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, topics []string, std cli.Stdio) error {
+func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	names := readLagNames(ctx, c, words)
 	list, err := c.List(ctx, url.Values{
-		"topic": topics, "with": {"keys"}, "depth": {fmt.Sprint(max(t.limits.Depth, 0))}, "behind": {t.limits.Behind.String()},
+		"topic": names.topics(), "with": {"keys"}, "depth": {fmt.Sprint(max(t.limits.Depth, 0))}, "behind": {t.limits.Behind.String()},
 	}, std)
 	if err != nil {
 		return err
 	}
-	rows := lagRows(list)
+	rows := slices.DeleteFunc(lagRows(list), names.excludes)
+	unknown := names.check(ctx, c)
+	if unknown != nil && len(rows) == 0 {
+		return unknown
+	}
 	err = std.Show(rows, func(std cli.Stdio) { t.print(rows, std) })
 	list.Missing = slices.DeleteFunc(list.Missing, func(m admin.Missing) bool { // as after a drain
 		return slices.ContainsFunc(list.Nodes, func(n admin.NodeRow) bool { return n.Name == m.Node && n.Status == "unknown" && n.Held() == 0 })
 	})
-	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std))
+	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std), unknown)
 }
 
 // lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first.

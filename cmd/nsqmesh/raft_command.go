@@ -37,7 +37,7 @@ PART is "server", after which the node joins its group as a new server, or
 NODE is a node's name or id, or a server id or a prefix of one, as status shows
 them.
 
-    nsqmesh raft status --lookupd-http-address=10.0.0.7:4161
+    nsqmesh raft status --address=10.0.0.7:4161
         as that node sees it
 
     nsqmesh raft recover --data-path=/var/lib/nsqmesh

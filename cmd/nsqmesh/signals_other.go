@@ -4,5 +4,5 @@ package main
 
 import "os"
 
-// drainSignal is nil where there is no such signal; nsqmesh drain works everywhere.
+// drainSignal is nil where there is no such signal; nsqmesh node drain works everywhere.
 var drainSignal os.Signal

@@ -23,16 +23,16 @@ import (
 const backupManual = `nsqmesh backup copies a running mesh into one file: policies, topics, channels
 with their places, and all durable and retained messages.
 
-usage: nsqmesh backup [options] FILE
+usage: nsqmesh backup create [options] [FILE]
        nsqmesh backup verify FILE    check a backup and show it, without a mesh
 
-    nsqmesh backup monday.backup
+    nsqmesh backup create monday.backup
         publishing and consuming go on
 
-    nsqmesh backup - | zstd > monday.backup.zst
+    nsqmesh backup create - | zstd > monday.backup.zst
         to standard output; choose a new name, which the shell empties at once
 
-    nsqmesh backup --pipe='rclone rcat store:nsq/monday.backup'
+    nsqmesh backup create --pipe='rclone rcat store:nsq/monday.backup'
         to any storage tool; the backup fails if the tool does
 
     zstdcat monday.backup.zst | nsqmesh backup verify -
@@ -41,7 +41,8 @@ usage: nsqmesh backup [options] FILE
 It holds every durable message that was acknowledged before it began and is not
 finished at its end. If a node that is needed stays down, it fails and leaves no
 file. The messages of memory topics are not in it, nor are users, keys and
-options. It needs the rights of an admin. nsqmesh restore is the way back.
+options. It needs the rights of an admin. nsqmesh backup restore is the way
+back.
 `
 
 const (
@@ -126,15 +127,16 @@ type backupTool struct {
 }
 
 func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) error {
+	verb, words := words[0], words[1:]
 	switch {
-	case len(words) == 2 && words[0] == "verify":
-		return verifyBackup(ctx, words[1], std)
+	case verb == "verify":
+		return verifyBackup(ctx, words[0], std)
 	case t.pipe != "" && len(words) > 0:
 		return cli.WrongUsage("--pipe takes the place of FILE; put quotes around its command")
 	case t.pipe != "":
 		words = []string{standardStream}
-	case len(words) != 1 || words[0] == "verify":
-		return cli.WrongUsage("name one file: nsqmesh backup FILE, or nsqmesh backup verify FILE")
+	case len(words) != 1:
+		return cli.WrongUsage("name one file: nsqmesh backup create FILE")
 	}
 	name := words[0]
 	write, err := t.destination(ctx, name, std)

@@ -29,7 +29,7 @@ usage: nsqmesh topic info TOPIC          safety, channels, consumers and policy
 
     nsqmesh topic delete orders
 
-nsqmesh topics lists them. Messages that wait in a channel belong to the
+nsqmesh topic list lists them. Messages that wait in a channel belong to the
 channel: nsqmesh channel empty drops those.
 `
 
@@ -40,15 +40,12 @@ usage: nsqmesh channel create TOPIC CHANNEL...     it gets messages from now on
        nsqmesh channel pause TOPIC CHANNEL...      stop delivering messages
        nsqmesh channel unpause TOPIC CHANNEL...    resume delivering
        nsqmesh channel empty TOPIC CHANNEL...      drop all of its messages
-       nsqmesh channel drop TOPIC CHANNEL ID...    drop these, also if deferred
-       nsqmesh channel move TOPIC CHANNEL TO ID...  move these to the topic TO
 
-    nsqmesh channel create orders billing
+    nsqmesh channel create orders/billing
 
-    nsqmesh channel pause orders billing
+    nsqmesh channel pause orders/billing
 
-nsqmesh channels TOPIC lists them. nsqmesh find and nsqmesh lag show the ids
-of messages.
+nsqmesh channel list shows them. nsqmesh message drop takes single messages out.
 `
 
 // Topic returns the command that changes topics.
@@ -80,11 +77,8 @@ type change struct {
 var doneWords = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
 
 func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
-	switch words[0] {
-	case "info":
+	if words[0] == "info" {
 		return showTopic(ctx, mesh, words[1], std)
-	case "drop", "move":
-		return takeMessages(ctx, mesh, words, std)
 	}
 	var all []change
 	if t.kind == "topic" {
@@ -151,9 +145,9 @@ func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb stri
 		return err
 	case verb == "create":
 	case unknown:
-		return fmt.Errorf("there is no topic %s", c.Topic)
+		return cli.NotFound("there is no topic %s", c.Topic)
 	case c.Channel != "" && !slices.Contains(topic.Channels, c.Channel):
-		return fmt.Errorf("topic %s has no channel %s (there are: %s)", c.Topic, c.Channel, strings.Join(topic.Channels, ", "))
+		return cli.NotFound("topic %s has no channel %s (there are: %s)", c.Topic, c.Channel, strings.Join(topic.Channels, ", "))
 	}
 	query := url.Values{"topic": {c.Topic}}
 	if c.Channel != "" {

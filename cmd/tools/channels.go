@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -15,21 +15,21 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-const channelsManual = `nsqmesh channels lists the channels of a topic, with their numbers added up over
-all nodes.
+const channelsManual = `nsqmesh channel list lists all channels or those of a topic, with their numbers
+added up over all nodes.
 
-usage: nsqmesh channels [options] TOPIC
+usage: nsqmesh channel list [options] [TOPIC]
 
-    nsqmesh channels orders
+    nsqmesh channel list orders
         all channels of orders
 
-    nsqmesh channels orders --json |
+    nsqmesh channel list orders -o json |
         jq '.channels[] | select(.depth > 1000)'
         those that are behind
 `
 
 func Channels() cli.Command {
-	return cli.ToolCommand("channels", "list the channels of a topic", channelsManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("channel list", "list the channels of a topic", channelsManual, func(f *cli.Flags) cli.Run {
 		t := &channelsTool{}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` to list; can also be given as an argument")
 		return cluster.NewFlags().AddNodes(f, httpNodes, httpNodesUsage).With(t.run)
@@ -42,17 +42,21 @@ type channelsTool struct {
 
 // channelRow is a channel in the output of channels.
 type channelRow struct {
+	Topic   string `json:"topic,omitempty"` // in a list of all topics
 	Channel string `json:"channel"`
 	counters
 }
 
 func (t *channelsTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	if len(words) == 0 && t.topic == "" {
+		return listAllChannels(ctx, c, std)
+	}
 	if len(words) == 1 && t.topic == "" {
 		t.topic, words = words[0], nil
 	}
 	switch {
 	case t.topic == "":
-		return cli.WrongUsage("which topic? nsqmesh channels TOPIC")
+		return cli.WrongUsage("which topic? nsqmesh channel list TOPIC")
 	case !names.ValidTopic(t.topic):
 		return cli.WrongUsage("--topic is invalid: %q", t.topic)
 	case len(words) > 0:
@@ -68,12 +72,39 @@ func (t *channelsTool) run(ctx context.Context, c *cluster.Cluster, words []stri
 			return err
 		}
 		if len(list.Topics)+len(known) == 0 {
-			return errors.Join(append([]error{fmt.Errorf("topic %s is not known", t.topic)}, c.Missing(ctx, list.Coverage)...)...)
+			return errors.Join(append([]error{cli.NotFound("topic %s is not known", t.topic)}, c.Missing(ctx, list.Coverage)...)...)
 		}
 	}
 	rows := channelRows(list.Channels, known)
 	table := channelTable(rows, cli.NewPaint(std.Out, std.Environ))
 	return cmp.Or(table.Show(std, map[string]any{"topic": t.topic, "channels": rows}, "no channels"), c.Uncovered(ctx, list.Coverage, std))
+}
+
+func listAllChannels(ctx context.Context, c *cluster.Cluster, std cli.Stdio) error {
+	list, err := c.List(ctx, nil, std)
+	if err != nil {
+		return err
+	}
+	onNodes := map[string][]admin.ChannelRow{}
+	for _, row := range list.Channels {
+		onNodes[row.Topic] = append(onNodes[row.Topic], row)
+	}
+	rows := []channelRow{}
+	for _, topic := range list.Topics {
+		var known []string
+		if len(onNodes[topic.Name]) == 0 && len(c.Named) == 0 { // before its first message, only lookups know a topic's channels
+			known, err = c.Channels(ctx, topic.Name)
+		}
+		if err != nil {
+			return err
+		}
+		for _, row := range channelRows(onNodes[topic.Name], known) {
+			row.Topic = topic.Name
+			rows = append(rows, row)
+		}
+	}
+	table := channelTable(rows, cli.NewPaint(std.Out, std.Environ))
+	return cmp.Or(table.Show(std, map[string]any{"channels": rows}, "no channels"), c.Uncovered(ctx, list.Coverage, std))
 }
 
 // channelRows returns the channels of a topic that nodes have, and those that lookups know without being on any node.
@@ -87,7 +118,7 @@ func channelRows(onNodes []admin.ChannelRow, known []string) []channelRow {
 	}
 	rows := []channelRow{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		rows = append(rows, channelRow{name, all[name]})
+		rows = append(rows, channelRow{Channel: name, counters: all[name]})
 	}
 	return rows
 }
@@ -95,7 +126,7 @@ func channelRows(onNodes []admin.ChannelRow, known []string) []channelRow {
 func channelTable(rows []channelRow, p cli.Paint) *cli.Table {
 	t := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " IN FLIGHT", " DEFERRED", " REQUEUED", " TIMED OUT", " MESSAGES", " CLIENTS", " NODES", " OLDEST", "STATE"}}
 	for _, r := range rows {
-		t.Add(r.Channel, r.Depth, r.InFlight, r.Deferred, r.Requeued, r.TimedOut, r.Messages, r.Clients, r.Nodes, ageCell(r.OldestMs), r.state(p))
+		t.Add(strings.TrimPrefix(r.Topic+"/"+r.Channel, "/"), r.Depth, r.InFlight, r.Deferred, r.Requeued, r.TimedOut, r.Messages, r.Clients, r.Nodes, ageCell(r.OldestMs), r.state(p))
 	}
 	return t
 }

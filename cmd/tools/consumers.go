@@ -12,14 +12,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const consumersManual = `nsqmesh consumers lists the connections that consume, on all nodes.
+const consumersManual = `nsqmesh consumer list lists the connections that consume, on all nodes.
 
-usage: nsqmesh consumers [options] [TOPIC] [CHANNEL]
+usage: nsqmesh consumer list [options] [TOPIC] [CHANNEL]
 
-    nsqmesh consumers orders billing
+    nsqmesh consumer list orders/billing
         who consumes this channel, and how many messages each one holds
 
-    nsqmesh consumers --json | jq '.consumers[] | select(.ready_count == 0)'
+    nsqmesh consumer list -o json |
+        jq '.consumers[] | select(.ready_count == 0)'
         those that take no messages
 
 READY is how many messages a connection may hold at once. With 0 it backs off
@@ -28,7 +29,7 @@ after errors, or hangs.
 
 // Consumers returns the command that lists consumers.
 func Consumers() cli.Command {
-	return cli.ToolCommand("consumers", "list the consumers of all channels, or of one", consumersManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("consumer list", "list the consumers of all channels, or of one", consumersManual, func(f *cli.Flags) cli.Run {
 		return cluster.NewFlags().Add(f).With(runConsumers)
 	})
 }
@@ -36,7 +37,7 @@ func Consumers() cli.Command {
 func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	topic, channel, err := topicAndChannel(words)
 	if err == nil && topic != "" {
-		err = checkQueue(ctx, c, topic, channel)
+		err = c.CheckQueue(ctx, topic, channel)
 	}
 	if err != nil {
 		return err

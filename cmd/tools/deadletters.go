@@ -19,20 +19,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-const deadLettersManual = `nsqmesh dead-letters lists the messages that reached max-attempts, sends them
+const deadLettersManual = `nsqmesh dead-letter lists the messages that reached max-attempts, sends them
 back to their channels, or drops them.
 
-usage: nsqmesh dead-letters list [TOPIC]       with origin and reason
-       nsqmesh dead-letters send-back TOPIC    each to the channel it came from
-       nsqmesh dead-letters drop TOPIC         for good
+usage: nsqmesh dead-letter list [TOPIC]       with origin and reason
+       nsqmesh dead-letter send-back TOPIC    each to the channel it came from
+       nsqmesh dead-letter drop TOPIC         for good
 
-    nsqmesh dead-letters list
+    nsqmesh dead-letter list
         those of all topics
 
-    nsqmesh dead-letters send-back orders --all
+    nsqmesh dead-letter send-back orders --all
         when the consumer is fixed
 
-    nsqmesh dead-letters drop orders_dead --text='"test":true' --preview
+    nsqmesh dead-letter drop orders_dead --text='"test":true' --preview
         how many this would drop
 
 TOPIC is a dead-letter topic, or the topic whose channels gave the messages up.
@@ -43,7 +43,7 @@ attempts, and the other channels of its topic do not get it again.
 
 // DeadLetters returns the command that lists, sends back and drops dead letters.
 func DeadLetters() cli.Command {
-	return cli.ToolCommand("dead-letters", "list dead letters, send them back or drop them", deadLettersManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("dead-letter", "list dead letters, send them back or drop them", deadLettersManual, func(f *cli.Flags) cli.Run {
 		t := &lettersTool{consent: cli.NewConsent(f)}
 		t.states = []string{api.Dead}
 		t.addFilters(f)
@@ -99,7 +99,7 @@ func (t *lettersTool) eachLetter(ctx context.Context, c *cluster.Cluster, std cl
 			return nil
 		})
 		if err == nil && n == 0 && t.id != "" {
-			err = errors.Join(fmt.Errorf("there is no dead letter %s", t.id), t.unsearched())
+			err = errors.Join(cli.NotFound("there is no dead letter %s", t.id), t.unsearched())
 		}
 		if err != nil {
 			return err

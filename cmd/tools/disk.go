@@ -12,14 +12,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const diskManual = `nsqmesh disk shows what fills the data directories, by topic and by node.
+const diskManual = `nsqmesh node disk shows what fills the data directories, by topic and by node.
 
-usage: nsqmesh disk [options] [NODE]
+usage: nsqmesh node disk [options] [NODE]
 
-    nsqmesh disk
+    nsqmesh node disk
         all nodes together
 
-    nsqmesh disk node-c --json
+    nsqmesh node disk node-c -o json
         one node, in bytes
 
 Waiting messages are not finished yet. Retained ones are finished, and kept for
@@ -30,7 +30,7 @@ says.
 
 // Disk returns the command that shows where the disk space goes.
 func Disk() cli.Command {
-	return cli.ToolCommand("disk", "what fills the disks, by topic and by node", diskManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("node disk", "what fills the disks, by topic and by node", diskManual, func(f *cli.Flags) cli.Run {
 		t := &diskTool{top: 20}
 		f.Add(&t.top, "top", "show this `number` of the largest topics, and the others in one row; 0 shows all", cli.NotNegative)
 		return cluster.NewFlags().Add(f).With(t.run)

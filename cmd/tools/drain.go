@@ -24,36 +24,38 @@ const (
 	leaveTimeout      = 10 * time.Second       // how long a drained node may take to stop
 )
 
-const drainManual = `nsqmesh drain empties a node, stops it and waits until it has left the mesh.
+const drainManual = `nsqmesh node drain empties a node, stops it and waits until it has left the
+mesh.
 
-usage: nsqmesh drain [options] NODE
+usage: nsqmesh node drain [options] NODE
 
-    nsqmesh drain node-c
+    nsqmesh node drain node-c
         send publishers elsewhere, wait for consumers, move the remaining
         messages to other nodes, then stop node-c
 
-    nsqmesh drain --wait=0 --timeout=1m node-c
+    nsqmesh node drain --grace=0 --timeout=1m node-c
         move the messages without waiting for consumers
 
-    nsqmesh drain --stay node-c
+    nsqmesh node drain --stay node-c
         drain node-c but keep it running
 
-    nsqmesh drain --cancel node-c
+    nsqmesh node drain --cancel node-c
         return node-c to normal service; moved messages do not come back
 
-NODE is a name, an id or an address as nsqmesh mesh shows them, or host:port of
-the nsqd's HTTP API for a node without a mesh. A message is removed only after
-another node has stored it, so none is lost, but there may be duplicates. --wait
-and --timeout default to the node's --drain-wait and --drain-timeout. The
-command fails (exit status 1) if messages remain. It warns if too few nodes
-remain for all copies of replicated topics, and at a terminal asks first.
+NODE is a name, an id or an address as nsqmesh mesh info shows them, or
+host:port of the nsqd's HTTP API for a node without a mesh. A message is removed
+only after another node has stored it, so none is lost, but there may be
+duplicates. --grace and --timeout default to the node's --drain-wait and
+--drain-timeout. The command fails (exit status 1) if messages remain. It warns
+if too few nodes remain for all copies of replicated topics, and at a terminal
+asks first.
 `
 
 func Drain() cli.Command {
-	return cli.ToolCommand("drain", "move a node's messages to other nodes and stop it", drainManual, func(f *cli.Flags) cli.Run {
-		t := &drainTool{wait: unset, consent: cli.NewConsent(f)}
-		f.Add(&t.wait, "wait", "`duration` to wait for consumers before moving the remaining messages (default: the node's --drain-wait)")
-		f.Lookup("wait").DefValue = ""
+	return cli.ToolCommand("node drain", "move a node's messages to other nodes and stop it", drainManual, func(f *cli.Flags) cli.Run {
+		t := &drainTool{flags: f, wait: unset, consent: cli.NewConsent(f)}
+		f.Add(&t.wait, "grace", "`duration` to wait for consumers before moving the remaining messages (default: the node's --drain-wait)")
+		f.Lookup("grace").DefValue = ""
 		f.Add(&t.timeout, "timeout", "maximum `duration` of the whole drain (default: the node's --drain-timeout)")
 		f.Add(&t.stay, "stay", "keep the node running after the drain")
 		f.Add(&t.cancel, "cancel", "cancel a drain and return the node to normal service")
@@ -66,6 +68,7 @@ func Drain() cli.Command {
 const unset = time.Duration(-1)
 
 type drainTool struct {
+	flags                 *cli.Flags
 	wait, timeout         time.Duration
 	stay, cancel, noWatch bool
 	consent               *cli.Consent
@@ -84,6 +87,9 @@ func (t *drainTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	node, err := findNode(ctx, c, words[0])
 	if err != nil {
 		return err
+	}
+	if node.ID == "" && t.flags.FromContext("address") && !slices.Contains(c.Lookupds, node.HTTP) { // it would get the context's token
+		return cli.WrongUsage("%s is not in the mesh of the context: add --address=%[1]s", node.HTTP)
 	}
 	if !t.cancel {
 		if err := t.consent.Ask(ctx, std, "Drain "+node.Name+"?", drainWarnings(ctx, c, node)); err != nil {
@@ -170,7 +176,7 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 			return last, nil
 		}
 		if !sleep.For(ctx, drainPollInterval) {
-			console.Say("%s keeps draining; to stop it, run nsqmesh drain --cancel %s", node.Name, node.Name)
+			console.Say("%s keeps draining; to stop it, run nsqmesh node drain --cancel %s", node.Name, node.Name)
 			return last, ctx.Err()
 		}
 		next := &drainReport{Node: node.Name}

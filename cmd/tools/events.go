@@ -12,18 +12,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const eventsManual = `nsqmesh events lists what happened to nodes and what users changed, the latest
-last. A change of a policy is shown with its old and new values.
+const eventsManual = `nsqmesh mesh events lists what happened to nodes and what users changed, the
+latest last. A change of a policy is shown with its old and new values.
 
-usage: nsqmesh events [options] [TEXT]
+usage: nsqmesh mesh events [options] [TEXT]
 
-    nsqmesh events --from=2h
+    nsqmesh mesh events --from=2h
         all events of the last two hours
 
-    nsqmesh events policy
+    nsqmesh mesh events policy
         those that have this text in their line
 
-    nsqmesh events --json | jq '.events[].result.policy.before // empty'
+    nsqmesh mesh events -o json | jq '.events[].result.policy.before // empty'
         the settings that policies had before
 
 Each node keeps its last 1,000 events, if its admin pages are on.
@@ -31,7 +31,7 @@ Each node keeps its last 1,000 events, if its admin pages are on.
 
 // Events returns the command that lists events.
 func Events() cli.Command {
-	return cli.ToolCommand("events", "list what happened to nodes, and what users changed", eventsManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("mesh events", "list what happened to nodes, and what users changed", eventsManual, func(f *cli.Flags) cli.Run {
 		t := &eventsTool{n: 50}
 		f.Add(&t.from, "from", "only events since this `time`: 15m, yesterday, 09:00")
 		f.Add(&t.n, "n", "show this `number` of the latest events; 0 shows all", cli.NotNegative)

@@ -20,47 +20,48 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-const findManual = `nsqmesh find searches the messages of a topic on all nodes: those that wait, are
-deferred, in flight, dead or retained. It takes none.
+const findManual = `nsqmesh message find searches the messages of a topic on all nodes: those that
+wait, are deferred, in flight, dead or retained. It takes none.
 
-usage: nsqmesh find [options] TOPIC [TEXT]
+usage: nsqmesh message find [options] TOPIC [TEXT]
 
-    nsqmesh find orders '"order":4711'
+    nsqmesh message find orders '"order":4711'
         messages with this text in their body, the oldest first
 
-    nsqmesh find '*' --id=18cb93d71ce69000
+    nsqmesh message find '*' --id=18cb93d71ce69000
         where this message is, in any topic
 
-    nsqmesh find orders --from=09:00 --until=09:05 --state=retained
+    nsqmesh message find orders --from=09:00 --until=09:05 --state=retained
         the finished messages of these five minutes
 
-    nsqmesh find images --id=18cb93d71ce69000 --raw > a.png
+    nsqmesh message find images --id=18cb93d71ce69000 --raw > a.png
         a copy of its body
 
 TOPIC may be a pattern. TEXT also finds the message with that id. The exit
 status is 1 if nothing matches, or if a node could not be searched.
 ` + cli.PointHelp
 
-const peekManual = `nsqmesh peek shows the oldest messages that are not finished: those that wait,
-are deferred or in flight, on all nodes. It takes none.
+const peekManual = `nsqmesh message list shows the oldest messages that are not finished: those that
+wait, are deferred or in flight, on all nodes. It takes none.
 
-usage: nsqmesh peek [options] TOPIC [CHANNEL]
+usage: nsqmesh message list [options] TOPIC [CHANNEL]
 
-    nsqmesh peek orders
+    nsqmesh message list orders
         ten messages of the topic, each with the channels that have it
 
-    nsqmesh peek orders billing --state=in_flight
+    nsqmesh message list orders/billing --state=in_flight
         those that the consumers of billing hold
 
-    nsqmesh peek orders billing -n 0 --json | jq -r .body
+    nsqmesh message list orders/billing -n 0 -o json | jq -r '.items[].body'
         the bodies of all
 
-nsqmesh find searches by text, id and time, also among retained messages.
+nsqmesh message find searches by text, id and time, also among retained
+messages.
 `
 
 // Find returns the command that searches messages.
 func Find() cli.Command {
-	return cli.ToolCommand("find", "find messages by text, id or time, wherever they are", findManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("message find", "find messages by text, id or time, wherever they are", findManual, func(f *cli.Flags) cli.Run {
 		t := newFindTool(f, 20)
 		t.addFilters(f)
 		f.Add(&t.states, "state", "only messages in this state: `waiting|deferred|in_flight|dead|retained`; repeat for more")
@@ -72,7 +73,7 @@ func Find() cli.Command {
 
 // Peek returns the command that shows unfinished messages.
 func Peek() cli.Command {
-	return cli.ToolCommand("peek", "show waiting messages without taking them", peekManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("message list", "show waiting messages without taking them", peekManual, func(f *cli.Flags) cli.Run {
 		t := newFindTool(f, 10)
 		f.Add(&t.states, "state", "only messages in this state: `waiting|deferred|in_flight`; repeat for more")
 		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(t.peek)
@@ -167,7 +168,7 @@ func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console,
 	err := c.Get(ctx, "/messages/find", q, page)
 	end()
 	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
-		return nil, errors.New("the node that was asked is too old to search: name an upgraded one with --lookupd-http-address")
+		return nil, errors.New("the node that was asked is too old to search: name an upgraded one with --address")
 	} else if strings.HasPrefix(code, "INVALID_") {
 		return nil, cli.WrongUsage("%v", err)
 	} else if err != nil {
@@ -195,7 +196,7 @@ func (s *finder) unsearched() error {
 	if all == nil {
 		return nil
 	}
-	return errors.New("the search is incomplete: " + strings.Join(all, "; "))
+	return cli.Incomplete("the search is incomplete: %s", strings.Join(all, "; "))
 }
 
 // findTool prints the result of a search.
@@ -223,14 +224,14 @@ func (t *findTool) find(ctx context.Context, c *cluster.Cluster, words []string,
 	}
 	n, err := t.print(ctx, c, std)
 	if err == nil && n == 0 {
-		return errors.New("no message matches. " + admin.DescribeProgress(t.last.Load()))
+		return cli.NotFound("no message matches. %s", admin.DescribeProgress(t.last.Load()))
 	}
 	return err
 }
 
 func (t *findTool) peek(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
 	if t.topic, t.channel, err = topicAndChannel(words); err != nil || t.topic == "" {
-		return cmp.Or(err, cli.WrongUsage("which topic? nsqmesh peek TOPIC [CHANNEL]"))
+		return cmp.Or(err, cli.WrongUsage("which topic? nsqmesh message list TOPIC [CHANNEL]"))
 	}
 	if len(t.states) == 0 {
 		t.states = []string{api.Waiting, api.Deferred, api.InFlight}

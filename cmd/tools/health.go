@@ -12,25 +12,25 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-const healthManual = `nsqmesh health checks whether a node is ready for messages. It exits with status
-0 if so; otherwise it prints the reasons and exits with 1. Use it in containers
-without curl, and in scripts that wait for a node.
+const healthManual = `nsqmesh node health checks whether a node is ready for messages. It exits with
+status 0 if so; otherwise it prints the reasons and exits with 1. Use it in
+containers without curl, and in scripts that wait for a node.
 
-usage: nsqmesh health [options]
+usage: nsqmesh node health [options]
 
-    nsqmesh health
+    nsqmesh node health
         the node on this host
 
-    nsqmesh health --nsqd-http-address=10.0.0.7:4151 --wait=1m
+    nsqmesh node health --address=10.0.0.7:4151 --wait=1m
         wait until it is ready, and fail if that takes longer
 
-    nsqmesh health --live
+    nsqmesh node health --live
         check only that the node responds
 `
 
 // Health returns the command for the health checks of containers.
 func Health() cli.Command {
-	return cli.ToolCommand("health", "whether a node is ready for messages", healthManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("node health", "whether a node is ready for messages", healthManual, func(f *cli.Flags) cli.Run {
 		t := &healthTool{node: cluster.AddNode(f)}
 		f.Add(&t.live, "live", "check only that the node responds")
 		f.Add(&t.wait, "wait", "wait up to this `duration` for the check to pass")

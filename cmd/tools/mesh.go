@@ -18,18 +18,18 @@ import (
 
 const meshManual = `nsqmesh mesh shows the members of a mesh and whether their registries agree.
 
-usage: nsqmesh mesh [options]
+usage: nsqmesh mesh info [options]
        nsqmesh mesh forget NODE
        nsqmesh mesh leave --data-path=DIR
 
-    nsqmesh mesh
+    nsqmesh mesh info
         as the node on this host sees it
 
-    nsqmesh mesh --check --expect=3 --wait=30s
+    nsqmesh mesh info --check --expect=3 --wait=30s
         wait until three members are alive and agree, and all copies of
         replicated topics are in step; fail if that takes longer: for scripts
 
-    nsqmesh mesh --output=json
+    nsqmesh mesh info -o json
         everything that the node knows about its mesh
 
     nsqmesh mesh forget node-c
@@ -67,7 +67,7 @@ type meshTool struct {
 
 func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
 	switch {
-	case len(words) == 0:
+	case words[0] == "info":
 	case words[0] == "leave" && t.dataPath == "":
 		return cli.WrongUsage("--data-path is missing")
 	case words[0] == "leave":
@@ -143,7 +143,7 @@ func (t *meshTool) checkRestores(ctx context.Context, c *cluster.Cluster) error 
 	var answer struct{ Rules policy.Rules }
 	t.skipOn(c.Get(ctx, "/policy", nil, &answer), "unfinished restores")
 	if closed := answer.Rules.Restoring(); len(closed) > 0 {
-		return fmt.Errorf("topics are being restored, and are closed to clients (%s): if nsqmesh restore has stopped, run it again", strings.Join(closed, ", "))
+		return fmt.Errorf("topics are being restored, and are closed to clients (%s): if nsqmesh backup restore has stopped, run it again", strings.Join(closed, ", "))
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (t *meshTool) forget(ctx context.Context, c *cluster.Cluster, node string, 
 	err := c.Post(ctx, "/mesh/forget", url.Values{"node": {node}}, nil, nil)
 	switch {
 	case cluster.IsNotFound(err):
-		return fmt.Errorf("the mesh has no member %s", node)
+		return cli.NotFound("the mesh has no member %s", node)
 	case err != nil:
 		return fmt.Errorf("forget %s: %w", node, err)
 	case std.JSON:

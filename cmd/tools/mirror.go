@@ -20,10 +20,10 @@ const mirrorHandlers = 100
 const mirrorManual = `nsqmesh mirror copies topics to other nodes, of another mesh or stock nsqds, and
 finishes each message when one of them has it. It takes the flags of nsq_to_nsq.
 
-usage: nsqmesh mirror --topic=TOPIC --destination-lookupd-http-address=ADDRESS
+usage: nsqmesh mirror --topic=TOPIC --destination-address=ADDRESS
 
     nsqmesh mirror --topic=orders \
-        --destination-lookupd-http-address=10.1.0.7:4161
+        --destination-address=10.1.0.7:4161
         from the mesh of this host to another one, given by any of its nodes
 
     nsqmesh mirror --topic=orders --topic=refunds \
@@ -82,7 +82,7 @@ func (t *mirrorTool) check() error {
 	case len(t.source.topics) == 0:
 		return cli.WrongUsage("--topic is required")
 	case len(t.nsqds) == 0 && len(t.lookupds) == 0:
-		return cli.WrongUsage("--destination-nsqd-tcp-address or --destination-lookupd-http-address required")
+		return cli.WrongUsage("--destination-nsqd-tcp-address or --destination-address required")
 	case len(t.nsqds) > 0 && len(t.lookupds) > 0:
 		return cli.WrongUsage("use --destination-nsqd-tcp-address or --destination-lookupd-http-address not both")
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const nodesManual = `nsqmesh nodes lists all nodes with their health, stock nsqds and nodes that are
-down included.
+const nodesManual = `nsqmesh node list lists all nodes with their health, stock nsqds and nodes that
+are down included.
 
-usage: nsqmesh nodes [options]
+usage: nsqmesh node list [options]
 
-    nsqmesh nodes
+    nsqmesh node list
         all nodes
 
-    nsqmesh nodes --output=json | jq -r '.nodes[].tcp_address'
+    nsqmesh node list -o json | jq -r '.nodes[].tcp_address'
         addresses for clients
 
 It fails (exit status 1) if a node is dead, does not answer or is not healthy.
@@ -29,7 +29,7 @@ In JSON the nodes that are down are under "absent".
 `
 
 func Nodes() cli.Command {
-	return cli.ToolCommand("nodes", "list nodes and their health", nodesManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("node list", "list nodes and their health", nodesManual, func(f *cli.Flags) cli.Run {
 		return cluster.NewFlags().Add(f).With(listNodes)
 	})
 }
@@ -121,7 +121,7 @@ func nodeTable(rows []NodeRow, absent []cluster.Absent, p cli.Paint) *cli.Table 
 
 func healthError(rows []NodeRow, failed []error) error {
 	if len(failed) > 0 {
-		return fmt.Errorf("%w (nsqmesh risk says what that means)", errors.Join(failed...))
+		return fmt.Errorf("%w (nsqmesh node risk says what that means)", errors.Join(failed...))
 	}
 	for _, r := range rows {
 		if r.Health != "OK" {

@@ -18,8 +18,8 @@ import (
 const policyManual = `nsqmesh policy shows and changes the limits of topics and channels, by name or
 pattern. A change applies to the whole mesh and survives restarts.
 
-usage: nsqmesh policy                 all policies
-       nsqmesh policy list [TOPIC]    those of a topic, or of TOPIC:CHANNEL
+usage: nsqmesh policy list [TOPIC]    all policies, or those of a topic
+       nsqmesh policy info TOPIC      those of a topic, or of TOPIC/CHANNEL
        nsqmesh policy change PATTERN SETTING=VALUE...
        nsqmesh policy unset PATTERN SETTING...
        nsqmesh policy set PATTERN SETTING=VALUE...
@@ -38,7 +38,7 @@ usage: nsqmesh policy                 all policies
     nsqmesh policy change 'orders*:mail' max-rate=50/s filter=/type=paid
         only for the channel mail of these topics
 
-    nsqmesh policy list orders.eu
+    nsqmesh policy info orders.eu
         most general first; for each setting, the most specific policy wins
 
 A change that removes stored messages or makes topics less safe says how many
@@ -78,8 +78,8 @@ type policyTool struct {
 }
 
 func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	if len(words) == 0 || words[0] == "list" {
-		return listPolicies(ctx, c, words[min(1, len(words)):], std)
+	if words[0] == "list" || words[0] == "info" {
+		return listPolicies(ctx, c, words[1:], std)
 	}
 	change, err := parseChange(words[0], words[1], words[2:])
 	if err != nil {
@@ -91,7 +91,7 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		change, report, err = forEarlierRelease(ctx, c, change)
 	}
 	if cluster.IsNotFound(err) || err == nil && len(report.Before)+len(report.After) == 0 {
-		return fmt.Errorf("there is no policy for %s", change.Pattern)
+		return cli.NotFound("there is no policy for %s", change.Pattern)
 	}
 	if err != nil {
 		return err

@@ -1,15 +1,9 @@
 package tools
 
 import (
-	"cmp"
-	"context"
-	"fmt"
-	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
@@ -25,18 +19,4 @@ func topicAndChannel(words []string) (topic, channel string, err error) {
 	}
 	words = append(slices.Clone(words), "", "")
 	return words[0], words[1], nil
-}
-
-// checkQueue returns an error if lookups do not know a topic, or its channel, so that a mistyped name does not look like an empty queue.
-func checkQueue(ctx context.Context, c *cluster.Cluster, topic, channel string) error {
-	known, unknown, err := c.Ask(ctx, "/lookup", url.Values{"topic": {topic}})
-	switch {
-	case err != nil:
-		return err
-	case unknown:
-		return fmt.Errorf("there is no topic %s", topic)
-	case channel != "" && !slices.Contains(known.Channels, channel):
-		return fmt.Errorf("topic %s has no channel %s (there are: %s)", topic, channel, cmp.Or(strings.Join(known.Channels, ", "), "none"))
-	}
-	return nil
 }

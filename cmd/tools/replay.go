@@ -12,20 +12,21 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-const replayManual = `nsqmesh replay redelivers the messages that a topic retains, on all nodes.
+const replayManual = `nsqmesh channel replay redelivers the messages that a topic retains, on all
+nodes.
 
-usage: nsqmesh replay [options] TOPIC --channel=CHANNEL --from=POINT
+usage: nsqmesh channel replay [options] TOPIC --channel=CHANNEL --from=POINT
 
     nsqmesh policy change 'orders*' retain=24h
         keep finished messages for a day
 
-    nsqmesh replay orders --channel=billing --from=2h --preview
+    nsqmesh channel replay orders/billing --from=2h --preview
         show how many messages of the last two hours would be redelivered
 
-    nsqmesh replay orders --channel=report --create --from=start
+    nsqmesh channel replay orders/report --create --from=start
         a new channel, which begins with the oldest message
 
-    nsqmesh replay orders --channel=billing --from=end
+    nsqmesh channel replay orders/billing --from=end
         skip all waiting messages
 
 ` + cli.PointHelp + `
@@ -35,7 +36,7 @@ channel or skips messages.
 
 // Replay returns the command that moves a channel to another place in its topic.
 func Replay() cli.Command {
-	return cli.ToolCommand("replay", "redeliver the messages that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("channel replay", "redeliver the messages that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
 		t := &replayTool{consent: cli.NewConsent(f)}
 		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move")
 		f.Add(&t.create, "create", createUsage)
@@ -74,7 +75,7 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	var answer api.Replay
 	err := c.Post(ctx, "/channel/replay", query, nil, &answer)
 	if code, _ := cluster.Refused(err); code == "TOPIC_NOT_FOUND" {
-		return fmt.Errorf("no node has the topic %s", words[0])
+		return cli.NotFound("no node has the topic %s", words[0])
 	}
 	if err == nil {
 		err = std.Show(answer, func(std cli.Stdio) { t.print(answer, std) })

@@ -12,20 +12,21 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/backup"
 )
 
-const restoreManual = `nsqmesh restore brings back a mesh or some topics from a file of nsqmesh backup.
+const restoreManual = `nsqmesh backup restore brings back a mesh or some topics from a file of nsqmesh
+backup.
 
-usage: nsqmesh restore [options] FILE
+usage: nsqmesh backup restore [options] FILE
 
-    nsqmesh restore monday.backup
+    nsqmesh backup restore monday.backup
         everything, into a new mesh of any size
 
-    nsqmesh restore monday.backup --topic=orders
+    nsqmesh backup restore monday.backup --topic=orders
         one topic with its policy, into a running mesh
 
-    nsqmesh restore monday.backup --topic=orders --as=orders_monday
+    nsqmesh backup restore monday.backup --topic=orders --as=orders_monday
         beside the topic that is in use
 
-    zstdcat monday.backup.zst | nsqmesh restore -
+    zstdcat monday.backup.zst | nsqmesh backup restore -
         from a pipe, by way of a temporary file in $TMPDIR
 
 Before it changes anything, it checks the whole file and the limits and disks of
@@ -38,7 +39,7 @@ due times. It needs the rights of an admin.
 
 // Restore returns the command that restores a backup.
 func Restore() cli.Command {
-	return cli.ToolCommand("restore", "bring back a mesh or some topics from a backup", restoreManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("backup restore", "bring back a mesh or some topics from a backup", restoreManual, func(f *cli.Flags) cli.Run {
 		t := &restoreTool{}
 		t.add(f)
 		f.Add(&t.topics, "topic", "restore only this `topic`, into a mesh that may have others; may be repeated")
@@ -76,7 +77,7 @@ func (t *restoreTool) chosen() (map[string]string, error) {
 
 func (t *restoreTool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	if len(words) != 1 {
-		return cli.WrongUsage("name one file: nsqmesh restore FILE")
+		return cli.WrongUsage("name one file: nsqmesh backup restore FILE")
 	}
 	topics, err := t.chosen()
 	if err != nil {

@@ -13,16 +13,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const riskManual = `nsqmesh risk says what a node that is down means for messages: how many are safe
-on other nodes, wait on its disk or were lost from its memory, which topics the
-next failure stops, and what to do.
+const riskManual = `nsqmesh node risk says what a node that is down means for messages: how many are
+safe on other nodes, wait on its disk or were lost from its memory, which topics
+the next failure stops, and what to do.
 
-usage: nsqmesh risk [options] [NODE]
+usage: nsqmesh node risk [options] [NODE]
 
-    nsqmesh risk
+    nsqmesh node risk
         the nodes that are down, and what a crash of each other one would cost
 
-    nsqmesh risk node-c
+    nsqmesh node risk node-c
         one node by topic, also while it is up
 
 A message counts once, however many channels wait for it. The numbers of a node
@@ -34,7 +34,7 @@ the next failure.
 
 // Risk returns the command that says what is at risk.
 func Risk() cli.Command {
-	return cli.ToolCommand("risk", "what a node that is down means, and what to do", riskManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("node risk", "what a node that is down means, and what to do", riskManual, func(f *cli.Flags) cli.Run {
 		return cluster.NewFlags().Add(f).With(showRisk)
 	})
 }
@@ -80,7 +80,7 @@ func listedName(ctx context.Context, c *cluster.Cluster, word string) (string, e
 	}
 	i := slices.IndexFunc(all.Nodes, func(n admin.NodeRow) bool { return n.Address == node.HTTP && n.ID == node.ID })
 	if i < 0 {
-		return "", fmt.Errorf("no node %s in the mesh", word)
+		return "", cli.NotFound("no node %s in the mesh", word)
 	}
 	return all.Nodes[i].Name, nil
 }

@@ -27,10 +27,10 @@ usage: nsqmesh stat [options]
     nsqmesh stat --topic=orders --interval=1s
         one topic and its channels, every second
 
-    nsqmesh stat --topic=orders --channel=billing --count=10
+    nsqmesh stat orders/billing --count=10
         a line for each interval, in the columns of nsq_stat
 
-    nsqmesh stat --output=json --count=1
+    nsqmesh stat -o json --count=1
         the rates of one interval, for scripts
 `
 

@@ -27,7 +27,7 @@ usage: nsqmesh tail [options] TOPIC...
     nsqmesh tail -n 10 orders refunds --print-topic
         ten messages of two topics, each line with its topic
 
-    nsqmesh tail orders --output=json | jq -r .body
+    nsqmesh tail orders -o json | jq -r .body
         with id, time, attempts and node, one JSON object a line
 
     nsqmesh tail --channel=billing orders

@@ -102,7 +102,7 @@ func oldestUnprinted(ctx context.Context, c *cluster.Cluster, con *cli.Console, 
 func (p *historyReader) read(ctx context.Context, c *cluster.Cluster, con *cli.Console) error {
 	nodes, err := c.Lookup(ctx, p.topic)
 	if err == nil {
-		err = fmt.Errorf("no node has the topic %s", p.topic)
+		err = cli.NotFound("no node has the topic %s", p.topic)
 	}
 	var page cluster.Page
 	for _, n := range nodes {

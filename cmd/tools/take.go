@@ -39,7 +39,7 @@ func takeMessages(ctx context.Context, mesh *cluster.Cluster, words []string, st
 		return err
 	}
 	if unknown {
-		return fmt.Errorf("there is no topic %s", topic)
+		return cli.NotFound("there is no topic %s", topic)
 	}
 	addresses, failed := httpAddresses(found.Producers)
 	for _, path := range paths {

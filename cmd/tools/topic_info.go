@@ -37,9 +37,9 @@ func showTopic(ctx context.Context, c *cluster.Cluster, name string, std cli.Std
 	if len(list.Details) == 0 {
 		known, _ := c.Topics(ctx)
 		if near, found := cli.Nearest(name, known); found {
-			return fmt.Errorf("there is no topic %s (did you mean %s?)", name, near)
+			return cli.NotFound("there is no topic %s (did you mean %s?)", name, near)
 		}
-		return fmt.Errorf("there is no topic %s", name)
+		return cli.NotFound("there is no topic %s", name)
 	}
 	info := topicInfo{TopicDetail: list.Details[0], Consumers: append([]admin.ClientRow{}, list.Consumers...), LongestKeys: map[string][]admin.Key{}}
 	for _, row := range info.ChannelRows {
@@ -56,6 +56,10 @@ func (t topicInfo) print(std cli.Stdio) {
 	for _, fact := range t.facts(p) {
 		fmt.Fprintf(std.Out, "  %-11s %s\n", fact[0], fact[1])
 	}
+	t.printTables(std, p)
+}
+
+func (t topicInfo) printTables(std cli.Stdio, p cli.Paint) {
 	section := func(table *cli.Table, rows int, none string) {
 		if fmt.Fprintln(std.Out); rows == 0 {
 			fmt.Fprintln(std.Out, none)
@@ -69,7 +73,7 @@ func (t topicInfo) print(std cli.Stdio) {
 	}
 	section(t.consumerTable(), len(t.Consumers), "no consumers")
 	if left := len(t.Consumers) - shownConsumers; left > 0 {
-		fmt.Fprintf(std.Out, "... and %d more (--json has all)\n", left)
+		fmt.Fprintf(std.Out, "... and %d more (-o json has all)\n", left)
 	}
 	section(t.policyTable(), len(t.Policy), "no policy applies")
 }

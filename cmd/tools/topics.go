@@ -12,19 +12,19 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
 
-const topicsManual = `nsqmesh topics lists topics, with their numbers added up over all nodes,
+const topicsManual = `nsqmesh topic list lists topics, with their numbers added up over all nodes,
 their durability, copies and retention.
 
-usage: nsqmesh topics [options] [PATTERN...]
+usage: nsqmesh topic list [options] [PATTERN...]
 
-    nsqmesh topics
+    nsqmesh topic list
         all topics; the backlog is the number of messages that the slowest
         channel has yet to deliver
 
-    nsqmesh topics 'orders*' --output=json
+    nsqmesh topic list 'orders*' -o json
         those whose names match, as JSON
 
-    nsqmesh topics --names
+    nsqmesh topic list --names
         only the names, for scripts; works even if other nodes are down
 
 It fails (exit status 1) if a node is dead or does not answer, and names it.
@@ -32,7 +32,7 @@ nsqmesh topic info TOPIC shows one topic in full.
 `
 
 func Topics() cli.Command {
-	return cli.ToolCommand("topics", "list topics and their backlogs", topicsManual, func(f *cli.Flags) cli.Run {
+	return cli.ToolCommand("topic list", "list topics and their backlogs", topicsManual, func(f *cli.Flags) cli.Run {
 		t := &topicsTool{}
 		f.Add(&t.names, "names", "print only the names")
 		return cluster.NewFlags().AddNodes(f, httpNodes, httpNodesUsage).With(t.run)

@@ -26,7 +26,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} members of the mesh are dead"
-          description: "nsqmesh mesh names them. If one is gone for good: nsqmesh mesh forget NODE."
+          description: "nsqmesh mesh info names them. If one is gone for good: nsqmesh mesh forget NODE."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-down
       # An evicted pod leaves the mesh in order, so it is never dead.
       - alert: NsqmeshMemberStopped
@@ -54,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: "nsqmesh health says why."
+          description: "nsqmesh node health says why."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-not-ready
       - alert: NsqmeshIsolated
         expr: nsqmesh_mesh_isolated == 1
@@ -223,7 +223,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has removed retained messages to make room"
-          description: "nsqmesh events names the topics."
+          description: "nsqmesh mesh events names the topics."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
       - alert: NsqmeshPatternAlmostFull
         expr: nsqmesh_pattern_used_bytes / nsqmesh_pattern_limit_bytes > 0.9
@@ -290,7 +290,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The oldest message of {{ $labels.topic }}/{{ $labels.channel }} is {{ $value | humanizeDuration }} old"
-          description: "nsqmesh lag says why the channel is behind."
+          description: "nsqmesh channel lag says why the channel is behind."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
       - alert: NsqmeshChannelWithoutConsumers
         expr: |
@@ -309,7 +309,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.topic }}/{{ $labels.channel }} grew by {{ $value | humanize }} messages in half an hour"
-          description: "Messages come faster than they leave. nsqmesh lag says whether the consumers or a limit are the reason."
+          description: "Messages come faster than they leave. nsqmesh channel lag says whether the consumers or a limit are the reason."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
       - alert: NsqmeshManyTimeouts
         expr: |

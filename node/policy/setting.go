@@ -220,7 +220,7 @@ var settings = []Setting{
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},
 	{MaxTopics, recent, "number", "topics in the mesh that may match the pattern; further ones are refused",
 		number(math.MaxInt32, func(l *Limits, n int64) { l.MaxTopics = int(n) })},
-	{Restoring, recent, "name of a restore", "set by nsqmesh restore, which closes a topic to clients until it is whole", setRestoring},
+	{Restoring, recent, "name of a restore", "set by nsqmesh backup restore, which closes a topic to clients until it is whole", setRestoring},
 	{AlertDepth, forChannels, "number", "depth at which the admin pages report a channel; 0 is never",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.AlertDepth = cmp.Or(n, -1) })},
 	{AlertBehind, forChannels, "duration", "how far consumers may fall behind before the admin pages report the channel; 0 is never",

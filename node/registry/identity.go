@@ -224,7 +224,7 @@ func (r *Registry) freeNodeID() (id int, found bool) {
 
 // ErrMeshFull means that no node id is free for a starting node.
 var ErrMeshFull = fmt.Errorf("the mesh is full: other live nodes have all %d node ids that message ids have room for; "+
-	"drain one of them (nsqmesh drain), or start this node in another mesh", NodeIDs)
+	"drain one of them (nsqmesh node drain), or start this node in another mesh", NodeIDs)
 
 // Admit returns ErrMeshFull if other live nodes have all node ids. Call it before Advertise, once this node knows the others. A node
 // that they know from before its restart is always admitted: a newcomer may have taken its node id meanwhile.

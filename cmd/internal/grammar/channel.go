@@ -22,6 +22,14 @@ func CutChannel(word string) (topic, channel string, found bool) {
 	return word[:at], word[at+1:], true
 }
 
+// WithColon returns a pattern as policies and grants store it.
+func WithColon(pattern string) string {
+	if topic, channel, found := CutChannel(pattern); found {
+		return topic + ":" + channel
+	}
+	return pattern
+}
+
 // queues holds the topics and channels that a line names. Each channel is meant in each topic.
 type queues struct {
 	topics, channels []string

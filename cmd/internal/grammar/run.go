@@ -81,11 +81,13 @@ func (t Table) Run(args []string, std cli.Stdio) int {
 func (t Table) runTool(m Match, std cli.Stdio) int {
 	call := cli.Call{
 		Name: m.Runs.Name, Hint: m.Name, Tool: m.tool, Usage: m.Runs.Usage, Lines: m.Lines,
-		Help: func(w io.Writer, f *cli.Flags) { t.printManual(w, m.Runs.Manual, f.FlagSet) },
 	}
-	if strings.Join(m.spelling, " ") != m.Name {
+	manual := m.Runs.Manual
+	if typed := strings.Join(m.spelling, " "); typed != m.Name {
+		manual = "nsqmesh " + typed + " is another name for nsqmesh " + m.Name + ".\n\n" + manual
 		call.Name = m.spelling[0] // scripts may look for it
 	}
+	call.Help = func(w io.Writer, f *cli.Flags) { t.printManual(w, manual, f.FlagSet) }
 	args, err := m.Args()
 	if err != nil {
 		return call.Fail(err, m.line.options, std)

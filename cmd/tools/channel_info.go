@@ -1,0 +1,61 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+)
+
+const channelInfoManual = `nsqmesh channel info shows one channel: what waits and why, its consumers and
+its policy.
+
+usage: nsqmesh channel info [options] TOPIC CHANNEL
+
+    nsqmesh channel info orders/billing
+
+    nsqmesh channel info orders/billing -o json | jq .on_nodes
+        its part on each node
+`
+
+// ChannelInfo returns the command that shows one channel.
+func ChannelInfo() cli.Command {
+	return cli.ToolCommand("channel info", "show one channel", channelInfoManual, func(f *cli.Flags) cli.Run {
+		return cluster.NewFlags().Add(f).With(showChannel)
+	})
+}
+
+func showChannel(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	topic, channel, err := topicAndChannel(words)
+	if err != nil || channel == "" {
+		return cmp.Or(err, cli.WrongUsage("which channel? nsqmesh channel info TOPIC/CHANNEL"))
+	}
+	var detail admin.ChannelDetail
+	err = c.View(ctx, "/topics/"+url.PathEscape(topic)+"/channels/"+url.PathEscape(channel), nil, &detail)
+	if cluster.IsNotFound(err) {
+		return cmp.Or(c.CheckQueue(ctx, topic, channel), err)
+	}
+	if err != nil {
+		return err
+	}
+	err = std.Show(&detail, func(std cli.Stdio) { printChannel(&detail, std) })
+	return cmp.Or(err, c.Uncovered(ctx, detail.Coverage, std))
+}
+
+// printChannel prints the tables of topic info for one channel.
+func printChannel(d *admin.ChannelDetail, std cli.Stdio) {
+	info := topicInfo{
+		TopicDetail: &admin.TopicDetail{ChannelRows: []admin.ChannelRow{d.ChannelRow}, Policy: d.Policy},
+		Consumers:   d.ClientRows,
+	}
+	if len(d.LongestKeys) > 0 {
+		info.LongestKeys = map[string][]admin.Key{d.Name: d.LongestKeys}
+	}
+	p := cli.NewPaint(std.Out, std.Environ)
+	fmt.Fprintln(std.Out, p.Title("channel "+d.Topic+"/"+d.Name))
+	info.printTables(std, p)
+}
