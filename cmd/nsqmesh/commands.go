@@ -58,6 +58,8 @@ func commands() grammar.Table {
 				Channel: grammar.AsFirstWords, Alias: "channel drop", Guesses: "delete"},
 			{Name: "message move", Summary: "move messages of a channel to another topic, by id", Runs: tools.Message(),
 				Channel: grammar.AsFirstWords, Alias: "channel move"},
+			{Name: "message release", Summary: "deliver deferred or unanswered messages now, by id", Runs: tools.Message(),
+				Channel: grammar.AsFirstWords, Guesses: "requeue retry"},
 
 			{Name: "dead-letter list", Summary: "dead letters, with origin and reason", Runs: tools.DeadLetters(),
 				Channel: grammar.AsOption, Lines: true, Alias: "dead-letters list", Guesses: "dlq dlx dead"},

@@ -16,9 +16,11 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/tools"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -71,7 +73,7 @@ is an id, "replicas" for all copies of replicated journals, "disk", "fsync" or
 func journalCommand() cli.Command {
 	return cli.ToolCommand("journal", "durable topics: show copies, check and export messages", journalManual,
 		func(f *cli.Flags) cli.Run {
-			t := &journalTool{cluster: cluster.NewFlags().Add(f)}
+			t := &journalTool{cluster: cluster.NewFlags().Add(f), review: cli.NewReview(f)}
 			f.Add(&t.dataPath, "data-path", "the data `directory` of the stopped node")
 			f.Add(&t.wait, "wait", "with status, wait up to this `duration` for all copies to be in step")
 			return t.run
@@ -80,6 +82,7 @@ func journalCommand() cli.Command {
 
 type journalTool struct {
 	cluster  *cluster.Flags
+	review   *cli.Review
 	dataPath string
 	wait     time.Duration
 }
@@ -104,8 +107,30 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 	if _, err := os.Stat(t.dataPath); err != nil {
 		return err
 	}
-	log := slog.New(slog.NewTextHandler(std.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	inspect := func(use func(journalName, *journal.Journal) error) error {
+	inspect := t.inspector(slog.New(slog.NewTextHandler(std.Err, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	switch words[0] {
+	case "status":
+		return t.status(inspect, std)
+	case "verify":
+		return verifyJournals(t.dataPath, inspect, std)
+	case "discard":
+		return t.discard(ctx, words[1:], std)
+	case "recover":
+		return t.recover(ctx, words[1:], std)
+	}
+	return exportJournals(inspect, words[1:], std)
+}
+
+// journalName says which of a node's journals is meant.
+type journalName struct {
+	durability string
+	id         string // of a replicated one
+}
+
+type inspector func(use func(journalName, *journal.Journal) error) error
+
+func (t *journalTool) inspector(log *slog.Logger) inspector {
+	return func(use func(journalName, *journal.Journal) error) error {
 		lock, err := queue.LockDir(t.dataPath)
 		if err != nil {
 			return fmt.Errorf("lock %s, which a running node uses: %w", t.dataPath, err)
@@ -119,26 +144,7 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 		}
 		return replicas.Inspect(t.dataPath, log, func(id string, j *journal.Journal) error { return use(journalName{"replicated", id}, j) })
 	}
-	switch words[0] {
-	case "status":
-		return t.status(inspect, std)
-	case "verify":
-		return verifyJournals(t.dataPath, inspect, std)
-	case "discard":
-		return cli.Done(std, server.DiscardJournals(t.dataPath, words[1:]), "discarded: %s", strings.Join(words[1:], " "))
-	case "recover":
-		return t.recover(words[1:], std)
-	}
-	return exportJournals(inspect, words[1:], std)
 }
-
-// journalName says which of a node's journals is meant.
-type journalName struct {
-	durability string
-	id         string // of a replicated one
-}
-
-type inspector func(use func(journalName, *journal.Journal) error) error
 
 func (t *journalTool) status(inspect inspector, std cli.Stdio) error {
 	all := []journalTopic{}
@@ -300,16 +306,50 @@ func journalTable(all []api.Journal, p cli.Paint) *cli.Table {
 	return t
 }
 
-func (t *journalTool) recover(ids []string, std cli.Stdio) error {
+func (t *journalTool) discard(ctx context.Context, which []string, std cli.Stdio) error {
+	r := tools.Repair{Kind: admin.DiscardJournal, Name: strings.Join(which, " "), DataPath: t.dataPath, Question: "Discard?", Lost: t.contentsOf(which)}
+	return r.Run(ctx, t.review, std, func() error {
+		return cli.Done(std, server.DiscardJournals(t.dataPath, which), "discarded: %s", r.Name)
+	})
+}
+
+// contentsOf returns the plan of discarding some journals, which may be too damaged to count.
+func (t *journalTool) contentsOf(which []string) (plan api.Plan) {
+	err := t.inspector(slog.New(slog.DiscardHandler))(func(name journalName, j *journal.Journal) error {
+		if !slices.ContainsFunc(which, name.isMeantBy) {
+			return nil
+		}
+		for _, c := range j.Contents() {
+			topic, _, _ := strings.Cut(c.String(), ":")
+			plan.AddDrop(api.Drop{Topic: topic, Messages: c.Messages})
+		}
+		if name.id != "" {
+			plan.Ends = append(plan.Ends, "journal "+name.id+" has one copy less; its messages stay only where other nodes have them")
+		}
+		if j.Stats().Damaged > 0 {
+			plan.Add(api.Plan{Doubts: []string{"damaged parts could not be counted"}})
+		}
+		return nil
+	})
+	if err != nil {
+		plan.Doubts = append(plan.Doubts, "not all messages could be counted: "+err.Error())
+	}
+	return plan
+}
+
+func (n journalName) isMeantBy(word string) bool {
+	return word == "all" || word == cmp.Or(n.id, n.durability) || word == "replicas" && n.id != ""
+}
+
+func (t *journalTool) recover(ctx context.Context, ids []string, std cli.Stdio) error {
 	if len(ids) > 0 {
 		if err := files.CheckOwner(filepath.Join(t.dataPath, "journal")); err != nil {
 			return err
 		}
-		if err := server.RecoverJournals(t.dataPath, ids); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintln(std.Out, "start this node: it delivers the messages in its copies")
-		return err
+		r := tools.Repair{Kind: admin.RecoverJournal, Name: strings.Join(ids, " "), DataPath: t.dataPath, Question: "Recover?"}
+		return r.Run(ctx, t.review, std, func() error {
+			return cli.Done(std, server.RecoverJournals(t.dataPath, ids), "start this node: it delivers the messages in its copies")
+		})
 	}
 	all, err := server.Copies(t.dataPath)
 	if err != nil || len(all) == 0 {

@@ -156,5 +156,8 @@ func printKeys(rows []lagRow, std cli.Stdio, p cli.Paint) {
 	if slices.ContainsFunc(rows, func(r lagRow) bool { return len(r.LongestKeys) > 0 }) {
 		fmt.Fprintln(std.Out)
 		table.Print(std.Out, p)
+		if cli.IsTerminal(std.Out) {
+			fmt.Fprintln(std.Out, "\nto free a key: nsqmesh message release|drop TOPIC/CHANNEL MESSAGE")
+		}
 	}
 }

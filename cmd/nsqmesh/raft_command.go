@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/tools"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -46,7 +47,7 @@ them.
 
 func raftCommand() cli.Command {
 	return cli.ToolCommand("raft", "show, operate and recover the catalog group of a mesh", raftManual, func(f *cli.Flags) cli.Run {
-		t := &raftTool{}
+		t := &raftTool{review: cli.NewReview(f)}
 		f.Add(&t.dataPath, "data-path", "with recover and discard, the data `directory` of the stopped node")
 		return cluster.NewFlags().Add(f).With(t.run)
 	})
@@ -54,21 +55,28 @@ func raftCommand() cli.Command {
 
 type raftTool struct {
 	dataPath string
+	review   *cli.Review
 }
 
 func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	verb, arg := words[0], strings.Join(words[1:], "")
 	switch verb {
 	case "recover":
-		return t.recover(std)
+		return t.repair(ctx, admin.RecoverRaft, "Make this node the only voter?", std, func() error { return t.recover(std) })
 	case "discard":
-		return t.discard(arg, std)
+		return t.discard(ctx, arg, std)
 	case "status":
 		var st api.Raft
 		if err := c.Get(ctx, "/raft", nil, &st); err != nil {
 			return err
 		}
 		return std.Show(st, func(std cli.Stdio) { t.print(st, std) })
+	}
+	approved, err := t.review.Approve(ctx, std, "Go on?", func() (api.Plan, error) { return admin.Kind("raft-" + verb).Plan(), nil })
+	if !approved {
+		return err
+	}
+	switch verb {
 	case "transfer":
 		return cli.Done(std, c.Post(ctx, "/raft/transfer", url.Values{"to": {arg}}, nil, nil), "another voter leads now")
 	case "remove":
@@ -78,10 +86,14 @@ func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	return cli.Done(std, c.Post(ctx, "/raft/"+verb, nil, nil, nil), "%s", done[verb])
 }
 
-func (t *raftTool) recover(std cli.Stdio) error {
+func (t *raftTool) repair(ctx context.Context, kind admin.Kind, question string, std cli.Stdio, change func() error) error {
 	if t.dataPath == "" {
 		return cli.WrongUsage("--data-path is missing")
 	}
+	return tools.Repair{Kind: kind, DataPath: t.dataPath, Question: question}.Run(ctx, t.review, std, change)
+}
+
+func (t *raftTool) recover(std cli.Stdio) error {
 	if err := files.CheckOwner(filepath.Join(t.dataPath, "raft")); err != nil {
 		return err
 	}
@@ -94,14 +106,16 @@ func (t *raftTool) recover(std cli.Stdio) error {
 	return nil
 }
 
-func (t *raftTool) discard(part string, std cli.Stdio) error {
-	switch {
-	case t.dataPath == "":
-		return cli.WrongUsage("--data-path is missing")
-	case part == "server":
-		return cli.Done(std, server.DiscardRaftServer(t.dataPath), "start this node: it joins as a new server")
-	case part == "catalog":
-		return cli.Done(std, server.DiscardCatalog(t.dataPath), "this node has forgotten the catalog and its group")
+func (t *raftTool) discard(ctx context.Context, part string, std cli.Stdio) error {
+	switch part {
+	case "server":
+		return t.repair(ctx, admin.DiscardRaft, "Discard the server?", std, func() error {
+			return cli.Done(std, server.DiscardRaftServer(t.dataPath), "start this node: it joins as a new server")
+		})
+	case "catalog":
+		return t.repair(ctx, admin.DiscardCatalog, "Discard the catalog?", std, func() error {
+			return cli.Done(std, server.DiscardCatalog(t.dataPath), "this node has forgotten the catalog and its group")
+		})
 	}
 	return cli.WrongUsage("PART is server or catalog")
 }

@@ -9,8 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
@@ -31,7 +33,7 @@ usage: nsqmesh topic info TOPIC          safety, channels, consumers and policy
 
 nsqmesh topic list lists them. Messages that wait in a channel belong to the
 channel: nsqmesh channel empty drops those.
-`
+` + reviewHelp
 
 const channelManual = `nsqmesh channel creates, deletes, pauses and empties channels, on all nodes.
 
@@ -46,6 +48,11 @@ usage: nsqmesh channel create TOPIC CHANNEL...     it gets messages from now on
     nsqmesh channel pause orders/billing
 
 nsqmesh channel list shows them. nsqmesh message drop takes single messages out.
+` + reviewHelp
+
+const reviewHelp = `
+At a terminal a change says what it takes away, and asks first. Scripts are not
+asked.
 `
 
 // Topic returns the command that changes topics.
@@ -60,11 +67,14 @@ func Channel() cli.Command {
 
 func changeCommand(kind, summary, manual string) cli.Command {
 	return cli.ToolCommand(kind, summary, manual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().Add(f).With(changeTool{kind}.run)
+		return cluster.NewFlags().WithTimeout(actionTimeout).Add(f).With(changeTool{kind, cli.NewReview(f)}.run)
 	})
 }
 
-type changeTool struct{ kind string } // topic or channel
+type changeTool struct {
+	kind   string // topic or channel
+	review *cli.Review
+}
 
 // change is the result for one topic or channel.
 type change struct {
@@ -72,6 +82,7 @@ type change struct {
 	Topic   string   `json:"topic"`
 	Channel string   `json:"channel,omitempty"`
 	Nodes   []string `json:"nodes"` // HTTP addresses of the nodes that had it
+	Plan    api.Plan `json:"plan"`
 }
 
 var doneWords = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
@@ -98,13 +109,37 @@ func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []stri
 			return cli.WrongUsage("no channel can have the name %q", c.Channel)
 		}
 	}
-	for i := range all {
-		err := t.change(ctx, mesh, words[0], &all[i])
-		if err := cli.Done(std, err, "%s", all[i].text(t.kind)); err != nil {
+	return t.changeAll(ctx, mesh, words[0], all, std)
+}
+
+func (t changeTool) changeAll(ctx context.Context, mesh *cluster.Cluster, verb string, all []change, std cli.Stdio) error {
+	var actions []admin.Action
+	var queues []string
+	for _, c := range all {
+		actions = append(actions, admin.Action{Kind: admin.Kind(verb + "-" + t.kind), Topic: c.Topic, Channel: c.Channel})
+		queues = append(queues, strings.TrimSuffix(c.Topic+"/"+c.Channel, "/"))
+	}
+	for i := 0; t.review.Preview && i < len(actions); i++ {
+		if err := checkExists(ctx, mesh, actions[i]); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(std.Show(all, func(cli.Stdio) {}), nameAbsent(ctx, mesh, words[0], std)) // the text output was printed above
+	approved, err := t.review.Approve(ctx, std, question(verb, admin.JoinNames(queues)), planOf(ctx, mesh, actions...))
+	if !approved {
+		return err
+	}
+	for i := range all {
+		c := &all[i]
+		c.Done = doneWords[verb]
+		err := c.apply(ctx, mesh, actions[i])
+		if err := cli.Done(std, err, "%s", c.text(t.kind)); err != nil {
+			return err
+		}
+		for _, note := range c.Plan.Notes {
+			fmt.Fprintln(std.Err, "note:", note)
+		}
+	}
+	return cmp.Or(std.Show(all, func(cli.Stdio) {}), nameAbsent(ctx, mesh, verb, std)) // the text output was printed above
 }
 
 // nameAbsent says what a change means for the nodes that are down. Only emptying does not reach them.
@@ -135,79 +170,37 @@ func (c *change) text(kind string) string {
 	return text
 }
 
-// change applies verb to the lookups, which hold the names, and then to each node that has the topic. Mesh members propagate
-// changes, but stock nsqds do not, and emptying affects only the node that is called.
-func (t changeTool) change(ctx context.Context, mesh *cluster.Cluster, verb string, c *change) error {
-	c.Done, c.Nodes = doneWords[verb], []string{}
-	topic, unknown, err := mesh.Ask(ctx, "/lookup", url.Values{"topic": {c.Topic}})
-	switch {
-	case err != nil:
+func question(verb, object string) string {
+	return strings.ToUpper(verb[:1]) + verb[1:] + " " + object + "?"
+}
+
+func (c *change) apply(ctx context.Context, mesh *cluster.Cluster, act admin.Action) error {
+	if err := checkExists(ctx, mesh, act); err != nil {
 		return err
-	case verb == "create":
-	case unknown:
-		return cli.NotFound("there is no topic %s", c.Topic)
-	case c.Channel != "" && !slices.Contains(topic.Channels, c.Channel):
-		return cli.NotFound("topic %s has no channel %s (there are: %s)", c.Topic, c.Channel, strings.Join(topic.Channels, ", "))
 	}
-	query := url.Values{"topic": {c.Topic}}
-	if c.Channel != "" {
-		query.Set("channel", c.Channel)
-	}
-	switch verb {
-	case "empty":
-		query.Set("scope", "local") // so that a home is emptied once
-	case "delete":
-		query.Set("scope", "mesh")
-	}
-	post := func(addresses []string) (done []string, err error) {
-		errs := cluster.InParallel(len(addresses), func(i int) error {
-			return mesh.API.Post(ctx, addresses[i], "/"+t.kind+"/"+verb, query, nil, nil)
-		})
-		for i, err := range errs {
-			if err == nil {
-				done = append(done, addresses[i])
-			} else if cluster.IsNotFound(err) {
-				errs[i] = nil // already deleted through another node
-			}
+	r, err := perform(ctx, mesh, act)
+	c.Plan, c.Nodes = r.Plan, []string{}
+	for _, n := range r.Nodes {
+		if n.OK && !n.Lookups {
+			c.Nodes = append(c.Nodes, n.Address)
 		}
-		return done, errors.Join(errs...)
-	}
-	if verb == "create" || verb == "delete" {
-		lookups, _ := mesh.Watch(ctx) // the given ones come first
-		if _, err := post(lookups[:len(mesh.Lookupds)]); err != nil {
-			return err
-		}
-	}
-	if verb == "create" && t.kind == "topic" {
-		return nil // as in stock NSQ, a node creates it with the first message
-	}
-	addresses, errNoPort := httpAddresses(topic.Producers)
-	if len(addresses) == 0 && (verb == "pause" || verb == "unpause") { // any node propagates it, also to nodes that get the topic later
-		nodes, err := mesh.Nodes(ctx)
-		if err != nil {
-			return err
-		}
-		if addresses, err = httpAddresses(nodes); len(addresses) == 0 {
-			return err
-		}
-		addresses = addresses[:1]
-	}
-	done, err := post(addresses)
-	c.Nodes = append(c.Nodes, done...)
-	if verb == "empty" {
-		return errors.Join(err, errNoPort)
 	}
 	return err
 }
 
-// httpAddresses returns the HTTP addresses of nodes, and an error that names those that have none.
-func httpAddresses(nodes []cluster.Producer) (addresses []string, err error) {
-	for _, n := range nodes {
-		if n.HTTP() == "" {
-			err = errors.Join(err, fmt.Errorf("node %s has no HTTP port", n.TCP()))
-		} else {
-			addresses = append(addresses, n.HTTP())
-		}
+// checkExists returns an error for a name that is mistyped.
+func checkExists(ctx context.Context, mesh *cluster.Cluster, act admin.Action) error {
+	if act.Kind == admin.CreateTopic || act.Kind == admin.CreateChannel {
+		return nil
 	}
-	return addresses, err
+	topic, unknown, err := mesh.Ask(ctx, "/lookup", url.Values{"topic": {act.Topic}})
+	switch {
+	case err != nil:
+		return err
+	case unknown:
+		return cli.NotFound("there is no topic %s", act.Topic)
+	case act.Channel != "" && !slices.Contains(topic.Channels, act.Channel):
+		return cli.NotFound("topic %s has no channel %s (there are: %s)", act.Topic, act.Channel, strings.Join(topic.Channels, ", "))
+	}
+	return nil
 }

@@ -7,9 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -44,14 +42,13 @@ attempts, and the other channels of its topic do not get it again.
 // DeadLetters returns the command that lists, sends back and drops dead letters.
 func DeadLetters() cli.Command {
 	return cli.ToolCommand("dead-letter", "list dead letters, send them back or drop them", deadLettersManual, func(f *cli.Flags) cli.Run {
-		t := &lettersTool{consent: cli.NewConsent(f)}
+		t := &lettersTool{review: cli.NewReview(f)}
 		t.states = []string{api.Dead}
 		t.addFilters(f)
 		f.Add(&cli.Once{Text: &t.text}, "text", "only letters with this `text` in their body")
 		f.Add(&t.ids, "id", "only the letter with this `id`, or whose original had it; repeat for more")
 		f.Add(&cli.Once{Text: &t.channel}, "channel", "only letters that this `channel` of TOPIC gave up or, in a dead-letter topic, holds")
 		f.Add(&t.all, "all", "send back or drop all letters")
-		f.Add(&t.preview, "preview", "change nothing, only count the letters")
 		f.Add(&t.n, "n", fmt.Sprintf("stop after this `number` of letters; 0 means no limit (default %d for list)", lettersListed), cli.NotNegative)
 		f.Add(&t.next, "next", "continue where the same list has stopped, with the `cursor` that it printed")
 		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(func(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
@@ -75,9 +72,9 @@ const lettersListed = 50
 
 type lettersTool struct {
 	finder
-	ids          []string
-	all, preview bool
-	consent      *cli.Consent
+	ids    []string
+	all    bool
+	review *cli.Review
 }
 
 // eachLetter calls use with each letter that is chosen.
@@ -153,6 +150,7 @@ type letterChoice struct {
 	ids   map[letterQueue][]string
 	n     int64
 	stays map[string]int64 // by reason
+	plan  api.Plan
 }
 
 func (ch *letterChoice) add(m *api.FoundMessage) error {
@@ -168,6 +166,9 @@ func (ch *letterChoice) add(m *api.FoundMessage) error {
 		ch.stays["they come from an ephemeral channel"]++
 	default:
 		ch.n++
+		if !ch.back {
+			ch.plan.AddDrop(api.Drop{Topic: m.Topic, Channel: waiting[0].Channel, State: api.Dead, Messages: 1})
+		}
 		for _, p := range waiting {
 			q := letterQueue{p.Node, p.Address, m.Topic, p.Channel}
 			ch.ids[q] = append(ch.ids[q], m.ID)
@@ -183,6 +184,7 @@ type lettersResult struct {
 	Letters int64            `json:"letters"`
 	Stay    map[string]int64 `json:"stay"` // chosen letters that cannot be taken, by reason
 	Missing []api.Unsearched `json:"missing"`
+	Plan    api.Plan         `json:"plan"`
 }
 
 // take sends the chosen letters back, or drops them.
@@ -194,22 +196,22 @@ func (t *lettersTool) take(ctx context.Context, c *cluster.Cluster, verb string,
 	if err := t.eachLetter(ctx, c, std, choice.add); err != nil {
 		return err
 	}
-	result := lettersResult{"dropped", t.preview, choice.n, choice.stays, append([]api.Unsearched{}, t.missing...)}
+	result := lettersResult{"dropped", t.review.Preview, choice.n, choice.stays, append([]api.Unsearched{}, t.missing...), choice.plan}
 	if choice.back {
 		result.Done = "sent back"
-	} else if !t.preview && choice.n > 0 && t.consent.Asks(std) {
-		if err := t.consent.Ask(ctx, std, "Drop them?", []string{cli.Plural(choice.n, "dead letter") + " will be gone for good"}); err != nil {
-			return err
-		}
 	}
 	var failed error
-	if !t.preview {
+	if !t.review.Preview {
+		approved, err := t.review.Approve(ctx, std, "Drop them?", func() (api.Plan, error) { return choice.plan, nil })
+		if !approved {
+			return err
+		}
 		if result.Letters, failed = choice.apply(ctx, c); failed == nil && result.Letters < choice.n {
 			failed = fmt.Errorf("%s had left their place meanwhile: list them again", cli.Plural(choice.n-result.Letters, "letter"))
 		}
 	}
 	shown := std.Show(result, func(std cli.Stdio) {
-		if t.preview {
+		if t.review.Preview {
 			fmt.Fprintln(std.Out, cli.Plural(result.Letters, "dead letter"), "would be", result.Done)
 		} else {
 			fmt.Fprintln(std.Out, result.Done, cli.Plural(result.Letters, "dead letter"))
@@ -224,23 +226,16 @@ func (t *lettersTool) take(ctx context.Context, c *cluster.Cluster, verb string,
 // apply takes the letters out of their queues, and returns how many. A node that fails does not stop the others.
 func (ch *letterChoice) apply(ctx context.Context, c *cluster.Cluster) (n int64, failed error) {
 	const together = 1000 // ids in one request
-	_, _ = c.Nodes(ctx)   // which learns their second addresses
 	for q, all := range ch.ids {
-		path, query := "/topic/waiting/drop", url.Values{"topic": {q.topic}}
-		if q.channel != "" {
-			path, query["channel"] = "/channel/waiting/drop", []string{q.channel}
-		}
+		act := admin.Action{Kind: admin.DropWaiting, Topic: q.topic, Channel: q.channel, Nodes: []string{cmp.Or(q.address, q.node)}}
 		if ch.back {
-			path = strings.TrimSuffix(path, "drop") + "return"
+			act.Kind = admin.SendBack
 		}
-		for query["id"] = range slices.Chunk(all, together) {
-			var taken api.Affected
-			err := errors.New("it has no HTTP port")
-			if q.address != "" {
-				err = c.API.Post(ctx, q.address, path, query, nil, &taken)
-			}
-			if n += int64(taken.Messages); err != nil {
-				failed = errors.Join(failed, fmt.Errorf("%s: %w", q.node, err))
+		for act.IDs = range slices.Chunk(all, together) {
+			r, err := perform(ctx, c, act)
+			n += messagesOf(&r)
+			if err != nil {
+				failed = errors.Join(failed, err)
 				break
 			}
 		}

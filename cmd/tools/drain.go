@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -47,13 +48,13 @@ host:port of the nsqd's HTTP API for a node without a mesh. A message is removed
 only after another node has stored it, so none is lost, but there may be
 duplicates. --grace and --timeout default to the node's --drain-wait and
 --drain-timeout. The command fails (exit status 1) if messages remain. It warns
-if too few nodes remain for all copies of replicated topics, and at a terminal
-asks first.
+if too few nodes remain for all copies of replicated topics, or if ephemeral
+ones have messages, and at a terminal asks first.
 `
 
 func Drain() cli.Command {
 	return cli.ToolCommand("node drain", "move a node's messages to other nodes and stop it", drainManual, func(f *cli.Flags) cli.Run {
-		t := &drainTool{flags: f, wait: unset, consent: cli.NewConsent(f)}
+		t := &drainTool{flags: f, wait: unset, review: cli.NewReview(f)}
 		f.Add(&t.wait, "grace", "`duration` to wait for consumers before moving the remaining messages (default: the node's --drain-wait)")
 		f.Lookup("grace").DefValue = ""
 		f.Add(&t.timeout, "timeout", "maximum `duration` of the whole drain (default: the node's --drain-timeout)")
@@ -71,7 +72,7 @@ type drainTool struct {
 	flags                 *cli.Flags
 	wait, timeout         time.Duration
 	stay, cancel, noWatch bool
-	consent               *cli.Consent
+	review                *cli.Review
 }
 
 // drainReport is the progress of a drain. State can also be "left", for a node that has stopped.
@@ -91,10 +92,13 @@ func (t *drainTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	if node.ID == "" && t.flags.FromContext("address") && !slices.Contains(c.Lookupds, node.HTTP) { // it would get the context's token
 		return cli.WrongUsage("%s is not in the mesh of the context: add --address=%[1]s", node.HTTP)
 	}
-	if !t.cancel {
-		if err := t.consent.Ask(ctx, std, "Drain "+node.Name+"?", drainWarnings(ctx, c, node)); err != nil {
-			return err
-		}
+	plan, err := t.plan(ctx, c, node)
+	if err != nil && t.review.Preview { // the drain itself must work without one
+		return err
+	}
+	approved, err := t.review.Decide(ctx, std, "Drain "+node.Name+"?", plan)
+	if !approved {
+		return err
 	}
 	report, err := t.begin(ctx, c, node)
 	if err != nil {
@@ -106,16 +110,11 @@ func (t *drainTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	return cmp.Or(err, std.Show(report, func(std cli.Stdio) { report.print(std.Out) }))
 }
 
-// drainWarnings returns what the mesh lacks without a node. A drain must work even if that cannot be found out.
-func drainWarnings(ctx context.Context, c *cluster.Cluster, node cluster.Member) []string {
-	if node.ID == "" {
-		return nil
+func (t *drainTool) plan(ctx context.Context, c *cluster.Cluster, node cluster.Member) (api.Plan, error) {
+	if t.cancel {
+		return api.Plan{}, nil
 	}
-	state, err := meshState(ctx, c)
-	if err != nil {
-		return nil
-	}
-	return state.DrainWarnings(node.ID)
+	return planOf(ctx, c, admin.Action{Kind: admin.DrainNode, Nodes: []string{cmp.Or(node.ID, node.HTTP)}})()
 }
 
 func findNode(ctx context.Context, c *cluster.Cluster, word string) (cluster.Member, error) {

@@ -13,7 +13,8 @@ import (
 )
 
 const eventsManual = `nsqmesh mesh events lists what happened to nodes and what users changed, the
-latest last. A change of a policy is shown with its old and new values.
+latest last. A change is shown with what it took away, and that of a policy with
+its old and new values.
 
 usage: nsqmesh mesh events [options] [TEXT]
 
@@ -26,7 +27,8 @@ usage: nsqmesh mesh events [options] [TEXT]
     nsqmesh mesh events -o json | jq '.events[].result.policy.before // empty'
         the settings that policies had before
 
-Each node keeps its last 1,000 events, if its admin pages are on.
+Each node keeps 1,000 events, if its admin pages are on. Two other nodes have
+copies of its changes.
 `
 
 // Events returns the command that lists events.
@@ -74,8 +76,8 @@ func (t *eventsTool) run(ctx context.Context, c *cluster.Cluster, words []string
 // eventCells returns what was done, to what, by whom, and with which result.
 func eventCells(e admin.AuditEntry) []string {
 	act := e.Action
-	of := cmp.Or(act.Pattern, strings.TrimSuffix(act.Topic+"/"+act.Channel, "/"), act.Client, strings.Join(act.Nodes, ", "))
-	cells := []string{string(act.Kind), of, strings.TrimSpace(e.Who + " " + e.From), e.Result.Summary}
+	of := cmp.Or(act.Pattern, strings.TrimSuffix(act.Topic+"/"+act.Channel, "/"), act.Client, act.Name, strings.Join(act.Nodes, ", "))
+	cells := []string{string(act.Kind), of, strings.TrimSpace(e.Who + " " + e.From), e.Result.Account()}
 	for i := range cells {
 		cells[i] = admin.OneLine(cells[i])
 	}

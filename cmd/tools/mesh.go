@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -46,7 +47,7 @@ func Mesh() cli.Command { return MeshWith(func(string) error { return errors.Err
 // MeshWith returns the command, with the function that makes a stopped node forget its mesh.
 func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
-		t := &meshTool{leave: leave}
+		t := &meshTool{leave: leave, review: cli.NewReview(f)}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
 		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, also on the time, no topic refuses publishes except at its own limits, and replicated topics have all copies in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
@@ -57,6 +58,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 
 type meshTool struct {
 	leave    func(dataPath string) error
+	review   *cli.Review
 	dataPath string
 	check    bool
 	expect   int
@@ -71,7 +73,10 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	case words[0] == "leave" && t.dataPath == "":
 		return cli.WrongUsage("--data-path is missing")
 	case words[0] == "leave":
-		return cli.Done(std, t.leave(t.dataPath), "start this node with a seed of its new mesh")
+		leave := Repair{Kind: admin.LeaveMesh, DataPath: t.dataPath, Question: "Leave the mesh?"}
+		return leave.Run(ctx, t.review, std, func() error {
+			return cli.Done(std, t.leave(t.dataPath), "start this node with a seed of its new mesh")
+		})
 	default:
 		return t.forget(ctx, c, words[1], std)
 	}
@@ -150,7 +155,21 @@ func (t *meshTool) checkRestores(ctx context.Context, c *cluster.Cluster) error 
 
 // forget makes the mesh forget a member.
 func (t *meshTool) forget(ctx context.Context, c *cluster.Cluster, node string, std cli.Stdio) error {
-	err := c.Post(ctx, "/mesh/forget", url.Values{"node": {node}}, nil, nil)
+	approved, err := t.review.Approve(ctx, std, "Forget "+node+"?", func() (api.Plan, error) {
+		m, err := findNode(ctx, c, node)
+		if err != nil {
+			return api.Plan{}, err
+		}
+		plan, err := planOf(ctx, c, admin.Action{Kind: admin.ForgetNode, Nodes: []string{m.ID}})()
+		if code, _ := cluster.Refused(err); code == "INVALID_NODE" && m.ID != "" { // it has left empty
+			err = nil
+		}
+		return plan, err
+	})
+	if !approved {
+		return err
+	}
+	err = c.Post(ctx, "/mesh/forget", url.Values{"node": {node}}, nil, nil)
 	switch {
 	case cluster.IsNotFound(err):
 		return cli.NotFound("the mesh has no member %s", node)

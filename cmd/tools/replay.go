@@ -103,10 +103,7 @@ func (t *replayTool) warnings(ctx context.Context, c *cluster.Cluster, query url
 	if err := c.Post(ctx, "/channel/replay", query, nil, &answer); err != nil {
 		return nil // the move fails too, and says why
 	}
-	if answer.Skipped > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s that %s has not received will be skipped", cli.Plural(answer.Skipped, "message"), t.channel))
-	}
-	return warnings
+	return append(warnings, answer.Plan(query.Get("topic"), t.channel).Warnings()...)
 }
 
 // newChannel returns the warning about a channel that does not exist, unless the user has asked for a new one.

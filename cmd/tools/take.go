@@ -1,64 +1,75 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// taken is the output of channel drop and channel move.
+// taken is the output of the commands for single messages.
 type taken struct {
-	Done     string `json:"done"` // dropped or moved
-	Messages int    `json:"messages"`
+	Done     string `json:"done"` // dropped, moved or released
+	Messages int64  `json:"messages"`
 }
 
-// takeMessages drops messages of a channel, or moves them to another topic, on whichever node they are.
-func takeMessages(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
-	verb, topic, channel, ids := words[0], words[1], words[2], words[3:]
-	query := url.Values{"topic": {topic}, "channel": {channel}}
-	result, paths := taken{Done: "dropped"}, []string{"/channel/waiting/drop"}
-	if verb == "move" {
-		result.Done, paths = "moved", []string{"/channel/waiting/move", "/channel/move"}
-		query.Set("to", ids[0])
-		ids = ids[1:]
-	}
-	ids = unique(ids, nil)
-	if len(ids) == 0 || slices.Contains(ids, "") { // a call without an id takes all messages
-		return cli.WrongUsage("%s needs the id of a message", verb)
-	}
-	query["id"] = ids
+// messageVerbs has the actions of each verb, which together reach a message in any state.
+var messageVerbs = map[string]struct {
+	kinds         []admin.Kind
+	done, missing string
+}{
+	"drop":    {[]admin.Kind{admin.DropWaiting}, "dropped", "not found"},
+	"move":    {[]admin.Kind{admin.MoveWaiting, admin.Move}, "moved", "not found"},
+	"release": {[]admin.Kind{admin.ReleaseMessage}, "released", "neither deferred nor in flight"},
+}
 
-	found, unknown, err := mesh.Ask(ctx, "/lookup", url.Values{"topic": {topic}})
-	if err != nil {
+// takeMessages drops or releases messages of a channel, or moves them to another topic, on whichever node they are.
+func takeMessages(ctx context.Context, mesh *cluster.Cluster, review *cli.Review, words []string, std cli.Stdio) error {
+	verb, ids := messageVerbs[words[0]], words[3:]
+	act := admin.Action{Kind: verb.kinds[0], Topic: words[1], Channel: words[2]}
+	if words[0] == "move" {
+		act.To, ids = ids[0], ids[1:]
+	}
+	act.IDs = unique(ids, nil)
+	if len(act.IDs) == 0 || slices.Contains(act.IDs, "") { // a call without an id takes all messages
+		return cli.WrongUsage("%s needs the id of a message", words[0])
+	}
+	if err := checkExists(ctx, mesh, act); err != nil {
 		return err
 	}
-	if unknown {
-		return cli.NotFound("there is no topic %s", topic)
+	wanted := int64(len(act.IDs))
+	approved, err := review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, act))
+	if !approved {
+		return err
 	}
-	addresses, failed := httpAddresses(found.Producers)
-	for _, path := range paths {
-		for i := 0; i < len(addresses) && result.Messages < len(ids); i++ {
-			var affected api.Affected
-			err := mesh.API.Post(ctx, addresses[i], path, query, nil, &affected)
-			if !cluster.IsNotFound(err) {
-				failed = errors.Join(failed, err)
-			}
-			result.Messages += affected.Messages
-		}
+
+	var failed error
+	result := taken{Done: verb.done}
+	for i := 0; i < len(verb.kinds) && result.Messages < wanted; i++ {
+		act.Kind = verb.kinds[i]
+		r, err := perform(ctx, mesh, act)
+		failed = cmp.Or(failed, err)
+		result.Messages += messagesOf(&r)
 	}
-	shown := std.Show(result, func(std cli.Stdio) { fmt.Fprintln(std.Out, result.Done, cli.Plural(int64(result.Messages), "message")) })
-	missing := int64(len(ids) - result.Messages)
-	if missing <= 0 {
+	result.Messages = min(result.Messages, wanted) // a relayed message is in flight on two nodes
+	shown := std.Show(result, func(std cli.Stdio) { fmt.Fprintln(std.Out, result.Done, cli.Plural(result.Messages, "message")) })
+	if result.Messages == wanted {
 		return shown
 	}
 	if failed == nil {
-		failed = fmt.Errorf("%s not found in channel %s of %s", cli.Plural(missing, "message"), channel, topic)
+		failed = cli.NotFound("%s %s in channel %s of %s", cli.Plural(wanted-result.Messages, "message"), verb.missing, act.Channel, act.Topic)
 	}
 	return errors.Join(shown, failed)
+}
+
+func messagesOf(r *admin.Result) (n int64) {
+	for i := range r.Nodes {
+		n += r.Nodes[i].Messages
+	}
+	return n
 }

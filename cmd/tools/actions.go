@@ -1,0 +1,71 @@
+package tools
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// actionTimeout exceeds the time that a node gives an action, so that a command hears which node has failed.
+const actionTimeout = 15 * time.Second
+
+// planOf returns a function that asks the mesh for the plan of some actions together.
+func planOf(ctx context.Context, c *cluster.Cluster, actions ...admin.Action) func() (api.Plan, error) {
+	return func() (all api.Plan, _ error) {
+		for _, act := range actions {
+			var r admin.Result
+			if err := c.Do(ctx, "/actions/preview", act, &r); err != nil {
+				return all, err
+			}
+			all.Add(r.Plan)
+		}
+		return all, nil
+	}
+}
+
+// perform makes a change. An action for which no node has anything to do has an empty result.
+func perform(ctx context.Context, c *cluster.Cluster, act admin.Action) (r admin.Result, _ error) {
+	err := c.Do(ctx, "/actions", act, &r)
+	if code, _ := cluster.Refused(err); err != nil && code != "NOTHING_TO_DO" {
+		return r, err
+	}
+	return r, r.Err()
+}
+
+// Repair is a change of the data directory of a stopped node.
+type Repair struct {
+	Kind     admin.Kind
+	Name     string // of what it changes; may be empty
+	DataPath string
+	Question string
+	Lost     api.Plan // beyond the plan of its kind
+}
+
+// Run reviews the repair, calls change, and adds an event to the node's log.
+func (r Repair) Run(ctx context.Context, review *cli.Review, std cli.Stdio, change func() error) error {
+	plan := r.Kind.Plan()
+	plan.Add(r.Lost)
+	approved, err := review.Approve(ctx, std, r.Question, func() (api.Plan, error) { return plan, nil })
+	if !approved {
+		return err
+	}
+	if err := change(); err != nil {
+		return err
+	}
+	e := admin.AuditEntry{
+		Through: "a command", Action: admin.Action{Kind: r.Kind, Name: r.Name},
+		Result: admin.Result{OK: true, Summary: "done while the node was stopped", Plan: plan},
+	}
+	e.Who = cmp.Or(cli.LookupVariable(std.Environ, "SUDO_USER"), cli.LookupVariable(std.Environ, "USER"))
+	if err := admin.RecordStopped(nil, filepath.Join(r.DataPath, admin.EventFileName), e); err != nil {
+		fmt.Fprintln(std.Err, "note: this is missing from the events:", err)
+	}
+	return nil
+}
