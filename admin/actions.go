@@ -61,7 +61,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
 		"ok", r.OK, "result", r.Account())
 	e := AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r}
-	a.audit.add(e)
+	a.audit.add(e.withShortLists())
 	a.share(e)
 	return r, nil
 }

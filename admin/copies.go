@@ -29,11 +29,23 @@ func (k Kind) seenByAll() bool {
 	return slices.Contains([]Kind{Joined, Started, Crashed, Stopped, Died}, k)
 }
 
+// withShortLists returns the entry with its first ids, and with the results of only some nodes of a large mesh, failures first.
+func (e AuditEntry) withShortLists() AuditEntry {
+	const mostIDs, mostNodes = 20, 50
+	e.Action.IDs = slices.Clone(e.Action.IDs[:min(len(e.Action.IDs), mostIDs)])
+	e.Result.Action.IDs = e.Action.IDs
+	if len(e.Result.Nodes) > mostNodes {
+		sorted := slices.SortedStableFunc(slices.Values(e.Result.Nodes), func(a, b NodeResult) int { return oneIf(a.OK) - oneIf(b.OK) })
+		e.Result.Nodes = slices.Clone(sorted[:mostNodes])
+	}
+	return e
+}
+
 // brief returns the entry in a size that depends neither on the mesh nor on the request. A large plan keeps its words and its sum.
 func (e AuditEntry) brief() AuditEntry {
-	const longestList, longestName, longestText = 20, 200, 2000
+	const longestName, longestText = 200, 2000
+	e = e.withShortLists()
 	e.Result.Action, e.Result.Nodes = Action{}, []NodeResult{}
-	e.Action.IDs = slices.Clone(e.Action.IDs[:min(len(e.Action.IDs), longestList)])
 	if text, _ := json.Marshal(e); len(text) <= maxEntryBytes {
 		return e
 	}
