@@ -62,7 +62,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 		"ok", r.OK, "result", r.Account())
 	e := AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r}
 	a.audit.add(e.withShortLists())
-	a.share(e)
+	a.share(e.brief())
 	return r, nil
 }
 

@@ -52,9 +52,8 @@ type Options struct {
 	// RemovedEarly returns how many retained messages each topic has lost to a full disk since the last call. It may be nil.
 	RemovedEarly func() map[string]int64
 
-	// Holders returns the members that may have a topic, and Tombstoned whether lookups of it hide this node. Both or neither are nil.
-	Holders    func(topic string) []api.Member
-	Tombstoned func(topic string) bool
+	// Names serves RecordChanges. With nil, that records every create, and counts only the messages of this node.
+	Names Names
 
 	// Share gives a batch of events to other nodes, for their KeepCopies. It may be nil.
 	Share func(batch []byte)

@@ -130,7 +130,8 @@ func newest(list []AuditEntry) []AuditEntry {
 func (l *auditLog) add(e AuditEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.entries = trim(append(l.entries, e))
+	l.entries = append(l.entries, e)
+	l.shorten()
 	l.write(e)
 }
 
@@ -139,7 +140,8 @@ func (l *auditLog) merge(entries []AuditEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var added []AuditEntry
-	for _, e := range slices.Backward(entries) { // a batch has the latest first
+	sortNewestFirst(entries)
+	for _, e := range slices.Backward(entries) {
 		if l.indexOf(e.id()) >= 0 {
 			continue
 		}
@@ -149,8 +151,15 @@ func (l *auditLog) merge(entries []AuditEntry) {
 		}
 		l.entries, added = slices.Insert(l.entries, at, e), append(added, e)
 	}
-	l.entries = trim(l.entries)
-	l.write(slices.DeleteFunc(added, func(e AuditEntry) bool { return l.indexOf(e.id()) < 0 })...)
+	l.shorten()
+	l.write(added...)
+}
+
+// shorten trims the entries now and then, because that moves them all. l.mu is held.
+func (l *auditLog) shorten() {
+	if len(l.entries) > maxAuditEntries+maxAuditEntries/10 {
+		l.entries = trim(l.entries)
+	}
 }
 
 func (l *auditLog) has(id entryID) bool {
@@ -162,7 +171,7 @@ func (l *auditLog) has(id entryID) bool {
 // indexOf returns -1 for an entry that the log lacks. l.mu is held.
 func (l *auditLog) indexOf(id entryID) int {
 	for i := range l.entries {
-		if l.entries[i].id() == id {
+		if e := &l.entries[i]; e.When.UnixNano() == id.when && e.id() == id {
 			return i
 		}
 	}
@@ -192,6 +201,7 @@ func (l *auditLog) write(entries ...AuditEntry) {
 func (l *auditLog) latest(n int) []AuditEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.entries = trim(l.entries)
 	list := slices.Clone(l.entries[max(len(l.entries)-n, 0):])
 	slices.Reverse(list)
 	return list

@@ -71,11 +71,11 @@ func clip(text string, most int) string {
 	return strings.ToValidUTF8(text[:most], "") + "..."
 }
 
-// share gives other nodes a copy of a new entry.
+// share gives other nodes a copy of a new entry, which is brief.
 func (a *Admin) share(e AuditEntry) {
 	a.cache.invalidate(mergedLogs)
 	if a.Share != nil {
-		a.Share(encodeLines(e.brief()))
+		a.Share(encodeLines(e))
 	}
 }
 

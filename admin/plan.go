@@ -137,7 +137,7 @@ func count[T any](ctx context.Context, p *planner, nodes memberList, target stri
 
 // topics returns each node's part of the action's topic, or of all topics, with the channels that the action concerns.
 func (p *planner) topics(ctx context.Context) (all []api.Topic) {
-	for _, s := range count[api.Stats](ctx, p, p.nodes, statsTarget+"&topic="+url.QueryEscape(p.act.Topic)) {
+	for _, s := range count[api.Stats](ctx, p, p.nodes, statsTarget+"&include_mem=false&topic="+url.QueryEscape(p.act.Topic)) {
 		for _, t := range s.Topics {
 			t.Channels = slices.DeleteFunc(t.Channels, func(c api.Channel) bool {
 				return c.Name != p.act.Channel && (p.act.Channel != "" || names.Tail(c.Name)) // a tail has only copies

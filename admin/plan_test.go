@@ -85,6 +85,15 @@ func TestEmptyIDDoesNotStandForAllMessages(t *testing.T) {
 	}
 }
 
+type topicOnTwoNodes struct{}
+
+func (topicOnTwoNodes) Known(topic, _ string) bool { return topic == "topic-1" }
+func (topicOnTwoNodes) Tombstoned(string) bool     { return false }
+
+func (topicOnTwoNodes) Holders(string) []api.Member {
+	return []api.Member{{Self: true}, {Name: "n2", Status: "alive", BroadcastAddress: "10.0.0.2", HTTPPort: 4151}}
+}
+
 func TestHTTPCallIsRecordedWithWhatItsScopeHolds(t *testing.T) {
 	for target, want := range map[string]string{
 		"/channel/delete?topic=topic-1&channel=a":             "222 messages",
@@ -98,10 +107,7 @@ func TestHTTPCallIsRecordedWithWhatItsScopeHolds(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newFakeFleet(2, []byte(statsInEveryState)).admin()
-			a.Tombstoned = func(string) bool { return false }
-			a.Holders = func(string) []api.Member {
-				return []api.Member{{Self: true}, {Name: "n2", Status: "alive", BroadcastAddress: "10.0.0.2", HTTPPort: 4151}}
-			}
+			a.Names = topicOnTwoNodes{}
 			h := a.RecordChanges(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, target, nil))
 			got := ""
@@ -145,7 +151,8 @@ func TestCopiesAreBoundedAndAFloodPushesOutOnlyItsOwnKind(t *testing.T) {
 			witness.KeepCopies(batch)
 			a.KeepCopies(batch)
 		}
-		got := witness.copies.entries
+		got := witness.copies.latest(2 * maxAuditEntries)
+		slices.Reverse(got)
 		if len(got) != maxAuditEntries || got[0].Action.Topic != "orders" || got[1].Action.Topic != "51" || len(a.copies.entries) > 0 {
 			t.Errorf("the witness has %d copies, first %+v; the node has %d of its own", len(got), got[:2], len(a.copies.entries))
 		}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -67,9 +66,6 @@ func RecordStopped(disk files.System, file string, e AuditEntry) error {
 
 // RecordDrain records a drain that no request has started.
 func (a *Admin) RecordDrain(ctx context.Context, through string, start func() error) error {
-	if a == nil {
-		return start()
-	}
 	p := planner{a: a, act: Action{Kind: DrainNode, Nodes: []string{a.Name}}, nodes: a.onlySelf()}
 	plan := p.justBefore(ctx)
 	err := start()
@@ -102,6 +98,13 @@ func (a *Admin) RecordChanges(h http.Handler) http.Handler { return recorder{a: 
 // RecordLookupChanges is RecordChanges for the lookup API.
 func (a *Admin) RecordLookupChanges(h http.Handler) http.Handler {
 	return recorder{a: a, next: h, ofLookups: true}
+}
+
+// Names is what this node knows of topics. The lookup API has the same, at a cost that grows with the mesh.
+type Names interface {
+	Known(topic, channel string) bool
+	Tombstoned(topic string) bool // on this node
+	Holders(topic string) []api.Member
 }
 
 type recorder struct {
@@ -202,9 +205,7 @@ func (r recorder) changesNothing(req *http.Request, act *Action) bool {
 		preview, _ := typed.Switch(cmp.Or(q.Get("preview"), "on")) // the route refuses other words
 		return preview && q.Has("preview")
 	case act.Kind == CreateTopic, act.Kind == CreateChannel:
-		var known api.Lookup
-		err := r.a.own.lookupd.get(req.Context(), "/lookup"+Query("topic", act.Topic), &known)
-		return err == nil && (act.Channel == "" || slices.Contains(known.Channels, act.Channel))
+		return r.a.Names != nil && r.a.Names.Known(act.Topic, act.Channel)
 	}
 	return false
 }
@@ -223,20 +224,20 @@ func (r recorder) reached(req *http.Request, p *planner) memberList {
 		return nil
 	}
 	switch {
-	case r.a.Holders == nil, scope == "local" && !r.ofLookups:
+	case r.a.Names == nil, scope == "local" && !r.ofLookups:
 	case p.act.Kind == EmptyTopic, p.act.Kind == EmptyChannel:
 		everywhere = p.rules(req.Context(), topic).For(topic).Homed()
 	case r.ofLookups:
 		everywhere = true
 	case strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq"): // nsqadmin and actions visit every node
 	default:
-		everywhere = scope == "mesh" || p.act.Kind == DeleteChannel || !r.a.Tombstoned(topic)
+		everywhere = scope == "mesh" || p.act.Kind == DeleteChannel || !r.a.Names.Tombstoned(topic)
 	}
 	nodes := r.a.onlySelf()
 	if !everywhere {
 		return nodes
 	}
-	for _, m := range r.a.Holders(topic) {
+	for _, m := range r.a.Names.Holders(topic) {
 		if !m.Self {
 			nodes = append(nodes, memberOf(&m))
 		}

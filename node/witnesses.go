@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,12 +21,19 @@ const (
 	witnessRounds   = 3 // in which others stand in for those that keep nothing
 )
 
+// In a flood of changes, only the first of each second wait for their witnesses. The others travel together.
+const (
+	toldAtOnce  = 10
+	gatherTime  = 200 * time.Millisecond
+	gatherBytes = 128 << 10
+)
+
 // witnessCall carries a batch of events. The answer is eventsKept, or nothing from a node that has no log.
 var witnessCall = peers.Call[string, string]{Name: "keep-events", Question: peers.Text, Answer: peers.Text}
 
 const eventsKept = "kept"
 
-// EventLog holds events, in batches that only it can read.
+// EventLog holds events, in batches that only it can read. Two batches in a row are a batch.
 type EventLog interface {
 	Copies() [][]byte // of all that should outlive this node
 	KeepCopies(batch []byte)
@@ -38,6 +46,11 @@ type Witnesses struct {
 	self   string
 	log    atomic.Pointer[EventLog] // nil until Use
 	behind atomic.Bool              // some event has too few copies
+
+	mu       sync.Mutex // guards what follows
+	second   time.Time  // since when events are counted
+	events   int
+	gathered []byte
 }
 
 func newWitnesses(p *peers.Peers, self string) *Witnesses {
@@ -57,7 +70,39 @@ func newWitnesses(p *peers.Peers, self string) *Witnesses {
 func (w *Witnesses) Use(log EventLog) { w.log.Store(&log) }
 
 // Tell gives the witnesses a new event. Run makes up for a failure.
-func (w *Witnesses) Tell(batch []byte) { w.send(context.Background(), witnessTimeout, [][]byte{batch}) }
+func (w *Witnesses) Tell(batch []byte) {
+	due := w.gather(batch)
+	if due {
+		w.flush()
+	}
+}
+
+// gather keeps an event, and reports whether the caller is to send it.
+func (w *Witnesses) gather(batch []byte) (due bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if time.Since(w.second) >= time.Second {
+		w.second, w.events = time.Now(), 0
+	}
+	w.events++
+	due = w.events <= toldAtOnce || len(w.gathered) >= gatherBytes
+	if !due && w.gathered == nil {
+		time.AfterFunc(gatherTime, w.flush)
+	}
+	w.gathered = append(w.gathered, batch...)
+	return due
+}
+
+// flush sends the events that Tell has kept.
+func (w *Witnesses) flush() {
+	w.mu.Lock()
+	batch := w.gathered
+	w.gathered = nil
+	w.mu.Unlock()
+	if batch != nil {
+		w.send(context.Background(), witnessTimeout, [][]byte{batch})
+	}
+}
 
 // TellAll gives the witnesses all events.
 func (w *Witnesses) TellAll(ctx context.Context) {
@@ -78,6 +123,7 @@ func (w *Witnesses) Run(ctx context.Context) error {
 			w.TellAll(ctx)
 		}
 	}
+	w.flush()
 	return ctx.Err()
 }
 

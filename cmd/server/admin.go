@@ -55,7 +55,7 @@ func (s *Server) newAdmin() error {
 		RemovedEarly: s.disk.TakeRemoved,
 		TLS:          s.tls.peers, Secure: s.tls.secure, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file(admin.EventFileName), CopyFile: s.file("nsqmesh.events-of-others"), Disk: s.volume,
-		Share: s.node.Witnesses.Tell, Holders: s.node.Holders, Tombstoned: s.registry.Tombstoned,
+		Share: s.node.Witnesses.Tell, Names: knownNames{s.registry, s.node},
 		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, UserKeeper: s.node.Users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,

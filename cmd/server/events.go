@@ -7,6 +7,8 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // recordedLookups is recorded for the lookup API.
@@ -16,6 +18,14 @@ func (s *Server) recordedLookups(h http.Handler) http.Handler {
 	}
 	return s.admin.RecordLookupChanges(h)
 }
+
+// knownNames implements admin.Names.
+type knownNames struct {
+	*registry.Registry
+	node *node.Node
+}
+
+func (k knownNames) Holders(topic string) []api.Member { return k.node.Holders(topic) }
 
 // shareEvents exchanges copies of events with other nodes.
 func (s *Server) shareEvents() {
