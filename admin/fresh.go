@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // round is the asking of the nodes for one request of a command. A script that has published a message expects it in the next depth, so

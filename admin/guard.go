@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi"
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // Admin returns an Admin that runs in this process and asks the nodes with the user's token. View and Do use one if no node can answer

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 const usualPorts = "(those of a node are 4151 for nsqd and 4161 for lookups, unless configured otherwise)"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // NodeFlags names one node.

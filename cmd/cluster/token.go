@@ -10,7 +10,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // LogIn makes the token the secret of AUTH, unless config has one. If flags say how to use TLS for HTTP, it is used for TCP as well, so that

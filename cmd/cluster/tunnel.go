@@ -12,7 +12,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // Commands that publish or consume connect to the nodes as any client does. If none can be reached from here, they speak the TCP protocol
