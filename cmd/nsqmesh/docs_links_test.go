@@ -38,6 +38,27 @@ func TestLinksInDocs(t *testing.T) {
 	}
 }
 
+// Users keep the alert rules that they have installed, and those point to these headings.
+func TestLinksOfReleasedAlertsWork(t *testing.T) {
+	released := map[string][]string{
+		"operations.md": {"a-node-is-down"},
+		"raft.md":       {"without-a-quorum"},
+		"runbook.md": {
+			"a-channel-is-behind", "a-disk-is-filling-up", "a-journal-has-no-quorum", "a-journal-is-damaged", "a-node-is-down",
+			"a-node-is-not-ready", "channels-have-no-metrics", "dead-letters-wait", "messages-are-dropped", "messages-time-out",
+			"replicas-are-missing-or-behind", "the-catalog-group-is-in-trouble", "the-mesh-is-split", "writes-fail",
+		},
+	}
+	for page, wanted := range released {
+		headings := anchors(readPage(t, "../../docs/"+page))
+		for _, anchor := range wanted {
+			if !headings[anchor] {
+				t.Errorf("docs/%s has lost the heading %s", page, anchor)
+			}
+		}
+	}
+}
+
 func TestTablesInDocsHaveHeaders(t *testing.T) {
 	header := regexp.MustCompile(`(?m)^(\|.*)\n\|---`)
 	files, _ := filepath.Glob("../../docs/*.md")
@@ -55,6 +76,9 @@ func TestReadmeMatchesTheDocs(t *testing.T) {
 	readme, figures := readPage(t, "../../README.md"), readPage(t, "../../docs/performance.md")
 	files, _ := filepath.Glob("../../docs/*.md")
 	for _, file := range files {
+		if filepath.Base(file) == "raft.md" {
+			continue // only a signpost for released alerts
+		}
 		if page := "docs/" + filepath.Base(file); !strings.Contains(readme, "("+page) {
 			t.Errorf("no link to %s", page)
 		}

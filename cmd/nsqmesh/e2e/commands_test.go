@@ -23,7 +23,7 @@ import (
 )
 
 // Every command that a page shows for a shell works, in the order of the page, for a user with an empty folder and a mesh of three
-// whose ports are those of make cluster. docs/raft.md and docs/kubernetes.md have tests of their own.
+// whose ports are those of make cluster. docs/appendix/raft.md and docs/kubernetes.md have tests of their own.
 func TestCommandsInDocsWork(t *testing.T) {
 	long(t)
 	for _, tool := range []string{"curl", "jq", "make", "openssl"} {
@@ -186,7 +186,8 @@ var (
 	// needsHost matches commands that change the machine, or need a service that tests do not have.
 	needsHost = regexp.MustCompile(`^sudo (apt-get|systemctl)|^docker`)
 	// checks change nothing, and fail until the effect of the command before them has reached the node that they ask.
-	checks = regexp.MustCompile(`^nsqmesh (find|peek|topics|channels|consumers|lag|nodes|risk|disk|mesh)( [^|]*)?$|^curl '[^']*' \| jq -e `)
+	checks = regexp.MustCompile(`^nsqmesh (node |channel )?(status|find|peek|topics|channels|consumers|lag|nodes|risk|disk|mesh)( [^|]*)?$` +
+		`|^curl '[^']*' \| jq -e `)
 )
 
 // run runs a command to its end, or until it has had time to work.
@@ -231,6 +232,7 @@ func (s *pageShell) execute(command string, forever bool) error {
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", command)
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"), cluster.LookupVariableName+"="+s.node.addr.LookupHTTP)
+	cmd.Env = append(cmd.Env, "XDG_CONFIG_HOME="+s.dir) // for contexts
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	cmd.WaitDelay = patience
@@ -245,7 +247,8 @@ func (s *pageShell) execute(command string, forever bool) error {
 // substitute replaces the addresses, directories and keys of the docs with those of the test.
 func (s *pageShell) substitute(line string) string {
 	places := append(slices.Clone(s.replacements), "sudo ", "", "bin/nsqmesh ", "nsqmesh ", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip, "0.0.0.0:4162", "127.0.0.1:0",
-		"/etc/nsqmesh", s.dir+"/etc/nsqmesh", "/usr/local/bin", s.dir+"/usr/local/bin", "=/var/", "="+s.dir+"/var/", " /var/", " "+s.dir+"/var/")
+		"/etc/nsqmesh", s.dir+"/etc/nsqmesh", "/usr/local/bin", s.dir+"/usr/local/bin", "=/var/", "="+s.dir+"/var/", " /var/", " "+s.dir+"/var/",
+		`"/var/`, `"`+s.dir+"/var/")
 	if keys := filepath.Join(s.dir, "etc/nsqmesh/gossip.keys"); strings.Contains(line, "-ID") {
 		places = append(places, "NEW-ID", keyIDs(s.t, keys)[1], "OLD-ID", keyIDs(s.t, keys)[1]) // use puts the new one first
 	}
@@ -293,16 +296,16 @@ func feed(t *testing.T, node *process, topics ...string) {
 	})
 }
 
-// The commands of docs/raft.md work in the order of the page, each in the situation that the page describes.
+// The commands of docs/appendix/raft.md work in the order of the page, each in the situation that the page describes.
 func TestCommandsInRaftDocsWork(t *testing.T) {
 	long(t)
-	page, err := os.ReadFile("../../../docs/raft.md")
+	page, err := os.ReadFile("../../../docs/appendix/raft.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	commands := shellLines(string(page))
 	if len(commands) < 8 {
-		t.Fatalf("found %d commands in docs/raft.md, want at least 8", len(commands))
+		t.Fatalf("found %d commands in docs/appendix/raft.md, want at least 8", len(commands))
 	}
 	nodes := startCandidates(t, 3, 0)
 	post(t, nodes[2].lookupd("/topic/create?topic=kept"), "")

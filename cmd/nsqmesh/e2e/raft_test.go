@@ -322,7 +322,8 @@ func restartAll(t *testing.T, nodes []*process) {
 	}
 }
 
-// This follows "Turning it on" and "Turning it off" in docs/raft.md. No client restarts, and none reconnects unless its node restarts.
+// This follows "Turning it on" and "Turning it off" in docs/appendix/raft.md.
+// No client restarts, and none reconnects unless its node restarts.
 func TestRaftIsTurnedOnAndOffUnderClients(t *testing.T) {
 	long(t)
 	flags := []string{"--gossip-profile=local", "--raft-timeout=500ms"}

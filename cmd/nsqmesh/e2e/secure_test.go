@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// securedMesh is a mesh with the files of docs/tls.md, and certificates for its links.
+// securedMesh is a mesh with the files of docs/security.md, and certificates for its links.
 type securedMesh struct {
 	t     *testing.T
 	dir   string

@@ -24,7 +24,7 @@ login:
   enabled: true
   # Publishers, consumers and commands must log in too, with a token. The chart then adds the token "prometheus" for the PodMonitor.
   clients: false
-  # Each has a role, grants or both (docs/users.md). A missing password or token is generated once and kept in the release's Secret, as
+  # Each has a role, grants or both (docs/security.md). A missing password or token is generated once and kept in the release's Secret, as
   # password-NAME or token-NAME.
   users:
     admin: {role: admin}
