@@ -35,6 +35,8 @@ JOBS    ?=
 HISTORY ?= 0
 
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+# For make dist, such as linux/amd64; empty for all.
+PLATFORMS ?=
 IMAGE    ?= nsqmesh:dev
 LDFLAGS  := -s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=$(VERSION)
 
@@ -202,6 +204,14 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 .PHONY: fuzz
 fuzz: ## run every fuzzer for FUZZTIME (5s)
 	@deploy/fuzz $(FUZZTIME)
+
+.PHONY: dist
+dist: ## build all files of a release into an empty dist/: binaries, packages, chart, checksums (needs helm)
+	rm -rf dist
+	@deploy/release $(VERSION) $(PLATFORMS)
+	@deploy/package $(VERSION) $(patsubst linux/%,%,$(filter linux/%,$(PLATFORMS)))
+	@deploy/chart $(VERSION)
+	cd dist && sha256sum -- *.deb *.tgz >>SHA256SUMS
 
 .PHONY: release
 release: ## build dist/: binaries for linux, darwin and windows, checksums, bills of materials

@@ -1,11 +1,13 @@
 # Build from the root of the tree: docker build -f deploy/Dockerfile -t nsqmesh .
-FROM golang:1.26 AS build
+# Go compiles for any platform, so no step needs an emulator.
+FROM --platform=${BUILDPLATFORM:-linux} golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=dev
-RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
+ARG TARGETARCH
+RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -buildvcs=false \
       -ldflags "-s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=${VERSION}" -o /out/nsqmesh ./cmd/nsqmesh && mkdir -p /out/data /out/links && \
     ln -s /usr/bin/nsqmesh /out/links/nsqd
 

@@ -4,8 +4,8 @@
 name: nsqmesh
 
 x-node: &node
+  # Each node gets a tag of its own, because builds that write one tag at the same time fail. They share all layers.
   build: {context: .., dockerfile: deploy/Dockerfile}
-  image: nsqmesh
   restart: unless-stopped
   stop_grace_period: 60s
   read_only: true

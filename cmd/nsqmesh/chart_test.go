@@ -99,6 +99,42 @@ func TestChartRestartsNodesOnlyForWhatTheyDoNotReload(t *testing.T) {
 	}
 }
 
+func TestChartTakesAServiceTypeAndSecurityContexts(t *testing.T) {
+	plain, _, _ := helm(t, "template", chartFolder, allValues)
+	own, errOut, err := helm(t, "template", chartFolder, allValues,
+		"--set=service.type=NodePort,podSecurityContext.runAsUser=7,securityContext.privileged=false")
+	if err != nil {
+		t.Fatal(errOut)
+	}
+	for before, after := range map[string]string{"ClusterIP": "NodePort", "65532": `{"runAsUser":7}`, "readOnlyRoot": `{"privileged":false}`} {
+		if !strings.Contains(plain, before) || strings.Contains(own, before) || !strings.Contains(own, after) {
+			t.Errorf("%s has not replaced %s", after, before)
+		}
+	}
+}
+
+func TestAReleasedChartUsesTheImageThatIsPublished(t *testing.T) {
+	helm(t, "version")
+	scripts, _ := filepath.Abs(deployFolder)
+	steps := exec.Command("bash", "-ec", `
+		export REGISTRY=registry.example/team
+		printf '## 1.2.3\nnews\n## 1.2.2\nhistory\n' >CHANGELOG.md
+		"$0/chart" v1.2.3
+		(cd dist && sha256sum *.tgz >SHA256SUMS)
+		helm template dist/nsqmesh-1.2.3.tgz | grep image:
+		"$0/publish" v1.2.3 --preview
+		cat dist/notes.md
+		! "$0/publish" v1.2.4 --preview`, scripts)
+	steps.Dir = t.TempDir()
+	out, err := steps.CombinedOutput()
+	const image = "registry.example/team/nsqmesh:1.2.3"
+	for _, want := range []string{`image: "` + image, "--tag " + image, "news\n### Image", "has no section 1.2.4"} {
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Fatalf("got %v, want %q in:\n%s", err, want, out)
+		}
+	}
+}
+
 func TestChartRefusesValuesThatCannotWork(t *testing.T) {
 	for set, want := range map[string]string{
 		"replicaCount=5":                          "replicaCount",

@@ -1,7 +1,7 @@
 # docs/kubernetes.md explains the chart.
 
 image:
-  # There is no public image: build one with "make image" and push it to your registry.
+  # A published chart names its image here. With the chart of a clone, run "make image" and push that to your registry.
   repository: nsqmesh
   tag: "" # the chart's appVersion if empty
   pullPolicy: IfNotPresent
@@ -71,6 +71,17 @@ timing:
   drainSeconds: 600
   # The longest stop, which writes all queues to the disk.
   stopSeconds: 180
+
+service:
+  # NodePort and LoadBalancer open all clients' ports beyond the cluster, so set login.clients and tls with them. Lookups name pods, so
+  # clients outside connect to port 4150 directly.
+  type: ClusterIP
+  annotations: {}
+
+# Each replaces the chart's own, which meets the "restricted" standard with user 65532. Where the cluster chooses users, as OpenShift
+# does: podSecurityContext: {runAsNonRoot: true}
+podSecurityContext: {}
+securityContext: {}
 
 networkPolicy:
   # Only nodes may reach the ports between nodes.

@@ -96,3 +96,15 @@ admin: 4171
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* These defaults are not in values.yaml, where they would be merged with the user's, and lost by an upgrade with --reuse-values. */}}
+{{- define "nsqmesh.podSecurityContext" -}}
+{{- $own := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532
+  "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{ .Values.podSecurityContext | default $own | toJson }}
+{{- end }}
+
+{{- define "nsqmesh.securityContext" -}}
+{{- $own := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+{{ .Values.securityContext | default $own | toJson }}
+{{- end }}

@@ -35,13 +35,7 @@ spec:
           {{- with $backup.serviceAccountName }}
           serviceAccountName: {{ quote . }}
           {{- end }}
-          securityContext:
-            runAsNonRoot: true
-            runAsUser: 65532
-            runAsGroup: 65532
-            fsGroup: 65532
-            fsGroupChangePolicy: OnRootMismatch
-            seccompProfile: {type: RuntimeDefault}
+          securityContext: {{ include "nsqmesh.podSecurityContext" $ }}
           nodeSelector: {{ toJson $.Values.placement.nodeSelector }}
           tolerations: {{ toJson $.Values.placement.tolerations }}
           imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
@@ -68,10 +62,7 @@ spec:
                 {{- end }}
               env: {{ prepend ($backup.extraEnv | default list) (dict "name" "SCHEDULE" "value" $job) | toJson }}
               resources: {{ toJson $backup.resources }}
-              securityContext:
-                allowPrivilegeEscalation: false
-                readOnlyRootFilesystem: true
-                capabilities: {drop: [ALL]}
+              securityContext: {{ include "nsqmesh.securityContext" $ }}
               volumeMounts:
                 - {name: tmp, mountPath: /tmp}
                 {{- if $backup.existingClaim }}

@@ -3,7 +3,11 @@ apiVersion: v1
 kind: Service
 metadata:
   {{- include "nsqmesh.metadata" . | nindent 2 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  type: {{ (.Values.service).type | default "ClusterIP" }}
   selector:
     {{- include "nsqmesh.selector" . | nindent 4 }}
   ports:

@@ -25,13 +25,7 @@ spec:
       serviceAccountName: {{ $name }}
       # An upper limit: a restart takes only as long as the node needs to stop.
       terminationGracePeriodSeconds: {{ add $timing.stopDelaySeconds $drainWait $timing.stopSeconds }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{ include "nsqmesh.podSecurityContext" $ }}
       {{- if .Values.placement.oneNodePerMachine }}
       affinity:
         podAntiAffinity:
@@ -117,10 +111,7 @@ spec:
               exec:
                 command: [/usr/bin/nsqmesh, pre-stop, --delay={{ $timing.stopDelaySeconds }}s, --wait={{ $drainWait }}s]
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{ include "nsqmesh.securityContext" $ }}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/nsqmesh/config, readOnly: true}
