@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )

@@ -16,7 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 )
 
 var update = flag.Bool("update", false, "write openapi.json")

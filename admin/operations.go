@@ -8,7 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 )
 
 // The routes for the whole mesh.

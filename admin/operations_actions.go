@@ -1,6 +1,6 @@
 package admin
 
-import "github.com/nsqmesh/nsqmesh/internal/openapi"
+import "github.com/nsqmesh/nsqmesh/httpapi/openapi"
 
 // anyAction describes each kind of action, with the fields that it requires and those that it may have.
 var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.Variant{

@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 )
 
 // The routes of a stock nsqadmin.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 )
 
 // The routes about one node.

@@ -1,7 +1,7 @@
 package httpapi
 
 import (
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 )
 
 // The routes that publish, and that change topics and channels.

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/julienschmidt/httprouter"
-	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
