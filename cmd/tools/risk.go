@@ -39,16 +39,6 @@ func Risk() cli.Command {
 	})
 }
 
-// meshState returns the state of the mesh as the admin pages see it.
-func meshState(ctx context.Context, c *cluster.Cluster) (*admin.MeshState, error) {
-	adm, err := c.Admin(ctx, admin.Thresholds{})
-	if err != nil {
-		return nil, err
-	}
-	defer adm.Close()
-	return adm.State(ctx)
-}
-
 func showRisk(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	if len(words) > 1 {
 		return cli.WrongUsage("name one node, or none")
