@@ -45,7 +45,7 @@ func (c *Cursor) ReadAside(numbers []uint64, maxBytes int) (batch []message.Mess
 		c.topic.mu.Lock()
 		p, _ := c.aside.get(number)
 		c.topic.mu.Unlock()
-		first, read, err := c.topic.read(number)
+		first, read, err := c.topic.readSome(number, 1)
 		if err != nil {
 			return nil, err
 		}

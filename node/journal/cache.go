@@ -28,6 +28,7 @@ type cache struct {
 
 type cachedRun struct {
 	*run
+	piece *piece // the run may have a later one by now
 	bytes int64
 }
 
@@ -41,12 +42,10 @@ func sizeOf(batch []message.Message) int64 {
 }
 
 func (c *cache) add(r *run, p *piece) {
-	one := cachedRun{r, sizeOf(p.messages) + 4*messageOverhead}
+	one := cachedRun{r, p, sizeOf(p.messages) + 4*messageOverhead}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !r.cached.CompareAndSwap(nil, p) {
-		return
-	}
+	r.cached.Store(p)
 	c.runs, c.bytes = append(c.runs, one), c.bytes+one.bytes
 	for c.bytes > c.limit && len(c.runs) > 1 {
 		c.dropOldest()
@@ -55,7 +54,7 @@ func (c *cache) add(r *run, p *piece) {
 }
 
 func (c *cache) dropOldest() {
-	c.runs[0].cached.Store(nil)
+	c.runs[0].cached.CompareAndSwap(c.runs[0].piece, nil)
 	c.bytes -= c.runs[0].bytes
 	c.runs[0] = cachedRun{}
 	c.runs, c.old = c.runs[1:], max(c.old-1, 0)
@@ -79,4 +78,26 @@ func (c *cache) expireLater() {
 		}
 		c.expireLater()
 	})
+}
+
+// cachedAt returns the cached piece if it has the run's first message from a number on, or else nil.
+func (r *run) cachedAt(number uint64) *piece {
+	p := r.cached.Load()
+	if p == nil || len(p.messages) == r.count {
+		return p
+	}
+	number = max(number, r.first)
+	if number < p.number(0) || p.search(number) == len(p.messages) {
+		return nil
+	}
+	return p
+}
+
+// widen adds messages to the wish of a reader that goes on where the cached piece ends. Its reads double as long as it uses them up before
+// they leave the cache, so a quick reader makes few, and a slow one wastes little.
+func (r *run) widen(w wish) wish {
+	if p := r.cached.Load(); p != nil && w.from == p.number(len(p.messages)-1)+1 {
+		w.count = max(w.count, 2*len(p.messages))
+	}
+	return w
 }

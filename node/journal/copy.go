@@ -152,7 +152,7 @@ func (c *copying) copyPiece(p *piece, needed func(number uint64) bool) (err erro
 }
 
 func (c *copying) flush() error {
-	r, bytes := c.next.take()
+	r, bytes := c.next.take(c.writesIndexes())
 	if r == nil {
 		return nil
 	}

@@ -12,7 +12,7 @@ const (
 	readMessages = 256      // most messages in one read
 	readBytes    = 1 << 20  // of bodies, about
 	readSteps    = 4096     // most messages that one read parks or skips
-	aheadBytes   = runBytes // most that is read from the disk at once, unless one run is larger
+	aheadBytes   = runBytes // most that is read of several runs at once
 	aheadRuns    = 64
 	readRetry    = time.Second
 	doubtRetry   = 20 * time.Millisecond // while another node may lead
@@ -204,6 +204,7 @@ type reading struct {
 
 	piece *piece // that it reads from
 	of    *run
+	asked uint64 // the number for which it was loaded
 }
 
 // read takes up to n messages. After an error it has those before it.
@@ -220,7 +221,7 @@ func (r *reading) read(n int) error {
 		}
 		m := r.piece.find(p.number)
 		if m == nil {
-			if more, err := r.load(p, where); !more {
+			if more, err := r.load(p, where, n-len(r.batch)); !more {
 				return err
 			}
 			continue
@@ -277,17 +278,19 @@ func (r *reading) lend(m message.Message, l loan) {
 }
 
 // load gets the piece with a message, or skips the message if it is lost. It may release Topic.mu, and reports whether to read on.
-func (r *reading) load(p pending, where int) (more bool, err error) {
+// The batch has room for n more messages.
+func (r *reading) load(p pending, where, n int) (more bool, err error) {
 	t := r.topic
 	stored := t.shelf
 	at := stored.find(p.number)
-	if at == nil || at.first > p.number || at == r.of {
+	if at == nil || at.first > p.number || at == r.of && p.number == r.asked {
 		r.advance(where)
 		r.drop(p, where)
 		r.steps++
 		return true, nil
 	}
-	if r.piece, r.of = at.cached.Load(), at; r.piece != nil {
+	r.piece, r.of, r.asked = at.cachedAt(p.number), at, p.number
+	if r.piece != nil {
 		return true, nil
 	}
 	if len(r.batch) > 0 && at.length >= smallRun { // do not make the batch wait for the disk
@@ -297,21 +300,26 @@ func (r *reading) load(p pending, where int) (more bool, err error) {
 	r.later = r.later[:0]
 	t.mu.Unlock()
 	defer t.mu.Lock()
-	var ahead []*run
+	w, ahead := wish{p.number, 1}, []*run(nil)
 	if where == inTopic {
-		ahead = runsAhead(stored, at)
+		w.count = n
+		ahead = runsAhead(stored, at, w)
 	}
-	if r.piece, err = t.journal.replica.load(stored, at, ahead...); r.piece == nil {
+	r.piece, err = t.journal.replica.load(stored, at, w, ahead...)
+	if r.piece == nil {
 		r.of = nil
 	}
 	return err == nil, err
 }
 
 // runsAhead returns the runs that are worth reading together with one, because opening their file costs more than reading a small one.
-func runsAhead(stored *shelf, at *run) []*run {
+// Beyond the size of a section, it takes only runs that are wholly wanted.
+func runsAhead(stored *shelf, at *run, w wish) []*run {
 	runs, size := runsFrom(stored.all(), at.end), at.length
 	for n, r := range runs {
-		if size += r.length; size > aheadBytes || n == aheadRuns || r.at.File != at.at.File || r.cached.Load() != nil || r.health.Load() != intact {
+		size += r.length
+		wanted := size <= sectionBytes || size <= aheadBytes && r.end-w.from <= uint64(w.count)
+		if !wanted || n == aheadRuns || r.at.File != at.at.File || r.cached.Load() != nil || r.health.Load() != intact {
 			return runs[:n]
 		}
 	}

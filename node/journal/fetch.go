@@ -144,7 +144,8 @@ func (r *run) within(files *wal.Reader, from, to uint64) (*run, []byte, error) {
 	for i := p.search(from); i < p.search(to); i++ {
 		part.add(p.number(i), &p.messages[i])
 	}
-	one, b := part.take()
+	_, sections, _ := r.readIndex(nil, files) // without an index the part is only slower to read
+	one, b := part.take(len(sections) > 0)
 	return one, b, nil
 }
 

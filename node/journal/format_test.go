@@ -69,3 +69,9 @@ func TestHeadersKeepTheirFormat(t *testing.T) {
 		}
 	}
 }
+
+func TestIndexesKeepTheirFormat(t *testing.T) {
+	body := string(bytes.Repeat([]byte("x"), 4096))
+	b := appendMessages(nil, []message.Message{{ID: 1, Timestamp: 5, Body: body}, {ID: 2, Timestamp: 7, Body: body}})
+	wiretest.Bytes(t, appendIndex(b, 0)[len(b):], "8720 01 02 0a cffab7c90a  8620 01 02 04 cddcf1be01  0d200000 0d200000 4d6edc17")
+}

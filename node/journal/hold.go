@@ -94,7 +94,7 @@ func (t *HeldTopic) ReadFrom(from uint64) (first uint64, batch []message.Message
 		if len(runs) == 0 {
 			return from, nil, lost, nil
 		}
-		p, err := t.load(runs[0])
+		p, err := t.load(runs[0], from)
 		if err != nil {
 			return from, nil, lost, err
 		}
@@ -114,11 +114,11 @@ func (t *HeldTopic) ReadFrom(from uint64) (first uint64, batch []message.Message
 	}
 }
 
-// load reads a run. It returns nil if the journal itself has lost it for good, and an error if a later hold may do better.
-func (t *HeldTopic) load(at *run) (*piece, error) {
+// load reads a run from a number on. It returns nil if the journal has lost it for good, and an error if a later hold may do better.
+func (t *HeldTopic) load(at *run, from uint64) (*piece, error) {
 	live := t.replica.shelfOf(t.state.shelf.topic)
 	if live.has(at) {
-		p, err := t.replica.load(live, at)
+		p, err := t.replica.load(live, at, wish{from, allMessages})
 		if p != nil || err != nil || live.has(at) && t.replica.isCurrent(live) {
 			return p, err
 		}

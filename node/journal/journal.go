@@ -9,6 +9,7 @@
 //	record.go, header.go, state.go   entries, and the one function that applies them
 //	dispute.go                       entries of a leader whose state was wrong
 //	run.go, shelf.go, cache.go       where messages lie: in the log's files, where they were first written
+//	index.go                         reads a few messages of a run without the others
 //	pending.go                       sets of unfinished messages, a few bytes for each
 //	snapshot.go, legacy.go           the state on disk, without bodies; and as earlier releases have it
 //	keeper.go, copy.go               frees space, and copies messages forward if they hold much of it
@@ -77,6 +78,9 @@ type Options struct {
 
 	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
 	Overruled []Dispute
+
+	// Outdated reports whether a member of a replicated journal may not know the fields that came after 0.3. It may be nil.
+	Outdated func(member string) bool
 
 	Log *slog.Logger
 

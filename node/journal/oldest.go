@@ -60,7 +60,7 @@ func (t *Topic) publishTime(number uint64, front *frontTime) int64 {
 
 // readFrontTime improves on an estimate by reading the message. It leaves errors to the delivery, which reports them.
 func (t *Topic) readFrontTime(estimate frontTime, into *frontTime) {
-	if _, batch, _ := t.read(estimate.number); len(batch) > 0 {
+	if _, batch, _ := t.readSome(estimate.number, 1); len(batch) > 0 {
 		estimate.published = batch[0].Timestamp
 	}
 	t.mu.Lock()

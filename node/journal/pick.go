@@ -254,7 +254,7 @@ func (p *picker) next(n, maxBytes int) (batch []message.Message, numbers []uint6
 
 func (p *picker) message(one pending) (m message.Message, found bool, err error) {
 	if one.number-p.first >= uint64(len(p.read)) {
-		p.first, p.read, err = p.topic.read(one.number)
+		p.first, p.read, err = p.topic.readSome(one.number, 1)
 	}
 	if one.number-p.first >= uint64(len(p.read)) {
 		return m, false, err

@@ -24,19 +24,19 @@ const (
 	scrubRate   = 8 << 20          // bytes a second
 )
 
-// load returns the messages of a run. It returns nil and no error if the run is lost, or is no longer on its shelf. If it has to read
-// the disk, it also puts the runs ahead into the cache.
-func (r *Replica) load(s *shelf, at *run, ahead ...*run) (*piece, error) {
-	if p := at.cached.Load(); p != nil {
+// load returns messages of a run, with at least the first wanted one. It returns nil and no error if the run is lost, or is no longer on
+// its shelf. If it has to read the disk, it also puts the runs ahead into the cache.
+func (r *Replica) load(s *shelf, at *run, w wish, ahead ...*run) (*piece, error) {
+	if p := at.cachedAt(w.from); p != nil {
 		return p, nil
 	}
 	files := r.files.NewReader()
 	defer files.Close()
-	p, err := at.readToKeep(files)
+	p, err := at.readToKeep(files, at.widen(w))
 	if err == nil {
 		r.cache.add(at, p)
 		for _, next := range ahead {
-			if p, err := next.readToKeep(files); err == nil { // an error comes again when the run is needed
+			if p, err := next.readToKeep(files, wish{count: allMessages}); err == nil { // an error comes again when the run is needed
 				r.cache.add(next, p)
 			}
 		}

@@ -212,7 +212,7 @@ func TestWaitingPublishersPayOneRoundTrip(t *testing.T) {
 
 func TestContradictingRecordIsDamage(t *testing.T) {
 	publish := func(last uint64) []byte {
-		return published{&Topic{name: "orders", header: header{last: last}}, batch("x")}.append([]byte{entryFormat})
+		return published{&Topic{name: "orders", header: header{last: last}}, batch("x")}.append([]byte{entryFormat}, true)
 	}
 	read := appendRecord([]byte{entryFormat}, kindCursor, "orders", (&cursorRecord{channel: "billing", next: 3}).append)
 	for name, entries := range map[string][][]byte{
@@ -409,7 +409,7 @@ func TestDamagedMessagesAreGivenUpOnlyIfNoCopyHasThem(t *testing.T) {
 		g.agree(j)
 		time.Sleep(10 * time.Second)
 		for _, n := range g.nodes {
-			flipBit(t, n.disk, "<000.50>")
+			flipBit(t, n.disk, "<000.00>")
 		}
 		g.nodes[2].crash()
 		c.cursor.Want(1)

@@ -130,8 +130,8 @@ func (t *Topic) newestOf(stored *shelf, r *run) (newest int64) {
 	if r.newest != 0 || r.health.Load() == givenUp {
 		return r.newest
 	}
-	p, _ := t.journal.replica.load(stored, r)
-	if p == nil {
+	p, _ := t.journal.replica.load(stored, r, wish{count: allMessages})
+	if p == nil || len(p.messages) < r.count {
 		return t.clock().Now()
 	}
 	for i := range p.messages {

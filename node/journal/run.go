@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	runBytes = 256 << 10 // a run of this size takes no further message, because it is read as a whole
+	runBytes = 256 << 10 // a run of this size takes no further message, because damage costs all of it
 	smallRun = 32 << 10  // a backlog in smaller runs is slow to read, and takes much memory
 )
 
@@ -22,7 +22,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // run is some messages of one topic in one place: in an entry of the log, where they were first written, or in a data file. Its bytes are
 // those of appendMessages. If it lacks some numbers of its range, because those messages were finished before it was copied, the distance
-// of each message from the one before follows.
+// of each message from the one before follows. A large run ends with an index (index.go).
 type run struct {
 	first, end     uint64 // the range of numbers, without end
 	count          int
@@ -35,7 +35,7 @@ type run struct {
 
 	needed int // messages, at the last sweep; only the keeper uses it
 	health atomic.Int32
-	cached atomic.Pointer[piece]
+	cached atomic.Pointer[piece] // the messages that were read last
 }
 
 // Values of run.health.
@@ -95,8 +95,10 @@ func (r *run) bytesIn(buffer []byte, from *wal.Reader) ([]byte, error) {
 }
 
 // read reads the messages of the run. Their bodies share one allocation.
-func (r *run) read(from *wal.Reader) (*piece, error) {
-	b, err := r.bytes(from)
+func (r *run) read(from *wal.Reader) (*piece, error) { return r.readIn(nil, from) }
+
+func (r *run) readIn(buffer []byte, from *wal.Reader) (*piece, error) {
+	b, err := r.bytesIn(buffer, from)
 	if err != nil {
 		return nil, err
 	}
@@ -105,15 +107,15 @@ func (r *run) read(from *wal.Reader) (*piece, error) {
 
 var readBuffers = sync.Pool{New: func() any { return new([2 * runBytes]byte) }}
 
-// readToKeep is like read, but only a few bodies share an allocation, so that one message in flight does not keep all the others.
-func (r *run) readToKeep(from *wal.Reader) (*piece, error) {
+// readToKeep reads at least the wanted messages. Only a few bodies share an allocation, so that one message in flight does not keep all
+// the others.
+func (r *run) readToKeep(from *wal.Reader, w wish) (*piece, error) {
 	buffer := readBuffers.Get().(*[2 * runBytes]byte)
 	defer readBuffers.Put(buffer)
-	b, err := r.bytesIn(buffer[:], from)
-	if err != nil {
-		return nil, err
+	p, err := r.readExcerpt(buffer[:], from, w)
+	if p == nil && err == nil {
+		p, err = r.readIn(buffer[:], from)
 	}
-	p, err := r.decode(b)
 	if err == nil {
 		copyBodies(p.messages)
 	}
@@ -141,28 +143,40 @@ func copyBodies(all []message.Message) {
 
 func (r *run) decode(b []byte) (*piece, error) {
 	in := newReader(b)
-	p := &piece{first: r.first, messages: make([]message.Message, in.count(smallestMessage))}
-	last := &message.Message{}
-	for i := range p.messages {
-		m := &p.messages[i] // a whole Message would be built elsewhere and copied
-		m.ID, m.Timestamp, last = last.ID, last.Timestamp, m
-		in.message(m)
-	}
-	if number := r.first; r.isSparse() {
-		p.numbers = make([]uint64, len(p.messages))
-		for i := range p.numbers {
-			gap := in.Uint()
-			in.Bad = in.Bad || gap >= r.end-number
-			p.numbers[i], number = number+gap, number+gap+1
-		}
-	}
+	p := &piece{first: r.first, messages: in.messages(in.count(smallestMessage), &message.Message{})}
+	p.numbers = in.numbers(r)
 	if in.Bad || len(p.messages) != r.count {
 		return nil, errMalformed
 	}
 	return p, nil
 }
 
-// piece holds the messages of a run in memory. They must not be modified.
+// messages reads the n messages that follow last.
+func (r *reader) messages(n int, last *message.Message) []message.Message {
+	all := make([]message.Message, n)
+	for i := range all {
+		m := &all[i] // a whole Message would be built elsewhere and copied
+		m.ID, m.Timestamp, last = last.ID, last.Timestamp, m
+		r.message(m)
+	}
+	return all
+}
+
+// numbers reads the gaps of a run, and returns the numbers of its messages. It returns nil unless the run is sparse.
+func (r *reader) numbers(of *run) []uint64 {
+	if !of.isSparse() {
+		return nil
+	}
+	all, next := make([]uint64, of.count), of.first
+	for i := range all {
+		gap := r.Uint()
+		r.Bad = r.Bad || gap >= of.end-next
+		all[i], next = next+gap, next+gap+1
+	}
+	return all
+}
+
+// piece holds the messages of a run in memory, or some that follow each other there. They must not be modified.
 type piece struct {
 	first    uint64
 	messages []message.Message
@@ -230,17 +244,20 @@ func (b *runBuilder) add(number uint64, m *message.Message) {
 func (b *runBuilder) isFull() bool { return len(b.encoded)+messageOverhead*len(b.numbers) >= runBytes }
 
 // take returns the run, which has no place yet, and its bytes. It returns nil if there are no messages.
-func (b *runBuilder) take() (*run, []byte) {
+func (b *runBuilder) take(indexed bool) (*run, []byte) {
 	n := len(b.numbers)
 	if n == 0 {
 		return nil, nil
 	}
 	r := &run{first: b.numbers[0], end: b.numbers[n-1] + 1, count: n, needed: n, oldest: b.oldest, newest: b.newest}
-	bytes := append(binary.AppendUvarint(make([]byte, 0, len(b.encoded)+binary.MaxVarintLen64), uint64(n)), b.encoded...)
+	bytes := append(binary.AppendUvarint(make([]byte, 0, len(b.encoded)+n+usualIndex), uint64(n)), b.encoded...)
 	if next := r.first; r.isSparse() {
 		for _, number := range b.numbers {
 			bytes, next = binary.AppendUvarint(bytes, number-next), number+1
 		}
+	}
+	if indexed {
+		bytes = appendIndex(bytes, 0)
 	}
 	r.length, r.sum = len(bytes), crc32.Checksum(bytes, castagnoli)
 	*b = runBuilder{numbers: b.numbers[:0], encoded: b.encoded[:0]}

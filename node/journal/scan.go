@@ -94,7 +94,7 @@ func (t *Topic) scanPending(list []pending, set pendingSet) func() ([]message.Me
 				if len(batch) > 0 {
 					break
 				}
-				if first, read, err = t.read(p.number); err != nil {
+				if first, read, err = t.readSome(p.number, 1); err != nil {
 					return nil, err
 				}
 			}

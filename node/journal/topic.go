@@ -280,7 +280,7 @@ func (t *Topic) Trim(limit int64) (dropped int64) {
 func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err error) {
 	next, size := t.Released()+1, int64(0)
 	for len(batch) < n && size < readBytes {
-		first, more, err := t.read(next)
+		first, more, err := t.readSome(next, n-len(batch))
 		if err != nil {
 			return nil, nil, err
 		}
@@ -333,6 +333,11 @@ func (t *Topic) view() (header, *shelf) {
 // read returns consecutive messages and the number of the first, which is the next stored one at or after from. At the end of the topic it
 // returns none. The caller must not modify them.
 func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err error) {
+	return t.readSome(from, allMessages)
+}
+
+// readSome is like read for a caller that needs only count messages. It may return more or fewer.
+func (t *Topic) readSome(from uint64, count int) (first uint64, batch []message.Message, err error) {
 	h, stored := t.view()
 	for {
 		var end uint64
@@ -341,7 +346,7 @@ func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err er
 		if at == nil || from > h.last || at.first > h.last {
 			return from, nil, nil
 		}
-		p, err := t.journal.replica.load(stored, at)
+		p, err := t.journal.replica.load(stored, at, wish{from, count})
 		if err != nil {
 			return from, nil, err
 		}

@@ -38,7 +38,7 @@ func (c *Cursor) ScanTried() func() ([]Tried, error) {
 	return func() (batch []Tried, _ error) {
 		for size := 0; len(list) > 0 && len(batch) < readSteps && size < 4*readBytes; list = list[1:] {
 			p := list[0]
-			first, read, err := t.read(p.number)
+			first, read, err := t.readSome(p.number, 1)
 			if err != nil {
 				return nil, err
 			}

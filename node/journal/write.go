@@ -245,8 +245,9 @@ func (j *Journal) store(e *entry) error {
 		b = append(b, j.unwritten[0]...)
 	}
 	topics := byTopic(e.batches)
+	indexed := e.bytes >= indexedRun && j.replica.writesIndexes()
 	for _, p := range topics {
-		b = p.append(b)
+		b = p.append(b, indexed)
 	}
 	b = append(b, moves...)
 	hasRecords, probeDisk := len(b) > 1, j.failure.Load() != nil // after a failure, an empty entry shows whether the disk works again
@@ -343,7 +344,7 @@ func byTopic(batches []published) (all []published) {
 }
 
 // append appends the records of a topic's publishes: its number, and one for each run.
-func (p published) append(b []byte) []byte {
+func (p published) append(b []byte, indexed bool) []byte {
 	t := p.topic
 	b = appendRecord(b, kindNumber, t.name, func(b []byte) []byte { return appendUints(b, t.last) })
 	for rest := p.batch; len(rest) > 0; {
@@ -351,7 +352,12 @@ func (p published) append(b []byte) []byte {
 		for size := 0; n < len(rest) && size < runBytes; n++ {
 			size += len(rest[n].Body) + messageOverhead
 		}
-		b = appendRecord(b, kindPublish, t.name, func(b []byte) []byte { return appendMessages(b, rest[:n]) })
+		b = appendRecord(b, kindPublish, t.name, func(b []byte) []byte {
+			if indexed {
+				return appendIndex(appendMessages(b, rest[:n]), len(b))
+			}
+			return appendMessages(b, rest[:n])
+		})
 		rest = rest[n:]
 	}
 	return b

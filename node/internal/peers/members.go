@@ -13,7 +13,7 @@ import (
 // A node announces what it can read from other nodes, as words in a note of its document. One without the note runs 0.2.0 or earlier.
 const (
 	ReadsBatch2     = "batch-2"       // the second version of a batch of messages
-	ReadsJournal2   = "journal-2"     // its journals can drop messages in the middle of a topic
+	ReadsJournal2   = "journal-2"     // its journals can drop messages in the middle of a topic, and index large runs
 	AnswersPolicies = "policy-losses" // it counts what a change of a policy would drop
 	Observes        = "observers"     // the channel of a tail command takes no messages away
 	BacksUp         = "backup"        // the routes of package backup

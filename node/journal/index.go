@@ -1,0 +1,202 @@
+package journal
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"math"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// A large run ends with an index, so that a few of its messages can be read and verified without the others. The index divides them into
+// sections. It stays on disk, and so takes no memory however large the backlog is. The bytes of such a run are:
+//
+//	messages   as from appendMessages
+//	gaps       if the run is sparse
+//	sections   for each: its bytes, its messages, the id and time of its last one as differences, and the checksum up to its end
+//	footer     the offsets of gaps and sections, and the checksum of the messages
+//
+// Continued over all that follows the messages, the footer's checksum must give that of the run. This verifies the index, and tells it
+// from the end of a run without one. Releases up to 0.3 ignore an index, and keep it with its run.
+const (
+	sectionBytes = 4 << 10          // at most, unless the section is one message
+	indexedRun   = 2 * sectionBytes // bytes of messages from which a run gets an index
+	footerBytes  = 12
+	usualIndex   = 1 << 10 // a larger one takes a second read
+)
+
+// writesIndexes reports whether new runs get an index.
+func (r *Replica) writesIndexes() bool {
+	return !r.shared || r.o.Outdated == nil || !slices.ContainsFunc(r.member.Others(), r.o.Outdated)
+}
+
+// border is a place between two sections, with all that is needed to read on from there.
+type border struct {
+	offset    int
+	count     int        // of the messages before it
+	id        message.ID // of the last of them
+	timestamp int64
+	sum       uint32 // of the bytes before it
+}
+
+// appendIndex appends the index of the run in b[start:], if that is worth one.
+func appendIndex(b []byte, start int) []byte {
+	run := b[start:]
+	if len(run) < indexedRun {
+		return b
+	}
+	in := newReader(run)
+	count := in.count(smallestMessage)
+	var begin, end border
+	var m message.Message
+	endSection := func() {
+		end.sum = crc32.Update(begin.sum, castagnoli, run[begin.offset:end.offset])
+		b = end.append(b, begin)
+		begin = end
+	}
+	for i := range count {
+		in.message(&m)
+		offset := len(run) - len(in.Rest)
+		if i > 0 && offset-begin.offset > sectionBytes {
+			endSection()
+		}
+		end = border{offset: offset, count: i + 1, id: m.ID, timestamp: m.Timestamp}
+	}
+	if count == 1 || end.offset < indexedRun {
+		return b[:start+len(run)]
+	}
+	endSection()
+	b = binary.LittleEndian.AppendUint32(b, uint32(end.offset))
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(run)))
+	return binary.LittleEndian.AppendUint32(b, end.sum)
+}
+
+// append appends the section that ends at the border.
+func (end border) append(b []byte, begin border) []byte {
+	b = appendUints(b, uint64(end.offset-begin.offset), uint64(end.count-begin.count))
+	b = binary.AppendVarint(b, int64(end.id-begin.id))
+	b = binary.AppendVarint(b, end.timestamp-begin.timestamp)
+	return appendUints(b, uint64(end.sum))
+}
+
+// section reads the output of border.append, and returns the end of the section.
+func (r *reader) section(begin border) border {
+	size, count := r.Uint(), r.Uint()
+	r.Bad = r.Bad || size > largestBlock || count > size/smallestMessage
+	return border{
+		offset: begin.offset + int(size), count: begin.count + int(count),
+		id: begin.id + message.ID(r.int()), timestamp: begin.timestamp + r.int(), sum: uint32(r.Uint()),
+	}
+}
+
+// wish names the messages that a reader wants of a run: count of them, from a number on.
+type wish struct {
+	from  uint64
+	count int
+}
+
+const allMessages = math.MaxInt32 // as the count of a wish
+
+// excerpt describes consecutive sections of a run.
+type excerpt struct {
+	begin, end border
+	numbers    []uint64 // of their messages, if the run is sparse
+}
+
+// readExcerpt reads only the sections with the wanted messages. The bodies may lie in buffer. It returns nil and no error if the whole
+// run has to be read: it is wanted, has no index, or seems damaged.
+func (r *run) readExcerpt(buffer []byte, from *wal.Reader, w wish) (*piece, error) {
+	if w.from <= r.first && w.count >= r.count {
+		return nil, nil
+	}
+	gaps, sections, err := r.readIndex(buffer, from)
+	if len(sections) == 0 {
+		return nil, err
+	}
+	e, ok := r.locate(gaps, sections, w)
+	if !ok {
+		return nil, nil
+	}
+	b, err := r.readRange(buffer, from, e.begin.offset, e.end.offset)
+	if err != nil || crc32.Update(e.begin.sum, castagnoli, b) != e.end.sum {
+		return nil, err
+	}
+	return r.decodeExcerpt(e, b), nil
+}
+
+// readRange reads some bytes of the run, into buffer if that is large enough.
+func (r *run) readRange(buffer []byte, from *wal.Reader, begin, end int) ([]byte, error) {
+	b := slices.Grow(buffer[:0], end-begin)[:end-begin]
+	return b, from.Read(wal.Place{File: r.at.File, Offset: r.at.Offset + int64(begin)}, b)
+}
+
+// readIndex reads and verifies the bytes after the messages. It returns none if there is no intact index.
+func (r *run) readIndex(buffer []byte, from *wal.Reader) (gaps, sections []byte, err error) {
+	if r.length < indexedRun || r.count == 1 || r.headed || r.at.File == "" {
+		return nil, nil, nil
+	}
+	guess := usualIndex
+	if r.isSparse() {
+		guess += r.count
+	}
+	b, err := r.readRange(buffer, from, max(r.length-guess, 0), r.length)
+	if err != nil {
+		return nil, nil, err
+	}
+	footer := b[len(b)-footerBytes:]
+	gapsAt, sectionsAt := int(binary.LittleEndian.Uint32(footer)), int(binary.LittleEndian.Uint32(footer[4:]))
+	sum := binary.LittleEndian.Uint32(footer[8:])
+	// The first limit keeps a body from passing for an index: its publisher would know the checksum of no bytes, or of very few.
+	if gapsAt < indexedRun || sectionsAt < gapsAt || sectionsAt > r.length-footerBytes {
+		return nil, nil, nil
+	}
+	size := r.length - gapsAt
+	if size > len(b) {
+		b, err = r.readRange(buffer, from, gapsAt, r.length)
+	}
+	b = b[len(b)-size:]
+	if err != nil || crc32.Update(sum, castagnoli, b) != r.sum {
+		return nil, nil, err
+	}
+	return b[:sectionsAt-gapsAt], b[sectionsAt-gapsAt : size-footerBytes], nil
+}
+
+// locate returns the sections with the wanted messages. It returns false if the index is malformed.
+func (r *run) locate(gaps, sections []byte, w wish) (e excerpt, ok bool) {
+	in := newReader(gaps)
+	numbers := in.numbers(r)
+	first := int(max(w.from, r.first) - r.first)
+	if numbers != nil {
+		first, _ = slices.BinarySearch(numbers, w.from)
+	}
+	in.Rest = sections
+	for len(in.Rest) > 0 && !in.Bad && e.end.count-first < w.count {
+		if e.end.count <= first {
+			e.begin = e.end
+		}
+		e.end = in.section(e.end)
+		in.Bad = in.Bad || e.end.offset > r.length || e.end.count > r.count
+	}
+	if in.Bad || e.end.count <= first {
+		return e, false
+	}
+	if numbers != nil {
+		e.numbers = slices.Clone(numbers[e.begin.count:e.end.count])
+	}
+	return e, true
+}
+
+// decodeExcerpt returns the messages in the bytes of an excerpt, or nil if they are malformed.
+func (r *run) decodeExcerpt(e excerpt, b []byte) *piece {
+	in := newReader(b)
+	if e.begin.offset == 0 {
+		in.Uint() // the count of the whole run
+	}
+	messages := in.messages(e.end.count-e.begin.count, &message.Message{ID: e.begin.id, Timestamp: e.begin.timestamp})
+	if in.Bad {
+		return nil
+	}
+	return &piece{first: r.first + uint64(e.begin.count), messages: messages, numbers: e.numbers}
+}
