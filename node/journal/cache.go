@@ -93,10 +93,14 @@ func (r *run) cachedAt(number uint64) *piece {
 	return p
 }
 
-// widen adds messages to the wish of a reader that goes on where the cached piece ends. Its reads double as long as it uses them up before
+// widen adds messages to the wish of a reader that goes on where a cached piece ends. Its reads double as long as it uses them up before
 // they leave the cache, so a quick reader makes few, and a slow one wastes little.
-func (r *run) widen(w wish) wish {
-	if p := r.cached.Load(); p != nil && w.from == p.number(len(p.messages)-1)+1 {
+func (s *shelf) widen(w wish) wish {
+	before := s.find(w.from - 1)
+	if before == nil {
+		return w
+	}
+	if p := before.cached.Load(); p != nil && w.from == p.number(len(p.messages)-1)+1 {
 		w.count = max(w.count, 2*len(p.messages))
 	}
 	return w

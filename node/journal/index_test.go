@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
 // meteredDisk counts reads and their bytes.
@@ -129,7 +130,7 @@ func TestQuickConsumerReadsEachByteOnceInFewReads(t *testing.T) {
 				t.Fatalf("got %v and %v, want %q", got, err, body)
 			}
 		}
-		if bytes, reads := disk.bytes.Load(), disk.reads.Load(); bytes > 5000*220 || reads > 80 {
+		if bytes, reads := disk.bytes.Load(), disk.reads.Load(); bytes > 5000*220 || reads > 30 {
 			t.Errorf("got %d bytes in %d reads", bytes, reads)
 		}
 	})
@@ -196,4 +197,21 @@ func FuzzIndex(f *testing.F) {
 			}
 		}
 	})
+}
+
+// BenchmarkRun measures the work of a journal on a run of 1,000 small messages, without the disk.
+func BenchmarkRun(b *testing.B) {
+	published := batch(smallBodies(1000)...)
+	encoded := slices.Grow(appendMessages(nil, published), 2*usualIndex)
+	for name, work := range map[string]func(){
+		"encode": func() { appendMessages(encoded[:0], published) },
+		"index":  func() { appendIndex(encoded, 0) },
+		"apply":  func() { newReader(encoded).describeRun(1, wal.Place{}) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				work()
+			}
+		})
+	}
 }

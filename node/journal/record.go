@@ -207,15 +207,21 @@ const smallestMessage = 5 // bytes
 // Uint and Text, decoding a run takes twice as long.
 func (r *reader) message(m *message.Message) {
 	var head [5]uint64
-	b := r.Rest
+	b, at := r.Rest, 0
 	for i := range head {
-		v, n := binary.Uvarint(b)
+		if at < len(b) && b[at] < 0x80 { // as nearly all are
+			head[i] = uint64(b[at])
+			at++
+			continue
+		}
+		v, n := binary.Uvarint(b[at:])
 		if n <= 0 {
 			r.Rest, r.Bad = nil, true
 			return
 		}
-		head[i], b = v, b[n:]
+		head[i], at = v, at+n
 	}
+	b = b[at:]
 	id, timestamp, due, attempts, size := head[0], head[1], head[2], head[3], head[4]
 	if attempts > math.MaxUint16 || size > uint64(len(b)) {
 		r.Rest, r.Bad = nil, true

@@ -32,7 +32,7 @@ func (r *Replica) load(s *shelf, at *run, w wish, ahead ...*run) (*piece, error)
 	}
 	files := r.files.NewReader()
 	defer files.Close()
-	p, err := at.readToKeep(files, at.widen(w))
+	p, err := at.readToKeep(files, s.widen(w))
 	if err == nil {
 		r.cache.add(at, p)
 		for _, next := range ahead {
