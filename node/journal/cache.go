@@ -93,15 +93,16 @@ func (r *run) cachedAt(number uint64) *piece {
 	return p
 }
 
-// widen adds messages to the wish of a reader that goes on where a cached piece ends. Its reads double as long as it uses them up before
-// they leave the cache, so a quick reader makes few, and a slow one wastes little.
-func (s *shelf) widen(w wish) wish {
-	before := s.find(w.from - 1)
+// streakBefore returns how many messages were read in a row up to a number, if the last of them are still in the cache. The next read takes
+// as many again, so a quick reader makes few reads, and a slow one wastes little.
+func (s *shelf) streakBefore(number uint64) int {
+	before := s.find(number - 1)
 	if before == nil {
-		return w
+		return 0
 	}
-	if p := before.cached.Load(); p != nil && w.from == p.number(len(p.messages)-1)+1 {
-		w.count = max(w.count, 2*len(p.messages))
+	p := before.cached.Load()
+	if p == nil || number != p.number(len(p.messages)-1)+1 {
+		return 0
 	}
-	return w
+	return p.streak
 }

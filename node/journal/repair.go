@@ -32,8 +32,10 @@ func (r *Replica) load(s *shelf, at *run, w wish, ahead ...*run) (*piece, error)
 	}
 	files := r.files.NewReader()
 	defer files.Close()
-	p, err := at.readToKeep(files, s.widen(w))
+	streak := s.streakBefore(w.from)
+	p, err := at.readToKeep(files, wish{w.from, max(w.count, streak)})
 	if err == nil {
+		p.streak = min(streak+len(p.messages), runBytes/messageOverhead) // no run has more
 		r.cache.add(at, p)
 		for _, next := range ahead {
 			if p, err := next.readToKeep(files, wish{count: allMessages}); err == nil { // an error comes again when the run is needed

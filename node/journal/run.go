@@ -181,6 +181,7 @@ type piece struct {
 	first    uint64
 	messages []message.Message
 	numbers  []uint64 // of the messages, if there are gaps
+	streak   int      // see shelf.streakBefore
 }
 
 func (p *piece) number(i int) uint64 {
