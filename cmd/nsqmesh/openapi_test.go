@@ -97,7 +97,7 @@ func TestEachPortAnswersReadsAsDescribed(t *testing.T) {
 	o := operator{T: t, nodes: servertest.StartMesh(t, 2, func(o *server.Options) { o.AdminHTTPAddress = "127.0.0.1:0" })}
 	o.applies("[policy.t]\nretain = '1h'\n[topic.t]\nchannels = ['c', 'd']", 0, "made")
 	o.publish(0, "t", "m", 3)
-	defer o.consume(0, "t", "d", func(*nsq.Message) {})()
+	o.consume(0, "t", "d", func(*nsq.Message) {})
 	n, d, compared := o.nodes[0], readDescription(t), 0
 	ports := map[string]string{"nsqd": n.HTTP, "lookup": n.LookupHTTP, "admin": n.AdminHTTP}
 	values := map[string]string{"topic": "t", "channel": "c", "node": n.HTTP, "id": "1000000000000001"}
