@@ -113,7 +113,7 @@ func queueName(topic, channel string) string { return strings.TrimSuffix(topic+"
 // Attempts returns the highest number of deliveries in any channel.
 func (m foundMessage) Attempts() (most int) {
 	if m.Letter != nil {
-		most = int(m.Letter.Attempts)
+		most = m.Letter.Attempts
 	}
 	for _, w := range m.Places {
 		most = max(most, w.Attempts)
