@@ -134,7 +134,8 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 		}
 	}
 	if len(problems) > 0 {
-		return errors.New(path + ": " + strings.Join(problems, "\n"+path+": "))
+		named := path + ": "
+		return errors.New(named + strings.TrimPrefix(strings.Join(problems, "\n"+named), named))
 	}
 	for _, o := range s.opts.table() { // as they were understood
 		if kind := o.value().Kind(); s.set[o.name] && (kind == "number" || kind == "size" || kind == "duration") {
