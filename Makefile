@@ -115,6 +115,11 @@ controls: ## see that the torture suite and the simulation find the nodes that b
 conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
 	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN) $(FLAGS)
 
+.PHONY: docs
+docs: ## write the OpenAPI description and docs/reference from the code
+	go test ./admin -run OpenAPI -update
+	go test ./cmd/metrics ./cmd/nsqmesh -run TestDocs -write
+
 .PHONY: screenshots
 screenshots: ## take the pictures of the admin pages in docs/screenshots (five minutes; wants Chromium)
 	go test -C admin/pages/browser -count=1 -run '^TestScreenshots$$' -v -timeout 30m -screenshots=$(CURDIR)/docs/screenshots
@@ -174,7 +179,7 @@ spread: build ## see how evenly 50 nodes spread their copies, and what one costs
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -spread=50 $(FLAGS)
 
 .PHONY: torture
-torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/torture.md)
+torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/appendix/testing.md)
 	go build -C cmd/torture -o $(CURDIR)/bin/torture
 	go build -tags=seeded -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	bin/torture -bin=$(BIN) -seeded=bin/nsqmesh-seeded -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) -other=$(OTHER) $(FLAGS)
@@ -186,7 +191,7 @@ torture-long: build ## run every setting with every fault, and add up all such r
 	@deploy/torture-matrix $(MATRIX_SECONDS)
 
 .PHONY: sim
-sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m), from SEED, of plans LIKE 'replicas= zones=' (docs/torture.md)
+sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m), from SEED, of plans LIKE 'replicas= zones=' (docs/appendix/testing.md)
 	go test -tags=invariants -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
 
 .PHONY: sim-fixed

@@ -1,6 +1,6 @@
 // Package metrics exports the state of a node to Prometheus.
 //
-// It defines the metrics, their names and their help texts (a test generates the tables of docs/metrics.md from them). All values
+// It defines the metrics, their names and their help texts (a test generates the tables of docs/reference/metrics.md from them). All values
 // are read at scrape time; nothing is counted here, so it needs no locks and adds no cost per message. At most MaxQueues topics and
 // channels get their own series, because high label cardinality hurts Prometheus.
 //

@@ -23,7 +23,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
-var write = flag.Bool("write", false, "write the tables of docs/metrics.md")
+var write = flag.Bool("write", false, "write the tables of docs/reference/metrics.md")
 
 // busy returns a Source that produces every metric.
 func busy() Source {
@@ -267,7 +267,7 @@ func TestScrapesAreCompressedOnRequest(t *testing.T) {
 	}
 }
 
-// sections are the metrics in the order of docs/metrics.md.
+// sections are the metrics in the order of docs/reference/metrics.md.
 var sections = []struct {
 	title string
 	send  func(*scrape, Source)
@@ -305,9 +305,9 @@ func allMetrics() (all []*metric) {
 	return all
 }
 
-// TestDocs compares the tables in docs/metrics.md with ours, or writes them.
+// TestDocs compares the tables in docs/reference/metrics.md with ours, or writes them.
 func TestDocs(t *testing.T) {
-	const page = "../../docs/metrics.md"
+	const page = "../../docs/reference/metrics.md"
 	written, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -324,7 +324,7 @@ func TestDocs(t *testing.T) {
 		return
 	}
 	if !*write {
-		t.Fatal("docs/metrics.md differs from the tables: run go test ./cmd/metrics -write")
+		t.Fatal("docs/reference/metrics.md differs from the tables: run go test ./cmd/metrics -write")
 	}
 	if err := os.WriteFile(page, b.Bytes(), 0o644); err != nil {
 		t.Fatal(err)

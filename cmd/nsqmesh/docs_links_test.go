@@ -4,22 +4,26 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// Every link of a page to another one, or to a heading, has a target.
-func TestLinksInDocs(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	var files []string
-	for _, pattern := range []string{"../../*.md", "../../docs/*.md", "../../deploy/*.md"} {
-		found, _ := filepath.Glob(pattern)
+func allPages(t *testing.T) (files []string) {
+	for _, folder := range []string{".", "docs", "docs/*", "deploy", "deploy/*"} {
+		found, _ := filepath.Glob(filepath.Join("../..", folder, "*.md"))
 		files = append(files, found...)
 	}
 	if len(files) < 15 {
 		t.Fatalf("only %d pages", len(files))
 	}
-	for _, file := range files {
+	return files
+}
+
+// Every link of a page to another one, or to a heading, has a target.
+func TestLinksInDocs(t *testing.T) {
+	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	for _, file := range allPages(t) {
 		for _, m := range link.FindAllStringSubmatch(readPage(t, file), -1) {
 			if strings.Contains(m[1], "://") {
 				continue
@@ -61,8 +65,7 @@ func TestLinksOfReleasedAlertsWork(t *testing.T) {
 
 func TestTablesInDocsHaveHeaders(t *testing.T) {
 	header := regexp.MustCompile(`(?m)^(\|.*)\n\|---`)
-	files, _ := filepath.Glob("../../docs/*.md")
-	for _, file := range append(files, "../../README.md", "../../CONTRIBUTING.md", "../../deploy/README.md") {
+	for _, file := range allPages(t) {
 		for _, m := range header.FindAllStringSubmatch(readPage(t, file), -1) {
 			if strings.Contains(m[1], "| |") {
 				t.Errorf("%s: a column of %q has no name", file, m[1])
@@ -93,7 +96,8 @@ func TestReadmeMatchesTheDocs(t *testing.T) {
 // Every nsqmesh command in the docs parses, including those that no test runs.
 func TestCommandsInDocsParse(t *testing.T) {
 	files, _ := filepath.Glob("../../docs/*.md")
-	for _, file := range append(files, "../../README.md", "../../deploy/README.md") {
+	appendix, _ := filepath.Glob("../../docs/appendix/*.md")
+	for _, file := range slices.Concat(files, appendix, []string{"../../README.md", "../../deploy/README.md", "../../deploy/examples/README.md"}) {
 		for _, words := range exampleCommands(readPage(t, file)) {
 			if _, found := commands().Find(words); !found {
 				continue // prose in a table

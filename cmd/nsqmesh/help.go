@@ -70,7 +70,7 @@ port.
 	}
 }
 
-// printDocs writes docs/configuration.md; a test compares the two.
+// printDocs writes docs/reference/options.md; a test compares the two.
 func printDocs(w io.Writer) {
 	fmt.Fprint(w, docsIntro)
 	code := func(s string) string { return "`" + s + "`" }
@@ -93,9 +93,9 @@ func printDocs(w io.Writer) {
 	}
 }
 
-const docsIntro = `# Configuration
+const docsIntro = `# Options
 
-<!-- Written by "nsqmesh config docs". Change the table in cmd/nsqmesh/options.go, then run it again. -->
+<!-- Written by "make docs". Change the table in cmd/nsqmesh/options.go, then run it again. -->
 
 ` + "`nsqmesh serve`" + ` takes every option of stock nsqd by its stock name, with the stock meaning and default, and those of
 nsqlookupd that do not clash. Rows marked *nsqmesh* have no counterpart there.

@@ -2,7 +2,7 @@
 //
 // This package owns the command line, the config file, the environment, the log's format and signals. Package server runs the
 // node. The table in options.go describes each option once; flags, environment, config file, help, /config and
-// docs/configuration.md follow from it.
+// docs/reference/options.md follow from it.
 package main
 
 import (

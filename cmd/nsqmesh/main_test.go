@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"os"
 	"strings"
 	"testing"
 
@@ -63,16 +62,6 @@ func TestCommandLines(t *testing.T) {
 				t.Errorf("wrong stream: output %q, errors %q", out, errOut)
 			}
 		})
-	}
-}
-
-func TestDocsAreCurrent(t *testing.T) {
-	written, err := os.ReadFile("../../docs/configuration.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, out, _ := nsqmesh("config", "docs"); out != string(written) {
-		t.Error("docs/configuration.md differs from the table: run nsqmesh config docs > docs/configuration.md")
 	}
 }
 

@@ -150,7 +150,7 @@ func (o *Options) sections() []section {
 			{name: "cluster-name", field: &o.ClusterName, check: checkName, nsqmeshOnly: true,
 				help: "name of the mesh; nodes with another name are refused"},
 			{name: "cluster-address", field: &o.ClusterAddress, kind: "host:port", check: checkHostPort, nsqmeshOnly: true,
-				help: "TCP address for the links between nodes, which carry the registry"},
+				help: "TCP address for the links between nodes, which carry their state and messages"},
 			{name: "cluster-advertise", field: &o.ClusterAdvertise, kind: "host[:port]", defaultText: "as for gossip",
 				check: checkAdvertised, nsqmeshOnly: true,
 				help: "link address that other nodes dial"},
@@ -169,7 +169,7 @@ func (o *Options) sections() []section {
 			{name: "raft-dead-voter-grace", field: &o.RaftGrace, check: checkPositive, nsqmeshOnly: true,
 				help: "replace a voter that has been down this long with a spare, if one is ready"},
 			{name: "raft-timeout", field: &o.RaftTimeout, check: checkRaftTimeout, nsqmeshOnly: true,
-				help: "replace a leader that has been silent this long; set it longer for slow disks, and the same on all candidates"},
+				help: "replace a leader of replicas or of the catalog that is silent this long; set it longer for slow disks, and the same on all nodes"},
 		}},
 		{"Identity", []option{
 			{name: "node-name", field: &o.NodeName, kind: "name", defaultText: "node- and the beginning of the id in the data directory",

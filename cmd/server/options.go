@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Options configures a node. Start from Defaults; docs/configuration.md explains each field under the name of its flag.
+// Options configures a node. Start from Defaults; docs/reference/options.md explains each field under the name of its flag.
 type Options struct {
 	nsqd.Options // of messages and clients; the node fills in Version, TLS, Auth and TopologyAware
 

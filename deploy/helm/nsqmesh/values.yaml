@@ -15,7 +15,7 @@ policies: {}
 #  "orders*": {replicas: 3, max-attempts: 5, dead-letter-topic: orders_dead}
 #  "payments*": {replicas: 3, key: /account, dedupe: /id}
 
-# More options, by the config keys of docs/configuration.md. A change restarts the nodes, one at a time.
+# More options, by the config keys of docs/reference/options.md. A change restarts the nodes, one at a time.
 config: {}
 #  max_msg_size: 4194304
 
