@@ -246,7 +246,8 @@ func (s *pageShell) execute(command string, forever bool) error {
 
 // substitute replaces the addresses, directories and keys of the docs with those of the test.
 func (s *pageShell) substitute(line string) string {
-	places := append(slices.Clone(s.replacements), "sudo ", "", "bin/nsqmesh ", "nsqmesh ", "curl ", "curl -sSf ", "mq1:4155", s.node.addr.Gossip, "0.0.0.0:4162", "127.0.0.1:0",
+	places := append(slices.Clone(s.replacements), "sudo ", "", "bin/nsqmesh ", "nsqmesh ", "curl ", "curl -sSf ", "--config=node", "--config="+s.dir+"/node",
+		"mq1:4155", s.node.addr.Gossip, "127.0.0.1:4155", s.node.addr.Gossip, "0.0.0.0:4162", "127.0.0.1:0", "127.0.0.1:4N62", "127.0.0.1:0",
 		"/etc/nsqmesh", s.dir+"/etc/nsqmesh", "/usr/local/bin", s.dir+"/usr/local/bin", "=/var/", "="+s.dir+"/var/", " /var/", " "+s.dir+"/var/",
 		`"/var/`, `"`+s.dir+"/var/")
 	if keys := filepath.Join(s.dir, "etc/nsqmesh/gossip.keys"); strings.Contains(line, "-ID") {
@@ -270,6 +271,9 @@ func (s *pageShell) serve(flags []string) {
 	if !joins {
 		s.node = node
 		s.mapAddresses(node, "1")
+	}
+	if slices.Contains(flags, "--config="+s.dir+"/node3.toml") { // the tutorial publishes to it
+		s.mapAddresses(node, "3")
 	}
 }
 
