@@ -261,7 +261,7 @@ func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
 	*list = (*list)[:0]
 }
 
-// handleError fails the publishes of the next command. The node then closes the connection without processing later commands.
+// handleError fails the publishes of the next command. The node then closes the connection without answering later commands.
 func (x *pipe) handleError(err nsq.ErrProtocol) {
 	x.mu.Lock()
 	if x.sizes.len() == 0 { // the node closes the connection for another reason, and may do so again
@@ -274,7 +274,10 @@ func (x *pipe) handleError(err nsq.ErrProtocol) {
 	for i := range list {
 		list[i] = x.waiting.pop()
 	}
-	x.sizes = fifo[int]{} // the node has not processed the later commands
+	if retriable(err) {
+		x.doubtOtherTopics(list[0].topic)
+	}
+	x.sizes = fifo[int]{}
 	x.end(fmt.Errorf("hung up after: %w", err))
 	x.mu.Unlock()
 	if n > 1 && isBodyError(err.Reason) { // one bad message fails the whole MPUB, so retry each by itself
@@ -307,6 +310,17 @@ func (x *pipe) close() {
 func (x *pipe) endIfDone() {
 	if x.closing && x.waiting.len() == 0 {
 		x.end(errClosed)
+	}
+}
+
+// doubtOtherTopics marks the written publishes that a node may have stored together with one that has failed. The lock is held.
+func (x *pipe) doubtOtherTopics(failed string) {
+	written := 0
+	for x.sizes.len() > 0 {
+		written += x.sizes.pop()
+	}
+	for _, m := range x.waiting.items[x.waiting.head:][:written] {
+		m.unconfirmed = m.unconfirmed || m.topic != failed
 	}
 }
 

@@ -112,6 +112,7 @@ func (j *Journal) run() {
 		select {
 		case <-j.wake:
 			j.awaitPublishers()
+			j.awaitBurst()
 			open = j.write(&flush)
 			startTimer(&expire, retainCheck)
 		case <-j.flushSoon:
@@ -155,6 +156,16 @@ func (j *Journal) awaitPublishers() {
 	}
 	begin := time.Now()
 	for turn := 0; turn < gatherTurns && j.waiting.Load() < j.expected && time.Since(begin) < gatherTime; turn++ {
+		runtime.Gosched()
+	}
+}
+
+// awaitBurst yields for as long as that brings more publishers. A connection starts one for each of its topics, and the scheduler runs
+// the writer that the first has woken ahead of the others.
+func (j *Journal) awaitBurst() {
+	begin := time.Now()
+	for seen := int32(0); !j.o.Lazy && j.waiting.Load() > seen && time.Since(begin) < gatherTime; {
+		seen = j.waiting.Load()
 		runtime.Gosched()
 	}
 }

@@ -36,7 +36,7 @@ type conn struct {
 	consumer consumer
 
 	work   *work        // nil while the connection is idle
-	to     *destination // of the last publish, and of those that are gathered
+	to     *destination // of the last publish
 	agreed agreement
 
 	tls         *tls.Conn           // nil without
@@ -129,7 +129,7 @@ func (c *conn) commandLoop() error {
 			if err := c.flush(); err != nil {
 				return err
 			}
-			if w := c.work; w != nil && cap(w.messages) <= maxPooledMessages && cap(w.answers) <= 16*maxPooledMessages {
+			if w := c.work; w != nil && cap(w.answers) <= 16*maxPooledMessages {
 				workPool.Put(w)
 			}
 			c.work = nil
@@ -180,7 +180,7 @@ func (c *conn) handleCommand(line []byte) error {
 	case "TOUCH":
 		k = touch
 	}
-	if k != c.work.kind {
+	if k != c.work.kind && !(k.publishes() && c.work.mayGatherMore()) {
 		if err := c.executeGathered(); err != nil {
 			return err
 		}
@@ -213,16 +213,16 @@ func (c *conn) handleCommand(line []byte) error {
 
 var space = []byte{' '}
 
-// work holds the state of a connection while it has input: the gathered commands, all of one kind, and unsent answers. Nothing stays
+// work holds the state of a connection while it has input: the gathered commands, which are publishes or of one kind, and unsent answers. Nothing stays
 // gathered while the reader waits, so it never holds more than fits in the read buffer, except for a large MPUB.
 type work struct {
 	kind    kind
 	answers []byte // frames
 
-	// Publishes to one topic.
-	messages []message.Message
-	bodies   [][]byte // of the messages, still in the read buffer; nil if the message has its body
-	ends     []int    // where the messages of each command end
+	// Publishes.
+	commands []command
+	batches  []*batch
+	inUse    int // of the batches; the others are kept for their buffers
 
 	// FINs, REQs or TOUCHes.
 	ids    []message.ID
@@ -243,6 +243,8 @@ const (
 	touch
 )
 
+func (k kind) publishes() bool { return k == pub || k == dpub || k == mpub }
+
 var kinds = [...]struct {
 	verb   string
 	failed code
@@ -256,7 +258,7 @@ var kinds = [...]struct {
 	touch:     {"TOUCH", touchFailed},
 }
 
-// maxPooledMessages is the largest work that returns to the pool, in messages. An unusually big MPUB makes larger ones.
+// maxPooledMessages is the largest batch that returns to the pool, in messages. An unusually big MPUB makes larger ones.
 const maxPooledMessages = 8 << 10
 
 var workPool = sync.Pool{New: func() any { return new(work) }}
@@ -283,10 +285,9 @@ func (c *conn) executeGathered() (err error) {
 	if w == nil || w.kind == other {
 		return nil
 	}
-	if w.kind < fin {
+	if w.kind.publishes() {
 		err = c.put()
-		clear(w.messages) // so that the pool holds no bodies
-		w.messages, w.bodies, w.ends = w.messages[:0], w.bodies[:0], w.ends[:0]
+		w.dropPublishes()
 	} else {
 		err = c.applyResponses()
 		w.ids, w.delays = w.ids[:0], w.delays[:0]

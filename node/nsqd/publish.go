@@ -3,8 +3,6 @@ package nsqd
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,6 +19,7 @@ type destination struct {
 	name    string
 	topic   *queue.Topic      // nil before the first publish
 	allowed *access.Principal // the last one that was allowed to publish here
+	batch   *batch            // nil while nothing is gathered
 	count   atomic.Uint64     // messages published
 }
 
@@ -77,10 +76,9 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	if own {
 		m.Body, body = immutable(body), nil
 	}
-	w := c.work
-	w.messages, w.bodies = append(w.messages, m), append(w.bodies, body)
-	w.ends = append(w.ends, len(w.messages))
-	w.kind = k
+	b := c.work.batchFor(c.to)
+	b.messages, b.bodies = append(b.messages, m), append(b.bodies, body)
+	c.work.endCommand(b, k)
 	return nil
 }
 
@@ -104,10 +102,12 @@ func (c *conn) readSize(verb, what string, limit int64) (int, error) {
 	return int(n), nil
 }
 
-// setDestination executes the commands gathered for the previous topic and makes topic the destination.
+// setDestination makes another topic the destination.
 func (c *conn) setDestination(verb string, topic []byte) error {
-	if err := c.executeGathered(); err != nil {
-		return err
+	if !c.work.mayGatherMore() {
+		if err := c.executeGathered(); err != nil {
+			return err
+		}
 	}
 	if c.to = c.published[string(topic)]; c.to != nil {
 		return nil
@@ -142,102 +142,6 @@ func (c *conn) openTopic(k kind) error {
 	return nil
 }
 
-// put publishes the gathered messages.
-func (c *conn) put() error {
-	w := c.work
-	total := 0
-	for _, b := range w.bodies {
-		total += len(b)
-	}
-	var all strings.Builder // one allocation for all bodies that are still in the read buffer
-	all.Grow(total)
-	for i, b := range w.bodies {
-		if b != nil {
-			start := all.Len()
-			all.Write(b)
-			w.messages[i].Body = all.String()[start:]
-		}
-	}
-	done, err := len(w.ends), c.store(c.to.topic, w.messages)
-	if err != nil {
-		done, err = c.putAgain(err)
-	}
-	if done > 0 {
-		c.to.count.Add(uint64(w.ends[done-1]))
-	}
-	if w.kind != mpub && c.in.pace.streams() && c.in.canCoalesce() && c.to.topic.Behind() {
-		c.in.mayWaitFor(mostCoalesced)
-	}
-	c.acknowledge(w.ends[:done])
-	if err == nil {
-		return nil
-	}
-	k := kinds[w.kind]
-	if errors.Is(err, queue.ErrNoField) { // clients try a failed publish again, but not a bad message
-		return fail(badMessage, "%s %v", k.verb, err).because(err).ofPublish(c.to.name, "")
-	}
-	return fail(k.failed, "%s failed %v", k.verb, err).because(err).ofPublish(c.to.name, "")
-}
-
-// acknowledge answers the gathered commands whose messages end at these indexes.
-func (c *conn) acknowledge(ends []int) {
-	w, start := c.work, 0
-	for _, end := range ends {
-		repeats := ""
-		if c.agreed.reportDuplicates {
-			repeats = message.Repeats(w.messages[start:end])
-		}
-		if repeats == "" {
-			w.answers = append(w.answers, okFrame...)
-		} else {
-			w.answers = appendFrame(w.answers, frameResponse, "OK "+repeats)
-		}
-		start = end
-	}
-}
-
-// store publishes a batch. Dead letters have the ids of their originals, and the client finishes them after the OK, so dedupe must not
-// leave them out.
-func (c *conn) store(t *queue.Topic, batch []message.Message) error {
-	source := c.agreed.sourceTopic
-	if source != "" && t.Dedupes() && slices.Contains(c.server.broker.Policies().DeadLetterTopics(), source) {
-		return t.Republish(batch)
-	}
-	return c.server.broker.Publish(t, batch)
-}
-
-// putAgain retries a batch that the topic refused, and returns how many commands succeeded. If the topic has been deleted since the last
-// publish, the new one of that name gets the messages. If a policy refused them, nothing was stored: then the commands are put one by one,
-// up to the one that is refused.
-func (c *conn) putAgain(refusal error) (done int, err error) {
-	w, to := c.work, c.to
-	if errors.Is(refusal, queue.ErrExiting) {
-		topic, err := c.server.broker.Topic(to.name)
-		if err != nil {
-			return 0, fmt.Errorf("find topic: %w", err)
-		}
-		if topic == to.topic {
-			return 0, refusal
-		}
-		to.topic = topic
-		if refusal = c.store(topic, w.messages); refusal == nil {
-			return len(w.ends), nil
-		}
-	}
-	if len(w.ends) == 1 || !queue.Refused(refusal) {
-		return 0, refusal
-	}
-	start := 0
-	for _, end := range w.ends {
-		if err := c.store(to.topic, w.messages[start:end]); err != nil {
-			return done, err
-		}
-		start = end
-		done++
-	}
-	return done, nil
-}
-
 // publishMany reads an MPUB. Only the sizes of its messages delimit it; the total size merely has to be in range.
 func (c *conn) publishMany() error {
 	if c.server.o.Auth != nil {
@@ -254,13 +158,12 @@ func (c *conn) publishMany() error {
 	if err != nil {
 		return err
 	}
-	if n := c.work.addWhole(c.in.unread, &c.server.o); n > 0 {
+	if n := c.work.batchFor(c.to).addWhole(c.in.unread, &c.server.o); n > 0 {
 		c.in.unread = c.in.unread[n:]
 	} else if err := c.addPieces(size); err != nil {
 		return err
 	}
-	c.work.ends = append(c.work.ends, len(c.work.messages))
-	c.work.kind = mpub
+	c.work.endCommand(c.to.batch, mpub)
 	return nil
 }
 
@@ -269,8 +172,8 @@ func maxMessages(maxBodySize int64) int64 { return (maxBodySize - 4) / 5 }
 
 // addWhole adds the messages of an MPUB that b begins with and returns its size. It adds nothing and returns 0 if a part is
 // missing or wrong.
-func (w *work) addWhole(b []byte, o *Options) int {
-	before, at := len(w.messages), 4
+func (into *batch) addWhole(b []byte, o *Options) int {
+	before, at := len(into.messages), 4
 	if len(b) < at {
 		return 0
 	}
@@ -285,10 +188,10 @@ func (w *work) addWhole(b []byte, o *Options) int {
 			at += 4
 		}
 		if n <= 0 || n > o.MaxMsgSize || n > int64(len(b)-at) {
-			w.messages, w.bodies = w.messages[:before], w.bodies[:before]
+			into.messages, into.bodies = into.messages[:before], into.bodies[:before]
 			return 0
 		}
-		w.messages, w.bodies = append(w.messages, message.Message{}), append(w.bodies, b[at:at+int(n)])
+		into.messages, into.bodies = append(into.messages, message.Message{}), append(into.bodies, b[at:at+int(n)])
 		at += int(n)
 	}
 	return at
@@ -308,7 +211,7 @@ func (c *conn) addPieces(size int) error {
 	if count <= 0 || int64(count) > maxMessages(c.server.o.MaxBodySize) {
 		return fail(badBody, "MPUB invalid message count %d", count)
 	}
-	w, bodies := c.work, slab{left: size}
+	into, bodies := c.work.batchFor(c.to), slab{left: size}
 	for i := range count {
 		b, _, err := c.in.next(4)
 		if err != nil {
@@ -331,7 +234,7 @@ func (c *conn) addPieces(size int) error {
 		} else {
 			body = bodies.copy(b)
 		}
-		w.messages, w.bodies = append(w.messages, message.Message{Body: body}), append(w.bodies, nil)
+		into.messages, into.bodies = append(into.messages, message.Message{Body: body}), append(into.bodies, nil)
 	}
 	return nil
 }

@@ -4,7 +4,7 @@
 // and bodies, the writer (writer.go) sends frames, and a consumer (consumer.go) delivers messages after SUB, when needed with a
 // second goroutine. Heartbeats are a timer.
 //
-// Commands are gathered as they are read: consecutive publishes to one topic become one Broker.Publish, consecutive FINs one
+// Commands are gathered as they are read: publishes become one Broker.Publish for each topic (batches.go), consecutive FINs one
 // Subscription.Finish, and their answers are sent in one write, in order. Before the reader waits for input, and before any command that
 // depends on them, the gathered commands are executed and answered.
 //

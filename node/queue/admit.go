@@ -68,3 +68,9 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	}
 	return t.checkDepth(r, int64(len(batch)))
 }
+
+// MayRefuse reports whether the policy has a setting by which a healthy node refuses some publishes.
+func (t *Topic) MayRefuse() bool {
+	p := t.Policy()
+	return p != nil && (p.MaxDepth > 0 && !p.DropOldest || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))
+}
