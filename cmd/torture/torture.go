@@ -138,6 +138,8 @@ func (t *torture) folder() (remove func(), err error) {
 	return func() { _ = os.RemoveAll(t.cfg.dir) }, err
 }
 
+var errDisagree = errors.New("the nodes still disagree before the first fault")
+
 // build starts the nodes and creates all topics and channels on each.
 func (t *torture) build(ctx context.Context) error {
 	if prefix := os.Getenv(hubVariable); prefix != "" { // otherwise nodes are on loopback
@@ -153,7 +155,7 @@ func (t *torture) build(ctx context.Context) error {
 	}
 	equal, differ := t.awaitEqual(ctx)
 	if !equal {
-		return fmt.Errorf("the mesh did not converge: %s", differ)
+		return fmt.Errorf("%w: %s", errDisagree, differ)
 	}
 	return errors.Join(t.awaitCatalogGroup(ctx), t.setPolicy())
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -59,6 +60,9 @@ func runTorture(t *testing.T, cfg config) *verdict {
 		cfg.drain = 90 * time.Second
 	}
 	v, err := run(t.Context(), cfg)
+	if errors.Is(err, errDisagree) && slices.Contains(cfg.env, seeded.Variable+"="+string(seeded.LoseDelta)) { // it may strike that early
+		return &verdict{violations: []string{err.Error()}}
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
