@@ -34,7 +34,7 @@ func signature(m reflect.Method) string {
 func TestEveryFieldOfConfigIsReadOrDocumented(t *testing.T) {
 	files, _ := filepath.Glob("*.go")
 	var text []byte
-	for _, file := range append(files, "watch/mesh.go", "../../docs/go-client.md") {
+	for _, file := range append(files, "watch/mesh.go", "../../docs/appendix/go-client.md") {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -46,7 +46,7 @@ func TestEveryFieldOfConfigIsReadOrDocumented(t *testing.T) {
 	for field := range reflect.TypeFor[nsq.Config]().Fields() {
 		if field.IsExported() && field.Name != "BackoffMultiplier" && // go-nsq's BackoffStrategy reads that
 			!regexp.MustCompile(`config\.`+field.Name+`\b|`+"`"+field.Name+"`").Match(text) {
-			t.Errorf("Config.%s is neither read nor named in docs/go-client.md", field.Name)
+			t.Errorf("Config.%s is neither read nor named in docs/appendix/go-client.md", field.Name)
 		}
 	}
 }

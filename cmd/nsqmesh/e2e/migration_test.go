@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// These tests check the statements of docs/migration.md and docs/differences.md that need one or more whole nodes.
+// These tests check the statements of docs/migration.md and docs/appendix/differences.md that need one or more whole nodes.
 
 func TestEdgeCaseRequestsMatchMigrationDocs(t *testing.T) {
 	t.Parallel()
