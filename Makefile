@@ -28,9 +28,11 @@ SETTING ?= memory
 OTHER ?=
 MATRIX_SECONDS ?= 60
 
-ROUNDS  ?= 10
+ROUNDS  ?= 3
+SHAPES  ?=
+TURN    ?= 0
 SYSTEMS ?=
-LEVELS  ?= memory,files,fsync,replicas
+LEVELS  ?= replicas
 JOBS    ?=
 HISTORY ?= 0
 
@@ -158,10 +160,10 @@ limits: build ## measure what a node takes at its limits, and see it refuse more
 	@deploy/limits $(BIN)
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (35 minutes; ROUNDS=3, SYSTEMS=redis, LEVELS=fsync, JOBS=replay, HISTORY=10000000)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (over an hour; SHAPES=1kB,tls TURN=1s ROUNDS=1 SYSTEMS=redis LEVELS=fsync; docs/performance.md)
 	cmd/bench/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
-		-compare=bin/peers/last.json
+		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
 
 .PHONY: bounds
 bounds: build ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,12 @@ import (
 type beanstalkServer struct{ address string }
 
 func startBeanstalkd(v *server, l level) (broker, error) {
+	if v.setup.tls {
+		return nil, fmt.Errorf("%w: no TLS", errCannot)
+	}
+	if v.setup.groups > 1 {
+		return nil, fmt.Errorf("%w: no fan-out", errCannot)
+	}
 	address, port := freeAddress()
 	words := []string{"beanstalkd", "-l", "127.0.0.1", "-p", port}
 	switch l {
@@ -34,7 +41,7 @@ func (b beanstalkServer) publish(j *job, window int, _ bool) error {
 	for range window {
 		go func() {
 			for m := j.next(1); m != nil; m = j.next(1) {
-				if _, err := c.Put(m[0], 1, 0, time.Minute); err != nil {
+				if _, err := beanstalk.NewTube(c, j.topic(m[0])).Put(m[0], 1, 0, time.Minute); err != nil {
 					errs <- err
 					return
 				}
@@ -49,20 +56,25 @@ func (b beanstalkServer) publish(j *job, window int, _ bool) error {
 	return err
 }
 
-// consume uses 16 connections, because a reservation that waits holds up all commands after it.
-func (b beanstalkServer) consume(j *job) (stop func(), err error) {
+// consume uses 16 connections, or one for each of many topics, because a reservation that waits holds up all commands after it.
+func (b beanstalkServer) consume(j *job, s subscription) (stop func(), err error) {
 	var ended atomic.Bool
 	var all sync.WaitGroup
-	for range 16 {
+	conns := max(1, 16/len(j.topics))
+	if j.untuned {
+		conns = 1
+	}
+	for range conns {
 		c, err := beanstalk.Dial("tcp", b.address)
 		if err != nil {
 			return nil, err
 		}
 		all.Go(func() {
 			defer c.Close()
+			tube := beanstalk.NewTubeSet(c, s.topic)
 			for !ended.Load() {
-				if id, body, err := c.Reserve(time.Second); err == nil {
-					j.recordArrival(body)
+				if id, body, err := tube.Reserve(time.Second); err == nil {
+					j.recordArrival(s, body)
 					_ = c.Delete(id)
 				}
 			}

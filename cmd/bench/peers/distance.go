@@ -75,14 +75,14 @@ func waitingCells(f []float64) string {
 func publishWaiting(b broker, n int) ([]float64, error) {
 	all := make([]*job, n)
 	errs := make([]error, n)
-	stop, err := b.consume(newJob(0, 0))
+	stop, err := b.consume(newJob(0, 0), firstSubscription)
 	if err != nil {
 		return nil, err
 	}
 	defer stop()
 	var publishing sync.WaitGroup
 	for i := range all {
-		all[i] = &job{count: mostSent, until: time.Now().Add(distanceTurn), turns: []time.Duration{}}
+		all[i] = &job{count: mostSent, until: time.Now().Add(distanceTurn), size: bodySize, topics: setup{}.topicNames(), turns: []time.Duration{}}
 		publishing.Go(func() { errs[i] = b.publish(all[i], 1, false) })
 	}
 	publishing.Wait()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,7 +15,11 @@ import (
 	"github.com/synadia-io/orbit.go/jetstreamext"
 )
 
-type natsServer struct{ url string }
+type natsServer struct {
+	url   string
+	tls   *tls.Config
+	setup setup
+}
 
 // jetStream is one of two settings. By default it syncs every two minutes, so that three replicas survive a lost node, but not a power
 // cut of all. With synced it syncs each write.
@@ -38,19 +43,26 @@ func (s jetStream) start(v *server, l level) (broker, error) {
 			text += fmt.Sprintf("cluster { name: bench, listen: %q, advertise: %q, routes: [nats://%s] }\n", listeners[i], routes[i],
 				strings.Join(slices.Delete(slices.Clone(routes), i, i+1), ", nats://"))
 		}
+		if v.setup.tls {
+			text += fmt.Sprintf("tls { cert_file: %q, key_file: %q }\n", v.cert.file, v.cert.keyFile)
+		}
 		if err := os.WriteFile(dir+".conf", []byte(text), 0o644); err != nil {
 			return nil, err
 		}
 		if err := v.run(address, nil, "nats-server", "-c", dir+".conf"); err != nil {
 			return nil, err
 		}
-		nodes = append(nodes, natsServer{"nats://" + address})
+		nodes = append(nodes, natsServer{"nats://" + address, v.cert.client, v.setup})
 	}
+	// Topics are subjects of one stream, so that they share a log as those of nsqmesh do.
 	stream := jetstream.StreamConfig{
-		Name: "bench", Subjects: []string{"bench"}, Retention: jetstream.WorkQueuePolicy, Replicas: len(nodes), AllowBatchPublish: true,
+		Name: "bench", Subjects: v.setup.topicNames(), Retention: jetstream.WorkQueuePolicy, Replicas: len(nodes), AllowBatchPublish: true,
 	}
 	if l == memory {
 		stream.Storage = jetstream.MemoryStorage
+	}
+	if v.setup.groups > 1 {
+		stream.Retention = jetstream.InterestPolicy // a work queue allows one consumer for a subject
 	}
 	if v.retain {
 		stream.Retention = jetstream.LimitsPolicy
@@ -66,14 +78,14 @@ func (s jetStream) start(v *server, l level) (broker, error) {
 	return cluster{nodes[leader], v.groups[leader], nodes[(leader+1)%len(nodes)]}, err
 }
 
-// create makes the stream and its consumer, and returns the number of the node that leads the stream.
+// create makes the stream and its consumers, and returns the number of the node that leads the stream.
 func (n natsServer) create(config jetstream.StreamConfig) (leader int, err error) {
 	c, js, err := n.dial(0)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	stream, err := js.CreateStream(ctx, config)
 	if err != nil {
@@ -84,13 +96,20 @@ func (n natsServer) create(config jetstream.StreamConfig) (leader int, err error
 			return 0, fmt.Errorf("find the leader: %w", err)
 		}
 	}
-	return leader, createConsumer(ctx, js)
+	return leader, n.createConsumers(js)
 }
 
-func createConsumer(ctx context.Context, js jetstream.JetStream) error {
-	_, err := js.CreateConsumer(ctx, "bench", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy,
-		AckWait: silence * 2 / 3, MaxAckPending: 10 * prefetch})
-	return err
+func (n natsServer) createConsumers(js jetstream.JetStream) error {
+	for _, s := range n.setup.subscriptions() {
+		config := jetstream.ConsumerConfig{Durable: s.name(), AckPolicy: jetstream.AckExplicitPolicy, AckWait: silence * 2 / 3, MaxAckPending: 10 * prefetch}
+		if n.setup.topics > 1 {
+			config.FilterSubject = s.topic
+		}
+		if _, err := js.CreateConsumer(context.Background(), "bench", config); err != nil { // the client has a timeout of its own
+			return err
+		}
+	}
+	return nil
 }
 
 // rewind makes the consumer once more: a new one begins with the oldest message.
@@ -102,14 +121,18 @@ func (n natsServer) rewind() error {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if err := js.DeleteConsumer(ctx, "bench", "c"); err != nil {
+	if err := js.DeleteConsumer(ctx, "bench", firstSubscription.name()); err != nil {
 		return err
 	}
-	return createConsumer(ctx, js)
+	return n.createConsumers(js)
 }
 
 func (n natsServer) dial(window int) (*nats.Conn, jetstream.JetStream, error) {
-	c, err := nats.Connect(n.url, nats.NoReconnect()) // or it would acknowledge through another node after a crash
+	options := []nats.Option{nats.NoReconnect()} // or it would acknowledge through another node after a crash
+	if n.tls != nil {
+		options = append(options, nats.Secure(n.tls))
+	}
+	c, err := nats.Connect(n.url, options...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -129,7 +152,7 @@ func (n natsServer) publish(j *job, window int, batch bool) error {
 	open := make(chan jetstream.PubAckFuture, window)
 	return j.publishWindowed(window,
 		func(body []byte) error {
-			answer, err := js.PublishAsync("bench", body)
+			answer, err := js.PublishAsync(j.topic(body), body)
 			open <- answer
 			return err
 		},
@@ -153,7 +176,7 @@ func publishFast(js jetstream.JetStream, j *job, window int) error {
 	var sent, confirmed uint64
 	for m := j.next(window); m != nil; m = j.next(window) {
 		for _, body := range m {
-			answer, err := p.Add("bench", body)
+			answer, err := p.Add(j.topic(body), body)
 			if err != nil {
 				return err
 			}
@@ -172,17 +195,21 @@ func publishFast(js jetstream.JetStream, j *job, window int) error {
 	return nil
 }
 
-func (n natsServer) consume(j *job) (stop func(), err error) {
+func (n natsServer) consume(j *job, s subscription) (stop func(), err error) {
 	c, js, err := n.dial(0)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	consumer, err := js.Consumer(ctx, "bench", "c")
+	consumer, err := js.Consumer(ctx, "bench", s.name())
 	if err != nil {
 		return nil, err
 	}
-	sub, err := consumer.Consume(func(m jetstream.Msg) { j.recordArrival(m.Data()); _ = m.Ack() }, jetstream.PullMaxMessages(prefetch))
+	var options []jetstream.PullConsumeOpt
+	if !j.untuned {
+		options = append(options, jetstream.PullMaxMessages(prefetch))
+	}
+	sub, err := consumer.Consume(func(m jetstream.Msg) { j.recordArrival(s, m.Data()); _ = m.Ack() }, options...)
 	return func() { sub.Drain(); <-sub.Closed(); _ = c.Flush(); c.Close() }, err
 }

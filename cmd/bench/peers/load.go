@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -50,17 +51,16 @@ func loadSteps(v *server, b broker, add func(column string, figures ...float64))
 
 // latency publishes by the clock.
 func latency(b broker, add func(column string, figures ...float64)) error {
-	paced := newJob(int64(rate*turn/time.Second), 4*turn)
-	paced.burst, paced.took = int64(rate*pace/time.Second), make([]time.Duration, paced.count)
+	paced := newJob(0, 4*turn)
+	paced.measureLatency(turn)
 	if err := consume(b, paced, 1, func() error { return b.publish(paced, prefetch, false) }); err != nil {
 		return fmt.Errorf("latency: %w", err)
 	}
-	took := slices.DeleteFunc(paced.took[warmUp:], func(d time.Duration) bool { return d == 0 }) // not sent in time
+	took := paced.percentiles()
 	if len(took) == 0 {
 		return errors.New("latency: no message arrived in time")
 	}
-	slices.Sort(took)
-	add("latency", took[len(took)/2].Seconds()*1000, took[len(took)*99/100].Seconds()*1000)
+	add("latency", took[0].Seconds()*1000, took[1].Seconds()*1000)
 	return nil
 }
 
@@ -180,7 +180,7 @@ func countLostInCrash(v *server, b broker, restart func() (broker, error)) (lost
 		return 0, err
 	}
 	before.hold = make(chan struct{})
-	stop, err := b.consume(before)
+	stop, err := b.consume(before, firstSubscription)
 	if err != nil {
 		return 0, err
 	}
@@ -219,28 +219,21 @@ func publish(b broker, j *job, window int, batch bool) (err error) {
 	return err
 }
 
-// consume starts consumers, does what is to be done beside them, and stops them when all confirmed messages have arrived or time is up.
+// consume starts conns consumers for each subscription, calls beside, and stops them when all confirmed messages have arrived or time is up.
 func consume(b broker, j *job, conns int, beside func() error) error {
-	for range conns {
-		stop, err := b.consume(j)
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	for _, s := range slices.Repeat(subscriptions(j.topics, j.groups), conns) {
+		stop, err := b.consume(j, s)
 		if err != nil {
 			return err
 		}
-		defer stop()
+		defer stopping.Go(stop) // all at once, because one may take a second
 	}
 	if beside != nil {
 		if err := beside(); err != nil {
 			return err
 		}
 	}
-	for start := time.Now(); j.missing() > 0; time.Sleep(time.Millisecond) {
-		quiet := min(time.Since(start), time.Since(time.Unix(0, j.active.Load())))
-		if quiet > silence {
-			return fmt.Errorf("%d %w", j.missing(), errLost)
-		}
-		if quiet < time.Second && time.Since(start) > longest {
-			break // it is only slow
-		}
-	}
-	return nil
+	return j.awaitArrivals(longest)
 }

@@ -1,5 +1,5 @@
-// Peers gives the same work to nsqmesh and to other message queues, one after the other on this machine, and prints what it cost as one
-// table. See docs/performance.md. It needs Linux, for /proc.
+// Peers gives the same work to nsqmesh and to other message queues, one after the other on this machine, and prints what it cost as
+// tables. See docs/performance.md. It needs Linux, for /proc.
 package main
 
 import (
@@ -38,9 +38,10 @@ type system struct {
 // A broker is a running system. Each call makes connections of its own.
 type broker interface {
 	// publish sends the messages of j with up to window of them unconfirmed, in batches if the system has them and batch is set.
+	// Batches need a job with one topic.
 	publish(j *job, window int, batch bool) error
-	// consume passes messages to j and then acknowledges them, until stop is called.
-	consume(j *job) (stop func(), err error)
+	// consume passes the messages of s to j and then acknowledges them, until stop is called.
+	consume(j *job, s subscription) (stop func(), err error)
 }
 
 // A rewinder is a broker whose consumers can get all messages again, also those that were acknowledged, if server.retain is set.
@@ -77,16 +78,18 @@ var systems = []system{
 
 func main() {
 	log.SetFlags(log.Ltime)
-	rounds := flag.Int("rounds", 10, "how many turns each system gets with each load; the table shows their average")
+	rounds := flag.Int("rounds", 3, "how many turns each system gets with each load")
 	only := flag.String("systems", "", "regular expression that selects systems")
-	where := flag.String("levels", "memory,files,fsync,replicas", "where confirmed messages are")
-	what := flag.String("jobs", "", "regular expression that selects jobs: load, replay, crash")
-	past := flag.Int64("history", 0, "instead of these jobs, consume this number of messages again while others are published")
-	distance := flag.Bool("distance", false, "instead of these jobs, publish to three replicas that are 1, 10 and 40 ms apart")
-	spread := flag.Int("spread", 0, "instead of these jobs, see where the copies are in a mesh of this number of nodes, and what a node costs at rest")
+	where := flag.String("levels", "replicas", "where confirmed messages are: memory, files, fsync or replicas, with commas")
+	named := flag.String("shapes", "", "shapes to run, with commas (default all): "+strings.Join(shapeNames(), ", "))
+	length := flag.Duration("turn", 0, "length of a turn with a shape (default 5s to 2m, by shape)")
+	what := flag.String("jobs", "", "instead of shapes, run the jobs that this regular expression selects: load, replay, crash")
+	past := flag.Int64("history", 0, "instead of shapes, consume this number of messages again while others are published")
+	distance := flag.Bool("distance", false, "instead of shapes, publish to three replicas that are 1, 10 and 40 ms apart")
+	spread := flag.Int("spread", 0, "instead of shapes, see where the copies are in a mesh of this number of nodes, and what a node costs at rest")
 	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
-	bounds := flag.Float64("bounds", 0, "instead of these jobs, show the memory for keys at this multiple of their limits")
-	ids := flag.Int("ids", 0, "instead of these jobs, show the memory for this number of ids, and the time to read them again")
+	bounds := flag.Float64("bounds", 0, "instead of shapes, show the memory for keys at this multiple of their limits")
+	ids := flag.Int("ids", 0, "instead of shapes, show the memory for this number of ids, and the time to read them again")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
 	if *distance {
@@ -101,6 +104,13 @@ func main() {
 	work, err := regexp.Compile(*what)
 	if err != nil {
 		log.Fatalf("--jobs: %v", err)
+	}
+	selected, err := selectShapes(strings.Fields(strings.ReplaceAll(*named, ",", " ")))
+	if err != nil {
+		log.Fatalf("--shapes: %v", err)
+	}
+	if *rounds < 1 || *length < 0 {
+		log.Fatal("--rounds must be at least 1, and --turn must not be negative")
 	}
 	var run []level
 	for l := range strings.SplitSeq(*where, ",") {
@@ -127,8 +137,12 @@ func main() {
 	case *bounds > 0:
 		here = systems[:1]
 		err = measureBounds(os.Stdout, *bounds)
-	default:
+	case *what != "" || *past > 0:
 		compare(here, run, work, *rounds, *past, *file)
+	default:
+		for _, l := range run {
+			contest{selected, *rounds, *length}.run(os.Stdout, here, l)
+		}
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -238,6 +252,9 @@ func (v *server) start(s system, l level) (broker, error) {
 		return nil, err
 	}
 	b, err := s.start(v, l)
+	if errors.Is(err, errCannot) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, fmt.Errorf("start: %w\n%s", err, v.lastLog())
 	}

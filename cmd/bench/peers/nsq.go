@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -18,6 +20,7 @@ import (
 type nsqd struct {
 	address string
 	own     bool
+	tls     *tls.Config
 }
 
 // A meshNode is an nsqd that retains messages.
@@ -33,6 +36,7 @@ func (n meshNode) rewind() error {
 type producer interface {
 	PublishAsync(topic string, body []byte, done chan *nsq.ProducerTransaction, args ...any) error
 	MultiPublish(topic string, bodies [][]byte) error
+	Ping() error
 	Stop()
 }
 
@@ -73,10 +77,10 @@ func startMesh(v *server, l level, own bool) (broker, error) {
 		settings += `,"retain":"1h"`
 	}
 	if err == nil {
-		err = retry(func() error { return post(first.web+"/policy/set?pattern=bench", "{"+settings+v.settings+"}") }) // until the nodes have met
+		err = retry(func() error { return post(first.web+"/policy/set?pattern=bench*", "{"+settings+v.settings+"}") }) // until the nodes have met
 	}
 	if err == nil {
-		err = first.create(first.web)
+		err = createChannels(first.web, v.setup)
 	}
 	if err != nil || l != copies {
 		return first, err
@@ -113,7 +117,7 @@ func startNsqd(v *server, l level) (broker, error) {
 	}[l]
 	n, web, err := startNSQ(v, "n0", append([]string{"nsqd"}, flags...)...)
 	if err == nil {
-		err = n.create(web)
+		err = createChannels(web, v.setup)
 	}
 	return n, err
 }
@@ -123,20 +127,28 @@ func startNSQ(v *server, name string, words ...string) (n nsqd, web string, err 
 	http, _ := freeAddress()
 	dir := filepath.Join(v.dir, name)
 	words = append(words, "--tcp-address="+tcp, "--http-address="+http, "--broadcast-address=127.0.0.1", "--data-path="+dir)
+	if v.setup.tls {
+		words = append(words, "--tls-cert="+v.cert.file, "--tls-key="+v.cert.keyFile, "--tls-required=tcp-https", "--https-address=127.0.0.1:0")
+	}
 	if err = os.MkdirAll(dir, 0o700); err == nil {
 		err = v.run(tcp, nil, words...)
 	}
 	if err == nil {
 		err = awaitListening(http)
 	}
-	return nsqd{address: tcp}, "http://" + http, err
+	return nsqd{address: tcp, tls: v.cert.client}, "http://" + http, err
 }
 
-func (n nsqd) create(web string) error {
-	if err := post(web+"/topic/create?topic=bench", ""); err != nil {
-		return err
+func createChannels(web string, of setup) error {
+	for _, s := range of.subscriptions() {
+		if err := post(web+"/topic/create?topic="+s.topic, ""); err != nil {
+			return err
+		}
+		if err := post(web+"/channel/create?topic="+s.topic+"&channel="+s.channel(), ""); err != nil {
+			return err
+		}
 	}
-	return post(web+"/channel/create?topic=bench&channel=c", "")
+	return nil
 }
 
 func get(url string, document any) error {
@@ -160,15 +172,21 @@ func post(url, body string) error {
 	return nil
 }
 
+func (n nsqd) config() *nsq.Config {
+	config := nsq.NewConfig()
+	config.TlsV1, config.TlsConfig = n.tls != nil, n.tls
+	return config
+}
+
 func (n nsqd) newProducer() (producer, error) {
 	if n.own {
-		p, err := client.NewProducer(n.address, nsq.NewConfig())
+		p, err := client.NewProducer(n.address, n.config())
 		if err == nil {
 			p.SetLogger(nil, nsq.LogLevelError)
 		}
 		return p, err
 	}
-	p, err := nsq.NewProducer(n.address, nsq.NewConfig())
+	p, err := nsq.NewProducer(n.address, n.config())
 	if err == nil {
 		p.SetLogger(nil, nsq.LogLevelError)
 	}
@@ -181,9 +199,12 @@ func (n nsqd) publish(j *job, window int, batch bool) error {
 		return err
 	}
 	defer p.Stop()
+	if err := p.Ping(); err != nil { // connects before the first message is due, as the other clients do
+		return err
+	}
 	if batch {
 		for m := j.next(window); m != nil; m = j.next(window) {
-			if err := p.MultiPublish("bench", m); err != nil {
+			if err := p.MultiPublish(j.topics[0], m); err != nil {
 				return err
 			}
 			j.confirmed.Add(int64(len(m)))
@@ -192,34 +213,38 @@ func (n nsqd) publish(j *job, window int, batch bool) error {
 	}
 	done := make(chan *nsq.ProducerTransaction, window)
 	return j.publishWindowed(window,
-		func(body []byte) error { return p.PublishAsync("bench", body, done) },
+		func(body []byte) error { return p.PublishAsync(j.topic(body), body, done) },
 		func() error { return (<-done).Error })
 }
 
-func (n nsqd) consume(j *job) (stop func(), err error) {
-	config := nsq.NewConfig()
-	config.MaxInFlight = prefetch
+func (n nsqd) consume(j *job, s subscription) (stop func(), err error) {
+	config := n.config()
+	handlers := 1
+	if !j.untuned {
+		config.MaxInFlight, handlers = prefetch, 4
+		config.OutputBufferTimeout = 25 * time.Millisecond // or nsqd would keep the last messages of a turn for 250 ms
+	}
 	if j.took != nil {
 		config.OutputBufferSize = -1 // nsqd holds messages back otherwise, until it has 16 KB of them or for 250 ms
 	}
 	if j.hold != nil {
 		config.MsgTimeout = silence * 2 / 3 // after a crash a key waits for the timeout of its message
 	}
-	handler := nsq.HandlerFunc(func(m *nsq.Message) error { j.recordArrival(m.Body); return nil })
+	handler := nsq.HandlerFunc(func(m *nsq.Message) error { j.recordArrival(s, m.Body); return nil })
 	if n.own {
-		c, err := client.NewConsumer("bench", "c", config)
+		c, err := client.NewConsumer(s.topic, s.channel(), config)
 		if err != nil {
 			return nil, err
 		}
 		c.SetLogger(nil, nsq.LogLevelError)
-		c.AddConcurrentHandlers(handler, 4)
+		c.AddConcurrentHandlers(handler, handlers)
 		return func() { c.Stop(); <-c.StopChan }, c.ConnectToNSQD(n.address)
 	}
-	c, err := nsq.NewConsumer("bench", "c", config)
+	c, err := nsq.NewConsumer(s.topic, s.channel(), config)
 	if err != nil {
 		return nil, err
 	}
 	c.SetLogger(nil, nsq.LogLevelError)
-	c.AddConcurrentHandlers(handler, 4)
+	c.AddConcurrentHandlers(handler, handlers)
 	return func() { c.Stop(); <-c.StopChan }, c.ConnectToNSQD(n.address)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -12,9 +13,12 @@ import (
 // rabbitVersion is that of the server started last. rabbitmqctl would leave a daemon behind.
 var rabbitVersion = "(not started)"
 
+const exchange = "amq.direct"
+
 type rabbitServer struct {
 	url  string
 	mode uint8
+	tls  *tls.Config
 }
 
 func startRabbitClassic(v *server, l level) (broker, error) { return startRabbit(v, l, "classic") }
@@ -43,6 +47,13 @@ func startRabbit(v *server, l level, queue string) (broker, error) {
 			config = "cluster_formation.peer_discovery_backend = classic_config\n" +
 				fmt.Sprintf("cluster_formation.classic_config.nodes.1 = n0@localhost\ncluster_formation.classic_config.nodes.2 = n%d@localhost\n", i)
 		}
+		scheme := "amqp"
+		if v.setup.tls {
+			scheme = "amqps"
+			address, _ = freeAddress()
+			config += fmt.Sprintf("listeners.ssl.1 = %s\nssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_none\n",
+				address, v.cert.file, v.cert.keyFile)
+		}
 		if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 			return nil, err
 		}
@@ -51,7 +62,7 @@ func startRabbit(v *server, l level, queue string) (broker, error) {
 		if err := v.run(address, append(own, env...), "rabbitmq-server"); err != nil {
 			return nil, err
 		}
-		nodes = append(nodes, rabbitServer{"amqp://guest:guest@" + address, amqp.Persistent})
+		nodes = append(nodes, rabbitServer{scheme + "://guest:guest@" + address, amqp.Persistent, v.cert.client})
 	}
 	r := nodes[len(nodes)-1] // the node on which a queue is declared leads it
 	if l == memory {
@@ -63,14 +74,28 @@ func startRabbit(v *server, l level, queue string) (broker, error) {
 	}
 	defer c.Close()
 	rabbitVersion, _ = c.Properties["version"].(string)
-	if _, err = ch.QueueDeclare("bench", true, false, false, false, amqp.Table{"x-queue-type": queue}); l != copies {
+	err = declareQueues(ch, v.setup, queue)
+	if l != copies {
 		return r, err
 	}
 	return cluster{r, v.last(), nodes[0]}, err
 }
 
+// declareQueues makes a queue for each subscription, which gets the messages whose routing key is its topic.
+func declareQueues(ch *amqp.Channel, of setup, kind string) error {
+	for _, s := range of.subscriptions() {
+		if _, err := ch.QueueDeclare(s.name(), true, false, false, false, amqp.Table{"x-queue-type": kind}); err != nil {
+			return err
+		}
+		if err := ch.QueueBind(s.name(), s.topic, exchange, false, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (r rabbitServer) dial() (*amqp.Connection, *amqp.Channel, error) {
-	c, err := amqp.Dial(r.url)
+	c, err := amqp.DialTLS(r.url, r.tls) // the scheme decides whether TLS is used
 	if err != nil {
 		return nil, nil, err
 	}
@@ -90,7 +115,7 @@ func (r rabbitServer) publish(j *job, window int, _ bool) error {
 	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, window))
 	return j.publishWindowed(window,
 		func(body []byte) error {
-			return ch.Publish("", "bench", false, false, amqp.Publishing{DeliveryMode: r.mode, Body: body})
+			return ch.Publish(exchange, j.topic(body), false, false, amqp.Publishing{DeliveryMode: r.mode, Body: body})
 		},
 		func() error {
 			if !(<-confirms).Ack {
@@ -100,15 +125,17 @@ func (r rabbitServer) publish(j *job, window int, _ bool) error {
 		})
 }
 
-func (r rabbitServer) consume(j *job) (stop func(), err error) {
+func (r rabbitServer) consume(j *job, s subscription) (stop func(), err error) {
 	c, ch, err := r.dial()
 	if err != nil {
 		return nil, err
 	}
-	if err := ch.Qos(prefetch, 0, false); err != nil {
-		return nil, err
+	if !j.untuned {
+		if err := ch.Qos(prefetch, 0, false); err != nil {
+			return nil, err
+		}
 	}
-	messages, err := ch.Consume("bench", "c", false, false, false, false, nil)
+	messages, err := ch.Consume(s.name(), "c", false, false, false, false, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +144,7 @@ func (r rabbitServer) consume(j *job) (stop func(), err error) {
 		defer close(ended)
 		open := 0
 		for m := range messages {
-			j.recordArrival(m.Body)
+			j.recordArrival(s, m.Body)
 			if open++; open == prefetch/10 || len(messages) == 0 {
 				_ = m.Ack(true) // with all before it
 				open = 0

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 type redisServer struct {
 	address string
 	retain  bool
+	tls     *tls.Config
 }
 
 func startRedis(v *server, l level) (broker, error) {
@@ -25,17 +27,23 @@ func startRedis(v *server, l level) (broker, error) {
 	case fsync:
 		words = append(words, "--appendonly", "yes", "--appendfsync", "always")
 	}
+	if v.setup.tls {
+		words = append(words, "--port", "0", "--tls-port", port, "--tls-cert-file", v.cert.file, "--tls-key-file", v.cert.keyFile, "--tls-auth-clients", "no")
+	}
 	if err := v.run(address, nil, words...); err != nil {
 		return nil, err
 	}
-	r := redisServer{address, v.retain}
+	r := redisServer{address, v.retain, v.cert.client}
 	c, ctx := r.dial(), context.Background()
 	defer c.Close()
 	if err := retry(func() error { return c.Ping(ctx).Err() }); err != nil { // after a crash it reads its files first
 		return nil, err
 	}
-	if err := c.XGroupCreateMkStream(ctx, "bench", "c", "0").Err(); err != nil && !strings.HasPrefix(err.Error(), "BUSYGROUP") {
-		return nil, err
+	for _, s := range v.setup.subscriptions() {
+		err := c.XGroupCreateMkStream(ctx, s.topic, s.channel(), "0").Err()
+		if err != nil && !strings.HasPrefix(err.Error(), "BUSYGROUP") {
+			return nil, err
+		}
 	}
 	return r, nil
 }
@@ -47,7 +55,7 @@ func (r redisServer) rewind() error {
 }
 
 func (r redisServer) dial() *redis.Client {
-	return redis.NewClient(&redis.Options{Addr: r.address, PoolSize: 1, DisableIdentity: true})
+	return redis.NewClient(&redis.Options{Addr: r.address, TLSConfig: r.tls, PoolSize: 1, DisableIdentity: true})
 }
 
 func (r redisServer) publish(j *job, window int, _ bool) error {
@@ -56,7 +64,7 @@ func (r redisServer) publish(j *job, window int, _ bool) error {
 	for m := j.next(window); m != nil; m = j.next(window) {
 		_, err := c.Pipelined(ctx, func(p redis.Pipeliner) error {
 			for _, body := range m {
-				p.XAdd(ctx, &redis.XAddArgs{Stream: "bench", Values: []any{"b", body}})
+				p.XAdd(ctx, &redis.XAddArgs{Stream: j.topic(body), Values: []any{"b", body}})
 			}
 			return nil
 		})
@@ -68,7 +76,7 @@ func (r redisServer) publish(j *job, window int, _ bool) error {
 	return nil
 }
 
-func (r redisServer) consume(j *job) (stop func(), err error) {
+func (r redisServer) consume(j *job, s subscription) (stop func(), err error) {
 	c := r.dial()
 	name, _ := freeAddress()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -76,28 +84,30 @@ func (r redisServer) consume(j *job) (stop func(), err error) {
 		ids := make([]string, len(messages))
 		for i, m := range messages {
 			ids[i] = m.ID
-			j.recordArrival([]byte(m.Values["b"].(string)))
+			j.recordArrival(s, []byte(m.Values["b"].(string)))
 		}
-		_, _ = c.Pipelined(context.Background(), func(p redis.Pipeliner) error {
-			p.XAck(ctx, "bench", "c", ids...)
-			if !r.retain {
-				p.XDel(ctx, "bench", ids...) // a stream keeps what is acknowledged
-			}
-			return nil
-		})
+		if r.retain {
+			c.XAck(context.Background(), s.topic, s.channel(), ids...)
+		} else {
+			c.XAckDel(context.Background(), s.topic, s.channel(), "ACKED", ids...) // deletes messages that all groups have acknowledged
+		}
+	}
+	count := int64(prefetch)
+	if j.untuned {
+		count = 0
 	}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		for next := "0"; j.crashed && next != "0-0" && ctx.Err() == nil; {
 			var messages []redis.XMessage
-			messages, next, _ = c.XAutoClaim(ctx, &redis.XAutoClaimArgs{Stream: "bench", Group: "c", Consumer: name, Start: next, Count: prefetch}).Result()
+			messages, next, _ = c.XAutoClaim(ctx, &redis.XAutoClaimArgs{Stream: s.topic, Group: s.channel(), Consumer: name, Start: next, Count: prefetch}).Result()
 			if len(messages) > 0 {
 				take(messages)
 			}
 		}
 		for ctx.Err() == nil {
-			got, err := c.XReadGroup(ctx, &redis.XReadGroupArgs{Group: "c", Consumer: name, Streams: []string{"bench", ">"}, Count: prefetch, Block: 100 * time.Millisecond}).Result()
+			got, err := c.XReadGroup(ctx, &redis.XReadGroupArgs{Group: s.channel(), Consumer: name, Streams: []string{s.topic, ">"}, Count: count, Block: 100 * time.Millisecond}).Result()
 			if err == nil {
 				take(got[0].Messages)
 			} else if !errors.Is(err, redis.Nil) {

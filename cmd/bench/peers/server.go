@@ -25,6 +25,8 @@ const (
 // A server is the processes of one system, and their directory.
 type server struct {
 	dir      string
+	setup    setup
+	cert     certificate
 	retain   bool   // acknowledged messages stay
 	wire     *wire  // between the nodes of a cluster; nil is none
 	settings string // that nsqmesh's policy has in addition, in JSON with a comma before each
@@ -33,6 +35,9 @@ type server struct {
 
 func (v *server) makeDir() (err error) {
 	v.dir, err = os.MkdirTemp("", "peers-")
+	if err == nil && v.setup.tls {
+		v.cert, err = newCertificate(v.dir)
+	}
 	return err
 }
 
@@ -47,7 +52,12 @@ func (v *server) run(address string, env []string, words ...string) error {
 	c := exec.Command(words[0], words[1:]...)
 	c.Dir, c.Stdout, c.Stderr, c.Env = v.dir, out, out, append(os.Environ(), env...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := c.Start(); err != nil {
+	if v.setup.slowDisk {
+		err = startWithSlowDisk(c, fsyncDelay())
+	} else {
+		err = c.Start()
+	}
+	if err != nil {
 		return err
 	}
 	v.groups = append(v.groups, c)

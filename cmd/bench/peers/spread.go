@@ -38,7 +38,7 @@ func measureSpread(w io.Writer, nodes, zones int) error {
 		}
 		n, err := startMeshNode(v, i, seed, zone...)
 		if err == nil {
-			err = n.create(n.web)
+			err = createChannels(n.web, v.setup)
 		}
 		if err != nil {
 			return fmt.Errorf("%w\n%s", err, v.lastLog())

@@ -67,11 +67,16 @@ func (w *wire) carry(from, to net.Conn) {
 	}()
 	defer to.Close()
 	for s := range segments {
-		for time.Now().Before(s.due) { // not time.Sleep, which may be late by a millisecond
-			rest := unix.NsecToTimespec(int64(time.Until(s.due)))
-			_ = unix.Nanosleep(&rest, nil)
-		}
+		sleepUntil(s.due)
 		_, _ = to.Write(s.data) // after an error the other direction ends, and closes from
+	}
+}
+
+// sleepUntil replaces time.Sleep, which may be late by a millisecond.
+func sleepUntil(due time.Time) {
+	for time.Now().Before(due) {
+		rest := unix.NsecToTimespec(int64(time.Until(due)))
+		_ = unix.Nanosleep(&rest, nil)
 	}
 }
 

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"os/exec"
+	"testing"
+	"time"
+)
+
+func TestEveryGroupMustGetAMessage(t *testing.T) {
+	j := newJob(1, time.Hour)
+	j.groups = 2
+	body := j.next(1)[0]
+	j.confirmed.Add(1)
+	for _, step := range []struct{ group, missing int }{{0, 1}, {0, 1}, {1, 0}} {
+		j.recordArrival(subscription{group: step.group}, body)
+		if j.missing() != int64(step.missing) {
+			t.Fatalf("after a delivery to group %d, %d are missing, want %d", step.group, j.missing(), step.missing)
+		}
+	}
+}
+
+func TestLatencyIncludesTheWaitOfAStalledPublisher(t *testing.T) {
+	j := newJob(0, time.Hour)
+	j.measureLatency(time.Second)
+	j.next(1)
+	j.began, j.woke = j.began.Add(-time.Hour), time.Time{}
+	for _, body := range j.next(rate) {
+		j.recordArrival(firstSubscription, body)
+	}
+	if got := j.percentiles(); got == nil || got[0] < time.Hour-time.Second {
+		t.Fatalf("latencies after a stall of an hour: %v", got)
+	}
+}
+
+func TestSlowDiskDelaysBothKindsOfSync(t *testing.T) {
+	const delay = 200 * time.Millisecond
+	c := exec.Command("sh", "-c", "touch file && sync file && sync --data file")
+	c.Dir = t.TempDir()
+	start := time.Now()
+	if err := startWithSlowDisk(c, delay); err != nil {
+		t.Fatal(err)
+	}
+	err := c.Wait()
+	if took := time.Since(start); err != nil || took < 2*delay {
+		t.Fatalf("two syncs took %v: %v", took, err)
+	}
+}

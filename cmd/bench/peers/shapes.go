@@ -1,0 +1,185 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// A shape is a kind of work. Publishers and consumers run at the same time, as in the OpenMessaging benchmark.
+type shape struct {
+	name  string
+	size  int // of a message, in bytes
+	setup setup
+	run   func(trial) (outcome, error)
+	usual time.Duration // length of a turn, unless -turn is given
+}
+
+const (
+	kB        = 1024
+	shortTurn = 5 * time.Second
+)
+
+// shapes lists all work. Neighbours with the same setup share their servers.
+var shapes = []shape{
+	{"200B", 200, setup{}, trial.fullSpeed, shortTurn},
+	{"1kB", kB, setup{}, trial.fullSpeed, shortTurn},
+	{"16kB", 16 * kB, setup{}, trial.fullSpeed, shortTurn},
+	{"steady", kB, setup{}, trial.steady, 2 * time.Minute},
+	{"defaults", kB, setup{}, trial.defaults, shortTurn},
+	{"overload", kB, setup{}, trial.overload, 2 * shortTurn},
+	{"100-topics", kB, setup{topics: 100}, trial.fullSpeed, shortTurn},
+	{"100-topics-steady", kB, setup{topics: 100}, trial.steady, 2 * shortTurn},
+	{"slow-disk", kB, setup{slowDisk: true}, trial.fullSpeed, shortTurn},
+	{"fan-out", kB, setup{groups: 8}, trial.fullSpeed, shortTurn},
+	{"backlog", kB, setup{topics: 2}, trial.backlog, 2 * shortTurn},
+	{"tls", kB, setup{tls: true}, trial.fullSpeed, shortTurn},
+	{"1000-topics", kB, setup{topics: 1000}, trial.fullSpeed, shortTurn},
+}
+
+const (
+	usualWindow    = 64       // unconfirmed messages of a publisher at full speed
+	clockedWindow  = 2000     // and of one that goes by the clock
+	aheadBytes     = 32 << 20 // by which publishers at full speed may be ahead of consumers
+	backlogPerTurn = 50_000   // messages of a backlog for each second of the turn
+)
+
+// A trial is one turn of one system with one shape.
+type trial struct {
+	server *server
+	broker broker
+	size   int
+	length time.Duration
+}
+
+// An outcome holds the figures of a trial.
+type outcome struct {
+	rate    float64         // messages a second that reached all their groups
+	cpu     time.Duration   // of the servers, for each of these
+	memory  int64           // bytes that the servers had when publishing ended
+	latency []time.Duration // median, 99 % and 99.9 %, if messages were sent by the clock
+	remark  string
+}
+
+func (t trial) newJob() *job {
+	groups := max(t.server.setup.groups, 1)
+	j := newJob(int64(mostSent/groups), t.length)
+	j.size, j.topics, j.groups = t.size, t.server.setup.topicNames(), groups
+	return j
+}
+
+func (t trial) fullSpeed() (outcome, error) {
+	j := t.newJob()
+	j.ahead = int64(min(20*prefetch, aheadBytes/t.size) / j.groups)
+	return t.pass(j, usualWindow)
+}
+
+func (t trial) steady() (outcome, error) {
+	j := t.newJob()
+	j.measureLatency(t.length)
+	return t.pass(j, clockedWindow)
+}
+
+// defaults has publishers that wait for each answer, and consumers with the settings of their library.
+func (t trial) defaults() (outcome, error) {
+	j := t.newJob()
+	j.ahead, j.untuned = prefetch, true
+	return t.pass(j, 1)
+}
+
+// overload offers twice the rate of fullSpeed, however far consumers fall behind.
+func (t trial) overload() (outcome, error) {
+	best, err := t.fullSpeed()
+	if err != nil {
+		return outcome{}, err
+	}
+	j := t.newJob()
+	j.rate = 2 * best.rate
+	o, err := t.pass(j, clockedWindow)
+	o.remark = fmt.Sprintf("%.2f of full speed, %d MB", o.rate/best.rate, o.memory>>20)
+	return o, err
+}
+
+// backlog returns the rate at which the backlog of one topic is read, and the latency of steady traffic to another one meanwhile.
+func (t trial) backlog() (o outcome, err error) {
+	old, live := t.newJob(), t.newJob()
+	old.topics, live.topics = old.topics[:1], live.topics[1:]
+	old.count, old.until = int64(backlogPerTurn*t.length.Seconds()), time.Now().Add(10*t.length)
+	if err := publish(t.broker, old, 200, true); err != nil {
+		return o, err
+	}
+	live.measureLatency(t.limit())
+	live.until = time.Now().Add(t.limit())
+	err = consume(t.broker, live, consumers, func() error {
+		published := make(chan error, 1)
+		go func() { published <- publish(t.broker, live, clockedWindow, false) }()
+		for live.arrived.Load() < warmUp && len(published) == 0 {
+			time.Sleep(pace)
+		}
+		used, start := t.server.cpu(), time.Now()
+		err := consume(t.broker, old, consumers, func() error {
+			defer live.end()
+			return t.finish(old, start, used, &o)
+		})
+		live.end()
+		return errors.Join(err, <-published)
+	})
+	o.latency, o.remark = live.percentiles(), formatNumber(float64(old.confirmed.Load()))+" waited"
+	return o, err
+}
+
+// pass publishes and consumes a job. Its time begins when the consumers are connected.
+func (t trial) pass(j *job, window int) (o outcome, err error) {
+	each := max(1, consumers/(len(j.topics)*j.groups))
+	err = consume(t.broker, j, each, func() error {
+		used, start := t.server.cpu(), time.Now()
+		j.until = start.Add(t.length)
+		if err := publish(t.broker, j, window, false); err != nil {
+			return err
+		}
+		o.memory = t.server.memory()
+		return t.finish(j, start, used, &o)
+	})
+	o.latency = j.percentiles()
+	return o, err
+}
+
+// finish waits for every confirmed message, and sets the rate and the CPU time. The server had used some CPU before the start.
+func (t trial) finish(j *job, start time.Time, used time.Duration, o *outcome) error {
+	if err := j.awaitArrivals(forever); err != nil {
+		return err
+	}
+	n := j.confirmed.Load()
+	if n == 0 {
+		return errors.New("no publish was confirmed")
+	}
+	o.rate = float64(n) / time.Unix(0, j.last.Load()).Sub(start).Seconds()
+	o.cpu = (t.server.cpu() - used) / time.Duration(n)
+	return nil
+}
+
+// limit returns the time after which a trial counts as failed.
+func (t trial) limit() time.Duration { return 2*silence + 15*t.length }
+
+// selectShapes returns the named shapes in the given order, or all without names.
+func selectShapes(names []string) (chosen []shape, err error) {
+	if len(names) == 0 {
+		return shapes, nil
+	}
+	for _, name := range names {
+		i := slices.Index(shapeNames(), name)
+		if i < 0 {
+			return nil, fmt.Errorf("%q is none of %v", name, shapeNames())
+		}
+		chosen = append(chosen, shapes[i])
+	}
+	return chosen, nil
+}
+
+func shapeNames() (names []string) {
+	for _, s := range shapes {
+		names = append(names, s.name)
+	}
+	return names
+}
