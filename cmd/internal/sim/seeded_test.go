@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// control is a fault that breaks a sentence of docs/guarantees.md, and a script in which the model has to notice that.
+// control is a fault that breaks a sentence of the guarantees (see promises), and a script in which the model has to notice that.
 type control struct {
 	sentence string // some of its words
 	fault    seeded.Fault
@@ -30,7 +30,7 @@ func restartDuring(job string) string {
 		"; wait for=2s; stop how=kill; wait for=3s; start; consume id=2; wait for=6s"
 }
 
-// controls are listed by the rows of the guarantees.
+// controls are listed by the subjects of the guarantees.
 var controls = map[string][]control{
 	"durability=memory": {
 		{"`durability=memory`, the default", seeded.SkipFlush, missing, "mesh; create; publish; stop"},

@@ -10,10 +10,19 @@ import (
 	"testing"
 )
 
+// promises has the headings under which the manual gives its guarantees, by page.
+var promises = map[string][]string{
+	"guarantees.md":           {"Guarantees"},
+	"keys.md":                 {"What holds", "When an id is forgotten"},
+	"appendix/mesh.md":        {"What holds across nodes"},
+	"appendix/replication.md": {"When a delivery ends early"},
+	"appendix/storage.md":     {"Where the storage shows"},
+}
+
 // withoutControl has words of the other sentences of the guarantees, by the reason why they have no control.
 var withoutControl = map[string][]string{
-	"it leads to other sentences": {"What survives a node failure", "The limits", "The storage matters", "A new leader asks", "The price is",
-		"The exceptions to", "Tests stop and kill"},
+	"it leads to other sentences": {"What survives a node failure", "A new leader asks", "The price is",
+		"The exceptions to"},
 	"it says what is not promised": {"it may be there or not", "It comes with another id", "There is no order between", "may restore a deleted topic",
 		"also comes again if", "At most 64 MB", "An id is forgotten early", "The same happens beyond"},
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
@@ -36,11 +45,28 @@ func sentencesOf(page string) []string {
 	return all
 }
 
-func TestSeededFaultsAreFoundForEachSentence(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/guarantees.md")
-	if err != nil {
-		t.Fatal(err)
+// promisedSentences returns the sentences from each heading of promises to the next heading.
+func promisedSentences(t *testing.T) []string {
+	t.Helper()
+	var all []string
+	for name, headings := range promises {
+		page, err := os.ReadFile("../../../docs/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, heading := range headings {
+			_, rest, found := strings.Cut(string(page), "# "+heading+"\n")
+			if !found {
+				t.Fatalf("docs/%s has no heading %q", name, heading)
+			}
+			section, _, _ := strings.Cut(rest, "\n#")
+			all = append(all, sentencesOf(section)...)
+		}
 	}
+	return all
+}
+
+func TestSeededFaultsAreFoundForEachSentence(t *testing.T) {
 	var quotes []string
 	for _, some := range withoutControl {
 		quotes = append(quotes, some...)
@@ -52,7 +78,7 @@ func TestSeededFaultsAreFoundForEachSentence(t *testing.T) {
 			}
 		}
 	}
-	sentences := sentencesOf(string(page))
+	sentences := promisedSentences(t)
 	for _, sentence := range sentences {
 		if !slices.ContainsFunc(quotes, func(quote string) bool { return strings.Contains(sentence, quote) }) {
 			t.Errorf("neither controls nor withoutControl quote this sentence: %s", sentence)

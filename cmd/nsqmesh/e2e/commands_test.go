@@ -186,7 +186,7 @@ var (
 	// needsHost matches commands that change the machine, or need a service that tests do not have.
 	needsHost = regexp.MustCompile(`^sudo (apt-get|systemctl)|^docker`)
 	// checks change nothing, and fail until the effect of the command before them has reached the node that they ask.
-	checks = regexp.MustCompile(`^nsqmesh (node |channel )?(status|find|peek|topics|channels|consumers|lag|nodes|risk|disk|mesh)( [^|]*)?$` +
+	checks = regexp.MustCompile(`^nsqmesh (node |channel |message )?(status|find|peek|topics|channels|consumers|lag|nodes|risk|disk|mesh)( [^|]*)?$` +
 		`|^curl '[^']*' \| jq -e `)
 )
 

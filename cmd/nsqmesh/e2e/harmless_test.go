@@ -43,7 +43,7 @@ func TestFirstCommandsOfTheDocsLoseNoMessage(t *testing.T) {
 	stop := publishNumbers(t, "orders", mesh.nodes)
 	removes := regexp.MustCompile(`^nsqmesh \w+ (empty|delete|unset) `)
 	startsNodes := regexp.MustCompile(`^(nsqmesh serve|make |git |cd |go )`)
-	for _, page := range []string{"README.md", "docs/clients.md", "docs/replay.md", "docs/replication.md", "docs/policies.md"} {
+	for _, page := range []string{"README.md", "docs/clients.md", "docs/replay.md", "docs/guarantees.md", "docs/policies.md"} {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			t.Fatal(err)
