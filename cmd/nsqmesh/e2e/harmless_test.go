@@ -35,13 +35,13 @@ func wantWords(t *testing.T, text string, words ...string) {
 	}
 }
 
-// A newcomer reads page after page and tries the commands on a mesh with traffic, up to the first one that says that it removes something.
+// A newcomer reads page after page and tries the commands on a mesh with traffic, up to the first one that removes or consumes something.
 func TestFirstCommandsOfTheDocsLoseNoMessage(t *testing.T) {
 	long(t)
 	root, _ := filepath.Abs("../../..")
 	mesh := &pageMesh{nodes: startMesh(t, 3)}
 	stop := publishNumbers(t, "orders", mesh.nodes)
-	removes := regexp.MustCompile(`^nsqmesh \w+ (empty|delete|unset) `)
+	removes := regexp.MustCompile(`^nsqmesh (\w+ (empty|delete|unset)|to-file|to-http|mirror) `)
 	startsNodes := regexp.MustCompile(`^(nsqmesh serve|make |git |cd |go )`)
 	for _, page := range []string{"README.md", "docs/clients.md", "docs/replay.md", "docs/guarantees.md", "docs/policies.md"} {
 		text, err := os.ReadFile(filepath.Join(root, page))
