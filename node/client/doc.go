@@ -16,7 +16,7 @@
 // A [Consumer] connects to a node as soon as it has the topic, and serves every node that has messages. Set Config.MaxInFlight to at
 // least twice the number of handlers. No more messages than that wait for handlers, and they do not time out while they wait.
 //
-// Both may be used from several goroutines. docs/go-client.md lists the differences from go-nsq. For tests, package
+// Both may be used from several goroutines. docs/appendix/go-client.md lists the differences from go-nsq. For tests, package
 // cmd/server/servertest starts a node or a mesh in one line.
 //
 // The exported API of this package is stable: programs that use it keep working with later releases.

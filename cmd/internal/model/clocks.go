@@ -7,7 +7,7 @@ import (
 )
 
 // Timeouts and delays do not depend on a wall clock, except for due times on disk. The age of a message does, and a node in doubt
-// lets it live longer by the difference (docs/storage.md).
+// lets it live longer by the difference (docs/appendix/storage.md).
 
 // unnoticed is the largest difference of clocks that nodes may miss: their tolerance, and the time that an answer may take.
 const unnoticed = 6 * time.Second

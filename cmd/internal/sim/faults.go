@@ -80,7 +80,7 @@ func (w *world) start(s Step) {
 // erratic are the faults of a disk that strike now and then. The next time would be a second loss, which no status can foresee.
 var erratic = []string{"flaky", "slow", "stall", "names"}
 
-// lose ends a node only if the mesh says that all is well, as docs/replication.md tells operators to. The others must then go on, and
+// lose ends a node only if the mesh says that all is well, as docs/appendix/replication.md tells operators to. The others must then go on, and
 // nothing is lost if its disk is wiped, or a replica on it is damaged.
 func (w *world) lose(s Step) {
 	if !w.mayLoseOne(s) {
