@@ -1,8 +1,6 @@
 package durable
 
 import (
-	"sync"
-
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -39,6 +37,7 @@ type browser struct {
 	places journal.Places
 }
 
+// browse reads on past the end of its period, because a drain stores old messages behind newer ones.
 func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool) (_ uint64, err error) {
 	if next == 0 && b.period.From > 0 {
 		if next, err = b.stored.Find(journal.Point{Time: b.period.From}); err != nil {
@@ -47,7 +46,6 @@ func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool)
 	}
 	b.places = b.stored.CompactPlaces()
 	finished := b.scope.Channel == "" && b.scope.Wants(api.Retained) // are read too
-	laterFrom := sync.OnceValue(func() uint64 { return b.stored.LaterFrom(b.period.Until) })
 	for {
 		next = b.nextWanted(next, finished)
 		first, batch, _, err := b.stored.ReadFrom(next)
@@ -58,9 +56,6 @@ func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool)
 			if !yield(next, &batch[next-first]) {
 				return next, nil
 			}
-		}
-		if until := b.period.Until; until > 0 && b.kind == shared && batch[0].Timestamp-int64(Disorder) > until && next >= laterFrom() {
-			finished = false // as in History; unfinished ones are still read, because those of a drained node may be older
 		}
 	}
 }
