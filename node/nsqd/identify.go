@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"strings"
 	"time"
 
@@ -280,7 +279,7 @@ func (c *conn) upgrade(f *features) error {
 
 // startTLS switches the connection to TLS. The writer is locked.
 func (c *conn) startTLS(early []byte) error {
-	below := &belowTLS{Conn: c.raw, early: early}
+	below := &belowTLS{Conn: c.raw, early: early, socket: newWaiter(c.raw)}
 	t := tls.Server(below, c.server.o.TLS)
 	c.raw.SetDeadline(time.Now().Add(handshakeTimeout))
 	err := t.HandshakeContext(c.server.tcp.Context())
@@ -291,34 +290,11 @@ func (c *conn) startTLS(early []byte) error {
 		return err
 	}
 	below.records = newGather(c.raw)
-	c.in.src = t
+	c.in.src = &recordReader{t, below}
 	c.out.addLayer(t, below.records.Flush)
 	c.tls = t
 	c.mu.Lock()
 	c.info.setTLS(t.ConnectionState())
 	c.mu.Unlock()
 	return c.out.write(okFrame, true)
-}
-
-// belowTLS is the connection as the TLS layer sees it.
-type belowTLS struct {
-	net.Conn
-	early   []byte  // read first
-	records *gather // nil during the handshake, whose writes are not buffered
-}
-
-func (b *belowTLS) Read(p []byte) (int, error) {
-	if len(b.early) == 0 {
-		return b.Conn.Read(p)
-	}
-	n := copy(p, b.early)
-	b.early = b.early[n:]
-	return n, nil
-}
-
-func (b *belowTLS) Write(p []byte) (int, error) {
-	if b.records == nil {
-		return b.Conn.Write(p)
-	}
-	return b.records.Write(p)
 }

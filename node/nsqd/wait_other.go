@@ -14,3 +14,5 @@ func (*waiter) wait(int) (*buffer, int, error) { panic("nsqd: no waiter on this 
 func (*waiter) wakeForAnyInput() {}
 
 func (*waiter) isAtEnd() bool { return false }
+
+func (*waiter) hasInput() bool { return false }

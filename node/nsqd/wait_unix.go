@@ -103,3 +103,12 @@ func (w *waiter) isAtEnd() (end bool) {
 	})
 	return end
 }
+
+// hasInput reports whether a read would return bytes without waiting.
+func (w *waiter) hasInput() (has bool) {
+	_ = w.socket.Control(func(fd uintptr) { // if the socket is closed, the next read says so
+		n, _, _ := syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
+		has = n > 0
+	})
+	return has
+}
