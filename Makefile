@@ -160,7 +160,7 @@ limits: build ## measure what a node takes at its limits, and see it refuse more
 	@deploy/limits $(BIN)
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (over an hour; SHAPES=1kB,tls TURN=1s ROUNDS=1 SYSTEMS=redis LEVELS=fsync; docs/performance.md)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (slow; SHAPES=1kB,tls TURN=1s ROUNDS=1 SYSTEMS=redis LEVELS=fsync; docs/performance.md)
 	cmd/bench/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
