@@ -39,7 +39,8 @@ func wantWords(t *testing.T, text string, words ...string) {
 func TestFirstCommandsOfTheDocsLoseNoMessage(t *testing.T) {
 	long(t)
 	root, _ := filepath.Abs("../../..")
-	mesh := &pageMesh{nodes: startMesh(t, 3)}
+	sink := strings.TrimPrefix(newSink(t, 500).URL, "http://") // for the other hosts of the examples, which no test may call
+	mesh := &pageMesh{nodes: startMesh(t, 3), replacements: []string{"10.1.0.7:4161", sink, "127.0.0.1:8080", sink}}
 	stop := publishNumbers(t, "orders", mesh.nodes)
 	removes := regexp.MustCompile(`^nsqmesh (\w+ (empty|delete|unset)|to-file|to-http|mirror) `)
 	startsNodes := regexp.MustCompile(`^(nsqmesh serve|make |git |cd |go )`)
