@@ -52,8 +52,8 @@ func nodeAlerts(n *NodeRow) (list []Alert) {
 	if v := n.Vitals; v != nil && v.Exposure != "" {
 		list = append(list, Alert{Grave: true, Kind: "security", Node: n.Name, Text: v.Exposure})
 	}
-	if v := n.Vitals; v != nil && len(v.DiskRefuses) > 0 {
-		list = append(list, Alert{Grave: true, Kind: "disk", Node: n.Name, Text: "its disk is nearly full, so it refuses " + theTopics(v.DiskRefuses)})
+	if v := n.Vitals; len(v.Refused().ByDisk) > 0 {
+		list = append(list, Alert{Grave: true, Kind: "disk", Node: n.Name, Text: "its disk is nearly full, so it refuses " + theTopics(v.Refused().ByDisk)})
 	} else if v != nil && v.DiskTotal > 0 && v.DiskFree >= 0 {
 		if free := float64(v.DiskFree) / float64(v.DiskTotal); free < alertDiskFree {
 			list = append(list, Alert{Grave: free < alertDiskFree/4, Kind: "disk", Node: n.Name, Text: fmt.Sprintf("%.1f%% of its disk is free", 100*free)})

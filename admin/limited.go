@@ -91,8 +91,10 @@ func (m member) only(sees sight) *member {
 	if m.Vitals != nil {
 		m.Vitals = new(*m.Vitals)
 		m.Vitals.Drain = nil
-		m.Vitals.Refusals = visible(sees, m.Vitals.Refusals, func(r api.TopicRefusal) string { return r.Topic })
-		m.Vitals.DiskRefuses = visible(sees, m.Vitals.DiskRefuses, func(topic string) string { return topic })
+		m.Vitals.Refusing = &api.Refusing{
+			Topics: visible(sees, m.Vitals.Refused().Topics, func(r api.TopicRefusal) string { return r.Topic }),
+			ByDisk: visible(sees, m.Vitals.Refused().ByDisk, func(topic string) string { return topic }),
+		}
 	}
 	return &m
 }

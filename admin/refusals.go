@@ -40,7 +40,7 @@ func (l memberList) refusals() map[string][]PublishRefusal {
 		if m.Vitals == nil {
 			continue
 		}
-		for _, r := range m.Vitals.Refusals {
+		for _, r := range m.Vitals.Refused().Topics {
 			all[r.Topic] = addRefusal(all[r.Topic], m.Name, r)
 		}
 	}

@@ -218,11 +218,12 @@ func (a *Nsqd) vitals(req *http.Request, q *params) (any, error) {
 	metrics.Read(samples)
 	answer := a.Vitals()
 	answer.TailLooks, answer.ChecksOrigins = true, true
+	answer.Refusing = new(answer.Refused())
 	if q.Get("refusals") == "true" { // not always, because it may ask other nodes
-		answer.Refusals = a.visibleRefusals(req)
+		answer.Refusing.Topics = a.visibleRefusals(req)
 	}
 	if a.routes.hidden(req) != nil {
-		answer.DiskRefuses = nil
+		answer.Refusing.ByDisk = nil
 	}
 	answer.HeapBytes, answer.SystemBytes, answer.Goroutines = samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
 	if a.Draining.Draining() && a.routes.hidden(req) == nil { // not always, because it visits all queues; its errors may name any

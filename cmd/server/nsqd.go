@@ -105,7 +105,7 @@ func (s *Server) vitals() api.Vitals {
 		v.History = s.history.Bytes()
 	}
 	const named = 5
-	v.DiskRefuses = s.disk.Largest(named)
+	v.Refusing = &api.Refusing{ByDisk: s.disk.Largest(named)}
 	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
 	return v
 }

@@ -212,11 +212,23 @@ type Vitals struct {
 	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
 
-	Refusals []TopicRefusal `json:"refusals,omitempty"` // only with refusals=true
-
-	DiskRefuses []string `json:"disk_refuses,omitempty"` // the largest topics that are refused because the disk is nearly full
+	Refusing *Refusing `json:"refusing,omitempty"` // absent on earlier releases
 
 	Exposure string `json:"exposure,omitempty"` // why anybody can read the messages of a node that checks its clients
+}
+
+// Refusing says which publishes a node refuses. Vitals points to it, so that programs can go on comparing those with ==.
+type Refusing struct {
+	Topics []TopicRefusal `json:"topics,omitempty"`  // only with refusals=true
+	ByDisk []string       `json:"by_disk,omitempty"` // the largest topics that are refused because the disk is nearly full
+}
+
+// Refused returns a copy of Refusing, or the zero value.
+func (v *Vitals) Refused() Refusing {
+	if v == nil || v.Refusing == nil {
+		return Refusing{}
+	}
+	return *v.Refusing
 }
 
 // Drain is the answer of /drain: the progress of draining the node.
