@@ -16,7 +16,7 @@ const (
 )
 
 const (
-	defaultMaxIDs = 40_000_000 // five minutes at the highest rate in docs/performance.md
+	defaultMaxIDs = 40_000_000 // five minutes at 130,000 messages a second
 	mostMaxIDs    = 1_000_000_000
 )
 

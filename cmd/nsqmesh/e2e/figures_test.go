@@ -20,7 +20,7 @@ import (
 
 var replicaFigures = flag.Int("replica-figures", 0, "measure in TestTakeoverFigures how long this many takeovers take; wants a machine that is not busy")
 
-// TestTakeoverFigures measures what docs/performance.md has: from the end of a node to the delivery of a message that waited there.
+// TestTakeoverFigures measures the time from the end of a node to the delivery of a message that waited there.
 func TestTakeoverFigures(t *testing.T) {
 	if *replicaFigures == 0 {
 		t.Skip("only with -replica-figures")
@@ -67,7 +67,7 @@ func TestTakeoverFigures(t *testing.T) {
 
 var raftFigures = flag.Bool("raft-figures", false, "measure the figures of the catalog group (two minutes)")
 
-// The figures of the catalog group in docs/performance.md, on real processes over loopback.
+// The figures of the catalog group, on real processes over loopback.
 func TestRaftFigures(t *testing.T) {
 	if !*raftFigures {
 		t.Skip("asked for by -raft-figures")
@@ -134,7 +134,7 @@ func firstWrite(t *testing.T, nodes []*process, how string, round int, end sysca
 
 var relayFigures = flag.Bool("relay-figures", false, "run TestRelayFigures, which takes five minutes and wants a machine that is not busy")
 
-// TestRelayFigures measures the figures of relays in docs/performance.md.
+// TestRelayFigures measures the figures of relays.
 func TestRelayFigures(t *testing.T) {
 	if !*relayFigures {
 		t.Skip("only with -relay-figures")

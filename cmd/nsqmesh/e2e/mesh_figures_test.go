@@ -27,7 +27,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// Figures of the mesh as docs/performance.md has them: make bench-mesh prints the table.
+// Figures of the mesh: make bench-mesh prints the table.
 
 var (
 	meshFigures = flag.Bool("mesh-figures", false, "run TestMeshFigures, which takes some minutes and wants a machine that is not busy")

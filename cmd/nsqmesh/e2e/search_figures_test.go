@@ -12,7 +12,7 @@ import (
 
 var searchFigures = flag.Int("search-figures", 0, "measure in TestSearchFigures a search among this many retained messages; wants a machine that is not busy")
 
-// TestSearchFigures measures what docs/performance.md has: the time and the memory that a search for a text takes, and its cost to a publisher.
+// TestSearchFigures measures the time and the memory that a search for a text takes, and its cost to a publisher.
 func TestSearchFigures(t *testing.T) {
 	if *searchFigures == 0 {
 		t.Skip("only with -search-figures")
