@@ -93,7 +93,7 @@ func printDocs(w io.Writer) {
 	}
 }
 
-const docsIntro = `# Options
+const docsIntro = `# Configuration
 
 <!-- Written by "make docs". Change the table in cmd/nsqmesh/options.go, then run it again. -->
 
