@@ -130,10 +130,10 @@ func (m *pageMesh) shell(t *testing.T, root string) *pageShell {
 		s.mapAddresses(node, fmt.Sprint(i+1))
 	}
 	testkit.Wait(t, "three nodes that agree", func() bool {
+		m.forgetOthers(t) // first, because a drain may have given them replicas
 		status, _, _ := runTool(t, s.node, "", "mesh", "--check", "--expect=3")
 		return status == 0
 	})
-	m.forgetOthers(t)
 	s.createFiles()
 	return s
 }
@@ -150,7 +150,7 @@ func (m *pageMesh) forgetOthers(t *testing.T) {
 				request(http.MethodPost, m.nodes[0].lookupd("/mesh/forget?node="+member.ID), nil) // refused while it seems alive
 			}
 		}
-		return len(mesh.Members) == len(pageNodes)
+		return !slices.ContainsFunc(mesh.Members, func(member api.Member) bool { return !slices.Contains(pageNodes, member.Name) })
 	})
 }
 
