@@ -118,6 +118,7 @@ type pageShell struct {
 	replacements []string // pairs of an address in the docs and its counterpart in the test
 	node         *process // that of "this host"
 	served       []*process
+	usesContext  bool
 }
 
 // shell returns a shell in a folder of its own, when all nodes are there: the page before may have drained one.
@@ -200,6 +201,8 @@ func (s *pageShell) run(line string) {
 	case strings.HasPrefix(line, "nsqmesh serve"):
 		s.serve(strings.Fields(command)[2:])
 		return
+	case strings.HasPrefix(line, "nsqmesh context "):
+		s.usesContext = strings.HasPrefix(line, "nsqmesh context use ")
 	case strings.HasPrefix(line, "make "):
 		command = "make -C " + s.root + " -n " + strings.TrimPrefix(line, "make ")
 	case strings.HasPrefix(line, "go install "):
@@ -231,7 +234,10 @@ func (s *pageShell) execute(command string, forever bool) error {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", command)
 	cmd.Dir = s.dir
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"), cluster.LookupVariableName+"="+s.node.addr.LookupHTTP)
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"))
+	if !s.usesContext { // the variable would outrank it
+		cmd.Env = append(cmd.Env, cluster.LookupVariableName+"="+s.node.addr.LookupHTTP)
+	}
 	cmd.Env = append(cmd.Env, "XDG_CONFIG_HOME="+s.dir) // for contexts
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
