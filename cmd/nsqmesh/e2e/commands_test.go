@@ -151,7 +151,7 @@ func (m *pageMesh) forgetOthers(t *testing.T) {
 				request(http.MethodPost, m.nodes[0].lookupd("/mesh/forget?node="+member.ID), nil) // refused while it seems alive
 			}
 		}
-		return !slices.ContainsFunc(mesh.Members, func(member api.Member) bool { return !slices.Contains(pageNodes, member.Name) })
+		return len(mesh.Members) == len(pageNodes)
 	})
 }
 
