@@ -22,13 +22,13 @@ type laptop struct {
 func newLaptop(t *testing.T) *laptop {
 	l := &laptop{t, make(chan func())}
 	go func() {
-		runtime.LockOSThread() // for good, so that the thread ends with the goroutine
+		// This goroutine never ends. Its thread would end too, and kill the nodes that other tests have started from it earlier.
+		runtime.LockOSThread()
 		isolateThread(t)
 		for do := range l.work {
 			do()
 		}
 	}()
-	t.Cleanup(func() { close(l.work) })
 	return l
 }
 
