@@ -21,6 +21,8 @@ COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 WORKDIR /data
 VOLUME /data
+# A restore from a pipe needs a temporary file, and only the volume can be written.
+ENV TMPDIR=/data
 # nsqd TCP, HTTP, HTTPS; mesh gossip (and UDP), links; lookup TCP, HTTP; admin
 EXPOSE 4150 4151 4152 4155 4155/udp 4156 4160 4161 4171
 HEALTHCHECK --interval=10s --timeout=5s --start-period=15s CMD ["/usr/bin/nsqmesh", "health", "--address=127.0.0.1:4151"]

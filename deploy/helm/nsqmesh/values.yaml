@@ -10,7 +10,7 @@ image:
 # Number of nodes. When it is lowered, the nodes that go are drained first.
 nodes: 3
 
-# Policies by topic pattern, with the settings of docs/policies.md. The nodes take up a change without a restart.
+# Policies by topic pattern, with the settings of docs/reference/settings.md. The nodes take up a change without a restart.
 policies: {}
 #  "orders*": {replicas: 3, max-attempts: 5, dead-letter-topic: orders_dead}
 #  "payments*": {replicas: 3, key: /account, dedupe: /id}

@@ -60,7 +60,7 @@ spec:
                 - --overwrite
                 - /backup/{{ $job }}.backup
                 {{- end }}
-              env: {{ prepend ($backup.extraEnv | default list) (dict "name" "SCHEDULE" "value" $job) | toJson }}
+              env: {{ concat (list (dict "name" "SCHEDULE" "value" $job) (dict "name" "TMPDIR" "value" "/tmp")) ($backup.extraEnv | default list) | toJson }}
               resources: {{ toJson $backup.resources }}
               securityContext: {{ include "nsqmesh.securityContext" $ }}
               volumeMounts:
