@@ -306,6 +306,28 @@ func feed(t *testing.T, node *process, topics ...string) {
 	})
 }
 
+// The commands of docs/appendix/storage.md bring the durable messages of a stopped node to a running one.
+func TestCommandsInStorageDocsWork(t *testing.T) {
+	long(t)
+	if _, err := exec.LookPath("jq"); err != nil {
+		t.Skip("the commands need jq")
+	}
+	page, err := os.ReadFile("../../../docs/appendix/storage.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	stopped, running := startNode(t, t.TempDir()), startNode(t, t.TempDir())
+	succeed(t, stopped, "policy", "change", "orders", "durability=fsync")
+	post(t, stopped.nsqd("/pub?topic=orders"), "an order")
+	stopped.Kill()
+
+	s := &pageShell{t: t, dir: t.TempDir(), node: running, replacements: []string{"=/var/lib/nsqmesh", "=" + stopped.dir}}
+	for _, command := range shellLines(string(page)) {
+		s.run(command)
+	}
+	wantWords(t, succeed(t, running, "tail", "-n", "1", "orders"), "an order")
+}
+
 // The commands of docs/appendix/raft.md work in the order of the page, each in the situation that the page describes.
 func TestCommandsInRaftDocsWork(t *testing.T) {
 	long(t)

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// The program of docs/appendix/go-client.md, on a mesh. Then the node that takes its messages is killed.
+// A program like that of docs/clients.md, on a mesh. Then the node that takes its messages is killed.
 func TestGoClientFailsOver(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
@@ -80,7 +80,7 @@ type subscriber interface {
 	Stop()
 }
 
-// TestClientFigures measures what docs/appendix/go-client.md has: messages of 200 bytes, 4 producers with up to 64 of them under way each, then 2
+// TestClientFigures compares our client with go-nsq: messages of 200 bytes, 4 producers with up to 64 of them under way each, then 2
 // consumers with 4 handlers each.
 func TestClientFigures(t *testing.T) {
 	if !*clientFigures {
