@@ -33,7 +33,7 @@ func (s *MeshState) findAlerts() []Alert {
 	}
 	list = append(list, copyAlerts(s.stoppedTopics(), s.topicsIn(AtRisk))...)
 	if short := s.topicsIn(Short); len(short) > 0 {
-		list = append(list, Alert{Kind: "replicas", Text: "copies of " + theTopics(short) + " are missing; one more failure is survived"})
+		list = append(list, Alert{Kind: "replicas", Text: "replicas of " + theTopics(short) + " are missing; one more failure is survived"})
 	}
 	list = slices.Concat(list, s.safeties.ignoredPolicyAlerts(), s.stuckAlerts(), s.weakerNodeAlerts())
 	list = withNextSteps(slices.Concat(list, s.journalAlerts(list), s.uncreatedTopicAlerts()))

@@ -66,7 +66,7 @@ func (s *Safeties) homeOf(h policy.Home) *Home {
 	i := slices.IndexFunc(s.journals, func(j api.Journal) bool { return j.ID == h.ID })
 	if i < 0 {
 		if s.journalsKnown {
-			home.Down = "no node that answers has a copy of its home" + replace
+			home.Down = "no node that answers has a replica of its home" + replace
 		}
 		return home
 	}

@@ -13,7 +13,7 @@ var afterAlert = map[string]string{
 	"isolated": "Ask another node, and check the network of this one.",
 	"clock":    "Correct the wrong clock, and check that NTP runs there.",
 	"node":     "Start it again on its data directory, or mend its network; `nsqmesh node risk` says what is at stake.",
-	"replicas": "Stop no further node; `nsqmesh journal status` says which copies do not count.",
+	"replicas": "Stop no further node; `nsqmesh journal status` says which replicas do not count.",
 	"health":   "Free or replace its disk; its log names the file and the error.",
 	"drain":    "Remove the cause, and run `nsqmesh node drain {node}` again.",
 	"security": "Run `nsqmesh config check` with the options of that node.",

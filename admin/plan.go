@@ -405,6 +405,6 @@ var alwaysEnds = map[Kind][]string{
 	RecoverRaft:    {"creates, deletes, pauses and policies that only the other voters had are lost"},
 	DiscardRaft:    {"this node forgets its votes and its log, so the catalog group needs a majority without it"},
 	DiscardCatalog: {"this node forgets the catalog group and all that it has decided"},
-	RecoverJournal: {"messages that only the other copies had are lost, and finished ones may be delivered again"},
+	RecoverJournal: {"messages that only the other replicas had are lost, and finished ones may be delivered again"},
 	LeaveMesh:      {"this node forgets its mesh and what that has decided"},
 }

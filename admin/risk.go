@@ -235,16 +235,16 @@ func (r *Risk) advise() (all []string) {
 		}
 	}
 	if len(r.Stopped)+len(r.AtRisk) > 0 {
-		all = append(all, "Stop no other node until `nsqmesh journal status` succeeds. It says which copies do not count, and why.")
+		all = append(all, "Stop no other node until `nsqmesh journal status` succeeds. It says which replicas do not count, and why.")
 	}
 	if len(silent) > 0 {
 		all = append(all, "Look at the load, the log and the HTTP port of "+JoinNames(silent)+", which the mesh still takes for alive.")
 	}
 	all = append(all, restarts...)
 	if len(r.Stopped) > 0 && len(restarts) > 0 {
-		all = append(all, "Only if the missing nodes can never return, deliver from the last copy with `nsqmesh journal recover`. That may lose the latest messages.")
+		all = append(all, "Only if the missing nodes can never return, deliver from the last replica with `nsqmesh journal recover`. That may lose the latest messages.")
 	} else if len(r.Stopped) > 0 {
-		all = append(all, "Only if most copies of a journal are damaged, deliver from the best one with `nsqmesh journal recover`. That may lose the latest messages.")
+		all = append(all, "Only if most replicas of a journal are damaged, deliver from the best one with `nsqmesh journal recover`. That may lose the latest messages.")
 	}
 	if len(r.Homeless) > 0 {
 		all = append(all, "Only if a home can never return, choose another one with `nsqmesh policy change PATTERN home=auto`. `nsqmesh policy list` shows the patterns.")
@@ -276,7 +276,7 @@ func (s *MeshState) DrainWarnings(node string) (all []string) {
 		if len(topics) == 0 {
 			continue
 		}
-		text := fmt.Sprintf("only %d of %d copies of %s remain, because no other node is there to take one", remaining, replicas, theTopics(topics))
+		text := fmt.Sprintf("only %d of %d replicas of %s remain, because no other node is there to take one", remaining, replicas, theTopics(topics))
 		switch quorum := replicas/2 + 1; {
 		case remaining < quorum:
 			text += "; that is no quorum, so the drain fails unless they are empty and have neither key nor dedupe"

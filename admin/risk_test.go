@@ -190,7 +190,7 @@ func TestSafetyNamesNodesThatDoNotKeepThePolicy(t *testing.T) {
 func TestDrainWarnsOfMissingCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := replicatedFleet()
-		if got := laterState(t, f.admin()).DrainWarnings("n2"); len(got) != 1 || !strings.HasPrefix(got[0], "only 2 of 3 copies of the topic orders remain") {
+		if got := laterState(t, f.admin()).DrainWarnings("n2"); len(got) != 1 || !strings.HasPrefix(got[0], "only 2 of 3 replicas of the topic orders remain") {
 			t.Errorf("with three nodes: %q", got)
 		}
 		f.set(0, func(*fakeNode) {

@@ -98,11 +98,11 @@ func (s Safety) Survives() string {
 func (s Safety) Warnings() (all []string) {
 	switch s.CopyState {
 	case Short:
-		all = append(all, s.CopiesText()+" copies are in step; one more failure is survived")
+		all = append(all, s.CopiesText()+" replicas are in step; one more failure is survived")
 	case AtRisk:
-		all = append(all, s.CopiesText()+" copies are in step: one more failure stops this topic")
+		all = append(all, s.CopiesText()+" replicas are in step: one more failure stops this topic")
 	case Halted:
-		all = append(all, s.CopiesText()+" copies are in step: a journal has no quorum, so its messages wait and are in no depth")
+		all = append(all, s.CopiesText()+" replicas are in step: a journal has no quorum, so its messages wait and are in no depth")
 	case Complete:
 	}
 	if s.LessSafe > 0 {

@@ -246,7 +246,7 @@ func (d *Drainer) leaveJournals(ctx context.Context) error {
 			d.showProblem(nil)
 			break
 		}
-		needed := fmt.Errorf("%d replicated journals have too few copies on other nodes", n)
+		needed := fmt.Errorf("%d replicated journals have too few replicas on other nodes", n)
 		if _, timeout := d.timeLeft(); timeout <= 0 {
 			return fmt.Errorf("%w: %w", needed, ErrDrainTimeout)
 		}

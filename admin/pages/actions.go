@@ -313,7 +313,7 @@ func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar 
 	}
 	add(admin.Publish, "", "Publish", false)
 	if q.Safety.Retention() != "" {
-		add("", admin.Replay, "Deliver again", false)
+		add("", admin.Replay, "Replay", false)
 	}
 	add(admin.EmptyTopic, admin.EmptyChannel, "Empty", true)
 	add(admin.DeleteTopic, admin.DeleteChannel, "Delete", true)

@@ -62,7 +62,7 @@ func TestReplayPreviewNamesMissingNodes(t *testing.T) {
 			t.Errorf("from=%s: the page lacks %q:\n%s", sent, want, text)
 		}
 	}
-	if text, _ := read(t, h, "/topics/orders/billing"); strings.Contains(text, "Deliver again") {
+	if text, _ := read(t, h, "/topics/orders/billing"); strings.Contains(text, "Replay") {
 		t.Errorf("a channel whose topic retains nothing offers a replay:\n%s", text)
 	}
 	refuses := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
@@ -74,7 +74,7 @@ func TestReplayPreviewNamesMissingNodes(t *testing.T) {
 	})
 	w := httptest.NewRecorder()
 	site(t, refuses, admin.AdminRole).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
-	if text := plain(w.Body.String()); !strings.Contains(text, "Nothing to deliver again") || strings.Count(text, "set a policy with retain") != 1 {
+	if text := plain(w.Body.String()); !strings.Contains(text, "Nothing to replay") || strings.Count(text, "set a policy with retain") != 1 {
 		t.Errorf("without a history it says %s", text)
 	}
 }

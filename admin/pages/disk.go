@@ -34,7 +34,7 @@ func (p *Pages) disk(v *visit) error {
 		List: table{list: l, Caption: "Topics", Noun: "topic", All: len(d.Topics), Empty: "No topic has messages on disk."},
 		Tiles: []tile{
 			size("Used", d.Total, "on "+plural(len(d.Nodes), "node")), size("Waiting", sum.Waiting, "not finished yet"),
-			size("Retained", sum.Retained, "finished, kept for replay"), size("Copies", sum.Copies, "of other nodes' messages"),
+			size("Retained", sum.Retained, "finished, kept for replay"), size("Replicas", sum.Copies, "of other nodes' messages"),
 			size("The rest", d.Rest.Bytes(), "belongs to no topic"),
 		}}
 	return nil

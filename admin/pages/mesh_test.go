@@ -13,7 +13,7 @@ func TestReplicatedTopicsAreShown(t *testing.T) {
 	node := singleNode(fakeNode{
 		"GET /journals": api.Journals{Journals: []api.Journal{
 			{ID: "1", Owner: "n1", Role: "follower", Members: copies, Warnings: []string{"seen by a follower"}},
-			{ID: "1", Owner: "n1", Leader: "n2", Role: "leader", Members: copies, Warnings: []string{"the copy on n1 does not answer"}},
+			{ID: "1", Owner: "n1", Leader: "n2", Role: "leader", Members: copies, Warnings: []string{"the replica on n1 does not answer"}},
 			{ID: "2", Role: "follower", Members: copies},
 			{ID: "2", Role: "follower", Members: copies, Waiting: []api.JournalTopic{{Topic: "orders", Messages: 7}}},
 			{ID: "3", Owner: "n3", Leader: "n3", Role: "leader", Members: copies},
@@ -22,7 +22,7 @@ func TestReplicatedTopicsAreShown(t *testing.T) {
 	h := site(t, node, admin.AdminRole)
 	text, _ := read(t, h, "/mesh")
 	for _, want := range []string{
-		"n1 n2 n1, n2, n3 the copy on n1 does not answer", "n3 n3 n1, n2, n3 complete",
+		"n1 n2 n1, n2, n3 the replica on n1 does not answer", "n3 n3 n1, n2, n3 complete",
 		"a removed node nobody orders: at least 7 waiting n1, n2, n3 no node reports",
 	} {
 		if !strings.Contains(text, want) {

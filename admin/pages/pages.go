@@ -229,7 +229,7 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	case errors.Is(err, admin.ErrForbidden):
 		status, title, text = http.StatusForbidden, "Not allowed", v.explain(err)
 	case errors.Is(err, admin.ErrNotRetained):
-		status, title = http.StatusConflict, "Nothing to deliver again"
+		status, title = http.StatusConflict, "Nothing to replay"
 	case errors.Is(err, context.Canceled):
 		return // the client is gone
 	default:

@@ -37,7 +37,7 @@ func safetyTags(s admin.Safety) (tags []tag) {
 	tags = append(tags, level)
 	if copies := s.CopiesText(); copies != "" {
 		class := map[admin.CopyState]string{admin.Complete: "good", admin.Short: "warn", admin.AtRisk: "warn", admin.Halted: "bad"}[s.CopyState]
-		tags = append(tags, tag{copies + " copies", class, strings.Join(s.Warnings(), "; ")})
+		tags = append(tags, tag{copies + " replicas", class, strings.Join(s.Warnings(), "; ")})
 	}
 	if retention := s.Retention(); retention != "" {
 		tags = append(tags, tag{"retains " + retention, "note", "finished messages can be read or delivered again"})

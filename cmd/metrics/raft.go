@@ -19,7 +19,7 @@ func (s *scrape) raft(r raftstore.Status) {
 	voters, alive, spares := r.Seats()
 	gauge(s, "raft_voters", "Voters of the catalog group, by whether this node sees them alive.", alive, "alive", "yes")
 	gauge(s, "raft_voters", "Voters of the catalog group, by whether this node sees them alive.", voters-alive, "alive", "no")
-	gauge(s, "raft_spares", "Members of the catalog group that have a copy and no vote.", spares)
+	gauge(s, "raft_spares", "Members of the catalog group that have a replica and no vote.", spares)
 	if r.Term > 0 { // only members have a log
 		gauge(s, "raft_term", "Term of the group's last election.", r.Term)
 		gauge(s, "raft_last_index", "Index of the last entry in the raft log.", r.LastIndex)

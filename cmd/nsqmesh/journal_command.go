@@ -33,13 +33,13 @@ import (
 const journalManual = `nsqmesh journal shows where the messages of replicated topics are, and reads
 the journals of a stopped node: the messages of its durable topics.
 
-usage: nsqmesh journal status                   copies of replicated topics
+usage: nsqmesh journal status                   the state of all replicas
        nsqmesh journal status --data-path=DIR   topics with their messages
        nsqmesh journal verify --data-path=DIR   read all; fail on any damage
        nsqmesh journal export --data-path=DIR [TOPIC...]
                                                 print the remaining messages
        nsqmesh journal recover --data-path=DIR [JOURNAL...]
-                                                deliver this copy's messages
+                                                deliver this replica's messages
                                                 when the majority is lost
        nsqmesh journal discard --data-path=DIR JOURNAL...
                                                 delete journals of this node
@@ -50,32 +50,32 @@ usage: nsqmesh journal status                   copies of replicated topics
         another node or a stock nsqd
 
 Without --data-path, status asks the nodes of a mesh, and fails (exit status 1)
-unless every journal survives the next loss: all its copies must be complete, in
-step and able to write, and spread over zones if the mesh has enough of them.
+unless every journal survives the next loss: all its replicas must be complete,
+in step and able to write, and spread over zones if the mesh has enough of them.
 
     nsqmesh journal status --wait=10m
         wait for that, before you stop the next node
 
 With --data-path, status, verify and export change no file. They include the
-node's copies of replicated journals, whose messages other nodes have as well.
+node's replicas, whose messages other nodes have as well.
 export prints all that it can read, and then fails if it has met damage.
 
-recover without a JOURNAL lists the journals of which the node has a copy. With
-one, the node delivers that journal's messages after its next start. Use it only
-if the other copies are damaged or permanently lost. Messages that only they had
-are missing; others may be redelivered, also if a lost node returns.
+recover without a JOURNAL lists the journals of which the node has a replica.
+With one, the node delivers that journal's messages after its next start. Use it
+only if the other replicas are damaged or permanently lost. Messages that only
+they had are missing; others may be redelivered, also if a lost node returns.
 
 discard deletes journals with all their messages, so export those first. JOURNAL
-is an id, "replicas" for all copies of replicated journals, "disk", "fsync" or
-"all". The node gets new copies of the journals that have a majority without it.
+is an id, "replicas" for all replicated journals, "disk", "fsync" or
+"all". The node gets new replicas of the journals that have a quorum without it.
 `
 
 func journalCommand() cli.Command {
-	return cli.ToolCommand("journal", "durable topics: show copies, check and export messages", journalManual,
+	return cli.ToolCommand("journal", "durable topics: show replicas, check and export messages", journalManual,
 		func(f *cli.Flags) cli.Run {
 			t := &journalTool{cluster: cluster.NewFlags().Add(f), review: cli.NewReview(f)}
 			f.Add(&t.dataPath, "data-path", "the data `directory` of the stopped node")
-			f.Add(&t.wait, "wait", "with status, wait up to this `duration` for all copies to be in step")
+			f.Add(&t.wait, "wait", "with status, wait up to this `duration` for all replicas to be in step")
 			return t.run
 		})
 }
@@ -324,7 +324,7 @@ func (t *journalTool) contentsOf(which []string) (plan api.Plan) {
 			plan.AddDrop(api.Drop{Topic: topic, Messages: c.Messages})
 		}
 		if name.id != "" {
-			plan.Ends = append(plan.Ends, "journal "+name.id+" has one copy less; its messages stay only where other nodes have them")
+			plan.Ends = append(plan.Ends, "journal "+name.id+" has one replica less; its messages stay only where other nodes have them")
 		}
 		if j.Stats().Damaged > 0 {
 			plan.Add(api.Plan{Doubts: []string{"damaged parts could not be counted"}})
@@ -348,15 +348,15 @@ func (t *journalTool) recover(ctx context.Context, ids []string, std cli.Stdio) 
 		}
 		r := tools.Repair{Kind: admin.RecoverJournal, Name: strings.Join(ids, " "), DataPath: t.dataPath, Question: "Recover?"}
 		return r.Run(ctx, t.review, std, func() error {
-			return cli.Done(std, server.RecoverJournals(t.dataPath, ids), "start this node: it delivers the messages in its copies")
+			return cli.Done(std, server.RecoverJournals(t.dataPath, ids), "start this node: it delivers the messages in its replicas")
 		})
 	}
 	all, err := server.Copies(t.dataPath)
 	if err != nil || len(all) == 0 {
-		return cmp.Or(err, errors.New("this node has no copy of a replicated journal"))
+		return cmp.Or(err, errors.New("this node has no replica of a journal"))
 	}
 	fmt.Fprintln(std.Out, strings.Join(all, "\n"))
 	fmt.Fprintln(std.Err, "Nothing was changed. Name the journals without a majority (nsqmesh journal status), and only if the other nodes with\n"+
-		"copies are permanently lost. Messages that only they had will be missing, and others may be redelivered.")
+		"replicas are permanently lost. Messages that only they had will be missing, and others may be redelivered.")
 	return nil
 }

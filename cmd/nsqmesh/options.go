@@ -165,7 +165,7 @@ func (o *Options) sections() []section {
 			{name: "raft-bootstrap-expect", field: &o.RaftExpect, kind: "voters", defaultText: "no candidate", check: checkVoters, nsqmeshOnly: true,
 				help: "make this node a candidate for the catalog group, which agrees on creates, deletes and pauses; it has 1, 3, 5 or 7 voters and forms once that many candidates are up"},
 			{name: "raft-spares", field: &o.RaftSpares, kind: "nodes", check: checkNotNegative, nsqmeshOnly: true,
-				help: "candidates beyond the voters that keep a copy, to replace a lost voter"},
+				help: "candidates beyond the voters that keep a replica, to replace a lost voter"},
 			{name: "raft-dead-voter-grace", field: &o.RaftGrace, check: checkPositive, nsqmeshOnly: true,
 				help: "replace a voter that has been down this long with a spare, if one is ready"},
 			{name: "raft-timeout", field: &o.RaftTimeout, check: checkRaftTimeout, nsqmeshOnly: true,

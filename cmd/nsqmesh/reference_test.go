@@ -58,7 +58,8 @@ func commandsPage() string {
 var inCell = strings.NewReplacer("|", `\|`, "*", `\*`, "<", "&lt;").Replace
 
 func settingsPage() string {
-	page := newPage("Settings", "A [policy](../policies.md) may have these settings. [Values](values.md) says how to type sizes and durations.")
+	page := newPage("Settings", "A [policy](../policies.md) may have these settings. Each is off until you set it, unless its row says otherwise.\n"+
+		"[Values](values.md) says how to type sizes and durations.")
 	fmt.Fprint(page, "\n| setting | value | for | meaning |\n|---|---|---|---|\n")
 	for _, s := range policy.Settings() {
 		scope := "topics"

@@ -33,7 +33,7 @@ func (r *readiness) reasons() (all []string) {
 	case !r.joined.Load():
 		all = append(all, "has not yet heard from the mesh")
 	case r.catchingUp():
-		all = append(all, "copies of replicated journals are catching up")
+		all = append(all, "replicas are catching up")
 	}
 	if r.refused.Load() {
 		all = append(all, "not let into the mesh: another live node has this name or id")

@@ -48,7 +48,7 @@ host:port of the nsqd's HTTP API for a node without a mesh. A message is removed
 only after another node has stored it, so none is lost, but there may be
 duplicates. --grace and --timeout default to the node's --drain-wait and
 --drain-timeout. The command fails (exit status 1) if messages remain. It warns
-if too few nodes remain for all copies of replicated topics, or if ephemeral
+if too few nodes remain for all replicas, or if ephemeral
 ones have messages, and at a terminal asks first.
 `
 

@@ -27,8 +27,8 @@ usage: nsqmesh mesh info [options]
         as the node on this host sees it
 
     nsqmesh mesh info --check --expect=3 --wait=30s
-        wait until three members are alive and agree, and all copies of
-        replicated topics are in step; fail if that takes longer: for scripts
+        wait until three members are alive and agree, and all replicas
+        are in step; fail if that takes longer: for scripts
 
     nsqmesh mesh info -o json
         everything that the node knows about its mesh
@@ -49,7 +49,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{leave: leave, review: cli.NewReview(f)}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
-		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, also on the time, no topic refuses publishes except at its own limits, and replicated topics have all copies in step")
+		f.Add(&t.check, "check", "fail (exit status 1) unless all members are alive and agree, also on the time, no topic refuses publishes except at its own limits, and all replicas are in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)

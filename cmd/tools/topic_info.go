@@ -54,7 +54,7 @@ func (t topicInfo) print(std cli.Stdio) {
 	p := cli.NewPaint(std.Out, std.Environ)
 	fmt.Fprintln(std.Out, p.Title("topic "+t.Name))
 	for _, fact := range t.facts(p) {
-		fmt.Fprintf(std.Out, "  %-11s %s\n", fact[0], fact[1])
+		fmt.Fprintf(std.Out, "  %-12s %s\n", fact[0], fact[1])
 	}
 	t.printTables(std, p)
 }

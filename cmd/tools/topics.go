@@ -13,7 +13,7 @@ import (
 )
 
 const topicsManual = `nsqmesh topic list lists topics, with their numbers added up over all nodes,
-their durability, copies and retention.
+their durability, replicas and retention.
 
 usage: nsqmesh topic list [options] [PATTERN...]
 

@@ -231,7 +231,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 
 func sizeNotes(now, next Limits) []string {
 	if now.Retains() && next.RetainBytes > 0 && next.Replicas > max(now.Replicas, 1) && !now.Homed() {
-		return []string{"the new copies count for retain-bytes too, so the oldest retained messages may be removed: raise it with replicas"}
+		return []string{"the new replicas count for retain-bytes too, so the oldest retained messages may be removed: raise it with replicas"}
 	}
 	return nil
 }

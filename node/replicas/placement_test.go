@@ -63,7 +63,7 @@ func TestCopiesReturnToAZoneThatWasAway(t *testing.T) {
 		wait(time.Minute)
 		w.kill("c1")
 		wait(11 * time.Minute)
-		if _, crowded := w.spread(); crowded != 3 || !strings.Contains(w.warnings("a1"), "2 of its copies are in zone a") {
+		if _, crowded := w.spread(); crowded != 3 || !strings.Contains(w.warnings("a1"), "2 of its replicas are in zone a") {
 			t.Fatalf("without zone c, %d journals are crowded and a1 warns of %q; want 3 and zone a", crowded, w.warnings("a1"))
 		}
 		w.boot("c1")

@@ -235,7 +235,7 @@ func TestStatusWarnsWhileMessagesWaitForARepair(t *testing.T) {
 		warnings := func() string { return fmt.Sprint(a.replicas.group(id).status(a.replicas.nodes()).Warnings) }
 		_, _, _, err := topic.ReadFrom(1)
 		wait(2 * tick)
-		if err == nil || !strings.Contains(warnings(), "the copy on a cannot read some messages") {
+		if err == nil || !strings.Contains(warnings(), "the replica on a cannot read some messages") {
 			t.Errorf("got %v and the warnings %s", err, warnings())
 		}
 		w.boot("c")

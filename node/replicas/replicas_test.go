@@ -25,7 +25,7 @@ func TestEachNodeGetsAJournalWithThreeCopies(t *testing.T) {
 			t.Errorf("a lone node delivers %v, want nothing while there is only one copy", l)
 		}
 		for _, j := range w.nodes["a"].replicas.Status() {
-			if text := strings.Join(j.Warnings, "; "); j.Majority || !strings.Contains(text, "1 of 3 copies") || strings.Contains(text, "recover") {
+			if text := strings.Join(j.Warnings, "; "); j.Majority || !strings.Contains(text, "1 of 3 replicas") || strings.Contains(text, "recover") {
 				t.Errorf("got majority %t and warnings %q, want false and 1 of 3 copies without advice to recover", j.Majority, text)
 			}
 		}

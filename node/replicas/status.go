@@ -95,13 +95,13 @@ func (g *group) status(nodes map[string]Node) Journal {
 	j.OwnerID = NodeOf(s.Owner)
 	switch {
 	case s.SetBack:
-		j.warn("the copy on %s was set back in time and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
+		j.warn("the replica on %s was set back in time and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
 			nameOf(s.Server, nodes), s.ID)
 	case s.Damaged:
-		j.warn("the copy on %s is damaged and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
+		j.warn("the replica on %s is damaged and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
 			nameOf(s.Server, nodes), s.ID)
 	case s.fault != "":
-		j.warn("the copy on this node cannot be used: %s", s.fault)
+		j.warn("the replica on this node cannot be used: %s", s.fault)
 	}
 	if s.member == nil {
 		return j
@@ -120,15 +120,15 @@ func (g *group) status(nodes map[string]Node) Journal {
 		j.Warnings = []string{"it is being created"}
 	case !reachable && 2*alive > voters(st): // to recover it would deliver everything twice
 		j.Waiting = s.replica.Unfinished()
-		j.warn("no leader, although %d of %d copies are on live nodes; if that lasts, the logs of those nodes say why", alive, s.Replicas)
+		j.warn("no leader, although %d of %d replicas are on live nodes; if that lasts, the logs of those nodes say why", alive, s.Replicas)
 	case !reachable:
 		j.Waiting = s.replica.Unfinished()
-		j.warn("no majority: %d of %d copies can be used, so nothing can be published to it or delivered; if the others are damaged or lost for good: "+
+		j.warn("no majority: %d of %d replicas can be used, so nothing can be published to it or delivered; if the others are damaged or lost for good: "+
 			"nsqmesh journal recover %s", alive, s.Replicas, s.ID)
 	case !j.Majority: // it is new, or its policy asks for more copies than there are nodes
-		j.warn("%d of %d copies: nothing can be published to it until another node has one", voters(st), s.Replicas)
+		j.warn("%d of %d replicas: nothing can be published to it until another node has one", voters(st), s.Replicas)
 	case len(st.Members) < s.Replicas:
-		j.warn("%d of %d copies: another node with room on its disk is needed", voters(st), s.Replicas)
+		j.warn("%d of %d replicas: another node with room on its disk is needed", voters(st), s.Replicas)
 	}
 	return j
 }
@@ -157,7 +157,7 @@ func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Nod
 		}
 		moving := !m.Voter && voters(st) >= j.Replicas // nothing depends on it yet
 		if flaw != "" && !moving && (leads || !node.Alive || damaged) {
-			j.warn("the copy on %s %s", c.Node, flaw)
+			j.warn("the replica on %s %s", c.Node, flaw)
 		}
 	}
 	if !leads {
@@ -168,7 +168,7 @@ func (j *Journal) describeCopies(st raftstore.MemberStatus, nodes map[string]Nod
 	for _, zone := range slices.Sorted(maps.Keys(zones)) {
 		if zones[zone] > 1 && !survives(zones[zone]) && hasZonesFor(j.Replicas, nodes) {
 			j.AtRisk = true
-			j.warn("%d of its copies are in zone %s, whose loss would stop it", zones[zone], strings.Trim(zone, "/"))
+			j.warn("%d of its replicas are in zone %s, whose loss would stop it", zones[zone], strings.Trim(zone, "/"))
 		}
 	}
 	return alive
@@ -182,7 +182,7 @@ func flawOf(id string, m raftstore.ReplicaStatus, node Node) string {
 	case !node.Alive || m.Silent > 0:
 		return "does not answer"
 	case node.isRepairing(id):
-		return "cannot read some messages, and waits for another copy to supply them"
+		return "cannot read some messages, and waits for another replica to supply them"
 	case m.Refuses:
 		return "cannot be written"
 	case node.isFull():

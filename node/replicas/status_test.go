@@ -42,7 +42,7 @@ func TestOnlyCopiesThatHelpCount(t *testing.T) {
 				}
 				harm(w)
 				wait(2 * tick)
-				if j := w.status("a"); !strings.Contains(w.warnings("a"), "the copy on c "+want) || j.Missing != 1 || !j.AtRisk || !j.Majority {
+				if j := w.status("a"); !strings.Contains(w.warnings("a"), "the replica on c "+want) || j.Missing != 1 || !j.AtRisk || !j.Majority {
 					t.Errorf("got %+v, want a journal at risk that lacks the copy on c", j)
 				}
 			})
@@ -91,7 +91,7 @@ func TestDamagedCopiesMakeNoMajority(t *testing.T) {
 		w.boot("b")
 		w.boot("c")
 		wait(time.Minute)
-		if got := w.warnings("a"); w.status("a").Majority || !strings.Contains(got, "1 of 3 copies") || !strings.Contains(got, "journal recover "+id) {
+		if got := w.warnings("a"); w.status("a").Majority || !strings.Contains(got, "1 of 3 replicas") || !strings.Contains(got, "journal recover "+id) {
 			t.Errorf("got %q, want no majority and the command that recovers it", got)
 		}
 		r := w.nodes["b"].replicas

@@ -74,7 +74,7 @@ func TestAMessageIsFoundCopiedAndReplayed(t *testing.T) {
 	page.says(`/search?q="order":27`, "of orders: ") // it searches only for a second
 	page.click(`section[aria-label=Messages] li a`)
 	page.press("Replay from here")
-	page.press("Deliver again")
+	page.press("Replay")
 	testkit.Wait(t, "the last three again", func() bool { return finished.Load() >= 34 && node.channel("orders", "billing").Depth == 0 })
 	if got := finished.Load(); got != 34 {
 		t.Errorf("%d messages were delivered again, want 3", got-31)

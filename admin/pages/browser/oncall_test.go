@@ -150,19 +150,19 @@ func (o *onCall) sendDeadLettersBack() {
 func (o *onCall) replay() {
 	before := o.poisoned.Load()
 	o.visit("/topics/refunds/bank")
-	o.press("Deliver again")
+	o.press("Replay")
 	o.fill("since", "10 minutes ago")
-	o.press("Deliver again")
+	o.press("Replay")
 	if text := o.text("main [role=status]"); !strings.Contains(text, "This delivers 20 messages again") {
 		o.t.Errorf("the typed time got no number of messages: %s", o.text("main"))
 	}
-	o.press("Deliver again")
+	o.press("Replay")
 	o.done("redelivering 20 messages")
 	testkit.Wait(o.t, "a finished refund that comes again", func() bool { return o.poisoned.Load() > before })
 }
 
 func (o *onCall) seeWhetherATopicIsSafe() {
-	o.says("/topics", "refunds replicated 3 of 3 copies retains 7d", "invoices fsync", "clicks memory")
+	o.says("/topics", "refunds replicated 3 of 3 replicas retains 7d", "invoices fsync", "clicks memory")
 	o.says("/topics/refunds", "messages survive the loss of 1 machine", "3 of 3, on different nodes")
 	o.says("/topics/failed", "inherited with its dead letters")
 }
@@ -176,7 +176,7 @@ func (o *onCall) seeWhereTheDiskGoes() {
 func (o *onCall) drain() {
 	o.visit("/nodes/bert")
 	o.press("Drain")
-	if text := o.text(".notice.bad"); !strings.Contains(text, "Only 2 of 3 copies of") || !strings.Contains(text, "refunds") {
+	if text := o.text(".notice.bad"); !strings.Contains(text, "Only 2 of 3 replicas of") || !strings.Contains(text, "refunds") {
 		o.t.Errorf("no warning before the drain: %s", o.text("main"))
 	}
 	o.press("Drain the node")
@@ -196,7 +196,7 @@ func (o *onCall) seeWhatIsAtRisk() {
 	o.says("/", "carl has been dead", "20 safe on other nodes, 50 waiting on its disk", "one more failure stops")
 	o.press("What is at risk")
 	o.says(o.path(), append(onCarl, "Start carl again on its data directory")...)
-	o.says("/topics/refunds/audit", "2 of 3 copies", "Depth 20 ", "carl has been dead")
+	o.says("/topics/refunds/audit", "2 of 3 replicas", "Depth 20 ", "carl has been dead")
 }
 
 func (o *onCall) seeOnlyHerTopics() {

@@ -251,7 +251,7 @@ func (o *onCall) giveAccessToSomeTopics() {
 }
 
 func (o *onCall) drain() {
-	o.must("drain carl --detach --stay --wait=0", "warning: only 2 of 3 copies of", "orders", "one more failure stops them")
+	o.must("drain carl --detach --stay --wait=0", "warning: only 2 of 3 replicas of", "orders", "one more failure stops them")
 	o.must("drain carl --cancel")
 	o.await(cli.ExitOK, "journal status")
 }
