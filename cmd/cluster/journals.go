@@ -21,7 +21,13 @@ func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error
 		if nodes[i].HTTP() == "" {
 			return nil
 		}
-		return c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answers[i])
+		var err error
+		answers[i].Journals, err = judgedJournals(ctx, func() ([]api.Journal, error) {
+			var answer api.Journals
+			err := c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answer)
+			return answer.Journals, err
+		})
+		return err
 	})
 	all = []api.Journal{}
 	for i, err := range errs {
@@ -30,6 +36,7 @@ func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error
 		}
 		all = append(all, answers[i].Journals...)
 	}
+	warnOfSilentFollowers(all)
 	return api.MergeJournals(all), failed
 }
 
