@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -41,7 +42,18 @@ func (b *bench) dialHTTP(ctx context.Context) (*httpConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect (is a server there? check --http-address): %w", err)
 	}
-	return &httpConn{conn, bufio.NewReaderSize(conn, minReadBuffer)}, nil
+	c := &httpConn{conn, bufio.NewReaderSize(conn, minReadBuffer)}
+	if b.token != "" && c.requiresTLS(b.address) {
+		c.Close()
+		return nil, explainRefusal("TLS required")
+	}
+	return c, nil
+}
+
+// requiresTLS asks without the token, which the server would refuse only after it has been sent in the clear.
+func (c *httpConn) requiresTLS(host string) bool {
+	err := c.roundTrip(fmt.Appendf(nil, "GET /info HTTP/1.1\r\nHost: %s\r\n\r\n", host))
+	return err != nil && strings.Contains(err.Error(), "TLS_REQUIRED")
 }
 
 // forEachHTTPConn opens all connections and runs work on them concurrently.

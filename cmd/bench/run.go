@@ -49,7 +49,7 @@ func newBench(name string) cli.Tool {
 		f.Add(&b.seconds, "seconds", "measure for `N` seconds", cli.Positive)
 		f.Add(&b.pid, "pid", "process `id` of the server, when it runs on this machine: its CPU and memory are measured, too")
 		f.Add(&b.progress, "progress", "show progress even if standard error is not a terminal")
-		b.login.Add(f, "token", "to log in with")
+		b.login.Add(f, "token", "to log in with, sent without TLS")
 		s.flags(b, f)
 		return b.run
 	}

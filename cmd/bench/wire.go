@@ -63,7 +63,11 @@ func (c *benchConn) identify(identity, token string) error {
 		MaxRdyCount  int  `json:"max_rdy_count"`
 		AuthRequired bool `json:"auth_required"`
 	}
-	data, err := c.roundTrip(appendBody([]byte("  V2IDENTIFY\n"), identity))
+	opening := "  V2"
+	if token != "" {
+		opening += "NOP\n" // a server that requires TLS refuses this, before the token is sent in the clear
+	}
+	data, err := c.roundTrip(appendBody([]byte(opening+"IDENTIFY\n"), identity))
 	switch {
 	case err != nil:
 		return err

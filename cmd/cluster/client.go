@@ -26,6 +26,8 @@ type APIFlags struct {
 	rootCA, cert, key              string
 	SkipVerify                     bool // of the servers' certificates
 	Token                          cli.Token
+
+	flags *cli.Flags // nil unless Add has declared them
 }
 
 // DefaultTimeout is the default request timeout of the tools.
@@ -38,9 +40,10 @@ func NewAPIFlags() APIFlags {
 
 // Add declares the flags of a command.
 func (a *APIFlags) Add(f *cli.Flags) {
+	a.flags = f
 	f.Add(&a.connectTimeout, "http-client-connect-timeout", "maximum `duration` of connecting over HTTP", cli.Positive)
 	f.Add(&a.RequestTimeout, "http-client-request-timeout", "maximum `duration` of a whole HTTP request", cli.Positive)
-	f.Add(&a.rootCA, "http-client-tls-root-ca-file", "PEM `file` of the authorities that sign the certificates of HTTPS servers")
+	f.Add(&a.rootCA, "http-client-tls-root-ca-file", "PEM `file` of the authorities that sign the certificates of servers")
 	f.Add(&a.cert, "http-client-tls-cert", "PEM `file` of the client certificate")
 	f.Add(&a.key, "http-client-tls-key", "PEM `file` of the client certificate's key")
 	f.Add(&a.SkipVerify, "http-client-tls-insecure-skip-verify", "accept any certificate")
@@ -53,7 +56,7 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	pool, err := Authorities(a.rootCA)
+	pool, err := a.authorities()
 	if err != nil {
 		return nil, fmt.Errorf("read --http-client-tls-root-ca-file: %w", err)
 	}
@@ -71,6 +74,22 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 	return c, nil
 }
 
+// authorities returns whom to trust; nil is the system's authorities. If a context lends its own to a command that names an address, that
+// may be another mesh, so the system's count too.
+func (a *APIFlags) authorities() (*x509.CertPool, error) {
+	lent := a.flags != nil && a.flags.FromContext("http-client-tls-root-ca-file") && !a.flags.FromContext("address")
+	if !lent {
+		return Authorities(a.rootCA)
+	}
+	pool, err := x509.SystemCertPool()
+	if err != nil {
+		pool = x509.NewCertPool()
+	}
+	pem, _ := plaintext.ReadFile(a.rootCA) // a lost file must not stop a command for another mesh, and only makes it trust less
+	pool.AppendCertsFromPEM(pem)
+	return pool, nil
+}
+
 // Client sends the requests of a command to nodes and stock daemons. It chooses the way, and who gets the token.
 type Client struct {
 	HTTP           http.Client // it adds no token, so it serves for other hosts, too
@@ -83,6 +102,7 @@ type Client struct {
 	token      string
 	tls        *tls.Config
 	secure     sync.Map // maps a plain host:port to the HTTPS port that gets the token, or to 0 if it has none
+	instead    sync.Map // maps a host:port to the Instead of its entry
 	registered sync.Map // has the addresses of nsqds that are not members
 }
 

@@ -37,7 +37,11 @@ func (c *Client) probe(ctx context.Context, address string, query url.Values) (*
 		return nil, describe(address, r, err)
 	}
 	e := &entry{url: address}
-	if nodehttp.Read(resp, &e.Entry) != nil || e.Port == "" {
+	err = nodehttp.Read(resp, &e.Entry)
+	if err == nil || nodehttp.Status(err) != 0 {
+		c.instead.Store(base.Host, e.Instead)
+	}
+	if err != nil || e.Port == "" {
 		return &entry{url: address}, nil
 	}
 	e.url = base.String()

@@ -13,15 +13,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
-// LogIn makes the token the secret of AUTH, unless config has one. If flags say how to use TLS for HTTP, it is used for TCP as well, so that
-// the token is not sent in the clear there.
+// LogIn makes the token the secret of AUTH, unless config has one. A connection with the token asks for TLS, whatever the flags say:
+// a node that requires TLS refuses AUTH only after the token has crossed the network. A node without TLS ignores the wish.
 func (c *Client) LogIn(config *nsq.Config) {
 	if c.token == "" || config.AuthSecret != "" {
 		return
 	}
 	config.AuthSecret, config.LookupdAuthorization = c.token, false // lookups need none, and may be plain HTTP
-	if !config.TlsV1 && (c.tls.RootCAs != nil || c.tls.InsecureSkipVerify || len(c.tls.Certificates) > 0) {
-		config.TlsV1, config.TlsConfig = true, c.tls
+	config.TlsV1 = true
+	if config.TlsConfig == nil {
+		config.TlsConfig = c.tls
 	}
 }
 
@@ -48,12 +49,42 @@ func (c *Client) port(ctx context.Context, address string) (nodehttp.Port, error
 		if err != nil {
 			return nodehttp.Port{}, err
 		}
-		if secure > 0 {
-			port.URL = nodehttp.OverHTTPS(base, secure).String()
+		if secure == 0 {
+			return c.aroundPlainPort(ctx, base)
 		}
+		port.URL = nodehttp.OverHTTPS(base, secure).String()
 	}
 	port.Token = c.token
 	return port, nil
+}
+
+// aroundPlainPort is port for an address without HTTPS. A node that requires TLS keeps its lookup port plain for stock consumers, and
+// has the same API behind the HTTPS port of its nsqd.
+func (c *Client) aroundPlainPort(ctx context.Context, plain *url.URL) (nodehttp.Port, error) {
+	port := c.anonymous(plain)
+	port.Token = c.token
+	instead, err := c.insteadOf(ctx, plain)
+	if instead == "" {
+		return port, err
+	}
+	nsqd := &url.URL{Scheme: "http", Host: instead}
+	secure, err := c.httpsPort(ctx, nsqd)
+	if secure > 0 {
+		port.URL, port.Fallback = nodehttp.OverHTTPS(nsqd, secure).String()+nodehttp.LookupdPath, c.fallback(instead).host
+	}
+	return port, err
+}
+
+// insteadOf returns the address of the nsqd API that a plain lookup port refers to, or nothing.
+func (c *Client) insteadOf(ctx context.Context, plain *url.URL) (string, error) {
+	if known, ok := c.instead.Load(plain.Host); ok {
+		return known.(string), nil
+	}
+	e, err := c.probe(ctx, plain.String(), nil)
+	if err != nil {
+		return "", err
+	}
+	return e.Instead, nil
 }
 
 // httpsPort returns the port that a plain one refers to, or 0.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
@@ -8,7 +9,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // tokenServer counts the requests that carry the token.
@@ -78,5 +81,37 @@ func TestTheTokenIsNotSentToARegisteredNsqd(t *testing.T) {
 	}
 	if member.tokens.Load() != 1 || registered.tokens.Load() != 0 {
 		t.Errorf("the member got %d tokens, the registered nsqd %d", member.tokens.Load(), registered.tokens.Load())
+	}
+}
+
+func TestATokenAsksForVerifiedTLSWithoutAnyFlag(t *testing.T) {
+	for _, token := range []string{"", "secret"} {
+		var flags *Flags
+		cli.NewFlags("x", func(f *cli.Flags) cli.Run { flags = NewFlags().Add(f); return nil })
+		c, err := flags.Open(cli.Stdio{Environ: []string{"NSQMESH_TOKEN=" + token}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		config := nsq.NewConfig()
+		c.API.LogIn(config)
+		if verified := config.TlsV1 && !config.TlsConfig.InsecureSkipVerify; verified != (token != "") {
+			t.Errorf("with the token %q it asks for verified TLS: %v", token, verified)
+		}
+	}
+}
+
+func TestThePlainLookupPortOfANodeThatRequiresTLSGetsNoToken(t *testing.T) {
+	secure := newTokenServer(t, httptest.NewTLSServer, func(w http.ResponseWriter, req *http.Request) { fmt.Fprintf(w, `{"path":%q}`, req.URL.Path) })
+	nsqd := newTokenServer(t, httptest.NewServer, func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprintf(w, `{"https_port":%d}`, secure.port)
+	})
+	lookupd := newTokenServer(t, httptest.NewServer, func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode(nodehttp.Entry{Port: nodehttp.LookupdPort, Instead: nsqd.Listener.Addr().String()})
+	})
+	var got struct{ Path string }
+	err := openWithToken(t, lookupd.URL).Get(t.Context(), "/policy", nil, &got)
+	if plain := lookupd.tokens.Load() + nsqd.tokens.Load(); err != nil || plain != 0 || secure.tokens.Load() != 1 || got.Path != nodehttp.LookupdPath+"/policy" {
+		t.Errorf("%v; %d tokens in the clear, %d over TLS to %q", err, plain, secure.tokens.Load(), got.Path)
 	}
 }

@@ -1,17 +1,20 @@
 package contexts
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
 const contextVariable = cli.EnvPrefix + "CONTEXT"
 
-// With any of these a command goes somewhere else, so it gets nothing from a context.
+// The ways to name an address. It may belong to another mesh than that of the context in use.
 var (
-	addressOptions   = []string{address, "lookupd-http-address", "nsqd-http-address", "nsqd-tcp-address"}
+	meshOptions      = []string{address, "lookupd-http-address"}
+	nodeOptions      = []string{"nsqd-http-address", "nsqd-tcp-address"}
 	addressVariables = []string{cli.EnvPrefix + "ADDRESS", cli.EnvPrefix + "LOOKUPD"}
 )
 
@@ -37,24 +40,34 @@ func With(tool cli.Tool) cli.Tool {
 	}
 }
 
-// choose returns the context for a command, or nil. Options come before variables, and those before the current context.
+// choose returns what a command gets from a context. Options come before variables, and those before the current context.
 func choose(f *cli.Flags, name string, environ []string) (options, error) {
-	for _, option := range addressOptions {
-		switch {
-		case f.Given(option) && f.Given("context"):
-			return nil, cli.WrongUsage("use --context or --%s, not both", option)
-		case f.Given(option):
-			return nil, nil
-		}
-	}
-	if f.Given("context") {
+	mesh := slices.IndexFunc(meshOptions, f.Given)
+	switch {
+	case f.Given("context") && mesh >= 0:
+		return nil, cli.WrongUsage("use --context or --%s, not both", meshOptions[mesh])
+	case f.Given("context"):
 		return openStore(environ).load(name)
+	case mesh >= 0, slices.ContainsFunc(nodeOptions, f.Given):
+		return onlyAuthorities(environ), nil
 	}
 	name, err := inEffect(environ)
-	if name == "" || err != nil {
+	switch {
+	case err != nil:
 		return nil, err
+	case name == "":
+		return onlyAuthorities(environ), nil
 	}
 	return openStore(environ).load(name)
+}
+
+// onlyAuthorities returns the part of the context in use that is safe at any address: nothing that logs in, and nothing that turns a
+// check off. A context that cannot be read gives nothing, and does not stop a command that may not need it.
+func onlyAuthorities(environ []string) options {
+	contexts := openStore(environ)
+	current, _ := contexts.current()
+	saved, _ := contexts.load(cmp.Or(cli.LookupVariable(environ, contextVariable), current))
+	return options{rootCA: saved[rootCA]}
 }
 
 // inEffect returns the name of the context for commands without options, or nothing.

@@ -30,9 +30,12 @@ usage: nsqmesh context list
     nsqmesh topic list --context=staging
         another one, for one command
 
-A command that is given an address, by an option or a variable, gets nothing
-from a context. The files are in ~/.config/nsqmesh/contexts, or under
-$XDG_CONFIG_HOME, and hold the path of the token, never the token.
+A command that is given an address, by an option or a variable, trusts the
+authorities of the context in use, and gets no login from it. For one node with
+the whole context, add --context to --nsqd-tcp-address or --nsqd-http-address.
+
+The files are in ~/.config/nsqmesh/contexts, or under $XDG_CONFIG_HOME, and hold
+the path of the token, never the token.
 `
 
 // Command returns the command that edits contexts.

@@ -2,7 +2,10 @@ package contexts
 
 import (
 	"context"
+	"encoding/pem"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -21,6 +24,12 @@ func probe(f *cli.Flags) cli.Run {
 		fmt.Fprintf(std.Out, "<%s|%s|%v|%v>", f.Lookup(address).Value, token, mesh.API.SkipVerify, mesh.API.Elsewhere(f).SkipVerify)
 		return err
 	}
+}
+
+func ping(f *cli.Flags) cli.Run {
+	return cluster.NewFlags().Add(f).With(func(ctx context.Context, c *cluster.Cluster, _ []string, _ cli.Stdio) error {
+		return c.Get(ctx, "/ping", nil, nil)
+	})
 }
 
 type home struct {
@@ -47,8 +56,8 @@ func (h home) want(line string, status int, text string) {
 		std.Environ, words = append(std.Environ, words[0]), words[1:]
 	}
 	command := Command()
-	if words[0] == "probe" {
-		command = cli.ToolCommand("probe", "", "", With(probe))
+	if tool := map[string]cli.Tool{"probe": probe, "ping": ping}[words[0]]; tool != nil {
+		command = cli.ToolCommand(words[0], "", "", With(tool))
 	}
 	if got := command.Run(words[1:], std); got != status || !strings.Contains(out.String(), text) {
 		h.Errorf("%s: got status %d and %q, want %d and %q", line, got, &out, status, text)
@@ -72,17 +81,32 @@ func TestPrecedence(t *testing.T) {
 	h.want("probe", 0, "<||false|")
 }
 
-func TestAnotherAddressGetsNothingOfAContext(t *testing.T) {
+func TestAnotherAddressGetsNoLoginOfAContext(t *testing.T) {
 	h := newHome(t)
 	h.want("context use prod", 0, "prod")
 	for _, line := range []string{"probe --address=a", "probe --lookupd-http-address=a", "probe --nsqd-tcp-address=a",
 		cluster.AddressVariableName + "=a probe", cluster.LookupVariableName + "=a probe", "NSQMESH_CONTEXT=prod probe --address=a"} {
 		h.want(line, 0, "||false|false>")
 	}
+	h.want("probe --context=prod --nsqd-tcp-address=a", 0, "|secret|true|")
 	h.want("probe --context=prod --address=a", 2, "not both")
 	h.want("context create prod --address=a", 1, "exists")
 	h.want("context create prod --address=a --overwrite", 0, "saved")
 	h.want("probe", 0, "<a||false|")
+}
+
+func TestAnotherAddressIsVerifiedByTheAuthoritiesOfAContext(t *testing.T) {
+	h, node := newHome(t), httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer node.Close()
+	os.WriteFile("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw}), 0o600)
+	h.want("context create own --address=o --"+rootCA+"=ca.pem", 0, "saved")
+	h.want("ping --address="+node.URL, 1, "certificate")
+	h.want("NSQMESH_CONTEXT=own ping --address="+node.URL, 0, "")
+	h.want("context use own", 0, "own")
+	h.want("ping --lookupd-http-address="+node.URL, 0, "")
+	h.want("NSQMESH_ADDRESS="+node.URL+" ping", 0, "")
+	os.Remove("ca.pem")
+	h.want("ping --address="+node.URL, 1, "certificate")
 }
 
 func TestFiles(t *testing.T) {
