@@ -59,73 +59,13 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 			h.Series[place].add(past, i, r.member.Name, stays)
 		}
 	}
+	for i := range h.Series {
+		if h.Series[i].Node == "" {
+			h.Series[i].countTakeoversOnce()
+		}
+	}
 	h.Coverage = replies.coverage("keeps no history because its admin pages are off")
 	return h, nil
-}
-
-// share returns the part of a node's messages that stayed with it in a gap of a series, given the index of a point in the gap.
-type share func(point int) float64
-
-func always(part float64) share { return func(int) float64 { return part } }
-
-func hasGap(values []int64) bool {
-	first := slices.IndexFunc(values, func(v int64) bool { return v >= 0 })
-	return first >= 0 && slices.Min(values[first:]) < 0
-}
-
-// shareThatStayed is like shareThatStays, for the sum of all topics on a member that is back. It asks the member how many of its
-// messages before each gap were in replicated topics.
-func (a *Admin) shareThatStayed(ctx context.Context, s *MeshState, m *member, span Span, points int) share {
-	names := []string{""}
-	for i := range s.Topics {
-		if t := &s.Topics[i]; t.Safety.Label() == replicated && len(names) < maxSummed {
-			names = append(names, t.Name)
-		}
-	}
-	if len(names) == 1 {
-		return always(1)
-	}
-	past, err := fetch[api.History](ctx, a, m, a.nsqd(m), historyTarget(span, points, names...))
-	if err != nil || len(past.Series) != len(names) {
-		return always(1)
-	}
-	return func(point int) float64 {
-		whole := past.Series[0]
-		for point >= 0 && heldAt(whole, point) < 0 {
-			point--
-		}
-		all := heldAt(whole, point)
-		if all <= 0 {
-			return 1
-		}
-		own := all
-		for _, topic := range past.Series[1:] {
-			own -= max(heldAt(topic, point), 0)
-		}
-		return float64(max(own, 0)) / float64(all)
-	}
-}
-
-// heldAt returns the messages that were waiting or in flight at a point, or a negative number if that is unknown.
-func heldAt(s api.Series, point int) int64 {
-	if point < 0 || point >= min(len(s.Depth), len(s.InFlight)) {
-		return -1
-	}
-	return s.Depth[point] + s.InFlight[point]
-}
-
-// shareThatStays returns the part of a series' messages that stays with a member while it is away. Other nodes count the replicated ones.
-// For the sum of all topics that is only known of a member that is away now.
-func (s *MeshState) shareThatStays(m *member, series string) float64 {
-	if topic, _, _ := strings.Cut(series, ":"); topic != "" {
-		t := s.topic(topic)
-		return float64(oneIf(t == nil || t.Safety.Label() != replicated))
-	}
-	at := s.stats[m]
-	if at.whole == nil || at.whole.held() == 0 {
-		return 1
-	}
-	return float64(at.now.held()) / float64(at.whole.held())
 }
 
 // name returns the subject as a node's /history expects it.
@@ -185,6 +125,7 @@ func (s *Series) add(p *storedHistory, i int, node string, stays share) {
 	if missed := int((s.End.Sub(p.end) + s.Step/2) / max(s.Step, 1)); missed > 1 { // an old answer of an unreachable node
 		past = shiftSeries(past, missed)
 	}
+	stays = recordedShare(past, stays)
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
 	for _, gap := range s.fillGaps(waiting, node, stays) {
 		if !slices.Contains(s.Gaps, gap) { // the topics of a sum have the same gaps
@@ -195,6 +136,9 @@ func (s *Series) add(p *storedHistory, i int, node string, stays share) {
 	sum := func(x, y float64) float64 { return x + y }
 	s.Depth.merge(waiting, 1, sum)
 	s.InFlight.merge(inFlight, 1, sum)
+	s.mostWaiting.merge(waiting, 1, math.Max)
+	s.mostInFlight.merge(inFlight, 1, math.Max)
+	s.takenOver.merge(past.TakenOver, 1, sum)
 	second := max(s.Step.Seconds(), 1e-9)
 	s.In.merge(past.In, second, sum)
 	s.Out.merge(past.Out, second, sum)
@@ -212,7 +156,7 @@ func (s *Series) add(p *storedHistory, i int, node string, stays share) {
 // shiftSeries returns s shifted forward by steps, with the new values unknown.
 func shiftSeries(s api.Series, steps int) api.Series {
 	s.Latency = slices.Clone(s.Latency)
-	lists := []*[]int64{&s.Depth, &s.InFlight, &s.In, &s.Out, &s.Requeues, &s.Timeouts, &s.Lost}
+	lists := []*[]int64{&s.Depth, &s.InFlight, &s.In, &s.Out, &s.Requeues, &s.Timeouts, &s.Lost, &s.Replicated, &s.TakenOver}
 	for i := range s.Latency {
 		lists = append(lists, &s.Latency[i])
 	}

@@ -76,3 +76,31 @@ func TestGraphOfAllTopicsCountsReplicatedMessagesOnceAfterANodeIsBack(t *testing
 		}
 	})
 }
+
+func TestGraphsCountReplicatedMessagesOnceThroughATakeover(t *testing.T) {
+	type list = []int64
+	for name, c := range map[string]struct {
+		old, next, takenOver list // replicated messages; the old leader has 7 others too
+		want                 Values
+	}{
+		"it stays away":         {list{90, 90, -1, -1, -1}, list{0, 90, 90, 90, 90}, list{0, 90, 0, 0, 0}, Values{97, 97, 97, 97, 97}},
+		"its points are later":  {list{90, 90, 90, -1, -1}, list{0, 90, 90, 90, 90}, list{0, 90, 0, 0, 0}, Values{97, 97, 97, 97, 97}},
+		"back within one point": {list{90, 90, 90, 90, 90}, list{0, 90, 0, 0, 0}, list{0, 90, 0, 0, 0}, Values{97, 97, 97, 97, 97}},
+		"during a burst":        {list{90, 90, 90, 90, 90}, list{0, 590, 0, 0, 0}, list{0, 90, 0, 0, 0}, Values{97, 597, 97, 97, 97}},
+		"a late takeover":       {list{90, -1, -1, -1, -1}, list{0, 0, 90, 90, 90}, list{0, 0, 90, 0, 0}, Values{97, 7, 97, 97, 97}},
+	} {
+		depth := slices.Clone(c.old)
+		for i := range depth {
+			depth[i] += 7 * int64(oneIf(depth[i] >= 0))
+		}
+		var s Series
+		for _, one := range []api.Series{{Depth: depth, Replicated: c.old}, {Depth: c.next, Replicated: c.next, TakenOver: c.takenOver}} {
+			one.InFlight = make(list, len(depth))
+			s.add(&storedHistory{&api.History{StepMs: 600_000, Series: []api.Series{one}}, time.Now()}, 0, "n", always(1))
+		}
+		s.countTakeoversOnce()
+		if !slices.Equal(s.Depth, c.want) {
+			t.Errorf("%s: got %v, want %v", name, s.Depth, c.want)
+		}
+	}
+}

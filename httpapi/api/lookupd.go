@@ -77,6 +77,8 @@ type Member struct {
 	Agrees           *bool   `json:"agrees"`          // its registry equals that of the node that answers; null if unknown
 	Error            string  `json:"error"`           // why it is unknown
 	Empty            bool    `json:"empty,omitempty"` // it has left and holds nothing, so it is forgotten after ten minutes
+
+	CleanRestart bool `json:"clean_restart,omitempty"` // the node that answers has seen its run before this one stop cleanly
 }
 
 // Present reports whether the member takes part in the mesh. A suspect does until it is declared dead.

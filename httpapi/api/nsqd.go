@@ -270,6 +270,9 @@ type Series struct {
 	Timeouts []int64   `json:"timeouts"`
 	Lost     []int64   `json:"lost"`
 	Latency  [][]int64 `json:"latency"` // microseconds, a list for each quantile
+
+	Replicated []int64 `json:"replicated,omitempty"` // the part of depth and in_flight that other nodes deliver while this one is away
+	TakenOver  []int64 `json:"taken_over,omitempty"` // replicated messages that came from another node
 }
 
 // Trends is the answer of /history/trends: the recent activity of the channels that hold messages.

@@ -29,7 +29,7 @@ const (
 	daySteps   = 288
 	dayStep    = dayFactor * step
 	chunkSize  = 48  // bytes of a chunk struct
-	seriesSize = 400 // bytes of a series without its chunks
+	seriesSize = 464 // bytes of a series without its chunks
 	queueSize  = 150 // bytes of a topic or channel without a series, on average
 
 	// minSeries is the size of a series with one full chunk for the hour and one for the day.
@@ -79,7 +79,8 @@ type tracked struct {
 
 type topic struct {
 	tracked
-	sum      values // its part of Keeper.all
+	sum      values  // its part of Keeper.all
+	queue    *values // the last sample of the topic queue; nil until that has had replicated messages
 	channels []channel
 }
 
@@ -135,6 +136,10 @@ func (k *Keeper) sample() {
 	if moment <= k.now { // only sample changes it
 		return // two samples in one step, after the machine slept
 	}
+	if moment > k.now+1 && k.all[replicated] > 0 {
+		k.skipStall(moment, at)
+		return
+	}
 	moved, gone := k.o.Queues.Moved(k.marks)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -152,6 +157,35 @@ func (k *Keeper) sample() {
 	}
 }
 
+// skipStall leaves a time in which the process stood still unknown for the queues with replicated messages, because other nodes have
+// counted those meanwhile. That includes the present step: the queues may not know yet.
+func (k *Keeper) skipStall(moment int64, at time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.each(func(t *tracked) {
+		if t.last()[replicated] > 0 {
+			t.series.repeatLast(k.now)
+			t.series.skip(moment)
+			t.series.before[depth], t.series.before[inFlight], t.series.before[replicated] = 0, 0, 0 // so that they count as taken over
+		}
+	})
+	for name := range k.marks { // the next sample records every queue
+		k.marks[name] = 0
+	}
+	k.now, k.sampled = moment, at
+}
+
+// each calls f for the node, all topics and all channels. k.mu is held.
+func (k *Keeper) each(f func(*tracked)) {
+	f(&k.node)
+	for _, t := range k.topics {
+		f(&t.tracked)
+		for i := range t.channels {
+			f(&t.channels[i].tracked)
+		}
+	}
+}
+
 // recordTopic records a topic and its channels. The numbers of its channels are added to its own, except for incoming messages, which
 // were published once.
 func (k *Keeper) recordTopic(s *api.Topic) {
@@ -162,12 +196,20 @@ func (k *Keeper) recordTopic(s *api.Topic) {
 	}
 	k.matchChannels(t, s.Channels)
 	sum := values{depth: s.Depth, in: s.MessageCount, lost: s.Lost.Dropped()}
+	if s.Replicated > 0 && t.queue == nil {
+		t.queue = &values{in: t.sum[in]}
+	}
+	if t.queue != nil {
+		sum.setReplicated(s.Replicated, *t.queue)
+		*t.queue = sum
+	}
 	for i := range s.Channels {
 		c := &s.Channels[i]
 		g := values{
 			depth: c.Depth, inFlight: c.InFlight, in: c.MessageCount, out: c.Finished(),
 			requeues: c.RequeueCount, timeouts: c.TimeoutCount, lost: c.Lost.Dropped(),
 		}
+		g.setReplicated(c.Replicated, t.channels[i].last())
 		k.setLatency(&g, c.Latency)
 		k.record(&t.channels[i].tracked, g)
 		g[in] = 0
@@ -269,13 +311,7 @@ func (k *Keeper) fitMemory() {
 // trim removes chunks that are too old, and counts the memory of the others.
 func (k *Keeper) trim() {
 	k.bytes = 0
-	k.shorten(&k.node)
-	for _, t := range k.topics {
-		k.shorten(&t.tracked)
-		for i := range t.channels {
-			k.shorten(&t.channels[i].tracked)
-		}
-	}
+	k.each(k.shorten)
 }
 
 func (k *Keeper) shorten(t *tracked) {

@@ -25,7 +25,7 @@ func (k *Keeper) Read(names []string, day bool, points int) api.History {
 	n := (steps + each - 1) / each
 	list := make([]api.Series, len(names))
 	for i, name := range names {
-		columns := make([][]int64, firstLatency+len(k.o.Quantiles))
+		columns := make([][]int64, maxFields)
 		for field := range columns {
 			columns[field] = slices.Repeat([]int64{-1}, int(n))
 		}
@@ -42,7 +42,10 @@ func (k *Keeper) Read(names []string, day bool, points int) api.History {
 			}
 		})
 		list[i] = api.Series{Of: name, Depth: columns[depth], InFlight: columns[inFlight], In: columns[in], Out: columns[out],
-			Requeues: columns[requeues], Timeouts: columns[timeouts], Lost: columns[lost], Latency: columns[firstLatency:]}
+			Requeues: columns[requeues], Timeouts: columns[timeouts], Lost: columns[lost], Latency: columns[firstLatency:][:len(k.o.Quantiles)]}
+		if slices.Max(columns[replicated]) > 0 {
+			list[i].Replicated, list[i].TakenOver = columns[replicated], columns[takenOver]
+		}
 	}
 	return api.History{StepMs: (pace * time.Duration(each)).Milliseconds(), AgeMs: age.Milliseconds(), Quantiles: k.o.Quantiles, Series: list}
 }

@@ -1,5 +1,7 @@
 package history
 
+import "slices"
+
 // The fields of a step. Counters are stored as the difference to the step before.
 const (
 	depth = iota
@@ -12,12 +14,19 @@ const (
 	firstLatency // in microseconds, one for each quantile that is measured
 
 	maxQuantiles = 4
-	maxFields    = firstLatency + maxQuantiles
+
+	// These came with format 2 of the file.
+	replicated = firstLatency + maxQuantiles // the part of depth and inFlight that other nodes deliver while this one is away
+	takenOver  = replicated + 1              // counts the replicated messages that came from another node
+
+	maxFields = takenOver + 1
 )
+
+var counters = [...]int{in, out, requeues, timeouts, lost, takenOver}
 
 // merge joins two steps of a field: the sum of a counter, else the higher. -1 is not known.
 func merge(field int, v, w int64) int64 {
-	if v >= 0 && field >= in && field < firstLatency {
+	if v >= 0 && slices.Contains(counters[:], field) {
 		return v + w
 	}
 	return max(v, w)
@@ -25,9 +34,18 @@ func merge(field int, v, w int64) int64 {
 
 // add adds w multiplied by times, so -1 subtracts. It skips the latencies.
 func (v *values) add(w values, times int64) {
-	for i := range firstLatency {
+	clear(w[firstLatency:replicated])
+	for i := range v {
 		v[i] += times * w[i]
 	}
+}
+
+// setReplicated completes the sample of a queue that holds n replicated messages. Whatever it has gained since the sample before, and has
+// not received, it has taken over.
+func (v *values) setReplicated(n int64, before values) {
+	v[replicated] = min(n, v[depth]+v[inFlight])
+	gained := min(v[replicated]-before[replicated], v[depth]+v[inFlight]-before[depth]-before[inFlight])
+	v[takenOver] = before[takenOver] + max(gained-max(v[in]-before[in], 0), 0)
 }
 
 // series is the history of a topic, a channel or the node. It ends at the last step in which something changed.
@@ -46,7 +64,7 @@ func newSeries(since int64) *series { return &series{lastStep: since - 1} }
 func (s *series) record(now int64, g values) {
 	s.repeatLast(now - 1)
 	v := g
-	for i := in; i < firstLatency; i++ {
+	for _, i := range counters {
 		v[i] = max(g[i]-s.before[i], 0)
 	}
 	s.before = g
@@ -67,12 +85,23 @@ func (s *series) repeatLast(until int64) {
 		return
 	}
 	still := s.hour.last
-	clear(still[in:firstLatency])
+	for _, i := range counters {
+		still[i] = 0
+	}
 	if day, today := s.lastStep/dayFactor, until/dayFactor; day != today {
 		s.day.add(day, s.pendingDay)
 		s.day.repeat(day+1, today-day-1, still)
 		s.pendingDay = still
 	}
 	s.hour.repeat(s.lastStep+1, until-s.lastStep, still)
+	s.lastStep = until
+}
+
+// skip leaves the steps up to the given one unknown.
+func (s *series) skip(until int64) {
+	if day := s.lastStep / dayFactor; day != until/dayFactor {
+		s.day.add(day, s.pendingDay)
+		s.pendingDay = values{}
+	}
 	s.lastStep = until
 }

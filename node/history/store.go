@@ -17,8 +17,8 @@ import (
 // saveEvery is the time between two saves. A crash loses the samples since the last one.
 const saveEvery = 5 * time.Minute
 
-// storedFormat is the format of the file.
-const storedFormat = 1
+// storedFormat is the format of the file. Format 1 has fewer fields, which read as 0.
+const storedFormat = 2
 
 // stored is the history in the file, in gob, before a checksum.
 type stored struct {
@@ -87,7 +87,7 @@ func (k *Keeper) Load() error {
 	} else if err := gob.NewDecoder(bytes.NewReader(b[:end])).Decode(&all); err != nil {
 		return fmt.Errorf("read history: %w", err)
 	}
-	if all.Format != storedFormat {
+	if all.Format > storedFormat {
 		return nil // of a later release
 	}
 	away := max(time.Since(all.At), 0)
