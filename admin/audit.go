@@ -257,7 +257,7 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 	all.Events = slices.DeleteFunc(all.Events, func(e AuditEntry) bool {
 		return e.Through == "HTTP "+api.QuietAgent && slices.ContainsFunc(all.Entries, e.isPartOf)
 	})
-	all.Entries, all.Events = newest(all.Entries), mergeDuplicates(all.Events)
+	all.Entries, all.Events = newest(all.Entries), mergeDuplicates(withoutFalseCrashes(all.Events))
 	return all, nil
 }
 

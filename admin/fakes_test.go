@@ -26,6 +26,7 @@ type fakeNode struct {
 	hangs        bool
 	asked        int // for all topics
 	generation   uint64
+	cleanRestart bool
 	posts        []string
 }
 
@@ -35,6 +36,8 @@ type fakeFleet struct {
 	nodes []*fakeNode
 	lost  bool     // the catalog has no quorum
 	known []string // topics that lookups list, beside known-only
+
+	channels []string // that lookups list for every topic
 
 	answers map[string]any // of all nodes, by path
 }
@@ -155,6 +158,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 			view.Members = append(view.Members, api.Member{
 				ID: "id-" + n.name, Name: n.name, Status: n.status, Self: i == 0, StatusForMs: 5000,
 				BroadcastAddress: fmt.Sprintf("10.0.0.%d", i+1), HTTPPort: 4151, TCPPort: 4150, LookupHTTPPort: 4161, Version: "1.3.0", Hostname: n.name + ".example", Generation: n.generation,
+				CleanRestart: n.cleanRestart,
 			})
 		}
 		writeJSON(w, 200, view)
@@ -181,7 +185,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 	case "/topics":
 		writeJSON(w, 200, map[string]any{"topics": slices.Sorted(slices.Values(append([]string{"known-only"}, f.known...)))})
 	case "/channels":
-		writeJSON(w, 200, map[string]any{"channels": []string{}})
+		writeJSON(w, 200, map[string]any{"channels": f.channels})
 	default:
 		w.WriteHeader(200)
 	}

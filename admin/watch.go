@@ -122,15 +122,18 @@ func (w *watcher) recordEvents(view *MeshView) {
 			continue
 		}
 		w.known[m.ID] = now
+		restarted := known && before.generation < now.generation
+		// A quick restart falls between two checks, and its document may arrive before gossip has met the new process.
+		saidGoodbye := before.status == "left" || m.CleanRestart || now.status == "left" && before.status == "alive"
 		switch {
 		case first && !m.Self:
 		case !known && !m.Self:
 			w.record(Joined, m, "joined the mesh")
-		case known && before.generation < now.generation && before.status != "left":
+		case restarted && !saidGoodbye:
 			w.record(Crashed, m, w.crashText(before))
 		case first && w.a.events.crashed(m.Name):
 			w.record(Crashed, m, "crashed and started again")
-		case known && before.status != "alive" && now.status == "alive", first:
+		case (restarted || known && before.status != "alive") && now.status == "alive", first:
 			w.record(Started, m, "started")
 		case known && before.status == "alive" && now.status == "left":
 			w.record(Stopped, m, "stopped")
@@ -148,6 +151,25 @@ func (l *auditLog) crashed(node string) bool {
 		}
 	}
 	return false
+}
+
+// withoutFalseCrashes leaves out the crashes that a node's own events refute: it has stopped cleanly just before, and reports no crash.
+// Earlier releases take a quick restart of another node for a crash, and so every step of an upgrade.
+func withoutFalseCrashes(events []AuditEntry) []AuditEntry {
+	own := map[string][]AuditEntry{}
+	for _, e := range events {
+		if slices.Equal(e.Action.Nodes, []string{e.Via}) {
+			own[e.Via] = append(own[e.Via], e)
+		}
+	}
+	return slices.DeleteFunc(events, func(e AuditEntry) bool {
+		reports := func(k Kind, until time.Time) bool {
+			return slices.ContainsFunc(own[e.Action.Nodes[0]], func(o AuditEntry) bool {
+				return o.Action.Kind == k && e.When.Sub(o.When) < duplicateWindow && o.When.Before(until)
+			})
+		}
+		return e.Action.Kind == Crashed && len(e.Action.Nodes) == 1 && reports(Stopped, e.When) && !reports(Crashed, e.When.Add(duplicateWindow))
+	})
 }
 
 // checkReleases notes the release that each neighbour runs after a start, and adds an Upgraded event if it changed.

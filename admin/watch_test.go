@@ -216,3 +216,34 @@ func TestRemovedHistoryIsAnEventAndNoSignOfACrash(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestAQuickCleanRestartIsNoCrash(t *testing.T) {
+	f := newFakeFleet(2, fakeStats(1))
+	w := watcher{a: f.admin(), known: map[string]memberState{}}
+	w.checkMembers(t.Context())
+	f.set(1, func(n *fakeNode) { n.generation, n.cleanRestart = 2, true })
+	w.checkMembers(t.Context())
+	if got := w.a.events.latest(1)[0].Action; got.Kind != Started || got.Nodes[0] != "n2" {
+		t.Errorf("got %+v, want the start of n2", got)
+	}
+}
+
+func TestANodeRefutesACrashThatAnotherHasRecorded(t *testing.T) {
+	event := func(k Kind, via string, second int64) AuditEntry {
+		return AuditEntry{When: time.Unix(second, 0), Via: via, Action: Action{Kind: k, Nodes: []string{"n2"}}}
+	}
+	for name, c := range map[string]struct {
+		own     []AuditEntry
+		refuted bool
+	}{
+		"it has just stopped":  {[]AuditEntry{event(Stopped, "n2", 98), event(Started, "n2", 101)}, true},
+		"it stopped long ago":  {[]AuditEntry{event(Stopped, "n2", 10)}, false},
+		"it stopped later":     {[]AuditEntry{event(Stopped, "n2", 103)}, false},
+		"it crashed after all": {[]AuditEntry{event(Stopped, "n2", 94), event(Crashed, "n2", 101)}, false},
+	} {
+		got := withoutFalseCrashes(append(c.own, event(Crashed, "n1", 100)))
+		if refuted := len(got) <= len(c.own); refuted != c.refuted {
+			t.Errorf("%s: refuted is %v", name, refuted)
+		}
+	}
+}

@@ -119,3 +119,23 @@ func TestSimAGoodbyeReachesMembersWithoutALink(t *testing.T) {
 		}
 	})
 }
+
+func TestSimARestartShowsHowTheRunBeforeEnded(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		s.startMesh(2)
+		observer, n := s.nodes[0], s.nodes[1]
+		for _, clean := range []bool{true, false, true} {
+			if clean {
+				n.stop()
+			} else {
+				s.crash(n)
+			}
+			time.Sleep(time.Second)
+			n = s.start(n.name, n.ip, func(c *Config) { c.Seeds = []string{observer.ip + ":4155"} })
+			time.Sleep(time.Second)
+			if m, _ := observer.table.member(n.cfg.ID); m.Status != Alive || m.AfterGoodbye != clean {
+				t.Errorf("got %s and after a goodbye: %v, want %v", m.Status, m.AfterGoodbye, clean)
+			}
+		}
+	})
+}

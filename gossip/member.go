@@ -46,6 +46,8 @@ type Member struct {
 	Linked    bool
 	RoundTrip time.Duration // over the link; 0 if unknown
 
+	AfterGoodbye bool // its run before this one is known to have stopped cleanly
+
 	meta meta
 }
 
@@ -111,6 +113,8 @@ type record struct {
 	rank      uint64 // random; see roster.neighbours
 	procs     []*process
 	shown     *process
+	latest    *process // to have appeared, even if it is no longer in procs
+	previous  *process // the one before latest; may be nil
 	status    Status
 	since     time.Time
 	verdict   Status    // by the evidence alone
@@ -177,6 +181,7 @@ func (r *record) member() Member {
 		ID: p.id, Name: p.name, Instance: p.instance, Addr: p.addrText, LinkAddr: p.linkText,
 		Status: r.status, Since: r.since, Linked: p.link != nil, meta: p.meta, Empty: r.lastRun.empty,
 	}
+	m.AfterGoodbye = r.previous != nil && r.previous.left
 	if p.link != nil {
 		m.RoundTrip = time.Duration(p.link.rtt.Load())
 	}

@@ -31,6 +31,7 @@ func (n *Node) describeMember(m peers.Member) api.Member {
 	one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
 	if g := m.Met; g != nil {
 		one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
+		one.CleanRestart = g.AfterGoodbye
 		one.Empty, one.Linked, one.RoundTripMs = g.Empty, g.Linked, float64(g.RoundTrip.Microseconds())/1000
 	}
 	return one
