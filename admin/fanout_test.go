@@ -345,3 +345,15 @@ func BenchmarkOverview(b *testing.B) {
 		}
 	}
 }
+
+func TestChannelsThatNoNodeHasYetAreCounted(t *testing.T) {
+	f := newFakeFleet(2, fakeStats(1))
+	f.channels = []string{"a", "b", "c"}
+	s, err := f.patientAdmin().State(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if all, unused := s.Totals.Channels, s.topic("known-only").Channels; all != 5 || unused != 3 {
+		t.Errorf("got %d channels, %d of the unused topic; want 5 and 3", all, unused)
+	}
+}

@@ -163,6 +163,9 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		s.Missing[i].SeenMs = max(s.members.named(s.Missing[i].Node).SeenMs, 0)
 	}
 	a.lastKnown.prune(s.members)
+	if err := a.countUnusedChannels(ctx, &j, s.known); err != nil {
+		return nil, err
+	}
 	j.finish(s, a.newStuckDetector(s.safeties.rules, s.trends))
 	s.Alerts = sync.OnceValue(s.findAlerts)
 	s.pause = min(stateShare*time.Since(replied), maxPause)
@@ -170,6 +173,21 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		a.latest.Store(s)
 	}
 	return s, nil
+}
+
+// countUnusedChannels counts the channels of the topics that no node has yet. Until their first use only lookups know them.
+func (a *Admin) countUnusedChannels(ctx context.Context, j *aggregator, known []string) error {
+	for _, topic := range known {
+		if j.topics[topic] != nil {
+			continue
+		}
+		channels, err := a.knownOnly(ctx, topic, nil)
+		if err != nil {
+			return err
+		}
+		j.topic(topic).Channels = len(channels)
+	}
+	return nil
 }
 
 // topic returns a topic, nil if there is none.
@@ -331,10 +349,11 @@ func (s *MeshState) addUp() {
 		s.Totals.Paused += min(s.Channels[i].Paused, 1)
 	}
 	for i := range s.Topics {
+		s.Totals.Channels += s.Topics[i].Channels
 		s.Totals.Counts.add(s.Topics[i].Counts)
 		s.Totals.Paused += min(s.Topics[i].Paused, 1)
 	}
-	s.Totals.Topics, s.Totals.Channels = len(s.Topics), len(s.Channels)
+	s.Totals.Topics = len(s.Topics)
 }
 
 var unknownRates = Rates{UnknownRate, UnknownRate, UnknownRate, UnknownRate}

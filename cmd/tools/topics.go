@@ -79,6 +79,15 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 		}
 		return cmp.Or(t.printNames(all, std), c.Uncovered(ctx, list.Coverage, std))
 	}
+	for i := range rows {
+		if r := &rows[i]; r.Nodes == 0 && len(r.Channels) == 0 && len(c.Named) == 0 { // before its first use, only lookups know its channels
+			known, err := c.Channels(ctx, r.Topic)
+			if err != nil {
+				return err
+			}
+			r.Channels = append(r.Channels, known...)
+		}
+	}
 	table := topicTable(rows, list.Limited, cli.NewPaint(std.Out, std.Environ))
 	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), c.Uncovered(ctx, list.Coverage, std))
 }
