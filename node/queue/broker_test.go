@@ -581,3 +581,24 @@ func TestTopicsAndChannelsHaveLimits(t *testing.T) {
 		t.Errorf("after a restart with lower limits there are %d topics, and %d channels of the first", len(topics), len(channels))
 	}
 }
+
+func TestStatsOfOneTopicCostNoMoreAmongMany(t *testing.T) {
+	b := loadBroker(t, testOptions(t))
+	topicOf(t, b, "one")
+	allocated := func() uint64 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for range 1000 {
+			b.Stats("one", "")
+		}
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	alone := allocated()
+	for i := range 1000 {
+		topicOf(t, b, fmt.Sprint("t", i, "#ephemeral"))
+	}
+	if got := allocated(); got > 8*alone {
+		t.Errorf("got %d bytes among many topics, and %d alone", got, alone)
+	}
+}

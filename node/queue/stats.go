@@ -20,8 +20,10 @@ type SubscriptionStats struct {
 // Stats returns the counters of one topic (all for ""), with only the channels of one name (all for ""); with such a name,
 // topics without that channel are left out. It is nil if the topic is unknown.
 func (b *Broker) Stats(topic, channel string) []api.Topic {
-	topics := b.Topics()
-	if topic != "" {
+	var topics []*Topic
+	if topic == "" {
+		topics = b.Topics()
+	} else {
 		t := b.FindTopic(topic)
 		if t == nil {
 			return nil
