@@ -170,7 +170,8 @@ func (c *csvRecords) readRow() (cells []string, line int, err error) {
 		return nil, 0, err
 	}
 	line, _ = c.rows.FieldPos(0)
-	if line += c.skipped; !utf8.ValidString(strings.Join(cells, ",")) {
+	line += c.skipped
+	if slices.ContainsFunc(cells, func(cell string) bool { return !utf8.ValidString(cell) }) {
 		return nil, 0, fmt.Errorf("line %d: %w", line, errNotUTF8)
 	}
 	return cells, line, nil

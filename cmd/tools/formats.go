@@ -32,6 +32,14 @@ type inputFormat struct {
 
 func (f inputFormat) structured() bool { return f.name == formatJSON || f.name == formatCSV }
 
+// inputPerByte returns how many bytes of input a byte of a message may take: UTF-16 needs two, and padding is dropped.
+func (f inputFormat) inputPerByte() int {
+	if f.name == formatJSON {
+		return 16 // deep indentation
+	}
+	return 3
+}
+
 // A recordDecoder returns the records of an input, and then io.EOF. An empty record is skipped. Its errors name the place.
 type recordDecoder interface {
 	next() ([]byte, error)
@@ -44,7 +52,7 @@ var (
 
 // readFormatted reads an input of JSON or CSV to its end, and returns io.EOF there.
 func (r *recordReader) readFormatted(in io.Reader, interrupted func() bool) error {
-	source := &recordSource{in: in, reader: r}
+	source := &recordSource{in: in, reader: r, perByte: r.format.inputPerByte()}
 	text, err := r.format.text(source)
 	if err != nil {
 		return err
@@ -72,15 +80,16 @@ func (r *recordReader) readFormatted(in io.Reader, interrupted func() bool) erro
 type recordSource struct {
 	in      io.Reader
 	reader  *recordReader
+	perByte int // for recordLimit.check
 	unsplit int // bytes read since the last record
 }
 
 func (s *recordSource) Read(p []byte) (int, error) {
-	if s.unsplit > maxRecordBytes {
-		return 0, errLongRecord
+	if err := s.reader.limit.check(s.unsplit, s.perByte); err != nil {
+		return 0, err
 	}
 	s.reader.flush()
-	n, err := s.in.Read(p)
+	n, err := s.in.Read(p[:min(len(p), inputBuffer)])
 	s.unsplit += n
 	s.reader.pending.read += int64(n)
 	return n, err

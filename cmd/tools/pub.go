@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -109,6 +110,7 @@ type pubTool struct {
 	pool    *producerPool
 	routes  []*route // a single route, or with --all one per node; each message goes to every route
 	pacer   pacer
+	limit   recordLimit
 	started time.Time
 	total   int64 // bytes of all files, if that is known
 	done    struct{ messages, bytes, empty, notUTF8, read atomic.Int64 }
@@ -203,7 +205,7 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 		return err
 	}
 	r := &recordReader{delimiter: delimiter, text: t.isText(), whole: t.whole, maxRecords: batchRecords,
-		format: t.inputFormat(), say: t.console.Say,
+		format: t.inputFormat(), limit: t.limit, say: t.console.Say,
 		out: make(chan batch), receiverDone: make(chan struct{})}
 	defer close(r.receiverDone)
 	if t.rate > 0 {
@@ -248,6 +250,7 @@ func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
 			return err
 		}
 	}
+	t.limit.ofNode = sync.OnceValue(func() int { return maxMessageSize(ctx, t.pool.dialer, nodes[0]) })
 	groups := [][]string{nodes}
 	if t.all {
 		groups = slices.Collect(slices.Chunk(nodes, 1))
@@ -292,7 +295,11 @@ func (t *pubTool) publish(ctx context.Context, b batch) error {
 			n = 1
 		}
 		t.pacer.wait(ctx, n)
-		if err := t.send(ctx, rest[:n]); err != nil {
+		err := t.send(ctx, rest[:n])
+		switch {
+		case err != nil && t.message != "": // there is no input to resume
+			return err
+		case err != nil:
 			return fmt.Errorf("%w (read up to %s)", err, b.after)
 		}
 		rest = rest[n:]

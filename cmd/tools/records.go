@@ -15,10 +15,9 @@ import (
 )
 
 const (
-	batchRecords   = 500
-	batchBytes     = 512 << 10
-	maxRecordBytes = 64 << 20 // far more than any node accepts
-	inputBuffer    = 256 << 10
+	batchRecords = 500
+	batchBytes   = 512 << 10
+	inputBuffer  = 256 << 10
 )
 
 // batch holds records that are published together.
@@ -52,6 +51,7 @@ type recordReader struct {
 	whole      bool        // an input is one record
 	maxRecords int         // records in a batch
 	format     inputFormat // without a name it is lines, and the user is warned of input that looks like another format
+	limit      recordLimit
 	say        func(format string, args ...any)
 
 	out          chan batch
@@ -187,14 +187,12 @@ func checkText(name string) error {
 }
 
 func (r *recordReader) readWhole(b *bufio.Reader) error {
-	body, err := io.ReadAll(io.LimitReader(b, maxRecordBytes+1))
-	switch {
-	case err != nil:
+	body, err := io.ReadAll(&recordSource{in: b, reader: r, perByte: 1})
+	if err != nil {
 		return err
-	case len(body) > maxRecordBytes:
-		return errors.New("it is longer than any message may be")
 	}
-	r.add(body, int64(len(body)))
+	r.pending.after.offset = int64(len(body))
+	r.add(body, 0) // the source has counted what was read
 	return io.EOF
 }
 
@@ -204,9 +202,10 @@ func (r *recordReader) readRecord(b *bufio.Reader) error {
 	for {
 		piece, err := b.ReadSlice(r.delimiter)
 		record = append(record, piece...)
+		if err := r.limit.check(len(record), 1); err != nil {
+			return fmt.Errorf("byte %d: %w: is --delimiter right?", r.pending.after.offset, err)
+		}
 		switch {
-		case len(record) > maxRecordBytes:
-			return fmt.Errorf("record at byte %d is longer than any message may be: is --delimiter right?", r.pending.after.offset)
 		case errors.Is(err, bufio.ErrBufferFull):
 			continue
 		case err == nil:

@@ -239,3 +239,22 @@ func receive[T any](t testing.TB, from <-chan T) (got T) {
 	}
 	return got
 }
+
+func TestARecordPastTheLimitOfTheNodeIsNotReadToItsEnd(t *testing.T) {
+	const limit = 1 << 20
+	huge := strings.Repeat("x", 18*limit)
+	for name, c := range map[string]struct {
+		head, tail string
+		whole      bool
+	}{formatLines: {}, "whole": {whole: true}, formatCSV: {head: "a,b\n1,\"", tail: `"`}, formatJSON: {head: `["`, tail: `"]`}} {
+		for _, size := range []int{limit, len(huge)} {
+			r := &recordReader{delimiter: '\n', whole: c.whole, maxRecords: 1, format: inputFormat{name: name}, limit: recordLimit{func() int { return limit }}}
+			body := strings.NewReader(huge[:size])
+			got, _, _ := readAll(t.Context(), r, nil, io.MultiReader(strings.NewReader(c.head), body, strings.NewReader(c.tail+"\n")))
+			stopped := errors.Is(r.err, errLongRecord) && body.Len() > 0
+			if stopped != (size > limit) || stopped == (len(got) == 1) {
+				t.Errorf("%s of %d bytes: got %d records and %v, with %d bytes unread", name, size, len(got), r.err, body.Len())
+			}
+		}
+	}
+}

@@ -35,6 +35,7 @@ type identity struct {
 	TopologyZone        string `json:"topology_zone"`
 	SourceTopic         string `json:"source_topic"`      // a stock nsqd ignores it
 	ReportDuplicates    bool   `json:"report_duplicates"` // and this
+	ReportLimits        bool   `json:"report_limits"`     // and this
 }
 
 // agreement holds the settings that server and client have agreed on.
@@ -180,6 +181,7 @@ type features struct {
 	OutputBufferTimeout int64  `json:"output_buffer_timeout"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
+	MaxMsgSize          int64  `json:"max_msg_size,omitempty"` // only with report_limits
 }
 
 const defaultDeflateLevel = 6
@@ -205,6 +207,9 @@ func (c *conn) negotiate(id *identity) error {
 		OutputBufferTimeout: c.agreed.outputBufferTimeout.Milliseconds(),
 		TopologyRegion:      o.TopologyRegion,
 		TopologyZone:        o.TopologyZone,
+	}
+	if id.ReportLimits {
+		f.MaxMsgSize = c.server.o.MaxMsgSize
 	}
 	if f.Deflate && f.Snappy {
 		return fail(identifyFailed, "cannot enable both deflate and snappy compression")

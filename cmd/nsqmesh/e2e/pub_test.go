@@ -28,6 +28,16 @@ func takeAll(t testing.TB, node *process, topic string, n int) []string {
 func TestPub(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, t.TempDir(), "--max-msg-size=1000")
+	t.Run("a huge cell is refused by the limit of the node", func(t *testing.T) {
+		_, _, errOut := runTool(t, node, "a,b\n1,"+strings.Repeat("x", 2<<20), "pub", "huge", "--format=csv")
+		wantWords(t, errOut, "the node's --max-msg-size is")
+	})
+	t.Run("a refused --message is no input", func(t *testing.T) {
+		status, _, errOut := runTool(t, node, "", "pub", "huge", "-m", strings.Repeat("x", 1001))
+		if status == 0 || strings.Contains(errOut, "standard input") {
+			t.Errorf("got status %d and %q", status, errOut)
+		}
+	})
 	t.Run("lines of standard input", func(t *testing.T) {
 		var s tools.PubSummary
 		runToolJSON(t, node, "one\n\ntwo\nthree", &s, "pub", "--topic=lines")
