@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -53,4 +54,17 @@ func (r *Review) Decide(ctx context.Context, std Stdio, question string, p api.P
 			fmt.Fprintln(std.Out, "note:", note)
 		}
 	})
+}
+
+// NotePreview makes a command end its preview with the assurance that it was one.
+func NotePreview(f *Flags, run Run) Run {
+	return func(ctx context.Context, words []string, std Stdio) error {
+		err := run(ctx, words, std)
+		option := LookupFlag(f.FlagSet, "preview")
+		previewed := option != nil && option.Value.String() == "true" && (err == nil || errors.Is(err, ErrWouldChange))
+		if previewed && !std.JSON {
+			fmt.Fprintln(std.Err, "this is a preview: nothing was changed")
+		}
+		return err
+	}
 }

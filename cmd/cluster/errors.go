@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -24,6 +25,8 @@ func describe(address string, r nodehttp.Request, err error) error {
 		return cli.WrongUsage("%s serves pages for a browser, not the API that commands use %s", address, usualPorts)
 	case strings.Contains(err.Error(), "malformed HTTP response"):
 		return cli.WrongUsage("%s is not an HTTP port %s", address, usualPorts)
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return fmt.Errorf("%w (name its authority with --http-client-tls-root-ca-file)", err)
 	case strings.Contains(err.Error(), "://"): // Go's own errors name the URL
 		return err
 	}

@@ -54,7 +54,7 @@ func listFile(path string, std cli.Stdio) error {
 	}
 	return std.Show(rows, func(std cli.Stdio) {
 		for _, r := range rows {
-			line := fmt.Sprintf("%-24s %-9s %-9s %s", r.Name, r.Role, r.Login, strings.Join(r.Grants, " "))
+			line := fmt.Sprintf("%-24s %-9s %-9s %s", r.Name, roleCell(r), r.Login, strings.Join(r.Grants, " "))
 			fmt.Fprintln(std.Out, strings.TrimSpace(line))
 		}
 	})

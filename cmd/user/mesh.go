@@ -48,7 +48,7 @@ func listMesh(ctx context.Context, mesh *cluster.Cluster, std cli.Stdio) error {
 	}
 	table := &cli.Table{Head: []string{"NAME", "ROLE", "LOGIN", "FROM", "GRANTS"}}
 	for _, u := range list.Users {
-		table.Add(u.Name, u.Role, u.Login, u.Source, strings.Join(u.Grants, " "))
+		table.Add(u.Name, roleCell(u.User), u.Login, u.Source, strings.Join(u.Grants, " "))
 	}
 	for _, note := range list.Notes {
 		fmt.Fprintln(std.Err, "warning:", note)

@@ -186,3 +186,11 @@ func notEmpty(value any) string {
 	}
 	return ""
 }
+
+// roleCell returns a user's role for a table. Files and JSON call the lack of one "nobody".
+func roleCell(u api.User) string {
+	if u.Role == access.Nobody.String() {
+		return "-"
+	}
+	return u.Role
+}

@@ -116,3 +116,9 @@ func TestOnlyAnExpressionForEveryNameCoversAPattern(t *testing.T) {
 		}
 	}
 }
+
+func TestManyRightsAreNamedByTheirRole(t *testing.T) {
+	if got, want := ToManageUsers.String(), "the right to act as an admin"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -121,6 +121,9 @@ func (n Need) subject() subject {
 
 // String returns the need in words: "the right to consume on orders:billing".
 func (n Need) String() string {
+	if n.subject() == theMesh && bits.OnesCount(uint(n.Rights)) > 2 { // the role is shorter, and is what an admin can give
+		return "the right to act as an " + n.Rights.Role().String()
+	}
 	on := n.Topic
 	switch n.subject() {
 	case someTopic:

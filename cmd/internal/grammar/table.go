@@ -103,7 +103,7 @@ func (c Command) tool(f *cli.Flags) cli.Run {
 			f.Add(new(string), name, "the `"+name+"`, in place of the argument") // the ChannelForm takes it from the line
 		}
 	}
-	return run
+	return cli.NotePreview(f, run)
 }
 
 // Option returns the option of that name of any command, or nil.
