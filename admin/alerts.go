@@ -41,6 +41,14 @@ func (s *MeshState) findAlerts() []Alert {
 	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)
 }
 
+// weakerNodeAlerts returns the alerts about nodes that are guarded differently, and about their certificates and files.
+func (s *MeshState) weakerNodeAlerts() (list []Alert) {
+	for _, w := range s.weaknesses {
+		list = append(list, Alert{Grave: w.Grave, Kind: "security", Text: w.Text, Next: w.Next})
+	}
+	return list
+}
+
 // nodeAlerts returns the alerts of a node that answers.
 func nodeAlerts(n *NodeRow) (list []Alert) {
 	if n.Health != "" && n.Health != "OK" {

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -193,14 +191,5 @@ func checkExists(ctx context.Context, mesh *cluster.Cluster, act admin.Action) e
 	if act.Kind == admin.CreateTopic || act.Kind == admin.CreateChannel {
 		return nil
 	}
-	topic, unknown, err := mesh.Ask(ctx, "/lookup", url.Values{"topic": {act.Topic}})
-	switch {
-	case err != nil:
-		return err
-	case unknown:
-		return cli.NotFound("there is no topic %s", act.Topic)
-	case act.Channel != "" && !slices.Contains(topic.Channels, act.Channel):
-		return cli.NotFound("topic %s has no channel %s (there are: %s)", act.Topic, act.Channel, strings.Join(topic.Channels, ", "))
-	}
-	return nil
+	return mesh.CheckQueue(ctx, act.Topic, act.Channel)
 }
