@@ -76,7 +76,7 @@ func drawGraphs(s admin.Series, marks []chart.Mark) []template.HTML {
 	}
 	all := []template.HTML{
 		make("Messages per second", chart.Rate, chart.Series{Name: "in", Values: s.In}, chart.Series{Name: "out", Values: s.Out}),
-		make("Waiting", chart.Count, chart.Series{Name: "depth", Values: s.Depth}, chart.Series{Name: "in flight", Values: s.InFlight}),
+		make("Depth", chart.Count, chart.Series{Name: "depth", Values: s.Depth}, chart.Series{Name: "in flight", Values: s.InFlight}),
 	}
 	if anyPositive(s.Requeues) || anyPositive(s.Timeouts) || anyPositive(s.Lost) {
 		all = append(all, make("Problems per second", chart.Rate,

@@ -37,7 +37,7 @@ func commands() grammar.Table {
 			{Name: "topic empty", Summary: "drop the messages in the topic queue", Runs: tools.Topic()},
 
 			{Name: "channel list", Summary: "channels and their depths", Runs: tools.Channels(), Alias: "channels"},
-			{Name: "channel info", Summary: "backlog, consumers and policy of a channel", Runs: tools.ChannelInfo(), Channel: grammar.AsFirstWords},
+			{Name: "channel info", Summary: "depth, consumers and policy of a channel", Runs: tools.ChannelInfo(), Channel: grammar.AsFirstWords},
 			{Name: "channel lag", Summary: "which channels are behind, and why", Runs: lagCommand(), Channel: grammar.AsPaths, Alias: "lag"},
 			{Name: "channel create", Summary: "create channels, which get messages from now on", Runs: tools.Channel(), Channel: grammar.AsWords},
 			{Name: "channel delete", Summary: "delete channels, with their messages", Runs: tools.Channel(), Channel: grammar.AsWords},

@@ -27,7 +27,7 @@ usage: nsqmesh status [options]
         wait until nothing needs attention, and fail if that takes longer
 
 It fails (exit status 1) if it finds a problem, such as a dead node or a topic
-that refuses publishes. A warning, such as a backlog, fails it only with
+that refuses publishes. A warning, such as a deep channel, fails it only with
 --strict.
 `
 
@@ -106,7 +106,7 @@ func (t *statusTool) printNodes(nodes []admin.NodeRow, out io.Writer, p cli.Pain
 	if !t.all {
 		shown = shown[:min(len(shown), statusNodes)]
 	}
-	table := &cli.Table{Head: []string{"NODE", "STATUS", "RELEASE", " UPTIME", " WAITING", " CONSUMERS", " DISK FREE"}}
+	table := &cli.Table{Head: []string{"NODE", "STATUS", "RELEASE", " UPTIME", " DEPTH", " CONSUMERS", " DISK FREE"}}
 	for _, n := range shown {
 		var waiting, free string
 		if n.SeenMs >= 0 {
