@@ -134,6 +134,18 @@ func (r *record) process(instance uint64) *process {
 	return nil
 }
 
+// noteRun updates latest and previous for a process that was not in procs. Late news may bring back one that was removed, without its
+// goodbye.
+func (r *record) noteRun(p *process, instance uint64) {
+	switch {
+	case r.previous != nil && r.previous.instance == instance:
+	case r.latest == nil || r.latest.instance != instance:
+		r.previous, r.latest = r.latest, p
+	case !r.latest.left:
+		r.latest = p
+	}
+}
+
 // statusKnown reports whether this run of the node has met the member, or knows that it left.
 func (r *record) statusKnown() bool { return r.status == Left || r.shown.instance != 0 }
 

@@ -59,7 +59,7 @@ func (t *table) processOf(m meta, addr netip.AddrPort) *process {
 		t.lastOrder++
 		p = &process{order: t.lastOrder}
 		r.procs = append(r.procs, p)
-		r.previous, r.latest = r.latest, p
+		r.noteRun(p, m.instance)
 		t.byPeer[m.peerName()] = p
 	}
 	p.meta, p.addr = m, addr
