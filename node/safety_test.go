@@ -100,8 +100,8 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 			if here, got := a.history(t, "t"), b.history(t, "t"); here != nil || !slices.Equal(got, []string{"finished", "waiting", "own"}) || s.HistoryLeft != 0 {
 				t.Errorf("the history is %q here and %q there, want all of it there, once", here, got)
 			}
-			if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != 2 || there.Depth() != 4 {
-				t.Errorf("a replay repeats %d messages, want both of the drained node: %v", moved.Again, err)
+			if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != 1 || there.Depth() != 3 {
+				t.Errorf("a replay repeats %d messages, want only the finished one: %v", moved.Again, err)
 			}
 		})
 	}

@@ -36,6 +36,8 @@ type run struct {
 	needed int // messages, at the last sweep; only the keeper uses it
 	health atomic.Int32
 	cached atomic.Pointer[piece] // the messages that were read last
+
+	earliest atomic.Int64 // of all its messages, while oldest is of the first; 0 until a twinSearch has read them
 }
 
 // Values of run.health.

@@ -76,7 +76,7 @@ func (c *Channel) collect(s store, from Inherited) {
 			room -= len(m.Body) + flightBytes
 			return room > 0 && c.isWorthDoubt(m, claim)
 		}
-		return c.whileFrozen(func() error {
+		return c.WhileFrozen(func() error {
 			lend(isClaimed, func(lent []message.Message) { c.adoptLent(s, lent, claims) })
 			return nil
 		})

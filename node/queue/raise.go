@@ -95,7 +95,7 @@ func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
 	if c.lessSafe(want) == 0 {
 		return 0, nil
 	}
-	err = c.whileFrozen(func() error {
+	err = c.WhileFrozen(func() error {
 		keyed := c.Keyed() && !seeded.Sometimes(seeded.RaiseSkipsLanes, 1)
 		if keyed {
 			if err := c.prepareKeysToRaise(want); err != nil {

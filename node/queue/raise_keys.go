@@ -71,6 +71,18 @@ func (q *contents) dropRaised() {
 	}
 }
 
+// ForgetRaised ends the wait for the copies of some messages, because a replay has dropped those.
+func (c *Channel) ForgetRaised(batch []message.Message) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lanes == nil {
+		return
+	}
+	for i := range batch {
+		delete(c.lanes.raised, identityOf(&batch[i]))
+	}
+}
+
 // replaceRaised lets a message that was just read take the place of its original, if it is such a copy. It reports whether the message is
 // then in flight or finished, and so must not enter its lane. q.mu is held.
 func (q *contents) replaceRaised(m *message.Message) (done bool) {

@@ -21,7 +21,7 @@ func (c *Channel) Release(ids []message.ID) (n int, err error) {
 	}
 	named := idSet(ids)
 	sel := selection{states: isDeferred, wants: func(m *message.Message) bool { return named[m.ID] }}
-	err = c.whileFrozen(func() error {
+	err = c.WhileFrozen(func() error {
 		c.trims.shut()
 		defer c.trims.open(c.trimToPolicy)
 		backlogs := c.backlogs(sel)

@@ -39,7 +39,7 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, o Withdrawal) (n int, err error)
 		send = func(batch []message.Message) error { return q.republish(o.To, "", batch) }
 	}
 	if c != nil {
-		err = c.whileFrozen(func() (err error) {
+		err = c.WhileFrozen(func() (err error) {
 			n, err = c.claim(sel, send)
 			return err
 		})
@@ -91,9 +91,9 @@ func idSet(ids []message.ID) map[message.ID]bool {
 	return set
 }
 
-// whileFrozen calls do while the channel delivers nothing, and no other messages are moved, skipped or all dropped. It returns ErrBusy
+// WhileFrozen calls do while the channel delivers nothing, and no other messages are moved, skipped or all dropped. It returns ErrBusy
 // instead if a drain has stopped the channel.
-func (c *Channel) whileFrozen(do func() error) error {
+func (c *Channel) WhileFrozen(do func() error) error {
 	c.moving.Lock()
 	defer c.moving.Unlock()
 	c.mu.Lock()

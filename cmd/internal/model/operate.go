@@ -197,7 +197,6 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 		m.use(t, channel)
 		for _, msg := range t.messages {
 			msg.allowAgain(channel)
-			msg.archived = msg.archived || msg.durable && t.ever(func(p policy) bool { return p.survives > msg.survives })
 			if m.now()-msg.began+m.skew >= age {
 				m.skip(msg, channel)
 			}

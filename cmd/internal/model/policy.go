@@ -223,7 +223,7 @@ func (m *Model) copiesWaiting(msg *message, node int) int {
 	switch {
 	case !waits || !msg.mayBeOn(node):
 		return 0
-	case msg.doubled || msg.archived || msg.lost || msg.movable:
+	case msg.doubled || msg.lost || msg.movable:
 		return 2
 	}
 	return 1

@@ -39,7 +39,6 @@ type message struct {
 	retained time.Duration // how long it has to stay in the history
 	roaming  bool          // it may be on any node: it was forwarded, or its node was drained
 	doubled  bool          // it may have been stored twice, because an answer between nodes was lost
-	archived bool          // a replay may have added the copy that a raised policy has left in the history
 	loose    bool          // it may wait in the topic, and so reach a channel that is created later
 	lost     bool          // a blow that it need not survive has struck
 	reloaded bool          // it may have been read from disk at a start

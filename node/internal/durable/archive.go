@@ -3,6 +3,7 @@ package durable
 import (
 	"fmt"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -28,12 +29,23 @@ func (t *Topic) AcceptHistory(batch []message.Message) error {
 		return err
 	}
 	t.retain()
-	defer s.stored.Pass()
-	if err := s.stored.Publish(batch); err != nil {
+	if err := s.addFinished(batch); err != nil {
 		return err
 	}
 	t.js.moves.Add(1)
 	return nil
+}
+
+// addFinished stores messages in an archive. No channel gets them, not even one that is being replayed: it gets its own copies. It leaves
+// out those that the archive has, because a sender begins again after a crash.
+func (s *stream) addFinished(batch []message.Message) (err error) {
+	if p := s.topic.now.Load().policy; p == nil || !p.Restoring { // a restore counts on each of its records
+		batch, err = s.stored.WithoutRetained(batch)
+		if err != nil {
+			return err
+		}
+	}
+	return s.stored.Load(batch, func(string) []journal.Owed { return nil })
 }
 
 // TransferHistory sends away the retained messages of the topic, and the unfinished ones that its channels have, which another call

@@ -253,7 +253,7 @@ func (p Part) absorb(name journal.Name, batch []message.Message) error {
 	}
 	if name.Archive {
 		t.retain()
-		defer s.stored.Pass()
+		return s.addFinished(batch)
 	}
 	return s.stored.Publish(batch)
 }

@@ -31,7 +31,11 @@ func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without 
 	if !preview {
 		c.ForgetAnswers()
 	}
-	err = c.Exclusively(func() error {
+	hold := c.Exclusively
+	if !preview && !p.End && slices.ContainsFunc(cursorsOf(c), (*cursor).Retains) {
+		hold = func(do func() error) error { return t.whileStill(c, do) }
+	}
+	err = hold(func() error {
 		if all, journals, err = t.moveCursors(c, p, preview, without); err != nil || !p.End || len(without) > 0 {
 			return err
 		}
@@ -42,9 +46,25 @@ func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without 
 	return all, journals, cmp.Or(t.CheckShown(), err)
 }
 
+// whileStill calls do while a channel delivers nothing, and neither its messages nor the history move.
+func (t *Topic) whileStill(c *queue.Channel, do func() error) error {
+	err := c.WhileFrozen(func() error {
+		t.archiving.Lock()
+		defer t.archiving.Unlock()
+		return do()
+	})
+	if errors.Is(err, queue.ErrBusy) {
+		return errLeaving
+	}
+	return err
+}
+
+var errLeaving = errors.New("the node is draining or stopping: replay again afterwards")
+
 // moveCursors is the part of Replay for the journals.
 func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, without []string) (all journal.Moved, journals []string, _ error) {
 	retained := len(without) > 0 && !c.Ephemeral()
+	var shares []share
 	for _, cur := range cursorsOf(c) {
 		j := cur.stream.journal
 		if slices.Contains(without, j.name) {
@@ -52,8 +72,8 @@ func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, wit
 		}
 		if cur.Retains() || p.End {
 			retained = true
-			moved, err := cur.moveTo(p, preview)
-			if errors.Is(err, journal.ErrLost) || !t.js.isOpen(j) {
+			moved, replayed, err := cur.moveTo(p, preview)
+			if t.hasLost(j, err) {
 				continue
 			}
 			if err != nil {
@@ -61,6 +81,9 @@ func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, wit
 			}
 			all.Again += moved.Again
 			all.Skipped += moved.Skipped
+			shares = append(shares, share{replayed, cur})
+		} else {
+			shares = append(shares, share{cur.Share(), cur})
 		}
 		if cur.stream.kind == shared {
 			journals = append(journals, j.name)
@@ -69,13 +92,16 @@ func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, wit
 	if !retained {
 		return all, nil, ErrNotRetained
 	}
-	return all, journals, nil
+	unseen, err := t.dropTwins(shares, preview)
+	all.Again = max(all.Again-unseen, 0)
+	return all, journals, err
 }
 
-func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
+// moveTo moves the cursor, and also returns its share after that.
+func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, journal.Share, error) {
 	to, err := c.Find(p)
 	if err != nil {
-		return journal.Moved{}, fmt.Errorf("find the place in the journal: %w", err)
+		return journal.Moved{}, journal.Share{}, fmt.Errorf("find the place in the journal: %w", err)
 	}
 	if !preview {
 		c.Halt()
@@ -88,11 +114,12 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
 	moved.Again = max(moved.Again-staying-ahead, 0)
 	moved.Skipped += skipped + passed
 	if preview {
-		return moved, nil
+		return moved, c.ShareFrom(to), nil
 	}
 	c.channel.Forget(c, c.Move(to))
+	replayed := c.Share()
 	c.Resume()
-	return moved, c.Flush()
+	return moved, replayed, c.Flush()
 }
 
 // PreviewNew is the preview of Replay for a channel that does not exist yet.

@@ -129,16 +129,20 @@ func (s *stream) canPick() bool {
 // The ranks of a channel's cursors, around that of its disk queue, which is 0. In each group the journal that takes new messages comes
 // last: the others only shrink, and could wait forever behind it.
 const (
-	ownRank    = -4 // a backlog that is made safer goes there from the front
-	formerRank = -2 // the topic was durable before it had the messages in its disk queue
-	sharedRank = 1
+	ownRank     = -6 // a backlog that is made safer goes there from the front
+	archiveRank = -4 // a replay leaves a channel only those moved messages that are older than the replayed ones
+	formerRank  = -2 // the topic was durable before it had the messages in its disk queue
+	sharedRank  = 1
 )
 
 func (s *stream) Standing() queue.Standing {
 	now, rank := s.topic.now.Load(), sharedRank
-	if s.kind != shared {
+	switch {
+	case s.kind == own:
 		rank = ownRank
-	} else if !now.durable() {
+	case s.kind == archive:
+		rank = archiveRank
+	case !now.durable():
 		rank = formerRank
 	}
 	if s.journal == now.growing {

@@ -115,10 +115,14 @@ func (s *Sender) targets(b Batch) peers.Members {
 			hasTopic[p.RemoteAddress] = true
 		}
 	}
+	channel := b.Channel
+	if s.o.Policies().For(b.Topic).Retains() { // a replay must find a waiting message on the node that has it in the history
+		channel = ""
+	}
 	rank := make(map[string]uint64, len(all))
 	for _, m := range all {
 		h := fnv.New64a()
-		_, _ = h.Write([]byte(m.ID + b.Topic + ":" + b.Channel))
+		_, _ = h.Write([]byte(m.ID + b.Topic + ":" + channel))
 		rank[m.ID] = h.Sum64() / 2
 		if !hasTopic[m.Producer().RemoteAddress] {
 			rank[m.ID] += 1 << 63
