@@ -28,6 +28,7 @@ type historyReader struct {
 	lastPoll time.Time
 	ended    bool   // no more can come
 	missing  string // nodes whose messages the last page lacked
+	seen     seenMessages
 }
 
 // printHistory prints the retained messages of the topics from --from on, and then new ones, without using a channel.
@@ -85,7 +86,7 @@ func (t *tailTool) printHistory(ctx context.Context, std cli.Stdio) error {
 // oldestUnprinted returns the topic with the oldest unprinted message, or nil. waiting reports whether more messages may come.
 func oldestUnprinted(ctx context.Context, c *cluster.Cluster, con *cli.Console, all []*historyReader) (next *historyReader, waiting bool, err error) {
 	for _, p := range all {
-		if len(p.lines) == 0 && !p.ended && time.Since(p.lastPoll) > historyPollInterval {
+		for len(p.lines) == 0 && !p.ended && time.Since(p.lastPoll) > historyPollInterval {
 			if err := p.read(ctx, c, con); err != nil {
 				return nil, false, err
 			}
@@ -130,12 +131,14 @@ func (p *historyReader) read(ctx context.Context, c *cluster.Cluster, con *cli.C
 		if err := lines.Decode(&m); err != nil {
 			return fmt.Errorf("read messages of topic %s: %w", p.topic, err)
 		}
-		p.lines = append(p.lines, m)
+		if isNew := p.seen.add(&m); isNew {
+			p.lines = append(p.lines, m)
+		}
 	}
 	if page.Missing != "" && page.Missing != p.missing {
 		con.Say("messages of topic %s are missing: %s did not answer", p.topic, page.Missing)
 	}
-	if len(p.lines) == 0 {
+	if len(page.Body) == 0 {
 		p.lastPoll = time.Now()
 	}
 	p.query.Set("next", page.Next)

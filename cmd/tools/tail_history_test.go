@@ -79,3 +79,30 @@ func TestReplayNamesAMissingTopic(t *testing.T) {
 		t.Errorf("exit status %d and said %q", status, errOut.String())
 	}
 }
+
+func TestTailPrintsAMovedMessageOnce(t *testing.T) {
+	pages := []string{"bd", "b", "abcde"} // the others were on a node that it had not read yet
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		host, port, _ := net.SplitHostPort(req.Host)
+		switch req.URL.Path {
+		case "/lookup":
+			fmt.Fprintf(w, `{"channels":[],"producers":[{"broadcast_address":%q,"tcp_port":1,"http_port":%s}]}`, host, port)
+		case "/messages":
+			next := req.URL.Query().Get("next")
+			if len(next)+1 < len(pages) {
+				w.Header().Set(api.NextHeader, next+"x")
+			}
+			for _, letter := range pages[len(next)] {
+				fmt.Fprintf(w, `{"id":"0123456789abcde%c","timestamp":"2026-01-31T08:00:00Z","body":"%[1]c"}`+"\n", letter)
+			}
+		default:
+			http.NotFound(w, req)
+		}
+	}))
+	defer node.Close()
+	var out bytes.Buffer
+	Tail().Run([]string{"orders", "--from=start", "--lookupd-http-address=" + node.Listener.Addr().String()}, cli.Stdio{Out: &out, Err: &out})
+	if want := "b\nd\na\nc\ne\n"; out.String() != want {
+		t.Errorf("printed %q, want %q", out.String(), want)
+	}
+}
