@@ -12,7 +12,7 @@ import (
 var abilities = append([]string{
 	peers.ReadsJournal2, peers.NotesReplicated, peers.KeepsEvents, peers.KeepsUsers,
 	peers.ReadsBatch2, peers.AnswersPolicies, peers.Observes, peers.BacksUp, peers.Searches, peers.KeepsOrigins, peers.TakesNews, peers.TellsFates,
-	peers.Claims, peers.HandsOver, peers.ComparesClocks, peers.TellsRepeats, peers.TriesFields, peers.JudgesSeveral,
+	peers.Claims, peers.HandsOver, peers.ComparesClocks, peers.TellsRepeats, peers.TriesFields, peers.JudgesSeveral, peers.Refounds,
 }, policy.Abilities()...)
 
 // announce brings this node's note up to date. Calls must not overlap.

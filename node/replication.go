@@ -45,6 +45,7 @@ func newReplication(o *Options, p *peers.Peers, rules *policies, homes func() []
 		Wanted:   func() []int { return rules.rules().Replicas() },
 		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced,
 		Open: rn.open, Space: o.Disk.Space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
+		KeepsUnformed: func(node string) bool { return !p.Can(node, peers.Refounds) },
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
 	o.Replicated, o.Copies, o.OwnJournal = rn.replicas.Needed, rn.copiesOf, rn.replicas.OwnJournal

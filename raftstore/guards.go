@@ -28,6 +28,7 @@ type guardedDisk struct {
 	last        atomic.Uint64             // index of the newest entry that was stored
 	lastChange  atomic.Uint64             // no later entry changes the group's members
 	accepted    atomic.Uint64             // the last command that the machine has applied without an error
+	hasCommands atomic.Bool               // the log has had one after the snapshot from which raft started
 	closing     atomic.Bool
 	raft        *atomic.Pointer[raft.Raft] // nil until it has started
 
@@ -67,6 +68,9 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	changes := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if changes {
 		d.lastChange.Store(logs[len(logs)-1].Index)
+	}
+	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
+		d.hasCommands.Store(true)
 	}
 	insist := halfDone || changes && r != nil && r.State() == raft.Leader // even if it loses the leadership meanwhile
 	for {
@@ -154,6 +158,9 @@ func (d *guardedDisk) GetLog(index uint64, log *raft.Log) error {
 	r := d.raft.Load()
 	if r == nil && err == nil && log.Type == raft.LogConfiguration { // at its start raft reads all entries after the snapshot, in order
 		d.lastChange.Store(index)
+	}
+	if r == nil && err == nil && log.Type == raft.LogCommand {
+		d.hasCommands.Store(true)
 	}
 	applied := r != nil && index <= r.AppliedIndex()
 	switch {

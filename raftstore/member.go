@@ -174,6 +174,7 @@ type MemberStatus struct {
 	Changing  bool   // Members may not be committed yet
 	Unapplied bool   // its log has entries that it has not passed to the state machine
 	CaughtUp  bool   // as a follower, it has had all committed entries at some moment since it was opened
+	Blank     bool   // its log has nothing for the state machine, apart from a snapshot
 }
 
 // ReplicaStatus is one member of a group.
@@ -206,6 +207,7 @@ func (g *group) Status() MemberStatus {
 		s.Members = append(s.Members, r)
 	}
 	s.Changing = g.raft.CommitIndex() < min(g.disk.lastChange.Load(), g.raft.LastIndex()) // after Members, which may change meanwhile
+	s.Blank = !g.disk.hasCommands.Load()
 	s.Applied = g.disk.accepted.Load()
 	if log := g.o.Files; log != nil {
 		for _, snap := range log.Snapshots() {

@@ -70,10 +70,15 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 	}
 }
 
-// follow detects that this member was removed from the group, and warns once if there is no majority.
+// follow detects that this member was removed from the group or that the group has failed to form, and warns once if there is no majority.
 func (mg *manager) follow(ctx context.Context) {
 	st, server := mg.member.Status(), mg.g.membership().Server
 	outside := !isMember(st, server)
+	if mg.since.Lasts("unformed", mg.hasFailedToForm(st)) > gossipDelay {
+		mg.g.log.Info("giving up an empty replicated journal that lost a member before it had all its copies")
+		mg.g.leave(server)
+		return
+	}
 	mg.warned = mg.warned && st.Leader == ""
 	if mg.since.Lasts("alone", st.Leader == "" || outside) < 2*gossipDelay {
 		return

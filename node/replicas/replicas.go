@@ -11,6 +11,7 @@
 //	replicas.go   creates and loads the groups of this node
 //	membership.go the directory of a copy, and what it says about the group
 //	group.go      the life cycle of one group: follow, lead, close, reopen
+//	founding.go   a group that loses a member before it can do without one
 //	publish.go    which of the journals that this node leads take its publishes
 //	home.go       journals that are the home of a topic
 //	takeover.go   the election after a leader has died
@@ -92,6 +93,9 @@ type Options struct {
 
 	// Forgotten reports whether a node was drained or is gone for good. One that is only missing from Nodes may not be known yet.
 	Forgotten func(node string) bool
+
+	// KeepsUnformed reports whether a node may run a release that would wait forever for a copy that founding.go gives up. Nil is none.
+	KeepsUnformed func(node string) bool
 
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int

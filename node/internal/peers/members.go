@@ -29,6 +29,7 @@ const (
 	NotesReplicated = "replicated"    // it keeps registry.ReplicatedNote
 	KeepsEvents     = "events"        // it takes copies of the events of other nodes
 	JudgesSeveral   = "policy-sets"   // it counts losses and tries fields for several policies together
+	Refounds        = "refounds"      // it gives up its copy of a replicated journal that has failed to form
 	HandsOver       = "handover"      // it finds the home of a topic in the registry, and gives and takes homes
 
 	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.
