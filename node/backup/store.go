@@ -27,6 +27,21 @@ func codeOf(err error) string {
 // walk reads the file. It calls whole with each batch of the chosen topics, and then part with its records for each place, always in the
 // same order.
 func (r *Restorer) walk(ctx context.Context, whole func(Topic, []Record), part func(Topic, place, []Record) error) error {
+	if err := r.walkOnce(ctx, false, whole, part); err != nil || !slices.ContainsFunc(r.backup.Topics, r.waitsBehindOthers) {
+		return err
+	}
+	return r.walkOnce(ctx, true, whole, part)
+}
+
+// waitsBehindOthers reports whether the waiting records of a topic are stored after all its others. Nothing in a log can pass a message that
+// waits, and in the file those of one node are between the other messages of the next.
+func (r *Restorer) waitsBehindOthers(t Topic) bool {
+	c := r.backup.Contents[t.Name]
+	return t.Paused && c != nil && c.Waiting > 0 && c.Waiting < c.Messages
+}
+
+// walkOnce is walk for the records that wait behind others, or for all the rest.
+func (r *Restorer) walkOnce(ctx context.Context, behind bool, whole func(Topic, []Record), part func(Topic, place, []Record) error) error {
 	if _, err := r.file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -48,6 +63,7 @@ func (r *Restorer) walk(ctx context.Context, whole func(Topic, []Record), part f
 			limits := r.inForce.For(name)
 			placers[name] = newPlacer(t, r.backup.Contents[name], limits, r.found.nodes, limits.Homed())
 		}
+		b.Records = slices.DeleteFunc(b.Records, func(one Record) bool { return behind != (one.Waiting && r.waitsBehindOthers(t)) })
 		r.backup.renameOrigins(b.Records)
 		whole(t, b.Records)
 		parts := placers[name].split(b.Records)
