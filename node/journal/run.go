@@ -37,7 +37,7 @@ type run struct {
 	health atomic.Int32
 	cached atomic.Pointer[piece] // the messages that were read last
 
-	earliest atomic.Int64 // of all its messages, while oldest is of the first; 0 until a twinSearch has read them
+	ids atomic.Pointer[idRange] // nil until a twinSearch has read its messages
 }
 
 // Values of run.health.

@@ -19,9 +19,21 @@ type twinKey struct {
 
 func twinKeyOf(m *message.Message) twinKey { return twinKey{m.ID, m.Timestamp, m.Body} }
 
+// idRange holds the lowest and the highest id of some messages.
+type idRange struct{ lowest, highest message.ID }
+
+var noIDs = idRange{lowest: math.MaxUint64}
+
+func (r idRange) with(id message.ID) idRange { return idRange{min(r.lowest, id), max(r.highest, id)} }
+
+func (r idRange) overlaps(other idRange) bool {
+	return r.lowest <= other.highest && other.lowest <= r.highest
+}
+
 // twinSearch holds messages whose twins have not been found yet.
 type twinSearch struct {
 	missing        map[twinKey]bool
+	ids            idRange
 	oldest, newest int64
 	unlikelyBytes  int // that it has read
 }
@@ -30,9 +42,10 @@ type twinSearch struct {
 const maxUnlikelyBytes = 64 << 20
 
 func newTwinSearch(batch []message.Message) *twinSearch {
-	s := &twinSearch{missing: make(map[twinKey]bool, len(batch)), oldest: math.MaxInt64}
+	s := &twinSearch{missing: make(map[twinKey]bool, len(batch)), ids: noIDs, oldest: math.MaxInt64}
 	for i := range batch {
 		s.missing[twinKeyOf(&batch[i])] = true
+		s.ids = s.ids.with(batch[i].ID)
 		s.oldest, s.newest = min(s.oldest, batch[i].Timestamp), max(s.newest, batch[i].Timestamp)
 	}
 	return s
@@ -47,10 +60,11 @@ func (s *twinSearch) lookIn(share Share) error {
 		if len(s.missing) == 0 {
 			break
 		}
-		if r.newest != 0 && r.newest < s.oldest || r.earliest.Load() > s.newest {
+		ids := r.ids.Load()
+		if r.newest != 0 && r.newest < s.oldest || ids != nil && !ids.overlaps(s.ids) {
 			continue
 		}
-		if r.earliest.Load() == 0 && r.oldest > s.newest {
+		if ids == nil && r.oldest > s.newest {
 			s.unlikelyBytes += r.length
 			if s.unlikelyBytes > maxUnlikelyBytes {
 				continue
@@ -64,21 +78,21 @@ func (s *twinSearch) lookIn(share Share) error {
 }
 
 func (s *twinSearch) lookInRun(share Share, r *run) error {
-	earliest := int64(math.MaxInt64)
+	ids := noIDs
 	for next := r.first; next < r.end; {
 		first, batch, err := share.topic.read(next)
 		if err != nil || len(batch) == 0 {
 			return err
 		}
 		for i := range batch {
-			earliest = min(earliest, batch[i].Timestamp)
+			ids = ids.with(batch[i].ID)
 			if share.has(first + uint64(i)) {
 				delete(s.missing, twinKeyOf(&batch[i]))
 			}
 		}
 		next = first + uint64(len(batch))
 	}
-	r.earliest.Store(earliest)
+	r.ids.Store(&ids)
 	return nil
 }
 
