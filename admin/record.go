@@ -24,6 +24,8 @@ const (
 	RaftRemove   Kind = "raft-remove" // the server Name
 	RaftTransfer Kind = "raft-transfer"
 	TakeBackup   Kind = "backup" // changes nothing, but copies the messages of all users
+	BackupDone   Kind = "backup-done"
+	BackupFailed Kind = "backup-failed"
 
 	// These change the data directory of a stopped node.
 	DiscardJournal Kind = "discard-journal"
@@ -77,12 +79,25 @@ func (a *Admin) RecordDrain(ctx context.Context, through string, start func() er
 
 // RecordBackup records the request with which a backup begins.
 func (a *Admin) RecordBackup(req *http.Request) {
+	a.recordBackup(req, TakeBackup, Result{OK: true, Summary: "began to copy the durable messages of all topics"})
+}
+
+// RecordBackupEnd records the request that says how a backup has ended. failure is empty for a complete one.
+func (a *Admin) RecordBackupEnd(req *http.Request, failure string) {
+	if failure != "" {
+		a.recordBackup(req, BackupFailed, Result{Summary: failure})
+		return
+	}
+	a.recordBackup(req, BackupDone, Result{OK: true, Summary: "stored a complete backup"})
+}
+
+func (a *Admin) recordBackup(req *http.Request, kind Kind, result Result) {
 	if a == nil {
 		return
 	}
 	a.Record(AuditEntry{
 		Who: a.Gate.Sender(req).Name, From: a.Proxy.client(req), Through: "HTTP " + req.UserAgent(),
-		Action: Action{Kind: TakeBackup}, Result: Result{OK: true, Summary: "began to copy the durable messages of all topics"},
+		Action: Action{Kind: kind}, Result: result,
 	})
 }
 

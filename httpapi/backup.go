@@ -40,6 +40,12 @@ func (a *Nsqd) noteBackup(req *http.Request, hold string) {
 	}
 }
 
+func (a *Nsqd) noteBackupEnd(req *http.Request, failure string) {
+	if a.OnBackupEnd != nil {
+		a.OnBackupEnd(req, failure)
+	}
+}
+
 func (a *Nsqd) backupState(req *http.Request, q *params) (any, error) {
 	if hold := q.Get("hold"); hold != "" { // without one it is the survey of a restore
 		a.noteBackup(req, hold)
@@ -67,12 +73,17 @@ func (a *Nsqd) backupHold(_ *http.Request, q *params) (any, error) {
 	return nil, nil
 }
 
-func (a *Nsqd) backupDone(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) backupDone(req *http.Request, q *params) (any, error) {
+	if failure := q.Get("error"); failure != "" {
+		a.noteBackupEnd(req, failure)
+		return nil, nil
+	}
 	q.required("age")
 	age := q.duration("age", 0, 0, &apiError{http.StatusBadRequest, "INVALID_AGE"})
 	if q.err != nil {
 		return nil, q.err
 	}
+	a.noteBackupEnd(req, "")
 	if err := a.Node.LastBackup.Record(age); err != nil {
 		return nil, &apiError{http.StatusServiceUnavailable, "STORE_FAILED: " + err.Error()}
 	}

@@ -93,6 +93,9 @@ type NsqdOptions struct {
 	// OnBackup is called with the request that begins a backup. It may be nil.
 	OnBackup func(*http.Request)
 
+	// OnBackupEnd is called with the request that ends one, and with the reason if it has failed. It may be nil.
+	OnBackupEnd func(req *http.Request, failure string)
+
 	// MeshID returns the id of the mesh, and whether the node still looks for its first member. It is nil without gossip.
 	MeshID func() (id string, unjoined bool)
 

@@ -167,8 +167,8 @@ var (
 	}
 	opNoteBackup = openapi.Operation{
 		ID: "noteBackup", Route: "POST /backup/done", Tag: openapi.Internal,
-		Summary: "Note that a complete backup is stored",
-		Args:    []openapi.Arg{openapi.Text("age", "how long ago it began").Required()},
+		Summary: "Note that a complete backup is stored, or that one has failed",
+		Args:    []openapi.Arg{openapi.Text("age", "how long ago it began; required without error"), openapi.Text("error", "why it has failed")},
 	}
 	opReadBackupPage = openapi.Operation{
 		ID: "readBackupPage", Route: "GET /backup/messages", Tag: openapi.Internal,

@@ -196,4 +196,11 @@ func TestABackupIsAnEvent(t *testing.T) {
 	if strings.Count(events, `"kind":"backup"`) != 1 || strings.Count(n.log.String(), "backup started") != 1 {
 		t.Errorf("want one event and one line in the log, got %s", events)
 	}
+	call(t, token, "POST", at+"/backup/done?error=a+node+is+down", "")
+	events = awaitWords(t, token, at+"/audit", "a node is down")
+	if !strings.Contains(events, `"kind":"backup-failed"`) || n.node.LastBackup.Age() != 0 {
+		t.Errorf("a failed backup counts as a good one: %s", events)
+	}
+	call(t, token, "POST", at+"/backup/done?age=1s", "")
+	awaitWords(t, token, at+"/audit", "stored a complete backup")
 }

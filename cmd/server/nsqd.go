@@ -39,7 +39,7 @@ func (s *Server) startNsqd() error {
 	if s.mesh != nil {
 		o.MeshID = s.mesh.Identity
 	}
-	o.OnBackup = s.admin.RecordBackup
+	o.OnBackup, o.OnBackupEnd = s.admin.RecordBackup, s.admin.RecordBackupEnd
 	nsqdAPI := httpapi.NewNsqd(o)
 	s.nsqdAPI = nsqdAPI
 	if l := s.listeners.tcp; l != nil {

@@ -156,6 +156,9 @@ func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) err
 		}
 		return mayReplace(name, summary)
 	})
+	if err != nil {
+		backup.ReportFailure(ctx, mesh, failureForEvent(err))
+	}
 	if errors.Is(err, backup.ErrIncomplete) {
 		return fmt.Errorf("%w (--partial saves the rest)", err)
 	}
@@ -337,4 +340,12 @@ func printOmissions(w io.Writer, s *backup.Summary) {
 	for _, gap := range s.Gaps {
 		fmt.Fprintf(w, "INCOMPLETE: %s\n", gap)
 	}
+}
+
+// failureForEvent returns what all who read events may learn of a failed backup. The command of a pipe may hold a password.
+func failureForEvent(err error) error {
+	if errors.Is(err, backup.ErrIncomplete) {
+		return err
+	}
+	return errors.New("the backup was not stored; the output of its command says why")
 }

@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// Confirm tells the nodes that a backup which Take has returned is safely stored, so that they report its age. A partial one does not count.
+// Confirm tells the nodes that a backup which Take has returned is safely stored, so that they report its age. A partial one counts as failed.
 func Confirm(ctx context.Context, c Client, taken *Summary) error {
 	if len(taken.Gaps) > 0 {
+		ReportFailure(ctx, Mesh{Client: c, Addresses: taken.addresses}, errors.New("only a part was saved: "+taken.Gaps[0]))
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
@@ -30,6 +31,20 @@ func Confirm(ctx context.Context, c Client, taken *Summary) error {
 	calls.Wait()
 	return errors.Join(failed...)
 }
+
+// ReportFailure leaves an event in the mesh that says why a backup has failed, if some node answers. It does so also if ctx is done.
+func ReportFailure(ctx context.Context, m Mesh, why error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout)
+	defer cancel()
+	query := url.Values{"error": {fmt.Sprintf("%.300s", why)}} // earlier releases refuse it, because it has no age
+	var calls sync.WaitGroup
+	for _, address := range m.Addresses {
+		calls.Go(func() { _ = m.Client.Post(ctx, address, "/backup/done", query, nil, nil) })
+	}
+	calls.Wait()
+}
+
+const reportTimeout = 3 * time.Second
 
 // isUnknownRoute reports whether an error is the answer of an earlier release to a new request.
 func isUnknownRoute(err error) bool {

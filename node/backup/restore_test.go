@@ -110,7 +110,7 @@ func TestOneTopicComesBackIntoARunningMesh(t *testing.T) {
 	m.post(1, "/pub?topic=other", "old")
 	file, plain := m.take(), meddler{mesh: m}
 	m.post(1, "/pub?topic=other", "new")
-	if _, err := plain.plan(file, topics{"orders": "orders"}); !errors.Is(err, backup.ErrNotEmpty) {
+	if _, err := plain.plan(file, topics{"orders": "orders"}); !errors.Is(err, backup.ErrNotEmpty) || strings.Contains(err.Error(), "mesh") {
 		t.Errorf("into a topic with messages: %v", err)
 	}
 	was := policy.NewRules(m.state().Policies)

@@ -60,6 +60,14 @@ func (s *survey) checkLeaders() error {
 	return nil
 }
 
+// occupied is an ErrNotEmpty that does not say so, because a restore of single topics needs no empty mesh.
+type occupied string
+
+func occupiedf(format string, args ...any) error { return occupied(fmt.Sprintf(format, args...)) }
+
+func (o occupied) Error() string { return string(o) }
+func (o occupied) Unwrap() error { return ErrNotEmpty }
+
 // checkTarget returns an error if the restore would meet another one, or messages that are not its own.
 func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
 	if !r.marks.closing && !r.backup.whole {
@@ -73,10 +81,10 @@ func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
 		isMarked := func(t Topic) bool { return policy.Matches(rule.Pattern, t.Name) }
 		switch {
 		case isMarker(rule) && rule.Pattern != r.marks.marker:
-			return fmt.Errorf("%w: another restore has not finished, as the policy %s says", ErrNotEmpty, rule.Pattern)
+			return occupiedf("another restore has not finished, as the policy %s says", rule.Pattern)
 		case mark != "" && !r.marks.isOurs(mark) && (r.backup.whole || slices.ContainsFunc(r.backup.Topics, isMarked)):
-			return fmt.Errorf("%w: another restore of %s has not finished. Repeat that command, or delete its topics and run nsqmesh policy unset '%[2]s' %s",
-				ErrNotEmpty, rule.Pattern, policy.Restoring)
+			return occupiedf("another restore of %s has not finished. Repeat that command, or delete its topics and run nsqmesh policy unset '%[1]s' %s",
+				rule.Pattern, policy.Restoring)
 		}
 	}
 	if slices.ContainsFunc(r.markedPatterns(), func(pattern string) bool { return r.marks.of(pattern) == r.marks.closed }) {
@@ -123,7 +131,7 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 				return err
 			}
 			if stored || t.InMemory > 0 {
-				return fmt.Errorf("%w: the topic %s has messages. Restore it under another name with --as, or delete it first", ErrNotEmpty, t.Name)
+				return occupiedf("the topic %s has messages. Restore it under another name with --as, or delete it first", t.Name)
 			}
 		}
 	}
