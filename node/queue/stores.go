@@ -110,8 +110,10 @@ func (c *Channel) load(batch []message.Message, origin message.Origin) {
 	for i := range batch {
 		batch[i].Origin = origin
 	}
-	if c.yielding = origin; slices.ContainsFunc(batch, func(m message.Message) bool { return m.Attempts == 0 }) {
+	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Attempts == 0 }) {
 		c.yielding = message.FromTopic
+	} else if len(batch) > 0 { // an empty one only says that the store's depth has changed
+		c.yielding = origin
 	}
 	if origin >= message.FromJournal {
 		batch = c.adoptExpected(batch)
