@@ -13,7 +13,7 @@ import (
 // hasFailedToForm reports whether this copy is an empty one of such a group.
 func (mg *manager) hasFailedToForm(st raftstore.MemberStatus) bool {
 	g, s := mg.g, mg.g.currentState()
-	if st.Leader != "" || !st.Blank || voters(st) > 2 || time.Since(s.invitedAt) < inviteTimeout {
+	if st.Leader != "" || !st.Blank || time.Since(s.invitedAt) < inviteTimeout {
 		return false
 	}
 	if s.isRecovered() || g.r.isHome(g.id) || !mg.replica.Idle() {
@@ -36,20 +36,28 @@ func (mg *manager) hasFailedToForm(st raftstore.MemberStatus) bool {
 	case len(nodes)-down <= s.Replicas/2: // another journal would do no better
 		return false
 	}
-	return g.lacksAVoter(st, nodes)
+	return g.lacksVoters(st, nodes)
 }
 
-// lacksAVoter reports whether a voter is down, or has no copy any more. Before this member knows its group, that is the owner.
-func (g *group) lacksAVoter(st raftstore.MemberStatus, nodes map[string]Node) bool {
+// lacksVoters reports whether a group has lost one of its first two voters, or most have given their copies up. The leader may have
+// stored a third vote just before it died. A member that does not know its group yet goes by the owner.
+func (g *group) lacksVoters(st raftstore.MemberStatus, nodes map[string]Node) bool {
 	isMissing := func(server string) bool {
 		n := nodes[NodeOf(server)]
+		if !n.Alive {
+			return voters(st) <= 2
+		}
 		has, _ := n.copyOf(g.id)
-		return !n.Alive || has != server && n.copies() < maxAnnounced
+		return has != server && n.copies() < maxAnnounced
 	}
+	if len(st.Members) == 0 {
+		return isMissing(g.membership().Owner)
+	}
+	missing := 0
 	for _, m := range st.Members {
 		if m.Voter && isMissing(m.Server) {
-			return true
+			missing++
 		}
 	}
-	return len(st.Members) == 0 && isMissing(g.membership().Owner)
+	return 2*missing >= voters(st)
 }
