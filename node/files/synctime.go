@@ -13,7 +13,7 @@ func SyncTimes() timing.Reading { return syncTimes.Read() }
 
 func (h handle) Sync() error {
 	began := time.Now()
-	err := h.File.Sync()
+	err := syncData(h.File)
 	syncTimes.Add(time.Since(began))
 	return err
 }

@@ -41,12 +41,13 @@ func (s *Store) Uncache() {
 
 // Reader reads from the files of a store, and keeps the last few open. One goroutine uses it.
 type Reader struct {
-	store *Store
-	open  map[string]files.Handle
+	store  *Store
+	open   map[string]files.Handle
+	blocks blocks // nil unless it is dense
 }
 
 // NewReader returns a Reader, which has to be closed.
-func (s *Store) NewReader() *Reader { return &Reader{s, map[string]files.Handle{}} }
+func (s *Store) NewReader() *Reader { return &Reader{store: s, open: map[string]files.Handle{}} }
 
 // Read fills b with the bytes at a place. It returns ErrDamaged if they are gone for good, and ErrUnreadable after any other error.
 func (r *Reader) Read(at Place, b []byte) (err error) {
@@ -60,6 +61,9 @@ func (r *Reader) Read(at Place, b []byte) (err error) {
 	}
 	if err == nil {
 		r.open[at.File] = file
+		if r.blocks.read(file, at, b) {
+			return nil
+		}
 		var n int
 		n, err = r.store.sectorReader(at.File, file, files.FailInDoubt).ReadAt(b, at.Offset)
 		if n == len(b) && !errors.Is(err, files.ErrBadSector) {

@@ -12,6 +12,7 @@
 //	unlisted.go   how a segment is found if damage has taken it off the list of an earlier release
 //	snapshots.go  snapshots
 //	data.go       data files, and the removal of files
+//	blocks.go     many tiny reads
 //	legacy.go     the log files of format 1, which are read where they lie
 //
 // This package is a part of the program and may change.
@@ -30,6 +31,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -71,8 +73,9 @@ type Options struct {
 
 // Store holds the files in the directory of a journal. Names of files are relative to that directory, with slashes.
 type Store struct {
-	dir string
-	o   Options
+	dir      string
+	o        Options
+	lastName atomic.Pointer[string] // see logName
 
 	writing  sleep.Mutex // held while the log or its state changes; above mu; guards what follows
 	state    stateFile
@@ -154,6 +157,16 @@ func (s *Store) inner(name ...string) string {
 		return path.Join("log", path.Join(name...))
 	}
 	return path.Join(name...)
+}
+
+// logName returns the name of a log file. All places in it share that string, which makes them small and quick to compare.
+func (s *Store) logName(file string) string {
+	if last := s.lastName.Load(); last != nil && path.Base(*last) == file {
+		return *last
+	}
+	name := s.inner("log", file)
+	s.lastName.Store(&name)
+	return name
 }
 
 func (s *Store) reportDamage(what string, details ...any) {
@@ -330,7 +343,7 @@ func (s *Store) PlaceOf(index uint64) (Place, error) {
 	if at == nil || at.size == 0 {
 		return Place{}, fmt.Errorf("%w: it lacks entry %d", ErrDamaged, index)
 	}
-	return Place{s.inner("log", seg.File), int64(at.offset) + int64(at.head)}, nil
+	return Place{s.logName(seg.File), int64(at.offset) + int64(at.head)}, nil
 }
 
 // GetLog implements raft.LogStore. An entry that is not what was written is ErrDamaged.

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -30,7 +31,7 @@ type testStore struct {
 func open(t testing.TB, d *simdisk.Disk, o Options) *testStore {
 	t.Helper()
 	s := &testStore{}
-	o.Disk, o.FileSize, o.Damaged = d, 64<<10, func() { s.damaged++ }
+	o.Disk, o.FileSize, o.Damaged = d, cmp.Or(o.FileSize, 64<<10), func() { s.damaged++ }
 	var err error
 	if s.Store, err = Open("x", o); err != nil {
 		t.Fatal(err)

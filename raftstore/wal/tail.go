@@ -25,6 +25,12 @@ const (
 	// Space is reserved ahead of the writes, as much as the file has already, within these limits. That makes small syncs a third faster.
 	leastReserve = 1 << 20
 	mostReserve  = 16 << 20
+
+	// Reserved space is marked as unwritten, so each sync there also writes the file system's records. Ahead of small writes it is
+	// therefore filled with zeros, which makes their syncs three times as fast. Large ones would lose more by writing twice.
+	smallWrite = 32 << 10
+	zeroAhead  = 16 * smallWrite
+	zeroAfter  = 32 // small writes in a row
 )
 
 // tail is the log file that is being written. Store.writing guards it, except where noted.
@@ -33,8 +39,12 @@ type tail struct {
 	file     files.Handle
 	end      int64 // of the last write that succeeded
 	reserved int64
-	named    bool // a sync of the directory has made its name durable
-	live     bool // the last segment is in this file and takes more entries
+	hasSpace bool  // the last reservation has succeeded
+	zeroed   int64 // up to here
+	uncached int64 // the same
+	small    int   // writes in a row
+	named    bool  // a sync of the directory has made its name durable
+	live     bool  // the last segment is in this file and takes more entries
 	buffer   []byte
 
 	written, synced atomic.Pointer[position] // of that segment; they differ only with Options.Lazy
@@ -136,8 +146,28 @@ func (t *tail) reserve(logs []*raft.Log, most int64) {
 	}
 	if end >= t.reserved && end < most {
 		size := min(end+min(max(end, leastReserve), mostReserve), most)
-		_ = t.file.Reserve(t.reserved, size-t.reserved)
+		t.hasSpace = t.file.Reserve(t.reserved, size-t.reserved) == nil
 		t.reserved = size
+	}
+}
+
+var zeros [smallWrite]byte
+
+// writeZeros follows a write from t.end to end, and precedes its sync. It does not matter if it fails.
+func (t *tail) writeZeros(end int64) {
+	t.small++
+	if end-t.end > smallWrite {
+		t.small = 0
+	}
+	if t.small < zeroAfter || end < t.zeroed || !t.hasSpace {
+		return
+	}
+	// In pieces, because Linux caches a large write as one unit, and each later sync would look at all of it.
+	for t.zeroed = end; t.zeroed+smallWrite <= min(end+zeroAhead, t.reserved); t.zeroed += smallWrite {
+		if _, err := t.file.WriteAt(zeros[:], t.zeroed); err != nil {
+			t.small = 0
+			return
+		}
 	}
 }
 
@@ -152,6 +182,7 @@ func (s *Store) extendSegment(logs []*raft.Log) error {
 	t.reserve(logs, int64(s.o.FileSize))
 	entries, end, err := t.write(t.end, seg.Salt, t.synced.Load().index, logs)
 	if err == nil && !s.o.Lazy {
+		t.writeZeros(end)
 		err = t.file.Sync()
 	}
 	if err != nil {
@@ -297,6 +328,27 @@ func (s *Store) Sync() error {
 	t := s.tail
 	s.writing.Unlock()
 	return t.sync()
+}
+
+// SpareCache drops the entries of a busy log from the page cache, for a follower, which does not read them. Otherwise two copies push out
+// the backlogs that consumers do read, and each write needs fresh memory.
+func (s *Store) SpareCache() {
+	if name := s.takeCached(); name != "" {
+		_ = files.On(s.o.Disk).Uncache(s.path(name))
+	}
+}
+
+// takeCached returns the name of the last file if that has grown much since it was last returned.
+func (s *Store) takeCached() string {
+	const step = 4 << 20
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	t := s.tail
+	if t == nil || t.end < t.uncached+step || t.end < t.zeroed { // a write among uncached zeros would read them first
+		return ""
+	}
+	t.uncached = t.end
+	return s.logName(t.name)
 }
 
 // restLater schedules rest, unless it is scheduled. s.writing is held.

@@ -1,0 +1,41 @@
+package wal
+
+import "io"
+
+const (
+	blockSize  = 64 << 10
+	mostBlocks = 256
+	tinyRead   = 2 << 10
+)
+
+// blocks holds parts of files by the places where they begin.
+type blocks map[Place][]byte
+
+// NewDenseReader returns a Reader for very many tiny reads that lie close together, in any order. It keeps up to 16 MB, and may be asked only
+// for bytes that were written before its first read.
+func (s *Store) NewDenseReader() *Reader {
+	r := s.NewReader()
+	r.blocks = blocks{}
+	return r
+}
+
+// read reports whether it could fill b from one block. Otherwise the caller reads by itself, and so learns of any error.
+func (all blocks) read(file io.ReaderAt, at Place, b []byte) bool {
+	if all == nil || len(b) > tinyRead || at.Offset < 0 {
+		return false
+	}
+	within := at.Offset % blockSize
+	at.Offset -= within
+	block, known := all[at]
+	if !known && len(all) < mostBlocks {
+		block = make([]byte, blockSize)
+		n, _ := file.ReadAt(block, at.Offset)
+		block = block[:n]
+		all[at] = block
+	}
+	if int(within)+len(b) > len(block) {
+		return false
+	}
+	copy(b, block[within:])
+	return true
+}
