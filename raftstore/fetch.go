@@ -149,31 +149,10 @@ func (g *group) offer(server string, q *raft.InstallSnapshotRequest, a *raft.Ins
 	return err
 }
 
-// acceptedStream is a stream that another member has opened, for raft or for a dialogue.
-type acceptedStream struct {
-	stream
-	begun bool
-}
-
-// Read holds the whole dialogue if the stream begins with one, and then tells raft that the stream has ended.
-func (s *acceptedStream) Read(b []byte) (int, error) {
-	n, err := s.stream.Read(b)
-	if s.begun || n == 0 {
-		return n, err
-	}
-	if s.begun = true; b[0] != dialogueByte {
-		return n, err
-	}
-	d := s.group.newDialogue(s.stream)
-	defer func() { _ = d.Close() }()
-	if err := s.group.answer(d); err != nil {
-		s.group.o.Log.Debug("failed to exchange data with another member", "err", err)
-	}
-	return 0, io.EOF
-}
-
 // answer holds a dialogue that another member has begun.
-func (g *group) answer(d *dialogue) error {
+func (g *group) answer(conn net.Conn) error {
+	d := g.newDialogue(conn)
+	defer func() { _ = d.Close() }()
 	if _, err := d.Write([]byte{dialogueByte}); err != nil {
 		return err
 	}

@@ -21,15 +21,16 @@ import (
 //     send nothing until the disk answers, so the others elect a new leader.
 //   - Raft panics when it cannot save its term, read its log or restore a snapshot. Here that ends the group, not the process.
 type group struct {
-	raft      *raft.Raft
-	o         groupOptions
-	disk      *guardedDisk
-	snapshots *watchedSnapshots
-	transport *transport
-	lease     atomic.Pointer[lease]
-	started   atomic.Pointer[raft.Raft] // the same as raft, for raft's own goroutines, which start before that is set
-	life      context.Context           // ends with the group
-	end       context.CancelFunc
+	raft         *raft.Raft
+	o            groupOptions
+	disk         *guardedDisk
+	snapshots    *watchedSnapshots
+	transport    *transport
+	hasTransport chan struct{} // closed when that is set, which is after it has begun to accept streams
+	lease        atomic.Pointer[lease]
+	started      atomic.Pointer[raft.Raft] // the same as raft, for raft's own goroutines, which start before that is set
+	life         context.Context           // ends with the group
+	end          context.CancelFunc
 }
 
 type groupOptions struct {
@@ -61,12 +62,15 @@ func startGroup(o groupOptions) (*group, error) {
 	g.snapshots.room = o.Room
 	g.life, g.end = context.WithCancel(context.Background())
 	log := newRaftLog(o.Log, o.quiet)
+	g.hasTransport = make(chan struct{})
 	g.transport = newTransport(&raft.NetworkTransportConfig{
 		Stream: streams{o.Listener, g}, MaxPool: pooledConns, Timeout: 2 * o.Timeout, Logger: log,
 		// No pipelining: in raft v1.7 a full pipeline to a silent peer may block forever once leadership ends, and with it
 		// the stop of the node.
 		MaxRPCsInFlight: 1,
 	}, g)
+	close(g.hasTransport)
+	g.disk.sendEarly = g.transport.sendEarly
 	started := make(chan struct{})
 	go func() { // a goroutine, because the guards may call runtime.Goexit
 		defer close(started)

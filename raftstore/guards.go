@@ -21,6 +21,7 @@ type guardedDisk struct {
 	raft.StableStore
 	snaps       raft.SnapshotStore
 	changed     func()
+	sendEarly   func(*raft.Raft, *raft.Log)
 	room        func(bytes int64) bool    // as in MemberOptions
 	writing     atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
 	failed      atomic.Pointer[error]     // why this server cannot continue
@@ -64,6 +65,9 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	}
 	if slices.ContainsFunc(logs, isOfOtherTerm) {
 		return errOtherTerm
+	}
+	if len(logs) == 1 && isAppended(logs[0]) && r != nil && r.State() == raft.Leader && r.CurrentTerm() == logs[0].Term {
+		d.sendEarly(r, logs[0])
 	}
 	changes := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if changes {

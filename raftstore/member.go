@@ -114,9 +114,12 @@ func (m *Member) Append(entry []byte) (index uint64, err error) {
 	return f.Index(), m.Failure()
 }
 
+// isAppended reports whether an entry comes from Append. One that was read from disk does not show that.
+func isAppended(l *raft.Log) bool { return len(l.Extensions) == 8 }
+
 // isOfOtherTerm reports whether raft has given an entry another term than Append meant it for. It may contradict the entries in between.
 func isOfOtherTerm(l *raft.Log) bool {
-	return len(l.Extensions) == 8 && binary.LittleEndian.Uint64(l.Extensions) != l.Term
+	return isAppended(l) && binary.LittleEndian.Uint64(l.Extensions) != l.Term
 }
 
 // Save writes a snapshot, even if only the machine's own files have changed. It writes none if there was no leader since the member was

@@ -136,11 +136,13 @@ type memberHost struct {
 	delay    time.Duration // of its machine, for each entry
 	log      *wal.Store
 	state    *listMachine
-	old      atomic.Bool  // it ends dialogues, as an earlier release does
+	old      atomic.Bool  // it ends dialogues and express streams, as an earlier release does
 	link     atomic.Int64 // bytes a second that others can send to it; 0 is no limit
 	mute     atomic.Bool  // its answers get lost
 	full     atomic.Bool  // its disk has no room for the leader's bytes
 	distance atomic.Int64 // nanoseconds that its answers take
+	syncTime atomic.Int64 // nanoseconds, with a disk
+	syncs    atomic.Int64
 }
 
 const memberTimeout = time.Second
@@ -186,7 +188,7 @@ func (h *memberHost) start() error {
 	}
 	o := wal.Options{Member: true, FileSize: cmp.Or(h.segment, 16<<10)}
 	if h.disk != nil {
-		o.Disk = h.disk
+		o.Disk = slowDisk{h.disk, h}
 	}
 	if h.log, err = wal.Open(h.dir, o); err != nil {
 		return errors.Join(err, l.Close())
@@ -241,8 +243,8 @@ type limitedConn struct {
 }
 
 func (c limitedConn) Write(b []byte) (int, error) {
-	if c.to.old.Load() && len(b) == 1 && b[0] == dialogueByte {
-		b = []byte{dialogueByte + 1}
+	if c.to.old.Load() && len(b) == 1 && (b[0] == dialogueByte || b[0] == expressByte) {
+		b = []byte{0xff}
 	}
 	if rate := c.to.link.Load(); rate > 0 {
 		time.Sleep(time.Duration(int64(len(b)) * int64(time.Second) / rate))
@@ -252,7 +254,7 @@ func (c limitedConn) Write(b []byte) (int, error) {
 
 func (c limitedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.to.mute.Load() {
+	if greeting := n == 1 && b[0] == expressByte; c.to.mute.Load() && !greeting {
 		return 0, os.ErrDeadlineExceeded
 	}
 	time.Sleep(time.Duration(c.to.distance.Load()))

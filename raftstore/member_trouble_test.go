@@ -49,6 +49,7 @@ func TestMemberWithAFullDiskStaysAMember(t *testing.T) {
 		if _, err := all[0].Append([]byte("refused")); err == nil {
 			t.Error("appended to a full disk")
 		}
+		want = append(want, "refused") // the followers have got it during that write
 		l := c.newLeader(all[0])
 		l.append(numbers(0, 200)...)
 		want = append(want, numbers(0, 200)...)

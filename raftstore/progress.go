@@ -18,6 +18,9 @@ type progress struct {
 
 	onlyMatched bool // its log has no entries that the leader lacks
 
+	early      *earlyRequest // see timing.go
+	restsUntil time.Time
+
 	// A lag is a time, because entries have any size and rate. The leader notes the end of its log as a goal, and the next one when
 	// the member has got there.
 	goal   uint64 // 0 is none

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"io"
 	"net"
 	"time"
 
@@ -55,6 +56,34 @@ func (s stream) Write(b []byte) (int, error) {
 	return s.Conn.Write(b)
 }
 
+// acceptedStream is a stream that another member has opened. Its first byte says whether it is for raft.
+type acceptedStream struct {
+	stream
+	begun bool
+}
+
+// Read serves a dialogue or an express stream to its end, and then tells raft that the stream has ended.
+func (s *acceptedStream) Read(b []byte) (int, error) {
+	n, err := s.stream.Read(b)
+	if s.begun || n == 0 {
+		return n, err
+	}
+	s.begun = true
+	switch b[0] {
+	case dialogueByte:
+		err = s.group.answer(s.stream)
+	case expressByte:
+		<-s.group.hasTransport
+		err = s.group.serveExpress(s.stream)
+	default:
+		return n, err
+	}
+	if err != nil {
+		s.group.o.Log.Debug("failed to exchange data with another member", "err", err)
+	}
+	return 0, io.EOF
+}
+
 // requestStream carries this server's requests, one at a time. Its deadline follows their progress. Raft gives each request a fixed
 // time, in which a large one may never get through a slow link, and a snapshot so much that a server that hangs holds it for hours.
 type requestStream struct {
@@ -64,9 +93,10 @@ type requestStream struct {
 }
 
 const (
-	writeBytes  = 64 << 10 // each of which extends the deadline
-	bufferBytes = 1 << 20  // that the operating system may have to send before it accepts more
-	slowestLink = 64 << 10 // bytes a second
+	writeBytes  = 64 << 10  // that are gathered for one write
+	pieceBytes  = 256 << 10 // each of which extends the deadline
+	bufferBytes = 1 << 20   // that the operating system may have to send before it accepts more
+	slowestLink = 64 << 10  // bytes a second
 )
 
 // SetDeadline only notes that a request begins, which is when raft calls it.
@@ -82,7 +112,7 @@ func (s *requestStream) allow(bytes int64) error {
 
 func (s *requestStream) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
-		piece := b[written:min(written+writeBytes, len(b))]
+		piece := b[written:min(written+pieceBytes, len(b))]
 		s.sent += int64(len(piece))
 		if err = s.allow(min(s.sent, bufferBytes)); err == nil {
 			var n int

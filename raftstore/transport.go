@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -28,18 +29,21 @@ const (
 //   - Only raft's main loop may change the term or the role, although raft offers to handle heartbeats beside it.
 type transport struct {
 	*raft.NetworkTransport
-	group    *group
-	requests chan raft.RPC // of other servers, and of this one to itself
-	beats    chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
-	mu       sync.Mutex
-	peers    map[raft.ServerID]progress
-	catchUp  catchUp
+	group     *group
+	requests  chan raft.RPC // of other servers, and of this one to itself
+	beats     chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
+	express   express
+	admitting sleep.Mutex
+	mu        sync.Mutex
+	peers     map[raft.ServerID]progress
+	catchUp   catchUp
 }
 
 func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, peers: map[raft.ServerID]progress{},
 		requests: make(chan raft.RPC), beats: make(chan raft.RPC, 1),
+		express: express{group: g, idle: map[raft.ServerAddress]*expressStream{}, refused: map[raft.ServerAddress]time.Time{}},
 	}
 	go t.receive(g.life)
 	return t
@@ -53,21 +57,28 @@ func (t *transport) receive(ctx context.Context) {
 	for {
 		select {
 		case q := <-t.NetworkTransport.Consumer():
-			if entries, is := q.Command.(*raft.AppendEntriesRequest); is {
-				t.caughtUp() // with the request before: under load the latest one is never finished
-				t.catchUp.announced.Store(entries.LeaderCommitIndex)
-				if commitsUncompared(entries) {
-					entries.LeaderCommitIndex = lastCompared(entries)
-				}
-				t.skipCompacted(entries)
-			}
-			t.pass(q)
+			t.admit(q)
 		case q := <-t.beats:
 			t.pass(q)
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// admit corrects a request of another server, and passes it on.
+func (t *transport) admit(q raft.RPC) {
+	t.admitting.Lock()
+	defer t.admitting.Unlock()
+	if entries, is := q.Command.(*raft.AppendEntriesRequest); is {
+		t.caughtUp() // with the request before: under load the latest one is never finished
+		t.catchUp.announced.Store(entries.LeaderCommitIndex)
+		if commitsUncompared(entries) {
+			entries.LeaderCommitIndex = lastCompared(entries)
+		}
+		t.skipCompacted(entries)
+	}
+	t.pass(q)
 }
 
 // pass gives a request to raft's main loop, unless the group ends first.
@@ -100,8 +111,9 @@ func (t *transport) receiveHeartbeat(q raft.RPC) {
 }
 
 // header returns the header of this server's requests and answers.
-func (t *transport) header() raft.RPCHeader {
-	server := []byte(t.group.o.Server)
+func (t *transport) header() raft.RPCHeader { return headerOf([]byte(t.group.o.Server)) }
+
+func headerOf(server []byte) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: server, Addr: server}
 }
 
@@ -135,14 +147,33 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *ra
 		a.Term, a.Success = q.Term, true
 		return nil // raft sends ten heartbeats in the time that a follower waits for one, even if entries flow
 	}
+	if e := t.takeEarly(id, q); e != nil {
+		q.Entries, *a = e.q.Entries, e.a
+		return e.err
+	}
 	if r := t.group.started.Load(); r != nil && !isHeartbeat(q) {
 		if err := t.prepare(r, id, q); err != nil {
 			return err
 		}
 	}
+	return t.send(id, at, q, a)
+}
+
+// send sends a request, and notes the member's progress.
+func (t *transport) send(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	sent := time.Now()
-	err := t.NetworkTransport.AppendEntries(id, at, q, a)
+	err := errNoExpress
+	if t.group.o.Machine != nil && !isHeartbeat(q) {
+		err = t.express.appendEntries(at, q, a)
+	}
+	if errors.Is(err, errNoExpress) {
+		err = t.NetworkTransport.AppendEntries(id, at, q, a)
+	}
+	rests := err == nil && a.Success && t.mayRest(id, q)
 	t.update(id, q.Term, func(p *progress) {
+		if rests {
+			p.restsUntil = sent.Add(restTime)
+		}
 		if err == nil {
 			p.record(sent, q, a)
 		} else {
@@ -160,6 +191,7 @@ func (t *transport) prepare(r *raft.Raft, id raft.ServerID, q *raft.AppendEntrie
 	if err := t.awaitAnswer(id, q.Term); err != nil {
 		return err
 	}
+	t.awaitRest(id, q.Term)
 	q.LeaderCommitIndex = r.CommitIndex() // after a long wait, the old one would tell the member that it has caught up
 	last := r.LastIndex()
 	t.update(id, q.Term, func(p *progress) { p.aim(last) })
@@ -189,7 +221,7 @@ func commitsUncompared(q *raft.AppendEntriesRequest) bool {
 // fill adds entries to a request, up to last or requestBytes. Raft can limit only their number, and any number is too few for small
 // entries over a long distance or too many for large ones. It looks at the request after sending it, so it counts the added ones too.
 func (t *transport) fill(id raft.ServerID, q *raft.AppendEntriesRequest, last uint64) {
-	if p := t.progress(id, q.Term); p.matched != q.PrevLogEntry || p.refuses || len(q.Entries) == 0 {
+	if p := t.progress(id, q.Term); p.matched != q.PrevLogEntry || p.refuses || len(q.Entries) == 0 && !p.onlyMatched {
 		return // it may well be refused
 	}
 	entries, size := q.Entries, sizeOf(q.Entries)

@@ -1,0 +1,137 @@
+package raftstore
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A journal's entries travel on express streams, where they go from the leader's memory to the socket and from there to the follower's.
+// Raft's own encoding copies them twice on each side, and a large one again for each 256 kB. An express stream begins with a byte that is no
+// request of raft, which the other member repeats. One of an earlier release closes the stream, and gets raft's encoding.
+
+const (
+	expressByte = 0xd2
+	askAgain    = 10 * time.Second // whether a member has express streams by now
+)
+
+var errNoExpress = errors.New("that member has no express streams")
+
+// express holds the streams on which this member sends.
+type express struct {
+	group *group
+
+	mu      sync.Mutex
+	idle    map[raft.ServerAddress]*expressStream
+	refused map[raft.ServerAddress]time.Time
+}
+
+// expressStream is closed when the group ends.
+type expressStream struct {
+	conn  net.Conn
+	in    *bufio.Reader
+	out   *bufio.Writer
+	leave func() bool
+}
+
+func (g *group) newExpressStream(conn net.Conn, reads, writes int) *expressStream {
+	leave := context.AfterFunc(g.life, func() { _ = conn.Close() })
+	return &expressStream{conn, bufio.NewReaderSize(conn, reads), bufio.NewWriterSize(conn, writes), leave}
+}
+
+func (s *expressStream) close() {
+	s.leave()
+	_ = s.conn.Close()
+}
+
+// appendEntries sends a request and waits for its answer. After errNoExpress nothing was sent.
+func (e *express) appendEntries(to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+	s, err := e.take(to)
+	if err != nil {
+		return err
+	}
+	_ = s.conn.SetDeadline(time.Time{}) // see requestStream
+	if err = writeRequest(s.out, q); err == nil {
+		err = readAnswer(s.in, a)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err == nil && e.idle[to] == nil {
+		e.idle[to] = s
+	} else {
+		s.close()
+	}
+	return err
+}
+
+// take returns the idle stream to a member, or else a new one.
+func (e *express) take(to raft.ServerAddress) (*expressStream, error) {
+	e.mu.Lock()
+	s, refused := e.idle[to], e.refused[to]
+	delete(e.idle, to)
+	e.mu.Unlock()
+	switch {
+	case s != nil:
+		return s, nil
+	case time.Since(refused) < askAgain:
+		return nil, errNoExpress
+	}
+	s, err := e.open(to)
+	if errors.Is(err, io.EOF) {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.refused[to] = time.Now()
+		return nil, errNoExpress
+	}
+	return s, err
+}
+
+func (e *express) open(to raft.ServerAddress) (*expressStream, error) {
+	conn, err := streams{group: e.group}.Dial(to, 2*e.group.o.Timeout)
+	if err != nil {
+		return nil, err
+	}
+	s := e.group.newExpressStream(conn, answerBytes, writeBytes)
+	if _, err = conn.Write([]byte{expressByte}); err == nil {
+		_, err = s.in.ReadByte()
+	}
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// serveExpress passes the requests of a stream to raft, until the stream or the group ends.
+func (g *group) serveExpress(conn net.Conn) error {
+	s := g.newExpressStream(conn, writeBytes, answerBytes)
+	defer s.close()
+	if _, err := conn.Write([]byte{expressByte}); err != nil {
+		return err
+	}
+	answers := make(chan raft.RPCResponse, 1)
+	for {
+		q, err := readRequest(s.in)
+		if err != nil {
+			return err
+		}
+		g.transport.admit(raft.RPC{Command: q, RespChan: answers})
+		select {
+		case a := <-answers:
+			if a.Error != nil {
+				return a.Error
+			}
+			if err := writeAnswer(s.out, a.Response.(*raft.AppendEntriesResponse)); err != nil {
+				return err
+			}
+		case <-g.life.Done():
+			return nil
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package raftstore
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"io"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// On an express stream all numbers are varints, and bytes follow their length:
+//
+//	request   the leader, its term, index and term of the entry before, the commit index, the number of entries
+//	entry     term, type, data
+//	answer    term, last index, success, whether to try again at once
+
+const (
+	answerBytes = 4 * binary.MaxVarintLen64
+	maxServer   = 1 << 10 // bytes of its name
+)
+
+var errLongField = errors.New("a field of raft's request is too long")
+
+// writeNumbers leaves its error to Flush, as the functions below do with all writes.
+func writeNumbers(w *bufio.Writer, all ...uint64) {
+	for _, n := range all {
+		_, _ = w.Write(binary.AppendUvarint(w.AvailableBuffer(), n))
+	}
+}
+
+func writeField(w *bufio.Writer, b []byte) {
+	writeNumbers(w, uint64(len(b)))
+	_, _ = w.Write(b)
+}
+
+func writeRequest(w *bufio.Writer, q *raft.AppendEntriesRequest) error {
+	writeField(w, q.ID)
+	writeNumbers(w, q.Term, q.PrevLogEntry, q.PrevLogTerm, q.LeaderCommitIndex, uint64(len(q.Entries)))
+	for _, l := range q.Entries {
+		writeNumbers(w, l.Term, uint64(l.Type))
+		writeField(w, l.Data)
+	}
+	return w.Flush()
+}
+
+func writeAnswer(w *bufio.Writer, a *raft.AppendEntriesResponse) error {
+	writeNumbers(w, a.Term, a.LastLog, bit(a.Success), bit(a.NoRetryBackoff))
+	return w.Flush()
+}
+
+func bit(set bool) uint64 {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+// fieldReader keeps its first error, and reads nothing after it.
+type fieldReader struct {
+	in  *bufio.Reader
+	err error
+}
+
+func (r *fieldReader) number() (n uint64) {
+	if r.err == nil {
+		n, r.err = binary.ReadUvarint(r.in)
+	}
+	return n
+}
+
+func (r *fieldReader) field(limit uint64) (b []byte) {
+	n := r.number()
+	if n > limit {
+		r.err = cmp.Or(r.err, errLongField)
+	}
+	if r.err == nil && n > 0 {
+		b = make([]byte, n)
+		_, r.err = io.ReadFull(r.in, b)
+	}
+	return b
+}
+
+func readRequest(in *bufio.Reader) (*raft.AppendEntriesRequest, error) {
+	r := fieldReader{in: in}
+	q := &raft.AppendEntriesRequest{RPCHeader: headerOf(r.field(maxServer))}
+	q.Term, q.PrevLogEntry, q.PrevLogTerm, q.LeaderCommitIndex = r.number(), r.number(), r.number(), r.number()
+	for left := r.number(); left > 0 && r.err == nil; left-- {
+		l := &raft.Log{Index: lastCompared(q) + 1, Term: r.number(), Type: raft.LogType(r.number()), Data: r.field(wal.MaxEntry)}
+		q.Entries = append(q.Entries, l)
+	}
+	return q, r.err
+}
+
+func readAnswer(in *bufio.Reader, a *raft.AppendEntriesResponse) error {
+	r := fieldReader{in: in}
+	*a = raft.AppendEntriesResponse{Term: r.number(), LastLog: r.number(), Success: r.number() == 1, NoRetryBackoff: r.number() == 1}
+	return r.err
+}
