@@ -31,7 +31,7 @@ func (k *keeper) copyOut(ctx context.Context, sparse []sparseFile) (more bool, e
 		}
 		chosen[f.Name], bytes = true, bytes+f.needed
 	}
-	return more, k.copyForward(ctx, func(runs []*run) [][]*run {
+	return more, k.copyForward(ctx, k.files.NewReader(), func(runs []*run) [][]*run {
 		return neighbours(runs, func(r *run) bool { return chosen[r.at.File] })
 	})
 }
@@ -39,7 +39,7 @@ func (k *keeper) copyOut(ctx context.Context, sparse []sparseFile) (more bool, e
 // join joins small runs, as publishes of single messages to many topics leave them.
 func (k *keeper) join(ctx context.Context) error {
 	space := k.easyBytes()
-	err := k.copyForward(ctx, func(runs []*run) (groups [][]*run) {
+	err := k.copyForward(ctx, k.files.NewDenseReader(), func(runs []*run) (groups [][]*run) {
 		for _, group := range neighbours(runs, func(r *run) bool { return r.length < smallRun }) {
 			rest := 0
 			for _, r := range group {
@@ -78,37 +78,42 @@ func neighbours(runs []*run, wanted func(*run) bool) (groups [][]*run) {
 type copying struct {
 	*keeper
 	shelf *shelf
-	next  runBuilder
+	next  *runBuilder
 	gone  map[*run]bool
 	added []*run
 }
 
-// copyForward replaces groups of runs by new ones in a data file, which have only the needed messages. pick chooses them for each topic.
-func (k *keeper) copyForward(ctx context.Context, pick func([]*run) [][]*run) error {
+// copyForward replaces groups of runs by new ones in a data file, which have only the needed messages. pick chooses them for each topic,
+// before anything is read. It closes the reader.
+func (k *keeper) copyForward(ctx context.Context, files *wal.Reader, pick func([]*run) [][]*run) error {
+	defer files.Close()
 	k.mu.Lock()
 	topics := make([]*topicState, 0, len(k.state.topics))
 	for _, t := range k.state.topics {
 		topics = append(topics, t)
 	}
 	k.mu.Unlock()
-	files := k.files.NewReader()
-	defer files.Close()
+	picked := make([][][]*run, len(topics))
+	for i, t := range topics {
+		picked[i] = pick(t.shelf.all())
+	}
 	var done []*copying
-	for _, t := range topics {
-		groups := pick(t.shelf.all())
+	var next runBuilder // whose buffers serve all topics
+	for i, t := range topics {
+		groups := picked[i]
 		if len(groups) == 0 {
 			continue
 		}
 		k.mu.Lock()
 		t = t.clone()
 		k.mu.Unlock()
-		c, n := &copying{keeper: k, shelf: t.shelf, gone: map[*run]bool{}}, t.need()
+		c, n := &copying{keeper: k, shelf: t.shelf, next: &next, gone: map[*run]bool{}}, t.need()
 		for _, group := range groups {
 			if err := c.copyGroup(ctx, files, group, n); err != nil {
 				return wrap("copy messages", err)
 			}
 		}
-		c.next, done = runBuilder{}, append(done, c)
+		done = append(done, c)
 	}
 	if err := k.syncData(); err != nil {
 		return wrap("copy messages", err)
@@ -120,8 +125,10 @@ func (k *keeper) copyForward(ctx context.Context, pick func([]*run) [][]*run) er
 }
 
 func (c *copying) copyGroup(ctx context.Context, files *wal.Reader, group []*run, n *need) (err error) {
+	buffer := readBuffers.Get().(*[2 * runBytes]byte)
+	defer readBuffers.Put(buffer)
 	for _, r := range group {
-		p, failed := r.read(files)
+		p, failed := r.readIn(buffer[:], files)
 		if failed != nil {
 			c.noteTrouble(shelved{r, c.shelf}, failed)
 			err = c.flush() // it stays, so no new run may reach across it

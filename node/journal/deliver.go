@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -63,6 +64,7 @@ func (c *Cursor) Resume() {
 func (c *Cursor) pullIfWanted() {
 	if c.demand.Load() > 0 && !c.halted.Load() && c.pulling.CompareAndSwap(false, true) {
 		go func() {
+			stack.Grow()
 			invariants.Lag()
 			for c.pull() {
 			}

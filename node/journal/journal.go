@@ -19,7 +19,7 @@
 // A Journal is what the leader has in flight on top of that. It is ahead of the state, changes it only by proposing records, and is thrown
 // away with the leadership:
 //
-//	write.go                         gathers publishes and records into entries
+//	write.go, gather.go              gathers publishes and records into entries
 //	name.go, topic.go, retain.go     the messages of a topic or of one channel, and their history
 //	shortage.go                      which history makes room on a full disk
 //	loans.go                         the messages that a channel has, by id
@@ -94,7 +94,6 @@ type Journal struct {
 	replica *Replica
 	o       *Options
 	failure atomic.Pointer[error] // of the last write; nil if it succeeded
-	waiting atomic.Int32          // publishers and others that wait for the next entry
 
 	mu       sync.Mutex                 // guards what follows
 	next     *entry                     // collects the publishes that the run loop writes next

@@ -37,6 +37,7 @@ const (
 	quietShare   = 64                     // the journal is quiet if less than that part of a file was written in tidyDelay
 	wasteShare   = 16                     // less than that part of a file is not worth tidying
 	manySegments = 32                     // so many make the log worth emptying
+	fewSmallRuns = 1000                   // more of them will soon be read, to be joined
 )
 
 // keeper frees the space of a replica and repairs its runs.
@@ -129,6 +130,9 @@ func (k *keeper) round(ctx context.Context) time.Duration {
 		busy, err = k.freeSpace(ctx, u)
 	}
 	k.keepSpare(u.total)
+	if k.journal() == nil && u.small < fewSmallRuns {
+		k.files.SpareCache()
+	}
 	if err != nil && ctx.Err() == nil {
 		k.o.Counters.Failures.Add(1)
 		k.o.Log.Error("failed to free space of the journal", "dir", k.o.Dir, "err", err)

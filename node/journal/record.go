@@ -63,7 +63,9 @@ func forEachRecord(entry []byte, apply func(*record) error) error {
 		}
 		size := recordHead + int(binary.LittleEndian.Uint32(b[1:]))
 		r.kind, r.Rest, r.end = b[0], b[recordHead:size], r.end+size
-		r.topic = r.string()
+		if name := r.Text(); name != r.topic { // the records of a topic follow each other
+			r.topic = strings.Clone(name)
+		}
 		if err := apply(&r); err != nil {
 			return err
 		}
@@ -151,7 +153,7 @@ func appendMessageHead(b []byte, m, last *message.Message) []byte {
 
 // encodedSize returns how many bytes appendMessages appends for the messages of a batch.
 func encodedSize(batch []message.Message) (size int) {
-	var head []byte
+	head := make([]byte, 0, 5*binary.MaxVarintLen64)
 	last := &message.Message{}
 	for i := range batch {
 		head = appendMessageHead(head[:0], &batch[i], last)

@@ -52,8 +52,11 @@ type fileSet map[string]bool
 func (s *state) files() fileSet {
 	all := fileSet{}
 	for _, t := range s.topics {
-		for _, r := range t.shelf.all() {
-			all[r.at.File] = true
+		runs := t.shelf.all()
+		for i, r := range runs {
+			if i == 0 || r.at.File != runs[i-1].at.File { // there may be a million
+				all[r.at.File] = true
+			}
 		}
 	}
 	return all

@@ -2,24 +2,22 @@ package journal
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/pace"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 const (
-	entryBytes  = 1 << 20               // an entry with publishes of this size accepts no more
-	partBytes   = 1 << 20               // records beyond this size go to another entry
-	maxChanges  = 1 << 15               // of a cursor in one record, which limits the record to 750 kB
-	maxScratch  = 2 << 20               // larger buffers are not kept, which bounds the memory of an idle journal
-	flushDelay  = 20 * time.Millisecond // until changes of cursors are written without a publish
-	gatherTurns = 500                   // yields while waiting for publishers: about 0.1 ms, a fraction of an fsync
-	gatherTime  = time.Millisecond / 2  // limit for that wait: beside busy consumers a yield takes longer
-	retryDelay  = time.Second           // after a failed write
+	entryBytes = 1 << 20               // an entry with publishes of this size accepts no more
+	partBytes  = 1 << 20               // records beyond this size go to another entry
+	maxChanges = 1 << 15               // of a cursor in one record, which limits the record to 750 kB
+	maxScratch = 2 << 20               // larger buffers are not kept, which bounds the memory of an idle journal
+	flushDelay = 20 * time.Millisecond // until changes of cursors are written without a publish
+	retryDelay = time.Second           // after a failed write
 )
 
 // entry holds the publishes for one write to the log. If the write fails, their publishers get the error. Other records have already taken
@@ -27,6 +25,7 @@ const (
 type entry struct {
 	batches []published
 	bytes   int
+	crowd   crowd
 	moves   []move
 	loads   []*load
 	done    chan struct{}
@@ -34,6 +33,8 @@ type entry struct {
 }
 
 func newEntry() *entry { return &entry{done: make(chan struct{})} }
+
+func (e *entry) isFull() bool { return e.bytes >= invariants.BatchBytes(entryBytes) }
 
 type published struct {
 	topic *Topic
@@ -48,10 +49,10 @@ type move struct {
 
 // writer is the state of a journal's run loop.
 type writer struct {
-	expected    int32     // how many waiters the next entry should answer
-	gatherUntil time.Time // when a replicated journal writes it without them
-	retryAt     time.Time // when to write again after a failure
-	shortageAt  time.Time // when to look again whether history has to make room
+	expected    crowd      // that the next entry should answer
+	pacer       pace.Pacer // says when a replicated journal writes it without them
+	retryAt     time.Time  // when to write again after a failure
+	shortageAt  time.Time  // when to look again whether history has to make room
 	shortageLog loglimit.Limiter
 	unwritten   [][]byte // parts that were taken from Journal.proposed and are not stored yet
 	scratch     []byte   // allocating a buffer for each entry was a fifth of the cost of a durable message
@@ -67,7 +68,7 @@ func signal(c chan struct{}) {
 // submit calls add on the next entry, and returns when that entry is durable and applied, and with it all that was proposed before.
 func (j *Journal) submit(add func(*entry)) error {
 	j.mu.Lock()
-	for j.ended == nil && j.next.bytes >= invariants.BatchBytes(entryBytes) {
+	for j.ended == nil && j.next.isFull() {
 		j.hasRoom.Wait()
 	}
 	if j.ended != nil {
@@ -76,7 +77,7 @@ func (j *Journal) submit(add func(*entry)) error {
 	}
 	e := j.next
 	add(e)
-	j.waiting.Add(1)
+	e.crowd.waiters++
 	j.mu.Unlock()
 	signal(j.wake)
 	<-e.done
@@ -111,8 +112,10 @@ func (j *Journal) run() {
 		invariants.Lag()
 		select {
 		case <-j.wake:
-			j.awaitPublishers()
-			j.awaitBurst()
+			if !j.isAwaited() { // the last entry has served the sender of this signal
+				continue
+			}
+			j.gather()
 			open = j.write(&flush)
 			startTimer(&expire, retainCheck)
 		case <-j.flushSoon:
@@ -147,59 +150,12 @@ func (j *Journal) end() {
 	<-j.done
 }
 
-// awaitPublishers briefly waits for the publishers that the last entry answered to publish again: one that just misses an entry waits for two
-// fsyncs. It spins, because a sleep takes a millisecond.
-func (j *Journal) awaitPublishers() {
-	j.gather()
-	if j.o.Lazy || j.waiting.Load() >= j.expected {
-		return
-	}
-	begin := time.Now()
-	for turn := 0; turn < gatherTurns && j.waiting.Load() < j.expected && time.Since(begin) < gatherTime; turn++ {
-		runtime.Gosched()
-	}
-}
-
-// awaitBurst yields for as long as that brings more publishers. A connection starts one for each of its topics, and the scheduler runs
-// the writer that the first has woken ahead of the others.
-func (j *Journal) awaitBurst() {
-	begin := time.Now()
-	for seen := int32(0); !j.o.Lazy && j.waiting.Load() > seen && time.Since(begin) < gatherTime; {
-		seen = j.waiting.Load()
-		runtime.Gosched()
-	}
-}
-
-// gather waits until the publishers that the last entry of a replicated journal answered have joined those that waited meanwhile, for at most
-// a quarter of that entry's time. Without that they form two halves that take turns, and each pays two round trips between nodes.
-func (j *Journal) gather() {
-	left := time.Until(j.gatherUntil)
-	if left < gatherTime { // too short for a sleep
-		return
-	}
-	timeout := time.NewTimer(left)
-	defer timeout.Stop()
-	for j.waiting.Load() < j.expected && !j.nextIsFull() {
-		select {
-		case <-j.wake:
-		case <-timeout.C:
-			return
-		}
-	}
-}
-
-func (j *Journal) nextIsFull() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.next.bytes >= invariants.BatchBytes(entryBytes)
-}
-
 // write writes the submitted entry together with all other changes. It returns false after the last entry.
 func (j *Journal) write(again *<-chan time.Time) bool {
 	*again = nil
 	j.mu.Lock()
 	e, closed := j.next, j.ended != nil
-	j.next, j.expected = newEntry(), j.waiting.Swap(0)
+	j.next, j.expected = newEntry(), e.crowd
 	j.mu.Unlock()
 	j.hasRoom.Broadcast()
 	defer close(e.done)
@@ -224,7 +180,7 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 		startTimer(again, retryDelay)
 	}
 	if j.replica.shared {
-		j.expected, j.gatherUntil = j.expected+j.waiting.Load(), time.Now().Add(time.Since(began)/4)
+		j.expectMore(began)
 	}
 	return !closed
 }
@@ -333,7 +289,8 @@ func (j *Journal) append(entry []byte) error {
 }
 
 // byTopic copies the batches of each topic into one, so that they lie together.
-func byTopic(batches []published) (all []published) {
+func byTopic(batches []published) []published {
+	all := make([]published, 0, len(batches))
 	for _, p := range batches {
 		if p.topic.gathered == 0 && len(p.batch) > 0 {
 			all = append(all, published{topic: p.topic})

@@ -1,0 +1,47 @@
+package pace
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func (p *Pacer) after(write time.Duration) time.Duration {
+	p.Wrote(time.Now().Add(-write))
+	return p.Left()
+}
+
+func TestWaitFollowsTheLastWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ms = time.Millisecond
+		var p Pacer
+		for write, want := range map[time.Duration]time.Duration{ms / 10: 0, ms: factor * ms, 10 * ms: longest, 40 * ms: 10 * ms, time.Minute: utmost} {
+			if got := p.after(write); got != want {
+				t.Errorf("it waits %v after a write of %v, want %v", got, write, want)
+			}
+			time.Sleep(want)
+			if p.Left() != 0 {
+				t.Error("it waits after a pause")
+			}
+		}
+	})
+}
+
+func TestWaitsInVainBecomeRare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writes = 1000
+		waits := func(coming bool) (n int) {
+			var p Pacer
+			for range writes {
+				if p.after(time.Millisecond) > 0 {
+					p.RanOut(coming)
+					n++
+				}
+			}
+			return n
+		}
+		if useful, inVain := waits(true), waits(false); useful != writes || inVain < 10 || inVain > writes/20 {
+			t.Errorf("%d useful waits, and %d in vain", useful, inVain)
+		}
+	})
+}
