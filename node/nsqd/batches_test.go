@@ -29,6 +29,7 @@ func (b *slowWrites) Publish(t *queue.Topic, batch []message.Message) error {
 	if strings.Contains(bodies, "!") {
 		return errors.New("broken")
 	}
+	_ = t.Put(batch) // only so that a limit is reached
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if bodies != "first" {
@@ -40,7 +41,7 @@ func (b *slowWrites) Publish(t *queue.Topic, batch []message.Message) error {
 func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 	rules := policy.NewRules([]policy.Rule{
 		{Pattern: "d*", Policy: policy.Policy{"durability": "fsync"}},
-		{Pattern: "limited", Policy: policy.Policy{"durability": "fsync", "max-depth": "9"}},
+		{Pattern: "limited", Policy: policy.Policy{"max-depth": "3"}},
 	})
 	withRules := func(o *queue.Options) {
 		o.Policy = func(topic string) *policy.Limits { return new(rules.For(topic)) }
@@ -61,13 +62,21 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 		"a failure ends its topic": {
 			pub("d1", "a") + pub("d2", "!") + pub("d1", "b") + pub("d2", "c"), []string{ok, failed}, 1, stored{"d1": "ab"},
 		},
-		"nothing passes a limit":       {pub("d1", "a") + pub("limited", "!") + pub("d1", "b"), []string{ok, failed}, 1, stored{"d1": "a"}},
+		"nothing passes a limit": {
+			pub("d1", "a") + pub("limited", "b") + pub("limited", "c") + pub("d1", "d") + pub("limited", "!") + pub("d1", "e"),
+			[]string{ok, ok, ok, ok, failed}, 2, stored{"d1": "ad", "limited": "bc"},
+		},
 		"nothing passes as with stock": {pub("memory", "!") + pub("d1", "a"), []string{failed}, 1, stored{}},
 		"a bad command comes last": {
 			pub("d1", "a") + pub("d2", "b") + pub("d1", ""),
 			[]string{ok, ok, "error E_BAD_MESSAGE PUB invalid message body size 0"}, 1, stored{"d1": "a", "d2": "b"},
 		},
-		"a limit ends the write": {pub("limited", "a") + pub("d1", "b"), []string{ok, ok}, 2, stored{"limited": "a", "d1": "b"}},
+		"a limit that is not reached": {
+			pub("d1", "a") + pub("limited", "b") + pub("d1", "c"), []string{ok, ok, ok}, 1, stored{"limited": "b", "d1": "ac"},
+		},
+		"a limit that has room again": {
+			pub("d1", "a") + strings.Repeat(pub("limited", "b"), 3) + pub("d1", "c"), []string{ok, ok, ok, ok, ok}, 3, stored{"limited": "bbb", "d1": "ac"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, testOptions(), func(t *testing.T, h *harness) {

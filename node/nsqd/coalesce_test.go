@@ -101,7 +101,7 @@ func TestReaderGetsTheCommandThatEndsAStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	r := reader{conn: conn, src: conn, waiter: newWaiter(conn), flush: func() error { return nil }}
+	r := &newConn(New(testOptions(), nil), conn).in
 	r.setDeadline(time.Now().Add(time.Minute))
 	read := func(send, want string) {
 		t.Helper()
@@ -124,7 +124,7 @@ func TestReaderGetsTheCommandThatEndsAStream(t *testing.T) {
 func TestPublishesCoalesceOnlyWhileAllChannelsAreBehind(t *testing.T) {
 	h := newHarness(t, testOptions(), func(o *queue.Options) { o.MemQueueSize = 1 << 20 })
 	c := unservedConn(t, h)
-	c.in.waiter = &waiter{coalesces: true}
+	c.in.socket = &waiter{coalesces: true}
 	publish := func(n int) bool {
 		c.in.pace = coalescer{}
 		c.commands(t, strings.Repeat("PUB t\n"+sized("x"), n))

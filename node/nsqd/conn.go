@@ -13,6 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/internal/pace"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -39,6 +40,10 @@ type conn struct {
 	to     *destination // of the last publish
 	agreed agreement
 
+	inCommand bool // which needs work until it has been read whole
+	expected  expectation
+	pacer     pace.Pacer
+
 	tls         *tls.Conn           // nil without
 	credentials *access.Credentials // nil before AUTH
 	auth        *access.Principal
@@ -54,15 +59,11 @@ type conn struct {
 func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{
 		server: s, raw: raw,
-		in:     reader{conn: raw, src: raw, waiter: newWaiter(raw)},
 		out:    writer{conn: raw, dst: raw},
 		agreed: newAgreement(&s.o),
 	}
-	c.in.flush = c.flush
-	if c.in.waiter == nil {
-		c.in.buf = &buffer{make([]byte, ownBuffer)}
-	}
-	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.waiter, time.Now()
+	c.in.init(raw, c)
+	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.socket, time.Now()
 	host := remoteHost(raw)
 	c.info = ClientStats{Client: api.Client{
 		ClientID: host, Hostname: host, Version: "V2", RemoteAddress: raw.RemoteAddr().String(), Connected: time.Now().Unix(),
@@ -87,6 +88,7 @@ func (c *conn) Serve() {
 	if pending := c.executeGathered(); pending != nil { // commands from before the end
 		err = pending
 	}
+	c.releaseHeld()
 	c.seat.Leave()
 	c.out.setHeartbeat(0)
 	c.consumer.end()
@@ -125,19 +127,12 @@ func (c *conn) commandLoop() error {
 	}
 	c.setHeartbeat()
 	for {
-		if len(c.in.unread) == 0 {
-			if err := c.flush(); err != nil {
-				return err
-			}
-			if w := c.work; w != nil && cap(w.answers) <= 16*maxPooledMessages {
-				workPool.Put(w)
-			}
-			c.work = nil
-		}
+		c.inCommand = false
 		line, err := c.in.line()
 		if err != nil {
 			return err
 		}
+		c.inCommand = true
 		if err := c.handleCommand(line); err != nil {
 			return err
 		}
@@ -214,15 +209,19 @@ func (c *conn) handleCommand(line []byte) error {
 var space = []byte{' '}
 
 // work holds the state of a connection while it has input: the gathered commands, which are publishes or of one kind, and unsent answers. Nothing stays
-// gathered while the reader waits, so it never holds more than fits in the read buffer, except for a large MPUB.
+// gathered while the reader waits.
 type work struct {
 	kind    kind
 	answers []byte // frames
+	held    int    // bytes of input that count for Server.held
 
 	// Publishes.
 	commands []command
 	batches  []*batch
 	inUse    int // of the batches; the others are kept for their buffers
+	puts     sync.WaitGroup
+	borrowed []borrowed
+	pieces   []message.Message // of an MPUB that is being read
 
 	// FINs, REQs or TOUCHes.
 	ids    []message.ID
@@ -263,12 +262,19 @@ const maxPooledMessages = 8 << 10
 
 var workPool = sync.Pool{New: func() any { return new(work) }}
 
+func (w *work) recycle() {
+	if cap(w.answers) <= 16*maxPooledMessages && cap(w.borrowed) <= maxPooledMessages && cap(w.pieces) <= maxPooledMessages {
+		workPool.Put(w)
+	}
+}
+
 // flush executes the gathered commands and sends all answers.
 func (c *conn) flush() error {
 	if c.work == nil {
 		return nil
 	}
 	err := c.executeGathered()
+	c.releaseHeld()
 	if err != nil || len(c.work.answers) == 0 {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -83,6 +84,7 @@ func (s *consumer) Wake() {
 
 // run is the second goroutine.
 func (s *consumer) run() {
+	stack.Grow()
 	if s.hasLeft() {
 		return // running stays set, and the connection's goroutine ends the subscription, which wakes the next consumer
 	}

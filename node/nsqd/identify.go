@@ -284,7 +284,7 @@ func (c *conn) upgrade(f *features) error {
 
 // startTLS switches the connection to TLS. The writer is locked.
 func (c *conn) startTLS(early []byte) error {
-	below := &belowTLS{Conn: c.raw, early: early, socket: newWaiter(c.raw)}
+	below := &belowTLS{Conn: c.raw, early: early, in: c.raw}
 	t := tls.Server(below, c.server.o.TLS)
 	c.raw.SetDeadline(time.Now().Add(handshakeTimeout))
 	err := t.HandshakeContext(c.server.tcp.Context())
@@ -295,7 +295,7 @@ func (c *conn) startTLS(early []byte) error {
 		return err
 	}
 	below.records = newGather(c.raw)
-	c.in.src = &recordReader{t, below}
+	below.in, c.in.src = c.in.src, t
 	c.out.addLayer(t, below.records.Flush)
 	c.tls = t
 	c.mu.Lock()

@@ -73,11 +73,13 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	if ms > 0 {
 		m.Due = c.to.topic.Clock().Now() + ms*int64(time.Millisecond)
 	}
-	if own {
-		m.Body, body = immutable(body), nil
-	}
 	b := c.work.batchFor(c.to)
-	b.messages, b.bodies = append(b.messages, m), append(b.bodies, body)
+	if own {
+		m.Body = immutable(body)
+		b.messages = append(b.messages, m)
+	} else {
+		c.work.addBorrowed(b, m, body)
+	}
 	c.work.endCommand(b, k)
 	return nil
 }
@@ -120,10 +122,12 @@ func (c *conn) setDestination(verb string, topic []byte) error {
 	return nil
 }
 
-// openTopic finds or creates the topic at the first publish to it. That may take long, so it sends pending answers first.
+// openTopic finds or creates the topic at the first publish to it. Creating may take long, so pending answers are sent first.
 func (c *conn) openTopic(k kind) error {
-	if err := c.flush(); err != nil {
-		return err
+	if find := c.server.Find; find == nil || find(c.to.name) == nil {
+		if err := c.flush(); err != nil {
+			return err
+		}
 	}
 	topic, err := c.server.broker.Topic(c.to.name)
 	if errors.Is(err, queue.ErrNoAutoCreate) {
@@ -158,7 +162,7 @@ func (c *conn) publishMany() error {
 	if err != nil {
 		return err
 	}
-	if n := c.work.batchFor(c.to).addWhole(c.in.unread, &c.server.o); n > 0 {
+	if n := c.work.addWhole(c.work.batchFor(c.to), c.in.unread, &c.server.o); n > 0 {
 		c.in.unread = c.in.unread[n:]
 	} else if err := c.addPieces(size); err != nil {
 		return err
@@ -172,8 +176,8 @@ func maxMessages(maxBodySize int64) int64 { return (maxBodySize - 4) / 5 }
 
 // addWhole adds the messages of an MPUB that b begins with and returns its size. It adds nothing and returns 0 if a part is
 // missing or wrong.
-func (into *batch) addWhole(b []byte, o *Options) int {
-	before, at := len(into.messages), 4
+func (w *work) addWhole(into *batch, b []byte, o *Options) int {
+	messages, borrowed, at := len(into.messages), len(w.borrowed), 4
 	if len(b) < at {
 		return 0
 	}
@@ -188,10 +192,10 @@ func (into *batch) addWhole(b []byte, o *Options) int {
 			at += 4
 		}
 		if n <= 0 || n > o.MaxMsgSize || n > int64(len(b)-at) {
-			into.messages, into.bodies = into.messages[:before], into.bodies[:before]
+			into.messages, w.borrowed = into.messages[:messages], w.borrowed[:borrowed]
 			return 0
 		}
-		into.messages, into.bodies = append(into.messages, message.Message{}), append(into.bodies, b[at:at+int(n)])
+		w.addBorrowed(into, message.Message{}, b[at:at+int(n)])
 		at += int(n)
 	}
 	return at
@@ -200,9 +204,6 @@ func (into *batch) addWhole(b []byte, o *Options) int {
 // addPieces reads the messages of an MPUB that has not fully arrived. They are published only when all are there, because one invalid
 // message fails the whole command.
 func (c *conn) addPieces(size int) error {
-	if err := c.flush(); err != nil {
-		return err
-	}
 	b, _, err := c.in.next(4)
 	if err != nil {
 		return readFailure(err, badBody, "MPUB failed to read message count")
@@ -211,7 +212,7 @@ func (c *conn) addPieces(size int) error {
 	if count <= 0 || int64(count) > maxMessages(c.server.o.MaxBodySize) {
 		return fail(badBody, "MPUB invalid message count %d", count)
 	}
-	into, bodies := c.work.batchFor(c.to), slab{left: size}
+	w, bodies := c.work, slab{left: size}
 	for i := range count {
 		b, _, err := c.in.next(4)
 		if err != nil {
@@ -234,8 +235,12 @@ func (c *conn) addPieces(size int) error {
 		} else {
 			body = bodies.copy(b)
 		}
-		into.messages, into.bodies = append(into.messages, message.Message{Body: body}), append(into.bodies, nil)
+		w.pieces = append(w.pieces, message.Message{Body: body})
 	}
+	into := w.batchFor(c.to) // only now: earlier publishes may have been stored meanwhile
+	into.messages = append(into.messages, w.pieces...)
+	clear(w.pieces)
+	w.pieces = w.pieces[:0]
 	return nil
 }
 

@@ -1,7 +1,9 @@
 package nsqd
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"net"
@@ -22,6 +24,8 @@ const (
 	// ownBuffer is the size for connections that must keep their buffer while they wait. A longer body that has not arrived as a
 	// whole is read into its own allocation.
 	ownBuffer = 16 << 10
+	// belowLayer is the read size under TLS and compressions, which ask for one command at a time.
+	belowLayer = 8 << 10
 	// firstPart is the initial allocation for such a body. It grows as bytes arrive, so a client cannot make the node allocate megabytes
 	// just by announcing them.
 	firstPart = 64 << 10
@@ -31,11 +35,15 @@ const (
 
 // reader reads command lines and bodies. Only the connection's own goroutine uses it.
 type reader struct {
-	conn  net.Conn
-	src   io.Reader    // conn, or what was negotiated on top of it
-	flush func() error // called before waiting for input, so that nothing stays undone or unanswered
+	conn    net.Conn
+	socket  *waiter   // nil if conn is none
+	src     io.Reader // a bareReader, or what was negotiated on top of it
+	layered bool
+	owner   readerOwner
 
-	waiter *waiter // nil if waiting needs a buffer
+	received int // bytes from conn since the owner has reset it
+	filled   int // bytes from src since the last beforeRefill
+
 	buf    *buffer // nil while the connection is idle
 	unread []byte  // the part of buf that has arrived and not been consumed
 
@@ -46,6 +54,33 @@ type reader struct {
 	timeout  time.Duration // for the next command to arrive as a whole; 0 is none
 	renewed  time.Time     // when the timeout was last set
 	heard    bool          // a command has arrived since
+}
+
+// readerOwner executes the commands that it has gathered before their bytes are overwritten, and before the reader waits.
+type readerOwner interface {
+	beforeRefill(bytes int) error
+	beforeRead() error
+	flush() error
+}
+
+func (r *reader) init(conn net.Conn, owner readerOwner) {
+	*r = reader{conn: conn, socket: newWaiter(conn), src: bareReader{r}, owner: owner}
+	if r.socket == nil {
+		r.buf = &buffer{make([]byte, ownBuffer)}
+	}
+}
+
+// bareReader reads from the connection, below any layer.
+type bareReader struct{ *reader }
+
+func (r bareReader) Read(b []byte) (int, error) {
+	if err := r.prepareRead(); err != nil {
+		return 0, err
+	}
+	r.stopCoalescing()
+	n, err := r.conn.Read(b)
+	r.received += n
+	return n, err
 }
 
 // buffer is a read buffer. Connections share them through a pool, so that an idle one owns none.
@@ -91,7 +126,7 @@ func (r *reader) next(n int) (b []byte, own bool, err error) {
 
 // readLong reads n bytes into an allocation of their own.
 func (r *reader) readLong(n int) ([]byte, error) {
-	if err := r.prepareRead(); err != nil {
+	if err := r.prepareRefill(); err != nil {
 		return nil, err
 	}
 	b := append(make([]byte, 0, min(n, max(firstPart, len(r.unread)))), r.unread...)
@@ -111,10 +146,10 @@ func (r *reader) readLong(n int) ([]byte, error) {
 
 // fill waits for more input.
 func (r *reader) fill() error {
-	if err := r.prepareRead(); err != nil {
+	if err := r.prepareRefill(); err != nil {
 		return err
 	}
-	if len(r.unread) == 0 && r.waiter != nil {
+	if len(r.unread) == 0 && r.sharesBuffer() {
 		return r.wait()
 	}
 	kept := copy(r.buf.b, r.unread)
@@ -123,42 +158,64 @@ func (r *reader) fill() error {
 	return err
 }
 
+func (r *reader) prepareRefill() error {
+	bytes := r.filled
+	r.filled = 0
+	return r.owner.beforeRefill(bytes)
+}
+
+// sharesBuffer reports whether the reader can wait without a buffer.
+func (r *reader) sharesBuffer() bool { return r.socket != nil && !r.layered }
+
 // wait returns the buffer to the pool and waits for input.
 func (r *reader) wait() (err error) {
+	if err := r.prepareRead(); err != nil {
+		return err
+	}
 	if r.buf != nil {
 		invariants.Poison(r.buf.b)
 		buffers.Put(r.buf)
 	}
 	least := 0
-	if r.waiter.coalesces {
+	if r.socket.coalesces {
 		least = r.pace.next(time.Now)
 	}
 	if least > 0 {
 		r.coalescing = true
 		r.conn.SetReadDeadline(time.Now().Add(coalesceTime))
-		r.buf, r.pace.bytes, err = r.waiter.wait(least)
+		r.buf, r.pace.bytes, err = r.socket.wait(least)
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		r.pace.ranOut, least = true, 0
 	}
 	if least == 0 {
 		r.stopCoalescing()
-		r.buf, r.pace.bytes, err = r.waiter.wait(0)
+		r.buf, r.pace.bytes, err = r.socket.wait(0)
 	}
 	if err == nil {
 		r.unread = r.buf.b[:r.pace.bytes]
+		r.received += len(r.unread)
+		r.filled += len(r.unread)
 	}
 	return err
 }
 
-func (r *reader) canCoalesce() bool { return r.waiter != nil && r.waiter.coalesces }
+// await waits until some bytes have arrived, and reads none.
+func (r *reader) await(bytes int, limit time.Duration) {
+	r.coalescing = true
+	r.conn.SetReadDeadline(time.Now().Add(limit))
+	r.socket.await(bytes)
+	r.stopCoalescing()
+}
+
+func (r *reader) canCoalesce() bool { return r.sharesBuffer() && r.socket.coalesces }
 
 // stopCoalescing must be called before any read that should not wait for many commands. Between two coalescing reads the settings stay, so
 // that commands which arrive while earlier ones are executed cause no wake-up.
 func (r *reader) stopCoalescing() {
 	if r.coalescing {
 		r.coalescing = false
-		r.waiter.wakeForAnyInput()
+		r.socket.wakeForAnyInput()
 		r.conn.SetReadDeadline(r.deadline)
 	}
 }
@@ -168,11 +225,11 @@ func (r *reader) setDeadline(t time.Time) {
 	r.conn.SetReadDeadline(t)
 }
 
-// prepareRead flushes and renews the deadline. It must be called before reading from the connection. A client that has sent a command
+// prepareRead tells the owner and renews the deadline. It must be called before reading from the connection. A client that has sent a command
 // since the last call gets the whole timeout for the next one. Setting the deadline for every command would be a tenth of the cost of a
 // single message, so the timeout may fire slightly late.
 func (r *reader) prepareRead() error {
-	if err := r.flush(); err != nil {
+	if err := r.owner.beforeRead(); err != nil {
 		return err
 	}
 	if r.timeout <= 0 || !r.heard {
@@ -195,14 +252,14 @@ func (r *reader) setTimeout(d time.Duration) {
 
 // read reads at least one byte.
 func (r *reader) read(b []byte) (int, error) {
-	r.stopCoalescing()
 	for range emptyReads {
 		n, err := r.src.Read(b)
 		if n > 0 {
+			r.filled += n
 			return n, nil
 		}
-		if err != nil {
-			return 0, err
+		if err != nil { // a layer may end without another read, and its client may still wait for answers
+			return 0, cmp.Or(r.owner.flush(), err)
 		}
 	}
 	return 0, io.ErrNoProgress
@@ -212,12 +269,15 @@ func (r *reader) read(b []byte) (int, error) {
 // connection keeps its buffer, because only the layer knows when there is input.
 func (r *reader) prepareForLayer() (early []byte) {
 	early, r.unread = bytes.Clone(r.unread), nil
-	if r.waiter != nil {
+	if r.sharesBuffer() {
 		r.stopCoalescing()
 		if r.buf != nil {
 			buffers.Put(r.buf)
 		}
-		r.waiter, r.buf = nil, &buffer{make([]byte, ownBuffer)}
+		r.buf = &buffer{make([]byte, ownBuffer)}
+	}
+	if !r.layered {
+		r.src, r.layered = bufio.NewReaderSize(r.src, belowLayer), true
 	}
 	return early
 }

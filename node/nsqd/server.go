@@ -4,9 +4,9 @@
 // and bodies, the writer (writer.go) sends frames, and a consumer (consumer.go) delivers messages after SUB, when needed with a
 // second goroutine. Heartbeats are a timer.
 //
-// Commands are gathered as they are read: publishes become one Broker.Publish for each topic (batches.go), consecutive FINs one
+// Commands are gathered as they are read: publishes become one Broker.Publish for each topic (put.go), consecutive FINs one
 // Subscription.Finish, and their answers are sent in one write, in order. Before the reader waits for input, and before any command that
-// depends on them, the gathered commands are executed and answered.
+// depends on them, the gathered commands are executed and answered. Durable publishes are gathered over several reads (hold.go).
 //
 // An idle connection holds no buffers: they come from pools while there is something to read or to deliver.
 //
@@ -20,6 +20,7 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -104,6 +105,11 @@ type Server struct {
 	// It may be set before Serve.
 	Refused func(topic string, reason api.Reason, err error)
 
+	// Find returns a topic if the node has it. Without it the first publish of a connection to each topic ends a shared write. It may be set
+	// before Serve.
+	Find func(topic string) *queue.Topic
+
+	held   atomic.Int64 // bytes; see hold.go
 	o      Options
 	broker Broker
 	tcp    *tcpserver.Server[*conn]

@@ -81,10 +81,39 @@ func tlsOptions(t testing.TB) Options {
 	return o
 }
 
+var allLayers = []string{"", "tls", "snappy", "deflate", "tls snappy", "tls deflate"}
+
+// upgrade negotiates one of allLayers.
+func (c *client) upgrade(wants string) (hasTLS, snappy, deflate bool) {
+	c.t.Helper()
+	hasTLS, snappy, deflate = strings.Contains(wants, "tls"), strings.Contains(wants, "snappy"), strings.Contains(wants, "deflate")
+	request, _ := json.Marshal(identity{FeatureNegotiation: true, TLS: hasTLS, Snappy: snappy, Deflate: deflate})
+	var got features
+	if err := json.Unmarshal([]byte(c.identify(string(request))), &got); err != nil {
+		c.t.Fatal(err)
+	}
+	if got.TLS != hasTLS || got.Snappy != snappy || got.Deflate != deflate {
+		c.t.Fatalf("got %+v", got)
+	}
+	if hasTLS {
+		c.startTLS(&tls.Config{InsecureSkipVerify: true})
+		c.expect("response OK")
+	}
+	if snappy {
+		c.startSnappy()
+		c.expect("response OK")
+	}
+	if deflate {
+		c.startDeflate()
+		c.expect("response OK")
+	}
+	return hasTLS, snappy, deflate
+}
+
 // TestUpgrades talks through every combination of layers, over a pipe and over a socket.
 func TestUpgrades(t *testing.T) {
 	big := strings.Repeat("big ", 100<<10)
-	for _, wants := range []string{"", "tls", "snappy", "deflate", "tls snappy", "tls deflate"} {
+	for _, wants := range allLayers {
 		for _, over := range []string{"pipe", "socket"} {
 			t.Run(wants+" over a "+over, func(t *testing.T) {
 				h := newHarness(t, tlsOptions(t))
@@ -94,27 +123,7 @@ func TestUpgrades(t *testing.T) {
 				} else {
 					c = h.dial(h.listen("tcp", "127.0.0.1:0"))
 				}
-				hasTLS, snappy, deflate := strings.Contains(wants, "tls"), strings.Contains(wants, "snappy"), strings.Contains(wants, "deflate")
-				request, _ := json.Marshal(identity{FeatureNegotiation: true, TLS: hasTLS, Snappy: snappy, Deflate: deflate})
-				var got features
-				if err := json.Unmarshal([]byte(c.identify(string(request))), &got); err != nil {
-					t.Fatal(err)
-				}
-				if got.TLS != hasTLS || got.Snappy != snappy || got.Deflate != deflate {
-					t.Fatalf("got %+v", got)
-				}
-				if hasTLS {
-					c.startTLS(&tls.Config{InsecureSkipVerify: true})
-					c.expect("response OK")
-				}
-				if snappy {
-					c.startSnappy()
-					c.expect("response OK")
-				}
-				if deflate {
-					c.startDeflate()
-					c.expect("response OK")
-				}
+				hasTLS, snappy, deflate := c.upgrade(wants)
 				c.Send("PUB t\n", sized("small"), "PUB t\n", sized(big), "MPUB t\n", mpubBody("a", big, "b"))
 				c.Send("SUB t c\nRDY 10\n")
 				c.expect("response OK", "response OK", "response OK", "response OK")

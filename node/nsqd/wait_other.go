@@ -15,4 +15,6 @@ func (*waiter) wakeForAnyInput() {}
 
 func (*waiter) isAtEnd() bool { return false }
 
-func (*waiter) hasInput() bool { return false }
+func (*waiter) arrived() int { return 0 }
+
+func (*waiter) await(int) {}

@@ -104,11 +104,14 @@ func (w *waiter) isAtEnd() (end bool) {
 	return end
 }
 
-// hasInput reports whether a read would return bytes without waiting.
-func (w *waiter) hasInput() (has bool) {
-	_ = w.socket.Control(func(fd uintptr) { // if the socket is closed, the next read says so
-		n, _, _ := syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
-		has = n > 0
+// await returns when some bytes have arrived, or at the deadline. It reads nothing, and later reads wait as after wait.
+func (w *waiter) await(least int) {
+	asked := false
+	_ = w.socket.Read(func(fd uintptr) bool { // the next read meets any other error
+		if asked {
+			return true
+		}
+		asked = true
+		return setLowWater(fd, least) != nil
 	})
-	return has
 }

@@ -13,6 +13,15 @@ func (t *Topic) Obstacle() error {
 	return t.admit(t.route.Load(), []message.Message{{Body: "x"}}, client)
 }
 
+// Check returns the error with which Put would refuse a batch now, before it writes. It stores nothing, and counts no refusal.
+func (t *Topic) Check(batch []message.Message) error {
+	r := t.route.Load()
+	if err := t.admit(r, batch, client); err != nil {
+		return err
+	}
+	return requireFields(r.policy, batch)
+}
+
 // admit returns why the topic cannot take a batch in its present state, or nil.
 func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
 	switch {
@@ -70,6 +79,8 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 }
 
 // MayRefuse reports whether the policy has a setting by which a healthy node refuses some publishes.
+//
+// Deprecated: Use Check.
 func (t *Topic) MayRefuse() bool {
 	p := t.Policy()
 	return p != nil && (p.MaxDepth > 0 && !p.DropOldest || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))

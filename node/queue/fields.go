@@ -22,12 +22,19 @@ type fieldChecks struct {
 
 // require returns ErrNoField if a policy refuses one of the bodies.
 func (f *fieldChecks) require(p *policy.Limits, batch []message.Message) error {
+	err := requireFields(p, batch)
+	if err != nil {
+		f.refused.Add(1)
+	}
+	return err
+}
+
+func requireFields(p *policy.Limits, batch []message.Message) error {
 	if p == nil || !p.RequireFields {
 		return nil
 	}
 	for i := range batch {
 		if part, missing := p.MissingField(batch[i].Body); missing {
-			f.refused.Add(1)
 			return fmt.Errorf("%w: message %d of %d has no value for %v (%s)", ErrNoField, i+1, len(batch), part, policy.RequireFields)
 		}
 	}

@@ -1,0 +1,13 @@
+//go:build unix && !linux
+
+package nsqd
+
+import "syscall"
+
+// arrived returns 1 if a read would get bytes without waiting. Only Linux has a use for their number.
+func (w *waiter) arrived() (n int) {
+	_ = w.socket.Control(func(fd uintptr) { // if the socket is closed, the next read says so
+		n, _, _ = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
+	})
+	return max(n, 0)
+}

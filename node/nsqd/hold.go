@@ -1,0 +1,102 @@
+package nsqd
+
+import "time"
+
+// Publishes that wait for a disk or for another node are held for as long as more input is there, so that all which a client has sent
+// during one write share the next. The socket decides that, below TLS and compression: those hand out one command at a time.
+
+const (
+	maxHeld       = 1 << 20  // bytes of input for one connection, which fill an entry of a journal
+	maxHeldInNode = 32 << 20 // and for all; beyond that each stores what one read has brought
+	maxLowWater   = 128 << 10
+)
+
+// beforeRefill is called before the read buffer is overwritten, with the bytes that were read since the last call.
+func (c *conn) beforeRefill(bytes int) error {
+	w := c.work
+	if w == nil || !c.mayHold(bytes) {
+		return c.flush()
+	}
+	w.held += bytes
+	c.server.held.Add(int64(bytes))
+	w.copyBodies()
+	return nil
+}
+
+func (c *conn) mayHold(bytes int) bool {
+	w := c.work
+	if w.waits() {
+		return w.held+bytes < maxHeld && len(w.commands) < maxPooledMessages && c.server.held.Load() < maxHeldInNode
+	}
+	return c.in.layered && w.kind != other && w.held+bytes < ownBuffer // as much as a plain connection gets with one read
+}
+
+func (c *conn) releaseHeld() {
+	if w := c.work; w != nil && w.held > 0 {
+		c.server.held.Add(-int64(w.held))
+		w.held = 0
+	}
+}
+
+// beforeRead is called before each read from the socket. If that read may wait, nothing stays undone or unanswered.
+func (c *conn) beforeRead() error {
+	w := c.work
+	if w == nil || w.kind != other && c.moreArrives() {
+		return nil
+	}
+	if err := c.flush(); err != nil {
+		return err
+	}
+	if !c.inCommand {
+		c.work = nil
+		w.recycle()
+	}
+	return nil
+}
+
+// moreArrives reports whether the socket has input, after a short wait if more publishes are expected.
+func (c *conn) moreArrives() bool {
+	socket := c.in.socket
+	if socket == nil {
+		return false
+	}
+	arrived := socket.arrived()
+	if !c.work.waits() || !socket.coalesces {
+		return arrived > 0
+	}
+	missing := min(c.expected.missing(len(c.work.commands), c.in.received), maxLowWater)
+	left := c.pacer.Left()
+	if missing <= arrived || left == 0 {
+		return arrived > 0
+	}
+	c.in.await(missing, left)
+	after := socket.arrived()
+	if after < missing {
+		c.pacer.RanOut(after > arrived)
+	}
+	return after > 0
+}
+
+// expectation says for which publishes the next write of a connection waits. See package pace.
+type expectation struct {
+	commands int
+	size     int // of each, on the socket
+}
+
+// expectMore follows a write of the gathered publishes, and precedes their answers.
+func (c *conn) expectMore(began time.Time) {
+	if c.in.socket == nil {
+		return
+	}
+	answered := len(c.work.commands)
+	size := max(c.in.received/answered, 1)
+	returning := answered - answered/8 // the next ones may be smaller, and the socket can only count bytes
+	c.expected = expectation{returning + c.in.socket.arrived()/size, size}
+	c.pacer.Wrote(began)
+}
+
+// missing returns for how many bytes to wait. Messages differ in size, so either their number or their bytes are enough, and so is the
+// first byte of the last one.
+func (e expectation) missing(commands, bytes int) int {
+	return (e.commands-1)*e.size + 1 - max(commands*e.size, bytes)
+}
