@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 )
@@ -38,7 +39,9 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	stop()
 	if err != nil {
 		_ = raw.Close()
-		k.warnOnce("failed to accept link", "", raw.RemoteAddr().String(), err)
+		if !errors.Is(err, errRefused{refusedPurpose}) { // a new replica is dialled before it listens, and the other node learns that
+			k.warnOnce("failed to accept link", "", raw.RemoteAddr().String(), err)
+		}
 		return
 	}
 	switch {
