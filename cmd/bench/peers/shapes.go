@@ -69,10 +69,12 @@ func (t trial) newJob() *job {
 	return j
 }
 
-func (t trial) fullSpeed() (outcome, error) {
+func (t trial) fullSpeed() (outcome, error) { return t.fullSpeedWith(usualWindow) }
+
+func (t trial) fullSpeedWith(window int) (outcome, error) {
 	j := t.newJob()
 	j.ahead = int64(min(20*prefetch, aheadBytes/t.size) / j.groups)
-	return t.pass(j, usualWindow)
+	return t.pass(j, window)
 }
 
 func (t trial) steady() (outcome, error) {
@@ -88,16 +90,16 @@ func (t trial) defaults() (outcome, error) {
 	return t.pass(j, 1)
 }
 
-// overload offers twice the rate of fullSpeed, however far consumers fall behind.
+// overload offers twice the best rate, however far consumers fall behind.
 func (t trial) overload() (outcome, error) {
-	best, err := t.fullSpeed()
+	best, err := t.fullSpeedWith(clockedWindow)
 	if err != nil {
 		return outcome{}, err
 	}
 	j := t.newJob()
 	j.rate = 2 * best.rate
 	o, err := t.pass(j, clockedWindow)
-	o.remark = fmt.Sprintf("%.2f of full speed, %d MB", o.rate/best.rate, o.memory>>20)
+	o.remark = fmt.Sprintf("%.2f of its best, %d MB", o.rate/best.rate, o.memory>>20)
 	return o, err
 }
 
