@@ -33,20 +33,26 @@ import (
 type Pages struct {
 	admin.Options
 	Admin     *admin.Admin
-	templates map[string]*template.Template
+	templates func() map[string]*template.Template
 }
 
-// New parses the embedded templates.
+// New returns the pages. Their templates are parsed for the first visitor: at a start that would keep publishers waiting.
 func New(a *admin.Admin) *Pages {
-	p := &Pages{Options: a.Options, Admin: a, templates: map[string]*template.Template{}}
+	p := &Pages{Options: a.Options, Admin: a}
+	p.templates = sync.OnceValue(p.parseTemplates)
+	return p
+}
+
+func (p *Pages) parseTemplates() map[string]*template.Template {
+	all := map[string]*template.Template{}
 	base := template.Must(template.New("").Funcs(p.functions()).ParseFS(templateFiles, sharedTemplates...))
 	files, _ := fs.Glob(templateFiles, "templates/*.html") // the pattern is valid
 	for _, file := range files {
 		if !slices.Contains(sharedTemplates, file) {
-			p.templates[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(templateFiles, file))
+			all[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(templateFiles, file))
 		}
 	}
-	return p
+	return all
 }
 
 // contentPolicy allows a page to load resources from this node only, and forbids framing.
@@ -242,7 +248,7 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 func (p *Pages) render(w http.ResponseWriter, v *visit, status int, name, title string, body any) {
 	v.Title, v.Body = title, body
 	var page bytes.Buffer
-	if err := p.templates[name].ExecuteTemplate(&page, "layout", v); err != nil {
+	if err := p.templates()[name].ExecuteTemplate(&page, "layout", v); err != nil {
 		p.Log.Error("failed to render page", "page", name, "err", err)
 		http.Error(w, "the page cannot be rendered", http.StatusInternalServerError)
 		return
