@@ -41,6 +41,7 @@ func (b *slowWrites) Publish(t *queue.Topic, batch []message.Message) error {
 func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 	rules := policy.NewRules([]policy.Rule{
 		{Pattern: "d*", Policy: policy.Policy{"durability": "fsync"}},
+		{Pattern: "far", Policy: policy.Policy{"replicas": "3", "max-defer": "1s"}}, // this node leads no journal
 		{Pattern: "limited", Policy: policy.Policy{"max-depth": "3"}},
 	})
 	withRules := func(o *queue.Options) {
@@ -71,6 +72,10 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 			pub("d1", "a") + pub("d2", "b") + pub("d1", ""),
 			[]string{ok, ok, "error E_BAD_MESSAGE PUB invalid message body size 0"}, 1, stored{"d1": "a", "d2": "b"},
 		},
+		"nothing passes what another node will refuse": {
+			pub("far", "a") + "DPUB far 5000\n" + sized("!") + pub("d1", "b"),
+			[]string{ok, "error E_DPUB_FAILED DPUB failed broken"}, 2, stored{"far": "a"},
+		},
 		"a limit that is not reached": {
 			pub("d1", "a") + pub("limited", "b") + pub("d1", "c"), []string{ok, ok, ok}, 1, stored{"limited": "b", "d1": "ac"},
 		},
@@ -83,7 +88,7 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 				broker := &slowWrites{realBroker: realBroker{h.broker}, stored: stored{}}
 				h.server.broker = broker
 				client := h.open()
-				for _, topic := range []string{"d1", "d2", "limited", "memory"} {
+				for _, topic := range []string{"d1", "d2", "far", "limited", "memory"} {
 					client.Send(pub(topic, "first"))
 					client.expect(ok)
 				}

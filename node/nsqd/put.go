@@ -97,7 +97,7 @@ func (b *batch) askTopic() {
 	b.admitted, b.forwarded = len(b.ends), err != nil && !refused
 	if refused {
 		b.admitted = b.stored + sort.Search(len(b.ends)-b.stored, func(i int) bool {
-			return b.to.topic.Check(b.between(b.stored, b.stored+i+1)) != nil
+			return queue.Refused(b.to.topic.Check(b.between(b.stored, b.stored+i+1)))
 		})
 	}
 }

@@ -40,6 +40,7 @@ type reader struct {
 	src     io.Reader // a bareReader, or what was negotiated on top of it
 	layered bool
 	owner   readerOwner
+	failed  error // of a command that the owner has executed below a layer
 
 	received int // bytes from conn since the owner has reset it
 	filled   int // bytes from src since the last beforeRefill
@@ -74,8 +75,11 @@ func (r *reader) init(conn net.Conn, owner readerOwner) {
 type bareReader struct{ *reader }
 
 func (r bareReader) Read(b []byte) (int, error) {
-	if err := r.prepareRead(); err != nil {
-		return 0, err
+	if r.failed == nil {
+		r.failed = r.prepareRead()
+	}
+	if r.failed != nil {
+		return 0, r.failed
 	}
 	r.stopCoalescing()
 	n, err := r.conn.Read(b)
@@ -254,6 +258,9 @@ func (r *reader) setTimeout(d time.Duration) {
 func (r *reader) read(b []byte) (int, error) {
 	for range emptyReads {
 		n, err := r.src.Read(b)
+		if r.failed != nil { // a layer hands out what it has decoded before it reports an error, and no command may follow a failed one
+			return 0, r.failed
+		}
 		if n > 0 {
 			r.filled += n
 			return n, nil

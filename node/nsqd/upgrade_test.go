@@ -373,3 +373,41 @@ func TestLayersWriteInOnePiece(t *testing.T) {
 		})
 	}
 }
+
+// heldConn keeps what is written once held is set.
+type heldConn struct {
+	net.Conn
+	held *bytes.Buffer
+}
+
+func (c *heldConn) Write(b []byte) (int, error) {
+	if c.held != nil {
+		return c.held.Write(b)
+	}
+	return c.Conn.Write(b)
+}
+
+// TestNoCommandFollowsAFailedOneThroughALayer leaves out the last bytes, so that a publish fails while its layer waits for them.
+func TestNoCommandFollowsAFailedOneThroughALayer(t *testing.T) {
+	o := tlsOptions(t)
+	for _, layers := range allLayers {
+		for _, missing := range []int{0, 2, 6} {
+			inBubble(t, o, func(t *testing.T, h *harness) {
+				broker := &slowWrites{realBroker: realBroker{h.broker}, stored: map[string]string{}}
+				h.server.broker = broker
+				c := h.open()
+				wire := &heldConn{Conn: c.Conn}
+				c.Conn, c.Out = wire, wire
+				c.upgrade(layers)
+				wire.held = new(bytes.Buffer)
+				c.Send("PUB t\n" + sized("!"))
+				c.Send("PUB other\n" + sized("x"))
+				wire.Conn.Write(wire.held.Next(wire.held.Len() - missing))
+				c.expect("error E_PUB_FAILED PUB failed broken")
+				if len(broker.stored) > 0 {
+					t.Errorf("%q without %d bytes has stored %v", layers, missing, broker.stored)
+				}
+			})
+		}
+	}
+}

@@ -1,10 +1,12 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -13,13 +15,14 @@ func (t *Topic) Obstacle() error {
 	return t.admit(t.route.Load(), []message.Message{{Body: "x"}}, client)
 }
 
-// Check returns the error with which Put would refuse a batch now, before it writes. It stores nothing, and counts no refusal.
+// Check returns an error if Put would refuse a batch now, before it writes. It stores nothing, and counts no refusal. What is wrong with
+// the messages comes first, because another node would refuse that too.
 func (t *Topic) Check(batch []message.Message) error {
 	r := t.route.Load()
-	if err := t.admit(r, batch, client); err != nil {
+	if err := cmp.Or(requireFields(r.policy, batch), t.checkDelays(r.policy, batch)); err != nil {
 		return err
 	}
-	return requireFields(r.policy, batch)
+	return t.admit(r, batch, client)
 }
 
 // admit returns why the topic cannot take a batch in its present state, or nil.
@@ -64,18 +67,26 @@ func (t *Topic) noteRefusal(err error) error {
 // checkPolicy refuses a batch that is deferred too long, or for which there is no room.
 func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	p := r.policy
-	if p.MaxDefer > 0 {
-		latest := t.Clock().Now() + int64(p.MaxDefer)
-		for i := range batch {
-			if batch[i].Due > latest {
-				return fmt.Errorf("%w: topic %s may defer a message by %v (max-defer)", ErrTooLate, t.name, p.MaxDefer)
-			}
-		}
+	if err := t.checkDelays(p, batch); err != nil {
+		return err
 	}
 	if p.MaxDepth == 0 || p.DropOldest {
 		return nil
 	}
 	return t.checkDepth(r, int64(len(batch)))
+}
+
+func (t *Topic) checkDelays(p *policy.Limits, batch []message.Message) error {
+	if p == nil || p.MaxDefer <= 0 {
+		return nil
+	}
+	latest := t.Clock().Now() + int64(p.MaxDefer)
+	for i := range batch {
+		if batch[i].Due > latest {
+			return fmt.Errorf("%w: topic %s may defer a message by %v (max-defer)", ErrTooLate, t.name, p.MaxDefer)
+		}
+	}
+	return nil
 }
 
 // MayRefuse reports whether the policy has a setting by which a healthy node refuses some publishes.
