@@ -303,7 +303,7 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialle
 	}
 	l.ping()
 	membership.group.start(func() { k.historian.learnFrom(l) })
-	if dialled {
+	if dialled || !k.stats.inSync.Load() && !k.isLarge() { // publishers wait for a node that starts, and the dialler may be in a pause
 		k.replicator.compareSoon(peer.id)
 	}
 	return l, nil
