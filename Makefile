@@ -99,6 +99,7 @@ race: ## run the quick tests of concurrent packages with the race detector; need
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
 	go test -timeout $(PATIENCE) ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
+	go test -C cmd/bench/peers
 
 .PHONY: processes
 processes: ## run the long tests with real nodes: faults, drills, stock clients, the commands of the docs
