@@ -206,7 +206,7 @@ func (w *world) publish(node int, topic, by string, count, size int, delay time.
 
 // publishOnce makes a call, and reports whether the answer is OK.
 func (w *world) publishOnce(node int, p publication) bool {
-	if p.by == "tcp-pipeline" {
+	if p.by == "tcp-pipeline" || p.by == "tcp-burst" {
 		return w.pipeline(node, p)
 	}
 	var end func(model.Outcome, string)

@@ -18,6 +18,12 @@ type publication struct {
 	failed    bool
 }
 
+// topicOf returns the topic of a body in a pipeline. Several topics, as in topic=a,b, take turns.
+func (p publication) topicOf(body int) string {
+	topics := strings.Split(p.topic, ",")
+	return topics[body%len(topics)]
+}
+
 // newBody returns a body with a new name. With "mesh keys=N" most have an id and one of N keys. w.mu is held.
 func (w *world) newBody(size int) string {
 	w.published++
@@ -79,8 +85,8 @@ func (w *world) repeat(s Step) {
 func (w *world) pipeline(node int, p publication) (ok bool) {
 	var ends []func(model.Outcome, string)
 	w.tell(func(m *model.Model) {
-		for _, body := range p.bodies {
-			ends = append(ends, m.Publish(node, p.topic, []string{body}, 0))
+		for i, body := range p.bodies {
+			ends = append(ends, m.Publish(node, p.topicOf(i), []string{body}, 0))
 		}
 		m.Pipeline(p.bodies)
 	})
@@ -90,17 +96,30 @@ func (w *world) pipeline(node int, p publication) (ok bool) {
 		a = failed(err)
 	} else {
 		defer c.Close()
-		for _, body := range p.bodies {
-			c.send([]byte(body), "PUB", p.topic)
-		}
+		c.sendAll(p)
 	}
 	for i, end := range ends {
 		if a.outcome == model.OK { // an error ends the connection, and is the answer to the rest as well
 			a = c.await()
 		}
-		w.answered(node, p.topic, p.bodies[i:i+1], a, end)
+		w.answered(node, p.topicOf(i), p.bodies[i:i+1], a, end)
 	}
 	return a.outcome == model.OK
+}
+
+// sendAll writes the PUBs of a pipeline. A simulated read returns one write at most, so only those of a burst are stored together.
+func (c *wire) sendAll(p publication) {
+	c.w.use("PUB")
+	var commands [][]byte
+	for i, body := range p.bodies {
+		commands = append(commands, appendSized(fmt.Appendln(nil, "PUB", p.topicOf(i)), []byte(body)))
+	}
+	if p.by == "tcp-burst" {
+		commands = [][]byte{slices.Concat(commands...)}
+	}
+	for _, b := range commands {
+		_, _ = c.Write(b) // as in send
+	}
 }
 
 // awaitDue gives the quick consumers of a channel the time to get every message that need not wait.

@@ -24,7 +24,7 @@ const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N retries=N " +
 		"seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
-	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|http|http-lines|http-batch "
+	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|tcp-burst|http|http-lines|http-batch "
 )
 
 // verbs is the language of scripts. A step returns when its calls are answered, unless it says otherwise.
