@@ -24,13 +24,13 @@ func (c crowd) reaches(other crowd) bool {
 func (j *Journal) nextCrowd() (c crowd, full bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.next.crowd, j.next.isFull()
+	return j.entries[0].crowd, j.entries[0].isFull()
 }
 
 func (j *Journal) isAwaited() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.next.crowd.waiters > 0 || j.ended != nil
+	return j.entries[0].crowd.waiters > 0 || j.ended != nil
 }
 
 func (j *Journal) hasGathered() bool {

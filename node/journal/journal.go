@@ -96,9 +96,8 @@ type Journal struct {
 	failure atomic.Pointer[error] // of the last write; nil if it succeeded
 
 	mu       sync.Mutex                 // guards what follows
-	next     *entry                     // collects the publishes that the run loop writes next
+	entries  []*entry                   // that the run loop will write, in turn, so that nobody starves; the last one collects publishes
 	proposed [][]byte                   // records that it has yet to write, in parts that fit into an entry
-	hasRoom  *sync.Cond                 // signals that next has room again
 	topics   map[string]map[Name]*Topic // by Name.Topic
 	notes    map[string]*Topic          // the same; see note.go
 	ended    error                      // why nothing can be written any more; nil if it can
@@ -161,10 +160,9 @@ func (j *Journal) endUnsure() {
 // newJournal makes the replica a leader, with topics and cursors as the state has them.
 func (r *Replica) newJournal() *Journal {
 	j := &Journal{
-		replica: r, o: &r.o.Options, next: newEntry(), topics: map[string]map[Name]*Topic{}, notes: map[string]*Topic{},
+		replica: r, o: &r.o.Options, entries: []*entry{newEntry()}, topics: map[string]map[Name]*Topic{}, notes: map[string]*Topic{},
 		wake: make(chan struct{}, 1), flushSoon: make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	j.hasRoom = sync.NewCond(&j.mu)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, committed := range r.state.topics {

@@ -528,3 +528,32 @@ func TestLeaderRepairsWhileMessagesArePublished(t *testing.T) {
 		}
 	})
 }
+
+func TestFloodingPublishersTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const publishers, roundTrip = 8, 10 * time.Millisecond
+		g, j := newGroup(t, 1, Options{})
+		g.agree(j)
+		g.roundTrip.Store(int64(roundTrip))
+		whole := []message.Message{{ID: 1, Body: string(make([]byte, entryBytes))}}
+		var all sync.WaitGroup
+		var stored atomic.Int64
+		for range publishers {
+			all.Go(func() {
+				for last := int64(0); ; {
+					err := j.topic("orders").Publish(whole)
+					if passed := stored.Load() - last; passed > publishers {
+						t.Errorf("a publish has waited for %d others", passed)
+					}
+					if err != nil {
+						return
+					}
+					last = stored.Add(1)
+				}
+			})
+		}
+		testkit.Wait(t, "two turns of each", func() bool { return stored.Load() >= 2*publishers })
+		j.replica.Follow() // which answers all who wait
+		all.Wait()
+	})
+}

@@ -65,17 +65,18 @@ func signal(c chan struct{}) {
 	}
 }
 
-// submit calls add on the next entry, and returns when that entry is durable and applied, and with it all that was proposed before.
+// submit calls add on the last entry, and returns when that entry is durable and applied, and with it all that was proposed before.
 func (j *Journal) submit(add func(*entry)) error {
 	j.mu.Lock()
-	for j.ended == nil && j.next.isFull() {
-		j.hasRoom.Wait()
-	}
 	if j.ended != nil {
 		defer j.mu.Unlock()
 		return j.ended
 	}
-	e := j.next
+	e := j.entries[len(j.entries)-1]
+	if e.isFull() {
+		e = newEntry()
+		j.entries = append(j.entries, e)
+	}
 	add(e)
 	e.crowd.waiters++
 	j.mu.Unlock()
@@ -106,6 +107,7 @@ func (j *Journal) addDirty(c *Cursor) {
 // run writes entries until the journal ends.
 func (j *Journal) run() {
 	defer close(j.done)
+	defer j.failWaiting()
 	var flush, expire <-chan time.Time
 	startTimer(&expire, retainCheck)
 	for open := true; open; {
@@ -145,19 +147,29 @@ func (j *Journal) end() {
 		j.ended = fmt.Errorf("%w: %w", ErrLost, ErrClosed)
 	}
 	j.mu.Unlock()
-	j.hasRoom.Broadcast()
 	signal(j.wake)
 	<-j.done
+}
+
+// takeEntry removes the first entry, and reports whether no other will be written.
+func (j *Journal) takeEntry() (e *entry, last bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	e = j.entries[0]
+	j.entries = slices.Delete(j.entries, 0, 1)
+	if len(j.entries) == 0 {
+		j.entries = append(j.entries, newEntry())
+	} else {
+		signal(j.wake)
+	}
+	return e, j.ended != nil
 }
 
 // write writes the submitted entry together with all other changes. It returns false after the last entry.
 func (j *Journal) write(again *<-chan time.Time) bool {
 	*again = nil
-	j.mu.Lock()
-	e, closed := j.next, j.ended != nil
-	j.next, j.expected = newEntry(), e.crowd
-	j.mu.Unlock()
-	j.hasRoom.Broadcast()
+	e, closed := j.takeEntry()
+	j.expected = e.crowd
 	defer close(e.done)
 	failure, began := j.failure.Load(), time.Now()
 	if wait := time.Until(j.retryAt); failure != nil && wait > 0 && !closed {
@@ -188,14 +200,21 @@ func (j *Journal) write(again *<-chan time.Time) bool {
 // markLost ends a replicated journal that could not write an entry.
 func (j *Journal) markLost(err error) {
 	j.mu.Lock()
-	last := j.next
+	defer j.mu.Unlock()
 	if j.ended == nil {
 		j.ended = err
 	}
-	last.err = j.ended
-	j.mu.Unlock()
-	j.hasRoom.Broadcast()
-	close(last.done)
+}
+
+// failWaiting answers those who wait for entries that a journal which has ended will not write.
+func (j *Journal) failWaiting() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, e := range j.entries {
+		e.err = j.ended
+		close(e.done)
+	}
+	j.entries = nil
 }
 
 // store writes all proposed records, and the publishes with the last of them.

@@ -6,8 +6,8 @@ import "time"
 // during one write share the next. The socket decides that, below TLS and compression: those hand out one command at a time.
 
 const (
-	maxHeld       = 1 << 20  // bytes of input for one connection, which fill an entry of a journal
-	maxHeldInNode = 32 << 20 // and for all; beyond that each stores what one read has brought
+	maxHeld       = 1 << 20 // bytes of input for one connection, which fill an entry of a journal
+	maxHeldInNode = 8 << 20 // and for all; beyond that each stores what one read has brought
 	maxLowWater   = 128 << 10
 )
 
