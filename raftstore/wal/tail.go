@@ -28,9 +28,9 @@ const (
 
 	// Reserved space is marked as unwritten, so each sync there also writes the file system's records. Ahead of small writes it is
 	// therefore filled with zeros, which makes their syncs three times as fast. Large ones would lose more by writing twice.
-	smallWrite = 32 << 10
-	zeroAhead  = 16 * smallWrite
-	zeroAfter  = 32 // small writes in a row
+	smallWrite = 16 << 10
+	zeroAhead  = 32 * smallWrite
+	zeroAfter  = 32 // more small writes than large ones
 )
 
 // tail is the log file that is being written. Store.writing guards it, except where noted.
@@ -42,7 +42,7 @@ type tail struct {
 	hasSpace bool  // the last reservation has succeeded
 	zeroed   int64 // up to here
 	uncached int64 // the same
-	small    int   // writes in a row
+	small    int   // by how many the recent small writes outnumber the large ones
 	named    bool  // a sync of the directory has made its name durable
 	live     bool  // the last segment is in this file and takes more entries
 	buffer   []byte
@@ -155,10 +155,11 @@ var zeros [smallWrite]byte
 
 // writeZeros follows a write from t.end to end, and precedes its sync. It does not matter if it fails.
 func (t *tail) writeZeros(end int64) {
-	t.small++
 	if end-t.end > smallWrite {
-		t.small = 0
+		t.small = max(t.small-1, 0)
+		return
 	}
+	t.small = min(t.small+1, 2*zeroAfter)
 	if t.small < zeroAfter || end < t.zeroed || !t.hasSpace {
 		return
 	}
