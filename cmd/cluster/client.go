@@ -69,16 +69,20 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	c := &Client{connectTimeout: a.connectTimeout, token: token, tls: config.Clone()}
+	c.hasTLSFlags = a.SkipVerify || a.cert != "" || a.rootCA != "" && !a.borrowsAuthorities()
 	c.HTTP = *nodehttp.NewClient(a.connectTimeout, config)
 	c.HTTP.Timeout = a.RequestTimeout
 	return c, nil
 }
 
-// authorities returns whom to trust; nil is the system's authorities. If a context lends its own to a command that names an address, that
-// may be another mesh, so the system's count too.
+// borrowsAuthorities reports whether a command names its own address, and has only the authorities from a context.
+func (a *APIFlags) borrowsAuthorities() bool {
+	return a.flags != nil && a.flags.FromContext("http-client-tls-root-ca-file") && !a.flags.FromContext("address")
+}
+
+// authorities returns whom to trust; nil is the system's authorities. Borrowed ones may be of another mesh, so the system's count too.
 func (a *APIFlags) authorities() (*x509.CertPool, error) {
-	lent := a.flags != nil && a.flags.FromContext("http-client-tls-root-ca-file") && !a.flags.FromContext("address")
-	if !lent {
+	if !a.borrowsAuthorities() {
 		return Authorities(a.rootCA)
 	}
 	pool, err := x509.SystemCertPool()
@@ -99,11 +103,12 @@ type Client struct {
 	preferred sync.Map                     // maps the address of an nsqd to the way to try first
 	fallbacks sync.Map                     // maps a node's client address to its fallback
 
-	token      string
-	tls        *tls.Config
-	secure     sync.Map // maps a plain host:port to the HTTPS port that gets the token, or to 0 if it has none
-	instead    sync.Map // maps a host:port to the Instead of its entry
-	registered sync.Map // has the addresses of nsqds that are not members
+	token       string
+	tls         *tls.Config
+	hasTLSFlags bool
+	secure      sync.Map // maps a plain host:port to the HTTPS port that gets the token, or to 0 if it has none
+	instead     sync.Map // maps a host:port to the Instead of its entry
+	registered  sync.Map // has the addresses of nsqds that are not members
 }
 
 func (c *Client) timeout() time.Duration { return cmp.Or(c.HTTP.Timeout, DefaultTimeout) }
@@ -191,15 +196,22 @@ func (c *Client) call(ctx context.Context, address string, r nodehttp.Request, i
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	port, err := c.port(ctx, address)
+	if noWay, ok := errors.AsType[*noSecureWayError](err); ok && r.Method == http.MethodGet {
+		return noWay.readAnonymously(ctx, r, into)
+	}
 	if err != nil {
 		return err
 	}
+	return callPort(ctx, port, r, into)
+}
+
+func callPort(ctx context.Context, port nodehttp.Port, r nodehttp.Request, into any) error {
 	page, paged := into.(*Page)
 	if !paged {
 		return port.Call(ctx, r, into)
 	}
 	var raw nodehttp.Raw
-	err = port.Call(ctx, r, &raw)
+	err := port.Call(ctx, r, &raw)
 	*page = Page{raw.Body, raw.Header.Get(api.NextHeader), raw.Header.Get(api.MissingHeader)}
 	return err
 }

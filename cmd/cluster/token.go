@@ -13,15 +13,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
-// LogIn makes the token the secret of AUTH, unless config has one. A connection with the token asks for TLS, whatever the flags say:
-// a node that requires TLS refuses AUTH only after the token has crossed the network. A node without TLS ignores the wish.
+// LogIn makes the token the secret of AUTH, unless config has one. If flags say how to use TLS for HTTP, it is used for TCP as well.
+// Without them a certificate may be impossible to verify, so package client uses TLS only with the nodes that require it.
 func (c *Client) LogIn(config *nsq.Config) {
 	if c.token == "" || config.AuthSecret != "" {
 		return
 	}
 	config.AuthSecret, config.LookupdAuthorization = c.token, false // lookups need none, and may be plain HTTP
-	config.TlsV1 = true
-	if config.TlsConfig == nil {
+	switch {
+	case c.hasTLSFlags && !config.TlsV1:
+		config.TlsV1, config.TlsConfig = true, c.tls
+	case !c.hasTLSFlags && config.TlsConfig == nil:
 		config.TlsConfig = c.tls
 	}
 }
@@ -69,10 +71,30 @@ func (c *Client) aroundPlainPort(ctx context.Context, plain *url.URL) (nodehttp.
 	}
 	nsqd := &url.URL{Scheme: "http", Host: instead}
 	secure, err := c.httpsPort(ctx, nsqd)
+	if err != nil {
+		return nodehttp.Port{}, &noSecureWayError{err, c.anonymous(plain)}
+	}
 	if secure > 0 {
 		port.URL, port.Fallback = nodehttp.OverHTTPS(nsqd, secure).String()+nodehttp.LookupdPath, c.fallback(instead).host
 	}
-	return port, err
+	return port, nil
+}
+
+// noSecureWayError says why the token cannot reach a node that requires TLS. Its lookup port answers some requests without one.
+type noSecureWayError struct {
+	error
+	anonymous nodehttp.Port
+}
+
+func (e *noSecureWayError) Unwrap() error { return e.error }
+
+// readAnonymously sends a request without the token. If it needs one, the error is e.
+func (e *noSecureWayError) readAnonymously(ctx context.Context, r nodehttp.Request, into any) error {
+	err := callPort(ctx, e.anonymous, r, into)
+	if IsForbidden(err) {
+		return e
+	}
+	return err
 }
 
 // insteadOf returns the address of the nsqd API that a plain lookup port refers to, or nothing.

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
@@ -81,22 +80,6 @@ func TestTheTokenIsNotSentToARegisteredNsqd(t *testing.T) {
 	}
 	if member.tokens.Load() != 1 || registered.tokens.Load() != 0 {
 		t.Errorf("the member got %d tokens, the registered nsqd %d", member.tokens.Load(), registered.tokens.Load())
-	}
-}
-
-func TestATokenAsksForVerifiedTLSWithoutAnyFlag(t *testing.T) {
-	for _, token := range []string{"", "secret"} {
-		var flags *Flags
-		cli.NewFlags("x", func(f *cli.Flags) cli.Run { flags = NewFlags().Add(f); return nil })
-		c, err := flags.Open(cli.Stdio{Environ: []string{"NSQMESH_TOKEN=" + token}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		config := nsq.NewConfig()
-		c.API.LogIn(config)
-		if verified := config.TlsV1 && !config.TlsConfig.InsecureSkipVerify; verified != (token != "") {
-			t.Errorf("with the token %q it asks for verified TLS: %v", token, verified)
-		}
 	}
 }
 

@@ -150,7 +150,8 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio, pools map[
 	if err != nil {
 		return nil, err
 	}
-	if c.API.LogIn(t.opts); len(t.nsqds) > 0 {
+	c.API.LogIn(t.opts)
+	if len(t.nsqds) > 0 {
 		return t.nsqds, nil
 	}
 	for _, pool := range pools {

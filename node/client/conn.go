@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/golang/snappy"
@@ -46,6 +47,22 @@ type identity struct {
 func dial(ctx context.Context, open Dialer, address, sourceTopic string, config *nsq.Config, timeout time.Duration) (*conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errAnswerTimeout)
 	defer cancel()
+	c, err := dialOnce(ctx, open, address, sourceTopic, config)
+	if err != nil && usesTLSIfRequired(config) && strings.Contains(err.Error(), "TLS required") {
+		secure := *config
+		secure.TlsV1 = true
+		return dialOnce(ctx, open, address, sourceTopic, &secure)
+	}
+	return c, err
+}
+
+// usesTLSIfRequired reports whether config has a secret and says how to use TLS, but does not ask for it. A node that requires TLS would
+// refuse AUTH only after the secret has crossed the network.
+func usesTLSIfRequired(config *nsq.Config) bool {
+	return config.AuthSecret != "" && config.TlsConfig != nil && !config.TlsV1
+}
+
+func dialOnce(ctx context.Context, open Dialer, address, sourceTopic string, config *nsq.Config) (*conn, error) {
 	s, err := openSocket(ctx, open, address, config)
 	if err != nil {
 		return nil, err
@@ -98,7 +115,11 @@ func (c *conn) identify(sourceTopic string, config *nsq.Config) error {
 	if err != nil {
 		return err
 	}
-	answer, err := c.roundTrip(nsq.MagicV2, command)
+	opening := nsq.MagicV2
+	if usesTLSIfRequired(config) {
+		opening = slices.Concat(opening, []byte("NOP\n")) // only a node that requires TLS refuses it
+	}
+	answer, err := c.roundTrip(opening, command)
 	if err != nil {
 		return err
 	}
