@@ -106,7 +106,7 @@ func (t *statusTool) printNodes(nodes []admin.NodeRow, out io.Writer, p cli.Pain
 	if !t.all {
 		shown = shown[:min(len(shown), statusNodes)]
 	}
-	table := &cli.Table{Head: []string{"NODE", "STATUS", "RELEASE", " UPTIME", " DEPTH", " CONSUMERS", " DISK FREE"}}
+	table := &cli.Table{Head: []string{"NODE", "STATUS", "RELEASE", " UPTIME", " WAITING", " CONSUMERS", " DISK FREE"}}
 	for _, n := range shown {
 		var waiting, free string
 		if n.SeenMs >= 0 {

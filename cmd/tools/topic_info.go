@@ -90,9 +90,9 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 		add("durability", "%s: messages survive %s", s.Durability, s.Survives())
 	}
 	if s.Home == nil {
-		add("replicas", "%s", cmp.Or(copiesCell(s, p), "1, on the node that took the message"))
+		add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on the node that took the message"))
 	} else {
-		add("replicas", "%s", cmp.Or(copiesCell(s, p), "1, on its home"))
+		add("copies", "%s", cmp.Or(copiesCell(s, p), "1, on its home"))
 		add("home", "%v", s.Home)
 		if s.Home.Handover != "" {
 			add("handover", "%s", s.Home.Handover)
@@ -108,7 +108,7 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	}
 	add("waiting", "%s", waiting+oldest(t.OldestMs))
 	if d := t.Disk; d != nil {
-		add("disk", "%s: %s waiting, %s retained, %s of replicas", cli.ByteSize(d.Bytes()), cli.ByteSize(d.Waiting), cli.ByteSize(d.Retained), cli.ByteSize(d.Copies))
+		add("disk", "%s: %s waiting, %s retained, %s of copies", cli.ByteSize(d.Bytes()), cli.ByteSize(d.Waiting), cli.ByteSize(d.Retained), cli.ByteSize(d.Copies))
 		if len(t.DiskWithout) > 0 {
 			add("", "without the bytes and retained messages on %s", admin.JoinNames(t.DiskWithout))
 		}
@@ -151,7 +151,7 @@ func oldest(ms int64) string {
 }
 
 func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
-	table := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
+	table := &cli.Table{Head: []string{"CHANNEL", " WAITING", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
 	for _, c := range t.ChannelRows {
 		state := cmp.Or(c.Why, c.HeldBack(), c.WaitsForKeys())
 		if state == "" && c.Paused > 0 {

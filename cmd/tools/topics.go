@@ -125,7 +125,7 @@ func topicTable(rows []TopicRow, limited bool, p cli.Paint) *cli.Table {
 		unknown = "?"
 	}
 	t := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " BACKLOG", " IN FLIGHT", " DEFERRED", " MESSAGES", " BYTES", " CLIENTS", " NODES",
-		" OLDEST", "DURABILITY", "REPLICAS", "RETAINS", "STATE"}}
+		" OLDEST", "DURABILITY", "COPIES", "RETAINS", "STATE"}}
 	for _, r := range rows {
 		t.Add(r.Topic, len(r.Channels), r.Backlog, r.InFlight, r.Deferred, r.Messages, cli.ByteSize(r.Bytes), r.Clients, r.Nodes,
 			ageCell(r.OldestMs), cmp.Or(r.Safety.Label(), unknown), copiesCell(r.Safety, p), r.Safety.Retention(), r.state(p))
