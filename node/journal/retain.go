@@ -160,6 +160,11 @@ type Point struct {
 	ID   message.ID // the message with this id; if it is not there, Time is used
 }
 
+// Follows reports whether a message was published before the point, which is not the end.
+func (p Point) Follows(m *message.Message) bool {
+	return m.Timestamp < p.Time && (p.ID == 0 || m.ID < p.ID)
+}
+
 // ErrPoint is returned for a text that is not a valid Point.
 var ErrPoint = errors.New("invalid point")
 

@@ -86,7 +86,7 @@ func (s *twinSearch) lookInRun(share Share, r *run) error {
 		}
 		for i := range batch {
 			ids = ids.with(batch[i].ID)
-			if share.has(first + uint64(i)) {
+			if share.has(first+uint64(i)) && !share.since.Follows(&batch[i]) {
 				delete(s.missing, twinKeyOf(&batch[i]))
 			}
 		}
@@ -99,7 +99,7 @@ func (s *twinSearch) lookInRun(share Share, r *run) error {
 // WithoutRetained returns those messages of a batch that are not in the topic's history.
 func (t *Topic) WithoutRetained(batch []message.Message) ([]message.Message, error) {
 	t.mu.Lock()
-	history := Share{t, newProgress(max(t.oldest(), t.transferred), pendingSet{}, pendingSet{}), t.released + 1}
+	history := t.shareFrom(t.transferred)
 	t.mu.Unlock()
 	s := newTwinSearch(batch)
 	if err := s.lookIn(history); err != nil {
@@ -108,43 +108,8 @@ func (t *Topic) WithoutRetained(batch []message.Message) ([]message.Message, err
 	return slices.DeleteFunc(slices.Clone(batch), func(m message.Message) bool { return s.hasFound(&m) }), nil
 }
 
-// Share names the messages of a topic that a channel has yet to finish, at one moment.
-type Share struct {
-	topic    *Topic
-	progress Progress
-	end      uint64 // this one and the later ones had not been released
-}
-
-func (s Share) has(number uint64) bool {
-	return number < s.end && s.progress.FirstFrom(number) == number
-}
-
-// Share returns the cursor's share.
-func (c *Cursor) Share() Share {
-	c.topic.mu.Lock()
-	progress, end := c.progress(), c.topic.released+1
-	c.topic.mu.Unlock()
-	return Share{c.topic, progress(), end}
-}
-
-// ShareFrom returns the messages that the cursor delivers anew if it moves to a number.
-func (c *Cursor) ShareFrom(to uint64) Share {
-	c.topic.mu.Lock()
-	defer c.topic.mu.Unlock()
-	return Share{c.topic, newProgress(c.clamp(to), pendingSet{}, pendingSet{}), c.topic.released + 1}
-}
-
-// Twins are some messages of a share, with their attempts there.
-type Twins struct {
-	Messages []message.Message
-	numbers  []uint64 // rising
-}
-
-// twinBytes is the size of the messages that are compared at once.
-const twinBytes = 4 << 20
-
 // EachTwins calls visit with the messages that one of the other shares has too, batch by batch.
-func (s Share) EachTwins(others []Share, visit func(Twins) error) error {
+func (s Share) EachTwins(others []Share, visit func(Subset) error) error {
 	for next := uint64(1); len(others) > 0; {
 		batch, numbers, err := s.read(next)
 		if err != nil || len(batch) == 0 {
@@ -157,11 +122,10 @@ func (s Share) EachTwins(others []Share, visit func(Twins) error) error {
 				return err
 			}
 		}
-		var found Twins
+		var found Subset
 		for i := range batch {
 			if search.hasFound(&batch[i]) {
-				found.Messages = append(found.Messages, batch[i])
-				found.numbers = append(found.numbers, numbers[i])
+				found.add(batch[i], numbers[i])
 			}
 		}
 		if len(found.numbers) == 0 {
@@ -172,51 +136,4 @@ func (s Share) EachTwins(others []Share, visit func(Twins) error) error {
 		}
 	}
 	return nil
-}
-
-// read returns the share's next messages from a number on, and none at the end.
-func (s Share) read(next uint64) (all []message.Message, numbers []uint64, _ error) {
-	for size := 0; size < twinBytes && next < s.end; {
-		first, batch, err := s.topic.read(s.progress.FirstFrom(next))
-		if err != nil || len(batch) == 0 {
-			return all, numbers, err
-		}
-		for i, m := range batch {
-			number := first + uint64(i)
-			if !s.has(number) {
-				continue
-			}
-			u, _ := s.progress.Lookup(number)
-			m.Attempts = max(m.Attempts, u.Attempts)
-			all = append(all, m)
-			numbers = append(numbers, number)
-			size += messageOverhead + len(m.Body)
-		}
-		next = first + uint64(len(batch))
-	}
-	return all, numbers, nil
-}
-
-// Drop finishes messages of the cursor's share, and the others keep their turns. It returns the ids of those that the channel holds, and
-// must forget. The caller has called Halt.
-func (c *Cursor) Drop(twins Twins) (held map[message.ID]bool, _ error) {
-	if err := c.passOver(slices.Max(twins.numbers)+1, c.keepTurns); err != nil {
-		return nil, err
-	}
-	c.topic.mu.Lock()
-	defer c.topic.mu.Unlock()
-	held = map[message.ID]bool{}
-	var gone []change
-	for i, number := range twins.numbers {
-		l := c.lent.get(twins.Messages[i].ID)
-		if l == nil || l.number != number {
-			gone = append(gone, change{pending{number: number}, true})
-			continue
-		}
-		held[l.id] = true
-		c.noteOf(l, true)
-		c.lent.remove(l)
-	}
-	c.dropReturned(gone)
-	return held, nil
 }

@@ -80,7 +80,7 @@ func (s *stream) read(r *Reading) (p Page, err error) {
 			return number < laterFrom()
 		case !r.Until.End && m.Timestamp >= r.Until.Time || r.From.ID == 0 && m.Timestamp < r.From.Time:
 			return true
-		case s.kind == archive && m.ID < r.From.ID && m.Timestamp < r.From.Time: // a later drain has brought it
+		case s.kind == archive && r.From.Follows(m): // a later drain has brought it
 			return true
 		case len(p.Messages) == r.Most || size > pageBytes:
 			p.More = true

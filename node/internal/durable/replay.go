@@ -105,7 +105,9 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, journal.S
 	}
 	if !preview {
 		c.Halt()
+		defer c.Resume()
 	}
+	older := c.olderHistory(p, to)
 	moved := c.Preview(to)
 	skipped, staying := c.channel.SkipUnseen(c, func(m *message.Message) bool { // the journal takes them for delivered
 		return p.End || p.ID != 0 && m.ID < p.ID || p.ID == 0 && m.Timestamp < p.Time
@@ -114,12 +116,12 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, journal.S
 	moved.Again = max(moved.Again-staying-ahead, 0)
 	moved.Skipped += skipped + passed
 	if preview {
-		return moved, c.ShareFrom(to), nil
+		err := older.leaveOut(&moved, preview)
+		return moved, c.stream.stored.ShareFrom(to).Since(p), err
 	}
 	c.channel.Forget(c, c.Move(to))
-	replayed := c.Share()
-	c.Resume()
-	return moved, replayed, c.Flush()
+	err = older.leaveOut(&moved, preview)
+	return moved, c.Share(), cmp.Or(err, c.Flush())
 }
 
 // PreviewNew is the preview of Replay for a channel that does not exist yet.
@@ -131,11 +133,11 @@ func (t *Topic) PreviewNew(p journal.Point, without ...string) (all journal.Move
 		}
 		if s.stored.Retains() {
 			retained = true
-			from, err := s.stored.Find(p)
+			n, err := s.countFrom(p)
 			if err != nil {
 				return all, journals, fmt.Errorf("find the place in the journal: %w", err)
 			}
-			all.Again += s.stored.Count(from)
+			all.Again += n
 		}
 		journals = append(journals, s.label())
 	}

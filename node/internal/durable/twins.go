@@ -39,7 +39,7 @@ func (t *Topic) dropTwins(shares []share, preview bool) (unseen int64, _ error) 
 				better = append(better, other.Share)
 			}
 		}
-		err := s.EachTwins(better, func(twins journal.Twins) error {
+		err := s.EachTwins(better, func(twins journal.Subset) error {
 			for i := range twins.Messages {
 				if twins.Messages[i].Attempts == 0 {
 					unseen++
@@ -62,7 +62,7 @@ func (t *Topic) hasLost(j *openJournal, err error) bool {
 	return errors.Is(err, journal.ErrLost) || !t.js.isOpen(j)
 }
 
-func (c *cursor) drop(twins journal.Twins) error {
+func (c *cursor) drop(twins journal.Subset) error {
 	c.stream.topic.js.moves.Add(1) // a backup may have read the other cursor before it moved
 	c.Halt()
 	defer c.Resume()

@@ -60,7 +60,9 @@ func TestReplayDeliversMovedMessagesOnce(t *testing.T) {
 		"some are before the point":    {history: all, waiting: all[2:], from: journal.Point{Time: all[5].Timestamp}, want: numbers(2, 10)},
 		"a crash has moved some twice": {history: all, waiting: slices.Concat(all[8:], all[8:]), again: 6, want: numbers(0, 10)},
 		"one only shares id and time":  {history: all[9:], waiting: []message.Message{namesake}, again: 1, want: []string{"another", "9"}},
-		"the history is out of order":  {history: slices.Concat(all[9:], all[:1]), waiting: all[:1], again: 1, want: []string{"9", "0"}},
+		"a second drain has older ones": {history: slices.Concat(all[5:8], all[:5], all[8:]), waiting: all[4:5], from: journal.Point{Time: all[5].Timestamp},
+			again: 5, want: numbers(4, 10)},
+		"the history is out of order": {history: slices.Concat(all[9:], all[:1]), waiting: all[:1], again: 1, want: []string{"9", "0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := durableBroker(t, t.TempDir(), retaining)
@@ -136,4 +138,26 @@ func TestNodeThatMovesItsMessagesAwayAsksToReplayAgain(t *testing.T) {
 	if _, _, err := Of(tp).Replay(c, journal.Point{}, false); err != errLeaving {
 		t.Errorf("got %v, want %v", err, errLeaving)
 	}
+}
+
+func TestReplayAfterTwoDrainsSkipsOnlyUnseenOlderMessages(t *testing.T) {
+	tp, c := durableChannel(t, durableBroker(t, t.TempDir(), retaining), "orders", "billing")
+	all := drained(10)
+	must(t, Of(tp).AcceptHistory(all[9:]))
+	must(t, Of(tp).AcceptHistory(all[:9]))
+	mustReplay(t, tp, c, journal.Point{}, 10)
+	s := subscribe(t, c, 2)
+	takeBodies(t, s, 2)
+	s.SetReady(0)
+
+	from := journal.Point{Time: all[8].Timestamp}
+	if moved, _, err := Of(tp).PreviewNew(from); err != nil || moved.Again != 2 {
+		t.Errorf("a new channel would get %+v (%v), want 2", moved, err)
+	}
+	for _, preview := range []bool{true, false} {
+		if moved, _, err := Of(tp).Replay(c, from, preview); err != nil || moved != (journal.Moved{Again: 2, Skipped: 7}) {
+			t.Errorf("with preview=%v the replay reports %+v (%v)", preview, moved, err)
+		}
+	}
+	mustDeliverOnly(t, c, []string{"9", "0", "8"})
 }
