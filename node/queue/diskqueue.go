@@ -30,6 +30,13 @@ func (d *diskQueue) Count() (n Counts) {
 	return n
 }
 
+func (d *diskQueue) Flush() error {
+	if d == nil {
+		return nil
+	}
+	return d.Queue.Flush()
+}
+
 // ScanDeferred has to read the waiting messages too.
 func (d *diskQueue) ScanDeferred(int) Scanner { return d.Scan() }
 

@@ -15,8 +15,9 @@ import (
 func (q *contents) claim(sel selection, send func([]message.Message) error) (int, error) {
 	q.trims.shut()
 	defer q.trims.open(q.trimToPolicy)
-	m := move{selection: sel, send: send}
 	backlogs := q.backlogs(sel)
+	m := move{selection: sel, send: send, backlogs: backlogs}
+	defer m.flush()
 	for _, b := range backlogs {
 		b.awaitDelivery()
 	}
@@ -34,8 +35,9 @@ func sendNowhere([]message.Message) error { return nil }
 // move is the state of a running claim.
 type move struct {
 	selection
-	send func([]message.Message) error
-	done int
+	send     func([]message.Message) error
+	backlogs []backlog
+	done     int
 }
 
 // nextBatch returns the largest size of the next batch, which is 0 at the end.
@@ -50,11 +52,25 @@ func (m *move) commit(batch []message.Message) error {
 	if len(batch) == 0 {
 		return nil
 	}
+	m.flush()
 	if err := m.send(batch); err != nil {
 		return err
 	}
 	m.done += len(batch)
 	return nil
+}
+
+// flush writes down that the batches so far have left, if the selection asks for it. A failure only risks duplicates, and must not keep
+// messages on a broken disk.
+func (m *move) flush() {
+	if !m.flushes || m.done == 0 {
+		return
+	}
+	for _, b := range m.backlogs {
+		if f, ok := b.Backlog.(interface{ Flush() error }); ok {
+			_ = f.Flush()
+		}
+	}
 }
 
 // awaitDelivery returns when a batch that is on its way to memory has arrived. It leaves errors to the reads that follow.

@@ -82,7 +82,7 @@ func (t *Topic) raiseBatch(r *route) (int, error) {
 	if now := t.route.Load(); now.open || now.held&suspended != 0 { // the channels, or another node, are about to get them
 		return 0, nil
 	}
-	sel := selection{states: anyState, from: below(r.policy.Safety()), oneBatch: true}
+	sel := selection{states: anyState, from: below(r.policy.Safety()), oneBatch: true, flushes: true}
 	n, err := q.claim(sel, func(batch []message.Message) error { return r.sink.Publish(batch, Replaced{}) })
 	if n > 0 {
 		t.route.Load().dispatchReleased()
@@ -118,7 +118,7 @@ func (c *Channel) raiseBatch(want policy.Safety) (n int, err error) {
 
 // raiseOldest moves the oldest less safe messages, and returns how many. The channel is frozen.
 func (c *Channel) raiseOldest(want policy.Safety) (int, error) {
-	sel := selection{states: notInFlight, from: below(want), oneBatch: true}
+	sel := selection{states: notInFlight, from: below(want), oneBatch: true, flushes: true}
 	sel.spares = func(m *message.Message) bool { return m.Due != 0 || c.lanes.isRaised(m) } // a deferred one would hold up its new key
 	n, err := c.claim(sel, c.storeSafer)
 	if n > 0 || err != nil {

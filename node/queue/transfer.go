@@ -94,6 +94,7 @@ func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err erro
 // The channel is suspended.
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
 	c.awaitMove()
+	send = c.countingMoved(send)
 	if !inFlight || !c.Keyed() { // consumers may answer meanwhile
 		sent, err = c.transfer(selection{states: notInFlight}, send)
 	}
@@ -102,7 +103,6 @@ func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (s
 		n, err = c.transfer(everything, send)
 		sent += n
 	}
-	c.moved.Add(uint64(sent))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil && c.exiting {
@@ -111,8 +111,20 @@ func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (s
 	return sent, err
 }
 
+// countingMoved counts each batch as it leaves. Until then it would look finished.
+func (c *Channel) countingMoved(send func([]message.Message) error) func([]message.Message) error {
+	return func(batch []message.Message) error {
+		err := send(batch)
+		if err == nil {
+			c.moved.Add(uint64(len(batch)))
+		}
+		return err
+	}
+}
+
 // transfer claims messages until none is left, because some may come back meanwhile.
 func (q *contents) transfer(sel selection, send func([]message.Message) error) (sent int, err error) {
+	sel.flushes = true
 	for {
 		n, err := q.claim(sel, send)
 		sent += n

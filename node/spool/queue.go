@@ -336,6 +336,16 @@ func (q *Queue) roll() error {
 	return nil
 }
 
+// Flush syncs the queue, so that the messages that were read stay removed if the process crashes.
+func (q *Queue) Flush() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed || q.unsynced == 0 {
+		return nil
+	}
+	return q.sync()
+}
+
 // sync makes written messages survive a power failure. Messages that were read may be read again after one, until the timer has synced
 // the meta file too.
 func (q *Queue) sync() error {

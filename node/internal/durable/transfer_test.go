@@ -1,0 +1,44 @@
+package durable
+
+import (
+	"os"
+	"testing"
+	"testing/synctest"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+func TestCrashInATransferRepeatsOnlyOneBatch(t *testing.T) {
+	const count = 3 * queue.MoveMessages
+	onDisk := func(o *queue.Options) { o.MemQueueSize = 0 }
+	for name, limits := range map[string]policy.Limits{"disk queue": {}, "journal": synced} {
+		synctest.Test(t, func(t *testing.T) { // so that no timer writes for it
+			b := durableBroker(t, t.TempDir(), limits, onDisk)
+			tp, c := durableChannel(t, b, "orders", "billing")
+			putBodies(t, tp, numbers(0, count)...)
+			b.Suspend(true)
+			left := int64(count)
+			crash := func() {
+				synctest.Wait()
+				copied := t.TempDir()
+				must(t, os.CopyFS(copied, os.DirFS(b.js.dir)))
+				_, after := durableChannel(t, durableBroker(t, copied, limits, onDisk), "orders", "billing")
+				if after.Depth() != left {
+					t.Errorf("%s: a crash leaves %d messages, want %d", name, after.Depth(), left)
+				}
+				if s := b.stats(c); s.Finished() != 0 {
+					t.Errorf("%s: %d moved messages count as finished", name, s.Finished())
+				}
+			}
+			_, err := c.Transfer(func(batch []message.Message) error {
+				crash()
+				left -= int64(len(batch))
+				return nil
+			}, false)
+			must(t, err)
+			crash()
+		})
+	}
+}
