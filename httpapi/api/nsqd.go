@@ -79,6 +79,7 @@ type Channel struct {
 	TimeoutCount     int64     `json:"timeout_count"`
 	Lost             Lost      `json:"lost,omitzero"`
 	MovedCount       int64     `json:"moved_count,omitempty"` // sent to another node or topic
+	HandedOver       int64     `json:"handed_over,omitempty"` // unfinished messages that left with a journal, minus those that came with one
 	ReadyCount       int64     `json:"ready_count,omitempty"` // the sum of the consumers' RDY
 	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
 	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
@@ -92,9 +93,9 @@ type Channel struct {
 	Latency          Latency   `json:"e2e_processing_latency"`
 }
 
-// Finished returns the number of finished messages: those received that are not held, lost or moved.
+// Finished returns the number of finished messages: those received that are not held, lost, moved or handed over.
 func (c *Channel) Finished() int64 {
-	return c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount
+	return c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount - c.HandedOver
 }
 
 // Lost counts messages that left a queue without being finished, since the node started.

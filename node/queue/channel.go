@@ -81,6 +81,7 @@ type counts struct {
 	lost               api.Lost      // without those that contents counts
 	deliveries         [zones]uint64 // of messages that never left memory, by zone of the consumer
 	unfiltered         uint64        // passed the filter because they lack its field
+	handedOver         int64         // see api.Channel
 	withoutKey         uint64        // messages whose bodies lack the key
 	relayed            uint64        // delivered to consumers on other nodes
 }

@@ -105,6 +105,7 @@ func (c *Channel) stats() api.Channel {
 		TimeoutCount:     int64(c.counts.timeouts),
 		Lost:             lost,
 		MovedCount:       int64(c.moved.Load()),
+		HandedOver:       c.counts.handedOver,
 		ClientCount:      int64(local.Count),
 		ReadyCount:       int64(local.Ready),
 		Oldest:           c.oldestWaiting(),

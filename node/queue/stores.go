@@ -34,6 +34,8 @@ func (c *Channel) AddStore(s Store) {
 		}
 	}
 	c.stores = append(slices.Clip(c.stores), store{Store: s, origin: c.lastOrigin, disagrees: new(time.Time)})
+	n := s.Count()
+	c.counts.handedOver -= n.Waiting + n.Deferred - int64(n.Received)
 	c.setOrdered(s)
 	if isReplicated(s) || c.hasHome() && c.held&joining == 0 {
 		c.inherit(c.stores[len(c.stores)-1])
@@ -47,6 +49,7 @@ func (c *Channel) RemoveStore(s Store) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	c.deeds().Report(invariants.Recalled, "")
+	before := c.unfinished()
 	c.undoUncommitted(s)
 	if (isReplicated(s) || c.hasHome()) && c.options.Claims != nil {
 		c.disown(s)
@@ -57,6 +60,12 @@ func (c *Channel) RemoveStore(s Store) {
 		c.stored += s.Count().Received
 		c.stores = slices.Delete(slices.Clone(c.stores), i, i+1)
 	}
+	c.counts.handedOver += before - c.unfinished()
+}
+
+// unfinished counts the messages that statistics show as waiting, in flight or deferred. c.mu is held.
+func (c *Channel) unfinished() int64 {
+	return c.count(allWaiting) + c.count(allInFlight) + c.count(allDeferred)
 }
 
 // Recall returns to a halted store the copies that are not in flight.

@@ -42,3 +42,18 @@ func TestCrashInATransferRepeatsOnlyOneBatch(t *testing.T) {
 		})
 	}
 }
+
+func TestMessagesOfAJournalThatIsHandedOverAreNotFinished(t *testing.T) {
+	b := durableBroker(t, t.TempDir(), synced)
+	tp, c := durableChannel(t, b, "orders", "billing")
+	putBodies(t, tp, numbers(0, 10)...)
+	s, _ := consumeBodies(t, c, 3)
+	takeBodies(t, s, 2)
+	store := cursorsOf(c)[0]
+	for _, change := range []func(queue.Store){c.RemoveStore, c.AddStore} {
+		change(store)
+		if got := b.stats(c); got.Finished() != 3 {
+			t.Errorf("%d messages count as finished, want 3: %+v", got.Finished(), got)
+		}
+	}
+}
