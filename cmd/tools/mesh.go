@@ -89,6 +89,9 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 		}
 		return !t.check || err == nil && unhealthy == nil
 	})
+	if cluster.IsNotFound(err) {
+		return fmt.Errorf("%w (a stock nsqlookupd has no mesh: give the --address of an nsqmesh node, or use nsqmesh node list)", err)
+	}
 	if err = cmp.Or(interrupted, err); err != nil {
 		return err
 	}
@@ -104,10 +107,12 @@ func (t *meshTool) checkAll(ctx context.Context, c *cluster.Cluster, report *clu
 	if err := report.Check(t.expect); err != nil {
 		return err
 	}
-	if err := t.checkRestores(ctx, c); err != nil {
+	var policies struct{ Rules policy.Rules }
+	t.skipOn(c.Get(ctx, "/policy", nil, &policies), "unfinished restores")
+	if err := checkRestores(policies.Rules); err != nil {
 		return err
 	}
-	if err := t.checkJournals(ctx, c); err != nil {
+	if err := t.checkJournals(ctx, c, policies.Rules); err != nil {
 		return err
 	}
 	return t.checkPublishers(ctx, c)
@@ -134,8 +139,11 @@ func (t *meshTool) checkPublishers(ctx context.Context, c *cluster.Cluster) erro
 	return nil
 }
 
-func (t *meshTool) checkJournals(ctx context.Context, c *cluster.Cluster) error {
+func (t *meshTool) checkJournals(ctx context.Context, c *cluster.Cluster, rules policy.Rules) error {
 	journals, failed := c.Journals(ctx)
+	if failed != nil && len(rules.Replicas()) > 0 {
+		return fmt.Errorf("a policy asks for replicas, but they cannot be checked: %w", failed)
+	}
 	if len(journals) == 0 {
 		t.skipOn(failed, "replicated journals")
 		return nil // a mesh without them can be checked from where only the lookup address is reachable
@@ -144,10 +152,8 @@ func (t *meshTool) checkJournals(ctx context.Context, c *cluster.Cluster) error 
 }
 
 // checkRestores returns an error while topics are being restored.
-func (t *meshTool) checkRestores(ctx context.Context, c *cluster.Cluster) error {
-	var answer struct{ Rules policy.Rules }
-	t.skipOn(c.Get(ctx, "/policy", nil, &answer), "unfinished restores")
-	if closed := answer.Rules.Restoring(); len(closed) > 0 {
+func checkRestores(rules policy.Rules) error {
+	if closed := rules.Restoring(); len(closed) > 0 {
 		return fmt.Errorf("topics are being restored, and are closed to clients (%s): if nsqmesh backup restore has stopped, run it again", strings.Join(closed, ", "))
 	}
 	return nil
