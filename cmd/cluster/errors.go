@@ -27,6 +27,8 @@ func describe(address string, r nodehttp.Request, err error) error {
 		return cli.WrongUsage("%s is not an HTTP port %s", address, usualPorts)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w (name its authority with --http-client-tls-root-ca-file)", err)
+	case errors.As(err, new(x509.HostnameError)):
+		return fmt.Errorf("%w (use a name that is in the certificate, also as the node's --broadcast-address)", err)
 	case strings.Contains(err.Error(), "://"): // Go's own errors name the URL
 		return err
 	}

@@ -39,7 +39,8 @@ type source struct {
 	watcher  *http.Client // for lookupds; may be nil
 	console  *cli.Console
 
-	choose func(ctx context.Context, topic string, found []string) []string // of the nodes that lookups name; nil is all
+	choose  func(ctx context.Context, topic string, found []string) []string // of the nodes that lookups name; nil is all
+	refused func(error)                                                      // no node admits the tool; by default it says so and keeps trying, as the stock tools do
 }
 
 // newSource declares the flags of a tool.
@@ -66,6 +67,7 @@ var (
 // open finds the mesh. It succeeds if the mesh is down, since it may come up later.
 func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 	s.console = cli.NewConsole(std)
+	s.refused = func(err error) { s.console.Say("%v", err) }
 	s.opts.MaxInFlight, s.opts.UserAgent = s.maxInFlight, cli.UserAgent(s.tool)
 	if err := s.opts.Validate(); err != nil {
 		return cli.WrongUsage("%w", err)
@@ -133,11 +135,15 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 	}
 	c.SetDialer(s.mesh.Dialer(s.opts))
 	c.SetLogger(s.console, level)
+	admission := newAdmission(s.cluster.Nodes, s.refused)
+	c.SetSubscribeHandler(admission.note)
 	c.SetBehaviorDelegate(discovery(func(found []string) []string {
 		if s.choose != nil {
 			found = s.choose(ctx, topic, found)
 		}
-		return s.mesh.Reach(ctx, found)
+		found = s.mesh.Reach(ctx, found)
+		admission.expect(found)
+		return found
 	}))
 	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {
 		m.DisableAutoResponse()

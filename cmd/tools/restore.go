@@ -44,7 +44,7 @@ func Restore() cli.Command {
 		t.add(f)
 		f.Add(&t.topics, "topic", "restore only this `topic`, into a mesh that may have others; may be repeated")
 		f.Add(&t.as, "as", "the new `name` of the topic; one for each --topic")
-		f.Add(&t.dryRun, "dry-run", "say what would be restored and what would differ, and change nothing")
+		f.Add(&t.preview, "preview", "say what would be restored and what would differ, and change nothing")
 		f.Add(&t.startOver, "start-over", "if a restore of this backup has not finished, delete what it has stored and begin again, instead of going on")
 		f.Add(&t.partial, "partial", "accept a backup that is marked as incomplete")
 		return t.run
@@ -53,8 +53,8 @@ func Restore() cli.Command {
 
 type restoreTool struct {
 	meshCopy
-	topics, as        []string
-	startOver, dryRun bool
+	topics, as         []string
+	startOver, preview bool
 }
 
 // chosen returns the new name of each topic that the flags select.
@@ -116,7 +116,7 @@ func (t *restoreTool) run(ctx context.Context, words []string, std cli.Stdio) er
 func (t *restoreTool) carryOut(ctx context.Context, restorer *backup.Restorer, std cli.Stdio) error {
 	summary, planned := restorer.Summary(), restorer.Planned()
 	what := describeBackup(summary) + " to " + cli.Plural(int64(planned.Nodes), "node")
-	if t.dryRun {
+	if t.preview {
 		return showRestored(std, "would restore "+what, summary, planned)
 	}
 	for _, note := range planned.Notes {

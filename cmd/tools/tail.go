@@ -93,13 +93,12 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	p := &printer{tool: t, std: std, left: t.n, end: cancel}
-	if err := t.source.run(ctx, 1, p.print); err != nil {
-		return err
-	}
-	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, errLimitReached) {
+	t.source.refused = cancel
+	err := t.source.run(ctx, 1, p.print)
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) && !errors.Is(cause, errLimitReached) {
 		return cause
 	}
-	return nil
+	return err
 }
 
 // errLimitReached stops a tail that has printed -n messages.

@@ -34,6 +34,7 @@ type Consumer struct {
 
 	mu            sync.Mutex
 	dialer        Dialer
+	onSubscribe   func(address string, err error)
 	links         map[string]*link // by address
 	unreached     []string         // addresses for which ConnectToNSQD has failed
 	subscriptions []*subscription
@@ -80,6 +81,23 @@ func (c *Consumer) SetDialer(d Dialer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dialer = d
+}
+
+// SetSubscribeHandler sets a function that gets the result of each attempt to subscribe at a node: nil if the node has accepted it. The
+// function must not block, and may be called for several nodes at once.
+func (c *Consumer) SetSubscribeHandler(h func(address string, err error)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.onSubscribe = h
+}
+
+func (c *Consumer) reportSubscribe(address string, err error) {
+	c.mu.Lock()
+	h := c.onSubscribe
+	c.mu.Unlock()
+	if h != nil {
+		h(address, err)
+	}
 }
 
 // begin checks that the consumer may connect. c.mu is held.

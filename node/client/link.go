@@ -78,10 +78,12 @@ func (c *Consumer) subscribe(l *link) (*subscription, error) {
 	c.mu.Unlock()
 	conn, err := dial(l.ctx, dialer, l.address, "", &c.config, c.config.DialTimeout+min(handshakeTimeout, c.config.ReadTimeout))
 	if err != nil {
+		c.reportSubscribe(l.address, err)
 		return nil, err
 	}
 	if _, err := fmt.Fprintf(conn.out, "SUB %s %s\n", c.topic, c.channel); err != nil {
 		_ = conn.socket.Close()
+		c.reportSubscribe(l.address, err)
 		return nil, err
 	}
 	s := &subscription{consumer: c, address: l.address, conn: conn, in: frameReader{in: conn.in}}

@@ -31,6 +31,7 @@ type subscription struct {
 	conn     *conn
 	in       frameReader
 	ended    atomic.Bool // the node takes no more answers
+	reported bool        // the result of SUB; only read uses it
 	unwatch  func() bool // stops the connection from ending with its link
 
 	// Guarded by the consumer's lock.
@@ -77,6 +78,7 @@ func (s *subscription) read() error {
 		}
 		kind, data, err := s.in.next()
 		if err != nil {
+			s.reportOnce(err)
 			if s.end() && errors.Is(err, io.EOF) {
 				return nil
 			}
@@ -100,10 +102,20 @@ func (s *subscription) read() error {
 			}
 		case nsq.FrameTypeResponse:
 			deliver() // first, or CLOSE_WAIT would end the connection before these messages count as in flight
+			s.reportOnce(nil)
 			s.handleResponse(string(data))
 		case nsq.FrameTypeError:
 			s.logError(string(data))
+			s.reportOnce(nsq.ErrProtocol{Reason: string(data)})
 		}
+	}
+}
+
+// reportOnce reports the first answer of the node, which is that to SUB.
+func (s *subscription) reportOnce(err error) {
+	if !s.reported {
+		s.reported = true
+		s.consumer.reportSubscribe(s.address, err)
 	}
 }
 

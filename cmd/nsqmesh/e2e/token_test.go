@@ -29,11 +29,14 @@ func TestCommandsLogInWithAToken(t *testing.T) {
 		if status, out, errOut := runTool(t, nodes[0], "an order\n", append(words, "--token-file="+tempFile(t, c.token))...); status != cli.ExitOK || !strings.Contains(out, c.prints) {
 			t.Errorf("%s: exit status %d, %s%s", c.command, status, out, errOut)
 		}
-		if words[0] == "tail" { // it would keep trying, as every consumer does
-			continue
-		}
 		if status, out, errOut := runTool(t, nodes[0], "an order\n", words...); status != cli.ExitFault {
 			t.Errorf("%s without a token: exit status %d, %s%s", c.command, status, out, errOut)
+		}
+	}
+	for _, lacking := range []string{token, "wrong"} {
+		status, _, errOut := nsqmesh("", "tail", "salaries", "--nsqd-tcp-address="+nodes[0].addr.TCP, "--token-file="+tempFile(t, lacking))
+		if status != cli.ExitFault || !strings.Contains(errOut, "--token-file") {
+			t.Errorf("tail without the right: exit status %d, %s", status, errOut)
 		}
 	}
 }

@@ -1,0 +1,75 @@
+package tools
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+)
+
+// remedies has the refusals of a connection that trying again does not end. Like go-nsq, the client has only texts for most of them.
+var remedies = []struct{ sign, remedy string }{
+	{"Auth Required", "give a token with --token-file"},
+	{"E_AUTH_FAILED", "give a valid token with --token-file"},
+	{"E_UNAUTHORIZED", "give a token that has this right with --token-file"},
+	{"signed by unknown authority", "name its authority with --http-client-tls-root-ca-file or, without a token, --consumer-opt=tls_root_ca_file,FILE"},
+	{"certificate is valid for", "use a name that is in the certificate, also as the node's --broadcast-address"},
+	{"IP SANs", "use a name that is in the certificate, also as the node's --broadcast-address"},
+	{"certificate required", "give --http-client-tls-cert and --http-client-tls-key"},
+	{"TLS required", "give a token, or --consumer-opt=tls_v1,true"},
+}
+
+// withRemedy adds to a consumer's error what the user can do about it. It returns nil for an error that may pass by itself.
+func withRemedy(err error) error {
+	for _, r := range remedies {
+		if strings.Contains(err.Error(), r.sign) {
+			return fmt.Errorf("%w (%s)", err, r.remedy)
+		}
+	}
+	return nil
+}
+
+// admission follows the first attempts to subscribe to a topic. One node's refusal decides nothing, because a stock nsqd among them may
+// have other users.
+type admission struct {
+	refused func(error) // is called once, if all nodes have failed and one has refused
+
+	mu      sync.Mutex
+	nodes   []string
+	failed  map[string]bool
+	refusal error
+	decided bool
+}
+
+func newAdmission(nodes []string, refused func(error)) *admission {
+	return &admission{refused: refused, nodes: nodes, failed: map[string]bool{}}
+}
+
+// expect names the nodes that are tried from now on.
+func (a *admission) expect(nodes []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.nodes = nodes
+}
+
+// note takes the result of an attempt.
+func (a *admission) note(node string, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err == nil || a.decided {
+		a.decided = true
+		return
+	}
+	a.failed[node] = true
+	if refusal := withRemedy(err); refusal != nil {
+		a.refusal = fmt.Errorf("subscribe at %s: %w", node, refusal)
+	}
+	for _, other := range a.nodes {
+		if !a.failed[other] {
+			return
+		}
+	}
+	if a.refusal != nil {
+		a.decided = true
+		a.refused(a.refusal)
+	}
+}
