@@ -573,6 +573,7 @@ type Series struct {
 	Gaps     []Gap           `json:"gaps"`    // periods in which a node was down or did not answer; its last depth is used for them
 	Latency  []LatencySeries `json:"latency"` // of each quantile that is measured; empty for all topics together
 
+	// For countTakeoversOnce.
 	takenOver                 Values
 	mostWaiting, mostInFlight Values // on any one node
 }

@@ -163,12 +163,18 @@ func withoutFalseCrashes(events []AuditEntry) []AuditEntry {
 		}
 	}
 	return slices.DeleteFunc(events, func(e AuditEntry) bool {
-		reports := func(k Kind, until time.Time) bool {
-			return slices.ContainsFunc(own[e.Action.Nodes[0]], func(o AuditEntry) bool {
-				return o.Action.Kind == k && e.When.Sub(o.When) < duplicateWindow && o.When.Before(until)
-			})
+		if e.Action.Kind != Crashed || len(e.Action.Nodes) != 1 {
+			return false
 		}
-		return e.Action.Kind == Crashed && len(e.Action.Nodes) == 1 && reports(Stopped, e.When) && !reports(Crashed, e.When.Add(duplicateWindow))
+		ofNode, from := own[e.Action.Nodes[0]], e.When.Add(-duplicateWindow)
+		return hasEvent(ofNode, Stopped, from, e.When) && !hasEvent(ofNode, Crashed, from, e.When.Add(duplicateWindow))
+	})
+}
+
+// hasEvent reports whether an event of a kind lies between two times.
+func hasEvent(events []AuditEntry, kind Kind, from, until time.Time) bool {
+	return slices.ContainsFunc(events, func(e AuditEntry) bool {
+		return e.Action.Kind == kind && e.When.After(from) && e.When.Before(until)
 	})
 }
 

@@ -138,10 +138,10 @@ func (r *record) process(instance uint64) *process {
 // goodbye.
 func (r *record) noteRun(p *process, instance uint64) {
 	switch {
-	case r.previous != nil && r.previous.instance == instance:
-	case r.latest == nil || r.latest.instance != instance:
+	case r.previous != nil && r.previous.instance == instance: // late news of the run before
+	case r.latest == nil || r.latest.instance != instance: // a new run
 		r.previous, r.latest = r.latest, p
-	case !r.latest.left:
+	case !r.latest.left: // the same run, whose goodbye is yet to come
 		r.latest = p
 	}
 }

@@ -131,7 +131,8 @@ func (p *historyReader) read(ctx context.Context, c *cluster.Cluster, con *cli.C
 		if err := lines.Decode(&m); err != nil {
 			return fmt.Errorf("read messages of topic %s: %w", p.topic, err)
 		}
-		if isNew := p.seen.add(&m); isNew {
+		isNew := p.seen.add(&m)
+		if isNew {
 			p.lines = append(p.lines, m)
 		}
 	}

@@ -106,3 +106,12 @@ func TestTailPrintsAMovedMessageOnce(t *testing.T) {
 		t.Errorf("printed %q, want %q", out.String(), want)
 	}
 }
+
+func TestTailPrintsMessagesThatOnlyShareIDAndTime(t *testing.T) {
+	var seen seenMessages
+	for _, body := range []string{"one", "another"} {
+		if !seen.add(&message{ID: "0123456789abcdef", Body: &body}) {
+			t.Errorf("%q counts as seen", body)
+		}
+	}
+}

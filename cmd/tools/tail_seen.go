@@ -16,10 +16,14 @@ var seenSeed = maphash.MakeSeed()
 // add reports whether a message is new. It knows at least the last seenLimit ones.
 func (s *seenMessages) add(m *message) bool {
 	type identity struct {
-		id        string
+		id, body  string
 		published int64
 	}
-	key := maphash.Comparable(seenSeed, identity{m.ID, m.Timestamp.UnixNano()})
+	body := string(m.Base64) // stock nsqds may give two messages one id and time
+	if m.Body != nil {
+		body = *m.Body
+	}
+	key := maphash.Comparable(seenSeed, identity{m.ID, body, m.Timestamp.UnixNano()})
 	_, isRecent := s.recent[key]
 	_, isEarlier := s.earlier[key]
 	if isRecent || isEarlier {

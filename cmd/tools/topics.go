@@ -79,14 +79,8 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 		}
 		return cmp.Or(t.printNames(all, std), c.Uncovered(ctx, list.Coverage, std))
 	}
-	for i := range rows {
-		if r := &rows[i]; r.Nodes == 0 && len(r.Channels) == 0 && len(c.Named) == 0 { // before its first use, only lookups know its channels
-			known, err := c.Channels(ctx, r.Topic)
-			if err != nil {
-				return err
-			}
-			r.Channels = append(r.Channels, known...)
-		}
+	if err := addUnusedChannels(ctx, c, rows); err != nil {
+		return err
 	}
 	table := topicTable(rows, list.Limited, cli.NewPaint(std.Out, std.Environ))
 	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), c.Uncovered(ctx, list.Coverage, std))
@@ -136,4 +130,29 @@ func topicTable(rows []TopicRow, limited bool, p cli.Paint) *cli.Table {
 // matches reports whether name matches any of the patterns, or there are none.
 func matches(name string, patterns []string) bool {
 	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(p string) bool { ok, _ := path.Match(p, name); return ok })
+}
+
+// addUnusedChannels adds the channels of the topics that no node has yet. Until their first use only lookups know them.
+func addUnusedChannels(ctx context.Context, c *cluster.Cluster, rows []TopicRow) error {
+	if len(c.Named) > 0 {
+		return nil
+	}
+	var unused []*TopicRow
+	for i := range rows {
+		if rows[i].Nodes == 0 && len(rows[i].Channels) == 0 {
+			unused = append(unused, &rows[i])
+		}
+	}
+	const atOnce = 16
+	for some := range slices.Chunk(unused, atOnce) {
+		errs := cluster.InParallel(len(some), func(i int) error {
+			known, err := c.Channels(ctx, some[i].Topic)
+			some[i].Channels = append(some[i].Channels, known...)
+			return err
+		})
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
