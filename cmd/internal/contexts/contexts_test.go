@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 )
@@ -29,6 +30,16 @@ func probe(f *cli.Flags) cli.Run {
 func ping(f *cli.Flags) cli.Run {
 	return cluster.NewFlags().Add(f).With(func(ctx context.Context, c *cluster.Cluster, _ []string, _ cli.Stdio) error {
 		return c.Get(ctx, "/ping", nil, nil)
+	})
+}
+
+// login prints whether a tool asks every TCP port for TLS.
+func login(f *cli.Flags) cli.Run {
+	return cluster.NewFlags().Add(f).With(func(_ context.Context, c *cluster.Cluster, _ []string, std cli.Stdio) error {
+		config := nsq.NewConfig()
+		c.API.LogIn(config)
+		fmt.Fprintf(std.Out, "TLS=%v", config.TlsV1)
+		return nil
 	})
 }
 
@@ -56,7 +67,7 @@ func (h home) want(line string, status int, text string) {
 		std.Environ, words = append(std.Environ, words[0]), words[1:]
 	}
 	command := Command()
-	if tool := map[string]cli.Tool{"probe": probe, "ping": ping}[words[0]]; tool != nil {
+	if tool := map[string]cli.Tool{"probe": probe, "ping": ping, "login": login}[words[0]]; tool != nil {
 		command = cli.ToolCommand(words[0], "", "", With(tool))
 	}
 	if got := command.Run(words[1:], std); got != status || !strings.Contains(out.String(), text) {
@@ -105,6 +116,8 @@ func TestAnotherAddressIsVerifiedByTheAuthoritiesOfAContext(t *testing.T) {
 	h.want("context use own", 0, "own")
 	h.want("ping --lookupd-http-address="+node.URL, 0, "")
 	h.want("NSQMESH_ADDRESS="+node.URL+" ping", 0, "")
+	h.want("login --token=t", 0, "TLS=true")
+	h.want("login --token=t --address=a", 0, "TLS=false")
 	os.Remove("ca.pem")
 	h.want("ping --address="+node.URL, 1, "certificate")
 }
