@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,6 +60,21 @@ func TestHistorySurvivesARestart(t *testing.T) {
 			damaged.File += what
 			if New(damaged).Load() == nil {
 				t.Errorf("a file that is %s was loaded", what)
+			}
+		}
+	})
+}
+
+// A node wrote the file in format 1, while 7 messages were waiting in channel c of topic t.
+func TestHistoryOfFormat1Opens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // in its time the file is not too old
+		k := New(Options{Queues: oneTopic(), File: "testdata/format-1.history"})
+		if err := k.Load(); err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range k.Read([]string{"", "t", "t:c"}, false, 0).Series {
+			if depth, in := slices.Max(s.Depth), slices.Max(s.In); depth != 7 || in != 7 || s.Replicated != nil {
+				t.Errorf("%q: depth %d, in %d, replicated %v; want 7, 7 and none", s.Of, depth, in, s.Replicated)
 			}
 		}
 	})
