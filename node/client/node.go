@@ -146,7 +146,9 @@ func (n *node) recover() {
 			return
 		}
 		n.down.Store(false)
-		p.current.Store(nil)
+		if used != nil {
+			used.close()
+		}
 		return
 	}
 	n.down.Store(false)
@@ -160,26 +162,13 @@ func (n *node) resetBackoff() {
 	}
 }
 
-// onPipeEnded retries or fails the unanswered publishes of a connection that has ended.
-func (n *node) onPipeEnded(x *pipe) {
-	p := n.producer
-	p.current.CompareAndSwap(x, nil)
+// forget drops a connection that has ended.
+func (n *node) forget(x *pipe) {
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	if n.pipe == x {
 		n.pipe = nil
 	}
-	n.mu.Unlock()
-	list, err := x.unanswered()
-	var refused nsq.ErrProtocol
-	switch {
-	case errors.Is(err, errClosed):
-	case errors.As(err, &refused) && !retriable(err): // only the publish that was refused has failed
-		p.retry(list)
-		return
-	case len(list) > 0:
-		n.markFailed(err)
-	}
-	p.fail(n, list, err)
 }
 
 // close ends the connection after the last answer, and prevents new ones.
@@ -188,7 +177,6 @@ func (n *node) close() {
 	defer n.mu.Unlock()
 	n.closed = true
 	if n.pipe != nil {
-		n.producer.current.CompareAndSwap(n.pipe, nil)
 		n.pipe.close()
 	}
 }

@@ -31,23 +31,27 @@ type pipe struct {
 	in            frameReader
 	idleTimeout   time.Duration // read timeout while no publish is unanswered
 	answerTimeout time.Duration // read timeout while a publish is unanswered
+	handedOver    chan struct{} // closed when it has ended, and its publishes have failed or are on another pipe
 
-	mu        sync.Mutex
-	out       commands // not written yet
-	spare     []byte   // second buffer, swapped with out's
-	waiting   fifo[*publish]
-	sizes     fifo[int]     // number of publishes in each unanswered command that is written or being written
-	wake      chan struct{} // signals that the writer has work, or that the pipe has ended
-	sleeping  bool          // the writer waits on wake
-	room      chan struct{} // closed when there is room again; nil if nobody waits
-	heartbeat *time.Timer
-	closing   bool  // accept no more publishes, and end after the last answer
-	broken    error // the write error; an answer may still explain it
-	err       error // why it has ended
+	mu         sync.Mutex
+	out        commands // not written yet
+	spare      []byte   // second buffer, swapped with out's
+	waiting    fifo[*publish]
+	sizes      fifo[int]     // number of publishes in each unanswered command that is written or being written
+	wake       chan struct{} // signals that the writer has work, or that the pipe has ended
+	sleeping   bool          // the writer waits on wake
+	room       chan struct{} // closed when callers of add should look again; nil if nobody waits
+	heartbeat  *time.Timer
+	confirming bool       // the reader is giving answers to the program
+	held       []*publish // came while it was closing, and are for the next pipe
+	closing    bool       // write no further publishes, and end after the last answer
+	broken     error      // the write error; an answer may still explain it
+	err        error      // why it has ended
 }
 
 func newPipe(n *node, c *conn, idle, wait time.Duration) *pipe {
 	x := &pipe{node: n, conn: c, in: frameReader{in: c.in}, idleTimeout: idle, answerTimeout: wait, wake: make(chan struct{}, 1)}
+	x.handedOver = make(chan struct{})
 	x.setReadTimeout(idle)
 	x.sendHeartbeats(n.producer.config.HeartbeatInterval)
 	return x
@@ -79,10 +83,10 @@ func (x *pipe) sendHeartbeats(every time.Duration) {
 	}
 }
 
-// add queues a publish, which the pipe will complete. After an error it is not queued.
+// add queues a publish, which the pipe will complete or hand over. After an error it is not queued; errClosed says that the pipe has ended.
 func (x *pipe) add(m *publish) error {
 	x.mu.Lock()
-	for len(x.out.b) > maxQueuedBytes && x.err == nil && !x.closing {
+	for x.mustWait() {
 		if x.room == nil {
 			x.room = make(chan struct{})
 		}
@@ -97,18 +101,36 @@ func (x *pipe) add(m *publish) error {
 	}
 	defer x.mu.Unlock()
 	switch {
+	case m.ctx.Err() != nil:
+		return m.ctx.Err()
 	case x.err != nil:
-		return x.err
-	case x.closing:
 		return errClosed
+	case !x.closing:
+		x.queue(m)
+	case x.node.producer.isStopped():
+		return nsq.ErrStopped
+	default:
+		x.held = append(x.held, m)
 	}
-	if err := m.ctx.Err(); err != nil {
-		return err
+	return nil
+}
+
+// mustWait reports whether a new publish has to wait, for room or for the end of a closing pipe. x.mu is held.
+func (x *pipe) mustWait() bool {
+	switch {
+	case x.err != nil:
+		return false
+	case x.closing: // a reader that is confirming may be waiting for this very caller
+		return !x.confirming && !x.node.producer.isStopped()
 	}
+	return len(x.out.b) > maxQueuedBytes
+}
+
+// queue gives a publish to the writer. x.mu is held.
+func (x *pipe) queue(m *publish) {
 	x.out.add(m)
 	x.waiting.push(m)
 	x.wakeWriter()
-	return nil
 }
 
 // isOpen reports whether the pipe takes publishes.
@@ -135,6 +157,14 @@ func (x *pipe) wakeWriter() {
 	}
 }
 
+// wakeCallers wakes those who wait in add. x.mu is held.
+func (x *pipe) wakeCallers() {
+	if x.room != nil {
+		close(x.room)
+		x.room = nil
+	}
+}
+
 // write runs until the pipe ends.
 func (x *pipe) write() {
 	x.mu.Lock()
@@ -157,6 +187,7 @@ func (x *pipe) write() {
 		}
 		if err != nil {
 			x.broken, x.closing = err, true
+			x.wakeCallers()
 			x.setReadTimeout(errorWait)
 			return
 		}
@@ -174,14 +205,11 @@ func (x *pipe) takeQueued() []byte {
 	}
 	x.out = commands{b: x.spare, sizes: x.out.sizes[:0]}
 	x.spare = nil
-	if x.room != nil {
-		close(x.room)
-		x.room = nil
-	}
+	x.wakeCallers()
 	return b
 }
 
-// read handles answers until the pipe ends, and then calls node.onPipeEnded for the unanswered publishes.
+// read handles answers until the pipe ends, and then hands over the unanswered publishes.
 func (x *pipe) read() {
 	var answered []*publish
 	oks := 0
@@ -190,13 +218,13 @@ func (x *pipe) read() {
 		switch {
 		case err != nil:
 			x.endAfterRead(err)
-			x.node.onPipeEnded(x)
+			x.handOver(nil)
 			return
 		case kind == nsq.FrameTypeError:
 			x.confirm(&answered, oks, nil)
-			x.handleError(nsq.ErrProtocol{Reason: string(data)})
-			oks = 0
-			continue
+			refused := x.endAfterRefusal(nsq.ErrProtocol{Reason: string(data)})
+			x.handOver(refused)
+			return
 		case kind == nsq.FrameTypeResponse && string(data) == "OK":
 			oks++
 		case kind == nsq.FrameTypeResponse && bytes.HasPrefix(data, []byte(okWithDuplicates)):
@@ -247,6 +275,10 @@ func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
 			*list = append(*list, x.waiting.pop())
 		}
 	}
+	x.confirming = true
+	if x.closing {
+		x.wakeCallers()
+	}
 	x.mu.Unlock()
 	x.node.resetBackoff()
 	if duplicates != nil {
@@ -254,6 +286,7 @@ func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
 	}
 	x.node.producer.confirm(*list)
 	x.mu.Lock()
+	x.confirming = false
 	x.restartTimeout() // only now: the program may have been slow to take the answers
 	x.endIfDone()
 	x.mu.Unlock()
@@ -261,13 +294,13 @@ func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
 	*list = (*list)[:0]
 }
 
-// handleError fails the publishes of the next command. The node then closes the connection without answering later commands.
-func (x *pipe) handleError(err nsq.ErrProtocol) {
+// endAfterRefusal ends the pipe, because the node answers no later command. It returns the publishes of the refused one.
+func (x *pipe) endAfterRefusal(err nsq.ErrProtocol) []*publish {
 	x.mu.Lock()
+	defer x.mu.Unlock()
 	if x.sizes.len() == 0 { // the node closes the connection for another reason, and may do so again
 		x.end(fmt.Errorf("hung up: %v", err)) //nolint:errorlint // no publish was refused
-		x.mu.Unlock()
-		return
+		return nil
 	}
 	n := x.sizes.pop()
 	list := make([]*publish, n)
@@ -279,23 +312,12 @@ func (x *pipe) handleError(err nsq.ErrProtocol) {
 	}
 	x.sizes = fifo[int]{}
 	x.end(fmt.Errorf("hung up after: %w", err))
-	x.mu.Unlock()
-	if n > 1 && isBodyError(err.Reason) { // one bad message fails the whole MPUB, so retry each by itself
-		for _, m := range list {
-			m.alone = true
-		}
-		x.node.producer.retry(list)
-		return
-	}
 	for _, m := range list {
 		if retriable(err) && (n > 1 || m.command == mpub || !refusedUntouched(err.Reason)) {
 			m.unconfirmed = true // a full disk may have taken it for some channels, and replicas may commit it later
 		}
 	}
-	if retriable(err) {
-		x.node.markFailed(err)
-	}
-	x.node.producer.fail(x.node, list, err)
+	return list
 }
 
 // close ends the pipe after the last answer.
@@ -303,6 +325,7 @@ func (x *pipe) close() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.closing = true
+	x.wakeCallers()
 	x.endIfDone()
 }
 
@@ -333,14 +356,11 @@ func (x *pipe) end(err error) {
 	stopTimer(&x.heartbeat)
 	_ = x.conn.socket.Close()
 	x.wakeWriter()
-	if x.room != nil {
-		close(x.room)
-		x.room = nil
-	}
+	x.wakeCallers()
 }
 
-// unanswered returns the publishes that have no answer when the pipe has ended.
-func (x *pipe) unanswered() (list []*publish, err error) {
+// unanswered returns the publishes that have no answer when the pipe has ended, and those that it has only held.
+func (x *pipe) unanswered() (list, held []*publish, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	written := 0
@@ -352,7 +372,7 @@ func (x *pipe) unanswered() (list []*publish, err error) {
 		m.unconfirmed = m.unconfirmed || len(list) < written
 		list = append(list, m)
 	}
-	return list, x.err
+	return list, x.held, x.err
 }
 
 // fifo is a queue.

@@ -36,9 +36,10 @@ type Producer struct {
 // producer is the state shared by a Producer and its copies from WithContext.
 type producer struct {
 	logs
-	config    nsq.Config
-	publishes sync.Pool            // not global: their channels must not move between the bubbles of testing/synctest
-	current   atomic.Pointer[pipe] // the pipe for new publishes
+	config     nsq.Config
+	publishes  sync.Pool            // not global: their channels must not move between the bubbles of testing/synctest
+	current    atomic.Pointer[pipe] // the pipe for new publishes; see failover.go
+	roundRobin atomic.Bool
 
 	repeated atomic.Int64
 	timeouts atomic.Int64    // counts the times that a node has not answered; it orders them and the starts of publishes
@@ -51,7 +52,6 @@ type producer struct {
 	timeout      time.Duration
 	dialer       Dialer
 	sourceTopic  string
-	roundRobin   bool
 	zone, region string
 	fixed        bool // nodes were named, and are never removed
 	following    bool
@@ -135,11 +135,7 @@ func (p *Producer) SetSourceTopic(topic string) {
 }
 
 // UseAllNodes makes every publish go to another node in turn, instead of all to one as long as that works.
-func (p *Producer) UseAllNodes() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.roundRobin = true
-}
+func (p *Producer) UseAllNodes() { p.roundRobin.Store(true) }
 
 // WithContext returns a Producer that shares p's connections and whose publishes use ctx. When ctx is done, synchronous calls return
 // at once, and asynchronous publishes are neither started nor retried on another node.
@@ -263,15 +259,33 @@ func (p *producer) begin(m *publish) error {
 }
 
 func (p *producer) add(m *publish) error {
-	for x := p.current.Load(); ; {
-		if x != nil {
-			if err := x.add(m); err == nil || m.ctx.Err() != nil {
-				return err
-			}
-		}
-		var err error
-		if x, err = p.open(m.ctx, m.began); err != nil {
+	for {
+		x, err := p.pipeFor(m)
+		if err != nil {
 			return err
+		}
+		err = x.add(m)
+		if !errors.Is(err, errClosed) {
+			return err
+		}
+		select {
+		case <-x.handedOver:
+			p.current.CompareAndSwap(x, nil) // it may have become current after its end
+		case <-m.ctx.Done():
+			return m.ctx.Err()
+		}
+	}
+}
+
+// pipeFor returns the pipe for a new publish.
+func (p *producer) pipeFor(m *publish) (*pipe, error) {
+	for {
+		if x := p.current.Load(); x != nil {
+			return x, nil
+		}
+		x, err := p.open(m.ctx, m.began)
+		if err != nil || p.roundRobin.Load() {
+			return x, err
 		}
 	}
 }
@@ -288,7 +302,7 @@ func (p *producer) open(ctx context.Context, began int64) (*pipe, error) {
 		x, err := n.open(ctx, began)
 		if err == nil {
 			if !roundRobin {
-				p.current.Store(x)
+				p.current.CompareAndSwap(nil, x)
 			}
 			return x, nil
 		}
@@ -338,7 +352,8 @@ func (p *producer) waitForNodes(ctx context.Context) error {
 func (p *producer) order() (list []*node, roundRobin bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.roundRobin && len(p.nodes) > 1 {
+	roundRobin = p.roundRobin.Load()
+	if roundRobin && len(p.nodes) > 1 {
 		p.nodes = append(p.nodes[1:], p.nodes[0])
 	}
 	list = slices.Clone(p.nodes)
@@ -348,7 +363,7 @@ func (p *producer) order() (list []*node, roundRobin bool) {
 		}
 		return cmp.Compare(a.distance, b.distance)
 	})
-	return list, p.roundRobin
+	return list, roundRobin
 }
 
 // onReport updates the list of nodes from a lookup's report.
@@ -420,26 +435,16 @@ func (p *producer) confirm(list []*publish) {
 	}
 }
 
-// fail ends publishes that a node refused or did not answer, or gives them to another one.
-func (p *producer) fail(n *node, list []*publish, err error) {
-	var again []*publish
-	p.mu.Lock()
-	nodes := len(p.nodes)
-	p.mu.Unlock()
-	for _, m := range list {
-		m.failures++
-		switch {
-		case !retriable(err):
+// fail ends publishes with an error. It does not wait for the program to take the answers, which may itself be waiting to publish.
+func (p *producer) fail(list []*publish, err error) {
+	if len(list) == 0 {
+		return
+	}
+	p.running.Go(func() {
+		for _, m := range list {
 			p.finishWithError(m, err)
-		case m.failures > nodes || m.ctx.Err() != nil || p.isStopped(): // one try more than nodes: a connection may have been long dead
-			p.finishWithError(m, fmt.Errorf("node %s: %w", n.address, err))
-		default:
-			again = append(again, m)
 		}
-	}
-	if again != nil {
-		p.retry(again)
-	}
+	})
 }
 
 // finishWithError ends a publish with an error.
@@ -455,37 +460,4 @@ func (p *producer) finishWithError(m *publish, err error) {
 		m.done <- &nsq.ProducerTransaction{Error: err, Args: m.args}
 	}
 	m.free()
-}
-
-// retry gives publishes to other nodes, in their order. If no node can be reached for one, the others fail with it.
-func (p *producer) retry(list []*publish) {
-	p.running.Go(func() {
-		var unreachable error
-		for _, m := range list {
-			err := unreachable
-			if err == nil {
-				err = p.repeat(m)
-			}
-			if err != nil {
-				if m.ctx.Err() == nil {
-					unreachable = err
-				}
-				p.finishWithError(m, err)
-			}
-		}
-	})
-}
-
-// repeat queues a publish again.
-func (p *producer) repeat(m *publish) error {
-	var duplicates int64
-	if m.unconfirmed {
-		duplicates = int64(m.count())
-	}
-	p.repeated.Add(duplicates) // first: the caller may have its answer before add returns
-	err := p.add(m)
-	if err != nil {
-		p.repeated.Add(-duplicates)
-	}
-	return err
 }
