@@ -124,6 +124,9 @@ func (r Result) shortText() string {
 }
 
 func decodeResult(b []byte) Result {
+	if string(b) == errMalformedBatch.Error() { // the node is back on a release without parcels, and that news is still on its way
+		return Decline(errMalformedBatch)
+	}
 	if len(b) < 2 || Fate(b[0]) > TryAnother {
 		return Result{Fate: Unknown, Err: fmt.Errorf("unknown answer %q", b)}
 	}
@@ -145,7 +148,7 @@ func (r Result) Text() string {
 	return r.Err.Error()
 }
 
-// ParseText reads an answer in the form of earlier releases. Nothing else may know an error by its text.
+// ParseText reads an answer in the form of earlier releases. Only such answers may tell an error by its text.
 func ParseText(text string) Result {
 	if text == "" {
 		return Result{Fate: Stored}
