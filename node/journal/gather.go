@@ -7,7 +7,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/pace"
 )
 
-const gatherTurns = 500 // yields while waiting for publishers: about 0.1 ms, a fraction of an fsync
+const (
+	gatherTurns = 500 // yields while waiting for publishers: about 0.1 ms, a fraction of an fsync
+	burstTurns  = 100 // without a new one, which end a burst
+)
 
 // crowd counts who waits for an entry.
 type crowd struct {
@@ -83,14 +86,21 @@ func (j *Journal) spinForPublishers() {
 }
 
 // awaitBurst yields for as long as that brings more publishers. A connection starts one for each of its topics, and the scheduler runs
-// the writer that the first has woken ahead of the others.
+// the writer that the first has woken ahead of the others. They may wait on another core, so a journal with many busy topics is more patient.
 func (j *Journal) awaitBurst() {
-	begin := time.Now()
-	for seen := (crowd{}); time.Since(begin) < pace.Shortest; runtime.Gosched() {
-		now, _ := j.nextCrowd()
-		if now == seen {
+	patience := 1
+	if j.lastTopics > 2 {
+		patience = burstTurns
+	}
+	var seen crowd
+	for begin, quiet := time.Now(), 0; time.Since(begin) < pace.Shortest; runtime.Gosched() {
+		now, full := j.nextCrowd()
+		quiet++
+		if now != seen {
+			seen, quiet = now, 0
+		}
+		if full || quiet == patience {
 			return
 		}
-		seen = now
 	}
 }

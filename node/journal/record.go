@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"unsafe"
 
@@ -119,8 +120,9 @@ func (c *cursorRecord) appendList(b []byte, gone bool, n int) []byte {
 func (r *reader) cursor() cursorRecord {
 	c := cursorRecord{channel: r.string(), whole: r.bool(), next: r.Uint()}
 	for _, gone := range [...]bool{true, false} {
-		one := change{gone: gone}
-		for range r.count(1) {
+		one, n := change{gone: gone}, r.count(1)
+		c.changes = slices.Grow(c.changes, n)
+		for range n {
 			if one.number += uint64(r.int()); !gone {
 				one.attempts, one.due = uint16(min(r.Uint(), math.MaxUint16)), r.int()
 			}

@@ -51,6 +51,7 @@ type move struct {
 type writer struct {
 	expected    crowd      // that the next entry should answer
 	pacer       pace.Pacer // says when a replicated journal writes it without them
+	lastTopics  int        // in the last entry
 	retryAt     time.Time  // when to write again after a failure
 	shortageAt  time.Time  // when to look again whether history has to make room
 	shortageLog loglimit.Limiter
@@ -231,6 +232,7 @@ func (j *Journal) store(e *entry) error {
 		b = append(b, j.unwritten[0]...)
 	}
 	topics := byTopic(e.batches)
+	j.lastTopics = len(topics)
 	indexed := e.bytes >= indexedRun && j.replica.writesIndexes()
 	for _, p := range topics {
 		b = p.append(b, indexed)
