@@ -406,10 +406,17 @@ func TestCatchUpWaitsForALongLog(t *testing.T) {
 	})
 }
 
+// awaitLogOf waits until the member could win an election. A node asks the others about their logs before it holds one.
+func (h *memberHost) awaitLogOf(leader *memberHost) {
+	h.crew.t.Helper()
+	testkit.WaitWithin(h.crew.t, time.Second, "it has the leader's log", func() bool { return h.Status().Last == leader.Status().Last })
+}
+
 func TestMemberElectsItselfAtOnce(t *testing.T) {
 	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(3)
 		all[0].append(numbers(0, 3)...)
+		all[1].awaitLogOf(all[0])
 		all[0].host.Crash()
 		begin := time.Now()
 		all[1].Elect()

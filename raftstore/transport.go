@@ -33,11 +33,12 @@ type transport struct {
 	requests   chan raft.RPC // of other servers, and of this one to itself
 	beats      chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
 	express    express
-	lastAppend time.Time // only raft's main loop uses it
-	admitting  sleep.Mutex
-	mu         sync.Mutex
-	peers      map[raft.ServerID]progress
+	lastAppend time.Time   // only raft's main loop uses it
+	admitting  sleep.Mutex // so that raft gets requests in the order in which they were corrected
 	catchUp    catchUp
+
+	mu    sync.Mutex // guards peers
+	peers map[raft.ServerID]progress
 }
 
 func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {

@@ -22,6 +22,7 @@ func TestElectionAfterAnotherMemberWasOpenedAgain(t *testing.T) {
 		all[2].close()
 		all[2].open()
 		testkit.WaitWithin(c.t, 5*time.Second, "it is back", func() bool { return all[2].Status().Leader == all[1].id })
+		all[0].awaitLogOf(all[1])
 		all[1].host.Crash()
 		begin := time.Now()
 		all[0].Elect()
