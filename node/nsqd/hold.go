@@ -25,10 +25,10 @@ func (c *conn) beforeRefill(bytes int) error {
 
 func (c *conn) mayHold(bytes int) bool {
 	w := c.work
-	if w.waits() {
-		return w.held+bytes < maxHeld && len(w.commands) < maxPooledMessages && c.server.held.Load() < maxHeldInNode
+	if c.in.layered && w.kind != other && w.held+bytes < ownBuffer { // a plain connection gets that with one read, however busy the node is
+		return true
 	}
-	return c.in.layered && w.kind != other && w.held+bytes < ownBuffer // as much as a plain connection gets with one read
+	return w.waits() && w.held+bytes < maxHeld && len(w.commands) < maxPooledMessages && c.server.held.Load() < maxHeldInNode
 }
 
 func (c *conn) releaseHeld() {

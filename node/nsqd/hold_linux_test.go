@@ -110,6 +110,25 @@ func TestHeldInputIsBounded(t *testing.T) {
 	}
 }
 
+func TestSmallPublishesShareAWriteInABusyNode(t *testing.T) {
+	const count = 10
+	for _, layers := range allLayers {
+		var server *Server
+		c, writes := duringAWrite(t, layers, func(h *harness, c *client) {
+			server = h.server
+			server.held.Add(maxHeldInNode)
+			for range count {
+				c.Send("PUB t\n" + sized("x"))
+			}
+		})
+		c.expect(slices.Repeat([]string{"response OK"}, count)...)
+		server.held.Add(-maxHeldInNode)
+		if got := len(<-writes); got != count {
+			t.Errorf("%q: a write has %d of %d messages", layers, got, count)
+		}
+	}
+}
+
 func TestExpectationEndsByNumberOrByBytes(t *testing.T) {
 	e := expectation{commands: 10, size: 100}
 	if got := e.missing(2, 200); got != 701 {

@@ -1,10 +1,10 @@
 // Package pace says how long a durable write waits for more publishes. Connections and journals follow the same rule, and count from the
 // end of the same write, so their waits do not add up.
 //
-// A write costs about as much CPU as fifty small messages, and a publish that just misses one waits for two. So the next write waits for
+// A write costs as much CPU as dozens of small messages, and a publish that just misses one waits for two. So the next write waits for
 // the publishes that came during the last one, and for those that it has answered to come again. Publishers that wait for their
-// answers do that at once, and lose no time. Those that go by a clock do not, and get fewer and larger writes. A publish that comes alone,
-// or after a pause, never waits.
+// answers do that at once, and lose no time. Those that go by a clock do not, and get fewer and larger writes. A lone publisher that
+// awaits each answer never waits, nor does a publish after a pause.
 package pace
 
 import "time"
@@ -19,8 +19,8 @@ const (
 // Shortest is the shortest wait that is worth a timer, which may take a millisecond in any case.
 const Shortest = time.Millisecond / 2
 
-// hastyWrites follow two waits in a row that have brought nothing, and hardly wait. So publishers that wait for their answers, in changing numbers, lose
-// only a few percent.
+// hastyWrites follow two waits in a row that have brought nothing, and hardly wait. So publishers that wait for their answers, in
+// changing numbers, lose little.
 const hastyWrites = 32
 
 // Pacer times the writes of one connection or journal. Its zero value is ready.
