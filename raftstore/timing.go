@@ -15,7 +15,7 @@ import (
 //     the answer when it comes to send the same. A leader whose write fails steps down, so no other entry gets that index and term.
 //     The followers may commit that entry all the same, and its publishers send it again. So a quiet journal, whose rate does not depend on
 //     this, keeps raft's order.
-//   - A follower that answers after a majority has, gets its next entries together after a rest. That saves a third of all syncs. If another
+//   - A follower that answers later than the majority gets its next entries together, after a rest. That saves up to a third of all syncs. If another
 //     follower slows down or dies, this one answers first, and does not rest any more.
 
 const (
@@ -74,7 +74,7 @@ func (t *transport) takeEarly(id raft.ServerID, q *raft.AppendEntriesRequest) (e
 
 // mayRest reports whether a follower that has just stored the entries of a request was not needed for them.
 func (t *transport) mayRest(id raft.ServerID, q *raft.AppendEntriesRequest) bool {
-	if t.group.o.Machine == nil || len(q.Entries) == 0 || !isAppended(q.Entries[len(q.Entries)-1]) {
+	if len(q.Entries) == 0 || !isAppended(q.Entries[len(q.Entries)-1]) {
 		return false
 	}
 	if sizeOf(q.Entries) >= restBytes || t.progress(id, q.Term).matched != q.PrevLogEntry {

@@ -6,14 +6,16 @@ import (
 	"sync"
 )
 
+const useCertifiedName = "use a name that is in the certificate, also as the node's --broadcast-address"
+
 // remedies has the refusals of a connection that trying again does not end. Like go-nsq, the client has only texts for most of them.
 var remedies = []struct{ sign, remedy string }{
 	{"Auth Required", "give a token with --token-file"},
 	{"E_AUTH_FAILED", "give a valid token with --token-file"},
 	{"E_UNAUTHORIZED", "give a token that has this right with --token-file"},
 	{"signed by unknown authority", "name its authority with --http-client-tls-root-ca-file or, without a token, --consumer-opt=tls_root_ca_file,FILE"},
-	{"certificate is valid for", "use a name that is in the certificate, also as the node's --broadcast-address"},
-	{"IP SANs", "use a name that is in the certificate, also as the node's --broadcast-address"},
+	{"certificate is valid for", useCertifiedName},
+	{"IP SANs", useCertifiedName},
 	{"certificate required", "give --http-client-tls-cert and --http-client-tls-key"},
 	{"TLS required", "give a token, or --consumer-opt=tls_v1,true"},
 }

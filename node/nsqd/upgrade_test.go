@@ -374,7 +374,7 @@ func TestLayersWriteInOnePiece(t *testing.T) {
 	}
 }
 
-// heldConn keeps what is written once held is set.
+// heldConn writes to the buffer held instead of the connection, unless that is nil.
 type heldConn struct {
 	net.Conn
 	held *bytes.Buffer

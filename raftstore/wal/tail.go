@@ -40,8 +40,8 @@ type tail struct {
 	end      int64 // of the last write that succeeded
 	reserved int64
 	hasSpace bool  // the last reservation has succeeded
-	zeroed   int64 // up to here
-	uncached int64 // the same
+	zeroed   int64 // end of the zeros that were written ahead
+	uncached int64 // end of the file when it was last dropped from the page cache
 	small    int   // by how many the recent small writes outnumber the large ones
 	named    bool  // a sync of the directory has made its name durable
 	live     bool  // the last segment is in this file and takes more entries

@@ -69,7 +69,8 @@ type shipment struct {
 	home       policy.Home   // zero if any node may take it
 }
 
-// kindFor returns the kind in which a node takes a shipment. It asks anew, because a remembered leader may run another release by now.
+// kindFor returns the kind in which a node takes a shipment. It looks up the node's current abilities, because a remembered
+// leader may run another release by now.
 func (s *Sender) kindFor(sh *shipment, to peers.Member) Kind {
 	if sh.kind == Deduped && !s.o.Peers.Can(to.ID, peers.TellsRepeats) {
 		return Forwarded
@@ -114,7 +115,7 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Resul
 			return Decline(err)
 		}
 	}
-	if s.o.Peers.Can(to.ID, peers.TellsFates) { // asked anew, as in kindFor
+	if s.o.Peers.Can(to.ID, peers.TellsFates) { // to.Can may be outdated; see kindFor
 		return s.deliver(ctx, sh, to, encodeParcel(sh.Batch, sh.letters, s.o.Broker.Clock()), decodeResult)
 	}
 	if err := s.Origins.send(ctx, to, sh.letters); err != nil {
