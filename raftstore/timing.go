@@ -13,13 +13,11 @@ import (
 //
 //   - Raft sends an entry after the leader's sync, so a publish would wait for two syncs in turn. Here it leaves during that sync, and raft gets
 //     the answer when it comes to send the same. A leader whose write fails steps down, so no other entry gets that index and term.
-//     The followers may commit that entry all the same, and its publishers send it again. So a quiet journal, whose rate does not depend on
-//     this, keeps raft's order.
+//     The followers may commit that entry all the same, and its publishers send it again.
 //   - A follower that answers later than the majority gets its next entries together, after a rest. That saves up to a third of all syncs. If another
 //     follower slows down or dies, this one answers first, and does not rest any more.
 
 const (
-	quietTime = time.Second           // without an entry
 	restTime  = 15 * time.Millisecond // what a publish may wait longer, once, when a follower fails
 	restBytes = 2 << 20               // no rest follows a request of this size, or the follower might fall behind
 )
@@ -34,11 +32,6 @@ type earlyRequest struct {
 
 // sendEarly sends an entry of Member.Append, which the leader is about to write, to the followers that wait for it.
 func (t *transport) sendEarly(r *raft.Raft, l *raft.Log) {
-	before := t.lastAppend
-	t.lastAppend = time.Now()
-	if t.lastAppend.Sub(before) >= quietTime {
-		return
-	}
 	for _, to := range t.group.servers() {
 		p := t.progress(to.ID, l.Term)
 		if p.matched != l.Index-1 || !p.onlyMatched || p.refuses || time.Now().Before(p.restsUntil) {

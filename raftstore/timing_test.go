@@ -90,8 +90,6 @@ func TestEntryThatTheLeaderFailsToWriteDividesNobody(t *testing.T) {
 		simulateMembers(t, func(c *memberSim) {
 			all := c.withSyncTimes(10*time.Millisecond, 0, 0)
 			all[2].full.Store(true)
-			all[0].append("1") // so that the journal is busy
-			time.Sleep(2 * restTime)
 			all[0].disk.Unsynced.Store(1)
 			last := all[1].Status().Last
 			if _, err := all[0].Append([]byte("in doubt")); err == nil || all[1].Status().Last != last+1 {

@@ -29,13 +29,12 @@ const (
 //   - Only raft's main loop may change the term or the role, although raft offers to handle heartbeats beside it.
 type transport struct {
 	*raft.NetworkTransport
-	group      *group
-	requests   chan raft.RPC // of other servers, and of this one to itself
-	beats      chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
-	express    express
-	lastAppend time.Time   // only raft's main loop uses it
-	admitting  sleep.Mutex // so that raft gets requests in the order in which they were corrected
-	catchUp    catchUp
+	group     *group
+	requests  chan raft.RPC // of other servers, and of this one to itself
+	beats     chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
+	express   express
+	admitting sleep.Mutex // so that raft gets requests in the order in which they were corrected
+	catchUp   catchUp
 
 	mu    sync.Mutex // guards peers
 	peers map[raft.ServerID]progress
