@@ -88,11 +88,3 @@ func (t *Topic) checkDelays(p *policy.Limits, batch []message.Message) error {
 	}
 	return nil
 }
-
-// MayRefuse reports whether the policy has a setting by which a healthy node refuses some publishes.
-//
-// Deprecated: Use Check.
-func (t *Topic) MayRefuse() bool {
-	p := t.Policy()
-	return p != nil && (p.MaxDepth > 0 && !p.DropOldest || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))
-}

@@ -89,6 +89,7 @@ type Options struct {
 	Log *slog.Logger
 
 	stopping *atomic.Bool // set by Broker.Save, for all queues at once
+	tapped   *atomic.Bool // set by Channel.SetTap
 }
 
 // never is a time that does not come.
@@ -148,7 +149,7 @@ func (o Options) withDefaults() Options {
 	if o.DataPath == "" {
 		o.DataPath = "."
 	}
-	o.stopping = new(atomic.Bool)
+	o.stopping, o.tapped = new(atomic.Bool), new(atomic.Bool)
 	o.MemQueueSize = max(o.MemQueueSize, 0)
 	return o
 }

@@ -20,19 +20,6 @@ func (c *Channel) SetOutlet(o Outlet) {
 	c.unlockAndDispatch()
 }
 
-// SetTap sets a function that sees each batch of a publisher before the topic stores it, or removes it with nil. The function must not
-// block or keep the slice.
-func (c *Channel) SetTap(tap func([]message.Message)) { c.tap.Store(tap) }
-
-// showToTaps calls the taps of a topic's channels.
-func (r *route) showToTaps(batch []message.Message) {
-	for _, c := range r.channels {
-		if tap, _ := c.tap.Load().(func([]message.Message)); tap != nil {
-			tap(batch)
-		}
-	}
-}
-
 // Unserved reports whether messages are waiting that no local consumer is ready for, and whether some consumer is merely busy.
 func (c *Channel) Unserved() (unserved, busy bool) {
 	c.mu.Lock()

@@ -203,7 +203,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		}
 	}
 
-	if from == client {
+	if from == client && t.options.tapped.Load() {
 		r.showToTaps(batch)
 	}
 

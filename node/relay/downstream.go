@@ -363,12 +363,10 @@ func (rc *remoteConsumer) pull(n int, flushNow bool) {
 		return
 	}
 	var batch []message.Message
-	more, _ := rc.outlet.unserved()
+	more, _ := rc.channel.Unserved()
 	if more {
-		rc.pulled = max(rc.outlet.guard.allows(rc.pulled), 1)
 		rc.subscription.SetReady(rc.subscription.Stats().InFlight + rc.pulled)
 		batch = rc.take()
-		rc.outlet.guard.lent(batch)
 		if len(batch) == 0 && rc.channel.Depth() > 0 && time.Since(rc.since) < diskWait {
 			time.AfterFunc(diskWait, rc.Wake)
 			return
@@ -377,7 +375,7 @@ func (rc *remoteConsumer) pull(n int, flushNow bool) {
 	rc.pulled = 0
 	rc.subscription.SetReady(0) // also if an earlier call raised it, so that the channel does not count on it
 	if more {
-		more, _ = rc.outlet.unserved()
+		more, _ = rc.channel.Unserved()
 	}
 	how := (*stream).add
 	if flushNow {
@@ -426,9 +424,6 @@ func (rc *remoteConsumer) take() []message.Message {
 // answer applies a run of answers from the node's consumers.
 func (rc *remoteConsumer) answer(a *answerRun) {
 	late := func(int, error) {} // the message has timed out, and is delivered again
-	if a.outcome != queue.Touched {
-		rc.outlet.guard.ended(a.ids, a.outcome == queue.Finished)
-	}
 	switch a.outcome {
 	case queue.Finished:
 		rc.subscription.Finish(a.ids, late)

@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,28 +16,9 @@ type outlet struct {
 	asked     atomic.Bool  // Unserved was called since run last checked
 	running   atomic.Bool
 	caughtUp  atomic.Bool // a pull has left no messages since isBehind last checked
-	guard     loopGuard
 
 	mu        sync.Mutex // above the locks of queues
 	consumers []*remoteConsumer
-}
-
-func newOutlet(c *queue.Channel, log *slog.Logger) *outlet {
-	o := &outlet{channel: c}
-	o.guard.wake = o.Unserved
-	o.guard.report = func() {
-		log.Warn("holding messages back from a consumer on another node that publishes them here again: "+
-			"remove that forwarder, or give the topic the policy relay=false", "topic", c.Topic(), "channel", c.Name())
-	}
-	return o
-}
-
-// unserved is like Channel.Unserved, for the messages that may be lent.
-func (o *outlet) unserved() (unserved, busy bool) {
-	if o.guard.allows(1) == 0 {
-		return false, false
-	}
-	return o.channel.Unserved()
 }
 
 // isBehind reports whether messages of a channel wait for consumers, and other nodes have not taken all of them since the last call.
@@ -51,7 +31,7 @@ func (r *Relay) isBehind(c *queue.Channel) bool {
 		return unserved
 	}
 	caughtUp := o.caughtUp.Swap(false)
-	unserved, _ := o.unserved()
+	unserved, _ := o.channel.Unserved()
 	return unserved && !caughtUp
 }
 
@@ -61,9 +41,8 @@ func (r *Relay) joinOutlet(rc *remoteConsumer) {
 	defer r.ownerMu.Unlock()
 	o := r.outlets[rc.channel]
 	if o == nil {
-		o = newOutlet(rc.channel, r.o.Log)
+		o = &outlet{channel: rc.channel}
 		r.outlets[rc.channel] = o
-		o.channel.SetTap(o.guard.published)
 	}
 	rc.outlet = o
 	o.mu.Lock()
@@ -92,7 +71,6 @@ func (r *Relay) leaveOutlet(rc *remoteConsumer) {
 	if len(o.consumers) == 0 {
 		delete(r.outlets, rc.channel)
 		o.channel.SetOutlet(nil)
-		o.channel.SetTap(nil)
 	}
 }
 
@@ -140,11 +118,11 @@ func (o *outlet) run() {
 
 // offer sends offers to one group of nodes after another, nearest first, while messages are waiting and no local consumer is ready.
 func (o *outlet) offer() (offered bool) {
-	if unserved, busy := o.unserved(); unserved && busy {
+	if unserved, busy := o.channel.Unserved(); unserved && busy {
 		time.Sleep(busyWait)
 	}
 	for distance := range distances {
-		if unserved, _ := o.unserved(); !unserved {
+		if unserved, _ := o.channel.Unserved(); !unserved {
 			return offered
 		}
 		group := false

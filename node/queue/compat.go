@@ -1,0 +1,29 @@
+package queue
+
+import "github.com/nsqmesh/nsqmesh/node/message"
+
+// SetTap sets a function that sees each batch of a publisher before the topic stores it, or removes it with nil.
+// The function must not block or keep the slice.
+//
+// Deprecated: Subscribe to an ephemeral channel to see the messages of a topic.
+func (c *Channel) SetTap(tap func([]message.Message)) {
+	c.tap.Store(tap)
+	c.options.tapped.Store(true)
+}
+
+// showToTaps calls the taps of a topic's channels.
+func (r *route) showToTaps(batch []message.Message) {
+	for _, c := range r.channels {
+		if tap, _ := c.tap.Load().(func([]message.Message)); tap != nil {
+			tap(batch)
+		}
+	}
+}
+
+// MayRefuse reports whether the policy has a setting by which a healthy node refuses some publishes.
+//
+// Deprecated: Use Obstacle.
+func (t *Topic) MayRefuse() bool {
+	p := t.Policy()
+	return p != nil && (p.MaxDepth > 0 && !p.DropOldest || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))
+}
