@@ -96,10 +96,12 @@ func readScript(t *testing.T, file string) (_ Script, text []byte) {
 	return script, text
 }
 
-func TestScripts(t *testing.T) {
-	files, _ := filepath.Glob(*scripts)
+func TestScripts(t *testing.T) { runScripts(t, *scripts) }
+
+func runScripts(t *testing.T, pattern string) {
+	files, _ := filepath.Glob(pattern)
 	if len(files) == 0 {
-		t.Fatalf("no files match %s", *scripts)
+		t.Fatalf("no files match %s", pattern)
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
@@ -112,16 +114,13 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// TestFixedSeeds leaves large meshes and the longest plans, which take seconds each, to TestSearch.
+// TestFixedSeeds runs plans that seeds once drew. They are stored, because each change of the planner gives a seed
+// another plan, which may be slow or meet a rare fault.
 func TestFixedSeeds(t *testing.T) {
-	last, largest, longest := uint64(24), 4, []uint64{8, 11}
 	if testing.Short() {
-		last, largest = 7, 3
-	}
-	for seed := uint64(1); seed <= last; seed++ {
-		if script := Plan(seed); script[0].number("nodes", 1) <= largest && !slices.Contains(longest, seed) {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) { holds(t, script) })
-		}
+		runScripts(t, "testdata/plans/short-*.txt")
+	} else {
+		runScripts(t, "testdata/plans/*.txt")
 	}
 }
 
