@@ -112,14 +112,6 @@ func (t *meshCopy) follow(total int64) (end func()) {
 	})
 }
 
-// explainRelease names the cause if the first node does not know the requests of backups.
-func explainRelease(err error) error {
-	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
-		return errors.New("the node runs a release without backups: upgrade all nodes first")
-	}
-	return err
-}
-
 type backupTool struct {
 	meshCopy
 	overwrite bool
@@ -152,7 +144,7 @@ func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) err
 		defer t.follow(0)()
 		summary, err = backup.Take(ctx, mesh, out, t.partial)
 		if err != nil || name == standardStream {
-			return explainRelease(err)
+			return err
 		}
 		return mayReplace(name, summary)
 	})

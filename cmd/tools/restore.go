@@ -105,10 +105,10 @@ func (t *restoreTool) run(ctx context.Context, words []string, std cli.Stdio) er
 	}
 	restorer, err := backup.Plan(ctx, mesh, summary, f, backup.Options{Topics: topics, StartOver: t.startOver})
 	if errors.Is(err, backup.ErrInterrupted) {
-		return fmt.Errorf("%w, and an earlier release cannot go on. Keep the clients stopped, and add --start-over: that deletes the backup's topics first", err)
+		return fmt.Errorf("%w, and cannot go on. Keep the clients stopped, and add --start-over: that deletes the backup's topics first", err)
 	}
 	if err != nil {
-		return explainRelease(err)
+		return err
 	}
 	return t.carryOut(ctx, restorer, std)
 }

@@ -164,7 +164,6 @@ func TestBackupFollowsADrain(t *testing.T) {
 	m.post(0, "/pub?topic=orders", "a")
 	m.post(1, "/pub?topic=orders", "b")
 	requests := 0
-	m.unheld = true
 	m.before = func(address string, _ url.Values) {
 		if requests++; requests == 2 {
 			m.post(slices.IndexFunc(m.nodes, func(n *servertest.Node) bool { return n.HTTP == address }), "/drain?wait=0s&stay=true", "")
@@ -178,33 +177,8 @@ func TestBackupFollowsADrain(t *testing.T) {
 		}
 	}
 	file := m.take()
-	if _, catalog := contents(t, file); places(t, file) != "orders:c a b" || !catalog.Moved {
-		t.Errorf("got %s, moved %v", places(t, file), catalog.Moved)
-	}
-}
-
-// Topics are read in the order of their names, so the message goes twice to one that has been read.
-func TestBackupFollowsAChainOfDeadLetters(t *testing.T) {
-	t.Parallel()
-	m := startMesh(t, 1)
-	m.create("a", `{"durability":"disk"}`, "c")
-	m.create("b", `{"max-attempts":1,"dead-letter-topic":"a"}`, "c")
-	m.create("c", `{"durability":"disk","max-attempts":1,"dead-letter-topic":"b"}`, "c")
-	m.post(0, "/pub?topic=c", "order")
-	m.unheld = true
-	m.before = func(_ string, query url.Values) {
-		if topic := query.Get("stream"); topic != "a" {
-			m.consume(0, topic, "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
-			testkit.Retry(m.t, func() error {
-				if c := m.stats(0, topic).Channels[0]; c.Depth+c.InFlight > 0 {
-					return fmt.Errorf("the channel has %+v", c)
-				}
-				return nil
-			})
-		}
-	}
-	if got := places(t, m.take()); !strings.HasPrefix(got, "a:c order") {
-		t.Errorf("got %q", got)
+	if got := places(t, file); got != "orders:c a b" {
+		t.Errorf("got %s", got)
 	}
 }
 

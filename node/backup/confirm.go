@@ -23,7 +23,7 @@ func Confirm(ctx context.Context, c Client, taken *Summary) error {
 	for i, address := range taken.addresses {
 		calls.Go(func() {
 			err := c.Post(ctx, address, "/backup/done", query, nil, nil)
-			if err != nil && !isUnknownRoute(err) {
+			if err != nil {
 				failed[i] = fmt.Errorf("%s has not recorded the time of the backup: %w", address, err)
 			}
 		})
@@ -36,7 +36,7 @@ func Confirm(ctx context.Context, c Client, taken *Summary) error {
 func ReportFailure(ctx context.Context, m Mesh, why error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout)
 	defer cancel()
-	query := url.Values{"error": {fmt.Sprintf("%.300s", why)}} // earlier releases refuse it, because it has no age
+	query := url.Values{"error": {fmt.Sprintf("%.300s", why)}}
 	var calls sync.WaitGroup
 	for _, address := range m.Addresses {
 		calls.Go(func() { _ = m.Client.Post(ctx, address, "/backup/done", query, nil, nil) })
@@ -45,9 +45,3 @@ func ReportFailure(ctx context.Context, m Mesh, why error) {
 }
 
 const reportTimeout = 3 * time.Second
-
-// isUnknownRoute reports whether an error is the answer of an earlier release to a new request.
-func isUnknownRoute(err error) bool {
-	var answer CodedError
-	return errors.As(err, &answer) && answer.Code() == "NOT_FOUND"
-}

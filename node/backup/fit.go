@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +72,7 @@ func (n *needs) checkOptions(c *choice, i int) error {
 	if node.MaxMsgSize > 0 && int64(n.largest) > node.MaxMsgSize {
 		return fmt.Errorf("the backup has a message of %d bytes: raise --max-msg-size of %s, which is %d", n.largest, node.Name, node.MaxMsgSize)
 	}
-	target := cmp.Or(node.Target, &Target{})
+	target := node.Target
 	topics := len(slices.DeleteFunc(slices.Clone(target.Topics), c.has))
 	for index, t := range c.Topics {
 		if !c.isOn(index, i, len(n.mesh.nodes)) {
@@ -148,7 +147,7 @@ func (n *needs) checkDisks(c *choice, p *plan) error {
 	const ample = 1 << 50 // for a disk of unknown size, and so that sums do not overflow
 	room, shares := make([]int64, len(n.mesh.nodes)), make([]int64, len(n.mesh.nodes))
 	for i, node := range n.mesh.nodes {
-		room[i] = min(cmp.Or(node.Target, &Target{Room: ample}).Room, ample)
+		room[i] = min(node.Target.Room, ample)
 		for _, t := range n.used[i].Topics {
 			if c.has(t.Topic) { // an earlier run has stored it
 				room[i] += t.Bytes()

@@ -27,7 +27,6 @@ type mesh struct {
 	t     *testing.T
 	nodes []*servertest.Node
 
-	unheld bool                                   // nodes answer like those of a release without holds
 	spoil  func(page *string) error               // may change an answer with messages, or fail in its place
 	before func(address string, query url.Values) // is called before each request for messages, or with messages
 }
@@ -45,9 +44,6 @@ func startMesh(t *testing.T, size int, change ...func(*server.Options)) *mesh {
 func (m *mesh) Get(ctx context.Context, address, path string, query url.Values, into any) error {
 	if path == "/backup/messages" && m.before != nil {
 		m.before(address, query)
-	}
-	if path == "/backup" && m.unheld {
-		query = nil
 	}
 	err := m.Client.Get(ctx, address, path, query, into)
 	if path == "/backup/messages" && m.spoil != nil && err == nil {

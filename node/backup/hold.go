@@ -41,9 +41,7 @@ func (l *lease) next() string {
 // cover adds the nodes of a survey.
 func (l *lease) cover(s *survey) {
 	for _, node := range s.nodes {
-		if node.Holds {
-			l.nodes.Store(node.HTTP, nil)
-		}
+		l.nodes.Store(node.HTTP, nil)
 	}
 }
 

@@ -18,11 +18,6 @@ import (
 //
 //	ID        closed. A client may have published just before, so the topic must still be found empty
 //	ID/NODES  claimed: all its messages are from this restore, which has placed them for that many nodes
-//
-// Earlier releases cannot close topics. They mark a restore by a policy for a name with markerPrefix, which has no effect.
-const markerPrefix = "nsqmesh-restore-"
-
-func isMarker(r policy.Rule) bool { return strings.HasPrefix(r.Pattern, markerPrefix) }
 
 // opened returns rules without the marks of restores.
 func opened(rules []policy.Rule) policy.Rules {
@@ -41,7 +36,6 @@ func opened(rules []policy.Rule) policy.Rules {
 type marks struct {
 	closed, claimed string
 	marker          string
-	closing         bool // all nodes can close topics
 	whole           bool
 	found           policy.Rules
 }
@@ -53,7 +47,6 @@ func newMarks(c *choice, s *survey) marks {
 	}
 	return marks{
 		closed: id, claimed: fmt.Sprintf("%s/%d", id, len(s.nodes)), marker: markerPrefix + id, whole: c.whole, found: s.policies(),
-		closing: !slices.ContainsFunc(s.nodes, func(node surveyed) bool { return node.Target == nil }),
 	}
 }
 
@@ -68,8 +61,6 @@ func (m *marks) of(topic string) string {
 func (m *marks) isOurs(mark string) bool {
 	return mark == m.closed || strings.HasPrefix(mark, m.closed+"/")
 }
-
-func (m *marks) hasMarker() bool { return m.found.Of(m.marker) != nil }
 
 // owns reports whether an earlier run has claimed a topic.
 func (m *marks) owns(topic string) bool {
@@ -86,10 +77,7 @@ func (m *marks) finished(topics []string) int {
 }
 
 func (r *Restorer) markedPatterns() []string {
-	switch {
-	case !r.marks.closing:
-		return nil
-	case r.backup.whole:
+	if r.backup.whole {
 		return []string{"*"}
 	}
 	return r.backup.names()
@@ -114,9 +102,6 @@ func marking(pattern, mark string) policy.Change {
 
 // closeTopics closes the topics, and opens them again if a client has published since the plan was made.
 func (r *Restorer) closeTopics(ctx context.Context) error {
-	if !r.marks.closing {
-		return r.changePolicy(ctx, policy.Change{Verb: policy.Replace, Pattern: r.marks.marker, Set: policy.Policy{"auto-create": "false"}})
-	}
 	open := slices.DeleteFunc(r.markedPatterns(), func(pattern string) bool { return r.marks.of(pattern) != "" })
 	if err := r.mark(ctx, open, r.marks.closed); err != nil {
 		return err
@@ -142,7 +127,7 @@ func (r *Restorer) openTopics(ctx context.Context) error {
 			return err
 		}
 	}
-	if !r.marks.closing || r.marks.hasMarker() {
+	if r.marks.hasMarker() {
 		if err := r.changePolicy(ctx, policy.Change{Verb: policy.Delete, Pattern: r.marks.marker}); err != nil {
 			return err
 		}

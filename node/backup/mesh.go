@@ -36,7 +36,7 @@ type State struct {
 	Holds    bool   `json:"holds,omitempty"`    // it keeps the streams as they are now, under the name that it was asked for
 	Loads    bool   `json:"loads,omitempty"`    // POST /restore knows the argument log
 
-	Target *Target `json:"target,omitempty"` // nil from a release that cannot close topics
+	Target *Target `json:"target,omitempty"` // only in a survey without a hold
 }
 
 // Target holds what the plan of a restore needs to know of a node.
@@ -54,7 +54,7 @@ type Member struct {
 	Name  string `json:"name"`
 	HTTP  string `json:"http"`
 	Alive bool   `json:"alive"`
-	Old   bool   `json:"old"`   // its release has no backups
+	Old   bool   `json:"old"`   // always false
 	Local bool   `json:"local"` // it has journals of which no other node has a copy
 
 	// Remembered is set if the node knows only its id and name, as after a restart. It may have any messages.
@@ -166,8 +166,6 @@ func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error
 			s.nodes, m.Addresses = append(s.nodes, surveyed{member, node.State}), append(m.Addresses, node.HTTP)
 		case !member.Alive:
 			s.absent = append(s.absent, member)
-		case member.Old:
-			s.unheard = append(s.unheard, member.Name+" runs a release without backups: upgrade it")
 		default:
 			s.unheard = append(s.unheard, fmt.Sprintf("%s does not answer: %v", member.Name, cmp.Or(failed[member.HTTP], errAnotherNode)))
 		}
@@ -194,7 +192,13 @@ func (m *Mesh) askAll(ctx context.Context, addresses []string, query url.Values)
 	answers := make([]stateAnswer, len(addresses))
 	var calls sync.WaitGroup
 	for i, address := range addresses {
-		calls.Go(func() { answers[i].err = m.Client.Get(ctx, address, "/backup", query, &answers[i].State) })
+		calls.Go(func() {
+			a := &answers[i]
+			a.err = m.Client.Get(ctx, address, "/backup", query, &a.State)
+			if a.isOutdated() {
+				a.err = errOutdated
+			}
+		})
 	}
 	calls.Wait()
 	return answers

@@ -47,21 +47,19 @@ func (p place) rank() int {
 
 // placer finds the places of one topic's records, which it gets in the order of the file.
 type placer struct {
-	topic    Topic
-	contents *Contents
-	limits   policy.Limits
-	nodes    int
-	hasHome  bool
-	exists   map[string]bool // the channels
+	topic   Topic
+	limits  policy.Limits
+	nodes   int
+	hasHome bool
+	exists  map[string]bool // the channels
 
-	read     int64           // records so far
 	logs     bool            // the log takes the next record
 	outlived map[string]bool // channels with a message in the log that has outlived the retention
 }
 
-func newPlacer(t Topic, contents *Contents, limits policy.Limits, nodes []surveyed, hasHome bool) *placer {
-	p := &placer{topic: t, contents: contents, limits: limits, nodes: len(nodes), hasHome: hasHome, exists: map[string]bool{}, outlived: map[string]bool{}}
-	p.logs = limits.Durable() && !slices.ContainsFunc(nodes, func(node surveyed) bool { return !node.Loads })
+func newPlacer(t Topic, limits policy.Limits, nodes int, hasHome bool) *placer {
+	p := &placer{topic: t, limits: limits, nodes: nodes, hasHome: hasHome, exists: map[string]bool{}, outlived: map[string]bool{}}
+	p.logs = limits.Durable()
 	for _, c := range t.Channels {
 		p.exists[c.Name] = true
 	}
@@ -72,7 +70,6 @@ func newPlacer(t Topic, contents *Contents, limits policy.Limits, nodes []survey
 func (p *placer) split(records []Record) map[place][]Record {
 	parts := map[place][]Record{}
 	for _, r := range records {
-		p.read++
 		r.Channels = slices.DeleteFunc(r.Channels, func(c Pending) bool { return !p.exists[c.Channel] })
 		if p.hasHome {
 			r.Source = 0
@@ -125,11 +122,10 @@ func (p *placer) noteOutlived(r *Record) {
 	}
 }
 
-// isAsPublished reports whether a plain publish restores a record, for a memory topic or a node of an earlier release. A paused topic would
-// hold it back, and one that retains would add it to the history. With keys no later message may be a channel's own.
+// isAsPublished reports whether a plain publish restores a record of a memory topic. A paused topic would hold it back.
 func (p *placer) isAsPublished(r *Record) bool {
 	byAll := len(r.Channels) > 0 && len(r.Channels) == len(p.topic.Channels) && alike(r.Channels)
-	return byAll && !p.topic.Paused && (r.Retained || !p.limits.Retains()) && (p.limits.Key.IsZero() || p.read > p.contents.uneven)
+	return byAll && !p.topic.Paused
 }
 
 func alike(all []Pending) bool {

@@ -13,7 +13,7 @@ import (
 func TestPlacesOfRecords(t *testing.T) {
 	for _, c := range []struct {
 		name, settings string
-		old, paused    bool
+		paused         bool
 		records        string // each has its channels, B for b with a delay, r if it is retained, and w if it waits
 		want           string
 	}{
@@ -22,14 +22,11 @@ func TestPlacesOfRecords(t *testing.T) {
 		{name: "the copies of a drain stay out of the history", settings: "retain=1h", records: "a r b abr", want: "b 3, a 1, log 24"},
 		{name: "no message of a key overtakes", settings: "retain=1h key=topic", records: "a ab a abr", want: "a 1, log 234"},
 		{name: "waiting ones are not released", settings: "retain=1h", paused: true, records: "abr wr ar", want: "a 3, log 1, history 3, topic 2"},
-		{name: "an old node gets copies", settings: "durability=disk", old: true, records: "ab aB ab", want: "b 2, a 2, topic 13"},
-		{name: "and with keys shares only the end", settings: "key=topic", old: true, records: "ab aB ab", want: "b 12, a 12, topic 3"},
 	} {
 		topic := Topic{Name: "orders", Paused: c.paused, Channels: []Channel{{Name: "a"}, {Name: "b"}}}
-		records, summary := parseRecords(c.records), Summary{}
-		summary.count(Batch{topic.Name, records})
+		records := parseRecords(c.records)
 		limits := policy.NewRules(parseRules("mesh orders " + c.settings)).For(topic.Name)
-		parts := newPlacer(topic, summary.Contents[topic.Name], limits, []surveyed{{State: &State{Loads: !c.old}}}, false).split(records)
+		parts := newPlacer(topic, limits, 1, false).split(records)
 		var got []string
 		for _, to := range slices.SortedFunc(maps.Keys(parts), ownFirst) {
 			text := to.channel + map[place]string{{}: "topic", {log: true}: "log", {history: true}: "history"}[to] + " "

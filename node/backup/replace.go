@@ -32,13 +32,3 @@ func (s *Summary) MayReplace(file io.ReadSeeker) error {
 	}
 	return errors.New("it is a backup of another mesh, or this one has lost its data")
 }
-
-// resembles guesses whether a backup of an earlier release, which does not name its mesh, is of the same one.
-func (s *Summary) resembles(old *Summary) bool {
-	if len(old.Policies) > 0 && len(s.Policies) == 0 {
-		return false
-	}
-	return len(old.Topics) == 0 || slices.ContainsFunc(s.Topics, func(t Topic) bool {
-		return slices.ContainsFunc(old.Topics, func(other Topic) bool { return other.Name == t.Name })
-	})
-}

@@ -30,14 +30,14 @@ type Restored struct {
 	Topics     int      `json:"topics"`
 	Messages   int64    `json:"messages"`
 	Bytes      int64    `json:"bytes"`
-	MaybeTwice int64    `json:"maybe_twice"` // messages that were sent again after a lost answer, to a memory topic or an earlier release
+	MaybeTwice int64    `json:"maybe_twice"` // messages that were sent again after a lost answer, to a memory topic
 	Notes      []string `json:"notes"`       // how the mesh differs from the one that was backed up
 }
 
 // Errors of a mesh that a restore leaves as it is.
 var (
 	ErrNotEmpty    = errors.New("the mesh is not empty")
-	ErrInterrupted = errors.New("a restore of this backup has not finished in the mesh") // and cannot go on, because of an earlier release
+	ErrInterrupted = errors.New("a restore of this backup has not finished in the mesh") // and cannot go on: see markerPrefix
 )
 
 // ErrUnfinished wraps the errors of a restore that has begun to change the mesh.

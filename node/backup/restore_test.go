@@ -220,18 +220,27 @@ func TestChannelsOfEarlyConsumersDoNotBlockARestore(t *testing.T) {
 	m.mustEqual(file)
 }
 
-func TestRestoreIntoAnEarlierReleaseStartsOver(t *testing.T) {
+func TestRestoreRefusesANodeThatCannotCloseTopics(t *testing.T) {
+	t.Parallel()
+	old := meddler{mesh: startMesh(t, 1), state: func(s *backup.State) { s.Loads, s.Target = false, nil }}
+	if _, err := old.plan(inBatches(t), nil); err == nil || !strings.Contains(err.Error(), "upgrade it") {
+		t.Errorf("got %v, want a refusal with the remedy", err)
+	}
+}
+
+func TestRestoreThatLeftOnlyAMarkerStartsOver(t *testing.T) {
 	t.Parallel()
 	file, m := inBatches(t), startMesh(t, 1)
-	old := meddler{mesh: m, state: func(s *backup.State) { s.Target = nil }}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	m.before = func(string, url.Values) { cancel() }
-	_, first := old.run(ctx, file, nil)
-	_, second := old.plan(file, nil)
-	_, third := m.restore(t.Context(), file, true)
-	if !errors.Is(first, backup.ErrUnfinished) || !errors.Is(second, backup.ErrInterrupted) || third != nil {
-		t.Fatalf("got %v, %v and %v", first, second, third)
+	summary, err := backup.Verify(bytes.NewReader(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.post(0, "/pub?topic=a", "from the first run")
+	m.post(0, "/policy/set?pattern=nsqmesh-restore-"+summary.Began.Format("20060102-150405.000"), `{"auto-create":false}`)
+	_, continued := m.restore(t.Context(), file, false)
+	_, startedOver := m.restore(t.Context(), file, true)
+	if !errors.Is(continued, backup.ErrInterrupted) || startedOver != nil {
+		t.Fatalf("got %v and %v", continued, startedOver)
 	}
 	m.mustEqual(file)
 }

@@ -171,12 +171,8 @@ func (t *taker) write(b Batch) error {
 		return nil
 	}
 	t.summary.count(b)
-	began := t.summary.Began.UnixNano()
 	for i := range b.Records {
 		t.messages, t.bytes = t.messages+1, t.bytes+int64(len(b.Records[i].Body))
-		if b.Records[i].Timestamp < began {
-			t.backlog++
-		}
 	}
 	t.mesh.report(t.messages, t.bytes)
 	return t.file.write(kindBatch, b.Append)

@@ -28,11 +28,6 @@ type Contents struct {
 	Deferred   int64            `json:"deferred"`   // not due yet for some channel
 	Retained   int64            `json:"retained"`   // finished by all channels
 	Letters    int64            `json:"letters"`    // dead letters whose origin is known
-
-	// After the first uneven records, all that have channels are needed by the same number of them, alike, and are all retained or all not.
-	uneven   int64
-	channels int
-	retained bool
 }
 
 // Verify reads a whole backup and describes it.
@@ -65,7 +60,6 @@ func (s *Summary) count(b Batch) {
 		r := &b.Records[i]
 		c.Messages++
 		c.Bytes += int64(len(r.Body))
-		c.noteEvenness(r)
 		due := int64(0)
 		for _, p := range r.Channels {
 			c.Unfinished[p.Channel]++
@@ -83,19 +77,6 @@ func (s *Summary) count(b Batch) {
 			c.Letters++
 		}
 	}
-}
-
-// noteEvenness is called for each record, once it is counted.
-func (c *Contents) noteEvenness(r *Record) {
-	switch {
-	case len(r.Channels) == 0:
-		return
-	case !alike(r.Channels):
-		c.uneven = c.Messages
-	case len(r.Channels) != c.channels || r.Retained != c.retained:
-		c.uneven = c.Messages - 1
-	}
-	c.channels, c.retained = len(r.Channels), r.Retained
 }
 
 // dropDeleted leaves out the topics that were deleted during the backup, as a restore does, and adds up the others.

@@ -26,8 +26,7 @@ import (
 //   - Dead letters never stop, but they cannot go in a circle. So there is one round more than a message can have such moves, and the backup
 //     adds what the dead-letter topics have gained in each.
 //
-// If a hold is lost, as when its node stops, the backup begins again. A node of an earlier release holds nothing. With such a node, each round
-// reads at once what all streams have gained. That misses nothing either, but is no picture of one moment.
+// If a hold is lost, as when its node stops, the backup begins again.
 
 // ErrIncomplete means that some durable messages could not be read.
 var ErrIncomplete = errors.New("the backup cannot be complete")
@@ -69,7 +68,6 @@ type taker struct {
 	sources         map[string]uint32    // by journal
 	streams         map[string][]*stream // by topic
 	messages, bytes int64                // written
-	backlog         int64                // of these messages, those that are older than the backup
 }
 
 func (t *taker) survey(ctx context.Context) (*survey, error) {
@@ -91,9 +89,6 @@ func (t *taker) read(ctx context.Context, s *survey) (*survey, error) {
 			return nil, err
 		}
 		s = calm[len(calm)-1]
-		if !s.isHeld() {
-			return s, nil
-		}
 		t.resigned = t.resigned || t.partial && beginnings == maxBeginnings
 		unread, err := t.readHeld(ctx, calm[1:len(calm)-1]) // the first and the last only show that nothing moved
 		switch {
@@ -147,7 +142,7 @@ func (t *taker) rounds(ctx context.Context, s *survey) (calm []*survey, err erro
 	calm = []*survey{s}
 	for moving := false; len(calm) <= s.roundsNeeded(); {
 		whole := false
-		if moving { // reading now would get many messages from both places
+		if moving {
 			sleep.For(ctx, retryPause)
 		} else if whole, err = t.round(ctx, s); err != nil {
 			return nil, err
@@ -175,17 +170,10 @@ func (t *taker) noteMoves() {
 	t.summary.Moved = true
 }
 
-// round reports whether nothing is in the way of a survey. Otherwise it has waited a moment. It reads the streams unless they are held.
+// round reports whether nothing is in the way of a survey. Otherwise it has waited a moment.
 func (t *taker) round(ctx context.Context, s *survey) (whole bool, err error) {
-	obstacles, before := s.obstacles(), t.backlog
-	if !s.isHeld() && (len(obstacles) == 0 || t.resigned) {
-		unread, err := t.readAll(ctx, s, func(string) bool { return true })
-		if err != nil {
-			return false, err
-		}
-		obstacles = append(obstacles, unread...)
-	}
-	if len(obstacles) == 0 || t.backlog > before { // new messages never end, so they are no progress
+	obstacles := s.obstacles()
+	if len(obstacles) == 0 {
 		t.patience.renew()
 	}
 	switch {
@@ -223,11 +211,6 @@ func (s *survey) deadLetterTopics() []string {
 	return all.DeadLetterTopics()
 }
 
-// isHeld reports whether all nodes keep their streams as the survey saw them.
-func (s *survey) isHeld() bool {
-	return !slices.ContainsFunc(s.nodes, func(node surveyed) bool { return !node.Holds })
-}
-
 // movedSince reports whether a node has counted a move since an earlier survey.
 func (s *survey) movedSince(before *survey) bool {
 	return slices.ContainsFunc(s.nodes, func(now surveyed) bool {
@@ -256,7 +239,7 @@ func (s *survey) obstacles() []string {
 		}
 	}
 	for _, node := range s.absent {
-		if node.Local || node.Old || node.Remembered || unreplicated || len(s.absent) >= fewestReplicas {
+		if node.Local || node.Remembered || unreplicated || len(s.absent) >= fewestReplicas {
 			all = append(all, fmt.Sprintf("%s is down, and may have durable messages that no running node has: "+
 				"start it, or run nsqmesh mesh forget %[1]s if it is gone for good", node.Name))
 		}

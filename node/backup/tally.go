@@ -53,7 +53,7 @@ func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 	r.tallies = map[string]*tally{}
 	streams := r.found.streamsByTopic()
 	for topic := range r.backup.Contents {
-		if !r.marks.closing || !r.isDurable(topic) {
+		if !r.isDurable(topic) {
 			continue
 		}
 		t := &tally{}

@@ -70,9 +70,6 @@ func (o occupied) Unwrap() error { return ErrNotEmpty }
 
 // checkTarget returns an error if the restore would meet another one, or messages that are not its own.
 func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
-	if !r.marks.closing && !r.backup.whole {
-		return errors.New("a node runs a release that cannot restore single topics: upgrade all nodes first")
-	}
 	if r.marks.hasMarker() && !startOver {
 		return ErrInterrupted
 	}
@@ -95,9 +92,6 @@ func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
 
 // noteNodes adds to the plan what a user should know of the nodes.
 func (r *Restorer) noteNodes() {
-	if !r.marks.closing {
-		r.plan.note("a node runs an earlier release, so the topics are not closed meanwhile: keep the clients stopped")
-	}
 	for _, node := range r.found.nodes {
 		if node.Unjoined { // no obstacle, because its seeds may be the very nodes that were lost
 			r.plan.note("%s has never reached its seeds, and is restored alone: if they return with their data, messages are there twice", node.Name)
@@ -112,17 +106,15 @@ const useANewMesh = "a restore would mix with that, or deliver messages twice. U
 func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 	streams, published := s.streamsByTopic(), map[string]bool{}
 	for _, node := range s.nodes {
-		if node.Target != nil {
-			for _, topic := range node.Target.Published {
-				published[topic] = true
-			}
+		for _, topic := range node.Target.Published {
+			published[topic] = true
 		}
 	}
 	for _, t := range s.topics() {
 		switch {
 		case r.marks.owns(t.Name):
 		case r.backup.whole:
-			if !r.marks.closing || published[t.Name] || t.InMemory > 0 || len(streams[t.Name]) > 0 {
+			if published[t.Name] || t.InMemory > 0 || len(streams[t.Name]) > 0 {
 				return fmt.Errorf("%w: it has the topic %s, and %s", ErrNotEmpty, t.Name, useANewMesh)
 			}
 		case r.backup.has(t.Name):

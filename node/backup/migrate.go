@@ -1,0 +1,36 @@
+package backup
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// This file deals with what 0.3.0 has left behind. Its backups have today's format.
+
+var errOutdated = errors.New("the node runs a release before 0.4.0: upgrade it, or use the command of its own release")
+
+// isOutdated reports whether the node has no backups, or can neither hold its journals nor close topics.
+func (a *stateAnswer) isOutdated() bool {
+	return codeOf(a.err) == "NOT_FOUND" || a.err == nil && !a.Loads
+}
+
+// markerPrefix begins the pattern of a policy without effect, by which 0.3.0 has marked a restore. The topics were open
+// meanwhile, so such a restore can only start over.
+const markerPrefix = "nsqmesh-restore-"
+
+func isMarker(r policy.Rule) bool { return strings.HasPrefix(r.Pattern, markerPrefix) }
+
+func (m *marks) hasMarker() bool { return m.found.Of(m.marker) != nil }
+
+// resembles guesses whether a backup of 0.3.0, which does not name its mesh, is of the same one.
+func (s *Summary) resembles(old *Summary) bool {
+	if len(old.Policies) > 0 && len(s.Policies) == 0 {
+		return false
+	}
+	return len(old.Topics) == 0 || slices.ContainsFunc(s.Topics, func(t Topic) bool {
+		return slices.ContainsFunc(old.Topics, func(other Topic) bool { return other.Name == t.Name })
+	})
+}
