@@ -195,8 +195,8 @@ func (k *channelKeeper) missing(t *queue.Topic) (wanted []string) {
 	return wanted
 }
 
-// need creates a channel for which another node has a consumer or a message now. Its registration may be on its way, and an earlier release
-// marks no channel as shared. It fails if that node seems not to have learnt of the channel's delete yet.
+// need creates a channel for which another node has a consumer or a message now. Its registration may be on its way.
+// It fails if that node seems not to have learnt of the channel's delete yet.
 func (k *channelKeeper) need(t *queue.Topic, channel string) error {
 	if t.FindChannel(channel) != nil {
 		return nil

@@ -23,7 +23,7 @@ const (
 
 var claimCall = peers.Call[claimQuestion, []queue.Claim]{
 	Name: "claims", Question: peers.JSON[claimQuestion](maxClaimBytes), Answer: peers.JSON[[]queue.Claim](maxClaimBytes),
-	Terms: peers.Terms{Needs: peers.Claims, Timeout: time.Second, Hurried: true},
+	Terms: peers.Terms{Timeout: time.Second, Hurried: true},
 }
 
 // claims asks the nodes that have a topic, this one too.

@@ -80,3 +80,8 @@ func (n *Node) Adopt(ctx context.Context, topic, channel string) {
 
 // CopyCreatedChannels is MatchChannels.
 func (n *Node) CopyCreatedChannels() { n.MatchChannels() }
+
+// DropsFor reports whether another node would drop messages for a channel that only looks at them here.
+//
+// Deprecated: no member does.
+func (n *Node) DropsFor(_, _ string) bool { return false }

@@ -45,7 +45,7 @@ func (pc *policyChanger) compare(ctx context.Context, rules, goal policy.Rules) 
 		if err != nil {
 			c.Problems = append(c.Problems, api.Problem{Key: api.PolicyKey(change.Pattern), Text: err.Error()})
 		}
-		for _, note := range append(notes, pc.releaseNotes(change, goal)...) {
+		for _, note := range notes {
 			effects.Notes = append(effects.Notes, change.Pattern+": "+note)
 		}
 	}
@@ -67,7 +67,7 @@ func (pc *policyChanger) compare(ctx context.Context, rules, goal policy.Rules) 
 	}
 	slices.Sort(effects.Ends)
 	effects.Ends = slices.Compact(effects.Ends)
-	pc.askNodes(ctx, rules, questionAbout(changed), &effects)
+	pc.askNodes(ctx, rules, lossQuestion{Several: changed}, &effects)
 	c.Plan = effects.Plan()
 	return c
 }
@@ -75,7 +75,7 @@ func (pc *policyChanger) compare(ctx context.Context, rules, goal policy.Rules) 
 func (pc *policyChanger) checkEachSetting(c policy.Change) (problems []api.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
 		one := policy.Change{Pattern: c.Pattern, Set: policy.Policy{name: c.Set[name]}}
-		if err := cmp.Or(pc.checkReplicas(one), pc.checkAbilities(one)); err != nil {
+		if err := pc.checkReplicas(one); err != nil {
 			problems = append(problems, api.Problem{Key: api.PolicyKey(c.Pattern, name), Text: err.Error()})
 		}
 	}

@@ -112,9 +112,6 @@ func (d *Drainer) Status() DrainStatus {
 
 // Drain starts to drain. A node that is draining continues with the new options; one that failed or stayed starts again.
 func (d *Drainer) Drain(o DrainOptions) error {
-	if err := d.checkHomes(); err != nil {
-		return err
-	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.options, d.status.Stay = o, o.Stay

@@ -7,21 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // ErrIsHome means that a node cannot be drained, because no other one takes the topics whose home it is.
 var ErrIsHome = errors.New("this node is the home of topics")
-
-// checkHomes refuses a drain whose homes cannot be handed over.
-func (d *Drainer) checkHomes() error {
-	old, here := d.node.changer.lacking(peers.HandsOver), d.node.homes.Here()
-	if len(old) == 0 || len(here) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w (%s), and an earlier release runs on %s: upgrade all nodes first", ErrIsHome, someOf(here), strings.Join(old, ", "))
-}
 
 // leaveHomes waits until other nodes have this one's homes, or only a part of the timeout is left. It does not wait while no node could
 // take them.

@@ -10,12 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/trial"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
@@ -85,27 +83,6 @@ func TestRequiredFieldRefusesTheWholeBatch(t *testing.T) {
 			t.Errorf("got the repeats %q (%v), want it stored", got, err)
 		}
 		must(t, home.broker.Republish(queue.Again{Topic: "t", Messages: []message.Message{{Body: "a letter that is sent back"}}}))
-	})
-}
-
-func TestHomeOfAnEarlierReleaseGetsNothingNew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		away, home, _ := awayAndHome(t, policy.Policy{"dedupe": "body"})
-		earlier := strings.NewReplacer(peers.TellsRepeats, "", policy.SeveralFields, "").Replace(strings.Join(abilities, " "))
-		home.registry.SetNote(registry.AbilityNote, []byte(earlier))
-		syncRegistries(t, away, home)
-		if got, err := away.repeatsOf(t, "a", "a"); got != "" || err != nil || !slices.Equal(home.contents(), []string{"t 1"}) {
-			t.Errorf("got %q (%v), and the home has %q; want a plain answer and one message", got, err, home.contents())
-		}
-		_, err := away.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"key": "/a,/b"}})
-		if !errors.Is(err, policy.ErrInvalid) {
-			t.Errorf("several fields got %v, want a refusal", err)
-		}
-		home.registry.SetNote(registry.AbilityNote, []byte(strings.Join(abilities, " ")))
-		syncRegistries(t, away, home)
-		if got, err := away.repeatsOf(t, "a"); got != "1" || err != nil {
-			t.Errorf("after its upgrade got %q (%v), want to be told of the duplicate", got, err)
-		}
 	})
 }
 

@@ -1,15 +1,16 @@
 package node
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
@@ -19,14 +20,15 @@ func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 		"publish": string(transfer.Forwarded), "hand-over": string(transfer.Moved), "history": inspect.HistoryPurpose,
 		"empty": emptyCall.Name, "search": inspect.SearchPurpose,
 		"origins": transfer.TellOriginsPurpose, "origins-of": transfer.AskOriginsPurpose,
-		"policy-losses": lossCall.Name, "policy-sets": peers.JudgesSeveral, "local-journal": peers.HasLocalJournal,
+		"policy-losses": lossCall.Name,
 		"registry-hash": hashCall.Name, "journal/server": journalPurpose("node/server"),
 	})
 	n := newNode(t, 1)
 	for word := range strings.FieldsSeq(`batch-2 policy-losses observers backup search origins tell fates
 		channel-patterns retry-delay max-rate max-in-flight filter key key-in-flight dedupe dedupe-window home
-		repeats field-trial several-fields require-fields dedupe-max-ids journal-2 replicated`) {
-		if !n.peers.Can(n.registry.ID(), word) {
+		repeats field-trial several-fields require-fields dedupe-max-ids journal-2 replicated
+		events users claims handover clocks policy-sets refounds`) {
+		if !slices.Contains(strings.Fields(n.registry.NoteOf(n.registry.ID(), registry.AbilityNote)), word) {
 			t.Errorf("%s is not announced", word)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 var cutCall = peers.Call[map[string][]journal.Cut, peers.None]{
 	Name: "cut-history", OnStream: true, Question: peers.JSON[map[string][]journal.Cut](64 << 20), Answer: peers.JSON[peers.None](16),
-	Terms: peers.Terms{Needs: peers.ReadsJournal2, Timeout: time.Second},
+	Terms: peers.Terms{Timeout: time.Second},
 }
 
 // historySize keeps the replicated topics on this node within retain-bytes, over all journals that it has a copy of.

@@ -18,10 +18,6 @@ func newHomes(o *Options, p *peers.Peers, rules *policies, origins *transfer.Ori
 	return homes.New(homes.Options{
 		Broker: o.Queues.Broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: p, Policies: rules.rules, Changed: changed, Log: o.Log,
 		Disk: o.Disk, OwnJournal: o.ownJournal, PassOrigins: origins.Pass, MayHaveCopy: o.mayHaveCopy,
-		Pin: func(ctx context.Context, topic string, home policy.Home) error {
-			pinned := policy.Change{Verb: policy.Merge}.WithHome(home.String()).Apply(rules.rules().Of(topic))
-			return rules.store(ctx, topic, pinned.Encode())
-		},
 	})
 }
 

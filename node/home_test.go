@@ -82,24 +82,6 @@ func TestHomeThatTakesNothingIsNamed(t *testing.T) {
 	})
 }
 
-func TestEarlierReleaseFindsTheHomeInAPolicy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		home, old := newNode(t, 1), newNode(t, 2)
-		_, err := home.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t*", Set: policy.Policy{"key": "body"}})
-		must(t, err)
-		must(t, home.publish("x"))
-		old.registry.SetNote(registry.AbilityNote, []byte(strings.Join(policy.Abilities(), " ")))
-		syncRegistries(t, home, old)
-		time.Sleep(2 * time.Second)
-		if got := home.Policies().For("t").Home; got.ID != home.registry.ID() {
-			t.Errorf("the policies name the home %v, want the node that has the message", got)
-		}
-		if err := NewDrainer(home.Node, nil, quickDrain).Drain(quickDrain); !errors.Is(err, ErrIsHome) {
-			t.Errorf("the drain of a home got %v beside an earlier release, want ErrIsHome", err)
-		}
-	})
-}
-
 func TestMovedMessageGoesHomeAndIsNoDuplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		away, home, _ := awayAndHome(t, policy.Policy{"dedupe": "body"})
@@ -143,11 +125,6 @@ func TestHomeFollowsThePolicy(t *testing.T) {
 		} else if step.refusal != "" && (err == nil || !strings.Contains(err.Error(), step.refusal)) {
 			t.Errorf("%+v: got %v, want a refusal", step, err)
 		}
-	}
-	b.registry.SetNote(registry.AbilityNote, nil)
-	syncRegistries(t, a, b)
-	if _, err := a.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "u", Set: policy.Policy{"key": "/a"}}); !errors.Is(err, policy.ErrInvalid) {
-		t.Errorf("got %v beside an earlier release, want a refusal", err)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -34,7 +33,8 @@ var (
 	// tellCall is answered with nothing once the node has acted, or with a request for Registry.Answer.
 	tellCall = peers.Call[telling, string]{Name: "tell", Question: peers.Body(telling.encode, decodeTelling), Answer: peers.Text}
 
-	// Without peers.TakesNews these take the place of tellCall. They carry only the names, and the node pulls the change from the caller.
+	// Protocol 4 sends these in the place of tellCall to a node whose document it lacks. They carry only the names, and
+	// the node pulls the change from the caller.
 	adoptCall = peers.Call[string, peers.None]{Name: "adopt-channel", Question: peers.Text, Answer: peers.Nothing} // "topic channel"
 	obeyCall  = peers.Call[string, peers.None]{Name: "obey-intents", Question: peers.Text, Answer: peers.Nothing}  // "topic"
 )
@@ -119,8 +119,7 @@ func (nb neighbours) channels(topic string) (all []string, answered bool) {
 // catchUp gets all that some members have done to a topic into this node's registry.
 func (nb neighbours) catchUp(members peers.Members, topic string) peers.Missing {
 	return nb.peers.Visit(context.Background(), members, changeTerms, func(ctx context.Context, m peers.Member) error {
-		_, err := registerCall.Ask(ctx, nb.peers, m.ID, topic)
-		if err != nil && !errors.Is(err, gossip.ErrNoHandler) { // an earlier release registers a topic a moment after it has created it
+		if _, err := registerCall.Ask(ctx, nb.peers, m.ID, topic); err != nil {
 			return err
 		}
 		return nb.peers.CatchUp(ctx, m.ID)
@@ -131,16 +130,8 @@ func (nb neighbours) catchUp(members peers.Members, topic string) peers.Missing 
 func (nb neighbours) tell(members peers.Members, about news) peers.Missing {
 	digest, latest := nb.registry.News(about.topic, about.channel)
 	t := telling{about, string(digest), string(latest)}
-	missing := nb.peers.Visit(context.Background(), members, changeTerms, func(ctx context.Context, m peers.Member) (err error) {
-		switch {
-		case m.Can(peers.TakesNews):
-			err = nb.tellOne(ctx, m.ID, t)
-		case about.channel != "":
-			_, err = adoptCall.Ask(ctx, nb.peers, m.ID, about.topic+" "+about.channel)
-		default:
-			_, err = obeyCall.Ask(ctx, nb.peers, m.ID, about.topic)
-		}
-		return err
+	missing := nb.peers.Visit(context.Background(), members, changeTerms, func(ctx context.Context, m peers.Member) error {
+		return nb.tellOne(ctx, m.ID, t)
 	})
 	if missing != nil {
 		nb.log.Debug("failed to tell a node of a change", "topic", about.topic, "channel", about.channel, "err", missing.Err())

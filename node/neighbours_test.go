@@ -44,19 +44,15 @@ func TestRepeatedCreatePassesOnTheIntentOfAThirdNode(t *testing.T) {
 	must(t, b.local.find("t", "new"))
 }
 
-func TestAnEarlierReleaseGetsTheCallsThatItKnows(t *testing.T) {
-	a, old := newNode(t, 1), newNode(t, 2)
-	a.neighbour = old
-	old.registry.SetNote(registry.AbilityNote, nil)
-	old.mesh.handlers[tellCall.Name] = func(context.Context, string, []byte) ([]byte, error) { return nil, gossip.ErrNoHandler }
-	old.channel(t, "t", "old")
-	syncRegistries(t, a, old)
+func TestNodePullsAChangeOfWhichItGetsOnlyTheNames(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	b.channel(t, "t", "old")
+	syncRegistries(t, a, b)
 	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
-	must(t, old.local.find("t", "new"))
-	must(t, a.PauseChannel(t.Context(), "t", "new", true))
-	if !old.paused("t", "new") {
-		t.Error("the channel is not paused there")
-	}
+	a.neighbour = b
+	_, err := adoptCall.Ask(t.Context(), a.peers, b.registry.ID(), "t new")
+	must(t, err)
+	must(t, b.local.find("t", "new"))
 }
 
 func TestOnlyARealChangeAsksAllOfALargeMesh(t *testing.T) {

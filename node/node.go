@@ -79,7 +79,7 @@ type Options struct {
 
 	Log *slog.Logger
 
-	// Earlier releases had these in place of Mesh. Neighbours is ignored, and so is a Streams that is no whole Mesh.
+	// Mesh has replaced these. Neighbours is ignored, and so is a Streams that is no whole Mesh.
 	Streams    Streams
 	Neighbours Neighbours
 }
@@ -99,7 +99,6 @@ type Node struct {
 	broker     *queue.Broker
 	registry   *registry.Registry
 	peers      *peers.Peers
-	older      *peers.Older
 	clocks     *clocks.Watch
 	neighbours neighbours
 	local      *applier
@@ -116,7 +115,6 @@ type Node struct {
 	relaying   *relaying // nil if the node does not relay
 	sender     *transfer.Sender
 	inspector  *inspect.Inspector
-	announced  string // the last note of announce
 }
 
 // New returns a node whose queues are loaded and whose registry has its identity.
@@ -145,7 +143,6 @@ func New(o Options) *Node {
 	if o.Mesh != nil && o.Relay != nil {
 		n.relaying = n.newRelaying()
 	}
-	n.older = peers.NewOlder(n.peers, files.On(o.Queues.volume), o.Queues.dir, append(policy.Abilities(), peers.HandsOver), o.Log)
 	clockFile := clocks.NewFile(files.On(o.Queues.volume), o.Queues.dir, n.policies.limitAge, o.Log)
 	n.clocks = clocks.New(n.broker.Clock(), n.peers, clockFile, o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
@@ -169,7 +166,7 @@ func New(o Options) *Node {
 	trialCall.Handle(n.peers, n.changer.samplesHere)
 	claimCall.Handle(n.peers, o.Queues.answerClaims)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
-	n.announce()
+	n.peers.Announce(n.o.Queues.Journals.HasLocal())
 	n.sender.Receive(transfer.Forwarded, n.receiveForwarded)
 	n.sender.Receive(transfer.Deduped, n.receiveForwarded)
 	n.sender.Receive(transfer.Moved, n.receiveMoved)
@@ -193,7 +190,6 @@ func New(o Options) *Node {
 // Start applies the registry's saved intents and policies and publishes all topics. It is called once, before the mesh knows this
 // node.
 func (n *Node) Start() {
-	n.older.Load()
 	n.clocks.Load()
 	n.homes.Load()
 	n.ApplyRegistry()
@@ -211,7 +207,6 @@ func (n *Node) Run(ctx context.Context) error {
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
 	keeping.Go(func() { n.Users.Run(ctx) })
-	keeping.Go(func() { n.older.Run(ctx) })
 	keeping.Go(func() {
 		if n.broker.SyncedBefore(ctx.Done()) { // until then the members are not known
 			n.clocks.Run(ctx, func() <-chan struct{} { return n.registry.View().Changed() })
@@ -237,7 +232,7 @@ func (n *Node) Run(ctx context.Context) error {
 			view = n.registry.View()
 			n.reshare()
 		}
-		n.announce()
+		n.peers.Announce(n.o.Queues.Journals.HasLocal())
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -29,27 +28,6 @@ func TestNoAutoCreateWaitsForNewTopic(t *testing.T) {
 			t.Errorf("unknown topic: got %v after %v, want ErrNoAutoCreate after %v", err, time.Since(begin), newTopicWait)
 		}
 	})
-}
-
-func TestEarlierReleaseBlocksPoliciesThatItWouldIgnore(t *testing.T) {
-	n, old := newNode(t, 1), newNode(t, 2)
-	limit := policy.Change{Verb: policy.Merge, Pattern: "t:c", Set: policy.Policy{"max-attempts": "5"}}
-	if _, err := n.ChangePolicy(t.Context(), limit); err != nil {
-		t.Fatal(err)
-	}
-	old.registry.SetNote(registry.AbilityNote, []byte(peers.ReadsBatch2))
-	syncRegistries(t, n, old)
-	for ignored, c := range map[string]policy.Change{
-		"a policy for channels": limit,
-		"max-rate":              {Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"max-rate": "5/s"}},
-	} {
-		if _, err := n.ChangePolicy(t.Context(), c); !errors.Is(err, policy.ErrInvalid) || !strings.Contains(err.Error(), "on 2 and would ignore "+ignored) {
-			t.Errorf("%s: got %v", ignored, err)
-		}
-	}
-	if _, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Delete, Pattern: "t:c"}); err != nil {
-		t.Errorf("removing such a policy: %v", err)
-	}
 }
 
 func TestChangeForOneChannelAnnouncesItsLosses(t *testing.T) {

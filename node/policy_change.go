@@ -89,7 +89,7 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 	if before == nil && len(c.Set) == 0 {
 		return report, fmt.Errorf("%w: %s", ErrNoPolicy, c.Pattern)
 	}
-	if err := cmp.Or(pc.checkReplicas(c), pc.checkAbilities(c)); err != nil {
+	if err := pc.checkReplicas(c); err != nil {
 		return report, err
 	}
 	asked := c
@@ -105,7 +105,6 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 	if maps.Equal(report.Before, report.After) {
 		return report, nil
 	}
-	report.Notes = append(report.Notes, pc.releaseNotes(c, changed)...)
 	pc.askNodes(ctx, rules, lossQuestion{Pattern: c.Pattern, Policy: report.After}, &report)
 	return report, nil
 }
@@ -119,53 +118,17 @@ func (pc *policyChanger) checkReplicas(c policy.Change) error {
 	return nil
 }
 
-// releaseNotes says what nodes of earlier releases make of a change.
-func (pc *policyChanger) releaseNotes(c policy.Change, changed policy.Rules) (notes []string) {
-	if old := pc.lacking(peers.ReadsBatch2); changed.ForPattern(c.Pattern).Durable() && len(old) > 0 {
-		notes = append(notes, "an earlier release runs on "+strings.Join(old, ", ")+
-			": there only new messages get this safety, and dead letters only by a policy for their own topic")
-	}
-	unknown := pc.peers.Members().Where(func(m peers.Member) bool { return m.ReleaseUnknown && !m.Alive }).Names()
-	if len(unknown) > 0 && len(policy.Needs(c.Pattern, c.Set)) > 0 {
-		notes = append(notes, "this node has not met "+strings.Join(unknown, ", ")+
-			" since its start: an earlier release there would ignore a part of this policy")
-	}
-	return notes
-}
-
 // askNodes adds to a report what new policies would do to the messages of all nodes.
 func (pc *policyChanger) askNodes(ctx context.Context, rules policy.Rules, q lossQuestion, report *api.PolicyChange) {
 	pc.tryFields(ctx, rules, q, report)
-	call, changed := lossCall, rules.WithAll(q.policies())
-	call.Terms, q.Coverage = q.terms(call.Terms), true
-	answers, missing := call.AskAll(ctx, pc.peers, pc.peers.Members(), q)
+	changed := rules.WithAll(q.policies())
+	q.Coverage = true
+	answers, missing := lossCall.AskAll(ctx, pc.peers, pc.peers.Members(), q)
 	report.Losses, report.Uncounted = sumLosses(answers), uncounted(answers, missing)
 	mayLose := func(pattern string) bool { return rules.ForPattern(pattern).MayLoseUnder(changed.ForPattern(pattern)) }
 	if report.Losses == nil && !slices.ContainsFunc(q.patterns(), mayLose) {
 		report.Uncounted = nil // whatever those nodes hold
 	}
-}
-
-// lacking returns the names of the nodes whose release lacks an ability, those that are down included.
-func (pc *policyChanger) lacking(ability string) []string {
-	return pc.peers.Members().Where(func(m peers.Member) bool { return m.Lacks(ability) }).Names()
-}
-
-// checkAbilities returns an error if a node would ignore a part of what a change sets.
-func (pc *policyChanger) checkAbilities(c policy.Change) error {
-	for _, ability := range policy.Needs(c.Pattern, c.Set) {
-		if old := pc.lacking(ability); len(old) > 0 {
-			switch ability {
-			case policy.ChannelPatterns:
-				ability = "a policy for channels"
-			case policy.SeveralFields:
-				ability = "a key or id of several fields"
-			}
-			return fmt.Errorf("%w: an earlier release runs on %s and would ignore %s: upgrade all nodes first, and forget those that are gone for good",
-				policy.ErrInvalid, strings.Join(old, ", "), ability)
-		}
-	}
-	return nil
 }
 
 const (
@@ -176,7 +139,7 @@ const (
 
 var lossCall = peers.Call[lossQuestion, []topicLoss]{
 	Name: "policy-losses", OnStream: true, Question: peers.JSON[lossQuestion](maxLossQuestion), Answer: peers.JSON[[]topicLoss](64 << 20),
-	Terms: peers.Terms{Needs: peers.AnswersPolicies, Timeout: 2 * lossScanTime},
+	Terms: peers.Terms{Timeout: 2 * lossScanTime},
 }
 
 // lossQuestion asks a node what a new policy would do to its messages.
@@ -184,18 +147,9 @@ type lossQuestion struct {
 	Pattern string        `json:"pattern"`
 	Policy  policy.Policy `json:"policy"`
 
-	Coverage bool `json:"coverage,omitempty"` // asks for entries with Copies, which earlier releases would take for losses
+	Coverage bool `json:"coverage,omitempty"` // asks for entries with Copies
 
 	Several map[string]policy.Policy `json:"several,omitempty"` // by pattern, in the place of Pattern and Policy
-}
-
-// questionAbout returns the question for new policies, by pattern. For a single one it is in the form that earlier releases read.
-func questionAbout(policies map[string]policy.Policy) lossQuestion {
-	q := lossQuestion{Several: policies}
-	if patterns := q.patterns(); len(patterns) == 1 {
-		return lossQuestion{Pattern: patterns[0], Policy: policies[patterns[0]]}
-	}
-	return q
 }
 
 func (q lossQuestion) policies() map[string]policy.Policy {
@@ -206,14 +160,6 @@ func (q lossQuestion) policies() map[string]policy.Policy {
 }
 
 func (q lossQuestion) patterns() []string { return slices.Sorted(maps.Keys(q.policies())) }
-
-// terms leaves out the nodes that would misread the question.
-func (q lossQuestion) terms(t peers.Terms) peers.Terms {
-	if q.Several != nil {
-		t.Needs = peers.JudgesSeveral
-	}
-	return t
-}
 
 // channelParts returns what the patterns say of channels. The empty part of those for whole topics is first.
 func (q lossQuestion) channelParts() (all []string) {

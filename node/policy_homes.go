@@ -4,25 +4,21 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// withHome replaces the name of a node by the home that it stands for. Beside an earlier release it also chooses one, because that finds
-// homes only in policies. A preview founds no journal, and leaves a wish as it is.
+// withHome replaces the name of a node by the home that it stands for.
+// A preview founds no journal, and leaves a wish as it is.
 func (pc *policyChanger) withHome(ctx context.Context, rules policy.Rules, c policy.Change, preview bool) (policy.Change, error) {
 	if c.Verb == policy.Delete {
 		return c, nil
 	}
-	wish, replicas := rules.HomeWish(c)
-	if len(pc.lacking(peers.HandsOver)) == 0 {
-		wish, replicas = rules.OpenWish(c)
-		if wish == policy.AutoHome {
-			return c.WithHome(wish), nil
-		}
+	wish, replicas := rules.OpenWish(c)
+	if wish == policy.AutoHome {
+		return c.WithHome(wish), nil
 	}
 	if wish == policy.NoHome {
 		return c, nil
@@ -35,10 +31,7 @@ func (pc *policyChanger) withHome(ctx context.Context, rules policy.Rules, c pol
 		return c.WithHome(wish), nil
 	}
 	able := pc.peers.Members().Where(func(m peers.Member) bool { return m.Alive && !m.Remembered && !m.Draining })
-	i := slices.IndexFunc(able, func(m peers.Member) bool { return m.Name == wish || wish == policy.AutoHome && m.Self })
-	if i < 0 && wish == policy.AutoHome && len(able) > 0 {
-		i = 0
-	}
+	i := slices.IndexFunc(able, func(m peers.Member) bool { return m.Name == wish })
 	if i < 0 {
 		return c, fmt.Errorf("%w: %s: home: %q must be auto, or the name of a node that is up and not draining", policy.ErrInvalid, c.Pattern, wish)
 	}
@@ -66,10 +59,8 @@ func (pc *policyChanger) explainHomes(c policy.Change, changed policy.Rules, rep
 	if !now.Homed() || !next.Homed() {
 		return
 	}
-	old, down := pc.lacking(peers.HandsOver), pc.homes.Down(c.Pattern)
+	down := pc.homes.Down(c.Pattern)
 	switch {
-	case len(old) > 0 && next.Home != now.Home:
-		report.Ends = append(report.Ends, fmt.Sprintf("%s: the home changes while an earlier release runs on %s, so %s", c.Pattern, strings.Join(old, ", "), lost))
 	case len(down) == 0:
 	case givesUp(c):
 		report.Ends = append(report.Ends, fmt.Sprintf("%s: the home is down and is given up, so %s", someOf(down), lost))

@@ -25,7 +25,7 @@ const (
 
 var trialCall = peers.Call[trialQuestion, map[string]trial.Sample]{
 	Name: "policy-trial", OnStream: true, Question: peers.JSON[trialQuestion](maxLossQuestion), Answer: peers.JSON[map[string]trial.Sample](64 << 20),
-	Terms: peers.Terms{Needs: peers.TriesFields, Timeout: 2 * lossScanTime},
+	Terms: peers.Terms{Timeout: 2 * lossScanTime},
 }
 
 // trialQuestion asks a node for a sample of each topic to which a new policy gives other fields.
@@ -44,9 +44,8 @@ func (pc *policyChanger) tryFields(ctx context.Context, rules policy.Rules, q lo
 	if !slices.ContainsFunc(q.patterns(), changesFields) {
 		return
 	}
-	call, members := trialCall, pc.peers.Members()
-	call.Terms = q.terms(call.Terms)
-	answers, missing := call.AskAll(ctx, pc.peers, members, trialQuestion{q, trialMessages / max(len(members), 1)})
+	members := pc.peers.Members()
+	answers, missing := trialCall.AskAll(ctx, pc.peers, members, trialQuestion{q, trialMessages / max(len(members), 1)})
 	report.Doubts = doubtsOf(answers, changed)
 	isDue := func(pattern string) bool { return trial.IsDue(rules.ForPattern(pattern), changed.ForPattern(pattern)) }
 	if absent := missing.Names(); len(absent) > 0 && slices.ContainsFunc(q.patterns(), isDue) {

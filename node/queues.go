@@ -2,12 +2,10 @@ package node
 
 import (
 	"log/slog"
-	"slices"
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -102,17 +100,13 @@ func (m *meshOf) Created(topic, channel string) uint64 {
 	return m.node.Load().registry.CreationCounter(topic, channel)
 }
 
-// Deleted is certain only of a topic that was deleted just now and exists nowhere, if an earlier release has written no creation stamp.
+// Deleted is certain only of a topic that was deleted just now and exists nowhere, if the creation stamp is unknown.
 func (m *meshOf) Deleted(topic, channel string, created uint64) bool {
 	n := m.node.Load()
 	if created == 0 {
 		return n.wasJustDeleted(topic)
 	}
 	return n.registry.DeletedSince(topic, channel, created)
-}
-
-func (m *meshOf) ReadsJournal2() bool {
-	return !slices.ContainsFunc(m.node.Load().peers.Members(), func(other peers.Member) bool { return !other.Can(peers.ReadsJournal2) })
 }
 
 func (m *meshOf) PolicyVersion(topic string) (sum uint64) {

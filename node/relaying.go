@@ -30,7 +30,7 @@ func (n *Node) newRelaying() *relaying {
 	rl.relay = relay.New(relay.Options{
 		Node: o.Registry.ID(), Board: relayBoard{o.Registry},
 		Broker: n.broker, Owners: rl.ownersOf, Peers: rl.distances, Changed: rl.changed,
-		Channel: n.RelayedChannel, Harms: n.DropsFor,
+		Channel: n.RelayedChannel,
 		Allowed: func(topic string) bool { return !n.Policies().For(topic).NoRelay },
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
 			return o.Mesh.DialStream(ctx, node, relay.Purpose)

@@ -45,7 +45,6 @@ func newReplication(o *Options, p *peers.Peers, rules *policies, homes func() []
 		Wanted:   func() []int { return rules.rules().Replicas() },
 		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced,
 		Open: rn.open, Space: o.Disk.Space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
-		KeepsUnformed: func(node string) bool { return !p.Can(node, peers.Refounds) },
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
 	o.Replicated, o.Copies, o.OwnJournal = rn.replicas.Needed, rn.copiesOf, rn.replicas.OwnJournal
@@ -88,7 +87,7 @@ func (rn *Replication) Yield(ctx context.Context) {
 	}
 }
 
-// nodes returns the nodes that can hold journal replicas. Nodes of earlier releases announce nothing and are left out.
+// nodes returns the nodes that can hold journal replicas. Those without a note are left out.
 func (rn *Replication) nodes() (all []replicas.Node) {
 	for _, m := range rn.peers.Members() {
 		n := replicas.Node{
@@ -130,7 +129,6 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{
 			Dir: o.Dir, Disk: o.Disk, Clock: rn.o.Queues.Clock(), Overruled: o.Overruled, Space: rn.o.Disk.ForJournal(o.Others), Log: rn.o.Log,
-			Outdated: func(server string) bool { return !rn.peers.Can(replicas.NodeOf(server), peers.ReadsJournal2) },
 		},
 		Salvage: o.Recovered, Counters: o.Counters, Suspects: o.Suspects,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {

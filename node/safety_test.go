@@ -2,7 +2,6 @@ package node
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
@@ -10,7 +9,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // configure gives a node a policy for all topics in its config file.
@@ -22,13 +20,12 @@ func (n *testNode) configure(p policy.Policy) {
 func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
 	synced := policy.Policy{"durability": "fsync"}
 	for name, tc := range map[string]struct {
-		theirs             policy.Policy
-		inMesh, old, taken bool
+		theirs        policy.Policy
+		inMesh, taken bool
 	}{
-		"the same policy":                      {theirs: synced, taken: true},
-		"a weaker one":                         {theirs: policy.Policy{"durability": "disk"}},
-		"an earlier release":                   {theirs: synced, old: true},
-		"which knows the policies of the mesh": {inMesh: true, old: true, taken: true},
+		"the same policy":      {theirs: synced, taken: true},
+		"a weaker one":         {theirs: policy.Policy{"durability": "disk"}},
+		"a policy of the mesh": {inMesh: true, taken: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
@@ -37,9 +34,6 @@ func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
 			if tc.inMesh {
 				a.registry.SetPolicy("*", synced.Encode())
 				a.policies.apply()
-			}
-			if tc.old {
-				b.registry.SetNote(registry.AbilityNote, nil)
 			}
 			syncRegistries(t, a, b)
 			a.reach(b)
@@ -64,59 +58,32 @@ func (n *testNode) history(t *testing.T, topic string) (bodies []string) {
 }
 
 func TestDrainTakesTheHistoryAlong(t *testing.T) {
-	for name, old := range map[string]bool{"to a node of this release": false, "or says that it cannot": true} {
-		t.Run(name, func(t *testing.T) {
-			a, b := newNode(t, 1), newNode(t, 2)
-			a.registry.SetPolicy("*", policy.Policy{"retain": "1h"}.Encode())
-			a.policies.apply()
-			if old {
-				b.registry.SetNote(registry.AbilityNote, nil)
-			}
-			c := a.channel(t, "t", "c")
-			a.put(t, "t", "finished")
-			if _, _, err := durable.Of(a.broker.FindTopic("t")).Replay(c, journal.Point{End: true}, false); err != nil {
-				t.Fatal(err)
-			}
-			a.put(t, "t", "waiting")
-			a.local.register("t")
-			d, _ := startDrainer(t, a, b)
-			b.policies.apply()
-			b.put(t, "t", "own")
-			b.local.register("t")
-			if err := d.Drain(quickDrain); err != nil {
-				t.Fatal(err)
-			}
-			<-d.done
-			s, there := d.Status(), b.channel(t, "t", "c")
-			if s.State != Drained || there.Depth() != 2 {
-				t.Fatalf("the drain is %+v and the other node has %d messages, want the waiting one and its own", s, there.Depth())
-			}
-			if old {
-				if s.HistoryLeft != 2 || len(a.history(t, "t")) != 2 {
-					t.Errorf("%d messages are reported as left, and the node has %q; want both", s.HistoryLeft, a.history(t, "t"))
-				}
-				return
-			}
-			if here, got := a.history(t, "t"), b.history(t, "t"); here != nil || !slices.Equal(got, []string{"finished", "waiting", "own"}) || s.HistoryLeft != 0 {
-				t.Errorf("the history is %q here and %q there, want all of it there, once", here, got)
-			}
-			if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != 1 || there.Depth() != 3 {
-				t.Errorf("a replay repeats %d messages, want only the finished one: %v", moved.Again, err)
-			}
-		})
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.registry.SetPolicy("*", policy.Policy{"retain": "1h"}.Encode())
+	a.policies.apply()
+	c := a.channel(t, "t", "c")
+	a.put(t, "t", "finished")
+	if _, _, err := durable.Of(a.broker.FindTopic("t")).Replay(c, journal.Point{End: true}, false); err != nil {
+		t.Fatal(err)
 	}
-}
-
-func TestTailIsNotRelayedToAnEarlierRelease(t *testing.T) {
-	a, b, old := newNode(t, 1), newNode(t, 2), newNode(t, 3)
-	old.registry.SetNote(registry.AbilityNote, nil)
-	syncRegistries(t, a, b, old)
-	const tail = "tail000001#ephemeral"
-	if a.DropsFor(b.registry.ID(), tail) || a.DropsFor(old.registry.ID(), "billing") || !a.DropsFor(old.registry.ID(), tail) {
-		t.Error("want only the channel of tail kept from the earlier release")
+	a.put(t, "t", "waiting")
+	a.local.register("t")
+	d, _ := startDrainer(t, a, b)
+	b.policies.apply()
+	b.put(t, "t", "own")
+	b.local.register("t")
+	if err := d.Drain(quickDrain); err != nil {
+		t.Fatal(err)
 	}
-	report, err := a.PreviewPolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"durability": "fsync"}})
-	if err != nil || len(report.Notes) != 1 || !strings.Contains(report.Notes[0], "earlier release runs on 3:") {
-		t.Errorf("a safer policy has the notes %q (%v), want one that names the earlier release", report.Notes, err)
+	<-d.done
+	s, there := d.Status(), b.channel(t, "t", "c")
+	if s.State != Drained || there.Depth() != 2 {
+		t.Fatalf("the drain is %+v and the other node has %d messages, want the waiting one and its own", s, there.Depth())
+	}
+	if here, got := a.history(t, "t"), b.history(t, "t"); here != nil || !slices.Equal(got, []string{"finished", "waiting", "own"}) || s.HistoryLeft != 0 {
+		t.Errorf("the history is %q here and %q there, want all of it there, once", here, got)
+	}
+	if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != 1 || there.Depth() != 3 {
+		t.Errorf("a replay repeats %d messages, want only the finished one: %v", moved.Again, err)
 	}
 }

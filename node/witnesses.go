@@ -117,7 +117,7 @@ func (w *Witnesses) Run(ctx context.Context) error {
 	var known []string
 	var told time.Time
 	for sleep.For(ctx, witnessInterval) {
-		near := w.peers.NearWith(peers.KeepsEvents)
+		near := w.peers.NearIDs()
 		if !slices.Equal(near, known) || w.behind.Load() && time.Since(told) >= resendRetry {
 			known, told = near, time.Now()
 			w.TellAll(ctx)
@@ -173,7 +173,7 @@ func (w *Witnesses) candidates() peers.Members {
 		}
 		return 0
 	}
-	all := w.peers.Near().Where(func(m peers.Member) bool { return m.Can(peers.KeepsEvents) })
+	all := w.peers.Near()
 	slices.SortFunc(all, func(a, b peers.Member) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.ID, b.ID)) })
 	return all
 }

@@ -69,7 +69,7 @@ var allowedImports = map[string][]string{
 	"raftstore/wal":   {"node/files"},
 	"node/client":     {"node/client/watch", "node/names"},
 
-	"node/internal/peers":     {"gossip", "node/registry", "node/files"},
+	"node/internal/peers":     {"gossip", "node/policy", "node/registry"},
 	"node/internal/homes":     {"httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
 	"node/internal/transfer":  {"node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/inspect":   {"httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/internal/search", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},

@@ -127,11 +127,10 @@ type selection struct {
 	// delivery chooses among the messages in flight. Without it the relayed ones are left to the nodes that own them.
 	delivery func(*flight) bool
 
-	limit      int  // of messages; for each, it is that of one place
-	readBytes  int  // after which each reads no more from disk
-	oneBatch   bool // claim ends after its first
-	flushes    bool // claim writes down that a batch has left before it sends the next, so a crash repeats only one
-	rotatesAll bool // claim keeps the order of a backlog that is no Picker, however long that is
+	limit     int  // of messages; for each, it is that of one place
+	readBytes int  // after which each reads no more from disk
+	oneBatch  bool // claim ends after its first
+	flushes   bool // claim writes down that a batch has left before it sends the next, so a crash repeats only one
 }
 
 var (

@@ -225,7 +225,7 @@ func (m *move) rotate(b backlog, wants filter) error {
 		err = f.Remove(rest)
 		left -= len(wanted)
 		unseen -= int64(len(f.Messages))
-		rotating = rotating || len(rest) > 0 && (all <= maxRotated || m.rotatesAll)
+		rotating = rotating || len(rest) > 0 && all <= maxRotated
 	}
 	return cmp.Or(refused, err)
 }

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -122,41 +121,6 @@ func (t *Topic) withdraw(sel selection, send func([]message.Message) error) (int
 	t.queue.finishCopy()
 	if sel.wants == nil {
 		sel.wants = everyMessage // those that are there now, so that publishers cannot keep it going
-	} else if t.wouldReorderKeys() {
-		return t.withdrawInOrder(sel, send)
 	}
 	return t.queue.claim(sel, send)
-}
-
-// wouldReorderKeys reports whether the topic has keys, and a stream that cannot pick because some node runs an earlier release.
-func (t *Topic) wouldReorderKeys() bool {
-	r := t.route.Load()
-	rotates := func(s Stream) bool { return backlog{Backlog: s}.pick(everyMessage) == nil }
-	return r.policy != nil && !r.policy.Key.IsZero() && slices.ContainsFunc(r.streams, rotates)
-}
-
-// withdrawInOrder rotates the whole backlog, while publishers wait. It sends the messages before that, because sending is publishing.
-func (t *Topic) withdrawInOrder(sel selection, send func([]message.Message) error) (n int, failed error) {
-	sent := map[identity]bool{}
-	for next := t.queue.each(sel); ; {
-		batch, err := next()
-		if len(batch) > 0 {
-			err = send(batch)
-		}
-		if err != nil || len(batch) == 0 {
-			failed = err
-			break
-		}
-		for i := range batch {
-			sent[identityOf(&batch[i])] = true
-		}
-	}
-	if len(sent) == 0 {
-		return 0, failed
-	}
-	t.publishing.Lock()
-	defer t.publishing.Unlock()
-	wasSent := func(m *message.Message) bool { return sent[identityOf(m)] }
-	_, err := t.queue.claim(selection{states: isWaiting, wants: wasSent, rotatesAll: true}, sendNowhere)
-	return len(sent), errors.Join(failed, err)
 }

@@ -32,7 +32,7 @@ const (
 
 func (n channelName) hash() uint32 { return crc32.ChecksumIEEE([]byte(n.topic + ":" + n.channel)) }
 
-// encodeNote returns the text of a note. With too many channels that is empty, so that others subscribe as at an earlier release.
+// encodeNote returns the text of a note. With too many channels that is empty, so that others subscribe to all.
 func encodeNote(byHash map[uint32]marks) string {
 	if 1+len(byHash)*entrySize > maxNote {
 		return ""

@@ -53,7 +53,7 @@ type Options struct {
 	Channel func(topic, channel string) (*queue.Channel, error)
 	// Allowed reports whether messages of a topic may be relayed.
 	Allowed func(topic string) bool
-	// Harms reports whether a subscription to a channel would make a node drop messages. Nil is never.
+	// Deprecated: Harms is ignored. No subscription makes a node drop messages.
 	Harms func(node, channel string) bool
 
 	Dial   func(ctx context.Context, node string) (net.Conn, error)
@@ -267,9 +267,6 @@ func (r *Relay) wantedSubscriptions(peers map[string]int) map[string]map[channel
 			choices[s] = r.choiceOf(name, s)
 			one := subscription{name, s, c.LocalConsumers().Timeout + answerTime}
 			for _, node := range choices[s].choose(owners, notes, peers) {
-				if r.o.Harms != nil && r.o.Harms(node, c.Name()) {
-					continue
-				}
 				if wanted[node] == nil {
 					wanted[node] = map[channelName]subscription{}
 				}

@@ -21,9 +21,6 @@ func (mg *manager) hasFailedToForm(st raftstore.MemberStatus) bool {
 	}
 	nodes, down := g.r.namedNodes(), 0
 	for _, n := range nodes {
-		if g.o.KeepsUnformed != nil && g.o.KeepsUnformed(n.ID) {
-			return false
-		}
 		if !n.Alive {
 			down++
 		}

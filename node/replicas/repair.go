@@ -113,7 +113,7 @@ func (g *group) holders() (all []string) {
 	return all
 }
 
-// fetchEntries returns what a node supplies for a gap. It returns nothing if that node fails, or runs a release that supplies none.
+// fetchEntries returns what a node supplies for a gap. It returns nothing if that node fails.
 func (g *group) fetchEntries(ctx context.Context, node string, gap wal.Gap) (frames []byte) {
 	for len(frames) < 2*wal.MaxEntry {
 		one, cancel := context.WithTimeout(ctx, entriesTimeout)

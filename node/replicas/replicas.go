@@ -94,7 +94,7 @@ type Options struct {
 	// Forgotten reports whether a node was drained or is gone for good. One that is only missing from Nodes may not be known yet.
 	Forgotten func(node string) bool
 
-	// KeepsUnformed reports whether a node may run a release that would wait forever for a copy that founding.go gives up. Nil is none.
+	// Deprecated: KeepsUnformed is ignored. Every member gives up its copy of a journal that has failed to form.
 	KeepsUnformed func(node string) bool
 
 	// Wanted returns the numbers of replicas that policies ask for.

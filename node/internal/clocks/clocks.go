@@ -5,7 +5,6 @@ package clocks
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +29,7 @@ type reading struct {
 
 var call = peers.Call[reading, reading]{
 	Name: "clock", Question: peers.JSON[reading](1 << 10), Answer: peers.JSON[reading](8 << 10),
-	Terms: peers.Terms{Needs: peers.ComparesClocks, Timeout: timeout},
+	Terms: peers.Terms{Timeout: timeout},
 }
 
 // Watch compares the clocks.
@@ -168,6 +167,5 @@ func (w *Watch) Compare(ctx context.Context) {
 		w.answered.Store(true)
 		w.clock.Confirm()
 	}
-	mayAnswer := func(m peers.Member) bool { return !m.Self && !m.Lacks(peers.ComparesClocks) }
-	w.clock.SetUnchecked(!w.answered.Load() && time.Since(w.began) < patience && slices.ContainsFunc(w.peers.Members(), mayAnswer))
+	w.clock.SetUnchecked(!w.answered.Load() && time.Since(w.began) < patience && len(w.peers.Members()) > 1)
 }

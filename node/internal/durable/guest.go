@@ -34,7 +34,7 @@ func (s *stream) Added() int64 {
 
 func (s *stream) DropAdded(n int64) int64 {
 	first := s.firstAdded()
-	if first == 0 || s.stored.WaitingFrom(first) < s.stored.Waiting() && !s.canPick() {
+	if first == 0 {
 		return 0
 	}
 	return s.stored.DropFrom(first, n)

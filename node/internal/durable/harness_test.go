@@ -31,10 +31,8 @@ type testBroker struct {
 type fakeMesh struct {
 	created, version uint64
 	deletes          map[string]uint64 // stamps, by topic or topic:channel
-	hasOldNode       bool
 }
 
-func (m *fakeMesh) ReadsJournal2() bool           { return !m.hasOldNode }
 func (m *fakeMesh) Node() string                  { return "this" }
 func (m *fakeMesh) Created(string, string) uint64 { return m.created }
 func (m *fakeMesh) PolicyVersion(string) uint64   { return m.version }

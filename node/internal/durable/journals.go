@@ -49,9 +49,6 @@ type Mesh interface {
 
 	// PolicyVersion returns a number that rises with each change of the mesh's policies for a topic.
 	PolicyVersion(topic string) uint64
-
-	// ReadsJournal2 reports whether all nodes, up or down, read the records that releases up to 0.3 do not.
-	ReadsJournal2() bool
 }
 
 // Journals holds the journals of a broker. A node without durable topics has none.

@@ -108,9 +108,6 @@ func (s *stream) Oldest(n int) (queue.Front, error) {
 }
 
 func (s *stream) Pick(wants func(*message.Message) bool) func(int) (queue.Front, error) {
-	if !s.canPick() {
-		return nil
-	}
 	next := s.stored.Pick(wants)
 	return func(n int) (queue.Front, error) {
 		batch, remove, err := next(n, queue.MoveBytes)
@@ -119,11 +116,6 @@ func (s *stream) Pick(wants func(*message.Message) bool) func(int) (queue.Front,
 			return remove()
 		}}, err
 	}
-}
-
-func (s *stream) canPick() bool {
-	mesh := s.topic.js.Mesh
-	return !s.journal.replicated() || mesh == nil || mesh.ReadsJournal2()
 }
 
 // The ranks of a channel's cursors, around that of its disk queue, which is 0. In each group the journal that takes new messages comes

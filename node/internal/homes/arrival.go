@@ -84,7 +84,7 @@ func (a arrival) consider() error {
 	if err := h.o.Broker.Refusal(); err != nil {
 		return err
 	}
-	l, members := h.policyOf(a.Topic), h.members()
+	l, members := h.policyOf(a.Topic), h.o.Peers.Members()
 	if !h.mayStay(to, l) || !h.suits(to, l, members) && !h.isDown(h.named(l, members), members) {
 		return errors.New("it drains, or has another policy for the topic")
 	}

@@ -35,9 +35,7 @@ func (h *Homes) stays(m peers.Member) bool {
 }
 
 // canTake reports whether a member can become a home now.
-func (h *Homes) canTake(m peers.Member) bool {
-	return isUp(m) && h.stays(m) && !m.Lacks(peers.HandsOver)
-}
+func (h *Homes) canTake(m peers.Member) bool { return isUp(m) && h.stays(m) }
 
 // HasHeir reports whether another node could take this one's homes now.
 func (h *Homes) HasHeir() bool { return slices.ContainsFunc(h.o.Peers.Others(), h.canTake) }

@@ -30,7 +30,7 @@ var errNoMajority = errors.New("too few nodes answer; start them, forget those t
 
 var voteCall = peers.Call[ballot, opinion]{
 	Name: "home-vote", Question: peers.JSON[ballot](4 << 10), Answer: peers.JSON[opinion](4 << 10),
-	Terms: peers.Terms{Needs: peers.HandsOver, Timeout: voteTimeout},
+	Terms: peers.Terms{Timeout: voteTimeout},
 }
 
 // ballot tells a node the asker's record of a topic, and may ask it to vote for the next one.
@@ -88,12 +88,12 @@ func (s *state) voteFor(proposal, present record) record {
 
 // jury holds the members that vote on the home of a topic.
 type jury struct {
-	all    peers.Members // ranked, without earlier releases
+	all    peers.Members // ranked
 	jurors peers.Members // the first of them that are up
 }
 
 func juryOf(topic string, members peers.Members) jury {
-	all := ranked(topic, members.Where(func(m peers.Member) bool { return m.Self || !m.Lacks(peers.HandsOver) }))
+	all := ranked(topic, members)
 	up := all.Where(isUp)
 	return jury{all, up[:min(len(up), jurySize)]}
 }
@@ -136,7 +136,7 @@ func (h *Homes) found(ctx context.Context, topic string, after record) error {
 	s := h.stateOf(topic)
 	s.founding.Lock()
 	defer s.founding.Unlock()
-	l, members := h.policyOf(topic), h.members()
+	l, members := h.policyOf(topic), h.o.Peers.Members()
 	if h.recordOf(topic) != after || !l.Homed() {
 		return nil
 	}
@@ -252,7 +252,7 @@ func (h *Homes) Down(pattern string) []string {
 
 // GiveUp gives a topic a new home without a handover. A user has asked for that, so it needs no vote.
 func (h *Homes) GiveUp(ctx context.Context, topic string) error {
-	members := h.members()
+	members := h.o.Peers.Members()
 	j := juryOf(topic, members)
 	opinions, l := h.poll(ctx, topic, j), h.policyOf(topic)
 	r := h.recordOf(topic)

@@ -41,7 +41,7 @@ func (h *Homes) handOver(ctx context.Context, topic string) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	r, l, members := h.recordOf(topic), h.policyOf(topic), h.members()
+	r, l, members := h.recordOf(topic), h.policyOf(topic), h.o.Peers.Members()
 	if !l.Homed() || !h.leads(r.at) || h.suits(r.at, l, members) {
 		return nil
 	}

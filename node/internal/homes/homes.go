@@ -47,9 +47,6 @@ type Options struct {
 	// MayHaveCopy is false for a node that certainly has no copy of a replicated journal.
 	MayHaveCopy func(node, journal string) bool
 
-	// Pin writes a home into the mesh's policy for one topic.
-	Pin func(ctx context.Context, topic string, home policy.Home) error
-
 	// PassOrigins tells the next home where the dead letters among some messages come from.
 	PassOrigins func(ctx context.Context, to peers.Member, topic string, batch []message.Message) error
 
@@ -68,9 +65,6 @@ type Homes struct {
 	topics  sync.Map      // maps each name to its *state
 
 	makingRoom sleep.Mutex // held while a home leaves a full disk, so that no two count on the same room
-
-	// older holds the members while one of them runs a release that finds homes only in policies.
-	older atomic.Pointer[peers.Members]
 }
 
 // state is what this node is doing about the home of a topic.
@@ -133,11 +127,8 @@ func (h *Homes) enforce(topic string) {
 	}
 }
 
-// Apply makes the topics follow the records and the members that the registry has now.
+// Apply makes the topics follow the records that the registry has now.
 func (h *Homes) Apply() {
-	if h.o.Policies().Homed() {
-		h.members()
-	}
 	changed := h.o.Registry.ChangedHomes()
 	for _, topic := range changed {
 		h.enforce(topic)
@@ -148,44 +139,18 @@ func (h *Homes) Apply() {
 	}
 }
 
-// members returns the members, and notes whether some run an earlier release.
-func (h *Homes) members() peers.Members {
-	all := h.o.Peers.Members()
-	var older *peers.Members
-	if slices.ContainsFunc(all, func(m peers.Member) bool { return m.Lacks(peers.HandsOver) }) {
-		older = &all
-	}
-	before := h.older.Swap(older)
-	if (before == nil) != (older == nil) {
-		h.o.Broker.Enforce()
-	}
-	return all
-}
-
 // Limit returns the policy of a topic, or of a channel of it, with the home that it has now.
 func (h *Homes) Limit(topic string, l policy.Limits) policy.Limits {
 	if !l.Homed() || names.Ephemeral(topic) {
 		return l
 	}
 	l = h.stateOf(topic).raise(l)
-	at := h.dictated(l)
-	if at.isZero() {
-		at = h.recordOf(topic).at
-	}
+	at := h.recordOf(topic).at
 	if at.isZero() {
 		at = unknown
 	}
 	l.Home, l.HomeSafety = at.home(), at.safety
 	return l
-}
-
-// dictated returns the home that a policy names if it holds at once, without a handover. It does so beside an earlier release.
-func (h *Homes) dictated(l policy.Limits) place {
-	members, named := h.older.Load(), place{l.Safety(), l.Home.ID}
-	if members == nil || named.isZero() || len(h.nodesOf(named, *members)) == 0 {
-		return place{}
-	}
-	return named
 }
 
 // policyOf returns what is asked for a topic.

@@ -37,7 +37,7 @@ func TestOnlyOnePartOfASplitMeshCanFoundAHome(t *testing.T) {
 			carries := func(side int) bool {
 				var members peers.Members
 				for i := range size {
-					members = append(members, peers.Member{ID: fmt.Sprint(i), Alive: split>>i&1 == side, ReleaseUnknown: true})
+					members = append(members, peers.Member{ID: fmt.Sprint(i), Alive: split>>i&1 == side})
 				}
 				j := juryOf("orders", members)
 				return j.carries(j.jurors)

@@ -3,13 +3,11 @@ package homes
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -62,7 +60,7 @@ func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
 
 // review starts a goroutine for each topic that has a task.
 func (h *Homes) review(ctx context.Context, topics []string, tending *sync.WaitGroup) {
-	members := h.members()
+	members := h.o.Peers.Members()
 	for _, topic := range topics {
 		if s := h.stateOf(topic); !s.busy.Load() && h.taskOf(topic, members) != nil {
 			s.busy.Store(true)
@@ -80,26 +78,17 @@ type task func(ctx context.Context, topic string) error
 // taskOf returns what this node has to do next for a topic, or nil.
 func (h *Homes) taskOf(topic string, members peers.Members) task {
 	r, l := h.recordOf(topic), h.policyOf(topic)
-	switch dictated := h.dictated(l); {
+	switch {
 	case h.hasLeftovers(topic, r):
 		return h.finish
 	case h.leads(r.at) && !r.to.isZero():
 		return h.callOff
 	case !l.Homed():
-	case !dictated.isZero():
-		if dictated.id != r.at.id || dictated != r.at && h.leads(dictated) {
-			return h.obey
-		}
 	case r.at.isZero() || h.isGone(topic, r.at, members):
 		if h.leads(h.named(l, members)) || h.isFounder(topic, members) {
 			return func(ctx context.Context, topic string) error { return h.found(ctx, topic, r) }
 		}
 	case !h.leads(r.at):
-	case h.older.Load() != nil:
-		readsPolicies := func(m peers.Member) bool { return m.Lacks(peers.HandsOver) && m.Can(policy.HomeSetting) }
-		if l.Home.Replicas <= 1 && slices.ContainsFunc(members, readsPolicies) { // the news of a named journal is on its way
-			return h.pin
-		}
 	case !h.suits(r.at, l, members):
 		return h.handOver
 	case h.staysCramped(topic, r.at, members):
@@ -114,7 +103,7 @@ func (h *Homes) tend(ctx context.Context, topic string) {
 	s.setBegan(time.Now())
 	defer s.setBegan(time.Time{})
 	for pause := firstRetry; ctx.Err() == nil; {
-		do := h.taskOf(topic, h.members())
+		do := h.taskOf(topic, h.o.Peers.Members())
 		if do == nil {
 			return
 		}
@@ -130,17 +119,6 @@ func (h *Homes) tend(ctx context.Context, topic string) {
 		sleep.For(ctx, pause)
 		pause = min(pause+pause/4, lastRetry)
 	}
-}
-
-// obey records the home that a policy dictates, for the time after the upgrade.
-func (h *Homes) obey(_ context.Context, topic string) error {
-	h.adopt(topic, h.recordOf(topic).replaced(h.dictated(h.policyOf(topic)), h.o.Broker.Clock().Now()))
-	return nil
-}
-
-// pin shows the home to an earlier release.
-func (h *Homes) pin(ctx context.Context, topic string) error {
-	return h.o.Pin(ctx, topic, h.recordOf(topic).at.home())
 }
 
 // isGone reports whether no member has had a home for a while: its node was forgotten, or its journal has ended.

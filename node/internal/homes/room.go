@@ -61,7 +61,7 @@ func (h *Homes) moveToRoom(ctx context.Context, topic string) error {
 	h.makingRoom.Lock()
 	defer h.makingRoom.Unlock()
 	defer h.stateOf(topic).setCramped(false)
-	r, members := h.recordOf(topic), h.members()
+	r, members := h.recordOf(topic), h.o.Peers.Members()
 	bytes, cramped := h.cramped(topic, r.at, members)
 	if !cramped {
 		return nil

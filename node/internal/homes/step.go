@@ -31,7 +31,7 @@ const (
 
 var stepCall = peers.Call[step, reply]{
 	Name: "home-step", OnStream: true, Question: gobOf[step](), Answer: gobOf[reply](),
-	Terms: peers.Terms{Needs: peers.HandsOver, Timeout: stepTimeout},
+	Terms: peers.Terms{Timeout: stepTimeout},
 }
 
 func gobOf[T any]() peers.Format[T] {

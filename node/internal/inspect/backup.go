@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/node/backup"
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -31,7 +30,7 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 		}
 		s.Members = append(s.Members, backup.Member{
 			ID: m.ID, Name: m.Name, HTTP: net.JoinHostPort(m.BroadcastAddress, strconv.Itoa(m.HTTPPort)),
-			Alive: m.Alive, Old: m.Lacks(peers.BacksUp), Local: m.Can(peers.HasLocalJournal),
+			Alive: m.Alive, Local: in.o.Peers.HasLocalJournal(m.ID),
 		})
 	}
 	s.Topics = in.lastingTopics() // before the streams: a message that has left memory is in one of them

@@ -39,7 +39,7 @@ const handingOver = "has a topic that is moving to another home"
 
 func newSearchCall(maxMsgSize int64) peers.Call[search.Question, roundAnswer] {
 	return peers.Call[search.Question, roundAnswer]{
-		Name: SearchPurpose, OnStream: true, Terms: peers.Terms{Needs: peers.Searches, Timeout: roundTimeout},
+		Name: SearchPurpose, OnStream: true, Terms: peers.Terms{Timeout: roundTimeout},
 		Question: peers.JSON[search.Question](maxSearchQuestion), Answer: peers.JSON[roundAnswer](maxSearchAnswer + 2*maxMsgSize),
 	}
 }
@@ -143,8 +143,7 @@ func (a *asking) round(ctx context.Context, q search.Question) (all []search.Ans
 			c.Add(r.From, r.Value.Journals, r.Value.Copies)
 			c.Handover = c.Handover || r.Value.Error == handingOver
 		}
-		upgrading := slices.ContainsFunc(c.Missing, func(m peers.Absence) bool { return errors.Is(m.Why, peers.ErrTooOld) })
-		return a.only == nil && !upgrading // otherwise the leader may be a node that is not asked
+		return a.only == nil // otherwise the leader may be a node that is not asked
 	})
 	for _, r := range answers {
 		if r.Value.Error != "" {
@@ -184,11 +183,8 @@ func (a *asking) noteMissing(scopes []search.Scope, c *peers.Coverage) {
 
 // unsearched tells a user why a node is missing.
 func unsearched(why error) string {
-	switch {
-	case errors.Is(why, peers.ErrDown):
+	if errors.Is(why, peers.ErrDown) {
 		return "is down"
-	case errors.Is(why, peers.ErrTooOld):
-		return "runs an earlier release, which cannot search"
 	}
 	return "does not answer"
 }

@@ -102,20 +102,8 @@ func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, poli
 // needs reports whether a member that has a topic and gave no answer may have messages of it that no other node has.
 func (in *Inspector) needs(m peers.Absence, topic string, c *peers.Coverage) bool {
 	replicas := in.o.Policies().For(topic).Replicas
-	switch {
-	case m.Remembered: // its note is unknown
-	case m.Can(peers.NotesReplicated):
+	if !m.Remembered { // otherwise its note is unknown
 		replicas = min(replicas, replicasIn(in.o.Registry.NoteOf(m.ID, registry.ReplicatedNote), topic))
-	case !c.HasCopyOf(m.Member) && in.seemsUnraised(m.Member, topic):
-		return true
 	}
 	return names.Ephemeral(topic) || !c.DoesWithout(m, replicas)
-}
-
-// seemsUnraised guesses for a member of an earlier release. 0.2.0 does not announce a local journal.
-func (in *Inspector) seemsUnraised(m peers.Member, topic string) bool {
-	missed := func(e policy.Effective) bool {
-		return e.Setting == replicasSetting && in.o.Registry.MissedPolicy(m.ID, e.Pattern)
-	}
-	return m.Can(peers.HasLocalJournal) || m.Lacks(peers.BacksUp) || slices.ContainsFunc(in.o.Policies().Effective(topic), missed)
 }

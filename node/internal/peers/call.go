@@ -133,16 +133,8 @@ func (p *Peers) whileAlive(ctx context.Context, id string) (context.Context, con
 func whileBusy(ctx context.Context, call func() error) error {
 	for pause := busyPause; ; pause = min(2*pause, maxBusyPause) {
 		err := call()
-		if !isBusy(err) || !sleep.For(ctx, pause) {
+		if !errors.Is(err, gossip.ErrBusy) || !sleep.For(ctx, pause) {
 			return err
 		}
 	}
-}
-
-// isBusy also covers an earlier release that has called back, has found this node busy, and passes that on as text.
-func isBusy(err error) bool {
-	if remote, is := errors.AsType[*gossip.RemoteError](err); is {
-		return remote.Text == gossip.ErrBusy.Error()
-	}
-	return errors.Is(err, gossip.ErrBusy)
 }

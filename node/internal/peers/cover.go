@@ -3,7 +3,6 @@ package peers
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -72,7 +71,7 @@ func (c *Coverage) HasCopyOf(m Member) bool {
 }
 
 // DoesWithout reports whether a topic with a number of replicas needs no answer of a missing member. Members that have answered then have
-// copies of its journals, so Unanswered names it if its messages are left out. A member of an earlier release may lead any journal.
+// copies of its journals, so Unanswered names it if its messages are left out.
 func (c *Coverage) DoesWithout(m Absence, replicas int) bool {
-	return replicas > 1 && !errors.Is(m.Why, ErrTooOld) && (len(c.Missing) < replicas || c.HasCopyOf(m.Member))
+	return replicas > 1 && (len(c.Missing) < replicas || c.HasCopyOf(m.Member))
 }

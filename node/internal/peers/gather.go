@@ -13,7 +13,6 @@ import (
 var (
 	ErrDown   = errors.New("is down")
 	ErrSilent = errors.New("does not answer")
-	ErrTooOld = errors.New("runs an earlier release")
 )
 
 // Answer is what one member has answered.
@@ -22,7 +21,7 @@ type Answer[A any] struct {
 	Value A
 }
 
-// Absence is a member that gave no answer. Why is or wraps ErrDown, ErrSilent or ErrTooOld.
+// Absence is a member that gave no answer. Why is or wraps ErrDown or ErrSilent.
 type Absence struct {
 	Member
 	Why error
@@ -50,7 +49,6 @@ func (all Missing) Err() error {
 
 // Terms say who is worth asking, and for how long.
 type Terms struct {
-	Needs   string        // an ability; empty is none
 	Timeout time.Duration // for all members together
 	Hurried bool          // a client waits, so members that gossip suspects are left out
 }
@@ -62,8 +60,6 @@ func (t Terms) excuse(m Member) error {
 		return nil
 	case !m.Alive:
 		return ErrDown
-	case t.Needs != "" && m.Lacks(t.Needs):
-		return ErrTooOld
 	case m.hangs, m.suspect && t.Hurried:
 		return ErrSilent
 	}

@@ -10,32 +10,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// A node announces what it can read from other nodes, as words in a note of its document. One without the note runs 0.2.0 or earlier.
-const (
-	ReadsBatch2     = "batch-2"       // the second version of a batch of messages
-	ReadsJournal2   = "journal-2"     // its journals can drop messages in the middle of a topic, and index large runs
-	AnswersPolicies = "policy-losses" // it counts what a change of a policy would drop
-	Observes        = "observers"     // the channel of a tail command takes no messages away
-	BacksUp         = "backup"        // the routes of package backup
-	Searches        = "search"        // search.Question
-	KeepsOrigins    = "origins"       // of dead letters, in the lines of queue.FormatLetters
-	TakesNews       = "tell"          // a create, delete or pause comes with the call that announces it
-	TellsFates      = "fates"         // it reads a batch together with its origins, and answers with a transfer.Fate
-	TriesFields     = "field-trial"   // it tries the fields of a policy on its messages
-	TellsRepeats    = "repeats"       // it takes batches of the kind transfer.Deduped
-	KeepsUsers      = "users"         // it takes users of the mesh, and encrypts its links if it has a key
-	Claims          = "claims"        // it tells a new leader what its consumers have done with their messages
-	ComparesClocks  = "clocks"        // it tells the time
-	NotesReplicated = "replicated"    // it keeps registry.ReplicatedNote
-	KeepsEvents     = "events"        // it takes copies of the events of other nodes
-	JudgesSeveral   = "policy-sets"   // it counts losses and tries fields for several policies together
-	Refounds        = "refounds"      // it gives up its copy of a replicated journal that has failed to form
-	HandsOver       = "handover"      // it finds the home of a topic in the registry, and gives and takes homes
-
-	// HasLocalJournal is announced with them while it holds, so that others know what they lack while the node is down.
-	HasLocalJournal = "local-journal"
-)
-
 // Member is a node of the mesh, whether it is up or not.
 type Member struct {
 	registry.Node
@@ -45,28 +19,10 @@ type Member struct {
 	Alive      bool
 	Remembered bool // there is no document, as after a restart or while it joins: Node has only the name
 
-	ReleaseUnknown bool // it is remembered, and Older has not saved its abilities
-
 	Met *gossip.Member // nil if gossip has not met it since this node's start
 
-	abilities string
-	suspect   bool
-	hangs     bool // see silence.go
-}
-
-// Can reports whether the member has announced an ability.
-func (m Member) Can(ability string) bool { return hasWord(m.abilities, ability) }
-
-// Lacks reports whether the member is known to run a release without an ability.
-func (m Member) Lacks(ability string) bool { return !m.ReleaseUnknown && !m.Can(ability) }
-
-func hasWord(text, word string) bool {
-	for w := range strings.FieldsSeq(text) {
-		if w == word {
-			return true
-		}
-	}
-	return false
+	suspect bool
+	hangs   bool // see silence.go
 }
 
 // HTTPAddress returns the address of the member's nsqd API, or nothing if it has none.
@@ -155,18 +111,12 @@ func (p *Peers) Near() Members {
 	return p.describe(slices.DeleteFunc(p.registry.Members(), func(d registry.DocumentStatus) bool { return !slices.Contains(ids, d.Owner) }))
 }
 
-// NearWith returns the sorted ids of those of Near that have an ability. Unlike Near it does not look at all members.
-func (p *Peers) NearWith(ability string) []string {
+// NearIDs returns the sorted ids of Near. Unlike Near it does not look at all members.
+func (p *Peers) NearIDs() []string {
 	if p.mesh == nil {
 		return nil
 	}
-	ids := slices.Sorted(slices.Values(p.mesh.Neighbours()))
-	return slices.DeleteFunc(ids, func(id string) bool { return !p.Can(id, ability) })
-}
-
-// Can reports whether a member has announced an ability.
-func (p *Peers) Can(id, ability string) bool {
-	return hasWord(p.registry.NoteOf(id, registry.AbilityNote), ability)
+	return slices.Sorted(slices.Values(p.mesh.Neighbours()))
 }
 
 // describe adds to the registry's list what gossip knows, which is a moment ahead.
@@ -182,12 +132,6 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 	for _, d := range docs {
 		m := Member{
 			Node: d.Node, ID: d.Owner, Generation: d.Generation, Self: d.Owner == p.registry.ID(), Alive: d.Alive, Remembered: d.Remembered,
-			abilities: p.registry.NoteOf(d.Owner, registry.AbilityNote),
-		}
-		if m.Remembered {
-			note, saved := p.savedNotes.Load(m.ID)
-			m.abilities, _ = note.(string)
-			m.ReleaseUnknown = !saved
 		}
 		m.Met = met[m.ID]
 		switch g := m.Met; {

@@ -1,7 +1,6 @@
 package peers
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -32,7 +31,7 @@ func (p *Peers) Outlook(missing Missing) (best Outlook) {
 			g = met[i]
 		}
 		switch {
-		case g.Status == gossip.Left || errors.Is(m.Why, ErrTooOld):
+		case g.Status == gossip.Left:
 		case g.Status.Alive() || isHealing(met, g.Since):
 			return BackSoon
 		default:

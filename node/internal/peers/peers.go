@@ -1,10 +1,10 @@
 // Package peers is the one way in which a node asks other nodes. An answer about the mesh always says who is missing from it.
 //
-//	members.go  the list of members, and what each is able to do
+//	members.go  the list of members
 //	call.go     a Call declares a question once: its name, transport, format and time
 //	gather.go   asks many members at the same time
 //	cover.go    says whether the answers cover every journal of a topic
-//	older.go    remembers over a restart which members run an earlier release
+//	version.go  the version of the protocol that all members speak
 //	outlook.go  says whether missing members are worth asking again
 //	silence.go  remembers who gave no answer, so that the next question need not wait for it
 //
@@ -40,10 +40,9 @@ type Mesh interface {
 
 // Peers is a node's view of the members of its mesh, itself included.
 type Peers struct {
-	mesh       Mesh // nil without gossip; then there is no other member to ask
-	registry   *registry.Registry
-	silence    silence
-	savedNotes sync.Map // of abilities, by id; see Older
+	mesh     Mesh // nil without gossip; then there is no other member to ask
+	registry *registry.Registry
+	silence  silence
 
 	// These are filled while the node is built.
 	handlers map[string]any // by the name of a call, for questions to this node itself

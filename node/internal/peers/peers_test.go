@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -34,16 +32,15 @@ type fakeMesh struct {
 
 func idOf(number int) string { return fmt.Sprintf("%032x", number) }
 
-func newRegistry(number int, name, abilities string) *registry.Registry {
+func newRegistry(number int, name string) *registry.Registry {
 	r := registry.New(registry.Options{ID: idOf(number), Generation: 1}, nil)
 	r.SetNode(registry.Node{Name: name})
-	r.SetNote(registry.AbilityNote, []byte(abilities))
 	return r
 }
 
 func newMesh(t *testing.T) *fakeMesh {
 	m := &fakeMesh{T: t}
-	r := newRegistry(0, "self", "new")
+	r := newRegistry(0, "self")
 	r.Connect(m)
 	m.p = New(m, r)
 	echo.Handle(m.p, func(_ context.Context, q string) (string, error) { return q, nil })
@@ -55,9 +52,9 @@ func (m *fakeMesh) remember(name string, status gossip.Status) {
 	m.members = append(m.members, gossip.Member{ID: idOf(len(m.members) + 1), Name: name, Status: status, Linked: true})
 }
 
-func (m *fakeMesh) add(name string, status gossip.Status, abilities string) {
+func (m *fakeMesh) add(name string, status gossip.Status) {
 	m.remember(name, status)
-	other := newRegistry(len(m.members), name, abilities)
+	other := newRegistry(len(m.members), name)
 	for _, chunk := range other.Answer(m.p.registry.Missing(other.Digest())) {
 		if _, err := m.p.registry.Merge(chunk); err != nil {
 			m.Fatal(err)
@@ -99,7 +96,7 @@ func (m *fakeMesh) DialStream(context.Context, string, string) (net.Conn, error)
 	return near, nil
 }
 
-var echo = Call[string, string]{Name: "echo", Question: Text, Answer: Text, Terms: Terms{Needs: "new", Timeout: time.Second, Hurried: true}}
+var echo = Call[string, string]{Name: "echo", Question: Text, Answer: Text, Terms: Terms{Timeout: time.Second, Hurried: true}}
 
 // ask returns the answer of each member, or why there is none.
 func (m *fakeMesh) ask() map[string]string {
@@ -116,11 +113,10 @@ func (m *fakeMesh) ask() map[string]string {
 
 func TestEachMemberAnswersOrIsMissing(t *testing.T) {
 	m := newMesh(t)
-	m.add("broken", gossip.Alive, "new")
-	m.add("up", gossip.Alive, "new")
-	m.add("dead", gossip.Dead, "new")
-	m.add("suspect", gossip.Suspect, "new")
-	m.add("old", gossip.Alive, "newer")
+	m.add("broken", gossip.Alive)
+	m.add("up", gossip.Alive)
+	m.add("dead", gossip.Dead)
+	m.add("suspect", gossip.Suspect)
 	m.remember("joining", gossip.Alive)
 	m.remember("remembered", gossip.Dead)
 	m.answer = func(_ context.Context, id string) ([]byte, error) {
@@ -131,7 +127,7 @@ func TestEachMemberAnswersOrIsMissing(t *testing.T) {
 	}
 	want := map[string]string{
 		"self": "here", "up": "there", "joining": "there", "dead": "is down", "remembered": "is down",
-		"broken": "does not answer (reset)", "suspect": "does not answer", "old": "runs an earlier release",
+		"broken": "does not answer (reset)", "suspect": "does not answer",
 	}
 	if got := m.ask(); !maps.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -141,8 +137,8 @@ func TestEachMemberAnswersOrIsMissing(t *testing.T) {
 func TestBusyMemberIsAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)
-		m.add("busy", gossip.Alive, "new")
-		results := []error{gossip.ErrBusy, &gossip.RemoteError{Text: "member is busy"}, nil}
+		m.add("busy", gossip.Alive)
+		results := []error{gossip.ErrBusy, gossip.ErrBusy, nil}
 		m.answer = func(context.Context, string) (_ []byte, err error) {
 			err, results = results[0], results[1:]
 			return []byte("there"), err
@@ -157,7 +153,7 @@ func TestMemberThatHangsIsWaitedForOnce(t *testing.T) {
 	for _, linked := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			m := newMesh(t)
-			m.add("hung", gossip.Alive, "new")
+			m.add("hung", gossip.Alive)
 			m.members[0].Linked = linked
 			asked := 0
 			m.answer = func(ctx context.Context, _ string) ([]byte, error) {
@@ -185,7 +181,7 @@ func TestMemberThatHangsIsWaitedForOnce(t *testing.T) {
 func TestQuestionOnAStreamEndsWhenItsMemberDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)
-		m.add("hung", gossip.Alive, "")
+		m.add("hung", gossip.Alive)
 		time.AfterFunc(time.Second, func() {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -198,36 +194,4 @@ func TestQuestionOnAStreamEndsWhenItsMemberDies(t *testing.T) {
 			t.Errorf("got %v after %v, want it missing before the timeout", missing.Err(), waited)
 		}
 	})
-}
-
-func TestEarlierReleaseIsRememberedUntilItsUpgrade(t *testing.T) {
-	dir := t.TempDir()
-	// run is one run of this node, and returns the members that it knows to lack the ability.
-	run := func(meet func(m *fakeMesh)) []string {
-		m := newMesh(t)
-		meet(m)
-		older := NewOlder(m.p, files.On(nil), dir, []string{"new"}, slog.Default())
-		older.Load()
-		stopped, stop := context.WithCancel(t.Context())
-		stop()
-		older.Run(stopped)
-		return m.p.Members().Where(func(m Member) bool { return m.Lacks("new") }).Names()
-	}
-	bothDown := func(m *fakeMesh) {
-		m.remember("old", gossip.Dead)
-		m.remember("recent", gossip.Dead)
-	}
-	run(func(m *fakeMesh) {
-		m.add("old", gossip.Alive, "")
-		m.add("recent", gossip.Alive, "new")
-	})
-	for range 2 {
-		if got := run(bothDown); !slices.Equal(got, []string{"old"}) {
-			t.Errorf("after a restart %q lack the ability, want only the old node", got)
-		}
-	}
-	run(func(m *fakeMesh) { m.add("old", gossip.Alive, "new") })
-	if got := run(bothDown); got != nil {
-		t.Errorf("after the upgrade %q lack the ability", got)
-	}
 }

@@ -27,15 +27,13 @@ type Batch struct {
 	HasLetters bool // origins of dead letters came with it; the receiver sets this
 }
 
-// The versions of a batch. The first serves where it can, so that every release reads it.
+// The versions of a batch. The first is for messages that need no safety.
 const (
 	batchVersion1 = 1
 	batchVersion2 = 2
 )
 
 var errMalformedBatch = errors.New("malformed batch of messages")
-
-func (b Batch) encode(clock *message.Clock) []byte { return b.appendTo(nil, clock) }
 
 func (b Batch) appendTo(out []byte, clock *message.Clock) []byte {
 	size := 64 + len(b.Topic) + len(b.Channel)
@@ -99,8 +97,8 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 	return b, nil
 }
 
-// A parcel is for nodes with peers.TellsFates: parcelMark in the place of a version, the origins of the dead letters among the messages,
-// and the batch. It is answered with a Fate, and a bare batch only with a text.
+// A parcel has parcelMark in the place of a version, the origins of the dead letters among the messages, and the batch.
+// It is answered with a Fate. Protocol 4 sends a bare batch to a node whose document it lacks, and expects a text.
 const parcelMark = 3
 
 func encodeParcel(b Batch, letters []queue.Letter, clock *message.Clock) []byte {

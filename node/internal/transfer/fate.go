@@ -124,9 +124,6 @@ func (r Result) shortText() string {
 }
 
 func decodeResult(b []byte) Result {
-	if string(b) == errMalformedBatch.Error() { // the node is back on a release without parcels, and that news is still on its way
-		return Decline(errMalformedBatch)
-	}
 	if len(b) < 2 || Fate(b[0]) > TryAnother {
 		return Result{Fate: Unknown, Err: fmt.Errorf("unknown answer %q", b)}
 	}
@@ -140,7 +137,7 @@ func decodeResult(b []byte) Result {
 	return Result{Fate: Fate(b[0]), Err: err}
 }
 
-// Text returns the answer in the form of earlier releases: the text of the error, or nothing.
+// Text returns the text of the error, or nothing.
 func (r Result) Text() string {
 	if r.Err == nil {
 		return ""
@@ -148,7 +145,7 @@ func (r Result) Text() string {
 	return r.Err.Error()
 }
 
-// ParseText reads an answer in the form of earlier releases. Only such answers may tell an error by its text.
+// ParseText reads the result of Text, for a call whose answer has no room for a Fate.
 func ParseText(text string) Result {
 	if text == "" {
 		return Result{Fate: Stored}
@@ -162,5 +159,5 @@ func ParseText(text string) Result {
 			return ResultOf(remoteError{text, cause})
 		}
 	}
-	return Decline(remoteError{text: text}) // as those releases take it themselves
+	return Decline(remoteError{text: text})
 }

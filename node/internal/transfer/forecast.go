@@ -12,8 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// A forecast goes the way of a forwarded publish, and stores nothing. It reports only certain refusals: a node that was not asked, does not
-// answer in time or runs an earlier release might take the message.
+// A forecast goes the way of a forwarded publish, and stores nothing. It reports only certain refusals: a node that was not asked or does not
+// answer in time might take the message.
 
 const (
 	forecastTimeout = 500 * time.Millisecond // a scrape or a page waits

@@ -24,7 +24,7 @@ func TestBatchesKeepTheirFormat(t *testing.T) {
 		"02 03 00": {Safety: policy.Limits{Replicas: 3}.Safety()},
 	} {
 		b.Topic, b.Channel, b.Messages = "t", "c", messages
-		encode := func(b Batch) []byte { return b.encode(nil) }
+		encode := func(b Batch) []byte { return b.appendTo(nil, nil) }
 		decode := func(encoded []byte) (Batch, error) { return decodeBatch(encoded, nil) }
 		wiretest.Codec(t, b, encode, decode, head+"01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'")
 	}
@@ -33,7 +33,7 @@ func TestBatchesKeepTheirFormat(t *testing.T) {
 	wiretest.Bytes(t, frame.Bytes(), "00000005 'batch'")
 }
 
-// To and from earlier releases, a refusal travels as the text of its error.
+// Without a fate, a refusal travels as the text of its error.
 func TestRefusalsKeepTheirFormat(t *testing.T) {
 	for stored, want := range map[string]error{
 		"full: detail":                                    queue.ErrFull,
@@ -60,7 +60,7 @@ func TestOriginsKeepTheirFormat(t *testing.T) {
 func TestTransferBatch(t *testing.T) {
 	due := time.Now().Add(time.Hour).UnixNano()
 	sent := Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Timestamp: 2, Attempts: 3, Body: "a"}, {ID: 4, Due: due, Body: ""}, {ID: 5, Due: 1, Body: "é"}}}
-	b := sent.encode(nil)
+	b := sent.appendTo(nil, nil)
 	got, err := decodeBatch(b, nil)
 	must(t, err)
 	if late := got.Messages[1].Due - due; late < 0 || late > int64(time.Minute) {
@@ -78,7 +78,7 @@ func TestTransferBatch(t *testing.T) {
 }
 
 func FuzzTransferBatch(f *testing.F) {
-	f.Add(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.encode(nil))
+	f.Add(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.appendTo(nil, nil))
 	f.Add([]byte{batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Add(encodeParcel(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -126,7 +126,7 @@ func TestBatchesTellDelaysFromTimeouts(t *testing.T) {
 		for _, underWay := range []time.Duration{0, 1<<16 - 1, 1, 2, time.Second} {
 			at := message.DelayUntil(time.Now().Add(time.Minute).UnixNano())
 			sent := []message.Message{{Attempts: 1, Due: at}, {Attempts: 1, Due: message.InFlightUntil(at)}}
-			encoded := Batch{Topic: "t", Messages: sent}.encode(nil)
+			encoded := Batch{Topic: "t", Messages: sent}.appendTo(nil, nil)
 			time.Sleep(underWay)
 			got, err := decodeBatch(encoded, nil)
 			must(t, err)

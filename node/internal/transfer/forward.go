@@ -102,13 +102,10 @@ func (s *Sender) safetyOf(topic string) policy.Safety {
 	return s.o.Policies().For(topic).Safety()
 }
 
-// targets returns the nodes that are up, are not draining, and can store a batch as safely as it asks. Those that have the topic come
+// targets returns the nodes that are up and not draining. Those that have the topic come
 // first, because consumers are already connected to them. Otherwise the order is random, but the same for one channel.
 func (s *Sender) targets(b Batch) peers.Members {
-	mustBeTold := b.History || b.Safety > 0 && b.Safety > s.o.Policies().SharedSafety(b.Topic)
-	all := s.o.Peers.Others().Where(func(m peers.Member) bool {
-		return !m.Remembered && !m.Draining && (!mustBeTold || m.Can(peers.ReadsBatch2))
-	})
+	all := s.o.Peers.Others().Where(func(m peers.Member) bool { return !m.Remembered && !m.Draining })
 	hasTopic := map[string]bool{}
 	if t := s.o.Registry.View().Topic(b.Topic); t != nil {
 		for _, p := range t.Producers() {

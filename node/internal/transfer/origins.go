@@ -14,7 +14,7 @@ import (
 // no room for it. So the origin travels beside it, in the lines of queue.FormatLetters:
 //
 //   - before a replicated letter is stored, to all other nodes, one of which may take its journal over;
-//   - with a letter that a drain moves, or before it to an earlier release;
+//   - with a letter that a drain moves;
 //   - before a letter that a handover copies;
 //   - to a node that has missed them, when it asks, before it lists or sends back letters.
 type Origins struct {
@@ -38,7 +38,7 @@ const (
 
 var originsCall = peers.Call[[]message.ID, string]{
 	Name: AskOriginsPurpose, OnStream: true, Question: peers.JSON[[]message.ID](maxOriginsBytes), Answer: peers.JSON[string](maxOriginsBytes),
-	Terms: peers.Terms{Needs: peers.KeepsOrigins, Timeout: 2 * time.Second},
+	Terms: peers.Terms{Timeout: 2 * time.Second},
 }
 
 func newOrigins(o Options, s *streams) *Origins {
@@ -90,7 +90,7 @@ func (or *Origins) Pass(ctx context.Context, to peers.Member, topic string, batc
 }
 
 func (or *Origins) send(ctx context.Context, to peers.Member, letters []queue.Letter) error {
-	if len(letters) == 0 || !to.Can(peers.KeepsOrigins) {
+	if len(letters) == 0 {
 		return nil
 	}
 	_, _, err := or.streams.send(ctx, route{to.ID, TellOriginsPurpose}, queue.FormatLetters(letters), true)

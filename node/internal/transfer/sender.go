@@ -69,15 +69,6 @@ type shipment struct {
 	home       policy.Home   // zero if any node may take it
 }
 
-// kindFor returns the kind in which a node takes a shipment. It looks up the node's current abilities, because a remembered
-// leader may run another release by now.
-func (s *Sender) kindFor(sh *shipment, to peers.Member) Kind {
-	if sh.kind == Deduped && !s.o.Peers.Can(to.ID, peers.TellsRepeats) {
-		return Forwarded
-	}
-	return sh.kind
-}
-
 // settledBy reports whether a result ends the search for a node.
 func (sh *shipment) settledBy(r Result) bool {
 	switch {
@@ -106,8 +97,8 @@ func (s *Sender) send(ctx context.Context, sh *shipment, nodes iter.Seq[peers.Me
 	return sum
 }
 
-// offer sends a shipment to one node, in the form that its release reads.
-func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Result {
+// offer sends a shipment to one node.
+func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) (r Result) {
 	ctx, cancel := context.WithTimeout(ctx, sh.timeout)
 	defer cancel()
 	if !sh.home.IsZero() {
@@ -115,27 +106,14 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Resul
 			return Decline(err)
 		}
 	}
-	if s.o.Peers.Can(to.ID, peers.TellsFates) { // to.Can may be outdated; see kindFor
-		return s.deliver(ctx, sh, to, encodeParcel(sh.Batch, sh.letters, s.o.Broker.Clock()), decodeResult)
-	}
-	if err := s.Origins.send(ctx, to, sh.letters); err != nil {
-		return Decline(err)
-	}
-	b := sh.Batch
-	if !to.Can(peers.ReadsBatch2) { // targets has made sure that the policies of the mesh give it that safety
-		b.Safety = 0
-	}
-	return s.deliver(ctx, sh, to, b.encode(s.o.Broker.Clock()), func(answer []byte) Result { return ParseText(string(answer)) })
-}
-
-func (s *Sender) deliver(ctx context.Context, sh *shipment, to peers.Member, frame []byte, decode func([]byte) Result) (r Result) {
+	frame := encodeParcel(sh.Batch, sh.letters, s.o.Broker.Clock())
 	began := time.Now()
-	answer, lost, err := s.streams.send(ctx, route{to.ID, string(s.kindFor(sh, to))}, frame, sh.repeatable)
+	answer, lost, err := s.streams.send(ctx, route{to.ID, string(sh.kind)}, frame, sh.repeatable)
 	if err != nil {
 		s.o.Peers.Unanswered(to.ID, began)
 		r = Decline(err)
 	} else {
-		r = decode(answer)
+		r = decodeResult(answer)
 	}
 	if lost && r.Fate != Stored {
 		r.Fate = Unknown

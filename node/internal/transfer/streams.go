@@ -35,7 +35,7 @@ type idleStream struct {
 
 const (
 	maxFrame       = 256 << 20             // in addition to its largest message: enough for the largest publish of a durable topic
-	maxAnswer      = 1 << 10               // in addition to the length of its frame; earlier releases read no more than this
+	maxAnswer      = 1 << 10               // in addition to the length of its frame
 	trustFor       = 50 * time.Millisecond // a stream that was idle for longer is tried before it gets a frame that must not be repeated
 	keepIdle       = time.Minute           // at least, and at most twice that
 	maxIdleStreams = 64                    // of one route
@@ -72,7 +72,7 @@ func (s *streams) take(ctx context.Context, to route, tested bool) (conn net.Con
 		if !tested || time.Since(idle.since) <= trustFor {
 			return idle.Conn, true, nil
 		}
-		if _, err := exchangeWithin(ctx, idle, nil); err == nil { // every release declines an empty frame
+		if _, err := exchangeWithin(ctx, idle, nil); err == nil { // a node declines an empty frame
 			return idle.Conn, true, nil
 		}
 	}

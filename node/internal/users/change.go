@@ -117,10 +117,7 @@ func reportOf(answers []peers.Answer[receipt], missing peers.Missing) *api.UserC
 	}
 	for _, m := range missing {
 		n := api.UnawareNode{Node: m.Name, Reason: "does not answer, and gets the change when it does"}
-		switch {
-		case errors.Is(m.Why, peers.ErrTooOld):
-			n.Reason = "runs an earlier release, which knows only its users file"
-		case errors.Is(m.Why, peers.ErrDown):
+		if errors.Is(m.Why, peers.ErrDown) {
 			n.Reason, n.Down = "is down or cut off, and gets the change when it returns", true
 		}
 		report.Missing = append(report.Missing, n)

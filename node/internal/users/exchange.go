@@ -19,9 +19,9 @@ const (
 	maxLedger    = 256 << 20
 )
 
-// With a key or certificates, the links between two nodes that know these calls are encrypted.
+// With a key or certificates, the links that carry these calls are encrypted.
 var (
-	terms     = peers.Terms{Needs: peers.KeepsUsers, Timeout: callTimeout}
+	terms     = peers.Terms{Timeout: callTimeout}
 	fetchCall = peers.Call[peers.None, []record]{
 		Name: "users", OnStream: true, Question: peers.JSON[peers.None](16), Answer: peers.JSON[[]record](maxLedger), Terms: terms,
 	}
@@ -80,11 +80,6 @@ func (k *Keeper) tell(ctx context.Context, r record) ([]peers.Answer[receipt], p
 			return k.receiptFor(r.Name), nil
 		case !k.shares():
 			return receipt{}, errNotSharing
-		}
-		for !p.Can(m.ID, peers.KeepsUsers) { // it is starting, perhaps with a release that does not encrypt its links
-			if !sleep.For(ctx, lookInterval) {
-				return receipt{}, ctx.Err()
-			}
 		}
 		return tellCall.Ask(ctx, p, m.ID, r)
 	})

@@ -5,7 +5,7 @@
 //	change.go    an admin's change, which goes to all nodes at once
 //	exchange.go  the calls, and catching up with a node that announces other records
 //
-// Unlike policies, the records are not in the registry, which earlier releases pass on over any link. It has only each node's digest.
+// Unlike policies, the records are not in the registry, which travels over unprotected links too. It has only each node's digest.
 package users
 
 import (
