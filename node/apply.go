@@ -3,9 +3,11 @@ package node
 import (
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -34,6 +36,42 @@ func (a *applier) register(topic string) {
 	a.applyIntentsOf(topic)
 }
 
+// registerChanged is like register, but visits only the channels that have changed.
+func (a *applier) registerChanged(topic string, changed dirty.Channels) {
+	if channels := slices.Sorted(maps.Keys(changed)); changed != nil && a.updateChannels(topic, channels) {
+		a.applyIntentsFor(topic, channels)
+	} else {
+		a.register(topic)
+	}
+}
+
+// updateChannels updates some channels in the registry. It returns false if their topic is gone or not registered yet.
+//
+// It leaves out an ephemeral channel that only serves consumers on other nodes. Those nodes register the name. If each
+// node of the topic did so too, one consumer would cause traffic by the square of the nodes. A delete still covers such
+// a channel, because it first makes all nodes refresh the topic.
+func (a *applier) updateChannels(topic string, channels []string) bool {
+	a.applying.Lock()
+	defer a.applying.Unlock()
+	t := a.broker.FindTopic(topic)
+	if _, registered := a.registry.Created(topic, ""); t == nil || !registered {
+		return false
+	}
+	var present []*queue.Channel
+	var gone []string
+	for _, name := range channels {
+		_, registered := a.registry.Created(topic, name)
+		switch c := t.FindChannel(name); {
+		case c == nil:
+			gone = append(gone, name)
+		case registered || isLasting(name) || c.LocalConsumers().Count > 0:
+			present = append(present, c)
+		}
+	}
+	a.registry.SetChannels(topic, a.describeChannels(topic, present), gone)
+	return true
+}
+
 // refresh updates a topic in the registry, if this node has it.
 func (a *applier) refresh(topic string) {
 	if a.broker.FindTopic(topic) != nil {
@@ -52,12 +90,16 @@ func (a *applier) updateRegistry(name string) {
 }
 
 func (a *applier) describe(t *queue.Topic) registry.Topic {
-	relayed := !a.policies.rules().For(t.Name()).NoRelay
-	d := registry.Topic{Paused: t.Paused()}
-	for _, c := range t.Channels() {
-		d.Channels = append(d.Channels, registry.Channel{Name: c.Name(), Paused: c.Paused(), Shared: relayed && c.Shared()})
+	return registry.Topic{Paused: t.Paused(), Channels: a.describeChannels(t.Name(), t.Channels())}
+}
+
+func (a *applier) describeChannels(topic string, channels []*queue.Channel) []registry.Channel {
+	relayed := !a.policies.rules().For(topic).NoRelay
+	list := make([]registry.Channel, len(channels))
+	for i, c := range channels {
+		list[i] = registry.Channel{Name: c.Name(), Paused: c.Paused(), Shared: relayed && c.Shared()}
 	}
-	return d
+	return list
 }
 
 // find returns an error if this node lacks a topic, or a channel of it.
@@ -139,9 +181,7 @@ func (a *applier) deleteHere(t *queue.Topic, channel string) error {
 		a.registry.RemoveTopic(t.Name())
 		return a.broker.DeleteTopic(t.Name())
 	}
-	d := a.describe(t)
-	d.Channels = slices.DeleteFunc(d.Channels, func(c registry.Channel) bool { return c.Name == channel })
-	a.registry.SetTopic(t.Name(), d)
+	a.registry.SetChannels(t.Name(), nil, []string{channel})
 	return t.DeleteChannel(channel)
 }
 
@@ -169,19 +209,30 @@ func (a *applier) applyChanged() {
 	}
 }
 
+// applyIntentsOf applies the intents for a topic and for the channels that it has on this node.
 func (a *applier) applyIntentsOf(topic string) {
-	if a.broker.FindTopic(topic) == nil {
+	t := a.broker.FindTopic(topic)
+	if t == nil {
 		return // as with most topics that other nodes create
 	}
-	deletes := false
-	for _, i := range a.registry.IntentsOf(topic) {
-		a.applyIntent(i)
-		deletes = deletes || i.Kind == registry.Delete
+	channels := []string{""}
+	for _, c := range t.Channels() {
+		channels = append(channels, c.Name())
 	}
-	if t := a.broker.FindTopic(topic); t != nil && deletes {
+	a.applyIntentsFor(topic, channels)
+}
+
+// applyIntentsFor applies the intents for some channels, of which "" is the topic itself.
+func (a *applier) applyIntentsFor(topic string, channels []string) {
+	for _, i := range a.registry.IntentsFor(topic, channels...) {
+		a.applyIntent(i)
+	}
+	if t := a.broker.FindTopic(topic); t != nil && slices.ContainsFunc(channels, isLasting) {
 		durable.Of(t).RemoveDeleted()
 	}
 }
+
+func isLasting(channel string) bool { return !names.Ephemeral(channel) }
 
 func (a *applier) applyIntent(i registry.Intent) {
 	a.applying.Lock()

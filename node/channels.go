@@ -5,11 +5,13 @@ import (
 	"errors"
 	"hash/crc32"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -64,7 +66,7 @@ func (k *channelKeeper) run(ctx context.Context, policyChanges <-chan struct{}) 
 		case <-k.registry.Growth():
 			due = k.registry.Grown()
 		case <-local.C():
-			due = local.Names()
+			due = withLastingChanges(local.Take())
 		case <-policyChanges:
 			due = k.topicNames()
 		case <-k.unfinished:
@@ -78,6 +80,16 @@ func (k *channelKeeper) run(ctx context.Context, policyChanges <-chan struct{}) 
 			}
 		}
 	}
+}
+
+// withLastingChanges returns the topics in which more than ephemeral channels have changed.
+func withLastingChanges(changed dirty.Set) (topics []string) {
+	for topic, channels := range changed {
+		if channels == nil || slices.ContainsFunc(slices.Collect(maps.Keys(channels)), isLasting) {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
 }
 
 func (k *channelKeeper) topicNames() (all []string) {
@@ -177,7 +189,9 @@ func (k *channelKeeper) missing(t *queue.Topic) (wanted []string) {
 	wanted = slices.DeleteFunc(t.Owed(), func(channel string) bool { return k.isDeleted(t, channel) })
 	have := slices.Clone(wanted)
 	for _, c := range t.Channels() { // before the registry is read, which a delete changes first
-		have = append(have, c.Name())
+		if isLasting(c.Name()) {
+			have = append(have, c.Name())
+		}
 	}
 	slices.Sort(have)
 	others := k.registry.ChannelsBeyond(t.Name(), have)

@@ -171,8 +171,8 @@ func (in *intents) repeats(i registry.Intent) bool {
 		_, deleted := in.registry.Deleted(i.Topic, i.Channel)
 		return deleted && in.local.find(i.Topic, i.Channel) != nil
 	}
-	return slices.ContainsFunc(in.registry.IntentsOf(i.Topic), func(old registry.Intent) bool {
-		return old.Kind == i.Kind && old.Channel == i.Channel && old.Paused == i.Paused
+	return slices.ContainsFunc(in.registry.IntentsFor(i.Topic, i.Channel), func(old registry.Intent) bool {
+		return old.Kind == i.Kind && old.Paused == i.Paused
 	})
 }
 

@@ -223,8 +223,8 @@ func (n *Node) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-n.changes.C():
-			for _, name := range n.changes.Names() {
-				n.local.register(name)
+			for topic, channels := range n.changes.Take() {
+				n.local.registerChanged(topic, channels)
 			}
 		case <-n.registry.C():
 			n.ApplyRegistry()

@@ -76,6 +76,7 @@ var allowedImports = map[string][]string{
 	"node/internal/intake":    {"httpapi/api", "node/files", "node/internal/durable", "node/internal/homes", "node/internal/timing", "node/internal/transfer", "node/journal", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/timing":    {},
 	"node/internal/pace":      {},
+	"node/internal/dirty":     {},
 	"node/internal/stack":     {},
 	"node/internal/clocks":    {"node/files", "node/internal/peers", "node/message"},
 	"node/internal/room":      {"node/journal", "node/policy", "node/queue"},
@@ -110,7 +111,7 @@ var allowedImports = map[string][]string{
 }
 
 // anywhere are the packages that all others may import.
-var anywhere = []string{"node/invariants", "node/loglimit", "node/sleep", "node/typed", "node/field", "node/plaintext"}
+var anywhere = []string{"node/internal/dirty", "node/invariants", "node/loglimit", "node/sleep", "node/typed", "node/field", "node/plaintext"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{

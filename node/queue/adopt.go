@@ -53,7 +53,7 @@ func (t *Topic) setOwed(name string, why error) {
 	was, is := t.route.Load().owed[name] != nil, why != nil && t.FindChannel(name) == nil
 	if was != is {
 		t.reroute(func(r *route) { r.setOwed(name, why) })
-		t.changed(t.inMetadata(name))
+		t.changed(name, t.inMetadata(name))
 	}
 }
 

@@ -172,11 +172,11 @@ func (b *Broker) snapshot() []metaTopic {
 	return all
 }
 
-func (b *Broker) changed(topic string, durable bool) {
+func (b *Broker) changed(topic, channel string, durable bool) {
 	if durable {
 		b.metadata.changed()
 	}
-	b.watchers.add(topic)
+	b.watchers.add(topic, channel)
 }
 
 // SetNodeID changes the node id in new message ids: 0 to 1023. Ids still rise.
@@ -305,7 +305,8 @@ func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err er
 
 // addTopic opens a topic, whose name the caller has made busy.
 func (b *Broker) addTopic(name string) (*Topic, error) {
-	t := newTopic(name, &b.options, b.ids, &b.health, func(durable bool) { b.changed(name, durable) }, b.removeEphemeral)
+	changed := func(channel string, durable bool) { b.changed(name, channel, durable) }
+	t := newTopic(name, &b.options, b.ids, &b.health, changed, b.removeEphemeral)
 	failed := b.options.Creating(name, "")
 	if failed == nil {
 		failed = t.openJournals(b.options.policy(name))
@@ -324,7 +325,7 @@ func (b *Broker) addTopic(name string) (*Topic, error) {
 		r.held.set(suspended, b.suspended && !names.Ephemeral(name))
 	})
 	b.topics[name] = t
-	b.changed(name, !names.Ephemeral(name))
+	b.changed(name, "", !names.Ephemeral(name))
 	return t, nil
 }
 
@@ -384,7 +385,7 @@ func (b *Broker) removeTopic(t *Topic) error {
 	b.busy[t.name] = true
 	b.mu.Unlock()
 
-	b.changed(t.name, !names.Ephemeral(t.name))
+	b.changed(t.name, "", !names.Ephemeral(t.name))
 	t.stop()
 	err := t.remove()
 

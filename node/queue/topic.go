@@ -29,8 +29,8 @@ type Topic struct {
 	ids          *message.IDSource
 	health       *spool.Health
 	durable      Durable
-	changed      func(durable bool) // the topic or a channel was made, deleted or paused
-	onNoChannels func(*Topic)       // the last channel of an ephemeral topic was deleted
+	changed      func(channel string, durable bool) // a channel, or the topic for "", was made, deleted or paused
+	onNoChannels func(*Topic)                       // the last channel of an ephemeral topic was deleted
 
 	messages, bytes atomic.Uint64
 	refusals        atomic.Uint64 // publishes refused because the topic was full
@@ -71,7 +71,7 @@ type route struct {
 	away        bool       // the topic has a home, and the sink is not in it
 }
 
-func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, changed func(durable bool), retire func(*Topic)) *Topic {
+func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, changed func(string, bool), retire func(*Topic)) *Topic {
 	t := &Topic{
 		name: name, options: o, ids: ids, health: h, changed: changed, onNoChannels: retire,
 		busy: map[string]bool{},
@@ -302,8 +302,8 @@ func (t *Topic) findOrAdd(name string, limit int) (*Channel, error) {
 // addChannel opens a channel, whose name the caller has made busy, without a lock: the disk may be slow.
 func (t *Topic) addChannel(name string) (*Channel, error) {
 	durable := t.inMetadata(name)
-	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(durable) }, t.removeIdle)
-	c.consumersChanged, c.away = func() { t.changed(false) }, t.Away
+	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(name, durable) }, t.removeIdle)
+	c.consumersChanged, c.away = func() { t.changed(name, false) }, t.Away
 	c.hold(paused, t.options.Paused(t.name, name))
 	var err error
 	if names.Ephemeral(name) {
@@ -318,7 +318,7 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.changed(durable)
+	t.changed(name, durable)
 	return c, nil
 }
 
@@ -396,7 +396,7 @@ func (t *Topic) removeChannel(c *Channel) error {
 		return ErrChannelNotFound
 	}
 
-	t.changed(t.inMetadata(c.name))
+	t.changed(c.name, t.inMetadata(c.name))
 	err := c.remove()
 	if !c.Ephemeral() {
 		err = errors.Join(err, t.durable.RemoveChannel(c))
@@ -435,7 +435,7 @@ func (t *Topic) Pause(on bool) {
 	t.mu.Lock()
 	if on != t.Paused() {
 		t.reroute(func(r *route) { r.held.set(paused, on) })
-		t.changed(!names.Ephemeral(t.name))
+		t.changed("", !names.Ephemeral(t.name))
 	}
 	t.mu.Unlock()
 	for _, c := range t.route.Load().observers {

@@ -19,7 +19,7 @@ import (
 func testTopic(t testing.TB, o *Options) *Topic { return testTopicNamed(t, "t", o) }
 
 func testTopicNamed(t testing.TB, name string, o *Options) *Topic {
-	topic := newTopic(name, o, message.NewIDSource(1), &spool.Health{}, func(bool) {}, func(*Topic) {})
+	topic := newTopic(name, o, message.NewIDSource(1), &spool.Health{}, func(string, bool) {}, func(*Topic) {})
 	topic.start()
 	t.Cleanup(func() {
 		topic.stop()

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 )
 
 // Watch tells one reader which topics were created, deleted or paused, or had a channel that was, or that got its first local consumer
@@ -13,27 +15,28 @@ type Watch struct {
 	leave func()
 
 	mu    sync.Mutex
-	names map[string]struct{}
+	names dirty.Set
 }
 
 // C receives after a change. Changes may coalesce.
 func (w *Watch) C() <-chan struct{} { return w.c }
 
-// Names returns the topics that changed since the last call.
-func (w *Watch) Names() []string {
+// Take returns the topics and channels that changed since the last call of Take or Names.
+func (w *Watch) Take() dirty.Set {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	names := slices.Collect(maps.Keys(w.names))
-	clear(w.names)
-	return names
+	return w.names.Take()
 }
+
+// Names is like Take, but returns only the topics.
+func (w *Watch) Names() []string { return slices.Collect(maps.Keys(w.Take())) }
 
 // Close ends the watch.
 func (w *Watch) Close() { w.leave() }
 
-func (w *Watch) add(name string) {
+func (w *Watch) add(topic, channel string) {
 	w.mu.Lock()
-	w.names[name] = struct{}{}
+	w.names.Add(topic, channel)
 	w.mu.Unlock()
 	select {
 	case w.c <- struct{}{}:
@@ -48,7 +51,7 @@ type watchers struct {
 }
 
 func (ws *watchers) join() *Watch {
-	w := &Watch{c: make(chan struct{}, 1), names: map[string]struct{}{}}
+	w := &Watch{c: make(chan struct{}, 1)}
 	w.leave = func() {
 		ws.mu.Lock()
 		defer ws.mu.Unlock()
@@ -63,10 +66,10 @@ func (ws *watchers) join() *Watch {
 	return w
 }
 
-func (ws *watchers) add(name string) {
+func (ws *watchers) add(topic, channel string) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for w := range ws.all {
-		w.add(name)
+		w.add(topic, channel)
 	}
 }

@@ -59,7 +59,7 @@ func TestWatchCoalescesChanges(t *testing.T) {
 	var ws watchers
 	w := ws.join()
 	for i := range 10000 {
-		ws.add(fmt.Sprint(i % 5000))
+		ws.add(fmt.Sprint(i%5000), "")
 	}
 	if got := changedNames(w); len(got) != 5000 {
 		t.Errorf("watch reported %d names, want 5000", len(got))

@@ -2,7 +2,6 @@ package registry
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -33,31 +32,27 @@ var (
 // when a mesh starts or stops to use raft.
 type catalog struct {
 	latest   Stamp              // of the latest command
-	intents  topicMap[[]Intent] // each list sorted; it never changes
+	intents  nameMap[agreed]    // by topic
 	policies map[string]stamped // by pattern
 	deletes  []Intent           // in the order of their commands
 }
 
 func newCatalog() *catalog {
-	return &catalog{intents: newTopicMap[[]Intent](nil), policies: map[string]stamped{}}
+	return &catalog{policies: map[string]stamped{}}
 }
 
 // intentsOf returns the intents for a topic, sorted.
-func (c *catalog) intentsOf(topic string) []Intent { return c.intents.get(topic) }
+func (c *catalog) intentsOf(topic string) []Intent { return c.intents.get(topic).all() }
 
 func (c *catalog) has(i Intent) bool {
-	_, found := slices.BinarySearchFunc(c.intentsOf(i.Topic), i, compareIntents)
+	_, found := c.intents.get(i.Topic).find(i.Kind, i.Channel)
 	return found
 }
 
-func compareIntents(a, b Intent) int {
-	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Channel, b.Channel))
-}
-
-// add adds an intent and returns the topics whose intents changed.
-func (c *catalog) add(i Intent) []string {
-	changed := []string{i.Topic}
-	c.set(i.Topic, listWith(c.intentsOf(i.Topic), i))
+// add adds an intent, and returns it with the deletes that are forgotten to make room.
+func (c *catalog) add(i Intent) []Intent {
+	changed := []Intent{i}
+	c.set(i.Topic, c.intents.get(i.Topic).with(i))
 	if i.Kind != Delete {
 		return changed
 	}
@@ -65,30 +60,17 @@ func (c *catalog) add(i Intent) []string {
 	for len(c.deletes) > maxCatalogDeletes {
 		oldest := c.deletes[0]
 		c.deletes = c.deletes[1:]
-		list := c.intentsOf(oldest.Topic)
-		if at := slices.Index(list, oldest); at >= 0 {
-			c.set(oldest.Topic, slices.Delete(slices.Clone(list), at, at+1))
-			changed = append(changed, oldest.Topic)
+		list := c.intents.get(oldest.Topic)
+		if latest, _ := list.find(Delete, oldest.Channel); latest == oldest {
+			c.set(oldest.Topic, list.without(oldest))
+			changed = append(changed, oldest)
 		}
 	}
 	return changed
 }
 
-// listWith returns a topic's intents with one more, and without those that it replaces or deletes.
-func listWith(list []Intent, i Intent) []Intent {
-	next := make([]Intent, 0, len(list)+1)
-	for _, old := range list {
-		covered := i.Kind == Delete && (i.Channel == "" || old.Channel == i.Channel)
-		if !covered && compareIntents(old, i) != 0 {
-			next = append(next, old)
-		}
-	}
-	at, _ := slices.BinarySearchFunc(next, i, compareIntents)
-	return slices.Insert(next, at, i)
-}
-
-func (c *catalog) set(topic string, list []Intent) {
-	if len(list) == 0 {
+func (c *catalog) set(topic string, list agreed) {
+	if list.len() == 0 {
 		c.intents.remove(topic)
 	} else {
 		c.intents.set(topic, list)
@@ -109,7 +91,7 @@ func (c *catalog) write(w io.Writer) error {
 	out := bufio.NewWriterSize(w, 1<<16)
 	size := len(c.policies)
 	for _, list := range c.intents.all() {
-		size += len(list)
+		size += list.len()
 	}
 	b := appendText([]byte{catalogVersion}, stamped{stamp: c.latest}.encode(catalogOwner))
 	_, _ = out.Write(binary.AppendUvarint(b, uint64(size)))
@@ -118,7 +100,7 @@ func (c *catalog) write(w io.Writer) error {
 		_, _ = out.Write(b)
 	}
 	for _, list := range c.intents.all() {
-		for _, i := range list {
+		for _, i := range list.all() {
 			b = appendCatalogEntry(b[:0], i.key(), i.value())
 			_, _ = out.Write(b)
 		}
@@ -146,11 +128,16 @@ func readCatalog(from io.Reader) (*catalog, error) {
 	}
 	c := newCatalog()
 	c.latest = decodeStamped(in.text(maxValue), catalogOwner).stamp
-	intents := map[string][]Intent{}
+	intents := map[string]agreed{}
 	for n := in.number(); n > 0 && !in.bad; n-- {
 		switch s, v := in.catalogEntry(); {
 		case s.isIntent():
-			intents[s.topic] = append(intents[s.topic], intentOf(s, v))
+			list := intents[s.topic]
+			if _, twice := list.find(IntentKind(s.kind), s.channel); twice {
+				return nil, errCatalog
+			}
+			list.insert(intentOf(s, v))
+			intents[s.topic] = list
 		case s.kind == kindPolicy:
 			v.text = strings.Clone(v.text)
 			c.policies[s.pattern] = v
@@ -165,15 +152,9 @@ func readCatalog(from io.Reader) (*catalog, error) {
 		return nil, errCatalog
 	}
 	for topic, list := range intents {
-		slices.SortFunc(list, compareIntents)
-		for n := range list[1:] {
-			if compareIntents(list[n], list[n+1]) == 0 {
-				return nil, errCatalog
-			}
-		}
-		intents[topic] = slices.Clone(list) // without spare memory
+		intents[topic] = agreed{slices.Clone(list.current), list.deleted} // without spare memory
 	}
-	c.intents = newTopicMap(intents)
+	c.intents = newNameMap(intents)
 	return c, nil
 }
 
@@ -272,8 +253,8 @@ func (r *Registry) addToCatalog(s subject, v stamped) {
 	if s.kind == kindCreate && r.index.catalog.has(i) || seeded.Sometimes(seeded.SkipApply, 3) {
 		return
 	}
-	for _, topic := range r.index.catalog.add(i) {
-		r.index.intentsChanged(topic)
+	for _, changed := range r.index.catalog.add(i) {
+		r.index.intentsChanged(changed.Topic, changed.Channel)
 	}
 }
 
@@ -301,13 +282,13 @@ func (c Catalog) Restore(from io.Reader) error {
 		r.adoptPolicy(pattern, v)
 	}
 	for topic, list := range next.intents.all() {
-		if !slices.Equal(list, old.intentsOf(topic)) {
-			r.index.intentsChanged(topic)
+		if !slices.Equal(list.all(), old.intentsOf(topic)) {
+			r.index.intentsChanged(topic, "")
 		}
 	}
 	for topic := range old.intents.all() {
-		if next.intentsOf(topic) == nil {
-			r.index.intentsChanged(topic)
+		if next.intents.get(topic).len() == 0 {
+			r.index.intentsChanged(topic, "")
 		}
 	}
 	return nil

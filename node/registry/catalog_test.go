@@ -163,7 +163,7 @@ func TestSnapshotExcludesLaterCommands(t *testing.T) {
 
 func TestOldestDeletesAreForgotten(t *testing.T) {
 	c := newCatalog()
-	remove := func(topic string) []string {
+	remove := func(topic string) []Intent {
 		return c.add(Intent{Kind: Delete, Topic: topic, Stamp: Stamp{uint64(len(c.deletes) + 1), id(1)}})
 	}
 	for _, topic := range []string{"a", "b", "c", "b"} {

@@ -27,11 +27,15 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.index.state(topic)
-	for _, name := range s.channels() {
-		if _, has := slices.BinarySearch(have, name); has || names.Ephemeral(name) {
-			continue
+	beyond := func(name string) bool {
+		if names.Ephemeral(name) {
+			return false
 		}
-		create, created := s.intents.find(Create, name)
+		_, has := slices.BinarySearch(have, name)
+		return !has && s.hasChannel(name)
+	}
+	for _, name := range s.where(beyond) {
+		create, created := s.intent(Create, name)
 		decline, declined := r.ownValue(key(kindDeclined, topic, name))
 		list = append(list, MeshChannel{
 			Name: name, Created: created, Shared: r.own.node.Relays && s.shared(name),
@@ -57,13 +61,13 @@ func (r *Registry) SetDeclined(topic, channel string, declined bool) {
 	defer r.commit()
 	if k := key(kindDeclined, topic, channel); declined {
 		// The stamp is no newer than it must be, so that the next create wins even on a node that has not seen this entry.
-		intents := r.index.state(topic).intents
-		create, _ := intents.find(Create, channel)
-		stamp := later(later(create.Stamp, intents.deleted(channel)), Stamp{Node: r.own.owner})
+		s := r.index.state(topic)
+		create, _ := s.intent(Create, channel)
+		stamp := later(later(create.Stamp, s.deletes.latest(channel)), Stamp{Node: r.own.owner})
 		r.put(k, stamped{stamp: stamp}.encode(r.own.owner), 0)
 	} else {
 		r.remove(k)
-		r.index.namesAppeared(topic)
+		r.index.nameAppeared(topic, channel)
 	}
 }
 
@@ -72,7 +76,7 @@ func (r *Registry) MayBeDeclined(topic, channel string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.index.state(topic)
-	create, _ := s.intents.find(Create, channel)
+	create, _ := s.intent(Create, channel)
 	inForce := func(f statement) bool { return !f.stamp.Less(create.Stamp) }
 	away := func(f statement) bool { return !f.from.doc.alive && !f.from.doc.leftEmpty() }
 	if slices.ContainsFunc(s.name(channel).of(kindDeclined), inForce) || slices.ContainsFunc(s.name("").of(kindTopic), away) {
@@ -95,7 +99,7 @@ func (r *Registry) RenewCreate(topic, channel string) {
 	r.mu.Lock()
 	defer r.commit()
 	s := r.index.state(topic)
-	create, found := s.intents.find(Create, channel)
+	create, found := s.intent(Create, channel)
 	if !found {
 		return
 	}
@@ -114,5 +118,5 @@ func (r *Registry) Growth() <-chan struct{} { return r.growth }
 func (r *Registry) Grown() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Collect(maps.Keys(r.index.grown.take()))
+	return slices.Collect(maps.Keys(r.index.grown.Take()))
 }

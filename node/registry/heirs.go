@@ -123,14 +123,16 @@ func (x *index) heirlooms(d *document) map[string]entry {
 	if from == nil {
 		return found
 	}
-	for t := range from.topics {
-		s := x.state(t.topic)
-		for _, i := range s.intents {
-			copies := s.copiesOfIntent(i)
+	for k, e := range d.entries {
+		if name, valid := parseKey(k); valid && name.isIntent() {
+			copies := x.state(name.topic).copiesOfIntent(name.kind, name.channel)
 			if slices.Contains(copies, d) && !x.enough(copies) {
-				found[i.key()] = d.entries[i.key()]
+				found[k] = e
 			}
 		}
+	}
+	for t := range from.topics {
+		s := x.state(t.topic)
 		for _, n := range s.names {
 			v, has := s.nameOf(from, n)
 			if has && lasting(s.topic, n.channel) && !s.onLiveNode(n, v.shared) && !x.enough(s.copiesOfName(n, v.shared)) {
@@ -152,9 +154,11 @@ func (x *index) enough(copies []*document) bool {
 	return live >= heirs || slices.Contains(copies, x.own)
 }
 
-func (s topicState) copiesOfIntent(i Intent) (copies []*document) {
-	for _, f := range s.name(i.Channel).of(byte(i.Kind)) {
-		if f.stamp == i.Stamp {
+// copiesOfIntent returns the documents that have the intent in force.
+func (s topicState) copiesOfIntent(kind byte, channel string) (copies []*document) {
+	i, inForce := s.intent(IntentKind(kind), channel)
+	for _, f := range s.statements(kind, channel) {
+		if inForce && f.stamp == i.Stamp {
 			copies = append(copies, f.from.doc)
 		}
 	}

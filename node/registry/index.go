@@ -4,10 +4,13 @@ import (
 	"encoding/json"
 	"iter"
 	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
+	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// index arranges the entries of all documents by topic and name. A write touches only its own entry and marks the topic as stale; the
-// View is built from the stale topics when somebody needs it (publish.go).
+// index arranges the entries of all documents by topic and name. A write touches only its own entry and marks its name as stale; the
+// View is built from the stale names when somebody needs it (publish.go).
 type index struct {
 	views      views
 	paused     sync.Map // maps a topic to its paused channels, sorted; "" is the topic itself. It is read without a lock
@@ -20,25 +23,13 @@ type index struct {
 	expiring   expiring
 	purgeAt    int // length of expiring at which entries that were replaced are removed from it
 
-	staleTopics    topicSet // changed since the current view was built
+	staleTopics    dirty.Set // changed since the current view was built
 	staleProducers bool
-	unreviewed     topicSet // their intents or inherited names changed since the last call of review
-	intended       topicSet // their intents changed since the last call of Intended
-	grown          topicSet // they may have got channels since the last call of Grown
+	unreviewed     dirty.Set // their intents or inherited names changed since the last call of review
+	intended       dirty.Set // their intents changed since the last call of Intended
+	grown          dirty.Set // they may have got channels since the last call of Grown
 
 	inheritedAt map[string]instant // by topic: when this node last inherited a name of it
-}
-
-type topicSet map[string]struct{}
-
-// take returns the topics and empties the set. Unlike clear, it gives back the memory of a set that once was large.
-func (s *topicSet) take() topicSet {
-	if len(*s) == 0 {
-		return nil
-	}
-	taken := *s
-	*s = topicSet{}
-	return taken
 }
 
 // source is a node, or a stock nsqd that registered with it, as the author of entries.
@@ -59,10 +50,9 @@ func newIndex(own *document, c *clock) *index {
 	x := &index{
 		own: own, clock: c, catalog: newCatalog(),
 		topics: map[string]*topicIndex{}, sources: map[*document]map[string]*source{},
-		staleTopics: topicSet{}, unreviewed: topicSet{}, intended: topicSet{}, grown: topicSet{},
 		inheritedAt: map[string]instant{},
 	}
-	x.views.current.Store(newView(0, newTopicMap[*TopicView](nil), newProducerSet(nil, Node{})))
+	x.views.current.Store(newView(0, nameMap[*TopicView]{}, newProducerSet(nil, Node{})))
 	return x
 }
 
@@ -77,7 +67,7 @@ func (x *index) set(d *document, s subject, e entry) {
 		x.setProducer(x.source(d, s.nsqd), &producer{Producer: nsqd, silent: silent}, e.deleted)
 	case kindTombstone:
 		x.topic(s.topic).setTombstone(d, producerKey{s.owner, s.nsqd}, e)
-		x.topicChanged(s.topic)
+		x.nameChanged(s.topic, s.channel)
 	default:
 		x.setStatement(x.source(d, s.nsqd), s, e)
 	}
@@ -108,13 +98,13 @@ func (x *index) setStatement(from *source, s subject, e entry) {
 		}
 	}
 	if !e.deleted && from.nsqd == "" {
-		x.namesAppeared(s.topic)
+		x.nameAppeared(s.topic, s.channel)
 	}
 	x.dropIfUnused(from)
 	if s.isIntent() {
-		x.intentsChanged(s.topic)
+		x.intentsChanged(s.topic, s.channel)
 	} else {
-		x.topicChanged(s.topic)
+		x.nameChanged(s.topic, s.channel)
 	}
 }
 
@@ -163,26 +153,30 @@ func (x *index) topic(name string) *topicIndex {
 	return t
 }
 
-// topicChanged marks a topic as stale, and drops it if nothing is known about it any more.
-func (x *index) topicChanged(name string) {
-	x.staleTopics[name] = struct{}{}
-	if t := x.topics[name]; t != nil && t.empty() && x.catalog.intentsOf(name) == nil {
-		delete(x.topics, name)
+// nameChanged marks a channel as stale, or the whole topic for "". It drops a topic about which nothing is known any more.
+func (x *index) nameChanged(topic, channel string) {
+	x.staleTopics.Add(topic, channel)
+	if t := x.topics[topic]; t != nil && t.empty() && x.catalog.intents.get(topic).len() == 0 {
+		delete(x.topics, topic)
 	}
 }
 
-func (x *index) intentsChanged(topic string) {
-	x.unreviewed[topic] = struct{}{}
-	x.intended[topic] = struct{}{}
-	x.grown[topic] = struct{}{}
-	x.topicChanged(topic)
+func (x *index) intentsChanged(topic, channel string) {
+	x.unreviewed.Add(topic, channel)
+	x.intended.Add(topic, "")
+	x.grown.Add(topic, "")
+	x.nameChanged(topic, channel)
 }
 
-// namesAppeared notes that a node may have new names of a topic. This node may lack them, or no longer have to keep them as an heir.
-func (x *index) namesAppeared(topic string) {
-	x.grown[topic] = struct{}{}
+// nameAppeared notes that a node may have a new channel, or any new name of the topic for "". This node may lack it, or
+// no longer have to keep it as an heir.
+func (x *index) nameAppeared(topic, channel string) {
+	if names.Ephemeral(channel) {
+		return
+	}
+	x.grown.Add(topic, "")
 	if x.inheritedAt[topic] != 0 {
-		x.unreviewed[topic] = struct{}{}
+		x.unreviewed.Add(topic, channel)
 	}
 }
 
@@ -190,9 +184,9 @@ func (x *index) namesAppeared(topic string) {
 func (x *index) markSource(s *source) {
 	x.staleProducers = true
 	for t := range s.topics {
-		x.topicChanged(t.topic)
+		x.nameChanged(t.topic, "")
 		if s.nsqd == "" && s.doc.alive {
-			x.namesAppeared(t.topic)
+			x.nameAppeared(t.topic, "")
 		}
 	}
 }
@@ -220,15 +214,22 @@ func (x *index) ownChannels(nsqd string, kind byte, topic string) (channels []st
 
 // review follows the intents that changed: it records the pauses, and returns the keys of the own entries that are obsolete.
 func (x *index) review() (obsolete []string) {
-	for topic := range x.unreviewed.take() {
+	for topic, changed := range x.unreviewed.Take() {
 		s := x.state(topic)
-		if channels := s.paused(); channels != nil {
+		if channels := s.revise(x.pausedIn(topic), changed, s.paused); len(channels) > 0 {
 			x.paused.Store(topic, channels)
 		} else {
 			x.paused.Delete(topic)
 		}
-		obsolete = append(obsolete, s.obsolete(x.own)...)
+		obsolete = append(obsolete, s.obsolete(x.own, changed)...)
 		obsolete = append(obsolete, x.endedInheritance(s)...)
 	}
 	return obsolete
+}
+
+// pausedIn returns the paused channels of a topic, sorted; "" is the topic itself. It needs no lock.
+func (x *index) pausedIn(topic string) []string {
+	stored, _ := x.paused.Load(topic)
+	channels, _ := stored.([]string)
+	return channels
 }

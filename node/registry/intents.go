@@ -61,7 +61,7 @@ func (i Intent) valid() bool {
 func (r *Registry) Intended() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Collect(maps.Keys(r.index.intended.take()))
+	return slices.Collect(maps.Keys(r.index.intended.Take()))
 }
 
 // IntentsOf returns the intents in force for a topic and its channels, by any node: of each kind and name the latest, and none
@@ -69,16 +69,29 @@ func (r *Registry) Intended() []string {
 func (r *Registry) IntentsOf(topic string) []Intent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.index.state(topic).intents
+	s := r.index.state(topic)
+	channels := slices.Collect(s.mentioned)
+	for channel := range s.deleted.all() {
+		channels = append(channels, channel)
+	}
+	for channel := range s.agreed.deleted.all() {
+		channels = append(channels, channel)
+	}
+	slices.Sort(channels)
+	return s.intentsFor(slices.Compact(channels)...)
+}
+
+// IntentsFor is like IntentsOf for some channels, of which "" is the topic itself. Deletes come first. Its cost does not
+// depend on how many other channels the topic has, or has had.
+func (r *Registry) IntentsFor(topic string, channels ...string) []Intent {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.index.state(topic).intentsFor(channels...)
 }
 
 // Paused reports whether a pause is in force for a channel, or for the topic if channel is empty.
 func (r *Registry) Paused(topic, channel string) bool {
-	channels, some := r.index.paused.Load(topic)
-	if !some {
-		return false
-	}
-	_, paused := slices.BinarySearch(channels.([]string), channel)
+	_, paused := slices.BinarySearch(r.index.pausedIn(topic), channel)
 	return paused
 }
 
@@ -121,7 +134,7 @@ func (r *Registry) putIntent(i Intent) Stamp {
 
 // findIntent returns the intent of that kind and name that is in force.
 func (r *Registry) findIntent(kind IntentKind, topic, channel string) (Intent, bool) {
-	return r.index.state(topic).intents.find(kind, channel)
+	return r.index.state(topic).intent(kind, channel)
 }
 
 // Known reports whether any node has a topic, or a channel of it, or an intent to create it.

@@ -8,10 +8,8 @@ const latestChanges = 32
 // may be nil.
 func (r *Registry) News(topic, channel string) (digest, latest []byte) {
 	owners := map[string]bool{r.ID(): true}
-	for _, i := range r.IntentsOf(topic) {
-		if i.Channel == "" || i.Channel == channel {
-			owners[i.Stamp.Node] = true
-		}
+	for _, i := range r.IntentsFor(topic, "", channel) {
+		owners[i.Stamp.Node] = true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

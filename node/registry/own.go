@@ -63,13 +63,28 @@ func (r *Registry) setTopic(name string, t Topic) {
 	r.register(key(kindTopic, name), stamped{flag: t.Paused})
 	keep := map[string]bool{}
 	for _, c := range t.Channels {
-		if names.ValidChannel(c.Name) {
-			k := key(kindChannel, name, c.Name)
-			keep[k] = true
-			r.register(k, stamped{flag: c.Paused, shared: c.Shared && r.own.node.Relays})
-		}
+		keep[c.Name] = true
+		r.setChannel(name, c)
 	}
 	r.removeTopicEntries(name, kindChannel, keep)
+}
+
+// SetChannels publishes the present state of some channels of a published topic, and that others are gone.
+func (r *Registry) SetChannels(topic string, present []Channel, gone []string) {
+	r.mu.Lock()
+	defer r.commit()
+	for _, c := range present {
+		r.setChannel(topic, c)
+	}
+	for _, channel := range gone {
+		r.remove(key(kindChannel, topic, channel))
+	}
+}
+
+func (r *Registry) setChannel(topic string, c Channel) {
+	if names.ValidChannel(c.Name) {
+		r.register(key(kindChannel, topic, c.Name), stamped{flag: c.Paused, shared: c.Shared && r.own.node.Relays})
+	}
 }
 
 // register publishes a topic or channel. It keeps its stamp as long as it exists, because deletes depend on it.
@@ -93,11 +108,11 @@ func (r *Registry) registered(k string) (v stamped, found bool) {
 	return v, found
 }
 
-// removeTopicEntries removes the own entries of one kind about a topic, except those to keep.
+// removeTopicEntries removes the own entries of one kind about a topic, except those of the channels to keep.
 func (r *Registry) removeTopicEntries(topic string, kind byte, keep map[string]bool) {
 	for _, channel := range r.index.ownChannels("", kind, topic) {
-		if k := key(kind, topic, channel); !keep[k] {
-			r.remove(k)
+		if !keep[channel] {
+			r.remove(key(kind, topic, channel))
 		}
 	}
 }

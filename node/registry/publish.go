@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 )
 
 // A watcher reads a new view whenever it is woken, so waking it at each change would cost a whole topic for each registration. Instead
@@ -70,9 +72,10 @@ func (x *index) publish() {
 	old := x.views.current.Load()
 	topics, producers := old.topics, old.producers
 	change := revision{number: old.revision + 1, nodes: x.staleProducers}
-	for name := range x.staleTopics.take() {
-		switch t := x.buildTopic(name); {
-		case t.equal(topics.get(name)):
+	for name, channels := range x.staleTopics.Take() {
+		before := topics.get(name)
+		switch t := x.buildTopic(name, before, channels); {
+		case t.equal(before):
 			continue
 		case t == nil:
 			topics.remove(name)
@@ -92,14 +95,22 @@ func (x *index) publish() {
 	x.views.stale.Store(false)
 }
 
-// buildTopic returns a topic as lookups see it now, nil if it is unknown.
-func (x *index) buildTopic(name string) *TopicView {
+// buildTopic returns a topic as lookups see it now, nil if it is unknown. If only some channels have changed, it takes
+// the rest from the topic's last view.
+func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels) *TopicView {
 	s := x.state(name)
-	registrations := len(s.name("").statements)
-	x.views.built += len(s.names) + len(s.intents) + registrations
+	x.views.built += 1 + len(changed)
 	if !s.knows("") {
 		return nil
 	}
+	if last != nil && changed != nil {
+		t := &TopicView{holders: last.holders, tombstoned: last.tombstoned}
+		t.channels = s.revise(last.channels, changed, s.hasChannel)
+		t.once.made.Store(last.once.made.Load())
+		return t
+	}
+	registrations := len(s.name("").statements)
+	x.views.built += len(s.names) + len(s.agreed.current) + registrations
 	t := &TopicView{channels: s.channels(), holders: make([]*producer, 0, registrations)}
 	if len(s.tombstones) > 0 {
 		t.tombstoned = map[*producer]bool{}
@@ -168,12 +179,10 @@ func (r *Registry) Since(number uint64) Changes {
 		return c
 	}
 	topics := map[string]struct{}{}
-	for _, rev := range vs.last {
-		if rev.number > number {
-			c.Nodes = c.Nodes || rev.nodes
-			for _, topic := range rev.topics {
-				topics[topic] = struct{}{}
-			}
+	for _, rev := range vs.last[number+1-vs.last[0].number:] {
+		c.Nodes = c.Nodes || rev.nodes
+		for _, topic := range rev.topics {
+			topics[topic] = struct{}{}
 		}
 	}
 	c.Topics = slices.Collect(maps.Keys(topics))

@@ -16,12 +16,9 @@ func (r *Registry) CreationCounter(topic, channel string) uint64 {
 
 // DeletedSince reports whether a delete covers a topic, or a channel of it, that was created under a counter.
 func (r *Registry) DeletedSince(topic, channel string, created uint64) bool {
-	for _, i := range r.IntentsOf(topic) {
-		if i.Kind == Delete && (i.Channel == "" || i.Channel == channel) && created < i.Stamp.Counter {
-			return true
-		}
-	}
-	return false
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return created < r.index.state(topic).deletes.latest(channel).Counter
 }
 
 // PolicyCounters returns the counter of the latest change of each pattern, also of those whose policy was removed.
@@ -50,13 +47,13 @@ func (r *Registry) Inherit(topic string) (end func()) {
 
 // originals holds what the mesh knew of a topic when this node began to copy it.
 type originals struct {
-	intents intentList
+	deletes deletes
 	stamps  map[string]Stamp // by channel, of the latest registration or create
 	had     map[string]bool  // by channel: this node has registered it, so a further registration follows a delete and is no copy
 }
 
 func originalsOf(s topicState, own *document) *originals {
-	o := &originals{s.intents, map[string]Stamp{}, map[string]bool{}}
+	o := &originals{s.deletes, map[string]Stamp{}, map[string]bool{}}
 	for _, n := range s.names {
 		e, has := own.entries[registrationKey(s.topic, n.channel)]
 		o.had[n.channel] = has && !e.deleted
@@ -64,8 +61,8 @@ func originalsOf(s topicState, own *document) *originals {
 			o.stamps[n.channel] = later(o.stamps[n.channel], f.stamp)
 		}
 	}
-	for _, i := range s.intents {
-		if i.Kind == Create {
+	for channel := range s.mentioned {
+		if i, created := s.intent(Create, channel); created {
 			o.stamps[i.Channel] = later(o.stamps[i.Channel], i.Stamp)
 		}
 	}
@@ -84,7 +81,7 @@ func (r *Registry) newStamp(name subject) Stamp {
 	s.had[name.channel] = true
 	stamp, known := s.stamps[name.channel]
 	if !known { // no registration has arrived yet
-		stamp = Stamp{s.intents.deleted(name.channel).Counter + 1, r.own.owner}
+		stamp = Stamp{s.deletes.latest(name.channel).Counter + 1, r.own.owner}
 	}
 	r.observeStamp(stamp)
 	return stamp

@@ -1,78 +1,136 @@
 package registry
 
 import (
-	"cmp"
 	"iter"
+	"maps"
 	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 )
 
-// topicState judges the statements about a topic by its intents. It is valid until the index changes. Making one visits the topic's
-// channels and intents, but not its registrations.
+// topicState judges the statements about a topic by its intents. It is valid until the index changes. Making one visits
+// none of the topic's channels.
 type topicState struct {
 	*topicIndex
-	intents intentList
+	agreed  agreed
+	deletes deletes
 }
 
-// intentList holds the intents in force for a topic, sorted: of each kind and name the latest, unless a delete covers it.
-type intentList []Intent
+// deletes holds the deletes of a topic and its channels at one moment. It stays valid when the index changes.
+type deletes struct {
+	ofTopic  Stamp
+	gossiped nameMap[nameIndex]
+	agreed   nameMap[Intent]
+}
+
+// latest returns the stamp of the latest delete of a channel or its topic. It covers all statements with older stamps.
+func (d deletes) latest(channel string) Stamp {
+	stamp := later(d.ofTopic, d.agreed.get(channel).Stamp)
+	for _, f := range d.gossiped.get(channel).statements {
+		stamp = later(stamp, f.stamp)
+	}
+	return stamp
+}
 
 // state returns what all documents and the catalog say about a topic now.
 func (x *index) state(topic string) topicState {
-	t := x.topics[topic]
-	if t == nil {
-		t = &topicIndex{topic: topic}
+	s := topicState{topicIndex: x.topics[topic], agreed: x.catalog.intents.get(topic)}
+	if s.topicIndex == nil {
+		s.topicIndex = &topicIndex{topic: topic}
 	}
-	all := slices.Clone(x.catalog.intentsOf(topic))
-	for _, n := range t.names {
-		for _, kind := range []byte{kindCreate, kindDelete, kindPause} {
-			for _, f := range n.of(kind) {
-				all = append(all, intentOf(subject{kind: kind, topic: topic, channel: n.channel}, stamped{flag: f.flag, stamp: f.stamp}))
+	ofTopic, _ := s.intent(Delete, "")
+	s.deletes = deletes{ofTopic.Stamp, s.deleted, s.agreed.deleted}
+	return s
+}
+
+// intent returns the intent of a kind and name that is in force: the latest, unless a delete covers it.
+func (s topicState) intent(kind IntentKind, channel string) (Intent, bool) {
+	i, found := s.agreed.find(kind, channel)
+	for _, f := range s.statements(byte(kind), channel) {
+		if !found || i.Stamp.Less(f.stamp) {
+			i = intentOf(subject{kind: f.kind, topic: s.topic, channel: channel}, stamped{flag: f.flag, stamp: f.stamp})
+			found = true
+		}
+	}
+	if !found || i.Stamp.Less(s.deletes.latest(channel)) {
+		return Intent{}, false
+	}
+	return i, true
+}
+
+// intentsFor returns the intents in force for some names, sorted by kind and then like the names.
+func (s topicState) intentsFor(channels ...string) (list []Intent) {
+	for _, kind := range []IntentKind{Delete, Create, Pause} {
+		for _, channel := range channels {
+			if i, found := s.intent(kind, channel); found {
+				list = append(list, i)
 			}
 		}
 	}
-	return topicState{t, inForce(all)}
+	return list
 }
 
-// inForce returns those of a topic's intents that count. It changes all.
-func inForce(all intentList) intentList {
-	slices.SortFunc(all, func(a, b Intent) int { return cmp.Or(compareIntents(a, b), b.Stamp.compare(a.Stamp)) })
-	latest := slices.CompactFunc(all, func(a, b Intent) bool { return compareIntents(a, b) == 0 })
-	covered := func(i Intent) bool { return i.Stamp.Less(latest.deleted(i.Channel)) }
-	if !slices.ContainsFunc(latest, covered) {
-		return latest
-	}
-	return slices.DeleteFunc(slices.Clone(latest), covered)
-}
-
-func (l intentList) find(kind IntentKind, channel string) (Intent, bool) {
-	at, found := slices.BinarySearchFunc(l, Intent{Kind: kind, Channel: channel}, compareIntents)
-	if !found {
-		return Intent{}, false
-	}
-	return l[at], true
-}
-
-// deleted returns the stamp of the latest delete of a channel or its topic. It covers all statements with older stamps.
-func (l intentList) deleted(channel string) Stamp {
-	ofTopic, _ := l.find(Delete, "")
-	ofChannel, _ := l.find(Delete, channel)
-	return later(ofTopic.Stamp, ofChannel.Stamp)
-}
-
-// paused returns the paused channels, sorted; "" is the topic.
-func (s topicState) paused() (channels []string) {
-	for _, i := range s.intents {
-		if i.Paused {
-			channels = append(channels, i.Channel)
+// mentioned yields the channels that have more than a delete, and "" for the topic. It may repeat one.
+func (s topicState) mentioned(yield func(channel string) bool) {
+	for _, n := range s.names {
+		if !yield(n.channel) {
+			return
 		}
 	}
-	return channels
+	for _, i := range s.agreed.current {
+		if !yield(i.Channel) {
+			return
+		}
+	}
+}
+
+// where returns the mentioned names that pass a test, sorted.
+func (s topicState) where(test func(channel string) bool) (list []string) {
+	for channel := range s.mentioned {
+		if test(channel) {
+			list = append(list, channel)
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// revise brings an earlier result of where up to date, without changing it. It tests only the channels that changed.
+func (s topicState) revise(old []string, changed dirty.Channels, test func(channel string) bool) []string {
+	if changed == nil {
+		return s.where(test)
+	}
+	var list []string
+	for _, channel := range slices.Sorted(maps.Keys(changed)) {
+		at, passed := slices.BinarySearch(old, channel)
+		if passed == test(channel) {
+			continue
+		}
+		if list == nil {
+			list = make([]string, 0, len(old)+len(changed))
+		}
+		list, old = append(list, old[:at]...), old[at:]
+		if passed {
+			old = old[1:]
+		} else {
+			list = append(list, channel)
+		}
+	}
+	if list == nil {
+		return old
+	}
+	return append(list, old...)
+}
+
+func (s topicState) paused(channel string) bool {
+	i, _ := s.intent(Pause, channel)
+	return i.Paused
 }
 
 // listing returns the statements for which lookups list a name.
 func (s topicState) listing(n nameIndex) iter.Seq[statement] {
 	return func(yield func(statement) bool) {
-		deleted := s.intents.deleted(n.channel)
+		deleted := s.deletes.latest(n.channel)
 		lasts := lasting(s.topic, n.channel) // ephemeral names end with their node
 		for _, f := range n.statements {
 			if listsName(f.kind) && !f.stamp.Less(deleted) && (lasts || f.from.doc.alive) && !yield(f) {
@@ -82,43 +140,37 @@ func (s topicState) listing(n nameIndex) iter.Seq[statement] {
 	}
 }
 
-// registered reports whether any document lists a name. The first statement usually decides.
-func (s topicState) registered(n nameIndex) bool {
-	for range s.listing(n) {
+// exists reports whether a name is registered or created. The first statement usually decides.
+func (s topicState) exists(channel string) bool {
+	for range s.listing(s.name(channel)) {
 		return true
 	}
-	return false
+	_, created := s.intent(Create, channel)
+	return created
 }
 
 // knows reports whether lookups list a channel, or the topic for "".
 func (s topicState) knows(channel string) bool {
-	if channel == "" {
-		return slices.ContainsFunc(s.names, s.registered) || slices.ContainsFunc(s.intents, func(i Intent) bool { return i.Kind == Create })
+	if channel != "" {
+		return s.exists(channel)
 	}
-	_, created := s.intents.find(Create, channel)
-	return created || s.registered(s.name(channel))
+	for name := range s.mentioned {
+		if s.exists(name) {
+			return true
+		}
+	}
+	return false
 }
 
+func (s topicState) hasChannel(name string) bool { return name != "" && s.exists(name) }
+
 // channels returns the channels that lookups list, sorted.
-func (s topicState) channels() (list []string) {
-	for _, n := range s.names {
-		if n.channel != "" && s.registered(n) {
-			list = append(list, n.channel)
-		}
-	}
-	for _, i := range s.intents {
-		if i.Kind == Create && i.Channel != "" {
-			list = append(list, i.Channel)
-		}
-	}
-	slices.Sort(list)
-	return slices.Compact(list)
-}
+func (s topicState) channels() []string { return s.where(s.hasChannel) }
 
 // holders returns the registrations of a channel, or of the topic for "", that no delete covers. Their producers may be down.
 func (s topicState) holders(channel string) iter.Seq[statement] {
 	return func(yield func(statement) bool) {
-		deleted := s.intents.deleted(channel)
+		deleted := s.deletes.latest(channel)
 		for _, f := range s.name(channel).statements {
 			if isRegistration(f.kind) && f.from.producer != nil && !f.stamp.Less(deleted) && !yield(f) {
 				return
@@ -129,9 +181,9 @@ func (s topicState) holders(channel string) iter.Seq[statement] {
 
 // obsolete returns the keys of a document's entries that a delete covers. It leaves out the node's own registrations, which end with
 // their queues, and deletes, which end with time.
-func (s topicState) obsolete(d *document) (keys []string) {
-	for _, n := range s.names {
-		deleted := s.intents.deleted(n.channel)
+func (s topicState) obsolete(d *document, channels dirty.Channels) (keys []string) {
+	for _, n := range s.some(channels) {
+		deleted := s.deletes.latest(n.channel)
 		if deleted.IsZero() {
 			continue
 		}
@@ -151,10 +203,15 @@ func (x *index) covers(k string, e entry) bool {
 	hidden := func(kind byte, channel string, stamp Stamp) bool {
 		return kind != kindDelete && (s.channel == "" || channel == s.channel) && stamp.Less(deleted)
 	}
-	for _, n := range x.topics[s.topic].names {
+	t := x.state(s.topic)
+	affected := t.names
+	if s.channel != "" {
+		affected = []nameIndex{t.name(s.channel)}
+	}
+	for _, n := range affected {
 		if slices.ContainsFunc(n.statements, func(f statement) bool { return hidden(f.kind, n.channel, f.stamp) }) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(x.catalog.intentsOf(s.topic), func(i Intent) bool { return hidden(byte(i.Kind), i.Channel, i.Stamp) })
+	return slices.ContainsFunc(t.agreed.current, func(i Intent) bool { return hidden(byte(i.Kind), i.Channel, i.Stamp) })
 }

@@ -3,13 +3,16 @@ package registry
 import (
 	"cmp"
 	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 )
 
 // topicIndex holds the entries of all documents about one topic, decoded. It uses sorted lists: most topics have a few entries, for which
 // maps would take several times the memory.
 type topicIndex struct {
 	topic      string
-	names      []nameIndex // by channel, so the topic itself is first
+	names      []nameIndex        // by channel, so the topic itself is first
+	deleted    nameMap[nameIndex] // the deletes of channels. They pile up, so they are kept out of names
 	tombstones map[producerKey][]placedTombstone
 	deletedAt  instant // when the catalog deleted it; 0 is never, or before this node started
 }
@@ -37,7 +40,9 @@ type placedTombstone struct {
 	expires instant
 }
 
-func (t *topicIndex) empty() bool { return len(t.names) == 0 && len(t.tombstones) == 0 }
+func (t *topicIndex) empty() bool {
+	return len(t.names) == 0 && t.deleted.len() == 0 && len(t.tombstones) == 0
+}
 
 func (t *topicIndex) find(channel string) (int, bool) {
 	return slices.BinarySearchFunc(t.names, channel, func(n nameIndex, c string) int { return cmp.Compare(n.channel, c) })
@@ -51,41 +56,71 @@ func (t *topicIndex) name(channel string) nameIndex {
 	return nameIndex{channel: channel}
 }
 
-// put adds a statement, or replaces the one of the same kind and source.
-func (t *topicIndex) put(channel string, f statement) {
+// some returns the statements about some channels, or about all names for nil.
+func (t *topicIndex) some(channels dirty.Channels) (list []nameIndex) {
+	if channels == nil {
+		return t.names
+	}
+	for channel := range channels {
+		list = append(list, t.name(channel))
+	}
+	return list
+}
+
+// statements returns the statements of a kind about a name.
+func (t *topicIndex) statements(kind byte, channel string) []statement {
+	if deletesChannel(IntentKind(kind), channel) {
+		return t.deleted.get(channel).statements
+	}
+	return t.name(channel).of(kind)
+}
+
+// edit calls change with the list that holds the statements of a kind about a name.
+func (t *topicIndex) edit(kind byte, channel string, change func(nameIndex) []statement) {
+	if deletesChannel(IntentKind(kind), channel) {
+		if list := change(nameIndex{channel, slices.Clone(t.statements(kind, channel))}); len(list) > 0 {
+			t.deleted.set(channel, nameIndex{channel, list})
+		} else {
+			t.deleted.remove(channel)
+		}
+		return
+	}
 	i, found := t.find(channel)
 	if !found {
 		t.names = slices.Insert(t.names, i, nameIndex{channel: channel})
 	}
-	n := &t.names[i]
-	at, found := n.find(f.kind, f.from.number)
-	if found {
-		n.statements[at] = f
-		return
+	t.names[i].statements = change(t.names[i])
+	if len(t.names[i].statements) == 0 {
+		t.names = slices.Delete(t.names, i, i+1)
 	}
-	n.statements = slices.Insert(n.statements, at, f)
-	f.from.topics[t]++
+}
+
+// put adds a statement, or replaces the one of the same kind and source.
+func (t *topicIndex) put(channel string, f statement) {
+	t.edit(f.kind, channel, func(n nameIndex) []statement {
+		at, found := n.find(f.kind, f.from.number)
+		if found {
+			n.statements[at] = f
+			return n.statements
+		}
+		f.from.topics[t]++
+		return slices.Insert(n.statements, at, f)
+	})
 }
 
 // remove removes a statement, if it is there.
 func (t *topicIndex) remove(channel string, kind byte, from *source) {
-	i, found := t.find(channel)
-	if !found {
-		return
-	}
-	n := &t.names[i]
-	at, found := n.find(kind, from.number)
-	if !found {
-		return
-	}
-	n.statements = slices.Delete(n.statements, at, at+1)
-	if len(n.statements) == 0 {
-		t.names = slices.Delete(t.names, i, i+1)
-	}
-	from.topics[t]--
-	if from.topics[t] == 0 {
-		delete(from.topics, t)
-	}
+	t.edit(kind, channel, func(n nameIndex) []statement {
+		at, found := n.find(kind, from.number)
+		if !found {
+			return n.statements
+		}
+		from.topics[t]--
+		if from.topics[t] == 0 {
+			delete(from.topics, t)
+		}
+		return slices.Delete(n.statements, at, at+1)
+	})
 }
 
 // setTombstone records a new state of a document's tombstone for a producer.

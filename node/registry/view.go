@@ -14,7 +14,7 @@ import (
 // most once. Names of topics and channels need no escaping.
 type View struct {
 	revision  uint64
-	topics    topicMap[*TopicView]
+	topics    nameMap[*TopicView]
 	producers *producerSet
 	names     func() []string
 	list      cached[byte]
@@ -22,7 +22,7 @@ type View struct {
 	changed   chan struct{}
 }
 
-func newView(revision uint64, topics topicMap[*TopicView], producers *producerSet) *View {
+func newView(revision uint64, topics nameMap[*TopicView], producers *producerSet) *View {
 	v := &View{revision: revision, topics: topics, producers: producers, changed: make(chan struct{})}
 	v.names = sync.OnceValue(func() []string {
 		list := []string{}

@@ -1,0 +1,77 @@
+package registry
+
+import (
+	"cmp"
+	"slices"
+)
+
+// agreed holds the catalog's intents for one topic. A copy never changes.
+type agreed struct {
+	current []Intent        // sorted; all but the deletes of channels
+	deleted nameMap[Intent] // by channel. They pile up, so a change must not copy them
+}
+
+func compareIntents(a, b Intent) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Channel, b.Channel))
+}
+
+func deletesChannel(kind IntentKind, channel string) bool { return kind == Delete && channel != "" }
+
+func (a agreed) len() int { return len(a.current) + a.deleted.len() }
+
+func (a agreed) find(kind IntentKind, channel string) (Intent, bool) {
+	if deletesChannel(kind, channel) {
+		i := a.deleted.get(channel)
+		return i, i.Kind == Delete
+	}
+	at, found := slices.BinarySearchFunc(a.current, Intent{Kind: kind, Channel: channel}, compareIntents)
+	if !found {
+		return Intent{}, false
+	}
+	return a.current[at], true
+}
+
+// all returns the intents, sorted. The caller must not change them.
+func (a agreed) all() []Intent {
+	if a.deleted.len() == 0 {
+		return a.current
+	}
+	list := slices.Clone(a.current)
+	for _, i := range a.deleted.all() {
+		list = append(list, i)
+	}
+	slices.SortFunc(list, compareIntents)
+	return list
+}
+
+// with returns the intents with one more, and without those that it replaces or deletes.
+func (a agreed) with(i Intent) agreed {
+	if i.Kind == Delete && i.Channel == "" {
+		return agreed{current: []Intent{i}}
+	}
+	a.current = slices.DeleteFunc(slices.Clone(a.current), func(old Intent) bool {
+		return old.Channel == i.Channel && (old.Kind == i.Kind || i.Kind == Delete)
+	})
+	a.insert(i)
+	return a
+}
+
+// insert adds an intent of a new kind or name. No copy may share a.current.
+func (a *agreed) insert(i Intent) {
+	if deletesChannel(i.Kind, i.Channel) {
+		a.deleted.set(i.Channel, i)
+		return
+	}
+	at, _ := slices.BinarySearchFunc(a.current, i, compareIntents)
+	a.current = slices.Insert(a.current, at, i)
+}
+
+// without returns the intents without one of them.
+func (a agreed) without(i Intent) agreed {
+	if deletesChannel(i.Kind, i.Channel) {
+		a.deleted.remove(i.Channel)
+	} else {
+		a.current = slices.DeleteFunc(slices.Clone(a.current), func(old Intent) bool { return old == i })
+	}
+	return a
+}

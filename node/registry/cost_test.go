@@ -1,0 +1,55 @@
+package registry
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+)
+
+// allocated returns the bytes that f allocates, which count its work on any machine.
+func allocated(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+func TestDeletedChannelsDoNotSlowTheirTopic(t *testing.T) {
+	for way, intend := range map[string]func(*Registry, Intent){
+		"gossip":  func(r *Registry, i Intent) { r.Intend(i) },
+		"catalog": func(r *Registry, i Intent) { r.Catalog().Apply(r.Proposal(i)) },
+	} {
+		r, last := newTest(0), 0
+		cost := func(channels int) uint64 {
+			return allocated(func() {
+				for range channels {
+					last++
+					name := fmt.Sprint("worker", last)
+					intend(r, Intent{Kind: Create, Topic: "t", Channel: name})
+					intend(r, Intent{Kind: Delete, Topic: "t", Channel: name})
+					r.View()
+					r.DeletedSince("t", name, 0)
+					r.Inherit("t")()
+				}
+			})
+		}
+		young := cost(100)
+		cost(1000)
+		if old := cost(100); old > 3*young {
+			t.Errorf("%s: 100 channels allocate %d bytes at first, and %d after 1,000 deletes", way, young, old)
+		}
+	}
+}
+
+func TestCopyDoesNotSurviveADeleteThatArrivesMeanwhile(t *testing.T) {
+	r := newTest(0)
+	r.SetTopic("t", Topic{})
+	defer r.Inherit("t")()
+	createChannel(r, "t", "c")
+	deleteChannel(r, "t", "c")
+	r.SetTopic("t", with("c"))
+	if r.Known("t", "c") {
+		t.Error("the copy has brought the channel back")
+	}
+}
