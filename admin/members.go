@@ -181,7 +181,7 @@ func rowOfMember(m *api.Member) NodeRow {
 	return NodeRow{
 		Name: m.Name, ID: m.ID, Address: joinPort(m.BroadcastAddress, m.HTTPPort), TCPAddress: joinPort(m.BroadcastAddress, m.TCPPort),
 		Hostname: m.Hostname, Version: m.Version, Zone: m.Zone, Region: m.Region, Self: m.Self,
-		Status: m.Status, StatusFor: m.StatusForMs, Draining: m.Draining,
+		Status: m.Status, StatusFor: m.StatusForMs, Draining: m.Draining, Sidecar: m.Sidecar,
 	}
 }
 

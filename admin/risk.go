@@ -264,7 +264,7 @@ func (r *Risk) advise() (all []string) {
 func (s *MeshState) DrainWarnings(node string) (all []string) {
 	leaving, remaining := s.members.named(node), 0
 	for _, m := range s.members.withoutStock() {
-		remaining += oneIf(m != leaving && m.reachable() && !m.Draining)
+		remaining += oneIf(m != leaving && m.reachable() && !m.Draining && !m.Sidecar)
 	}
 	for _, replicas := range []int{3, 5} {
 		var topics []string

@@ -51,7 +51,11 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 		if m.Self {
 			answer.Self = m.ID
 		}
-		answer.Agree = answer.Agree && (!m.Present() || m.Agrees != nil && *m.Agrees)
+		if m.Agrees != nil {
+			answer.Agree = answer.Agree && *m.Agrees
+		} else if m.Present() && !m.Sidecar { // a sidecar that does not answer may just be stopping
+			answer.Agree = false
+		}
 	}
 	return answer, nil
 }
@@ -110,7 +114,7 @@ func addDocument(m *api.Member, d registry.DocumentStatus) {
 	m.Name = cmp.Or(m.Name, n.Name)
 	m.Hostname, m.BroadcastAddress, m.Version = n.Hostname, n.BroadcastAddress, n.Version
 	m.TCPPort, m.HTTPPort, m.LookupTCPPort, m.LookupHTTPPort = n.TCPPort, n.HTTPPort, n.LookupTCPPort, n.LookupHTTPPort
-	m.Zone, m.Region, m.Draining = n.Zone, n.Region, n.Draining && !d.Empty
+	m.Zone, m.Region, m.Draining, m.Sidecar = n.Zone, n.Region, n.Draining && !d.Empty, n.Sidecar
 	if n.NodeIDOrigin != registry.NoNodeID {
 		m.NodeID = &n.NodeID
 	}

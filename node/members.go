@@ -29,6 +29,7 @@ func (n *Node) Holders(topic string) (all []api.Member) {
 
 func (n *Node) describeMember(m peers.Member) api.Member {
 	one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
+	one.Sidecar = m.Sidecar
 	if g := m.Met; g != nil {
 		one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
 		one.CleanRestart = g.AfterGoodbye

@@ -47,6 +47,9 @@ func nodeTags(n *admin.NodeRow) (tags []tag) {
 	} else if n.Draining {
 		tags = append(tags, tag{"draining", "warn", "mesh-aware publishers use other nodes"})
 	}
+	if n.Sidecar {
+		tags = append(tags, tag{"sidecar", "", "it gets no replica, home or vote"})
+	}
 	if n.Stock {
 		tags = append(tags, tag{"stock nsqd", "", "registered with a member of the mesh"})
 	}

@@ -23,13 +23,14 @@ func (c *Cluster) Members(ctx context.Context) []api.Member {
 
 // Absent is a member that lookups leave out, with its messages, because it is dead or was stopped.
 type Absent struct {
-	Name   string `json:"name"`
-	Status string `json:"status"` // dead, left or unknown
-	ForMs  int64  `json:"status_for_ms"`
-	TCP    string `json:"tcp_address"`
-	HTTP   string `json:"http_address"`
-	Host   string `json:"hostname"`
-	Empty  bool   `json:"empty,omitempty"` // it was stopped and holds nothing, so nothing is missing
+	Name    string `json:"name"`
+	Status  string `json:"status"` // dead, left or unknown
+	ForMs   int64  `json:"status_for_ms"`
+	TCP     string `json:"tcp_address"`
+	HTTP    string `json:"http_address"`
+	Host    string `json:"hostname"`
+	Empty   bool   `json:"empty,omitempty"` // it was stopped and holds nothing, so nothing is missing
+	Sidecar bool   `json:"sidecar,omitempty"`
 }
 
 // AbsentOf returns the members that are not present.
@@ -37,7 +38,9 @@ func AbsentOf(members []api.Member) []Absent {
 	all := []Absent{}
 	for i := range members {
 		if m := &members[i]; !m.Present() && (m.TCPPort+m.HTTPPort > 0 || m.Status != "dead") {
-			all = append(all, Absent{label(m), m.Status, m.StatusForMs, joinPort(m.BroadcastAddress, m.TCPPort), HTTPOf(m), m.Hostname, m.Empty})
+			all = append(all, Absent{
+				label(m), m.Status, m.StatusForMs, joinPort(m.BroadcastAddress, m.TCPPort), HTTPOf(m), m.Hostname, m.Empty, m.Sidecar,
+			})
 		}
 	}
 	return all

@@ -22,28 +22,34 @@ type Report struct {
 	Raw json.RawMessage // the whole answer
 }
 
-func (r *Report) alive() (n int) {
+// alive counts the members that are alive, and those of them that are not sidecars.
+func (r *Report) alive() (all, lasting int) {
 	for _, m := range r.Members {
-		if m.Status == "alive" {
-			n++
+		if m.Status != "alive" {
+			continue
+		}
+		all++
+		if !m.Sidecar {
+			lasting++
 		}
 	}
-	return n
+	return all, lasting
 }
 
-// Check returns an error if the mesh is unhealthy. A dead member is an error unless expect is set and that many members are alive.
-// A member that left is not.
+// Check returns an error if the mesh is unhealthy. A dead member is an error unless expect is set and that many lasting
+// members are alive. A member that left is not, nor is a missing sidecar.
 func (r *Report) Check(expect int) error {
 	if r.Isolated {
 		return errors.New("the node that was asked cannot reach any other member, so this may be out of date")
 	}
-	alive := r.alive()
+	alive, lasting := r.alive()
 	for i := range r.Members {
 		m := &r.Members[i]
 		switch {
+		case m.Sidecar && m.Status != "alive":
 		case m.Status == "suspect":
 			return fmt.Errorf("member %s is suspect", label(m))
-		case m.Status == "dead" && (expect == 0 || alive < expect):
+		case m.Status == "dead" && (expect == 0 || lasting < expect):
 			return fmt.Errorf("member %s is dead; if it is gone for good: nsqmesh mesh forget %s", label(m), label(m))
 		case m.Status == "alive" && m.ClockAheadMs != 0:
 			return fmt.Errorf("the clocks of member %s and of the node that was asked differ", label(m))
@@ -78,7 +84,8 @@ func (r *Report) Print(std cli.Stdio, releases map[string]string) {
 	if err := r.Check(0); err != nil {
 		verdict = p.Bad(err.Error())
 	}
-	fmt.Fprintf(std.Out, "\n%s, %d alive: %s\n", cli.Plural(int64(len(r.Members)), "member"), r.alive(), verdict)
+	alive, _ := r.alive()
+	fmt.Fprintf(std.Out, "\n%s, %d alive: %s\n", cli.Plural(int64(len(r.Members)), "member"), alive, verdict)
 	for _, w := range r.Weaknesses { // they do not fail the check, on which scripts wait while they secure one node after another
 		fmt.Fprintf(std.Out, "%s %s\n", p.Warn("warning:"), plaintext.OneLine(w.Text+". "+w.Next))
 	}
@@ -116,6 +123,13 @@ func roundTrip(m *api.Member) string {
 }
 
 func note(m *api.Member) string {
+	if m.Sidecar {
+		return strings.TrimSuffix("sidecar; "+condition(m), "; ")
+	}
+	return condition(m)
+}
+
+func condition(m *api.Member) string {
 	switch {
 	case m.Error != "":
 		return m.Error

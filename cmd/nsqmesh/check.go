@@ -42,7 +42,7 @@ func (s *settings) resolve() error {
 		}
 	}
 	for name := range s.set {
-		o.MeshGiven = o.MeshGiven || slices.Contains([]string{"gossip", "cluster", "raft"}, strings.Split(name, "-")[0])
+		o.MeshGiven = o.MeshGiven || slices.Contains([]string{"gossip", "cluster", "raft", "sidecar"}, strings.Split(name, "-")[0])
 	}
 	return validate(o)
 }
@@ -84,6 +84,8 @@ func validate(o *Options) error {
 		{o.AuthFile == "" && o.AuthProxyHeader != "", "--auth-proxy-header needs --auth-file, which holds the roles of the users"},
 		{(o.AuthProxyHeader == "") != (len(o.AuthProxyFrom) == 0), "--auth-proxy-header and --auth-proxy-from only work together"},
 		{o.RaftExpect > 0 && (o.GossipAddress == "" || o.ClusterAddress == ""), "--raft-bootstrap-expect needs --gossip-address and --cluster-address"},
+		{o.Sidecar && (o.GossipAddress == "" || o.ClusterAddress == ""), "--sidecar needs --gossip-address and --cluster-address"},
+		{o.Sidecar && o.RaftExpect > 0, "--sidecar does not go with --raft-bootstrap-expect, because a sidecar has no vote"},
 	} {
 		if rule.broken {
 			wrong = append(wrong, rule.text)

@@ -142,6 +142,9 @@ func (o *Options) sections() []section {
 				help: "file with the keys that admit nodes and encrypt gossip and links, one per line: base64 of 16, 24 or 32 bytes; the first encrypts, all decrypt; reloaded on SIGHUP"},
 			{name: "gossip-profile", field: &o.GossipProfile, kind: "local|lan|wan", word: true, check: checkOneOf("local", "lan", "wan"), nsqmeshOnly: true,
 				help: "how soon a silent node counts as dead: local for one rack, lan for a data centre, wan for several"},
+			{name: "sidecar", field: &o.Sidecar, nsqmeshOnly: true,
+				help: "this node comes and goes with its application: it gets no replica, home or vote, " +
+					"forwards the publishes that need those, and no backup or restore waits for it"},
 			{name: "relay", field: &o.Relay, nsqmeshOnly: true,
 				help: "relay waiting messages to ready consumers on other nodes; if off, this node neither sends nor receives any"},
 			{name: "replica-grace", field: &o.ReplicaGrace, check: checkPositive, nsqmeshOnly: true,

@@ -70,6 +70,8 @@ var optionSpecs = map[string]optionSpec{
 	"cluster-tls-key":   {key: "cluster_tls_key", def: "", flag: "k", toml: `"k"`, want: "k", alsoOpts: []string{"--cluster-tls-cert=c", "--cluster-tls-ca=a"}},
 	"cluster-tls-ca":    {key: "cluster_tls_ca", def: "", flag: "a", toml: `"a"`, want: "a", alsoOpts: []string{"--cluster-tls-cert=c", "--cluster-tls-key=k"}},
 
+	"sidecar": {key: "sidecar", def: false, flag: "true", toml: `true`, want: true},
+
 	"raft-bootstrap-expect": {key: "raft_bootstrap_expect", def: 0, flag: "3", toml: `3`, want: 3},
 	"raft-spares":           {key: "raft_spares", def: 2, flag: "0", toml: `0`, want: 0},
 	"raft-dead-voter-grace": {key: "raft_dead_voter_grace", def: 15 * time.Second, flag: "1h", toml: `"1h"`, want: time.Hour},

@@ -82,6 +82,8 @@ func TestInvalidOptionsAreRejected(t *testing.T) {
 		"a client policy that protects nothing":   {[]string{"--tls-client-auth-policy=verify"}, 1, "--tls-client-auth-policy must be"},
 		"a certificate without its key":           {[]string{"--tls-cert=c"}, 1, "failed to build TLS config - "},
 		"a key without its certificate":           {[]string{"--tls-key=c"}, 1, "failed to build TLS config - "},
+		"a sidecar with a vote":                   {[]string{"--sidecar", "--raft-bootstrap-expect=3"}, 1, "a sidecar has no vote"},
+		"a sidecar without a mesh":                {[]string{"--sidecar", "--gossip-address="}, 1, "--sidecar needs --gossip-address"},
 		"half of the TLS files of a cluster":      {[]string{"--cluster-tls-cert=c"}, 1, "only work together"},
 		"a zero that makes stock nsqd panic":      {[]string{"--output-buffer-timeout=0s"}, 1, "--output-buffer-timeout must be greater than 0"},
 		"a negative queue":                        {[]string{"--mem-queue-size=-1"}, 1, "--mem-queue-size must not be negative"},

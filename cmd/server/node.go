@@ -94,7 +94,7 @@ func (s *Server) startNode() error {
 		TCPPort: o.BroadcastTCPPort, HTTPPort: o.BroadcastHTTPPort,
 		LookupTCPPort: portOf(s.listeners.lookupTCP), LookupHTTPPort: portOf(s.listeners.lookupHTTP),
 		Version: cli.StockVersion, Zone: o.TopologyZone, Region: o.TopologyRegion,
-		NodeID: int(o.NodeID), NodeIDOrigin: s.nodeIDOrigin, Relays: o.Relay,
+		NodeID: int(o.NodeID), NodeIDOrigin: s.nodeIDOrigin, Relays: o.Relay, Sidecar: o.Sidecar,
 	}
 	s.registrar = lookupd.NewRegistrar(lookupd.RegistrarOptions{
 		Node:        self.Producer(),

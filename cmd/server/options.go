@@ -77,6 +77,7 @@ type Options struct {
 
 	// Mesh
 	MeshGiven        bool // an option of the mesh was set, if only to its default; see Exposure
+	Sidecar          bool // the node comes and goes, so it gets no replica, home or vote
 	GossipAddress    string
 	GossipAdvertise  string
 	GossipSeeds      []string

@@ -49,6 +49,7 @@ type NodeRow struct {
 	Clients  int64  `json:"client_count"`
 	Uptime   int64  `json:"uptime_seconds"`
 	Health   string `json:"health"`
+	Sidecar  bool   `json:"sidecar,omitempty"`
 }
 
 func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdio) error {
@@ -80,6 +81,7 @@ func nodeRows(nodes []admin.NodeRow) []NodeRow {
 		row := NodeRow{
 			Hostname: n.Hostname, TCP: n.TCPAddress, HTTP: n.Address, Version: n.Version, Zone: n.Zone, Region: n.Region,
 			Topics: n.Topics, Depth: n.Depth, Clients: n.Clients, Uptime: max(n.UpMs(), 0) / 1000, Health: "no answer",
+			Sidecar: n.Sidecar,
 		}
 		if !n.Stock {
 			row.Name, row.Release = n.Name, n.Release()
@@ -95,6 +97,8 @@ func nodeRows(nodes []admin.NodeRow) []NodeRow {
 
 func nodeTable(rows []NodeRow, absent []cluster.Absent, p cli.Paint) *cli.Table {
 	t := &cli.Table{Head: []string{"NAME", "TCP", "HTTP", "HOST", "RELEASE", "ZONE", "REGION", " TOPICS", " DEPTH", " CLIENTS", " UP", "HEALTH"}}
+	add := withKinds(t, slices.ContainsFunc(rows, func(r NodeRow) bool { return r.Sidecar }) ||
+		slices.ContainsFunc(absent, func(a cluster.Absent) bool { return a.Sidecar }))
 	for _, r := range rows {
 		health := p.Good(r.Health)
 		if r.Health != "OK" {
@@ -104,7 +108,7 @@ func nodeTable(rows []NodeRow, absent []cluster.Absent, p cli.Paint) *cli.Table 
 		if r.Name == "" {
 			release = "nsqd " + r.Version
 		}
-		t.Add(r.Name, r.TCP, r.HTTP, r.Hostname, release, r.Zone, r.Region, r.Topics, r.Depth, r.Clients,
+		add(r.Sidecar, r.Name, r.TCP, r.HTTP, r.Hostname, release, r.Zone, r.Region, r.Topics, r.Depth, r.Clients,
 			cli.Brief(time.Duration(r.Uptime)*time.Second), health)
 	}
 	for _, a := range absent {
@@ -114,9 +118,24 @@ func nodeTable(rows []NodeRow, absent []cluster.Absent, p cli.Paint) *cli.Table 
 		} else if a.Stopped() {
 			health = p.Warn("stopped")
 		}
-		t.Add(a.Name, a.TCP, a.HTTP, a.Host, "", "", "", "", "", "", "", health)
+		add(a.Sidecar, a.Name, a.TCP, a.HTTP, a.Host, "", "", "", "", "", "", "", health)
 	}
 	return t
+}
+
+// withKinds returns the function that adds a row to a table of nodes. In a mesh with sidecars a last column shows them.
+func withKinds(t *cli.Table, hasSidecars bool) (add func(sidecar bool, cells ...any)) {
+	if hasSidecars {
+		t.Head = append(t.Head, "KIND")
+	}
+	return func(sidecar bool, cells ...any) {
+		if sidecar {
+			cells = append(cells, "sidecar")
+		} else if hasSidecars {
+			cells = append(cells, "lasting")
+		}
+		t.Add(cells...)
+	}
 }
 
 func healthError(rows []NodeRow, failed []error) error {

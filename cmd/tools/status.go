@@ -107,6 +107,7 @@ func (t *statusTool) printNodes(nodes []admin.NodeRow, out io.Writer, p cli.Pain
 		shown = shown[:min(len(shown), statusNodes)]
 	}
 	table := &cli.Table{Head: []string{"NODE", "STATUS", "RELEASE", " UPTIME", " WAITING", " CONSUMERS", " DISK FREE"}}
+	add := withKinds(table, slices.ContainsFunc(nodes, func(n admin.NodeRow) bool { return n.Sidecar }))
 	for _, n := range shown {
 		var waiting, free string
 		if n.SeenMs >= 0 {
@@ -115,7 +116,7 @@ func (t *statusTool) printNodes(nodes []admin.NodeRow, out io.Writer, p cli.Pain
 		if n.Vitals != nil && n.Vitals.DiskFree >= 0 {
 			free = cli.ByteSize(n.Vitals.DiskFree)
 		}
-		table.Add(n.Name, statusCell(&n, p), n.Release(), ageCell(n.UpMs()), waiting, n.Clients, free)
+		add(n.Sidecar, n.Name, statusCell(&n, p), n.Release(), ageCell(n.UpMs()), waiting, n.Clients, free)
 	}
 	table.Print(out, p)
 	if len(shown) < len(nodes) {

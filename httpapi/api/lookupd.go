@@ -78,6 +78,7 @@ type Member struct {
 	Error            string  `json:"error"`           // why it is unknown
 	Empty            bool    `json:"empty,omitempty"` // it has left and holds nothing, so it is forgotten after ten minutes
 
+	Sidecar      bool `json:"sidecar,omitempty"`       // it comes and goes, so it gets no replica, home or vote
 	CleanRestart bool `json:"clean_restart,omitempty"` // the node that answers has seen its run before this one stop cleanly
 }
 

@@ -232,6 +232,7 @@ type Node struct {
 	NodeID                           int  // in its message ids
 	NodeIDOrigin                     NodeIDOrigin
 	Relays                           bool // it relays messages to consumers of other nodes
+	Sidecar                          bool // it comes and goes, so it gets no replica, home or vote
 }
 
 // Producer is an nsqd as lookups list it: a node's own, or a stock one that registered with a node.
@@ -265,7 +266,11 @@ func (n Node) encode() string {
 		b = binary.AppendVarint(b, int64(p))
 	}
 	b = append(b, bit(n.Draining), byte(n.NodeIDOrigin))
-	return string(append(binary.AppendVarint(b, int64(n.NodeID)), bit(n.Relays)))
+	b = append(binary.AppendVarint(b, int64(n.NodeID)), bit(n.Relays))
+	if n.Sidecar {
+		b = append(b, 1)
+	}
+	return string(b)
 }
 
 func decodeNode(value string) Node {
@@ -275,7 +280,7 @@ func decodeNode(value string) Node {
 		Version: r.text(maxText), Zone: r.text(maxText), Region: r.text(maxText),
 		TCPPort: r.signed(), HTTPPort: r.signed(), LookupTCPPort: r.signed(), LookupHTTPPort: r.signed(),
 		Draining: r.octet() == 1, NodeIDOrigin: NodeIDOrigin(r.octet()), NodeID: r.signed(),
-		Relays: r.octet() == 1,
+		Relays: r.octet() == 1, Sidecar: r.octet() == 1,
 	}
 }
 
