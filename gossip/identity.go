@@ -1,10 +1,9 @@
 package gossip
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
+	"log/slog"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -91,52 +90,40 @@ const finalAfter = time.Minute
 // fileFormat is that of the files which this package writes. One with a higher number was written by a later release.
 const fileFormat = 1
 
-var errLaterFormat = errors.New("written by a newer release: start that release")
-
 type identityFile struct {
 	Format int    `json:"format"`
 	Mesh   string `json:"mesh"`
 	Final  bool   `json:"final"`
 }
 
-func (i *identity) load() error {
-	if i.file == "" {
-		return nil
+func (f identityFile) number() (uint64, error) { return strconv.ParseUint(f.Mesh, 16, 64) }
+
+func (i *identity) stateFile() files.StateFile[identityFile] {
+	return files.StateFile[identityFile]{
+		Disk: files.On(i.disk), Path: i.file, Format: fileFormat, Newline: true,
+		OnDamage: files.Rebuild, Effect: "this node takes the mesh id of the members",
+		Check: func(f identityFile) error {
+			_, err := f.number()
+			return err
+		},
 	}
-	b, err := files.On(i.disk).ReadAround(i.file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+}
+
+func (i *identity) load(log *slog.Logger) error {
+	saved, err := i.stateFile().Load(log)
+	if !saved.Found {
+		return err
 	}
-	var f identityFile
-	if err == nil {
-		_, err = files.Unseal(b, &f)
-	}
-	if f.Format > fileFormat {
-		err = errLaterFormat
-	}
-	number, malformed := strconv.ParseUint(f.Mesh, 16, 64)
-	if err == nil && malformed != nil {
-		err = fmt.Errorf("%w: %w", files.ErrDamaged, malformed)
-	}
-	if err != nil {
-		return fmt.Errorf("read mesh id: %s: %w", i.file, err)
-	}
+	number, _ := saved.Value.number() // Load has checked it
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.id = meshID{number, f.Final}
+	i.id = meshID{number, saved.Value.Final}
 	return nil
 }
 
 func (i *identity) save() error {
-	if i.file == "" {
-		return nil
-	}
 	id := i.get()
-	b, err := json.Marshal(identityFile{fileFormat, id.String(), id.final})
-	if err != nil {
-		return err
-	}
-	return files.On(i.disk).Replace(i.file, append(files.Seal(b), '\n'))
+	return i.stateFile().Save(identityFile{fileFormat, id.String(), id.final})
 }
 
 var errOtherMesh = errors.New("it belongs to another mesh")

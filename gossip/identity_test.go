@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 func TestMeshIDsMerge(t *testing.T) {
@@ -202,8 +204,8 @@ func TestFilesOfALaterReleaseAreLeftAlone(t *testing.T) {
 	write(mesh, `{"format":2,"mesh":["a","b"]}`)
 	write(members, "# nsqmesh members, format 2\n10.0.0.1:1;b\n")
 	cfg := Config{ID: "i", Name: "n", Bind: "127.0.0.1:0", MeshFile: mesh, MembersFile: members}
-	if err := New(cfg).Listen(); !errors.Is(err, errLaterFormat) {
-		t.Errorf("got %v, want errLaterFormat", err)
+	if err := New(cfg).Listen(); !errors.Is(err, files.ErrNewerFormat) {
+		t.Errorf("got %v, want files.ErrNewerFormat", err)
 	}
 	var log logRecorder
 	log.config(&cfg)
@@ -231,7 +233,7 @@ func TestDamagedMeshIDIsNotUsedAndStopsNoStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Close()
-		if id := m.identity.get(); id.number != 0 || log.count("failed to read mesh id") != 1 {
+		if id := m.identity.get(); id.number != 0 || log.count("failed to read a state file") != 1 {
 			t.Errorf("%q gives the id %v and the log %q", text, id, log.text)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/netip"
 	"strings"
 	"time"
@@ -42,20 +41,22 @@ var unknownAddr = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
 const membersHeader = "# nsqmesh members, format "
 
+func (n *node) savedMembers() files.StateFile[[]byte] {
+	return files.StateFile[[]byte]{
+		Disk: files.On(n.cfg.Disk), Path: n.cfg.MembersFile, NoChecksum: true,
+		OnDamage: files.Ignore, Effect: "this node looks for the members at its seeds only",
+		Check: func(text []byte) error {
+			_, err := parseMembers(string(text), time.Now())
+			return err
+		},
+	}
+}
+
 // load puts the members of the file into the table, as members that are away.
 func (f *membersFile) load(n *node) {
-	b, err := files.On(n.cfg.Disk).ReadFile(n.cfg.MembersFile)
-	if n.cfg.MembersFile == "" || errors.Is(err, fs.ErrNotExist) {
-		return
-	}
-	var known []knownMember
-	if err == nil {
-		known, err = parseMembers(string(b), time.Now())
-	}
-	f.readOnly, f.listed = errors.Is(err, errLaterFormat), len(known) > 0
-	if err != nil {
-		n.log.Warn("failed to read last known members, going on with the seeds", "file", n.cfg.MembersFile, "err", err)
-	}
+	saved, _ := n.savedMembers().Load(n.log)
+	known, _ := parseMembers(string(saved.Value), time.Now()) // Load has checked it
+	f.readOnly, f.listed = errors.Is(saved.Damage, files.ErrNewerFormat), len(known) > 0
 	for _, k := range known {
 		if k.ID != n.cfg.ID {
 			n.table.remember(k)
@@ -68,8 +69,8 @@ func parseMembers(text string, now time.Time) (known []knownMember, err error) {
 	for line := range strings.Lines(text) {
 		if number, ok := strings.CutPrefix(line, membersHeader); ok {
 			var format int
-			if _, err := fmt.Sscan(number, &format); err != nil || format > fileFormat {
-				return nil, errLaterFormat
+			if _, err := fmt.Sscan(number, &format); err == nil && format > fileFormat {
+				return nil, files.ErrNewerFormat
 			}
 			continue
 		}
@@ -119,7 +120,7 @@ func (f *membersFile) save(n *node) {
 	}
 	sum := sha256.Sum256(text)
 	if sum != f.sum {
-		if err := files.On(n.cfg.Disk).Replace(n.cfg.MembersFile, text); err != nil {
+		if err := n.savedMembers().Save(text); err != nil {
 			n.warnOnce("failed to save last known members", "", n.cfg.MembersFile, err)
 			return
 		}

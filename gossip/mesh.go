@@ -14,7 +14,6 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
 
@@ -110,9 +109,7 @@ func (m *Mesh) Listen() error {
 	if m.configErr != nil {
 		return m.configErr
 	}
-	if err := m.identity.load(); errors.Is(err, files.ErrDamaged) {
-		m.log.Error("failed to read mesh id, taking that of the members", "err", err)
-	} else if err != nil {
+	if err := m.identity.load(m.log); err != nil {
 		return err
 	}
 	m.membersFile.load(m.node)

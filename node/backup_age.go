@@ -1,9 +1,6 @@
 package node
 
 import (
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -16,8 +13,7 @@ const lastBackupFile = "nsqmesh.last-backup"
 
 // LastBackup remembers when the last good backup of the mesh began. The backup tells every node, so the loss of some does not lose it.
 type LastBackup struct {
-	disk files.Volume
-	path string
+	file files.StateFile[savedBackup]
 	now  func() time.Time
 
 	saving sleep.Mutex
@@ -29,16 +25,12 @@ type savedBackup struct {
 }
 
 func loadLastBackup(o *Options) *LastBackup {
-	b := &LastBackup{disk: files.On(o.Queues.volume), path: filepath.Join(o.Queues.dir, lastBackupFile), now: o.Queues.Broker.Clock().Time}
-	var saved savedBackup
-	content, err := b.disk.ReadFile(b.path)
-	if err == nil {
-		_, err = files.Unseal(content, &saved)
-	}
-	if err == nil {
-		b.last.Store(&saved)
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		o.Log.Warn("failed to read the time of the last backup", "file", b.path, "err", err)
+	b := &LastBackup{now: o.Queues.Broker.Clock().Time, file: files.StateFile[savedBackup]{
+		Disk: files.On(o.Queues.volume), Path: filepath.Join(o.Queues.dir, lastBackupFile),
+		OnDamage: files.Ignore, Effect: "this node knows of no backup until the next one",
+	}}
+	if saved, _ := b.file.Load(o.Log); saved.Found {
+		b.last.Store(&saved.Value)
 	}
 	return b
 }
@@ -49,11 +41,7 @@ func (b *LastBackup) Record(age time.Duration) error {
 	defer b.saving.Unlock()
 	saved := &savedBackup{b.now().Add(-age).UTC()}
 	b.last.Store(saved)
-	content, err := json.Marshal(saved)
-	if err != nil {
-		return err
-	}
-	return b.disk.Replace(b.path, files.Seal(content))
+	return b.file.Save(*saved)
 }
 
 // Age returns the time since the last backup began. It is 0 if there has been none, or if the clock has been set back before it.

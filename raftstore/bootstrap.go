@@ -94,15 +94,16 @@ func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 func (s *Store) promise(servers []string) error {
 	s.promising.Lock()
 	defer s.promising.Unlock()
-	given, err := loadPromise(files.On(s.o.Disk), s.o.Dir)
+	file := promiseFile(files.On(s.o.Disk), s.o.Dir)
+	given, err := file.Load(s.log)
 	switch {
 	case err != nil:
 		return err
-	case slices.Equal(given.Servers, servers):
-	case given.Servers != nil && time.Since(s.promiseAt) < promiseLife:
-		return fmt.Errorf("promised to be in another group, of %v", given.Servers)
+	case slices.Equal(given.Value.Servers, servers):
+	case given.Value.Servers != nil && time.Since(s.promiseAt) < promiseLife:
+		return fmt.Errorf("promised to be in another group, of %v", given.Value.Servers)
 	default:
-		if err := savePromise(files.On(s.o.Disk), s.o.Dir, promise{Servers: servers}); err != nil {
+		if err := file.Save(promise{Format: diskFormat, Servers: servers}); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,7 @@
 package raftstore
 
 import (
-	"encoding/json"
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -32,7 +32,7 @@ const (
 )
 
 // ErrNewerFormat means that a file was written by a newer release. It is left as it is.
-var ErrNewerFormat = errors.New("written by a newer release: start that release")
+var ErrNewerFormat = files.ErrNewerFormat
 
 // disk holds the stores for raft's log, votes and snapshots.
 type disk struct {
@@ -90,58 +90,46 @@ func forgetServerWithoutLog(on files.Volume, dir string) error {
 	return errors.Join(on.RemoveAll(log), on.RemoveAll(filepath.Join(dir, fileServer)))
 }
 
+func serverIDFile(on files.Volume, dir string) files.StateFile[[]byte] {
+	return files.StateFile[[]byte]{
+		Disk: on, Path: filepath.Join(dir, fileServer), NoChecksum: true, Check: checkServerID, OnDamage: files.Refuse,
+	}
+}
+
+func checkServerID(text []byte) error {
+	switch words := bytes.Fields(text); {
+	case len(words) == 0 || bytes.IndexByte(text, 0) >= 0:
+		return errors.New("it is empty or zeroed")
+	case len(words) > 1:
+		return ErrNewerFormat
+	}
+	return nil
+}
+
+// serverID returns the id of the directory's server, and creates it if there is no log yet.
 func serverID(on files.Volume, dir string) (string, error) {
-	file := filepath.Join(dir, fileServer)
-	b, err := on.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := on.Stat(filepath.Join(dir, fileLog)); err == nil {
-			return "", fmt.Errorf("open the raft directory %s: it has a log and no %s", dir, fileServer)
-		}
-		id := newID()
-		return id, on.Replace(file, []byte(id+"\n"))
+	file := serverIDFile(on, dir)
+	if saved, err := file.Load(nil); saved.Found || err != nil {
+		return string(bytes.TrimSpace(saved.Value)), err
 	}
-	if err != nil {
-		return "", fmt.Errorf("read the server id: %w", err)
+	if _, err := on.Stat(filepath.Join(dir, fileLog)); err == nil {
+		return "", fmt.Errorf("open the raft directory %s: it has a log and no %s", dir, fileServer)
 	}
-	switch words := strings.Fields(string(b)); len(words) {
-	case 0:
-		return "", fmt.Errorf("read the server id: %s is empty", file)
-	case 1:
-		return words[0], nil
-	}
-	return "", fmt.Errorf("read %s: %w", file, ErrNewerFormat)
+	id := newID()
+	return id, file.Save([]byte(id + "\n"))
 }
 
 // promise records that a candidate has agreed to form a group with these servers and no others.
 type promise struct {
-	Format  int      `json:"format"` // 0 in files of the first releases
+	Format  int      `json:"format"`
 	Servers []string `json:"servers"`
 }
 
-func loadPromise(on files.Volume, dir string) (p promise, err error) {
-	b, err := on.ReadFile(filepath.Join(dir, filePromise))
-	if errors.Is(err, fs.ErrNotExist) {
-		return p, nil
+func promiseFile(on files.Volume, dir string) files.StateFile[promise] {
+	return files.StateFile[promise]{
+		Disk: on, Path: filepath.Join(dir, filePromise), Format: diskFormat,
+		OnDamage: files.Refuse, Effect: "this node helps to found no catalog group: see nsqmesh raft discard",
 	}
-	if err == nil {
-		_, err = files.Unseal(b, &p)
-	}
-	if err == nil && p.Format > diskFormat {
-		err = ErrNewerFormat
-	}
-	if err != nil {
-		return p, fmt.Errorf("read the promise in %s: %w", dir, err)
-	}
-	return p, nil
-}
-
-func savePromise(on files.Volume, dir string, p promise) error {
-	p.Format = diskFormat
-	b, err := json.Marshal(p)
-	if err != nil {
-		return err
-	}
-	return on.Replace(filepath.Join(dir, filePromise), files.Seal(b))
 }
 
 // watchedSnapshots wraps a snapshot store. It counts the snapshots stored since the node started, whether written here or sent by the

@@ -92,7 +92,7 @@ func TestPromiseIsGivenOnceAndKept(t *testing.T) {
 	if err := s.promise([]string{"a", "c"}); err == nil {
 		t.Error("a second, different promise was accepted")
 	}
-	if p, err := loadPromise(files.On(nil), dir); err != nil || len(p.Servers) != 2 || p.Servers[1] != "b" {
+	if p, err := promiseFile(files.On(nil), dir).Load(nil); err != nil || len(p.Value.Servers) != 2 || p.Value.Servers[1] != "b" {
 		t.Errorf("on disk: %v, %v", p, err)
 	}
 }
@@ -106,7 +106,7 @@ func TestCacheHasANewGroupAtOnce(t *testing.T) {
 		}
 		time.Sleep(cacheEvery / 10)
 		r, _ := newReplica(&tape{})
-		if err := r.loadCache(files.On(nil), n.o.Cache); err != nil || r.position().Cluster == "" {
+		if err := r.loadCache(files.On(nil), n.o.Cache, nil); err != nil || r.position().Cluster == "" {
 			t.Errorf("a node that crashed now would not know the group: %+v, %v", r.position(), err)
 		}
 	})
@@ -129,7 +129,7 @@ func TestCacheIsReadBackOrRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := again.loadCache(files.On(nil), file); err != nil || !l.has("t") || again.position() != r.position() {
+	if err := again.loadCache(files.On(nil), file, nil); err != nil || !l.has("t") || again.position() != r.position() {
 		t.Errorf("read back: %v, %v", again.position(), err)
 	}
 	b, err := os.ReadFile(file)
@@ -141,7 +141,7 @@ func TestCacheIsReadBackOrRefused(t *testing.T) {
 		if err := os.WriteFile(file, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := again.loadCache(files.On(nil), file); !errors.Is(err, errSnapshotFormat) {
+		if got, err := cacheFile(files.On(nil), file).Load(nil); err != nil || got.Found || got.Damage == nil {
 			t.Fatalf("byte %d altered: %v", i, err)
 		}
 		b[i] ^= 1
@@ -153,7 +153,7 @@ func TestFilesOfANewerReleaseAreRefusedAndKept(t *testing.T) {
 		file, content string
 		open          func(dir string) error
 	}{
-		"catalog": {"nsqmesh.catalog", "nsqmesh catalog 2\nsomething else", func(dir string) error {
+		"catalog": {"nsqmesh.catalog", "nsqmesh catalog 2\nsomething else\xb9\xd1\x8c\xf5", func(dir string) error {
 			s, err := New(Options{Cache: filepath.Join(dir, "nsqmesh.catalog"), Machine: &tape{}})
 			if err != nil {
 				t.Fatal(err)
@@ -165,7 +165,7 @@ func TestFilesOfANewerReleaseAreRefusedAndKept(t *testing.T) {
 			return err
 		}},
 		"promise": {filePromise, `{"format":2,"servers":["a"]}`, func(dir string) error {
-			_, err := loadPromise(files.On(nil), dir)
+			_, err := promiseFile(files.On(nil), dir).Load(nil)
 			return err
 		}},
 	} {

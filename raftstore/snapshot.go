@@ -8,9 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
-	"io/fs"
+	"log/slog"
 	"strconv"
 	"strings"
 	"time"
@@ -133,21 +132,20 @@ const (
 	cacheShare = 50
 )
 
-func (r *replica) loadCache(on files.Volume, file string) error {
-	b, err := on.ReadAround(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// cacheFile describes the copy of the catalog that every node keeps: a snapshot.
+func cacheFile(on files.Volume, path string) files.StateFile[[]byte] {
+	return files.StateFile[[]byte]{
+		Disk: on, Path: path, Check: checkSnapshotFormat,
+		OnDamage: files.Rebuild, Effect: "this node has no catalog until it finds the catalog group",
 	}
-	if err == nil {
-		err = checkSnapshotFormat(b)
+}
+
+func (r *replica) loadCache(on files.Volume, file string, log *slog.Logger) error {
+	saved, err := cacheFile(on, file).Load(log)
+	if !saved.Found {
+		return err
 	}
-	if errors.Is(err, files.ErrBadSector) || err == nil && (len(b) < 4 || crc32.ChecksumIEEE(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:])) {
-		err = errSnapshotFormat
-	}
-	if err != nil {
-		return fmt.Errorf("read %s: %w", file, err)
-	}
-	return r.restore(bytes.NewReader(b[:len(b)-4]), false)
+	return r.restore(bytes.NewReader(saved.Value), false)
 }
 
 func (r *replica) saveCache(on files.Volume, file string) error {
@@ -162,7 +160,7 @@ func (r *replica) saveCache(on files.Volume, file string) error {
 	if err != nil {
 		return err
 	}
-	return on.Replace(file, binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+	return cacheFile(on, file).Save(b)
 }
 
 // cacheLoop writes the cache when it is behind, and once more at the end.

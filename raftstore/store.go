@@ -18,9 +18,7 @@ package raftstore
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"log/slog"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -107,18 +105,10 @@ func New(o Options) (*Store, error) {
 // Load restores the state that the node had when it stopped. A server announces itself at once: the leader treats a server that no
 // node announces as gone, and Run may start much later.
 func (s *Store) Load() error {
-	if b, err := files.On(s.o.Disk).ReadFile(filepath.Join(s.o.Dir, fileServer)); err == nil && s.o.Expect > 0 {
-		s.publish(note{Server: strings.TrimSpace(string(b)), Expect: s.o.Expect, State: true, Role: roleNone})
+	if id, _ := serverIDFile(files.On(s.o.Disk), s.o.Dir).Load(nil); id.Found && s.o.Expect > 0 {
+		s.publish(note{Server: strings.TrimSpace(string(id.Value)), Expect: s.o.Expect, State: true, Role: roleNone})
 	}
-	if s.o.Cache == "" {
-		return nil
-	}
-	err := s.replica.loadCache(files.On(s.o.Disk), s.o.Cache)
-	if errors.Is(err, errSnapshotFormat) {
-		s.log.Error("the cached catalog is damaged; this node has none until it finds the catalog group", "err", err)
-		return nil
-	}
-	return err
+	return s.replica.loadCache(files.On(s.o.Disk), s.o.Cache, s.log)
 }
 
 // Run takes part in the group, or follows it, until ctx is done. A candidate whose raft directory cannot be used continues as a

@@ -12,6 +12,8 @@ import (
 // ErrDamaged means that a file differs from what was written.
 var ErrDamaged = errors.New("it is damaged")
 
+var errChecksum = fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
+
 const (
 	sealKey  = `,"check":"`
 	sealSize = len(sealKey + `01234567"}`)
@@ -23,14 +25,14 @@ func Seal(object []byte) []byte {
 	return fmt.Appendf(fields, `%s%08x"}`, sealKey, crc32.ChecksumIEEE(fields))
 }
 
-// Unseal decodes a JSON object into v, and reports whether it has a checksum: earlier releases wrote none. Any error is ErrDamaged.
+// Unseal decodes a JSON object into v, and reports whether it has a checksum, which is optional. Any error is ErrDamaged.
 func Unseal(object []byte, v any) (sealed bool, err error) {
 	object = bytes.TrimSpace(object)
 	if n := len(object) - sealSize; n > 0 {
 		hasKey := bytes.HasPrefix(object[n:], []byte(sealKey))
 		sealed = bytes.HasSuffix(object, fmt.Appendf(nil, `%08x"}`, crc32.ChecksumIEEE(object[:n])))
 		if sealed != hasKey {
-			return false, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
+			return false, errChecksum
 		}
 	}
 	if err := json.Unmarshal(object, v); err != nil {

@@ -2,12 +2,8 @@ package history
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/gob"
-	"errors"
 	"fmt"
-	"hash/crc32"
-	"io/fs"
 	"slices"
 	"time"
 
@@ -35,6 +31,10 @@ type storedSeries struct {
 	Hour, Day      []chunk
 }
 
+func (k *Keeper) file() files.StateFile[[]byte] {
+	return files.StateFile[[]byte]{Disk: files.On(k.o.Disk), Path: k.o.File, OnDamage: files.Ignore}
+}
+
 // save writes the history to its file.
 func (k *Keeper) save() error {
 	if k.o.File == "" {
@@ -44,7 +44,7 @@ func (k *Keeper) save() error {
 	if err := gob.NewEncoder(&b).Encode(k.snapshot()); err != nil {
 		return fmt.Errorf("encode history: %w", err)
 	}
-	return files.On(k.o.Disk).Replace(k.o.File, binary.BigEndian.AppendUint32(b.Bytes(), crc32.ChecksumIEEE(b.Bytes())))
+	return k.file().Save(b.Bytes())
 }
 
 // snapshot returns the history for saving. It shares the packed data, which is safe because that is only appended to.
@@ -71,20 +71,12 @@ func (k *Keeper) snapshot() stored {
 
 // Load reads the history of the run before. The time in which the node did not run stays unknown. It is called before Run.
 func (k *Keeper) Load() error {
-	if k.o.File == "" {
-		return nil
-	}
-	b, err := files.On(k.o.Disk).ReadFile(k.o.File)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("read history: %w", err)
+	saved, _ := k.file().Load(nil)
+	if !saved.Found {
+		return saved.Damage
 	}
 	var all stored
-	if end := len(b) - 4; end < 0 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
-		return errDamaged
-	} else if err := gob.NewDecoder(bytes.NewReader(b[:end])).Decode(&all); err != nil {
+	if err := gob.NewDecoder(bytes.NewReader(saved.Value)).Decode(&all); err != nil {
 		return fmt.Errorf("read history: %w", err)
 	}
 	if all.Format > storedFormat {
@@ -104,8 +96,6 @@ func (k *Keeper) Load() error {
 	}
 	return nil
 }
-
-var errDamaged = errors.New("read history: the file is damaged")
 
 // restore adds a stored series, which continues at step first.
 func (k *Keeper) restore(s storedSeries, first int64) {

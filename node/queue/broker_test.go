@@ -493,8 +493,8 @@ func TestLoadRefusesBadOptionsAndFiles(t *testing.T) {
 	}{
 		"a missing data path": {func(o *Options) { o.DataPath += "/no" }, "failed to lock data-path: open "},
 		"a data path with %":  {func(o *Options) { o.DataPath += "/100%"; os.Mkdir(o.DataPath, 0o700) }, "contains a %"},
-		"an empty nsqd.dat":   {nsqdDat(""), "failed to load metadata - parse "},
-		"half a nsqd.dat":     {nsqdDat(`{"topics":[{"name":`), "failed to load metadata - parse "},
+		"an empty nsqd.dat":   {nsqdDat(""), "failed to load metadata - read "},
+		"half a nsqd.dat":     {nsqdDat(`{"topics":[{"name":`), "failed to load metadata - read "},
 		"nsqd.dat a folder":   {func(o *Options) { os.Mkdir(filepath.Join(o.DataPath, "nsqd.dat"), 0o700) }, "failed to load metadata - "},
 		"a node id too large": {func(o *Options) { o.NodeID = 1024 }, "node id"},
 		"no message size":     {func(o *Options) { o.MaxMsgSize = 0 }, "max message size"},

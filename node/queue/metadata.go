@@ -2,10 +2,7 @@ package queue
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -32,7 +29,7 @@ const (
 type (
 	metaFile struct {
 		Topics  []metaTopic `json:"topics"`
-		Version string      `json:"version"`
+		Version any         `json:"version"` // written as a string, and never read
 	}
 	metaTopic struct {
 		Name     string        `json:"name"`
@@ -49,8 +46,7 @@ type (
 // change never waits for the disk, all changes during a write share the next one, and an old snapshot never overwrites a newer
 // one.
 type metadata struct {
-	disk     files.Volume
-	path     string
+	file     files.StateFile[metaFile]
 	version  string
 	snapshot func() []metaTopic
 	kick     chan struct{}
@@ -63,8 +59,11 @@ type metadata struct {
 
 func newMetadata(disk files.System, dataPath, version string, snapshot func() []metaTopic) *metadata {
 	return &metadata{
-		disk:     files.On(disk),
-		path:     filepath.Join(dataPath, "nsqd.dat"),
+		file: files.StateFile[metaFile]{
+			Disk: files.On(disk), Path: filepath.Join(dataPath, "nsqd.dat"), Format: metadataFormat, NoChecksum: true,
+			OnDamage: files.Refuse, // as a stock nsqd does
+			Effect:   "without this file, pauses are lost and a disk queue may stay unread until its name is used again",
+		},
 		version:  version,
 		snapshot: snapshot,
 		kick:     make(chan struct{}, 1),
@@ -124,36 +123,22 @@ func (m *metadata) seal() error {
 
 func (m *metadata) write() error {
 	covered := m.changes.Load()
-	content, err := json.Marshal(metaFile{Topics: m.snapshot(), Version: m.version})
-	if err != nil {
-		return fmt.Errorf("encode metadata: %w", err)
-	}
-	if err := m.disk.Replace(m.path, content); err != nil {
+	if err := m.file.Save(metaFile{Topics: m.snapshot(), Version: m.version}); err != nil {
 		return fmt.Errorf("write metadata: %w", err)
 	}
 	m.written = covered
 	return nil
 }
 
-// load reads the file. A missing file means a fresh node. An unreadable one is an error, because continuing would overwrite it.
+// load returns the saved topics. A missing file means a fresh node.
 func (m *metadata) load() ([]metaTopic, error) {
-	content, err := m.disk.ReadAround(m.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	topics, err := parseMetadata(content)
-	if err != nil {
-		return nil, fmt.Errorf("parse %s: %w", m.path, err)
-	}
-	return topics, nil
+	saved, err := m.file.Load(nil)
+	return saved.Value.Topics, err
 }
 
 // fromDiskQueues returns the topics and channels that have a disk queue, for when the file is lost.
 func (m *metadata) fromDiskQueues() (topics []metaTopic, err error) {
-	all, err := m.disk.List(filepath.Dir(m.path))
+	all, err := m.file.Disk.List(filepath.Dir(m.file.Path))
 	channels := map[string][]metaChannel{}
 	for _, e := range all {
 		queue, isMeta := strings.CutSuffix(e.Name, ".diskqueue.meta.dat")
@@ -172,19 +157,4 @@ func (m *metadata) fromDiskQueues() (topics []metaTopic, err error) {
 		topics = append(topics, metaTopic{Name: topic, Channels: channels[topic]})
 	}
 	return topics, err
-}
-
-// parseMetadata returns the topics and ignores all other fields. It fails if the file has a later format.
-func parseMetadata(content []byte) ([]metaTopic, error) {
-	var file struct {
-		Format int         `json:"format"`
-		Topics []metaTopic `json:"topics"`
-	}
-	if err := json.Unmarshal(content, &file); err != nil {
-		return nil, err
-	}
-	if file.Format > metadataFormat {
-		return nil, fmt.Errorf("it has format %d and was written by a newer release: start that release", file.Format)
-	}
-	return file.Topics, nil
 }

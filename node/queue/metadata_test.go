@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -102,7 +101,7 @@ func TestRunRetriesFailedMetadataWrite(t *testing.T) {
 		before := failures
 		time.Sleep(2 * retryMetadata)
 		synctest.Wait()
-		if _, err := os.Stat(m.path); err != nil || failures > before {
+		if _, err := os.Stat(m.file.Path); err != nil || failures > before {
 			t.Errorf("not written: %v, %d more failures", err, failures-before)
 		}
 	})
@@ -185,15 +184,16 @@ func FuzzMetadata(f *testing.F) {
 	f.Add([]byte(`{"topics":null}`))
 	f.Add([]byte(`null`))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		topics, err := parseMetadata(content)
+		file := newMetadata(nil, "", "", nil).file
+		saved, err := file.Decode(content)
 		if err != nil {
 			return
 		}
-		again, err := json.Marshal(metaFile{Topics: topics})
+		again, err := file.Encode(saved.Value)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if same, err := parseMetadata(again); err != nil || len(same) != len(topics) {
+		if same, err := file.Decode(again); err != nil || len(same.Value.Topics) != len(saved.Value.Topics) {
 			t.Errorf("%s became %s: %v", content, again, err)
 		}
 	})
@@ -202,7 +202,7 @@ func FuzzMetadata(f *testing.F) {
 func TestDiskQueuesNameTheirTopicsAndChannels(t *testing.T) {
 	m := newMetadata(nil, t.TempDir(), "", nil)
 	for _, queue := range []string{"a", "b;c", "b;c+flight", "b;d+flight"} {
-		if err := m.disk.Overwrite(filepath.Join(filepath.Dir(m.path), queue+".diskqueue.meta.dat"), nil); err != nil {
+		if err := m.file.Disk.Overwrite(filepath.Join(filepath.Dir(m.file.Path), queue+".diskqueue.meta.dat"), nil); err != nil {
 			t.Fatal(err)
 		}
 	}

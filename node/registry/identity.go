@@ -3,11 +3,9 @@ package registry
 import (
 	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"io/fs"
 	mrand "math/rand/v2"
 	"time"
 
@@ -20,7 +18,7 @@ const (
 )
 
 // ErrNewerFormat means that a newer release wrote a file. It is left as it is.
-var ErrNewerFormat = errors.New("written by a newer release: start that release, or use another data directory")
+var ErrNewerFormat = files.ErrNewerFormat
 
 // Identity holds a node's id and generation, as stored in its data directory. The low bits of a generation are random, so that two
 // nodes started from copies of one directory do not publish under the same one.
@@ -43,25 +41,26 @@ func OpenIdentity(dataPath string) (Identity, error) { return OpenIdentityOn(nil
 // OpenIdentityOn is OpenIdentity on a given disk. Nil is the real one.
 func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
 	st := stateFiles{disk: files.On(disk), dir: dataPath}
-	i, sealed, err := readIdentity(st.disk, st.path(identityFile))
-	isNew := errors.Is(err, fs.ErrNotExist)
-	if isNew {
-		i, err = Identity{ID: newID()}, nil
-	}
-	if errors.Is(err, files.ErrDamaged) {
-		if s, _, failed := st.readState(); failed == nil && validID(s.Owner) {
-			i, err = Identity{ID: s.Owner, Restored: true}, nil // the others tell it that its generation is too low
-		}
-	}
+	saved, err := st.identity().Load(nil)
 	if err != nil {
-		return Identity{}, fmt.Errorf("read identity: %w", err)
+		return Identity{}, err
+	}
+	i, isNew := saved.Value, !saved.Found && saved.Damage == nil
+	if isNew {
+		i.ID = newID()
+	} else if saved.Damage != nil {
+		state, _ := st.state().Load(nil)
+		if !validID(state.Value.Owner) {
+			return Identity{}, saved.Damage
+		}
+		i = Identity{ID: state.Value.Owner, Restored: true} // the others tell it that its generation is too low
 	}
 	i.Generation = i.Generation/generationStep*generationStep + generationStep + mrand.Uint64N(generationStep)
-	if !sealed { // an identity with a checksum promises a state file
-		err = st.create(stateFile, sealedLine(savedState{Format: stateFormat, Owner: i.ID}))
+	if !saved.Sealed { // an identity with a checksum promises a state file
+		err = saveIfMissing(st.state(), savedState{Format: stateFormat, Owner: i.ID})
 	}
 	if err == nil {
-		err = i.write(st.disk, st.path(identityFile))
+		err = st.saveIdentity(i)
 	}
 	if err != nil && (isNew || !files.NoSpace(err)) {
 		return Identity{}, fmt.Errorf("write identity: %w", err)
@@ -75,38 +74,11 @@ func newID() string {
 	return hex.EncodeToString(b[:])
 }
 
-func readIdentity(disk files.Volume, path string) (i Identity, sealed bool, err error) {
-	b, err := disk.ReadAround(path)
-	if err != nil {
-		return i, false, err
-	}
-	if err = checkFormat(b, identityFormat); err == nil {
-		sealed, err = files.Unseal(b, &i)
-	}
-	if err == nil && (!validID(i.ID) || i.Generation > maxNumber || i.NodeID != nil && (*i.NodeID < 0 || *i.NodeID >= NodeIDs)) {
-		err = errMalformed
-	}
-	if err != nil {
-		return i, false, fmt.Errorf("%s: %w", path, err)
-	}
-	return i, sealed, nil
-}
-
-// checkFormat refuses a JSON file with a higher format than this release writes, whatever else is in it. Files of the first
-// release have no format.
-func checkFormat(b []byte, known int) error {
-	var file struct {
-		Format int `json:"format"`
-	}
-	if json.Unmarshal(b, &file) == nil && file.Format > known {
-		return fmt.Errorf("format %d, this release reads up to %d: %w", file.Format, known, ErrNewerFormat)
+func (i Identity) check() error {
+	if !validID(i.ID) || i.Generation > maxNumber || i.NodeID != nil && (*i.NodeID < 0 || *i.NodeID >= NodeIDs) {
+		return errors.New("an id or the generation is not valid")
 	}
 	return nil
-}
-
-func (i Identity) write(disk files.Volume, path string) error {
-	i.Format = identityFormat
-	return disk.Replace(path, sealedLine(i))
 }
 
 // NodeIDs is the number of node ids that fit into a message id.

@@ -1,8 +1,7 @@
 package registry
 
 import (
-	"errors"
-	"io/fs"
+	"cmp"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -11,13 +10,11 @@ import (
 // one could hit a topic of the other. Only the policies stay, because stored messages rely on them. They give way to those of the new mesh.
 func ForgetMesh(disk files.System, dataPath string) error {
 	st := stateFiles{disk: files.On(disk), dir: dataPath, closed: true}
-	identity, _, err := readIdentity(st.disk, st.path(identityFile))
-	if errors.Is(err, fs.ErrNotExist) { // the directory of a stock nsqd
-		return nil
+	saved, err := st.identity().Load(nil)
+	if !saved.Found {
+		return cmp.Or(err, saved.Damage) // nil for the directory of a stock nsqd
 	}
-	if err != nil {
-		return err
-	}
+	identity := saved.Value
 	old, err := st.read()
 	if err != nil {
 		return err

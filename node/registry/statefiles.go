@@ -2,8 +2,8 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,8 +16,7 @@ import (
 // errStateLost means that a file is missing which was certainly written.
 var errStateLost = errors.New("it is missing")
 
-// stateFiles reads and writes the state file and its log. The file and each line of the log have a checksum, unless a release up to 0.3.0
-// wrote them.
+// stateFiles reads and writes the files of the registry. Each can be rebuilt from the others, or from other nodes.
 type stateFiles struct {
 	disk   files.Volume
 	dir    string
@@ -27,11 +26,41 @@ type stateFiles struct {
 	closed bool         // no log follows the state file any more
 }
 
+func fileOf[T any](st *stateFiles, name string, format int) files.StateFile[T] {
+	return files.StateFile[T]{Disk: st.disk, Path: st.path(name), Format: format, Newline: true, OnDamage: files.Rebuild}
+}
+
+func (st *stateFiles) identity() files.StateFile[Identity] {
+	f := fileOf[Identity](st, identityFile, identityFormat)
+	f.Check = Identity.check
+	return f
+}
+
+func (st *stateFiles) state() files.StateFile[savedState] {
+	return fileOf[savedState](st, stateFile, stateFormat)
+}
+
+// policies describes a second copy of the policies. A node that started without them would remove its retained messages
+// and acknowledge publishes from memory. A node that never had a policy has no such file.
+func (st *stateFiles) policies() files.StateFile[savedState] {
+	return fileOf[savedState](st, policyFile, stateFormat)
+}
+
+// logLine describes the log while it has one line. Further lines are encoded in the same way.
+func (st *stateFiles) logLine() files.StateFile[loggedChange] {
+	return fileOf[loggedChange](st, logFile, 0)
+}
+
+func (st *stateFiles) saveIdentity(i Identity) error {
+	i.Format = identityFormat
+	return st.identity().Save(i)
+}
+
 // Verify returns what is wrong with the identity and the registry in the data directory of a stopped node.
 func Verify(dataPath string) (faults []error) {
 	st := stateFiles{disk: files.On(nil), dir: dataPath}
-	if _, _, err := readIdentity(st.disk, st.path(identityFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		faults = append(faults, err)
+	if id, err := st.identity().Load(nil); err != nil || id.Damage != nil {
+		faults = append(faults, cmp.Or(err, id.Damage))
 	}
 	if _, err := st.read(); err != nil {
 		faults = append(faults, err)
@@ -43,21 +72,27 @@ func (st *stateFiles) path(name string) string { return filepath.Join(st.dir, na
 
 // read returns the saved state. After errStateLost or files.ErrDamaged it is what is left.
 func (st *stateFiles) read() (savedState, error) {
-	s, sealed, err := st.readState()
-	if err != nil {
-		return savedState{}, fmt.Errorf("read %s: %w", st.path(stateFile), err)
+	saved, err := st.state().Load(nil)
+	s := saved.Value
+	if err := cmp.Or(err, saved.Damage); err != nil {
+		return s, err
+	}
+	if !saved.Found {
+		if id, _ := st.identity().Load(nil); id.Sealed {
+			return s, fmt.Errorf("read %s: %w", st.path(stateFile), errStateLost)
+		}
 	}
 	if s.Log == "" {
 		return s, nil
 	}
 	log, err := st.disk.ReadAround(st.path(logFile))
 	switch missing := errors.Is(err, fs.ErrNotExist); {
-	case missing && !sealed: // earlier releases name the log that a stop has removed
+	case missing && !saved.Sealed: // a file without a checksum may name a log that a stop has removed
 		return s, nil
 	case missing:
 		err = errStateLost
 	case err == nil || errors.Is(err, files.ErrBadSector):
-		err = errors.Join(err, s.addLog(log))
+		err = errors.Join(err, st.addLog(&s, log))
 	}
 	if err != nil {
 		return s, fmt.Errorf("read %s: %w", st.path(logFile), err)
@@ -65,35 +100,19 @@ func (st *stateFiles) read() (savedState, error) {
 	return s, nil
 }
 
-func (st *stateFiles) readState() (s savedState, sealed bool, err error) {
-	b, err := st.disk.ReadAround(st.path(stateFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		if _, expected, _ := readIdentity(st.disk, st.path(identityFile)); expected {
-			return s, false, errStateLost
-		}
-		return s, false, nil
-	}
-	if err == nil {
-		err = checkFormat(b, stateFormat)
-	}
-	if err == nil {
-		sealed, err = files.Unseal(b, &s)
-	}
-	return s, sealed, err
-}
-
 // addLog adds the changes in a log. Its first line is written in one step, and each further one is synced before the next. So only the
 // last of those can be torn, and it then lacks its end or has zeros. A damaged line costs only its own changes, unless it is the first.
-func (s *savedState) addLog(log []byte) (damage error) {
+func (st *stateFiles) addLog(s *savedState, log []byte) (damage error) {
 	for n := 1; ; n++ {
 		line, rest, whole := bytes.Cut(log, []byte("\n"))
 		if n > 1 && len(rest) == 0 && (!whole || bytes.IndexByte(line, 0) >= 0) {
 			return damage
 		}
-		var c loggedChange
-		if _, err := files.Unseal(line, &c); err != nil {
-			c, damage = loggedChange{}, fmt.Errorf("line %d: %w", n, err)
+		got, err := st.logLine().Decode(line)
+		if err != nil {
+			damage = fmt.Errorf("line %d: %w", n, err)
 		}
+		c := got.Value
 		if n == 1 && c.Log != s.Log {
 			return damage
 		}
@@ -116,49 +135,51 @@ func (st *stateFiles) keepRemains() {
 	}
 }
 
-// create writes a file with a first content, unless it exists.
-func (st *stateFiles) create(name string, content []byte) error {
-	_, err := st.disk.Stat(st.path(name))
+func saveIfMissing[T any](f files.StateFile[T], v T) error {
+	_, err := f.Disk.Stat(f.Path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return st.disk.Replace(st.path(name), content)
+		return f.Save(v)
 	}
 	return err
 }
 
-// sealedLine encodes a value with at least one field.
-func sealedLine(v any) []byte {
-	b, _ := json.Marshal(v) // these types cannot fail
-	return append(files.Seal(b), '\n')
+// saveAndMeasure saves a value and returns the size of its file.
+func saveAndMeasure[T any](f files.StateFile[T], v T) (int, error) {
+	if err := f.Save(v); err != nil {
+		return 0, err
+	}
+	e, err := f.Disk.Stat(f.Path)
+	return int(e.Size), err
 }
 
 // replace writes the state file, and starts an empty log unless the files are closed.
 func (st *stateFiles) replace(s savedState) (err error) {
 	st.closeLog()
 	if st.closed {
-		if err := st.disk.Replace(st.path(stateFile), sealedLine(s)); err != nil {
+		if err := st.state().Save(s); err != nil {
 			return err
 		}
 		_ = st.disk.Remove(st.path(logFile)) // no state file names it
 		return nil
 	}
 	s.Log = rand.Text()
-	state, head := sealedLine(s), sealedLine(loggedChange{Log: s.Log})
-	if err := st.create(logFile, head); err != nil { // so that a crash never leaves a state file without its log
+	head := loggedChange{Log: s.Log}
+	if err := saveIfMissing(st.logLine(), head); err != nil { // so that a crash never leaves a state file without its log
 		return err
 	}
-	if err := st.disk.Replace(st.path(stateFile), state); err != nil {
+	if st.size, err = saveAndMeasure(st.state(), s); err != nil {
 		return err
 	}
-	if err := st.disk.Replace(st.path(logFile), head); err != nil {
+	if st.logged, err = saveAndMeasure(st.logLine(), head); err != nil {
 		return err
 	}
-	st.size, st.logged = len(state), len(head)
 	st.log, err = st.disk.Open(st.path(logFile), os.O_RDWR)
 	return err
 }
 
 func (st *stateFiles) append(c loggedChange) error {
-	n, err := st.log.WriteAt(sealedLine(c), int64(st.logged))
+	line, _ := st.logLine().Encode(c) // plain data cannot fail
+	n, err := st.log.WriteAt(line, int64(st.logged))
 	st.logged += n
 	if err != nil {
 		return err

@@ -89,10 +89,13 @@ func TestDamagedIdentityIsRestoredFromTheRegistry(t *testing.T) {
 }
 
 func FuzzStateLog(f *testing.F) {
-	f.Add(append(sealedLine(loggedChange{Log: "a"}), sealedLine(loggedChange{Counter: 3})...))
+	var st stateFiles
+	head, _ := st.logLine().Encode(loggedChange{Log: "a"})
+	change, _ := st.logLine().Encode(loggedChange{Counter: 3})
+	f.Add(append(head, change...))
 	f.Fuzz(func(t *testing.T, log []byte) {
 		s := savedState{Log: "a"}
-		if err := s.addLog(log); err != nil && !errors.Is(err, files.ErrDamaged) {
+		if err := st.addLog(&s, log); err != nil && !errors.Is(err, files.ErrDamaged) {
 			t.Errorf("got %v", err)
 		}
 	})

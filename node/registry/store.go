@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 const (
 	stateFile   = "nsqmesh.registry"
 	logFile     = "nsqmesh.registry.log"
+	policyFile  = "nsqmesh.policies"
 	stateFormat = 1
 	minLogSize  = 256 << 10 // a smaller log is not worth a new state file
 
@@ -60,7 +60,8 @@ type store struct {
 	changed map[string]struct{} // keys
 	saveAt  instant             // 0 while nothing is to be written
 
-	policiesChanged bool // since policyFile was written
+	policyChanges      uint64 // calls of saveKey for a policy
+	savedPolicyChanges uint64 // those that policyFile has; guarded by saving
 
 	deletes      uint64 // calls of saveDelete
 	savedDeletes uint64 // those whose effects are on disk
@@ -81,7 +82,8 @@ func (r *Registry) Load() error {
 			"err", err)
 		r.store.keepRemains()
 		s.forgetStamps()
-		s.addLater(r.store.readPolicies())
+		policies, _ := r.store.policies().Load(nil) // without them, those of other nodes remain
+		s.addLater(policies.Value.Entries)
 	} else if err != nil {
 		return err
 	}
@@ -109,6 +111,16 @@ func (s *savedState) latest() map[string]savedEntry {
 		last[e.Key] = e
 	}
 	return last
+}
+
+// addLater adds the entries that are later than those of the same key.
+func (s *savedState) addLater(entries []savedEntry) {
+	known := s.latest()
+	for _, e := range entries {
+		if known[e.Key].Stamp.Less(e.Stamp) {
+			s.Entries = append(s.Entries, e)
+		}
+	}
 }
 
 // restore applies a saved state.
@@ -158,6 +170,18 @@ func (r *Registry) stateToSave() savedState {
 	return s
 }
 
+// policiesToSave returns the content of policyFile, or nil if that is up to date.
+func (r *Registry) policiesToSave() *savedState {
+	if r.store.savedPolicyChanges == r.store.policyChanges {
+		return nil
+	}
+	s := &savedState{Format: stateFormat}
+	for pattern := range r.policies {
+		s.add(r.entryToSave(key(kindPolicy, pattern)))
+	}
+	return s
+}
+
 // add puts a registration into Created, where every release looks for it, and into Entries if it has more than a stamp.
 func (s *savedState) add(e savedEntry) {
 	registration := isRegistration(e.Key[0])
@@ -193,7 +217,7 @@ func (r *Registry) saveKey(k string, removed bool) {
 		r.saveDelete()
 	}
 	if k[0] == kindPolicy {
-		r.store.policiesChanged = true
+		r.store.policyChanges++
 	}
 	if !removed && (k[0] == kindTopic || k[0] == kindChannel) {
 		r.saveWithin(saveDelay)
@@ -261,6 +285,7 @@ func (r *Registry) saveLocked(now instant) error {
 		}
 	}
 	id, deletes, newDeletes := r.changedIdentity(), st.deletes, st.deletes > st.savedDeletes
+	policies, policyChanges := r.policiesToSave(), st.policyChanges
 	clear(st.changed)
 	st.saveAt = 0
 	r.mu.Unlock()
@@ -273,7 +298,7 @@ func (r *Registry) saveLocked(now instant) error {
 		err = st.append(c)
 	}
 	if err == nil && id != nil {
-		err = id.write(st.disk, filepath.Join(st.dir, identityFile))
+		err = st.saveIdentity(*id)
 	}
 	if err != nil {
 		st.closeLog() // the next save writes everything
@@ -282,7 +307,13 @@ func (r *Registry) saveLocked(now instant) error {
 		r.mu.Unlock()
 		return fmt.Errorf("write %s: %w", stateFile, err)
 	}
-	r.copyPolicies()
+	if policies != nil {
+		if err := st.policies().Save(*policies); err != nil { // fails no change: a full disk may still take a line of the log
+			r.log.Warn("failed to save the registry", "file", policyFile, "err", err)
+		} else {
+			st.savedPolicyChanges = policyChanges
+		}
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st.savedDeletes = deletes

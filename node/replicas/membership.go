@@ -1,8 +1,7 @@
 package replicas
 
 import (
-	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,12 +32,6 @@ type membership struct {
 }
 
 const membershipFormat = 1
-
-// membershipFiles are written in this order, with the same content. The first intact one counts. Releases up to 0.3.0 know only the
-// first, and write no checksum.
-var membershipFiles = [...]string{"group", "group.copy"}
-
-var errNewerFormat = errors.New("written by a newer release: start that release")
 
 func (s membership) isOwner() bool { return s.Owner == s.Server }
 
@@ -79,6 +72,19 @@ func (c storedCopy) members() (names []string, err error) {
 	return names, err
 }
 
+func (c storedCopy) file() files.StateFile[membership] {
+	return files.StateFile[membership]{
+		Disk: c.disk, Path: filepath.Join(c.dir, "group"), CopyPath: filepath.Join(c.dir, "group.copy"),
+		Format: membershipFormat, OnDamage: files.Rebuild,
+		Check: func(s membership) error {
+			if s.ID != filepath.Base(c.dir) {
+				return errors.New("it belongs to another journal")
+			}
+			return nil
+		},
+	}
+}
+
 // read returns the membership, and any damage to its files. If both are lost it returns a damaged member of the given node, whose
 // messages can still be recovered. The error is fs.ErrNotExist only if there are no messages either.
 func (c storedCopy) read(node string) (s membership, damage, err error) {
@@ -86,54 +92,21 @@ func (c storedCopy) read(node string) (s membership, damage, err error) {
 	if err != nil {
 		return s, nil, err
 	}
-	s, damage = c.readFile(membershipFiles[0], members)
-	second, secondErr := c.readFile(membershipFiles[1], members)
+	saved, err := c.file().Load(nil)
 	switch {
-	case damage == nil && errors.Is(secondErr, files.ErrDamaged):
-		return s, secondErr, nil
-	case files.IOError(damage) && secondErr == nil:
-		return second, damage, nil
-	case !isLost(damage):
-		return s, nil, damage
-	case !isLost(secondErr):
-		return second, damage, secondErr
+	case err != nil || saved.Sealed || saved.Value.isPlausible(members):
+		return saved.Value, saved.Damage, err
 	case len(members) == 0:
 		return s, nil, fs.ErrNotExist
 	}
 	id := filepath.Base(c.dir)
 	s = membership{Format: membershipFormat, ID: id, Owner: "/" + id, Replicas: 3, Server: node + "/" + members[0], Joined: true, Damaged: true}
-	return s, damage, nil
-}
-
-// isLost reports whether a file is certainly of no use. A failed read proves nothing.
-func isLost(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, files.ErrDamaged)
-}
-
-func (c storedCopy) readFile(name string, members []string) (s membership, err error) {
-	path := filepath.Join(c.dir, name)
-	b, err := c.disk.ReadAround(path)
-	if err != nil {
-		return s, err
-	}
-	sealed, err := files.Unseal(b, &s)
-	switch {
-	case s.Format > membershipFormat:
-		err = errNewerFormat
-	case err == nil && (s.ID != filepath.Base(c.dir) || !sealed && !s.isPlausible(b, members)):
-		err = files.ErrDamaged
-	}
-	if err != nil {
-		return s, fmt.Errorf("read %s: %w", path, err)
-	}
-	return s, nil
+	return s, cmp.Or(saved.Damage, fmt.Errorf("read %s: it is missing or makes no sense", c.file().Path)), nil
 }
 
 // isPlausible checks a membership that was read from a text without a checksum, as far as that is possible.
-func (s membership) isPlausible(text []byte, members []string) bool {
-	strict := json.NewDecoder(bytes.NewReader(text))
-	strict.DisallowUnknownFields()
-	return strict.Decode(new(membership)) == nil && s.Format == membershipFormat && (s.Replicas == 3 || s.Replicas == 5) &&
+func (s membership) isPlausible(members []string) bool {
+	return s.Format == membershipFormat && (s.Replicas == 3 || s.Replicas == 5) &&
 		validID(ServerName(s.Server)) && (len(members) == 0 || slices.Contains(members, ServerName(s.Server)))
 }
 
@@ -146,11 +119,8 @@ func (c storedCopy) create(s membership) error {
 }
 
 func (c storedCopy) write(s membership) error {
-	b, _ := json.Marshal(s) // cannot fail
-	for _, name := range membershipFiles {
-		if err := c.disk.Replace(filepath.Join(c.dir, name), files.Seal(b)); err != nil {
-			return fmt.Errorf("write replicated journal: %w", err)
-		}
+	if err := c.file().Save(s); err != nil {
+		return fmt.Errorf("write replicated journal: %w", err)
 	}
 	return nil
 }
@@ -160,7 +130,7 @@ func (c storedCopy) remove(s membership) error {
 	if err := c.disk.RemoveAll(c.memberDir(s)); err != nil {
 		return err
 	}
-	second := filepath.Join(c.dir, membershipFiles[1]) // alone it would look like damage
+	second := c.file().CopyPath // alone it would look like damage
 	if err := c.disk.RemoveAll(second); err != nil || s.Ended != 0 {
 		return err
 	}

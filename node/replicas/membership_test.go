@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,7 +21,7 @@ func TestDamagedMembershipCostsNoMessagesAndNoOtherCopy(t *testing.T) {
 		wait(2 * time.Second)
 		id := w.journalOf("a")
 		w.kill("c")
-		first := filepath.Join(b.replicas.stored(id).dir, membershipFiles[0])
+		first := b.replicas.stored(id).file().Path
 		random := a.replicas.group(id).membership().lastMark().Random
 		flip := func(b []byte) []byte { return bytes.Replace(b, fmt.Append(nil, random), fmt.Append(nil, random^1), 1) }
 		for _, c := range []struct {

@@ -1,9 +1,6 @@
 package clocks
 
 import (
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -20,8 +17,7 @@ const (
 
 // File keeps the state of a clock through restarts, because wrong timestamps stay on disk too.
 type File struct {
-	disk   files.Volume
-	path   string
+	state  files.StateFile[message.ClockState]
 	needed func() bool
 	log    *slog.Logger
 	saved  time.Time
@@ -29,18 +25,15 @@ type File struct {
 
 // NewFile returns the file of a data directory. It is only written while needed reports that something expires by age.
 func NewFile(disk files.Volume, dir string, needed func() bool, log *slog.Logger) *File {
-	return &File{disk: disk, path: filepath.Join(dir, fileName), needed: needed, log: log}
+	return &File{needed: needed, log: log, state: files.StateFile[message.ClockState]{
+		Disk: disk, Path: filepath.Join(dir, fileName),
+		OnDamage: files.Ignore, Effect: "changes of the clock before this start go unnoticed",
+	}}
 }
 
 func (f *File) load() (last message.ClockState, found bool) {
-	b, err := f.disk.ReadFile(f.path)
-	if err == nil {
-		_, err = files.Unseal(b, &last)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		f.log.Warn("failed to read the last time of the clock", "file", f.path, "err", err)
-	}
-	return last, err == nil && last.Now != 0
+	saved, _ := f.state.Load(f.log)
+	return saved.Value, saved.Value.Now != 0
 }
 
 // refresh saves a state if the file is old or lacks a doubt.
@@ -56,11 +49,7 @@ func (f *File) save(s message.ClockState) {
 		return
 	}
 	f.saved = time.Now()
-	b, err := json.Marshal(s)
-	if err == nil {
-		err = f.disk.Replace(f.path, files.Seal(b))
-	}
-	if err != nil {
-		f.log.Warn("failed to save the time of the clock", "file", f.path, "err", err)
+	if err := f.state.Save(s); err != nil {
+		f.log.Warn("failed to save the time of the clock", "file", f.state.Path, "err", err)
 	}
 }

@@ -3,12 +3,9 @@ package users
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
+	"path/filepath"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -26,10 +23,16 @@ type savedLedger struct {
 	Records []record `json:"records"`
 }
 
+func ledgerFileIn(disk files.Volume, dir string) files.StateFile[savedLedger] {
+	return files.StateFile[savedLedger]{
+		Disk: disk, Path: filepath.Join(dir, ledgerFile), Format: ledgerFormat,
+		OnDamage: files.Rebuild, Effect: "this node takes the users of the mesh from other nodes",
+	}
+}
+
 // ledger holds this node's copy of the records, keeps them in force and saves them. Without any it has no file.
 type ledger struct {
-	disk     files.Volume
-	path     string
+	file     files.StateFile[savedLedger]
 	inForce  *access.Users
 	announce func(digest string)
 	log      *slog.Logger
@@ -41,23 +44,13 @@ type ledger struct {
 
 // load reads the file. A damaged one stays until other nodes have sent the records.
 func (l *ledger) load() error {
-	var saved savedLedger
-	content, err := l.disk.ReadFile(l.path)
-	if err == nil {
-		_, err = files.Unseal(content, &saved)
-	}
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case saved.Format > ledgerFormat:
-		return fmt.Errorf("%s has format %d, this release reads up to %d: written by a newer release: start that release", l.path, saved.Format, ledgerFormat)
-	case err != nil:
-		l.log.Error("failed to read the users of the mesh, taking those of other nodes", "file", l.path, "err", err)
-		return nil
+	saved, err := l.file.Load(l.log)
+	if err != nil {
+		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.take(saved.Records)
+	l.take(saved.Value.Records)
 	return nil
 }
 
@@ -139,10 +132,9 @@ func (l *ledger) take(records []record) (changed bool) {
 
 // save writes the file. The caller holds l.mu.
 func (l *ledger) save() {
-	content, _ := json.Marshal(savedLedger{ledgerFormat, l.sorted()}) // plain data cannot fail
-	err := l.disk.Replace(l.path, files.Seal(content))
+	err := l.file.Save(savedLedger{ledgerFormat, l.sorted()})
 	if err != nil && l.unsaved == nil {
-		l.log.Error("failed to save the users of the mesh, retrying", "file", l.path, "err", err)
+		l.log.Error("failed to save the users of the mesh, retrying", "file", l.file.Path, "err", err)
 	}
 	l.unsaved = err
 }

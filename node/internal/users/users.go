@@ -10,7 +10,6 @@ package users
 
 import (
 	"log/slog"
-	"path/filepath"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -44,7 +43,7 @@ type Keeper struct {
 // New returns a Keeper that answers other nodes.
 func New(o Options) *Keeper {
 	k := &Keeper{o: o, ledger: ledger{
-		disk: o.Disk, path: filepath.Join(o.Dir, ledgerFile), inForce: o.Users, log: o.Log, records: map[string]record{},
+		file: ledgerFileIn(o.Disk, o.Dir), inForce: o.Users, log: o.Log, records: map[string]record{},
 		announce: func(digest string) { o.Registry.SetNote(registry.UsersNote, []byte(digest)) },
 	}}
 	fetchCall.Handle(o.Peers, k.answerFetch)
@@ -52,7 +51,7 @@ func New(o Options) *Keeper {
 	return k
 }
 
-// Load puts the saved users in force. It fails only for the file of a later release.
+// Load puts the saved users in force. A damaged file is no error.
 func (k *Keeper) Load() error {
 	if k.o.Users == nil {
 		return nil

@@ -113,7 +113,7 @@ func TestAChangeThatCannotBeSavedIsInForceAndSavedLater(t *testing.T) {
 func TestOnlyTheFileOfALaterReleaseStopsAStart(t *testing.T) {
 	for content, stops := range map[string]bool{`{"format":2,"records":7}`: true, `{"form`: false} {
 		k := alone(t, t.TempDir())
-		os.WriteFile(k.ledger.path, []byte(content), 0o600)
+		os.WriteFile(k.ledger.file.Path, []byte(content), 0o600)
 		if err := k.Load(); (err != nil) != stops {
 			t.Errorf("%s: got %v", content, err)
 		}

@@ -1,0 +1,185 @@
+package files
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"log/slog"
+	"slices"
+)
+
+// ErrNewerFormat means that a newer release wrote a file.
+var ErrNewerFormat = errors.New("written by a newer release: start that release")
+
+// DamageResponse says what Load does about a damaged StateFile.
+type DamageResponse int
+
+const (
+	// Refuse makes damage an error, for a file that nothing can replace.
+	Refuse DamageResponse = iota
+	// Rebuild goes on without a damaged file, whose content comes back from other files or nodes. A failed read and a
+	// newer format remain errors, because the next Save would overwrite an intact file.
+	Rebuild
+	// Ignore goes on without the file whatever is wrong with it, and does not wait for a failing sector.
+	Ignore
+)
+
+// StateFile describes a small file of the data directory that is read and replaced as a whole. A T of type []byte is
+// stored as it is, before its checksum. Any other T is stored as a JSON object, whose last field is the checksum.
+type StateFile[T any] struct {
+	Disk Volume
+	Path string // "" stores nothing
+
+	Format     int           // the highest value of the JSON field "format" that can be read; 0 if there is no such field
+	Check      func(T) error // optional; any error but ErrNewerFormat counts as damage
+	CopyPath   string        // optional; a second copy, which is written last and used if the first is lost
+	NoChecksum bool          // for formats that have no room for one
+	Newline    bool          // follows the JSON object
+
+	OnDamage DamageResponse
+	Effect   string // what the loss of the file means for the operator; part of the error or the log line
+}
+
+// Loaded is the result of StateFile.Load.
+type Loaded[T any] struct {
+	Value  T // the zero value unless Found
+	Found  bool
+	Sealed bool  // it has a checksum
+	Damage error // what is wrong with the file or, if Found, with one of its two copies
+}
+
+// Load reads the file and responds to damage as declared. A missing file is neither an error nor damage. Load changes
+// no file. It logs damage unless log is nil.
+func (f StateFile[T]) Load(log *slog.Logger) (Loaded[T], error) {
+	got, err := f.readCopies()
+	damaged := errors.Is(err, ErrDamaged)
+	switch {
+	case err == nil || errors.Is(err, fs.ErrNotExist):
+	case f.OnDamage == Ignore || f.OnDamage == Rebuild && damaged:
+		got.Damage = err
+	case damaged && f.Effect != "":
+		return got, fmt.Errorf("%w; %s", err, f.Effect)
+	default:
+		return got, err
+	}
+	if got.Damage != nil && log != nil {
+		log.Error("failed to read a state file, going on without it", "effect", f.Effect, "err", got.Damage)
+	}
+	return got, nil
+}
+
+// readCopies returns the first intact copy.
+func (f StateFile[T]) readCopies() (Loaded[T], error) {
+	first, err := f.read(f.Path)
+	second, secondErr := f.read(f.CopyPath)
+	switch {
+	case errors.Is(secondErr, fs.ErrNotExist): // also after a crash during the first Save
+	case err == nil && errors.Is(secondErr, ErrDamaged):
+		first.Damage = secondErr
+	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) || IOError(err) && secondErr == nil:
+		second.Damage = err
+		return second, secondErr
+	}
+	return first, err
+}
+
+func (f StateFile[T]) read(path string) (got Loaded[T], err error) {
+	if path == "" {
+		return got, fs.ErrNotExist
+	}
+	readFile := f.Disk.ReadAround
+	if f.OnDamage == Ignore {
+		readFile = f.Disk.ReadFile
+	}
+	content, err := readFile(path)
+	if err == nil {
+		got, err = f.Decode(content)
+	}
+	if err != nil {
+		return got, fmt.Errorf("read %s: %w", path, err)
+	}
+	return got, nil
+}
+
+// Decode is the reverse of Encode. Its error is ErrDamaged or ErrNewerFormat.
+func (f StateFile[T]) Decode(content []byte) (got Loaded[T], err error) {
+	if raw, ok := any(&got.Value).(*[]byte); ok {
+		got.Sealed, err = f.decodeBytes(content, raw)
+	} else {
+		got.Sealed, err = f.decodeJSON(content, &got.Value)
+	}
+	if err == nil && f.Check != nil {
+		err = f.Check(got.Value)
+	}
+	if err == nil {
+		got.Found = true
+		return got, nil
+	}
+	if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNewerFormat) {
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return Loaded[T]{}, err
+}
+
+func (f StateFile[T]) decodeBytes(content []byte, v *[]byte) (sealed bool, err error) {
+	if f.NoChecksum {
+		*v = content
+		return false, nil
+	}
+	end := len(content) - crc32.Size
+	if end < 0 || binary.BigEndian.Uint32(content[end:]) != crc32.ChecksumIEEE(content[:end]) {
+		return false, errChecksum
+	}
+	*v = content[:end]
+	return true, nil
+}
+
+// decodeJSON looks at the format after the checksum, so that a flipped bit does not pass for a newer release, and
+// before the other fields, whose types a newer release may have changed.
+func (f StateFile[T]) decodeJSON(content []byte, v *T) (sealed bool, err error) {
+	var head struct {
+		Format int `json:"format"`
+	}
+	if sealed, err = Unseal(content, &head); err != nil {
+		return false, err
+	}
+	if f.Format > 0 && head.Format > f.Format {
+		return false, fmt.Errorf("it has format %d, this release reads up to %d: %w", head.Format, f.Format, ErrNewerFormat)
+	}
+	return sealed, json.Unmarshal(content, v)
+}
+
+// Encode returns the content of the file for a value.
+func (f StateFile[T]) Encode(v T) ([]byte, error) {
+	if raw, ok := any(v).([]byte); ok {
+		if f.NoChecksum {
+			return raw, nil
+		}
+		return binary.BigEndian.AppendUint32(slices.Clip(raw), crc32.ChecksumIEEE(raw)), nil
+	}
+	content, err := json.Marshal(v)
+	if err != nil {
+		return nil, fmt.Errorf("encode %s: %w", f.Path, err)
+	}
+	if !f.NoChecksum {
+		content = Seal(content)
+	}
+	if f.Newline {
+		content = append(content, '\n')
+	}
+	return content, nil
+}
+
+// Save replaces the file and then its copy, and returns when both are safe on disk.
+func (f StateFile[T]) Save(v T) error {
+	content, err := f.Encode(v)
+	for _, path := range []string{f.Path, f.CopyPath} {
+		if err == nil && path != "" {
+			err = f.Disk.Replace(path, content)
+		}
+	}
+	return err
+}
