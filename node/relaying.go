@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -19,19 +20,22 @@ type RelayOptions struct{ Region, Zone string }
 type relaying struct {
 	RelayOptions
 	registry *registry.Registry
-	policies *policies
 	relay    *relay.Relay
 	changed  chan struct{}
+
+	revision    uint64      // of the view at the last call of changes
+	newPolicies atomic.Bool // since then
 }
 
 func (n *Node) newRelaying() *relaying {
 	o := &n.o
-	rl := &relaying{RelayOptions: *o.Relay, registry: o.Registry, policies: n.policies, changed: make(chan struct{}, 1)}
+	rl := &relaying{RelayOptions: *o.Relay, registry: o.Registry, changed: make(chan struct{}, 1)}
 	rl.relay = relay.New(relay.Options{
 		Node: o.Registry.ID(), Board: relayBoard{o.Registry},
-		Broker: n.broker, Owners: rl.ownersOf, Peers: rl.distances, Changed: rl.changed,
-		Channel: n.RelayedChannel,
-		Allowed: func(topic string) bool { return !n.Policies().For(topic).NoRelay },
+		Broker: n.broker, Owners: rl.ownersOf, Peers: rl.distances, Changed: rl.changed, Changes: rl.changes,
+		Forgotten: func(node string) bool { return !o.Registry.HasDocument(node) },
+		Channel:   n.RelayedChannel,
+		Allowed:   func(topic string) bool { return !n.Policies().For(topic).NoRelay },
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
 			return o.Mesh.DialStream(ctx, node, relay.Purpose)
 		},
@@ -48,12 +52,11 @@ func (n *Node) RunRelay(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go n.relaying.passOnChanges(ctx)
+	go n.relaying.passOnChanges(ctx, n.policies.changes())
 	return n.relaying.relay.Run(ctx)
 }
 
-func (rl *relaying) passOnChanges(ctx context.Context) {
-	policies := rl.policies.changes()
+func (rl *relaying) passOnChanges(ctx context.Context, policies <-chan struct{}) {
 	for {
 		view := rl.registry.View()
 		select {
@@ -65,8 +68,15 @@ func (rl *relaying) passOnChanges(ctx context.Context) {
 			return
 		case <-view.Changed():
 		case <-policies:
+			rl.newPolicies.Store(true)
 		}
 	}
+}
+
+func (rl *relaying) changes() relay.Changes {
+	c := rl.registry.Since(rl.revision)
+	rl.revision = c.View.Revision()
+	return relay.Changes{Topics: c.Topics, Peers: c.Nodes, All: rl.newPolicies.Swap(false) || c.All}
 }
 
 // ownersOf returns the other nodes that have a topic.
@@ -122,7 +132,7 @@ func (rl *relaying) addCounters(all []api.Topic) {
 type relayBoard struct{ registry *registry.Registry }
 
 func (b relayBoard) Announce(text string) { b.registry.SetNote(registry.RelayNote, []byte(text)) }
-func (b relayBoard) Version() uint64      { return b.registry.Hash() }
+func (b relayBoard) Version() uint64      { return b.registry.NoteVersion(registry.RelayNote) }
 
 func (b relayBoard) Notes() map[string]relay.Note {
 	all := map[string]relay.Note{}

@@ -204,5 +204,12 @@ func (r *Registry) Notes(kind NoteKind) (all []Note) {
 	return all
 }
 
+// NoteVersion returns a number that rises whenever a note of a kind changes, on any node.
+func (r *Registry) NoteVersion(kind NoteKind) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.noteVersions[kind]
+}
+
 // NotesChanged receives after notes may have changed. Signals may coalesce.
 func (r *Registry) NotesChanged() <-chan struct{} { return r.notes }

@@ -102,6 +102,7 @@ type Registry struct {
 	store         store
 	policyChanged bool
 	noteChanged   bool
+	noteVersions  map[NoteKind]uint64
 }
 
 // New returns the registry of a node that has published nothing yet. Members may be nil, for good or until Connect.
@@ -127,6 +128,7 @@ func New(o Options, members Membership) *Registry {
 		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
 	}
 	r.nodeID.warned = map[string]bool{}
+	r.noteVersions = map[NoteKind]uint64{}
 	r.own = newDocument(o.ID)
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
 	r.docs = documents{held: o.Hold, all: map[string]*document{o.ID: r.own}, registry: r}
@@ -245,6 +247,9 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 	switch {
 	case !ok:
 		r.noteChanged = r.noteChanged || isNote(k)
+		if len(k) == 1 {
+			r.noteVersions[NoteKind(k)]++
+		}
 	case s.kind == kindDeparture:
 		r.departedUntil = max(r.departedUntil, e.expires)
 	case s.kind == kindHome:

@@ -14,7 +14,7 @@ const markGap = 20 * time.Millisecond
 type announcer struct {
 	relay    *Relay
 	channels map[*queue.Channel]*announced // those of wide topics
-	note     string
+	current  bool                          // the note has all marks
 }
 
 // announced is the state of one channel's marks.
@@ -23,63 +23,57 @@ type announced struct {
 	gap      time.Duration
 	behind   bool // at the last look
 	waiting  bool
+	consumed bool
 	markedAt time.Time
 }
 
-// findChannels lists the channels of the wide topics.
-func (a *announcer) findChannels(peers map[string]int) {
-	known := a.channels
-	a.channels = map[*queue.Channel]*announced{}
-	if len(peers) <= eagerNodes {
-		return
+// set adds or updates a channel of a wide topic, which some other nodes have.
+func (a *announcer) set(c *queue.Channel, others int, consumed bool) {
+	one := a.channels[c]
+	if one == nil {
+		one = &announced{hash: channelName{c.Topic(), c.Name()}.hash()}
+		a.channels[c] = one
 	}
-	for _, t := range a.relay.o.Broker.Topics() {
-		others := a.relay.ownersAmong(peers, t.Name())
-		if 1+len(others) <= eagerNodes {
-			continue
-		}
-		for _, c := range t.Channels() {
-			one := known[c]
-			if one == nil {
-				one = &announced{hash: channelName{t.Name(), c.Name()}.hash()}
-			}
-			one.gap = markGap * time.Duration(len(others))
-			a.channels[c] = one
-		}
+	a.current = a.current && one.consumed == consumed
+	one.gap, one.consumed = markGap*time.Duration(others), consumed
+}
+
+func (a *announcer) remove(c *queue.Channel) {
+	if one := a.channels[c]; one != nil {
+		a.current = a.current && !one.consumed && !one.waiting
+		delete(a.channels, c)
 	}
 }
 
 // look marks the channels that have been behind since the last look. A mark ends at once, because it calls ever more nodes.
 func (a *announcer) look() {
-	changed := false
 	for c, one := range a.channels {
 		behind := a.relay.isBehind(c)
 		switch {
 		case one.waiting && !behind:
-			one.waiting, changed = false, true
+			one.waiting, a.current = false, false
 		case !one.waiting && behind && one.behind && time.Since(one.markedAt) >= one.gap:
-			one.waiting, one.markedAt, changed = true, time.Now(), true
+			one.waiting, one.markedAt, a.current = true, time.Now(), false
 		}
 		one.behind = behind
 	}
-	if changed {
-		a.announce()
-	}
+	a.announce()
 }
 
 // announce publishes the note if it has changed.
 func (a *announcer) announce() {
+	if a.current {
+		return
+	}
 	all := map[uint32]marks{}
-	for c, one := range a.channels {
-		if c.LocalConsumers().Relayed > 0 {
+	for _, one := range a.channels {
+		if one.consumed {
 			all[one.hash] |= consumed
 		}
 		if one.waiting {
 			all[one.hash] |= waiting
 		}
 	}
-	if note := encodeNote(all); note != a.note {
-		a.note = note
-		a.relay.o.Board.Announce(note)
-	}
+	a.relay.o.Board.Announce(encodeNote(all))
+	a.current = true
 }

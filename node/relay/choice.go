@@ -33,7 +33,7 @@ type choice struct {
 	began time.Time
 	usage func(owner string) (received uint64, holds bool) // of the owner's messages
 
-	settled bool
+	recheck time.Time        // when it is settled, or the first lease ends; zero is never
 	leases  map[string]lease // by owner
 	calls   map[string]call  // of the other owners, if their messages wait
 }
@@ -55,15 +55,22 @@ type call struct {
 func (c *choice) choose(owners []string, notes map[string]Note, distances map[string]int) (chosen []string) {
 	now, consumers := time.Now(), c.findConsumers(owners, notes)
 	leases, calls := map[string]lease{}, map[string]call{}
-	c.settled = notes == nil || now.Sub(c.began) >= settleTime
+	settled := notes == nil || now.Sub(c.began) >= settleTime
+	c.recheck = time.Time{}
+	if !settled {
+		c.recheck = c.began.Add(settleTime)
+	}
 	for _, owner := range owners {
 		has, announces := notes[owner].marksOf(c.hash)
 		l, stays := lease{standing: true}, true
-		if announces && !(c.settled && consumers.nearest(owner, notes[owner]).hasKeeper(c.self, owner)) {
+		if announces && !(settled && consumers.nearest(owner, notes[owner]).hasKeeper(c.self, owner)) {
 			l, stays = c.extend(owner, now)
 		}
 		if stays {
 			leases[owner], chosen = l, append(chosen, owner)
+			if !l.standing && (c.recheck.IsZero() || l.until.Before(c.recheck)) {
+				c.recheck = l.until
+			}
 		} else if has&waiting != 0 {
 			steps := distances[owner] + (bits.Len(uint(consumers[place{}].between(owner, c.self)))-1)/2
 			calls[owner] = call{since: c.calls[owner].since, delay: time.Duration(steps) * helpStep}
@@ -86,7 +93,7 @@ func (c *choice) extend(owner string, now time.Time) (lease, bool) {
 	return lease{until: now.Add(helpTime), received: received}, holds || received != l.received
 }
 
-// look follows the calls whose turn has come, and reports whether choose would return more owners now.
+// look follows the calls whose turn has come, and reports whether choose may return other owners now.
 func (c *choice) look(hasRoom func() bool) (more bool) {
 	now, room := time.Now(), len(c.calls) > 0 && hasRoom()
 	for owner, one := range c.calls {
@@ -101,8 +108,11 @@ func (c *choice) look(hasRoom func() bool) (more bool) {
 			c.leases[owner], more = lease{until: now.Add(helpTime), received: received}, true
 		}
 	}
-	return more || !c.settled
+	return more || !c.recheck.IsZero() && !now.Before(c.recheck)
 }
+
+// pending reports whether the choice can change while the owners and their notes stay the same.
+func (c *choice) pending() bool { return len(c.calls) > 0 || !c.recheck.IsZero() }
 
 // place is a zone, a region or, as the zero value, the whole mesh.
 type place struct {

@@ -137,11 +137,10 @@ func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *
 // closeStreamsOfDead closes the streams of nodes that the mesh has given up. A machine that loses power sends no reset, and TCP takes
 // minutes to notice. A node gets two checks, because a new one may open its stream before it is known here.
 func (r *Relay) closeStreamsOfDead() {
-	peers := r.o.Peers()
 	r.ownerMu.Lock()
 	defer r.ownerMu.Unlock()
 	for node, s := range r.sessions {
-		_, alive := peers[node]
+		_, alive := r.planner.peers[node]
 		s.mu.Lock()
 		if !alive && s.missed && s.stream != nil {
 			s.stream.close()

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"maps"
@@ -46,14 +47,50 @@ func encodeNote(byHash map[uint32]marks) string {
 
 // marksOf returns the marks of a channel. ok is false for a node that does not say when its messages wait.
 func (n Note) marksOf(hash uint32) (m marks, ok bool) {
-	if len(n.Text)%entrySize != 1 || n.Text[0] != noteFormat {
+	if !n.announces() {
 		return 0, false
 	}
-	count := len(n.Text) / entrySize
-	entry := func(i int) []byte { return []byte(n.Text[1+i*entrySize:][:entrySize]) }
-	i := sort.Search(count, func(i int) bool { return binary.BigEndian.Uint32(entry(i)) >= hash })
-	if i < count && binary.BigEndian.Uint32(entry(i)) == hash {
-		m = marks(entry(i)[entrySize-1])
+	i, found := sort.Find(len(n.Text)/entrySize, func(i int) int {
+		other, _ := n.entry(i)
+		return cmp.Compare(hash, other)
+	})
+	if found {
+		_, m = n.entry(i)
 	}
 	return m, true
+}
+
+func (n Note) announces() bool { return len(n.Text)%entrySize == 1 && n.Text[0] == noteFormat }
+
+func (n Note) entry(i int) (hash uint32, m marks) {
+	e := n.Text[1+i*entrySize:][:entrySize]
+	return binary.BigEndian.Uint32([]byte(e)), marks(e[entrySize-1])
+}
+
+// changedMarks compares the notes of all nodes, and returns the hashes of the channels whose marks differ. all says that
+// any channel may be concerned: a node has moved, or has begun or ceased to announce.
+func changedMarks(before, after map[string]Note) (hashes map[uint32]bool, all bool) {
+	hashes = map[uint32]bool{}
+	for node, now := range after {
+		old := before[node]
+		switch {
+		case old == now:
+		case !old.announces() || !now.announces() || old.places() != now.places():
+			return nil, true
+		default:
+			old.addDifferences(now, hashes)
+			now.addDifferences(old, hashes)
+		}
+	}
+	return hashes, len(before) != len(after)
+}
+
+// addDifferences adds the hashes of the note's entries that have other marks in another note.
+func (n Note) addDifferences(other Note, hashes map[uint32]bool) {
+	for i := range len(n.Text) / entrySize {
+		hash, mine := n.entry(i)
+		if theirs, _ := other.marksOf(hash); theirs != mine {
+			hashes[hash] = true
+		}
+	}
 }

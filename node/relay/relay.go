@@ -14,7 +14,8 @@
 //	    answers    ───────────────▶              FIN, REQ, TOUCH
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //
-// upstream.go and source.go are the consumer's side, downstream.go, outlet.go and loop.go are the owner's. On a topic with many
+// planner.go, upstream.go and source.go are the consumer's side,
+// downstream.go, outlet.go and loop.go are the owner's. On a topic with many
 // nodes only a few subscribe at each owner: see choice.go.
 //
 // This package is a part of the program and may change.
@@ -25,10 +26,10 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -48,6 +49,10 @@ type Options struct {
 	Peers func() map[string]int
 	// Changed receives when the results of Owners, Peers or Allowed may have changed.
 	Changed <-chan struct{}
+	// Changes returns which of them have, since its last call. With nil, each signal stands for all.
+	Changes func() Changes
+	// Forgotten reports whether a node is gone for good, so that its counters can go too. Nil is never.
+	Forgotten func(node string) bool
 
 	// Channel returns the channel for consumers on another node, and creates it if it is missing.
 	Channel func(topic, channel string) (*queue.Channel, error)
@@ -62,6 +67,13 @@ type Options struct {
 
 	MaxMsgSize int64
 	Log        *slog.Logger
+}
+
+// Changes says what may have changed in the mesh.
+type Changes struct {
+	Topics []string // their owners
+	Peers  bool
+	All    bool // anything
 }
 
 // Board holds a note of each node, which all others can read.
@@ -79,18 +91,14 @@ func (noBoard) Version() uint64        { return 0 }
 
 // Relay runs both sides of the protocol for one node.
 type Relay struct {
-	o Options
-
-	// Only Run uses these.
-	topics    map[string]bool     // those that may have local consumers, so that all others cost nothing
-	choices   map[*source]*choice // of the channels with such consumers
-	announcer announcer
-	version   uint64 // of the notes that the choices know
+	o       Options
+	planner planner
 
 	mu        sync.Mutex
 	upstreams map[string]*upstream // by node
 	sources   map[channelName]*source
-	refused   chan struct{} // receives a while after an owner has ended a subscription
+	refused   dirty.Set     // channels of which an owner has ended a subscription
+	retry     chan struct{} // receives a while after that
 
 	ownerMu  sync.Mutex
 	sessions map[string]*session // by node whose consumers get messages of this one
@@ -108,13 +116,22 @@ func New(o Options) *Relay {
 	if o.Board == nil {
 		o.Board = noBoard{}
 	}
+	if o.Changes == nil {
+		o.Changes = func() Changes { return Changes{All: true} }
+	}
+	if o.Forgotten == nil {
+		o.Forgotten = func(string) bool { return false }
+	}
 	r := &Relay{
-		o: o, topics: map[string]bool{},
-		upstreams: map[string]*upstream{}, sources: map[channelName]*source{}, refused: make(chan struct{}, 1),
+		o:         o,
+		upstreams: map[string]*upstream{}, sources: map[channelName]*source{}, retry: make(chan struct{}, 1),
 		sessions: map[string]*session{}, outlets: map[*queue.Channel]*outlet{},
 		traffic: traffic{all: map[trafficKey]*Traffic{}},
 	}
-	r.announcer.relay = r
+	r.planner = planner{
+		relay: r, topics: map[string]*topicPlan{}, pending: map[*channelPlan]bool{},
+		announcer: announcer{relay: r, channels: map[*queue.Channel]*announced{}},
+	}
 	return r
 }
 
@@ -122,11 +139,12 @@ const (
 	checkPeriod  = 5 * time.Second // how often streams are checked for silence, and closed if they are of no more use
 	refusedDelay = time.Second     // before subscribing again after the owner ended a subscription, maybe permanently
 
-	// After each connect Run rests four times as long as that took, but at most maxRest. So while thousands of consumers arrive,
+	// After each update Run rests four times as long as that took, but at most maxRest. So while thousands of consumers arrive,
 	// it handles many at once, with a fifth of a core.
 	maxRest = 100 * time.Millisecond
 
-	// A connect visits every node, and in a large mesh some node changes all the time. So Run rests longer for each beyond manyPeers.
+	// A new owner makes each channel of its topics visit every node, and
+	// in a large mesh some node changes all the time. So Run rests longer for each beyond manyPeers.
 	manyPeers   = 30
 	restPerPeer = 500 * time.Microsecond
 )
@@ -142,61 +160,79 @@ func (r *Relay) Run(ctx context.Context) error {
 	running.Go(func() { r.serve(ctx) })
 	check := time.NewTicker(checkPeriod)
 	defer check.Stop()
-	for _, t := range r.o.Broker.Topics() {
-		r.topics[t.Name()] = true
-	}
 	looks := time.NewTicker(lookPeriod) // costs nothing while nobody waits for it
 	defer looks.Stop()
+	p := &r.planner
+	p.start = func(node string, distance int) *upstream {
+		ctx, cancel := context.WithCancel(ctx)
+		u := newUpstream(r, node, distance, cancel)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.upstreams[node] = u
+		running.Go(func() { u.run(ctx) })
+		return u
+	}
+	p.announcer.announce()
+	p.follow(Changes{All: true})
 	for ctx.Err() == nil {
-		for _, name := range watch.Names() {
-			r.topics[name] = true
+		if len(p.due) > 0 {
+			began := time.Now()
+			p.update()
+			sleep.For(ctx, min(4*time.Since(began), maxRest)+restPerPeer*time.Duration(max(0, len(p.peers)-manyPeers)))
 		}
-		began := time.Now()
-		peers := r.o.Peers()
-		r.connect(ctx, peers, &running)
-		sleep.For(ctx, min(4*time.Since(began), maxRest)+restPerPeer*time.Duration(max(0, len(peers)-manyPeers)))
 		r.awaitChange(ctx, watch, check.C, looks.C)
+		p.due.Merge(watch.Take())
 	}
 	return nil
 }
 
-// awaitChange returns when other subscriptions may be needed, or ctx has ended.
+// awaitChange waits for the next event, or the end of ctx, and passes it to the planner.
 func (r *Relay) awaitChange(ctx context.Context, watch *queue.Watch, checks, looks <-chan time.Time) {
-	if len(r.announcer.channels) == 0 {
+	p := &r.planner
+	if len(p.announcer.channels) == 0 {
 		looks = nil
 	}
-	for {
+	select {
+	case <-ctx.Done():
+	case <-watch.C():
+	case <-r.o.Changed:
+		p.follow(r.o.Changes())
+		p.due.Merge(r.takeRefused()) // the owner may have the topic again
+	case <-r.retry:
+		p.due.Merge(r.takeRefused())
+	case <-checks:
+		r.check()
+		r.closeStreamsOfDead()
+		r.forgetGone()
+	case <-looks:
+		p.look()
+	}
+}
+
+// retryLater makes Run subscribe a channel again if it still has consumers.
+func (r *Relay) retryLater(name channelName) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refused.Add(name.topic, name.channel)
+	time.AfterFunc(refusedDelay, func() {
 		select {
-		case <-ctx.Done():
-		case <-watch.C():
-		case <-r.o.Changed:
-		case <-r.refused:
-		case <-checks:
-			r.check()
-			r.closeStreamsOfDead()
-			r.forgetDeleted()
-		case <-looks:
-			if !r.look() {
-				continue
-			}
+		case r.retry <- struct{}{}:
+		default:
 		}
-		return
-	}
+	})
 }
 
-// look follows the channels of wide topics, and reports whether other subscriptions may be needed.
-func (r *Relay) look() (changed bool) {
-	r.announcer.look()
-	for s, c := range r.choices {
-		changed = c.look(s.channel.WantsRelayed) || changed
-	}
-	return changed || len(r.choices) > 0 && r.o.Board.Version() != r.version
+func (r *Relay) takeRefused() dirty.Set {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.refused.Take()
 }
 
-// check ends streams that do not answer, and upstreams that nobody needs.
+// check ends streams that do not answer, and the sources and upstreams that nobody needs.
 func (r *Relay) check() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	maps.DeleteFunc(r.sources, func(name channelName, s *source) bool { return !r.planner.consumes(name) && s.retire() })
 	for node, u := range r.upstreams {
 		u.closeIfSilent()
 		if u.unneeded() && !r.holdsMessagesOf(u) {
@@ -216,96 +252,14 @@ func (r *Relay) holdsMessagesOf(u *upstream) bool {
 	return false
 }
 
-// connect subscribes each channel that has local consumers at the chosen owners of its topic, and ends all other subscriptions.
-func (r *Relay) connect(ctx context.Context, peers map[string]int, running *sync.WaitGroup) {
-	r.announcer.findChannels(peers)
-	r.announcer.announce()
+// sourceOf returns the source of a channel. It outlasts the consumers for as long as it holds messages.
+func (r *Relay) sourceOf(name channelName, c *queue.Channel) *source {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	wanted := r.wantedSubscriptions(peers)
-	maps.DeleteFunc(r.sources, func(_ channelName, s *source) bool { return r.choices[s] == nil && s.retire() })
-	for node, channels := range wanted {
-		u := r.upstreams[node]
-		if u == nil {
-			ctx, cancel := context.WithCancel(ctx)
-			u = newUpstream(r, node, peers[node], cancel)
-			r.upstreams[node] = u
-			running.Go(func() { u.run(ctx) })
-		}
-		u.subscribe(channels)
+	s := r.sources[name]
+	if s == nil || s.channel != c {
+		s = &source{relay: r, channel: c}
+		r.sources[name] = s
 	}
-	for node, u := range r.upstreams {
-		if wanted[node] == nil {
-			u.subscribe(nil)
-		}
-	}
-}
-
-// wantedSubscriptions brings r.choices up to date, and returns their subscriptions by owner. r.mu is held.
-func (r *Relay) wantedSubscriptions(peers map[string]int) map[string]map[channelName]subscription {
-	wanted, choices := map[string]map[channelName]subscription{}, map[*source]*choice{}
-	r.version = r.o.Board.Version()
-	readNotes := sync.OnceValue(r.o.Board.Notes)
-	for topic := range r.topics {
-		channels := r.consumedChannels(topic)
-		if len(channels) == 0 {
-			delete(r.topics, topic) // the watch names it again with its first consumer
-			continue
-		}
-		owners := r.ownersAmong(peers, topic)
-		for _, c := range channels {
-			name := channelName{topic, c.Name()}
-			s := r.sources[name]
-			if s == nil || s.channel != c {
-				s = &source{relay: r, channel: c}
-				r.sources[name] = s
-			}
-			var notes map[string]Note
-			if r.announcer.channels[c] != nil {
-				notes = readNotes()
-			}
-			choices[s] = r.choiceOf(name, s)
-			one := subscription{name, s, c.LocalConsumers().Timeout + answerTime}
-			for _, node := range choices[s].choose(owners, notes, peers) {
-				if wanted[node] == nil {
-					wanted[node] = map[channelName]subscription{}
-				}
-				wanted[node][name] = one
-			}
-		}
-	}
-	r.choices = choices
-	return wanted
-}
-
-// ownersAmong returns the other nodes that have a topic and relay it.
-func (r *Relay) ownersAmong(peers map[string]int, topic string) (owners []string) {
-	if !r.o.Allowed(topic) {
-		return nil
-	}
-	for _, node := range r.o.Owners(topic) {
-		if _, relays := peers[node]; relays {
-			owners = append(owners, node)
-		}
-	}
-	return owners
-}
-
-// choiceOf returns the choice of a source, or a new one if its channel had no consumers.
-func (r *Relay) choiceOf(name channelName, s *source) *choice {
-	if c := r.choices[s]; c != nil {
-		return c
-	}
-	return &choice{self: r.o.Node, hash: name.hash(), began: time.Now(), usage: func(owner string) (uint64, bool) {
-		return r.traffic.received(name, owner), s.has(r.upstreams[owner]) // only Run changes upstreams
-	}}
-}
-
-// consumedChannels returns the channels of a topic whose local consumers take relayed messages.
-func (r *Relay) consumedChannels(topic string) []*queue.Channel {
-	t := r.o.Broker.FindTopic(topic)
-	if t == nil {
-		return nil
-	}
-	return slices.DeleteFunc(t.Channels(), func(c *queue.Channel) bool { return c.LocalConsumers().Relayed == 0 })
+	return s
 }

@@ -50,6 +50,8 @@ type node struct {
 	relay   *Relay
 	streams chan net.Conn // nil while the node is down; guarded by mesh.mu
 	changed chan struct{}
+	lookups atomic.Int64 // calls of Options.Owners
+	changes Changes      // guarded by mesh.mu
 	stop    context.CancelFunc
 	done    chan struct{}
 }
@@ -141,8 +143,12 @@ func (m *mesh) forbid(forbidden bool) {
 	m.signal()
 }
 
-func (m *mesh) signal() {
+// signal tells the nodes that some topics have changed, or anything if there are none.
+func (m *mesh) signal(topics ...string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for _, n := range m.nodes {
+		n.changes = Changes{Topics: append(n.changes.Topics, topics...), All: n.changes.All || topics == nil}
 		select {
 		case n.changed <- struct{}{}:
 		default:
@@ -193,6 +199,7 @@ func (n *node) start() {
 	n.relay = New(Options{
 		Broker: broker, Node: n.name, Board: n, Changed: n.changed, Listen: l, Log: log, MaxMsgSize: 1 << 20,
 		Owners: func(topic string) (owners []string) {
+			n.lookups.Add(1)
 			for name, other := range n.mesh.nodes {
 				if other != n && other.broker.Load() != nil && other.broker.Load().FindTopic(topic) != nil {
 					owners = append(owners, name)
@@ -208,6 +215,16 @@ func (n *node) start() {
 				}
 			}
 			return all
+		},
+		Changes: func() (c Changes) {
+			n.mesh.mu.Lock()
+			defer n.mesh.mu.Unlock()
+			c, n.changes = n.changes, c
+			return c
+		},
+		Forgotten: func(node string) bool {
+			forgotten, _ := n.mesh.dead.Load(node)
+			return forgotten == "forgotten"
 		},
 		Allowed: func(string) bool { return !n.mesh.forbidden.Load() },
 		Channel: func(topic, channel string) (*queue.Channel, error) {
@@ -249,7 +266,7 @@ func (m *mesh) topic(node, topic string) *queue.Topic {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.signal()
+	m.signal(topic)
 	return t
 }
 
@@ -387,7 +404,7 @@ func TestOnlyTopicsWithConsumersAreLookedAt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, "a", "b")
 		defer m.end()
-		watched := func() []string { synctest.Wait(); return slices.Sorted(maps.Keys(m.nodes["a"].relay.topics)) }
+		watched := func() []string { synctest.Wait(); return slices.Sorted(maps.Keys(m.nodes["a"].relay.planner.topics)) }
 		for i := range 20 {
 			m.channel("a", fmt.Sprint("idle", i), "c")
 		}
@@ -889,7 +906,7 @@ func TestEphemeralChannelEndsWithTheStreamOfItsLastConsumer(t *testing.T) {
 			do     func()
 			exists bool
 		}{
-			{"with a consumer on another node", m.signal, true},
+			{"with a consumer on another node", func() { m.signal() }, true},
 			{"when that node is gone", func() { m.breakStreams(true) }, false},
 			{"when it is back", func() { m.breakStreams(false) }, true},
 			{"when its consumer has left", c.subscription.Close, false},
@@ -919,6 +936,7 @@ func TestEphemeralChannelEndsWhenTheMachineOfItsLastConsumerVanishes(t *testing.
 		m.cut = true
 		m.mu.Unlock()
 		m.dead.Store("a", true)
+		m.signal()
 		time.Sleep(checkPeriod)
 		if first == nil || there.FindChannel(name) != first {
 			t.Fatal("the channel is gone after one check, which would hit a node that is not known yet")

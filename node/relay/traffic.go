@@ -8,7 +8,7 @@ import (
 )
 
 // Traffic counts the messages that a channel of this node received from another node and sent to it. The counts only rise while the
-// channel exists.
+// channel exists and the mesh remembers that node.
 type Traffic struct {
 	Topic, Channel string
 	Node           string // the other one
@@ -64,12 +64,13 @@ func (r *Relay) Stats() []Traffic {
 	return all
 }
 
-// forgetDeleted drops the counters of channels that are gone.
-func (r *Relay) forgetDeleted() {
+// forgetGone drops the counters of channels and nodes that are gone.
+func (r *Relay) forgetGone() {
 	r.traffic.mu.Lock()
 	defer r.traffic.mu.Unlock()
 	maps.DeleteFunc(r.traffic.all, func(key trafficKey, _ *Traffic) bool {
+		_, alive := r.planner.peers[key.node]
 		t := r.o.Broker.FindTopic(key.topic)
-		return t == nil || t.FindChannel(key.channel) == nil
+		return t == nil || t.FindChannel(key.channel) == nil || !alive && r.o.Forgotten(key.node)
 	})
 }

@@ -31,12 +31,13 @@ type upstream struct {
 	mu          sync.Mutex
 	stream      *stream // nil while there is none
 	channels    map[uint64]*subscription
-	lastChannel uint64             // the last number given to a channel
-	answers     []answerFrame      // not yet confirmed by the owner
-	answered    uint64             // number of the last frame of answers
-	lostAt      time.Time          // when the stream was lost
-	askedAt     time.Time          // since when a reply is outstanding; zero if none is
-	cancel      context.CancelFunc // of run
+	numbers     map[channelName]uint64 // the keys of channels
+	lastChannel uint64                 // the last number given to a channel
+	answers     []answerFrame          // not yet confirmed by the owner
+	answered    uint64                 // number of the last frame of answers
+	lostAt      time.Time              // when the stream was lost
+	askedAt     time.Time              // since when a reply is outstanding; zero if none is
+	cancel      context.CancelFunc     // of run
 
 	batch []message.Message // buffer of receive, used only by its goroutine
 }
@@ -56,7 +57,7 @@ func newUpstream(r *Relay, node string, distance int, cancel context.CancelFunc)
 	now := time.Now()
 	return &upstream{
 		relay: r, node: node, id: uint64(now.UnixNano()), distance: distance,
-		channels: map[uint64]*subscription{}, lostAt: now, cancel: cancel,
+		channels: map[uint64]*subscription{}, numbers: map[channelName]uint64{}, lostAt: now, cancel: cancel,
 	}
 }
 
@@ -137,47 +138,38 @@ func appendNumber(number uint64) func([]byte) []byte {
 	return func(b []byte) []byte { return binary.AppendUvarint(b, number) }
 }
 
-// subscribe sets the channels that want messages from this owner.
-func (u *upstream) subscribe(channels map[channelName]subscription) {
-	for _, s := range u.updateSubscriptions(channels) {
-		s.upstreamLost(u)
+// subscribe makes a channel want messages from this owner. If it does already, only its timeout can rise.
+func (u *upstream) subscribe(wanted subscription) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch one := u.channels[u.numbers[wanted.name]]; {
+	case one == nil:
+		u.lastChannel++
+		u.numbers[wanted.name], u.channels[u.lastChannel] = u.lastChannel, new(wanted)
+	case wanted.timeout > one.timeout:
+		one.timeout = wanted.timeout
+	default:
+		return
+	}
+	if u.stream != nil {
+		wanted.send(u.stream, u.numbers[wanted.name])
 	}
 }
 
-// updateSubscriptions updates the subscriptions and returns the sources that no longer get messages from this owner.
-func (u *upstream) updateSubscriptions(channels map[channelName]subscription) (left []*source) {
+// unsubscribe ends the subscription of a channel, unless the owner has ended it.
+func (u *upstream) unsubscribe(name channelName) {
 	u.mu.Lock()
-	defer u.mu.Unlock()
-	has := map[channelName]bool{}
-	for number, one := range u.channels {
-		wanted := channels[one.name]
-		if wanted.source != one.source {
-			delete(u.channels, number)
-			left = append(left, one.source)
-			if u.stream != nil {
-				u.stream.send(frameUnsubscribe, appendNumber(number))
-			}
-			continue
-		}
-		has[one.name] = true
-		if wanted.timeout > one.timeout {
-			one.timeout = wanted.timeout
-			if u.stream != nil {
-				one.send(u.stream, number)
-			}
-		}
+	number := u.numbers[name]
+	one := u.channels[number]
+	delete(u.numbers, name)
+	delete(u.channels, number)
+	if one != nil && u.stream != nil {
+		u.stream.send(frameUnsubscribe, appendNumber(number))
 	}
-	for name, one := range channels {
-		if has[name] {
-			continue
-		}
-		u.lastChannel++
-		u.channels[u.lastChannel] = &one
-		if u.stream != nil {
-			one.send(u.stream, u.lastChannel)
-		}
+	u.mu.Unlock()
+	if one != nil {
+		one.source.upstreamLost(u)
 	}
-	return left
 }
 
 // unneeded reports whether no channel wants messages of this owner, and no answer is on its way to it.
@@ -232,12 +224,7 @@ func (u *upstream) receive(kind byte, r *frame) error {
 	case frameEnd:
 		if one != nil {
 			one.source.upstreamLost(u)
-			time.AfterFunc(refusedDelay, func() { // Run subscribes again if there are still consumers
-				select {
-				case u.relay.refused <- struct{}{}:
-				default:
-				}
-			})
+			u.relay.retryLater(one.name)
 		}
 	}
 	return nil

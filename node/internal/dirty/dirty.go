@@ -22,6 +22,18 @@ func (s *Set) Add(topic, channel string) {
 	}
 }
 
+// Merge adds all names of another set.
+func (s *Set) Merge(other Set) {
+	for topic, channels := range other {
+		if channels == nil {
+			s.Add(topic, "")
+		}
+		for channel := range channels {
+			s.Add(topic, channel)
+		}
+	}
+}
+
 // Take returns the names and empties the set.
 func (s *Set) Take() Set {
 	taken := *s

@@ -1,0 +1,249 @@
+package relay
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// planner keeps each channel that has local consumers subscribed at the chosen owners of its topic. Every change, here or
+// on another node, marks the channels that it concerns as due, and update visits only those. Only Run uses it.
+type planner struct {
+	relay     *Relay
+	start     func(node string, distance int) *upstream
+	announcer announcer
+
+	due     dirty.Set
+	topics  map[string]*topicPlan // those that have local consumers or are wide, so that all others cost nothing
+	pending map[*channelPlan]bool // their choices change with time
+	peers   map[string]int
+	notes   map[string]Note // nil until a wide topic needs them
+	version uint64          // of the notes
+}
+
+type topicPlan struct {
+	owners   []string // the other nodes that have the topic and relay it
+	channels map[string]*channelPlan
+}
+
+// channelPlan holds the subscriptions of one channel. Without consumers it has no source and no choice.
+type channelPlan struct {
+	name    channelName
+	channel *queue.Channel
+	source  *source
+	choice  *choice
+	owners  []string // at which it is subscribed, sorted
+}
+
+func isWide(otherOwners []string) bool { return 1+len(otherOwners) > eagerNodes }
+
+// follow takes note of changes in the mesh.
+func (p *planner) follow(c Changes) {
+	if c.Peers || c.All {
+		p.peers = p.relay.o.Peers()
+	}
+	if c.All {
+		for _, t := range p.relay.o.Broker.Topics() {
+			p.due.Add(t.Name(), "")
+		}
+	}
+	for _, topic := range c.Topics {
+		if p.ownersChanged(topic) {
+			p.due.Add(topic, "")
+		}
+	}
+}
+
+// ownersChanged reports whether a topic has other owners than before, as far as that matters to this node.
+func (p *planner) ownersChanged(topic string) bool {
+	if t := p.topics[topic]; t != nil {
+		return !slices.Equal(t.owners, p.ownersOf(topic))
+	}
+	return p.relay.o.Broker.FindTopic(topic) != nil && isWide(p.ownersOf(topic))
+}
+
+// ownersOf returns the other nodes that have a topic and relay it, sorted.
+func (p *planner) ownersOf(topic string) (owners []string) {
+	if !p.relay.o.Allowed(topic) {
+		return nil
+	}
+	for _, node := range p.relay.o.Owners(topic) {
+		if _, relays := p.peers[node]; relays {
+			owners = append(owners, node)
+		}
+	}
+	slices.Sort(owners)
+	return owners
+}
+
+// look follows the marks of this node and of others, and the choices whose time has come.
+func (p *planner) look() {
+	p.announcer.look()
+	if p.notes != nil {
+		p.readNotes()
+	}
+	for c := range p.pending {
+		if c.choice.look(c.channel.WantsRelayed) {
+			p.due.Add(c.name.topic, c.name.channel)
+		}
+	}
+}
+
+// readNotes brings the notes up to date, and makes the channels due whose marks have changed.
+func (p *planner) readNotes() {
+	board, old := p.relay.o.Board, p.notes
+	version := board.Version()
+	if old != nil && version == p.version {
+		return
+	}
+	p.version, p.notes = version, board.Notes()
+	hashes, all := changedMarks(old, p.notes)
+	for c, one := range p.announcer.channels {
+		if one.consumed && (all || hashes[one.hash]) {
+			p.due.Add(c.Topic(), c.Name())
+		}
+	}
+}
+
+// update brings the subscriptions of the due channels up to date, and then this node's note.
+func (p *planner) update() {
+	for topic, channels := range p.due.Take() {
+		p.updateTopic(topic, channels)
+	}
+	p.announcer.announce()
+	if len(p.announcer.channels) == 0 {
+		p.notes = nil // nobody keeps them up to date
+	}
+}
+
+func (p *planner) updateTopic(name string, changed dirty.Channels) {
+	t, local := p.topics[name], p.relay.o.Broker.FindTopic(name)
+	switch {
+	case t == nil && local == nil:
+		return
+	case t == nil:
+		t = &topicPlan{owners: p.ownersOf(name), channels: map[string]*channelPlan{}}
+		p.topics[name] = t
+		if isWide(t.owners) { // all its channels need marks
+			changed = nil
+		}
+	case changed == nil:
+		t.owners = p.ownersOf(name)
+	}
+	if changed == nil {
+		changed = t.allNames(local)
+	}
+	for _, channel := range slices.Sorted(maps.Keys(changed)) {
+		var c *queue.Channel
+		if local != nil {
+			c = local.FindChannel(channel)
+		}
+		p.updateChannel(t, channelName{name, channel}, c)
+	}
+	if len(t.channels) == 0 {
+		delete(p.topics, name)
+	}
+}
+
+// allNames returns the channels of the plan, and those of the topic, which is nil if it is gone.
+func (t *topicPlan) allNames(local *queue.Topic) dirty.Channels {
+	all := dirty.Channels{}
+	for name := range t.channels {
+		all[name] = struct{}{}
+	}
+	if local != nil {
+		for _, c := range local.Channels() {
+			all[c.Name()] = struct{}{}
+		}
+	}
+	return all
+}
+
+// updateChannel updates the plan for a name. channel is nil if this node has none of that name.
+func (p *planner) updateChannel(t *topicPlan, name channelName, channel *queue.Channel) {
+	var consumers queue.LocalConsumers
+	if channel != nil {
+		consumers = channel.LocalConsumers()
+	}
+	consumed, wide := consumers.Relayed > 0, channel != nil && isWide(t.owners)
+	c := t.channels[name.channel]
+	if c == nil {
+		c = &channelPlan{name: name, channel: channel}
+	}
+	if !consumed || c.channel != channel {
+		p.unsubscribe(c)
+	}
+	if !wide || c.channel != channel {
+		p.announcer.remove(c.channel)
+	}
+	if !consumed && !wide {
+		delete(t.channels, name.channel)
+		return
+	}
+	t.channels[name.channel], c.channel = c, channel
+	if wide {
+		p.announcer.set(channel, len(t.owners), consumed)
+	}
+	if consumed {
+		p.subscribe(c, t.owners, consumers.Timeout+answerTime)
+	}
+}
+
+// subscribe chooses among the owners of a channel that has consumers, and subscribes at just those.
+func (p *planner) subscribe(c *channelPlan, owners []string, timeout time.Duration) {
+	r := p.relay
+	if c.choice == nil {
+		c.source = r.sourceOf(c.name, c.channel)
+		c.choice = &choice{self: r.o.Node, hash: c.name.hash(), began: time.Now(), usage: func(owner string) (uint64, bool) {
+			return r.traffic.received(c.name, owner), c.source.has(r.upstreams[owner]) // only Run changes upstreams
+		}}
+	}
+	var notes map[string]Note
+	if isWide(owners) {
+		if p.notes == nil || slices.ContainsFunc(owners, p.lacksNote) { // it would be taken for one that needs all to subscribe
+			p.readNotes()
+		}
+		notes = p.notes
+	}
+	p.leaveAllBut(c, c.choice.choose(owners, notes, p.peers))
+	for _, node := range c.owners {
+		u := r.upstreams[node]
+		if u == nil {
+			u = p.start(node, p.peers[node])
+		}
+		u.subscribe(subscription{c.name, c.source, timeout})
+	}
+	if c.choice.pending() {
+		p.pending[c] = true
+	} else {
+		delete(p.pending, c)
+	}
+}
+
+func (p *planner) lacksNote(node string) bool { return p.notes[node].Text == "" }
+
+func (p *planner) unsubscribe(c *channelPlan) {
+	p.leaveAllBut(c, nil)
+	c.source, c.choice = nil, nil
+	delete(p.pending, c)
+}
+
+// leaveAllBut ends the subscriptions of a channel at the owners that are not in a sorted list.
+func (p *planner) leaveAllBut(c *channelPlan, chosen []string) {
+	for _, node := range c.owners {
+		_, stays := slices.BinarySearch(chosen, node)
+		if u := p.relay.upstreams[node]; !stays && u != nil {
+			u.unsubscribe(c.name)
+		}
+	}
+	c.owners = chosen
+}
+
+// consumes reports whether a channel had consumers at the last update.
+func (p *planner) consumes(name channelName) bool {
+	t := p.topics[name.topic]
+	return t != nil && t.channels[name.channel] != nil && t.channels[name.channel].choice != nil
+}
