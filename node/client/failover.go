@@ -1,47 +1,54 @@
 package client
 
 import (
-	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/nsqio/go-nsq"
 )
 
 // Without UseAllNodes only the current pipe has publishes. It stays current past its end, until it has moved all of them to the next one,
 // so no later publish can pass them. Callers wait for that, and therefore nothing in this file may wait for the program.
 
-// handOver fails the publishes of a pipe that has ended, or moves them to another one. refused are those that were answered with an error.
-func (x *pipe) handOver(refused []*publish) {
+// handOver fails the publishes of a pipe that has ended, or moves them to another one.
+func (x *pipe) handOver() {
 	p := x.node.producer
 	x.node.forget(x)
 	unanswered, held, err := x.unanswered()
-	again := x.node.sortOut(refused, unanswered, err)
+	again := x.node.sortOut(x.rejections, unanswered, err)
 	p.resend(append(again, held...))
 	p.current.CompareAndSwap(x, nil)
 	close(x.handedOver)
 }
 
 // sortOut returns the publishes to send again after a connection has ended with err, and fails the others.
-func (n *node) sortOut(refused, unanswered []*publish, err error) []*publish {
-	answer, _ := errors.AsType[nsq.ErrProtocol](err)
-	switch {
-	case len(refused) == 0:
+func (n *node) sortOut(rejections []rejection, unanswered []*publish, err error) []*publish {
+	if len(rejections) == 0 {
 		return n.countFailure(unanswered, err)
-	case len(refused) > 1 && isBodyError(answer.Reason): // one bad message fails the whole MPUB, so retry each by itself
-		for _, m := range refused {
-			m.alone = true
-		}
-		return append(refused, unanswered...)
-	case !retriable(answer):
-		n.producer.fail(refused, answer)
-		return unanswered
 	}
-	topic := refused[0].topic
-	refused = n.countFailure(refused, answer)
-	unanswered = n.countFailure(unanswered, err)
-	same, others := split(unanswered, func(m *publish) bool { return m.topic == topic })
-	return slices.Concat(others, refused, same) // every node may refuse this topic, and then answers nothing behind it
+	var again, untried []*publish
+	failing := map[string]bool{} // topics
+	for _, r := range rejections {
+		switch {
+		case notTried(r.answer.Reason):
+			untried = append(untried, r.publishes...)
+		case len(r.publishes) > 1 && isBodyError(r.answer.Reason): // one bad message fails the whole MPUB, so retry each by itself
+			for _, m := range r.publishes {
+				m.alone = true
+			}
+			again = append(again, r.publishes...)
+		case !retriable(r.answer):
+			n.producer.fail(r.publishes, r.answer)
+		default:
+			failing[r.publishes[0].topic] = true
+			again = append(again, n.countFailure(r.publishes, r.answer)...)
+			err = fmt.Errorf("hung up after: %w", r.answer)
+		}
+	}
+	untried = append(untried, unanswered...)
+	if len(failing) > 0 {
+		untried = n.countFailure(untried, err)
+	}
+	last, first := split(append(again, untried...), func(m *publish) bool { return failing[m.topic] })
+	return slices.Concat(first, last) // every node may refuse those topics, and then reads nothing behind them
 }
 
 // countFailure notes that the node has failed to take publishes. It returns those that get another try, and fails the others.

@@ -15,7 +15,7 @@ import (
 const (
 	maxQueuedBytes = 1 << 20     // bytes that wait to be written; beyond that callers wait
 	maxIdleBuffer  = 64 << 10    // bytes of a buffer that an idle pipe may keep
-	errorWait      = time.Second // after a write error, for an answer that explains it
+	errorWait      = time.Second // after a write error or a refusal, for the remaining answers
 )
 
 var (
@@ -42,11 +42,12 @@ type pipe struct {
 	sleeping   bool          // the writer waits on wake
 	room       chan struct{} // closed when callers of add should look again; nil if nobody waits
 	heartbeat  *time.Timer
-	confirming bool       // the reader is giving answers to the program
-	held       []*publish // came while it was closing, and are for the next pipe
-	closing    bool       // write no further publishes, and end after the last answer
-	broken     error      // the write error; an answer may still explain it
-	err        error      // why it has ended
+	confirming bool        // the reader is giving answers to the program
+	held       []*publish  // came while it was closing, and are for the next pipe
+	closing    bool        // write no further publishes, and end after the last answer
+	rejections []rejection // the node closes the connection once it has answered the rest of that write
+	broken     error       // the write error; an answer may still explain it
+	err        error       // why it has ended
 }
 
 func newPipe(n *node, c *conn, idle, wait time.Duration) *pipe {
@@ -62,7 +63,7 @@ func (x *pipe) setReadTimeout(d time.Duration) { x.conn.socket.setReadTimeout(d)
 // restartTimeout gives the node its full time again. x.mu is held.
 func (x *pipe) restartTimeout() {
 	switch {
-	case x.broken != nil:
+	case x.broken != nil || len(x.rejections) > 0:
 		x.setReadTimeout(errorWait)
 	case x.sizes.len() > 0:
 		x.setReadTimeout(x.answerTimeout)
@@ -218,13 +219,12 @@ func (x *pipe) read() {
 		switch {
 		case err != nil:
 			x.endAfterRead(err)
-			x.handOver(nil)
+			x.handOver()
 			return
 		case kind == nsq.FrameTypeError:
 			x.confirm(&answered, oks, nil)
-			refused := x.endAfterRefusal(nsq.ErrProtocol{Reason: string(data)})
-			x.handOver(refused)
-			return
+			x.reject(nsq.ErrProtocol{Reason: string(data)})
+			oks = 0
 		case kind == nsq.FrameTypeResponse && string(data) == "OK":
 			oks++
 		case kind == nsq.FrameTypeResponse && bytes.HasPrefix(data, []byte(okWithDuplicates)):
@@ -250,6 +250,8 @@ func (x *pipe) read() {
 func (x *pipe) endAfterRead(err error) {
 	x.mu.Lock()
 	switch {
+	case len(x.rejections) > 0:
+		x.sizes = fifo[int]{} // the node has not executed the commands that it leaves unanswered
 	case x.broken != nil:
 		err = x.broken
 	case errors.Is(err, os.ErrDeadlineExceeded) && x.sizes.len() > 0:
@@ -294,30 +296,34 @@ func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
 	*list = (*list)[:0]
 }
 
-// endAfterRefusal ends the pipe, because the node answers no later command. It returns the publishes of the refused one.
-func (x *pipe) endAfterRefusal(err nsq.ErrProtocol) []*publish {
+// rejection is a command that was answered with an error.
+type rejection struct {
+	publishes []*publish
+	answer    nsq.ErrProtocol
+}
+
+// reject notes an error as the answer to the next command, and closes the pipe. Later commands may still get an OK.
+func (x *pipe) reject(err nsq.ErrProtocol) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.sizes.len() == 0 { // the node closes the connection for another reason, and may do so again
 		x.end(fmt.Errorf("hung up: %v", err)) //nolint:errorlint // no publish was refused
-		return nil
+		return
 	}
 	n := x.sizes.pop()
 	list := make([]*publish, n)
 	for i := range list {
 		list[i] = x.waiting.pop()
 	}
-	if retriable(err) {
-		x.doubtOtherTopics(list[0].topic)
-	}
-	x.sizes = fifo[int]{}
-	x.end(fmt.Errorf("hung up after: %w", err))
 	for _, m := range list {
-		if retriable(err) && (n > 1 || m.command == mpub || !refusedUntouched(err.Reason)) {
+		if retriable(err) && !notTried(err.Reason) && (n > 1 || m.command == mpub || !refusedUntouched(err.Reason)) {
 			m.unconfirmed = true // a full disk may have taken it for some channels, and replicas may commit it later
 		}
 	}
-	return list
+	x.rejections = append(x.rejections, rejection{list, err})
+	x.closing = true
+	x.restartTimeout()
+	x.endIfDone()
 }
 
 // close ends the pipe after the last answer.
@@ -333,17 +339,6 @@ func (x *pipe) close() {
 func (x *pipe) endIfDone() {
 	if x.closing && x.waiting.len() == 0 {
 		x.end(errClosed)
-	}
-}
-
-// doubtOtherTopics marks the written publishes that a node may have stored together with one that has failed. The lock is held.
-func (x *pipe) doubtOtherTopics(failed string) {
-	written := 0
-	for x.sizes.len() > 0 {
-		written += x.sizes.pop()
-	}
-	for _, m := range x.waiting.items[x.waiting.head:][:written] {
-		m.unconfirmed = m.unconfirmed || m.topic != failed
 	}
 }
 

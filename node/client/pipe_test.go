@@ -2,17 +2,16 @@ package client
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 
 	"github.com/nsqio/go-nsq"
 )
 
-// publishPastARefusal returns the results of six publishes. A node reads the first four, accepts one and refuses the next. The fifth is
-// being written then, and the last is still queued. Without comesBack the node takes no further connection.
+// publishPastARefusal returns the results of six publishes. A node reads the first four, and accepts those to one of two topics. The
+// fifth is being written then, and the last is still queued. Without comesBack the node takes no further connection.
 func publishPastARefusal(t *testing.T, comesBack bool) (*Producer, []error) {
-	topics := []string{"other", "full", "other", "full", "third", "other"}
+	topics := []string{"other", "failing", "other", "failing", "third", "other"}
 	answer := make(chan struct{})
 	s := newScript(t, "a:4150", usualIdentity, func(x *scriptConn) {
 		for range 4 {
@@ -21,7 +20,9 @@ func publishPastARefusal(t *testing.T, comesBack bool) (*Producer, []error) {
 		}
 		<-answer
 		x.ok()
-		x.send(nsq.FrameTypeError, "E_PUB_FAILED PUB failed full: max-depth")
+		x.send(nsq.FrameTypeError, "E_PUB_FAILED PUB failed no quorum")
+		x.ok()
+		x.send(nsq.FrameTypeError, "E_PUB_FAILED PUB failed not tried: an earlier publish has failed")
 	}, acceptAll)
 	p, done := newProducer(t, s.address), make(chan *nsq.ProducerTransaction, len(topics))
 	p.SetDialer(dialScripts(s))
@@ -43,13 +44,12 @@ func publishPastARefusal(t *testing.T, comesBack bool) (*Producer, []error) {
 	return p, results
 }
 
-func TestRefusalLeavesWrittenPublishesToOtherTopicsInDoubt(t *testing.T) {
+func TestPublishesBehindAnErrorGetTheirOwnAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, results := publishPastARefusal(t, false)
-		inDoubt := []int{2, 4}
 		for i, err := range results {
-			if (err == nil) != (i == 0) || errors.Is(err, ErrUnconfirmed) != slices.Contains(inDoubt, i) {
-				t.Errorf("publish %d returned %v; want only the first to succeed, and %v in doubt", i, err, inDoubt)
+			if (err == nil) != (i == 0 || i == 2) || errors.Is(err, ErrUnconfirmed) != (i == 1) {
+				t.Errorf("publish %d returned %v; want 0 and 2 to succeed, and only 1 unconfirmed", i, err)
 			}
 		}
 	})
@@ -58,8 +58,8 @@ func TestRefusalLeavesWrittenPublishesToOtherTopicsInDoubt(t *testing.T) {
 func TestOnlyPublishesInDoubtCountAsRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, results := publishPastARefusal(t, true)
-		if err := errors.Join(results...); err != nil || p.Repeated() != 2 {
-			t.Errorf("got %v and %d repeated messages, want no error and 2", err, p.Repeated())
+		if err := errors.Join(results...); err != nil || p.Repeated() != 1 {
+			t.Errorf("got %v and %d repeated messages, want no error and 1", err, p.Repeated())
 		}
 	})
 }

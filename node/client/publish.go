@@ -117,6 +117,9 @@ func refusedUntouched(answer string) bool {
 		func(reason string) bool { return strings.HasPrefix(why, reason) })
 }
 
+// notTried reports whether an answer says that the node has left a command out because an earlier one had failed.
+func notTried(answer string) bool { return strings.Contains(answer, " failed not tried:") }
+
 // isBodyError reports whether an answer refuses one message of several for its size or content.
 func isBodyError(answer string) bool {
 	return strings.HasPrefix(answer, "E_BAD_MESSAGE") || strings.HasPrefix(answer, "E_BAD_BODY")

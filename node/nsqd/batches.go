@@ -19,7 +19,6 @@ type batch struct {
 	bodies  strings.Builder // where copyBodies puts them
 
 	// These count its commands, from the first.
-	admitted int // that the topic would take
 	due      int // that are stored by the end of this write
 	stored   int
 	answered int
@@ -87,7 +86,9 @@ func (w *work) endCommand(b *batch, k kind) {
 }
 
 // mayGatherMore reports whether another topic or kind of publish may follow the gathered ones before they are stored.
-func (w *work) mayGatherMore() bool { return w.waits() && w.inUse < maxBatches }
+func (c *conn) mayGatherMore() bool {
+	return c.work.waits() && c.work.inUse < maxBatches && !c.agreed.stopsAtError
+}
 
 // waits reports whether the gathered publishes wait for a disk or for another node.
 func (w *work) waits() bool { return len(w.commands) > 0 && w.commands[0].batch.to.topic.Safety() > 0 }

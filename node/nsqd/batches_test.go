@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -29,7 +30,9 @@ func (b *slowWrites) Publish(t *queue.Topic, batch []message.Message) error {
 	if strings.Contains(bodies, "!") {
 		return errors.New("broken")
 	}
-	_ = t.Put(batch) // only so that a limit is reached
+	if strings.Contains(bodies, "?") {
+		return queue.ErrNoField
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if bodies != "first" {
@@ -38,17 +41,32 @@ func (b *slowWrites) Publish(t *queue.Topic, batch []message.Message) error {
 	return nil
 }
 
+func TestCloseWaitsForAPublishThatIsBeingStored(t *testing.T) {
+	inBubble(t, testOptions(), func(_ *testing.T, h *harness) {
+		h.server.broker = &slowWrites{realBroker: realBroker{h.broker}, stored: map[string]string{}}
+		client := h.open()
+		client.Send("PUB t\n" + sized("a") + "PUB t\n" + sized("?")) // three writes, which outlast stopGrace
+		synctest.Wait()
+		var closing sync.WaitGroup
+		closing.Go(h.server.Close)
+		client.expect("response OK", "error E_BAD_MESSAGE PUB "+queue.ErrNoField.Error())
+		closing.Wait()
+	})
+}
+
 func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 	rules := policy.NewRules([]policy.Rule{
 		{Pattern: "d*", Policy: policy.Policy{"durability": "fsync"}},
-		{Pattern: "far", Policy: policy.Policy{"replicas": "3", "max-defer": "1s"}}, // this node leads no journal
-		{Pattern: "limited", Policy: policy.Policy{"max-depth": "3"}},
+		{Pattern: "far", Policy: policy.Policy{"replicas": "3"}}, // this node leads no journal
 	})
 	withRules := func(o *queue.Options) {
 		o.Policy = func(topic string) *policy.Limits { return new(rules.For(topic)) }
 	}
 	pub := func(topic, body string) string { return "PUB " + topic + "\n" + sized(body) }
 	const ok, failed = "response OK", "error E_PUB_FAILED PUB failed broken"
+	bad, notTried := "error E_BAD_MESSAGE PUB "+queue.ErrNoField.Error(), "error E_PUB_FAILED PUB failed "+errNotTried.Error()
+	as := func(userAgent string) string { return "IDENTIFY\n" + sized(`{"user_agent":"`+userAgent+`"}`) }
+	pastAFailure := pub("d1", "a") + pub("d2", "!") + pub("d1", "b") + pub("d2", "c")
 	type stored = map[string]string
 	for name, c := range map[string]struct {
 		sent    string
@@ -60,27 +78,18 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 			pub("d1", "a") + pub("d2", "b") + pub("memory", "c") + "DPUB d1 5\n" + sized("d") + "MPUB d2\n" + mpubBody("e", "f"),
 			[]string{ok, ok, ok, ok, ok}, 1, stored{"d1": "ad", "d2": "bef", "memory": "c"},
 		},
-		"a failure ends its topic": {
-			pub("d1", "a") + pub("d2", "!") + pub("d1", "b") + pub("d2", "c"), []string{ok, failed}, 1, stored{"d1": "ab"},
+		"each gets its answer behind a failure": {pastAFailure, []string{ok, failed, ok, failed}, 1, stored{"d1": "ab"}},
+		"only the bad message is called bad": {
+			pub("d1", "a") + pub("d1", "?") + pub("d2", "b") + pub("d1", "c"), []string{ok, bad, ok, notTried}, 3, stored{"d1": "a", "d2": "b"},
 		},
-		"nothing passes a limit": {
-			pub("d1", "a") + pub("limited", "b") + pub("limited", "c") + pub("d1", "d") + pub("limited", "!") + pub("d1", "e"),
-			[]string{ok, ok, ok, ok, failed}, 2, stored{"d1": "ad", "limited": "bc"},
-		},
+		"a failure of another node":    {pub("far", "!") + pub("d1", "a"), []string{failed, ok}, 1, stored{"d1": "a"}},
+		"a failure of a memory topic":  {pub("d1", "a") + pub("memory", "!") + pub("d1", "b"), []string{ok, failed, ok}, 1, stored{"d1": "ab"}},
+		"nothing passes for pynsq":     {as("pynsq/0.9.1") + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"}},
+		"nothing passes on request":    {as("shop/2 stop-at-error") + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"}},
 		"nothing passes as with stock": {pub("memory", "!") + pub("d1", "a"), []string{failed}, 1, stored{}},
 		"a bad command comes last": {
 			pub("d1", "a") + pub("d2", "b") + pub("d1", ""),
 			[]string{ok, ok, "error E_BAD_MESSAGE PUB invalid message body size 0"}, 1, stored{"d1": "a", "d2": "b"},
-		},
-		"nothing passes what another node will refuse": {
-			pub("far", "a") + "DPUB far 5000\n" + sized("!") + pub("d1", "b"),
-			[]string{ok, "error E_DPUB_FAILED DPUB failed broken"}, 2, stored{"far": "a"},
-		},
-		"a limit that is not reached": {
-			pub("d1", "a") + pub("limited", "b") + pub("d1", "c"), []string{ok, ok, ok}, 1, stored{"limited": "b", "d1": "ac"},
-		},
-		"a limit that has room again": {
-			pub("d1", "a") + strings.Repeat(pub("limited", "b"), 3) + pub("d1", "c"), []string{ok, ok, ok, ok, ok}, 3, stored{"limited": "bbb", "d1": "ac"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +97,7 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 				broker := &slowWrites{realBroker: realBroker{h.broker}, stored: stored{}}
 				h.server.broker = broker
 				client := h.open()
-				for _, topic := range []string{"d1", "d2", "far", "limited", "memory"} {
+				for _, topic := range []string{"d1", "d2", "far", "memory"} {
 					client.Send(pub(topic, "first"))
 					client.expect(ok)
 				}

@@ -32,6 +32,9 @@ type conn struct {
 	raw    net.Conn
 	state  atomic.Int32
 
+	// owesAnswers is set during a write of publishes. After a failed one it stays set until the client has had time to read.
+	owesAnswers atomic.Bool
+
 	in       reader
 	out      writer
 	consumer consumer
@@ -92,11 +95,14 @@ func (c *conn) Serve() {
 	c.seat.Leave()
 	c.out.setHeartbeat(0)
 	c.consumer.end()
-	if !c.endedByStop(err) {
+	if c.endedByStop(err) {
+		_ = c.flush() // the commands before the interrupted one still get their answers
+	} else {
 		c.server.reportRefusal(err)
 		c.sendFinalError(err)
 	}
 	c.raw.Close()
+	c.owesAnswers.Store(false)
 	c.consumer.delivering.Wait()
 	c.logEnd(err)
 }
@@ -175,7 +181,7 @@ func (c *conn) handleCommand(line []byte) error {
 	case "TOUCH":
 		k = touch
 	}
-	if k != c.work.kind && !(k.publishes() && c.work.mayGatherMore()) {
+	if k != c.work.kind && !(k.publishes() && c.mayGatherMore()) {
 		if err := c.executeGathered(); err != nil {
 			return err
 		}
@@ -292,7 +298,9 @@ func (c *conn) executeGathered() (err error) {
 		return nil
 	}
 	if w.kind.publishes() {
+		c.owesAnswers.Store(true)
 		err = c.put()
+		c.owesAnswers.Store(err != nil)
 		w.dropPublishes()
 	} else {
 		err = c.applyResponses()
@@ -320,7 +328,7 @@ func (c *conn) sendFinalError(err error) {
 	if c.work != nil {
 		frames = c.work.answers
 	}
-	if refused {
+	if refused && !f.answered {
 		frames = appendFrame(frames, frameError, f.Error())
 	}
 	c.in.stopCoalescing()

@@ -37,7 +37,8 @@ type failure struct {
 	text string
 	err  error // the cause, if the text does not say it
 
-	publish *refusedPublish // nil for other commands
+	publish  *refusedPublish // nil for other commands
+	answered bool            // it has been reported, and its frame is among the answers
 }
 
 func fail(c code, format string, args ...any) *failure {

@@ -46,6 +46,7 @@ type agreement struct {
 	terms               queue.Terms // of SUB
 	sourceTopic         string      // from which the client has the messages that it publishes
 	reportDuplicates    bool        // an OK says which messages dedupe has left out
+	stopsAtError        bool        // the client reads no answer behind an error
 }
 
 const (
@@ -83,6 +84,7 @@ func (c *conn) identify() error {
 		return err
 	}
 	c.agreed.terms.NoRelay = isForwarder(id.UserAgent)
+	c.agreed.stopsAtError = stopsAtError(id.UserAgent)
 	c.mu.Lock()
 	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent
 	c.info.Zone, c.info.Region = id.TopologyZone, id.TopologyRegion
@@ -100,6 +102,14 @@ func (c *conn) identify() error {
 // agent says so, because that is the one field that every client library lets a program set.
 func isForwarder(userAgent string) bool {
 	return strings.HasPrefix(userAgent, "nsq_to_nsq/") || strings.Contains(userAgent, "no-relay")
+}
+
+// stopsAtError reports whether a client's library fails all its pending publishes at the first error. It would repeat
+// those that were stored behind the failed one, and pynsq might take their OKs for those of newer publishes. So its
+// topics share no write.
+func stopsAtError(userAgent string) bool {
+	library, _, _ := strings.Cut(userAgent, "/")
+	return library == "pynsq" || library == "gnsq" || library == "nsqjs" || strings.Contains(userAgent, "stop-at-error")
 }
 
 // readBody reads the body of IDENTIFY or AUTH. It is valid until more is read.

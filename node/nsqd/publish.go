@@ -106,7 +106,7 @@ func (c *conn) readSize(verb, what string, limit int64) (int, error) {
 
 // setDestination makes another topic the destination.
 func (c *conn) setDestination(verb string, topic []byte) error {
-	if !c.work.mayGatherMore() {
+	if !c.mayGatherMore() {
 		if err := c.executeGathered(); err != nil {
 			return err
 		}

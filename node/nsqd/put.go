@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/stack"
@@ -12,14 +11,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// The batches of a connection are stored at the same time, so that they share writes and round trips. The commands are answered in their
-// order, up to the first that fails. No later publish to that topic is stored without it. Later ones to other topics may be, like any
-// publish that gets no answer, unless the failure could be foreseen.
+// The batches of a connection are stored at the same time, so that they share writes and round trips. A failure ends its
+// topic's batch and the connection, but the other batches of that write are stored. So each gathered command gets its own
+// answer before the connection closes, and one that follows an error without an answer was not stored.
 
 const (
 	maxForwarded      = 64        // batches at once, each of which needs a stream to another node
 	maxForwardedBytes = 256 << 10 // which a slow link has to carry before that node counts as silent
 )
+
+// errNotTried answers a publish that the node has left out because of an earlier one. Package client knows its first words.
+var errNotTried = errors.New("not tried: an earlier publish has failed")
 
 // put publishes the gathered messages.
 func (c *conn) put() error {
@@ -32,9 +34,9 @@ func (c *conn) put() error {
 	for rest := w.commands; len(rest) > 0; {
 		n := w.planWrite(rest)
 		c.putTogether(w.batches[:w.inUse])
-		for _, cmd := range rest[:n] {
+		for i, cmd := range rest[:n] {
 			if cmd.batch.answered == cmd.batch.stored {
-				return cmd.failure()
+				return c.answerFromFailure(rest[i:])
 			}
 			c.acknowledge(cmd.batch)
 		}
@@ -49,8 +51,7 @@ func (c *conn) put() error {
 	return nil
 }
 
-// planWrite makes the first commands due, and returns how many. One that its topic would refuse goes alone, so that nothing passes it: that
-// is no rare fault, and clients send the later ones again.
+// planWrite makes as many of the first commands due as one write may hold, and returns how many.
 func (w *work) planWrite(commands []command) int {
 	if !w.waits() && w.inUse == 1 {
 		w.batches[0].due += len(commands)
@@ -60,19 +61,16 @@ func (w *work) planWrite(commands []command) int {
 	for i, cmd := range commands {
 		b := cmd.batch
 		if b.due == b.stored {
-			b.askTopic()
+			err := b.to.topic.Obstacle()
+			b.forwarded = err != nil && !queue.Refused(err)
 		}
 		if b.forwarded {
 			away.addNext(b)
 		}
-		refused := b.due == b.admitted
-		if i > 0 && (refused || away.batches > maxForwarded || away.bytes > maxForwardedBytes) {
+		if i > 0 && (away.batches > maxForwarded || away.bytes > maxForwardedBytes) {
 			return i
 		}
 		b.due++
-		if refused {
-			return 1
-		}
 	}
 	return len(commands)
 }
@@ -87,18 +85,6 @@ func (f *forwarding) addNext(b *batch) {
 	}
 	for _, m := range b.between(b.due, b.due+1) {
 		f.bytes += len(m.Body)
-	}
-}
-
-// askTopic sets admitted and forwarded.
-func (b *batch) askTopic() {
-	err := b.to.topic.Check(b.between(b.stored, len(b.ends)))
-	refused := err != nil && queue.Refused(err)
-	b.admitted, b.forwarded = len(b.ends), err != nil && !refused
-	if refused {
-		b.admitted = b.stored + sort.Search(len(b.ends)-b.stored, func(i int) bool {
-			return queue.Refused(b.to.topic.Check(b.between(b.stored, b.stored+i+1)))
-		})
 	}
 }
 
@@ -171,8 +157,41 @@ func (c *conn) acknowledge(b *batch) {
 	b.answered++
 }
 
-func (cmd command) failure() error {
-	k, err, topic := kinds[cmd.kind], cmd.batch.err, cmd.batch.to.name
+// answerFromFailure answers the remaining commands, of which the first has failed, and returns that failure.
+func (c *conn) answerFromFailure(commands []command) error {
+	w := c.work
+	first := commands[0].failure(commands[0].batch.err)
+	if w.inUse == 1 && !w.waits() || c.agreed.stopsAtError { // all are for one topic, so one error says it all, as with a stock nsqd
+		return first
+	}
+	for _, cmd := range commands {
+		b := cmd.batch
+		if b.answered < b.stored {
+			c.acknowledge(b)
+			continue
+		}
+		f := cmd.failure(b.nextError())
+		if b.answered == b.stored && b.err != nil {
+			c.server.reportRefusal(f)
+		}
+		w.answers = appendFrame(w.answers, frameError, f.Error())
+		b.answered++
+	}
+	first.answered = true
+	return first
+}
+
+// nextError returns why the next command to answer was not stored. A refusal concerns only the first such command. Any
+// other error concerns all of its write, which may yet be committed.
+func (b *batch) nextError() error {
+	if b.answered >= b.due || b.answered > b.stored && queue.Refused(b.err) {
+		return errNotTried
+	}
+	return b.err
+}
+
+func (cmd command) failure(err error) *failure {
+	k, topic := kinds[cmd.kind], cmd.batch.to.name
 	if errors.Is(err, queue.ErrNoField) { // clients try a failed publish again, but not a bad message
 		return fail(badMessage, "%s %v", k.verb, err).because(err).ofPublish(topic, "")
 	}

@@ -38,7 +38,7 @@ func (c *conn) markPublish(err error) error {
 
 // reportRefusal passes on the error that ends a connection, if it answers a publish. Every refused publish ends its connection.
 func (s *Server) reportRefusal(err error) {
-	if f, ok := errors.AsType[*failure](err); ok && f.publish != nil && s.Refused != nil {
+	if f, ok := errors.AsType[*failure](err); ok && !f.answered && f.publish != nil && s.Refused != nil {
 		s.Refused(f.publish.topic, f.publish.reason, f.err)
 	}
 }

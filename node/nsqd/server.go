@@ -128,12 +128,23 @@ func (s *Server) Serve(l net.Listener) error { return s.tcp.Serve(l) }
 // ServeConn serves a connection that was accepted elsewhere. It does not wait for its end.
 func (s *Server) ServeConn(conn net.Conn) { s.tcp.Start(conn) }
 
-// stopGrace is how long commands that have arrived may still be answered when the server closes.
-const stopGrace = time.Second
+const (
+	stopGrace   = time.Second      // for answering the commands that have arrived when the server closes
+	answerGrace = 10 * time.Second // before that, for publishes that wait for a disk or for another node
+)
 
 // Close stops accepting, answers the commands that have arrived, closes all connections and waits for their goroutines. As with a stock
 // nsqd, clients get no frame that announces it.
-func (s *Server) Close() { s.tcp.Stop(stopGrace) }
+func (s *Server) Close() {
+	// A publisher that is cut off from its answers repeats what has been stored.
+	deadline := time.Now().Add(answerGrace)
+	for _, c := range s.tcp.Sessions() {
+		for c.owesAnswers.Load() && time.Now().Before(deadline) {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	s.tcp.Stop(stopGrace)
+}
 
 // Connections returns the number of connections.
 func (s *Server) Connections() int { return s.tcp.Len() }

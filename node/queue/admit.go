@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
@@ -13,16 +12,6 @@ import (
 // Obstacle returns the error with which Put would refuse the smallest message now, before it writes. It stores and counts nothing.
 func (t *Topic) Obstacle() error {
 	return t.admit(t.route.Load(), []message.Message{{Body: "x"}}, client)
-}
-
-// Check returns an error if Put would refuse a batch now, before it writes. It stores nothing, and counts no refusal. What is wrong with
-// the messages comes first, because another node would refuse that too.
-func (t *Topic) Check(batch []message.Message) error {
-	r := t.route.Load()
-	if err := cmp.Or(requireFields(r.policy, batch), t.checkDelays(r.policy, batch)); err != nil {
-		return err
-	}
-	return t.admit(r, batch, client)
 }
 
 // admit returns why the topic cannot take a batch in its present state, or nil.

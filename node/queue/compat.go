@@ -1,6 +1,10 @@
 package queue
 
-import "github.com/nsqmesh/nsqmesh/node/message"
+import (
+	"cmp"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
 
 // SetTap sets a function that sees each batch of a publisher before the topic stores it, or removes it with nil.
 // The function must not block or keep the slice.
@@ -26,4 +30,16 @@ func (r *route) showToTaps(batch []message.Message) {
 func (t *Topic) MayRefuse() bool {
 	p := t.Policy()
 	return p != nil && (p.MaxDepth > 0 && !p.DropOldest || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))
+}
+
+// Check returns an error if Put would refuse a batch now, before it writes. It stores nothing, and counts no refusal. What is wrong with
+// the messages comes first, because another node would refuse that too.
+//
+// Deprecated: Put makes the same checks.
+func (t *Topic) Check(batch []message.Message) error {
+	r := t.route.Load()
+	if err := cmp.Or(requireFields(r.policy, batch), t.checkDelays(r.policy, batch)); err != nil {
+		return err
+	}
+	return t.admit(r, batch, client)
 }
