@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
@@ -29,14 +32,39 @@ func AddNode(f *cli.Flags) *NodeFlags {
 }
 
 // Choose sets Address unless its flag has: to the first address that all commands share, or else to that of this host.
+// It ignores the variable with lookup addresses, which leads to a mesh and names no node.
 func (n *NodeFlags) Choose(std cli.Stdio) {
-	switch shared := n.addresses.given(std); {
+	switch shared := n.shared(std); {
 	case n.Address != "":
 	case len(shared) > 0:
 		n.Address, n.anyPort = withPort(shared[0], lookupPort), true
 	default:
 		n.Address = defaultNode
 	}
+}
+
+func (n *NodeFlags) shared(std cli.Stdio) []string {
+	return cli.SplitCommas(cmp.Or(strings.Join(n.addresses, ","), cli.LookupVariable(std.Environ, AddressVariableName)))
+}
+
+// ChooseExactly is like Choose, for a command whose answer must not come from just any node of the mesh. Unless the
+// command line names a node, it follows only a variable with a single address, or a context with one on this host.
+func (n *NodeFlags) ChooseExactly(f *cli.Flags, std cli.Stdio) {
+	named := n.Address != "" || f.Given("address") || f.Given("context")
+	shared, fromContext := n.shared(std), len(n.addresses) > 0
+	namesOneNode := len(shared) == 1 && (!fromContext || isLoopbackAddress(shared[0]))
+	if !named && !namesOneNode {
+		n.Address = defaultNode
+		if len(n.addresses.given(std)) > 0 {
+			fmt.Fprintf(std.Err, "checking the node on this host (%s); --address names another\n", defaultNode)
+		}
+	}
+	n.Choose(std)
+}
+
+func isLoopbackAddress(address string) bool {
+	u, err := BaseURL(withPort(address, lookupPort))
+	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }
 
 // Client calls Choose, and returns a client for Get.

@@ -16,6 +16,10 @@ const healthManual = `nsqmesh node health checks whether a node is ready for mes
 status 0 if so; otherwise it prints the reasons and exits with 1. Use it in
 containers without curl, and in scripts that wait for a node.
 
+It checks the node on this host, unless --address, --context or a single address
+in $NSQMESH_ADDRESS names another. $NSQMESH_LOOKUPD and the current context
+never lead it to another host.
+
 usage: nsqmesh node health [options]
 
     nsqmesh node health
@@ -31,7 +35,7 @@ usage: nsqmesh node health [options]
 // Health returns the command for the health checks of containers.
 func Health() cli.Command {
 	return cli.ToolCommand("node health", "whether a node is ready for messages", healthManual, func(f *cli.Flags) cli.Run {
-		t := &healthTool{node: cluster.AddNode(f)}
+		t := &healthTool{flags: f, node: cluster.AddNode(f)}
 		f.Add(&t.live, "live", "check only that the node responds")
 		f.Add(&t.wait, "wait", "wait up to this `duration` for the check to pass")
 		return t.run
@@ -39,13 +43,14 @@ func Health() cli.Command {
 }
 
 type healthTool struct {
-	node *cluster.NodeFlags
-	live bool
-	wait time.Duration
+	flags *cli.Flags
+	node  *cluster.NodeFlags
+	live  bool
+	wait  time.Duration
 }
 
 func (t *healthTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
-	t.node.Choose(std)
+	t.node.ChooseExactly(t.flags, std)
 	if host, _, err := net.SplitHostPort(t.node.Address); err == nil && net.ParseIP(host).IsLoopback() {
 		t.node.SkipVerify = true // certificates name the host as others see it
 	}
