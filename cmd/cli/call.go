@@ -99,3 +99,9 @@ func Incomplete(format string, args ...any) error {
 func NotFound(format string, args ...any) error {
 	return codedError{fmt.Errorf(format, args...), "not_found"}
 }
+
+// IsNotFound reports whether an error comes from NotFound.
+func IsNotFound(err error) bool {
+	coded, _ := errors.AsType[codedError](err)
+	return coded.code == "not_found"
+}

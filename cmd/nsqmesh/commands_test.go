@@ -145,7 +145,8 @@ func TestListAndInfo(t *testing.T) {
 	for _, name := range []string{"t/d", "t:d", "t d", "t --channel=d"} {
 		o.await(0, `^TOPIC.*\nt +d +2 .*\n$`, strings.Fields("channel lag "+name)...)
 	}
-	for _, line := range []string{"lag x", "lag t/x", "channel info t/x", "node info x"} {
+	o.await(0, `^\[\]\nnote: there is no topic x`, "lag", "x", "--json")
+	for _, line := range []string{"channel lag x", "channel lag t/x", "channel info t/x", "node info x"} {
 		o.await(1, `^nsqmesh .*no (topic|channel|node) x`, strings.Fields(line)...)
 	}
 }

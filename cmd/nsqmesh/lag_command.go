@@ -27,15 +27,17 @@ usage: nsqmesh channel lag [options] [TOPIC...]
         those of one topic, for scripts
 
     nsqmesh channel lag orders/billing
-        one channel; a name that does not exist is an error
+        one channel; a name that does not exist is an error (for the short
+        spelling "nsqmesh lag" only a note)
 `
 
 func lagCommand() cli.Command {
 	return cli.ToolCommand("channel lag", "which channels are behind, and why", lagManual, func(f *cli.Flags) cli.Run {
 		o := defaults()
 		t := &lagTool{
-			top:    20,
-			limits: admin.Thresholds{Depth: o.AdminAlertDepth, Behind: o.AdminAlertBehind},
+			top:           20,
+			allowsUnknown: f.Name() == "lag",
+			limits:        admin.Thresholds{Depth: o.AdminAlertDepth, Behind: o.AdminAlertBehind},
 		}
 		f.Add(&t.limits.Depth, "depth", "report a channel with this `number` of waiting messages; 0 disables the check")
 		f.Add(&t.limits.Behind, "behind", "report a growing channel whose consumers need this `duration` to catch up; 0 disables the check")
@@ -47,6 +49,9 @@ func lagCommand() cli.Command {
 type lagTool struct {
 	limits admin.Thresholds
 	top    int
+
+	// Monitors that use the short spelling may start before the first publish has created their topic.
+	allowsUnknown bool
 }
 
 // lagRow is a channel that is behind or, if Channel is empty, a topic with messages in its topic queue.
@@ -73,6 +78,10 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, s
 	}
 	rows := slices.DeleteFunc(lagRows(list), names.excludes)
 	unknown := names.check(ctx, c)
+	if t.allowsUnknown && cli.IsNotFound(unknown) {
+		fmt.Fprintln(std.Err, "note:", unknown)
+		unknown = nil
+	}
 	if unknown != nil && len(rows) == 0 {
 		return unknown
 	}
