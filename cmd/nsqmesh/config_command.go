@@ -6,8 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
+	"net"
 	"strings"
+	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
@@ -26,8 +27,9 @@ usage: nsqmesh config show          options that differ from their defaults
         every option
 
     nsqmesh config check nsqd.cfg
-        find what would end a start on this host, as this user: options, files
-        and addresses; not ports that are in use, and not the stored data
+        find what would end a start, as this user: options, files and addresses;
+        not ports that are in use, and not the stored data. A file, directory or
+        address that this host lacks is a warning, so any host can run the check
 `
 
 func configCommand() cli.Command {
@@ -148,12 +150,13 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	for _, a := range warnings {
 		fmt.Fprintf(std.Out, "%s: %s\n", path, a)
 	}
-	fmt.Fprintf(std.Out, "%s: %s, all fine\n", path, cli.Plural(int64(len(s.set)), "option"))
+	verdict := "all fine"
+	if len(warnings) > 0 {
+		verdict = "fine apart from " + cli.Plural(int64(len(warnings)), "warning")
+	}
+	fmt.Fprintf(std.Out, "%s: %s, %s\n", path, cli.Plural(int64(len(s.set)), "option"), verdict)
 	return nil
 }
-
-// serviceDirectory is the StateDirectory of the service in deploy/debian, whose config file is checked before its first start.
-const serviceDirectory = "/var/lib/nsqmesh"
 
 // rehearse goes on from the config file as a start does.
 func (s *settings) rehearse(environ []string) error {
@@ -163,12 +166,26 @@ func (s *settings) rehearse(environ []string) error {
 	if err := s.resolve(); err != nil {
 		return err
 	}
-	o := s.opts.Options
-	if _, err := os.Stat(o.DataPath); o.DataPath == serviceDirectory && errors.Is(err, fs.ErrNotExist) {
-		s.notices = append(s.notices, serviceDirectory+" does not exist: the systemd service creates it, and any other start needs it")
-		o.DataPath = ""
+	return s.noteAbsent(s.opts.Check())
+}
+
+// noteAbsent turns the errors about things that this host lacks into notices, and returns the others. The file may be
+// meant for another host.
+func (s *settings) noteAbsent(err error) error {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		var others []error
+		for _, one := range joined.Unwrap() {
+			others = append(others, s.noteAbsent(one))
+		}
+		return errors.Join(others...)
 	}
-	return o.Check()
+	lookup, _ := errors.AsType[*net.DNSError](err)
+	unknownHost := lookup != nil && !strings.Contains(lookup.Name, "/") // the name of an unknown port is "tcp/PORT"
+	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EADDRNOTAVAIL) && !unknownHost {
+		return err
+	}
+	s.notices = append(s.notices, "warning: a start on this host would fail: "+err.Error())
+	return nil
 }
 
 // splitProblems splits an error into its problems.

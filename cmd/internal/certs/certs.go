@@ -4,6 +4,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -23,7 +24,7 @@ type Source struct {
 func Open(files Files) (*Source, error) {
 	text, err := files.read()
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(files.checkPEM(text), err) // a missing file must not hide a broken one
 	}
 	m, err := files.parse(text)
 	if err != nil {

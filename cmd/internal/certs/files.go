@@ -27,6 +27,16 @@ func (f Files) read() (contents, error) {
 	return contents{cert, key, authorities}, cmp.Or(certErr, keyErr, err)
 }
 
+// checkPEM returns an error if one of the files that could be read is not in PEM format.
+func (f Files) checkPEM(text contents) error {
+	for _, file := range []struct{ path, text string }{{f.Cert, text.cert}, {f.Key, text.key}, {f.Authorities, text.authorities}} {
+		if block, _ := pem.Decode([]byte(file.text)); block == nil && file.text != "" {
+			return errors.New(file.path + " is not in PEM format")
+		}
+	}
+	return nil
+}
+
 func readOptional(path string) (string, error) {
 	if path == "" {
 		return "", nil
