@@ -63,7 +63,7 @@ func (t *table) remember(k knownMember) {
 	if t.byID[k.ID] != nil || t.forgottenLocked(k.ID) {
 		return
 	}
-	t.processOf(meta{id: k.ID, name: k.Name, addressed: k.Addressed}, k.addr)
+	t.processOf(meta{id: k.ID, name: k.Name, protocol: k.Protocol}, k.addr)
 	r := t.byID[k.ID]
 	r.status, r.since = Dead, time.Unix(k.LostAt, 0)
 	r.lastRun = lastRun{generation: k.Generation, left: k.Left, empty: k.Empty}

@@ -79,7 +79,7 @@ func TestSimReturningNodeLearnsOfDeparturesFromANewcomer(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		holding.stop()
 		s.leaveEmpty(empty, witness)
-		witness.SetLastRun(holding.cfg.ID, 1, false, false) // as an earlier release: it only says goodbye
+		witness.SetLastRun(holding.cfg.ID, 1, false, false) // only its goodbye has arrived
 		time.Sleep(forgetEmptyAfter + time.Minute)
 
 		newcomer := s.add("newcomer")

@@ -34,6 +34,9 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 		err = checkProtocol(conn, peer.purpose)
 	}
 	if err == nil {
+		err = k.checkVersion(membership, g, peer.hello)
+	}
+	if err == nil {
 		conn, err = k.sessions.add(conn, raw, peer)
 	}
 	stop()

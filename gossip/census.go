@@ -20,17 +20,10 @@ const (
 	unheardUntil = 10 * time.Second // then the run has most likely ended
 )
 
-// target is an address to join. The id of its member is empty for seeds and for releases without envelopes.
+// target is an address to join. The id of its member is empty for seeds.
 type target struct {
 	addr netip.AddrPort
 	id   string
-}
-
-func targetOf(m meta, addr netip.AddrPort) target {
-	if !m.addressed {
-		return target{addr: addr}
-	}
-	return target{addr, m.id}
 }
 
 // census sorts the members by what the joiner does about them. It is taken after a change, so that a round need not visit them.
@@ -67,8 +60,8 @@ func (c *census) update(n *node) {
 
 func (c *census) add(r *record, self string) {
 	p := r.shown
-	t := targetOf(p.meta, p.addr)
-	if r.status.Alive() && p.addressed && r.id < self {
+	t := target{p.addr, p.id}
+	if r.status.Alive() && r.id < self {
 		c.first = false
 	}
 	if c.takenAt.Sub(r.unheardAt) < unheardUntil && !r.lastRun.left {

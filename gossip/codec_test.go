@@ -44,8 +44,12 @@ func TestHelloRoundTrip(t *testing.T) {
 	if got, err := decodeHello(b); got != want || err != nil {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
-	if _, err := decodeHello(b[:len(b)-1]); !errors.Is(err, errMalformed) {
+	if _, err := decodeHello(b[:len(b)/2]); !errors.Is(err, errMalformed) {
 		t.Errorf("truncated: got %v, want errMalformed", err)
+	}
+	const laterFields = 8 + 1 + 1 + 1 // mesh id, final, to, encrypts
+	if _, err := decodeHello(b[:bytes.Index(b, want.nonce[:])+nonceSize+laterFields-1]); !errors.Is(err, ErrOutdated) {
+		t.Errorf("without the offer to encrypt: got %v, want ErrOutdated", err)
 	}
 	old := bytes.Clone(b)
 	old[len(linkMagic)] = 0
@@ -107,25 +111,6 @@ func TestRequestRoundTrip(t *testing.T) {
 	got, err := decodeRequest(encodeRequest(want))
 	if err != nil || got.id != want.id || got.timeout != want.timeout || got.kind != want.kind || !bytes.Equal(got.body, want.body) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
-	}
-}
-
-// Earlier releases put several requests into one.
-func TestEveryRequestForChunksIsAnswered(t *testing.T) {
-	m := New(Config{ID: "id", Name: "n", State: newCounterState()})
-	want := func(owner string) []byte { return appendText(nil, owner) }
-	m.cfg.State.(*counterState).bump("a")
-	m.cfg.State.(*counterState).bump("b")
-	chunks := 0
-	count := func(kind answer, _ []byte) error {
-		if kind == answerMore {
-			chunks++
-		}
-		return nil
-	}
-	m.serveChunks(appendBlock(appendBlock(appendBlock(nil, want("a")), nil), want("b")), count)
-	if chunks != 2 {
-		t.Errorf("got %d chunks, want 2", chunks)
 	}
 }
 

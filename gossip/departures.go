@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -83,14 +82,17 @@ func (h *historian) ask(l *link, request []byte) (forgotten int) {
 	ctx, cancel := context.WithTimeout(l.ctx, hashTimeout)
 	defer cancel()
 	answer, err := l.call(ctx, kindDepartures, request)
-	if errors.Is(err, ErrNoHandler) {
-		h.tellEarlierRelease(ctx, l)
+	if err == nil {
+		h.versions.record(l.peer, false)
+	} else if errors.Is(err, ErrNoHandler) { // see checkVersion
+		h.versions.record(l.peer, true)
+		l.closeUnneeded()
 	}
 	list, _ := decodeDepartures(answer) // after an error, the peer of the next link is asked
 	for _, d := range list {
 		switch {
 		case d.id == h.cfg.ID || h.table.isAlive(d.id):
-		case d.remembered: // the state does not say so if the member runs an earlier release
+		case d.remembered: // the state does not say so if its last change was lost
 			h.Expect(d.id, time.Now().Add(-d.age))
 			h.table.setLastRun(d.id, lastRun{generation: d.generation, left: true})
 		default:
@@ -99,22 +101,6 @@ func (h *historian) ask(l *link, request []byte) (forgotten int) {
 		}
 	}
 	return forgotten
-}
-
-// maxTold is the most forgotten ids that earlier releases keep.
-const maxTold = 1000
-
-// tellEarlierRelease sends the latest forgotten ids to a peer that does not ask for them.
-func (h *historian) tellEarlierRelease(ctx context.Context, l *link) {
-	list := slices.DeleteFunc(h.table.departures(), func(d departure) bool { return d.remembered })
-	slices.SortFunc(list, func(a, b departure) int { return cmp.Compare(a.age, b.age) })
-	var frames []byte
-	for _, d := range list[:min(len(list), maxTold)] {
-		frames = append(frames, forgetFrame(d)...)
-	}
-	if frames != nil {
-		_ = l.send(ctx, l.bulk, frames)
-	}
 }
 
 // answer answers kindDepartures.

@@ -10,6 +10,8 @@
 // A node is known by its id, never by its address: what is sent to a member names it (envelope.go), and a mesh has an id of its own
 // (identity.go).
 //
+// version.go says which releases may share a mesh.
+//
 // The work of a beat does not grow with the mesh or with its past: it visits only the members that have a link or are in doubt
 // (roster.go). absent.go says how long other members are remembered, and forward.go how news crosses a large mesh.
 //

@@ -13,7 +13,7 @@ import (
 
 func encryptingSide(name string, keys ...[]byte) handshake {
 	g := newSide(name, keys...)
-	g.mine.addressed, g.mine.encrypts = true, true
+	g.mine.encrypts = true
 	return g
 }
 

@@ -22,7 +22,7 @@ var errNotForUs = errors.New("meant for a node that had this address before")
 
 func envelope(id string) []byte { return appendText([]byte{envelopeMark}, id) }
 
-// openPacket strips a packet's envelope and reports whether it is for this node. Packets of earlier releases have none.
+// openPacket strips a packet's envelope and reports whether it is for this node. One for a bare address has none.
 func openPacket(b []byte, self string) (content []byte, forUs bool) {
 	if len(b) == 0 || b[0] != envelopeMark {
 		return b, true
@@ -66,12 +66,10 @@ const removedFor = time.Minute
 // removeProcess removes p from byPeer, but keeps its id for envelopes. t.mu is held.
 func (t *table) removeProcess(p *process, now time.Time) {
 	delete(t.byPeer, p.peerName())
-	if p.addressed {
-		t.removed[p.peerName()] = removal{p.id, now}
-	}
+	t.removed[p.peerName()] = removal{p.id, now}
 }
 
-// addressee returns the envelope id for a memberlist name, or "" if the node is unknown or does not support envelopes.
+// addressee returns the envelope id for a memberlist name, or "" if the node is unknown.
 func (t *table) addressee(name string) string {
 	if id, ok := strings.CutPrefix(name, byID); ok {
 		return id
@@ -79,10 +77,7 @@ func (t *table) addressee(name string) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.byPeer[name]; p != nil {
-		if p.addressed {
-			return p.id
-		}
-		return ""
+		return p.id
 	}
 	return t.removed[name].id
 }

@@ -53,17 +53,14 @@ func (n *node) forget(d departure, from *link) {
 	n.passOn(from, forgetFrame(d))
 }
 
-// forgetFrame returns a frameForget. Earlier releases read and send only the id.
+// forgetFrame returns a frameForget.
 func forgetFrame(d departure) []byte {
 	return plainFrame(frameForget, binary.BigEndian.AppendUint64(appendText(nil, d.id), d.generation))
 }
 
 func (n *node) handleForget(l *link, payload []byte) error {
 	r := reader{rest: payload}
-	d := departure{id: r.text()}
-	if len(r.rest) > 0 {
-		d.generation = r.uint64()
-	}
+	d := departure{id: r.text(), generation: r.uint64()}
 	if !r.bad && d.id != "" && d.id != n.cfg.ID {
 		n.forget(d, l)
 	}

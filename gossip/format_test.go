@@ -17,7 +17,7 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 		1: refusedCluster, 2: refusedVersion, 3: refusedKey, 4: refusedBusy, 5: refusedStandby, 6: refusedPurpose, 7: refusedMesh, 8: refusedAddress,
 	})
 	wiretest.Constants(t, map[answer]answer{0: answerLast, 1: answerMore, 2: answerError, 3: answerBusy, 4: answerUnknown})
-	wiretest.Constants(t, map[string]string{"\x00hash": kindHash, "\x00offer": kindOffer, "\x00pull": kindPull, "\x00heard": kindHeard})
+	wiretest.Constants(t, map[string]string{"\x00hash": kindHash, "\x00pull": kindPull, "\x00heard": kindHeard})
 	wiretest.Constants(t, map[string]string{"\x00vouch": purposeVouch, "\x00last-word": purposeLastWord, "\x00departures": kindDepartures})
 }
 
@@ -31,14 +31,12 @@ func TestMetasAndHellosKeepTheirFormat(t *testing.T) {
 		meta:    meta{id: "id", name: "n", instance: 3, link: netip.MustParseAddrPort("10.0.0.1:2")},
 		cluster: "c", uptime: 4, gossip: netip.MustParseAddrPort("10.0.0.1:1"), purpose: "raft", keyed: true, nonce: [nonceSize]byte{5},
 	}
-	wiretest.Codec(t, h.meta, meta.encode, decodeMeta, "01 00"+storedMeta) // without the fields that later releases added
-	wiretest.Codec(t, h, hello.encode, decodeHello, storedHello)
 
-	h.addressed, h.mesh, h.to, h.encrypts = true, meshID{number: 6, final: true}, "to", true
+	h.mesh, h.to, h.encrypts = meshID{number: 6, final: true}, "to", true
 	wiretest.Codec(t, h.meta, meta.encode, decodeMeta, "01 06"+storedMeta+"0000000000000006")
 	wiretest.Codec(t, h, hello.encode, decodeHello, storedHello+"0000000000000006 01 02'to' 01")
-	h.leaving, h.mesh.final = true, false
-	wiretest.Codec(t, h.meta, meta.encode, decodeMeta, "01 03"+storedMeta+"0000000000000006")
+	h.leaving, h.mesh.final, h.protocol = true, false, 5
+	wiretest.Codec(t, h.meta, meta.encode, decodeMeta, "05 03"+storedMeta+"0000000000000006")
 
 	wiretest.Bytes(t, h.peerName(), "'n~0000000000000003'")
 	wiretest.Bytes(t, envelope("id"), "f5 02'id'")

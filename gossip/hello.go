@@ -16,9 +16,8 @@ import (
 )
 
 const (
-	linkMagic   = "NSQM"
-	linkVersion = 1
-	nonceSize   = 16
+	linkMagic = "NSQM"
+	nonceSize = 16
 )
 
 // hello is the first message that each end of a link sends.
@@ -36,7 +35,7 @@ type hello struct {
 }
 
 func (h hello) encode() []byte {
-	b := append([]byte(linkMagic), linkVersion)
+	b := append([]byte(linkMagic), encodeProtocol(h.protocol))
 	b = appendText(b, h.cluster)
 	b = appendText(b, h.id)
 	b = appendText(b, h.name)
@@ -47,9 +46,6 @@ func (h hello) encode() []byte {
 	b = appendText(b, h.purpose)
 	b = append(b, bit(h.keyed, 1))
 	b = append(b, h.nonce[:]...)
-	if !h.addressed { // earlier releases end here
-		return b
-	}
 	b = binary.BigEndian.AppendUint64(b, h.mesh.number)
 	b = append(b, bit(h.mesh.final, 1))
 	return append(appendText(b, h.to), bit(h.encrypts, 1))
@@ -62,7 +58,7 @@ func decodeHello(b []byte) (hello, error) {
 	if magic != linkMagic {
 		return hello{}, errMalformed
 	}
-	if version < linkVersion {
+	if version == 0 {
 		return hello{}, errRefused{refusedVersion}
 	}
 	h := hello{cluster: r.text(), meta: meta{id: r.text(), name: r.text(), instance: r.uint64()}, uptime: r.uint64()}
@@ -71,11 +67,10 @@ func decodeHello(b []byte) (hello, error) {
 	if r.bad || h.id == "" || len(h.id) > maxName || len(h.name) > maxName {
 		return hello{}, errMalformed
 	}
-	if len(r.rest) > 0 {
-		h.addressed, h.mesh, h.to = true, meshID{r.uint64(), r.uint8() == 1}, r.text()
-	}
-	if len(r.rest) > 0 {
-		h.encrypts = r.uint8() == 1
+	h.protocol, h.mesh, h.to = decodeProtocol(version), meshID{r.uint64(), r.uint8() == 1}, r.text()
+	h.encrypts = r.uint8() == 1
+	if r.bad { // these fields came later
+		return hello{}, ErrOutdated
 	}
 	return h, r.err()
 }

@@ -52,8 +52,6 @@ type identity struct {
 	file    string        // "": kept in memory alone
 	changed chan struct{} // signals that the id must be saved and announced
 
-	legacy bool // behaves like a release without mesh ids; for tests
-
 	seedsAnswer atomic.Bool // all of them do, if only because they are this node itself
 
 	mu sync.Mutex
@@ -68,9 +66,6 @@ func (i *identity) get() meshID {
 
 // merge adopts a member's mesh id if it wins over this node's. It never blocks.
 func (i *identity) merge(other meshID) {
-	if i.legacy {
-		return
-	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if id := i.id.merge(other); id != i.id {

@@ -169,29 +169,6 @@ func TestSimAMeshAgreesOnOneID(t *testing.T) {
 	})
 }
 
-// Nodes of earlier releases have no mesh id and open no envelopes.
-func TestSimEarlierReleasesStayMembers(t *testing.T) {
-	skipShort(t)
-	simulate(t, 16, func(s *sim) {
-		for i := range 5 {
-			s.legacy = i%2 == 0
-			s.add(string(rune('a' + i)))
-		}
-		s.waitConverged(10*time.Second, s.nodes...)
-		s.waitOneID(2*time.Minute, true, s.nodes[1], s.nodes[3])
-		old, rest := s.nodes[4], s.nodes[:4]
-		s.net.Split(hosts([]*simNode{old}), hosts(rest))
-		time.Sleep(2 * time.Minute)
-		s.net.Heal()
-		s.waitConverged(10*time.Second, s.nodes...)
-		old.publish()
-		s.waitEqual(5*time.Second, s.nodes...)
-		if s.nodes[0].identity.get().number != 0 {
-			t.Error("an earlier release has an id")
-		}
-	})
-}
-
 func TestFilesOfALaterReleaseAreLeftAlone(t *testing.T) {
 	dir := t.TempDir()
 	mesh, members := filepath.Join(dir, "mesh"), filepath.Join(dir, "members")
@@ -239,9 +216,9 @@ func TestDamagedMeshIDIsNotUsedAndStopsNoStart(t *testing.T) {
 	}
 }
 
-func TestMembersFileOfEarlierReleasesIsRead(t *testing.T) {
+func TestMembersFileWithoutAHeaderIsRead(t *testing.T) {
 	got, err := parseMembers("10.0.0.4:4155 # n4 id-4\n[fd00::1]:4155 # n5 id-5\n", time.Now())
-	if err != nil || len(got) != 2 || got[0].Name != "n4" || got[0].ID != "id-4" || got[0].Addressed || got[1].addr.Port() != 4155 {
+	if err != nil || len(got) != 2 || got[0].Name != "n4" || got[0].ID != "id-4" || got[1].addr.Port() != 4155 {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -107,7 +107,7 @@ func (j *joiner) pickInformant() (picked []target) {
 	for _, id := range j.table.randomLive(1) {
 		member, _ := j.table.member(id)
 		if addr, err := netip.ParseAddrPort(member.Addr); err == nil {
-			picked = append(picked, targetOf(member.meta, addr))
+			picked = append(picked, target{addr, member.ID})
 		}
 	}
 	return picked

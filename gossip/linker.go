@@ -253,6 +253,9 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 	g := k.newHandshake(membership, to, purpose)
 	conn, peer, err := g.run(conn, true, handshakeTimeout+k.patience.slack())
 	if err == nil {
+		err = k.checkVersion(membership, g, peer.hello)
+	}
+	if err == nil {
 		conn, err = k.sessions.add(conn, raw, peer)
 	}
 	if err != nil {
@@ -268,14 +271,12 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 
 func (k *linker) newHandshake(l *membership, to, purpose string) handshake {
 	keys := k.keyring.GetKeys()
-	return handshake{keys: keys, admit: k.services.admitPurpose, mine: hello{
+	return handshake{keys: keys, admit: k.admit, mine: hello{
 		meta: k.meta(l), cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
 		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to,
-		encrypts: len(keys) > 0 && k.cfg.TLS == nil && !k.identity.legacy,
+		encrypts: len(keys) > 0 && k.cfg.TLS == nil,
 	}}
 }
-
-var errCannotEncrypt = errors.New("the member runs a release that encrypts links only with certificates: upgrade it")
 
 // adopt turns a connection into the link to its peer, after the handshake.
 func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialled bool) (*link, error) {
@@ -290,9 +291,6 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialle
 	}
 	if old != nil {
 		old.closeUnneeded()
-	}
-	if peer.keyed && !peer.encrypts && k.cfg.TLS == nil {
-		k.warnOnce("link is not encrypted", peer.name, conn.RemoteAddr().String(), errCannotEncrypt)
 	}
 	k.identity.merge(peer.mesh)
 	k.table.markLinked(peer.meta, peer.gossip, l)

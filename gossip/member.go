@@ -46,6 +46,7 @@ type Member struct {
 	Linked    bool
 	RoundTrip time.Duration // over the link; 0 if unknown
 
+	Outdated     bool // it is refused with ErrOutdated
 	AfterGoodbye bool // its run before this one is known to have stopped cleanly
 
 	meta meta

@@ -14,7 +14,7 @@ import (
 
 // membersFile keeps the last known members, so that a node that comes back finds the others even if its seeds are gone.
 //
-// Each line is an address, then "#" and the other fields in JSON. Earlier releases read it as a seed file with comments.
+// Each line is an address, then "#" and the other fields in JSON.
 type membersFile struct {
 	sum      [sha256.Size]byte // of what the file holds
 	version  uint64            // of the table when the file was last found up to date
@@ -24,11 +24,11 @@ type membersFile struct {
 }
 
 type knownMember struct {
-	addr      netip.AddrPort
-	ID        string `json:"id"`
-	Name      string `json:"name"`
-	Addressed bool   `json:"addressed"`
-	LostAt    int64  `json:"lost_at,omitempty"` // Unix seconds, by this node's clock
+	addr     netip.AddrPort
+	ID       string `json:"id"`
+	Name     string `json:"name"`
+	Protocol uint8  `json:"protocol,omitempty"`
+	LostAt   int64  `json:"lost_at,omitempty"` // Unix seconds, by this node's clock
 
 	// The fields of lastRun, for a member that is away.
 	Generation uint64 `json:"generation,omitempty"`
@@ -64,7 +64,7 @@ func (f *membersFile) load(n *node) {
 	}
 }
 
-// parseMembers also reads what earlier releases wrote: "address # name id".
+// parseMembers also reads the lines of a file without a header: "address # name id".
 func parseMembers(text string, now time.Time) (known []knownMember, err error) {
 	for line := range strings.Lines(text) {
 		if number, ok := strings.CutPrefix(line, membersHeader); ok {
@@ -130,7 +130,7 @@ func (f *membersFile) save(n *node) {
 
 func (r *record) known() knownMember {
 	k := knownMember{
-		addr: r.shown.addr, ID: r.id, Name: r.shown.name, Addressed: r.shown.addressed,
+		addr: r.shown.addr, ID: r.id, Name: r.shown.name, Protocol: r.shown.protocol,
 		Generation: r.lastRun.generation, Left: r.status == Left, Empty: r.lastRun.empty,
 	}
 	if !r.status.Alive() {

@@ -34,7 +34,7 @@ type membership struct {
 func (n *node) meta(l *membership) meta {
 	return meta{
 		id: n.cfg.ID, name: n.cfg.Name, instance: l.instance, link: n.linkAdvertise, leaving: l.leaving.Load(),
-		addressed: !n.identity.legacy, mesh: n.identity.get(),
+		protocol: n.protocol, mesh: n.identity.get(),
 	}
 }
 
@@ -153,6 +153,9 @@ func (d delegate) MergeRemoteState([]byte, bool)   {}
 // NotifyAlive rejects nodes with invalid metadata or of another mesh. memberlist calls it for every alive message.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	m, err := decodeMeta(n.Meta)
+	if errors.Is(err, ErrOutdated) {
+		d.mesh.warnOnce("failed to admit node", n.Name, nodeAddr(n).String(), err)
+	}
 	if err != nil || m.peerName() != n.Name {
 		return errForeign
 	}

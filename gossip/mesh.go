@@ -57,6 +57,8 @@ type node struct {
 	table    *table
 	links    *links
 	sessions *sessions
+	protocol uint8 // that this node announces
+	versions testedVersions
 	patience patience
 	stats    counters
 
@@ -79,6 +81,7 @@ func New(cfg Config) *Mesh {
 	n := &node{
 		cfg: cfg, profile: profiles[cfg.Profile], log: cfg.Log, started: time.Now(), framer: newFramer(), links: &links{byID: make(map[string]*link)},
 		identity: &identity{disk: cfg.Disk, file: cfg.MeshFile, changed: signal()},
+		protocol: Protocol,
 		forwards: make(chan forward, maxForwards), linkKick: signal(), joinKick: signal(), news: signal(), probed: signal(),
 	}
 	m := &Mesh{node: n, configErr: cfg.check(), changes: signal()}
@@ -95,7 +98,6 @@ func New(cfg Config) *Mesh {
 	m.replicator = &replicator{node: n, pushed: make(chan push, maxPushed), wake: signal(), answering: make(chan struct{}, maxAnswering)}
 	m.services = &services{node: n, replicator: m.replicator, serving: make(chan struct{}, maxServing)}
 	m.Handle(kindHash, m.answerHash)
-	m.Handle(kindOffer, m.answerOffer)
 	m.Handle(kindHeard, m.answerHeard)
 	historian := newHistorian(n)
 	m.Handle(kindDepartures, historian.answer)
@@ -227,7 +229,9 @@ func (m *Mesh) Members() []Member {
 	list := append(make([]Member, 0, 1+m.table.countLive()), self)
 	m.table.each(func(r *record) {
 		if r.statusKnown() {
-			list = append(list, r.member())
+			one := r.member()
+			one.Outdated, _ = m.versions.of(one.meta)
+			list = append(list, one)
 		}
 	})
 	return list

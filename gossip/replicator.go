@@ -48,7 +48,7 @@ func (rp *replicator) Broadcast(chunk []byte) {
 	}
 }
 
-// pushFrame returns a framePush. Earlier releases expect a key before the chunk.
+// pushFrame returns a framePush. The key before the chunk is always empty.
 func (rp *replicator) pushFrame(chunk []byte) []byte {
 	return rp.framer.frame(framePush, append(appendText(nil, ""), chunk...))
 }
@@ -115,9 +115,8 @@ func (rp *replicator) mergePush(p push) {
 
 // The kinds of calls for anti-entropy. They start with a byte that no caller's kind starts with.
 const (
-	kindHash  = "\x00hash"  // our hash; answer: nothing if equal, else the peer's digest
-	kindOffer = "\x00offer" // of earlier releases: the states differ
-	kindPull  = "\x00pull"  // requests; answer: chunks
+	kindHash = "\x00hash" // our hash; answer: nothing if equal, else the peer's digest
+	kindPull = "\x00pull" // a request; answer: chunks
 )
 
 const (
@@ -305,12 +304,6 @@ func (rp *replicator) answerHash(_ context.Context, from string, body []byte) ([
 	return append([]byte{hashesDiffer}, digest...), nil
 }
 
-// answerOffer answers kindOffer.
-func (rp *replicator) answerOffer(_ context.Context, from string, _ []byte) ([]byte, error) {
-	rp.compareSoon(from)
-	return nil, nil
-}
-
 // serveChunks answers kindPull.
 func (rp *replicator) serveChunks(body []byte, reply func(answer, []byte) error) {
 	select {
@@ -320,14 +313,14 @@ func (rp *replicator) serveChunks(body []byte, reply func(answer, []byte) error)
 		_ = reply(answerBusy, nil)
 		return
 	}
-	for r := (reader{rest: body}); len(r.rest) > 0; { // earlier releases put several requests into one
-		for _, chunk := range rp.cfg.State.Answer(r.block()) {
-			if reply(answerMore, chunk) != nil {
-				return
-			}
-		}
-		if r.bad {
-			_ = reply(answerError, []byte(errMalformed.Error()))
+	r := reader{rest: body}
+	want := r.block()
+	if r.bad {
+		_ = reply(answerError, []byte(errMalformed.Error()))
+		return
+	}
+	for _, chunk := range rp.cfg.State.Answer(want) {
+		if reply(answerMore, chunk) != nil {
 			return
 		}
 	}

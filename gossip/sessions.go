@@ -98,20 +98,18 @@ func (ss *sessions) renew(s *session, c credential) {
 	}
 }
 
-// outdated returns the sessions whose credential is not valid any more, by the id of their peer. distrusted has the peers with a
-// certificate among those.
-func (ss *sessions) outdated() (byPeer map[string][]*session, distrusted map[string]bool) {
+// outdated returns the sessions whose credential is not valid any more, by the id of their peer.
+func (ss *sessions) outdated() map[string][]*session {
 	ss.mu.Lock()
 	open := maps.Clone(ss.open)
 	ss.mu.Unlock()
-	byPeer, distrusted = map[string][]*session{}, map[string]bool{}
+	byPeer := map[string][]*session{}
 	for s, c := range open {
 		if err := ss.check(c); err != nil {
 			byPeer[s.peer] = append(byPeer[s.peer], s)
-			distrusted[s.peer] = distrusted[s.peer] || !errors.Is(err, errRefused{refusedKey})
 		}
 	}
-	return byPeer, distrusted
+	return byPeer
 }
 
 // idsWith returns the ids of all sessions with a peer, one after another.
@@ -139,25 +137,19 @@ func hasKey(ring [][]byte, key []byte) bool {
 // accepts, unless their member can show a valid one. Call it when authorities have changed. A silent member delays it by some seconds.
 func (m *Mesh) ReviewSessions() {
 	var reviews sync.WaitGroup
-	byPeer, distrusted := m.sessions.outdated()
+	byPeer := m.sessions.outdated()
 	for id, outdated := range byPeer {
-		reviews.Go(func() { m.reviewSessionsWith(id, outdated, distrusted[id]) })
+		reviews.Go(func() { m.reviewSessionsWith(id, outdated) })
 	}
 	reviews.Wait()
 }
 
-func (m *Mesh) reviewSessionsWith(id string, outdated []*session, distrusted bool) {
+func (m *Mesh) reviewSessionsWith(id string, outdated []*session) {
 	member, _ := m.table.member(id)
 	l := m.membership.Load()
 	vouched, shown, err := m.askToVouch(l, member)
-	switch {
-	case err == nil:
-	case errors.Is(err, errRefused{refusedKey}):
+	if errors.Is(err, errRefused{refusedKey}) {
 		m.table.markExpelled(id, member.Instance)
-	case !distrusted && l != nil && m.answersAny(l, id):
-		// Earlier releases cannot vouch, but the answer to a probe takes a valid key too. It does not say which, so the next removal
-		// of a key reviews these sessions again.
-		return
 	}
 	if err != nil {
 		m.log.Warn("closed the connections of a member that showed no valid gossip key or certificate", "node", member.Name, "id", id, "err", err)

@@ -54,43 +54,35 @@ func (s *sim) changeKey(old, next []byte, nodes ...*simNode) {
 }
 
 func TestSimRemovedKeyExpelsOnlyTheNodeThatWasLeftOut(t *testing.T) {
-	for _, vouches := range []bool{true, false} {
-		t.Run(fmt.Sprint("peers vouch: ", vouches), func(t *testing.T) {
-			simulate(t, 1, func(s *sim) {
-				s.startKeyed(3)
-				a, b, out := s.nodes[0], s.nodes[1], s.nodes[2]
-				if !vouches { // as earlier releases
-					b.purpose(purposeVouch).Close()
-					out.purpose(purposeVouch).Close()
-				}
-				link := a.links.get(b.cfg.ID)
-				toB, fromB, toOut, fromOut := s.dialEcho(a, b), s.dialEcho(b, a), s.dialEcho(a, out), s.dialEcho(out, a)
+	simulate(t, 1, func(s *sim) {
+		s.startKeyed(3)
+		a, b, out := s.nodes[0], s.nodes[1], s.nodes[2]
+		link := a.links.get(b.cfg.ID)
+		toB, fromB, toOut, fromOut := s.dialEcho(a, b), s.dialEcho(b, a), s.dialEcho(a, out), s.dialEcho(out, a)
 
-				s.changeKey(key(1), key(2), a, b, out)
-				if !echoes(toOut) || !echoes(fromOut) {
-					t.Error("an orderly change has closed a stream")
-				}
+		s.changeKey(key(1), key(2), a, b, out)
+		if !echoes(toOut) || !echoes(fromOut) {
+			t.Error("an orderly change has closed a stream")
+		}
 
-				s.changeKey(key(2), key(3), a, b)
-				if echoes(toOut) || echoes(fromOut) {
-					t.Error("a stream of the node without a valid key still works")
-				}
-				out.publish()
-				s.waitConverged(10*time.Second, a, b)
-				time.Sleep(10 * time.Second)
-				if a.state.count(out.cfg.ID) != 0 {
-					t.Error("the node without a valid key has changed the state")
-				}
-				if !echoes(toB) || !echoes(fromB) || link.closed() {
-					t.Error("a connection between the other nodes was closed")
-				}
+		s.changeKey(key(2), key(3), a, b)
+		if echoes(toOut) || echoes(fromOut) {
+			t.Error("a stream of the node without a valid key still works")
+		}
+		out.publish()
+		s.waitConverged(10*time.Second, a, b)
+		time.Sleep(10 * time.Second)
+		if a.state.count(out.cfg.ID) != 0 {
+			t.Error("the node without a valid key has changed the state")
+		}
+		if !echoes(toB) || !echoes(fromB) || link.closed() {
+			t.Error("a connection between the other nodes was closed")
+		}
 
-				out.SetKeys([][]byte{key(3)})
-				s.waitConverged(10*time.Second, s.nodes...)
-				s.waitEqual(5*time.Second, s.nodes...)
-			})
-		})
-	}
+		out.SetKeys([][]byte{key(3)})
+		s.waitConverged(10*time.Second, s.nodes...)
+		s.waitEqual(5*time.Second, s.nodes...)
+	})
 }
 
 func TestSimMemberVouchesOnlyForItsOwnConnections(t *testing.T) {

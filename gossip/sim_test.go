@@ -17,12 +17,12 @@ import (
 
 // sim is a mesh of nodes on a simulated network, inside a bubble.
 type sim struct {
-	t        *testing.T
-	net      *simnet.Network
-	nodes    []*simNode
-	rng      *rand.Rand
-	legacy   bool // nodes are started as of the release before mesh ids
-	fewLinks bool // as in a large mesh: few links, and unused ones are closed soon
+	t          *testing.T
+	net        *simnet.Network
+	nodes      []*simNode
+	rng        *rand.Rand
+	unnumbered bool // nodes that start now name no version of the protocol
+	fewLinks   bool // as in a large mesh: few links, and unused ones are closed soon
 }
 
 type simNode struct {
@@ -88,7 +88,9 @@ func (s *sim) start(name, ip string, change func(*Config)) *simNode {
 		change(&cfg)
 	}
 	n.Mesh = New(cfg)
-	n.identity.legacy = s.legacy
+	if s.unnumbered {
+		n.protocol = 0
+	}
 	if s.fewLinks {
 		n.profile.fullMesh, n.profile.idle = 12, 3*time.Second
 	}

@@ -190,9 +190,8 @@ func readFrame(r io.Reader, limit int) (frameType, []byte, error) {
 }
 
 const (
-	metaVersion   = 1
 	flagLeaving   = 1 << 0
-	flagAddressed = 1 << 1 // the node supports envelopes and mesh ids
+	flagAddressed = 1 << 1 // the node supports envelopes and mesh ids, as every member does
 	flagFinal     = 1 << 2 // the mesh id is final
 )
 
@@ -202,9 +201,8 @@ type meta struct {
 	instance uint64 // random for every start
 	link     netip.AddrPort
 	leaving  bool
-
-	addressed bool
-	mesh      meshID
+	protocol uint8 // see version.go
+	mesh     meshID
 }
 
 func bit(set bool, flag byte) byte {
@@ -215,17 +213,14 @@ func bit(set bool, flag byte) byte {
 }
 
 func (m meta) encode() []byte {
-	b := []byte{metaVersion, bit(m.leaving, flagLeaving) | bit(m.addressed, flagAddressed) | bit(m.mesh.final, flagFinal)}
+	b := []byte{encodeProtocol(m.protocol), bit(m.leaving, flagLeaving) | flagAddressed | bit(m.mesh.final, flagFinal)}
 	b = binary.BigEndian.AppendUint64(b, m.instance)
 	b = appendText(b, m.id)
 	b = appendText(b, m.name)
 	ip := m.link.Addr().As16()
 	b = append(b, ip[:]...)
 	b = binary.BigEndian.AppendUint16(b, m.link.Port())
-	if m.addressed {
-		b = binary.BigEndian.AppendUint64(b, m.mesh.number)
-	}
-	return b
+	return binary.BigEndian.AppendUint64(b, m.mesh.number)
 }
 
 // decodeMeta parses a meta. It ignores trailing bytes, so that later releases can add fields.
@@ -236,13 +231,14 @@ func decodeMeta(b []byte) (meta, error) {
 	var ip [16]byte
 	copy(ip[:], r.take(16))
 	m.link = netip.AddrPortFrom(netip.AddrFrom16(ip).Unmap(), r.uint16())
-	if flags&flagAddressed != 0 {
-		m.addressed, m.mesh = true, meshID{r.uint64(), flags&flagFinal != 0}
+	if !r.bad && flags&flagAddressed == 0 {
+		return meta{}, ErrOutdated
 	}
+	m.protocol, m.mesh = decodeProtocol(version), meshID{r.uint64(), flags&flagFinal != 0}
 	if err := r.err(); err != nil {
 		return meta{}, err
 	}
-	if version < metaVersion || m.id == "" || len(m.id) > maxName || len(m.name) > maxName {
+	if version == 0 || m.id == "" || len(m.id) > maxName || len(m.name) > maxName {
 		return meta{}, fmt.Errorf("%w: not a node of this mesh", errMalformed)
 	}
 	return m, nil

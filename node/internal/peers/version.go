@@ -3,9 +3,22 @@ package peers
 import (
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
+
+// Protocol returns the version of the protocol that all members speak, those that are down included. A feature that an
+// older node would ignore or misread asks for this number, and for nothing else.
+func (p *Peers) Protocol() int {
+	switch mesh := p.mesh.(type) {
+	case nil:
+		return gossip.Protocol
+	case interface{ LowestProtocol() int }: // Mesh is exported by package node, and cannot grow
+		return mesh.LowestProtocol()
+	}
+	return gossip.OldestProtocol
+}
 
 // abilities are the words by which a node of protocol 4 recognizes its equals. It would send older formats to a member
 // without them. Nothing here reads them, and the list never grows.

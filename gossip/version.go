@@ -1,0 +1,121 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+)
+
+// One number stands for all that nodes say to each other. A node names it in its meta and in each hello, and shares a
+// mesh with the release before its own. An older node gets no link and no stream. It stays a member, as behind a
+// firewall, so that it is not given up while it runs.
+
+// The versions of the protocol between nodes.
+const (
+	Protocol       = 5 // of this release
+	OldestProtocol = 4 // of 0.4.0
+)
+
+// ErrOutdated says why a node that speaks less than OldestProtocol is refused, and what to do.
+var ErrOutdated = fmt.Errorf("%w, from before release 0.4.0: take all nodes to 0.4.0 first, "+
+	"or stop all and upgrade them together", errRefused{refusedVersion})
+
+// unnumbered is the version that all releases up to 0.4.0 send. A meta has the protocol 0 for it.
+const unnumbered = 1
+
+func encodeProtocol(protocol uint8) byte { return max(protocol, unnumbered) }
+
+func decodeProtocol(b byte) uint8 {
+	if b == unnumbered {
+		return 0
+	}
+	return b
+}
+
+// LowestProtocol returns the version that all members speak. One that is down counts with the version of its last known
+// run, also after a restart of this node. One that this node has never met counts as OldestProtocol.
+func (m *Mesh) LowestProtocol() int {
+	lowest := m.protocol
+	m.table.each(func(r *record) {
+		if !r.lastRun.empty {
+			lowest = min(lowest, r.shown.protocol)
+		}
+	})
+	return max(int(lowest), OldestProtocol)
+}
+
+// The hello of 0.4.0 equals that of 0.3.0. So this node tests each unnumbered process once, for a stream that came with
+// 0.4.0. The rest of this file can go when OldestProtocol rises.
+
+const versionTestTimeout = time.Second // the peer waits meanwhile
+
+// testedVersions holds the latest testedVersion of each member, by its id.
+type testedVersions struct{ byID sync.Map }
+
+type testedVersion struct {
+	instance uint64
+	outdated bool
+}
+
+func (t *testedVersions) record(m meta, outdated bool) {
+	if m.protocol == 0 {
+		t.byID.Store(m.id, testedVersion{m.instance, outdated})
+	}
+}
+
+func (t *testedVersions) of(m meta) (outdated, known bool) {
+	if m.protocol != 0 {
+		return m.protocol < OldestProtocol, true
+	}
+	found, _ := t.byID.Load(m.id)
+	v, known := found.(testedVersion)
+	known = known && v.instance == m.instance
+	return known && v.outdated, known
+}
+
+// admit refuses the hello of a peer that is known to be outdated, which tells it why.
+func (k *linker) admit(peer hello) error {
+	if outdated, _ := k.versions.of(peer.meta); outdated {
+		return ErrOutdated
+	}
+	return k.services.admitPurpose(peer)
+}
+
+// checkVersion is the last step of a handshake, so that only a peer that has proved its key makes this node dial. A peer
+// that cannot be dialled passes: the first call on its link settles the question (historian.ask).
+func (k *linker) checkVersion(l *membership, g handshake, peer hello) error {
+	outdated, known := k.versions.of(peer.meta)
+	if !known && g.mine.purpose != purposeVouch && peer.purpose != purposeVouch && !g.isRival(peer) {
+		outdated = k.testVersion(l, peer)
+	}
+	if outdated {
+		return ErrOutdated
+	}
+	return nil
+}
+
+func (k *linker) testVersion(l *membership, peer hello) (outdated bool) {
+	ctx, cancel := context.WithTimeout(l.ctx, versionTestTimeout+k.patience.slack())
+	defer cancel()
+	to := Member{ID: peer.id, Name: peer.name, LinkAddr: (&process{meta: peer.meta, addr: peer.gossip}).linkAddr()}
+	conn, _, err := k.dialMember(ctx, l, to, purposeVouch)
+	switch {
+	case err == nil:
+		_ = conn.Close()
+	case isUnknownPurpose(err):
+		outdated = true
+	default:
+		return false
+	}
+	k.versions.record(peer.meta, outdated)
+	return outdated
+}
+
+// isUnknownPurpose reports whether a peer does not serve a stream. With certificates it says so by an alert, for which
+// crypto/tls exports no type.
+func isUnknownPurpose(err error) bool {
+	return errors.Is(err, errRefused{refusedPurpose}) || strings.HasSuffix(err.Error(), "tls: no application protocol")
+}

@@ -1,0 +1,86 @@
+package gossip
+
+import (
+	"errors"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// addUnnumbered starts a node like one of 0.4.0 or, if it is outdated, of 0.3.0.
+func (s *sim) addUnnumbered(outdated bool, change func(*Config)) *simNode {
+	s.unnumbered = true
+	n := s.start("old", "10.0.1.1", change)
+	s.unnumbered = false
+	time.Sleep(time.Second)
+	if outdated {
+		n.purpose(purposeVouch).Close()
+		n.handlers.Delete(kindDepartures)
+	}
+	return n
+}
+
+func TestSimOutdatedNodeIsRefusedUntilItsUpgrade(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		old := s.addUnnumbered(true, nil)
+		old.publish()
+		a := s.add("a")
+		a.publish()
+		time.Sleep(time.Minute)
+		if m := a.Members()[1]; !m.Outdated || m.Linked || m.Status != Alive {
+			t.Errorf("got %+v, want a live member that is outdated", m)
+		}
+		if a.state.count(old.cfg.ID)+old.state.count(a.cfg.ID) != 0 {
+			t.Error("they have exchanged state")
+		}
+		if _, err := a.Call(s.t.Context(), old.cfg.ID, kindHash, nil); !errors.Is(err, ErrOutdated) {
+			t.Errorf("a call to it got %v", err)
+		}
+		if _, err := old.DialStream(s.t.Context(), a.cfg.ID, purposeLastWord); !errors.Is(err, errRefused{refusedVersion}) {
+			t.Errorf("its stream got %v", err)
+		}
+		s.crash(old)
+		s.waitConverged(10*time.Second, a, s.start("old", "10.0.1.2", nil))
+		if a.Members()[1].Outdated {
+			t.Error("it is outdated after its upgrade")
+		}
+	})
+}
+
+func TestSimVersionOfANodeThatCannotBeDialledShowsOnItsLink(t *testing.T) {
+	for _, outdated := range []bool{false, true} {
+		simulate(t, 1, func(s *sim) {
+			s.addUnnumbered(outdated, func(c *Config) { c.LinkAdvertise = "10.0.9.9:4156" })
+			a := s.add("a")
+			time.Sleep(time.Minute)
+			if m := a.Members()[1]; m.Outdated != outdated || m.Linked == outdated {
+				t.Errorf("outdated %t: got %+v", outdated, m)
+			}
+		})
+	}
+}
+
+func TestSimLowestProtocolIncludesMembersThatAreDown(t *testing.T) {
+	for _, want := range []int{OldestProtocol, Protocol} {
+		simulate(t, 1, func(s *sim) {
+			file := filepath.Join(s.t.TempDir(), "members")
+			withFile := func(c *Config) { c.MembersFile = file }
+			other, a := s.addUnnumbered(false, nil), s.start("a", "10.0.2.1", withFile)
+			s.waitConverged(10*time.Second, a, other)
+			if want == Protocol { // an upgrade
+				s.crash(other)
+				other = s.start("old", "10.0.1.2", nil)
+			}
+			time.Sleep(time.Minute)
+			up := a.LowestProtocol()
+			s.crash(other)
+			a.stop()
+			time.Sleep(10 * time.Second)
+			a = s.start("a", "10.0.2.1", withFile)
+			time.Sleep(time.Second)
+			if down := a.LowestProtocol(); up != want || down != want {
+				t.Errorf("got %d, and %d after a restart without the other; want %d", up, down, want)
+			}
+		})
+	}
+}
