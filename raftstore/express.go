@@ -3,8 +3,6 @@ package raftstore
 import (
 	"bufio"
 	"context"
-	"errors"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -14,22 +12,16 @@ import (
 
 // A journal's entries travel on express streams, where they go from the leader's memory to the socket and from there to the follower's.
 // Raft's own encoding copies them twice on each side, and a large one again for each 256 kB. An express stream begins with a byte that is no
-// request of raft, which the other member repeats. One of an earlier release closes the stream, and gets raft's encoding.
+// request of raft, which the other member repeats.
 
-const (
-	expressByte = 0xd2
-	askAgain    = 10 * time.Second // whether a member has express streams by now
-)
-
-var errNoExpress = errors.New("that member has no express streams")
+const expressByte = 0xd2
 
 // express holds the streams on which this member sends.
 type express struct {
 	group *group
 
-	mu      sync.Mutex
-	idle    map[raft.ServerAddress]*expressStream
-	refused map[raft.ServerAddress]time.Time
+	mu   sync.Mutex
+	idle map[raft.ServerAddress]*expressStream
 }
 
 // expressStream is closed when the group ends.
@@ -50,7 +42,7 @@ func (s *expressStream) close() {
 	_ = s.conn.Close()
 }
 
-// appendEntries sends a request and waits for its answer. After errNoExpress nothing was sent.
+// appendEntries sends a request and waits for its answer.
 func (e *express) appendEntries(to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	s, err := e.take(to)
 	if err != nil {
@@ -73,31 +65,17 @@ func (e *express) appendEntries(to raft.ServerAddress, q *raft.AppendEntriesRequ
 // take returns the idle stream to a member, or else a new one.
 func (e *express) take(to raft.ServerAddress) (*expressStream, error) {
 	e.mu.Lock()
-	s, refused := e.idle[to], e.refused[to]
+	s := e.idle[to]
 	delete(e.idle, to)
 	e.mu.Unlock()
-	switch {
-	case s != nil:
+	if s != nil {
 		return s, nil
-	case time.Since(refused) < askAgain:
-		return nil, errNoExpress
 	}
-	s, err := e.open(to)
-	if errors.Is(err, io.EOF) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.refused[to] = time.Now()
-		return nil, errNoExpress
-	}
-	return s, err
-}
-
-func (e *express) open(to raft.ServerAddress) (*expressStream, error) {
 	conn, err := streams{group: e.group}.Dial(to, 2*e.group.o.Timeout)
 	if err != nil {
 		return nil, err
 	}
-	s := e.group.newExpressStream(conn, answerBytes, writeBytes)
+	s = e.group.newExpressStream(conn, answerBytes, writeBytes)
 	if _, err = conn.Write([]byte{expressByte}); err == nil {
 		_, err = s.in.ReadByte()
 	}

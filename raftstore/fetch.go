@@ -15,7 +15,7 @@ import (
 )
 
 // Members exchange the data of their machines beside raft, so that neither raft's goroutines nor its log wait for it. A dialogue uses a
-// stream of raft's and begins with a byte that is no request of raft. A member of an earlier release then closes the stream.
+// stream of raft's and begins with a byte that is no request of raft.
 //
 //   - A member whose data is damaged sends a request, and gets what the other's machine supplies.
 //   - A leader offers its snapshot. The other member answers with a request for the data that it lacks, gets that, gives the snapshot to
@@ -26,7 +26,7 @@ const (
 	silentAfter  = 30 // raft timeouts without a byte, which end a dialogue
 )
 
-// ErrCannotFetch means that another member runs a release without dialogues, or has ended just now.
+// ErrCannotFetch means that another member has ended just now.
 var ErrCannotFetch = errors.New("that member does not exchange data")
 
 // turn is a line of JSON in a dialogue. It has one of its fields.

@@ -12,13 +12,11 @@ import (
 
 func TestCallsKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{"raft": PurposeRaft, "raft-follow": PurposeFollow, "raft-request": CallKind})
-	wiretest.Constants(t, map[byte]byte{'a': askApply, 'r': askRead, 's': askState, 'p': askPromise, 't': askTransfer, 'x': askRemove})
+	wiretest.Constants(t, map[byte]byte{'a': askApply, 'r': askRead, 'p': askPromise, 't': askTransfer, 'x': askRemove})
 	wiretest.JSON(t, promise{Servers: []string{"s"}}, `{"format":0,"servers":["s"]}`)
 	wiretest.JSON(t, reply{
 		Position: position{identity{Cluster: "c", Generation: 1, Off: true}, 2}, Before: 3, Answer: []byte("x"), NotLeader: true,
-		State: &state{Server: "s", Last: 4, Contact: 5},
-	}, `{"position":{"cluster":"c","generation":1,"off":true,"at":2},"before":3,"answer":"eA==","not_leader":true,
-		"state":{"server":"s","last":4,"contact":5}}`)
+	}, `{"position":{"cluster":"c","generation":1,"off":true,"at":2},"before":3,"answer":"eA==","not_leader":true}`)
 }
 
 func TestNotesKeepTheirFormat(t *testing.T) {

@@ -136,7 +136,6 @@ type memberHost struct {
 	delay    time.Duration // of its machine, for each entry
 	log      *wal.Store
 	state    *listMachine
-	old      atomic.Bool  // it ends dialogues and express streams, as an earlier release does
 	link     atomic.Int64 // bytes a second that others can send to it; 0 is no limit
 	mute     atomic.Bool  // its answers get lost
 	full     atomic.Bool  // its disk has no room for the leader's bytes
@@ -243,9 +242,6 @@ type limitedConn struct {
 }
 
 func (c limitedConn) Write(b []byte) (int, error) {
-	if c.to.old.Load() && len(b) == 1 && (b[0] == dialogueByte || b[0] == expressByte) {
-		b = []byte{0xff}
-	}
 	if rate := c.to.link.Load(); rate > 0 {
 		time.Sleep(time.Duration(int64(len(b)) * int64(time.Second) / rate))
 	}
@@ -429,10 +425,7 @@ func TestMemberElectsItselfAtOnce(t *testing.T) {
 	})
 }
 
-func TestNewMemberFetchesASnapshot(t *testing.T)           { testNewMember(t, false) }
-func TestMemberOfAnEarlierReleaseGetsItWhole(t *testing.T) { testNewMember(t, true) }
-
-func testNewMember(t *testing.T, old bool) {
+func TestNewMemberFetchesASnapshot(t *testing.T) {
 	simulateMembers(t, func(c *memberSim) {
 		all := c.formed(1)
 		for i := range 4 {
@@ -442,10 +435,9 @@ func testNewMember(t *testing.T, old bool) {
 			}
 		}
 		h := c.all["m1"].open()
-		h.old.Store(old)
 		c.join(h)
 		c.wantEntries(numbers(0, 40), h)
-		if fetched := h.state.fetched > 0; fetched == old {
+		if h.state.fetched == 0 {
 			t.Errorf("it has fetched %d bytes", h.state.fetched)
 		}
 		if err := all[0].Transfer(context.Background(), h.id); err != nil {

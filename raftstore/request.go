@@ -26,7 +26,6 @@ const (
 const (
 	askApply    = 'a' // commit an entry; the reply has its position and the machine's answers
 	askRead     = 'r' // the position that a consistent read needs
-	askState    = 's' // the server's progress, for leaders of earlier releases
 	askPromise  = 'p' // to form a group
 	askTransfer = 't' // give the leadership to the named server
 	askRemove   = 'x' // remove the named server
@@ -38,14 +37,6 @@ type reply struct {
 	Before    uint64   `json:"before,omitempty"` // index of the entry before the one that was committed
 	Answer    []byte   `json:"answer,omitempty"`
 	NotLeader bool     `json:"not_leader,omitempty"` // nothing was done
-	State     *state   `json:"state,omitempty"`
-}
-
-// state describes a server's progress in raft's log.
-type state struct {
-	Server  string        `json:"server"`
-	Last    uint64        `json:"last"`
-	Contact time.Duration `json:"contact"` // since the last contact with the leader
 }
 
 // ErrNoQuorum means that no leader committed a command in time. It may still be committed later, if it had reached one.
@@ -226,7 +217,7 @@ func (s *Store) Answer(ctx context.Context, _ string, body []byte) ([]byte, erro
 	return json.Marshal(r)
 }
 
-// serve executes a request on this node. All but askPromise and askState need it to be the leader.
+// serve executes a request on this node. All but askPromise need it to be the leader.
 func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error) {
 	g := s.group.Load()
 	switch {
@@ -234,12 +225,6 @@ func (s *Store) serve(ctx context.Context, kind byte, body []byte) (reply, error
 		return reply{}, errStopped
 	case kind == askPromise:
 		return reply{}, s.answerPromise(body)
-	case kind == askState:
-		st := &state{Server: g.o.Server, Last: g.raft.LastIndex(), Contact: -1}
-		if at := g.raft.LastContact(); !at.IsZero() {
-			st.Contact = time.Since(at)
-		}
-		return reply{Position: s.replica.position(), State: st}, nil
 	case !g.Leads() || !s.replica.isConfirmed():
 		return reply{}, errNotLeader
 	}

@@ -53,19 +53,14 @@ func (h *memberHost) timeOf(entries []string) time.Duration {
 
 func TestEntryWaitsForTheSlowerOfTwoSyncs(t *testing.T) {
 	const quick, slow = 30 * time.Millisecond, 50 * time.Millisecond
-	for _, old := range []bool{false, true} {
-		for _, times := range [][]time.Duration{{slow, quick, quick}, {quick, slow, slow}} {
-			simulateMembers(t, func(c *memberSim) {
-				for _, h := range c.all {
-					h.old.Store(old)
-				}
-				all := c.withSyncTimes(times...)
-				if each := all[0].timeOf(numbers(1, 21)) / 20; each < slow || each > slow+quick/2 {
-					t.Errorf("an entry takes %v with syncs of %v", each, times)
-				}
-				c.wantEntries(numbers(0, 21), all...)
-			})
-		}
+	for _, times := range [][]time.Duration{{slow, quick, quick}, {quick, slow, slow}} {
+		simulateMembers(t, func(c *memberSim) {
+			all := c.withSyncTimes(times...)
+			if each := all[0].timeOf(numbers(1, 21)) / 20; each < slow || each > slow+quick/2 {
+				t.Errorf("an entry takes %v with syncs of %v", each, times)
+			}
+			c.wantEntries(numbers(0, 21), all...)
+		})
 	}
 }
 

@@ -44,7 +44,7 @@ func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, peers: map[raft.ServerID]progress{},
 		requests: make(chan raft.RPC), beats: make(chan raft.RPC, 1),
-		express: express{group: g, idle: map[raft.ServerAddress]*expressStream{}, refused: map[raft.ServerAddress]time.Time{}},
+		express: express{group: g, idle: map[raft.ServerAddress]*expressStream{}},
 	}
 	go t.receive(g.life)
 	return t
@@ -163,11 +163,10 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *ra
 // send sends a request, and notes the member's progress.
 func (t *transport) send(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	sent := time.Now()
-	err := errNoExpress
+	var err error
 	if t.group.o.Machine != nil && !isHeartbeat(q) {
 		err = t.express.appendEntries(at, q, a)
-	}
-	if errors.Is(err, errNoExpress) {
+	} else {
 		err = t.NetworkTransport.AppendEntries(id, at, q, a)
 	}
 	rests := err == nil && a.Success && t.mayRest(id, q)
@@ -199,9 +198,6 @@ func (t *transport) prepare(r *raft.Raft, id raft.ServerID, q *raft.AppendEntrie
 	t.fill(id, q, last)
 	if r.CurrentTerm() != q.Term {
 		return errOtherTerm // the entries and the commit index may be those of a later leader
-	}
-	if commitsUncompared(q) && !t.progress(id, q.Term).onlyMatched {
-		q.LeaderCommitIndex = 0 // members up to 0.3.0 do not limit it, and would take any lower one as a sign that they have caught up
 	}
 	return nil
 }
@@ -241,22 +237,11 @@ func (t *transport) fill(id raft.ServerID, q *raft.AppendEntriesRequest, last ui
 func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, data io.Reader) (err error) {
 	if t.group.o.Machine == nil {
 		err = t.NetworkTransport.InstallSnapshot(id, at, q, a, data)
-	} else if err = t.group.offer(string(id), q, a, data); errors.Is(err, ErrCannotFetch) {
-		err = t.sendWhole(id, at, *q, a)
+	} else {
+		err = t.group.offer(string(id), q, a, data)
 	}
 	t.update(id, q.Term, func(p *progress) { p.refuses = err != nil && strings.Contains(err.Error(), errNoRoom.Error()) })
 	return err
-}
-
-// sendWhole sends a snapshot with all its data in one request.
-func (t *transport) sendWhole(id raft.ServerID, at raft.ServerAddress, q raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse) error {
-	size, whole, err := t.group.o.Machine.Whole(q.LastLogIndex)
-	if err != nil {
-		return err
-	}
-	defer whole.Close()
-	q.Size = size
-	return t.NetworkTransport.InstallSnapshot(id, at, &q, a, whole)
 }
 
 // update changes a server's progress in a term.

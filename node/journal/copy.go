@@ -159,7 +159,7 @@ func (c *copying) copyPiece(p *piece, needed func(number uint64) bool) (err erro
 }
 
 func (c *copying) flush() error {
-	r, bytes := c.next.take(c.writesIndexes())
+	r, bytes := c.next.take(true)
 	if r == nil {
 		return nil
 	}

@@ -19,18 +19,13 @@ import (
 //	footer     the offsets of gaps and sections, and the checksum of the messages
 //
 // Continued over all that follows the messages, the footer's checksum must give that of the run. This verifies the index, and tells it
-// from the end of a run without one. Releases up to 0.3 ignore an index, and keep it with its run.
+// from the end of a run without one.
 const (
 	sectionBytes = 4 << 10          // at most, unless the section is one message
 	indexedRun   = 2 * sectionBytes // bytes of messages from which a run gets an index
 	footerBytes  = 12
 	usualIndex   = 1 << 10 // a larger one takes a second read
 )
-
-// writesIndexes reports whether new runs get an index.
-func (r *Replica) writesIndexes() bool {
-	return !r.shared || r.o.Outdated == nil || !slices.ContainsFunc(r.member.Others(), r.o.Outdated)
-}
 
 // border is a place between two sections, with all that is needed to read on from there.
 type border struct {

@@ -166,23 +166,21 @@ func TestWrongBitNeverChangesAnExcerpt(t *testing.T) {
 	}
 }
 
-func TestReplicatedRunsGetAnIndexOnceAllMembersKnowIt(t *testing.T) {
-	for _, extended := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			g, j := newGroup(t, 1, Options{Outdated: func(string) bool { return !extended }})
-			topic, _ := orders(t, j)
-			bodies := append(smallBodies(100), strings.Repeat("\x00", 200)) // whose end has the checksum of an index
-			publish(t, topic, bodies...)
-			g.agree(j)
-			for _, n := range g.nodes {
-				p, err := n.shelfOf("orders").all()[0].readToKeep(n.files.NewReader(), wish{51, 1})
-				must(t, err)
-				if p.find(51).Body != bodies[50] || len(p.messages) < len(bodies) != extended {
-					t.Errorf("extended %t: got %v among %d messages", extended, p.find(51), len(p.messages))
-				}
+func TestReplicatedRunsGetAnIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, j := newGroup(t, 1, Options{})
+		topic, _ := orders(t, j)
+		bodies := append(smallBodies(100), strings.Repeat("\x00", 200)) // whose end has the checksum of an index
+		publish(t, topic, bodies...)
+		g.agree(j)
+		for _, n := range g.nodes {
+			p, err := n.shelfOf("orders").all()[0].readToKeep(n.files.NewReader(), wish{51, 1})
+			must(t, err)
+			if p.find(51).Body != bodies[50] || len(p.messages) >= len(bodies) {
+				t.Errorf("got %v among %d messages", p.find(51), len(p.messages))
 			}
-		})
-	}
+		}
+	})
 }
 
 // FuzzIndex reads any bytes as the parts of a run with an index.

@@ -79,7 +79,7 @@ type Options struct {
 	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
 	Overruled []Dispute
 
-	// Outdated reports whether a member of a replicated journal may not know the fields that came after 0.3. It may be nil.
+	// Deprecated: Outdated is ignored. Every member reads all records.
 	Outdated func(member string) bool
 
 	Log *slog.Logger

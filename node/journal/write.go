@@ -233,7 +233,7 @@ func (j *Journal) store(e *entry) error {
 	}
 	topics := byTopic(e.batches)
 	j.lastTopics = len(topics)
-	indexed := e.bytes >= indexedRun && j.replica.writesIndexes()
+	indexed := e.bytes >= indexedRun
 	for _, p := range topics {
 		b = p.append(b, indexed)
 	}
