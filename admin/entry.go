@@ -114,7 +114,7 @@ func (a *Admin) check(ctx context.Context, needs []access.Need) error {
 // writeRefusal answers with an error of Allow.
 func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 	refuse := func(status int, code string) {
-		writeJSON(w, status, api.Refusal{Message: code, Reasons: []string{err.Error()}})
+		writeJSON(w, status, api.Refusal{Message: code, Reasons: access.Explain(req.Context(), err)})
 	}
 	demandTLS := func(port int) {
 		writeJSON(w, http.StatusForbidden, api.Error{Message: "TLS_REQUIRED", HTTPSPort: port})
@@ -122,6 +122,7 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 	r, lacksRight := errors.AsType[*access.Refusal](err)
 	stranger, plain := lacksRight && r.Stranger, access.PlainPortOf(req.Context())
 	switch {
+	case access.Redirect(w, req, err):
 	case errors.Is(err, ErrTLSRequired):
 		demandTLS(plain.BodiesAt)
 	case errors.Is(err, access.ErrTooManyConnections):

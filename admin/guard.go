@@ -160,13 +160,7 @@ func passesCSRF(req *http.Request, v visitor, api bool) bool {
 	if isSafeMethod(req.Method) || v.program {
 		return true
 	}
-	check := http.NewCrossOriginProtection().Check
-	sameSite := check(req) == nil
-	if host := req.Header.Get("X-Forwarded-Host"); !sameSite && host != "" { // no page can make a browser send this header
-		asked := *req
-		asked.Host = host
-		sameSite = check(&asked) == nil
-	}
+	sameSite := !access.CrossSite(req)
 	if api { // programs send no form token
 		return sameSite
 	}

@@ -72,6 +72,9 @@ func (p passage) admit(w http.ResponseWriter, req *http.Request, to GuardedAPI) 
 		writeError(w, errUnknownPath)
 		return nil, false
 	}
+	if strings.HasPrefix(req.URL.Path, "/config/") && access.LimitOf(req.Context()) > access.LikeNsqd && UserOf(req.Context()).Name == "" {
+		needs = append(needs, access.Need{Rights: access.Manage}) // the URL of an authorization server may hold a password
+	}
 	if err := p.admin.Allow(req.Context(), needs...); err != nil {
 		writeRefusal(w, req, err)
 		return nil, false

@@ -94,5 +94,6 @@ func (act *Action) needs() []access.Need {
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
 	n.SomeTopic = false
+	n.OnlyLookups = (act.Kind == CreateTopic || act.Kind == CreateChannel) && len(act.Nodes) == 0
 	return []access.Need{n}
 }

@@ -45,6 +45,15 @@ var (
 	replays    = ofChannel(access.Move | access.Consume)
 )
 
+// onlyLookups marks the need of a change that a stock nsqlookupd allows anybody.
+func onlyLookups(n need) need {
+	return func(req *http.Request, q *params) []access.Need {
+		needs := n(req, q)
+		needs[0].OnlyLookups = true
+		return needs
+	}
+}
+
 func movesTopic(_ *http.Request, q *params) []access.Need {
 	return access.ToMove(q.Get("topic"), "", q.Get("to"))
 }
@@ -88,10 +97,11 @@ func (a *Nsqd) Needs(req *http.Request) (needs []access.Need, known bool) { retu
 
 // guarded answers only the requests that meet a need.
 func (r *router) guarded(n need, a answerer) answerer {
-	if r.gate.Open() {
-		return a
-	}
+	open := r.gate.Open()
 	return func(w http.ResponseWriter, req *http.Request) int {
+		if open && access.LimitOf(req.Context()) == access.NoLimit {
+			return a(w, req)
+		}
 		q := queries.Get().(*params)
 		*q = query(req)
 		err := r.gate.Admit(req, n(req, q)...)
@@ -100,11 +110,26 @@ func (r *router) guarded(n need, a answerer) answerer {
 			return a(w, req)
 		}
 		r.denied(req)
+		if access.Redirect(w, req, err) {
+			return http.StatusTemporaryRedirect
+		}
 		if port := access.PlainPortOf(req.Context()).LoginAt; port > 0 && access.BearerToken(req) == "" {
 			DemandTLS(w, port) // stock nsqadmin follows, and shows its certificate there
 			return http.StatusForbidden
 		}
-		return refuse(w, err)
+		return refuse(w, req, err)
+	}
+}
+
+var errCrossSite = errors.New("a page of another site has sent this request")
+
+// sameSite refuses a change that a page makes a browser send, which may reach ports that the page's author cannot.
+func sameSite(a answerer) answerer {
+	return func(w http.ResponseWriter, req *http.Request) int {
+		if access.CrossSite(req) && access.BearerToken(req) == "" {
+			return refuse(w, req, errCrossSite)
+		}
+		return a(w, req)
 	}
 }
 
@@ -120,7 +145,7 @@ func encrypted(n need, a answerer) answerer {
 }
 
 // refuse answers with 401, 403 or 429, and names the missing right or the limit.
-func refuse(w http.ResponseWriter, err error) int {
+func refuse(w http.ResponseWriter, req *http.Request, err error) int {
 	status, code := http.StatusForbidden, "FORBIDDEN"
 	if errors.Is(err, access.ErrTooManyConnections) {
 		status, code = http.StatusTooManyRequests, "LIMIT_REACHED"
@@ -130,7 +155,7 @@ func refuse(w http.ResponseWriter, err error) int {
 		status, code = http.StatusUnauthorized, "UNAUTHORIZED"
 		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
 	}
-	body, _ := json.Marshal(api.Refusal{Message: code, Reasons: []string{err.Error()}}) // strings cannot fail
+	body, _ := json.Marshal(api.Refusal{Message: code, Reasons: access.Explain(req.Context(), err)}) // strings cannot fail
 	w.Header()[markerHeader] = markerValue
 	write(w, status, jsonType, body)
 	return status

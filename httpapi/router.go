@@ -99,8 +99,11 @@ func (r *router) raw(op openapi.Operation, n need, h http.HandlerFunc) {
 func (r *router) route(op openapi.Operation, n need, a answerer) {
 	method, path := op.Method(), routerPath(op)
 	r.routes, a = append(r.routes, op), r.guarded(n, a)
-	if method == http.MethodGet { // no other answer has a body of a message
+	switch {
+	case method == http.MethodGet: // no other answer has a body of a message
 		a = encrypted(n, a)
+	case path != opPublish.Path() && path != opPublishBatch.Path(): // pages do publish to a stock nsqd
+		a = sameSite(a)
 	}
 	r.needs[method+" "+path] = n
 	r.mux.Handle(method, path, func(w http.ResponseWriter, req *http.Request, _ httprouter.Params) { a(w, req) })

@@ -225,7 +225,7 @@ func (v *visit) explain(err error) string {
 	case !known, v.ReadOnly && r.Need.Rights != access.View:
 		return "Actions and messages are turned off on this node (--admin-read-only)."
 	case v.Open && v.User.Role == access.Admin:
-		return "This node checks its clients, and these pages have no login. Give them users with --auth-file."
+		return "This node checks its clients or keeps its own ports private, and these pages have no login. Give them users with --auth-file."
 	case v.User.Name == "" || v.User.Role == access.Nobody:
 		return fmt.Sprintf("This needs the role %s, or %s.", r.Need.Rights.Role(), r.Need)
 	}

@@ -66,7 +66,7 @@ type visit struct {
 	Theme, NextTheme        string
 	Token                   string // CSRF token
 	User                    admin.User
-	Open, ReadOnly          bool
+	Open, ReadOnly, Limited bool
 	JSON                    string // API path of the page's data
 	Nav                     []tab
 	Zone                    *time.Location // of the reader
@@ -189,6 +189,7 @@ func (p *Pages) visit(req *http.Request) *visit {
 		Base: p.BasePath, Back: req.URL.RequestURI(), Cluster: p.Cluster, Node: p.Name, Version: p.Version,
 		Theme: theme(req), Zone: readerZone(req), Token: admin.FormToken(req.Context()),
 		User: admin.UserOf(req.Context()), Open: p.Users == nil, ReadOnly: p.ReadOnly, req: req,
+		Limited: !admin.UserOf(req.Context()).May(access.Need{Rights: access.AllRights}),
 	}
 	v.Nav = p.tabsFor(v)
 	if req.Method != http.MethodGet {

@@ -117,7 +117,8 @@ func (o *Options) sections() []section {
 			{name: "tcp-address", field: &o.TCPAddress, kind: "host:port|path", check: checkHostPortOrPath,
 				help: "nsqd protocol for clients; or the path of a Unix socket, with a slash"},
 			{name: "http-address", field: &o.HTTPAddress, kind: "host:port|path", check: checkHostPortOrPath,
-				help: "nsqd HTTP API; or the path of a Unix socket, with a slash"},
+				help: "nsqd HTTP API; or the path of a Unix socket, with a slash; outside a mesh, the lookup, admin and gossip ports " +
+					"default to its host or that of --tcp-address"},
 			{name: "https-address", field: &o.HTTPSAddress, kind: "host:port", check: checkHostPort,
 				help: "the same API over HTTPS; used when --tls-cert and --tls-key are given"},
 			{name: "lookup-tcp-address", field: &o.LookupTCPAddress, kind: "host:port", check: checkHostPort, nsqmeshOnly: true,
@@ -126,6 +127,9 @@ func (o *Options) sections() []section {
 				help: "nsqlookupd HTTP API: where consumers find the producers of the whole mesh"},
 			{name: "lookup-https-address", field: &o.LookupHTTPSAddress, kind: "host:port", defaultText: "off", check: checkHostPort, nsqmeshOnly: true,
 				help: "the same API over HTTPS, with --tls-cert; the plain port then takes no changes"},
+			{name: "restrict-lookups", field: &o.RestrictLookups, nsqmeshOnly: true,
+				help: "let nobody read, publish, delete or drain at the lookup ports without a login; set it if a firewall guards " +
+					"the other ports; always on if clients are checked or --http-address is bound more narrowly"},
 			{name: "admin-http-address", field: &o.AdminHTTPAddress, kind: "host:port", check: checkHostPort, nsqmeshOnly: true,
 				help: "admin pages"},
 		}},

@@ -51,6 +51,7 @@ var optionSpecs = map[string]optionSpec{
 	"admin-tls-key":      {key: "admin_tls_key", def: "", flag: "k", toml: `"k"`, want: "k", alsoOpts: []string{"--admin-tls-cert=c"}},
 
 	"auth-file":         {key: "auth_file", def: "", flag: "u", toml: `"u"`, want: "u"},
+	"restrict-lookups":  {key: "restrict_lookups", def: false, flag: "true", toml: "true", want: true},
 	"auth-guard-api":    {key: "auth_guard_api", def: false, flag: "true", toml: "true", want: true, alsoOpts: []string{"--auth-file=u"}},
 	"auth-clients":      {key: "auth_clients", def: false, flag: "true", toml: "true", want: true, alsoOpts: []string{"--auth-file=u"}},
 	"auth-proxy-header": {key: "auth_proxy_header", def: "", flag: "X-User", toml: `"X-User"`, want: "X-User", alsoOpts: []string{"--auth-file=u", "--auth-proxy-from=::1"}},

@@ -26,7 +26,8 @@ func (o *Options) meshIsOpen() bool {
 // standsAlone reports whether nothing suggests that the node is meant to be part of a mesh, as when it replaces a stock nsqd.
 func (o *Options) standsAlone(disk files.System) bool {
 	d := Defaults()
-	given := o.MeshGiven || len(o.GossipSeeds) > 0 || o.RaftExpect > 0 || !slices.Equal(
+	given := o.MeshGiven || len(o.GossipSeeds) > 0 || o.RaftExpect > 0 || o.GossipKeyFile != "" || o.ClusterTLSCert != ""
+	given = given || !slices.Equal(
 		[]string{o.GossipAddress, o.GossipAdvertise, o.GossipProfile, o.ClusterName, o.ClusterAddress, o.ClusterAdvertise},
 		[]string{d.GossipAddress, d.GossipAdvertise, d.GossipProfile, d.ClusterName, d.ClusterAddress, d.ClusterAdvertise})
 	_, err := files.On(disk).Stat(filepath.Join(cmp.Or(o.DataPath, "."), membersFile)) // written when the first other node joins
@@ -49,21 +50,64 @@ func (o *Options) exposureOn(disk files.System) (text string, exposed bool) {
 	return "clients are checked but nodes are not: anybody who reaches the gossip port can join and read all messages; " + howToGuardMesh, true
 }
 
-// guardMesh keeps a node that stands alone to itself, and warns about any other whose mesh is open.
+// guardMesh opens a node that stands alone no wider than the nsqd that it replaces, and warns about any other whose
+// mesh is open.
 func (s *Server) guardMesh() error {
 	o := s.opts
-	switch text, exposed := o.exposureOn(s.volume); {
-	case exposed:
+	text, exposed := o.exposureOn(s.volume)
+	if text != "" {
 		s.log.Warn(text)
+	}
+	if exposed {
 		s.exposure = text
-	case text != "":
-		s.log.Warn(text)
-		o.GossipAddress, o.ClusterAddress = onLoopback(o.GossipAddress), onLoopback(o.ClusterAddress)
+	}
+	if s.alone = o.GossipAddress == "" || o.standsAlone(s.volume); s.alone {
+		o.followNsqd()
 	}
 	return nil
 }
 
-func onLoopback(address string) string {
-	_, port, _ := net.SplitHostPort(address)
-	return net.JoinHostPort("127.0.0.1", port)
+// followNsqd moves the listeners that were not given to the host of nsqd's own. HTTPS stays where a stock nsqd has it.
+func (o *Options) followNsqd() {
+	host := hostOf(o.HTTPAddress)
+	if tcp := hostOf(o.TCPAddress); host == "" || isLoopback(tcp) {
+		host = tcp
+	}
+	optional := o.OptionalAddresses
+	o.OptionalAddresses = slices.Clone(optional) // the caller's stay as they are
+	for _, address := range []*string{&o.LookupTCPAddress, &o.LookupHTTPAddress, &o.AdminHTTPAddress} {
+		if slices.Contains(optional, *address) {
+			*address = narrowed(*address, host)
+			o.OptionalAddresses = append(o.OptionalAddresses, *address)
+		}
+	}
+	if o.meshIsOpen() {
+		host = loopbackHost
+	}
+	o.GossipAddress, o.ClusterAddress = narrowed(o.GossipAddress, host), narrowed(o.ClusterAddress, host)
+}
+
+const loopbackHost = "127.0.0.1"
+
+// hostOf returns the host that confines a listener: loopback for a Unix socket, and none if it is off or on all interfaces.
+func hostOf(address string) string {
+	host, _, err := net.SplitHostPort(address)
+	switch {
+	case address == "" || net.ParseIP(host).IsUnspecified():
+		return ""
+	case err != nil:
+		return loopbackHost
+	}
+	return host
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// narrowed moves an address from all interfaces to a host, if there is one.
+func narrowed(address, host string) string {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil || host == "" || hostOf(address) != "" {
+		return address
+	}
+	return net.JoinHostPort(host, port)
 }

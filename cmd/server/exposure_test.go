@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,5 +51,37 @@ func TestTheOverviewShowsAnOpenMesh(t *testing.T) {
 	a := startNode(t, func(o *Options) { o.AuthHTTPAddresses = []string{"127.0.0.1:1"} }).Addresses()
 	if _, page := call(t, "", "GET", a.AdminHTTP+"/", ""); !strings.Contains(page, "can join and read all messages") {
 		t.Errorf("the overview is %s", page)
+	}
+}
+
+func TestListenersThatWereNotGivenFollowThoseOfNsqd(t *testing.T) {
+	const all, local, private = "0.0.0.0", "127.0.0.1", "192.0.2.1"
+	for name, c := range map[string]struct {
+		tcp, http string
+		mesh      bool
+		want      string
+	}{
+		"all interfaces":   {":1", "[::]:2", false, all},
+		"loopback":         {local + ":1", local + ":2", false, local},
+		"only TCP":         {private + ":1", all + ":2", false, private},
+		"only HTTP":        {all + ":1", private + ":2", false, private},
+		"the narrower one": {"[::1]:1", private + ":2", false, "[::1]"},
+		"a Unix socket":    {all + ":1", "/run/nsqd.sock", false, local},
+		"no HTTP":          {local + ":1", "", false, local},
+		"a mesh":           {local + ":1", local + ":2", true, all},
+	} {
+		o := Defaults()
+		o.DataPath, o.TCPAddress, o.HTTPAddress, o.MeshGiven = t.TempDir(), c.tcp, c.http, c.mesh
+		o.OptionalAddresses = []string{o.LookupTCPAddress, o.AdminHTTPAddress}
+		s := New(o)
+		noError(t, s.guardMesh())
+		o = *s.opts
+		got := strings.Join([]string{o.GossipAddress, o.ClusterAddress, o.LookupTCPAddress, o.LookupHTTPAddress, o.AdminHTTPAddress}, " ")
+		if want := strings.ReplaceAll("H:4155 H:4156 H:4160 0.0.0.0:4161 H:4171", "H", c.want); got != want {
+			t.Errorf("%s: listens on %s, want %s", name, got, want)
+		}
+		if !slices.Contains(o.OptionalAddresses, o.AdminHTTPAddress) {
+			t.Errorf("%s: the pages are no longer optional", name)
+		}
 	}
 }

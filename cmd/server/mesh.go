@@ -49,7 +49,7 @@ func (s *Server) meshConfig() gossip.Config {
 // bindMesh binds the gossip and link ports, and sets s.mesh unless the node does without them.
 func (s *Server) bindMesh(mesh *gossip.Mesh) error {
 	switch err := mesh.Listen(); {
-	case errors.Is(err, syscall.EADDRINUSE) && s.opts.standsAlone(s.volume): // as the second nsqd of a host
+	case errors.Is(err, syscall.EADDRINUSE) && s.alone: // as the second nsqd of a host
 		s.log.Warn("port is in use, running without a mesh: give --gossip-address and --cluster-address other ports", "err", err)
 		s.opts.GossipAddress = ""
 		return nil

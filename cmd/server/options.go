@@ -52,8 +52,12 @@ type Options struct {
 	LookupHTTPSAddress string
 	AdminHTTPAddress   string
 
-	// OptionalAddresses are those of the listeners that the node does without if another program has their port.
+	// OptionalAddresses are those of the lookup and admin listeners that nobody has asked for. The node does without one
+	// if another program has its port. Unless it is part of a mesh, it moves them to the host of HTTPAddress or TCPAddress.
 	OptionalAddresses []string
+
+	// RestrictLookups gives a stranger at the lookup ports only what an nsqlookupd would, as if clients were checked.
+	RestrictLookups bool
 
 	// Admin pages
 	AdminBasePath    string

@@ -65,6 +65,7 @@ type Server struct {
 	sentry    *sentry
 	listeners *listeners
 	ready     *readiness
+	alone     bool   // nothing suggests that it is meant to be part of a mesh
 	exposure  string // why anybody can read the messages of a node that checks its clients; empty otherwise
 
 	id           string
@@ -250,6 +251,7 @@ func (s *Server) announce() error {
 			s.log.Info(l[0] + ": listening on " + l[1]) // in stock nsqd's words: programs that start one on port 0 read the port here
 		}
 	}
+	s.logOpenPorts()
 	s.log.Info("ready", "name", s.name(), "node-id", s.registry.NodeID(), "tcp", a.TCP, "http", a.HTTP, "https", a.HTTPS,
 		"lookup-tcp", a.LookupTCP, "lookup-http", a.LookupHTTP, "lookup-https", a.LookupHTTPS,
 		"admin", a.AdminHTTP, "gossip", a.Gossip, "cluster", a.Cluster)

@@ -65,7 +65,7 @@ func NewGate(o Options) *Gate {
 	}
 }
 
-// Open reports whether nothing guards HTTP.
+// Open reports whether nothing guards HTTP, apart from the Limit of a port.
 func (g *Gate) Open() bool { return g.stranger.withheld == 0 && !g.o.CertificateOnTCP }
 
 // Stranger returns what the sender of a request may do without saying who she is.
@@ -73,13 +73,15 @@ func (g *Gate) Stranger(req *http.Request) Principal {
 	if p := identified(req); p != nil {
 		return *p
 	}
+	p := g.stranger
+	p.limit = LimitOf(req.Context())
 	if !g.o.CertificateOnTCP || req.TLS != nil && len(req.TLS.PeerCertificates) > 0 {
-		return g.stranger
+		return p
 	}
 	if from, _ := netip.ParseAddrPort(req.RemoteAddr); g.o.CertificateOnHTTP && !from.Addr().IsLoopback() {
-		return g.stranger.Without(AllRights &^ View)
+		return p.Without(AllRights &^ View)
 	}
-	return g.stranger.Without(Consume)
+	return p.Without(Consume)
 }
 
 // Credentials is what a client has shown.
@@ -180,6 +182,16 @@ var (
 	thisNode   = Principal{Name: nodeName, Role: Admin}
 )
 
+// CrossSite reports whether a browser sends a change on behalf of another site.
+func CrossSite(req *http.Request) bool {
+	if crossSite.Check(req) == nil {
+		return false
+	}
+	asked := *req
+	asked.Host = req.Header.Get("X-Forwarded-Host") // no page can make a browser send this header
+	return asked.Host == "" || crossSite.Check(&asked) != nil
+}
+
 func (g *Gate) sender(req *http.Request) (*Principal, error) {
 	if req.Context().Value(trustedKey{}) != nil {
 		return &thisNode, nil
@@ -188,7 +200,7 @@ func (g *Gate) sender(req *http.Request) (*Principal, error) {
 		return p, nil
 	}
 	c := NewCredentials(req.RemoteAddr, req.TLS, BearerToken(req))
-	c.Verified = c.Verified && crossSite.Check(req) == nil // a browser shows its certificate for the forms of any site
+	c.Verified = c.Verified && !CrossSite(req) // a browser shows its certificate for the forms of any site
 	switch p := g.user(c); {
 	case p != nil:
 		return p, nil

@@ -14,6 +14,7 @@ type Principal struct {
 
 	grants      []grant
 	withheld    Rights
+	limit       Limit
 	connections int // that she may have on a node; 0 is any number
 
 	roster  *roster   // the version of the accounts that she is from, if any
@@ -41,7 +42,7 @@ func (p Principal) Sees(topic string) bool { return p.May(Need{Rights: View, Top
 
 // lacks returns the rights of a need that she does not have.
 func (p *Principal) lacks(n Need) Rights {
-	missing := n.Rights & p.withheld
+	missing := n.Rights & (p.withheld | ^p.limit.allows(n))
 	for open := n.Rights &^ roleRights[p.Role]; open != 0; open &^= open.first() {
 		if n.Rights = open.first(); !p.granted(n) {
 			missing |= n.Rights

@@ -95,6 +95,9 @@ type Need struct {
 
 	// SomeTopic makes the rights to any one topic enough. Whoever asks so must leave the other topics out of the answer.
 	SomeTopic bool
+
+	// OnlyLookups marks a change that an nsqlookupd allows anybody, and that removes no message: a create or a tombstone.
+	OnlyLookups bool
 }
 
 // subject is the kind of thing that a need is about. Grants decide by it, because a star would also match a name that is left out.

@@ -1,0 +1,168 @@
+package server
+
+import (
+	"cmp"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// Every HTTP port leads to the whole mesh. NSQ is guarded by checking clients, by binding ports to private addresses
+// and by firewalls, so this file decides where a stranger gets only what the stock daemon of a port would give her.
+
+// limitAt returns the limit of a listener for a connection that has arrived at the address ip of this host.
+// certified says that the client has shown the certificate which the node asks of all.
+func (s *Server) limitAt(l net.Listener, ip net.IP, certified bool) access.Limit {
+	o, all := s.opts, s.listeners
+	lookups, privateAPI := l == all.lookupHTTP || l == all.lookupHTTPS, !reaches(ip, all.http)
+	guarded := len(o.AuthHTTPAddresses) > 0 || o.TLSClientAuthPolicy != "" && !certified
+	switch {
+	case lookups && (privateAPI || guarded || o.RestrictLookups):
+		return access.LikeLookupd
+	case l == all.admin && privateAPI && slices.Contains(o.OptionalAddresses, o.AdminHTTPAddress):
+		return access.LikeLookupd // nobody has asked for an nsqadmin here
+	case l == all.admin && privateAPI:
+		return access.LikeNsqadmin
+	case s.alone && all.tcp != nil && !reaches(ip, all.tcp): // members read each other's messages over HTTP
+		return access.LikeNsqd
+	}
+	return access.NoLimit
+}
+
+// reaches reports whether a client that reaches this host at ip also reaches a listener. A nil ip is a Unix socket.
+// A listener that is off counts as one on localhost, so that the node can still be managed from its host.
+func reaches(ip net.IP, l net.Listener) bool {
+	localhost := ip.Equal(net.IPv4(127, 0, 0, 1)) || ip.Equal(net.IPv6loopback)
+	if ip == nil || l == nil {
+		return ip == nil || localhost
+	}
+	bound := ipOf(l.Addr())
+	return bound != nil && (localhost || bound.IsUnspecified() || bound.Equal(ip))
+}
+
+// ipOf returns nil for a Unix socket.
+func ipOf(a net.Addr) net.IP {
+	if tcp, ok := a.(*net.TCPAddr); ok {
+		return tcp.IP
+	}
+	return nil
+}
+
+// arrivedAt returns the address of this host to which a request was sent.
+func arrivedAt(req *http.Request) net.IP {
+	local, _ := req.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return ipOf(local)
+}
+
+// narrowestLimit returns the limit of a listener for the most distant client that reaches it.
+func (s *Server) narrowestLimit(l net.Listener) access.Limit {
+	return s.limitAt(l, ipOf(l.Addr()), false)
+}
+
+// limited returns a handler whose requests carry the limit of their listener.
+func (s *Server) limited(l net.Listener, api http.Handler) http.Handler {
+	if s.narrowestLimit(l) == access.NoLimit {
+		return api
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		ip, elsewhere := arrivedAt(req), ""
+		certified := req.TLS != nil && len(req.TLS.PeerCertificates) > 0
+		if all := s.listeners; l == all.lookupHTTP && all.http != nil && reaches(ip, all.http) {
+			elsewhere = s.atNsqdPort(req.URL.RequestURI())
+		}
+		api.ServeHTTP(w, s.gate.WithLimit(req, s.limitAt(l, ip, certified), elsewhere))
+	})
+}
+
+// atNsqdPort returns the URL at nsqd's HTTP port for a request to the lookup port.
+func (s *Server) atNsqdPort(target string) string {
+	address := s.admin.Address
+	if bound := s.listeners.http.Addr(); ipOf(bound).IsLoopback() { // the broadcast address does not lead there
+		address = bound.String()
+	}
+	if !strings.HasPrefix(target, nodehttp.API+"/") {
+		target = nodehttp.LookupdPath + target
+	}
+	return "http://" + address + target
+}
+
+// logOpenPorts says for each port who reaches it, and what she may do there without credentials.
+func (s *Server) logOpenPorts() {
+	o, all := s.opts, s.listeners
+	say := func(port, address, may string) {
+		if address != "" {
+			s.log.Info("port is open", "port", port, "address", address, "to", audienceOf(address), "without-login", may)
+		}
+	}
+	unless := func(closed bool, may string) string {
+		if closed {
+			return "nothing"
+		}
+		return may
+	}
+	certificates := o.TLSClientAuthPolicy != ""
+	say("tcp", addressOf(all.tcp), unless(o.guardsClients(), "publish, read messages"))
+	say("http", addressOf(all.http), unless(o.TLSRequired == TLSRequiredEverywhere, s.strangerMay(all.http, true)))
+	say("https", addressOf(all.https), unless(certificates, s.strangerMay(all.https, false)))
+	say("lookup-tcp", addressOf(all.lookupTCP), "register as an nsqd")
+	say("lookup-http", addressOf(all.lookupHTTP), s.strangerMay(all.lookupHTTP, true))
+	say("lookup-https", addressOf(all.lookupHTTPS), unless(certificates, s.strangerMay(all.lookupHTTPS, false)))
+	say("admin", addressOf(all.admin), unless(s.users != nil, s.strangerMay(all.admin, s.tls.admin == nil)))
+	if s.mesh != nil {
+		join := unless(o.GossipKeyFile != "" || o.ClusterTLSCert != "", "join as a node, with all rights")
+		say("gossip", o.GossipAddress, join)
+		say("cluster", o.ClusterAddress, join)
+	}
+}
+
+func audienceOf(address string) string {
+	switch host := hostOf(address); {
+	case host == "":
+		return "all networks"
+	case isLoopback(host):
+		return "this host"
+	}
+	return "one network"
+}
+
+// strangerMay asks the gate what the most distant stranger may do at an HTTP port, and returns that in words.
+func (s *Server) strangerMay(l net.Listener, plain bool) string {
+	if l == nil {
+		return ""
+	}
+	o, all := s.opts, s.listeners
+	stranger := s.gate.Stranger(s.gate.WithLimit(&http.Request{RemoteAddr: addressOf(l)}, s.narrowestLimit(l), ""))
+	if plain && o.TLSRequired == TLSRequiredEverywhere {
+		stranger = stranger.Without(access.Consume)
+		if l == all.lookupHTTP { // it has only its own routes
+			stranger = stranger.Without(access.Publish)
+		}
+	}
+	switch {
+	case l == all.admin && o.AdminReadOnly:
+		stranger = stranger.Without(access.AllRights &^ access.View)
+	case l == all.lookupHTTP && all.lookupHTTPS != nil:
+		stranger = stranger.Without(access.Manage)
+	}
+	var words []string
+	for _, action := range []struct {
+		words string
+		need  access.Need
+	}{
+		{"view", access.Need{Rights: access.View}},
+		{"create", access.Need{Rights: access.Manage, SomeTopic: true, OnlyLookups: true}},
+		{"publish", access.Need{Rights: access.Publish}},
+		{"read messages", access.Need{Rights: access.Consume}},
+		{"delete", access.Need{Rights: access.Manage, SomeTopic: true}},
+		{"manage the mesh", access.Need{Rights: access.Manage}},
+	} {
+		if stranger.May(action.need) {
+			words = append(words, action.words)
+		}
+	}
+	return cmp.Or(strings.Join(words, ", "), "look up known topics, check health")
+}

@@ -1,0 +1,82 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+)
+
+// Limit is the most that a port offers to a stranger, whatever else the Gate would give her. It keeps the ports and
+// routes that NSQ does not have from leading around the way in which an nsqd is guarded. It takes nothing from a user.
+type Limit int
+
+// The limits, from the widest to the narrowest.
+const (
+	NoLimit      Limit = iota
+	LikeNsqd           // anything but reading messages
+	LikeNsqadmin       // viewing; creating, pausing, emptying and deleting topics and channels
+	LikeLookupd        // viewing, creating names and setting tombstones
+)
+
+// allows returns the rights that the limit leaves for a need.
+func (l Limit) allows(n Need) Rights {
+	switch {
+	case l == NoLimit:
+		return AllRights
+	case l == LikeNsqd:
+		return AllRights &^ Consume
+	case l == LikeNsqadmin && n.subject() != theMesh:
+		return View | Pause | Manage
+	case n.OnlyLookups:
+		return View | Manage
+	}
+	return View
+}
+
+type limitKey struct{}
+
+type limitValue struct {
+	Limit
+	unlimited Principal // the stranger at a port without the limit
+	elsewhere string
+}
+
+// explains reports whether the limit is the only cause of a refusal.
+func (v limitValue) explains(refusal error) bool {
+	r, lacksRight := errors.AsType[*Refusal](refusal)
+	return lacksRight && r.Need.Rights&^v.allows(r.Need) != 0 && v.unlimited.May(r.Need)
+}
+
+// WithLimit marks a request that has come through a limited port. elsewhere is the URL of the same request at a port
+// without that limit, or empty.
+func (g *Gate) WithLimit(req *http.Request, l Limit, elsewhere string) *http.Request {
+	return req.WithContext(context.WithValue(req.Context(), limitKey{}, limitValue{l, g.Stranger(req), elsewhere}))
+}
+
+// LimitOf returns the limit of a request.
+func LimitOf(ctx context.Context) Limit {
+	v, _ := ctx.Value(limitKey{}).(limitValue)
+	return v.Limit
+}
+
+// Redirect sends nsqadmin or a command to the port that allows what only a limit has refused, and reports whether it
+// did. That opens nothing: it helps only those who can reach the other port.
+func Redirect(w http.ResponseWriter, req *http.Request, refusal error) bool {
+	v, _ := req.Context().Value(limitKey{}).(limitValue)
+	isTool := strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq")
+	if v.elsewhere == "" || !isTool || !v.explains(refusal) {
+		return false
+	}
+	http.Redirect(w, req, v.elsewhere, http.StatusTemporaryRedirect)
+	return true
+}
+
+// Explain returns the reasons of a refusal.
+func Explain(ctx context.Context, refusal error) []string {
+	reasons := []string{refusal.Error()}
+	if v, _ := ctx.Value(limitKey{}).(limitValue); v.explains(refusal) {
+		reasons = append(reasons, "without a login this port offers only what it does in NSQ: use nsqd's own ports")
+	}
+	return reasons
+}
