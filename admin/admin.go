@@ -65,6 +65,12 @@ type Options struct {
 	Outside     *Outside          // instead of Nsqd and Lookupd; nil inside a node
 	Doors       *Doors            // nil passes no requests on
 
+	// HasCA says that the operator has named the CA of other nodes, so they are verified even where TLS is optional.
+	HasCA bool
+
+	// HTTPSPort returns the HTTPS port of the nsqd API that the sender of a request should use, or 0. It may be nil.
+	HTTPSPort func(*http.Request) int
+
 	// Secure lets the authorities of TLS change later. It may be nil.
 	Secure func(*http.Transport)
 
@@ -90,6 +96,7 @@ type Admin struct {
 	Options
 	own       struct{ nsqd, lookupd caller }
 	http      *http.Client
+	tokens    *nodehttp.TokenGuard
 	cache     *cache
 	latest    atomic.Pointer[MeshState] // nil until the first state is built
 	changes   atomic.Int64              // counts changes that invalidate earlier states
@@ -117,6 +124,8 @@ func New(o Options) *Admin {
 		lastKnown: lastKnown{stats: map[string]statsPair{}, histories: map[cacheKey]*storedHistory{}},
 		cache:     newCache(),
 	}
+	a.tokens = nodehttp.NewTokenGuard(o.Timeout, o.TLS)
+	a.tokens.Verifies, a.tokens.NeedsTLS = o.HasCA, o.TLSRequired
 	if o.Secure != nil {
 		o.Secure(a.http.Transport.(*http.Transport))
 	}
@@ -137,7 +146,10 @@ func (a *Admin) Load() error { return errors.Join(a.audit.load(), a.events.load(
 func (a *Admin) End() { close(a.ended) }
 
 // Close closes the idle connections to other nodes.
-func (a *Admin) Close() { a.http.CloseIdleConnections() }
+func (a *Admin) Close() {
+	a.http.CloseIdleConnections()
+	a.tokens.Close()
+}
 
 // nsqd returns the caller of a member's nsqd API.
 func (a *Admin) nsqd(m *member) caller {
@@ -156,15 +168,14 @@ func (a *Admin) lookupd(m *member) caller {
 }
 
 func (a *Admin) remote(m *member, address string) caller {
-	c := caller{client: a.http, base: "http://" + address, gossip: m.gossip}
+	c := caller{client: a.http, base: "http://" + address, gossip: m.gossip, guard: a.tokens, member: !m.Stock}
 	switch {
 	case a.Outside != nil && !m.Stock, a.onlyStock(): // without a node there are no members to tell apart
 		c.outside = a.Outside.Nsqd(address)
-	case m.Stock: // anybody can register as one, so it gets no token
-	case a.Members != nil:
+	case a.Members != nil && !m.Stock:
 		c.client = &http.Client{Transport: a.Members}
 	case a.Users != nil:
-		c.token, c.tokenNeedsTLS = a.Users.NodeToken(), a.TLSRequired
+		c.token = a.Users.NodeToken()
 	}
 	return c
 }

@@ -29,9 +29,10 @@ type caller struct {
 	base   string       // "http://host:port", as clients reach the node
 	gossip string       // host where other members reach it
 	token  string       // of this node; empty if none is required
+	guard  *nodehttp.TokenGuard
+	member bool // it is no registered nsqd
 
-	tokenNeedsTLS bool
-	outside       Call // inside a command, instead of all of the above
+	outside Call // inside a command, instead of all of the above
 }
 
 // hasStatus reports whether err is a response with the given status.
@@ -60,7 +61,7 @@ func (c caller) port() nodehttp.Port {
 	if c.own != nil {
 		c.client = nodehttp.InProcess(c.own)
 	}
-	return nodehttp.Port{Client: c.client, URL: c.base, Fallback: c.gossip, Header: quietly, Token: c.token, TokenNeedsTLS: c.tokenNeedsTLS}
+	return nodehttp.Port{Client: c.client, URL: c.base, Fallback: c.gossip, Header: quietly, Token: c.token, Guard: c.guard, Member: c.member}
 }
 
 // localCaller is the RemoteAddr of the requests that the pages pass to this node's own handlers.

@@ -58,7 +58,7 @@ func TestTheTokenOfNodesStaysOffThePlainPortWhereTLSIsRequired(t *testing.T) {
 	}))
 	defer plain.Close()
 	var got string
-	err := caller{client: secure.Client(), base: plain.URL, token: "secret", tokenNeedsTLS: true}.get(t.Context(), "/", &got)
+	err := caller{client: secure.Client(), base: plain.URL, token: "secret", guard: new(nodehttp.TokenGuard), member: true}.get(t.Context(), "/", &got)
 	if err != nil || got != "Bearer secret" {
 		t.Errorf("over TLS the node got %q, %v", got, err)
 	}

@@ -58,6 +58,10 @@ func (a *Admin) addAPI(mux *router, entry nodehttp.Entry) {
 	}
 	mux.handle(opGetEntry, func(w http.ResponseWriter, req *http.Request) {
 		answer := entry
+		answer.Node, answer.TLSRequired = a.Name, a.TLSRequired
+		if a.HTTPSPort != nil {
+			answer.NsqdHTTPSPort = a.HTTPSPort(req)
+		}
 		answer.Stranger = req.URL.Query().Get("check") == "true" && a.isStranger(req.Context())
 		writeJSON(w, http.StatusOK, answer)
 	})

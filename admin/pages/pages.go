@@ -27,6 +27,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/chart"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 // Pages serves the admin UI.

@@ -69,7 +69,8 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	c := &Client{connectTimeout: a.connectTimeout, token: token, tls: config.Clone()}
-	c.hasTLSFlags = a.SkipVerify || a.cert != "" || a.rootCA != "" && !a.borrowsAuthorities()
+	c.guard = nodehttp.NewTokenGuard(a.connectTimeout, config)
+	c.guard.Verifies = a.SkipVerify || a.cert != "" || a.rootCA != "" && !a.borrowsAuthorities()
 	c.HTTP = *nodehttp.NewClient(a.connectTimeout, config)
 	c.HTTP.Timeout = a.RequestTimeout
 	return c, nil
@@ -103,12 +104,13 @@ type Client struct {
 	preferred sync.Map                     // maps the address of an nsqd to the way to try first
 	fallbacks sync.Map                     // maps a node's client address to its fallback
 
-	token       string
-	tls         *tls.Config
-	hasTLSFlags bool
-	secure      sync.Map // maps a plain host:port to the HTTPS port that gets the token, or to 0 if it has none
-	instead     sync.Map // maps a host:port to the Instead of its entry
-	registered  sync.Map // has the addresses of nsqds that are not members
+	token      string
+	tls        *tls.Config
+	givenHTTPS bool // the user has named a URL with HTTPS
+	guard      *nodehttp.TokenGuard
+	members    sync.Map // maps a host:port to whether a live member has it
+
+	vouches func(ctx context.Context, address string) bool // nil if the user has named all addresses
 }
 
 func (c *Client) timeout() time.Duration { return cmp.Or(c.HTTP.Timeout, DefaultTimeout) }
@@ -127,14 +129,24 @@ func (c *Client) fallback(address string) fallback {
 
 func (c *Client) isMember(address string) bool { return c.fallback(address).member }
 
-// addFallbacks records the fallbacks of a member's ports.
-func (c *Client) addFallbacks(m *api.Member) {
-	host, _, err := net.SplitHostPort(m.Address)
-	if err != nil || host == m.BroadcastAddress {
-		host = ""
+// addMembers records the addresses of members, and their fallbacks.
+func (c *Client) addMembers(members []api.Member) {
+	live := map[string]bool{} // a node may have the address of one that is gone
+	for i := range members {
+		m := &members[i]
+		host, _, err := net.SplitHostPort(m.Address)
+		if err != nil || host == m.BroadcastAddress {
+			host = ""
+		}
+		for _, port := range []int{m.TCPPort, m.HTTPPort, m.LookupHTTPPort} {
+			c.fallbacks.Store(joinPort(m.BroadcastAddress, port), fallback{host: host, member: true})
+			for _, h := range []string{m.BroadcastAddress, cmp.Or(host, m.BroadcastAddress)} {
+				live[joinPort(h, port)] = live[joinPort(h, port)] || m.Self || m.Present()
+			}
+		}
 	}
-	for _, port := range []int{m.TCPPort, m.HTTPPort, m.LookupHTTPPort} {
-		c.fallbacks.Store(joinPort(m.BroadcastAddress, port), fallback{host: host, member: true})
+	for address, is := range live {
+		c.members.Store(address, is)
 	}
 }
 
@@ -196,22 +208,15 @@ func (c *Client) call(ctx context.Context, address string, r nodehttp.Request, i
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	port, err := c.port(ctx, address)
-	if noWay, ok := errors.AsType[*noSecureWayError](err); ok && r.Method == http.MethodGet {
-		return noWay.readAnonymously(ctx, r, into)
-	}
 	if err != nil {
 		return err
 	}
-	return callPort(ctx, port, r, into)
-}
-
-func callPort(ctx context.Context, port nodehttp.Port, r nodehttp.Request, into any) error {
 	page, paged := into.(*Page)
 	if !paged {
 		return port.Call(ctx, r, into)
 	}
 	var raw nodehttp.Raw
-	err := port.Call(ctx, r, &raw)
+	err = port.Call(ctx, r, &raw)
 	*page = Page{raw.Body, raw.Header.Get(api.NextHeader), raw.Header.Get(api.MissingHeader)}
 	return err
 }

@@ -139,6 +139,7 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	addresses = slices.Clone(addresses)
 	for i := range addresses {
 		addresses[i] = withPort(addresses[i], lookupPort)
+		client.givenHTTPS = client.givenHTTPS || strings.HasPrefix(addresses[i], "https:")
 		if _, err := BaseURL(addresses[i]); err != nil {
 			return nil, err
 		}
@@ -152,7 +153,7 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	}
 	mesh := &Cluster{API: client, Lookupds: addresses, Named: c.Nodes, usesDefault: usesDefault}
 	if len(c.Nodes) == 0 {
-		client.door = mesh.door
+		client.door, client.vouches = mesh.door, mesh.vouchesFor
 	}
 	return mesh, nil
 }
@@ -227,7 +228,6 @@ func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all l
 	if !answered && !unknown {
 		return all, false, c.unreachableError(failed)
 	}
-	c.noteRegistered(ctx, all.Producers)
 	return all, !answered, nil
 }
 

@@ -23,7 +23,7 @@ func (e *entry) lookupd() string {
 	return e.url + nodehttp.LookupdPath
 }
 
-// probe asks a port what it is. It sends no token, because only the answer says where that belongs.
+// probe asks a port what it is. That needs no token.
 func (c *Client) probe(ctx context.Context, address string, query url.Values) (*entry, error) {
 	base, err := BaseURL(address)
 	if err != nil {
@@ -38,14 +38,10 @@ func (c *Client) probe(ctx context.Context, address string, query url.Values) (*
 	}
 	e := &entry{url: address}
 	err = nodehttp.Read(resp, &e.Entry)
-	if err == nil || nodehttp.Status(err) != 0 {
-		c.instead.Store(base.Host, e.Instead)
-	}
 	if err != nil || e.Port == "" {
 		return &entry{url: address}, nil
 	}
 	e.url = base.String()
-	c.noteHTTPS(base, resp, e.HTTPSPort)
 	return e, nil
 }
 

@@ -159,9 +159,7 @@ func (c *Cluster) report(ctx context.Context, query url.Values) (*Report, error)
 	if err := json.Unmarshal(report.Raw, report); err != nil {
 		return nil, fmt.Errorf("decode the answer of /mesh: %w", err)
 	}
-	for i := range report.Members {
-		c.API.addFallbacks(&report.Members[i])
-	}
+	c.API.addMembers(report.Members)
 	return report, nil
 }
 

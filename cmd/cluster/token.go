@@ -1,31 +1,102 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
+	"crypto/tls"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
-	"strconv"
+	"slices"
 
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
-// LogIn makes the token the secret of AUTH, unless config has one. If flags say how to use TLS for HTTP, it is used for TCP as well.
-// Without them a certificate may be impossible to verify, so package client uses TLS only with the nodes that require it.
+// nodehttp.TokenGuard decides where the token goes. This file tells it who is a member, and applies its decision to TCP.
+
+// LogIn makes the token the secret of AUTH, unless config has one. Only the connections of Cluster.Dialer keep it from
+// servers that must not have it. Call LogIn before the first request: it lets TCP and HTTP trust the same certificates,
+// whichever option names them.
 func (c *Client) LogIn(config *nsq.Config) {
+	c.shareTrust(config)
 	if c.token == "" || config.AuthSecret != "" {
 		return
 	}
 	config.AuthSecret, config.LookupdAuthorization = c.token, false // lookups need none, and may be plain HTTP
-	switch {
-	case c.hasTLSFlags && !config.TlsV1:
-		config.TlsV1, config.TlsConfig = true, c.tls
-	case !c.hasTLSFlags && config.TlsConfig == nil:
-		config.TlsConfig = c.tls
+	config.TlsV1 = config.TlsV1 || c.guard.Decide(nodehttp.Recipient{Member: true, HasTLS: true}) == nodehttp.Verified
+	if config.TlsConfig == nil {
+		config.TlsConfig = c.tls // package client verifies with it where TLS is required
 	}
+}
+
+// shareTrust gives the TLS options of one protocol to the other, if that has none.
+func (c *Client) shareTrust(config *nsq.Config) {
+	tcp := config.TlsConfig
+	switch tcpVerifies := tcp != nil && (tcp.RootCAs != nil || tcp.InsecureSkipVerify); {
+	case c.guard.Verifies && tcp == nil:
+		config.TlsConfig = c.tls
+	case c.guard.Verifies && !tcpVerifies:
+		tcp.RootCAs, tcp.InsecureSkipVerify = c.tls.RootCAs, c.tls.InsecureSkipVerify
+		tcp.Certificates = append(tcp.Certificates, c.tls.Certificates...)
+	case !c.guard.Verifies && tcpVerifies && !c.givenHTTPS: // a given URL may be a proxy with a public certificate
+		c.tls = &tls.Config{RootCAs: tcp.RootCAs, InsecureSkipVerify: tcp.InsecureSkipVerify, Certificates: tcp.Certificates}
+		c.HTTP.Transport = nodehttp.NewClient(c.connectTimeout, c.tls).Transport
+		c.guard.Verifies = true
+	}
+}
+
+// guarded returns a TCP connection on which the token takes only the way that it may.
+func (c *Cluster) guarded(ctx context.Context, conn net.Conn, address string, config *nsq.Config) net.Conn {
+	if c.API.token == "" || config.AuthSecret != c.API.token {
+		return conn
+	}
+	to := nodehttp.Recipient{Member: c.vouchesFor(ctx, address), HasTLS: true} // a server without TLS declines it
+	return guardedConn{conn.(*net.TCPConn), c.API.guard.Decide(to)}
+}
+
+type guardedConn struct {
+	*net.TCPConn
+	way nodehttp.Way
+}
+
+// Configure is called by package client, with a copy of the configuration for this connection's handshake.
+func (g guardedConn) Configure(config *nsq.Config) {
+	switch {
+	case g.way == nodehttp.Withheld:
+		config.AuthSecret = ""
+	case g.way == nodehttp.Encrypted && !config.TlsV1:
+		config.TlsV1, config.TlsConfig = true, nodehttp.Unverified(config.TlsConfig)
+	}
+}
+
+// vouchesFor reports whether a host:port is one that the user has named, or that of a member. Stock nsqlookupds have no
+// members, so whoever names only those trusts all that they list, as the stock tools do.
+func (c *Cluster) vouchesFor(ctx context.Context, address string) bool {
+	named := func(given string) bool { u, err := BaseURL(given); return err == nil && u.Host == address }
+	known := func() bool { live, _ := c.API.members.Load(address); return live == true }
+	if len(c.Named) > 0 || slices.ContainsFunc(c.Lookupds, named) || known() {
+		return true
+	}
+	stock, nodes := false, false
+	for _, lookupd := range c.Lookupds {
+		var mesh api.Mesh
+		err := c.getAt(ctx, lookupd, "/mesh", withoutComparing, &mesh)
+		stock, nodes = stock || IsNotFound(err), nodes || err == nil
+		if err == nil && len(mesh.Members) == 0 { // a node without gossip
+			self, _ := c.answeringNode(ctx)
+			c.API.members.Store(self.HTTP, true)
+			c.API.members.Store(self.tcp, true)
+		}
+		if c.API.addMembers(mesh.Members); known() {
+			return true
+		}
+	}
+	if stock && !nodes {
+		c.API.members.Store(address, true) // so that a tool can reconnect while its nsqlookupds are down
+	}
+	return known()
 }
 
 // anonymous returns the port at a URL for requests without the token. Their contexts limit their time.
@@ -33,105 +104,16 @@ func (c *Client) anonymous(base *url.URL) nodehttp.Port {
 	return nodehttp.Port{Client: &http.Client{Transport: c.HTTP.Transport}, URL: base.String(), Fallback: c.fallback(base.Host).host}
 }
 
-// port returns where to send the requests for an address, with the token that goes there.
-//
-// Anybody who reaches a node can register as an nsqd, so those get no token. A plain port may refuse in favour of HTTPS, and by then the
-// token would have been sent in the clear, so it is asked once without.
+// port returns the port at an address, with the token.
 func (c *Client) port(ctx context.Context, address string) (nodehttp.Port, error) {
 	base, err := BaseURL(address)
 	if err != nil {
 		return nodehttp.Port{}, err
 	}
+	member := c.token != "" && (c.vouches == nil || c.vouches(ctx, base.Host))
 	port := c.anonymous(base)
-	if _, registered := c.registered.Load(base.Host); registered || c.token == "" {
-		return port, nil
-	}
-	if base.Scheme != "https" {
-		secure, err := c.httpsPort(ctx, base)
-		if err != nil {
-			return nodehttp.Port{}, err
-		}
-		if secure == 0 {
-			return c.aroundPlainPort(ctx, base)
-		}
-		port.URL = nodehttp.OverHTTPS(base, secure).String()
-	}
-	port.Token = c.token
+	port.Token, port.Guard, port.Member = c.token, c.guard, member
 	return port, nil
-}
-
-// aroundPlainPort is port for an address without HTTPS. A node that requires TLS keeps its lookup port plain for stock consumers, and
-// has the same API behind the HTTPS port of its nsqd.
-func (c *Client) aroundPlainPort(ctx context.Context, plain *url.URL) (nodehttp.Port, error) {
-	port := c.anonymous(plain)
-	port.Token = c.token
-	instead, err := c.insteadOf(ctx, plain)
-	if instead == "" {
-		return port, err
-	}
-	nsqd := &url.URL{Scheme: "http", Host: instead}
-	secure, err := c.httpsPort(ctx, nsqd)
-	if err != nil {
-		return nodehttp.Port{}, &noSecureWayError{err, c.anonymous(plain)}
-	}
-	if secure > 0 {
-		port.URL, port.Fallback = nodehttp.OverHTTPS(nsqd, secure).String()+nodehttp.LookupdPath, c.fallback(instead).host
-	}
-	return port, nil
-}
-
-// noSecureWayError says why the token cannot reach a node that requires TLS. Its lookup port answers some requests without one.
-type noSecureWayError struct {
-	error
-	anonymous nodehttp.Port
-}
-
-func (e *noSecureWayError) Unwrap() error { return e.error }
-
-// readAnonymously sends a request without the token. If it needs one, the error is e.
-func (e *noSecureWayError) readAnonymously(ctx context.Context, r nodehttp.Request, into any) error {
-	err := callPort(ctx, e.anonymous, r, into)
-	if IsForbidden(err) {
-		return e
-	}
-	return err
-}
-
-// insteadOf returns the address of the nsqd API that a plain lookup port refers to, or nothing.
-func (c *Client) insteadOf(ctx context.Context, plain *url.URL) (string, error) {
-	if known, ok := c.instead.Load(plain.Host); ok {
-		return known.(string), nil
-	}
-	e, err := c.probe(ctx, plain.String(), nil)
-	if err != nil {
-		return "", err
-	}
-	return e.Instead, nil
-}
-
-// httpsPort returns the port that a plain one refers to, or 0.
-func (c *Client) httpsPort(ctx context.Context, plain *url.URL) (int, error) {
-	if known, ok := c.secure.Load(plain.Host); ok {
-		return known.(int), nil
-	}
-	resp, err := c.anonymous(plain).Send(ctx, newRequest(http.MethodGet, "/info", nil, nil))
-	if err != nil {
-		return 0, err
-	}
-	var info api.LookupInfo
-	if err := nodehttp.Read(resp, &info); err != nil && nodehttp.Status(err) == 0 {
-		return 0, err
-	}
-	return c.noteHTTPS(plain, resp, info.HTTPSPort), nil
-}
-
-// noteHTTPS records and returns the HTTPS port for an address: the one that has answered in its place, or else the one that it names.
-func (c *Client) noteHTTPS(asked *url.URL, resp *http.Response, named int) int {
-	if answered := resp.Request.URL; answered.Scheme == "https" {
-		named, _ = strconv.Atoi(cmp.Or(answered.Port(), "443"))
-	}
-	c.secure.Store(asked.Host, named)
-	return named
 }
 
 // RoundTrip sends a request to a member of the mesh, with the token.
@@ -149,25 +131,4 @@ func (c *Client) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	return port.Send(req.Context(), r)
-}
-
-// noteRegistered remembers which producers are not members of the mesh, if there is a token to keep from them.
-func (c *Cluster) noteRegistered(ctx context.Context, producers []Producer) {
-	if c.API.token == "" || len(producers) == 0 {
-		return
-	}
-	members := map[string]bool{}
-	for _, m := range c.Members(ctx) {
-		members[HTTPOf(&m)] = true
-	}
-	if len(members) == 0 { // a stock nsqlookupd, or a node without gossip: there is no telling
-		return
-	}
-	for _, p := range producers {
-		if members[p.HTTP()] {
-			c.API.registered.Delete(p.HTTP())
-		} else {
-			c.API.registered.Store(p.HTTP(), true)
-		}
-	}
 }

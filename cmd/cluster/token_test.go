@@ -65,7 +65,7 @@ func TestTheTokenIsNotSentInTheClearToANodeWithHTTPS(t *testing.T) {
 func TestTheTokenIsNotSentToARegisteredNsqd(t *testing.T) {
 	member, registered := newTokenServer(t, httptest.NewServer, emptyAnswer), newTokenServer(t, httptest.NewServer, emptyAnswer)
 	lookupd := newTokenServer(t, httptest.NewServer, func(w http.ResponseWriter, _ *http.Request) {
-		const node = `{"broadcast_address":"127.0.0.1","http_port":%d}`
+		const node = `{"status":"alive","broadcast_address":"127.0.0.1","http_port":%d}`
 		fmt.Fprintf(w, `{"members":[`+node+`],"producers":[`+node+`,`+node+`]}`, member.port, member.port, registered.port)
 	})
 	c := openWithToken(t, lookupd.URL)
@@ -96,5 +96,16 @@ func TestThePlainLookupPortOfANodeThatRequiresTLSGetsNoToken(t *testing.T) {
 	err := openWithToken(t, lookupd.URL).Get(t.Context(), "/policy", nil, &got)
 	if plain := lookupd.tokens.Load() + nsqd.tokens.Load(); err != nil || plain != 0 || secure.tokens.Load() != 1 || got.Path != nodehttp.LookupdPath+"/policy" {
 		t.Errorf("%v; %d tokens in the clear, %d over TLS to %q", err, plain, secure.tokens.Load(), got.Path)
+	}
+}
+
+func TestOneForwardedPortIsEnoughForAToken(t *testing.T) {
+	unrelated := newTokenServer(t, httptest.NewTLSServer, emptyAnswer)
+	forwarded := newTokenServer(t, httptest.NewServer, func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode(nodehttp.Entry{Port: nodehttp.PagesPort, Node: "far", NsqdHTTPSPort: unrelated.port})
+	})
+	err := openWithToken(t, forwarded.URL).Get(t.Context(), "/policy", nil, nil)
+	if err != nil || forwarded.tokens.Load() != 1 || unrelated.tokens.Load() != 0 {
+		t.Errorf("%v; the node got %d tokens, another server of this host %d", err, forwarded.tokens.Load(), unrelated.tokens.Load())
 	}
 }

@@ -70,7 +70,11 @@ func (c *Cluster) Dialer(config *nsq.Config) func(ctx context.Context, network, 
 		if node := c.tunnel.Load(); node != nil && address == *node {
 			return c.upgrade(ctx)
 		}
-		return direct.DialContext(ctx, network, address)
+		conn, err := direct.DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return c.guarded(ctx, conn, address, config), nil
 	}
 }
 

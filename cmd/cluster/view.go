@@ -104,6 +104,9 @@ func (c *Cluster) findViewer(ctx context.Context) (nodehttp.Port, error) {
 
 // speaksForAll reports whether the node of an entry can ask the others, and knows the nodes of all given addresses.
 func (c *Cluster) speaksForAll(ctx context.Context, door *entry) bool {
+	if door.Instead != "" && door.HTTPSPort == 0 && c.API.token == "" { // HTTPS has failed, and the lookup API works without it
+		return false
+	}
 	checked, err := c.API.probe(ctx, door.url, url.Values{"check": {"true"}})
 	if err != nil || checked.Stranger {
 		return false

@@ -54,6 +54,7 @@ func (s *Server) newAdmin() error {
 		Weaknesses:   s.sentry.weaknesses,
 		RemovedEarly: s.disk.TakeRemoved,
 		TLS:          s.tls.peers, Secure: s.tls.secure, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
+		HasCA: s.opts.TLSRootCAFile != "", HTTPSPort: s.httpsPortFor,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file(admin.EventFileName), CopyFile: s.file("nsqmesh.events-of-others"), Disk: s.volume,
 		Share: s.node.Witnesses.Tell, Names: knownNames{s.registry, s.node},
 		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,

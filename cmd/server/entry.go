@@ -54,3 +54,11 @@ func (s *Server) plainLookupd() http.Handler {
 		plain.ServeHTTP(w, req)
 	})
 }
+
+// httpsPortFor returns nsqd's HTTPS port, or 0 if the sender of a request cannot reach it and may do without.
+func (s *Server) httpsPortFor(req *http.Request) int {
+	if s.opts.TLSRequired != TLSRequiredEverywhere && !reaches(arrivedAt(req), s.listeners.https) {
+		return 0
+	}
+	return portOf(s.listeners.https)
+}

@@ -10,10 +10,10 @@ const useCertifiedName = "use a name that is in the certificate, also as the nod
 
 // remedies has the refusals of a connection that trying again does not end. Like go-nsq, the client has only texts for most of them.
 var remedies = []struct{ sign, remedy string }{
-	{"Auth Required", "give a token with --token-file"},
+	{"Auth Required", "give a token with --token-file, or --consumer-opt=auth_secret,SECRET for an nsqd that is no member"},
 	{"E_AUTH_FAILED", "give a valid token with --token-file"},
 	{"E_UNAUTHORIZED", "give a token that has this right with --token-file"},
-	{"signed by unknown authority", "name its authority with --http-client-tls-root-ca-file or, without a token, --consumer-opt=tls_root_ca_file,FILE"},
+	{"signed by unknown authority", "name its authority with --http-client-tls-root-ca-file"},
 	{"certificate is valid for", useCertifiedName},
 	{"IP SANs", useCertifiedName},
 	{"certificate required", "give --http-client-tls-cert and --http-client-tls-key"},

@@ -151,11 +151,12 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio, pools map[
 		return nil, err
 	}
 	c.API.LogIn(t.opts)
-	if len(t.nsqds) > 0 {
-		return t.nsqds, nil
-	}
+	c.Named = t.nsqds
 	for _, pool := range pools {
 		pool.dialer = c.Dialer(t.opts)
+	}
+	if len(t.nsqds) > 0 {
+		return t.nsqds, nil
 	}
 	c.Lookupds = c.ExtendedLookupds(ctx)
 	find := func() ([]string, error) {

@@ -50,8 +50,13 @@ func Dial(ctx context.Context, timeout time.Duration, address, fallback string) 
 
 // NeverArrived reports whether a request has failed before its node could read it, so that even a change may be sent again.
 func NeverArrived(err error) bool {
+	_, notSent := errors.AsType[notSentError](err)
+	return notSent || failedToDial(err) || Distrusted(err)
+}
+
+func failedToDial(err error) bool {
 	failure, ok := errors.AsType[*net.OpError](err)
-	return ok && failure.Op == "dial" || Distrusted(err)
+	return ok && failure.Op == "dial"
 }
 
 // Distrusted reports whether one side has rejected the certificate of the other.

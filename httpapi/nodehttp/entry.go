@@ -34,4 +34,8 @@ type Entry struct {
 	HTTPSPort int    `json:"https_port,omitempty"` // of the same API with TLS, where tokens belong
 	Instead   string `json:"instead,omitempty"`    // the node's nsqd HTTP address, if this port serves only a part for want of TLS
 	Stranger  bool   `json:"stranger,omitempty"`   // with check=true: other nodes do not accept this one's requests in the place of a user's
+
+	Node          string `json:"node,omitempty"`            // its name
+	NsqdHTTPSPort int    `json:"nsqd_https_port,omitempty"` // of the node's nsqd API, where tokens belong unless there is an https_port
+	TLSRequired   bool   `json:"tls_required,omitempty"`    // the node has --tls-required=true
 }

@@ -1,6 +1,7 @@
 // Package nodehttp is the one HTTP client for nodes and stock daemons. Nodes ask each other with it, and commands ask nodes.
 //
-// A Port knows how to reach an API: at a second host if the first fails (dial.go), over HTTPS if it requires that, and with which token.
+// A Port knows how to reach an API: at a second host if the first fails (dial.go), over HTTPS if it requires that, and with which token
+// (token.go).
 // Call sends a request and decodes the answer (call.go). entry.go has what a command and its node agree on.
 //
 // This package is a part of the program and may change.
@@ -25,8 +26,20 @@ type Port struct {
 	Fallback string      // host to dial if that of URL cannot be reached; may be empty
 	Header   http.Header // of every request
 
-	Token         string
+	Token  string
+	Guard  *TokenGuard // decides whether and how Token is sent; nil sends it to URL
+	Member bool        // for Guard; see Recipient
+
+	// TokenNeedsTLS keeps the token off plain HTTP.
+	//
+	// Deprecated: Set Guard.
 	TokenNeedsTLS bool
+}
+
+// anonymousAt returns another port of the same node, without the token.
+func (p Port) anonymousAt(url string) Port {
+	p.URL, p.Token = url, ""
+	return p
 }
 
 // Request is a request to a Port. It can be sent more than once.
@@ -46,6 +59,14 @@ func (p Port) Send(ctx context.Context, r Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if p.Token != "" && p.Guard != nil {
+		return p.Guard.send(ctx, p, to, r)
+	}
+	return p.follow(ctx, to, r)
+}
+
+// follow is sendTo, and follows a refusal that names an HTTPS port.
+func (p Port) follow(ctx context.Context, to *url.URL, r Request) (*http.Response, error) {
 	resp, err := p.sendTo(ctx, to, r)
 	if err != nil || resp.StatusCode != http.StatusForbidden || to.Scheme == "https" {
 		return resp, err

@@ -81,7 +81,15 @@ func dialOnce(ctx context.Context, open Dialer, address, sourceTopic string, con
 }
 
 func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error {
-	if err := c.identify(sourceTopic, config); err != nil {
+	opening := nsq.MagicV2
+	if usesTLSIfRequired(config) {
+		opening = slices.Concat(opening, []byte("NOP\n")) // only a node that requires TLS refuses it
+	}
+	if own, ok := c.socket.Conn.(interface{ Configure(*nsq.Config) }); ok {
+		config = new(*config)
+		own.Configure(config)
+	}
+	if err := c.identify(opening, sourceTopic, config); err != nil {
 		return nsq.ErrIdentify{Reason: err.Error()}
 	}
 	if err := c.upgrade(address, config); err != nil {
@@ -100,7 +108,7 @@ func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error 
 	return nil
 }
 
-func (c *conn) identify(sourceTopic string, config *nsq.Config) error {
+func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) error {
 	fields := map[string]any{
 		"client_id": config.ClientID, "hostname": config.Hostname, "user_agent": config.UserAgent, "feature_negotiation": true,
 		"tls_v1": config.TlsV1, "deflate": config.Deflate, "deflate_level": config.DeflateLevel, "snappy": config.Snappy,
@@ -114,10 +122,6 @@ func (c *conn) identify(sourceTopic string, config *nsq.Config) error {
 	command, err := nsq.Identify(fields)
 	if err != nil {
 		return err
-	}
-	opening := nsq.MagicV2
-	if usesTLSIfRequired(config) {
-		opening = slices.Concat(opening, []byte("NOP\n")) // only a node that requires TLS refuses it
 	}
 	answer, err := c.roundTrip(opening, command)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 // lastLook is how long a read goes on after its timeout. It only has to find data that is there already.
 const lastLook = 10 * time.Millisecond
 
-// Dialer opens a connection to a node, as net.Dialer's DialContext does.
+// Dialer opens a connection to a node, as net.Dialer's DialContext does. If the connection has a method
+// Configure(*nsq.Config), that may change a copy of the configuration for its handshake, for example the secret.
 type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // socket is a connection whose read timeout means that the node is silent, and never that this process was late to read.

@@ -46,7 +46,7 @@ func watchedPort(t *testing.T, port, secret string) string {
 	return l.Addr().String()
 }
 
-func TestATokenAloneUsesTLSOnlyWhereItIsRequired(t *testing.T) {
+func TestATokenUsesTLSWhereverANodeHasIt(t *testing.T) {
 	users, ca := filepath.Join(t.TempDir(), "users"), certtest.New(t)
 	_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "root", "admin")
 	token = strings.TrimSpace(token)
@@ -60,12 +60,12 @@ func TestATokenAloneUsesTLSOnlyWhereItIsRequired(t *testing.T) {
 		}
 	}
 	optional := startNode(t, t.TempDir(), flags...)
-	publish(cli.ExitOK, "", "--nsqd-tcp-address="+optional.addr.TCP)
+	publish(cli.ExitOK, "", "--nsqd-tcp-address="+watchedPort(t, optional.addr.TCP, token))
 	publish(cli.ExitOK, "", "--nsqd-tcp-address="+watchedPort(t, optional.addr.TCP, token), "--http-client-tls-insecure-skip-verify")
 
 	required := startNode(t, t.TempDir(), append(flags, "--tls-required=true")...)
 	watched, trust := "--nsqd-tcp-address="+watchedPort(t, required.addr.TCP, token), "--producer-opt=tls_insecure_skip_verify,true"
 	publish(cli.ExitFault, "x509", watched)
 	publish(cli.ExitOK, "", watched, trust)
-	publish(cli.ExitOK, "", "--address="+required.addr.LookupHTTP, trust) // a lookup needs no token, and so no HTTPS
+	publish(cli.ExitOK, "", "--address="+required.addr.LookupHTTP, trust)
 }

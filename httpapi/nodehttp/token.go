@@ -1,0 +1,237 @@
+package nodehttp
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Recipient is a server that a token might be sent to.
+type Recipient struct {
+	Member      bool // of the mesh, or named by the user; anybody can register with a node as an nsqd
+	HasTLS      bool
+	RequiresTLS bool
+}
+
+// Way says how a token travels.
+type Way int
+
+// The ways.
+const (
+	Withheld  Way = iota // it is not sent
+	Plain                // in the clear
+	Encrypted            // over TLS with any certificate, which still hides it from those who only listen
+	Verified             // over TLS with a certificate that the sender trusts
+)
+
+// TokenGuard decides where a token goes, for commands and between nodes, over HTTP and TCP. Its fields must not change
+// after the first request.
+type TokenGuard struct {
+	Verifies bool // the sender was told which certificates to trust
+	NeedsTLS bool // the sender itself requires TLS
+
+	routes    sync.Map // maps the URL of a plain port to its *route
+	encrypted *http.Client
+}
+
+// NewTokenGuard returns a guard that uses config for the way Encrypted, apart from its verification. config may be nil.
+func NewTokenGuard(connectTimeout time.Duration, config *tls.Config) *TokenGuard {
+	return &TokenGuard{encrypted: NewClient(connectTimeout, Unverified(config))}
+}
+
+// Unverified returns a copy of config for the way Encrypted.
+func Unverified(config *tls.Config) *tls.Config {
+	config = cmp.Or(config.Clone(), new(tls.Config))
+	config.InsecureSkipVerify = true
+	return config
+}
+
+// Close closes the guard's idle connections.
+func (g *TokenGuard) Close() { g.encrypted.CloseIdleConnections() }
+
+// Decide is the rule for all tokens: they go only to members, and over TLS wherever the member has it.
+func (g *TokenGuard) Decide(to Recipient) Way {
+	switch {
+	case !to.Member, !to.HasTLS && g.NeedsTLS:
+		return Withheld
+	case !to.HasTLS:
+		return Plain
+	case to.RequiresTLS || g.NeedsTLS || g.Verifies:
+		return Verified
+	}
+	return Encrypted
+}
+
+// send sends a request with the token of its port, the way that Decide allows.
+func (g *TokenGuard) send(ctx context.Context, p Port, to *url.URL, r Request) (*http.Response, error) {
+	secure := to.Scheme == "https"
+	way := g.Decide(Recipient{Member: p.Member, HasTLS: secure, RequiresTLS: secure})
+	if p.Member && !secure {
+		root, target := splitRoot(p.URL, r.Target)
+		found, err := g.route(ctx, p.anonymousAt(root))
+		if _, noTLS := errors.AsType[noTLSError](err); noTLS && r.Method == http.MethodGet {
+			return readAnonymously(ctx, p.anonymousAt(root), to, r, notSentError{err})
+		}
+		if err != nil {
+			return nil, notSentError{err}
+		}
+		if to, err = url.Parse(found.urlOf(target)); err != nil {
+			return nil, err
+		}
+		way = found.way
+	}
+	return g.taking(way, p).follow(ctx, to, r)
+}
+
+// taking returns the port for requests that take a way.
+func (g *TokenGuard) taking(way Way, p Port) Port {
+	switch way {
+	case Withheld:
+		p.Token = ""
+	case Encrypted:
+		p.Client = g.encrypted
+	}
+	return p
+}
+
+// readAnonymously serves lookups and health checks, which need no token. For other requests it returns cause.
+func readAnonymously(ctx context.Context, p Port, to *url.URL, r Request, cause error) (*http.Response, error) {
+	resp, err := p.sendTo(ctx, to, r)
+	if err == nil && (resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden) {
+		resp.Body.Close()
+		return nil, cause
+	}
+	return resp, err
+}
+
+// splitRoot separates the URL of a port, which may have a base path, from the route that is asked of it.
+func splitRoot(base, target string) (root, rest string) {
+	whole := base + target
+	path, _, _ := strings.Cut(whole, "?")
+	if i := strings.Index(path, API+"/"); i >= 0 {
+		return whole[:i], whole[i:]
+	}
+	return base, target
+}
+
+// route is where a token goes that is meant for a plain port.
+type route struct {
+	way     Way
+	root    string
+	passage string // at root, the path to the plain port's own routes
+	found   time.Time
+}
+
+func (r *route) urlOf(target string) string {
+	if strings.HasPrefix(target, API+"/") {
+		return r.root + target
+	}
+	return r.root + r.passage + target
+}
+
+// routeLife is how long a route is used. A node may restart with another configuration.
+const routeLife = 10 * time.Second
+
+func (g *TokenGuard) route(ctx context.Context, plain Port) (*route, error) {
+	if known, ok := g.routes.Load(plain.URL); ok && time.Since(known.(*route).found) < routeLife {
+		return known.(*route), nil
+	}
+	r, err := g.findRoute(ctx, plain)
+	if err != nil {
+		g.routes.Delete(plain.URL)
+		return nil, err
+	}
+	r.found = time.Now()
+	g.routes.Store(plain.URL, r)
+	return r, nil
+}
+
+// findRoute asks a plain port where its node has TLS. It does so first, because a refusal would come after the token.
+func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*route, error) {
+	base, err := url.Parse(plain.URL)
+	if err != nil {
+		return nil, err
+	}
+	e, err := plain.describe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if e.HTTPSPort > 0 {
+		way := g.Decide(Recipient{Member: true, HasTLS: true, RequiresTLS: true})
+		return &route{way: way, root: OverHTTPS(base, e.HTTPSPort).String()}, nil
+	}
+	host := base.Hostname()
+	if e.Instead != "" { // this name is in the node's certificate
+		nsqd, err := plain.anonymousAt("http://" + e.Instead).describe(ctx)
+		if err == nil {
+			host, _, _ = net.SplitHostPort(e.Instead)
+			e.NsqdHTTPSPort, e.TLSRequired = nsqd.HTTPSPort, true
+		} else if e.NsqdHTTPSPort == 0 {
+			return nil, noTLSError{err}
+		}
+	}
+	direct := &route{way: g.Decide(Recipient{Member: true}), root: plain.URL}
+	if e.NsqdHTTPSPort == 0 {
+		return direct, nil
+	}
+	secure := &route{
+		way:  g.Decide(Recipient{Member: true, HasTLS: true, RequiresTLS: e.TLSRequired}),
+		root: "https://" + net.JoinHostPort(host, strconv.Itoa(e.NsqdHTTPSPort)),
+	}
+	if e.Port == LookupdPort {
+		secure.passage = LookupdPath
+	}
+	there, err := g.taking(secure.way, plain.anonymousAt(secure.root)).describe(ctx)
+	switch onThisHost := base.Hostname() == "localhost" || net.ParseIP(base.Hostname()).IsLoopback(); {
+	case onThisHost && e.Instead == "" && (failedToDial(err) || err == nil && there.Node != e.Node):
+		return direct, nil // only this one port is forwarded, as by ssh or kubectl, and loopback is no network
+	case err != nil:
+		return nil, noTLSError{err}
+	}
+	return secure, nil
+}
+
+// describe asks a port what it is. Stock daemons and early releases name at most the HTTPS port of the same API.
+func (p Port) describe(ctx context.Context) (e Entry, err error) {
+	for _, path := range []string{EntryPath, "/info"} {
+		to, err := url.Parse(p.URL + path)
+		if err != nil {
+			return e, err
+		}
+		resp, err := p.sendTo(ctx, to, Request{Method: http.MethodGet})
+		if err != nil {
+			return e, err
+		}
+		err = Read(resp, &e)
+		switch refusal, _ := errors.AsType[*StatusError](err); Status(err) {
+		case http.StatusNotFound, http.StatusUnauthorized:
+		case http.StatusForbidden:
+			return Entry{HTTPSPort: refusal.HTTPSPort}, nil
+		case http.StatusBadRequest: // as a server of HTTPS answers plain HTTP
+			return e, fmt.Errorf("%s answered 400: if it serves HTTPS, begin its address with https://", p.URL)
+		default:
+			return e, err
+		}
+	}
+	return e, nil
+}
+
+// noTLSError says why the HTTPS port of a node cannot be used.
+type noTLSError struct{ cause error }
+
+func (e noTLSError) Error() string { return "send the token over HTTPS: " + e.cause.Error() }
+func (e noTLSError) Unwrap() error { return e.cause }
+
+// notSentError is a failure before the request itself.
+type notSentError struct{ error }
+
+func (e notSentError) Unwrap() error { return e.error }
