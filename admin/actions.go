@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -401,22 +400,13 @@ func (a *Admin) onLookupds(ctx context.Context, mesh memberList, target string) 
 
 // takeMessages requeues, moves, drops or sends back messages that are in flight or waiting.
 func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
-	limits := originLimits(ctx, &act)
-	more := append([]string{"client", act.Client, "to", act.To}, limits...)
+	more := append([]string{"client", act.Client, "to", act.To}, originLimits(ctx, &act)...)
 	for _, id := range act.IDs {
 		more = append(more, "id", id)
 	}
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
-		if limits != nil && act.Kind == SendBack {
-			if err := a.allowSendBack(ctx, m, act.Topic); err != nil {
-				return err
-			}
-		}
 		var taken api.Affected
 		err := a.nsqd(m).post(ctx, act.requestURI(more...), nil, &taken)
-		if refused, ok := errors.AsType[*nodehttp.StatusError](err); ok && refused.Text() == "NOT_FOUND" && !m.Stock {
-			return errors.New("runs an earlier release, which cannot do this")
-		}
 		r.Messages = int64(taken.Messages)
 		r.Text = actions[act.Kind].done + " " + Plural(r.Messages, "message")
 		if taken.Withheld {

@@ -25,7 +25,9 @@ func (s *MeshState) findAlerts() []Alert {
 			text := "its clock differs by " + FormatDuration(m.clockAhead.Abs()) + " from that of " + s.members.self().Name
 			list = append(list, Alert{Kind: "clock", Node: m.Name, Text: text})
 		}
-		if m.Answers {
+		if m.outdated {
+			list = append(list, Alert{Grave: true, Kind: "release", Node: m.Name, Text: "it " + errOutdated.Error()})
+		} else if m.Answers {
 			list = append(list, nodeAlerts(&m.NodeRow)...)
 		} else if n := s.riskOf(m); m.Status != "left" || n.OnDisk > 0 {
 			list = append(list, Alert{Grave: m.Status != "left", Kind: "node", Node: m.Name, Text: m.Why + "; " + n.Summary()})
@@ -35,7 +37,7 @@ func (s *MeshState) findAlerts() []Alert {
 	if short := s.topicsIn(Short); len(short) > 0 {
 		list = append(list, Alert{Kind: "replicas", Text: "replicas of " + theTopics(short) + " are missing; one more failure is survived"})
 	}
-	list = slices.Concat(list, s.safeties.ignoredPolicyAlerts(), s.stuckAlerts(), s.weakerNodeAlerts())
+	list = slices.Concat(list, s.stuckAlerts(), s.weakerNodeAlerts())
 	list = withNextSteps(slices.Concat(list, s.journalAlerts(list), s.uncreatedTopicAlerts()))
 	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })
 	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)

@@ -18,7 +18,7 @@ type Disk struct {
 	Topics []api.TopicDisk `json:"topics"` // summed over nodes, the largest first
 	Rest   api.DiskRest    `json:"rest"`   // zero for a user who may see only some topics
 	Nodes  []NodeDisk      `json:"nodes"`
-	Untold []string        `json:"untold"` // stock nsqds and nodes of earlier releases, which do not report it
+	Untold []string        `json:"untold"` // stock nsqds, which do not report it
 }
 
 // NodeDisk is the data directory of one node.

@@ -14,7 +14,7 @@ func TestDiskIsSummedOverNodesAndCutToTheUsersTopics(t *testing.T) {
 		f := newFakeFleet(3, fakeStats(1))
 		a := f.admin()
 		if d, err := a.Disk(t.Context(), ""); err != nil || len(d.Untold) != 3 || len(d.Missing) > 0 {
-			t.Errorf("nodes of an earlier release: got %+v, %v", d, err)
+			t.Errorf("nodes that report no disk: got %+v, %v", d, err)
 		}
 		a.invalidate()
 		f.set(2, func(n *fakeNode) {

@@ -34,14 +34,3 @@ func originLimits(ctx context.Context, act *Action) (parameters []string) {
 	}
 	return parameters
 }
-
-// allowSendBack applies the rule of earlier releases to a node that would ignore originLimits.
-func (a *Admin) allowSendBack(ctx context.Context, m *member, topic string) error {
-	vitals, err := fetch[api.Vitals](ctx, a, m, a.nsqd(m), vitalTarget)
-	if err != nil || vitals.ChecksOrigins {
-		return err
-	}
-	var known policyAnswer
-	_ = a.nsqd(m).get(ctx, "/policy", &known) // without policies it needs more
-	return a.Allow(ctx, access.ToSendBack(topic, known.Rules)...)
-}

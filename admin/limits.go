@@ -1,12 +1,6 @@
 package admin
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-
-	"github.com/nsqmesh/nsqmesh/node/policy"
-)
+import "fmt"
 
 // HeldBack says which limit of its policy holds the channel's waiting messages back. It is empty if none does.
 func (c *ChannelRow) HeldBack() string {
@@ -31,25 +25,4 @@ func (j *stuckDetector) describeThrottle(c *ChannelRow) {
 			c.SharedLimit = len(c.Nodes) > 1 && !j.all.For(c.Topic).Homed()
 		}
 	}
-}
-
-// ignoredPolicyAlerts reports the nodes whose release ignores a part of a policy. The mesh refuses such a policy while it has one of them,
-// but one may join later.
-func (s *Safeties) ignoredPolicyAlerts() (list []Alert) {
-	var needed []string
-	for _, rule := range s.rules {
-		if rule.Source == policy.Mesh {
-			needed = append(needed, policy.Needs(rule.Pattern, rule.Policy)...)
-		}
-	}
-	slices.Sort(needed)
-	needed = slices.Compact(needed)
-	for m, answer := range s.policies.answered() {
-		ignored := slices.DeleteFunc(slices.Clone(needed), func(ability string) bool { return slices.Contains(answer.Abilities, ability) })
-		if len(ignored) > 0 {
-			what := strings.ReplaceAll(strings.Join(ignored, ", "), policy.ChannelPatterns, "policies for channels")
-			list = append(list, Alert{Grave: true, Kind: "release", Node: m.Name, Text: "its release ignores " + what + "; upgrade it"})
-		}
-	}
-	return list
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -21,11 +22,17 @@ type member struct {
 	producer   *api.Producer // as lookups describe it; nil if it is down
 	reportsRDY bool          // its counters include the consumers' RDY counts
 	isolated   bool          // it is this node, and hears from no other
+	outdated   bool          // this node refuses it
 	clockAhead time.Duration // of this node's, or behind; 0 unless they differ
 }
 
-// reachable reports whether the member is this node, alive or suspect. Other members are not queried.
-func (m *member) reachable() bool { return m.Self || m.Status == "alive" || m.Status == "suspect" }
+var errOutdated = errors.New("is refused, because its release is too old for this mesh")
+
+// reachable reports whether the member is this node, alive or suspect. Other members are not queried, nor are outdated
+// ones, which would ignore the limits of a request.
+func (m *member) reachable() bool {
+	return m.Self || !m.outdated && (m.Status == "alive" || m.Status == "suspect")
+}
 
 // unreachableError returns an error that says why a member is unreachable, or nil if it is reachable.
 func (m *member) unreachableError() error {
@@ -33,6 +40,8 @@ func (m *member) unreachableError() error {
 	switch {
 	case m.reachable():
 		return nil
+	case m.outdated:
+		return errOutdated
 	case m.StatusFor == 0:
 		return fmt.Errorf("is %s", m.Status)
 	case m.Status == "left":
@@ -172,6 +181,7 @@ func (a *Admin) recentMembers(ctx context.Context) (memberList, error) {
 
 func memberOf(m *api.Member) *member {
 	one := &member{NodeRow: rowOfMember(m), lookup: joinPort(m.BroadcastAddress, m.LookupHTTPPort)}
+	one.outdated = m.Outdated
 	one.clockAhead = time.Duration(m.ClockAheadMs) * time.Millisecond
 	one.gossip, _, _ = net.SplitHostPort(m.Address)
 	return one

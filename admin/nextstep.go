@@ -18,7 +18,7 @@ var afterAlert = map[string]string{
 	"drain":    "Remove the cause, and run `nsqmesh node drain {node}` again.",
 	"security": "Run `nsqmesh config check` with the options of that node.",
 	"disk":     "Consume or empty its largest topics, which `nsqmesh node disk` names, or enlarge the disk.",
-	"release":  "Upgrade that node.",
+	"release":  "Upgrade that node to 0.4.0 or later.",
 
 	Restoring:   "Wait for the restore, or run it again if it has stopped.",
 	NoHome:      "Start the nodes that are down; `nsqmesh node risk` says what to do if they cannot return.",

@@ -11,8 +11,8 @@ import (
 // Call sends a request for a path and query to some HTTP API, and decodes the answer unless into is nil.
 type Call func(ctx context.Context, method, target string, body []byte, into any) error
 
-// Outside connects an Admin that runs inside a command, because no node can answer for the mesh: its lookups are stock nsqlookupds or
-// nodes of an earlier release, or nsqds were named. The calls carry the user's token, so the nodes check her rights. Options.Address is
+// Outside connects an Admin that runs inside a command, because no node can answer for the mesh: its lookups are stock nsqlookupds,
+// or nsqds were named. The calls carry the user's token, so the nodes check her rights. Options.Address is
 // empty unless the lookups are those of a node.
 type Outside struct {
 	Lookupd Call

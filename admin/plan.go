@@ -60,7 +60,7 @@ func refusalOf(err error) error {
 	return err
 }
 
-// planner works out the plan of one action. It asks nodes only what a stock nsqd or an earlier release can answer too.
+// planner works out the plan of one action. It asks nodes only what a stock nsqd can answer too.
 type planner struct {
 	a     *Admin
 	act   Action

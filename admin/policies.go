@@ -14,9 +14,8 @@ import (
 )
 
 type policyAnswer struct {
-	Rules     policy.Rules        `json:"rules"`
-	Abilities []string            `json:"abilities"`
-	Homes     map[string]api.Home `json:"homes"`
+	Rules policy.Rules        `json:"rules"`
+	Homes map[string]api.Home `json:"homes"`
 }
 
 // Policies lists the policies of all nodes.

@@ -17,9 +17,6 @@ func withRules(f *fakeFleet, rules ...policy.Rules) *Admin {
 	a := f.patientAdmin()
 	of := func(i int) []byte {
 		answer := policyAnswer{Rules: rules[i]}
-		if i == 0 { // the others run an earlier release
-			answer.Abilities = policy.Abilities()
-		}
 		b, _ := json.Marshal(answer)
 		return b
 	}
@@ -129,19 +126,12 @@ func TestPolicyActions(t *testing.T) {
 	}
 }
 
-func TestNodeThatIgnoresAPolicyIsReported(t *testing.T) {
-	known := policy.Rules{{Pattern: "t", Source: policy.Mesh, Policy: policy.Policy{"max-attempts": "3"}}}
-	recent := known.With("t:c", policy.Policy{"max-rate": "5/s"})
-	for want, rules := range map[string]policy.Rules{"": known, "its release ignores policies for channels, max-rate; upgrade it": recent} {
-		got := ""
-		o, _ := overview(t, withRules(newFakeFleet(2, fakeStats(1)), rules, known))
-		for _, alert := range o.Alerts {
-			if alert.Kind == "release" {
-				got += alert.Text
-			}
-		}
-		if got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
+func TestOutdatedNodeIsReportedAndNotAsked(t *testing.T) {
+	f := newFakeFleet(2, fakeStats(1))
+	f.nodes[1].outdated = true
+	o, _ := overview(t, f.admin())
+	reported := slices.ContainsFunc(o.Alerts, func(a Alert) bool { return a.Kind == "release" && a.Node == f.nodes[1].name })
+	if !reported || f.nodes[1].asked > 0 {
+		t.Errorf("got the alerts %v, and it was asked %d times", o.Alerts, f.nodes[1].asked)
 	}
 }

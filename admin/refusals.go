@@ -86,7 +86,7 @@ func (t *TopicRow) explainRefusals() {
 // refusesNow returns why some node would refuse any publish to the topic, or "".
 func (t *TopicRow) refusesNow() api.Reason {
 	switch {
-	case t.Stuck == Restoring: // nodes of earlier releases report no refusals
+	case t.Stuck == Restoring:
 		return api.RefusedRestoring
 	case t.Stuck == NoHome:
 		return api.RefusedNoHome

@@ -70,7 +70,7 @@ func (s *MeshState) riskOf(m *member) NodeRisk {
 	})
 	topics := cmp.Or(at.whole, at.now).Topics
 	for i := range topics {
-		stakes := s.safeties.stakesOf(m, &topics[i])
+		stakes := stakesOf(m, &topics[i])
 		if stalled {
 			stakes.Replicated = 0
 		}

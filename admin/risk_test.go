@@ -20,7 +20,7 @@ func encodeTopics(topics ...api.Topic) []byte {
 
 // ordersWith returns a topic whose two channels wait for the same messages.
 func ordersWith(depth int64) api.Topic {
-	return api.Topic{Name: "orders", Channels: []api.Channel{{Name: "billing", Depth: depth, BackendDepth: depth}, {Name: "shipping", Depth: depth, BackendDepth: depth}}}
+	return api.Topic{Name: "orders", Channels: []api.Channel{{Name: "billing", Depth: depth, BackendDepth: depth, Replicated: depth}, {Name: "shipping", Depth: depth, BackendDepth: depth, Replicated: depth}}}
 }
 
 // journalsOfThree returns the journals of n1, n2 and n3 as their leaders report them while some are down. n1 takes over.
@@ -155,7 +155,6 @@ func TestNewNodeAsksOthersWhatDeadNodeHad(t *testing.T) {
 }
 
 func TestStakesOfMixedTopics(t *testing.T) {
-	s := &Safeties{journals: journalsOfThree().Journals, rules: policy.Rules{{Pattern: "orders", Policy: policy.Policy{"replicas": "3"}}}}
 	for name, c := range map[string]struct {
 		node  NodeRow
 		topic api.Topic
@@ -167,7 +166,7 @@ func TestStakesOfMixedTopics(t *testing.T) {
 		"a tail":                          {NodeRow{Name: "n1"}, api.Topic{Name: "clicks", Volatile: 5, Channels: []api.Channel{{Name: "tail123456#ephemeral", Depth: 5}}}, Stakes{}},
 		"an ephemeral topic after a stop": {NodeRow{Name: "n1", Status: "left"}, api.Topic{Name: "e#ephemeral", Volatile: 5, Depth: 5}, Stakes{0, 0, 5}},
 	} {
-		if got := s.stakesOf(&member{NodeRow: c.node}, &c.topic); got != c.want {
+		if got := stakesOf(&member{NodeRow: c.node}, &c.topic); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

@@ -167,8 +167,6 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 	for _, r := range journals {
 		if r.err == nil {
 			s.journals, s.journalsKnown = append(s.journals, r.value.Journals...), true
-		} else if hasStatus(r.err, http.StatusNotFound) && !r.member.Self { // 0.1.0 passes policies on, and has no journals
-			s.differ[r.member.Name] = nil
 		}
 	}
 	s.journals = api.MergeJournals(s.journals)
@@ -177,14 +175,6 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 
 func sameRule(a, b policy.Rule) bool {
 	return a.Pattern == b.Pattern && a.Source == b.Source && maps.Equal(a.Policy, b.Policy)
-}
-
-// limitsOn returns the effective policy of a topic on a node. A node that does not answer is taken to have the usual policies.
-func (s *Safeties) limitsOn(node, topic string) policy.Limits {
-	if rules, differs := s.differ[node]; differs {
-		return rules.For(topic)
-	}
-	return s.rules.For(topic)
 }
 
 // Of returns the safety of a topic that is on the nodes with these HTTP addresses, without LessSafe.
@@ -205,7 +195,7 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 	}
 	l := s.rules.For(topic)
 	status := s.homeStatus(topic)
-	l.Home = cmp.Or(policy.ParseHome(status.At), l.Home) // an earlier release has it in the policy
+	l.Home = cmp.Or(policy.ParseHome(status.At), l.Home) // until there is a record, the policy may name it
 	safety := Safety{
 		Durability: l.Durability.String(), Replicas: max(l.Replicas, 1), Copies: 1,
 		RetainMs: l.Retain.Milliseconds(), RetainBytes: l.RetainBytes, WeakerOn: []string{}, Home: s.homeOf(l.Home),
@@ -254,7 +244,7 @@ func copiesOf(j *api.Journal) (int, CopyState) {
 	for _, c := range j.Members {
 		voters, alive, inStep = voters+oneIf(c.Voter), alive+oneIf(c.Voter && c.Alive), inStep+oneIf(c.InStep)
 	}
-	if inStep == 0 && !j.AtRisk { // a follower does not know, nor does a leader of 0.2.0
+	if inStep == 0 && !j.AtRisk { // a follower does not know
 		inStep = alive
 	}
 	switch {

@@ -25,8 +25,7 @@ func (s *Stakes) add(t Stakes) {
 }
 
 // stakesOf divides the messages that a member has of a topic.
-func (s *Safeties) stakesOf(m *member, t *api.Topic) Stakes {
-	t = s.withReplicated(m, t)
+func stakesOf(m *member, t *api.Topic) Stakes {
 	volatile := t.Volatile > 0 || m.Stock                     // a stock nsqd does not report it
 	flushed := m.Status == "left" && !names.Ephemeral(t.Name) // a clean stop writes memory to disk
 	var all, local, memory int64                              // of the channel that has the most
@@ -51,32 +50,17 @@ func (s *Safeties) stakesOf(m *member, t *api.Topic) Stakes {
 // inMemory returns the number of messages that a member had only in memory. s may be nil.
 func (s *statsAnswer) inMemory() (n int64) {
 	for i := 0; s != nil && i < len(s.Topics); i++ {
-		n += new(Safeties).stakesOf(new(member), &s.Topics[i]).InMemory
+		n += stakesOf(new(member), &s.Topics[i]).InMemory
 	}
 	return n
 }
 
-// withReplicated returns t with the numbers of its replicated messages. Nodes of earlier releases report none, so there the policy decides.
-func (s *Safeties) withReplicated(m *member, t *api.Topic) *api.Topic {
-	reported := t.Replicated > 0 || slices.ContainsFunc(t.Channels, func(c api.Channel) bool { return c.Replicated > 0 })
-	if reported || t.LessSafe+t.Volatile > 0 || s.limitsOn(m.Name, t.Name).Replicas <= 1 || len(s.journalsWith(m.Name)) == 0 {
-		return t
-	}
-	t = new(*t)
-	t.Replicated, t.Channels = t.Depth, slices.Clone(t.Channels)
-	for i := range t.Channels {
-		t.Channels[i].Replicated = held(&t.Channels[i])
-	}
-	return t
-}
-
 // withoutReplicated returns a member's counters without its replicated messages, for a time when other nodes count those.
-func (s *Safeties) withoutReplicated(m *member, whole *statsAnswer) *statsAnswer {
+func withoutReplicated(whole *statsAnswer) *statsAnswer {
 	rest := new(*whole)
 	rest.Topics = slices.Clone(whole.Topics)
 	for i := range rest.Topics {
 		t := &rest.Topics[i]
-		*t = *s.withReplicated(m, t)
 		takeFrom(t.Replicated, &t.Depth)
 		takeFrom(t.Replicated, &t.BackendDepth)
 		if t.Depth == 0 {

@@ -150,7 +150,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		if at, seen := s.stats[m]; seen {
 			// Old numbers include messages that another node has taken over since, and counts too. A hung node has old numbers as well.
 			if !m.reachable() || at.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name) {
-				at = statsPair{now: s.safeties.withoutReplicated(m, at.now), whole: at.now}
+				at = statsPair{now: withoutReplicated(at.now), whole: at.now}
 				s.stats[m] = at
 			}
 			j.node(m, at)

@@ -51,7 +51,7 @@ const (
 	trendsTTL     = 10 * time.Second // nodes sample their queues this often
 )
 
-// trends returns the recent activity of the channels that have messages, summed over all nodes. Nodes of earlier releases and stock
+// trends returns the recent activity of the channels that have messages, summed over all nodes. Stock
 // nsqds report none.
 func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]api.Trend {
 	all := map[channelName]api.Trend{}

@@ -154,7 +154,7 @@ func (l *auditLog) crashed(node string) bool {
 }
 
 // withoutFalseCrashes leaves out the crashes that a node's own events refute: it has stopped cleanly just before, and reports no crash.
-// Earlier releases take a quick restart of another node for a crash, and so every step of an upgrade.
+// A node that has missed the goodbye of another takes its restart for a crash.
 func withoutFalseCrashes(events []AuditEntry) []AuditEntry {
 	own := map[string][]AuditEntry{}
 	for _, e := range events {

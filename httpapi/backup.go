@@ -101,7 +101,7 @@ func (a *Nsqd) backupPage(req *http.Request, q *params) (any, error) {
 	if err != nil {
 		return nil, &apiError{http.StatusServiceUnavailable, "READ_FAILED: " + err.Error()}
 	}
-	if s.Hold == "" { // as the commands of earlier releases read
+	if s.Hold == "" { // a command may read without a hold
 		a.noteBackup(req, "")
 	}
 	return page.Encode(), nil

@@ -110,7 +110,7 @@ type NsqdOptions struct {
 	// Remembered returns the last counters that this node has of the one with an HTTP address, or nil. It may be nil.
 	Remembered func(address string) json.RawMessage
 
-	Policies func() policy.Rules // is ignored; earlier releases needed it
+	Policies func() policy.Rules // is ignored
 	Gate     *access.Gate        // nil lets everybody in
 	Log      *slog.Logger
 }

@@ -21,7 +21,7 @@ func addPolicies(r *router, n *node.Node) {
 	r.api(opSetPolicy, changesPolicy, a.change(policy.Replace))
 	r.api(opChangePolicy, changesPolicy, a.change(policy.Merge))
 	r.api(opDeletePolicy, managesAll, a.change(policy.Delete))
-	r.api(opPreviewPolicy, changesPolicy, a.preview) // safe on earlier releases too, which ignore preview=true
+	r.api(opPreviewPolicy, changesPolicy, a.preview)
 }
 
 // list returns all policies, or those of a topic and its channels, or those of one channel, the most general first.

@@ -45,7 +45,7 @@ func runReplay(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL: an ephemeral channel cannot be replayed"}
 	}
 	if from, err := typed.ParsePoint(r.From, time.Now().UTC()); err == nil { // the node refuses the others
-		r.From = from.String() // it goes to the other nodes, which may run an earlier release
+		r.From = from.String() // all nodes get it in its normal form
 	}
 	return n.Replay(ctx, r)
 }

@@ -32,7 +32,7 @@ func (n *Node) describeMember(m peers.Member) api.Member {
 	one.Sidecar = m.Sidecar
 	if g := m.Met; g != nil {
 		one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
-		one.CleanRestart = g.AfterGoodbye
+		one.CleanRestart, one.Outdated = g.AfterGoodbye, g.Outdated && g.Status.Alive()
 		one.Empty, one.Linked, one.RoundTripMs = g.Empty, g.Linked, float64(g.RoundTrip.Microseconds())/1000
 	}
 	return one

@@ -21,22 +21,15 @@ func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error
 		if nodes[i].HTTP() == "" {
 			return nil
 		}
-		var err error
-		answers[i].Journals, err = judgedJournals(ctx, func() ([]api.Journal, error) {
-			var answer api.Journals
-			err := c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answer)
-			return answer.Journals, err
-		})
-		return err
+		return c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answers[i])
 	})
 	all = []api.Journal{}
 	for i, err := range errs {
-		if err != nil && !IsNotFound(err) { // 0.1.0 has no journals, nor has a stock nsqd
+		if err != nil && !IsNotFound(err) { // a stock nsqd has no journals
 			failed = errors.Join(failed, err)
 		}
 		all = append(all, answers[i].Journals...)
 	}
-	warnOfSilentFollowers(all)
 	return api.MergeJournals(all), failed
 }
 

@@ -47,6 +47,8 @@ func (r *Report) Check(expect int) error {
 		m := &r.Members[i]
 		switch {
 		case m.Sidecar && m.Status != "alive":
+		case m.Outdated:
+			return fmt.Errorf("member %s is refused: upgrade it to 0.4.0 or later", label(m))
 		case m.Status == "suspect":
 			return fmt.Errorf("member %s is suspect", label(m))
 		case m.Status == "dead" && (expect == 0 || lasting < expect):
@@ -131,6 +133,8 @@ func note(m *api.Member) string {
 
 func condition(m *api.Member) string {
 	switch {
+	case m.Outdated:
+		return "refused: its release is too old"
 	case m.Error != "":
 		return m.Error
 	case m.Self:

@@ -152,7 +152,7 @@ func (w *sentry) publish() (usersChanged time.Time) {
 	return w.usersChanged
 }
 
-// weaknesses compares the nodes that are up. Those of earlier releases publish no note, and are left out.
+// weaknesses compares the nodes that are up.
 func (w *sentry) weaknesses() []api.Weakness {
 	usersChanged := w.publish()
 	nodes := map[string][]string{}

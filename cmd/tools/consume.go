@@ -39,8 +39,7 @@ type source struct {
 	watcher  *http.Client // for lookupds; may be nil
 	console  *cli.Console
 
-	choose  func(ctx context.Context, topic string, found []string) []string // of the nodes that lookups name; nil is all
-	refused func(error)                                                      // no node admits the tool; by default it says so and keeps trying, as the stock tools do
+	refused func(error) // no node admits the tool; by default it says so and keeps trying, as the stock tools do
 }
 
 // newSource declares the flags of a tool.
@@ -138,9 +137,6 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 	admission := newAdmission(s.cluster.Nodes, s.refused)
 	c.SetSubscribeHandler(admission.note)
 	c.SetBehaviorDelegate(discovery(func(found []string) []string {
-		if s.choose != nil {
-			found = s.choose(ctx, topic, found)
-		}
 		found = s.mesh.Reach(ctx, found)
 		admission.expect(found)
 		return found

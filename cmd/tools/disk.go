@@ -60,7 +60,7 @@ func (t *diskTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 		return err
 	}
 	if len(d.Untold) > 0 {
-		fmt.Fprintf(std.Err, "note: %s not included: stock nsqds and nodes of earlier releases do not report their disk\n", strings.Join(d.Untold, ", "))
+		fmt.Fprintf(std.Err, "note: %s not included: stock nsqds do not report their disk\n", strings.Join(d.Untold, ", "))
 	}
 	return cmp.Or(std.Show(d, func(std cli.Stdio) { t.print(d, std) }), c.Uncovered(ctx, d.Coverage, std))
 }

@@ -150,7 +150,7 @@ func (t *drainTool) begin(ctx context.Context, c *cluster.Cluster, node cluster.
 	err := c.API.Post(ctx, node.HTTP, path, query, nil, report)
 	switch message, refused := cluster.Refused(err); {
 	case refused && message == "NOT_FOUND":
-		return nil, fmt.Errorf("%s cannot be drained: it is a stock nsqd or an older node", node.Name)
+		return nil, fmt.Errorf("%s cannot be drained: it is a stock nsqd", node.Name)
 	case refused && message == "NOT_DRAINING":
 		return nil, fmt.Errorf("%s is not draining", node.Name)
 	case err != nil:
@@ -234,7 +234,7 @@ func (r *drainReport) print(w io.Writer) {
 		fmt.Fprintf(w, "    %d of the retained history, which other nodes keep now\n", r.HistoryMoved)
 	}
 	if r.HistoryLeft > 0 {
-		fmt.Fprintf(w, "    %d retained messages were not moved, because no other node of this release runs\n", r.HistoryLeft)
+		fmt.Fprintf(w, "    %d retained messages were not moved, because no other node runs\n", r.HistoryLeft)
 	}
 	if r.Dropped > 0 {
 		fmt.Fprintf(w, "    %d dropped from ephemeral topics and channels\n", r.Dropped)

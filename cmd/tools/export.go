@@ -48,7 +48,7 @@ func export(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdio) 
 
 func explainNoDefinition(err error) error {
 	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
-		return errors.New("this address belongs to stock NSQ or an earlier release: name a node of this release")
+		return errors.New("this address has no admin API, like stock NSQ: name a node of this release")
 	}
 	return err
 }

@@ -88,7 +88,7 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	var report api.PolicyChange
 	err = c.Post(ctx, "/policy/preview", url.Values{"pattern": {change.Pattern}, "action": {string(change.Verb)}}, change.Body(), &report)
 	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
-		change, report, err = forEarlierRelease(ctx, c, change)
+		return errors.New("this address cannot preview policies, like stock NSQ: name a node of this release")
 	}
 	if cluster.IsNotFound(err) || err == nil && len(report.Before)+len(report.After) == 0 {
 		return cli.NotFound("there is no policy for %s", change.Pattern)
@@ -102,7 +102,7 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	if err := t.consent.Ask(ctx, std, "Change the policy for "+change.Pattern+"?", report.Warnings()); err != nil {
 		return err
 	}
-	var answer any                              // an earlier release gives none
+	var answer any
 	if report.After[policy.HomeSetting] != "" { // the preview has not chosen one
 		answer = &report
 	}
@@ -132,28 +132,6 @@ func parseChange(verb, pattern string, settings []string) (policy.Change, error)
 		}
 	}
 	return change.Normal(), nil
-}
-
-// forEarlierRelease returns the same change for a node that can only replace and delete policies, and what is known of its effects.
-func forEarlierRelease(ctx context.Context, c *cluster.Cluster, change policy.Change) (policy.Change, api.PolicyChange, error) {
-	var answer struct{ Rules policy.Rules }
-	if err := c.Get(ctx, "/policy", nil, &answer); err != nil {
-		return change, api.PolicyChange{}, err
-	}
-	if len(policy.Needs(change.Pattern, change.Set)) > 0 {
-		return change, api.PolicyChange{}, errors.New("this node runs an earlier release, which does not know such a policy: upgrade all nodes first")
-	}
-	rules := policy.NewRules(answer.Rules)
-	before := rules.Of(change.Pattern)
-	whole := policy.Change{Verb: policy.Replace, Pattern: change.Pattern, Set: rules.Apply(change)}
-	if len(whole.Set) == 0 {
-		whole.Verb = policy.Delete
-	}
-	report := api.PolicyChange{Pattern: change.Pattern, Before: before, After: whole.Set, Ends: rules.Ends(change)}
-	if rules.For(change.Pattern).MayLoseUnder(rules.With(change.Pattern, whole.Set).For(change.Pattern)) {
-		report.Uncounted = []string{"nodes of an earlier release"}
-	}
-	return whole, report, nil
 }
 
 func printChange(std cli.Stdio, done string, r api.PolicyChange, warnings []string) {

@@ -84,11 +84,9 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 		return err
 	}
 	if names.Tail(t.source.channel) && len(t.source.lookupds) > 0 {
-		guard := &lookGuard{source: t.source}
-		if err := guard.checkBacklogs(ctx); err != nil {
+		if err := checkBacklogs(ctx, t.source.mesh, t.source.topics); err != nil {
 			return err
 		}
-		t.source.choose = guard.choose
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

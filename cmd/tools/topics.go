@@ -82,7 +82,7 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 	if err := addUnusedChannels(ctx, c, rows); err != nil {
 		return err
 	}
-	table := topicTable(rows, list.Limited, cli.NewPaint(std.Out, std.Environ))
+	table := topicTable(rows, cli.NewPaint(std.Out, std.Environ))
 	return cmp.Or(table.Show(std, map[string]any{"topics": rows}, "no topics"), c.Uncovered(ctx, list.Coverage, std))
 }
 
@@ -113,16 +113,12 @@ func topicRows(list *admin.Listing) []TopicRow {
 	return rows
 }
 
-func topicTable(rows []TopicRow, limited bool, p cli.Paint) *cli.Table {
-	unknown := ""
-	if limited { // an earlier release does not tell her
-		unknown = "?"
-	}
+func topicTable(rows []TopicRow, p cli.Paint) *cli.Table {
 	t := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " BACKLOG", " IN FLIGHT", " DEFERRED", " MESSAGES", " BYTES", " CLIENTS", " NODES",
 		" OLDEST", "DURABILITY", "COPIES", "RETAINS", "STATE"}}
 	for _, r := range rows {
 		t.Add(r.Topic, len(r.Channels), r.Backlog, r.InFlight, r.Deferred, r.Messages, cli.ByteSize(r.Bytes), r.Clients, r.Nodes,
-			ageCell(r.OldestMs), cmp.Or(r.Safety.Label(), unknown), copiesCell(r.Safety, p), r.Safety.Retention(), r.state(p))
+			ageCell(r.OldestMs), r.Safety.Label(), copiesCell(r.Safety, p), r.Safety.Retention(), r.state(p))
 	}
 	return t
 }

@@ -129,7 +129,7 @@ func (t *torture) leaderless(ctx context.Context) (names []string) {
 	var all []api.Journal
 	for _, n := range t.members() {
 		var a api.Journals
-		if get(ctx, "http://"+n.where().http+"/journals", &a) == nil { // earlier releases have no such path
+		if get(ctx, "http://"+n.where().http+"/journals", &a) == nil {
 			all = append(all, a.Journals...)
 		}
 	}

@@ -34,7 +34,7 @@ func changeFile(path string, c api.UserChange, token string, std cli.Stdio) erro
 	if err != nil {
 		return err
 	}
-	if replaced && c.Verb != api.ReplaceUser { // no error, because scripts for earlier releases change tokens this way
+	if replaced && c.Verb != api.ReplaceUser { // no error, because scripts change tokens this way
 		fmt.Fprintf(std.Err, "warning: %s existed and is replaced: the old login and rights have ended\n", c.Name)
 	}
 	if token != "" {

@@ -28,7 +28,7 @@ type Health struct {
 // Policies is the answer of /policy, the most general policy first.
 type Policies struct {
 	Rules     []PolicyRule    `json:"rules"`
-	Abilities []string        `json:"abilities,omitempty"` // the parts of policies that this node knows and earlier releases ignore
+	Abilities []string        `json:"abilities,omitempty"` // a fixed list of parts of policies, which every member knows
 	Homes     map[string]Home `json:"homes,omitempty"`     // by topic
 }
 

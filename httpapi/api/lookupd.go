@@ -57,6 +57,7 @@ type Member struct {
 	StatusForMs      int64   `json:"status_for_ms"`
 	Self             bool    `json:"self"`
 	Linked           bool    `json:"linked"`
+	Outdated         bool    `json:"outdated,omitempty"` // it runs, and is refused because its release is too old
 	RoundTripMs      float64 `json:"round_trip_ms"`
 	ClockAheadMs     int64   `json:"clock_ahead_ms,omitempty"` // of the answering node's; negative if it is behind
 	Hostname         string  `json:"hostname"`

@@ -213,7 +213,7 @@ type Vitals struct {
 	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
 	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
 
-	Refusing *Refusing `json:"refusing,omitempty"` // absent on earlier releases
+	Refusing *Refusing `json:"refusing,omitempty"`
 
 	Exposure string `json:"exposure,omitempty"` // why anybody can read the messages of a node that checks its clients
 }
