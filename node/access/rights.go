@@ -11,7 +11,6 @@
 package access
 
 import (
-	"cmp"
 	"errors"
 	"math/bits"
 	"slices"
@@ -161,20 +160,4 @@ func ToSetPolicy(pattern, deadLetterTopic string) []Need {
 func toPattern(r Rights, pattern string) Need {
 	topic, channel := policy.SplitPattern(pattern)
 	return Need{Rights: r, Topic: topic, Channel: channel}
-}
-
-// ToSendBack returns what sending back the dead letters in a topic needs on a node of an earlier release, which does not check each
-// letter's origin: they go to the topics whose policies name it. If none does any more, they may go anywhere.
-func ToSendBack(topic string, rules policy.Rules) (needs []Need) {
-	for _, r := range rules {
-		if r.Policy[policy.DeadLetter] == topic {
-			need := toPattern(Requeue, r.Pattern)
-			need.Channel = cmp.Or(need.Channel, "*") // letters return to channels, not to their topic
-			needs = append(needs, need)
-		}
-	}
-	if needs == nil {
-		return []Need{{Rights: Requeue}}
-	}
-	return needs
 }

@@ -227,7 +227,7 @@ func readLines(path string) (lines []string, err error) {
 	return lines, nil
 }
 
-// writeLines writes the file in the lowest format that can hold it, so that older nodes can read it as long as possible.
+// writeLines writes the file in the lowest format that can hold it, because other nodes may share it.
 func writeLines(path string, lines []string) error {
 	format := lowestFormat(lines)
 	if i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, usersHead) }); i >= 0 {

@@ -222,7 +222,7 @@ func (s *subscription) OnRequeue(m *nsq.Message, delay time.Duration, backoff bo
 const unhandled = time.Duration(math.MinInt64)
 
 // Return gives back a message of a Consumer that the program has not tried to handle, for example because it is stopping. That does not
-// use up an attempt, so it cannot make the message a dead letter. A stock nsqd, or a node of 0.2.0, counts it as a requeue.
+// use up an attempt, so it cannot make the message a dead letter. A stock nsqd counts it as a requeue.
 func Return(m *nsq.Message) { m.RequeueWithoutBackoff(unhandled) }
 
 func (s *subscription) requeue(m *nsq.Message, delay time.Duration) {

@@ -34,7 +34,7 @@ const (
 // The value may share the body's memory.
 func (f Field) Value(body string) (string, Presence) {
 	value, presence := f.value(body)
-	if presence != Missing || !f.Several() { // /a,/b is also one pointer, into a member "a,", and earlier releases read it so
+	if presence != Missing || !f.Several() { // /a,/b is also one pointer, into a member "a,"
 		return value, presence
 	}
 	joined, least := make([]byte, 0, 128), Set

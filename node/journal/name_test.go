@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Members of earlier releases read these texts in records and snapshots.
+// Other members read these texts in records and snapshots.
 func TestNamesKeepTheirFormat(t *testing.T) {
 	for text, name := range map[string]Name{
 		"orders": {Topic: "orders"}, "orders:billing": {Topic: "orders", Channel: "billing"}, "orders:#history": {Topic: "orders", Archive: true},

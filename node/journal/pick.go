@@ -13,8 +13,7 @@ import (
 // Picking returns the next chosen messages, up to n and maxBytes of bodies, and a function that removes them. At the end it returns none.
 type Picking func(n, maxBytes int) (batch []message.Message, remove func() error, err error)
 
-// Pick chooses among the messages that wait in the topic now. The topic is not open. Releases up to 0.3 ignore the removal, so no replica
-// may run one.
+// Pick chooses among the messages that wait in the topic now. The topic is not open.
 func (t *Topic) Pick(wants func(*message.Message) bool) Picking {
 	h, _ := t.view()
 	waiting := lineup{header: h, next: h.released + 1, end: h.last + 1}

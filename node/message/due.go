@@ -1,8 +1,8 @@
 package message
 
 // A journal has one time for each unfinished message. That is the end of its delay or, with a key, the timeout of its delivery. The next
-// leader must tell them apart, so a delay ends on a multiple of delayStep, and a timeout never does. Earlier releases round neither, which
-// makes their delays look like timeouts: the safe side.
+// leader must tell them apart, so a delay ends on a multiple of delayStep, and a timeout never does. A stored delay that is not rounded
+// looks like a timeout: the safe side.
 const delayStep = 1 << 16 // ns
 
 // DelayUntil returns the Due of a message that comes back at a time, or some microseconds later.

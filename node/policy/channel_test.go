@@ -33,7 +33,7 @@ func TestChannelsTakeOnlyTheirSettings(t *testing.T) {
 	}
 }
 
-func TestNeedsNamesWhatEarlierReleasesIgnore(t *testing.T) {
+func TestNeedsNamesTheAbilitiesOfAPolicy(t *testing.T) {
 	for line, want := range map[string][]string{
 		"a max-attempts=1": nil, "a:b": nil, "a:b max-attempts=1": {ChannelPatterns}, "a max-rate=1/s filter=/a=b": {"max-rate", "filter"},
 	} {

@@ -41,10 +41,3 @@ func (l *Limits) MissingField(body string) (f field.Field, missing bool) {
 	}
 	return field.Field{}, false
 }
-
-// hasSeveralFields reports whether a key or an id is made of several fields.
-func (p Policy) hasSeveralFields() bool {
-	key, _ := field.Parse(p[Key])
-	id, _ := field.Parse(p[Dedupe])
-	return key.Several() || id.Several()
-}

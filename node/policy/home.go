@@ -14,7 +14,7 @@ import (
 )
 
 // Order by key and de-duplication need one place that stores all publishes of a topic: its home. The mesh chooses it for each topic, unless a
-// policy names one. Earlier releases know only those that policies name.
+// policy names one.
 
 // Names of the settings that have to do with a home.
 const (

@@ -139,7 +139,7 @@ func (f inForce) limits() (l Limits) {
 	return l
 }
 
-// SharedSafety returns how safe a topic is on every node of the mesh, those of 0.2.0 included: without config files and dead letters.
+// SharedSafety returns how safe a topic is by the policies of the mesh alone: without config files and dead letters.
 func (r Rules) SharedSafety(topic string) Safety {
 	return slices.DeleteFunc(slices.Clone(r), func(one Rule) bool { return one.Source != Mesh }).own(topic, "").limits().Safety()
 }

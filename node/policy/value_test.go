@@ -71,7 +71,7 @@ func FuzzNormal(f *testing.F) {
 				t.Errorf("%s=%q becomes %q, and that %q, %v", s.Name, text, normal, again, err)
 			}
 			if reads := plain[s.Form]; reads != nil && !reads(normal) {
-				t.Errorf("%s=%q becomes %q, which earlier releases ignore", s.Name, text, normal)
+				t.Errorf("%s=%q becomes %q, which is not in the normal form", s.Name, text, normal)
 			}
 		}
 	})

@@ -57,7 +57,7 @@ func (c *Channel) setInheriting(s Store, on bool) {
 	}
 }
 
-// maxDoubtedBytes limits the messages that wait in memory for a missing node. In the journal of an earlier release, a whole backlog of
+// maxDoubtedBytes limits the messages that wait in memory for a missing node. If stored delays are not rounded, a whole backlog of
 // requeued messages looks as if it were in flight.
 const maxDoubtedBytes = 64 << 20
 
@@ -94,7 +94,7 @@ func (c *Channel) isWorthDoubt(m *message.Message, doubt *Claim) bool {
 	return c.mayBeInFlight(m, wall) && c.endOfDoubt(m, doubt, now) > now
 }
 
-// mayBeInFlight also knows a long delay that an earlier release has stored: no timeout is that far away.
+// mayBeInFlight also knows a long delay that was stored without rounding: no timeout is that far away.
 func (c *Channel) mayBeInFlight(m *message.Message, wall int64) bool {
 	return message.MayBeInFlight(m.Attempts, m.Due) && m.Due-wall <= int64(c.options.MaxMsgTimeout)+clockAhead
 }

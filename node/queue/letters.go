@@ -27,7 +27,7 @@ type Letter struct {
 	After          Outcome    // of the last delivery: Requeued or TimedOut
 	Published      int64      // of the original, in Unix nanoseconds
 	Died           int64      // also the timestamp of the copy, unless that was refused at first
-	Original       message.ID // 0 if an earlier release has recorded the letter
+	Original       message.ID // 0 if the letter's record lacks it
 }
 
 // FormatLetters returns a line for each letter, for the file and for other nodes. Later releases may add fields at the end.

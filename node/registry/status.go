@@ -68,14 +68,6 @@ func (r *Registry) HasDocument(owner string) bool {
 	return r.docs.all[owner] != nil
 }
 
-// MissedPolicy reports whether a node's document shows that it does not have the latest policy of a pattern.
-func (r *Registry) MissedPolicy(owner, pattern string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	d := r.docs.all[owner]
-	return d != nil && decodeStamped(d.entries[key(kindPolicy, pattern)].value, owner).text != r.policies[pattern].text
-}
-
 // Lacks returns those of a topic's channels that a node has not registered.
 func (r *Registry) Lacks(owner, topic string, channels []string) (missing []string) {
 	r.mu.Lock()

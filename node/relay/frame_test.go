@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// plainAnswers encodes answers without shortcuts, as earlier releases do.
+// plainAnswers encodes answers without shortcuts.
 func plainAnswers(answers []queue.Answer) (b []byte) {
 	for _, a := range answers {
 		b = binary.AppendUvarint(append(binary.AppendUvarint(b, uint64(a.ID)), byte(a.Outcome)), uint64(a.Delay))
@@ -28,7 +28,7 @@ func readAnswers(r *message.Reader) (answers []queue.Answer) {
 	return answers
 }
 
-func TestAnswersAreEncodedAsByEarlierReleases(t *testing.T) {
+func TestAnswersEqualTheirPlainEncoding(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, first := range []message.ID{0, 100, 1<<14 - 20, 0x18a433d50f669000, 1<<64 - 200} {
 		a, answers := queue.Answer{ID: first}, []queue.Answer(nil)

@@ -73,7 +73,7 @@ func (js *Journals) ReadStream(s backup.Stream, first uint64, bytes int) (page b
 	return page, err
 }
 
-// readable is a stream as it was held or, for the command of an earlier release, as it is now.
+// readable is a stream as it was held or, without a hold, as it is now.
 type readable interface {
 	CompactPlaces() journal.Places
 	ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error)

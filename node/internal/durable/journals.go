@@ -154,8 +154,8 @@ func namesIn(j *journal.Journal) (all []queue.Names) {
 		if markIn(j, t.Name().Topic) != Shown {
 			continue
 		}
-		if name := t.Name(); kindOf(name) == shared || !t.Idle() { // earlier releases could leave an idle one behind its channel
-			all = append(all, queue.Names{Topic: name.Topic, Channels: t.Channels()})
+		if !isLeftBehind(t) {
+			all = append(all, queue.Names{Topic: t.Name().Topic, Channels: t.Channels()})
 		}
 	}
 	return all

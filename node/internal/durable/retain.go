@@ -46,13 +46,6 @@ func (t *Topic) retain() {
 	}
 }
 
-// hasOldLimit reports whether an earlier release has set a limit of bytes. It was one for each journal then, and stays so, because an upgrade
-// must remove no history. 0.2.0 has not recorded its value.
-func (s *stream) hasOldLimit(bytes int64) bool {
-	recorded := s.stored.Recorded()
-	return s.stored.Retains() && !recorded.Shared && (recorded.Bytes == bytes || !recorded.Keeps())
-}
-
 // Retained implements queue.Durable.
 func (t *Topic) Retained() (all, lessSafe int64) {
 	now := t.now.Load()

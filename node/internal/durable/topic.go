@@ -124,7 +124,7 @@ func (t *Topic) openStream(journalName string, kind kind) (*stream, error) {
 		return nil, err
 	}
 	if kind == archive {
-		s.stored.Pass() // earlier releases took two steps to add to it, and may have crashed in between
+		s.completeArchive()
 	}
 	if _, err := s.connect(t.channels...); err != nil {
 		return nil, fmt.Errorf("open topic %s in the journal: %w", t.name, err)

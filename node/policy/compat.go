@@ -1,0 +1,25 @@
+package policy
+
+import "github.com/nsqmesh/nsqmesh/node/field"
+
+// Needs returns the abilities that a node must have to follow a policy.
+//
+// Deprecated: every member has all of them.
+func Needs(pattern string, p Policy) (all []string) {
+	for _, ability := range Abilities() {
+		if _, sets := p[ability]; sets || ability == ChannelPatterns && ofChannels(pattern) && len(p) > 0 {
+			all = append(all, ability)
+		}
+	}
+	if p.hasSeveralFields() {
+		all = append(all, SeveralFields)
+	}
+	return all
+}
+
+// hasSeveralFields reports whether a key or an id is made of several fields.
+func (p Policy) hasSeveralFields() bool {
+	key, _ := field.Parse(p[Key])
+	id, _ := field.Parse(p[Dedupe])
+	return key.Several() || id.Several()
+}

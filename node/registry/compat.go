@@ -1,0 +1,11 @@
+package registry
+
+// MissedPolicy reports whether a node's document shows that it does not have the latest policy of a pattern.
+//
+// Deprecated: a node announces what it has achieved, in its ReplicatedNote.
+func (r *Registry) MissedPolicy(owner, pattern string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	d := r.docs.all[owner]
+	return d != nil && decodeStamped(d.entries[key(kindPolicy, pattern)].value, owner).text != r.policies[pattern].text
+}
