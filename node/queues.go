@@ -96,6 +96,13 @@ func (m *meshOf) republish(a queue.Again) error  { return m.node.Load().republis
 
 func (m *meshOf) Node() string { return m.node.Load().registry.ID() }
 
+func (m *meshOf) JoinedAt() uint64 {
+	if n := m.node.Load(); n != nil {
+		return n.registry.JoinedAt()
+	}
+	return 0
+}
+
 func (m *meshOf) Created(topic, channel string) uint64 {
 	return m.node.Load().registry.CreationCounter(topic, channel)
 }

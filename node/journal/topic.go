@@ -203,6 +203,22 @@ func (t *Topic) SetCreated(stamp uint64) {
 	}
 }
 
+// RaiseCreated raises the known creation stamps of the topic and its channels to at least stamp. It does not wait for
+// the disk.
+func (t *Topic) RaiseCreated(stamp uint64) {
+	defer t.lockToPropose()()
+	if next := t.header; next.created != 0 && next.created < stamp {
+		next.created = stamp
+		t.changeHeader(kindRetain, next.appendRetain(nil))
+	}
+	for _, c := range t.cursors {
+		if c.created != 0 && c.created < stamp {
+			c.created = stamp
+			c.propose(cursorRecord{next: c.logged, created: stamp})
+		}
+	}
+}
+
 // Channels returns the names of the topic's channels, sorted.
 func (t *Topic) Channels() []string {
 	t.mu.Lock()

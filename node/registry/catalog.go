@@ -181,6 +181,9 @@ func (r *Registry) Proposal(i Intent) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i.Stamp = r.nextStamp()
+	if i.Kind != Create {
+		i.mesh = r.index.mesh
+	}
 	return appendCatalogEntry([]byte{catalogVersion}, i.key(), i.value())
 }
 

@@ -213,7 +213,7 @@ func (ds *documents) applySnapshot(q *request, d *document, rec record) {
 func (ds *documents) replace(d *document, s *staging) {
 	old, same := d.entries, d.generation == s.generation
 	if !same {
-		ds.registry.inheritLostPauses(d, s.entries)
+		ds.registry.inheritLostIntents(d, s.entries)
 	}
 	d.entries, d.generation, d.version = s.entries, s.generation, s.version
 	d.floor, d.recent, d.staged = s.version, nil, nil

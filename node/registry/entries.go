@@ -29,6 +29,7 @@ const (
 	kindHome        = 'o' // o/topic                  where its home is; repeated by every node
 	kindDeclined    = 'z' // z/topic/channel          the owner has deleted it for itself alone, and takes no copy
 	kindDeparture   = 'f' // f                        a node was forgotten, and may return until this expires
+	kindJoined      = 'y' // y                        the stamp under which the owner joined its mesh
 )
 
 // subject is a parsed key.
@@ -79,8 +80,8 @@ func key(kind byte, parts ...string) string {
 // parseKey returns false for keys that this release does not use.
 func parseKey(k string) (subject, bool) {
 	if len(k) < 2 || k[1] != '/' {
-		if k == key(kindDeparture) {
-			return subject{kind: kindDeparture}, true
+		if k == key(kindDeparture) || k == key(kindJoined) {
+			return subject{kind: k[0]}, true
 		}
 		return subject{kind: kindNode}, k == "n"
 	}

@@ -53,20 +53,22 @@ func (r *Registry) inheritEarly(d *document) {
 	}
 }
 
-// inheritLostPauses keeps the pauses and resumes that a node has announced, but could not save before it crashed. The others have applied
-// them, so it has to learn them again. restarted is what its document has now.
-func (r *Registry) inheritLostPauses(d *document, restarted map[string]entry) {
+// inheritLostIntents keeps the deletes, pauses and resumes that a node has announced and then lost, in a crash or with
+// a disk that was set back. The others have applied them, so it has to learn them again. restarted is what its
+// document has now.
+func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 	savedStamp := func(k string) Stamp { return decodeStamped(restarted[k].value, d.owner).stamp }
 	lost := map[string]entry{}
 	for k, e := range d.entries {
 		s, valid := parseKey(k)
-		if !valid || s.kind != kindPause || e.deleted {
+		lasts := s.kind == kindPause || s.kind == kindDelete && !s.ephemeral()
+		if !valid || !lasts || e.deleted {
 			continue
 		}
 		announced := decodeStamped(e.value, d.owner).stamp
 		deleted := later(savedStamp(key(kindDelete, s.topic)), savedStamp(key(kindDelete, s.topic, s.channel)))
 		saved := later(savedStamp(k), deleted)
-		if inForce, _ := r.findIntent(Pause, s.topic, s.channel); inForce.Stamp == announced && saved.Less(announced) {
+		if inForce, _ := r.findIntent(IntentKind(s.kind), s.topic, s.channel); inForce.Stamp == announced && saved.Less(announced) {
 			lost[k] = e
 		}
 	}

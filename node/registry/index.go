@@ -17,6 +17,7 @@ type index struct {
 	clock      *clock
 	own        *document
 	catalog    *catalog
+	mesh       meshTag // of this node
 	topics     map[string]*topicIndex
 	sources    map[*document]map[string]*source // by nsqd
 	lastSource uint64
@@ -48,7 +49,7 @@ func (s *source) key() producerKey { return producerKey{s.doc.owner, s.nsqd} }
 
 func newIndex(own *document, c *clock) *index {
 	x := &index{
-		own: own, clock: c, catalog: newCatalog(),
+		own: own, clock: c, catalog: newCatalog(), mesh: noMesh,
 		topics: map[string]*topicIndex{}, sources: map[*document]map[string]*source{},
 		inheritedAt: map[string]instant{},
 	}

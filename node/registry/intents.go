@@ -36,6 +36,8 @@ type Intent struct {
 	ByNsqd         bool // of a Delete: requested on an nsqd port, so lookups still know the topic; see LookupJSON
 	Topic, Channel string
 	Stamp          Stamp
+
+	mesh meshTag // of a delete or pause in the catalog
 }
 
 // Covers reports whether the intent applies to something created under that stamp.
@@ -45,13 +47,15 @@ func (i Intent) Covers(created Stamp) bool { return created.Less(i.Stamp) }
 
 func intentOf(s subject, v stamped) Intent {
 	return Intent{
-		Kind: IntentKind(s.kind), Topic: s.topic, Channel: s.channel, Stamp: v.stamp,
+		Kind: IntentKind(s.kind), Topic: s.topic, Channel: s.channel, Stamp: v.stamp, mesh: decodeMeshTag(v.text),
 		Paused: v.flag && s.kind == kindPause, ByNsqd: v.flag && s.kind == kindDelete,
 	}
 }
 
-func (i Intent) value() stamped { return stamped{flag: i.Paused || i.ByNsqd, stamp: i.Stamp} }
-func (i Intent) key() string    { return key(byte(i.Kind), i.Topic, i.Channel) }
+func (i Intent) value() stamped {
+	return stamped{flag: i.Paused || i.ByNsqd, stamp: i.Stamp, text: i.mesh.encode()}
+}
+func (i Intent) key() string { return key(byte(i.Kind), i.Topic, i.Channel) }
 
 func (i Intent) valid() bool {
 	return names.ValidTopic(i.Topic) && (i.Channel == "" || names.ValidChannel(i.Channel))

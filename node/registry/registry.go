@@ -252,6 +252,8 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		}
 	case s.kind == kindDeparture:
 		r.departedUntil = max(r.departedUntil, e.expires)
+	case s.kind == kindJoined:
+		r.observeStamp(decodeStamped(e.value, d.owner).stamp)
 	case s.kind == kindHome:
 		r.adoptHome(s.pattern, decodeStamped(e.value, d.owner).text)
 	case s.kind == kindPolicy:

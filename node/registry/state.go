@@ -21,11 +21,15 @@ type deletes struct {
 	ofTopic  Stamp
 	gossiped nameMap[nameIndex]
 	agreed   nameMap[Intent]
+	mesh     meshTag // of this node
 }
 
 // latest returns the stamp of the latest delete of a channel or its topic. It covers all statements with older stamps.
 func (d deletes) latest(channel string) Stamp {
-	stamp := later(d.ofTopic, d.agreed.get(channel).Stamp)
+	stamp := d.ofTopic
+	if i := d.agreed.get(channel); i.mesh.countsIn(d.mesh) {
+		stamp = later(stamp, i.Stamp)
+	}
 	for _, f := range d.gossiped.get(channel).statements {
 		stamp = later(stamp, f.stamp)
 	}
@@ -34,18 +38,19 @@ func (d deletes) latest(channel string) Stamp {
 
 // state returns what all documents and the catalog say about a topic now.
 func (x *index) state(topic string) topicState {
-	s := topicState{topicIndex: x.topics[topic], agreed: x.catalog.intents.get(topic)}
+	s := topicState{topicIndex: x.topics[topic], agreed: x.catalog.intents.get(topic), deletes: deletes{mesh: x.mesh}}
 	if s.topicIndex == nil {
 		s.topicIndex = &topicIndex{topic: topic}
 	}
 	ofTopic, _ := s.intent(Delete, "")
-	s.deletes = deletes{ofTopic.Stamp, s.deleted, s.agreed.deleted}
+	s.deletes = deletes{ofTopic.Stamp, s.deleted, s.agreed.deleted, x.mesh}
 	return s
 }
 
 // intent returns the intent of a kind and name that is in force: the latest, unless a delete covers it.
 func (s topicState) intent(kind IntentKind, channel string) (Intent, bool) {
 	i, found := s.agreed.find(kind, channel)
+	found = found && i.mesh.countsIn(s.deletes.mesh)
 	for _, f := range s.statements(byte(kind), channel) {
 		if !found || i.Stamp.Less(f.stamp) {
 			i = intentOf(subject{kind: f.kind, topic: s.topic, channel: channel}, stamped{flag: f.flag, stamp: f.stamp})

@@ -101,7 +101,7 @@ func (r *Registry) Load() error {
 func (s *savedState) forgetStamps() {
 	s.Created = nil
 	s.Entries = slices.DeleteFunc(s.Entries, func(e savedEntry) bool { return e.Key != "" && isRegistration(e.Key[0]) })
-	s.Counter = max(s.Counter, uint64(time.Now().UnixMilli())) // no node has counted this far
+	s.Counter = beyond(s.Counter)
 }
 
 // latest returns the entry that counts for each key, which is the last one.
@@ -200,7 +200,7 @@ func persistent(k string, e entry) bool {
 		return false
 	}
 	switch s.kind {
-	case kindTopic, kindChannel, kindDeclined, kindDeparture, kindHome:
+	case kindTopic, kindChannel, kindDeclined, kindDeparture, kindHome, kindJoined:
 		return true
 	case kindName:
 		return decodeStamped(e.value, "").flag // nobody would register an inherited name again

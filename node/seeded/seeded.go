@@ -38,7 +38,7 @@ const (
 // Faults returns all faults.
 func Faults() []Fault {
 	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, RaiseSkipsLanes, ForgetDeliveries}, slices.Concat(ofQueues, ofStorage)...)
+		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, RaiseSkipsLanes, ForgetDeliveries}, slices.Concat(ofQueues, ofJoins, ofStorage)...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

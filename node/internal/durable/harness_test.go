@@ -35,6 +35,7 @@ type fakeMesh struct {
 
 func (m *fakeMesh) Node() string                  { return "this" }
 func (m *fakeMesh) Created(string, string) uint64 { return m.created }
+func (m *fakeMesh) JoinedAt() uint64              { return 0 }
 func (m *fakeMesh) PolicyVersion(string) uint64   { return m.version }
 
 func (m *fakeMesh) Deleted(topic, channel string, created uint64) bool {

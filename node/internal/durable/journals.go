@@ -44,6 +44,9 @@ type Mesh interface {
 	// Created returns the creation stamp of a topic, or of a channel of it.
 	Created(topic, channel string) uint64
 
+	// JoinedAt returns the stamp under which this node has brought its queues into the mesh, or 0.
+	JoinedAt() uint64
+
 	// Deleted reports whether a delete covers a topic or channel with a stamp, which is 0 if it is unknown.
 	Deleted(topic, channel string, created uint64) bool
 

@@ -59,6 +59,17 @@ func (js *Journals) removeAllDeleted(j *journal.Journal) error {
 	return nil
 }
 
+// restamp replaces the stamps that a stream, which may be nil, has from before this node joined its mesh. The journal
+// records that, because its next leader may have been in the mesh for longer.
+func (js *Journals) restamp(t *journal.Topic) {
+	if js.Mesh == nil || t == nil {
+		return
+	}
+	if joined := js.Mesh.JoinedAt(); joined != 0 {
+		t.RaiseCreated(joined)
+	}
+}
+
 // deleted returns the channels of a stream that a delete covers, or whether it covers all of it.
 func (js *Journals) deleted(t *journal.Topic) (channels []string, whole bool) {
 	if js.Mesh == nil || t == nil || !t.Replicated() && markIn(t.Journal(), t.Name().Topic) == Shown { // a local journal misses deletes only in a handover
@@ -71,6 +82,7 @@ func (js *Journals) deleted(t *journal.Topic) (channels []string, whole bool) {
 
 // removeDeleted removes from a stream, which may be nil and is not open here, what deletes cover.
 func (js *Journals) removeDeleted(t *journal.Topic) error {
+	js.restamp(t)
 	channels, whole := js.deleted(t)
 	if whole {
 		return t.Remove()
@@ -87,6 +99,7 @@ func (js *Journals) removeDeleted(t *journal.Topic) error {
 // only after the takeover.
 func (t *Topic) RemoveDeleted() {
 	for _, s := range t.streams() {
+		t.js.restamp(s.stored)
 		if channels, whole := t.js.deleted(s.stored); whole || len(channels) > 0 {
 			t.leaveJournal(s.journal)
 			t.queue.Enforce() // opens it again, without them

@@ -1,0 +1,143 @@
+package registry
+
+import (
+	"encoding/binary"
+	"maps"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// Stamps order the changes of one mesh only. Gossip therefore calls JoinMesh before this node exchanges anything with a
+// mesh that it has not been in, and no stamp of the time before remains in a document. The two places that one node
+// cannot rewrite are covered otherwise: intents in the catalog name their mesh, and journals are raised to JoinedAt.
+
+// Counter returns the highest counter of a stamp that this node has seen.
+func (r *Registry) Counter() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.counter
+}
+
+// JoinMesh makes the topics and channels of this node newer than all deletes of a mesh that has counted this far, and
+// withdraws the deletes that this node knows. Unless it founds that mesh, its pauses hold only for its own queues from
+// now on, and its policies only for patterns that the mesh has never had. All of that reaches the disk in one write.
+func (r *Registry) JoinMesh(counter uint64, founder bool) error {
+	r.mu.Lock()
+	hasPast := r.counter > 0
+	r.counter = beyond(max(r.counter, min(counter, maxNumber/2)))
+	joined := r.nextStamp()
+	for _, d := range r.docs.all {
+		if d != r.own {
+			r.docs.withdraw(d)
+		}
+	}
+	for _, left := range r.estates {
+		r.docs.withdraw(left.document)
+	}
+	clear(r.copying)
+	for _, k := range r.own.liveKeys() {
+		r.carryOver(k, joined, founder)
+	}
+	if founder {
+		r.keepAgreedPauses()
+	}
+	r.put(key(kindJoined), stamped{stamp: joined, flag: hasPast}.encode(r.own.owner), 0)
+	r.commit()
+	return r.Persist()
+}
+
+// beyond returns a counter for a node that cannot be sure how far its mesh has counted: a member may lag, and earlier
+// releases do not tell. No mesh keeps up a thousand changes a second, so the time in milliseconds is ahead of it.
+func beyond(counter uint64) uint64 { return max(counter, uint64(max(0, time.Now().UnixMilli()))) }
+
+// carryOver rewrites an entry of the own document for another mesh.
+func (r *Registry) carryOver(k string, joined Stamp, founder bool) {
+	s, _ := parseKey(k)
+	v, _ := r.ownValue(k)
+	switch {
+	case s.kind == kindDelete && seeded.Sometimes(seeded.BringDeletes, 1): // as if it had counted further than the mesh
+		r.put(k, stamped{stamp: Stamp{joined.Counter - 1, joined.Node}}.encode(r.own.owner), intentLife)
+	case isRegistration(s.kind) && seeded.Sometimes(seeded.KeepStamps, 1):
+	case founder && (s.kind == kindPause || s.kind == kindPolicy):
+	case s.kind == kindDelete, s.kind == kindPause:
+		r.remove(k)
+	case s.kind == kindPolicy && v.text == "":
+		delete(r.policies, s.pattern)
+		r.remove(k)
+	case s.kind == kindPolicy:
+		delete(r.policies, s.pattern)
+		r.adoptPolicy(s.pattern, stamped{stamp: Stamp{Node: r.own.owner}, text: v.text})
+	case s.hasStamp():
+		v.stamp = joined
+		r.put(k, v.encode(r.own.owner), 0)
+	}
+}
+
+// withdraw keeps the copy of a document from other nodes, and ends its intents. Lookups use the rest until its owner
+// has joined too, and any version replaces it then.
+func (ds *documents) withdraw(d *document) {
+	maps.DeleteFunc(d.entries, func(k string, _ entry) bool {
+		s, valid := parseKey(k)
+		if !valid || !s.isIntent() {
+			return false
+		}
+		ds.registry.entryChanged(d, k, entry{deleted: true})
+		return true
+	})
+	d.generation, d.version, d.staged, d.live = 0, 0, nil, d.count()
+	ds.rehash(d)
+}
+
+// JoinedAt returns the counter under which this node has brought its past into the mesh, or 0 if it had none.
+func (r *Registry) JoinedAt() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if v, _ := r.ownValue(key(kindJoined)); v.flag {
+		return v.stamp.Counter
+	}
+	return 0
+}
+
+// keepAgreedPauses repeats the pauses of a lone node's catalog in its document, because they name no mesh.
+func (r *Registry) keepAgreedPauses() {
+	for _, list := range r.index.catalog.intents.all() {
+		for _, i := range list.current {
+			if inForce, _ := r.findIntent(Pause, i.Topic, i.Channel); i.Paused && i == inForce {
+				r.putIntent(Intent{Kind: Pause, Paused: true, Topic: i.Topic, Channel: i.Channel})
+			}
+		}
+	}
+}
+
+// SetMesh names the mesh of this node.
+func (r *Registry) SetMesh(id uint64) {
+	r.mu.Lock()
+	defer r.commit()
+	r.index.mesh = meshTag(id)
+	for topic := range r.index.catalog.intents.all() {
+		r.index.intentsChanged(topic, "")
+	}
+}
+
+// meshTag is the id of the mesh in which an intent was made.
+type meshTag uint64
+
+const (
+	anyMesh meshTag = iota // as in documents, and in the commands of earlier releases
+	noMesh                 // its node has always been alone
+)
+
+func (t meshTag) countsIn(mesh meshTag) bool { return t == anyMesh || t == mesh }
+
+func (t meshTag) encode() string {
+	if t == anyMesh {
+		return ""
+	}
+	return string(binary.AppendUvarint(nil, uint64(t)))
+}
+
+func decodeMeshTag(text string) meshTag {
+	t, _ := binary.Uvarint([]byte(text))
+	return meshTag(t)
+}

@@ -1,0 +1,85 @@
+package registry
+
+import "testing"
+
+func join(t *testing.T, r *Registry, counter uint64, founder bool) {
+	t.Helper()
+	if err := r.JoinMesh(counter, founder); err != nil {
+		t.Fatal(err)
+	}
+	r.SetMesh(7)
+}
+
+func TestJoinOutranksAMeshThatIsAheadOfTheClockAndSurvivesACrash(t *testing.T) {
+	mesh := newTest(5)
+	mesh.counter = 1 << 50
+	createTopic(mesh, "mine")
+	deleted := deleteTopic(mesh, "mine")
+
+	dir := t.TempDir()
+	r := reopened(t, dir)
+	r.SetTopic("mine", with("c"))
+	createTopic(r, "theirs")
+	deleteTopic(r, "theirs")
+	join(t, r, mesh.Counter(), false)
+
+	r = reopened(t, dir)
+	created, _ := r.Created("mine", "c")
+	if created.Less(deleted) || r.JoinedAt() != created.Counter || len(r.IntentsOf("theirs")) > 0 {
+		t.Errorf("its channel has the stamp %v, it joined at %d, and it brings %v", created, r.JoinedAt(), r.IntentsOf("theirs"))
+	}
+}
+
+func TestPausesAndPoliciesOfTheFounderWin(t *testing.T) {
+	founder, newcomer := newTest(0), newTest(1)
+	founder.SetPolicy("both", "founder")
+	founder.SetPolicy("removed", "founder")
+	pauseTopic(founder, "first", true)
+	founder.Catalog().Apply(propose(founder, Pause, "agreed", "", true))
+	newcomer.counter = 100
+	newcomer.SetPolicy("both", "newcomer")
+	newcomer.SetPolicy("own", "newcomer")
+	newcomer.SetPolicy("removed", "")
+	pauseTopic(newcomer, "first", false)
+	pauseTopic(newcomer, "second", true)
+	join(t, founder, newcomer.Counter(), true)
+	join(t, newcomer, founder.Counter(), false)
+	exchange(t, founder, newcomer)
+	for _, r := range []*Registry{founder, newcomer} {
+		wantPolicies(t, r, map[string]string{"both": "founder", "removed": "founder", "own": "newcomer"})
+		if !r.Paused("first", "") || !r.Paused("agreed", "") || r.Paused("second", "") {
+			t.Errorf("got %v and %v", r.IntentsOf("first"), r.IntentsOf("second"))
+		}
+	}
+}
+
+func TestJoiningNodePassesOnNoDeleteOfItsFormerMesh(t *testing.T) {
+	mesh, joining, behind := newTest(0), newTest(1), newTest(2)
+	createTopic(behind, "orders")
+	deleteTopic(behind, "orders")
+	exchange(t, joining, behind)
+	join(t, joining, mesh.Counter(), false)
+	exchange(t, mesh, joining)
+	if got := append(mesh.IntentsOf("orders"), joining.IntentsOf("orders")...); len(got) > 0 || mesh.Hash() != joining.Hash() {
+		t.Errorf("got the intents %v, and the hashes %x and %x", got, mesh.Hash(), joining.Hash())
+	}
+	join(t, behind, joining.Counter(), false)
+	exchange(t, joining, behind)
+	if joining.Hash() != behind.Hash() {
+		t.Error("the document does not return when its owner joins")
+	}
+}
+
+func TestDeleteOutlivesTheRestoreOfItsNode(t *testing.T) {
+	deleter, other := newTest(0), newTest(1)
+	createChannel(deleter, "orders", "retired")
+	deleteChannel(deleter, "orders", "retired")
+	pull(t, other, deleter)
+	restored := New(Options{ID: deleter.ID(), Generation: deleter.own.generation + 1}, nil)
+	createChannel(restored, "orders", "retired")
+	pull(t, other, restored)
+	pull(t, restored, other)
+	if other.Known("orders", "retired") || restored.Known("orders", "retired") {
+		t.Error("the channel is back")
+	}
+}
