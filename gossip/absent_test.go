@@ -149,6 +149,7 @@ func TestSimSeedsComeBeforeDepartedMembers(t *testing.T) {
 				addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 9, byte(i >> 8), byte(i)}), 4155)
 				earlier.table.remember(knownMember{addr: addr, ID: fmt.Sprint(i), LostAt: time.Now().Unix(), Left: empty, Empty: empty})
 			}
+			earlier.identity.merge(meshID{number: 1})
 			earlier.membersFile.save(earlier.node)
 
 			var dials atomic.Int64

@@ -60,7 +60,7 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 		k.services.purpose(peer.purpose).deliver(&Stream{Conn: conn, Peer: peer.id})
 		return
 	}
-	if _, err := k.adopt(membership, conn, peer.hello, false); err != nil {
+	if _, err := k.adopt(membership, conn, peer, false); err != nil && !errors.Is(err, errMeshChanged) {
 		k.warnOnce("failed to accept link", peer.name, raw.RemoteAddr().String(), err)
 	}
 }

@@ -40,7 +40,6 @@ type census struct {
 
 	complete bool // no member is missing without a goodbye
 	company  bool // some member is alive
-	first    bool // no live member that could create the mesh's id has a lower id than this node
 }
 
 // update takes the census again if it is outdated.
@@ -50,20 +49,17 @@ func (c *census) update(n *node) {
 		return
 	}
 	live := n.table.countLive()
-	*c = census{version: version, takenAt: time.Now(), alive: make(map[netip.AddrPort]bool, live+1), complete: true, company: live > 0, first: true}
+	*c = census{version: version, takenAt: time.Now(), alive: make(map[netip.AddrPort]bool, live+1), complete: true, company: live > 0}
 	c.alive[n.advertise] = true
-	n.table.each(func(r *record) { c.add(r, n.cfg.ID) })
+	n.table.each(c.add)
 	for _, list := range []*[]target{&c.unlisted, &c.recent, &c.old} {
 		*list = slices.DeleteFunc(*list, func(t target) bool { return c.alive[t.addr] })
 	}
 }
 
-func (c *census) add(r *record, self string) {
+func (c *census) add(r *record) {
 	p := r.shown
 	t := target{p.addr, p.id}
-	if r.status.Alive() && r.id < self {
-		c.first = false
-	}
 	if c.takenAt.Sub(r.unheardAt) < unheardUntil && !r.lastRun.left {
 		c.unheard = append(c.unheard, r.unheardAt)
 	}

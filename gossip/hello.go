@@ -31,7 +31,8 @@ type hello struct {
 	nonce   [nonceSize]byte
 	to      string // the id of the node that is expected to answer, if that is known
 
-	encrypts bool // the node offers to go on in TLS without certificates (encrypt.go)
+	encrypts bool   // the node offers to go on in TLS without certificates (encrypt.go)
+	counter  uint64 // of its state (history.go); earlier releases send none
 }
 
 func (h hello) encode() []byte {
@@ -48,7 +49,11 @@ func (h hello) encode() []byte {
 	b = append(b, h.nonce[:]...)
 	b = binary.BigEndian.AppendUint64(b, h.mesh.number)
 	b = append(b, bit(h.mesh.final, 1))
-	return append(appendText(b, h.to), bit(h.encrypts, 1))
+	b = append(appendText(b, h.to), bit(h.encrypts, 1))
+	if h.counter != 0 {
+		b = binary.BigEndian.AppendUint64(b, h.counter)
+	}
+	return b
 }
 
 // decodeHello parses a hello. It ignores trailing bytes, so that later releases can add fields.
@@ -71,6 +76,9 @@ func decodeHello(b []byte) (hello, error) {
 	h.encrypts = r.uint8() == 1
 	if r.bad { // these fields came later
 		return hello{}, ErrOutdated
+	}
+	if len(r.rest) >= 8 {
+		h.counter = r.uint64()
 	}
 	return h, r.err()
 }
@@ -127,12 +135,14 @@ func newNonce() (n [nonceSize]byte) {
 type greeting struct {
 	hello
 	credential
+	proposed meshID // by this node
 }
 
 // run performs the handshake on a new connection. It returns the connection to go on with.
 func (g handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer greeting, err error) {
 	defer deadline(conn, timeout)()
 	mine := g.mine.encode()
+	peer.proposed = g.mine.mesh
 	theirs, err := g.exchange(conn, dialler, frameHello, mine, func(theirs []byte) (err error) {
 		peer.hello, err = g.checkHello(theirs)
 		return err

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,13 +14,14 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // meshID identifies the mesh that a node belongs to. Nodes with different final ids refuse each other.
 //
-// A node that has always been alone has no id and takes that of the mesh it joins. If no member has one, the member with the lowest
-// node id creates it. Several parts of a new mesh may do so before they meet, so an id begins as provisional: it gives way to a final
-// one, and to a lower provisional one. It becomes final once no member has been missing for a while. From then on it never changes, so
+// A node that has always been alone has no id, and proposes one in each handshake. Several parts of a new mesh may
+// agree on ids before they meet, so an id begins as provisional: it gives way to a final one, and to a lower
+// provisional one. It becomes final once no member has been missing for a while. From then on it never changes, so
 // both sides of a partition keep it.
 type meshID struct {
 	number uint64 // 0: none yet, or the node's release has no mesh ids
@@ -54,6 +56,12 @@ type identity struct {
 
 	seedsAnswer atomic.Bool // all of them do, if only because they are this node itself
 
+	candidate  uint64          // the id that this node proposes while it has none
+	companions map[string]bool // the members that it remembers although it has lost the id of their mesh
+
+	changing sleep.Mutex // held while the id's number changes or is saved, and while a link or a chunk is accepted
+	saved    meshID
+
 	mu sync.Mutex
 	id meshID
 }
@@ -74,10 +82,26 @@ func (i *identity) merge(other meshID) {
 	}
 }
 
-func (i *identity) create() { i.merge(meshID{number: max(1, rand.Uint64())}) }
+// confirm reports whether a member's id has the number of this node's, and then adopts whether it is final.
+func (i *identity) confirm(other meshID) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	same := i.id.number == other.number
+	if same && other.final && !i.id.final {
+		i.id.final = true
+		kick(i.changed)
+	}
+	return same
+}
 
-// finalize makes an id final.
-func (i *identity) finalize() { i.merge(meshID{i.get().number, true}) }
+// proposal returns the id for a hello.
+func (i *identity) proposal() meshID { return cmp.Or(i.get(), meshID{number: i.candidate}) }
+
+// newCandidate returns an id that rises with the time, so that a newcomer gives way to the nodes that were there first.
+// Its top bits are set, so that it also gives way to the random ids of earlier releases.
+func newCandidate() uint64 {
+	return 0xff<<56 | uint64(time.Now().UnixMilli())<<14 | rand.Uint64N(1<<14)
+}
 
 // finalAfter is how long all members must have been together until the id of their mesh is final.
 const finalAfter = time.Minute
@@ -147,6 +171,19 @@ func (j *joiner) noteSilentSeeds(seeds []netip.AddrPort) {
 	j.identity.seedsAnswer.Store(len(seeds) > 0 && !slices.ContainsFunc(seeds, silent))
 }
 
+// saveIdentity saves the id unless its file has it, and logs a failure. The caller holds identity.changing.
+func (n *node) saveIdentity() {
+	id := n.identity.get()
+	if id == n.identity.saved {
+		return
+	}
+	if err := n.identity.save(); err != nil {
+		n.log.Warn("failed to save mesh id", "file", n.identity.file, "err", err)
+		return
+	}
+	n.identity.saved = id
+}
+
 // identityLoop saves the mesh id when it has changed, and announces it.
 func (m *Mesh) identityLoop(l *membership) {
 	for {
@@ -155,28 +192,24 @@ func (m *Mesh) identityLoop(l *membership) {
 			return
 		case <-m.identity.changed:
 		}
-		if err := m.identity.save(); err != nil {
-			m.log.Warn("failed to save mesh id", "file", m.identity.file, "err", err)
-		}
+		m.identity.changing.Lock()
+		m.saveIdentity()
+		m.identity.changing.Unlock()
 		_ = l.list.UpdateNode(time.Nanosecond) // queues the update; the timeout avoids waiting until it is sent
 		kick(m.news)
 	}
 }
 
-// reviewIdentity creates a mesh id if there is none, and makes it final once no member has been missing for a while.
+// reviewIdentity makes the mesh id final once no member has been missing for a while.
 func (j *joiner) reviewIdentity(complete bool) {
 	id := j.identity.get()
-	company, first := j.census.company, j.census.first
 	switch {
 	case id.final:
-	case !company || !complete || id.number == 0:
+	case !j.census.company || !complete || id.number == 0:
 		j.completeSince = time.Time{}
-		if company && first && id.number == 0 {
-			j.identity.create()
-		}
 	case j.completeSince.IsZero():
 		j.completeSince = time.Now()
 	case time.Since(j.completeSince) > finalAfter:
-		j.identity.finalize()
+		j.identity.confirm(meshID{id.number, true})
 	}
 }

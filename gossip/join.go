@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"strings"
@@ -47,6 +46,7 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 		j.probeDoubted(l)
 		next := time.After(jitter(j.pause(len(seeds) > 0)))
 		j.joinAll(l, append(j.census.pick(seeds, j.table.countAlive()), j.pickInformant()...))
+		j.reviewArrival(addresses)
 		j.membersFile.saveIfDue(j.node)
 		select {
 		case <-ctx.Done():
@@ -74,7 +74,7 @@ func (j *joiner) pause(unmetSeeds bool) time.Duration {
 	switch {
 	case j.hurried():
 		return hurriedRetry
-	case unmetSeeds, !j.census.complete, j.census.hasUnheard(0):
+	case unmetSeeds, !j.arrival.done.Load(), !j.census.complete, j.census.hasUnheard(0):
 		return j.profile.rejoin
 	case alone && len(j.cfg.Seeds)+len(j.census.old) > 0: // seeds may resolve to more the next time
 		return j.profile.rejoin
@@ -145,11 +145,17 @@ func (j *joiner) join(l *membership, addr netip.AddrPort, id string) (answered b
 			break
 		}
 		if n, err := l.list.Join([]string{name}); n == 0 || err != nil {
+			failed := failedAttempt(target{addr, id}, err)
+			if j.arrival.invite(failed) {
+				continue
+			}
+			j.arrival.record(addr, failed)
 			if j.table.countAlive() == 0 && l.ctx.Err() == nil {
-				j.logJoinFailure(addr.String(), id, err)
+				j.logJoinFailure(addr.String(), failed.why)
 			}
 			break
 		}
+		j.arrival.record(addr, attempt{outcome: exchanged})
 		answered = true
 		kick(j.linkKick)
 		if !sleep.For(l.ctx, joinCheckDelay) || j.listedAt(addr) {
@@ -165,19 +171,10 @@ func (j *joiner) listedAt(addr netip.AddrPort) (listed bool) {
 	return listed
 }
 
-// logJoinFailure logs once a minute why a node that is alone cannot join. memberlist's errors are texts, in lists of one.
-func (j *joiner) logJoinFailure(address, id string, err error) {
-	why := fmt.Sprint(err)
-	if _, after, ok := strings.Cut(why, "failed to join "+address+": "); ok {
-		why = strings.TrimSpace(after)
-	}
-	switch hungUp := strings.HasSuffix(why, "EOF") || strings.HasSuffix(why, "connection reset by peer"); {
-	case strings.Contains(why, errOtherMesh.Error()):
+// logJoinFailure logs once a minute why a node that is alone cannot join.
+func (j *joiner) logJoinFailure(address, why string) {
+	if strings.Contains(why, errOtherMesh.Error()) {
 		return // NotifyMerge has logged the details
-	case hungUp && id != "":
-		why = "it hung up: the address may belong to another node now"
-	case hungUp:
-		why = "it hung up: its cluster name may be another one"
 	}
 	j.warnOnceFor("join"+address+withoutPorts(why), "failed to join", "address", address, "told_others", j.Addr(), "err", why)
 }

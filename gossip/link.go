@@ -28,6 +28,7 @@ type link struct {
 	fallback   func(*link, frameType, []byte) error // handles the frame types that the link does not
 	membership *membership
 	peer       meta
+	mesh       uint64 // the id on which both ends have agreed
 	conn       net.Conn
 	dialled    bool // by us
 	created    time.Time

@@ -174,7 +174,7 @@ func (k *linker) tryLink(l *membership, o Member) {
 		k.prober.confirmDead(o.meta, o.LinkAddr)
 		return
 	}
-	if o.Status.Alive() {
+	if o.Status.Alive() && !errors.Is(err, errMeshChanged) {
 		k.warnOnce("failed to link to member", o.Name, o.LinkAddr, err)
 	}
 }
@@ -217,7 +217,7 @@ func (k *linker) dialLink(ctx context.Context, to Member) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	return k.adopt(membership, conn, peer.hello, true)
+	return k.adopt(membership, conn, peer, true)
 }
 
 var errTakesNoLinks = errors.New("it takes no links")
@@ -271,16 +271,25 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 
 func (k *linker) newHandshake(l *membership, to, purpose string) handshake {
 	keys := k.keyring.GetKeys()
+	self := k.meta(l)
+	self.mesh = k.identity.proposal() // before the counter is read, which a join raises first
 	return handshake{keys: keys, admit: k.admit, mine: hello{
-		meta: k.meta(l), cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
-		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to,
+		meta: self, cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
+		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to, counter: k.history().Counter(),
 		encrypts: len(keys) > 0 && k.cfg.TLS == nil,
 	}}
 }
 
 // adopt turns a connection into the link to its peer, after the handshake.
-func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialled bool) (*link, error) {
+func (k *linker) adopt(membership *membership, conn net.Conn, peer greeting, dialled bool) (*link, error) {
+	k.identity.changing.Lock()
+	defer k.identity.changing.Unlock()
+	if err := k.agreeOnMesh(membership, peer); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
 	l := k.newLink(membership, conn, peer.meta, dialled)
+	l.mesh = k.identity.get().number
 	old, ok := k.links.add(l, k.cfg.ID)
 	if !ok {
 		_ = conn.Close()
@@ -292,7 +301,6 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer hello, dialle
 	if old != nil {
 		old.closeUnneeded()
 	}
-	k.identity.merge(peer.mesh)
 	k.table.markLinked(peer.meta, peer.gossip, l)
 	if !membership.group.start(l.write) || !membership.group.start(func() { k.serveLink(l) }) {
 		l.closeUnneeded()

@@ -107,6 +107,9 @@ func (f *membersFile) save(n *node) {
 	if n.cfg.MembersFile == "" || f.readOnly || version == f.version {
 		return
 	}
+	if !f.listed && n.identity.get().number == 0 { // members without an id would mean that the node has joined, and lost it
+		return
+	}
 	var known []knownMember
 	n.table.each(func(r *record) { known = append(known, r.known()) })
 	f.listed = f.listed || len(known) > 0

@@ -159,7 +159,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	if err != nil || m.peerName() != n.Name {
 		return errForeign
 	}
-	if !d.mesh.identity.get().admits(m.mesh) {
+	if !d.mesh.identity.get().admits(m.mesh) || !d.mesh.expects(m) {
 		d.mesh.table.markLeft(m.id, m.instance) // if it was one of us before its mesh id became final
 		return errOtherMesh
 	}
@@ -170,9 +170,14 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	ours := d.mesh.identity.get()
 	for _, n := range nodes {
-		if m, err := decodeMeta(n.Meta); err == nil && n.State == memberlist.StateAlive && !ours.admits(m.mesh) {
+		m, err := decodeMeta(n.Meta)
+		switch {
+		case err != nil || n.State != memberlist.StateAlive:
+		case !ours.admits(m.mesh):
 			d.mesh.logRefusedMesh(m, nodeAddr(n))
 			return errOtherMesh
+		case !d.mesh.expects(m):
+			return errors.New(uninvited + m.mesh.String())
 		}
 	}
 	return nil
@@ -192,7 +197,7 @@ func (d delegate) nodeListed(n *memberlist.Node) {
 	if m.id == d.mesh.cfg.ID || m.name == d.mesh.cfg.Name {
 		d.mesh.contactRival(d.membership, (&process{meta: m, addr: addr}).linkAddr())
 	}
-	d.mesh.identity.merge(m.mesh)
+	d.mesh.noteMeshOf(d.membership, m)
 	if m.id != d.mesh.cfg.ID && d.mesh.table.markListed(m, addr) {
 		d.membership.group.start(func() { d.mesh.verifyReturn(d.membership, m.id) })
 	}

@@ -19,8 +19,8 @@ import (
 
 // Mesh is this node's part in a mesh. Each of its parts has one job and a file of its own:
 //
-//   - joiner finds nodes that should be members (join.go),
-//   - linker keeps links to members (linker.go),
+//   - joiner finds nodes that should be members (join.go, arrival.go),
+//   - linker keeps links to members (linker.go) with the same mesh id (history.go),
 //   - prober detects dead members (prober.go, doubt.go),
 //   - historian learns which members went while this node was away (departures.go),
 //   - replicator makes the state the same everywhere (replicator.go),
@@ -54,6 +54,7 @@ type node struct {
 	keyring  *memberlist.Keyring
 	framer   *framer
 	identity *identity
+	arrival  arrival
 	table    *table
 	links    *links
 	sessions *sessions
@@ -80,7 +81,10 @@ func New(cfg Config) *Mesh {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	n := &node{
 		cfg: cfg, profile: profiles[cfg.Profile], log: cfg.Log, started: time.Now(), framer: newFramer(), links: &links{byID: make(map[string]*link)},
-		identity: &identity{disk: cfg.Disk, file: cfg.MeshFile, changed: signal()},
+		identity: &identity{
+			disk: cfg.Disk, file: cfg.MeshFile, changed: signal(), candidate: newCandidate(), companions: map[string]bool{},
+		},
+		arrival:  arrival{attempts: map[netip.AddrPort]attempt{}},
 		protocol: Protocol,
 		forwards: make(chan forward, maxForwards), linkKick: signal(), joinKick: signal(), news: signal(), probed: signal(),
 	}
@@ -115,6 +119,11 @@ func (m *Mesh) Listen() error {
 		return err
 	}
 	m.membersFile.load(m.node)
+	if id := m.identity.get(); id.number != 0 {
+		m.history().SetMesh(id.number)
+	} else {
+		m.table.each(func(r *record) { m.identity.companions[r.id] = true })
+	}
 	t, err := listenGossip(m.node)
 	if err != nil {
 		return err

@@ -105,7 +105,7 @@ func (rp *replicator) mergeLoop(ctx context.Context) {
 
 // mergePush passes on a chunk that changed the state, if the sender may not have reached all members itself.
 func (rp *replicator) mergePush(p push) {
-	changed, err := rp.merge(p.from.peer.id, p.chunk)
+	changed, err := rp.mergeFrom(p.from, p.chunk)
 	if err != nil {
 		rp.log.Debug("failed to merge chunk", "node", p.from.peer.name, "err", err)
 	} else if changed && rp.hasUnlinked() {
@@ -200,14 +200,21 @@ func (rp *replicator) syncWith(ctx context.Context, l *link) (equal bool) {
 	}
 	rp.stats.syncs.Add(1)
 	if digest == nil {
-		rp.stats.inSync.Store(true)
+		rp.setInSync(true)
 		return true
 	}
 	if err = rp.pullMissing(ctx, l, digest); err != nil {
 		rp.log.Debug("failed to sync with member", "node", l.peer.name, "err", err)
 	}
-	rp.stats.inSync.Store(err == nil && rp.cfg.State.Missing(digest) == nil)
+	rp.setInSync(err == nil && rp.cfg.State.Missing(digest) == nil)
 	return false
+}
+
+func (rp *replicator) setInSync(inSync bool) {
+	if inSync {
+		rp.arrival.done.Store(true)
+	}
+	rp.stats.inSync.Store(inSync)
 }
 
 // CatchUp returns when the state has everything that a member had before the call.
@@ -267,7 +274,7 @@ func (rp *replicator) pull(ctx context.Context, l *link, want []byte) error {
 		if len(chunk) == 0 {
 			return nil
 		}
-		changed, err := rp.merge(l.peer.id, chunk)
+		changed, err := rp.mergeFrom(l, chunk)
 		if changed && len(chunk) <= maxPush && rp.isLarge() { // from pull to pull it would take seconds to reach all members
 			rp.passOn(l, rp.pushFrame(chunk))
 		}

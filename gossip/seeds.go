@@ -98,6 +98,11 @@ func (j *joiner) resolveAll(ctx context.Context, names []string) {
 		})
 	}
 	all.Wait()
+	unresolved := func(name string) bool {
+		_, known := j.seeds.Load(name)
+		return !known
+	}
+	j.arrival.resolved.Store(len(names) >= len(j.cfg.Seeds) && !slices.ContainsFunc(names, unresolved))
 	j.seeds.Range(func(name, _ any) bool {
 		if !slices.Contains(names, name.(string)) {
 			j.seeds.Delete(name)

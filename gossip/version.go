@@ -76,10 +76,14 @@ func (t *testedVersions) of(m meta) (outdated, known bool) {
 	return known && v.outdated, known
 }
 
-// admit refuses the hello of a peer that is known to be outdated, which tells it why.
+// admit refuses the hello of a peer that is known to be outdated or of another mesh, which tells it why.
 func (k *linker) admit(peer hello) error {
 	if outdated, _ := k.versions.of(peer.meta); outdated {
 		return ErrOutdated
+	}
+	lateWord := peer.purpose == purposeLastWord && peer.mesh.number != k.identity.get().number // it has foreign stamps
+	if lateWord || !k.expects(peer.meta) {
+		return errRefused{refusedMesh}
 	}
 	return k.services.admitPurpose(peer)
 }

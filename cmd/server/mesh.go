@@ -131,6 +131,14 @@ func (s *Server) firstSync(ctx context.Context) error {
 	return nil
 }
 
+// arrived returns why a node that expects others is not in its mesh yet. It serves meanwhile, but is not ready.
+func (s *Server) arrived() error {
+	if !s.hasOthers {
+		return nil
+	}
+	return s.mesh.Arrived()
+}
+
 // liveNodes counts the other nodes that are up.
 func (s *Server) liveNodes() int {
 	if s.mesh == nil {

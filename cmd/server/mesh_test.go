@@ -22,7 +22,7 @@ type allAliveMesh struct{ *gossip.Mesh }
 func (allAliveMesh) Alive(string) bool { return true }
 
 func TestAFullMeshRefusesANode(t *testing.T) {
-	first := startNode(t, nil)
+	first, _ := startPair(t) // a lone node would withdraw the documents when it founds a mesh
 	for n := range registry.NodeIDs {
 		other := registry.New(registry.Options{ID: fmt.Sprintf("%032x", n+1), Generation: 1}, nil)
 		other.SetNode(registry.Node{NodeID: n, NodeIDOrigin: registry.ChosenNodeID})

@@ -19,17 +19,19 @@ type readiness struct {
 	started, joined, stopping atomic.Bool
 	refused                   atomic.Bool // by the mesh (mesh.go)
 	draining, catchingUp      func() bool
-	health                    func() error
+	health, arrived           func() error
 	probe                     diskProbe
 }
 
 // reasons returns why the node is not ready, or nothing if it is.
 func (r *readiness) reasons() (all []string) {
-	switch {
+	switch absent := r.arrived(); {
 	case r.stopping.Load():
 		all = append(all, "stopping")
 	case !r.started.Load():
 		all = append(all, "starting")
+	case absent != nil:
+		all = append(all, absent.Error())
 	case !r.joined.Load():
 		all = append(all, "has not yet heard from the mesh")
 	case r.catchingUp():
@@ -93,8 +95,8 @@ func (p *diskProbe) write() error {
 func (s *Server) startReadiness() {
 	s.ready = &readiness{
 		draining: s.drainer.Draining, catchingUp: s.node.Replication.CatchingUp,
-		health: s.broker.RecentHealth,
-		probe:  diskProbe{disk: files.On(s.volume), file: s.file("nsqmesh.probe")},
+		health: s.broker.RecentHealth, arrived: s.arrived,
+		probe: diskProbe{disk: files.On(s.volume), file: s.file("nsqmesh.probe")},
 	}
 	s.ready.joined.Store(!s.hasOthers)
 }

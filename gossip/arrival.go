@@ -1,0 +1,165 @@
+package gossip
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	firstAfter = 2 * time.Second  // nodes that start together have opened their ports by then
+	aloneAfter = 45 * time.Second // longer than resolvers usually remember that a name was not found
+)
+
+// arrival follows a starting node until it is in its mesh, or has found that it is the first one there.
+type arrival struct {
+	done     atomic.Bool
+	resolved atomic.Bool   // every seed has an address
+	isSeed   atomic.Bool   // this node is one of its seeds, and no other one runs
+	invited  atomic.Uint64 // the final id of the mesh that a seed belongs to
+
+	mu       sync.Mutex
+	attempts map[netip.AddrPort]attempt // the last one at each address, until done
+}
+
+// attempt is the result of a join.
+type attempt struct {
+	outcome outcome
+	why     string // of a failure
+}
+
+type outcome int
+
+const (
+	unanswered outcome = iota
+	vacant             // the host says that nothing listens there
+	turnedAway         // a node is there, but has another key, cluster name or mesh
+	exchanged
+)
+
+// failedAttempt interprets an error of memberlist's Join, which is a text in a list of one.
+func failedAttempt(t target, err error) attempt {
+	why := fmt.Sprint(err)
+	if _, after, ok := strings.Cut(why, "failed to join "+t.addr.String()+": "); ok {
+		why = strings.TrimSpace(after)
+	}
+	hungUp := strings.HasSuffix(why, "EOF") || strings.HasSuffix(why, "connection reset by peer")
+	switch {
+	case hungUp && t.id != "":
+		return attempt{unanswered, "it hung up: the address may belong to another node now"}
+	case hungUp:
+		return attempt{turnedAway, "it hung up: its cluster name may be another one"}
+	case strings.Contains(why, errNotForUs.Error()), strings.HasSuffix(why, "connection refused"):
+		return attempt{vacant, why}
+	case strings.Contains(why, errOtherMesh.Error()), strings.Contains(why, "crypt"):
+		return attempt{turnedAway, why}
+	}
+	return attempt{unanswered, why}
+}
+
+func (a *arrival) record(addr netip.AddrPort, result attempt) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.done.Load() {
+		a.attempts[addr] = result
+	}
+}
+
+// refusal returns an error if a live node has turned this one away.
+func (a *arrival) refusal() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for addr, last := range a.attempts {
+		if last.outcome == turnedAway {
+			return fmt.Errorf("not let into the mesh by %s: %s", addr, last.why)
+		}
+	}
+	return nil
+}
+
+// survey reports whether one of the addresses leads to this node, which has no company, and whether all others are
+// vacant. It forgets the attempts at other addresses.
+func (a *arrival) survey(addresses []netip.AddrPort, own netip.AddrPort) (self, othersVacant bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	current := make(map[netip.AddrPort]attempt, len(addresses))
+	othersVacant = true
+	for _, addr := range addresses {
+		current[addr] = a.attempts[addr]
+		if addr == own || current[addr].outcome == exchanged {
+			self = true
+		} else if current[addr].outcome != vacant {
+			othersVacant = false
+		}
+	}
+	a.attempts = current
+	return self, othersVacant
+}
+
+var errUnheard = errors.New("has not yet heard from the mesh")
+
+// Arrived returns nil once this node has had the state of another member, or has found that it is the first one. Until
+// then it returns the reason.
+func (m *Mesh) Arrived() error {
+	if m.arrival.done.Load() {
+		return nil
+	}
+	if err := m.arrival.refusal(); err != nil {
+		return err
+	}
+	return errUnheard
+}
+
+// reviewArrival decides whether a node without company is the first of its mesh. A seed or a former member knows that
+// when no other node listens. Silent hosts prove nothing, but must not keep the only running node out of service.
+func (j *joiner) reviewArrival(addresses []netip.AddrPort) {
+	a, waited := &j.arrival, time.Since(j.began)
+	if a.done.Load() || j.table.countAlive() > 0 || waited < firstAfter {
+		return
+	}
+	for _, members := range [][]target{j.census.recent, j.census.old} {
+		for _, t := range members {
+			addresses = append(addresses, t.addr)
+		}
+	}
+	self, othersVacant := a.survey(addresses, j.advertise)
+	mayBeFirst := self || len(j.cfg.Seeds) == 0 || j.identity.get().number != 0
+	switch {
+	case mayBeFirst && othersVacant && a.resolved.Load():
+	case waited < aloneAfter, a.refusal() != nil, !mayBeFirst && len(addresses) == 0:
+		return
+	default:
+		j.log.Warn("no other node answers, going on as the first node of the mesh: if there are others, check --gossip-seed")
+	}
+	a.isSeed.Store(self)
+	a.done.Store(true)
+}
+
+// expects reports whether this node may join the mesh of a peer. A new node with seeds joins a settled mesh only if a
+// seed belongs to it: another mesh may have this node's address among its own seeds.
+func (n *node) expects(peer meta) bool {
+	isNew := n.identity.get().number == 0 && len(n.cfg.Seeds) > 0
+	if !isNew || !peer.mesh.final || n.arrival.isSeed.Load() || n.arrival.invited.Load() == peer.mesh.number {
+		return true
+	}
+	_, known := n.table.member(peer.id)
+	return known
+}
+
+// uninvited begins the error with which NotifyMerge refuses a mesh that the node does not expect. memberlist does not
+// tell its delegate who has dialled, but it returns this text from the node's own joins.
+const uninvited = "no seed has led to mesh "
+
+// invite accepts the mesh that a failed join has led to, and reports whether it failed for lack of that.
+func (a *arrival) invite(failed attempt) bool {
+	var id uint64
+	if _, err := fmt.Sscanf(failed.why, uninvited+"%x", &id); err != nil {
+		return false
+	}
+	a.invited.Store(id)
+	return true
+}

@@ -1,0 +1,86 @@
+package gossip
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func seededBy(seeds ...string) func(*Config) { return func(c *Config) { c.Seeds = seeds } }
+
+// startSettled starts a node whose mesh has a final id.
+func (s *sim) startSettled(name, ip string, id uint64, seeds ...string) *simNode {
+	saved := identity{file: filepath.Join(s.t.TempDir(), "mesh"), id: meshID{id, true}}
+	if err := saved.save(); err != nil {
+		s.t.Fatal(err)
+	}
+	return s.start(name, ip, func(c *Config) { c.Seeds, c.MeshFile = seeds, saved.file })
+}
+
+func TestSimNewNodeJoinsTheMeshOfItsSeedsAndNoOther(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		s.startSettled("staging", "10.0.0.1", 1, "10.0.0.3")
+		production := s.startSettled("production", "10.0.0.2", 2)
+		file := filepath.Join(s.t.TempDir(), "seeds")
+		n := s.start("new", "10.0.0.3", seededBy(filePrefix+file))
+		time.Sleep(aloneAfter + 20*time.Second)
+		if id := n.identity.get(); id.number != 0 || n.Arrived() == nil {
+			s.t.Fatalf("before its seeds resolve, it is in mesh %v and Arrived returns %v", id, n.Arrived())
+		}
+		if err := os.WriteFile(file, []byte(production.ip), 0o600); err != nil {
+			s.t.Fatal(err)
+		}
+		s.within(10*time.Second, "its arrival", func() bool { return n.Arrived() == nil })
+		s.waitOneID(time.Second, true, production, n)
+		s.waitConverged(time.Minute, production, n)
+		s.waitConverged(time.Minute, s.nodes[0])
+	})
+}
+
+func TestSimWipedSeedIsFoundByItsMesh(t *testing.T) {
+	for _, seeds := range [][]string{nil, {"10.0.0.1"}} {
+		simulate(t, 2, func(s *sim) {
+			member := s.startSettled("member", "10.0.0.2", 1, "10.0.0.1")
+			s.waitOneID(10*time.Second, true, member, s.start("seed", "10.0.0.1", seededBy(seeds...)))
+		})
+	}
+}
+
+func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
+	const self, vacant, silent, keyed, named = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"
+	tests := map[string]struct {
+		seeds         []string
+		soon, finally bool
+	}{
+		"it is its only seed":         {[]string{self}, true, true},
+		"no other seed runs":          {[]string{self, vacant}, true, true},
+		"a seed's host is silent":     {[]string{self, silent}, false, true},
+		"a seed does not resolve":     {[]string{self, filePrefix + filepath.Join(t.TempDir(), "none")}, false, true},
+		"it is no seed":               {[]string{vacant}, false, true},
+		"a seed has another key":      {[]string{self, keyed}, false, false},
+		"a seed has another cluster ": {[]string{self, named}, false, false},
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 3, func(s *sim) {
+				s.net.Host(vacant)
+				s.net.Host(silent).PowerOff()
+				s.start("keyed", keyed, func(c *Config) { c.Seeds, c.Keys = nil, [][]byte{bytes.Repeat([]byte{1}, 16)} })
+				s.start("named", named, func(c *Config) { c.Seeds, c.Cluster = nil, "other" })
+				n := s.start("n", self, seededBy(test.seeds...))
+				time.Sleep(3 * time.Second)
+				if err := n.Arrived(); (err == nil) != test.soon {
+					s.t.Errorf("after 3 s Arrived returns %v", err)
+				}
+				time.Sleep(aloneAfter + 5*time.Second)
+				err := n.Arrived()
+				if (err == nil) != test.finally || err != nil && !strings.Contains(err.Error(), test.seeds[1]) {
+					s.t.Errorf("in the end Arrived returns %v", err)
+				}
+			})
+		})
+	}
+}

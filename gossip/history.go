@@ -1,0 +1,100 @@
+package gossip
+
+import (
+	"errors"
+	"fmt"
+)
+
+// A state may order its changes by a counter, which means nothing in another mesh. So a link connects only nodes with
+// the same mesh id, and a node prepares its state before it takes a new id. It takes one only from the handshake of a
+// link, which has the counter.
+
+// history is a State with such a counter.
+type history interface {
+	// Counter returns the highest counter that this node has seen.
+	Counter() uint64
+	// JoinMesh prepares the state for a mesh that has counted this far, and returns when that is on disk. A founder
+	// has been alone so far, and is joined by a newcomer.
+	JoinMesh(counter uint64, founder bool) error
+	// SetMesh names the mesh that the state is in from now on.
+	SetMesh(id uint64)
+}
+
+// noHistory stands in for a State without a counter.
+type noHistory struct{}
+
+func (noHistory) Counter() uint64             { return 0 }
+func (noHistory) JoinMesh(uint64, bool) error { return nil }
+func (noHistory) SetMesh(uint64)              {}
+
+func (n *node) history() history {
+	if h, ok := n.cfg.State.(history); ok {
+		return h
+	}
+	return noHistory{}
+}
+
+var errMeshChanged = errors.New("this node joined another mesh during the handshake")
+
+// agreeOnMesh gives this node the mesh id that follows from two hellos. The peer comes to the same one. The caller
+// holds identity.changing.
+func (k *linker) agreeOnMesh(l *membership, peer greeting) error {
+	current, agreed := k.identity.get(), peer.proposed.merge(peer.mesh)
+	switch {
+	case current.merge(agreed).number != agreed.number:
+		k.redial(l, peer.id)
+		return errMeshChanged
+	case current.number == agreed.number:
+		k.identity.merge(agreed)
+		return nil
+	}
+	former := k.links.list()
+	for _, link := range former {
+		link.closeUnneeded()
+	}
+	if !k.identity.companions[peer.id] {
+		if err := k.history().JoinMesh(peer.counter, current.number == 0 && peer.isNewcomer()); err != nil {
+			return fmt.Errorf("join mesh %s: %w", agreed, err)
+		}
+	}
+	k.history().SetMesh(agreed.number)
+	k.identity.merge(agreed)
+	k.saveIdentity() // a crash before this only repeats the join
+	k.log.Info("joined a mesh", "mesh", agreed.String(), "node", peer.name)
+	for _, link := range former {
+		k.redial(l, link.peer.id)
+	}
+	return nil
+}
+
+// isNewcomer reports whether the peer came after this node, or has decided nothing yet. Earlier releases tell neither.
+func (g greeting) isNewcomer() bool {
+	return g.protocol != 0 && (g.counter == 0 || g.proposed.merge(g.mesh) == g.proposed)
+}
+
+// redial links to a member at once, so that it follows this node into its mesh. The linker repeats a failed attempt.
+func (k *linker) redial(l *membership, id string) {
+	k.dials.Forget(id)
+	l.group.start(func() { _, _ = k.linkTo(l.ctx, id) })
+}
+
+// noteMeshOf acts on the mesh id that a member announces by gossip. It never blocks.
+func (n *node) noteMeshOf(l *membership, member meta) {
+	if n.identity.confirm(member.mesh) {
+		return
+	}
+	ours := n.identity.get()
+	if link := n.links.get(member.id); link != nil && ours.merge(member.mesh) != ours {
+		l.group.start(link.closeUnneeded) // earlier releases keep their links when they take another id
+	}
+}
+
+// mergeFrom is merge for a chunk that came over a link. It drops one from the time before this node joined its mesh.
+func (rp *replicator) mergeFrom(l *link, chunk []byte) (changed bool, err error) {
+	rp.identity.changing.Lock()
+	defer rp.identity.changing.Unlock()
+	if l.mesh != rp.identity.get().number {
+		return false, nil
+	}
+	return rp.merge(l.peer.id, chunk)
+}
