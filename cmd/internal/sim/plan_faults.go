@@ -34,7 +34,7 @@ func (p *planner) quickFaults() []move {
 
 // longFaults returns those that last while clients and operators go on, or that change the mesh.
 func (p *planner) longFaults() []move {
-	all := []move{(*planner).stayAway, healed("disk node=NODE fault=DISK")}
+	all := []move{(*planner).stayAway, (*planner).joinWithAPast, healed("disk node=NODE fault=DISK")}
 	if p.nodes > 1 {
 		all = append(all, (*planner).stayAway, (*planner).replaceNode, (*planner).restartInTurn, (*planner).contradict,
 			healed("cut node=NODE {,,also=NODE,from=NODE,way=out}"), healed("links {,delay=5ms,delay=40ms} {,loss=30} {,bytes-per-second=50000}"))

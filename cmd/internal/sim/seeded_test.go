@@ -103,6 +103,10 @@ var controls = map[string][]control{
 		{"every node has deleted", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; consume node=2; wait for=1s"},
 		{"what is published afterwards stays", deleteLate, missing, "mesh; create; delete; wait for=1ms; create; publish; wait for=2s"},
 	},
+	"Join": {
+		{"no earlier delete of the mesh", seeded.KeepStamps, missing, "old-delete-spares-a-late-newcomer"},
+		{"no delete that it has made", seeded.BringDeletes, missing, "machine-that-was-tried-alone-deletes-nothing"},
+	},
 	"Split mesh": {
 		{"each part goes on", refuseInSplit, "progress", "mesh nodes=2; policy durability=disk; create; wait; cut; wait; publish"},
 		{"the same one of two contradicting changes", stayLocal, "paused",

@@ -73,6 +73,8 @@ var verbs = map[string]verb{
 	"spoil":  {(*world).spoil, "node=N file=S"},
 	"heal":   {(*world).heal, ""},
 
+	"join-tried": {(*world).joinTried, "topic=S channel=S"},
+
 	"sector":  {(*world).badSector, "node=N file=S for=D"},
 	"silence": {(*world).silence, "node=N"},
 

@@ -110,8 +110,8 @@ func (c *nsqCluster) start(h *nsqHost) {
 	c.mustSucceed("config", "check", file)
 	flags := []string{"serve", "--config=" + file, "--stop-grace=200ms", "--lookup-tcp-address=", "--admin-http-address=",
 		"--lookup-http-address=" + h.at.LookupHTTP, "--gossip-address=" + h.at.Gossip, "--cluster-address=" + h.at.Cluster}
-	if h != c.hosts[0] {
-		flags = append(flags, "--gossip-seed="+c.hosts[0].at.Gossip)
+	for _, seed := range c.hosts[:2] { // even if they still run nsqd
+		flags = append(flags, "--gossip-seed="+seed.at.Gossip)
 	}
 	h.process = &process{t: c.t, dir: h.data, flags: flags}
 	c.t.Cleanup(h.end)

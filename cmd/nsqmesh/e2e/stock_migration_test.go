@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"testing"
@@ -35,9 +36,11 @@ func TestStockClusterBecomesAMesh(t *testing.T) {
 	stage("stock", c.hosts[0])
 	for i, h := range c.hosts {
 		resume := live.rest(h)
+		backlog := c.recreateWithBacklog(h)
 		h.migrated = true
 		c.restart(h)
 		resume()
+		c.consumeRecreated(backlog)
 		c.mustSucceed("lag", "--lookupd-http-address="+h.at.LookupHTTP)
 		stage(fmt.Sprint("nodes", i+1), h)
 	}
@@ -61,6 +64,43 @@ func TestStockClusterBecomesAMesh(t *testing.T) {
 	for _, h := range c.hosts {
 		live.rest(h)()
 	}
+}
+
+// recreateWithBacklog deletes a channel through nsqadmin, makes it again, and leaves messages for it on a host.
+func (c *nsqCluster) recreateWithBacklog(h *nsqHost) (bodies []string) {
+	create := func() {
+		for _, each := range c.hosts {
+			post(c.t, each.nsqd("/topic/create?topic=again"), "")
+			post(c.t, each.nsqd("/channel/create?topic=again&channel=c"), "")
+		}
+		c.settle("again")
+	}
+	create()
+	c.click(http.MethodDelete, "topics/again/c", "")
+	create()
+	producer := newProducer(c.t, h.at.TCP)
+	for n := range 50 {
+		bodies = append(bodies, fmt.Sprint(n, "@", h.at.TCP))
+		if err := producer.Publish("again", []byte(bodies[n])); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	c.settle("again")
+	return bodies
+}
+
+func (c *nsqCluster) consumeRecreated(bodies []string) {
+	arrived := newBodySet()
+	consumer := newConsumer(c.t, "again", "c", 30, func(m *nsq.Message) error {
+		arrived.add(string(m.Body))
+		return nil
+	})
+	if err := consumer.ConnectToNSQLookupds(c.lookupAddresses()); err != nil {
+		c.t.Fatal(err)
+	}
+	arrived.await(c.t, "again/c", bodies)
+	consumer.Stop()
+	<-consumer.StopChan
 }
 
 // liveTopic is published to at every host, and consumed, all the time.
