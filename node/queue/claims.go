@@ -34,6 +34,7 @@ type Claim struct {
 type witness struct {
 	answered *answerLog // the first of a list
 	expected claims     // to messages from other nodes that the channel has yet to read
+	relayed  bool       // it has had messages of a journal that another node leads
 }
 
 // witnessed returns c.witness, and makes it if it is missing. c.mu is held.
@@ -96,6 +97,7 @@ func (c *Channel) disown(s Store) {
 			c.tell(&f.message, Returned)
 			f.message.Origin, f.message.Source = message.FromRelay, noLender
 			c.inFlight.foreign++
+			c.witnessed().relayed = true
 		}
 	}
 }
@@ -110,10 +112,26 @@ func (c *Channel) ForgetAnswers() {
 	clear(c.witness.expected)
 }
 
-// remember notes a consumer's answer, if the message can get another leader while this node runs. c.mu is held.
+// RememberRelayed makes the channel remember the answers to relayed messages, because another node lends durable ones.
+// This node's policy cannot tell: their owner may have another config file, or a backlog from an earlier policy.
+func (c *Channel) RememberRelayed() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.witnessed().relayed = true
+}
+
+// mayChangeLeader reports whether a message can get another leader while this node runs. c.mu is held.
+func (c *Channel) mayChangeLeader(m *message.Message) bool {
+	if m.Origin == message.FromRelay { // release 0.4 does not say what it lends, so the policy counts too
+		return c.witness != nil && c.witness.relayed || c.policy != nil && c.policy.Durable()
+	}
+	return c.hasHome() || c.hasReplicatedStore()
+}
+
+// remember notes a consumer's answer for the message's next leader. c.mu is held.
 func (s *Subscription) remember(m *message.Message, outcome Outcome, delay time.Duration) {
 	c := s.channel
-	if s.zone == remote || c.policy == nil || c.policy.Replicas <= 1 && !c.hasHome() && (m.Origin != message.FromRelay || !c.policy.Durable()) {
+	if s.zone == remote || !m.StoredElsewhere() || !c.mayChangeLeader(m) {
 		return
 	}
 	a := pastAnswer{id: m.ID, published: m.Timestamp, attempt: m.Attempts, outcome: outcome, delay: delay}

@@ -29,12 +29,17 @@ type Lend func(wanted func(*message.Message) bool, deliver func([]message.Messag
 
 func isReplicated(s Store) bool { return s.Standing().Safety > policy.Safety(policy.Synced) }
 
+// hasReplicatedStore reports whether the channel reads a replicated journal, whatever its policy is. c.mu is held.
+func (c *Channel) hasReplicatedStore() bool {
+	return slices.ContainsFunc(c.stores, func(s store) bool { return s.replicated })
+}
+
 // inheritLocal inherits from this node's own last run, once it can reach the others.
 func (c *Channel) inheritLocal() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.stores {
-		if !isReplicated(s) {
+		if !s.replicated {
 			c.inherit(s)
 		}
 	}
@@ -162,7 +167,7 @@ var weights = map[Outcome]int{Returned: 1, Kept: 2, Requeued: 3, Finished: 4, To
 
 // asksForClaims reports whether other nodes remember the answers for this channel's messages. c.mu is held.
 func (c *Channel) asksForClaims() bool {
-	return c.options.Claims != nil && c.policy != nil && c.policy.Durable()
+	return c.options.Claims != nil && (c.policy != nil && c.policy.Durable() || c.hasReplicatedStore())
 }
 
 // askAbout asks for the claims to those messages of a batch that may be in flight.

@@ -15,6 +15,7 @@ import (
 type store struct {
 	Store
 	origin     message.Origin
+	replicated bool
 	inheriting bool       // it must not deliver yet
 	disagrees  *time.Time // since when, for checkCopies; nil for the disk queue
 }
@@ -33,7 +34,7 @@ func (c *Channel) AddStore(s Store) {
 			break
 		}
 	}
-	c.stores = append(slices.Clip(c.stores), store{Store: s, origin: c.lastOrigin, disagrees: new(time.Time)})
+	c.stores = append(slices.Clip(c.stores), store{Store: s, origin: c.lastOrigin, replicated: isReplicated(s), disagrees: new(time.Time)})
 	n := s.Count()
 	c.counts.handedOver -= n.Waiting + n.Deferred - int64(n.Received)
 	c.setOrdered(s)

@@ -350,6 +350,15 @@ func (rc *remoteConsumer) reset() {
 	rc.session.relay.clearOffer(rc)
 }
 
+func hasDurable(batch []message.Message) bool {
+	for i := range batch {
+		if batch[i].Durable() {
+			return true
+		}
+	}
+	return false
+}
+
 // pull sends up to n messages, or as many as were pulled before if n is 0. It gives none while a consumer here is ready, and
 // waits a while for messages that are on disk.
 func (rc *remoteConsumer) pull(n int, flushNow bool) {
@@ -375,6 +384,9 @@ func (rc *remoteConsumer) pull(n int, flushNow bool) {
 	rc.subscription.SetReady(0) // also if an earlier call raised it, so that the channel does not count on it
 	if more {
 		more, _ = rc.channel.Unserved()
+	}
+	if hasDurable(batch) {
+		rc.session.send((*stream).add, frameDurable, func(b []byte) []byte { return binary.AppendUvarint(b, rc.number) })
 	}
 	how := (*stream).add
 	if flushNow {

@@ -21,6 +21,7 @@ const (
 	framePull        = 'p' // number, messages
 	frameAnswers     = 'a' // number of the frame, number for the channel, answers
 	frameOffer       = 'o' // number
+	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameMessages    = 'm' // number, whether there are more, records
 	frameReceived    = 'r' // number of a frame of answers
 	frameEnd         = 'e' // number: the channel was deleted, or cannot be had

@@ -212,6 +212,10 @@ func (u *upstream) receive(kind byte, r *frame) error {
 		if one != nil {
 			one.source.offer(u, number)
 		}
+	case frameDurable:
+		if one != nil {
+			one.source.channel.RememberRelayed()
+		}
 	case frameMessages:
 		more := r.Uint() != 0
 		u.batch = r.Records(u.batch[:0])
