@@ -98,7 +98,7 @@ type Replaced struct {
 	In  []Store
 }
 
-// ErrNoJournal means that a durable topic has no stream for new messages, although it needs no other node for that.
+// ErrNoJournal means that a durable topic has stored nothing, because its stream on this node is missing or unreadable.
 var ErrNoJournal = errors.New("the journal of this durable topic is not available")
 
 // ErrNotLeader is the ErrNoQuorum of a node that leads no journal for a batch. Unlike any other, it means that nothing was stored.

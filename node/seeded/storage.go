@@ -5,6 +5,7 @@ const (
 	CommitUncompared Fault = "commit-uncompared" // a follower applies entries of its log that it has not compared with the leader's
 	RepairAtRest     Fault = "repair-at-rest"    // damaged messages are fetched only from a copy that has applied the newest entry
 	ShedHistory      Fault = "shed-history"      // a leader with a short disk removes retained messages, whether or not that helps
+	AckRepeatEarly   Fault = "ack-repeat-early"  // a repeated id gets OK while its original is still being written
 )
 
-var ofStorage = []Fault{CommitUncompared, RepairAtRest, ShedHistory}
+var ofStorage = []Fault{CommitUncompared, RepairAtRest, ShedHistory, AckRepeatEarly}

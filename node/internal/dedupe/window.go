@@ -57,6 +57,9 @@ func New(terms Terms, clock *message.Clock, history History) *Window {
 // Len returns how many ids the window holds. It does not wait.
 func (w *Window) Len() int64 { return w.count.Load() }
 
+// ErrHistory means that a publish has stored nothing, because the History could not be read. The next one tries again.
+var ErrHistory = errors.New("read the ids of recent messages")
+
 // Result says what Publish has done.
 type Result struct {
 	Stored    []message.Message
@@ -108,7 +111,7 @@ func (w *Window) claim(digests []Digest, done chan struct{}) ([]message.Repeat, 
 	defer w.mu.Unlock()
 	if w.stored == nil {
 		if err := w.load(); err != nil {
-			return nil, fmt.Errorf("read the ids of recent messages: %w", err)
+			return nil, fmt.Errorf("%w: %w", ErrHistory, err)
 		}
 	}
 	w.awaitOthers(digests)
@@ -137,7 +140,7 @@ func (w *Window) claim(digests []Digest, done chan struct{}) ([]message.Repeat, 
 func (w *Window) awaitOthers(digests []Digest) {
 	for {
 		i := slices.IndexFunc(digests, func(d Digest) bool { return w.pending[d.ID].done != nil })
-		if i < 0 {
+		if i < 0 || seeded.Sometimes(seeded.AckRepeatEarly, 1) {
 			return
 		}
 		other := w.pending[digests[i].ID]

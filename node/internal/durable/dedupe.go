@@ -1,6 +1,8 @@
 package durable
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/dedupe"
@@ -16,6 +18,9 @@ func (s *stream) PublishOnce(batch []message.Message) (queue.Once, error) {
 		return queue.Once{Stored: batch}, s.stored.Publish(batch)
 	}
 	result, err := w.Publish(batch, s.stored.Publish)
+	if errors.Is(err, dedupe.ErrHistory) { // as during a repair; a batch that is known not to be stored is tried again
+		err = fmt.Errorf("%w: %w", queue.ErrNoJournal, err)
+	}
 	return queue.Once(result), err
 }
 
