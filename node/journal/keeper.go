@@ -343,7 +343,8 @@ func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
 	if k.checkAt, k.checked = now.Add(tidyDelay), u.written; quiet {
 		k.checkAt = time.Time{}
 	}
-	return (quiet || k.isFull()) && wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
+	short := k.isFull() || k.o.space().Lacking() > 0 // a leader plans for the other replicas by its own files
+	return (quiet || short) && wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
 }
 
 // tidy empties the sparse files, the last one of the log included, and plans the snapshots that free them.

@@ -12,24 +12,34 @@ import (
 // On a full disk publishers wait, so the oldest retained messages of their topics may expire early. They do so only as far as that ends
 // the shortage, and not at all if it cannot. Space comes back file by file, so the plan counts files as the keeper does.
 
-const shortageCheck = time.Second // between plans, at least
+const (
+	shortageCheck = time.Second   // between plans, at least
+	shortageNews  = 2 * tidyDelay // for the other replicas to free the space of removed history, and to say so
+)
 
 // endShortage removes retained messages early, if that gives the disk its reserve back.
 func (j *Journal) endShortage() {
-	begin := time.Now()
-	if begin.Before(j.shortageAt) || j.o.space().HasRoom() {
-		return
-	}
-	defer func() { j.shortageAt = time.Now().Add(max(shortageCheck, pauseFactor*time.Since(begin))) }()
-	plan, lacking := j.planRoom()
-	if seeded.Sometimes(seeded.ShedHistory, 1) {
+	if seeded.Sometimes(seeded.ShedHistory, 1) && !j.o.space().HasRoom() {
+		plan, _ := j.planRoom()
 		j.expireEarly(plan.history)
 	}
+	begin := time.Now()
+	if begin.Before(j.shortageAt) || j.o.space().Lacking() <= 0 {
+		return
+	}
+	pause := shortageCheck
+	defer func() { j.shortageAt = time.Now().Add(max(pause, pauseFactor*time.Since(begin))) }()
+	plan, lacking := j.planRoom()
 	if lacking <= 0 || len(plan.history) == 0 {
 		return
 	}
 	if oldest, enough := plan.oldestFreeing(max(lacking, j.o.fileBytes/wasteShare+1)); enough { // the keeper frees no less
-		j.o.space().Shed(func() map[string]int64 { return j.expireEarly(oldest) })
+		j.o.space().Shed(func() map[string]int64 {
+			if j.replica.shared { // or one shortage would cost history twice
+				pause = shortageNews
+			}
+			return j.expireEarly(oldest)
+		})
 	} else if _, ok := j.shortageLog.Allow("kept"); ok {
 		j.o.Log.Warn("the disk is nearly full; retained messages stay, because removing them would not free enough", "dir", j.o.Dir, "lacking_bytes", lacking)
 	}

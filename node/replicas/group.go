@@ -192,7 +192,7 @@ func (g *group) serve(ctx context.Context) error {
 	}
 	member, replica, err := g.o.Open(Opening{
 		Server: s.Server, Dir: g.memberDir(), Disk: g.o.Disk, Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
-		Suspects: &g.suspects, Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: g.shortage, Others: OtherDisks{g},
+		Suspects: &g.suspects, Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: OtherDisks{g}.Lacking, Others: OtherDisks{g},
 	})
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package replicas
 import (
 	"iter"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -12,6 +13,7 @@ const (
 	noteVersion = "1"
 	noteFull    = 'f' // after the version: the node's disk has reached its reserve
 	noteSmall   = 's' // after that: it has over half of the reserve, and so takes small topics
+	noteLacks   = '-' // after those, with a number: the bytes that it lacks of the reserve
 
 	noteDamaged   = 'x' // the copy is damaged and is to be removed from the group
 	noteRepairing = 'r' // it cannot read some messages, and tries to fetch them
@@ -29,6 +31,7 @@ func (r *Replicas) announce() {
 		if free, reserve := r.o.Space(); free > reserve/2 {
 			note += string(noteSmall)
 		}
+		note += string(noteLacks) + strconv.FormatInt(r.shortage(), 10)
 	}
 	for _, s := range r.announced() {
 		note += " " + s.ID + "/" + ServerName(s.Server)
@@ -62,6 +65,20 @@ func (r *Replicas) announced() (all []state) {
 func (n Node) isFull() bool {
 	version, _, _ := strings.Cut(n.Note, " ")
 	return strings.ContainsRune(version, noteFull)
+}
+
+// shortage returns the bytes that a node's disk lacks of its reserve, or unknownShortage.
+func (n Node) shortage() int64 {
+	if !n.isFull() {
+		return 0
+	}
+	version, _, _ := strings.Cut(n.Note, " ")
+	_, number, _ := strings.Cut(version, string(noteLacks))
+	bytes, err := strconv.ParseInt(number, 10, 64)
+	if err != nil {
+		return unknownShortage
+	}
+	return bytes
 }
 
 // takesSmall reports whether a node's disk has room at least for small topics.

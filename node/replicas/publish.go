@@ -23,14 +23,13 @@ const (
 
 // preference rates a journal that this member leads.
 func (s state) preference(st raftstore.MemberStatus, nodes map[string]Node) preference {
-	hasRoom := func(node string) bool { return !nodes[node].isFull() }
 	takesSmall := func(node string) bool { return nodes[node].takesSmall() }
 	switch {
 	case !s.delivering || s.transferring || voters(st) <= s.Replicas/2: // a recovered journal begins with one copy
 		return unsuited
 	case takesSmall(NodeOf(s.Server)) && !majorityHasRoom(st, takesSmall): // if this disk is full, the journal itself says so
 		return unsuited
-	case !majorityHasRoom(st, hasRoom):
+	case isCramped(st, nodes):
 		return cramped
 	case s.isOwner():
 		return own
@@ -47,15 +46,19 @@ func (r *Replicas) routePublishes() {
 	targets, best, nodes := map[int]string{}, map[int]preference{}, r.nodes()
 	var suited []string
 	for _, g := range r.all() {
-		if s := g.currentState(); s.delivering {
-			p := s.preference(s.member.Status(), nodes)
-			g.cramped.Store(p == cramped)
-			if p > best[s.Replicas] {
-				targets[s.Replicas], best[s.Replicas] = s.ID, p
-			}
-			if p > unsuited {
-				suited = append(suited, s.ID)
-			}
+		s := g.currentState()
+		if !s.delivering {
+			g.cramped.Store(false)
+			continue
+		}
+		st := s.member.Status()
+		g.cramped.Store(isCramped(st, nodes))
+		p := s.preference(st, nodes)
+		if p > best[s.Replicas] {
+			targets[s.Replicas], best[s.Replicas] = s.ID, p
+		}
+		if p > unsuited {
+			suited = append(suited, s.ID)
 		}
 	}
 	if !maps.Equal(targets, r.targets) || !slices.Equal(suited, r.suited) {

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"math"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -10,7 +11,8 @@ import (
 // Every copy looks after its own disk:
 //
 //   - At the disk's reserve its node announces that. Without a majority that has room, a leader takes only small topics; finishes go on.
-//   - A leader at its reserve hands over to that majority. It removes history only if no copy has room, because that goes on all of them.
+//   - A leader at its reserve hands over to that majority. If there is none, it removes as much history as gives a
+//     majority room. That goes on all copies.
 //   - At half of the reserve the copy takes no more entries, if the others are a majority with room. If most are that full, no publishes come.
 //   - It then misses the finishes that would free its space. So the leader removes it, and invites a node that has room for the journal,
 //     which may be the same one later.
@@ -41,36 +43,55 @@ type OtherDisks struct{ g *group }
 // Cramped reports whether most copies of a journal that this node leads are below their reserve.
 func (d OtherDisks) Cramped() bool { return d.g.cramped.Load() }
 
-// RoomElsewhere reports whether another copy may have room.
-func (d OtherDisks) RoomElsewhere() bool {
-	m, nodes := d.g.currentState().member, d.g.r.nodes()
-	return m == nil || slices.ContainsFunc(m.Status().Members, func(one raftstore.ReplicaStatus) bool {
-		node := NodeOf(one.Server)
-		return node != d.g.o.Node && !nodes[node].isFull()
-	})
-}
-
-// shortage returns the bytes that this disk lacks of its reserve, or 0 if another copy may have room.
-func (g *group) shortage() int64 {
-	if (OtherDisks{g}).RoomElsewhere() {
+// Lacking returns the bytes that each copy of a Cramped journal has to free, so that most of them have their reserve.
+func (d OtherDisks) Lacking() int64 {
+	m := d.g.currentState().member
+	if m == nil || !d.Cramped() {
 		return 0
 	}
-	free, reserve := g.o.Space()
-	return max(0, reserve-free)
+	var shortages []int64
+	nodes := d.g.r.nodes()
+	for _, one := range m.Status().Members {
+		if one.Voter {
+			shortages = append(shortages, nodes[NodeOf(one.Server)].shortage())
+		}
+	}
+	if len(shortages) == 0 {
+		return 0
+	}
+	slices.Sort(shortages)
+	if median := shortages[len(shortages)/2]; median != unknownShortage {
+		return median
+	}
+	return d.g.r.shortage()
+}
+
+// unknownShortage is that of a full disk whose node does not say how much it lacks, as in release 0.4.
+const unknownShortage = math.MaxInt64
+
+// shortage returns the bytes that this disk lacks of its reserve. It rounds up, so that the note seldom changes.
+func (r *Replicas) shortage() int64 {
+	free, reserve := r.o.Space()
+	step := max(reserve/64, 1)
+	return (max(reserve-free, 0) + step - 1) / step * step
 }
 
 // roomySuccessor returns a member that could take the publishes which this one's full disk refuses, or "".
 func (g *group) roomySuccessor(st raftstore.MemberStatus, nodes map[string]Node) string {
-	hasRoom := func(node string) bool { return !nodes[node].isFull() }
-	if hasRoom(g.o.Node) || !majorityHasRoom(st, hasRoom) {
+	if !nodes[g.o.Node].isFull() || isCramped(st, nodes) {
 		return ""
 	}
 	for _, m := range st.Members {
-		if mayLead(m, nodes) && hasRoom(NodeOf(m.Server)) {
+		if mayLead(m, nodes) && !nodes[NodeOf(m.Server)].isFull() {
 			return m.Server
 		}
 	}
 	return ""
+}
+
+// isCramped reports whether no majority of the voters has its reserve.
+func isCramped(st raftstore.MemberStatus, nodes map[string]Node) bool {
+	return !majorityHasRoom(st, func(node string) bool { return !nodes[node].isFull() })
 }
 
 // majorityHasRoom reports whether has is true for the nodes of most voters.

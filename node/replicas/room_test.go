@@ -62,16 +62,21 @@ func TestFullCopyIsGivenUpAndReturnsWhenThereIsRoom(t *testing.T) {
 	})
 }
 
-func TestFullLeaderHandsOverAndCostsHistoryOnlyIfAllAreFull(t *testing.T) {
+func TestFullLeaderHandsOverAndHistoryMakesRoomForAMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
 		id := w.journalOf("a")
-		for _, name := range []string{"a", "b", "c"} {
-			w.nodes[name].used.Store(testDisk - testReserve + 7)
+		const step = testReserve / 64
+		for _, c := range []struct {
+			node        string
+			lacks, want int64
+		}{{"a", 9 * step, 0}, {"b", 2 * step, 2 * step}, {"c", 5*step - 1, 5 * step}} {
+			w.nodes[c.node].used.Store(testDisk - testReserve + c.lacks)
 			wait(2 * gossipDelay)
-			if got := w.nodes[name].replicas.group(id).shortage(); (got == 7) != (name == "c") || w.leaders()[id] == "a" {
-				t.Errorf("after %s has filled, %s leads and history has to free %d bytes", name, w.leaders()[id], got)
+			leader := w.leaders()[id]
+			if got := (OtherDisks{w.nodes[leader].replicas.group(id)}).Lacking(); got != c.want || leader == "a" {
+				t.Errorf("after %s has filled, %s leads and history has to free %d bytes, want %d", c.node, leader, got, c.want)
 			}
 		}
 		w.nodes["a"].used.Store(0)

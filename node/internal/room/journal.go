@@ -7,8 +7,8 @@ type Copies interface {
 	// Cramped reports whether most copies are on short disks.
 	Cramped() bool
 
-	// RoomElsewhere reports whether another copy may have room.
-	RoomElsewhere() bool
+	// Lacking returns the bytes that each copy has to free to end that, or 0.
+	Lacking() int64
 }
 
 // ForJournal returns the keeper as one journal sees it. copies is nil if only this node has that.
@@ -27,20 +27,31 @@ func (s *journalSpace) Free() int64 {
 	return free
 }
 
-func (s *journalSpace) Admit(topic string) error {
-	cramped := s.copies != nil && s.copies.Cramped()
-	if !cramped && s.HasRoom() {
-		return nil
-	}
-	free, reserve := s.Space()
-	if cramped && free >= reserve { // the others do not say how short they are
+func (s *journalSpace) cramped() bool { return s.copies != nil && s.copies.Cramped() }
+
+// sharedSpace is like Space, but a leader with room counts as short while most copies are.
+func (s *journalSpace) sharedSpace() (free, reserve int64) {
+	free, reserve = s.Space()
+	if s.cramped() && free >= reserve { // their disks may have other sizes and other topics
 		free = reserve * 3 / 4
 	}
+	return free, reserve
+}
+
+func (s *journalSpace) Admit(topic string) error {
+	if !s.cramped() && s.HasRoom() {
+		return nil
+	}
+	free, reserve := s.sharedSpace()
 	return s.admit(topic, free, reserve)
 }
 
+// Lacking is 0 for a replicated journal while most copies have room: one of those then leads it and takes the publishes.
 func (s *journalSpace) Lacking() int64 {
-	if s.copies != nil && s.copies.RoomElsewhere() { // history goes on all copies
+	switch {
+	case s.copies != nil:
+		return s.copies.Lacking()
+	case s.HasRoom():
 		return 0
 	}
 	return s.Shortage()
@@ -48,7 +59,7 @@ func (s *journalSpace) Lacking() int64 {
 
 // Expendable names the topics that are refused. If the history of others could go, a growing backlog would eat it bit by bit.
 func (s *journalSpace) Expendable() func(topic string) bool {
-	use, limit := s.ledger.recent(), s.refusedFrom(s.Space())
+	use, limit := s.ledger.recent(), s.refusedFrom(s.sharedSpace())
 	return func(topic string) bool { return use.OnDisk[topic] >= limit }
 }
 
@@ -57,7 +68,7 @@ func (s *journalSpace) Shed(remove func() map[string]int64) {
 		return
 	}
 	for topic, messages := range remove() {
-		s.log.Warn("retained messages removed early, because the disk is nearly full", "topic", topic, "messages", messages, "lacking_bytes", s.Shortage())
+		s.log.Warn("retained messages removed early, because the disk is nearly full", "topic", topic, "messages", messages, "lacking_bytes", s.Lacking())
 		s.history.add(topic, messages)
 	}
 }

@@ -60,18 +60,20 @@ func TestNodeWithoutDurableTopicsWritesToTheLastByte(t *testing.T) {
 	}
 }
 
-type copies struct{ cramped, room bool }
+type copies struct{ lacking int64 }
 
-func (c copies) Cramped() bool       { return c.cramped }
-func (c copies) RoomElsewhere() bool { return c.room }
+func (c copies) Cramped() bool  { return c.lacking > 0 }
+func (c copies) Lacking() int64 { return c.lacking }
 
 func TestDisksOfOtherCopiesCount(t *testing.T) {
-	if got := refusedBy(keeperOf(9000, threeTopics).ForJournal(copies{cramped: true}).Admit); got != "large" {
-		t.Errorf("a leader with room and short followers refuses %q", got)
+	j := keeperOf(9000, threeTopics).ForJournal(copies{lacking: mb})
+	refused, expendable := refusedBy(j.Admit), topicsThat(j.Expendable())
+	if refused != "large" || expendable != refused || j.Lacking() != mb {
+		t.Errorf("a leader with room and short followers refuses %q, and frees %d bytes of %q", refused, j.Lacking(), expendable)
 	}
 	k := keeperOf(1000, threeTopics)
-	if some, none := k.ForJournal(copies{room: true}).Lacking(), k.ForJournal(copies{}).Lacking(); some != 0 || none != 24*mb {
-		t.Errorf("history has to free %d bytes with room elsewhere, and %d without", some, none)
+	if shared, alone := k.ForJournal(copies{}).Lacking(), k.ForJournal(nil).Lacking(); shared != 0 || alone != 24*mb {
+		t.Errorf("history has to free %d bytes if most copies have room, and %d without copies", shared, alone)
 	}
 }
 

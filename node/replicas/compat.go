@@ -1,0 +1,6 @@
+package replicas
+
+// RoomElsewhere reports whether most copies have room.
+//
+// Deprecated: Use Cramped.
+func (d OtherDisks) RoomElsewhere() bool { return !d.Cramped() }
