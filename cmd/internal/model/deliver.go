@@ -248,6 +248,9 @@ func (m *Model) Returned(c Consumer, body string) {
 // Touched says that a consumer sends TOUCH.
 func (m *Model) Touched(c Consumer, body string) {
 	if d := m.held(c, body); d != nil {
+		if d.exact && !m.messages[body].mayBeOn(c.Node) {
+			invariants.Sometimes("check: a TOUCH counts through the relay")
+		}
 		d.notBefore = m.now() + m.timeout - transit
 		if m.reports && c == d.turn.holder && m.now()+transit < m.heldSince(m.messages[body], d.turn)+m.timeout {
 			d.turn.touched = m.now()

@@ -12,9 +12,9 @@ func (p policy) refuses(b *batch) bool {
 	return p.requiresFields && (p.window > 0 && b.lacksID || p.key == "/key" && b.lacksKey)
 }
 
-// mayLackFields reports whether a batch, or one before it on its connection, may be refused for a missing field.
+// mayLackFields reports whether a batch may be refused for a missing field.
 func (m *Model) mayLackFields(b *batch) bool {
-	return b != nil && (slices.ContainsFunc(m.policies(b.topic), func(p policy) bool { return p.refuses(b) }) || m.mayLackFields(b.follows))
+	return slices.ContainsFunc(m.policies(b.topic), func(p policy) bool { return p.refuses(b) })
 }
 
 // checkRequired checks the answer to a batch against require-fields.

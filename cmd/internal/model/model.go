@@ -22,6 +22,7 @@
 //	operate.go   empty, move, replay
 //	backup.go    what a backup has to hold
 //	observe.go   depth, history, and what is lost in the end
+//	room.go      how many bytes journals may hold, and when history has to make room
 //	surveys.go   searches, previews and lookups are complete, or name what they lack
 //	shares.go    how much of a run was judged
 //
@@ -72,6 +73,7 @@ type Model struct {
 	vouched  bool                  // the mesh said that it survives the loss of a node, and nothing has happened since
 	spared   bool                  // the last thing that happened is a loss that the mesh has to survive
 	well     bool                  // the mesh has said that it has recovered, and nothing has happened since
+	shrunk   time.Duration         // see SmallDisks; 0 if something has happened since
 	fewest   int                   // members that the mesh has had
 	starter  int                   // the node that started last
 	missed   []*change             // all running nodes had them at that start; nil if something has happened since
@@ -247,7 +249,7 @@ func (m *Model) trouble() {
 		}
 		m.disturb(t)
 	}
-	m.troubled, m.missed = m.now(), nil
+	m.troubled, m.missed, m.shrunk = m.now(), nil, 0
 	m.vouched, m.spared, m.well = false, false, false
 }
 

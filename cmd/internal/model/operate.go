@@ -177,7 +177,7 @@ func (m *Model) mayTransfer(node int) {
 			if !msg.mayBeOn(node) {
 				continue
 			}
-			msg.roaming, msg.doubled, msg.rested = true, true, false
+			msg.roaming, msg.doubled, msg.moved, msg.rested = true, true, true, false
 			msg.blur()
 			for _, p := range policies {
 				msg.survives = min(msg.survives, p.survives)

@@ -21,6 +21,7 @@ type policy struct {
 	maxDepth                     int
 	dropOldest                   bool
 	ttl, maxDefer, retain        time.Duration // retain is the least time for which finished messages stay
+	retains                      bool          // by age or by size
 	noRelay                      bool
 	requiresFields               bool
 	idleDelete                   bool
@@ -56,6 +57,7 @@ func effective(config, mesh Settings) policy {
 	case s["durability"] == "disk" || p.retain > 0 || bySize || p.homed():
 		p.survives = Kill
 	}
+	p.retains = p.retain > 0 || bySize
 	if bySize {
 		p.retain = 0
 	}
@@ -91,6 +93,7 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	next := effective(t.config[EveryNode], s)
 	for _, msg := range t.messages { // it may be moved to another journal
 		msg.blur()
+		msg.moved = true
 		msg.rested = msg.rested && msg.era != nil && next.homed() // a handover syncs the copy first
 		if next.homed() {                                         // a home that is made less safe takes its messages along
 			msg.survives, msg.replicas = min(msg.survives, next.survives), min(msg.replicas, next.replicas)

@@ -41,6 +41,7 @@ type message struct {
 	doubled  bool          // it may have been stored twice, because an answer between nodes was lost
 	loose    bool          // it may wait in the topic, and so reach a channel that is created later
 	lost     bool          // a blow that it need not survive has struck
+	moved    bool          // a drain or a change of policy may have stored it in another journal
 	reloaded bool          // it may have been read from disk at a start
 	shifted  bool          // the wall clock of its node has jumped
 	movable  bool          // it may have gone to another topic, and back
@@ -213,6 +214,7 @@ func (m *Model) weaken(msg *message) {
 		msg.roaming = msg.roaming || p.homed() || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle)
 	}
 	p, onePolicy := m.onlyPolicy(t)
+	msg.moved = msg.moved || len(t.policy.possible(m)) > 1
 	predictable := !msg.roaming || p.homed() && (p.key == "" || msg.delay == 0) // a deferred message that waits for its key may count as either
 	steady := m.steadyFor(Settle)
 	if msg.roaming = msg.roaming || m.ailing(msg.node); msg.roaming && !steady {
@@ -243,6 +245,9 @@ func (m *Model) weaken(msg *message) {
 		if d := msg.debts[name]; d != nil {
 			there := m.sureFor(c, msg) && !m.deleting(&c.name)
 			d.must = d.must && there
+			if d.must && c.on[msg.node] == 0 && m.catchesUpOn(msg.node, c.wanted) {
+				invariants.Sometimes("check: a node that starts owes a publish to a channel that it has missed")
+			}
 			d.exact = d.exact && d.must && steady && onePolicy && !held && predictable && !m.deleting(&t.name)
 			if len(m.operating) > 0 { // the operator's call may reach it
 				d.exact = false
@@ -265,13 +270,14 @@ func (m *Model) weaken(msg *message) {
 // mustAccept reports whether a publish has to succeed now, unless the queue is full. This is the promise of progress.
 func (m *Model) mustAccept(b *batch) bool {
 	t := b.topic
-	if !m.up[b.node] || m.mayLackFields(b) || m.deleting(&t.name) || t.deletedSince(m.now()-Settle) {
+	if !m.up[b.node] || m.mayLackFields(b) || b.followsFailure() || m.deleting(&t.name) || t.deletedSince(m.now()-Settle) {
 		return false
 	}
 	for _, p := range m.policiesOn(t, b.node) {
 		switch {
 		case p.noCreate, p.idleDelete, p.maxDefer > 0 && b.delay > p.maxDefer:
 			return false
+		case m.onlyHistoryFills(b) && len(m.up) >= p.replicas && !t.homeless:
 		case p.replicas <= 1 && p.homed():
 			if !m.calm() || t.homeless {
 				return false
@@ -289,6 +295,12 @@ func (m *Model) mustAccept(b *batch) bool {
 		}
 	}
 	return true
+}
+
+// followsFailure reports whether an earlier publish of a pipeline has failed, which ends the connection.
+func (b *batch) followsFailure() bool {
+	before := b.follows
+	return before != nil && (before.answered && !before.acknowledged || before.followsFailure())
 }
 
 // Split is the name of the Fault that cuts nodes off from each other, and no client from a node.
@@ -325,6 +337,9 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	if due && m.onlySplit(b.node) {
 		invariants.Sometimes("check: each part of a split goes on")
 	}
+	if due && m.shrunk > 0 {
+		invariants.Sometimes("check: history makes room for publishes")
+	}
 	bounded := one && p.maxDepth > 0 && !p.dropOldest && m.troubled == 0 && len(m.operating) == 0
 	if bounded {
 		invariants.Sometimes("check: max-depth")
@@ -340,6 +355,8 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	case o == Full && one && m.steadyFor(0) && m.mostWaiting(b.topic, b.node)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too
 		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
 	case o == OK || o == Full || !due:
+	case m.shrunk > 0:
+		m.Broken("progress", "node %d refuses a publish although only history fills the disks: %s", b.node, answer)
 	case m.spared:
 		m.Broken("honesty", "all was said to be well, one node was lost, and node %d refuses a publish: %s", b.node, answer)
 	default:

@@ -203,18 +203,38 @@ func (t *topic) overTrimmed() (n int) {
 	return n
 }
 
-// Synced says on how many disks a message was safe when its publish got OK.
-func (m *Model) Synced(body string, disks int) {
-	msg, want := m.messages[body], 1
-	if !msg.acknowledged || msg.survives < PowerCut || m.deleting(&msg.topic.name) || msg.topic.deletedSince(msg.began) {
+// Synced checks that a message was safe when its publish got OK. For a repeated id, that may be the original instead.
+// disks returns how many have synced a body.
+func (m *Model) Synced(body string, disks func(body string) int) {
+	msg := m.messages[body]
+	want := m.disksFor(msg)
+	if msg.okBefore == 0 || want == 0 || m.deleting(&msg.topic.name) || msg.topic.deletedSince(msg.began) {
 		return
 	}
-	if msg.survives == Wipe && m.fewest >= msg.replicas { // a mesh that is drained takes its journals down with it
-		invariants.Sometimes("check: an OK follows the syncs of a majority")
-		want = msg.replicas/2 + 1
-	}
 	invariants.Sometimes("check: an OK follows a sync")
-	if disks < want {
-		m.Broken("unsafe", "node %d said OK to %s when it was synced on %d disks instead of %d", msg.node, msg, disks, want)
+	if want > 1 {
+		invariants.Sometimes("check: an OK follows the syncs of a majority")
 	}
+	if disks(body) >= want {
+		return
+	}
+	if msg.acknowledged {
+		m.Broken("unsafe", "node %d said OK to %s when it was synced on %d disks instead of %d", msg.node, msg, disks(body), want)
+		return
+	}
+	invariants.Sometimes("check: the OK for a repeated id follows the sync of its original")
+	if !slices.ContainsFunc(msg.twins(), func(twin *message) bool { return disks(twin.body) >= m.disksFor(twin) }) {
+		m.Broken("unsafe", "node %d said OK to %s before it, or one of %v with its id, was synced", msg.node, msg, msg.twins())
+	}
+}
+
+// disksFor returns how many disks have to sync a message before its OK.
+func (m *Model) disksFor(msg *message) int {
+	switch {
+	case msg.survives < PowerCut:
+		return 0
+	case msg.survives == Wipe && m.fewest >= msg.replicas: // a mesh that is drained takes its journals down with it
+		return msg.replicas/2 + 1
+	}
+	return 1
 }

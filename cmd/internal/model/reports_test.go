@@ -94,7 +94,7 @@ func TestOnlyWhatIsNamedIsExcused(t *testing.T) {
 			s.end()
 		}},
 		{"an OK needs a majority of disks", "unsafe", Settings{"replicas": "3"}, func(s *story, wrong bool) {
-			s.Synced(s.publish(0, OK), either(wrong, 1, 2))
+			s.Synced(s.publish(0, OK), func(string) int { return either(wrong, 1, 2) })
 		}},
 	})
 }

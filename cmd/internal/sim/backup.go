@@ -27,7 +27,7 @@ func (w *world) backUp(s Step) {
 	}
 	var judge func(map[string][]model.Saved)
 	w.tell(func(m *model.Model) { judge = m.Backup() })
-	replays := slices.ContainsFunc(w.script, func(s Step) bool { return s.Verb == "replay" })
+	replays := w.script.has("replay")
 	dir := w.newDir()
 	spare := ip(spareHosts + w.disks%100)
 	w.traffic.Go(func() {

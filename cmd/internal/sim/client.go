@@ -157,21 +157,22 @@ func (c *wire) read() (kind uint32, data []byte, err error) {
 // ask sends a command and reads its answer.
 func (c *wire) ask(body []byte, words ...any) answer {
 	c.send(body, words...)
-	return c.await()
+	a, err := c.readAnswer()
+	if err != nil {
+		return failed(err)
+	}
+	return a
 }
 
-// await reads the answer to a command.
-func (c *wire) await() answer {
+// readAnswer reads the answer to a command. An error is one of the connection.
+func (c *wire) readAnswer() (answer, error) {
 	c.SetReadDeadline(time.Now().Add(patience))
 	defer c.SetReadDeadline(time.Time{})
 	kind, data, err := c.read()
-	switch {
-	case err != nil:
-		return failed(err)
-	case kind == responseFrame:
-		return answer{outcome: model.OK, text: string(data)}
+	if err != nil || kind != responseFrame {
+		return answer{outcome: model.Unknown, text: string(data)}, err
 	}
-	return answer{outcome: model.Unknown, text: string(data)}
+	return answer{outcome: model.OK, text: string(data)}, nil
 }
 
 func appendSized(b, content []byte) []byte {
@@ -229,7 +230,7 @@ func (w *world) answered(node int, topic string, bodies []string, a answer, end 
 		tellDuplicates(m, bodies, a)
 		end(a.outcome, a.text)
 		for _, body := range bodies {
-			m.Synced(body, w.witness.disksWith(body))
+			m.Synced(body, w.witness.disksWith)
 		}
 	})
 }

@@ -161,7 +161,9 @@ func (c *consumer) workLong(connected context.Context, conn *wire, id, body stri
 	end := time.Now().Add(max(c.work, 2*pause))
 	for sleep.For(connected, pause) && time.Now().Before(end) {
 		c.w.tell(func(m *model.Model) { m.Touched(c.Consumer, body) })
-		conn.send(nil, "TOUCH", id)
+		if !seeded.Sometimes(loseTouch, 1) {
+			conn.send(nil, "TOUCH", id)
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -28,7 +29,8 @@ const (
 type disk struct {
 	files.OS
 	drive
-	dir string
+	dir      string
+	capacity atomic.Int64 // for its journals, while it is a smallDisk
 
 	mu      sync.Mutex
 	rng     *rand.Rand
@@ -86,9 +88,9 @@ func (d *disk) Scale(n int) int { return n / d.scale }
 
 // Space implements files.Simulated.
 func (d *disk) Space() (free, total int64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch d.fault {
+	switch d.currentFault() {
+	case smallDisk: // a node reserves half of such a total
+		return max(d.capacity.Load()-d.takenBytes(), 0), 2 * smallReserve
 	case "full":
 		return 0, diskSize
 	case "short": // just above half of the reserve, so that only small topics go on

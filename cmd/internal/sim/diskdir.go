@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A file that is created, renamed or removed is so for good only when its directory is synced. A power cut keeps the oldest of the other
@@ -87,6 +88,9 @@ func (d *disk) Remove(path string) error {
 	d.springAtName()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if seeded.Sometimes(keepFiles, 1) {
+		_ = os.Link(path, filepath.Join(d.dir, "journal", "kept-"+filepath.Base(path))) // it may be a directory
+	}
 	return d.changeName(path, "", func() error { return d.OS.Remove(path) })
 }
 

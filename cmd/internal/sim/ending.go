@@ -17,6 +17,7 @@ var ending = Script{{Verb: "heal"}, {Verb: "restore"}, {Verb: "probe"}, {Verb: "
 // restore starts the nodes that are down, replaces those that are gone, and gives the mesh its time to recover. Consumers go on as they
 // are, however slow.
 func (w *world) restore(s Step) {
+	w.awaitDrain(s)
 	for _, n := range w.members() {
 		w.start(stepf("start node=%d", n.number))
 	}
@@ -56,6 +57,7 @@ func (w *world) consumeAll(Step) {
 	for id := range w.consumers {
 		w.closeConsumer(stepf("close id=%d", id))
 	}
+	w.awaitTidy(false)
 	topics, channels := w.queues()
 	for _, topic := range topics {
 		if len(channels[topic]) == 0 {
@@ -89,6 +91,7 @@ func (w *world) consumeAll(Step) {
 		case len(left) > 0:
 			shown = time.Now()
 		case len(owed) == 0:
+			w.awaitTidy(true)
 			return
 		case time.Since(shown) > model.Recovery:
 			w.broken("lost", "%d never finished, such as %s", len(owed), owed[0])

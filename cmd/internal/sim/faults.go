@@ -146,9 +146,10 @@ func (w *world) join(Step) {
 	}
 }
 
-// drain empties a node. It leaves if that succeeds and then=leave; otherwise the drain is cancelled. With crash=N that node
-// crashes meanwhile, and starts again.
+// drain empties a node. It leaves if that succeeds and then=leave; otherwise the drain is cancelled. With then=go-on that
+// is left to "await-drain", so that other steps meet the drain. With crash=N that node crashes meanwhile, and starts again.
 func (w *world) drain(s Step) {
+	w.awaitDrain(s)
 	n := w.nodes[s.node()]
 	if n == nil || n.process == nil || len(w.running()) < 2 {
 		return
@@ -156,22 +157,41 @@ func (w *world) drain(s Step) {
 	leave := s.text("then", "leave") == "leave" && s.text("crash", "") == ""
 	var over func()
 	w.tell(func(m *model.Model) { over = m.Drain(n.number) })
-	defer w.tell(func(*model.Model) { over() })
 	if leave {
 		w.mendDisk(n)
 	}
 	stay := map[bool]string{false: "true"}[leave]
-	var drain api.Drain
-	answered := w.call(n.number, nsqdPort, "POST /drain", "", "wait", s.text("wait", "0s"), "timeout", "20s", "stay", stay).into(&drain)
+	a := w.call(n.number, nsqdPort, "POST /drain", "", "wait", s.text("wait", "0s"), "timeout", "20s", "stay", stay)
+	draining := n.process
+	w.endDrain = func() {
+		if n.process == draining {
+			w.followDrain(n, a, leave)
+		}
+		w.tell(func(*model.Model) { over() })
+	}
 	if victim := s.number("crash", 0); victim > 0 {
 		invariants.Sometimes("fault: a crash during a drain")
 		time.Sleep(s.duration("after", 0))
 		w.stop(stepf("stop node=%d how=%s", victim, s.text("how", "kill")))
 		w.start(stepf("start node=%d", victim))
-		if victim == n.number {
-			return
-		}
 	}
+	if s.text("then", "") != "go-on" {
+		w.awaitDrain(s)
+	}
+}
+
+// awaitDrain returns when no drain is under way.
+func (w *world) awaitDrain(Step) {
+	if w.endDrain != nil {
+		w.endDrain()
+		w.endDrain = nil
+	}
+}
+
+// followDrain waits for the end of a drain, and cancels it unless the node has left.
+func (w *world) followDrain(n *node, first answer, leave bool) {
+	var drain api.Drain
+	answered := first.into(&drain)
 	for end := time.Now().Add(patience); answered && drain.State != "failed" && (leave || drain.State != "drained"); {
 		if time.Now().After(end) {
 			w.broken("progress", "the drain of node %d neither ends nor fails: %+v", n.number, drain)

@@ -198,3 +198,20 @@ func TestNewTopicWithoutAMajorityNamesTheWayOut(t *testing.T) {
 		}
 	})
 }
+
+// A body without an id may be sent again only if it is known not to be stored.
+func TestPublishIsTriedAgainWhileTheIDsCannotBeRead(t *testing.T) {
+	const dedupe = "policy replicas=3 dedupe=/id home=node2"
+	script := "mesh nodes=3 keys=2 disk-scale=16384\n" + dedupe + "\ncreate\nwait for=7s\npublish count=7 size=3000\n" +
+		dedupe + " dedupe-window=10m\nwait for=2s\ndisk node=2 fault=reads"
+	byHand(t, script, func(w *world, take func(string)) {
+		answered := make(chan string, 1)
+		go func() { answered <- w.call(1, nsqdPort, "POST /pub", "no id", "topic", "orders").text }()
+		take("wait for=100ms")
+		waited := len(answered) == 0
+		take("heal")
+		if got := <-answered; got != "OK" || !waited {
+			t.Errorf("got %q, want OK once the disk reads again; it waited for that: %t", got, waited)
+		}
+	})
+}

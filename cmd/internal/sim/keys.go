@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -81,45 +80,13 @@ func (w *world) repeat(s Step) {
 	}
 }
 
-// pipeline sends a PUB for each body on one connection before it reads the answers, and reports whether all are OK.
-func (w *world) pipeline(node int, p publication) (ok bool) {
-	var ends []func(model.Outcome, string)
-	w.tell(func(m *model.Model) {
-		for i, body := range p.bodies {
-			ends = append(ends, m.Publish(node, p.topicOf(i), []string{body}, 0))
-		}
-		m.Pipeline(p.bodies)
-	})
-	c, err := w.connect(context.Background(), node)
-	a := answer{outcome: model.OK}
-	if err != nil {
-		a = failed(err)
-	} else {
-		defer c.Close()
-		c.sendAll(p)
-	}
-	for i, end := range ends {
-		if a.outcome == model.OK { // an error ends the connection, and is the answer to the rest as well
-			a = c.await()
-		}
-		w.answered(node, p.topicOf(i), p.bodies[i:i+1], a, end)
-	}
-	return a.outcome == model.OK
-}
-
-// sendAll writes the PUBs of a pipeline. A simulated read returns one write at most, so only those of a burst are stored together.
-func (c *wire) sendAll(p publication) {
-	c.w.use("PUB")
-	var commands [][]byte
-	for i, body := range p.bodies {
-		commands = append(commands, appendSized(fmt.Appendln(nil, "PUB", p.topicOf(i)), []byte(body)))
-	}
-	if p.by == "tcp-burst" {
-		commands = [][]byte{slices.Concat(commands...)}
-	}
-	for _, b := range commands {
-		_, _ = c.Write(b) // as in send
-	}
+// race publishes a message, and repeats it through another node without waiting for the answer.
+func (w *world) race(s Step) {
+	p := publication{topic: s.topic(), by: "tcp"}
+	w.tell(func(*model.Model) { p.bodies = []string{w.newBody(0)} })
+	w.traffic.Go(func() { w.publishOnce(s.node(), p) })
+	time.Sleep(s.duration("after", time.Millisecond))
+	w.publishOnce(s.number("also", s.node()), w.again(p))
 }
 
 // awaitDue gives the quick consumers of a channel the time to get every message that need not wait.
@@ -134,6 +101,7 @@ var keyed = feature{
 		"dedupe=/id} {,,,,,,,require-fields=true} {,dedupe-window=20s} {,,,dedupe-max-ids=5,dedupe-max-ids=40}",
 	[]move{
 		one("repeat node=NODE"),
+		one("race node=NODE also=NODE TOPIC after={0s,1ms,5ms}"),
 		(*planner).moveHome,
 		(*planner).moveHome,
 		one("publish node=NODE TOPIC count={3,8} by=tcp-pipeline"),

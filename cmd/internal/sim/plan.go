@@ -30,6 +30,9 @@ func Plan(seed uint64) Script {
 	if p.IntN(2) == 0 {
 		p.workCalmly()
 	}
+	if p.nodes > 1 && p.nodes <= 5 && p.IntN(3) == 0 {
+		p.relayCalmly()
+	}
 	p.take(pick(p, publishing...))
 	if p.keying != "" && p.IntN(3) > 0 {
 		p.keepKeysBusy()
@@ -64,6 +67,9 @@ func Plan(seed uint64) Script {
 		}
 	}
 	p.wearOutDisk()
+	if p.suitsSmallDisks() && p.IntN(5) == 0 {
+		p.outgrowDisks()
+	}
 	return p.script
 }
 
@@ -149,6 +155,7 @@ type planner struct {
 	moves            []move // of its features
 	weakened         bool   // some messages may be less safe than storage says
 	lazy             bool   // a home may have durability=disk, whatever storage says
+	hasBurstTopic    bool
 	nearlyFull       bool
 }
 
@@ -260,6 +267,14 @@ func (p *planner) drawStorage() string {
 	return pick(p, "", "durability=disk", "durability=fsync")
 }
 
+// safest returns the safest storage that the plan's mesh can afford.
+func (p *planner) safest() string {
+	if n := len(p.members()); n >= 3 && n < maxNodes {
+		return "replicas=3"
+	}
+	return "durability=fsync"
+}
+
 func (p *planner) changePolicy() {
 	switch p.IntN(4) {
 	case 0:
@@ -284,14 +299,11 @@ func (p *planner) overtakeBackup() {
 
 // raiseSafety gives a topic the safest storage while messages wait, are in flight and are deferred.
 func (p *planner) raiseSafety() {
-	topic, safest := "topic="+pick(p, p.topics...), "durability=fsync"
-	if n := len(p.members()); n >= 3 && n < maxNodes {
-		safest = "replicas=3"
-	}
+	topic := "topic=" + pick(p, p.topics...)
 	p.add("publish node=NODE %s count=12 by=tcp-batch", topic)
 	p.add("consume id=4 node=NODE %s CHANNEL ready={1,3} answer={requeue,touch,touch} delay=15s", topic)
 	p.add("wait for=300ms")
-	p.add("policy node=NODE %s %s %s %s", topic, safest, p.keying, p.settings)
+	p.add("policy node=NODE %s %s %s %s", topic, p.safest(), p.keying, p.settings)
 	p.add("recover")
 	p.add("look")
 	p.add("close id=4")
@@ -337,6 +349,16 @@ func (p *planner) workCalmly() {
 	p.add("publish %s count={12,30} by={tcp,tcp-batch,tcp-pipeline}", queue)
 	p.add("consume id=6 %s CHANNEL ready={1,3,8} work=100ms answer={requeue,requeue,finish} every={3,7} {,delay=300ms}", queue)
 	p.add("wait for={1s,3s}")
+	p.add("close id=6 how=politely")
+}
+
+// relayCalmly has a sole consumer on another node than its messages. Some of its jobs outlast the timeout, by TOUCH.
+func (p *planner) relayCalmly() {
+	nodes, topic := some(p, p.members(), 2), "topic="+pick(p, p.topics...)
+	p.add("wait for=2s") // the model allows more just after a consumer has left
+	p.add("publish node=%d %s count={20,40} by={tcp-batch,tcp-burst}", nodes[0], topic)
+	p.add("consume id=6 node=%d %s CHANNEL ready={8,20} work={100ms,2s} answer=touch every={3,7}", nodes[1], topic)
+	p.add("wait for=16s")
 	p.add("close id=6 how=politely")
 }
 

@@ -10,12 +10,13 @@ import (
 // quickFaults returns the faults that take a moment, so that a plan can have many.
 func (p *planner) quickFaults() []move {
 	all := []move{(*planner).restartOne, (*planner).restartOne, (*planner).restartAll, (*planner).pauseBriefly, (*planner).stepClock,
-		(*planner).workOnABadDisk}
+		(*planner).workOnABadDisk, (*planner).burstOnBadDisks}
 	if p.durable() {
 		all = append(all, briefly("disk node=%d fault=DISK"), (*planner).fillAllDisks)
 	}
 	if p.nodes > 1 {
-		all = append(all, briefly("cut node=%d {,,also=NODE,from=NODE,way=out}"), (*planner).interruptDrain)
+		all = append(all, briefly("cut node=%d {,,also=NODE,from=NODE,way=out}"), (*planner).interruptDrain, (*planner).drainBesideAFault,
+			(*planner).createWhileAway)
 	}
 	if p.replicated() {
 		all = append(all, (*planner).crashAmongSlowDisks)
@@ -34,7 +35,7 @@ func (p *planner) quickFaults() []move {
 
 // longFaults returns those that last while clients and operators go on, or that change the mesh.
 func (p *planner) longFaults() []move {
-	all := []move{(*planner).stayAway, (*planner).joinWithAPast, healed("disk node=NODE fault=DISK")}
+	all := []move{(*planner).stayAway, (*planner).joinWithAPast, healed("disk node=NODE fault=DISK"), (*planner).raiseBesideAFault}
 	if p.nodes > 1 {
 		all = append(all, (*planner).stayAway, (*planner).replaceNode, (*planner).restartInTurn, (*planner).contradict,
 			healed("cut node=NODE {,,also=NODE,from=NODE,way=out}"), healed("links {,delay=5ms,delay=40ms} {,loss=30} {,bytes-per-second=50000}"))
@@ -192,6 +193,53 @@ func (p *planner) interruptDrain() {
 	} else {
 		p.add("drain node=%d wait={0s,1s} then=cancel", node)
 	}
+}
+
+// drainBesideAFault drains a node that has a backlog.
+func (p *planner) drainBesideAFault() {
+	node := p.node()
+	p.add("publish node=%d TOPIC count=12 {,size=600,size=5000} by=tcp-batch", node)
+	p.besideAFault(node, fmt.Sprintf("drain node=%d then=go-on", node))
+	p.add("await-drain")
+}
+
+// raiseBesideAFault makes a backlog safer. It has a topic of its own, because those of the plan may be at their safest.
+func (p *planner) raiseBesideAFault() {
+	node, settings := p.node(), p.choose("{,,retain=24h,key=topic}")
+	p.add("policy node=NODE topic=raised {,durability=disk} %s", settings)
+	p.add("create topic=raised channel=billing")
+	p.add("create topic=raised channel=audit")
+	p.add("wait for=5s")
+	p.add("publish node=%d topic=raised count=12 {,size=5000} by=tcp-batch", node)
+	p.add("consume id=4 node=NODE topic=raised ready=3 work=1s answer={finish,requeue,touch} every=3 delay=15s")
+	p.besideAFault(node, fmt.Sprintf("policy node=%d topic=raised %s %s", node, p.safest(), settings))
+	p.add("recover")
+	p.add("look")
+	p.add("close id=4")
+}
+
+// besideAFault adds a step that moves the messages of a node, and lets disks fail or splits the mesh just before or after it.
+func (p *planner) besideAFault(node int, step string) {
+	faults := []move{one(fmt.Sprintf("disk node=%d fault=DISK", node)), onEveryNode("disk node=%d fault={syncs,writes,flaky,stall}")}
+	if p.nodes > 1 {
+		faults = append(faults, one(fmt.Sprintf("cut node=%d {,way=out}", node)), onEveryNode(fmt.Sprint("cut node=%d way=out from=", node)))
+	}
+	both := some(p, []move{one(step), pick(p, faults...)}, 2)
+	both[0](p)
+	p.add("wait for={0s,1ms,5ms,30ms}")
+	both[1](p)
+	p.add("wait for={1500ms,4s,12s}")
+	p.add("heal")
+}
+
+// createWhileAway publishes to a node as it starts, which owes those messages to a channel that it has missed.
+func (p *planner) createWhileAway() {
+	nodes, topic := some(p, p.members(), 2), "topic="+pick(p, p.topics...)
+	p.add("stop node=%d %s", nodes[0], p.blow())
+	p.add("create node=%d %s channel={missed,missed-too} port=lookupd", nodes[1], topic)
+	p.add("wait for=6s")
+	p.add("start node=%d", nodes[0])
+	p.add("publish node=%d %s count=3 by={tcp,tcp-burst,http}", nodes[0], topic)
 }
 
 // replaceNode drains a node and adds one, in either order.

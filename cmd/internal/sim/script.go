@@ -112,3 +112,8 @@ func (s Step) channel() string { return s.text("channel", "") }
 
 // seed is that of the network and the disks.
 func (s Script) seed() uint64 { return uint64(s[0].number("seed", 1)) }
+
+// has reports whether any step has a verb.
+func (s Script) has(verb string) bool {
+	return slices.ContainsFunc(s, func(step Step) bool { return step.Verb == verb })
+}

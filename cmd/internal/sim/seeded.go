@@ -24,6 +24,9 @@ const (
 	exceedReady    seeded.Fault = "exceed-ready"     // a consumer gets one message more than its RDY
 	deleteLate     seeded.Fault = "delete-late"      // a delete strikes again a second after its call
 	noRelay        seeded.Fault = "no-relay"         // messages wait for a consumer on their own node
+	loseTouch      seeded.Fault = "lose-touch"       // a TOUCH has no effect
+	keepFiles      seeded.Fault = "keep-files"       // removing a file frees no space
+	withholdOKs    seeded.Fault = "withhold-oks"     // no answer follows the first error of a connection
 )
 
 // ignoring returns the fault in which the calls of a route get OK and have no effect.

@@ -96,6 +96,8 @@ var controls = map[string][]control{
 	"Start": {
 		{"pauses and policies that it missed", startUnaware, "paused",
 			"mesh nodes=2; create; publish node=2; stop node=2; pause channel=billing; wait for=6s; start node=2; consume node=2; wait for=4s"},
+		{"until it has the channels", startUnaware, missing,
+			"mesh nodes=2; create; stop node=2; create channel=missed port=lookupd; wait for=6s; start node=2; publish node=2"},
 		{"a node takes", startUnaware, "unsafe", "mesh nodes=2; create; stop node=2; policy durability=fsync; wait for=6s; start node=2; publish node=2"},
 	},
 	"Delete": {
@@ -129,6 +131,15 @@ var controls = map[string][]control{
 	otherPages: {
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
 		{"max-attempts", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=requeue; wait for=1s"},
+		{"an idle journal shrinks", keepFiles, "bytes", "mesh; policy durability=disk; create; wait; publish count=30 size=5000"},
+		{"history makes room", keepFiles, "progress",
+			"mesh disk-scale=16384; policy retain=24h; create; consume; wait for=6s; shrink-disks; fill bytes=150000"},
+		{"no answer behind an error", withholdOKs, "again|depth",
+			"mesh; policy durability=disk; policy topic=full durability=disk max-depth=1; create; create topic=full; wait for=6s; " +
+				"publish topic=full,orders count=6 by=tcp-burst"},
+		{"TOUCH through the relay", loseTouch, "early", "mesh nodes=2; create; wait; publish; consume node=2 answer=touch; wait for=13s"},
+		{"the OK for a repeated id", seeded.AckRepeatEarly, "unsafe",
+			"mesh keys=2; policy durability=fsync dedupe=/id; create; wait for=6s; publish; disk fault=stall; race"},
 		{"RDY", exceedReady, "limit", "mesh; create; publish count=3; consume; wait for=1s"},
 		{"timestamps", restamp, "timestamp", requeueOne},
 		{"setting the clock hastens nothing", seeded.DeferByWall, "early", "mesh; create; consume; publish defer=20s; clock ahead=15s; publish; wait for=9s"},

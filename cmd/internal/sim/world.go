@@ -98,7 +98,8 @@ type world struct {
 	hasCatalog bool // the first nodes have formed a catalog group, and are still the members
 	disks      int  // made so far
 	cuts       [][2]int
-	degraded   bool // the links
+	degraded   bool   // the links
+	endDrain   func() // nil unless a drain is under way
 	consumers  map[int]*consumer
 	traffic    sync.WaitGroup
 	closing    sync.WaitGroup // of nodes that have crashed, and the hum
