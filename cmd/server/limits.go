@@ -18,7 +18,9 @@ import (
 // certified says that the client has shown the certificate which the node asks of all.
 func (s *Server) limitAt(l net.Listener, ip net.IP, certified bool) access.Limit {
 	o, all := s.opts, s.listeners
-	lookups, privateAPI := l == all.lookupHTTP || l == all.lookupHTTPS, !reaches(ip, all.http)
+	lookups := l == all.lookupHTTP || l == all.lookupHTTPS
+	hasNsqd := all.tcp != nil || all.http != nil || all.https != nil
+	privateAPI := hasNsqd && !reaches(ip, all.http)
 	guarded := len(o.AuthHTTPAddresses) > 0 || o.TLSClientAuthPolicy != "" && !certified
 	switch {
 	case lookups && (privateAPI || guarded || o.RestrictLookups):

@@ -130,12 +130,15 @@ func TestWhatAStrangerMayDoAtEachPort(t *testing.T) {
 		"private HTTP, users": {func(o *Options) { privateHTTP(o); o.AuthFile = users }, true, nsqd, nsqd, lookupd, "", ""},
 		"private TCP": {func(o *Options) { privateHTTP(o); o.HTTPAddress, o.HTTPSAddress, o.GossipAddress = public, public, "" },
 			true, nsqd, nsqd, nsqd, "", nsqd},
+		"no HTTP": {func(o *Options) { privateHTTP(o); o.HTTPAddress = "" }, true, "", all, lookupd, "", nsqadmin},
+		"open, only lookups and pages": {func(o *Options) { privateHTTP(o); o.TCPAddress, o.HTTPAddress, o.HTTPSAddress = "", "", "" },
+			false, "", "", all, "", all},
 		"users for all": {func(o *Options) { o.AuthFile, o.AuthClients = users, true }, false, "", "", "", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t, func(o *Options) { o.TLSCert, o.TLSKey = cert, key; c.guard(o) })
 			a := n.Addresses()
-			if got := subscribes(t, a.TCP, false); got != c.tcp {
+			if got := a.TCP != "" && subscribes(t, a.TCP, false); got != c.tcp {
 				t.Errorf("tcp: a stranger subscribes: %t", got)
 			}
 			for _, p := range []struct{ name, scheme, address, want string }{
@@ -152,7 +155,7 @@ func TestWhatAStrangerMayDoAtEachPort(t *testing.T) {
 				if got := admitted(t, base, pages, http.Header{}); got != p.want {
 					t.Errorf("%s: a stranger may %q, want %q", p.name, got, p.want)
 				}
-				if p.scheme == "http://" && subscribes(t, p.address, true) != (p.want == all) {
+				if a.TCP != "" && p.scheme == "http://" && subscribes(t, p.address, true) != (p.want == all) {
 					t.Errorf("%s: a stranger subscribes: %t", p.name, p.want != all)
 				}
 				logged := regexp.MustCompile(" port=" + p.name + " .*").FindString(n.log.String())
