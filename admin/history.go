@@ -51,17 +51,7 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 	for _, r := range replies {
 		past := a.lastKnown.storeHistory(r, target(r.member))
 		for i, place := range places[r.member] {
-			name := names[r.member][i]
-			stays := always(s.shareThatStays(r.member, name))
-			if name == "" && r.err == nil && i < len(past.Series) && hasGap(past.Series[i].Depth) { // the node is back
-				stays = a.shareThatStayed(ctx, s, r.member, span, points)
-			}
-			h.Series[place].add(past, i, r.member.Name, stays)
-		}
-	}
-	for i := range h.Series {
-		if h.Series[i].Node == "" {
-			h.Series[i].countTakeoversOnce()
+			h.Series[place].add(past, i, r.member.Name)
 		}
 	}
 	h.Coverage = replies.coverage("keeps no history because its admin pages are off")
@@ -113,7 +103,7 @@ func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHis
 
 // add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one
 // step apart.
-func (s *Series) add(p *storedHistory, i int, node string, stays share) {
+func (s *Series) add(p *storedHistory, i int, node string) {
 	if p == nil || i >= len(p.Series) {
 		return
 	}
@@ -125,20 +115,16 @@ func (s *Series) add(p *storedHistory, i int, node string, stays share) {
 	if missed := int((s.End.Sub(p.end) + s.Step/2) / max(s.Step, 1)); missed > 1 { // an old answer of an unreachable node
 		past = shiftSeries(past, missed)
 	}
-	stays = recordedShare(past, stays)
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
-	for _, gap := range s.fillGaps(waiting, node, stays) {
+	for _, gap := range s.fillGaps(waiting, node, past) {
 		if !slices.Contains(s.Gaps, gap) { // the topics of a sum have the same gaps
 			s.Gaps = append(s.Gaps, gap)
 		}
 	}
-	s.fillGaps(inFlight, node, stays)
+	s.fillGaps(inFlight, node, past)
 	sum := func(x, y float64) float64 { return x + y }
 	s.Depth.merge(waiting, 1, sum)
 	s.InFlight.merge(inFlight, 1, sum)
-	s.mostWaiting.merge(waiting, 1, math.Max)
-	s.mostInFlight.merge(inFlight, 1, math.Max)
-	s.takenOver.merge(past.TakenOver, 1, sum)
 	second := max(s.Step.Seconds(), 1e-9)
 	s.In.merge(past.In, second, sum)
 	s.Out.merge(past.Out, second, sum)
@@ -156,7 +142,7 @@ func (s *Series) add(p *storedHistory, i int, node string, stays share) {
 // shiftSeries returns s shifted forward by steps, with the new values unknown.
 func shiftSeries(s api.Series, steps int) api.Series {
 	s.Latency = slices.Clone(s.Latency)
-	lists := []*[]int64{&s.Depth, &s.InFlight, &s.In, &s.Out, &s.Requeues, &s.Timeouts, &s.Lost, &s.Replicated, &s.TakenOver}
+	lists := []*[]int64{&s.Depth, &s.InFlight, &s.In, &s.Out, &s.Requeues, &s.Timeouts, &s.Lost, &s.Replicated}
 	for i := range s.Latency {
 		lists = append(lists, &s.Latency[i])
 	}
@@ -169,14 +155,14 @@ func shiftSeries(s api.Series, steps int) api.Series {
 
 // fillGaps replaces unknown values with a share of the last known one, because an unreachable node still has those messages. It returns
 // the periods that it filled.
-func (s *Series) fillGaps(values []int64, node string, stays share) (gaps []Gap) {
-	last := int64(-1)
+func (s *Series) fillGaps(values []int64, node string, past api.Series) (gaps []Gap) {
+	last, stays := int64(-1), 1.0
 	for i, v := range values {
 		if v >= 0 || last < 0 {
-			last = v
+			last, stays = v, unreplicatedShare(past, i)
 			continue
 		}
-		values[i] = int64(math.Round(float64(last) * stays(i)))
+		values[i] = int64(math.Round(float64(last) * stays))
 		end := s.End.Add(-time.Duration(len(values)-1-i) * s.Step)
 		if n := len(gaps); n > 0 && !gaps[n-1].To.Before(end.Add(-s.Step)) {
 			gaps[n-1].To = end
@@ -185,6 +171,15 @@ func (s *Series) fillGaps(values []int64, node string, stays share) (gaps []Gap)
 		}
 	}
 	return gaps
+}
+
+// unreplicatedShare returns the part of a node's messages at a point that no other node takes over, and counts, while
+// it is away.
+func unreplicatedShare(s api.Series, point int) float64 {
+	if point >= min(len(s.Replicated), len(s.Depth), len(s.InFlight)) || s.Replicated[point] <= 0 {
+		return 1
+	}
+	return max(1-float64(s.Replicated[point])/float64(s.Depth[point]+s.InFlight[point]), 0)
 }
 
 // latency returns the series of a quantile, adding it if necessary.

@@ -28,8 +28,8 @@ func TestGraphsKeepDepthOfUnreachableNode(t *testing.T) {
 		} {
 			before := slices.Clone(c.other.Series[0].Depth)
 			s := Series{}
-			s.add(past(0, 1, 1, 1, 1), 0, "n1", always(1))
-			s.add(c.other, 0, "n2", always(1))
+			s.add(past(0, 1, 1, 1, 1), 0, "n1")
+			s.add(c.other, 0, "n2")
 			var gap time.Duration
 			for _, g := range s.Gaps {
 				gap += g.To.Sub(g.From)
@@ -44,29 +44,12 @@ func TestGraphsKeepDepthOfUnreachableNode(t *testing.T) {
 	})
 }
 
-func TestGraphsLeaveReplicatedMessagesToTheNodeThatTookThemOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := replicatedFleet()
-		a := f.admin()
-		laterState(t, a)
-		f.set(1, func(n *fakeNode) { n.status, f.answers["/journals"] = "dead", journalsOfThree("n2") })
-		state := laterState(t, a)
-		for series, depths := range map[string][2]int64{"orders:billing": {100, 0}, "invoices": {7, 7}, "": {287, 87}} {
-			var s Series
-			past := &storedHistory{&api.History{StepMs: 10_000, Series: []api.Series{{Depth: []int64{depths[0], -1}}}}, time.Now()}
-			if s.add(past, 0, "n2", always(state.shareThatStays(state.members.named("n2"), series))); s.Depth[1] != float64(depths[1]) {
-				t.Errorf("series %q: got %v, want %v", series, s.Depth, depths)
-			}
-		}
-	})
-}
-
 func TestGraphOfAllTopicsCountsReplicatedMessagesOnceAfterANodeIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := replicatedFleet()
 		all := api.Series{Depth: []int64{107, -1, -1, 50, -1, 7}, InFlight: []int64{0, -1, -1, 0, -1, 0}}
-		orders := api.Series{Depth: []int64{100, -1, -1, 20, -1, 0}, InFlight: all.InFlight}
-		f.answers["/history"] = api.History{StepMs: 10_000, Series: []api.Series{all, orders}}
+		all.Replicated = []int64{100, -1, -1, 20, -1, 0}
+		f.answers["/history"] = api.History{StepMs: 10_000, Series: []api.Series{all}}
 		h, err := f.admin().History(t.Context(), Hour, 0, Of{Node: "n2"})
 		if err != nil {
 			t.Fatal(err)
@@ -77,30 +60,16 @@ func TestGraphOfAllTopicsCountsReplicatedMessagesOnceAfterANodeIsBack(t *testing
 	})
 }
 
-func TestGraphsCountReplicatedMessagesOnceThroughATakeover(t *testing.T) {
+func TestGraphsLeaveReplicatedMessagesToTheNodeThatTookThemOver(t *testing.T) {
 	type list = []int64
-	for name, c := range map[string]struct {
-		old, next, takenOver list // replicated messages; the old leader has 7 others too
-		want                 Values
-	}{
-		"it stays away":         {list{90, 90, -1, -1, -1}, list{0, 90, 90, 90, 90}, list{0, 90, 0, 0, 0}, Values{97, 97, 97, 97, 97}},
-		"its points are later":  {list{90, 90, 90, -1, -1}, list{0, 90, 90, 90, 90}, list{0, 90, 0, 0, 0}, Values{97, 97, 97, 97, 97}},
-		"back within one point": {list{90, 90, 90, 90, 90}, list{0, 90, 0, 0, 0}, list{0, 90, 0, 0, 0}, Values{97, 97, 97, 97, 97}},
-		"during a burst":        {list{90, 90, 90, 90, 90}, list{0, 590, 0, 0, 0}, list{0, 90, 0, 0, 0}, Values{97, 597, 97, 97, 97}},
-		"a late takeover":       {list{90, -1, -1, -1, -1}, list{0, 0, 90, 90, 90}, list{0, 0, 90, 0, 0}, Values{97, 7, 97, 97, 97}},
+	var s Series
+	for _, one := range []api.Series{
+		{Depth: list{80, -1, -1}, InFlight: list{20, -1, -1}, Replicated: list{90, -1, -1}},
+		{Depth: list{0, 0, 90}, InFlight: list{0, 0, 0}, Replicated: list{0, 0, 90}},
 	} {
-		depth := slices.Clone(c.old)
-		for i := range depth {
-			depth[i] += 7 * int64(oneIf(depth[i] >= 0))
-		}
-		var s Series
-		for _, one := range []api.Series{{Depth: depth, Replicated: c.old}, {Depth: c.next, Replicated: c.next, TakenOver: c.takenOver}} {
-			one.InFlight = make(list, len(depth))
-			s.add(&storedHistory{&api.History{StepMs: 600_000, Series: []api.Series{one}}, time.Now()}, 0, "n", always(1))
-		}
-		s.countTakeoversOnce()
-		if !slices.Equal(s.Depth, c.want) {
-			t.Errorf("%s: got %v, want %v", name, s.Depth, c.want)
-		}
+		s.add(&storedHistory{&api.History{StepMs: 600_000, Series: []api.Series{one}}, time.Now()}, 0, "n")
+	}
+	if !slices.Equal(s.Depth, Values{80, 8, 98}) || !slices.Equal(s.InFlight, Values{20, 2, 2}) {
+		t.Errorf("got %v waiting and %v in flight", s.Depth, s.InFlight)
 	}
 }

@@ -573,10 +573,6 @@ type Series struct {
 	Lost     Values          `json:"lost"`    // expired, overflowed or discarded
 	Gaps     []Gap           `json:"gaps"`    // periods in which a node was down or did not answer; its last depth is used for them
 	Latency  []LatencySeries `json:"latency"` // of each quantile that is measured; empty for all topics together
-
-	// For countTakeoversOnce.
-	takenOver                 Values
-	mostWaiting, mostInFlight Values // on any one node
 }
 
 // Gap is a period without data from a node.

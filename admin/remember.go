@@ -116,14 +116,6 @@ func heldInTopic(t *api.Topic) int64 {
 	return n
 }
 
-// held returns the same for all topics.
-func (s *statsAnswer) held() (n int64) {
-	for i := range s.Topics {
-		n += heldInTopic(&s.Topics[i])
-	}
-	return n
-}
-
 // recall returns the newest counters that any node has of a member that does not answer, or nil if none has any.
 func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *statsAnswer {
 	newest := a.lastKnown.get(m.Address)
