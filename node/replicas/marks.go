@@ -46,22 +46,7 @@ func (s *membership) addMark() {
 
 // hasPassed reports whether a mark lies in this copy's past, or is too old to tell.
 func (s membership) hasPassed(m mark) bool {
-	return m.Number == 0 || len(s.Marks) > 0 && m.Number < s.Marks[0].Number || slices.ContainsFunc(s.Marks, m.resembles)
-}
-
-// resembles reports whether two marks differ by no more than one wrong character in a file explains. Releases up to 0.3.0 store them
-// without a checksum. Marks of different lives are so alike once in tens of millions of times.
-func (m mark) resembles(other mark) bool {
-	if m.Number != other.Number {
-		return m.Random == other.Random
-	}
-	digits := 0
-	for a, b := m.Random, other.Random; a != b; a, b = a/10, b/10 {
-		if a%10 != b%10 {
-			digits++
-		}
-	}
-	return digits <= 1 || m.Random == 0 // the name of the field was hit
+	return m.Number == 0 || len(s.Marks) > 0 && m.Number < s.Marks[0].Number || slices.Contains(s.Marks, m)
 }
 
 // checkMark gives up this copy if another member remembers a mark that it lacks.

@@ -28,13 +28,13 @@ func TestDamagedMembershipCostsNoMessagesAndNoOtherCopy(t *testing.T) {
 			name   string
 			change func([]byte) []byte // nil removes it
 			faults int
-			alone  bool // there is no second file, as up to 0.3.0
+			alone  bool // there is no second file
 		}{
 			{"flipped", flip, 1, false},
 			{"cut", func(b []byte) []byte { return b[:len(b)/2] }, 1, false},
 			{"zeroed", func(b []byte) []byte { return make([]byte, len(b)) }, 1, false},
 			{"missing", nil, 1, false},
-			{"flipped without a checksum", func(b []byte) []byte { return flip(append(b[:bytes.LastIndexByte(b, ',')], '}')) }, 0, true},
+			{"without a checksum", func(b []byte) []byte { return append(b[:bytes.LastIndexByte(b, ',')], '}') }, 0, true},
 			{"both missing", nil, 1, true},
 		} {
 			w.kill("b")

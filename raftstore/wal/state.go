@@ -32,6 +32,8 @@ type stateFile struct {
 	file    files.Handle
 	version uint64
 	inDoubt bool // the last write failed, and may be on disk all the same
+
+	unmirrored bool // it could not be opened if a crash tore both copies of a slot
 }
 
 // savedState is the content of a slot.
@@ -40,9 +42,7 @@ type savedState struct {
 	Segments []segment
 	Stable   map[string][]byte
 	Snapshot string `json:",omitempty"` // id of the newest one, so that its loss is noticed
-	Mirrored bool   `json:",omitempty"` // false if a release up to 0.3.0 wrote it, to one slot only
-
-	other otherSlot
+	Mirrored bool   `json:",omitempty"` // it was written to both slots; see checkUnmirrored
 }
 
 // openState reads the file, or creates it if the log is new.
@@ -70,9 +70,12 @@ func (s *Store) openState() (saved savedState, err error) {
 		return saved, err
 	}
 	if !saved.Mirrored {
-		saved.other = copies.otherSlot(newest)
+		if err := s.checkUnmirrored(&copies, saved); err != nil {
+			return saved, err
+		}
+		s.state.unmirrored = true
 	}
-	if saved.Format == format && saved.other != slotLost && copies.hasDamage(newest, saved.Mirrored) {
+	if saved.Format == format && copies.hasDamage(newest, saved.Mirrored) {
 		s.reportDamage("a part of the state of the log is damaged, using its copy", "file", stateName)
 	}
 	if s.o.ReadOnly {
@@ -116,7 +119,7 @@ func decodeState(data []byte) (saved savedState, err error) {
 		return saved, fmt.Errorf("file %s of the log: %w", stateName, err)
 	}
 	if saved.Format > format {
-		return saved, fmt.Errorf("the log has format %d, this release reads up to %d: written by a newer release: start that release", saved.Format, format)
+		return saved, fmt.Errorf("the log has format %d, this release reads up to %d: %w", saved.Format, format, files.ErrNewerFormat)
 	}
 	if saved.Format < format {
 		return decodeLegacyState(data)
@@ -201,6 +204,7 @@ func (f *stateFile) write(saved savedState) error {
 	next := f.version + 1
 	err = f.writeSlot(next, next, data)
 	if err == nil {
+		f.unmirrored = false
 		f.version = next // so that the next write begins with the second slot, which may be torn
 		err = f.writeSlot(next+1, next, data)
 	}
@@ -219,7 +223,11 @@ func (f *stateFile) writeSlot(turn, version uint64, data []byte) error {
 		if int(offset)+len(b) > slotSize { // a long list of format 1
 			continue
 		}
-		if err := f.writeCopy(b, int64(turn%2)*slotSize+offset); err != nil {
+		err := f.writeCopy(b, int64(turn%2)*slotSize+offset)
+		if err == nil && f.unmirrored {
+			err = f.file.Sync()
+		}
+		if err != nil {
 			return err
 		}
 	}

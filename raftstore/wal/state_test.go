@@ -1,10 +1,12 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"testing"
 
@@ -60,7 +62,7 @@ func TestDamageToAPartOfTheStateIsReportedAndLosesNothing(t *testing.T) {
 	}
 }
 
-// singleSlot returns the present state as a release up to 0.3.0 has it when the other slot is lost.
+// singleSlot returns the present state without a mirror, when the other slot is lost.
 func (s *testStore) singleSlot(t *testing.T) []byte {
 	d := newDisk()
 	file, _ := d.Open(stateName, os.O_CREATE)
@@ -71,7 +73,7 @@ func (s *testStore) singleSlot(t *testing.T) []byte {
 	return d.Contents()[stateName]
 }
 
-func TestSegmentIsFoundIfTheStateOfAnEarlierReleaseHasLostIt(t *testing.T) {
+func TestUnmirroredStateThatMayLackASegmentIsRefusedAndKept(t *testing.T) {
 	for name, c := range map[string]struct {
 		before  int
 		endFile bool
@@ -90,17 +92,20 @@ func TestSegmentIsFoundIfTheStateOfAnEarlierReleaseHasLostIt(t *testing.T) {
 			older := s.singleSlot(t)
 			s.append(t, c.before+1, 20)
 			d = s.withState(d, func([]byte) []byte { return older })
-			for i := 0; i < 2 && member; i++ {
-				if _, err := Open("x", Options{Member: true, Disk: d}); !errors.Is(err, ErrDamaged) {
-					t.Errorf("%s: a member that may have forgotten its vote opens with %v", name, err)
-				}
-			}
-			s = open(t, d, Options{Member: member, Salvage: member})
-			s.append(t, 21, 22)
-			if lost := open(t, d.Restart(false), Options{Member: member}).unreadable(t, 22); lost != nil || s.damaged != 1 {
-				t.Errorf("%s: lost the entries %v, with %d reports", name, lost, s.damaged)
+			before := d.Contents()
+			_, err := Open("x", Options{Member: member, Disk: d})
+			if !errors.Is(err, ErrDamaged) || !maps.EqualFunc(before, d.Contents(), bytes.Equal) {
+				t.Errorf("%s: got %v, want damage and no change of a file", name, err)
 			}
 		}
+	}
+}
+
+func TestUnmirroredStateOfANewLogOpens(t *testing.T) {
+	d := newDisk()
+	s := open(t, d, Options{})
+	if open(t, s.withState(d, func([]byte) []byte { return s.singleSlot(t) }), Options{}).damaged > 0 {
+		t.Error("its unused slot counts as damage")
 	}
 }
 

@@ -9,11 +9,10 @@
 //	segment.go    how they are read, and how damage is told from a write that a crash has torn
 //	gap.go        how damaged ones are replaced by those of another member
 //	state.go      the list of segments, the term and the vote
-//	unlisted.go   how a segment is found if damage has taken it off the list of an earlier release
 //	snapshots.go  snapshots
 //	data.go       data files, and the removal of files
 //	blocks.go     many tiny reads
-//	legacy.go     the log files of format 1, which are read where they lie
+//	migrate.go    the log files of format 1, which are read where they lie
 //
 // This package is a part of the program and may change.
 package wal
@@ -47,7 +46,7 @@ var ErrUnreadable = errors.New("the log cannot be read now")
 
 var errClosed = errors.New("the log is closed")
 
-// MaxEntry is the size of the largest entry, which members with files of format 1 can still read.
+// MaxEntry is the size of the largest entry.
 const MaxEntry = 64<<20 - 1<<10
 
 // EntryOverhead is counted for each entry where the size of the log is limited, so that its index in memory is limited too.
@@ -117,18 +116,9 @@ func (s *Store) open() error {
 	}
 	s.expectSnapshot(saved.Snapshot)
 	s.stable, s.segments = saved.Stable, saved.Segments
-	lost, err := s.findLostSegment(saved)
-	if err != nil {
-		return err
-	}
 	var unsynced int64
 	for i := range s.segments {
 		if unsynced, err = s.scan(&s.segments[i]); err != nil {
-			return err
-		}
-	}
-	if lost != nil {
-		if unsynced, err = s.addLostSegment(lost); err != nil {
 			return err
 		}
 	}

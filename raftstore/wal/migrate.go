@@ -13,6 +13,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
+// This file reads what earlier releases wrote: format 1 (0.2), and a state that is not mirrored (0.2 and 0.3). Opening
+// a log rewrites its state in the present form.
+//
 // Format 1 is that of hashicorp/raft-wal. A file is one segment: a header, and frames that begin at multiples of eight bytes with a type
 // and a length. Such files are never written again. They go into the list of segments as they are, and leave it like any other.
 
@@ -135,4 +138,25 @@ func (s *Store) trimLegacy(segments []segment) {
 			_ = files.On(s.o.Disk).Truncate(s.path(s.inner("log", seg.File)), seg.End) // or it goes with the file
 		}
 	}
+}
+
+var errHalfOfStateLost = fmt.Errorf("%w: half of the file %s cannot be read; "+
+	"release 0.4 can rebuild it from the log's files: start that release once", ErrDamaged, stateName)
+
+// checkUnmirrored refuses a state that has lost a slot, if its versions went to the two slots in turn. The lost one may
+// have had a vote or a further segment, which the next write would overwrite.
+func (s *Store) checkUnmirrored(copies *stateCopies, saved savedState) error {
+	hasSlot := func(i int) bool { return copies[2*i].data != nil || copies[2*i+1].data != nil }
+	if hasSlot(0) && hasSlot(1) {
+		return nil
+	}
+	all, err := s.o.Disk.List(s.path(s.inner("log")))
+	if err != nil {
+		return err
+	}
+	logFiles := slices.DeleteFunc(all, func(e files.Entry) bool { return !isLogFile(e.Name) })
+	if s.state.version == 1 && len(logFiles) <= len(saved.Segments) { // a new log has used only one slot
+		return nil
+	}
+	return errHalfOfStateLost
 }
