@@ -60,7 +60,7 @@ func (s *mappedStore) GetLog(index uint64, log *raft.Log) error {
 	if err := s.guard(func() error { return s.bolt.GetLog(index, log) }); err != nil {
 		return err
 	}
-	if len(log.Extensions) > 0 && !bytes.Equal(log.Extensions, checksumOf(log)) { // releases up to 0.3.0 store none
+	if len(log.Extensions) > 0 && !bytes.Equal(log.Extensions, checksumOf(log)) { // the checksum is optional
 		return ErrDamaged
 	}
 	log.Extensions = nil

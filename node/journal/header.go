@@ -38,7 +38,7 @@ func (h *header) apply(kind byte, r *reader, unread uint64) error {
 	case kindOpen:
 		if h.open = r.bool(); h.open {
 			h.released = h.last
-		} else if len(r.Rest) > 0 { // records of early releases have no number
+		} else if len(r.Rest) > 0 { // the number is optional
 			h.released = min(r.Uint(), h.last)
 		}
 	case kindDropWaiting:
@@ -135,7 +135,7 @@ func (h *header) after(number, n uint64) uint64 {
 // oldestKept returns the first message that is retained, or else unread.
 func (h *header) oldestKept(unread uint64) uint64 {
 	if h.retains {
-		return min(h.firstRetained, unread) // earlier releases let firstRetained pass unread messages
+		return min(h.firstRetained, unread) // a stored firstRetained may lie beyond unread messages
 	}
 	return unread
 }

@@ -39,7 +39,7 @@ func (t *Topic) dropNumbers(numbers []uint64) error {
 // dropSpans needs the locks of lockToPropose.
 func (t *Topic) dropSpans(spans []span) { t.changeHeader(kindDropWaiting, t.appendDrop(nil, spans)) }
 
-// appendDrop appends the fields of a kindDropWaiting record. Every release reads the first, which covers the spans at the front.
+// appendDrop appends the fields of a kindDropWaiting record. The first covers the spans at the front.
 func (h *header) appendDrop(b []byte, spans []span) []byte {
 	through := h.released
 	for ; len(spans) > 0 && h.count(through+1, spans[0].from) == 0; spans = spans[1:] {

@@ -124,22 +124,6 @@ func (t *Topic) firstUnexpired(r Retention, expiry int64) uint64 {
 	return kept
 }
 
-// newestOf returns when the last message of a run was published. Files of earlier releases may not store that. If they cannot be read now,
-// it is now: removing needs certainty.
-func (t *Topic) newestOf(stored *shelf, r *run) (newest int64) {
-	if r.newest != 0 || r.health.Load() == givenUp {
-		return r.newest
-	}
-	p, _ := t.journal.replica.load(stored, r, wish{count: allMessages})
-	if p == nil || len(p.messages) < r.count {
-		return t.clock().Now()
-	}
-	for i := range p.messages {
-		newest = max(newest, p.messages[i].Timestamp)
-	}
-	return newest
-}
-
 // Expiring returns how many finished messages another retention would remove now.
 func (t *Topic) Expiring(r Retention) int64 {
 	through := uint64(noNumber)

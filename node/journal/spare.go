@@ -143,7 +143,7 @@ func (f sparedFile) WriteAt(b []byte, offset int64) (n int, err error) {
 func (r *Replica) recordBytes() int64 {
 	bytes := r.o.fileBytes / spareShare
 	if all := r.files.Snapshots(); len(all) > 0 {
-		bytes += 3 * min(all[0].Size, r.o.fileBytes/2) // one of an earlier release has messages in it
+		bytes += 3 * min(all[0].Size, r.o.fileBytes/2) // one in format 1 or 2 has messages in it
 	}
 	return bytes
 }

@@ -67,8 +67,7 @@ func checkFormat(path string, content []byte) error {
 		return nil
 	}
 	if format := binary.BigEndian.Uint64(content[8:]); format > dueFormat {
-		return fmt.Errorf("%s has format %d, this release reads up to %d: written by a newer release: start that release",
-			path, format, dueFormat)
+		return fmt.Errorf("%s has format %d, this release reads up to %d: %w", path, format, dueFormat, files.ErrNewerFormat)
 	}
 	return nil
 }

@@ -1,0 +1,116 @@
+package journal
+
+import (
+	"fmt"
+	"io"
+	"math"
+
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
+
+// This file reads what earlier releases wrote: snapshots in formats 1 and 2. The first block holds all but the messages.
+// Those are in data files or follow as blocks, and both are runs where they lie.
+const (
+	plainFormat     = 1
+	retainingFormat = 2 // adds the age of runs and the retention state of topics
+
+	legacyRunHead = 8 // length and checksum before a run in a data file
+)
+
+func isLegacy(first []byte) bool {
+	return len(first) > 0 && (first[0] == plainFormat || first[0] == retainingFormat)
+}
+
+// readLegacyState reads a snapshot whose first block has been read.
+func readLegacyState(first []byte, in io.Reader, index uint64, file string) (*state, error) {
+	s, r := newState(index), newReader(first[1:])
+	r.Uint() // the number of the last data file
+	var topics []*topicState
+	for range r.count(1) {
+		t := s.add(r.string())
+		t.readLegacyIndex(r, first[0])
+		topics = append(topics, t)
+	}
+	for _, t := range topics {
+		t.readLegacyTrailer(r)
+	}
+	if r.Bad {
+		return nil, errMalformed
+	}
+	at := wal.Place{File: file, Offset: 4 + int64(len(first))}
+	for _, t := range topics {
+		for i, listed := range t.shelf.runs {
+			if listed.headed {
+				continue
+			}
+			b, err := readBlock(in)
+			if err != nil {
+				return nil, err
+			}
+			at.Offset += 4
+			r := newReader(b)
+			if t.shelf.runs[i], _ = r.describeRun(listed.first, at); r.Bad || t.shelf.runs[i].count != listed.count {
+				return nil, errMalformed
+			}
+			at.Offset += int64(len(b))
+		}
+	}
+	return s, nil
+}
+
+func (t *topicState) readLegacyIndex(r *reader, format byte) {
+	t.readNumbering(r)
+	for range r.count(2) {
+		t.changeCursor(r.cursor())
+	}
+	for range r.count(3) {
+		first, count := r.Uint(), min(r.Uint(), math.MaxInt32)
+		one := &run{first: first, end: first + count, count: int(count), needed: int(count)}
+		if file := r.Uint(); file > 0 {
+			one.at = wal.Place{File: fmt.Sprintf("data/%09d.dat", file), Offset: int64(r.Uint()) + legacyRunHead}
+			one.length, one.headed = int(min(r.Uint()-legacyRunHead, largestBlock)), true
+			if format == retainingFormat {
+				one.newest = r.int()
+			}
+		}
+		r.Bad = !t.shelf.restore(one, t.last) || r.Bad
+	}
+	if format == retainingFormat {
+		t.retains, t.firstRetained = r.bool(), r.Uint()
+	}
+}
+
+// readLegacyTrailer reads the part that follows all topics, unless 0.2.0 wrote the snapshot: the facts, and the deferred messages.
+func (t *topicState) readLegacyTrailer(r *reader) {
+	if len(r.Rest) == 0 {
+		return
+	}
+	t.readFacts(r)
+	for range r.count(2) {
+		if c, created := t.cursors[r.string()], r.Uint(); c != nil {
+			c.created = created
+		}
+	}
+	list, last := make([]pending, r.count(2)), pending{}
+	for i := range list {
+		last = pending{number: last.number + r.Uint(), due: last.due + r.int()}
+		list[i] = last
+	}
+	t.shelf.deferred.add(list)
+}
+
+// newestOf returns when the last message of a run was published. Format 1 does not store that. If the run cannot be read now,
+// it is now: removing needs certainty.
+func (t *Topic) newestOf(stored *shelf, r *run) (newest int64) {
+	if r.newest != 0 || r.health.Load() == givenUp {
+		return r.newest
+	}
+	p, _ := t.journal.replica.load(stored, r, wish{count: allMessages})
+	if p == nil || len(p.messages) < r.count {
+		return t.clock().Now()
+	}
+	for i := range p.messages {
+		newest = max(newest, p.messages[i].Timestamp)
+	}
+	return newest
+}
