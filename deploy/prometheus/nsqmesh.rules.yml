@@ -170,7 +170,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found damage in its {{ $labels.durability }} journal"
-          description: "Its log names the files. Messages may be lost unless the journal is replicated."
+          description: "Its log names the files, or the entry that has stopped a replica. Messages may be lost unless the journal is replicated."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-journal-is-damaged
       - alert: NsqmeshJournalWriteFailed
         expr: increase(nsqmesh_journal_failures_total[10m]) > 0

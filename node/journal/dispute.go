@@ -33,6 +33,9 @@ func (r *Replica) dispute(index uint64, refusal error) error {
 
 // isOverruled reports whether a leader wrote an entry while its state was wrong.
 func (r *Replica) isOverruled(index uint64) (bool, error) {
+	if r.o.Disputed > 0 && index >= r.o.Disputed {
+		return true, nil
+	}
 	if len(r.o.Overruled) == 0 {
 		return false, nil
 	}

@@ -40,14 +40,15 @@ func inspect(o Options, member bool, use func(*Journal) error) error {
 	return use(j)
 }
 
-// Mend lets a closed replica open although entries after its snapshot are damaged, for when there is no better copy. It treats them as a
-// local journal does, and calls save with a snapshot that covers the whole log. It does not call save for an intact log.
+// Mend lets a closed replica open although entries after its snapshot are damaged or disputed, for when there is no
+// better copy. It treats damage as a local journal does, and calls save with a snapshot that covers the whole log.
+// It does not call save for an intact log.
 func Mend(o Options, save func(files *wal.Store, write func(io.Writer) error) error) error {
 	r, err := openFiles(ReplicaOptions{Options: o, Salvage: true}, wal.Options{Member: true})
 	if err != nil {
 		return err
 	}
-	if err = r.replay(); err == nil && r.state.skipped {
+	if err = r.replay(); err == nil && (r.state.skipped || o.Disputed > 0) {
 		err = save(r.files, r.state.write)
 	}
 	return errors.Join(err, r.files.Close())

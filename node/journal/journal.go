@@ -11,7 +11,7 @@
 //	run.go, shelf.go, cache.go       where messages lie: in the log's files, where they were first written
 //	index.go                         reads a few messages of a run without the others
 //	pending.go                       sets of unfinished messages, a few bytes for each
-//	snapshot.go, legacy.go           the state on disk, without bodies; and as earlier releases have it
+//	snapshot.go, migrate.go          the state on disk, without bodies; and in formats 1 and 2
 //	keeper.go, copy.go               frees space, and copies messages forward if they hold much of it
 //	space.go, spare.go               what it asks of the disk, and the file that lets it write on a full one
 //	fetch.go, repair.go              gets messages from other members, for a new copy or after damage
@@ -78,6 +78,9 @@ type Options struct {
 
 	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
 	Overruled []Dispute
+	// Disputed is the index of the Dispute that has stopped a replica, for InspectCopy and Mend. From there on, only
+	// publishes count.
+	Disputed uint64
 
 	// Deprecated: Outdated is ignored. Every member reads all records.
 	Outdated func(member string) bool

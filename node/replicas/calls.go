@@ -64,7 +64,6 @@ type answer struct {
 	Entries []byte   `json:"entries,omitempty"` // for doSupply
 
 	Applied   *uint64           `json:"applied,omitempty"` // the newest entry that fitted its state; nil if it does not say
-	Disputed  journal.Dispute   `json:"disputed,omitzero"` // the entry over which it is closed
 	Overruled []journal.Dispute `json:"overruled,omitempty"`
 
 	Mark       mark `json:"mark,omitzero"`       // its latest
@@ -166,7 +165,7 @@ func (g *group) answer(to string) (a answer) {
 	if a = (answer{Server: s.Server, Ended: s.Ended != 0, Mark: s.lastMark(), Remembered: s.Remembered[to]}); a.Ended {
 		return a
 	}
-	a.Disputed, a.Overruled = s.disputed, s.Overruled
+	a.Overruled = s.Overruled
 	if m := s.member; m != nil {
 		st := m.Status()
 		a.Applied = &st.Applied

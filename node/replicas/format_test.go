@@ -18,8 +18,8 @@ func TestCallsKeepTheirFormat(t *testing.T) {
 		`{"do":"supply","id":"j","gap":{"first":1,"last":2,"term":3},"offset":4}`)
 	d := journal.Dispute{Index: 8, Term: 9}
 	wiretest.JSON(t, request{Do: doAsk, ID: "j", Overruled: d}, `{"do":"ask","id":"j","overruled":{"index":8,"term":9}}`)
-	wiretest.JSON(t, answer{Applied: new(uint64), Disputed: d, Overruled: []journal.Dispute{d}},
-		`{"applied":0,"disputed":{"index":8,"term":9},"overruled":[{"index":8,"term":9}]}`)
+	wiretest.JSON(t, answer{Applied: new(uint64), Overruled: []journal.Dispute{d}},
+		`{"applied":0,"overruled":[{"index":8,"term":9}]}`)
 	wiretest.JSON(t, answer{Busy: true, Entries: []byte("x"), Mark: m, Remembered: m},
 		`{"busy":true,"entries":"eA==","mark":{"number":6,"random":7},"remembered":{"number":6,"random":7}}`)
 	wiretest.JSON(t, answer{Server: "s", Leads: true, Follows: true, Last: 5, Members: []string{"m"}, Ended: true, Owned: "j"},

@@ -79,7 +79,7 @@ type state struct {
 	invitedAt    time.Time               // when a leader last asked for this copy
 	leaving      bool                    // it is no member any more, and is being removed
 	move         rune                    // the note's letter for a move of a copy; 0 is none
-	disputed     journal.Dispute         // the entry about which it asks the others
+	outvoted     bool                    // a quorum has applied the entry that it disputes
 	fault        string                  // why the member is closed
 }
 
@@ -151,14 +151,12 @@ func (g *group) run(ctx context.Context) {
 			g.removeCopy()
 			return
 		}
-		var d journal.Dispute
-		if errors.As(err, &d) {
-			err = g.resolveDispute(ctx, d, err)
-		}
 		if err == nil {
 			continue
 		}
-		if errors.Is(err, raftstore.ErrDamaged) && !g.membership().SetBack && g.repairInTime(ctx) {
+		var dispute journal.Dispute
+		disputed := errors.As(err, &dispute)
+		if errors.Is(err, raftstore.ErrDamaged) && !disputed && !g.membership().SetBack && g.repairInTime(ctx) {
 			continue
 		}
 		failed.add(err)
@@ -176,7 +174,7 @@ func (g *group) run(ctx context.Context) {
 			g.r.counters.Damaged.Add(1)
 			g.log.Warn("the copy of a replicated journal is damaged and loses its vote; a majority of other copies replaces it, " +
 				"and without one see nsqmesh journal recover")
-			if err := g.saveMembership(func(s *membership) { s.Damaged = true }); err != nil {
+			if err := g.saveMembership(func(s *membership) { s.Damaged, s.Disputed = true, dispute.Index }); err != nil {
 				g.log.Error("failed to mark the copy of a journal as damaged", "err", err)
 			}
 		}
@@ -379,12 +377,15 @@ func (g *group) removeCopy() {
 // awaitRemoval waits until the others have removed a damaged member, and then removes its files. Until then they are kept, because
 // they may be the last copy, and a node that returns may have the damaged entries.
 func (g *group) awaitRemoval(ctx context.Context) error {
-	repairable, tried := !g.membership().SetBack, time.Time{}
+	repairable, tried := !g.membership().SetBack && g.membership().Disputed == 0, time.Time{}
 	r := logRepair{group: g}
 	defer r.close()
 	for ctx.Err() == nil {
 		if g.isRemoved(ctx) {
 			return errRemoved
+		}
+		if g.currentState().awaitsVerdict() {
+			g.seekVerdict(ctx)
 		}
 		if repairable && time.Since(tried) >= retryOpen && len(g.holders()) > 0 {
 			err := r.try(ctx)

@@ -23,12 +23,13 @@ type membership struct {
 	Joined   bool   `json:"joined,omitempty"`   // the member has a log, and must never start with an empty one
 	Damaged  bool   `json:"damaged,omitempty"`  // waits to be removed from the group
 	SetBack  bool   `json:"set_back,omitempty"` // it is damaged because it was restored from a backup
+	Disputed uint64 `json:"disputed,omitempty"` // it is damaged because this entry contradicts its state
 	Ended    int64  `json:"ended,omitempty"`    // when the journal was dropped everywhere
 
 	// These are replaced, never modified.
 	Marks      []mark            `json:"marks,omitempty"`      // the latest of this copy, the oldest first
 	Remembered map[string]mark   `json:"remembered,omitempty"` // the latest of each other member
-	Overruled  []journal.Dispute `json:"overruled,omitempty"`  // by a majority of the copies
+	Overruled  []journal.Dispute `json:"overruled,omitempty"`  // only read; see checkOverruled
 }
 
 const membershipFormat = 1

@@ -35,7 +35,7 @@ func (r *Replicas) announce() {
 	}
 	for _, s := range r.announced() {
 		note += " " + s.ID + "/" + ServerName(s.Server)
-		if s.Damaged {
+		if s.Damaged && !s.awaitsVerdict() {
 			note += string(noteDamaged)
 		}
 		if s.isRepairing() {

@@ -63,8 +63,7 @@ func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.J
 		c := storedCopyOf(nil, dataPath, id)
 		s, _, err := c.read("")
 		if err == nil {
-			o := journal.Options{Dir: c.memberDir(s), Overruled: s.Overruled, Log: log}
-			err = journal.InspectCopy(o, func(j *journal.Journal) error { return use(id, j) })
+			err = journal.InspectCopy(c.offlineOptions(s, log), func(j *journal.Journal) error { return use(id, j) })
 		}
 		failed = errors.Join(failed, err)
 	}
@@ -86,14 +85,14 @@ func Recover(dataPath, id string, log *slog.Logger) error {
 	if NodeOf(s.Server) == "" {
 		return errors.New("its membership file is lost: start and stop the node once, which writes a new one")
 	}
-	from := old.memberDir(s)
+	from, options := old.memberDir(s), old.offlineOptions(s, log)
 	s.ID, s.Server, s.Since = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix()
-	s.Damaged, s.SetBack, s.Remembered = false, false, nil
+	s.Damaged, s.SetBack, s.Disputed, s.Remembered = false, false, 0, nil
 	next := storedCopyOf(nil, dataPath, s.ID)
 	if err := raftstore.RecoverMember(from, s.Server); err != nil {
 		return err
 	}
-	if err := journal.Mend(journal.Options{Dir: from, Overruled: s.Overruled, Log: log}, raftstore.SaveRecovered); err != nil {
+	if err := journal.Mend(options, raftstore.SaveRecovered); err != nil {
 		return err
 	}
 	// A crash in between leaves the files in one of the two places, with a membership file that names them.

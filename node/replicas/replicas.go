@@ -21,7 +21,7 @@
 //	sizes.go      how much history the copies on this node have together
 //	marks.go      how a copy that was set back in time is found
 //	repair.go     how a copy gets the entries that are damaged on its disk
-//	dispute.go    who is wrong if an entry contradicts a copy
+//	dispute.go    what happens if an entry contradicts a copy
 //	room.go       what a copy does when its disk fills
 //	status.go     whether the next loss would be survived
 //	note.go       what a node announces about its copies

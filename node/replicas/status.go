@@ -97,6 +97,9 @@ func (g *group) status(nodes map[string]Node) Journal {
 	case s.SetBack:
 		j.warn("the replica on %s was set back in time and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
 			nameOf(s.Server, nodes), s.ID)
+	case s.Disputed > 0:
+		j.warn("the replica on %s has stopped because entry %d contradicts it; if the journal has no majority without it, "+
+			"run there: nsqmesh journal recover %s", nameOf(s.Server, nodes), s.Disputed, s.ID)
 	case s.Damaged:
 		j.warn("the replica on %s is damaged and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
 			nameOf(s.Server, nodes), s.ID)
