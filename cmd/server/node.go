@@ -54,7 +54,7 @@ func (s *Server) openRegistry() error {
 		return err
 	}
 	if identity.Restored {
-		s.log.Error("the file with this node's id was damaged, and is restored from the registry")
+		s.log.Error("the file with this node's id was damaged, and is restored from the registry", "file", "nsqmesh.id")
 	}
 	s.id = identity.ID
 	s.chooseNodeID(identity)
