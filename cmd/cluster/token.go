@@ -53,12 +53,20 @@ func (c *Cluster) guarded(ctx context.Context, conn net.Conn, address string, co
 		return conn
 	}
 	to := nodehttp.Recipient{Member: c.vouchesFor(ctx, address), HasTLS: true} // a server without TLS declines it
-	return guardedConn{conn.(*net.TCPConn), c.API.guard.Decide(to)}
+	return guardedConn{conn, c.API.guard.Decide(to)}
 }
 
 type guardedConn struct {
-	*net.TCPConn
+	net.Conn
 	way nodehttp.Way
+}
+
+// CloseWrite lets package client end the connection without losing what it has written.
+func (g guardedConn) CloseWrite() error {
+	if half, ok := g.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return g.Close()
 }
 
 // Configure is called by package client, with a copy of the configuration for this connection's handshake.

@@ -128,7 +128,6 @@ type route struct {
 	way     Way
 	root    string
 	passage string // at root, the path to the plain port's own routes
-	found   time.Time
 }
 
 func (r *route) urlOf(target string) string {
@@ -142,16 +141,15 @@ func (r *route) urlOf(target string) string {
 const routeLife = 10 * time.Second
 
 func (g *TokenGuard) route(ctx context.Context, plain Port) (*route, error) {
-	if known, ok := g.routes.Load(plain.URL); ok && time.Since(known.(*route).found) < routeLife {
+	if known, ok := g.routes.Load(plain.URL); ok {
 		return known.(*route), nil
 	}
 	r, err := g.findRoute(ctx, plain)
 	if err != nil {
-		g.routes.Delete(plain.URL)
 		return nil, err
 	}
-	r.found = time.Now()
 	g.routes.Store(plain.URL, r)
+	time.AfterFunc(routeLife, func() { g.routes.CompareAndDelete(plain.URL, r) })
 	return r, nil
 }
 
