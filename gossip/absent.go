@@ -56,6 +56,23 @@ func (n *node) LastRun(id string) (left, empty bool) {
 	return member.Status == Left, member.Empty
 }
 
+// SetSidecar records whether the state calls a missing member a sidecar. This node may never have met its last run.
+func (n *node) SetSidecar(id string, sidecar bool) {
+	t := n.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if r := t.byID[id]; r != nil && !r.status.Alive() && r.shown.sidecar != sidecar {
+		r.shown.sidecar = sidecar
+		t.noteChange()
+	}
+}
+
+// IsSidecar reports whether a member's last known run had Config.Sidecar.
+func (n *node) IsSidecar(id string) bool {
+	member, _ := n.table.member(id)
+	return member.meta.sidecar
+}
+
 // remember adds a member that an earlier run of this node knew, or that others know, unless it is known or forgotten.
 func (t *table) remember(k knownMember) {
 	t.mu.Lock()
@@ -63,7 +80,7 @@ func (t *table) remember(k knownMember) {
 	if t.byID[k.ID] != nil || t.forgottenLocked(k.ID) {
 		return
 	}
-	t.processOf(meta{id: k.ID, name: k.Name, protocol: k.Protocol}, k.addr)
+	t.processOf(meta{id: k.ID, name: k.Name, protocol: k.Protocol, sidecar: k.Sidecar}, k.addr)
 	r := t.byID[k.ID]
 	r.status, r.since = Dead, time.Unix(k.LostAt, 0)
 	r.lastRun = lastRun{generation: k.Generation, left: k.Left, empty: k.Empty}

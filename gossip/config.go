@@ -46,6 +46,7 @@ type Config struct {
 	ID      string // never used by another node, at most 64 bytes
 	Name    string // unique among live members, at most 64 bytes
 	Cluster string // members of other clusters are refused; "nsqmesh" if empty
+	Sidecar bool   // the others remember this of the node, also when they lack its state
 
 	Bind          string // host:port for gossip, UDP and TCP
 	Advertise     string // host, host:port or :port that others dial; found by the route to a seed if empty

@@ -119,7 +119,7 @@ func (h *historian) answer(_ context.Context, _ string, request []byte) ([]byte,
 	return encodeDepartures(slices.DeleteFunc(h.table.departures(), func(d departure) bool { return !asked[d.id] })), r.err()
 }
 
-// departures returns the forgotten members, and those that have left with something.
+// departures returns the forgotten members, and the lasting ones that have left with something.
 func (t *table) departures() (list []departure) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -130,7 +130,7 @@ func (t *table) departures() (list []departure) {
 		}
 	}
 	for _, r := range t.sorted {
-		if r.status == Left && r.lastRun.confirmed && !r.lastRun.empty {
+		if r.status == Left && r.lastRun.confirmed && !r.lastRun.empty && !r.shown.sidecar {
 			list = append(list, departure{id: r.id, generation: r.lastRun.generation, age: now.Sub(r.since), remembered: true})
 		}
 	}

@@ -28,6 +28,7 @@ type knownMember struct {
 	ID       string `json:"id"`
 	Name     string `json:"name"`
 	Protocol uint8  `json:"protocol,omitempty"`
+	Sidecar  bool   `json:"sidecar,omitempty"`
 	LostAt   int64  `json:"lost_at,omitempty"` // Unix seconds, by this node's clock
 
 	// The fields of lastRun, for a member that is away.
@@ -133,7 +134,7 @@ func (f *membersFile) save(n *node) {
 
 func (r *record) known() knownMember {
 	k := knownMember{
-		addr: r.shown.addr, ID: r.id, Name: r.shown.name, Protocol: r.shown.protocol,
+		addr: r.shown.addr, ID: r.id, Name: r.shown.name, Protocol: r.shown.protocol, Sidecar: r.shown.sidecar,
 		Generation: r.lastRun.generation, Left: r.status == Left, Empty: r.lastRun.empty,
 	}
 	if !r.status.Alive() {

@@ -34,7 +34,7 @@ type membership struct {
 func (n *node) meta(l *membership) meta {
 	return meta{
 		id: n.cfg.ID, name: n.cfg.Name, instance: l.instance, link: n.linkAdvertise, leaving: l.leaving.Load(),
-		protocol: n.protocol, mesh: n.identity.get(),
+		protocol: n.protocol, mesh: n.identity.get(), sidecar: n.cfg.Sidecar,
 	}
 }
 

@@ -36,11 +36,12 @@ func decodeProtocol(b byte) uint8 {
 }
 
 // LowestProtocol returns the version that all members speak. One that is down counts with the version of its last known
-// run, also after a restart of this node. One that this node has never met counts as OldestProtocol.
+// run, also after a restart of this node. One that this node has never met does not count: in a fleet, each
+// new node hears of some that were killed before its time.
 func (m *Mesh) LowestProtocol() int {
 	lowest := m.protocol
 	m.table.each(func(r *record) {
-		if !r.lastRun.empty {
+		if !r.lastRun.empty && r.shown.addr != unknownAddr {
 			lowest = min(lowest, r.shown.protocol)
 		}
 	})

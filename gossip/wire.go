@@ -193,6 +193,7 @@ const (
 	flagLeaving   = 1 << 0
 	flagAddressed = 1 << 1 // the node supports envelopes and mesh ids, as every member does
 	flagFinal     = 1 << 2 // the mesh id is final
+	flagSidecar   = 1 << 3
 )
 
 // meta describes a node in each of memberlist's alive messages. It is small and rarely changes.
@@ -201,6 +202,7 @@ type meta struct {
 	instance uint64 // random for every start
 	link     netip.AddrPort
 	leaving  bool
+	sidecar  bool
 	protocol uint8 // see version.go
 	mesh     meshID
 }
@@ -213,7 +215,8 @@ func bit(set bool, flag byte) byte {
 }
 
 func (m meta) encode() []byte {
-	b := []byte{encodeProtocol(m.protocol), bit(m.leaving, flagLeaving) | flagAddressed | bit(m.mesh.final, flagFinal)}
+	flags := bit(m.leaving, flagLeaving) | flagAddressed | bit(m.mesh.final, flagFinal) | bit(m.sidecar, flagSidecar)
+	b := []byte{encodeProtocol(m.protocol), flags}
 	b = binary.BigEndian.AppendUint64(b, m.instance)
 	b = appendText(b, m.id)
 	b = appendText(b, m.name)
@@ -234,6 +237,7 @@ func decodeMeta(b []byte) (meta, error) {
 	if !r.bad && flags&flagAddressed == 0 {
 		return meta{}, ErrOutdated
 	}
+	m.sidecar = flags&flagSidecar != 0
 	m.protocol, m.mesh = decodeProtocol(version), meshID{r.uint64(), flags&flagFinal != 0}
 	if err := r.err(); err != nil {
 		return meta{}, err

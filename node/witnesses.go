@@ -162,11 +162,13 @@ func (w *Witnesses) sendTo(ctx context.Context, id string, batches [][]byte) (ke
 }
 
 // candidates returns the neighbours that follow this node by their ids, so that each node is a witness for about two. Those that are
-// leaving come last.
+// leaving come last, after the sidecars.
 func (w *Witnesses) candidates() peers.Members {
 	rank := func(m peers.Member) int {
 		switch {
 		case m.Draining:
+			return 3
+		case m.Sidecar:
 			return 2
 		case m.ID < w.self:
 			return 1

@@ -39,7 +39,7 @@ func (s *Server) readKeys() (err error) {
 func (s *Server) meshConfig() gossip.Config {
 	o := s.opts
 	return gossip.Config{
-		ID: s.id, Name: s.name(), Cluster: o.ClusterName, Seeds: o.GossipSeeds,
+		ID: s.id, Name: s.name(), Cluster: o.ClusterName, Seeds: o.GossipSeeds, Sidecar: o.Sidecar,
 		Bind: o.GossipAddress, Advertise: o.GossipAdvertise,
 		LinkBind: o.ClusterAddress, LinkAdvertise: o.ClusterAdvertise,
 		Keys: s.keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network, Log: s.log,

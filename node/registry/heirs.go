@@ -84,16 +84,16 @@ func (r *Registry) inheritFrom(owner string, heirlooms map[string]entry) {
 	}
 }
 
-// placeInLine returns how many live nodes come before this one as heirs of an owner.
+// placeInLine returns how many live nodes come before this one as heirs of an owner. Sidecars come last.
 func (r *Registry) placeInLine(owner string) (place uint) {
-	lot := func(heir string) uint64 {
+	lot := func(heir *document) uint64 {
 		h := fnv.New64a()
-		_, _ = h.Write([]byte(owner + heir))
-		return mix(h.Sum64())
+		_, _ = h.Write([]byte(owner + heir.owner))
+		return uint64(bit(heir.node.Sidecar))<<63 | mix(h.Sum64())>>1
 	}
-	own := lot(r.own.owner)
+	own := lot(r.own)
 	for id, d := range r.docs.all {
-		if d.alive && id != owner && lot(id) < own {
+		if d.alive && id != owner && lot(d) < own {
 			place++
 		}
 	}

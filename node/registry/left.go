@@ -15,6 +15,8 @@ const (
 type lastRuns interface {
 	SetLastRun(owner string, generation uint64, left, empty bool)
 	LastRun(owner string) (left, empty bool)
+	SetSidecar(owner string, sidecar bool)
+	IsSidecar(owner string) bool
 }
 
 // SetLeft publishes that this node is being stopped in order, and whether it is known to hold nothing that the mesh would miss.
@@ -48,6 +50,7 @@ func (r *Registry) reportLastRun(d *document) {
 	if runs, ok := r.members.(lastRuns); ok {
 		left, empty := d.left()
 		runs.SetLastRun(d.owner, d.generation, left, empty)
+		runs.SetSidecar(d.owner, d.node.Sidecar)
 	}
 }
 
@@ -57,6 +60,12 @@ func (r *Registry) rememberedLastRun(owner string) (left, empty bool) {
 		return runs.LastRun(owner)
 	}
 	return false, false
+}
+
+// rememberedNode returns what is known of a node without a document. r.mu is held.
+func (r *Registry) rememberedNode(owner, name string) Node {
+	runs, ok := r.members.(lastRuns)
+	return Node{Name: name, Sidecar: ok && runs.IsSidecar(owner)}
 }
 
 // Owners yields the owner and the generation of each document in a digest.

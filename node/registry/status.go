@@ -17,7 +17,7 @@ type DocumentStatus struct {
 	Alive               bool
 	Left                bool // it is away after an orderly stop
 	Empty               bool // it has left, and holds nothing that the mesh would miss
-	Remembered          bool // there is no document, as after a restart: of Node only the name is known
+	Remembered          bool // there is no document, as after a restart: of Node only Name and Sidecar are known
 }
 
 // Documents returns the state of all documents that this node has, sorted by owner.
@@ -55,7 +55,8 @@ func (r *Registry) remembered() (list []DocumentStatus) {
 	maps.DeleteFunc(names, func(id, _ string) bool { return r.docs.all[id] != nil })
 	for _, id := range slices.Sorted(maps.Keys(names)) {
 		if left, empty := r.rememberedLastRun(id); !empty {
-			list = append(list, DocumentStatus{Owner: id, Node: Node{Name: names[id]}, Alive: r.members.Alive(id), Left: left, Remembered: true})
+			node := r.rememberedNode(id, names[id])
+			list = append(list, DocumentStatus{Owner: id, Node: node, Alive: r.members.Alive(id), Left: left, Remembered: true})
 		}
 	}
 	return list
