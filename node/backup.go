@@ -111,6 +111,7 @@ func (n *Node) restore(b transfer.Batch, letters []queue.Letter, store storeRest
 	case t.Away(): // the history too, because de-duplication finds its ids there
 		return transfer.Decline(queue.ErrAway)
 	case !durable.Of(t).Accepts():
+		n.Replication.demand(queue.ErrNotLeader)
 		return transfer.Decline(errors.New("this node leads no journal for the topic yet"))
 	}
 	n.broker.LearnLetters(letters)

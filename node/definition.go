@@ -51,7 +51,7 @@ func (d Definitions) catchUp(ctx context.Context) (rules policy.Rules, gaps []st
 			return nil, nil, err
 		}
 	}
-	others := d.peers.Members().Where(func(m peers.Member) bool { return !m.Self })
+	others := d.peers.Members().Where(func(m peers.Member) bool { return !m.Self && (m.Alive || !m.Sidecar) })
 	missing := d.peers.Visit(ctx, others, surveyTerms, func(ctx context.Context, m peers.Member) error { return d.peers.CatchUp(ctx, m.ID) })
 	for _, m := range missing {
 		gaps = append(gaps, fmt.Sprintf("node %s %v", m.Name, m.Why))

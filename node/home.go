@@ -17,7 +17,7 @@ import (
 func newHomes(o *Options, p *peers.Peers, rules *policies, origins *transfer.Origins, changed func()) *homes.Homes {
 	return homes.New(homes.Options{
 		Broker: o.Queues.Broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: p, Policies: rules.rules, Changed: changed, Log: o.Log,
-		Disk: o.Disk, OwnJournal: o.ownJournal, PassOrigins: origins.Pass, MayHaveCopy: o.mayHaveCopy,
+		Disk: o.Disk, OwnJournal: o.ownJournal, PassOrigins: origins.Pass, MayHaveCopy: o.mayHaveCopy, Sidecar: o.Sidecar,
 	})
 }
 

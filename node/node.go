@@ -45,7 +45,8 @@ type Options struct {
 	// Tombstoned reports whether a stock nsqlookupd hides this node from the lookups of a topic. Nil is never.
 	Tombstoned func(ctx context.Context, topic string) bool
 
-	Mesh Mesh // nil is a node without others
+	Mesh    Mesh // nil is a node without others
+	Sidecar bool // the node gets no replica, home or vote, and forwards what needs those
 
 	// Catalog decides on creates, deletes and pauses while there is one. Nil is gossip alone.
 	Catalog Catalog
@@ -134,7 +135,7 @@ func New(o Options) *Node {
 	n.policies = newPolicies(&n.o)
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
-		MayHaveCopy: n.o.mayHaveCopy,
+		MayHaveCopy: n.o.mayHaveCopy, Sidecar: o.Sidecar, OwnJournal: n.o.ownJournal,
 	})
 	n.homes = newHomes(&n.o, n.peers, n.policies, n.sender.Origins, func() { n.missing.wake() })
 	n.Replication = newReplication(&n.o, n.peers, n.policies, n.homes.InUse, n.Appeared)

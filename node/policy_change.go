@@ -17,7 +17,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -111,8 +110,8 @@ func (pc *policyChanger) judge(ctx context.Context, c policy.Change, preview boo
 
 func (pc *policyChanger) checkReplicas(c policy.Change) error {
 	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: c.Pattern, Policy: c.Set}}).Replicas() {
-		if nodes := max(1, len(pc.o.Registry.Notes(registry.JournalNote))); nodes < wanted {
-			return fmt.Errorf("%w: replicas=%d needs %d nodes, and this mesh has %d", policy.ErrInvalid, wanted, wanted, nodes)
+		if err := pc.peers.Members().CheckReplicas(wanted); err != nil {
+			return fmt.Errorf("%w: %w", policy.ErrInvalid, err)
 		}
 	}
 	return nil

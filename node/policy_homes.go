@@ -35,6 +35,10 @@ func (pc *policyChanger) withHome(ctx context.Context, rules policy.Rules, c pol
 	if i < 0 {
 		return c, fmt.Errorf("%w: %s: home: %q must be auto, or the name of a node that is up and not draining", policy.ErrInvalid, c.Pattern, wish)
 	}
+	if able[i].Sidecar {
+		return c, fmt.Errorf("%w: %s: home: %s is a sidecar; name a lasting node, or write home=auto",
+			policy.ErrInvalid, c.Pattern, wish)
+	}
 	home := policy.Home{Replicas: replicas, ID: able[i].ID}
 	if replicas > 1 {
 		if preview {

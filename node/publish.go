@@ -95,6 +95,7 @@ func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
 		case homeOf(p).IsZero() && !homeOf(t.Policy()).IsZero():
 			continue
 		case homeOf(p).IsZero():
+			n.Replication.demand(err)
 			return n.sender.Forward(t.Name(), batch, err)
 		}
 		if err = n.sender.PublishAtHome(t, p, batch, err); !errors.Is(err, transfer.ErrNewHome) {
@@ -125,6 +126,10 @@ func (n *Node) republish(a queue.Again) error {
 		}
 	}
 	err := n.broker.Republish(a)
+	if n.o.Sidecar && errors.Is(err, queue.ErrNoQuorum) { // it will never have a journal for them
+		return n.sender.Republish(a, err)
+	}
+	n.Replication.demand(err)
 	if a.Letters == nil && a.Channel == "" && errors.Is(err, queue.ErrNoQuorum) { // a forwarded publish goes to all channels
 		return n.sender.Forward(a.Topic, a.Messages, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -32,6 +33,9 @@ type Replication struct {
 	policies *policies
 	appeared func(topic, channel string)
 	replicas *replicas.Replicas // nil if the node keeps no copies
+
+	demanded atomic.Bool // messages have arrived for which this node had no journal
+	hosted   atomic.Bool // it has had a copy, which brings topics that nobody uses here
 }
 
 func newReplication(o *Options, p *peers.Peers, rules *policies, homes func() []string, appeared func(topic, channel string)) *Replication {
@@ -43,7 +47,7 @@ func newReplication(o *Options, p *peers.Peers, rules *policies, homes func() []
 		DataPath: o.Queues.dir, Disk: o.Queues.volume, Node: o.Registry.ID(), Mesh: o.Mesh, Forgotten: o.Mesh.Forgotten, Nodes: rn.nodes,
 		Announce: func(note string) { o.Registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   func() []int { return rules.rules().Replicas() },
-		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced,
+		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced, Sidecar: o.Sidecar,
 		Open: rn.open, Space: o.Disk.Space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
@@ -87,7 +91,7 @@ func (rn *Replication) Yield(ctx context.Context) {
 	}
 }
 
-// nodes returns the nodes that can hold journal replicas. Those without a note are left out.
+// nodes returns the nodes that hold replicas or can take some.
 func (rn *Replication) nodes() (all []replicas.Node) {
 	for _, m := range rn.peers.Members() {
 		n := replicas.Node{
@@ -97,6 +101,7 @@ func (rn *Replication) nodes() (all []replicas.Node) {
 			n.Instance, n.Alive = m.Met.Instance, m.Alive
 		}
 		if n.Note != "" {
+			n.Sidecar = m.Sidecar && rn.peers.AllKnowSidecars() // or an older leader would hand its journal back
 			all = append(all, n)
 		}
 	}
@@ -106,15 +111,30 @@ func (rn *Replication) nodes() (all []replicas.Node) {
 func (rn *Replication) names() map[string]string {
 	all := map[string]string{}
 	for _, m := range rn.peers.Members() {
-		all[m.ID] = m.Name
+		if !m.Sidecar {
+			all[m.ID] = m.Name
+		}
 	}
 	return all
 }
 
 func isReplicated(s policy.Safety) bool { return s > policy.Safety(policy.Synced) }
 
+// inUse reports whether this node has messages for a replicated journal, or a replicated topic that no copy has brought.
 func (rn *Replication) inUse() bool {
-	return slices.ContainsFunc(rn.o.Queues.Topics(), func(t *queue.Topic) bool { return isReplicated(t.Safety()) })
+	if rn.hasCopies() {
+		rn.hosted.Store(true)
+	}
+	return rn.demanded.Load() || slices.ContainsFunc(rn.o.Queues.Topics(), func(t *queue.Topic) bool {
+		return isReplicated(t.Safety()) && (!rn.hosted.Load() || !t.IsReplicated())
+	})
+}
+
+// demand makes this node found a journal, if an error says that messages have found none.
+func (rn *Replication) demand(err error) {
+	if errors.Is(err, queue.ErrNoQuorum) && !rn.demanded.Swap(true) {
+		rn.Look()
+	}
 }
 
 func (rn *Replication) standsBy() bool  { return rn.replicas != nil && rn.replicas.StandsBy() }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// Journals returns the replicated journals of the mesh, each as its leader reports it. If some nodes do not answer, it returns what the
+// Journals returns the replicated journals of the mesh, each as its leader reports it. If lasting nodes do not answer, it returns what the
 // others know, and an error.
 func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error) {
 	nodes, err := c.Nodes(ctx)
@@ -24,13 +26,18 @@ func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error
 		return c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answers[i])
 	})
 	all = []api.Journal{}
+	members := sync.OnceValue(func() []api.Member { return c.Members(ctx) })
 	for i, err := range errs {
-		if err != nil && !IsNotFound(err) { // a stock nsqd has no journals
+		if err != nil && !IsNotFound(err) && !isSidecar(members(), nodes[i].HTTP()) { // a stock nsqd has no journals
 			failed = errors.Join(failed, err)
 		}
 		all = append(all, answers[i].Journals...)
 	}
 	return api.MergeJournals(all), failed
+}
+
+func isSidecar(members []api.Member, httpAddress string) bool {
+	return slices.ContainsFunc(members, func(m api.Member) bool { return m.Sidecar && HTTPOf(&m) == httpAddress })
 }
 
 // CheckJournals returns an error unless every journal has all its copies in step, so that it survives the next loss.

@@ -13,6 +13,7 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 		}
 		return all
 	}
+	sidecars := []api.Member{{Status: "alive", Sidecar: true}, {Status: "dead", Sidecar: true}, {Status: "suspect", Sidecar: true}}
 	tests := map[string]struct {
 		report  Report
 		expect  int
@@ -23,6 +24,8 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 		"a dead member among too few":          {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "dead")}}, 2, true},
 		"a dead member that has been replaced": {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "alive", "dead")}}, 2, false},
 		"members that left or are long gone":   {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "left", "unknown")}}, 0, false},
+		"missing sidecars":                     {Report{Mesh: api.Mesh{Agree: true, Members: sidecars}}, 0, false},
+		"a sidecar replaces no dead member":    {Report{Mesh: api.Mesh{Agree: true, Members: append(members("dead"), sidecars...)}}, 1, true},
 		"a suspect":                            {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "alive", "suspect")}}, 2, true},
 		"different clocks":                     {Report{Mesh: api.Mesh{Agree: true, Members: []api.Member{{Status: "alive", ClockAheadMs: -9000}}}}, 0, true},
 		"different topics":                     {Report{Mesh: api.Mesh{Members: members("alive")}}, 0, true},

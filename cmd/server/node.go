@@ -22,7 +22,7 @@ func (s *Server) queueOptions() queue.Options {
 		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
 		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
 		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
-		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow, Log: s.log,
+		LatencyPercentiles: o.E2EPercentiles, LatencyWindow: o.E2EWindow, ReplicatesElsewhere: o.Sidecar, Log: s.log,
 	}
 }
 
@@ -106,7 +106,7 @@ func (s *Server) startNode() error {
 		relay = &node.RelayOptions{Region: o.TopologyRegion, Zone: o.TopologyZone}
 	}
 	s.node = node.New(node.Options{
-		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes,
+		Queues: s.broker, Registry: s.registry, LiveNodes: s.liveNodes, Sidecar: o.Sidecar,
 		Known: s.registrar.Channels, Tombstoned: s.registrar.Tombstoned, Mesh: s.links, Catalog: s.catalog,
 		Disk: s.disk, Relay: relay, Replicas: &node.ReplicaOptions{Grace: o.ReplicaGrace, Timeout: o.RaftTimeout},
 		Policies: o.Policies, MaxMsgSize: o.MaxMsgSize, Log: s.log,

@@ -312,7 +312,6 @@ func policyCount(n int) string {
 
 // printOmissions says what a backup does not hold, or may hold twice.
 func printOmissions(w io.Writer, s *backup.Summary) {
-	const named = 5
 	var topics []string
 	rules, messages := policy.NewRules(s.Policies), int64(0)
 	for _, t := range s.Topics {
@@ -320,11 +319,11 @@ func printOmissions(w io.Writer, s *backup.Summary) {
 			topics, messages = append(topics, t.Name), messages+t.InMemory
 		}
 	}
-	if len(topics) > named {
-		topics = append(topics[:named], fmt.Sprintf("and %d more", len(topics)-named))
-	}
 	if len(topics) > 0 {
-		fmt.Fprintf(w, "not in the backup: %s of memory topics (%s)\n", cli.Plural(messages, "message"), strings.Join(topics, ", "))
+		fmt.Fprintf(w, "not in the backup: %s of memory topics (%s)\n", cli.Plural(messages, "message"), firstFew(topics))
+	}
+	if len(s.MissedSidecars) > 0 {
+		fmt.Fprintf(w, "not in the backup: any durable messages on sidecars that could not be read (%s)\n", firstFew(s.MissedSidecars))
 	}
 	if s.Moved {
 		fmt.Fprintln(w, "note: messages were moved while it was taken, so some may be in it twice")
@@ -332,6 +331,14 @@ func printOmissions(w io.Writer, s *backup.Summary) {
 	for _, gap := range s.Gaps {
 		fmt.Fprintf(w, "INCOMPLETE: %s\n", gap)
 	}
+}
+
+func firstFew(names []string) string {
+	const named = 5
+	if len(names) > named {
+		return fmt.Sprintf("%s, and %d more", strings.Join(names[:named], ", "), len(names)-named)
+	}
+	return strings.Join(names, ", ")
 }
 
 // failureForEvent returns what all who read events may learn of a failed backup. The command of a pipe may hold a password.

@@ -52,6 +52,9 @@ type Catalog struct {
 	Topics   []Topic       `json:"topics"`
 	Moved    bool          `json:"moved,omitempty"` // messages moved between nodes or journals meanwhile, so some may be there twice
 	Gaps     []string      `json:"gaps,omitempty"`  // why the backup is not complete
+
+	// MissedSidecars could not be read, and may have had durable messages. They are no gap.
+	MissedSidecars []string `json:"missed_sidecars,omitempty"`
 }
 
 // Topic is a lasting topic.

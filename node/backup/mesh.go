@@ -59,6 +59,9 @@ type Member struct {
 
 	// Remembered is set if the node knows only its id and name, as after a restart. It may have any messages.
 	Remembered bool `json:"remembered,omitempty"`
+
+	// Sidecar is set for a sidecar without replicas. It is not waited for, and a restore gives it no messages.
+	Sidecar bool `json:"sidecar,omitempty"`
 }
 
 // Stream is a numbered sequence of a topic's messages in a journal.
@@ -125,6 +128,7 @@ type survey struct {
 	nodes   []surveyed // sorted by id
 	absent  []Member   // that all of them count as down
 	unheard []string   // why others have not answered
+	passed  []Member   // sidecars that have not answered; they are in neither of those lists
 }
 
 type surveyed struct {
@@ -164,6 +168,8 @@ func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error
 		case node.State != nil:
 			member.HTTP = node.HTTP
 			s.nodes, m.Addresses = append(s.nodes, surveyed{member, node.State}), append(m.Addresses, node.HTTP)
+		case member.Sidecar:
+			s.passed = append(s.passed, member)
 		case !member.Alive:
 			s.absent = append(s.absent, member)
 		default:
@@ -208,13 +214,16 @@ func (m *Mesh) askAll(ctx context.Context, addresses []string, query url.Values)
 func mergeMembers(all map[string]Member, view []Member) {
 	for _, member := range view {
 		known := all[member.ID]
-		if member.Remembered && known.ID != "" {
+		if member.Remembered && known.ID != "" && !known.Remembered {
 			continue
 		}
 		if known.Alive && !member.Alive {
 			member, known = known, member
 		}
 		member.Local = member.Local || known.Local
+		if member.Remembered == known.Remembered { // otherwise the document counts
+			member.Sidecar = member.Sidecar || known.Sidecar // an earlier release does not say so
+		}
 		all[member.ID] = member
 	}
 }

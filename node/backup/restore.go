@@ -71,7 +71,7 @@ type Restorer struct {
 	mesh    *Mesh
 	file    io.ReadSeeker
 	backup  *choice
-	found   *survey // the mesh before this run
+	found   *survey // the lasting nodes before this run
 	marks   marks
 	plan    *plan
 	inForce policy.Rules      // once the plan is carried out
@@ -87,14 +87,15 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 	if err != nil {
 		return nil, err
 	}
-	found, err := m.surveyTarget(ctx)
+	all, err := m.surveyTarget(ctx)
 	if err != nil {
 		return nil, err
 	}
+	found := all.without(isSidecar)
 	r := &Restorer{mesh: &m, file: file, backup: chosen, found: found, marks: newMarks(chosen, found), taker: map[detour]int{}}
 	finished := chosen.names()[:r.marks.finished(chosen.names())]
 	chosen.leaveOut(len(finished))
-	if err := r.checkTarget(ctx, o.StartOver); err != nil {
+	if err := r.checkTarget(ctx, all, o.StartOver); err != nil {
 		return nil, err
 	}
 	if err := r.planPolicies(); err != nil {

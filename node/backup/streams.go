@@ -78,7 +78,12 @@ func (t *taker) readTopic(ctx context.Context, topic string, limits policy.Limit
 	for {
 		var first *stream
 		for _, s := range streams {
-			if err := t.fetch(ctx, s, pageBytes); err != nil {
+			switch err := t.fetch(ctx, s, pageBytes); {
+			case err == nil:
+			case s.node.Sidecar && t.repeated:
+				t.summary.missSidecars(s.node.Name)
+				s.node = nil
+			default:
 				if obstacles = append(obstacles, fmt.Sprintf("%s cannot read topic %s: %v", s.node.Name, topic, err)); !t.resigned {
 					return obstacles, t.write(batch)
 				}

@@ -64,6 +64,7 @@ type taker struct {
 	patience patience
 	partial  bool
 	resigned bool // obstacles are gaps from now on
+	repeated bool // it has begun again, and does not do so once more for a sidecar
 
 	sources         map[string]uint32    // by journal
 	streams         map[string][]*stream // by topic
@@ -90,6 +91,8 @@ func (t *taker) read(ctx context.Context, s *survey) (*survey, error) {
 		}
 		s = calm[len(calm)-1]
 		t.resigned = t.resigned || t.partial && beginnings == maxBeginnings
+		t.repeated, t.summary.MissedSidecars = beginnings > 1, nil
+		t.summary.missSidecars(calm[1].missedSidecars()...)
 		unread, err := t.readHeld(ctx, calm[1:len(calm)-1]) // the first and the last only show that nothing moved
 		switch {
 		case err != nil || ctx.Err() != nil:
@@ -154,8 +157,9 @@ func (t *taker) rounds(ctx context.Context, s *survey) (calm []*survey, err erro
 		if moving = s.movedSince(before); moving {
 			t.noteMoves()
 		}
-		t.summary.Moved = t.summary.Moved || s.size() < before.size() // a node has been drained
-		if !whole || moving || !s.hasNodesOf(before) {
+		now, then := s.without(isSidecarWithoutStreams), before.without(isSidecarWithoutStreams)
+		t.summary.Moved = t.summary.Moved || now.size() < then.size() // a node has been drained
+		if !whole || moving || !now.hasNodesOf(then) {
 			calm = nil
 		}
 		calm = append(calm, s)
@@ -230,8 +234,8 @@ const fewestReplicas = 3
 
 // obstacles returns why the streams of the survey may not hold all durable messages of the mesh.
 func (s *survey) obstacles() []string {
-	all, rules, unreplicated := slices.Clone(s.unheard), s.policies(), false
-	for _, t := range s.topics() {
+	all, rules, unreplicated := slices.Concat(s.unheard, s.silentSidecars()), s.policies(), false
+	for _, t := range s.without(isSidecar).topics() {
 		limits := rules.For(t.Name)
 		unreplicated = unreplicated || limits.Durable() && limits.Replicas <= 1
 		if t.InMemory > 0 && rules.SharedSafety(t.Name) > 0 {

@@ -26,7 +26,7 @@ func (m *Mesh) surveyTarget(ctx context.Context) (*survey, error) {
 	}
 }
 
-// checkNodes returns an error unless every node is up and takes messages. One that is away may hold data.
+// checkNodes returns an error unless every lasting node is up and takes messages. One that is away may hold data.
 func (s *survey) checkNodes() error {
 	if len(s.unheard) > 0 {
 		return errors.New(s.unheard[0])
@@ -34,7 +34,11 @@ func (s *survey) checkNodes() error {
 	if len(s.absent) > 0 {
 		return fmt.Errorf("%s is down: start it, or run nsqmesh mesh forget %[1]s if it is gone for good", s.absent[0].Name)
 	}
-	for _, node := range s.nodes {
+	lasting := s.without(isSidecar).nodes
+	if len(lasting) == 0 {
+		return errors.New("the mesh has only sidecars, and a restore needs a node without --sidecar")
+	}
+	for _, node := range lasting {
 		if node.Draining {
 			return fmt.Errorf("%s is draining: stop it, or cancel the drain", node.Name)
 		}
@@ -69,7 +73,7 @@ func (o occupied) Error() string { return string(o) }
 func (o occupied) Unwrap() error { return ErrNotEmpty }
 
 // checkTarget returns an error if the restore would meet another one, or messages that are not its own.
-func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
+func (r *Restorer) checkTarget(ctx context.Context, all *survey, startOver bool) error {
 	if r.marks.hasMarker() && !startOver {
 		return ErrInterrupted
 	}
@@ -87,11 +91,12 @@ func (r *Restorer) checkTarget(ctx context.Context, startOver bool) error {
 	if slices.ContainsFunc(r.markedPatterns(), func(pattern string) bool { return r.marks.of(pattern) == r.marks.closed }) {
 		return nil // closeTopics checks, and then does not leave a topic closed that is in use
 	}
-	return r.checkEmpty(ctx, r.found)
+	return r.checkEmpty(ctx, all)
 }
 
 // noteNodes adds to the plan what a user should know of the nodes.
 func (r *Restorer) noteNodes() {
+	r.plan.noteAbout(r.found.missedSidecars(), "sidecars that are down may return with messages of their own: %s")
 	for _, node := range r.found.nodes {
 		if node.Unjoined { // no obstacle, because its seeds may be the very nodes that were lost
 			r.plan.note("%s has never reached its seeds, and is restored alone: if they return with their data, messages are there twice", node.Name)

@@ -61,6 +61,10 @@ type Options struct {
 	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.
 	Republish func(Again) error
 
+	// ReplicatesElsewhere is set on a node that has no replicated journal. The backlog of a topic that gets replicas
+	// then leaves through Republish.
+	ReplicatesElsewhere bool
+
 	// Claims asks all nodes for their Channel.Claims. It may block. With nil, a new leader delivers all unfinished messages again.
 	Claims func(topic, channel string, deliveries []Delivery) []Claim
 

@@ -51,10 +51,13 @@ func (t *Topic) raise() (moved int, err error) {
 	for before := -1; moved > before; {
 		before = moved
 		r := t.route.Load()
-		if r.sink == nil || r.exiting {
+		if r.exiting || r.sink == nil && !t.raisesElsewhere(r) {
 			break
 		}
-		n, err := t.durable.RaiseRetained()
+		var n int
+		if r.sink != nil {
+			n, err = t.durable.RaiseRetained()
+		}
 		if moved += n; err == nil {
 			n, err = t.raiseBatch(r)
 			moved += n
@@ -72,6 +75,12 @@ func (t *Topic) raise() (moved int, err error) {
 	return moved, nil
 }
 
+// raisesElsewhere reports whether the topic's safer journal is on another node for good. The backlog of a topic
+// with a home stays, because its keys could not keep their order on the way.
+func (t *Topic) raisesElsewhere(r *route) bool {
+	return t.options.ReplicatesElsewhere && r.unavailable && r.policy.Replicas > 1 && !r.policy.Homed()
+}
+
 // raiseBatch moves a batch of the topic queue. Newer messages that are already in the journal overtake it.
 func (t *Topic) raiseBatch(r *route) (int, error) {
 	q := &t.queue
@@ -83,7 +92,12 @@ func (t *Topic) raiseBatch(r *route) (int, error) {
 		return 0, nil
 	}
 	sel := selection{states: anyState, from: below(r.policy.Safety()), oneBatch: true, flushes: true}
-	n, err := q.claim(sel, func(batch []message.Message) error { return r.sink.Publish(batch, Replaced{}) })
+	n, err := q.claim(sel, func(batch []message.Message) error {
+		if r.sink == nil {
+			return t.options.Republish(Again{Topic: t.name, Messages: withoutOrigins(batch)})
+		}
+		return r.sink.Publish(batch, Replaced{})
+	})
 	if n > 0 {
 		t.route.Load().dispatchReleased()
 	}
@@ -133,6 +147,9 @@ var errNotDurable = errors.New("the topic is no longer durable")
 // storeSafer copies messages of the channel to the journal that its policy asks for.
 func (c *Channel) storeSafer(batch []message.Message) error {
 	stored, err := c.durable.PublishFor(c, withoutOrigins(batch))
+	if errors.Is(err, ErrNoQuorum) && c.options.ReplicatesElsewhere && !c.Keyed() {
+		return c.countingMoved(c.sendSafer)(batch)
+	}
 	if !stored {
 		return cmp.Or(err, errNotDurable)
 	}
@@ -140,6 +157,10 @@ func (c *Channel) storeSafer(batch []message.Message) error {
 	defer c.mu.Unlock()
 	c.stored -= uint64(len(batch)) // the channel has received them before
 	return nil
+}
+
+func (c *Channel) sendSafer(batch []message.Message) error {
+	return c.options.Republish(Again{Topic: c.topic, Channel: c.name, Messages: withoutOrigins(batch)})
 }
 
 // below returns a selection.from for the backlogs that are less safe than wanted.

@@ -1,43 +1,44 @@
 package replicas
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
-// A node with a copy is missed when it stops, and costs the others heartbeats. So a large mesh leaves out the nodes that have no replicated
-// topic, such as the sidecars of other services. Such a bystander founds no journal, and gets a copy only if that gains a zone or no other
-// node takes it.
+// A node with a copy is missed when it stops, so copies belong on the nodes that use replicated topics. Only those found
+// a journal, and owning one is the record of that use. Any other node is a bystander. It gets a copy only if that gains a
+// zone or too few owners are there, and gives it up when another owner appears.
+//
+// A sidecar takes no part at all. It announces nothing, except for the copies that it had before it became one.
 
-// minKeepers nodes keep copies even without a topic, so that a first publish finds a journal, and a lost copy a new place.
-const minKeepers = 8
-
-// markBystanders marks the live nodes without a copy, except for those that are needed to make up minKeepers. Keepers that are down count, or
-// each restart would add one.
-func markBystanders(nodes map[string]Node) {
-	needed := minKeepers
-	var without []string
-	for id, n := range nodes {
-		if n.copies() > 0 {
-			needed--
-		} else if n.Alive && !n.Draining {
-			without = append(without, id)
+// isBystander reports whether a node owns no journal. A journal is named like the server that founded it.
+func (n Node) isBystander() bool {
+	for word := range strings.FieldsSeq(n.Note) {
+		if id, server, _ := strings.Cut(word, "/"); strings.HasPrefix(server, id) {
+			return false
 		}
 	}
-	slices.Sort(without)
-	for place, id := range without {
-		n := nodes[id]
-		n.bystander = place >= needed
-		nodes[id] = n
-	}
+	return true
 }
 
 // HasCopies reports whether a journal may count on this node.
 func (r *Replicas) HasCopies() bool { return len(r.announced()) > 0 }
 
-// StandsBy reports whether this node is a bystander, or cannot know that yet.
+// StandsBy reports whether this node has no copy, and is not about to found a journal.
 func (r *Replicas) StandsBy() bool {
-	if r.o.InUse == nil || r.HasCopies() || r.o.InUse() {
+	return !r.HasCopies() && !slices.ContainsFunc(r.o.Wanted(), r.shouldOwn)
+}
+
+// shouldOwn reports whether this node should have a journal of its own. In a mesh where every node needs a copy there
+// is nobody to prefer, and the first publish need not wait for a journal.
+func (r *Replicas) shouldOwn(replicas int) bool {
+	switch {
+	case r.o.Sidecar:
 		return false
+	case r.o.InUse == nil || r.o.InUse():
+		return true
 	}
-	return !r.isSynced() || r.nodes()[r.o.Node].bystander
+	return r.isSynced() && len(r.namedNodes()) <= replicas
 }
 
 func (r *Replicas) isSynced() bool {

@@ -1,34 +1,66 @@
 package replicas
 
 import (
-	"strings"
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-func TestALargeMeshGivesCopiesOnlyToNodesThatNeedThem(t *testing.T) {
+// add starts further nodes, whose zone is the first letter of their name.
+func (w *testMesh) add(prepare func(*host), names ...string) {
+	for _, name := range names {
+		h := &host{w: w, dir: w.t.TempDir(), node: Node{Zone: name[:1]}, replicas: New(Options{})}
+		prepare(h)
+		w.change(func() { w.nodes[name] = h })
+		w.boot(name)
+	}
+}
+
+func asUser(*host)        {}
+func asBystander(h *host) { h.unused.Store(true) }
+func asSidecar(h *host)   { h.node.Sidecar = true }
+
+func (w *testMesh) wantCopies(want map[string]int) {
+	w.t.Helper()
+	wait(2 * time.Minute)
+	if copies, _ := w.spread(); !maps.Equal(copies, want) {
+		w.t.Fatalf("the copies are on %v, want %v", copies, want)
+	}
+}
+
+func TestCopiesPreferTheNodesThatUseReplicatedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newZonedMesh(t, strings.Fields("a1 a2 a3 a4 a5 a6 a7 a8")...)
-		join := func(name string) {
-			w.change(func() {
-				w.nodes[name] = &host{w: w, dir: t.TempDir(), node: Node{Zone: name[:1]}, replicas: New(Options{})}
-			})
+		w := newZonedMesh(t, "a1", "a2", "a3")
+		wait(time.Minute)
+		w.add(asBystander, "a0")
+		w.wantCopies(map[string]int{"a1": 3, "a2": 3, "a3": 3})
+		w.add(asBystander, "b1") // the first of its zone
+		wait(2 * time.Minute)
+		if copies, _ := w.spread(); copies["b1"] != 3 || copies["a0"] != 0 || len(w.leaders()) != 3 {
+			t.Fatalf("%d journals with copies on %v", len(w.leaders()), copies)
+		}
+		w.add(asUser, "b2")
+		wait(2 * time.Minute)
+		if copies, _ := w.spread(); copies["b1"] != 0 || copies["b2"] != 4 {
+			t.Fatalf("a bystander keeps its copies beside a user of its zone: %v", copies)
+		}
+	})
+}
+
+func TestASidecarHandsItsCopiesOverAndGetsNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newZonedMesh(t, "a1", "a2", "a3")
+		w.add(asSidecar, "b1") // although it would gain a zone
+		w.wantCopies(map[string]int{"a1": 3, "a2": 3, "a3": 3})
+		restart := func(name string, sidecar bool) {
+			w.kill(name)
+			w.change(func() { w.nodes[name].node.Sidecar = sidecar })
 			w.boot(name)
 		}
-		want := func(name string, takesPart bool, journals int) {
-			t.Helper()
-			wait(time.Minute)
-			if copies, _ := w.spread(); (copies[name] > 0) != takesPart || len(w.leaders()) != journals {
-				t.Fatalf("%s: %d journals with copies on %v", name, len(w.leaders()), copies)
-			}
-		}
-		want("a8", true, 8)
-		join("a0")
-		want("a0", false, 8)
-		w.nodes["a0"].hasTopic.Store(true)
-		want("a0", true, 9)
-		join("b1") // the first of its zone
-		want("b1", true, 10)
+		restart("a3", true)
+		w.wantCopies(map[string]int{"a1": 3, "a2": 3, "a3": 3}) // no node could take them
+		restart("b1", false)
+		w.wantCopies(map[string]int{"a1": 3, "a2": 3, "b1": 3})
 	})
 }

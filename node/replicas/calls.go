@@ -189,7 +189,7 @@ func (r *Replicas) accept(q request) error {
 	r.mu.Lock()
 	running := r.ctx != nil && r.ctx.Err() == nil
 	r.mu.Unlock()
-	if !running || r.yielding.Load() || q.Replicas < 2 || ServerName(q.Owner) == "" {
+	if !running || r.o.Sidecar || r.yielding.Load() || q.Replicas < 2 || ServerName(q.Owner) == "" {
 		return errCannotAccept
 	}
 	if q.Most > 0 && len(r.announced()) >= q.Most {

@@ -27,7 +27,7 @@ func (r *Replicas) ownJournal(replicas int) (id string, err error) {
 			return s.ID, nil
 		}
 	}
-	if r.loadedAt.Load() == nil || r.yielding.Load() || r.nodes()[r.o.Node].Draining {
+	if r.o.Sidecar || r.loadedAt.Load() == nil || r.yielding.Load() || r.nodes()[r.o.Node].Draining {
 		return "", errCannotAccept
 	}
 	return r.found(replicas)

@@ -166,7 +166,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 			draining := mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace
 			silent := node.Alive && m.Silent > max(grace, gossipDelay)
 			state.Gone = mg.g.o.Forgotten(NodeOf(m.Server)) || unknown || damaged || stuck || lostCopy
-			state.Overdue = dead || silent || draining
+			state.Overdue = dead || silent || draining || node.Sidecar
 		}
 		all = append(all, state)
 	}
@@ -235,13 +235,12 @@ func (mg *manager) successor(st raftstore.MemberStatus, nodes map[string]Node) (
 
 // mayLead reports whether a member could take over from this one.
 func mayLead(m raftstore.ReplicaStatus, nodes map[string]Node) bool {
-	n := nodes[NodeOf(m.Server)]
-	return m.Voter && n.Alive && !n.Draining && m.InStep
+	return m.Voter && nodes[NodeOf(m.Server)].stays() && m.InStep
 }
 
-// drainSuccessor returns the member that should lead if this node stops or drains: the owner, or else the one least behind.
+// drainSuccessor returns the member that should lead if this node stops, drains or is a sidecar: the owner, or else the one least behind.
 func (g *group) drainSuccessor(st raftstore.MemberStatus, nodes map[string]Node) string {
-	if !g.r.yielding.Load() && !nodes[g.o.Node].Draining {
+	if self := nodes[g.o.Node]; !g.r.yielding.Load() && !self.Draining && !self.Sidecar {
 		return ""
 	}
 	s := g.membership()

@@ -45,6 +45,9 @@ func (r *Replicas) announce() {
 			note += string(s.move)
 		}
 	}
+	if r.o.Sidecar && !r.HasCopies() {
+		note = ""
+	}
 	if note != r.note {
 		r.note = note
 		r.o.Announce(note)

@@ -25,7 +25,7 @@ const (
 // placement rates the nodes of a journal's copies. Less is better.
 type placement struct {
 	crowding   int // pairs of copies that share a zone
-	bystanders int // nodes that would otherwise have no copy
+	bystanders int // nodes that use no replicated topic
 	load       int // copies of other journals on those nodes
 }
 
@@ -38,7 +38,7 @@ func (g *group) rate(nodes []Node) (p placement) {
 	for _, n := range nodes {
 		p.crowding += zones[n.Zone]
 		zones[n.Zone]++
-		if n.bystander {
+		if n.isBystander() {
 			p.bystanders++
 		}
 		p.load += n.copies()
@@ -54,7 +54,7 @@ func (g *group) rate(nodes []Node) (p placement) {
 func hasZonesFor(replicas int, nodes map[string]Node) bool {
 	zones, places := map[string]int{}, 0
 	for _, n := range nodes {
-		if !n.Draining && !n.onlyNamed && zones[n.Zone] < (replicas-1)/2 {
+		if !n.Draining && !n.Sidecar && !n.onlyNamed && zones[n.Zone] < (replicas-1)/2 {
 			zones[n.Zone]++
 			places++
 		}
@@ -66,7 +66,7 @@ func hasZonesFor(replicas int, nodes map[string]Node) bool {
 func candidates(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
 	for id, n := range nodes {
 		isMember := slices.ContainsFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return NodeOf(m.Server) == id })
-		if n.Alive && !n.Draining && !isMember {
+		if n.stays() && !isMember {
 			all = append(all, n)
 		}
 	}
@@ -76,7 +76,7 @@ func candidates(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
 // staying returns the nodes of the members that are up and not leaving, in the order of the group.
 func staying(st raftstore.MemberStatus, nodes map[string]Node) (all []Node) {
 	for _, m := range st.Members {
-		if n := nodes[NodeOf(m.Server)]; n.Alive && !n.Draining {
+		if n := nodes[NodeOf(m.Server)]; n.stays() {
 			all = append(all, n)
 		}
 	}

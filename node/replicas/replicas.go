@@ -1,6 +1,6 @@
 // Package replicas keeps copies of journals on several nodes: it decides which nodes have one, and which one leads.
 //
-// A node with a policy of replicas=3 has a journal of its own, a raft group that it founds and to which it invites two other
+// A node that uses a topic with replicas=3 has a journal of its own, a raft group that it founds and to which it invites two other
 // nodes. The leader of the group takes publishes and delivers the messages. The owner is the preferred leader; when it dies, one of
 // the other members takes over within milliseconds, and gives the journal back when the owner has returned. A member that is
 // gone for good is replaced. A journal without an owner is served until it is empty.
@@ -17,7 +17,7 @@
 //	takeover.go   the election after a leader has died
 //	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
 //	placement.go  where copies belong, and how they move there
-//	bystanders.go which nodes of a large mesh keep none
+//	bystanders.go which nodes keep none
 //	sizes.go      how much history the copies on this node have together
 //	marks.go      how a copy that was set back in time is found
 //	repair.go     how a copy gets the entries that are damaged on its disk
@@ -61,11 +61,14 @@ type Node struct {
 	Instance uint64 // changes with each start
 	Alive    bool
 	Draining bool   // or stopping
+	Sidecar  bool   // its copies are to move to other nodes
 	Note     string // the note that it announced
 
-	bystander bool // see bystanders.go
 	onlyNamed bool // it has announced nothing, and only Status lists it
 }
+
+// stays reports whether a node is up, and will keep its copies.
+func (n Node) stays() bool { return n.Alive && !n.Draining && !n.Sidecar }
 
 // Broker delivers the messages of journals that this node leads.
 type Broker interface {
@@ -86,6 +89,7 @@ type Options struct {
 	DataPath string
 	Disk     files.System // nil is the real one
 	Node     string       // id of this node
+	Sidecar  bool         // this node founds no journal and accepts no copy
 
 	Mesh     Mesh
 	Nodes    func() []Node     // that have announced something and are not forgotten, this one among them
@@ -100,13 +104,13 @@ type Options struct {
 	// Wanted returns the numbers of replicas that policies ask for.
 	Wanted func() []int
 
-	// InUse reports whether this node has a replicated topic. With nil there are no bystanders.
+	// InUse reports whether this node uses a replicated topic. Nil is always.
 	InUse func() bool
 
 	// Synced is closed once Nodes knows the mesh. Nil is from the start.
 	Synced <-chan struct{}
 
-	// Names returns the names of all members by id, also of those that have been down since before this node's start. It may be nil.
+	// Names returns the names of all lasting members by id, also of those that have been down since before this node's start. It may be nil.
 	Names func() map[string]string
 
 	// Homes returns the journals that are the home of a topic. Nil is none.
@@ -211,7 +215,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 		}
 		r.announce()
 		due := ticks.C
-		if len(r.all()) == 0 && len(r.o.Wanted()) == 0 {
+		if len(r.all()) == 0 && (r.o.Sidecar || len(r.o.Wanted()) == 0) {
 			due = nil // a node without replicas is not woken
 		}
 		select {
@@ -267,11 +271,10 @@ func (r *Replicas) marked(s membership) membership {
 
 // createWanted creates the journals of this node that policies ask for, unless it takes no publishes.
 func (r *Replicas) createWanted() error {
-	wanted := r.o.Wanted()
-	if len(wanted) == 0 || r.StandsBy() {
-		return nil
-	}
-	for _, replicas := range wanted {
+	for _, replicas := range r.o.Wanted() {
+		if !r.shouldOwn(replicas) {
+			continue
+		}
 		if _, err := r.ownJournal(replicas); err != nil && !errors.Is(err, errCannotAccept) {
 			return err
 		}
@@ -344,9 +347,6 @@ func (r *Replicas) nodes() map[string]Node {
 	all := map[string]Node{}
 	for _, n := range r.o.Nodes() {
 		all[n.ID] = n
-	}
-	if r.o.InUse != nil {
-		markBystanders(all)
 	}
 	return all
 }

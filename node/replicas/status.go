@@ -190,6 +190,8 @@ func flawOf(id string, m raftstore.ReplicaStatus, node Node) string {
 		return "cannot be written"
 	case node.isFull():
 		return "is on a disk that is nearly full"
+	case node.Sidecar:
+		return "is on a sidecar, and waits for a lasting node to take it"
 	case node.Draining:
 		return "is on a node that is leaving"
 	case !m.Voter || !m.InStep:

@@ -53,7 +53,7 @@ const testDisk, testReserve = 10 << 30, 1 << 30
 
 // host is a node with its disk.
 type host struct {
-	hasTopic atomic.Bool // a replicated one
+	unused atomic.Bool // it has no replicated topic
 
 	w          *testMesh
 	node       Node
@@ -77,10 +77,11 @@ func (w *testMesh) boot(name string) *host {
 		h = &host{w: w, dir: w.t.TempDir()}
 		w.nodes[name] = h
 	}
-	h.node = Node{ID: name, Name: name, Zone: h.node.Zone, Instance: h.node.Instance + 1, Alive: true, Note: h.node.Note}
+	h.node = Node{ID: name, Name: name, Zone: h.node.Zone, Instance: h.node.Instance + 1, Alive: true, Note: h.node.Note, Sidecar: h.node.Sidecar}
 	h.journals, h.targets, h.paused = map[string]*journal.Journal{}, nil, map[string]bool{}
 	h.replicas = New(Options{
-		DataPath: h.dir, Node: name, Mesh: w, Nodes: h.view, InUse: h.hasTopic.Load, Open: h.open, Broker: h, Grace: 10 * time.Minute,
+		DataPath: h.dir, Node: name, Mesh: w, Nodes: h.view, Open: h.open, Broker: h, Grace: 10 * time.Minute,
+		InUse: func() bool { return !h.unused.Load() }, Sidecar: h.node.Sidecar,
 		Announce: func(note string) { w.change(func() { h.node.Note = note }) },
 		Forgotten: func(node string) bool {
 			w.mu.Lock()

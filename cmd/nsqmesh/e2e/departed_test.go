@@ -78,7 +78,7 @@ func TestASidecarWithoutReplicatedTopicsLeavesEmpty(t *testing.T) {
 		waitForNodes(t, len(all), all...)
 		return p
 	}
-	for _, name := range strings.Fields("b c d e f g h") {
+	for _, name := range strings.Fields("b c") {
 		join(name)
 	}
 	post(t, first.nsqd("/policy/set?pattern=orders"), `{"replicas":3}`)
@@ -90,7 +90,7 @@ func TestASidecarWithoutReplicatedTopicsLeavesEmpty(t *testing.T) {
 	const owned = `"owner":"producer"`
 	var keeper *process
 	testkit.Wait(t, "a copy of the producer's journal", func() bool {
-		for _, p := range all[:8] {
+		for _, p := range all[:3] {
 			if strings.Contains(get(t, p.nsqd("/journals")), owned) {
 				keeper = p
 			}
@@ -102,7 +102,7 @@ func TestASidecarWithoutReplicatedTopicsLeavesEmpty(t *testing.T) {
 	want := map[string]bool{"sidecar": true, "producer": false}
 	testkit.Wait(t, "two members that have left", func() bool { return maps.Equal(keeper.leavers(), want) })
 
-	for _, p := range all[:8] {
+	for _, p := range all[:3] {
 		if p != keeper {
 			p.Kill()
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-var errNoNode = errors.New("no node is up and not draining")
+var errNoNode = errors.New("every node is down, draining or a sidecar")
 
 // ranked returns members in an order that is random, but the same for one topic on every node.
 func ranked(topic string, members peers.Members) peers.Members {
@@ -35,7 +35,18 @@ func (h *Homes) stays(m peers.Member) bool {
 }
 
 // canTake reports whether a member can become a home now.
-func (h *Homes) canTake(m peers.Member) bool { return isUp(m) && h.stays(m) }
+func (h *Homes) canTake(m peers.Member) bool { return isUp(m) && h.stays(m) && !m.Sidecar }
+
+// usersFirst moves the members that have a topic to the front. One that never had it may be there for another purpose,
+// and stop without a thought of it.
+func (h *Homes) usersFirst(topic string, members peers.Members) peers.Members {
+	uses := map[string]bool{h.o.Registry.ID(): h.o.Broker.FindTopic(topic) != nil} // the registry follows in a moment
+	for _, m := range h.o.Peers.Holders(topic) {
+		uses[m.ID] = true
+	}
+	others := members.Where(func(m peers.Member) bool { return !uses[m.ID] })
+	return append(members.Where(func(m peers.Member) bool { return uses[m.ID] }), others...)
+}
 
 // HasHeir reports whether another node could take this one's homes now.
 func (h *Homes) HasHeir() bool { return slices.ContainsFunc(h.o.Peers.Others(), h.canTake) }
@@ -43,7 +54,7 @@ func (h *Homes) HasHeir() bool { return slices.ContainsFunc(h.o.Peers.Others(), 
 // nodesOf returns the members that may have a place, whether they are up or not.
 func (h *Homes) nodesOf(p place, members peers.Members) peers.Members {
 	return members.Where(func(m peers.Member) bool {
-		return m.ID == p.id || isReplicated(p.safety) && h.o.MayHaveCopy(m.ID, p.id)
+		return m.ID == p.id || isReplicated(p.safety) && !m.NoReplicas && h.o.MayHaveCopy(m.ID, p.id)
 	})
 }
 
@@ -61,7 +72,7 @@ func (h *Homes) named(l policy.Limits, members peers.Members) place {
 		return place{}
 	}
 	for _, m := range members {
-		if (m.ID == l.Home.ID || l.NamesNode(m.Name)) && (!isUp(m) || h.stays(m)) {
+		if !m.Sidecar && (m.ID == l.Home.ID || l.NamesNode(m.Name)) && (!isUp(m) || h.stays(m)) {
 			return place{l.Safety(), m.ID}
 		}
 	}
@@ -70,7 +81,7 @@ func (h *Homes) named(l policy.Limits, members peers.Members) place {
 
 // mayStay reports whether a home that this node leads keeps the promises of a policy.
 func (h *Homes) mayStay(at place, l policy.Limits) bool {
-	return at.safety == l.Safety() && (isReplicated(at.safety) || !h.leaving.Load())
+	return at.safety == l.Safety() && (isReplicated(at.safety) || !h.leaving.Load() && !h.o.Sidecar)
 }
 
 // suits is like mayStay, and also false if the policy names another home.
@@ -84,7 +95,7 @@ func (h *Homes) checkLowering(ctx context.Context, topic string, at place, to po
 	if to >= at.safety || h.leaving.Load() && !isReplicated(at.safety) {
 		return nil
 	}
-	asked := slices.Concat(h.nodesOf(at, members), juryOf(topic, members).jurors)
+	asked := slices.Concat(h.nodesOf(at, members), juryOf(topic, h.voters(members)).jurors)
 	opinions, missing := voteCall.AskAll(ctx, h.o.Peers, asked, ballot{Topic: topic})
 	for _, o := range opinions {
 		if o.Value.Safety > to {
@@ -102,7 +113,7 @@ func (h *Homes) next(ctx context.Context, topic string, at place, l policy.Limit
 	if named := h.named(l, members); !named.isZero() && (h.mayStay(at, l) || !h.isDown(named, members)) {
 		return named, nil
 	}
-	able := ranked(topic, members.Where(h.canTake))
+	able := h.usersFirst(topic, ranked(topic, members.Where(h.canTake)))
 	return h.placeOn(ctx, append(able.Where(func(m peers.Member) bool { return m.Self }), able...), l)
 }
 

@@ -44,7 +44,7 @@ type opinion struct {
 	Record   string        `json:"record"`
 	Known    bool          `json:"known"` // some member may have the home of that record
 	Vote     string        `json:"vote"`
-	Safety   policy.Safety `json:"safety"` // that its policy asks of a home; 0 if it asks for none
+	Safety   policy.Safety `json:"safety"` // that its policy asks of a home; 0 if it asks for none, or is a sidecar
 	Messages int64         `json:"messages"`
 	Room     int64         `json:"room"` // see Homes.room
 }
@@ -64,7 +64,7 @@ func (h *Homes) answerBallot(_ context.Context, b ballot) (opinion, error) {
 		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0,
 		Vote: h.stateOf(b.Topic).voteFor(parseRecord(b.Proposal), r).String(), Room: h.room(),
 	}
-	if l := h.o.Policies().For(b.Topic); l.Homed() {
+	if l := h.o.Policies().For(b.Topic); l.Homed() && !h.o.Sidecar {
 		o.Safety = l.Safety()
 	}
 	if t := h.o.Broker.FindTopic(b.Topic); t != nil {
@@ -92,6 +92,15 @@ type jury struct {
 	jurors peers.Members // the first of them that are up
 }
 
+// voters returns the members from which juries are drawn. Sidecars are among them only beside a release that counts
+// them too, because two nodes with different juries could both find a majority.
+func (h *Homes) voters(members peers.Members) peers.Members {
+	if h.o.Peers.AllKnowSidecars() {
+		return members.Lasting()
+	}
+	return members
+}
+
 func juryOf(topic string, members peers.Members) jury {
 	all := ranked(topic, members)
 	up := all.Where(isUp)
@@ -108,7 +117,7 @@ func (j jury) carries(agreed peers.Members) bool {
 
 // isFounder reports whether this node founds a home that no publisher waits for.
 func (h *Homes) isFounder(topic string, members peers.Members) bool {
-	jurors := juryOf(topic, members).jurors
+	jurors := juryOf(topic, h.voters(members)).jurors
 	return len(jurors) > 0 && jurors[0].Self
 }
 
@@ -140,7 +149,7 @@ func (h *Homes) found(ctx context.Context, topic string, after record) error {
 	if h.recordOf(topic) != after || !l.Homed() {
 		return nil
 	}
-	j := juryOf(topic, members)
+	j := juryOf(topic, h.voters(members))
 	opinions := h.poll(ctx, topic, j)
 	if h.recordOf(topic) != after {
 		return nil
@@ -149,9 +158,9 @@ func (h *Homes) found(ctx context.Context, topic string, after record) error {
 		return errors.New("other nodes expect its home to return")
 	}
 	var present peers.Members
-	for _, o := range opinions {
-		if _, isJuror := j.jurors.Find(o.From.ID); isJuror {
-			present = append(present, o.From)
+	for _, juror := range j.jurors {
+		if slices.ContainsFunc(opinions, func(o peers.Answer[opinion]) bool { return o.From.ID == juror.ID }) {
+			present = append(present, juror)
 		}
 	}
 	at, err := h.first(ctx, l, opinions, members)
@@ -175,15 +184,15 @@ func (h *Homes) found(ctx context.Context, topic string, after record) error {
 	return nil
 }
 
-// poll asks the jurors, this node and some that have the topic, and adopts their records.
+// poll asks the jurors, this node and some that have the topic, and adopts their records. Those with the topic come first.
 func (h *Homes) poll(ctx context.Context, topic string, j jury) []peers.Answer[opinion] {
-	holders := h.o.Peers.Holders(topic).Where(isUp)
+	holders := h.o.Peers.Holders(topic).Lasting().Where(isUp)
 	chosen := slices.Concat(j.jurors, holders[:min(len(holders), askedHolders)])
 	asked := j.all.Where(func(m peers.Member) bool {
 		_, is := chosen.Find(m.ID)
 		return is || m.Self
 	})
-	opinions, _ := voteCall.AskAll(ctx, h.o.Peers, asked, ballot{Topic: topic, Record: h.recordOf(topic).String()})
+	opinions, _ := voteCall.AskAll(ctx, h.o.Peers, h.usersFirst(topic, asked), ballot{Topic: topic, Record: h.recordOf(topic).String()})
 	for _, o := range opinions {
 		h.adopt(topic, parseRecord(o.Value.Record))
 	}
@@ -253,7 +262,7 @@ func (h *Homes) Down(pattern string) []string {
 // GiveUp gives a topic a new home without a handover. A user has asked for that, so it needs no vote.
 func (h *Homes) GiveUp(ctx context.Context, topic string) error {
 	members := h.o.Peers.Members()
-	j := juryOf(topic, members)
+	j := juryOf(topic, h.voters(members))
 	opinions, l := h.poll(ctx, topic, j), h.policyOf(topic)
 	r := h.recordOf(topic)
 	if !l.Homed() || !h.isDown(r.at, members) {

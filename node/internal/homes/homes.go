@@ -39,6 +39,7 @@ type Options struct {
 	Registry *registry.Registry
 	Peers    *peers.Peers
 	Disk     Disk
+	Sidecar  bool // this node takes no home, and hands over those that it has
 	Policies func() policy.Rules
 
 	// OwnJournal returns the journal with a number of replicas that a node owns, founded if necessary.
@@ -270,7 +271,8 @@ func (h *Homes) Here() []string {
 
 // NeedsThisNode reports whether Here has topics, or a policy names this node for topics to come.
 func (h *Homes) NeedsThisNode() bool {
-	return len(h.Here()) > 0 || slices.Contains(h.o.Policies().Homes(), policy.Home{Replicas: 1, ID: h.o.Registry.ID()})
+	named := slices.Contains(h.o.Policies().Homes(), policy.Home{Replicas: 1, ID: h.o.Registry.ID()})
+	return len(h.Here()) > 0 || named && !h.o.Sidecar
 }
 
 // Hides reports whether this node has messages that its queues do not count, because of a handover.

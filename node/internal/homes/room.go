@@ -67,6 +67,7 @@ func (h *Homes) moveToRoom(ctx context.Context, topic string) error {
 		return nil
 	}
 	able := ranked(topic, members.Where(func(m peers.Member) bool { return !m.Self && h.canTake(m) }))
+	able = h.usersFirst(topic, able)
 	opinions, _ := voteCall.AskAll(ctx, h.o.Peers, able[:min(len(able), jurySize)], ballot{Topic: topic})
 	for _, o := range opinions {
 		if o.Value.Safety == r.at.safety && o.Value.Room > 2*bytes {

@@ -22,7 +22,7 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 	}
 	for _, m := range in.o.Peers.Members() {
 		if m.Remembered {
-			s.Members = append(s.Members, backup.Member{ID: m.ID, Name: m.Name, Remembered: true})
+			s.Members = append(s.Members, backup.Member{ID: m.ID, Name: m.Name, Remembered: true, Sidecar: m.Sidecar})
 			continue
 		}
 		if m.Self {
@@ -30,7 +30,7 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 		}
 		s.Members = append(s.Members, backup.Member{
 			ID: m.ID, Name: m.Name, HTTP: net.JoinHostPort(m.BroadcastAddress, strconv.Itoa(m.HTTPPort)),
-			Alive: m.Alive, Local: in.o.Peers.HasLocalJournal(m.ID),
+			Alive: m.Alive, Local: in.o.Peers.HasLocalJournal(m.ID), Sidecar: m.NoReplicas,
 		})
 	}
 	s.Topics = in.lastingTopics() // before the streams: a message that has left memory is in one of them

@@ -73,5 +73,11 @@ func (c *Coverage) HasCopyOf(m Member) bool {
 // DoesWithout reports whether a topic with a number of replicas needs no answer of a missing member. Members that have answered then have
 // copies of its journals, so Unanswered names it if its messages are left out.
 func (c *Coverage) DoesWithout(m Absence, replicas int) bool {
-	return replicas > 1 && (len(c.Missing) < replicas || c.HasCopyOf(m.Member))
+	missing := 0
+	for _, other := range c.Missing {
+		if !other.NoReplicas {
+			missing++
+		}
+	}
+	return replicas > 1 && (m.NoReplicas || missing < replicas || c.HasCopyOf(m.Member))
 }

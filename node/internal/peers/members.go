@@ -17,7 +17,8 @@ type Member struct {
 	Generation uint64 // of its document
 	Self       bool
 	Alive      bool
-	Remembered bool // there is no document, as after a restart or while it joins: Node has only the name
+	Remembered bool // there is no document, as after a restart or while it joins: Node has only Name and Sidecar
+	NoReplicas bool // it is a sidecar, and has handed over any replicas that it had
 
 	Met *gossip.Member // nil if gossip has not met it since this node's start
 
@@ -133,6 +134,7 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 		m := Member{
 			Node: d.Node, ID: d.Owner, Generation: d.Generation, Self: d.Owner == p.registry.ID(), Alive: d.Alive, Remembered: d.Remembered,
 		}
+		m.NoReplicas = m.Sidecar && !p.HasReplicas(m)
 		m.Met = met[m.ID]
 		switch g := m.Met; {
 		case m.Self:

@@ -71,6 +71,9 @@ func (s *Sender) Forecast(ctx context.Context, here map[Way]map[string]error) ma
 
 // declinedByAll returns those of some topics that every node on their way declines.
 func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[string]Result {
+	if s.awaitsFirstJournal(w) {
+		return nil
+	}
 	declined := map[string]Result{}
 	for _, topic := range topics {
 		declined[topic] = Decline(ErrNoTarget)
@@ -89,6 +92,16 @@ func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[
 		}
 	}
 	return declined
+}
+
+// awaitsFirstJournal reports whether a publish would have the first replicated journal of the mesh founded, and succeed.
+func (s *Sender) awaitsFirstJournal(w Way) bool {
+	if !isReplicated(w.Safety) || !w.Home.IsZero() {
+		return false
+	}
+	all := s.o.Peers.Members()
+	up := all.Lasting().Where(func(m peers.Member) bool { return m.Alive })
+	return len(up) >= int(w.Safety) && !slices.ContainsFunc(all, s.o.Peers.HasReplicas)
 }
 
 func (s *Sender) nodesOn(w Way, topic string) peers.Members {

@@ -61,11 +61,20 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 func (s *Sender) forwardOnce(b Batch) Result {
 	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
 	defer cancel()
-	return s.send(ctx, &shipment{Batch: b, kind: Forwarded, timeout: targetTimeout, repeatable: true}, slices.Values(s.targets(b)))
+	sh := &shipment{Batch: b, kind: Forwarded, timeout: targetTimeout, repeatable: true}
+	if s.usesUplink(b) {
+		return s.sendUp(ctx, sh)
+	}
+	return s.send(ctx, sh, slices.Values(s.targets(b)))
 }
 
 // giveUp returns the publisher's error.
 func (s *Sender) giveUp(topic string, reason error, others Result) error {
+	if safety := s.safetyOf(topic); isReplicated(safety) && errors.Is(reason, queue.ErrNoQuorum) {
+		if err := s.o.Peers.Members().CheckReplicas(int(safety)); err != nil {
+			return fmt.Errorf("%w: %w", reason, err)
+		}
+	}
 	if others.Tried == 0 {
 		return reason
 	}
@@ -102,9 +111,16 @@ func (s *Sender) safetyOf(topic string) policy.Safety {
 	return s.o.Policies().For(topic).Safety()
 }
 
-// targets returns the nodes that are up and not draining. Those that have the topic come
-// first, because consumers are already connected to them. Otherwise the order is random, but the same for one channel.
+func isReplicated(s policy.Safety) bool { return s > policy.Safety(policy.Synced) }
+
+// targets returns the nodes that may take a batch. A sidecar keeps no messages for others, unless it still leads a journal.
 func (s *Sender) targets(b Batch) peers.Members {
+	return s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || isReplicated(b.Safety) && !m.NoReplicas })
+}
+
+// available returns the nodes that are up and not draining. Those that have the topic come
+// first, because consumers are already connected to them. Otherwise the order is random, but the same for one channel.
+func (s *Sender) available(b Batch) peers.Members {
 	all := s.o.Peers.Others().Where(func(m peers.Member) bool { return !m.Remembered && !m.Draining })
 	hasTopic := map[string]bool{}
 	if t := s.o.Registry.View().Topic(b.Topic); t != nil {
@@ -115,6 +131,9 @@ func (s *Sender) targets(b Batch) peers.Members {
 	channel := b.Channel
 	if s.o.Policies().For(b.Topic).Retains() { // a replay must find a waiting message on the node that has it in the history
 		channel = ""
+	}
+	if s.o.Sidecar { // or a whole fleet would choose the same node
+		channel += s.o.Registry.ID()
 	}
 	rank := make(map[string]uint64, len(all))
 	for _, m := range all {

@@ -35,6 +35,10 @@ type Options struct {
 
 	// MayHaveCopy is false for a node that certainly has no copy of a replicated journal.
 	MayHaveCopy func(node, journal string) bool
+
+	// Sidecar is set if this node forwards all publishes to replicated topics. OwnJournal makes another node found a journal.
+	Sidecar    bool
+	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
 }
 
 // Sender stores batches on other nodes.
@@ -44,6 +48,7 @@ type Sender struct {
 	o        Options
 	streams  *streams
 	outage   outage
+	uplinks  uplinks
 	leaders  sync.Map         // maps each policy.Home to the peers.Member that has last taken its publishes
 	logLimit loglimit.Limiter // publishers may retry thousands of times a second
 }
@@ -101,7 +106,7 @@ func (s *Sender) send(ctx context.Context, sh *shipment, nodes iter.Seq[peers.Me
 func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) (r Result) {
 	ctx, cancel := context.WithTimeout(ctx, sh.timeout)
 	defer cancel()
-	if !sh.home.IsZero() {
+	if !sh.home.IsZero() || s.usesUplink(sh.Batch) {
 		if err := s.sendChannels(ctx, to, sh.Topic); err != nil {
 			return Decline(err)
 		}

@@ -1,0 +1,58 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// Sidecars come and go, so a backup does not wait for one that is down. It reads those that are up like any other node,
+// and names each one whose durable messages it may lack.
+
+// without returns the survey without some of the nodes that have answered.
+func (s *survey) without(leaveOut func(surveyed) bool) *survey {
+	rest := *s
+	rest.nodes = slices.DeleteFunc(slices.Clone(s.nodes), leaveOut)
+	return &rest
+}
+
+func isSidecar(node surveyed) bool { return node.Sidecar }
+
+func isSidecarWithoutStreams(node surveyed) bool { return node.Sidecar && len(node.Streams) == 0 }
+
+// silentSidecars returns an obstacle for each sidecar with a journal that runs and does not answer. Either soon ends.
+func (s *survey) silentSidecars() (obstacles []string) {
+	for _, m := range s.passed {
+		if m.Alive && m.Local {
+			obstacles = append(obstacles, fmt.Sprintf("the sidecar %s is up and has durable messages, but does not answer", m.Name))
+		}
+	}
+	return obstacles
+}
+
+// missedSidecars returns the names of the sidecars that may have durable messages which are in no stream of the survey.
+func (s *survey) missedSidecars() (names []string) {
+	rules := s.policies()
+	// A sidecar that was cut off may have begun a journal without anybody hearing of it.
+	anyMay := slices.ContainsFunc(s.topics(), func(t Topic) bool { return staysOnItsNode(rules.For(t.Name)) })
+	for _, m := range s.passed {
+		if m.Local || m.Remembered || anyMay {
+			names = append(names, m.Name)
+		}
+	}
+	awaitsJournal := func(t Topic) bool { return t.InMemory > 0 && rules.SharedSafety(t.Name) > 0 }
+	for _, node := range s.nodes {
+		if node.Sidecar && slices.ContainsFunc(node.Topics, awaitsJournal) {
+			names = append(names, node.Name)
+		}
+	}
+	return names
+}
+
+// staysOnItsNode reports whether a topic's messages are durable on the node where they were published, and only there.
+func staysOnItsNode(l policy.Limits) bool { return l.Durable() && l.Replicas <= 1 && !l.Homed() }
+
+func (c *Catalog) missSidecars(names ...string) {
+	c.MissedSidecars = slices.Compact(slices.Sorted(slices.Values(append(c.MissedSidecars, names...))))
+}

@@ -1,0 +1,33 @@
+package peers
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// sidecarProtocol is the first version in which a node can be a sidecar.
+const sidecarProtocol = 5
+
+// AllKnowSidecars reports whether no member takes a sidecar for a lasting node.
+func (p *Peers) AllKnowSidecars() bool { return p.Protocol() >= sidecarProtocol }
+
+// HasReplicas reports whether a member announces a copy of a replicated journal. Each is a word after the first of its note.
+func (p *Peers) HasReplicas(m Member) bool {
+	return strings.Contains(p.registry.NoteOf(m.ID, registry.JournalNote), " ")
+}
+
+// Lasting returns the members that are not sidecars.
+func (all Members) Lasting() Members { return all.Where(func(m Member) bool { return !m.Sidecar }) }
+
+// CheckReplicas returns an error if the members are too few for a number of replicas, even when all are up.
+func (all Members) CheckReplicas(wanted int) error {
+	switch lasting := len(all.Lasting()); {
+	case lasting >= wanted:
+		return nil
+	case lasting < len(all):
+		return fmt.Errorf("replicas=%d needs %[1]d nodes without --sidecar, and this mesh has %d", wanted, lasting)
+	}
+	return fmt.Errorf("replicas=%d needs %[1]d nodes, and this mesh has %d", wanted, len(all))
+}

@@ -1,0 +1,76 @@
+package transfer
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// For a lasting node, forwarding bridges an election. For a sidecar it is the only way into a replicated topic.
+
+// uplinkLife is how long a sidecar keeps its choice of nodes, so that a publish does not look at all members.
+const uplinkLife = time.Second
+
+// uplink holds the nodes to which a sidecar offers the messages of a topic, in order.
+type uplink struct {
+	nodes    peers.Members
+	founding sync.Once
+}
+
+type uplinks struct {
+	mu      sync.Mutex
+	since   time.Time
+	byTopic map[string]*uplink
+}
+
+func (u *uplinks) get(topic string, choose func() peers.Members) *uplink {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if time.Since(u.since) > uplinkLife {
+		u.since, u.byTopic = time.Now(), map[string]*uplink{}
+	}
+	if u.byTopic[topic] == nil {
+		u.byTopic[topic] = &uplink{nodes: choose()}
+	}
+	return u.byTopic[topic]
+}
+
+func (s *Sender) usesUplink(b Batch) bool { return s.o.Sidecar && isReplicated(b.Safety) }
+
+// sendUp offers a shipment to the lasting nodes. The first of them stands in for this one as a user of the topic, and
+// founds a journal if it has none. The others are asked only if they have replicas, because the offer gives them the topic.
+func (s *Sender) sendUp(ctx context.Context, sh *shipment) Result {
+	up := s.uplinks.get(sh.Topic, func() peers.Members {
+		all := s.targets(Batch{Topic: sh.Topic, Safety: sh.Safety})
+		return all.Where(func(m peers.Member) bool { return m.ID == all[0].ID || s.o.Peers.HasReplicas(m) })
+	})
+	r := s.send(ctx, sh, slices.Values(up.nodes))
+	if r.Tried > 1 || r.Tried == 1 && r.Fate != Stored {
+		replicas := int(sh.Safety)
+		go up.founding.Do(func() { // a failure shows in the next offer
+			_, _ = s.o.OwnJournal(context.WithoutCancel(ctx), up.nodes[0].ID, replicas)
+		})
+	}
+	return r
+}
+
+// Republish stores a sidecar's dead letters or moved messages in the replicated journal of another node, after this one
+// has answered them with reason.
+func (s *Sender) Republish(a queue.Again, reason error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
+	defer cancel()
+	s.o.Broker.Number(a.Messages)
+	b := Batch{Topic: a.Topic, Channel: a.Channel, Messages: a.Messages, Safety: s.safetyOf(a.Topic)}
+	if !s.usesUplink(b) { // the policy has just changed
+		return reason
+	}
+	r := s.sendUp(ctx, &shipment{Batch: b, letters: a.Letters, kind: Moved, timeout: targetTimeout, repeatable: true})
+	if r.Fate != Stored {
+		return s.giveUp(a.Topic, reason, r)
+	}
+	return nil
+}
