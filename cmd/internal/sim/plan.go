@@ -39,6 +39,7 @@ func Plan(seed uint64) Script {
 	} else if p.keying != "" && p.IntN(2) == 0 {
 		p.overtakeBackup()
 	}
+	p.passSidecars()
 	for _, m := range some(p, p.moves, len(p.moves)) {
 		p.take(m)
 	}

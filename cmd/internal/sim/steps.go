@@ -81,6 +81,8 @@ var verbs = map[string]verb{
 	"sector":       {(*world).badSector, "node=N file=S for=D"},
 	"silence":      {(*world).silence, "node=N"},
 
+	"sidecars": {(*world).passSidecars, sidecarArgs},
+
 	"restore":     {(*world).restore, ""},
 	"recover":     {(*world).recover, ""},
 	"await-whole": {(*world).awaitWhole, ""},

@@ -95,6 +95,7 @@ type world struct {
 
 	nodes      map[int]*node // the members, and nodes that were lost and are not forgotten yet
 	lastNode   int
+	sidecars   int  // started so far
 	hasCatalog bool // the first nodes have formed a catalog group, and are still the members
 	disks      int  // made so far
 	cuts       [][2]int
@@ -114,6 +115,7 @@ type world struct {
 // node is a machine.
 type node struct {
 	number  int
+	sidecar bool
 	disk    *disk // nil if it is lost
 	host    *simnet.Host
 	clock   message.Clock
@@ -245,7 +247,8 @@ func (w *world) options(n *node) server.Options {
 	o.MemQueueSize = int64(mesh.number("mem-queue-size", int(o.MemQueueSize)))
 	o.ReplicaGrace = mesh.duration("replica-grace", o.ReplicaGrace)
 	o.RaftExpect = mesh.number("raft-bootstrap-expect", 0)
-	if seeded.Sometimes(noCatalog, 1) {
+	o.Sidecar = n.sidecar
+	if n.sidecar || seeded.Sometimes(noCatalog, 1) {
 		o.RaftExpect = 0
 	}
 	if seeded.Sometimes(noRelay, 1) {
