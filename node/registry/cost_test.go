@@ -53,3 +53,19 @@ func TestCopyDoesNotSurviveADeleteThatArrivesMeanwhile(t *testing.T) {
 		t.Error("the copy has brought the channel back")
 	}
 }
+
+func TestCopyOfADocumentDoesNotGrowWithNamesThatComeAndGo(t *testing.T) {
+	busy, other, late := newTest(0), newTest(1), newTest(2)
+	pull(t, late, busy)
+	for i := range 300 {
+		busy.SetTopic("t", with(fmt.Sprint(i, "#ephemeral")))
+		pull(t, other, busy)
+	}
+	if kept := len(other.docs.all[busy.ID()].entries); kept > 50 {
+		t.Errorf("the copy has %d entries for one channel", kept)
+	}
+	pull(t, late, other)
+	if !late.Known("t", "299#ephemeral") {
+		t.Error("a node that is far behind has not caught up from the copy")
+	}
+}

@@ -7,9 +7,12 @@ import (
 	"time"
 )
 
-// maxRecent is how many changes a small document remembers; a large one remembers half as many as it has entries. A node that lacks more of
-// them gets the whole document.
-const maxRecent = 4096
+// A small document remembers this many changes, and with them its deleted entries; a large one remembers half as many as
+// it has entries. A node that lacks more of them gets the whole document. Copies keep few: there is one for each node.
+const (
+	maxRecent       = 4096
+	maxRecentOfCopy = 32
+)
 
 // document is everything that one node publishes about itself. Only that node changes it; all others keep a copy.
 type document struct {
@@ -19,6 +22,7 @@ type document struct {
 	entries   map[string]entry
 	live      int      // entries that are not deleted; counted as they change, because every forwarded publish lists the documents
 	recent    []change // all changes above floor, by version
+	keeps     int      // maxRecent or maxRecentOfCopy
 	staged    *staging
 	alive     bool
 	settled   uint64    // the generation that inheritEarly has seen to
@@ -65,7 +69,7 @@ type staging struct {
 }
 
 func newDocument(owner string) *document {
-	return &document{digestEntry: digestEntry{owner: owner}, entries: map[string]entry{}}
+	return &document{digestEntry: digestEntry{owner: owner}, entries: map[string]entry{}, keeps: maxRecentOfCopy}
 }
 
 // set writes an entry whose version is above all others.
@@ -79,7 +83,7 @@ func (d *document) set(key string, e entry) {
 	d.entries[key] = e
 	d.version = e.version
 	d.recent = append(d.recent, change{e.version, key})
-	if len(d.recent) > max(maxRecent, d.live/2) {
+	if len(d.recent) > max(d.keeps, d.live/2) {
 		d.trimRecent(len(d.recent) / 2)
 	}
 }

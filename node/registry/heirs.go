@@ -32,6 +32,7 @@ func (r *Registry) forget(d *document) {
 		r.index.set(left.document, s, e)
 	}
 	r.docs.remove(d)
+	delete(r.nodeID.warned, d.owner)
 	r.estates = append(r.estates, left)
 	r.clock.schedule(left.turn)
 

@@ -102,6 +102,7 @@ type Registry struct {
 	store         store
 	policyChanged bool
 	noteChanged   bool
+	nodesVersion  uint64
 	noteVersions  map[NoteKind]uint64
 }
 
@@ -130,6 +131,7 @@ func New(o Options, members Membership) *Registry {
 	r.nodeID.warned = map[string]bool{}
 	r.noteVersions = map[NoteKind]uint64{}
 	r.own = newDocument(o.ID)
+	r.own.keeps = maxRecent
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
 	r.docs = documents{held: o.Hold, all: map[string]*document{o.ID: r.own}, registry: r}
 	r.index = newIndex(r.own, r.clock)
@@ -264,6 +266,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		r.index.set(d, s, e)
 		if s.kind == kindNode {
 			d.node = decodeNode(e.value)
+			r.nodesVersion++
 			r.reviewNodeID(d)
 		}
 		if !e.deleted && s.hasStamp() {
@@ -279,6 +282,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 func (r *Registry) documentChanged(d *document) {
 	r.reviewNodeID(d)
 	r.index.markDocument(d)
+	r.nodesVersion++
 }
 
 // nextStamp returns a stamp that is newer than all that this node has seen.

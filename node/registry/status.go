@@ -27,6 +27,14 @@ func (r *Registry) Documents() []DocumentStatus {
 	return r.documents(func(*document) bool { return true })
 }
 
+// NodesVersion returns a number that rises whenever a node comes, goes, restarts or changes its description. Unlike Hash
+// it ignores topics and channels.
+func (r *Registry) NodesVersion() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.nodesVersion + r.noteVersions[keyLeft]
+}
+
 // Members is like Documents, followed by the nodes that are only remembered. Whoever reports on the whole mesh needs them: a node that has
 // just started would otherwise seem to be all of it. Nodes that left empty are not included.
 func (r *Registry) Members() []DocumentStatus {
