@@ -104,6 +104,7 @@ type Admin struct {
 	audit     auditLog
 	events    auditLog
 	copies    auditLog
+	mirror    lastMirror
 	logins    *loginLimiter
 	ended     chan struct{} // closed by End to stop event streams
 }

@@ -198,25 +198,26 @@ func (l *auditLog) write(entries ...AuditEntry) {
 }
 
 // latest returns up to n entries, the latest first.
-func (l *auditLog) latest(n int) []AuditEntry {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.entries = trim(l.entries)
-	list := slices.Clone(l.entries[max(len(l.entries)-n, 0):])
-	slices.Reverse(list)
+func (l *auditLog) latest(n int) (list []AuditEntry) {
+	for e := range l.backward {
+		if len(list) == n {
+			break
+		}
+		list = append(list, *e)
+	}
 	return list
 }
 
-// AuditJSON returns the audit log of this node, for other nodes.
-func (a *Admin) AuditJSON() (json.RawMessage, error) {
-	return json.Marshal(auditAnswer{time.Now(), a.audit.latest(maxAuditEntries), a.events.latest(maxAuditEntries), a.copies.latest(maxAuditEntries)})
-}
-
-type auditAnswer struct {
-	Now     time.Time    `json:"now"`
-	Entries []AuditEntry `json:"entries"`
-	Events  []AuditEntry `json:"events"` // node events, and changes made through the HTTP APIs
-	Copies  []AuditEntry `json:"copies"` // of both, from other nodes
+// backward yields the entries without copying them, the latest first. It holds l.mu meanwhile.
+func (l *auditLog) backward(yield func(*AuditEntry) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.entries = trim(l.entries)
+	for i := range slices.Backward(l.entries) {
+		if !yield(&l.entries[i]) {
+			return
+		}
+	}
 }
 
 // mergedLogs is the key of the merged log in the cache.
@@ -242,18 +243,18 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 	if err != nil {
 		return nil, err
 	}
-	replies := askAll[auditAnswer](ctx, a, s.members.withoutStock(), "/audit")
+	members := s.members.withoutStock()
+	mirror, replies := a.syncLogs(ctx, members, a.mirror.get())
+	a.mirror.set(mirror)
 	for _, r := range replies {
 		if r.member.Self && nodehttp.Forbidden(r.err) { // a command asks with its user's token, and an empty log would mislead her
 			return nil, r.err
 		}
 	}
-	all := &Audit{Coverage: replies.coverage("keeps no audit log because its admin pages are off"), Entries: []AuditEntry{}, Events: []AuditEntry{}}
-	for _, answer := range replies.answered() {
-		all.Entries = append(all.Entries, answer.Entries...)
-		all.Events = append(all.Events, answer.Events...)
-	}
-	all.addCopies(replies)
+	all := &Audit{Coverage: replies.coverage("keeps no audit log because its admin pages are off"), Entries: []AuditEntry{}}
+	union := mirror.union(members)
+	all.Entries, all.Events = append(all.Entries, union.Entries...), union.Events
+	all.addCopies(union.Copies)
 	all.Events = slices.DeleteFunc(all.Events, func(e AuditEntry) bool {
 		return e.Through == "HTTP "+api.QuietAgent && slices.ContainsFunc(all.Entries, e.isPartOf)
 	})
@@ -262,25 +263,23 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 }
 
 // addCopies adds the entries whose own nodes no longer report them.
-func (a *Audit) addCopies(answers replies[auditAnswer]) {
+func (a *Audit) addCopies(copies []AuditEntry) {
 	listed := map[entryID]bool{}
 	for _, list := range [][]AuditEntry{a.Entries, a.Events} {
 		for i := range list {
 			listed[list[i].id()] = true
 		}
 	}
-	for _, answer := range answers.answered() {
-		for _, e := range answer.Copies {
-			switch {
-			case listed[e.id()]:
-			case e.Through == "" && e.Action.Kind.Known():
-				e.Result.Action = e.Action
-				a.Entries = append(a.Entries, e)
-			default:
-				a.Events = append(a.Events, e)
-			}
-			listed[e.id()] = true
+	for _, e := range copies {
+		switch {
+		case listed[e.id()]:
+		case e.Through == "" && e.Action.Kind.Known():
+			e.Result.Action = e.Action
+			a.Entries = append(a.Entries, e)
+		default:
+			a.Events = append(a.Events, e)
 		}
+		listed[e.id()] = true
 	}
 }
 

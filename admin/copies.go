@@ -81,8 +81,12 @@ func (a *Admin) share(e AuditEntry) {
 
 // Copies returns the latest changes that this node knows of, its own and those of others, in batches.
 func (a *Admin) Copies() (batches [][]byte) {
-	all := slices.Concat(a.audit.latest(maxAuditEntries), a.events.latest(maxAuditEntries), a.copies.latest(maxAuditEntries))
-	all = slices.DeleteFunc(all, func(e AuditEntry) bool { return e.Action.Kind.seenByAll() })
+	var all []AuditEntry
+	for e := range a.ownEntries {
+		if !e.Action.Kind.seenByAll() {
+			all = append(all, *e.AuditEntry)
+		}
+	}
 	for _, e := range newest(all) {
 		line := encodeLines(e.brief())
 		if last := len(batches) - 1; last >= 0 && len(batches[last])+len(line) <= maxBatchBytes {

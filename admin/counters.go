@@ -87,22 +87,16 @@ func (c *lastKnown) store(address string, s *statsAnswer) statsPair {
 	return at
 }
 
-// prune drops the counters of nodes that are not in members.
-func (c *lastKnown) prune(members memberList) {
+// forget drops all that is remembered of the addresses that no node has any more.
+func (a *Admin) forget(gone func(address string) bool) {
+	c := &a.lastKnown
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	maps.DeleteFunc(c.stats, func(address string, _ statsPair) bool {
-		return !slices.ContainsFunc(members, func(m *member) bool { return m.Address == address })
-	})
-}
-
-// forget drops the counters of a node that is gone, unless one of the members has its address now.
-func (c *lastKnown) forget(address string, members memberList) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if members.named(address) == nil {
-		delete(c.stats, address)
-	}
+	maps.DeleteFunc(c.stats, func(address string, _ statsPair) bool { return gone(address) })
+	maps.DeleteFunc(c.histories, func(k cacheKey, _ *storedHistory) bool { return gone(k.address) })
+	c.mu.Unlock()
+	a.cache.mu.Lock()
+	maps.DeleteFunc(a.cache.timedOut, func(address string, _ bool) bool { return gone(address) })
+	a.cache.mu.Unlock()
 }
 
 // fetchRateBase fetches slightly older counters from nodes without a recent answer, so that the first state already has rates.

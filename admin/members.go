@@ -82,6 +82,15 @@ func (l memberList) answering() memberList {
 	return slices.DeleteFunc(slices.Clone(l), func(m *member) bool { return !m.Answers })
 }
 
+// addresses returns the set of the members' HTTP addresses.
+func (l memberList) addresses() map[string]bool {
+	all := make(map[string]bool, len(l))
+	for _, m := range l {
+		all[m.Address] = true
+	}
+	return all
+}
+
 // lookupds returns the addresses where lookups are served.
 func (l memberList) lookupds() []string {
 	addresses := []string{}

@@ -162,7 +162,8 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	for i := range s.Missing {
 		s.Missing[i].SeenMs = max(s.members.named(s.Missing[i].Node).SeenMs, 0)
 	}
-	a.lastKnown.prune(s.members)
+	addresses := s.members.addresses()
+	a.forget(func(address string) bool { return !addresses[address] })
 	if err := a.countUnusedChannels(ctx, &j, s.known); err != nil {
 		return nil, err
 	}

@@ -37,9 +37,10 @@ func (a *Admin) Run(ctx context.Context) error {
 
 // watcher detects member events by comparing the member list with the previous one.
 type watcher struct {
-	a       *Admin
-	known   map[string]memberState // by id
-	version uint64                 // of the mesh, at the last check
+	a         *Admin
+	known     map[string]memberState // by id
+	addresses map[string]bool        // of the members
+	version   uint64                 // of the mesh, at the last check
 
 	removalAt time.Time // of the last HistoryRemoved
 
@@ -97,12 +98,13 @@ func (w *watcher) follow(view *MeshView) {
 			known[m.ID] = state
 		}
 	}
-	for id, state := range w.known {
-		if _, stays := known[id]; !stays {
-			w.a.lastKnown.forget(state.address, all)
+	addresses := all.addresses()
+	for address := range w.addresses {
+		if !addresses[address] {
+			w.a.forget(func(other string) bool { return other == address })
 		}
 	}
-	w.known = known
+	w.known, w.addresses = known, addresses
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.followed = followed
@@ -132,7 +134,7 @@ func (w *watcher) recordEvents(view *MeshView) {
 		case restarted && !saidGoodbye:
 			w.record(Crashed, m, w.crashText(before))
 		case first && w.a.events.crashed(m.Name):
-			w.record(Crashed, m, "crashed and started again")
+			w.record(Crashed, m, crashSummary)
 		case (restarted || known && before.status != "alive") && now.status == "alive", first:
 			w.record(Started, m, "started")
 		case known && before.status == "alive" && now.status == "left":
@@ -145,7 +147,7 @@ func (w *watcher) recordEvents(view *MeshView) {
 
 // crashed reports whether the log has no Stopped event for a node since its last start.
 func (l *auditLog) crashed(node string) bool {
-	for _, e := range l.latest(maxAuditEntries) {
+	for e := range l.backward {
 		if k := e.Action.Kind; k.seenByAll() && k != Joined && slices.Equal(e.Action.Nodes, []string{node}) {
 			return k != Stopped
 		}
@@ -197,10 +199,12 @@ func (w *watcher) checkReleases(ctx context.Context) {
 	}
 }
 
+const crashSummary = "crashed and started again"
+
 // crashText returns the text of a Crashed event, with the number of messages that the node had only in memory at the last poll.
 // The counters of a node that is not followed may be hours old.
 func (w *watcher) crashText(m memberState) string {
-	text := "crashed and started again"
+	text := crashSummary
 	if n := w.a.lastKnown.lostInCrash(m.address); n > 0 && m.followed {
 		text += "; about " + Plural(n, "message") + " that it had only in memory are lost"
 	}

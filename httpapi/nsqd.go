@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"runtime/metrics"
 	"strings"
 	"sync"
@@ -107,6 +108,8 @@ type NsqdOptions struct {
 	Vitals   func() api.Vitals                    // without the numbers of the Go runtime
 	History  History                              // nil leaves out /history
 	Audit    func() (json.RawMessage, error)      // returns the log of actions taken on this node; nil leaves out /audit
+	// AuditPart returns the part of that log which the arguments select. With nil they are ignored.
+	AuditPart func(url.Values) (json.RawMessage, error)
 	// Remembered returns the last counters that this node has of the one with an HTTP address, or nil. It may be nil.
 	Remembered func(address string) json.RawMessage
 
@@ -147,7 +150,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 		r.quiet(opGetTrends, viewsAll, func(*http.Request, *params) (any, error) { return a.History.Trends(), nil })
 	}
 	if a.Audit != nil {
-		r.quiet(opGetNodeAudit, ofMesh(access.Audit), func(*http.Request, *params) (any, error) { return a.Audit() })
+		r.quiet(opGetNodeAudit, ofMesh(access.Audit), a.audit)
 	}
 	r.quiet(opGetRemembered, viewsAll, a.remembered)
 	r.quiet(opCheckLive, nothing, func(*http.Request, *params) (any, error) {

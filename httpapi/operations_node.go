@@ -132,7 +132,12 @@ var (
 	opGetNodeAudit = openapi.Operation{
 		ID: "getNodeAudit", Route: "GET /audit", Tag: openapi.Internal,
 		Summary: "The actions and events that this node has recorded",
-		Answer:  new(any),
+		Args: []openapi.Arg{
+			openapi.Text("keys_unless", "lists keys in the place of entries, or only their sum if it is this one, in base 36"),
+			openapi.Text("only", "the keys of the entries to return, in base 36 and with dots between them"),
+			openapi.Text("routine", "false leaves out the starts and stops of other nodes", "true", "false"),
+		},
+		Answer: new(any),
 	}
 	opGetRemembered = openapi.Operation{
 		ID: "getRemembered", Route: "GET /remembered", Tag: openapi.Internal,

@@ -97,3 +97,10 @@ func (a *Nsqd) addClients(stats *api.Stats, topic string) {
 		}
 	}
 }
+
+func (a *Nsqd) audit(req *http.Request, _ *params) (any, error) {
+	if a.AuditPart == nil {
+		return a.Audit()
+	}
+	return a.AuditPart(req.URL.Query())
+}

@@ -50,7 +50,7 @@ func (s *Server) newAdmin() error {
 		Name: s.name(), Address: net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(s.opts.BroadcastHTTPPort)),
 		Version: cli.ProductVersion(), Cluster: s.opts.ClusterName,
 		Nsqd: lateHandler{&s.nsqdAPI}, Lookupd: lateHandler{&s.lookupdAPI}, Doors: new(admin.Doors),
-		MeshVersion:  func() uint64 { return s.registry.Hash() + s.memberChanges.Load() },
+		MeshVersion:  func() uint64 { return s.registry.NodesVersion() + s.memberChanges.Load() },
 		Weaknesses:   s.sentry.weaknesses,
 		RemovedEarly: s.disk.TakeRemoved,
 		TLS:          s.tls.peers, Secure: s.tls.secure, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,

@@ -36,6 +36,7 @@ func (s *Server) startNsqd() error {
 	}
 	if s.hasPages() {
 		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON
+		o.AuditPart = s.admin.AuditPartJSON
 	}
 	if s.mesh != nil {
 		o.MeshID = s.mesh.Identity

@@ -12,6 +12,10 @@ import (
 // fallbackKey is the context key of Port.Fallback.
 type fallbackKey struct{}
 
+// idleTimeout outlasts the pause between two refreshes of a page. A single command leaves several connections to every
+// node, which must not stay for long.
+const idleTimeout = 5 * time.Second
+
 // NewClient returns a client that keeps a few idle connections to each of many nodes.
 func NewClient(connectTimeout time.Duration, config *tls.Config) *http.Client {
 	protocols := new(http.Protocols)
@@ -22,7 +26,7 @@ func NewClient(connectTimeout time.Duration, config *tls.Config) *http.Client {
 			conn, _, err := Dial(ctx, connectTimeout, address, fallback)
 			return conn, err
 		},
-		TLSClientConfig: config, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 4, Protocols: protocols,
+		TLSClientConfig: config, IdleConnTimeout: idleTimeout, MaxIdleConnsPerHost: 4, Protocols: protocols,
 	}}
 }
 
