@@ -217,8 +217,7 @@ func (n *Node) Run(ctx context.Context) error {
 	keeping.Go(func() { n.history.run(ctx) })
 	keeping.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
 	keeping.Go(func() { n.channels.run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
-	view := n.registry.View()
-	n.reshare()
+	view := n.reshare(n.registry.Since(0))
 	for {
 		select {
 		case <-ctx.Done():
@@ -230,8 +229,7 @@ func (n *Node) Run(ctx context.Context) error {
 		case <-n.registry.C():
 			n.ApplyRegistry()
 		case <-view.Changed():
-			view = n.registry.View()
-			n.reshare()
+			view = n.reshare(n.registry.Since(view.Revision()))
 		}
 		n.peers.Announce(n.o.Queues.Journals.HasLocal())
 	}

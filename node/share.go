@@ -1,6 +1,9 @@
 package node
 
-import "github.com/nsqmesh/nsqmesh/node/queue"
+import (
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
 
 // share returns this node's part of a topic's max-rate and max-in-flight. The live nodes that have the topic get equal parts.
 func (n *Node) share(topic string) (s queue.Share) {
@@ -19,9 +22,18 @@ func (n *Node) share(topic string) (s queue.Share) {
 	return s
 }
 
-// reshare follows a change of the nodes or of their topics.
-func (n *Node) reshare() {
-	if n.Policies().Throttle() {
+// reshare follows a change of the nodes or of their topics, and returns the view that it has reached.
+func (n *Node) reshare(c registry.Changes) *registry.View {
+	switch {
+	case !n.Policies().Throttle():
+	case c.All:
 		n.broker.Reshare()
+	default:
+		for _, name := range c.Topics {
+			if t := n.broker.FindTopic(name); t != nil {
+				t.Reshare()
+			}
+		}
 	}
+	return c.View
 }

@@ -42,12 +42,17 @@ const (
 // Reshare calls Options.Share again for the channels that have limits.
 func (b *Broker) Reshare() {
 	for _, t := range b.Topics() {
-		t.mu.Lock() // a channel that is being inserted may have asked already
-		channels := t.route.Load().channels
-		t.mu.Unlock()
-		for _, c := range channels {
-			c.setShare()
-		}
+		t.Reshare()
+	}
+}
+
+// Reshare is like Broker.Reshare for one topic.
+func (t *Topic) Reshare() {
+	t.mu.Lock() // a channel that is being inserted may have asked already
+	channels := t.route.Load().channels
+	t.mu.Unlock()
+	for _, c := range channels {
+		c.setShare()
 	}
 }
 
