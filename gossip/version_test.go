@@ -1,7 +1,9 @@
 package gossip
 
 import (
+	"crypto/tls"
 	"errors"
+	"net"
 	"path/filepath"
 	"testing"
 	"time"
@@ -82,5 +84,17 @@ func TestSimLowestProtocolIncludesMembersThatAreDown(t *testing.T) {
 				t.Errorf("got %d, and %d after a restart without the other; want %d", up, down, want)
 			}
 		})
+	}
+}
+
+func TestUnknownPurposeIsRecognizedUnderTLS(t *testing.T) {
+	ca := newTestCA(t)
+	client, server := ca.config("a"), ca.config("b")
+	client.NextProtos, server.NextProtos = []string{protocol(purposeVouch)}, []string{protocol("")}
+	near, far := net.Pipe()
+	defer near.Close()
+	go func() { _ = tls.Server(far, server).HandshakeContext(t.Context()) }()
+	if err := tls.Client(near, client).HandshakeContext(t.Context()); err == nil || !isUnknownPurpose(err) {
+		t.Errorf("got %v", err)
 	}
 }

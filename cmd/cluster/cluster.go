@@ -1,7 +1,7 @@
 // Package cluster connects a command to a mesh through any HTTP port of any node.
 //
 // View and Do let that node answer and act for the whole mesh (view.go). Requests for single members go through it (entry.go), and so
-// does the TCP protocol if there is no other way (tunnel.go). Stock daemons and earlier releases cannot do that, so for them the node's
+// does the TCP protocol if there is no other way (tunnel.go). Stock daemons cannot do that, so for them the node's
 // code runs inside the command (admin.go). Only the ways to nodes are cached, never their answers.
 //
 // This package is a part of the program and may change.
@@ -258,7 +258,7 @@ func (c *Cluster) tryLookupds(ctx context.Context, do func(address string) error
 	return c.unreachableError(failed)
 }
 
-// CheckPort returns an error if address is the HTTP port of a stock nsqd or an earlier release, which leads to no lookups. Its
+// CheckPort returns an error if address is the HTTP port of a stock nsqd, which leads to no lookups. Its
 // 404s would look like an empty mesh. It returns nil if address does not answer.
 func (c *Cluster) CheckPort(ctx context.Context, address string) error {
 	var info api.Info

@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
-// entry is a port that the user has named. Its Port is empty if it leads nowhere else, as that of a stock daemon or an earlier release.
+// entry is a port that the user has named. Its Port is empty if it leads nowhere else, as that of a stock daemon.
 type entry struct {
 	nodehttp.Entry
 	url string
