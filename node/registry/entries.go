@@ -258,7 +258,7 @@ func (n Node) Producer() Producer {
 	}
 }
 
-// Later releases append fields to the two encodings below: a reader ignores the rest, and reads zeros where an older release
+// Later releases append fields to the two encodings below: a reader ignores the rest, and reads zeros where the writer
 // wrote less.
 
 func (n Node) encode() string {

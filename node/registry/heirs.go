@@ -9,7 +9,7 @@ import (
 
 // Names and intents outlive the node that knew them. When it is forgotten, the live nodes line up by a hash. Each in its turn copies into
 // its own document what still has too few copies, and until then answers from what the forgotten node had. So nobody relies on an heir
-// that hangs, runs an earlier release or never had the document.
+// that hangs or never had the document.
 const (
 	heirs     = 3               // copies that are enough, and nodes whose turn comes at once
 	turnDelay = 5 * time.Second // between turns; each doubles the number of nodes that have had theirs

@@ -43,7 +43,7 @@ type Intent struct {
 // Covers reports whether the intent applies to something created under that stamp.
 func (i Intent) Covers(created Stamp) bool { return created.Less(i.Stamp) }
 
-// intentOf converts an entry to an Intent. Paused and ByNsqd share a flag, which older releases pass on.
+// intentOf converts an entry to an Intent. Paused and ByNsqd share a flag.
 
 func intentOf(s subject, v stamped) Intent {
 	return Intent{

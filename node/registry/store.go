@@ -27,7 +27,7 @@ const (
 // that made it restarts. Without the creation stamps a topic created again after its delete would be deleted again.
 //
 // Changes are appended to a log, so that their cost does not depend on the size of the state. The log begins with the line {"log":ID};
-// each further line is a loggedChange. A log whose ID is not in the state file is left over from a crash or from an older release,
+// each further line is a loggedChange. A log whose ID is not in the state file is left over from a crash,
 // which only reads and replaces the state file. A clean stop leaves no log, so a downgrade loses nothing.
 type savedState struct {
 	Format  int              `json:"format"`
@@ -38,8 +38,7 @@ type savedState struct {
 	Entries []savedEntry     `json:"intents"`
 }
 
-// savedEntry is an entry of the own document. One with only a key records a removal. Earlier releases also saved the nodes that are
-// away; gossip now remembers those.
+// savedEntry is an entry of the own document. One with only a key records a removal.
 type savedEntry struct {
 	Key       string `json:"key"`
 	Stamp     Stamp  `json:"stamp,omitzero"`
@@ -320,7 +319,7 @@ func (r *Registry) saveLocked(now instant) error {
 	return nil
 }
 
-// closeStore writes everything into the state file, which older releases can read, and removes the log.
+// closeStore writes everything into the state file, and removes the log.
 func (r *Registry) closeStore() error {
 	st := &r.store
 	st.saving.Lock()

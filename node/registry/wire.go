@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A chunk is a version byte followed by records, each with a type and a length, so that an older release can skip types that
+// A chunk is a version byte followed by records, each with a type and a length, so that a reader can skip types that
 // it does not know. Numbers are uvarints, owners 16 raw bytes, and a text follows its length.
 const (
 	wireVersion = 1
