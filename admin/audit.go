@@ -51,7 +51,11 @@ func (l *auditLog) load() error {
 	if l.file == "" {
 		return nil
 	}
-	b, err := l.disk.ReadFile(l.file)
+	b, err := l.disk.ReadAround(l.file)
+	if errors.Is(err, files.ErrBadSector) {
+		l.log.Error("failed to read a part of a log of events", "file", l.file, "err", err)
+		err = l.disk.Replace(l.file, b) // or the next append might fail
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -7,8 +7,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 func openAudit(t *testing.T, file string) *auditLog {
@@ -56,4 +58,16 @@ func TestNewerAuditLogIsNotModified(t *testing.T) {
 	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, text) || len(l.entries) != 2 {
 		t.Errorf("the file is %q, %v, with %d entries", b, err, len(l.entries))
 	}
+}
+
+func TestBadSectorCostsOnlyTheEventsInIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &simdisk.BadDisk{System: files.OS{}}
+		l := auditLog{disk: files.On(disk), file: filepath.Join(t.TempDir(), "events"), log: slog.New(slog.DiscardHandler)}
+		l.disk.Replace(l.file, encodeLines(make([]AuditEntry, 200)...))
+		disk.Spoil(l.file, 0)
+		if err := l.load(); err != nil || len(l.entries) < 100 || len(l.entries) == 200 {
+			t.Errorf("got %d of 200 events, %v", len(l.entries), err)
+		}
+	})
 }
