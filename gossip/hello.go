@@ -32,7 +32,7 @@ type hello struct {
 	to      string // the id of the node that is expected to answer, if that is known
 
 	encrypts bool   // the node offers to go on in TLS without certificates (encrypt.go)
-	counter  uint64 // of its state (history.go); earlier releases send none
+	counter  uint64 // of its state (history.go); 0 if the hello has none
 }
 
 func (h hello) encode() []byte {
