@@ -71,8 +71,9 @@ type Journals struct {
 	added    chan struct{} // see Added
 	readNote func(topic, note string)
 
-	moves atomic.Uint64 // see Moves
-	Holds Holds
+	moves   atomic.Uint64 // see Moves
+	showing sync.Map      // has the names of the topics whose Part is no longer hidden, and not yet attached
+	Holds   Holds
 }
 
 // journalSet is replaced, never changed.

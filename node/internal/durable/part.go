@@ -70,10 +70,9 @@ func (js *Journals) Hidden(topic string) (all []Part) {
 
 // CheckShown returns an error while a handover hides messages of the topic here. A call for all of them would miss those on every node.
 func (t *Topic) CheckShown() error {
-	for _, p := range t.js.Hidden(t.name) {
-		if markIn(p.in.Journal, t.name) != Copy {
-			return fmt.Errorf("%w: the topic is moving to another home; try again", queue.ErrBusy)
-		}
+	hidden := slices.ContainsFunc(t.js.Hidden(t.name), func(p Part) bool { return markIn(p.in.Journal, t.name) != Copy })
+	if _, showing := t.js.showing.Load(t.name); hidden || showing {
+		return fmt.Errorf("%w: the topic is moving to another home; try again", queue.ErrBusy)
 	}
 	return nil
 }
@@ -184,6 +183,8 @@ func (p Part) Show(note string) error {
 	}
 	p.SetNote(Shown, note)
 	p.js.moves.Add(1)
+	p.js.showing.Store(p.topic, true)
+	defer p.js.showing.Delete(p.topic)
 	p.in.hidden.Delete(p.topic)
 	if t := p.js.broker.FindTopic(p.topic); t != nil {
 		t.Enforce()
