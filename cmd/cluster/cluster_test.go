@@ -207,14 +207,16 @@ func TestAChangeTakesTheOtherWayOnlyIfItWasNotPassedOn(t *testing.T) {
 
 func TestCommandsForOneNodeObeyTheSharedAddress(t *testing.T) {
 	node := startServer(t, map[string]string{"/api/v1/entry": `{"port":"lookupd"}`, "/api/v1/via/nsqd/self/health/ready": "this one"})
-	for _, variable := range []string{AddressVariableName, LookupVariableName} {
-		flags, answer := NodeFlags{APIFlags: NewAPIFlags()}, ""
-		client, err := flags.Client(cli.Stdio{Environ: []string{variable + "=" + node}})
-		if err != nil || flags.Address != node {
-			t.Fatalf("%s: got the address %s, %v", variable, flags.Address, err)
-		}
-		if err := flags.Get(t.Context(), client, "/health/ready", &answer); err != nil || answer != "this one" {
-			t.Errorf("%s: got %q, %v", variable, answer, err)
-		}
+	flags, answer := NodeFlags{APIFlags: NewAPIFlags()}, ""
+	client, err := flags.Client(cli.Stdio{Environ: []string{AddressVariableName + "=" + node}})
+	if err != nil || flags.Address != node {
+		t.Fatalf("got the address %s, %v", flags.Address, err)
+	}
+	if err := flags.Get(t.Context(), client, "/health/ready", &answer); err != nil || answer != "this one" {
+		t.Errorf("got %q, %v", answer, err)
+	}
+	var local NodeFlags
+	if local.Choose(cli.Stdio{Environ: []string{LookupVariableName + "=" + node}}); local.Address != defaultNode {
+		t.Errorf("a lookup address has chosen the node %s", local.Address)
 	}
 }
