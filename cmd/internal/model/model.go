@@ -166,6 +166,9 @@ func (m *Model) Up(node int) {
 	if _, member := m.up[node]; !member && m.calm() {
 		m.offerChannels()
 	}
+	if _, member := m.up[node]; !member {
+		m.spendDeletes()
+	}
 	var missed []*change
 	if m.steadyFor(Settle) && slices.Contains(slices.Collect(maps.Values(m.up)), true) {
 		missed = slices.DeleteFunc(slices.Clone(m.changes), func(c *change) bool { return !m.everywhere(c) })

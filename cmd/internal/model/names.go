@@ -162,6 +162,14 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	}
 }
 
+// spendDeletes ends the deletes that all members have, when a node joins. They cover nothing of that node.
+func (m *Model) spendDeletes() {
+	members := slices.Collect(maps.Keys(m.up))
+	for _, c := range m.changes {
+		c.spent = c.spent || c.answered && !slices.ContainsFunc(members, func(node int) bool { return !c.isKnownTo(node) })
+	}
+}
+
 // deleting reports whether a delete may still reach a node that is up.
 func (m *Model) deleting(n *name) bool {
 	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && !c.told && !c.spent && !m.everywhere(c) })

@@ -44,7 +44,7 @@ func (p *planner) joinWithAPast() {
 	} else {
 		p.add("create topic=imports")
 		p.add("delete node=NODE topic=imports {,channel=billing}")
-		p.add("wait")
+		p.add("wait for=7s")
 		p.add("cut node=%d", node)
 		p.add("join")
 		p.add("create topic=imports")
