@@ -125,7 +125,7 @@ func (p *placer) noteOutlived(r *Record) {
 // isAsPublished reports whether a plain publish restores a record of a memory topic. A paused topic would hold it back.
 func (p *placer) isAsPublished(r *Record) bool {
 	byAll := len(r.Channels) > 0 && len(r.Channels) == len(p.topic.Channels) && alike(r.Channels)
-	return byAll && !p.topic.Paused
+	return byAll && !p.topic.Paused && !p.limits.Durable()
 }
 
 func alike(all []Pending) bool {

@@ -60,3 +60,12 @@ func parseRecords(text string) (all []Record) {
 	}
 	return all
 }
+
+func TestUnretainedMessageOfTheOnlyChannelStaysOutOfTheHistory(t *testing.T) {
+	topic := Topic{Name: "orders", Channels: []Channel{{Name: "a"}}}
+	limits := policy.NewRules(parseRules("mesh orders retain=1h key=topic")).For(topic.Name)
+	parts := newPlacer(topic, limits, 1, false).split(parseRecords("a ar"))
+	if len(parts[place{channel: "a"}]) != 1 || len(parts[place{log: true}]) != 1 {
+		t.Errorf("got %v, want the first as the channel's own, and the second in the log", parts)
+	}
+}
