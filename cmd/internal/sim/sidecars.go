@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/model"
@@ -68,9 +69,11 @@ func (w *world) endSidecar(n *node, blow model.Blow) {
 	}
 }
 
-// passSidecars lets sidecars come and go in some of the plans whose messages they must forward.
+// passSidecars lets sidecars come and go in some of the plans whose messages they must forward. A policy in the
+// config files of other nodes does not make them.
 func (p *planner) passSidecars() {
-	if p.weakened || !p.replicated() && p.keying == "" || p.nodes > 5 || p.IntN(4) > 0 {
+	inOtherFiles := slices.ContainsFunc(p.script, func(s Step) bool { return s.Verb == "configure" && s.node() != 0 })
+	if inOtherFiles || p.weakened || !p.replicated() && p.keying == "" || p.nodes > 5 || p.IntN(4) > 0 {
 		return
 	}
 	p.add("sidecars TOPIC {,CHANNEL} count={1,2,4} for={1s,6s} how={cleanly,kill,power-cut} {,then=forget}")
