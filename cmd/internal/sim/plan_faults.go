@@ -186,10 +186,11 @@ func briefly(fault string) move {
 	}
 }
 
+// interruptDrain crashes a node before a drain moves messages or, after its first second, meanwhile.
 func (p *planner) interruptDrain() {
 	node := p.busyNode()
 	if blow := p.blow(); blow != "how=cleanly" {
-		p.add("drain node=%d crash={%d,NODE} %s after={1ms,5ms,30ms,300ms}", node, node, blow)
+		p.add("drain node=%d crash={%d,NODE} %s after={5ms,300ms,1001ms,1005ms,1030ms}", node, node, blow)
 	} else {
 		p.add("drain node=%d wait={0s,1s} then=cancel", node)
 	}
@@ -199,8 +200,25 @@ func (p *planner) interruptDrain() {
 func (p *planner) drainBesideAFault() {
 	node := p.node()
 	p.add("publish node=%d TOPIC count=12 {,size=600,size=5000} by=tcp-batch", node)
-	p.besideAFault(node, fmt.Sprintf("drain node=%d then=go-on", node))
+	pick(p, p.besideAFault, p.leaveInDoubt)(node, fmt.Sprintf("drain node=%d then=go-on", node))
 	p.add("await-drain")
+}
+
+// leaveInDoubt is like besideAFault, but the other nodes write what they get, and their syncs fail or their answers are lost.
+func (p *planner) leaveInDoubt(node int, step string) {
+	fault := pick(p, "syncs", "stall")
+	for _, other := range p.members() {
+		if other != node {
+			p.add("disk node=%d fault=%s", other, fault)
+		}
+	}
+	p.add("%s", step)
+	p.add("wait for=1200ms")
+	if fault == "stall" {
+		p.add("cut node=%d", node)
+	}
+	p.add("wait for={1s,12s}")
+	p.add("heal")
 }
 
 // raiseBesideAFault makes a backlog safer. It has a topic of its own, because those of the plan may be at their safest.
@@ -212,7 +230,7 @@ func (p *planner) raiseBesideAFault() {
 	p.add("wait for=5s")
 	p.add("publish node=%d topic=raised count=12 {,size=5000} by=tcp-batch", node)
 	p.add("consume id=4 node=NODE topic=raised ready=3 work=1s answer={finish,requeue,touch} every=3 delay=15s")
-	p.besideAFault(node, fmt.Sprintf("policy node=%d topic=raised %s %s", node, p.safest(), settings))
+	pick(p, p.besideAFault, p.besideAFault, p.leaveInDoubt)(node, fmt.Sprintf("policy node=%d topic=raised %s %s", node, p.safest(), settings))
 	p.add("recover")
 	p.add("look")
 	p.add("close id=4")

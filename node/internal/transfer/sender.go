@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -122,6 +123,9 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) (r Re
 	}
 	if lost && r.Fate != Stored {
 		r.Fate = Unknown
+	}
+	if r.Fate == Unknown && sh.kind == Moved {
+		invariants.Sometimes("a batch that is moved to another node is left in doubt")
 	}
 	sh.repeated = sh.repeated || lost || r.Fate == Unknown
 	return r
