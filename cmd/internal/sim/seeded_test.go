@@ -149,7 +149,7 @@ var controls = map[string][]control{
 			"mesh nodes=2; policy key=topic home=node1; create; wait for=7s; publish count=5; policy key=topic home=node2; wait; publish; consume node=2 work=1s"},
 		{"across all consumers and nodes", seeded.StoreLocally, "key-.*", "keys-keep-their-order-through-takeovers"},
 		{"That holds through requeues", seeded.DeliverUnwritten, "key-.*", "keys-keep-their-order-through-takeovers"},
-		{"a publish that is repeated", seeded.RememberUnstored, "lost", "repeat-of-a-failed-write-is-stored"},
+		{"a publish that is repeated", seeded.RememberUnstored, "unsafe", "repeat-of-a-failed-write-is-stored"},
 		{"is stored once", ignoring("POST /policy/set"), "duplicate", "mesh keys=2; create; policy dedupe=/id; wait for=6s; consume; publish; repeat; wait for=1s"},
 		{"It refuses publishes otherwise", ignoreNoSpace, "unsafe",
 			"mesh nodes=2; policy key=topic durability=fsync home=node1; create; wait for=7s; stop; publish node=2"},
