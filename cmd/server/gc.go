@@ -12,30 +12,42 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// gcTuner tunes the garbage collector to keep a node with full memory queues close to their size limit. By default Go lets garbage
-// grow to the size of the live heap. While any queue overflows to disk, the node is at a limit that the user chose, so garbage is
-// cut to a fifth of the live heap, but not below minGarbage. A node at a limit of 80 MB peaked at 115 MB instead of 156 to 181,
-// at the same cost per message.
+// gcTuner decides after each collection how much garbage may pile up before the next. By default Go allows as much as
+// the live heap, which suits none of these:
+//
+//   - A busy node without waiting messages has almost no live heap. Go would collect every 4 MB, which took a fifth of
+//     the CPU time per message, so the node gets up to busyGarbage more.
+//   - A quiet node, like most sidecars, collects so seldom that it can do with less.
+//   - While any queue overflows to disk, the node is at a limit that the user chose, so garbage is cut to a fifth of the
+//     live heap. A node at a limit of 80 MB peaked at 115 MB instead of 156 to 181, at the same cost per message.
 //
 // It runs only with Options.TuneGC. Setting GOGC or GOMEMLIMIT turns it off.
 type gcTuner struct {
 	overflowing atomic.Int64  // queues that overflow to disk
-	began       chan struct{} // wakes run when the first queue overflows
-	live        func() uint64 // bytes in use after the latest collection
+	wake        chan struct{} // after a collection, and when the first queue overflows
+	read        func() heapReading
 	setPercent  func(int)
 }
 
 const (
-	defaultGCPercent = 100      // Go's default GOGC
-	tightGCPercent   = 20       // GOGC while queues overflow
-	minGarbage       = 16 << 20 // bytes that are never worth a collection
-	ballastSize      = 16 << 20 // bytes of ballast, see run
-	gcTuneInterval   = time.Second
+	defaultGCPercent = 100              // Go's default GOGC
+	gcPercentStep    = 20               // each change stops the world, so small ones are not made
+	smallestHeap     = 4 << 20          // Go applies GOGC to at least this many bytes
+	busyGarbage      = 16 << 20         // bytes that are not worth a collection in a busy node
+	quietSaving      = 8 << 20          // bytes that a quiet node saves at most, because large heaps are costly to collect
+	gcPeriod         = 5 * time.Second  // between collections, as far as these limits allow
 	startupTime      = 10 * time.Second // startup is assumed to be over after this time
 )
 
 func newGCTuner() *gcTuner {
-	return &gcTuner{began: make(chan struct{}, 1), live: liveHeap, setPercent: func(n int) { debug.SetGCPercent(n) }}
+	return &gcTuner{wake: make(chan struct{}, 1), read: readHeap, setPercent: func(n int) { debug.SetGCPercent(n) }}
+}
+
+func (g *gcTuner) signal() {
+	select {
+	case g.wake <- struct{}{}:
+	default:
+	}
 }
 
 // onOverflow is called whenever a queue starts or stops overflowing to disk.
@@ -43,41 +55,60 @@ func (g *gcTuner) onOverflow(begins bool) {
 	if !begins {
 		g.overflowing.Add(-1)
 	} else if g.overflowing.Add(1) == 1 {
-		select {
-		case g.began <- struct{}{}:
-		default:
-		}
+		g.signal()
 	}
 }
 
-// run adjusts GOGC until ctx ends. A node without waiting messages has almost no live heap, so Go would collect every 4 MB, which
-// took a fifth of the CPU time per message. A ballast prevents that; it costs no memory because it is never touched.
+// run adjusts GOGC until ctx ends.
 func (g *gcTuner) run(ctx context.Context) error {
-	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
-		return nil
+	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
+		g.signalCollections(ctx)
+		g.tune(ctx)
 	}
-	defer runtime.KeepAlive(make([]byte, ballastSize))
-	for current := defaultGCPercent; ; {
-		want := defaultGCPercent
-		overflows := g.overflowing.Load() > 0 && ctx.Err() == nil
-		if overflows {
-			want = overflowGCPercent(g.live())
+	return nil
+}
+
+// signalCollections signals now, and after each collection until ctx ends.
+func (g *gcTuner) signalCollections(ctx context.Context) {
+	if ctx.Err() == nil {
+		runtime.AddCleanup(new(*byte), g.signalCollections, ctx) // a tiny object without a pointer may never be freed
+		g.signal()
+	}
+}
+
+func (g *gcTuner) tune(ctx context.Context) {
+	defer g.setPercent(defaultGCPercent)
+	current, last, lastAt := defaultGCPercent, g.read(), time.Now()
+	for {
+		var calmer <-chan time.Time
+		if current > gcPercent(last.live, 0, false) { // a node at rest is not woken
+			calmer = time.After(gcPeriod)
 		}
-		if want != current {
+		select {
+		case <-ctx.Done():
+			return
+		case <-g.wake:
+		case <-calmer:
+		}
+		heap, elapsed := g.read(), max(time.Since(lastAt), time.Millisecond)
+		perPeriod := float64(heap.allocated-last.allocated) * gcPeriod.Seconds() / elapsed.Seconds()
+		if want := gcPercent(heap.live, uint64(perPeriod), g.overflowing.Load() > 0); want != current {
 			g.setPercent(want)
 			current = want
 		}
-		if ctx.Err() != nil {
-			return nil
-		}
-		if !overflows { // a node at rest is not woken
-			select {
-			case <-ctx.Done():
-			case <-g.began:
-			}
-		}
-		sleep.For(ctx, gcTuneInterval)
+		last, lastAt = heap, time.Now()
 	}
+}
+
+// gcPercent returns the GOGC value for a live heap, and for the bytes that the node allocates in gcPeriod.
+func gcPercent(live, allocated uint64, overflows bool) int {
+	live = max(live, smallestHeap)
+	least, most := live-min(live*3/5, quietSaving), live+busyGarbage
+	if overflows {
+		most = max(live/5, busyGarbage)
+	}
+	percent := int(min(max(allocated, least), most) * 100 / live)
+	return (percent + gcPercentStep/2) / gcPercentStep * gcPercentStep
 }
 
 // releaseStartupMemory returns the memory used during startup to the OS, once the queues have been announced. Go would keep as much again as is
@@ -87,25 +118,22 @@ func (s *Server) releaseStartupMemory() error {
 		return nil
 	}
 	s.life.run("memory", func(ctx context.Context) error {
-		select {
-		case <-ctx.Done():
-		case <-time.After(startupTime):
-			if liveHeap() > ballastSize+minGarbage {
-				debug.FreeOSMemory()
-			}
+		if sleep.For(ctx, startupTime) {
+			debug.FreeOSMemory()
 		}
 		return nil
 	})
 	return nil
 }
 
-// overflowGCPercent returns the GOGC value for a live heap of that size while queues overflow.
-func overflowGCPercent(live uint64) int {
-	return int(min(max(minGarbage*100/max(live, 1), tightGCPercent), defaultGCPercent))
+// heapReading is in bytes.
+type heapReading struct {
+	live      uint64 // after the latest collection, with the stacks, to which GOGC applies too
+	allocated uint64 // since the start
 }
 
-func liveHeap() uint64 {
-	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(sample)
-	return sample[0].Value.Uint64()
+func readHeap() heapReading {
+	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(s)
+	return heapReading{s[0].Value.Uint64() + s[1].Value.Uint64(), s[2].Value.Uint64()}
 }

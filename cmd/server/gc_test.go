@@ -2,65 +2,77 @@ package server
 
 import (
 	"context"
-	"slices"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-func TestOverflowGCPercent(t *testing.T) {
+func TestGCPercent(t *testing.T) {
+	const busy = 1 << 40
 	for name, test := range map[string]struct {
-		live uint64
-		want int
+		live, allocated uint64
+		overflows       bool
+		want            int
 	}{
-		"nothing in use": {0, 100},
-		"little in use":  {16 << 20, 100},
-		"more":           {32 << 20, 50},
-		"much":           {80 << 20, 20},
-		"very much":      {80 << 30, 20},
+		"quiet":                {3 << 20, 0, false, 40},
+		"quiet with a backlog": {1 << 30, 0, false, 100},
+		"some traffic":         {4 << 20, 8 << 20, false, 200},
+		"busy and empty":       {0, busy, false, 500},
+		"busy with a backlog":  {1 << 30, busy, false, 100},
+		"at a low limit":       {16 << 20, busy, true, 100},
+		"at a high limit":      {80 << 30, busy, true, 20},
 	} {
-		t.Run(name, func(t *testing.T) {
-			if got := overflowGCPercent(test.live); got != test.want {
-				t.Errorf("got %d %%, want %d %%", got, test.want)
-			}
-		})
-	}
-	if liveHeap() > 1<<40 {
-		t.Error("the heap cannot be so large")
+		if got := gcPercent(test.live, test.allocated, test.overflows); got != test.want {
+			t.Errorf("%s: got %d %%, want %d %%", name, got, test.want)
+		}
 	}
 }
 
-func TestGCTightensWhileQueuesOverflow(t *testing.T) {
+func TestGCFollowsLoadAndOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		live, set := uint64(32<<20), []int(nil)
+		var allocated, percent atomic.Uint64
 		g := newGCTuner()
-		g.live, g.setPercent = func() uint64 { return live }, func(n int) { set = append(set, n) }
-		t.Setenv("GOGC", "")
-		t.Setenv("GOMEMLIMIT", "")
-		go func() { _ = g.run(ctx) }()
-		want := func(what string, percents ...int) {
+		g.read = func() heapReading { return heapReading{4 << 20, allocated.Load()} }
+		g.setPercent = func(n int) { percent.Store(uint64(n)) }
+		go g.tune(ctx)
+		step := func(what string, bytes uint64, event func(), want uint64) {
 			t.Helper()
-			time.Sleep(10 * gcTuneInterval)
-			if synctest.Wait(); !slices.Equal(set, percents) {
-				t.Fatalf("%s: set to %v, want %v", what, set, percents)
+			time.Sleep(time.Second)
+			allocated.Add(bytes)
+			event()
+			synctest.Wait()
+			if got := percent.Load(); got != want {
+				t.Errorf("%s: GOGC is %d, want %d", what, got, want)
 			}
 		}
-		want("before")
-		g.onOverflow(true)
-		want("a queue is full", 50)
-		live = 1 << 30
-		g.onOverflow(true)
-		want("two are, and hold more", 50, 20)
+		step("at rest", 0, g.signal, 40)
+		step("busy", 1<<30, g.signal, 500)
+		step("a queue is full", 1<<30, func() { g.onOverflow(true) }, 400)
 		g.onOverflow(false)
-		want("one is read", 50, 20)
-		g.onOverflow(false)
-		want("both are", 50, 20, 100)
-		g.onOverflow(true)
-		want("one is full again", 50, 20, 100, 20)
-		cancel()
-		want("the node stops", 50, 20, 100, 20, 100)
+		step("it is read", 1<<30, g.signal, 500)
+		step("at rest again, without a collection", 0, func() { time.Sleep(gcPeriod) }, 40)
+		step("the node stops", 0, cancel, 100)
 	})
+}
+
+func TestEveryCollectionWakesTheTuner(t *testing.T) {
+	g := newGCTuner()
+	g.signalCollections(t.Context())
+	for range 2 {
+		<-g.wake
+		testkit.Wait(t, "a signal", func() bool {
+			runtime.GC()
+			return len(g.wake) > 0
+		})
+	}
+	if heap := readHeap(); heap.live == 0 || heap.allocated == 0 {
+		t.Errorf("got %+v", heap)
+	}
 }
 
 func TestGCEnvironmentDisablesTuning(t *testing.T) {

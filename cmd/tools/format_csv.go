@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"unicode/utf8"
 )
 
@@ -99,7 +100,9 @@ var (
 	separatorLine = regexp.MustCompile(`^"?(?i:sep)=(.)"?\r?\n$`) // which Excel obeys
 	quoted        = regexp.MustCompile(`"[^"]*"`)
 	numberLike    = regexp.MustCompile(`^[-+]?\d[\d.,:/ -]*$`)
-	nameLike      = regexp.MustCompile(`^"?\pL[\pL\d _.()/%-]{0,39}"?$`)
+
+	// Compiled, it takes nearly 1 MB, which a node should not pay for.
+	nameLike = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^"?\pL[\pL\d _.()/%-]{0,39}"?$`) })
 )
 
 // firstLine returns the first row that is not empty. If a line before it names the separator, it stores that.
@@ -237,5 +240,5 @@ func looksLikeCSV(name string, head []byte) bool {
 	rows := csv.NewReader(bytes.NewReader(rest))
 	rows.Comma, rows.FieldsPerRecord = rune(separator), len(names)
 	_, err = rows.Read()
-	return err == nil && !slices.ContainsFunc(names, func(name string) bool { return !nameLike.MatchString(strings.TrimSpace(name)) })
+	return err == nil && !slices.ContainsFunc(names, func(name string) bool { return !nameLike().MatchString(strings.TrimSpace(name)) })
 }
