@@ -18,7 +18,8 @@ import (
 const (
 	followedNeighbours = 2
 	followInterval     = 2 * time.Second
-	followPerTopic     = 4 * time.Millisecond // with thousands of topics an answer is expensive, so the interval grows
+	followPerTopic     = 4 * time.Millisecond  // with thousands of topics an answer is expensive, so the interval grows
+	followPerChannel   = 10 * time.Millisecond // of the largest topic, which is sent whole when one of its channels changes
 	historyInterval    = 30 * time.Second
 	recallTTL          = 10 * time.Second // after that the others are asked again: the node may have been back in between
 )
@@ -33,7 +34,7 @@ func (a *Admin) followNeighbours(ctx context.Context, neighbours func() memberLi
 		pause = followInterval
 		for m, counters := range a.counters(ctx, neighbours()).answered() {
 			a.lastKnown.store(m.Address, counters)
-			pause = min(max(pause, followPerTopic*time.Duration(len(counters.Topics))), historyInterval)
+			pause = max(pause, followPause(counters.Topics))
 		}
 		if time.Since(historyAt) < historyInterval {
 			continue
@@ -46,6 +47,15 @@ func (a *Admin) followNeighbours(ctx context.Context, neighbours func() memberLi
 			}
 		}
 	}
+}
+
+// followPause returns how long to wait before a node with these topics is asked again.
+func followPause(topics []api.Topic) time.Duration {
+	pause := followPerTopic * time.Duration(len(topics))
+	for i := range topics {
+		pause = max(pause, followPerChannel*time.Duration(len(topics[i].Channels)))
+	}
+	return min(pause, historyInterval)
 }
 
 // neighbours returns the live members that come after this node, in the order of the list and from its beginning again.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -246,4 +247,16 @@ func TestANodeRefutesACrashThatAnotherHasRecorded(t *testing.T) {
 			t.Errorf("%s: refuted is %v", name, refuted)
 		}
 	}
+}
+
+func TestNeighbourWithThousandsOfChannelsIsAskedLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(2, encodeTopics(api.Topic{Name: "t", Channels: make([]api.Channel, 2000)}))
+		ctx, cancel := context.WithTimeout(t.Context(), 10*followInterval)
+		defer cancel()
+		f.admin().Run(ctx)
+		if asked := f.askedOf(1); asked != 1 {
+			t.Errorf("it was asked %d times, want once", asked)
+		}
+	})
 }

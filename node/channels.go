@@ -234,8 +234,10 @@ func (k *channelKeeper) forRelay(topic, channel string) (*queue.Channel, error) 
 		return nil, queue.ErrTopicNotFound
 	}
 	if names.Ephemeral(channel) {
-		k.beforeFirst(t)
-		k.match(topic) // first, or the ephemeral one would take the topic's messages away from the others
+		if !t.Flowing() { // the ephemeral one must not take the waiting messages away from the others
+			k.beforeFirst(t)
+			k.match(topic)
+		}
 		return t.Channel(channel)
 	}
 	if err := k.need(t, channel); err != nil {

@@ -110,6 +110,9 @@ func (r *Registrar) reconcile(ctx context.Context, runs *sync.WaitGroup) {
 
 // enqueue queues topics for all peers. It checks now whether each exists, because a deleted one may soon be created again.
 func (r *Registrar) enqueue(topics []string) {
+	if len(r.peers) == 0 {
+		return
+	}
 	for _, topic := range topics {
 		_, exists := r.queues.Channels(topic)
 		for _, x := range r.peers {

@@ -38,7 +38,13 @@ func (r *route) isObserver(channel string) bool {
 func (r *route) splitChannels() {
 	observes := func(c *Channel) bool { return r.isObserver(c.name) }
 	r.takers, r.observers = r.channels, nil
-	if slices.ContainsFunc(r.channels, observes) {
+	candidates := r.channels
+	if !r.durable { // only those of tails, which lie together
+		first, _ := r.find("tail0")
+		end, _ := r.find("tail:") // which follows the digits
+		candidates = r.channels[first:end]
+	}
+	if slices.ContainsFunc(candidates, observes) {
 		r.takers = slices.DeleteFunc(slices.Clone(r.channels), observes)
 		r.observers = slices.DeleteFunc(slices.Clone(r.channels), func(c *Channel) bool { return !observes(c) })
 	}

@@ -341,7 +341,7 @@ func (t *Topic) insert(c *Channel, failed error) error {
 	c.unlockAndDispatch()
 	t.reroute(func(r *route) {
 		at, _ := r.find(c.name)
-		r.channels = slices.Insert(slices.Clone(r.channels), at, c)
+		r.channels = slices.Concat(r.channels[:at], []*Channel{c}, r.channels[at:])
 		r.setOwed(c.name, nil)
 	})
 	return nil
@@ -385,7 +385,8 @@ func (t *Topic) removeChannel(c *Channel) error {
 	if found && !exiting {
 		t.busy[c.name] = true
 		t.reroute(func(r *route) {
-			r.channels = slices.DeleteFunc(slices.Clone(r.channels), func(other *Channel) bool { return other == c })
+			at, _ := r.find(c.name)
+			r.channels = slices.Concat(r.channels[:at], r.channels[at+1:])
 		})
 	}
 	t.mu.Unlock()
@@ -445,6 +446,9 @@ func (t *Topic) Pause(on bool) {
 
 // Paused reports whether the topic is paused.
 func (t *Topic) Paused() bool { return t.route.Load().held&paused != 0 }
+
+// Flowing reports whether the topic passes its messages on to channels now.
+func (t *Topic) Flowing() bool { return t.route.Load().open }
 
 // Joining reports whether the topic waits for news of the mesh. See Broker.SetJoining.
 func (t *Topic) Joining() bool { return t.route.Load().held&joining != 0 }
