@@ -10,8 +10,8 @@ PKG      := ./...
 MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
 MESH_REAL ?= 20,40
-MESH_LARGE ?= 100
-MESH_DEPARTURES ?= 0
+MESH_LARGE ?= 20,100
+MESH_ROLLOUTS ?= 12
 MESH_PART ?=
 SEARCH ?= 5m
 SEEDS ?= 1000
@@ -154,7 +154,7 @@ bench-guard: ## fail if a node needs too much CPU per message, beside a bare bro
 .PHONY: bench-mesh
 bench-mesh: ## measure how fast news, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)
 	go test -count=1 -run '^TestMeshFigures$$/$(MESH_PART)' -v -timeout 4h ./cmd/nsqmesh/e2e -mesh-figures \
-		-mesh-real=$(MESH_REAL) -mesh-large=$(MESH_LARGE) -mesh-departures=$(MESH_DEPARTURES)
+		-mesh-real=$(MESH_REAL) -mesh-large=$(MESH_LARGE) -mesh-rollouts=$(MESH_ROLLOUTS)
 
 .PHONY: limits
 limits: build ## measure what a node takes at its limits, and see it refuse more (ten minutes; needs curl and jq)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,12 +21,12 @@ import (
 // Figures of large meshes as docs/limits.md has them: make bench-mesh prints them.
 
 var (
-	meshReal       = flag.String("mesh-real", "", "measure fleets of these `numbers` of processes, with commas between them")
-	meshLarge      = flag.String("mesh-large", "", "the same for simulated fleets")
-	meshDepartures = flag.Int("mesh-departures", 0, "measure each fleet again after this many `nodes` have come and gone")
+	meshReal     = flag.String("mesh-real", "", "measure fleets of these `numbers` of processes, with commas between them")
+	meshLarge    = flag.String("mesh-large", "", "the same for simulated fleets")
+	meshRollouts = flag.Int("mesh-rollouts", 12, "replace all sidecars of the smallest fleet this many `times` before measuring")
 )
 
-// measureFleets measures a fleet of each size. with is withProcesses or withSimulation.
+// measureFleets lets a fleet age, and measures it at each size as it grows. with is withProcesses or withSimulation.
 func measureFleets(t *testing.T, table *figureTable, kind, list string, with func(*testing.T, func(*fleet))) {
 	var sizes []int
 	for word := range strings.SplitSeq(list, ",") {
@@ -33,74 +34,158 @@ func measureFleets(t *testing.T, table *figureTable, kind, list string, with fun
 			continue
 		}
 		size, err := strconv.Atoi(word)
-		if err != nil || size < lasting {
-			t.Fatalf("the size %q is not a number of at least %d", word, lasting)
+		if err != nil || size <= lasting {
+			t.Fatalf("the size %q is not a number above %d", word, lasting)
 		}
 		sizes = append(sizes, size)
 	}
-	add := func(f *fleet, what, aim, got string) {
-		table.add(f.t, what, fmt.Sprint(len(f.nodes), " ", kind), aim, got)
-	}
-	const restAim = "80 descriptors, 100 MB, 2 %"
-	for _, size := range sizes {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			with(t, func(f *fleet) {
-				f.grow(size)
-				add(f, "a node at rest", restAim, f.measureRest())
-				add(f, "new topic in every /lookup", "1 s", percentiles(repeat(10, f.timeNewTopic)))
-				add(f, "pause from stock nsqadmin", "", f.measurePause())
-				add(f, "rollout under traffic", "0 lost", f.measureRollout())
-			})
-		})
-	}
-	if *meshDepartures == 0 || sizes == nil {
+	if sizes == nil {
 		return
 	}
-	t.Run("departures", func(t *testing.T) {
-		with(t, func(f *fleet) {
-			f.grow(lasting) // in a large fleet each departure would cost this one machine the work of all nodes
-			f.depart(*meshDepartures)
-			add(f, fmt.Sprintf("a node at rest, with %d of the departed not yet forgotten", len(f.members(f.nodes[0]))-lasting), restAim, f.measureRest())
-			f.awaitForgotten()
-			for _, size := range slices.Sorted(slices.Values(sizes)) {
-				f.grow(size)
-				add(f, fmt.Sprintf("a node at rest, after %d departures", *meshDepartures), restAim, f.measureRest())
+	slices.Sort(sizes)
+	with(t, func(f *fleet) {
+		add := func(what, aim, got string) { table.add(f.t, what, fmt.Sprint(len(f.nodes), " ", kind), aim, got) }
+		f.grow(sizes[0]) // in a large fleet each departure would cost this one machine the work of all nodes
+		for range *meshRollouts {
+			f.replaceSidecars()
+		}
+		departed := len(f.members(f.nodes[0])) - len(f.nodes)
+		add(fmt.Sprintf("a sidecar at rest, with %d departed ones not yet forgotten", departed), "", f.measureRest())
+		f.awaitForgotten()
+		for _, size := range sizes {
+			f.grow(size)
+			sidecar, overview := f.measureUse()
+			add("a sidecar in use", "", sidecar)
+			if overview != "" {
+				add("the node with the overview", "", overview)
 			}
-		})
+			add("a sidecar at rest", "grows by less than half from 20 to 160", f.measureRest())
+			traffic, used := f.measureEphemeral()
+			add("an ephemeral channel, for each node", "flat", fmt.Sprintf("%.0f bytes of gossip, %s of CPU", traffic, formatDuration(used)))
+			add("new topic in every /lookup", "1 s", percentiles(repeat(10, f.timeNewTopic)))
+			add("pause from stock nsqadmin", "", f.measurePause())
+			add("restarts under traffic", "0 lost", f.measureRestarts())
+		}
 	})
 }
 
-// lasting is the size of a fleet while other nodes come and go.
-const lasting = 3
-
-func TestSimulatedFleetSurvivesDeparturesAndARollout(t *testing.T) {
+func TestSimulatedFleetSurvivesDeparturesAndRestarts(t *testing.T) {
 	long(t)
 	withSimulation(t, func(f *fleet) {
-		f.grow(lasting)
-		f.depart(20)
+		f.grow(8)
+		f.replaceSidecars()
 		f.awaitForgotten()
 		f.grow(35) // not every pair has a link
 		f.timeNewTopic(0)
 		f.measurePause()
-		t.Log(f.measureRollout())
+		t.Log(f.measureRestarts())
 	})
 }
 
-// measureRest returns the mean cost of a node.
+func TestEphemeralChannelCostsEachNodeTheSameInALargerFleet(t *testing.T) {
+	long(t)
+	withSimulation(t, func(f *fleet) {
+		traffic := func(size int) float64 {
+			f.grow(size)
+			time.Sleep(10 * time.Second)
+			bytes, _ := f.measureEphemeral()
+			return bytes
+		}
+		if small, large := traffic(4), traffic(16); small <= 0 || large > 2.5*small {
+			t.Errorf("each of 4 nodes sends %.0f bytes, and each of 16 sends %.0f", small, large)
+		}
+	})
+}
+
+// measureSidecars returns the mean cost of a sidecar while some work is done.
+func (f *fleet) measureSidecars(work func()) string {
+	sidecars := f.nodes[lasting:]
+	begin, before := time.Now(), f.platform.cpu(sidecars)
+	work()
+	share := (f.platform.cpu(sidecars) - before).Seconds() / time.Since(begin).Seconds() / float64(len(sidecars))
+	return fmt.Sprintf("%s, %.2f %% of a core", f.platform.size(sidecars), 100*share)
+}
+
 func (f *fleet) measureRest() string {
-	const settle, span = 70 * time.Second, 20 * time.Second // idle connections close after a minute
 	f.http.CloseIdleConnections()
-	time.Sleep(settle)
-	descriptors, memory := f.platform.size()
-	before := f.platform.cpu()
+	time.Sleep(20 * time.Second) // idle connections between the nodes close
+	return f.measureSidecars(func() { time.Sleep(15 * time.Second) })
+}
+
+// measureUse scrapes every node once in 15 s. Every 2 s it loads the overview, if nodes have pages, and uses ephemeral names.
+func (f *fleet) measureUse() (sidecars, overview string) {
+	const span, refresh = 15 * time.Second, 2 * time.Second
+	pages := f.nodes[0].addr.AdminHTTP
+	sidecars = f.measureSidecars(func() {
+		eachSidecar(f.nodes, func(n *sidecar) { f.gossipBytes(n) })
+		for end := time.Now().Add(span); time.Now().Before(end); {
+			if pages != "" {
+				f.must("GET", pages+"/", "")
+			}
+			f.useEphemeralNames(refresh)
+		}
+	})
+	if pages != "" {
+		overview = f.platform.size(f.nodes[:1])
+	}
+	return sidecars, overview
+}
+
+// ephemeralName returns a new name, and the node whose turn it is to use one.
+func (f *fleet) ephemeralName() (string, *sidecar) {
+	f.replies++
+	return fmt.Sprint("reply", f.replies, "#ephemeral"), f.nodes[f.replies%len(f.nodes)]
+}
+
+// useEphemeralNames keeps a reply topic for a while, and an ephemeral channel of the topic that all nodes have.
+func (f *fleet) useEphemeralNames(span time.Duration) {
+	name, n := f.ephemeralName()
+	defer f.subscribe(n, name, name)()
+	defer f.subscribe(n, "events", name)()
 	time.Sleep(span)
-	share, nodes := (f.platform.cpu()-before).Seconds()/span.Seconds(), float64(len(f.nodes))
-	return fmt.Sprintf("%.0f descriptors, %.1f MB, %.2f %% of a core", float64(descriptors)/nodes, float64(memory)/1e6/nodes, 100*share/nodes)
+}
+
+// measureEphemeral returns what a node spends on a consumer of an ephemeral channel that comes and goes at another one.
+func (f *fleet) measureEphemeral() (gossipBytes float64, cpu time.Duration) {
+	const count, span = 5, 2 * time.Second
+	cost := func(work func()) (bytes float64, used time.Duration) {
+		bytes, used = -f.allGossipBytes(), -f.platform.cpu(f.nodes)
+		for range count {
+			work()
+		}
+		time.Sleep(time.Second)
+		used += f.platform.cpu(f.nodes)
+		return bytes + f.allGossipBytes(), used
+	}
+	idleBytes, idleCPU := cost(func() { time.Sleep(span) })
+	bytes, used := cost(func() {
+		name, _ := f.ephemeralName()
+		defer f.subscribe(f.nodes[lasting], "events", name)()
+		time.Sleep(span)
+	})
+	shares := count * len(f.nodes)
+	return (bytes - idleBytes) / float64(shares), (used - idleCPU) / time.Duration(shares)
+}
+
+func (f *fleet) allGossipBytes() float64 {
+	var sum atomic.Int64
+	eachSidecar(f.nodes, func(n *sidecar) { sum.Add(int64(f.gossipBytes(n))) })
+	return float64(sum.Load())
+}
+
+// gossipBytes scrapes a node, and returns what it has sent on its links.
+func (f *fleet) gossipBytes(n *sidecar) (sent float64) {
+	metrics, _ := f.call("GET", n.addr.HTTP+"/metrics", "")
+	_, value, _ := strings.Cut(string(metrics), `mesh_traffic_bytes_total{direction="out",transport="link"} `)
+	if _, err := fmt.Sscan(value, &sent); err != nil {
+		f.t.Errorf("scrape %s: %.100s", n.name, metrics)
+	}
+	return sent
 }
 
 // timeNewTopic returns the time from the first publish to a topic until all lookups list it.
 func (f *fleet) timeNewTopic(i int) time.Duration {
-	topic := fmt.Sprint("new", i)
+	topic := fmt.Sprint("new", len(f.nodes), "-", i)
 	eachSidecar(f.nodes, func(n *sidecar) { f.producers(n, topic) }) // connects
 	time.Sleep(200 * time.Millisecond)
 	begin := time.Now()
@@ -116,11 +201,11 @@ func (f *fleet) timeNewTopic(i int) time.Duration {
 // measurePause pauses a channel as stock nsqadmin does: at one producer after another.
 func (f *fleet) measurePause() string {
 	const channel = "?topic=events&channel=archive"
-	begin, before := time.Now(), f.platform.cpu()
+	begin, before := time.Now(), f.platform.cpu(f.nodes)
 	for _, n := range f.nodes {
 		f.must("POST", n.addr.HTTP+"/channel/pause"+channel, "")
 	}
-	took, used := time.Since(begin), f.platform.cpu()-before
+	took, used := time.Since(begin), f.platform.cpu(f.nodes)-before
 	eachSidecar(f.nodes, func(n *sidecar) {
 		if stats, _ := f.call("GET", n.addr.HTTP+"/stats"+channel+"&format=json&include_mem=false", ""); !bytes.Contains(stats, []byte(`"paused":true`)) {
 			f.t.Errorf("%s is not paused: %s", n.name, stats)
@@ -130,8 +215,8 @@ func (f *fleet) measurePause() string {
 	return fmt.Sprintf("%s, and %s of CPU on all nodes together", formatDuration(took), formatDuration(used))
 }
 
-// measureRollout restarts all nodes at new addresses, a tenth at a time, while each has a publisher.
-func (f *fleet) measureRollout() string {
+// measureRestarts restarts up to 40 nodes at new addresses, a tenth of the fleet at a time, while all have a publisher.
+func (f *fleet) measureRestarts() string {
 	var acknowledged []string
 	var publishers sync.WaitGroup
 	ctx, stop := context.WithCancel(f.t.Context())
@@ -147,7 +232,7 @@ func (f *fleet) measureRollout() string {
 	}
 	eachSidecar(f.nodes, publishAt)
 	begin := time.Now()
-	for wave := range slices.Chunk(f.nodes, (len(f.nodes)+9)/10) {
+	for wave := range slices.Chunk(f.nodes[:min(40, len(f.nodes))], (len(f.nodes)+9)/10) {
 		time.Sleep(time.Second)
 		f.stop(wave)
 		f.start(wave)
@@ -197,17 +282,15 @@ func (f *fleet) tally(bodies []string) (lost, repeated int) {
 	return lost, repeated
 }
 
-// depart lets new sidecars join, subscribe and stop.
-func (f *fleet) depart(count int) {
-	const wave = 10
-	for size := len(f.nodes); count > 0; count -= wave {
-		if _, virtual := f.platform.(*simulatedPlatform); virtual {
-			time.Sleep(30 * time.Second) // which is cheaper than that each newcomer learns of all departed nodes
-		}
-		added := f.add(min(wave, count))
-		f.stop(added)
-		f.nodes = f.nodes[:size]
-		for _, n := range added {
+// replaceSidecars is a rollout: a third at a time, new sidecars join and the oldest stop for good.
+func (f *fleet) replaceSidecars() {
+	old := slices.Clone(f.nodes[lasting:])
+	for wave := range slices.Chunk(old, (len(old)+2)/3) {
+		f.add(len(wave))
+		f.useEphemeralNames(2 * time.Second) // in which all nodes record the events
+		f.stop(wave)
+		f.nodes = slices.Delete(f.nodes, lasting, lasting+len(wave))
+		for _, n := range wave {
 			os.RemoveAll(n.dir)
 		}
 	}

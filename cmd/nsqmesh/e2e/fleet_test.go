@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -27,7 +28,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// fleet is a mesh of sidecars. Each has the topic "events", and a consumer of its channel "archive".
+// A fleet has this many lasting nodes, which are its first, and this many topics, of which the first is "events".
+const (
+	lasting     = 3
+	fleetTopics = 20
+)
+
+// fleet is a mesh of a few lasting nodes and of sidecars. Each has consumers of "events" and of some other topics.
 type fleet struct {
 	t        *testing.T
 	platform platform
@@ -35,13 +42,16 @@ type fleet struct {
 	http     *http.Client
 	nodes    []*sidecar
 	made     int
+	replies  int // ephemeral names so far
 
 	mu       sync.Mutex
 	received map[string]int // by body
 }
 
 type sidecar struct {
+	number    int // from 1
 	name, dir string
+	process   *process // nil if it is simulated
 	addr      server.Addresses
 	stop      func() // in order; it returns when the node has ended
 }
@@ -51,9 +61,11 @@ type platform interface {
 	// start returns a function that waits until the node serves, and sets its addresses and its stop.
 	start(n *sidecar, seeds []string) (await func())
 	dial(ctx context.Context, address string) (net.Conn, error)
-	// cpu and size return sums over all running nodes.
-	cpu() time.Duration
-	size() (descriptors int, bytes uint64)
+	// workload says how many topics a node has, and which channels of each it consumes.
+	workload() (topics int, channels []string)
+	// cpu returns the sum over some running nodes, and size their mean.
+	cpu(nodes []*sidecar) time.Duration
+	size(nodes []*sidecar) string
 }
 
 func withProcesses(t *testing.T, use func(*fleet)) {
@@ -108,7 +120,7 @@ func (f *fleet) add(count int) (added []*sidecar) {
 	for range count {
 		f.made++
 		name := fmt.Sprint("pod-", f.made)
-		n := &sidecar{name: name, dir: filepath.Join(f.dir, name)}
+		n := &sidecar{number: f.made, name: name, dir: filepath.Join(f.dir, name)}
 		if err := os.Mkdir(n.dir, 0o700); err != nil {
 			f.t.Fatal(err)
 		}
@@ -133,7 +145,15 @@ func (f *fleet) start(nodes []*sidecar) {
 	for _, await := range waits {
 		await()
 	}
-	eachSidecar(nodes, f.subscribe)
+	eachSidecar(nodes, func(n *sidecar) {
+		topics, channels := f.platform.workload()
+		for _, channel := range channels {
+			f.subscribe(n, "events", channel)
+			for i := range topics - 1 {
+				f.subscribe(n, fmt.Sprint("topic", (n.number+i)%(fleetTopics-1)), channel)
+			}
+		}
+	})
 }
 
 func (f *fleet) stop(nodes []*sidecar) {
@@ -145,15 +165,15 @@ func (f *fleet) stop(nodes []*sidecar) {
 	})
 }
 
-// subscribe connects a consumer that finishes all messages until its node stops.
-func (f *fleet) subscribe(n *sidecar) {
+// subscribe connects a consumer that finishes all messages until it leaves or its node stops.
+func (f *fleet) subscribe(n *sidecar, topic, channel string) (leave func()) {
 	conn, err := f.platform.dial(f.t.Context(), n.addr.TCP)
 	if err != nil {
 		f.t.Error(err)
-		return
+		return func() {}
 	}
 	c := testkit.NewClient(f.t, conn)
-	fmt.Fprint(conn, "  V2SUB events archive\nRDY 10\n")
+	fmt.Fprintf(conn, "  V2SUB %s %s\nRDY 10\n", topic, channel)
 	if _, answer, err := c.Frame(); answer != "OK" {
 		f.t.Errorf("subscribe at %s: %q, %v", n.name, answer, err)
 	}
@@ -175,6 +195,7 @@ func (f *fleet) subscribe(n *sidecar) {
 			fmt.Fprintf(conn, "FIN %s\n", m.ID)
 		}
 	}()
+	return func() { conn.Close() }
 }
 
 // call sends a request with the header of stock nsqadmin, and reports whether it got 200.
@@ -219,53 +240,58 @@ func (f *fleet) awaitWhole() {
 }
 
 // realPlatform runs processes on loopback.
-type realPlatform struct {
-	t   *testing.T
-	all []*process
-}
+type realPlatform struct{ t *testing.T }
 
 func (m *realPlatform) start(n *sidecar, seeds []string) func() {
-	p := newNode(m.t, n.dir, "--node-name="+n.name, "--log-level=warn")
+	p := newNode(m.t, n.dir, "--node-name="+n.name, "--log-level=warn", fmt.Sprint("--sidecar=", n.number > lasting))
 	for _, seed := range seeds {
 		p.flags = append(p.flags, "--gossip-seed="+seed)
 	}
 	p.launch(nil)
-	m.all = append(m.running(), p)
+	n.process = p
 	return func() {
 		p.awaitReady()
 		n.addr, n.stop = p.addr, func() { p.stop() }
 	}
 }
 
-func (m *realPlatform) running() []*process {
-	return slices.DeleteFunc(slices.Clone(m.all), func(p *process) bool { return !p.Running() })
+func (m *realPlatform) workload() (int, []string) {
+	return fleetTopics, []string{"archive", "billing", "search"}
 }
 
 func (m *realPlatform) dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-func (m *realPlatform) cpu() time.Duration { return cpuOf(m.t, m.running()) }
+func (m *realPlatform) cpu(nodes []*sidecar) (sum time.Duration) {
+	for _, n := range nodes {
+		sum += cpuOf(m.t, []*process{n.process})
+	}
+	return sum
+}
 
-func (m *realPlatform) size() (descriptors int, resident uint64) {
-	for _, p := range m.running() {
-		dir := fmt.Sprint("/proc/", p.Cmd.Process.Pid)
+// size tells a node's own memory from the pages of the program, which all nodes of a machine share.
+func (m *realPlatform) size(nodes []*sidecar) string {
+	var descriptors, resident, own int
+	for _, n := range nodes {
+		dir := fmt.Sprint("/proc/", n.process.Cmd.Process.Pid)
 		open, _ := os.ReadDir(dir + "/fd")
 		text, _ := os.ReadFile(dir + "/statm")
-		var virtual, pages uint64
-		fmt.Sscan(string(text), &virtual, &pages)
-		descriptors += len(open)
-		resident += pages * uint64(os.Getpagesize())
+		var virtual, pages, shared int
+		fmt.Sscan(string(text), &virtual, &pages, &shared)
+		descriptors, resident, own = descriptors+len(open), resident+pages, own+pages-shared
 	}
-	return descriptors, resident
+	mean := func(pages int) float64 { return float64(pages) * float64(os.Getpagesize()) / 1e6 / float64(len(nodes)) }
+	return fmt.Sprintf("%d descriptors, %.1f MB resident, %.1f MB its own", descriptors/len(nodes), mean(resident), mean(own))
 }
 
 // simulatedPlatform runs nodes in this process. They have no admin pages, whose client would use the real network.
 type simulatedPlatform struct {
-	t      *testing.T
-	net    *simnet.Network
-	client *simnet.Host
-	hosts  int
+	t       *testing.T
+	net     *simnet.Network
+	client  *simnet.Host
+	hosts   int
+	running atomic.Int64
 }
 
 // ip returns the address of the latest host, in a range that is reserved for benchmarks. Only the simulated network knows it.
@@ -283,10 +309,13 @@ func (m *simulatedPlatform) start(n *sidecar, seeds []string) func() {
 	o.TCPAddress, o.HTTPAddress, o.LookupHTTPAddress = at+":4150", at+":4151", at+":4161"
 	o.GossipAddress, o.GossipAdvertise, o.ClusterAddress, o.ClusterAdvertise = at+":4155", at, at+":4156", at
 	o.HTTPSAddress, o.LookupTCPAddress, o.AdminHTTPAddress = "", "", ""
+	o.Sidecar = n.number > lasting
+	m.running.Add(1)
 	ctx, cancel := context.WithCancel(sockets.With(m.t.Context(), host))
 	node, ended := server.New(o), make(chan struct{})
 	go func() {
 		defer close(ended)
+		defer m.running.Add(-1)
 		if err := node.Run(ctx); err != nil {
 			m.t.Errorf("%s: %v", n.name, err)
 		}
@@ -309,15 +338,19 @@ func (m *simulatedPlatform) dial(ctx context.Context, address string) (net.Conn,
 	return m.client.Dial(ctx, address)
 }
 
-// cpu includes the simulated network, in place of the kernel.
-func (m *simulatedPlatform) cpu() time.Duration {
+// workload is light, because one process holds each node's copy of the names of all others.
+func (m *simulatedPlatform) workload() (int, []string) { return 2, []string{"archive"} }
+
+// cpu gives each node an equal share. It includes the simulated network, in place of the kernel.
+func (m *simulatedPlatform) cpu(nodes []*sidecar) time.Duration {
 	var used syscall.Rusage
 	syscall.Getrusage(syscall.RUSAGE_SELF, &used)
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
+	return time.Duration((used.Utime.Nano() + used.Stime.Nano()) / m.running.Load() * int64(len(nodes)))
 }
 
 // size returns connections without listeners and files, and live memory without garbage and the program.
-func (m *simulatedPlatform) size() (connections int, live uint64) {
+func (m *simulatedPlatform) size([]*sidecar) string {
+	connections, nodes := 0, float64(m.running.Load())
 	runtime.GC()
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
@@ -326,5 +359,5 @@ func (m *simulatedPlatform) size() (connections int, live uint64) {
 			connections += count
 		}
 	}
-	return connections, memory.HeapAlloc + memory.StackInuse
+	return fmt.Sprintf("%.0f connections, %.1f MB", float64(connections)/nodes, float64(memory.HeapAlloc+memory.StackInuse)/1e6/nodes)
 }
