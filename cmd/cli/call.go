@@ -23,18 +23,24 @@ type Call struct {
 // Run parses args, runs the tool and returns the exit status.
 func (c Call) Run(ctx context.Context, args []string, std Stdio) int {
 	flags := NewFlags(c.Name, c.Tool)
-	words, err := flags.ParseWords(args)
+	return c.RunLine(ctx, flags, ReadLine(flags.FlagSet, flags.Lookup, args), std)
+}
+
+// RunLine is Run for a caller that has declared the tool's flags and read the line.
+func (c Call) RunLine(ctx context.Context, flags *Flags, l Line, std Stdio) int {
+	args, words := l.Options, l.Words
+	err := flags.Parse(args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		c.Help(std.Out, flags)
 		return ExitOK
 	case err != nil:
-		return c.Fail(err, args, std)
+		return c.Fail(ExplainFlagError(flags.FlagSet, err), args, std)
 	case flags.version:
 		fmt.Fprintln(std.Out, VersionLine())
 		return ExitOK
 	}
-	if err := cmp.Or(c.Usage.check(words), flags.check()); err != nil {
+	if err := cmp.Or(c.Usage.check(words, !flags.CountsWords), flags.check()); err != nil {
 		return c.Fail(err, args, std)
 	}
 	if flags.format.Word == "json" {
@@ -43,8 +49,11 @@ func (c Call) Run(ctx context.Context, args []string, std Stdio) int {
 	std.JSON = flags.output.Word == "json" || std.object != nil
 	err = flags.run(ctx, words, std)
 	status := ExitOK
-	if errors.Is(err, ErrWouldChange) {
+	switch {
+	case errors.Is(err, ErrWouldChange):
 		status, err = ExitWouldChange, nil
+	case errors.Is(err, ErrWords) && len(words) > 0:
+		err = c.Usage.misuse(words[0])
 	}
 	if std.object != nil {
 		err = cmp.Or(err, std.object.end(std.Out, err == nil))
@@ -57,6 +66,9 @@ func (c Call) Run(ctx context.Context, args []string, std Stdio) int {
 
 // ErrWouldChange ends a tool with ExitWouldChange. It is no failure, and is not printed.
 var ErrWouldChange = errors.New("something would change")
+
+// ErrWords ends a tool with the usage lines of its verb.
+var ErrWords = WrongUsage("wrong number of arguments")
 
 // Fail prints an error, as JSON if args hold -o json, and returns the exit status.
 func (c Call) Fail(err error, args []string, std Stdio) int {

@@ -73,6 +73,10 @@ func NoWords(words []string) error {
 // Flags holds the flags of a command.
 type Flags struct {
 	*flag.FlagSet
+	// CountsWords is set by a tool whose arguments may be spelt in more or fewer words than its usage lines show.
+	// The tool then returns ErrWords if their number is wrong.
+	CountsWords bool
+
 	run     Run
 	version bool
 	output  Choice
@@ -142,22 +146,47 @@ func (f *Flags) check() (err error) {
 	return err
 }
 
-// ParseWords accepts flags and words in any order. After "--" there are only words.
-func (f *Flags) ParseWords(args []string) (words []string, err error) {
-	args = Respell(f.FlagSet, args)
-	for {
-		if err := f.Parse(args); err != nil {
-			return nil, ExplainFlagError(f.FlagSet, err)
+// Line is a command line, sorted into options and words.
+type Line struct {
+	Options []string // each with its value, as in --topic=orders
+	Words   []string
+}
+
+// ReadLine accepts the options of f and words in any order. After "--" there are only words. An unknown option keeps
+// its value if foreign knows that it has one, so that the value is not mistaken for a word.
+func ReadLine(f *flag.FlagSet, foreign func(name string) *flag.Flag, args []string) (l Line) {
+	args = Respell(f, args)
+	for i := 0; i < len(args); i++ {
+		arg := args[i]
+		if arg == "--" {
+			l.Words = append(l.Words, args[i+1:]...)
+			break
 		}
-		rest := f.Args()
-		if len(rest) == 0 {
-			return words, nil
+		if len(arg) < 2 || arg[0] != '-' {
+			l.Words = append(l.Words, arg)
+			continue
 		}
-		if at := len(args) - len(rest); at > 0 && args[at-1] == "--" {
-			return append(words, rest...), nil
+		name, _, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
+		known := f.Lookup(name)
+		if known == nil {
+			known = foreign(name)
 		}
-		words, args = append(words, rest[0]), rest[1:]
+		if !hasValue && known != nil && TakesValue(known) && i+1 < len(args) {
+			i++
+			arg += "=" + args[i]
+		}
+		l.Options = append(l.Options, arg)
 	}
+	return l
+}
+
+// ParseWords sets the flags that args hold, and returns the words.
+func (f *Flags) ParseWords(args []string) (words []string, err error) {
+	l := ReadLine(f.FlagSet, f.Lookup, args)
+	if err := f.Parse(l.Options); err != nil {
+		return nil, ExplainFlagError(f.FlagSet, err)
+	}
+	return l.Words, nil
 }
 
 var attachedValue = regexp.MustCompile(`^-([a-z])([0-9]+|json|text)$`)

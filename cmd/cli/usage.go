@@ -64,14 +64,25 @@ func (u Usage) Next(words []string) (all []string) {
 	return all
 }
 
-// check returns a UsageError if words match no usage line. It applies only to commands whose lines begin with a verb, such as "topic
-// create".
-func (u Usage) check(words []string) error {
-	var verbs, forms []string
+// misuse returns a UsageError with the lines of a verb.
+func (u Usage) misuse(verb string) error {
+	var lines []string
+	for _, form := range u {
+		if matchesPrefix(form.words, []string{verb}) {
+			lines = append(lines, form.text)
+		}
+	}
+	return WrongUsage("usage: %s", strings.Join(lines, " or "))
+}
+
+// check returns a UsageError for an unknown verb and, if count is set, for too many or too few words. It leaves a command
+// whose usage begins with a value to check its own words.
+func (u Usage) check(words []string, count bool) error {
+	var verbs []string
 	for _, form := range u {
 		line := form.words
 		switch {
-		case len(line) == 0 && len(words) == 0:
+		case len(line) == 0 && (len(words) == 0 || !count):
 			return nil
 		case len(line) == 0:
 			continue
@@ -83,10 +94,9 @@ func (u Usage) check(words []string) error {
 			continue
 		}
 		least := len(slices.DeleteFunc(slices.Clone(line), func(w string) bool { return w[0] == '[' }))
-		if len(words) >= least && matchesPrefix(line, words) {
+		if !count || len(words) >= least && matchesPrefix(line, words) {
 			return nil
 		}
-		forms = append(forms, form.text)
 	}
 	known := strings.Join(slices.Compact(verbs), ", ")
 	switch {
@@ -94,8 +104,8 @@ func (u Usage) check(words []string) error {
 		return NoWords(words)
 	case len(words) == 0:
 		return WrongUsage("what to do? %s", known)
-	case len(forms) > 0:
-		return WrongUsage("usage: %s", strings.Join(forms, " or "))
+	case slices.Contains(verbs, words[0]):
+		return u.misuse(words[0])
 	}
 	if near, ok := Nearest(words[0], verbs); ok {
 		return WrongUsage("unknown: %s (did you mean %s?)", words[0], near)

@@ -17,16 +17,16 @@ const module = "github.com/nsqmesh/nsqmesh/"
 
 // allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
-	"cmd/nsqmesh":     {"cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
+	"cmd/nsqmesh":     {"cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
 	"cmd/server":      {"httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/model", "httpapi/api", "node/client", "node/seeded"},
-	"cmd/tools":       {"cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
+	"cmd/tools":       {"cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"httpapi/nodehttp", "admin", "cmd/cli", "httpapi/api"},
 	"cmd/keyring":     {"cmd/cli", "node/files"},
-	"cmd/user":        {"cmd/internal/grammar", "cmd/cli", "cmd/cluster", "httpapi/api", "node/access"},
+	"cmd/user":        {"cmd/internal/queuearg", "cmd/cli", "cmd/cluster", "httpapi/api", "node/access"},
 	"cmd/metrics":     {"node/policy", "node/access", "gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
 	"cmd/cli":         {"httpapi/api"},
 	"admin":           {"httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi", "httpapi/api", "node/names", "node/policy", "node/files"},
@@ -91,7 +91,8 @@ var allowedImports = map[string][]string{
 	"cmd/conformance":         {},
 	"cmd/metrics/process":     {},
 	"cmd/server/servertest":   {"cmd/server", "cmd/internal/locked", "cmd/internal/ports"},
-	"cmd/internal/grammar":    {"cmd/cli", "cmd/internal/contexts", "node/policy"},
+	"cmd/internal/grammar":    {"cmd/cli", "cmd/internal/contexts"},
+	"cmd/internal/queuearg":   {"cmd/cli", "node/names"},
 	"cmd/internal/contexts":   {"cmd/cli", "cmd/cluster", "node/files"},
 	"httpapi/nodehttp":        {},
 	"cmd/internal/tomlfile":   {"httpapi/api", "node/policy"},

@@ -14,17 +14,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// understood returns the command that a line names and the arguments of its tool, or the error.
+// understood returns the command that a line names and the arguments of its tool.
 func understood(line string) string {
 	m, found := commands().Find(shellWords(line))
 	if !found {
 		return "no command"
 	}
-	args, err := m.Args()
-	if err != nil {
-		return err.Error()
-	}
-	return m.Name + ": " + strings.Join(args, " ")
+	return m.Name + ": " + strings.Join(slices.Concat(m.Options, []string{"--"}, m.Words), " ")
 }
 
 func TestLinesThatMeanTheSame(t *testing.T) {
@@ -33,11 +29,6 @@ func TestLinesThatMeanTheSame(t *testing.T) {
 		"pub --topic=tail":               {"--topic tail pub"},
 		"pub t -m=--dry-run":             {"pub -m --dry-run t"},
 		"policy delete t --preview":      {"--dry-run policy delete t", "policy delete t --dry_run"},
-		"channel pause t c d":            {"channel pause t/c t:d", "channel pause t/c d", "channel pause t --channel=c --channel=d"},
-		"tail t u --channel=c":           {"tail t/c u/c"},
-		"tail t --channel=c":             {"tail t/c", "tail t:c", "tail --topic=t/c", "tail --channel=t/c"},
-		"message find t a/b --channel=c": {"message find t/c a/b", "find t:c a/b"},
-		"channel lag t/c":                {"lag t --channel=c", "lag --topic=t --channel=c", "lag --channel=t:c"},
 	} {
 		for _, other := range others {
 			if got, want := understood(other), understood(line); got != want || !strings.Contains(got, ": -") {
@@ -48,36 +39,60 @@ func TestLinesThatMeanTheSame(t *testing.T) {
 }
 
 func TestAnySpellingOfAChannel(t *testing.T) {
-	for line, want := range map[string]string{
-		"channel delete X": "delete t c", "message list X": "-- t c", "consumer list X": "-- t c", "message move X u 1": "move t c u 1",
-		"channel replay X": "--channel=c -- t", "dead-letter drop X": "--channel=c -- drop t",
-		"stat X": "--topic=t --channel=c", "to-file X": "--topic=t --channel=c", "mirror X": "--topic=t --channel=c",
-		"policy change X filter=/a=b:c": "change t:c filter=/a=b:c", "policy unset X filter": "unset t:c filter", "policy delete X": "delete t:c",
+	o := startOperator(t)
+	o.run("channel", "create", "t/c", "d")
+	o.run("policy", "change", "t/c", "max-attempts=7")
+	for _, tc := range []struct {
+		line   string
+		status int
+		want   string
+	}{
+		{"channel unpause X", 0, `^unpaused channel c of t`},
+		{"channel info X", 0, `channel t/c\n`},
+		{"message move X c 18cb93d71ce69000", 1, `1 message not found in channel c of t`},
+		{"policy change X filter=/a=b:c --preview", 0, `(?s)for t:c\n.*filter=/a=b:c`},
+		{"policy unset X max-attempts --preview", 0, `(?s)for t:c\n.*after:  none`},
+		{"policy delete X --preview", 0, `for t:c\n`},
+		// An error shows which word a command takes for the channel.
+		{"message list Y", 2, `no channel can have the name "c!"`},
+		{"consumer list Y", 2, `no channel can have the name "c!"`},
+		{"channel replay Y", 2, `--channel is missing or invalid: "c!"`},
+		{"to-file Y", 2, `--channel is invalid: "c!"`},
+		{"mirror Y", 2, `--channel is invalid: "c!"`},
+		{"dead-letter drop X --channel=d", 2, `one channel at a time, not (c and d|d and c) `},
+		{"stat X --channel=d", 2, `one channel at a time, not (c and d|d and c) `},
 	} {
 		for _, channel := range []string{"t c", "t/c", "t:c", "t --channel c", "--topic=t --channel=c", "--channel=t/c", "t --channel=t/c"} {
-			typed := strings.Replace(line, "X", channel, 1)
-			if got := understood(typed); !strings.HasSuffix(got, want) {
-				t.Errorf("%s: got %q, want ...%q", typed, got, want)
-			}
+			o.await(tc.status, tc.want, strings.Fields(strings.NewReplacer("X", channel, "Y", channel+"!").Replace(tc.line))...)
 		}
 	}
+	for _, channels := range []string{"t c d", "t/c t:d", "t/c d", "t --channel=c --channel=d"} {
+		o.await(0, `channel c of t.*\n.*channel d of t`, strings.Fields("channel unpause "+channels)...)
+	}
+	o.post(0, "/pub?topic=t", "a/b")
+	o.await(0, `^a/b\n`, "message", "find", "t/c", "a/b", "--raw")
+	o.await(0, `^a/b\n`, "tail", "t/c", "-n1")
 }
 
 func TestDoubtfulChannelIsNotGuessed(t *testing.T) {
+	o := startOperator(t)
 	for line, want := range map[string]string{
-		"channel delete t/c u/d":             "one topic at a time",
-		"channel delete --channel=c":         "which topic?",
-		"message drop t/c --channel=d 1":     "one channel at a time",
-		"tail t/c u":                         "the same channel for all topics",
-		"dead-letter drop t/ --all":          "-- drop t/",
-		"policy unset t retian max-attempts": "unset t retian max-attempts",
-		"topic delete t/c":                   "delete t/c",
-		"pub t logs/monday":                  "-- t logs/monday",
+		"channel delete t/c u/d":         "one topic at a time",
+		"channel delete --channel=c":     "which topic",
+		"channel delete t":               "usage: nsqmesh channel delete TOPIC CHANNEL",
+		"message drop t/c --channel=d 1": "one channel at a time",
+		"message move t/c u":             "usage: nsqmesh message move",
+		"tail t/c u":                     "the same channel for all topics",
+		"mirror --topic=t u":             "unknown arguments",
+		"dead-letter drop t/ --all":      `no topic can have the name "t/"`,
+		"dead-letter drop --all":         "usage: nsqmesh dead-letter drop TOPIC",
+		"policy delete t retian":         "usage: nsqmesh policy delete PATTERN",
+		"topic delete t/c":               `no topic can have the name "t/c"`,
 	} {
-		if got := understood(line); !strings.Contains(got, want) {
-			t.Errorf("%s: got %q, want %q", line, got, want)
-		}
+		o.await(2, want, strings.Fields(line)...)
 	}
+	o.await(1, "retian", "policy", "unset", "t", "retian", "max-attempts")
+	o.await(1, "logs/monday", "pub", "t", "logs/monday")
 }
 
 // releasedSpellings may only grow. Each is followed by today's.
@@ -244,10 +259,10 @@ func FuzzCommandLine(f *testing.F) {
 		if len(words) > 12 {
 			return
 		}
-		parsePartialLine(slices.Clone(words)).toolWords()
-		m, _ := table.Find(words)
-		first, _ := m.Args()
-		if again, _ := m.Args(); !slices.Equal(first, again) || strings.Join(words, " ") != line {
+		partial := parsePartialLine(words)
+		partial.expected()
+		partial.queue()
+		if table.Find(words); strings.Join(words, " ") != line {
 			t.Errorf("reading %q has changed it", line)
 		}
 	})

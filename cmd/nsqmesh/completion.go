@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/contexts"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/grammar"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -105,82 +106,53 @@ func runCompletion(ctx context.Context, words []string, std cli.Stdio) error {
 // partialLine is a partly typed command line.
 type partialLine struct {
 	command grammar.Match
-	option  func(name string) *flag.Flag
 	words   []string // without flags and without the last one
 	flags   map[string]string
-	flag    string // the flag whose value is being typed
+	flag    *flag.Flag // whose value is being typed, or nil
 	last    string
-	before  string // prefix that candidates must repeat, such as "--topic="; empty in bash, which splits at "="
-	kept    string // start of the last word that candidates must leave out, because bash has split it at ":"
+	before  string // prefix that candidates must repeat, such as "--topic="
+	kept    string // start of the last word that candidates must leave out, because bash has split it there
 }
 
-func parsePartialLine(words []string) *partialLine {
-	table := commands()
-	m, _ := table.Find(sortPartialLine(table.Option, words).words)
-	if m.Name == "" {
-		return sortPartialLine(table.Option, words)
-	}
-	t := sortPartialLine(m.Flags().Lookup, words) // two commands may differ in whether an option has a value
-	t.command, _ = table.Find(t.words)
-	return t
-}
-
-func sortPartialLine(option func(name string) *flag.Flag, words []string) *partialLine {
-	t := &partialLine{option: option, flags: map[string]string{}}
-	words, t.kept = joinAtColons(words)
-	last := len(words) - 1
-	t.last = words[last]
-	if name, value, found := strings.Cut(t.last, "="); found && strings.HasPrefix(name, "-") {
-		t.flag, t.last, t.before = strings.TrimLeft(name, "-"), value, name+"="
-	}
-	for i := 0; i < last; i++ {
-		word, value, given := strings.Cut(words[i], "=")
-		name := strings.TrimLeft(word, "-")
-		switch {
-		case name == word:
-			t.words = append(t.words, words[i])
-			continue
-		case given:
-		case t.kind(name) == "":
-			continue // it takes no value
-		case i+2 <= last && words[i+1] == "=": // bash splits words at "="
-			i += 2
-			value = words[i]
-		default:
-			i++
-			value = strings.TrimPrefix(words[i], "=")
-		}
-		if i == last {
-			t.flag, t.last = name, value
-		} else {
+func parsePartialLine(args []string) *partialLine {
+	table, t := commands(), &partialLine{flags: map[string]string{}}
+	args, t.kept = rejoin(args)
+	args, t.last = args[:len(args)-1], args[len(args)-1]
+	t.command, _ = table.Find(args)
+	flags := t.command.Flags()
+	line := cli.ReadLine(flags, table.Option, args)
+	t.words = line.Words
+	pending := ""
+	for _, option := range line.Options {
+		name, value, hasValue := strings.Cut(strings.TrimLeft(option, "-"), "=")
+		if hasValue {
 			t.flags[name] = value
+		} else {
+			pending = name // only the last option can lack a value that it needs
 		}
+	}
+	if name, value, found := strings.Cut(t.last, "="); found && strings.HasPrefix(name, "-") {
+		pending, t.last, t.before = strings.TrimLeft(name, "-"), value, name+"="
+	}
+	if f := cmp.Or(flags.Lookup(pending), table.Option(pending)); f != nil && cli.TakesValue(f) {
+		t.flag = f
 	}
 	return t
 }
 
-// joinAtColons undoes bash's splitting of TOPIC:CHANNEL. It also returns the part of the last word that bash does not replace.
-func joinAtColons(words []string) (joined []string, kept string) {
+// rejoin undoes bash's splitting at ":" and "=". It also returns the part of the last word that bash does not replace.
+func rejoin(words []string) (joined []string, kept string) {
+	splits := func(word string) bool { return word == ":" || word == "=" }
 	for i, word := range words {
-		if kept = ""; i > 0 && (word == ":" || words[i-1] == ":") {
+		if kept = ""; i > 0 && (splits(word) || splits(words[i-1])) {
 			whole := &joined[len(joined)-1]
 			*whole += word
-			kept = (*whole)[:strings.LastIndex(*whole, ":")+1]
+			kept = (*whole)[:strings.LastIndexAny(*whole, ":=")+1]
 		} else {
 			joined = append(joined, word)
 		}
 	}
 	return joined, kept
-}
-
-// kind returns the placeholder for a flag's value, as shown in help; empty if the flag takes no value.
-func (t *partialLine) kind(name string) string {
-	f := t.option(name)
-	if f == nil {
-		return ""
-	}
-	kind, _ := describeFlag(f)
-	return kind
 }
 
 // describeFlag returns a flag's placeholder and its help text.
@@ -199,8 +171,10 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 		name = name[1:]
 	}
 	switch {
-	case t.flag != "":
-		all = t.values(ctx, t.kind(t.flag), std)
+	case t.flag != nil:
+		kind, _ := describeFlag(t.flag)
+		all = t.values(ctx, kind, std)
+	case t.before != "" || strings.Contains(t.last, "="): // the value of a setting, or of an option that takes none
 	case strings.HasPrefix(t.last, "-"):
 		command := t.command.Command
 		if command.Name == "" {
@@ -225,21 +199,38 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 			all = append(all, c.Verb()+"\t"+c.Summary)
 		}
 	default:
-		for _, next := range t.command.Runs.Usage.Next(t.toolWords()) {
+		for _, next := range t.expected() {
 			all = append(all, t.values(ctx, next, std)...)
 		}
 	}
 	all = slices.DeleteFunc(all, func(s string) bool { return !strings.HasPrefix(s, t.last) })
 	for i := range all {
-		all[i] = t.before + strings.TrimPrefix(all[i], t.kept)
+		all[i] = strings.TrimPrefix(t.before+all[i], t.kept)
 	}
 	return all
 }
 
-// toolWords returns the words so far as the usage lines have them.
-func (t *partialLine) toolWords() []string {
-	args, _ := t.command.Args() // a wrong line has no words
-	return args[slices.Index(args, "--")+1:]
+// expected returns the words of the usage lines that may come next.
+func (t *partialLine) expected() []string {
+	usage := t.command.Runs.Usage
+	var read []string
+	for _, word := range t.command.Words {
+		read = append(read, word)
+		if _, channel, found := queuearg.Cut(word); found && slices.Contains(usage.Next(read), "CHANNEL") {
+			read = append(read, channel)
+		}
+	}
+	return usage.Next(read)
+}
+
+// queue returns the topic or pattern that the line names, and its channel.
+func (t *partialLine) queue() (topic, channel string) {
+	words := t.command.Words
+	if t.command.Runs.Name != t.command.Name {
+		words = words[1:] // after the verb
+	}
+	topic, channel, _ = queuearg.Cut(cmp.Or(t.flags["topic"], cmp.Or(words...)))
+	return topic, cmp.Or(channel, t.flags["channel"])
 }
 
 // values returns the candidates for a value of the given kind, if they are known.
@@ -254,7 +245,7 @@ func (t *partialLine) values(ctx context.Context, kind string, std cli.Stdio) []
 	case "SETTING=VALUE":
 		return t.settings("=")
 	}
-	if kind == strings.ToLower(kind) && kind != "file" && (strings.Contains(kind, "|") || t.flag == "") {
+	if kind == strings.ToLower(kind) && kind != "file" && (strings.Contains(kind, "|") || t.flag == nil) {
 		return strings.Split(kind, "|")
 	}
 	return nil
@@ -287,14 +278,14 @@ func (t *partialLine) names(ctx context.Context, c *cluster.Cluster, kind string
 			return nil, err
 		}
 		return mesh.Names(), nil
-	case at > 0 && t.command.Channel != nil:
+	case at > 0 && t.command.Flags().Lookup("channel") != nil:
 		channels, err := c.Channels(ctx, t.last[:at])
 		for i := range channels {
 			channels[i] = t.last[:at+1] + channels[i]
 		}
 		return channels, err
 	case kind == "CHANNEL":
-		topic, _, _ := grammar.CutChannel(cmp.Or(t.flags["topic"], cmp.Or(t.command.Words()...)))
+		topic, _ := t.queue()
 		return c.Channels(ctx, topic)
 	}
 	return c.Topics(ctx)
@@ -302,12 +293,9 @@ func (t *partialLine) names(ctx context.Context, c *cluster.Cluster, kind string
 
 // settings returns the names of the settings that the line's pattern may have, each followed by end.
 func (t *partialLine) settings(end string) (all []string) {
-	if t.words[len(t.words)-1] == "=" { // bash has split a setting, and its value is being typed
-		return nil
-	}
-	ofChannels := strings.ContainsAny(t.command.Words()[0], "/:") || t.flags["channel"] != ""
+	_, channel := t.queue()
 	for _, s := range policy.Settings() {
-		if s.ForChannels() || !ofChannels {
+		if s.ForChannels() || channel == "" {
 			all = append(all, s.Name+end+"\t"+s.Help)
 		}
 	}

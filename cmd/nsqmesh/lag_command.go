@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 )
 
 const lagManual = `nsqmesh channel lag shows which channels are behind and why, on all nodes
@@ -35,6 +36,8 @@ func lagCommand() cli.Command {
 	return cli.ToolCommand("channel lag", "which channels are behind, and why", lagManual, func(f *cli.Flags) cli.Run {
 		o := defaults()
 		t := &lagTool{
+			flags:         f,
+			queues:        queuearg.New(f),
 			top:           20,
 			allowsUnknown: f.Name() == "lag",
 			limits:        admin.Thresholds{Depth: o.AdminAlertDepth, Behind: o.AdminAlertBehind},
@@ -47,6 +50,8 @@ func lagCommand() cli.Command {
 }
 
 type lagTool struct {
+	flags  *cli.Flags
+	queues *queuearg.Names
 	limits admin.Thresholds
 	top    int
 
@@ -69,7 +74,10 @@ type lagRow struct {
 }
 
 func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	names := readLagNames(ctx, c, words)
+	names, err := t.readNames(ctx, c, words)
+	if err != nil {
+		return err
+	}
 	list, err := c.List(ctx, url.Values{
 		"topic": names.topics(), "with": {"keys"}, "depth": {fmt.Sprint(max(t.limits.Depth, 0))}, "behind": {t.limits.Behind.String()},
 	}, std)

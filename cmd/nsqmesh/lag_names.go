@@ -6,27 +6,33 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/grammar"
 )
 
 // lagNames holds the channels that lag is asked about, by topic. An empty name stands for all.
 type lagNames map[string][]string
 
-// readLagNames reads TOPIC[/CHANNEL]... Of two words the second is a channel if no topic has that name.
-func readLagNames(ctx context.Context, c *cluster.Cluster, words []string) lagNames {
-	if len(words) == 2 {
+// readNames reads TOPIC[/CHANNEL]... Of two names the second is a channel if no topic has that name.
+func (t *lagTool) readNames(ctx context.Context, c *cluster.Cluster, words []string) (lagNames, error) {
+	q := t.queues
+	q.AddTopics(words...)
+	if t.flags.Given("channel") {
+		topic, channel, err := q.OneValid()
+		return lagNames{topic: {channel}}, err
+	}
+	if len(q.Topics) == 2 && len(q.Pairs) == 0 {
 		topics, _ := c.Topics(ctx) // an error comes again with the listing
-		channels, _ := c.Channels(ctx, words[0])
-		if !slices.Contains(topics, words[1]) && slices.Contains(channels, words[1]) {
-			return lagNames{words[0]: words[1:]}
+		channels, _ := c.Channels(ctx, q.Topics[0])
+		if !slices.Contains(topics, q.Topics[1]) && slices.Contains(channels, q.Topics[1]) {
+			return lagNames{q.Topics[0]: q.Topics[1:]}, nil
 		}
 	}
-	names := lagNames{}
-	for _, word := range words {
-		topic, channel, _ := grammar.CutChannel(word)
-		names[topic] = append(names[topic], channel)
+	names := lagNames(q.Pairs)
+	for _, topic := range q.Topics {
+		if names[topic] == nil || slices.Contains(words, topic) {
+			names[topic] = append(names[topic], "")
+		}
 	}
-	return names
+	return names, nil
 }
 
 func (n lagNames) topics() []string { return slices.Sorted(maps.Keys(n)) }

@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -65,13 +66,20 @@ func Channel() cli.Command {
 
 func changeCommand(kind, summary, manual string) cli.Command {
 	return cli.ToolCommand(kind, summary, manual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().WithTimeout(actionTimeout).Add(f).With(changeTool{kind, cli.NewReview(f)}.run)
+		t := changeTool{kind: kind, review: cli.NewReview(f)}
+		mesh := cluster.NewFlags().WithTimeout(actionTimeout).Add(f)
+		if kind == "topic" {
+			return mesh.With(t.topics)
+		}
+		t.queues = queuearg.New(f)
+		return mesh.With(t.channels)
 	})
 }
 
 type changeTool struct {
 	kind   string // topic or channel
 	review *cli.Review
+	queues *queuearg.Names // only for channels
 }
 
 // change is the result for one topic or channel.
@@ -85,27 +93,30 @@ type change struct {
 
 var doneWords = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
 
-func (t changeTool) run(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
+func (t changeTool) topics(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
 	if words[0] == "info" {
 		return showTopic(ctx, mesh, words[1], std)
 	}
 	var all []change
-	if t.kind == "topic" {
-		for _, name := range words[1:] {
-			all = append(all, change{Topic: name})
+	for _, name := range words[1:] {
+		if !names.ValidTopic(name) {
+			return cli.WrongUsage("no topic can have the name %q", name)
 		}
-	} else {
-		for _, name := range words[2:] {
-			all = append(all, change{Topic: words[1], Channel: name})
-		}
+		all = append(all, change{Topic: name})
 	}
-	for _, c := range all {
-		if !names.ValidTopic(c.Topic) {
-			return cli.WrongUsage("no topic can have the name %q", c.Topic)
-		}
-		if t.kind == "channel" && !names.ValidChannel(c.Channel) {
-			return cli.WrongUsage("no channel can have the name %q", c.Channel)
-		}
+	return t.changeAll(ctx, mesh, words[0], all, std)
+}
+
+func (t changeTool) channels(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
+	if len(t.queues.Read(words[1:]).Channels) == 0 {
+		return cli.ErrWords
+	}
+	if err := t.queues.Check(); err != nil {
+		return err
+	}
+	var all []change
+	for _, name := range t.queues.Channels {
+		all = append(all, change{Topic: t.queues.Topics[0], Channel: name})
 	}
 	return t.changeAll(ctx, mesh, words[0], all, std)
 }

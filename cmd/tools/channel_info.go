@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 )
 
 const channelInfoManual = `nsqmesh channel info shows one channel: what waits and why, its consumers and
@@ -25,12 +26,14 @@ usage: nsqmesh channel info [options] TOPIC CHANNEL
 // ChannelInfo returns the command that shows one channel.
 func ChannelInfo() cli.Command {
 	return cli.ToolCommand("channel info", "show one channel", channelInfoManual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().Add(f).With(showChannel)
+		return cluster.NewFlags().Add(f).With(channelInfoTool{queuearg.New(f)}.run)
 	})
 }
 
-func showChannel(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	topic, channel, err := topicAndChannel(words)
+type channelInfoTool struct{ queues *queuearg.Names }
+
+func (t channelInfoTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	topic, channel, err := t.queues.Read(words).OneValid()
 	if err != nil || channel == "" {
 		return cmp.Or(err, cli.WrongUsage("which channel? nsqmesh channel info TOPIC/CHANNEL"))
 	}

@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/node/client"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -26,6 +28,7 @@ type source struct {
 	create      bool // a new channel is meant
 	tool        string
 	flags       *cli.Flags
+	queues      *queuearg.Names
 	topics      []string
 	channel     string
 	cluster     *cluster.Flags
@@ -48,8 +51,9 @@ func newSource(f *cli.Flags, tool, channel string, timeout time.Duration) *sourc
 	// Retry forever: giving up on a message would lose it.
 	s.opts.MaxAttempts = 0
 	s.opts.LookupdPollInterval, s.opts.LookupdPollTimeout = pollEvery, pollTimeout
-	f.Add(&s.topics, "topic", "`topic` to read; repeat for more", isTopic)
-	f.Add(&cli.Once{Text: &s.channel}, "channel", "`channel` to read them from", isChannel)
+	s.queues = queuearg.New(f)
+	f.Lookup("topic").Usage = "`topic` to read; repeat for more"
+	f.Lookup("channel").Usage, f.Lookup("channel").DefValue = "`channel` to read them from", channel
 	f.Add(&s.create, "create", createUsage)
 	s.cluster.AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to read from, instead of all that have the topic; repeat for more")
 	f.Add(&s.maxInFlight, "max-in-flight", "hold at most this `number` of messages of each topic", cli.Positive)
@@ -58,10 +62,35 @@ func newSource(f *cli.Flags, tool, channel string, timeout time.Duration) *sourc
 	return s
 }
 
-var (
-	isTopic   = cli.Texts(names.ValidTopic, "is invalid: %q")
-	isChannel = cli.Texts(names.ValidChannel, "is invalid: %q")
-)
+var isTopic = cli.Texts(names.ValidTopic, "is invalid: %q")
+
+// readStockWords reads [TOPIC [CHANNEL]] for the tools that follow stock's, which have only options. After --topic, a word
+// is more likely a second topic than a channel, and is refused.
+func readStockWords(queues *queuearg.Names, words []string) error {
+	rest := queues.ReadTopic(words)
+	if len(words) == 2 && len(rest) == 1 {
+		queues.AddChannels(rest...)
+		return nil
+	}
+	return cli.NoWords(rest)
+}
+
+// read sets the topics and the channel from the command line.
+func (s *source) read(words []string) error {
+	if err := cmp.Or(readStockWords(s.queues, words), s.queues.SameChannel()); err != nil {
+		return err
+	}
+	if s.topics = s.queues.Topics; len(s.queues.Channels) > 0 {
+		s.channel = s.queues.Channels[0]
+	}
+	if !names.ValidChannel(s.channel) {
+		return cli.WrongUsage("--channel is invalid: %q", s.channel)
+	}
+	if wrong := isTopic(s.topics); wrong != "" {
+		return cli.WrongUsage("--topic %s", wrong)
+	}
+	return nil
+}
 
 // open finds the mesh. It succeeds if the mesh is down, since it may come up later.
 func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {

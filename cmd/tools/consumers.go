@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 )
 
 const consumersManual = `nsqmesh consumer list lists the connections that consume, on all nodes.
@@ -30,12 +31,14 @@ after errors, or hangs.
 // Consumers returns the command that lists consumers.
 func Consumers() cli.Command {
 	return cli.ToolCommand("consumer list", "list the consumers of all channels, or of one", consumersManual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().Add(f).With(runConsumers)
+		return cluster.NewFlags().Add(f).With(consumersTool{queuearg.New(f)}.run)
 	})
 }
 
-func runConsumers(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	topic, channel, err := topicAndChannel(words)
+type consumersTool struct{ queues *queuearg.Names }
+
+func (t consumersTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	topic, channel, err := t.queues.Read(words).OneValid()
 	if err == nil && topic != "" {
 		err = c.CheckQueue(ctx, topic, channel)
 	}

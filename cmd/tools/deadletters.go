@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -42,29 +42,16 @@ attempts, and the other channels of its topic do not get it again.
 // DeadLetters returns the command that lists, sends back and drops dead letters.
 func DeadLetters() cli.Command {
 	return cli.ToolCommand("dead-letter", "list dead letters, send them back or drop them", deadLettersManual, func(f *cli.Flags) cli.Run {
-		t := &lettersTool{review: cli.NewReview(f)}
-		t.states = []string{api.Dead}
+		t := &lettersTool{flags: f, review: cli.NewReview(f)}
+		t.states, t.queues = []string{api.Dead}, queuearg.New(f)
 		t.addFilters(f)
 		f.Add(&cli.Once{Text: &t.text}, "text", "only letters with this `text` in their body")
 		f.Add(&t.ids, "id", "only the letter with this `id`, or whose original had it; repeat for more")
-		f.Add(&cli.Once{Text: &t.channel}, "channel", "only letters that this `channel` of TOPIC gave up or, in a dead-letter topic, holds")
+		f.Lookup("channel").Usage = "only letters that this `channel` of TOPIC gave up or, in a dead-letter topic, holds"
 		f.Add(&t.all, "all", "send back or drop all letters")
 		f.Add(&t.n, "n", fmt.Sprintf("stop after this `number` of letters; 0 means no limit (default %d for list)", lettersListed), cli.NotNegative)
 		f.Add(&t.next, "next", "continue where the same list has stopped, with the `cursor` that it printed")
-		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(func(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-			if len(words) > 1 {
-				t.topic = words[1]
-			}
-			if words[0] != "list" {
-				return t.take(ctx, c, words[0], std)
-			}
-			limited := false
-			f.Visit(func(g *flag.Flag) { limited = limited || g.Name == "n" })
-			if !limited {
-				t.n = lettersListed
-			}
-			return t.list(ctx, c, std)
-		})
+		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(t.run)
 	})
 }
 
@@ -75,6 +62,23 @@ type lettersTool struct {
 	ids    []string
 	all    bool
 	review *cli.Review
+	flags  *cli.Flags
+}
+
+func (t *lettersTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
+	t.topic, t.channel, err = t.queues.Read(words[1:]).One()
+	switch {
+	case err != nil:
+		return err
+	case words[0] == "list":
+		if !t.flags.Given("n") {
+			t.n = lettersListed
+		}
+		return t.list(ctx, c, std)
+	case len(t.queues.Topics) == 0:
+		return cli.ErrWords
+	}
+	return t.take(ctx, c, words[0], std)
 }
 
 // eachLetter calls use with each letter that is chosen.

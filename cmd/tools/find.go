@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -65,7 +66,7 @@ func Find() cli.Command {
 		t := newFindTool(f, 20)
 		t.addFilters(f)
 		f.Add(&t.states, "state", "only messages in this state: `waiting|deferred|in_flight|dead|retained`; repeat for more")
-		f.Add(&cli.Once{Text: &t.channel}, "channel", "only messages that this `channel` has")
+		f.Lookup("channel").Usage = "only messages that this `channel` has"
 		f.Add(&t.id, "id", "only the message with this `id`, and its dead letters")
 		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(t.find)
 	})
@@ -87,6 +88,7 @@ const (
 
 // finder reads the result of a search, page by page.
 type finder struct {
+	queues                   *queuearg.Names
 	topic, channel, id, text string
 	ignoreCase               bool
 	states                   []string
@@ -207,7 +209,7 @@ type findTool struct {
 
 func newFindTool(f *cli.Flags, n int) *findTool {
 	t := &findTool{}
-	t.n = n
+	t.n, t.queues = n, queuearg.New(f)
 	f.Add(&t.n, "n", "stop after this `number` of messages; 0 means no limit", cli.NotNegative)
 	f.Add(&t.next, "next", "continue where the same command has stopped, with the `cursor` that it printed")
 	f.Add(&t.raw, "raw", "print only the bodies as they were published, each with a newline unless --id is given; a terminal gets escapes")
@@ -215,13 +217,15 @@ func newFindTool(f *cli.Flags, n int) *findTool {
 	return t
 }
 
-func (t *findTool) find(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	if len(words) == 0 || len(words) > 2 {
+func (t *findTool) find(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
+	text := t.queues.ReadTopic(words)
+	if t.topic, t.channel, err = t.queues.One(); err != nil {
+		return err
+	}
+	if len(t.queues.Topics) == 0 || len(text) > 1 {
 		return cli.WrongUsage("name a topic, or '*' for all, and then the text in quotes")
 	}
-	if t.topic = words[0]; len(words) == 2 {
-		t.text = words[1]
-	}
+	t.text = cmp.Or(text...)
 	n, err := t.print(ctx, c, std)
 	if err == nil && n == 0 {
 		return cli.NotFound("no message matches. %s", admin.DescribeProgress(t.last.Load()))
@@ -230,7 +234,7 @@ func (t *findTool) find(ctx context.Context, c *cluster.Cluster, words []string,
 }
 
 func (t *findTool) peek(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
-	if t.topic, t.channel, err = topicAndChannel(words); err != nil || t.topic == "" {
+	if t.topic, t.channel, err = t.queues.Read(words).OneValid(); err != nil || t.topic == "" {
 		return cmp.Or(err, cli.WrongUsage("which topic? nsqmesh message list TOPIC [CHANNEL]"))
 	}
 	if len(t.states) == 0 {

@@ -1,10 +1,9 @@
 package tools
 
 import (
-	"context"
-
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 )
 
 const messageManual = `nsqmesh message changes single messages of a channel, on whichever node.
@@ -23,9 +22,12 @@ nsqmesh message list and nsqmesh channel lag show the ids.
 // Message returns the command that changes single messages.
 func Message() cli.Command {
 	return cli.ToolCommand("message", "change single messages", messageManual, func(f *cli.Flags) cli.Run {
-		review, flags := cli.NewReview(f), cluster.NewFlags().WithTimeout(actionTimeout).Add(f)
-		return flags.With(func(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
-			return takeMessages(ctx, mesh, review, words, std)
-		})
+		t := messageTool{queuearg.New(f), cli.NewReview(f)}
+		return cluster.NewFlags().WithTimeout(actionTimeout).Add(f).With(t.take)
 	})
+}
+
+type messageTool struct {
+	queues *queuearg.Names
+	review *cli.Review
 }

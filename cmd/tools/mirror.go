@@ -89,8 +89,8 @@ func (t *mirrorTool) check() error {
 	return t.filter.check()
 }
 
-func (t *mirrorTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
-	if err := t.check(); err != nil {
+func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) error {
+	if err := cmp.Or(t.source.read(words), t.check()); err != nil {
 		return err
 	}
 	out := map[string]*producerPool{}

@@ -11,8 +11,10 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 const policyManual = `nsqmesh policy shows and changes the limits of topics and channels, by name or
@@ -66,22 +68,51 @@ func settingsHelp() string {
 // Policy returns the command that shows and changes policies.
 func Policy() cli.Command {
 	return cli.ToolCommand("policy", "show and change the limits of topics", policyManual+settingsHelp(), func(f *cli.Flags) cli.Run {
-		t := &policyTool{consent: cli.NewConsent(f)}
+		t := &policyTool{queues: queuearg.New(f), consent: cli.NewConsent(f)}
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
 		return cluster.NewFlags().WithTimeout(historyTimeout).Add(f).With(t.run)
 	})
 }
 
 type policyTool struct {
+	queues  *queuearg.Names
 	consent *cli.Consent
 	preview bool
 }
 
 func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
-	if words[0] == "list" || words[0] == "info" {
-		return listPolicies(ctx, c, words[1:], std)
+	verb, settings := words[0], t.queues.ReadTopic(words[1:])
+	takesSettings := verb == "set" || verb == "change" || verb == "unset"
+	if (len(settings) > 1 || len(settings) == 1 && !takesSettings) && !resemblesSetting(settings[0]) {
+		settings = t.queues.ReadChannel(settings)
 	}
-	change, err := parseChange(words[0], words[1], words[2:])
+	pattern, channel, err := t.queues.One()
+	if len(t.queues.Channels) > 0 {
+		pattern += ":" + channel
+	}
+	switch err := cmp.Or(err, t.queues.OfOneTopic()); {
+	case err != nil:
+		return err
+	case takesSettings != (len(settings) > 0), len(t.queues.Topics) == 0 && verb != "list":
+		return cli.ErrWords
+	case len(t.queues.Topics) == 0:
+		return listPolicies(ctx, c, nil, std)
+	case verb == "list" || verb == "info":
+		return listPolicies(ctx, c, []string{pattern}, std)
+	}
+	return t.change(ctx, c, verb, pattern, settings, std)
+}
+
+// resemblesSetting keeps a mistyped setting from being taken for a channel.
+func resemblesSetting(word string) bool {
+	return strings.Contains(word, "=") || slices.ContainsFunc(policy.Settings(), func(s policy.Setting) bool {
+		_, near := cli.Nearest(typed.Name(word), []string{s.Name})
+		return near
+	})
+}
+
+func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, pattern string, settings []string, std cli.Stdio) error {
+	change, err := parseChange(verb, pattern, settings)
 	if err != nil {
 		return err
 	}
@@ -109,7 +140,7 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	if err := c.Post(ctx, "/policy/"+string(change.Verb), url.Values{"pattern": {change.Pattern}}, change.Body(), answer); err != nil {
 		return err
 	}
-	done := map[string]string{"set": "set", "change": "changed", "unset": "changed", "delete": "deleted"}[words[0]]
+	done := map[string]string{"set": "set", "change": "changed", "unset": "changed", "delete": "deleted"}[verb]
 	return std.Show(report, func(std cli.Stdio) { printChange(std, done, report, nil) })
 }
 

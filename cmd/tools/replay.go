@@ -8,6 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
@@ -37,8 +38,8 @@ channel or skips messages.
 // Replay returns the command that moves a channel to another place in its topic.
 func Replay() cli.Command {
 	return cli.ToolCommand("channel replay", "redeliver the messages that a topic retains", replayManual, func(f *cli.Flags) cli.Run {
-		t := &replayTool{consent: cli.NewConsent(f)}
-		f.Add(&cli.Once{Text: &t.channel}, "channel", "`channel` to move")
+		t := &replayTool{queues: queuearg.New(f), consent: cli.NewConsent(f)}
+		f.Lookup("channel").Usage = "`channel` to move"
 		f.Add(&t.create, "create", createUsage)
 		f.Add(&t.from, "from", "`point` to continue from: start, end, a time or a message id")
 		f.Add(&t.preview, "preview", "change nothing, only show what would happen")
@@ -47,6 +48,7 @@ func Replay() cli.Command {
 }
 
 type replayTool struct {
+	queues          *queuearg.Names
 	channel         string
 	from            cli.Point
 	preview, create bool
@@ -54,28 +56,32 @@ type replayTool struct {
 }
 
 func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	topic, channel, err := t.queues.Read(words).One()
+	t.channel = channel
 	switch {
-	case len(words) != 1:
+	case err != nil:
+		return err
+	case len(t.queues.Topics) == 0:
 		return cli.WrongUsage("name one topic")
-	case !names.ValidTopic(words[0]):
-		return cli.WrongUsage("topic is invalid: %q", words[0])
+	case !names.ValidTopic(topic):
+		return cli.WrongUsage("topic is invalid: %q", topic)
 	case !names.ValidChannel(t.channel):
 		return cli.WrongUsage("--channel is missing or invalid: %q", t.channel)
 	case !t.from.Given:
 		return cli.WrongUsage("--from is missing")
 	}
 	t.from.Understood("from", std)
-	query := url.Values{"topic": words, "channel": {t.channel}, "from": {t.from.String()}}
+	query := url.Values{"topic": {topic}, "channel": {t.channel}, "from": {t.from.String()}}
 	if t.preview {
 		query.Set("preview", "true")
-		_ = (*cli.Consent)(nil).Ask(ctx, std, "", t.newChannel(ctx, c, words[0])) // it only warns
+		_ = (*cli.Consent)(nil).Ask(ctx, std, "", t.newChannel(ctx, c, topic)) // it only warns
 	} else if err := t.consent.Ask(ctx, std, "Move the channel?", t.warnings(ctx, c, query, std)); err != nil {
 		return err
 	}
 	var answer api.Replay
-	err := c.Post(ctx, "/channel/replay", query, nil, &answer)
+	err = c.Post(ctx, "/channel/replay", query, nil, &answer)
 	if code, _ := cluster.Refused(err); code == "TOPIC_NOT_FOUND" {
-		return cli.NotFound("no node has the topic %s", words[0])
+		return cli.NotFound("no node has the topic %s", topic)
 	}
 	if err == nil {
 		err = std.Show(answer, func(std cli.Stdio) { t.print(answer, std) })

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 )
 
 const statManual = `nsqmesh stat shows the rates and depths of topics and channels, summed over all
@@ -39,9 +40,9 @@ const firstInterval = 500 * time.Millisecond
 
 func Stat() cli.Command {
 	return cli.ToolCommand("stat", "a live table of rates and depths", statManual, func(f *cli.Flags) cli.Run {
-		t := &statTool{interval: 2 * time.Second, top: 20}
-		f.Add(&cli.Once{Text: &t.topic}, "topic", "only this `topic`")
-		f.Add(&cli.Once{Text: &t.channel}, "channel", "only this `channel` of it")
+		t := &statTool{queues: queuearg.New(f), interval: 2 * time.Second, top: 20}
+		f.Lookup("topic").Usage = "only this `topic`"
+		f.Lookup("channel").Usage = "only this `channel` of it"
 		f.Add(&t.interval, "interval", "`duration` between updates", cli.Positive)
 		f.Add(&t.count, "count", "exit after this `number` of intervals (default never)", cli.Positive)
 		f.Add(&t.top, "top", "on a terminal, show this `number` of the busiest rows; 0 shows all", cli.NotNegative)
@@ -50,13 +51,20 @@ func Stat() cli.Command {
 }
 
 type statTool struct {
+	queues         *queuearg.Names
 	topic, channel string
 	interval       time.Duration
 	count          int
 	top            int
 }
 
-func (t *statTool) run(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdio) error {
+func (t *statTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
+	if err := readStockWords(t.queues, words); err != nil {
+		return err
+	}
+	if t.topic, t.channel, err = t.queues.One(); err != nil {
+		return err
+	}
 	if t.channel != "" && t.topic == "" {
 		return cli.WrongUsage("--channel needs --topic")
 	}

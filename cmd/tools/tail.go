@@ -67,12 +67,12 @@ type tailTool struct {
 }
 
 func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error {
-	t.source.topics = unique(t.source.topics, words)
-	switch wrong := isTopic(t.source.topics); {
+	t.source.queues.AddTopics(words...)
+	switch err := t.source.read(nil); {
+	case err != nil:
+		return err
 	case len(t.source.topics) == 0:
 		return cli.WrongUsage("--topic required")
-	case wrong != "":
-		return cli.WrongUsage("--topic %s", wrong)
 	case t.from.Given:
 		return t.printHistory(ctx, std)
 	case t.until.Given:

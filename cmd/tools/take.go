@@ -28,12 +28,19 @@ var messageVerbs = map[string]struct {
 	"release": {[]admin.Kind{admin.ReleaseMessage}, "released", "neither deferred nor in flight"},
 }
 
-// takeMessages drops or releases messages of a channel, or moves them to another topic, on whichever node they are.
-func takeMessages(ctx context.Context, mesh *cluster.Cluster, review *cli.Review, words []string, std cli.Stdio) error {
-	verb, ids := messageVerbs[words[0]], words[3:]
-	act := admin.Action{Kind: verb.kinds[0], Topic: words[1], Channel: words[2]}
-	if words[0] == "move" {
+// take drops or releases messages of a channel, or moves them to another topic, on whichever node they are.
+func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
+	verb, ids := messageVerbs[words[0]], t.queues.ReadChannel(t.queues.ReadTopic(words[1:]))
+	topic, channel, err := t.queues.OneValid()
+	if err != nil {
+		return err
+	}
+	act := admin.Action{Kind: verb.kinds[0], Topic: topic, Channel: channel}
+	if words[0] == "move" && len(ids) > 0 {
 		act.To, ids = ids[0], ids[1:]
+	}
+	if len(ids) == 0 {
+		return cli.ErrWords
 	}
 	act.IDs = unique(ids, nil)
 	if len(act.IDs) == 0 || slices.Contains(act.IDs, "") { // a call without an id takes all messages
@@ -43,7 +50,7 @@ func takeMessages(ctx context.Context, mesh *cluster.Cluster, review *cli.Review
 		return err
 	}
 	wanted := int64(len(act.IDs))
-	approved, err := review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, act))
+	approved, err := t.review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, act))
 	if !approved {
 		return err
 	}

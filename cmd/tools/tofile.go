@@ -116,8 +116,8 @@ func (t *toFileTool) warnAboutTimeout() {
 	}
 }
 
-func (t *toFileTool) run(ctx context.Context, _ []string, std cli.Stdio) (err error) {
-	if err := t.check(); err != nil {
+func (t *toFileTool) run(ctx context.Context, words []string, std cli.Stdio) (err error) {
+	if err := cmp.Or(t.source.read(words), t.check()); err != nil {
 		return err
 	}
 	if err := t.layout.checkWritable(); err != nil {

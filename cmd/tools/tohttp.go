@@ -2,6 +2,7 @@ package tools
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -122,8 +123,8 @@ func (t *toHTTPTool) parseHeaders() error {
 	return nil
 }
 
-func (t *toHTTPTool) run(ctx context.Context, _ []string, std cli.Stdio) (err error) {
-	if err := t.check(); err != nil {
+func (t *toHTTPTool) run(ctx context.Context, words []string, std cli.Stdio) (err error) {
+	if err := cmp.Or(t.source.read(words), t.check()); err != nil {
 		return err
 	}
 	if t.client, err = t.source.cluster.API.Elsewhere(t.source.flags).Client(std); err != nil {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/grammar"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
@@ -142,7 +142,10 @@ func (t *tool) user(name string, role []string) (api.User, error) {
 		patterns []string
 	}{{"view", t.view}, {"publish", t.publish}, {"consume", t.consume}, {"manage", t.manage}} {
 		for _, pattern := range given.patterns {
-			g, err := access.ParseGrant(given.kind, grammar.WithColon(pattern))
+			if topic, channel, found := queuearg.Cut(pattern); found {
+				pattern = topic + ":" + channel
+			}
+			g, err := access.ParseGrant(given.kind, pattern)
 			if err != nil {
 				return u, cli.WrongUsage("--%s=%s: %v", given.kind, pattern, err)
 			}

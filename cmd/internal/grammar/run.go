@@ -14,23 +14,8 @@ import (
 // Match is the command that a command line names.
 type Match struct {
 	Command
+	cli.Line          // without the name, except for the verb of a tool that has several
 	spelling []string // of the name, as typed
-	line     line     // the rest
-}
-
-// Words returns the words after the command's name, as typed.
-func (m Match) Words() []string { return m.line.words }
-
-// Args returns the arguments for the command's tool.
-func (m Match) Args() ([]string, error) {
-	l := m.line
-	if m.Channel != nil && !l.stopped {
-		if err := m.Channel(&l); err != nil {
-			return nil, err
-		}
-	}
-	l.words = m.ToolWords(l.words)
-	return l.args(), nil
 }
 
 // Find returns the command with the longest spelling that args begin with, options aside.
@@ -52,16 +37,26 @@ func (t Table) match(c Command, spelling string, args []string) (Match, bool) {
 	if len(name) == 0 || !slices.Contains(args, name[len(name)-1]) {
 		return Match{}, false
 	}
-	l := t.split(c.Flags(), args)
-	if len(l.words) < len(name) || !slices.Equal(l.words[:len(name)], name) {
+	l := cli.ReadLine(c.Flags(), t.Option, args)
+	if len(l.Words) < len(name) || !slices.Equal(l.Words[:len(name)], name) {
 		return Match{}, false
 	}
-	l.words = l.words[len(name):]
+	l.Words = l.Words[len(name):]
 	bareNoun := spelling == c.Noun() && c.Verb() != ""
-	if bareNoun && (l.asksForHelp() || len(l.words) > 0 && !takesWords) {
+	if bareNoun && (slices.ContainsFunc(l.Options, isHelp) || len(l.Words) > 0 && !takesWords) {
 		return Match{}, false
 	}
-	return Match{c, name, l}, true
+	if c.Runs.Name != c.Name {
+		l.Words = append([]string{c.Verb()}, l.Words...)
+	}
+	return Match{c, l, name}, true
+}
+
+func isHelp(option string) bool { return optionName(option) == "h" || optionName(option) == "help" }
+
+func optionName(option string) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(option[1:], "-"), "=")
+	return name
 }
 
 // Run runs a command line and returns the exit status.
@@ -75,43 +70,38 @@ func (t Table) Run(args []string, std cli.Stdio) int {
 	case args[0] == m.Name: // it parses its line itself, as serve must for stock's sake
 		return m.Runs.Run(args[1:], std)
 	}
-	return m.Runs.Run(slices.Concat(m.line.words, m.line.options), std)
+	return m.Runs.Run(slices.Concat(m.Words, m.Options), std)
 }
 
 func (t Table) runTool(m Match, std cli.Stdio) int {
-	call := cli.Call{
-		Name: m.Runs.Name, Hint: m.Name, Tool: m.tool, Usage: m.Runs.Usage, Lines: m.Lines,
-	}
+	call := cli.Call{Name: m.Runs.Name, Hint: m.Name, Usage: m.Runs.Usage, Lines: m.Lines}
 	manual := m.Runs.Manual
 	if typed := strings.Join(m.spelling, " "); typed != m.Name {
 		manual = "nsqmesh " + typed + " is another name for nsqmesh " + m.Name + ".\n\n" + manual
 		call.Name = m.spelling[0] // scripts may look for it
 	}
 	call.Help = func(w io.Writer, f *cli.Flags) { t.printManual(w, manual, f.FlagSet) }
-	args, err := m.Args()
-	if err != nil {
-		return call.Fail(err, m.line.options, std)
-	}
-	return cli.UntilSignal(func(ctx context.Context) int { return call.Run(ctx, args, std) })
+	flags := cli.NewFlags(call.Name, m.tool)
+	return cli.UntilSignal(func(ctx context.Context) int { return call.RunLine(ctx, flags, m.Line, std) })
 }
 
 // runWithoutCommand prints the help that a line asks for, or what it lacks.
 func (t Table) runWithoutCommand(args []string, std cli.Stdio) int {
-	l := t.split(cli.NewFlagSet(""), args)
+	l := cli.ReadLine(cli.NewFlagSet(""), t.Option, args)
 	switch {
 	case len(args) == 0:
 		t.printOverview(std.Err)
 		return cli.ExitUsage
-	case len(l.words) == 0 && l.asksForHelp():
+	case len(l.Words) == 0 && slices.ContainsFunc(l.Options, isHelp):
 		return t.runHelp(nil, std)
-	case len(l.words) == 0:
-		return cli.Call{}.Fail(t.missingCommand(l.options), args, std)
-	case l.words[0] == "help" || l.words[0] == "h":
-		return t.runHelp(l.words[1:], std)
-	case len(t.Verbs(l.words[0])) > 0:
-		return t.runNoun(l.words[0], args, std)
+	case len(l.Words) == 0:
+		return cli.Call{}.Fail(t.missingCommand(l.Options), args, std)
+	case l.Words[0] == "help" || l.Words[0] == "h":
+		return t.runHelp(l.Words[1:], std)
+	case len(t.Verbs(l.Words[0])) > 0:
+		return t.runNoun(l.Words[0], args, std)
 	}
-	return cli.Call{}.Fail(t.unknownCommand(l.words[0]), args, std)
+	return cli.Call{}.Fail(t.unknownCommand(l.Words[0]), args, std)
 }
 
 // runHelp treats "help topic list" as "topic list -h".

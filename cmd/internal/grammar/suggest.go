@@ -19,7 +19,7 @@ const seeHelp = "\nRun nsqmesh help for the list."
 func (t Table) missingCommand(options []string) error {
 	serve, _ := t.Find([]string{"serve"})
 	for _, option := range options {
-		name, _, _ := cutOption(option)
+		name := optionName(option)
 		if cli.LookupFlag(serve.Flags(), name) != nil && cli.LookupFlag(t.commonFlags(), name) == nil {
 			return cli.WrongUsage("the command is missing (did you mean nsqmesh serve %s ...?)", option)
 		}

@@ -1,10 +1,9 @@
-// Package grammar reads a command line by one table of commands: it finds the command under any of its spellings, with options
-// anywhere and a channel in any form, and runs its tool. Help and suggestions come from the same table.
+// Package grammar finds the command that a line names, under any of its spellings and with options anywhere, and runs
+// its tool. Help and suggestions come from the same table of commands.
 package grammar
 
 import (
 	"flag"
-	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -30,8 +29,7 @@ type Command struct {
 	Name    string // a word, or a noun and a verb
 	Summary string // of a verb; a single word has that of its tool
 	Runs    cli.Command
-	Channel ChannelForm // nil if it takes no channel
-	Lines   bool        // see cli.Call
+	Lines   bool // see cli.Call
 
 	// Alias is a spelling that works but is not shown. If it is the bare noun, it takes no words, unless it ends in " ...".
 	Alias string
@@ -76,14 +74,6 @@ func (c Command) Verb() string {
 	return verb
 }
 
-// ToolWords returns the words that the tool gets for those that follow the command's name.
-func (c Command) ToolWords(words []string) []string {
-	if slices.Contains(c.Runs.Usage.Next(nil), c.Verb()) {
-		return append([]string{c.Verb()}, words...)
-	}
-	return words
-}
-
 // Flags returns a new set of all options of the command.
 func (c Command) Flags() *flag.FlagSet {
 	switch {
@@ -95,16 +85,8 @@ func (c Command) Flags() *flag.FlagSet {
 	return cli.NewFlagSet(c.Name)
 }
 
-// tool adds the options that the grammar provides to those of the command's own tool.
-func (c Command) tool(f *cli.Flags) cli.Run {
-	run := contexts.With(c.Runs.Tool)(f)
-	for _, name := range []string{"topic", "channel"} {
-		if c.Channel != nil && f.Lookup(name) == nil {
-			f.Add(new(string), name, "the `"+name+"`, in place of the argument") // the ChannelForm takes it from the line
-		}
-	}
-	return cli.NotePreview(f, run)
-}
+// tool adds contexts and the closing note of a preview to the command's tool.
+func (c Command) tool(f *cli.Flags) cli.Run { return cli.NotePreview(f, contexts.With(c.Runs.Tool)(f)) }
 
 // Option returns the option of that name of any command, or nil.
 func (t Table) Option(name string) *flag.Flag {
