@@ -36,6 +36,7 @@ func TestPublishIsForwardedOnlyToANodeThatKeepsItAsSafe(t *testing.T) {
 				a.policies.apply()
 			}
 			syncRegistries(t, a, b)
+			b.policies.apply()
 			a.reach(b)
 			err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrDraining)
 			if (err == nil) != tc.taken || slices.Equal(b.contents(), []string{"t 1"}) != tc.taken {

@@ -29,7 +29,7 @@ usage: nsqmesh channel lag [options] [TOPIC...]
 
     nsqmesh channel lag orders/billing
         one channel; a name that does not exist is an error (for the short
-        spelling "nsqmesh lag" only a note)
+        spelling "lag" only a note)
 `
 
 func lagCommand() cli.Command {
