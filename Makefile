@@ -72,9 +72,11 @@ run: build ## start one node here and show how to see it work
 cluster: build ## start three nodes on loopback; Ctrl-C stops them
 	@deploy/run-cluster $(BIN)
 
+# Most of the time on a fresh clone goes to compiling, which is a fifth faster with less garbage collection. The linter does the vetting.
+# Tests often wait, so more packages run at once than there are cores.
 .PHONY: test
 test: ## run the tests that take seconds: every package and a mesh of real nodes; needs nothing but Go
-	go test -short -timeout $(PATIENCE) $(PKG)
+	go test -short -vet=off -toolexec='env GOGC=400' -p=$$(($$(getconf _NPROCESSORS_ONLN) + 2)) -timeout $(PATIENCE) $(PKG)
 
 # Packages that share memory between goroutines all the time. Those that simulate meshes and raft groups take minutes with the race
 # detector, so make check leaves them to make race.
@@ -99,6 +101,7 @@ race: ## run the quick tests of concurrent packages with the race detector; need
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
 	go test -timeout $(PATIENCE) ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
+	go test -timeout $(PATIENCE) -run DamagedSmall ./cmd/server
 	go test -C cmd/bench/peers
 
 .PHONY: processes
@@ -198,8 +201,8 @@ sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEA
 	go test -tags=invariants -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
 
 .PHONY: sim-fixed
-sim-fixed: ## run the simulation's scripts and fixed seeds, with invariants
-	go test -tags=invariants -timeout $(PATIENCE) -run 'TestScripts|TestFixedSeeds' ./cmd/internal/sim
+sim-fixed: ## run the simulation's tests, scripts and stored plans, with invariants
+	go test -tags=invariants -timeout $(PATIENCE) ./cmd/internal/sim
 
 .PHONY: sim-gossip
 sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)

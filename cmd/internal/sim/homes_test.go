@@ -48,6 +48,7 @@ func TestHandoverKeepsOrderAndIDs(t *testing.T) {
 }
 
 func TestHandoverSurvivesAPowerCutOfEitherSide(t *testing.T) {
+	long(t)
 	pace := 70 * time.Millisecond / time.Duration(*runs)
 	for _, storage := range []string{"durability=fsync", "replicas=3"} {
 		for node := 1; node <= 2; node++ {

@@ -139,9 +139,7 @@ func TestDeletesAndPausesStayInTheMeshThatMadeThem(t *testing.T) {
 }
 
 func TestPowerCutDuringAFirstJoinLosesNothing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
+	long(t)
 	for _, at := range []string{"write", "sync", "name"} {
 		for skip := range 5 {
 			meet(t, func(m meeting) {

@@ -26,6 +26,7 @@ wait for=50ms
 `
 
 func TestPipelineToManyTopicsKeepsMessagesAndOrder(t *testing.T) {
+	long(t)
 	for name, fault := range map[string]string{
 		"takeover after a power cut": "stop node=1 how=power-cut",
 		"takeover after a split":     "cut node=1",

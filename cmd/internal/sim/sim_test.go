@@ -96,7 +96,18 @@ func readScript(t *testing.T, file string) (_ Script, text []byte) {
 	return script, text
 }
 
-func TestScripts(t *testing.T) { runScripts(t, *scripts) }
+func TestScripts(t *testing.T) {
+	long(t)
+	runScripts(t, *scripts)
+}
+
+// long leaves a test to make check, which runs this package with its invariants.
+func long(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("takes long: make sim-fixed runs it")
+	}
+}
 
 func runScripts(t *testing.T, pattern string) {
 	files, _ := filepath.Glob(pattern)

@@ -140,7 +140,7 @@ func TestInterruptedPubReportsFileOffset(t *testing.T) {
 }
 
 func TestPubFailsOver(t *testing.T) {
-	t.Parallel()
+	long(t)
 	nodes := startMesh(t, 2)
 	t.Run("from a node that is down", func(t *testing.T) {
 		status, _, errOut := runTool(t, nodes[0], "x\n", "pub", "--topic=down", "--nsqd-tcp-address=127.0.0.1:1",

@@ -24,7 +24,7 @@ import (
 // These tests check that a change on one node soon reaches all others.
 
 func TestNewTopicReachesOtherNodesQuickly(t *testing.T) {
-	t.Parallel()
+	long(t)
 	nodes := startMesh(t, 3)
 	producer := newProducer(t, nodes[0].addr.TCP)
 	if err := producer.Ping(); err != nil { // connects
@@ -121,7 +121,7 @@ func TestLookupsFollowNodeRestarts(t *testing.T) {
 
 // The other nodes detect a hung process by its silence.
 func TestHungNodeLeavesLookupsAndReturns(t *testing.T) {
-	t.Parallel()
+	long(t)
 	const topic = "orders"
 	nodes := startMesh(t, 3)
 	for _, n := range nodes {
@@ -187,7 +187,7 @@ func TestLateSeedIsFound(t *testing.T) {
 // channels which consumers have just made on another one, however soon it comes. The node asks the others, who get 250 ms to answer: a
 // publish that took longer on a busy machine proves nothing, and is made again with another topic.
 func TestFirstMessageReachesChannelsCreatedElsewhere(t *testing.T) {
-	t.Parallel()
+	long(t)
 	nodes := startMesh(t, 3)
 	producer := newProducer(t, nodes[1].addr.TCP)
 	if err := producer.Ping(); err != nil { // connects

@@ -191,7 +191,7 @@ func bodies(all []api.KeptMessage) (texts []string) {
 }
 
 func TestAnyNodeListsMessagesOfAllNodes(t *testing.T) {
-	t.Parallel()
+	long(t)
 	nodes := startMesh(t, 3)
 	setPolicy(t, nodes, "orders", `{"retain": "1h"}`)
 	var want []string // without a channel they wait in the topic

@@ -210,7 +210,7 @@ func (r *restart) checkOtherChannels() {
 // Producers and consumers that go on while their node is stopped and started again, as for an upgrade, lose nothing that
 // was acknowledged. What was not, they publish again.
 func TestRestartUnderLoadLosesNothing(t *testing.T) {
-	t.Parallel()
+	long(t)
 	const topic, total = "numbers", 30_000
 	node := startNode(t, t.TempDir(), append(fixedPorts(t), "--mem-queue-size=500")...)
 	tally := newTally(total)
