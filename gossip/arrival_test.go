@@ -49,6 +49,20 @@ func TestSimWipedSeedIsFoundByItsMesh(t *testing.T) {
 	}
 }
 
+func TestSimSeedFoundsTheMeshEvenIfItStartsLast(t *testing.T) {
+	for _, seeds := range [][]string{nil, {"10.0.0.1", "10.0.0.3"}} {
+		simulate(t, 4, func(s *sim) {
+			waiting := s.start("waiting", "10.0.0.2", seededBy("10.0.0.1"))
+			time.Sleep(5 * time.Second)
+			seed := s.start("seed", "10.0.0.1", seededBy(seeds...))
+			s.waitOneID(30*time.Second, false, waiting, seed)
+			if id := seed.identity.get(); id.number != seed.identity.candidate {
+				s.t.Errorf("with the seeds %v, the seed has joined mesh %v of the node that waited for it", seeds, id)
+			}
+		})
+	}
+}
+
 func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
 	const self, vacant, silent, keyed, named = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"
 	tests := map[string]struct {

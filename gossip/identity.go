@@ -55,6 +55,7 @@ type identity struct {
 	changed chan struct{} // signals that the id must be saved and announced
 
 	seedsAnswer atomic.Bool // all of them do, if only because they are this node itself
+	seeksOthers atomic.Bool // it has seeds, and is not among them
 
 	candidate  uint64          // the id that this node proposes while it has none
 	companions map[string]bool // the members that it remembers although it has lost the id of their mesh
@@ -95,12 +96,22 @@ func (i *identity) confirm(other meshID) bool {
 }
 
 // proposal returns the id for a hello.
-func (i *identity) proposal() meshID { return cmp.Or(i.get(), meshID{number: i.candidate}) }
+func (i *identity) proposal() meshID {
+	candidate := i.candidate
+	if i.seeksOthers.Load() {
+		candidate |= seeking
+	}
+	return cmp.Or(i.get(), meshID{number: candidate})
+}
+
+// seeking makes the candidate of a node that was told to join others give way to theirs, even if they have restarted
+// while it waited.
+const seeking = 1 << 55
 
 // newCandidate returns an id that rises with the time, so that a newcomer gives way to the nodes that were there first.
 // Its top bits are set, so that it also gives way to the random ids of earlier releases.
 func newCandidate() uint64 {
-	return 0xff<<56 | uint64(time.Now().UnixMilli())<<14 | rand.Uint64N(1<<14)
+	return 0xff<<56 | uint64(time.Now().UnixMilli())<<13 | rand.Uint64N(1<<13)
 }
 
 // finalAfter is how long all members must have been together until the id of their mesh is final.

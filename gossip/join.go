@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -42,6 +43,7 @@ func (j *joiner) joinLoop(ctx context.Context, l *membership) {
 		j.census.update(j.node)
 		seeds := j.unmetSeeds(addresses)
 		j.noteSilentSeeds(addresses)
+		j.identity.seeksOthers.Store(len(j.cfg.Seeds) > 0 && !slices.Contains(addresses, j.advertise))
 		j.reviewIdentity(j.census.complete && (len(seeds) == 0 || time.Since(j.started) > recentlyMissing))
 		j.probeDoubted(l)
 		next := time.After(jitter(j.pause(len(seeds) > 0)))
