@@ -22,6 +22,8 @@ type arrival struct {
 	isSeed   atomic.Bool   // this node is one of its seeds, and no other one runs
 	invited  atomic.Uint64 // the final id of the mesh that a seed belongs to
 
+	unfit atomic.Pointer[error] // why the state of this node keeps it out of the mesh that it has found
+
 	mu       sync.Mutex
 	attempts map[netip.AddrPort]attempt // the last one at each address, until done
 }
@@ -105,6 +107,9 @@ var errUnheard = errors.New("has not yet heard from the mesh")
 // Arrived returns nil once this node has had the state of another member, or has found that it is the first one. Until
 // then it returns the reason.
 func (m *Mesh) Arrived() error {
+	if err := m.arrival.unfit.Load(); err != nil && m.identity.get().number == 0 {
+		return fmt.Errorf("cannot join the mesh: %w", *err)
+	}
 	if m.arrival.done.Load() {
 		return nil
 	}

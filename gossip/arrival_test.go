@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -61,6 +62,39 @@ func TestSimSeedFoundsTheMeshEvenIfItStartsLast(t *testing.T) {
 			}
 		})
 	}
+}
+
+var errHarmful = errors.New("its past is harmful")
+
+type harmfulState struct {
+	State
+	noHistory
+}
+
+func (harmfulState) CheckJoin() error { return errHarmful }
+
+// countedState has decided something, so its node is no newcomer.
+type countedState struct {
+	State
+	noHistory
+}
+
+func (countedState) Counter() uint64 { return 1 }
+
+func TestSimHarmfulPastKeepsANodeOutButLetsItFoundAMesh(t *testing.T) {
+	simulate(t, 5, func(s *sim) {
+		seed := s.start("seed", "10.0.0.1", func(c *Config) { c.Seeds, c.State = nil, countedState{State: c.State} })
+		n := s.start("n", "10.0.0.2", func(c *Config) { c.Seeds, c.State = []string{seed.ip}, harmfulState{State: c.State} })
+		n.state.bump("past")
+		time.Sleep(2 * aloneAfter)
+		if err := n.Arrived(); !errors.Is(err, errHarmful) || seed.state.count("past") != 0 {
+			s.t.Errorf("Arrived returns %v, and the seed has %d of its changes", err, seed.state.count("past"))
+		}
+
+		const ip = "10.0.0.3"
+		first := s.start("first", ip, func(c *Config) { c.Seeds, c.State = []string{ip}, harmfulState{State: c.State} })
+		s.waitOneID(30*time.Second, false, first, s.start("second", "10.0.0.4", seededBy(ip)))
+	})
 }
 
 func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {

@@ -13,6 +13,8 @@ import (
 type history interface {
 	// Counter returns the highest counter that this node has seen.
 	Counter() uint64
+	// CheckJoin returns an error if the state has a past that JoinMesh cannot keep away from the mesh of others.
+	CheckJoin() error
 	// JoinMesh prepares the state for a mesh that has counted this far, and returns when that is on disk. A founder
 	// has been alone so far, and is joined by a newcomer.
 	JoinMesh(counter uint64, founder bool) error
@@ -24,6 +26,7 @@ type history interface {
 type noHistory struct{}
 
 func (noHistory) Counter() uint64             { return 0 }
+func (noHistory) CheckJoin() error            { return nil }
 func (noHistory) JoinMesh(uint64, bool) error { return nil }
 func (noHistory) SetMesh(uint64)              {}
 
@@ -48,6 +51,9 @@ func (k *linker) agreeOnMesh(l *membership, peer greeting) error {
 		k.identity.merge(agreed)
 		return nil
 	}
+	if err := k.checkFirstJoin(peer); err != nil {
+		return err
+	}
 	former := k.links.list()
 	for _, link := range former {
 		link.closeUnneeded()
@@ -65,6 +71,18 @@ func (k *linker) agreeOnMesh(l *membership, peer greeting) error {
 		k.redial(l, link.peer.id)
 	}
 	return nil
+}
+
+// checkFirstJoin keeps a node that has always been alone out of the mesh of its seeds, if its state would do harm there.
+func (k *linker) checkFirstJoin(peer greeting) error {
+	if k.identity.get().number != 0 || len(k.cfg.Seeds) == 0 || peer.isNewcomer() || k.identity.companions[peer.id] {
+		return nil
+	}
+	err := k.history().CheckJoin()
+	if err != nil && k.arrival.unfit.CompareAndSwap(nil, &err) {
+		k.log.Error("this node cannot join the mesh", "node", peer.name, "err", err)
+	}
+	return err
 }
 
 // isNewcomer reports whether the peer came after this node, or has decided nothing yet. Earlier releases tell neither.

@@ -2,7 +2,9 @@ package registry
 
 import (
 	"encoding/binary"
+	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -17,6 +19,21 @@ func (r *Registry) Counter() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.counter
+}
+
+var errUntaggedDeletes = errors.New("its own catalog group has deletes of an earlier release, which could remove " +
+	"topics of the mesh: stop it, run nsqmesh raft discard --data-path=DIR catalog, " +
+	"and start it without --raft-bootstrap-expect")
+
+// CheckJoin returns an error if the catalog has deletes that name no mesh. They are in raft's log, so JoinMesh cannot
+// withdraw them.
+func (r *Registry) CheckJoin() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if slices.ContainsFunc(r.index.catalog.deletes, func(i Intent) bool { return i.mesh == anyMesh }) {
+		return errUntaggedDeletes
+	}
+	return nil
 }
 
 // JoinMesh makes the topics and channels of this node newer than all deletes of a mesh that has counted this far, and

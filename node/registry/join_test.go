@@ -70,6 +70,19 @@ func TestJoiningNodePassesOnNoDeleteOfItsFormerMesh(t *testing.T) {
 	}
 }
 
+func TestOnlyDeletesThatNameNoMeshPreventAJoin(t *testing.T) {
+	r := newTest(0)
+	r.Catalog().Apply(propose(r, Create, "orders", "", false), propose(r, Delete, "orders", "", false))
+	if err := r.CheckJoin(); err != nil {
+		t.Fatal(err)
+	}
+	old := Intent{Kind: Delete, Topic: "orders", Stamp: Stamp{9, r.ID()}}
+	r.Catalog().Apply(appendCatalogEntry([]byte{catalogVersion}, old.key(), old.value()))
+	if r.CheckJoin() == nil {
+		t.Error("it may bring a delete that counts in every mesh")
+	}
+}
+
 func TestDeleteOutlivesTheRestoreOfItsNode(t *testing.T) {
 	deleter, other := newTest(0), newTest(1)
 	createChannel(deleter, "orders", "retired")
