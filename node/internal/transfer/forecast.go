@@ -14,6 +14,9 @@ import (
 
 // A forecast goes the way of a forwarded publish, and stores nothing. It reports only certain refusals: a node that was not asked or does not
 // answer in time might take the message.
+//
+// A node's own obstacle would not do for nsqmesh_topic_refusing, on which a critical alert rests: a node that drains, has
+// a full disk or is not the topic's home has one, and yet its publishers succeed as long as another node takes over.
 
 const (
 	forecastTimeout = 500 * time.Millisecond // a scrape or a page waits
