@@ -175,9 +175,13 @@ func (k *linker) tryLink(l *membership, o Member) {
 		return
 	}
 	if o.Status.Alive() && !errors.Is(err, errMeshChanged) {
+		k.table.updateProcess(o.ID, o.Instance, func(p *process) { p.dialFailed = p.link == nil })
 		k.warnOnce("failed to link to member", o.Name, o.LinkAddr, err)
 	}
 }
+
+// FailingLinks returns the ids of the neighbours that count as alive, although this node fails to connect to them.
+func (m *Mesh) FailingLinks() []string { return m.table.failingLinks(m.profile.fullMesh) }
 
 // linkTo returns the link to a member, and dials one if there is none.
 func (k *linker) linkTo(ctx context.Context, id string) (*link, error) {

@@ -26,9 +26,12 @@ func TestSimOneWayLossHidesNobody(t *testing.T) {
 				a.publish()
 				b.publish()
 				s.waitEqual(10*time.Second, s.nodes...) // by way of the others
+				if got := a.FailingLinks(); !slices.Equal(got, []string{b.cfg.ID}) {
+					t.Errorf("the failing links are %q, want that to %s", got, b.cfg.ID)
+				}
 				s.net.Heal()
 				s.within(10*time.Second, "all links back", func() bool {
-					return !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.Stats().Links != 4 })
+					return !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.Stats().Links != 4 || n.FailingLinks() != nil })
 				})
 			})
 		})

@@ -171,7 +171,7 @@ func (t *table) markLinked(m meta, addr netip.AddrPort, l *link) {
 	p := t.processOf(m, addr)
 	p.ended, p.silentSince = false, time.Time{}
 	if !l.closed() {
-		p.link = l
+		p.link, p.dialFailed = l, false
 	}
 	t.reevaluate(t.byID[p.id])
 }
@@ -337,6 +337,18 @@ func (t *table) toDial(limit int) (list []Member) {
 		}
 	}
 	return list
+}
+
+// failingLinks looks only at neighbours, because no other member is dialled again.
+func (t *table) failingLinks(limit int) (ids []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.neighbours(limit) {
+		if r.shown.dialFailed && r.status.Alive() {
+			ids = append(ids, r.id)
+		}
+	}
+	return ids
 }
 
 // count returns the number of members of any status.
