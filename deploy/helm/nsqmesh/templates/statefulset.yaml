@@ -81,6 +81,10 @@ spec:
             - name: NSQMESH_TOKEN
               valueFrom: {secretKeyRef: {name: {{ .Values.existingSecret | default $name | quote }}, key: token-kubectl, optional: true}}
             {{- end }}
+            {{- if .Values.tls.existingSecret }}
+            # Commands under kubectl exec trust the CA of the mesh.
+            - {name: SSL_CERT_FILE, value: /etc/nsqmesh/tls/ca.crt}
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
