@@ -2,74 +2,86 @@ package admin
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// alertDiskFree is the fraction of free disk space below which a node raises an alert.
-const alertDiskFree = 0.1
+// StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
+var StuckKinds = func() (kinds []string) {
+	for _, p := range queueProblems {
+		kinds = append(kinds, p.kind)
+	}
+	return kinds
+}()
+
+var problemsByKind = func() map[string]problem {
+	all := map[string]problem{}
+	for _, p := range slices.Concat(meshProblems, queueProblems) {
+		all[p.kind] = p
+	}
+	return all
+}()
+
+// AlertLabel names a kind of alert for people.
+func AlertLabel(kind string) string { return cmp.Or(problemsByKind[kind].label, kind) }
 
 // findAlerts returns all alerts, grave ones first.
 func (s *MeshState) findAlerts() []Alert {
-	list := []Alert{}
-	if text, grave := RaftProblem(s.raft); text != "" {
-		list = append(list, Alert{Grave: grave, Kind: "raft", Text: text})
+	var list []Alert
+	for _, p := range meshProblems {
+		list = append(list, p.find(s)...)
 	}
-	for _, m := range s.members {
-		if m.isolated {
-			list = append(list, Alert{Grave: true, Kind: "isolated", Node: m.Name, Text: "it cannot reach any other member, so all this may be out of date"})
-		}
-		if m.clockAhead != 0 {
-			text := "its clock differs by " + FormatDuration(m.clockAhead.Abs()) + " from that of " + s.members.self().Name
-			list = append(list, Alert{Kind: "clock", Node: m.Name, Text: text})
-		}
-		if m.outdated {
-			list = append(list, Alert{Grave: true, Kind: "release", Node: m.Name, Text: "it " + errOutdated.Error()})
-		} else if m.Answers {
-			list = append(list, nodeAlerts(&m.NodeRow)...)
-		} else if n := s.riskOf(m); m.Status != "left" || n.OnDisk > 0 {
-			list = append(list, Alert{Grave: m.Status != "left", Kind: "node", Node: m.Name, Text: m.Why + "; " + n.Summary()})
-		}
-	}
-	list = append(list, copyAlerts(s.stoppedTopics(), s.topicsIn(AtRisk))...)
-	if short := s.topicsIn(Short); len(short) > 0 {
-		list = append(list, Alert{Kind: "replicas", Text: "replicas of " + theTopics(short) + " are missing; one more failure is survived"})
-	}
-	list = slices.Concat(list, s.stuckAlerts(), s.weakerNodeAlerts())
-	list = withNextSteps(slices.Concat(list, s.journalAlerts(list), s.uncreatedTopicAlerts()))
-	grave := slices.DeleteFunc(slices.Clone(list), func(x Alert) bool { return !x.Grave })
-	return append(grave, slices.DeleteFunc(list, func(x Alert) bool { return x.Grave })...)
+	list = withNextSteps(slices.Concat(list, s.stuckAlerts(), s.uncreatedTopicAlerts()))
+	slices.SortStableFunc(list, func(a, b Alert) int { return oneIf(b.Grave) - oneIf(a.Grave) })
+	return list
 }
 
-// weakerNodeAlerts returns the alerts about nodes that are guarded differently, and about their certificates and files.
-func (s *MeshState) weakerNodeAlerts() (list []Alert) {
-	for _, w := range s.weaknesses {
-		list = append(list, Alert{Grave: w.Grave, Kind: "security", Text: w.Text, Next: w.Next})
+// find returns an alert for each occurrence of the problem.
+func (p problem) find(s *MeshState) (list []Alert) {
+	add := func(a Alert, node string) {
+		if a.Text != "" {
+			a.Kind, a.Node, a.Grave = p.kind, node, a.Grave || p.grave
+			list = append(list, a)
+		}
+	}
+	if p.ofNode != nil {
+		for _, m := range s.members {
+			add(p.ofNode(s, m), m.Name)
+		}
+	}
+	if p.ofMesh != nil {
+		for _, a := range p.ofMesh(s) {
+			add(a, "")
+		}
 	}
 	return list
 }
 
-// nodeAlerts returns the alerts of a node that answers.
-func nodeAlerts(n *NodeRow) (list []Alert) {
-	if n.Health != "" && n.Health != "OK" {
-		list = append(list, Alert{Grave: true, Kind: "health", Node: n.Name, Text: n.Health})
-	}
-	if v := n.Vitals; v != nil && v.Drain != nil && v.Drain.State == "failed" {
-		list = append(list, Alert{Kind: "drain", Node: n.Name, Text: fmt.Sprintf("draining failed, %s remaining: %s", Plural(v.Drain.Left(), "message"), v.Drain.Error)})
-	}
-	if v := n.Vitals; v != nil && v.Exposure != "" {
-		list = append(list, Alert{Grave: true, Kind: "security", Node: n.Name, Text: v.Exposure})
-	}
-	if v := n.Vitals; len(v.Refused().ByDisk) > 0 {
-		list = append(list, Alert{Grave: true, Kind: "disk", Node: n.Name, Text: "its disk is nearly full, so it refuses " + theTopics(v.Refused().ByDisk)})
-	} else if v != nil && v.DiskTotal > 0 && v.DiskFree >= 0 {
-		if free := float64(v.DiskFree) / float64(v.DiskTotal); free < alertDiskFree {
-			list = append(list, Alert{Grave: free < alertDiskFree/4, Kind: "disk", Node: n.Name, Text: fmt.Sprintf("%.1f%% of its disk is free", 100*free)})
-		}
+// withNextSteps returns a copy of some alerts in which each has its next step.
+func withNextSteps(alerts []Alert) []Alert {
+	list := make([]Alert, len(alerts))
+	for i, a := range alerts {
+		a.Next = a.nextStep()
+		list[i] = a
 	}
 	return list
+}
+
+// nextStep returns the alert's own next step or that of its kind, with its subject filled in.
+func (a *Alert) nextStep() string {
+	noun, queue := "topic", a.Topic
+	if a.Channel != "" {
+		noun, queue = "channel", a.Topic+"/"+a.Channel
+	}
+	step := cmp.Or(a.Next, problemsByKind[a.Kind].next)
+	for _, fill := range [][2]string{{"{topic}", a.Topic}, {"{queue}", queue}, {"{noun}", noun}, {"{node}", a.Node}} {
+		step = strings.ReplaceAll(step, fill[0], fill[1])
+	}
+	return step
 }
 
 // String returns the alert's text after its subject.
@@ -90,22 +102,41 @@ func (a Alert) String() string {
 // FailsPublishers reports whether the mesh is at fault for refused publishes. A topic at its limit works as its policy asks.
 func (a Alert) FailsPublishers() bool { return a.Refuses != "" && a.Refuses != api.RefusedFull }
 
-// JournalAlerts returns an alert for each replicated journal that has not all its copies in step.
-func JournalAlerts(all []api.Journal) (list []Alert) {
-	for i := range all {
-		if j := &all[i]; len(j.Warnings) > 0 {
-			text := "the journal of " + cmp.Or(j.Owner, "a removed node") + ": " + j.Warnings[len(j.Warnings)-1]
-			list = append(list, Alert{Kind: "replicas", Text: text})
-		}
-	}
-	return list
+// failsCheck goes by the kind, because the alert may come from a node of another release.
+func (a Alert) failsCheck() bool {
+	p, known := problemsByKind[a.Kind]
+	return p.failsCheck || a.FailsPublishers() || !known && a.Grave
 }
 
-// journalAlerts leaves the journals out while a node that is down has an alert about copies, which each of them would repeat.
-func (s *MeshState) journalAlerts(others []Alert) []Alert {
-	explained := len(s.members.answering()) < len(s.members) && slices.ContainsFunc(others, func(a Alert) bool { return a.Kind == "replicas" })
-	if explained || s.Limited {
-		return nil
+func checkAlerts(all []Alert) error {
+	if i := slices.IndexFunc(all, Alert.failsCheck); i >= 0 {
+		return errors.New(OneLine(all[i].String() + ". " + all[i].Next))
 	}
-	return JournalAlerts(s.safeties.journals)
+	return nil
+}
+
+// CheckMembers returns the first problem that fails mesh --check and shows in the member list, which needs no rights.
+func CheckMembers(mesh *api.Mesh) error {
+	s := &MeshState{members: membersOf(mesh), raft: mesh.Raft, safeties: &Safeties{}}
+	s.members.nameAndSort()
+	return checkAlerts(s.findAlerts())
+}
+
+// Check returns the first problem that fails mesh --check, such as a live member that could not be asked. skipped
+// names what the user may not read, or no one can.
+func (o *Overview) Check() (skipped []string, err error) {
+	if o.Limited {
+		skipped = append(skipped, "replicated journals, and the topics that you may not see")
+	}
+	for _, m := range o.Missing {
+		needed := func(n NodeRow) bool { return n.Name == m.Node && n.Status == "alive" && !n.Sidecar && !n.Stock }
+		switch {
+		case !slices.ContainsFunc(o.NodeRows, needed):
+		case m.Forbidden || m.Address == "":
+			skipped = append(skipped, "node "+m.Node+": "+m.Reason)
+		default:
+			return skipped, fmt.Errorf("node %s cannot be checked: %s", m.Node, m.Reason)
+		}
+	}
+	return skipped, checkAlerts(o.Alerts)
 }

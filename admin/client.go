@@ -244,6 +244,20 @@ func (r replies[T]) answered() iter.Seq2[*member, *T] {
 	}
 }
 
+// noteUnread records on the members of a state that a part of it could not be read, so that silence is not taken for
+// health. A missing right counts only if the part is required.
+func (r replies[T]) noteUnread(part string, required bool) {
+	for _, one := range r {
+		counts := one.member.Answers // any other is reported as down
+		if nodehttp.Forbidden(one.err) {
+			counts = required
+		}
+		if counts && one.err != nil && !hasStatus(one.err, http.StatusNotFound) && !one.member.Sidecar {
+			one.member.unread = "its " + part + " cannot be checked: " + one.err.Error()
+		}
+	}
+}
+
 // coverage lists the members that did not answer, except those that left the mesh. on404, if not empty, replaces the reason for
 // members that answered 404.
 func (r replies[T]) coverage(on404 string) Coverage {
@@ -258,6 +272,7 @@ func (r replies[T]) coverage(on404 string) Coverage {
 			continue
 		}
 		missing := Missing{Node: one.member.Name, Address: one.member.Address, Reason: one.err.Error()}
+		missing.Forbidden = nodehttp.Forbidden(one.err)
 		if on404 != "" && hasStatus(one.err, http.StatusNotFound) {
 			missing.Reason = on404
 		}

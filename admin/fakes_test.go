@@ -29,6 +29,8 @@ type fakeNode struct {
 	generation   uint64
 	cleanRestart bool
 	posts        []string
+	stock        bool           // a stock nsqd has registered with its address
+	fails        map[string]int // the status of its answer, by path
 }
 
 // fakeFleet is a mesh of fakes, the first of which is the node that answers.
@@ -130,6 +132,9 @@ func (f *fakeFleet) answer(n *fakeNode, req *http.Request) (*http.Response, erro
 	if req.Method == "POST" {
 		return newResponse(200, nil), nil
 	}
+	if status := n.fails[req.URL.Path]; status != 0 {
+		return newResponse(status, nil), nil
+	}
 	if other != nil {
 		body, err := json.Marshal(other)
 		return newResponse(200, body), err
@@ -167,7 +172,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 		producers := []api.Producer{}
 		for i, n := range f.nodes {
 			var s statsAnswer
-			if err := json.Unmarshal(n.stats, &s); err != nil || n.status != "alive" {
+			if err := json.Unmarshal(n.stats, &s); err != nil || n.status != "alive" && !n.stock {
 				continue
 			}
 			p := api.Producer{BroadcastAddress: fmt.Sprintf("10.0.0.%d", i+1), HTTPPort: 4151, TCPPort: 4150, Hostname: n.name + ".example", RemoteAddress: "r:1", Version: "1.3.0"}

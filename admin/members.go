@@ -23,6 +23,8 @@ type member struct {
 	reportsRDY bool          // its counters include the consumers' RDY counts
 	isolated   bool          // it is this node, and hears from no other
 	outdated   bool          // this node refuses it
+	replaced   bool          // it is down, and a stock nsqd has its address
+	unread     string        // which part of a state it has failed to answer for, and why
 	clockAhead time.Duration // of this node's, or behind; 0 unless they differ
 }
 
@@ -42,6 +44,8 @@ func (m *member) unreachableError() error {
 		return nil
 	case m.outdated:
 		return errOutdated
+	case m.replaced:
+		return errors.New("has been replaced by a stock nsqd")
 	case m.StatusFor == 0:
 		return fmt.Errorf("is %s", m.Status)
 	case m.Status == "left":
@@ -141,22 +145,19 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 	if err := a.own.lookupd.get(ctx, "/nodes", &registered); err != nil {
 		return nil, nil, err
 	}
-	all := make(memberList, 0, len(registered.Producers))
-	at := map[string]*member{}
-	for i := range view.Members {
-		m := &view.Members[i]
-		if m.Empty {
-			continue
-		}
-		one := memberOf(m)
-		one.isolated = m.Self && view.Isolated
-		all = append(all, one)
+	all, at := membersOf(&view.Mesh), map[string]*member{}
+	for _, one := range all {
 		at[one.Address] = one
 	}
 	for i := range registered.Producers {
 		p := &registered.Producers[i]
 		address := joinPort(p.BroadcastAddress, p.HTTPPort)
 		one := at[address]
+		// Only a registered nsqd is listed with the address of its connection.
+		if one != nil && !one.reachable() && !one.outdated && p.RemoteAddress != joinPort(p.BroadcastAddress, p.TCPPort) {
+			one.replaced, one.Address = true, "" // or the counters at that address would count twice
+			one = nil
+		}
 		if one == nil {
 			one = a.registeredNsqd(p, address, len(view.Members) == 0)
 			all = append(all, one)
@@ -186,6 +187,18 @@ func (a *Admin) recentMembers(ctx context.Context) (memberList, error) {
 		all.nameAndSort()
 		return all, err
 	})
+}
+
+// membersOf leaves out the members that have left and hold nothing.
+func membersOf(mesh *api.Mesh) (all memberList) {
+	for i := range mesh.Members {
+		if m := &mesh.Members[i]; !m.Empty {
+			one := memberOf(m)
+			one.isolated = m.Self && mesh.Isolated
+			all = append(all, one)
+		}
+	}
+	return all
 }
 
 func memberOf(m *api.Member) *member {

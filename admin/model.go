@@ -48,6 +48,8 @@ type Missing struct {
 	Address string `json:"address"` // of its HTTP API; empty if not known
 	Reason  string `json:"reason"`  // human-readable
 	SeenMs  int64  `json:"seen_ms"` // age of its numbers in the answer; 0 if there are none
+
+	Forbidden bool `json:"forbidden,omitempty"` // it wants a token, or more rights
 }
 
 // Counts holds the counters of a topic, a channel or a node, summed over nodes. Cumulative counters restart at 0 when a node starts.
@@ -241,7 +243,7 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, isolated, node, drain, disk, clock, health, replicas, security, release; of channels and topics: restoring, home, refusing, handover, ready, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, isolated, node, link, unchecked, config, drain, disk, clock, health, replicas, security, release; of channels and topics: restoring, home, refusing, handover, ready, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`

@@ -106,7 +106,7 @@ func (t *TopicRow) alert() Alert {
 	return a
 }
 
-// uncreatedTopicAlerts returns the alerts for publishes that were not allowed to create their topic.
+// uncreatedTopicAlerts returns the alerts for topics that a publish was not allowed to create, or a restore has yet to.
 func (s *MeshState) uncreatedTopicAlerts() (list []Alert) {
 	all := s.members.refusals()
 	for _, topic := range slices.Sorted(maps.Keys(all)) {
@@ -114,6 +114,11 @@ func (s *MeshState) uncreatedTopicAlerts() (list []Alert) {
 		if s.topic(topic) == nil && (r.Reason == api.RefusedUnknownTopic || r.Reason == api.RefusedTooManyTopics) {
 			list = append(list, Alert{Kind: Refusing, Text: "for the new topic " + topic + ", " + r.String(), Next: afterRefusal[r.Reason]})
 		}
+	}
+	reported := slices.ContainsFunc(s.Topics, func(t TopicRow) bool { return t.Stuck == Restoring })
+	if closed := s.safeties.rules.Restoring(); len(closed) > 0 && !reported && !s.Limited {
+		text := "topics are being restored, and are closed to clients: " + JoinNames(closed)
+		list = append(list, Alert{Grave: true, Kind: Restoring, Text: text, Refuses: api.RefusedRestoring})
 	}
 	return list
 }

@@ -18,6 +18,7 @@ type Risk struct {
 	AtRisk   []string           `json:"at_risk"`  // replicated topics that one more failure stops
 	Homeless []Homeless         `json:"homeless"` // other topics that refuse publishes, because their home is down
 	Refusing []Alert            `json:"refusing"` // further topics that refuse every publish
+	Problems []Alert            `json:"problems"` // further reasons not to restart a node now
 	Advice   []string           `json:"advice"`   // what to do, human-readable; empty if all is well
 }
 
@@ -35,7 +36,10 @@ type NodeRisk struct {
 	Why    string `json:"why"`     // why it does not answer
 	SeenMs int64  `json:"seen_ms"` // age of the numbers of a node that is down; -1 if no node remembers any
 	Stakes
-	Topics []TopicStakes `json:"topics"` // that have messages, those with the most in memory first
+	Topics []TopicStakes `json:"topics"`  // that have messages, those with the most in memory first
+	HomeOf []string      `json:"home_of"` // topics that have their home here without a replica, and so stop with this node
+
+	replaced bool // by a stock nsqd
 }
 
 // TopicStakes divides the messages of one topic on one node.
@@ -48,7 +52,16 @@ type TopicStakes struct {
 func (s *MeshState) Risk() *Risk {
 	r := &Risk{Coverage: s.Coverage, Nodes: []NodeRisk{}, Advice: []string{}}
 	r.Stopped, r.AtRisk, r.Homeless = s.stoppedTopics(), s.topicsIn(AtRisk), s.homelessTopics()
-	r.Refusing = s.refusingTopics()
+	r.Refusing, r.Problems = []Alert{}, []Alert{}
+	for _, a := range s.Alerts() {
+		switch t := s.topic(a.Topic); {
+		case a.Kind == "replicas", a.Kind == NoHome, t != nil && t.Safety.CopyState == Halted: // the lists above have it
+		case a.Refuses != "":
+			r.Refusing = append(r.Refusing, a)
+		case a.failsCheck():
+			r.Problems = append(r.Problems, a)
+		}
+	}
 	for _, m := range s.members {
 		r.Nodes = append(r.Nodes, s.riskOf(m))
 	}
@@ -59,6 +72,12 @@ func (s *MeshState) Risk() *Risk {
 
 func (s *MeshState) riskOf(m *member) NodeRisk {
 	n := NodeRisk{Node: m.Name, Status: m.Status, Down: !m.Answers, Why: m.Why, SeenMs: m.SeenMs, Topics: []TopicStakes{}}
+	n.HomeOf, n.replaced = []string{}, m.replaced
+	for i := range s.Topics {
+		if home := s.Topics[i].Safety.Home; home != nil && home.Journal == "" && home.Node == m.Name {
+			n.HomeOf = append(n.HomeOf, s.Topics[i].Name)
+		}
+	}
 	at, seen := s.stats[m]
 	if !seen {
 		return n
@@ -131,19 +150,12 @@ func (s *MeshState) homelessTopics() []Homeless {
 	return all
 }
 
-// refusingTopics returns the alerts of the topics that refuse publishes, except those that stoppedTopics or homelessTopics have.
-func (s *MeshState) refusingTopics() []Alert {
-	return slices.DeleteFunc(slices.Clone(s.Alerts()), func(a Alert) bool {
-		return a.Refuses == "" || a.Kind == NoHome || s.topic(a.Topic).Safety.CopyState == Halted
-	})
-}
-
 // Down returns the nodes that do not answer.
 func (r *Risk) Down() []NodeRisk {
 	return slices.DeleteFunc(slices.Clone(r.Nodes), func(n NodeRisk) bool { return !n.Down })
 }
 
-// Warnings says which topics have stopped, and which replicated ones the next failure stops.
+// Warnings says which topics have stopped, which ones the next failure stops, and what else makes a restart unsafe.
 func (r *Risk) Warnings() (all []string) {
 	for _, h := range r.Homeless {
 		subject := theTopics(h.Topics)
@@ -152,11 +164,16 @@ func (r *Risk) Warnings() (all []string) {
 		}
 		all = append(all, subject+" refuses publishes: "+h.Why)
 	}
-	for _, a := range r.Refusing {
+	for _, a := range slices.Concat(r.Refusing, r.Problems) {
 		all = append(all, a.String())
 	}
 	for _, a := range copyAlerts(r.Stopped, r.AtRisk) {
 		all = append(all, a.Text)
+	}
+	for _, n := range r.Nodes {
+		if !n.Down && len(n.HomeOf) > 0 {
+			all = append(all, "a crash of "+n.Node+" stops "+theTopics(n.HomeOf)+", whose home has no replica")
+		}
 	}
 	return all
 }
@@ -223,6 +240,10 @@ func (r *Risk) advise() (all []string) {
 			silent = append(silent, n.Node)
 			continue
 		}
+		if n.replaced {
+			restarts = append(restarts, afterReplacement(n.Node))
+			continue
+		}
 		start := "Start " + n.Node + " again on its data directory"
 		if n.Status != "left" {
 			start += ", or mend its network"
@@ -249,7 +270,7 @@ func (r *Risk) advise() (all []string) {
 	if len(r.Homeless) > 0 {
 		all = append(all, "Only if a home can never return, choose another one with `nsqmesh policy change PATTERN home=auto`. `nsqmesh policy list` shows the patterns.")
 	}
-	for _, a := range r.Refusing {
+	for _, a := range slices.Concat(r.Refusing, r.Problems) {
 		if !slices.Contains(all, a.Next) {
 			all = append(all, a.Next)
 		}

@@ -118,6 +118,7 @@ func (s Safety) Warnings() (all []string) {
 type Safeties struct {
 	members  memberList
 	policies replies[policyAnswer]
+	replicas replies[api.Journals]
 	rules    policy.Rules            // of the node that answers
 	known    bool                    // rules could be read
 	differ   map[string]policy.Rules // of the nodes that have others, by name; nil for a node that knows no durability
@@ -143,7 +144,7 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 	asked.Go(func() {
 		s.policies = askAll[policyAnswer](ctx, a, members.withoutStock(), "/policy"+Query("topic", topic))
 	})
-	journals := askAll[api.Journals](ctx, a, members.withoutStock(), "/journals")
+	s.replicas = askAll[api.Journals](ctx, a, members.withoutStock(), "/journals")
 	asked.Wait()
 
 	for _, r := range s.policies {
@@ -164,7 +165,7 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 			s.differ[m.Name] = nil
 		}
 	}
-	for _, r := range journals {
+	for _, r := range s.replicas {
 		if r.err == nil {
 			s.journals, s.journalsKnown = append(s.journals, r.value.Journals...), true
 		}

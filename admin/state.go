@@ -157,6 +157,9 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		}
 		s.Nodes = append(s.Nodes, m.NodeRow)
 	}
+	vitals.noteUnread("health", false)
+	s.safeties.policies.noteUnread("policies", false)
+	s.safeties.replicas.noteUnread("replicas", len(s.safeties.rules.Replicas()) > 0)
 	s.Coverage = counters.coverage("")
 	s.Limited = s.safeties.hidden
 	for i := range s.Missing {

@@ -136,6 +136,9 @@ func (j *stuckDetector) channel(c *ChannelRow) {
 		say(Paused, "paused with %s waiting", waiting)
 	case c.Clients == 0 && c.Depth >= least && c.Paused == 0:
 		say(NoConsumer, "%s waiting and no consumer", waiting)
+		if len(c.Away) > 0 {
+			c.Why += " on the nodes that answer"
+		}
 	case c.Clients > 0 && c.Ready == 0 && !c.rdyUnknown && c.InFlight == 0 && c.Depth > 0 && c.Paused == 0 && idle >= notReadyTime:
 		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
 	case known && c.Clients > 0 && t.Out == 0 && (back > 0 && idle >= alertIdle || c.InFlight > 0 && idle >= alertSilence):
@@ -206,9 +209,6 @@ func (j *stuckDetector) topic(t *TopicRow) {
 	}
 	t.explainRefusals()
 }
-
-// StuckKinds are the kinds of alerts about topics and channels, the most urgent first.
-var StuckKinds = []string{Restoring, NoHome, Refusing, Handover, NotReady, Unfinished, BusyKeys, Behind, Throttled, Paused, Losing, SharedIDs, ShortWindow, TimingOut, DeadLetters, Deep, NoConsumer}
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.
 func (s *MeshState) stuckAlerts() (list []Alert) {

@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -73,17 +72,6 @@ type alertGroup struct {
 	Link         string
 }
 
-// alertLabels holds the labels of alert kinds. Other kinds are their own label.
-var alertLabels = map[string]string{
-	admin.NotReady: "not ready", admin.Unfinished: "not finishing", admin.Behind: "falling behind", admin.Losing: "losing messages",
-	admin.TimingOut: "timing out", admin.DeadLetters: "dead letters", admin.NoConsumer: "no consumer", admin.Deep: "deep", "raft": "catalog",
-	admin.SharedIDs: "same id, other body", admin.ShortWindow: "short window", admin.Restoring: "being restored",
-	admin.NoHome: "home is down", admin.Handover: "handover waits", admin.BusyKeys: "busy keys", "release": "old release",
-	"refusing": "refuses publishes",
-}
-
-func alertLabel(kind string) string { return cmp.Or(alertLabels[kind], kind) }
-
 // alerts groups alerts by kind and shows the first of each. Every group has at least one, and gets more while there is room.
 func (p *Pages) alerts(all []admin.Alert) (groups []alertGroup) {
 	byKind := map[string][]admin.Alert{}
@@ -99,7 +87,7 @@ func (p *Pages) alerts(all []admin.Alert) (groups []alertGroup) {
 		list := byKind[kind]
 		n := min(len(list), 1+max(room, 0))
 		room -= n - 1
-		g := alertGroup{Class: "warn", Label: alertLabel(kind)}
+		g := alertGroup{Class: "warn", Label: admin.AlertLabel(kind)}
 		if list[0].Grave {
 			g.Class = "bad"
 		}

@@ -153,7 +153,7 @@ func channelTags(c *admin.ChannelRow) []tag {
 func stuckTags(c *admin.ChannelRow, nodes int) []tag {
 	tags := pausedTag(c.Paused, nodes)
 	if c.Stuck != "" && c.Stuck != admin.Paused {
-		tags = append(tags, tag{alertLabel(c.Stuck), "warn", c.Why})
+		tags = append(tags, tag{admin.AlertLabel(c.Stuck), "warn", c.Why})
 	}
 	if c.Throttled != "" && c.Stuck != admin.Throttled {
 		tags = append(tags, tag{"throttled", "note", c.HeldBack()})

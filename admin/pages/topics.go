@@ -32,7 +32,7 @@ func (p *Pages) channels(v *visit) error {
 	}
 	kinds := []string{"", "all channels", "any", "all that need attention"}
 	for _, kind := range admin.StuckKinds {
-		kinds = append(kinds, kind, alertLabel(kind))
+		kinds = append(kinds, kind, admin.AlertLabel(kind))
 	}
 	v.Title, v.JSON = "Channels", "/api/v1/channels"
 	v.Body = table{list: l, Caption: "Channels", Noun: "channel",

@@ -39,22 +39,18 @@ func (r *Report) alive() (all, lasting int) {
 // Check returns an error if the mesh is unhealthy. A dead member is an error unless expect is set and that many lasting
 // members are alive. A member that left is not, nor is a missing sidecar.
 func (r *Report) Check(expect int) error {
-	if r.Isolated {
-		return errors.New("the node that was asked cannot reach any other member, so this may be out of date")
+	if err := admin.CheckMembers(&r.Mesh); err != nil {
+		return err
 	}
 	alive, lasting := r.alive()
 	for i := range r.Members {
 		m := &r.Members[i]
 		switch {
 		case m.Sidecar && m.Status != "alive":
-		case m.Outdated:
-			return fmt.Errorf("member %s is refused: upgrade it to 0.4.0 or later", label(m))
 		case m.Status == "suspect":
 			return fmt.Errorf("member %s is suspect", label(m))
 		case m.Status == "dead" && (expect == 0 || lasting < expect):
 			return fmt.Errorf("member %s is dead; if it is gone for good: nsqmesh mesh forget %s", label(m), label(m))
-		case m.Status == "alive" && m.ClockAheadMs != 0:
-			return fmt.Errorf("the clocks of member %s and of the node that was asked differ", label(m))
 		}
 	}
 	switch {
@@ -62,12 +58,6 @@ func (r *Report) Check(expect int) error {
 		return fmt.Errorf("%d of %d members are alive", alive, expect)
 	case !r.Agree:
 		return errors.New("the members do not know the same topics")
-	}
-	switch text, grave := admin.RaftProblem(r.Raft); {
-	case grave:
-		return errors.New("the catalog group has " + text)
-	case text != "":
-		return errors.New("in the catalog group, " + text)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 		"a suspect":                            {Report{Mesh: api.Mesh{Agree: true, Members: members("alive", "alive", "suspect")}}, 2, true},
 		"different clocks":                     {Report{Mesh: api.Mesh{Agree: true, Members: []api.Member{{Status: "alive", ClockAheadMs: -9000}}}}, 0, true},
 		"different topics":                     {Report{Mesh: api.Mesh{Members: members("alive")}}, 0, true},
-		"isolated":                             {Report{Mesh: api.Mesh{Agree: true, Isolated: true, Members: members("alive")}}, 0, true},
+		"isolated":                             {Report{Mesh: api.Mesh{Agree: true, Isolated: true, Members: []api.Member{{Status: "alive", Self: true}}}}, 0, true},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

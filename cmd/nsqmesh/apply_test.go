@@ -159,6 +159,7 @@ func TestANodeTakesUpThePoliciesOfItsFile(t *testing.T) {
 			t.Errorf("%q is accepted", bad)
 		}
 	}
+	o.await(1, "fails to reload its config file", "status")
 	os.WriteFile(file, []byte(options+"[policy.a]\nmax-depth = 9"), 0o600)
 	o.await(0, "a +file +max-depth=9", "policy", "list")
 	o.publish(0, "a", "m", 5)

@@ -109,6 +109,10 @@ func (s *Server) vitals() api.Vitals {
 	const named = 5
 	v.Refusing = &api.Refusing{ByDisk: s.disk.Largest(named)}
 	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
+	v.ReloadFails = s.policyReloads.failing.Load()
+	if s.mesh != nil {
+		v.Links = &api.Links{Failing: s.mesh.FailingLinks()}
+	}
 	return v
 }
 

@@ -6,15 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const meshManual = `nsqmesh mesh shows the members of a mesh and whether their registries agree.
@@ -49,7 +46,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{leave: leave, review: cli.NewReview(f)}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
-		f.Add(&t.check, "check", "fail (exit status 1) unless all members except sidecars are alive, all agree, also on the time, no topic refuses publishes except at its own limits, and all replicas are in step")
+		f.Add(&t.check, "check", "fail (exit status 1) unless all members except sidecars are alive, answer and reach each other, all agree, also on the time, no config file fails to reload, no topic refuses publishes except at its own limits, and all replicas are in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)
@@ -63,8 +60,6 @@ type meshTool struct {
 	check    bool
 	expect   int
 	wait     time.Duration
-
-	unchecked []string // what the last check could not look at
 }
 
 func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
@@ -81,11 +76,12 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 		return t.forget(ctx, c, words[1], std)
 	}
 	var report *cluster.Report
+	var skipped []string
 	var unhealthy error
 	interrupted := cluster.Await(ctx, t.wait, func() bool {
 		report, err = c.Mesh(ctx)
 		if t.check && err == nil {
-			unhealthy = t.checkAll(ctx, c, report)
+			skipped, unhealthy = checkMesh(ctx, c, report, t.expect)
 		}
 		return !t.check || err == nil && unhealthy == nil
 	})
@@ -95,68 +91,26 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	if err = cmp.Or(interrupted, err); err != nil {
 		return err
 	}
-	for _, what := range t.unchecked {
+	for _, what := range skipped {
 		fmt.Fprintf(std.Err, "note: not checked: %s\n", what)
 	}
 	return cmp.Or(std.Show(report.Raw, func(std cli.Stdio) { report.Print(std, c.Releases(ctx, report.Members)) }), unhealthy)
 }
 
-// checkAll returns an error if the mesh or one of its replicated journals is unhealthy.
-func (t *meshTool) checkAll(ctx context.Context, c *cluster.Cluster, report *cluster.Report) error {
-	t.unchecked = nil
-	if err := report.Check(t.expect); err != nil {
-		return err
+// checkMesh returns an error unless it is safe to restart a node. Scripts run it with few rights, or none, so it skips
+// what the user may not read. Any other failure to look fails it.
+func checkMesh(ctx context.Context, c *cluster.Cluster, report *cluster.Report, expect int) (skipped []string, err error) {
+	if err := report.Check(expect); err != nil {
+		return nil, err
 	}
-	var policies struct{ Rules policy.Rules }
-	t.skipOn(c.Get(ctx, "/policy", nil, &policies), "unfinished restores")
-	if err := checkRestores(policies.Rules); err != nil {
-		return err
-	}
-	if err := t.checkJournals(ctx, c, policies.Rules); err != nil {
-		return err
-	}
-	return t.checkPublishers(ctx, c)
-}
-
-// skipOn notes a part that could not be read. That fails no check, because scripts run it with few rights, or none.
-func (t *meshTool) skipOn(err error, what string) {
-	if err != nil {
-		first, _, _ := strings.Cut(err.Error(), "\n") // there may be a line for each node
-		t.unchecked = append(t.unchecked, what+": "+first)
-	}
-}
-
-// checkPublishers returns an error if the mesh is at fault for a topic that refuses publishes. A backlog must not hold up an upgrade.
-func (t *meshTool) checkPublishers(ctx context.Context, c *cluster.Cluster) error {
 	var o admin.Overview
-	t.skipOn(c.View(ctx, "/overview", nil, &o), "refused publishes")
-	if o.Limited {
-		t.unchecked = append(t.unchecked, "the topics that you may not see")
+	switch err := c.View(ctx, "/overview", nil, &o); {
+	case cluster.IsForbidden(err):
+		return []string{"replicated journals, topics and nodes: " + err.Error()}, nil
+	case err != nil:
+		return nil, fmt.Errorf("the mesh cannot be checked: %w", err)
 	}
-	if i := slices.IndexFunc(o.Alerts, admin.Alert.FailsPublishers); i >= 0 {
-		return errors.New(o.Alerts[i].String())
-	}
-	return nil
-}
-
-func (t *meshTool) checkJournals(ctx context.Context, c *cluster.Cluster, rules policy.Rules) error {
-	journals, failed := c.Journals(ctx)
-	if failed != nil && len(rules.Replicas()) > 0 {
-		return fmt.Errorf("a policy asks for replicas, but they cannot be checked: %w", failed)
-	}
-	if len(journals) == 0 {
-		t.skipOn(failed, "replicated journals")
-		return nil // a mesh without them can be checked from where only the lookup address is reachable
-	}
-	return cmp.Or(failed, cluster.CheckJournals(journals))
-}
-
-// checkRestores returns an error while topics are being restored.
-func checkRestores(rules policy.Rules) error {
-	if closed := rules.Restoring(); len(closed) > 0 {
-		return fmt.Errorf("topics are being restored, and are closed to clients (%s): if nsqmesh backup restore has stopped, run it again", strings.Join(closed, ", "))
-	}
-	return nil
+	return o.Check()
 }
 
 // forget makes the mesh forget a member.

@@ -10,16 +10,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-func TestMeshCheckWithoutJournals(t *testing.T) {
+func TestMeshCheckForgivesOnlyAMissingRight(t *testing.T) {
 	const mesh = `{"agree":true}`
 	for says, c := range map[string]struct {
 		answers       map[string]string
 		others, exits int
 	}{
-		"not checked: replicated journals": {map[string]string{"/mesh": mesh, "/policy": `{}`}, http.StatusForbidden, cli.ExitOK},
-		"a policy asks for replicas": {map[string]string{"/mesh": mesh, "/policy": `{"rules":[{"pattern":"t","policy":{"replicas":"3"}}]}`},
-			http.StatusForbidden, cli.ExitFault},
-		"--address of an nsqmesh node": {nil, http.StatusNotFound, cli.ExitFault},
+		"not checked: replicated journals": {map[string]string{"/mesh": mesh}, http.StatusForbidden, cli.ExitOK},
+		"cannot be checked":                {map[string]string{"/mesh": mesh}, http.StatusInternalServerError, cli.ExitFault},
+		"--address of an nsqmesh node":     {nil, http.StatusNotFound, cli.ExitFault},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			answer, known := c.answers[req.URL.Path]

@@ -26,6 +26,6 @@ func newChannelWarning(ctx context.Context, c *cluster.Cluster, topic, channel s
 	if known = slices.DeleteFunc(known, names.Ephemeral); len(known) > 0 {
 		state = "the topic has " + strings.Join(known, ", ")
 	}
-	return []string{fmt.Sprintf("channel %s of topic %s is new (%s), and collects messages until you run: nsqmesh channel delete %[2]s/%[1]s",
+	return []string{fmt.Sprintf("channel %s of topic %s is new (%s), and collects messages until it is deleted",
 		channel, topic, state)}
 }

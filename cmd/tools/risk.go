@@ -28,8 +28,8 @@ usage: nsqmesh node risk [options] [NODE]
 A message counts once, however many channels wait for it. The numbers of a node
 that is down are those that the other nodes remember, with their age. It fails
 (exit status 1) if a node is down, if a topic refuses publishes for another
-reason than its own limits, or if a replicated topic has stopped or would with
-the next failure.
+reason than its own limits, if a replicated topic has stopped or would with the
+next failure, or if a node has a broken config file or link.
 `
 
 // Risk returns the command that says what is at risk.
@@ -68,7 +68,7 @@ func listedName(ctx context.Context, c *cluster.Cluster, word string) (string, e
 	if err := c.View(ctx, "/nodes", nil, &all); err != nil {
 		return "", err
 	}
-	i := slices.IndexFunc(all.Nodes, func(n admin.NodeRow) bool { return n.Address == node.HTTP && n.ID == node.ID })
+	i := slices.IndexFunc(all.Nodes, func(n admin.NodeRow) bool { return n.ID == node.ID && (n.ID != "" || n.Address == node.HTTP) })
 	if i < 0 {
 		return "", cli.NotFound("no node %s in the mesh", word)
 	}
@@ -132,6 +132,11 @@ func riskError(r *admin.Risk) error {
 		reasons = append(reasons, "replicated topics have no quorum")
 	} else if len(r.AtRisk) > 0 {
 		reasons = append(reasons, "replicated topics are at risk")
+	}
+	for _, a := range r.Problems {
+		if a.Grave {
+			reasons = append(reasons, a.String())
+		}
 	}
 	if len(reasons) == 0 {
 		return nil

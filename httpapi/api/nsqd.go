@@ -216,6 +216,14 @@ type Vitals struct {
 	Refusing *Refusing `json:"refusing,omitempty"`
 
 	Exposure string `json:"exposure,omitempty"` // why anybody can read the messages of a node that checks its clients
+
+	ReloadFails bool   `json:"reload_fails,omitempty"` // the node follows its config file, and cannot read it now
+	Links       *Links `json:"links,omitempty"`        // absent without a mesh
+}
+
+// Links describes the connections of a node to other members.
+type Links struct {
+	Failing []string `json:"failing,omitempty"` // ids of the live members that it fails to connect to
 }
 
 // Refusing says which publishes a node refuses. Vitals points to it, so that programs can go on comparing those with ==.

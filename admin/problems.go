@@ -1,0 +1,223 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// problem is one kind of alert. The overview, status, mesh --check and risk all go by these rows.
+type problem struct {
+	kind       string
+	label      string // on the pages, if it is not the kind
+	grave      bool   // it always fails status; otherwise the condition decides
+	failsCheck bool   // it is not safe to restart a node meanwhile
+	next       string // {topic}, {queue} and {node} stand for the subject, and {noun} for topic or channel
+
+	// The conditions. ofNode returns an alert without text if the member does not have the problem.
+	ofNode func(*MeshState, *member) Alert
+	ofMesh func(*MeshState) []Alert
+}
+
+// meshProblems are those of the mesh and its nodes, in the order in which they are shown.
+var meshProblems = []problem{
+	{kind: "isolated", ofNode: isIsolated, grave: true, failsCheck: true,
+		next: "Ask another node, and check the network of this one."},
+	{kind: "raft", label: "catalog", ofMesh: catalogLacksVoters, failsCheck: true,
+		next: "Start the missing voters; `nsqmesh raft status` names them."},
+	{kind: "release", label: "old release", ofNode: isOutdated, grave: true, failsCheck: true,
+		next: "Upgrade that node to 0.4.0 or later."},
+	{kind: "node", ofNode: isDown, // the check decides by --expect and by the member's status
+		next: "Start it again on its data directory, or mend its network; `nsqmesh node risk` says what is at stake."},
+	{kind: "link", ofNode: failsToLink, grave: true, failsCheck: true,
+		next: "Open the gossip and cluster ports between them, in both directions; its log has the error."},
+	{kind: "unchecked", ofNode: answersInPart, grave: true, failsCheck: true,
+		next: "Look at the load and the log of that node."},
+	{kind: "config", ofNode: hasBrokenConfig, grave: true, failsCheck: true,
+		next: "Correct the file before any restart; its log and `nsqmesh config check` name the mistake."},
+	{kind: "clock", ofNode: hasClockSkew, failsCheck: true,
+		next: "Correct the wrong clock, and check that NTP runs there."},
+	{kind: "health", ofNode: failsToWrite, grave: true,
+		next: "Free or replace its disk; its log names the file and the error."},
+	{kind: "disk", ofNode: lacksDiskSpace,
+		next: "Consume or empty its largest topics, which `nsqmesh node disk` names, or enlarge the disk."},
+	{kind: "drain", ofNode: failedToDrain,
+		next: "Remove the cause, and run `nsqmesh node drain {node}` again."},
+	{kind: "replicas", ofMesh: lacksReplicas, failsCheck: true,
+		next: "Stop no further node; `nsqmesh journal status` says which replicas do not count."},
+	// Scripts wait for the check while they secure one node after another, so this must not fail it.
+	{kind: "security", ofNode: isExposed, ofMesh: hasWeakerNodes,
+		next: "Run `nsqmesh config check` with the options of that node."},
+}
+
+// queueProblems are those of topics and channels, the most urgent first. A queue has at most one, which stuckDetector
+// chooses. It is grave while the topic refuses publishes, and then fails the check unless the topic is merely full.
+var queueProblems = []problem{
+	{kind: Restoring, label: "being restored", next: "Wait for the restore, or run it again if it has stopped."},
+	{kind: NoHome, label: "home is down",
+		next: "Start the nodes that are down; `nsqmesh node risk` says what to do if they cannot return."},
+	{kind: Refusing, label: "refuses publishes", next: "`nsqmesh topic info {topic}` shows its state and its policy."},
+	{kind: Handover, label: "handover waits",
+		next: "Remove what holds it up; `nsqmesh topic info {topic}` shows how far it is."},
+	{kind: NotReady, label: "not ready",
+		next: "Look at the logs of its consumers, which `nsqmesh topic info {topic}` names."},
+	{kind: Unfinished, label: "not finishing",
+		next: "Look at the logs of its consumers, and at `nsqmesh message list {queue}`."},
+	{kind: BusyKeys, label: "busy keys",
+		next: "`nsqmesh channel lag {topic}` names the messages that hold their keys up."},
+	{kind: Behind, label: "falling behind", next: "Add consumers, or raise their max-in-flight."},
+	{kind: Throttled, next: "Raise the limit if the consumers can take more; `nsqmesh policy list` shows it."},
+	{kind: Paused, next: "Run `nsqmesh {noun} unpause {queue}` when the pause may end."},
+	{kind: Losing, label: "losing messages",
+		next: "Add consumers, or change the limit that `nsqmesh topic info {topic}` shows."},
+	{kind: SharedIDs, label: "same id, other body",
+		next: "Make publishers give each message an id of its own, or name another field in dedupe."},
+	{kind: ShortWindow, label: "short window", next: "Change its policy, which `nsqmesh topic info {topic}` shows."},
+	{kind: TimingOut, label: "timing out", next: "Make consumers touch slow messages, or lower their max-in-flight."},
+	{kind: DeadLetters, label: "dead letters",
+		next: "Read them with `nsqmesh message list {topic}`, mend the cause, and send them back."},
+	{kind: Deep, label: "deep", next: "Add consumers, or raise alert-depth in its policy if that depth is normal."},
+	{kind: NoConsumer, label: "no consumer",
+		next: "Start its consumers. If nobody needs the channel any more, its owner can delete it."},
+}
+
+// afterRefusal has the next step for each reason to refuse a publish.
+var afterRefusal = map[api.Reason]string{
+	api.RefusedFull:          "Add consumers, or raise the limit; `nsqmesh topic info {topic}` shows both.",
+	api.RefusedDiskFull:      "Consume or empty the largest topics, which `nsqmesh node disk` names, or enlarge the disk.",
+	api.RefusedDiskFailed:    "Check the disk; the node's log names the file and the error.",
+	api.RefusedNoQuorum:      "Start the nodes that are down, or add as many as its replicas need; see `nsqmesh journal status`.",
+	api.RefusedNoHome:        "Check the node that `nsqmesh topic info {topic}` names as its home.",
+	api.RefusedDraining:      "Add a node that can take the messages, or cancel the drain.",
+	api.RefusedUnknownTopic:  "Correct the name in the publisher, or create the topic.",
+	api.RefusedTooManyTopics: "Delete topics that nobody needs, or raise max-topics.",
+	api.RefusedMissingField:  "Make the publisher send the fields that `nsqmesh topic info {topic}` shows for key and dedupe.",
+	api.RefusedInvalid:       "Look at the publisher's log, which has the exact error.",
+	api.RefusedDenied:        "Check the publisher's token, its rights and its TLS settings.",
+}
+
+func alertIf(found bool, text string) Alert {
+	if !found {
+		return Alert{}
+	}
+	return Alert{Text: text}
+}
+
+func isIsolated(_ *MeshState, m *member) Alert {
+	return alertIf(m.isolated, "it cannot reach any other member, so all this may be out of date")
+}
+
+func catalogLacksVoters(s *MeshState) []Alert {
+	text, grave := RaftProblem(s.raft)
+	return []Alert{{Grave: grave, Text: text}}
+}
+
+func isOutdated(_ *MeshState, m *member) Alert { return alertIf(m.outdated, "it "+errOutdated.Error()) }
+
+func isDown(s *MeshState, m *member) Alert {
+	if m.Answers || m.outdated {
+		return Alert{}
+	}
+	switch n := s.riskOf(m); {
+	case m.replaced:
+		return Alert{Grave: m.Status != "left", Text: m.Why, Next: afterReplacement(m.Name)}
+	case m.Status != "left" || n.OnDisk > 0:
+		return Alert{Grave: m.Status != "left", Text: m.Why + "; " + n.Summary()}
+	}
+	return Alert{}
+}
+
+func afterReplacement(node string) string {
+	return "Run nsqmesh on " + node + " again, or make the mesh forget that node. A stock nsqd reads no journals."
+}
+
+// failsToLink leaves out the members that do not answer, which have their own alert.
+func failsToLink(s *MeshState, m *member) Alert {
+	if m.Vitals == nil || m.Vitals.Links == nil {
+		return Alert{}
+	}
+	var names []string
+	for _, id := range m.Vitals.Links.Failing {
+		if other := s.members.named(id); other != nil && other.Answers {
+			names = append(names, other.Name)
+		}
+	}
+	return alertIf(len(names) > 0, "it cannot connect to "+JoinNames(names)+", so no messages pass between them")
+}
+
+func answersInPart(_ *MeshState, m *member) Alert { return Alert{Text: m.unread} }
+
+func hasBrokenConfig(_ *MeshState, m *member) Alert {
+	return alertIf(m.Vitals != nil && m.Vitals.ReloadFails, "it fails to reload its config file, and may not start again")
+}
+
+func hasClockSkew(s *MeshState, m *member) Alert {
+	if m.clockAhead == 0 || !m.reachable() {
+		return Alert{}
+	}
+	return Alert{Text: "its clock differs by " + FormatDuration(m.clockAhead.Abs()) + " from that of " + s.members.self().Name}
+}
+
+func failsToWrite(_ *MeshState, m *member) Alert { return alertIf(m.Health != "OK", m.Health) }
+
+// alertDiskFree is the fraction of free disk space below which a node raises an alert.
+const alertDiskFree = 0.1
+
+func lacksDiskSpace(_ *MeshState, m *member) Alert {
+	v := m.Vitals
+	if refused := v.Refused().ByDisk; len(refused) > 0 {
+		return Alert{Grave: true, Text: "its disk is nearly full, so it refuses " + theTopics(refused)}
+	}
+	if v != nil && v.DiskTotal > 0 && v.DiskFree >= 0 {
+		if free := float64(v.DiskFree) / float64(v.DiskTotal); free < alertDiskFree {
+			return Alert{Grave: free < alertDiskFree/4, Text: fmt.Sprintf("%.1f%% of its disk is free", 100*free)}
+		}
+	}
+	return Alert{}
+}
+
+func failedToDrain(_ *MeshState, m *member) Alert {
+	if v := m.Vitals; v != nil && v.Drain != nil && v.Drain.State == "failed" {
+		return Alert{Text: fmt.Sprintf("draining failed, %s remaining: %s", Plural(v.Drain.Left(), "message"), v.Drain.Error)}
+	}
+	return Alert{}
+}
+
+func lacksReplicas(s *MeshState) []Alert {
+	list := copyAlerts(s.stoppedTopics(), s.topicsIn(AtRisk))
+	if short := s.topicsIn(Short); len(short) > 0 {
+		list = append(list, Alert{Text: "replicas of " + theTopics(short) + " are missing; one more failure is survived"})
+	}
+	explained := len(list) > 0 && len(s.members.answering()) < len(s.members) // each journal would repeat it
+	if explained || s.Limited {
+		return list
+	}
+	return slices.Concat(list, JournalAlerts(s.safeties.journals))
+}
+
+// JournalAlerts returns an alert for each replicated journal that has not all its copies in step.
+func JournalAlerts(all []api.Journal) (list []Alert) {
+	for i := range all {
+		if j := &all[i]; len(j.Warnings) > 0 {
+			text := "the journal of " + cmp.Or(j.Owner, "a removed node") + ": " + j.Warnings[len(j.Warnings)-1]
+			list = append(list, Alert{Kind: "replicas", Text: text})
+		}
+	}
+	return list
+}
+
+func isExposed(_ *MeshState, m *member) Alert {
+	if m.Vitals == nil {
+		return Alert{}
+	}
+	return Alert{Grave: true, Text: m.Vitals.Exposure}
+}
+
+func hasWeakerNodes(s *MeshState) (list []Alert) {
+	for _, w := range s.weaknesses {
+		list = append(list, Alert{Grave: w.Grave, Text: w.Text, Next: w.Next})
+	}
+	return list
+}

@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+func TestEachProblemHasAHarmlessNextStep(t *testing.T) {
+	for kind := range problemsByKind {
+		a := Alert{Kind: kind, Topic: "orders", Channel: "billing"}
+		step := a.nextStep()
+		if step == "" || strings.Contains(step, "{") || strings.Contains(step, "delete orders") || strings.Contains(step, "empty orders") {
+			t.Errorf("%s has the next step %q", kind, step)
+		}
+	}
+}
+
+func TestStatusCheckAndRiskShareProblems(t *testing.T) {
+	answer := func(path string, v any) func(*fakeFleet) { return func(f *fakeFleet) { f.answers[path] = v } }
+	fail := func(path string, status int) func(*fakeFleet) {
+		return func(f *fakeFleet) { f.nodes[1].fails = map[string]int{path: status} }
+	}
+	restoring := policyAnswer{Rules: policy.Rules{{Pattern: "new", Source: policy.Mesh, Policy: policy.Policy{"restoring": "r"}}}}
+	for says, arrange := range map[string]func(*fakeFleet){
+		"fails to reload":                    answer("/vitals", api.Vitals{ReloadFails: true}),
+		"cannot connect to n3":               answer("/vitals", api.Vitals{Links: &api.Links{Failing: []string{"id-n3"}}}),
+		"closed to clients: new":             answer("/policy", restoring),
+		"no quorum":                          answer("/journals", journalsOfThree("n2", "n3")),
+		"n2: its health cannot be checked":   fail("/vitals", 500),
+		"n2: its replicas cannot be checked": fail("/journals", 403),
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := replicatedFleet()
+			arrange(f)
+			s := laterState(t, f.admin())
+			_, err := s.Overview().Check()
+			for _, got := range []any{s.Alerts()[0], err, s.Risk().Warnings()} {
+				if !strings.Contains(fmt.Sprint(got), says) || !s.Alerts()[0].Grave {
+					t.Errorf("got %v, want the grave problem %q", got, says)
+				}
+			}
+		})
+	}
+}
+
+func TestCheckSkipsALiveNodeOnlyForLackOfRights(t *testing.T) {
+	for status, passes := range map[int]bool{401: true, 500: false} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeFleet(2, encodeTopics())
+			f.nodes[1].fails = map[string]int{"/stats": status, "/journals": status}
+			if skipped, err := laterState(t, f.admin()).Overview().Check(); (err == nil) != passes || len(skipped) != oneIf(passes) {
+				t.Errorf("after %d the check skips %q and returns %v", status, skipped, err)
+			}
+		})
+	}
+}
+
+func TestStockNsqdInThePlaceOfAMemberCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := replicatedFleet()
+		a := f.admin()
+		laterState(t, a)
+		f.set(1, func(n *fakeNode) {
+			n.status, n.stock, n.stats = "left", true, encodeTopics(api.Topic{Name: "invoices", Depth: 507})
+		})
+		s := laterState(t, a)
+		if got := s.topic("invoices").Depth; got != 507 || !strings.Contains(fmt.Sprint(s.Alerts()), "n2: has been replaced") {
+			t.Errorf("got a depth of %d and the alerts %v", got, s.Alerts())
+		}
+	})
+}
+
+func TestRiskNamesAHomeWithoutReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := replicatedFleet()
+		f.answers["/policy"] = policyAnswer{Rules: policy.Rules{
+			{Pattern: "orders", Source: policy.Mesh, Policy: policy.Policy{"key": "/k", "home": "node/id-n3"}},
+		}}
+		want := []string{"a crash of n3 stops the topic orders, whose home has no replica"}
+		if got := laterState(t, f.admin()).Risk().Warnings(); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
