@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -13,7 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
@@ -41,11 +42,12 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan := a.newPlanner(act, mesh).justBefore(ctx)
+	p := a.newPlanner(act, mesh)
+	p.foresee(ctx)
 	// The action continues if the user closes the page, so that it is not left half done.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(a.Timeout, actionTimeout))
 	defer cancel()
-	nodes, err := a.perform(ctx, mesh, act)
+	nodes, err := actions[act.Kind].run(a, ctx, mesh, act)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +57,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 		act.Body, act.Base64 = fmt.Sprintf("%d bytes", len(body)), false
 	}
 	now, u := time.Now(), UserOf(ctx)
-	r := &Result{Action: act, Nodes: nodes, Plan: plan, Key: strconv.FormatInt(now.UnixNano(), 36)}
+	r := &Result{Action: act, Nodes: nodes, Plan: p.conclude(context.WithoutCancel(ctx), nodes...), Key: strconv.FormatInt(now.UnixNano(), 36)}
 	r.summarize()
 	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
 		"ok", r.OK, "result", r.Account())
@@ -153,117 +155,58 @@ func (act *Action) message() ([]byte, error) {
 	return body, nil
 }
 
-// subject is the kind of object that an action applies to.
-type subject int
-
-const (
-	ofTopic   subject = iota
-	ofChannel         // together with its topic
-	ofQueue           // the waiting messages of a channel or, without one, of the topic itself
-	ofNode            // the one in Nodes, and no topic
-	ofClient          // a connection to the node in Nodes
-	ofPattern         // the policy for Pattern
-)
-
-// actionSpec describes a Kind of action.
-type actionSpec struct {
-	path     string // of the HTTP call that performs it
-	done     string // result text on success
-	about    subject
-	rights   access.Rights // to its subject; zero means Manage
-	meshWide bool          // members propagate it to the whole mesh
+func (a *Admin) pause(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
+		return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
+	})
 }
 
-var actions = map[Kind]actionSpec{
-	CreateTopic:    {path: "/topic/create", done: "created"},
-	CreateChannel:  {path: "/channel/create", done: "created", about: ofChannel},
-	DeleteTopic:    {path: "/topic/delete", done: "deleted", meshWide: true},
-	DeleteChannel:  {path: "/channel/delete", done: "deleted", about: ofChannel, meshWide: true},
-	PauseTopic:     {path: "/topic/pause", done: "paused", rights: access.Pause, meshWide: true},
-	UnpauseTopic:   {path: "/topic/unpause", done: "unpaused", rights: access.Pause, meshWide: true},
-	PauseChannel:   {path: "/channel/pause", done: "paused", about: ofChannel, rights: access.Pause, meshWide: true},
-	UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, rights: access.Pause, meshWide: true},
-	EmptyTopic:     {path: "/topic/empty", done: "emptied"},
-	EmptyChannel:   {path: "/channel/empty", done: "emptied", about: ofChannel},
-	Replay:         {path: "/channel/replay", done: "redelivering", about: ofChannel, rights: access.Move | access.Consume},
-	Tombstone:      {path: "/topic/tombstone", done: "tombstoned"},
-	Untombstone:    {path: "/topic/untombstone", done: "no longer tombstoned"},
-	Publish:        {path: "/pub", done: "published", rights: access.Publish},
-	Requeue:        {path: "/channel/requeue", done: "requeued", about: ofChannel, rights: access.Requeue},
-	ReleaseMessage: {path: "/channel/release", done: "released", about: ofChannel, rights: access.Requeue},
-	Move:           {path: "/channel/move", done: "moved", about: ofChannel, rights: access.Move | access.Consume},
-	MoveWaiting:    {path: "/waiting/move", done: "moved", about: ofQueue, rights: access.Move | access.Consume}, // below /topic or /channel
-	DropWaiting:    {path: "/waiting/drop", done: "deleted", about: ofQueue, rights: access.Move},
-	SendBack:       {path: "/waiting/return", done: "sent back", about: ofQueue, rights: access.Requeue},
-	SetPolicy:      {path: "/policy/set", done: "set for the whole mesh", about: ofPattern},
-	ChangePolicy:   {path: "/policy/change", done: "changed for the whole mesh", about: ofPattern},
-	DeletePolicy:   {path: "/policy/delete", done: "removed for the whole mesh", about: ofPattern},
-	DrainNode:      {path: "/drain", done: "draining", about: ofNode},
-	CancelDrain:    {path: "/drain/cancel", done: "no longer draining", about: ofNode},
-	ForgetNode:     {path: "/mesh/forget", done: "forgotten", about: ofNode},
-	Disconnect:     {path: "/client/disconnect", done: "disconnected", about: ofClient, rights: access.Requeue},
+// empty makes each node empty only its own queue, so that a home is emptied once.
+func (a *Admin) empty(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
+		return a.drop(ctx, m, a.nsqd(m), act.requestURI("scope", "local"), r)
+	})
 }
 
-// Known reports whether there is such an action.
-func (k Kind) Known() bool { return actions[k].path != "" }
+// reports says whether a member is asked what it has dropped. A command cannot tell which of its addresses would know.
+func (a *Admin) reports(m *member) bool { return !m.Stock && a.Outside == nil }
 
-// requestURI returns the path and query of the action's HTTP call. more holds extra parameters as name, value pairs.
-func (act *Action) requestURI(more ...string) string {
-	path := actions[act.Kind].path
-	switch about := actions[act.Kind].about; {
-	case about == ofQueue && act.Channel != "":
-		path = "/channel" + path
-	case about == ofQueue:
-		path = "/topic" + path
+// drop sends a delete or an empty to an API of a member, and keeps the report in r.
+func (a *Admin) drop(ctx context.Context, m *member, to caller, target string, r *NodeResult) error {
+	if !a.reports(m) {
+		return to.post(ctx, target, nil, nil)
 	}
-	return path + Query(append([]string{"topic", act.Topic, "channel", act.Channel, "pattern", act.Pattern}, more...)...)
+	var answer nodehttp.Raw
+	err := to.post(ctx, target+"&report=true", nil, &answer)
+	if errors.Is(err, errTimeout) || err == nil && json.Unmarshal(answer.Body, &r.dropped) != nil {
+		r.dropped.Uncounted = []string{m.Name}
+	}
+	return err
 }
 
-func (a *Admin) perform(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+// onOneNode calls the node that the action names, or this one.
+func (a *Admin) onOneNode(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	var more []string
-	switch act.Kind {
-	case CreateTopic, CreateChannel:
-		return a.create(ctx, mesh, act)
-	case DeleteTopic, DeleteChannel:
-		return a.remove(ctx, mesh, act)
-	case PauseTopic, UnpauseTopic, PauseChannel, UnpauseChannel:
-		return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
-			return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
-		})
-	case EmptyTopic, EmptyChannel: // each node for itself, so that a home is emptied once
-		return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
-			return a.nsqd(m).post(ctx, act.requestURI("scope", "local"), nil, nil)
-		})
-	case Tombstone, Untombstone:
-		return a.tombstone(ctx, mesh, act)
-	case Requeue, ReleaseMessage, Move, MoveWaiting, DropWaiting, SendBack:
-		return a.takeMessages(ctx, mesh, act)
-	case Replay:
-		return a.replay(ctx, mesh, act), nil
-	case SetPolicy, ChangePolicy, DeletePolicy:
-		return a.changePolicy(ctx, mesh, act), nil
-	case Publish:
-		if act.Defer > 0 {
-			more = []string{"defer", strconv.FormatInt(act.Defer.Milliseconds(), 10)}
-		}
-	case DrainNode:
+	switch {
+	case act.Kind == Publish && act.Defer > 0:
+		more = []string{"defer", strconv.FormatInt(act.Defer.Milliseconds(), 10)}
+	case act.Kind == DrainNode:
 		more = []string{"stay", "true"}
-	case Disconnect:
+	case act.Kind == Disconnect:
 		more = []string{"address", act.Client}
 	}
 	to := mesh.self()
 	if len(act.Nodes) == 1 {
-		if to = mesh.named(act.Nodes[0]); to == nil {
-			return nil, errInvalidNode
-		}
-	}
-	if act.Kind == ForgetNode {
-		return a.onLookupd(ctx, mesh, act, nil, "", "node", to.ID), nil
+		to = mesh.named(act.Nodes[0]) // admit has checked the name
 	}
 	body, _ := act.message() // only publishing needs one, and it has been checked
 	return runOnEach(ctx, memberList{to}, func(ctx context.Context, m *member, _ *NodeResult) error {
 		return a.nsqd(m).post(ctx, act.requestURI(more...), body, nil)
 	}), nil
+}
+
+func (a *Admin) forgetNode(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+	return a.onLookupd(ctx, mesh, act, "", "node", mesh.named(act.Nodes[0]).ID), nil
 }
 
 // nodeFunc performs an action on one member. It may set the result's text and message count.
@@ -316,17 +259,20 @@ func (a *Admin) onTopicNodes(ctx context.Context, mesh memberList, act Action, d
 }
 
 // onLookupd sends an action to this node's own lookupd, which passes it on to the whole mesh.
-func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, body []byte, done string, more ...string) []NodeResult {
+func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, done string, more ...string) []NodeResult {
 	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, m *member, r *NodeResult) error {
 		r.Text, r.Lookups = done, true
-		return a.own.lookupd.post(ctx, act.requestURI(more...), body, nil)
+		if actions[act.Kind].lost != nil {
+			return a.drop(ctx, m, a.own.lookupd, act.requestURI(), r)
+		}
+		return a.own.lookupd.post(ctx, act.requestURI(more...), nil, nil)
 	})
 }
 
 // create registers the name with lookups and creates the topic on the named nodes. If none are named, a channel is created on the
 // nodes that have its topic.
 func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
-	known := a.onLookupd(ctx, mesh, act, nil, "known to lookups")
+	known := a.onLookupd(ctx, mesh, act, "known to lookups")
 	if !known[0].OK || len(act.Nodes) == 0 && (act.Kind == CreateTopic || !slices.ContainsFunc(mesh, func(m *member) bool { return m.has(act.Topic) && !m.lacksPort() })) {
 		return known, nil
 	}
@@ -345,13 +291,13 @@ func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]Node
 	if err := a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(act.Topic), nil); hasStatus(err, http.StatusNotFound) {
 		return nil, errNothingToDo
 	}
-	known := a.onLookupd(ctx, mesh, act, nil, "no longer known to lookups")
+	known := a.onLookupd(ctx, mesh, act, "no longer known to lookups")
 	unknown := hasStatus(known[0].err, http.StatusNotFound)
 	if !known[0].OK && !unknown { // the catalog has no quorum, so no node may delete it
 		return known, nil
 	}
 	all, err := a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
-		err := a.nsqd(m).post(ctx, act.requestURI("scope", "mesh"), nil, nil)
+		err := a.drop(ctx, m, a.nsqd(m), act.requestURI("scope", "mesh"), r)
 		if !unknown && hasStatus(err, http.StatusNotFound) { // the propagated delete arrived first
 			return nil
 		}
@@ -359,6 +305,9 @@ func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]Node
 	})
 	if errors.Is(err, errNothingToDo) && !unknown {
 		return known, nil
+	}
+	if err == nil {
+		all[0].dropped.Add(known[0].dropped)
 	}
 	return all, err
 }
@@ -380,7 +329,7 @@ func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]N
 		}
 		topic := Action{Kind: DeleteTopic, Topic: act.Topic}
 		r.Text = "tombstoned, and the topic deleted"
-		return a.nsqd(m).post(ctx, topic.requestURI("scope", "local"), nil, nil)
+		return a.drop(ctx, m, a.nsqd(m), topic.requestURI("scope", "local"), r)
 	}), nil
 }
 
@@ -407,7 +356,7 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var taken api.Affected
 		err := a.nsqd(m).post(ctx, act.requestURI(more...), nil, &taken)
-		r.Messages = int64(taken.Messages)
+		r.note(act.Kind, taken)
 		r.Text = actions[act.Kind].done + " " + Plural(r.Messages, "message")
 		if taken.Withheld {
 			r.Text += " (" + LettersWithheld + ")"
@@ -416,7 +365,7 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 	})
 }
 
-// summarize sets the text of each node's result and the overall summary, and completes the plan.
+// summarize sets the text of each node's result and the overall summary.
 func (r *Result) summarize() {
 	spec, all, failed := actions[r.Action.Kind], len(r.Nodes), 0
 	var messages, skipped int64
@@ -434,20 +383,12 @@ func (r *Result) summarize() {
 		}
 	}
 	r.OK = failed == 0
-	if !slices.ContainsFunc(r.Nodes, func(n NodeResult) bool { return n.OK || errors.Is(n.err, errTimeout) }) { // nothing was taken away
-		r.Plan = api.Plan{}
-	}
-	switch act := &r.Action; act.Kind {
-	case DropWaiting:
-		r.Plan = act.dropped(int(messages))
-	case Replay:
-		r.Plan = api.Replay{Skipped: skipped}.Plan(act.Topic, act.Channel)
+	if r.Action.Kind == Replay {
 		spec.done, messages = replayText(messages, skipped), 0
 	}
 	switch {
 	case r.OK && all == 1 && spec.about == ofPattern:
 		r.Summary, r.Policy = r.Nodes[0].Text, r.Nodes[0].policy
-		r.Plan = r.Policy.Plan()
 	case r.OK && all == 1:
 		r.Summary = r.Nodes[0].Text + " on " + r.Nodes[0].Node
 	case r.OK && messages > 0:
@@ -479,7 +420,7 @@ func (a *Admin) PreviewReplay(ctx context.Context, topic, channel, from string) 
 }
 
 // replay moves a channel to a point in its topic's history. The local lookupd forwards the request to the other nodes.
-func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []NodeResult) {
+func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []NodeResult, _ error) {
 	var answer api.Replay
 	own := runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, _ *NodeResult) error {
 		return a.own.lookupd.post(ctx, act.requestURI("from", act.From), nil, &answer)
@@ -489,16 +430,16 @@ func (a *Admin) replay(ctx context.Context, mesh memberList, act Action) (all []
 		if m := mesh.named(n.Node); m != nil {
 			one.Node, one.Address = m.Name, m.Address
 		}
-		one.Messages, one.skipped, one.Text = n.Again, n.Skipped, replayText(n.Again, n.Skipped)
+		one.note(Replay, &api.Replay{Again: n.Again, Skipped: n.Skipped})
 		if n.Error != "" {
 			one.OK, one.err = false, errors.New(n.Error)
 		}
 		all = append(all, one)
 	}
 	if all == nil { // it failed
-		return own
+		return own, nil
 	}
-	return all
+	return all, nil
 }
 
 func replayText(again, skipped int64) string {

@@ -52,7 +52,10 @@ type Options struct {
 	// RemovedEarly returns how many retained messages each topic has lost to a full disk since the last call. It may be nil.
 	RemovedEarly func() map[string]int64
 
-	// Names serves RecordChanges. With nil, that records every create, and counts only the messages of this node.
+	// Known reports whether the mesh has a topic or channel, so that to create it again is no event. It may be nil.
+	Known func(topic, channel string) bool
+
+	// Deprecated: use Known.
 	Names Names
 
 	// Share gives a batch of events to other nodes, for their KeepCopies. It may be nil.
@@ -117,6 +120,7 @@ func New(o Options) *Admin {
 	if o.MeshVersion == nil {
 		o.MeshVersion = func() uint64 { return 0 }
 	}
+	o = o.upToDate()
 	if o.Gate == nil {
 		o.Gate = access.NewGate(access.Options{Users: o.Users, Log: o.Log})
 	}

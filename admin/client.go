@@ -64,9 +64,6 @@ func (c caller) port() nodehttp.Port {
 	return nodehttp.Port{Client: c.client, URL: c.base, Fallback: c.gossip, Header: quietly, Token: c.token, Guard: c.guard, Member: c.member}
 }
 
-// localCaller is the RemoteAddr of the requests that the pages pass to this node's own handlers.
-const localCaller = nodehttp.LocalCaller
-
 // shortError shortens an error for display. It drops the URL, because the node is named next to the error.
 func shortError(err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {

@@ -469,6 +469,7 @@ type NodeResult struct {
 	stock   bool // the node is a stock nsqd
 	err     error
 	skipped int64 // by a replay
+	dropped api.Dropped
 	policy  *api.PolicyChange
 }
 

@@ -478,7 +478,7 @@ func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 	}
 	asked := req.Clone(req.Context())
 	asked.URL.Path, asked.URL.RawPath = "/config/"+req.PathValue("opt"), ""
-	a.RecordChanges(a.Nsqd).ServeHTTP(w, asked)
+	a.Nsqd.ServeHTTP(w, asked)
 }
 
 // lookupdAddresses returns the addresses of the lookup APIs. Nodes discover each other, so a PUT is validated and then ignored.

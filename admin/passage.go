@@ -34,13 +34,13 @@ type passage struct{ admin *Admin }
 const maxPassedBody = 64 << 20
 
 func (p passage) toLookupd(w http.ResponseWriter, req *http.Request) {
-	p.serveHere(w, inner(req), p.admin.Doors.Lookupd, p.admin.RecordLookupChanges)
+	p.serveHere(w, inner(req), p.admin.Doors.Lookupd)
 }
 
 func (p passage) toNsqd(w http.ResponseWriter, req *http.Request) {
 	node := req.PathValue("node")
 	if node == nodehttp.Self || node == p.admin.Address {
-		p.serveHere(w, inner(req), p.admin.Doors.Nsqd, p.admin.RecordChanges)
+		p.serveHere(w, inner(req), p.admin.Doors.Nsqd)
 		return
 	}
 	members, err := p.admin.recentMembers(req.Context())
@@ -82,12 +82,12 @@ func (p passage) admit(w http.ResponseWriter, req *http.Request, to GuardedAPI) 
 	return needs, true
 }
 
-func (p passage) serveHere(w http.ResponseWriter, req *http.Request, to GuardedAPI, recorded func(http.Handler) http.Handler) {
+func (p passage) serveHere(w http.ResponseWriter, req *http.Request, to GuardedAPI) {
 	if _, admitted := p.admit(w, req, to); !admitted {
 		return
 	}
 	user := UserOf(req.Context())
-	recorded(to).ServeHTTP(w, req.WithContext(access.As(req.Context(), &user.Principal)))
+	to.ServeHTTP(w, req.WithContext(access.As(req.Context(), &user.Principal)))
 }
 
 func (p passage) passOn(w http.ResponseWriter, req *http.Request, to *member) {

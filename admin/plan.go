@@ -26,25 +26,16 @@ func (a *Admin) Preview(ctx context.Context, act Action) (*Result, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(a.Timeout, actionTimeout))
 	defer cancel()
-	r, p := &Result{Action: act, OK: true, Nodes: []NodeResult{}}, a.newPlanner(act, mesh)
-	switch {
-	case actions[act.Kind].about == ofPattern:
-		r.Policy = new(api.PolicyChange)
-		c := act.policyChange()
-		err = a.own.lookupd.post(ctx, "/policy/preview"+Query("pattern", c.Pattern, "action", string(c.Verb)), c.Body(), r.Policy)
-		r.Plan = r.Policy.Plan()
-	case act.Kind == Replay:
-		var moved api.Replay
-		moved, err = a.PreviewReplay(ctx, act.Topic, act.Channel, act.From)
-		r.Plan = moved.Plan(act.Topic, act.Channel)
-	case act.Kind == DropWaiting:
-		r.Plan = p.chosen(ctx)
-	default:
-		r.Plan = p.before(ctx)
+	p := a.newPlanner(act, mesh)
+	if plan := actions[act.Kind].plan; plan != nil {
+		plan(p, ctx)
+	} else if act.dropsQueue() {
+		actions[act.Kind].lost(p, ctx, p.countQueue(ctx))
 	}
-	if err != nil {
-		return nil, refusalOf(err)
+	if p.refused != nil {
+		return nil, refusalOf(p.refused)
 	}
+	r := &Result{Action: act, OK: true, Nodes: []NodeResult{}, Plan: p.plan, Policy: p.changed}
 	r.Summary = cmp.Or(strings.Join(r.Plan.Warnings(), "; "), "nothing is lost")
 	return r, nil
 }
@@ -60,17 +51,21 @@ func refusalOf(err error) error {
 	return err
 }
 
-// planner works out the plan of one action. It asks nodes only what a stock nsqd can answer too.
+// planner works out the plan of one action.
 type planner struct {
 	a     *Admin
 	act   Action
 	nodes memberList // that the action concerns
 	plan  api.Plan
+
+	counted api.Dropped // beforehand, on the nodes that give no report
+	changed *api.PolicyChange
+	refused error // a node's reason why the action would fail
 }
 
 // newPlanner returns a planner for the nodes that an action names or, if it names none, for all that may have its topic.
 func (a *Admin) newPlanner(act Action, mesh memberList) *planner {
-	p := &planner{a: a, act: act}
+	p := &planner{a: a, act: act, plan: act.Kind.Plan()}
 	if len(act.Nodes) > 0 {
 		p.nodes, _ = mesh.targets(act.Topic, act.Nodes) // admit has checked the names
 		return p
@@ -83,36 +78,64 @@ func (a *Admin) newPlanner(act Action, mesh memberList) *planner {
 	return p
 }
 
-// countTimeout is how long a change waits for its plan. A node that is slower counts as not counted.
+// countTimeout is how long a change waits for foresee. A node that is slower counts as not counted.
 const countTimeout = 500 * time.Millisecond
 
-// justBefore is like before, for a change that is waiting.
-func (p *planner) justBefore(ctx context.Context) api.Plan {
+// foresee finds out what nobody will report after the action, such as the messages of stock nsqds.
+func (p *planner) foresee(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	return p.before(ctx)
+	p.nodes = slices.DeleteFunc(p.nodes, p.a.reports)
+	if spec := actions[p.act.Kind]; spec.foreseen {
+		spec.plan(p, ctx)
+	} else if p.act.dropsQueue() && len(p.nodes) > 0 {
+		p.counted = p.countQueue(ctx)
+	}
 }
 
-// before returns the part of the plan that only the state before the action tells. For policies, replays and dropped messages the nodes
-// report the rest in their answers.
-func (p *planner) before(ctx context.Context) api.Plan {
-	switch p.act.Kind {
-	case DeleteTopic, DeleteChannel:
-		p.delete(ctx)
-	case Tombstone:
-		if p.act.Delete {
-			p.delete(ctx)
-		}
-	case EmptyTopic, EmptyChannel:
-		p.empty(ctx)
-	case Move, MoveWaiting:
-		p.move(ctx)
-	case DrainNode:
-		p.drain(ctx)
-	case ForgetNode:
-		p.forget(ctx)
+// conclude returns what the action has taken away, by the reports of the nodes.
+func (p *planner) conclude(ctx context.Context, nodes ...NodeResult) api.Plan {
+	var messages, skipped int64
+	mayBeDone := false
+	for i := range nodes {
+		n := &nodes[i]
+		mayBeDone = mayBeDone || n.err == nil || errors.Is(n.err, errTimeout) || n.dropped.Topics != nil
+		messages, skipped = messages+n.Messages, skipped+n.skipped
+		p.counted.Add(n.dropped)
+		n.dropped = api.Dropped{} // the log keeps the result
+	}
+	switch {
+	case !mayBeDone:
+		return api.Plan{}
+	case nodes[0].policy != nil:
+		return nodes[0].policy.Plan()
+	case p.act.Kind == Replay:
+		return api.Replay{Skipped: skipped}.Plan(p.act.Topic, p.act.Channel)
+	case p.act.Kind == DropWaiting:
+		return p.act.dropped(int(messages))
+	case p.act.dropsQueue():
+		p.plan.Add(api.Plan{Uncounted: p.counted.Uncounted})
+		actions[p.act.Kind].lost(p, ctx, p.counted)
 	}
 	return p.plan
+}
+
+// dropsQueue reports whether the action deletes or empties a topic or channel.
+func (act *Action) dropsQueue() bool {
+	return actions[act.Kind].lost != nil && (act.Kind != Tombstone || act.Delete)
+}
+
+func (p *planner) policy(ctx context.Context) {
+	c := p.act.policyChange()
+	p.changed = new(api.PolicyChange)
+	target := "/policy/preview" + Query("pattern", c.Pattern, "action", string(c.Verb))
+	p.refused = p.a.own.lookupd.post(ctx, target, c.Body(), p.changed)
+	p.plan = p.changed.Plan()
+}
+
+func (p *planner) replay(ctx context.Context) {
+	moved, err := p.a.PreviewReplay(ctx, p.act.Topic, p.act.Channel, p.act.From)
+	p.plan, p.refused = moved.Plan(p.act.Topic, p.act.Channel), err
 }
 
 // count asks the nodes, past the cache, and notes those that do not answer.
@@ -138,14 +161,19 @@ func count[T any](ctx context.Context, p *planner, nodes memberList, target stri
 // topics returns each node's part of the action's topic, or of all topics, with the channels that the action concerns.
 func (p *planner) topics(ctx context.Context) (all []api.Topic) {
 	for _, s := range count[api.Stats](ctx, p, p.nodes, statsTarget+"&include_mem=false&topic="+url.QueryEscape(p.act.Topic)) {
-		for _, t := range s.Topics {
-			t.Channels = slices.DeleteFunc(t.Channels, func(c api.Channel) bool {
-				return c.Name != p.act.Channel && (p.act.Channel != "" || names.Tail(c.Name)) // a tail has only copies
-			})
-			all = append(all, t)
-		}
+		all = append(all, s.Topics...)
 	}
-	return all
+	return p.concerned(all)
+}
+
+// concerned removes the channels that the action does not concern.
+func (p *planner) concerned(topics []api.Topic) []api.Topic {
+	for i := range topics {
+		topics[i].Channels = slices.DeleteFunc(slices.Clone(topics[i].Channels), func(c api.Channel) bool {
+			return c.Name != p.act.Channel && (p.act.Channel != "" || names.Tail(c.Name)) // a tail has only copies
+		})
+	}
+	return topics
 }
 
 // rules returns the policies of a topic, or all. A stock nsqd has none.
@@ -177,10 +205,10 @@ func (p *planner) markLetters(ctx context.Context) {
 	}
 }
 
-func (p *planner) delete(ctx context.Context) {
+func (p *planner) deleted(ctx context.Context, d api.Dropped) {
 	var consumers, ids int64
 	topic, whole := p.act.Topic, p.act.Channel == ""
-	for _, t := range p.topics(ctx) {
+	for _, t := range p.concerned(d.Topics) {
 		for i := range t.Channels {
 			p.dropChannel(topic, &t.Channels[i])
 			consumers += t.Channels[i].ClientCount
@@ -191,9 +219,7 @@ func (p *planner) delete(ctx context.Context) {
 		}
 	}
 	p.markLetters(ctx)
-	if whole {
-		p.dropHistory(ctx)
-	}
+	p.drop(topic, "", api.Retained, d.Retained)
 	if consumers > 0 {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this disconnects %s of %s", Plural(consumers, "consumer"), p.act.queue()))
 	}
@@ -202,18 +228,24 @@ func (p *planner) delete(ctx context.Context) {
 	}
 }
 
-func (p *planner) dropHistory(ctx context.Context) {
-	topic := p.act.Topic
-	if l := p.rules(ctx, topic).For(topic); l.Retain == 0 && l.RetainBytes == 0 { // measuring a disk is expensive
-		return
+// countQueue returns what the nodes would report if they deleted or emptied the queue now.
+func (p *planner) countQueue(ctx context.Context) api.Dropped {
+	topic, empties := p.act.Topic, p.act.Kind == EmptyTopic || p.act.Kind == EmptyChannel
+	if empties {
+		p.leaveOutAbsent()
+	}
+	all := api.Dropped{Topics: p.topics(ctx)}
+	if l := p.rules(ctx, topic).For(topic); empties || p.act.Channel != "" || l.Retain == 0 && l.RetainBytes == 0 {
+		return all // measuring a disk is expensive
 	}
 	for _, d := range count[api.Disk](ctx, p, p.nodes.withoutStock(), "/disk"+Query("topic", topic)) {
 		for _, t := range d.Topics {
 			if t.Topic == topic {
-				p.drop(topic, "", api.Retained, t.RetainedMessages)
+				all.Retained += t.RetainedMessages
 			}
 		}
 	}
+	return all
 }
 
 // leaveOutAbsent is for the actions that never reach a node that is down.
@@ -221,10 +253,9 @@ func (p *planner) leaveOutAbsent() {
 	p.nodes = slices.DeleteFunc(p.nodes, func(m *member) bool { return !m.reachable() })
 }
 
-func (p *planner) empty(ctx context.Context) {
-	p.leaveOutAbsent()
+func (p *planner) emptied(ctx context.Context, d api.Dropped) {
 	kept, total := map[string]bool{}, int64(0)
-	for _, t := range p.topics(ctx) {
+	for _, t := range p.concerned(d.Topics) {
 		if p.act.Kind == EmptyTopic {
 			p.drop(t.Name, "", api.Waiting, t.Depth)
 		}
@@ -248,8 +279,8 @@ func (p *planner) empty(ctx context.Context) {
 // maxSought is the number of ids up to which a preview searches for each message.
 const maxSought = 20
 
-// chosen returns the plan of dropping the messages with some ids, or all that wait.
-func (p *planner) chosen(ctx context.Context) api.Plan {
+// chosen plans to drop the messages with some ids, or all that wait.
+func (p *planner) chosen(ctx context.Context) {
 	topic, channel := p.act.Topic, p.act.Channel
 	switch ids := len(p.act.IDs); {
 	case ids > maxSought:
@@ -269,7 +300,6 @@ func (p *planner) chosen(ctx context.Context) api.Plan {
 		}
 	}
 	p.markLetters(ctx)
-	return p.plan
 }
 
 func (p *planner) dropByID(ctx context.Context, id string) {

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -85,40 +83,26 @@ func TestEmptyIDDoesNotStandForAllMessages(t *testing.T) {
 	}
 }
 
-type topicOnTwoNodes struct{}
-
-func (topicOnTwoNodes) Known(topic, _ string) bool { return topic == "topic-1" }
-func (topicOnTwoNodes) Tombstoned(string) bool     { return false }
-
-func (topicOnTwoNodes) Holders(string) []api.Member {
-	return []api.Member{{Self: true}, {Name: "n2", Status: "alive", BroadcastAddress: "10.0.0.2", HTTPPort: 4151}}
+func TestNodeThatGivesNoReportIsNamed(t *testing.T) {
+	f := newFakeFleet(2, []byte(statsInEveryState))
+	act := Action{Kind: EmptyChannel, Topic: "topic-1", Channel: "a", Nodes: []string{"n2"}}
+	r, err := f.patientAdmin().Do(WithUser(t.Context(), anAdmin), act)
+	if err != nil || r.Account() != "emptied on n2; messages on n2 could not be counted" || f.nodes[1].asked > 0 {
+		t.Errorf("got %+v, %v, after %d requests for counters", r, err, f.nodes[1].asked)
+	}
 }
 
-func TestHTTPCallIsRecordedWithWhatItsScopeHolds(t *testing.T) {
-	for target, want := range map[string]string{
-		"/channel/delete?topic=topic-1&channel=a":             "222 messages",
-		"/channel/delete?topic=topic-1&channel=a&scope=local": "111 messages",
-		"/channel/empty?topic=topic-1&channel=a&preview=true": "111 messages", // the route has no preview
-		"/topic/delete?topic=topic-1&channel=a":               "2,232 messages",
-		"/raft/off":                                           "no longer have one order",
-		"/topic/create?topic=new":                             "created",
-		"/topic/create?topic=topic-1":                         "",
-		"/policy/delete?pattern=t&preview=1":                  "",
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			a := newFakeFleet(2, []byte(statsInEveryState)).admin()
-			a.Names = topicOnTwoNodes{}
-			h := a.RecordChanges(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, target, nil))
-			got := ""
-			for _, e := range a.events.latest(1) {
-				got = e.Result.Account()
-			}
-			if !strings.Contains(got, want) || want == "" && got != "" {
-				t.Errorf("%s: recorded %q, want %q", target, got, want)
-			}
-		})
-	}
+func TestStockNsqdIsCountedBeforehand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(2, []byte(statsInEveryState))
+		stock := &member{NodeRow: NodeRow{Name: "n2", Address: f.address(1), Stock: true, Status: "alive"}}
+		act := Action{Kind: EmptyChannel, Topic: "topic-1", Channel: "a", Nodes: []string{"n2"}}
+		p := f.admin().newPlanner(act, memberList{stock})
+		p.foresee(t.Context())
+		if got := fmt.Sprint(p.conclude(t.Context(), NodeResult{}).Warnings()); !strings.Contains(got, "111 messages") {
+			t.Errorf("got %s", got)
+		}
+	})
 }
 
 func TestCallsOfOneChangeAddUpAndOtherChangesStayApart(t *testing.T) {

@@ -114,15 +114,15 @@ func (a *Admin) PreviewPolicy(ctx context.Context, act Action) (report api.Polic
 }
 
 // changePolicy performs an action on a policy. Its text has the previous settings, so that the change can be undone from the log.
-func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) []NodeResult {
+func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, r *NodeResult) error {
 		var report api.PolicyChange
 		err := a.own.lookupd.post(ctx, act.requestURI(), act.policyChange().Body(), &report)
 		if err == nil {
-			r.Text, r.policy = describeChange(act.Kind, report), &report
+			r.note(act.Kind, report)
 		}
 		return err
-	})
+	}), nil
 }
 
 func describeChange(kind Kind, r api.PolicyChange) string {

@@ -84,8 +84,11 @@ func (k Kind) Need(topic, channel string) access.Need {
 	return access.Need{Rights: k.rights(), Topic: topic, Channel: channel, SomeTopic: topic == ""}
 }
 
-// needs returns all that an action requires. It is what the nodes' own routes ask for, which the Admin calls with the rights of a node.
-func (act *Action) needs() []access.Need {
+// needs is Needs for Do, which only registers a name unless the action names nodes.
+func (act *Action) needs() []access.Need { return act.Needs(len(act.Nodes) == 0) }
+
+// Needs returns all that an action requires, through any port. ofLookups says that only the lookup API executes it.
+func (act *Action) Needs(ofLookups bool) []access.Need {
 	switch {
 	case act.Kind == Move || act.Kind == MoveWaiting:
 		return access.ToMove(act.Topic, act.Channel, act.To)
@@ -94,6 +97,9 @@ func (act *Action) needs() []access.Need {
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
 	n.SomeTopic = false
-	n.OnlyLookups = (act.Kind == CreateTopic || act.Kind == CreateChannel) && len(act.Nodes) == 0
+	n.OnlyLookups = ofLookups && actions[act.Kind].registers
+	if act.Kind == CreateChannel && act.From != "" {
+		return []access.Need{n, {Rights: Replay.rights(), Topic: n.Topic, Channel: n.Channel}}
+	}
 	return []access.Need{n}
 }

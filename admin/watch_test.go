@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 func TestNodeEventsAreRecorded(t *testing.T) {
@@ -116,49 +117,6 @@ func TestCrashIsCountedByTheCountersBeforeIt(t *testing.T) {
 	})
 }
 
-func TestHTTPChangesAreRecorded(t *testing.T) {
-	a := newFakeFleet(1, fakeStats(1)).admin()
-	h := a.RecordChanges(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if req.URL.Query().Get("topic") == "none" {
-			w.WriteHeader(http.StatusNotFound)
-		}
-	}))
-	for _, c := range []struct{ method, target, agent string }{
-		{"POST", "/topic/delete?topic=old", "curl/8"},
-		{"POST", "/topic/delete?topic=none", "curl/8"},
-		{"POST", "/topic/delete?topic=disguised", api.QuietAgent},
-		{"POST", "/topic/delete?topic=by-the-own-pages", api.QuietAgent},
-		{"POST", "/pub?topic=old", "curl/8"},
-		{"GET", "/topic/delete?topic=old", "curl/8"},
-		{"POST", "/channel/replay?topic=old&channel=c&from=1h&preview=true", "curl/8"},
-		{"POST", "/channel/waiting/drop?topic=old&channel=c", "curl/8"},
-	} {
-		req := httptest.NewRequest(c.method, c.target, nil)
-		req.Header.Set("User-Agent", c.agent)
-		if strings.HasSuffix(c.target, "by-the-own-pages") {
-			req.RemoteAddr = localCaller
-		}
-		h.ServeHTTP(httptest.NewRecorder(), req)
-	}
-	var got []string
-	for _, e := range a.events.latest(maxAuditEntries) {
-		got = append(got, string(e.Action.Kind)+" "+e.Action.Topic+e.Action.Channel+" "+e.Through)
-	}
-	if want := []string{"drop-waiting oldc HTTP curl/8", "delete-topic disguised HTTP nsqmesh-admin", "delete-topic old HTTP curl/8"}; !slices.Equal(got, want) {
-		t.Errorf("recorded %q, want %q", got, want)
-	}
-}
-
-func TestPublishesAndLookupsPassWithoutAllocations(t *testing.T) {
-	h := newFakeFleet(1, fakeStats(1)).admin().RecordChanges(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	for method, target := range map[string]string{"POST": "/pub?topic=t", "GET": "/lookup?topic=t"} {
-		w, req := httptest.NewRecorder(), httptest.NewRequest(method, target, nil)
-		if got := testing.AllocsPerRun(1000, func() { h.ServeHTTP(w, req) }); got > 0 {
-			t.Errorf("%s %s: got %v allocations, want none", method, target, got)
-		}
-	}
-}
-
 func TestOnlyAnActionExplainsACallOfThePages(t *testing.T) {
 	now := time.Now()
 	call := AuditEntry{When: now, Through: "HTTP " + api.QuietAgent, Action: Action{Kind: DeleteTopic, Topic: "t"}}
@@ -195,9 +153,12 @@ func TestDuplicateEventsAreMerged(t *testing.T) {
 
 func TestEachChangeOfAPolicyIsAnEventWithItsValues(t *testing.T) {
 	a, retain := newFakeFleet(1, fakeStats(1)).admin(), 0
-	h := a.RecordChanges(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	hours := func(n int) policy.Policy { return policy.Policy{"retain": fmt.Sprint(n, "h")} }
+	h := a.RecordChanges(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
 		retain++
-		fmt.Fprintf(w, `{"before":{"retain":"%dh"},"after":{"retain":"%dh"}}`, retain, retain+1)
+		(*Admin)(nil).Execute(req, Action{Kind: ChangePolicy, Pattern: "inv*"}, func() (any, error) {
+			return api.PolicyChange{Before: hours(retain), After: hours(retain + 1)}, nil
+		})
 	}))
 	for range 3 {
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/policy/change?pattern=inv*", nil))

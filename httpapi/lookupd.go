@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node"
@@ -41,6 +42,7 @@ type LookupdOptions struct {
 	HTTPSPort int             // where the same API is served with TLS; 0 if it is not
 	Done      <-chan struct{} // closed when the node stops, which ends all watches
 	Gate      *access.Gate    // nil lets everybody in
+	Events    *admin.Admin    // records the changes; may be nil
 	Log       *slog.Logger
 
 	Weaknesses func() []api.Weakness // of the whole mesh; may be nil
@@ -56,6 +58,7 @@ type lookupdAPI struct {
 // NewLookupd returns the HTTP API of an nsqlookupd, with additions for meshes: /watch, /mesh and lookups for publishers.
 func NewLookupd(o LookupdOptions) http.Handler {
 	r := newRouter(o.Gate, o.Log)
+	r.events, r.ofLookups = o.Events, true
 	a := &lookupdAPI{LookupdOptions: o, routes: r, instance: rand.Text()[:8]}
 	r.plain(openapi.Ping, nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
 	r.api(opGetInfo, nothing, func(*http.Request, *params) (any, error) {
@@ -66,19 +69,19 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	r.quiet(opLookup, nothing, a.consistent(a.lookup))
 	r.quiet(opLookupNodes, nothing, a.consistent(a.nodes))
 	r.api(opListRegistrations, viewsAll, func(*http.Request, *params) (any, error) { return a.Directory.Registrations(), nil })
-	m, registers := a.Metadata, onlyLookups(ofTopic(access.Manage))
-	r.api(opCreateTopic, registers, onTopic(errInvalidArgTopic, m.CreateTopic))
-	r.api(opDeleteTopic, ofTopic(access.Manage), onTopic(nil, a.deleteTopic))
-	r.api(opTombstone, registers, onProducer(a.tombstone))
-	r.api(opUntombstone, registers, onProducer(a.untombstone))
-	r.api(opCreateChannel, onlyLookups(createsChannel), createFrom(onChannel(m.CreateChannel), a.Node))
-	r.api(opReplayChannel, replays, replay(a.Node))
-	r.api(opDeleteChannel, ofChannel(access.Manage), onChannel(a.deleteChannel))
+	m := a.Metadata
+	r.change(opCreateTopic, admin.CreateTopic, onTopic(errInvalidArgTopic, m.CreateTopic))
+	r.change(opDeleteTopic, admin.DeleteTopic, dropping(onTopic(nil, a.deleteTopic)))
+	r.change(opTombstone, admin.Tombstone, onProducer(a.tombstone))
+	r.change(opUntombstone, admin.Untombstone, onProducer(a.untombstone))
+	r.change(opCreateChannel, admin.CreateChannel, createFrom(onChannel(m.CreateChannel), a.Node))
+	r.change(opReplayChannel, admin.Replay, replay(a.Node))
+	r.change(opDeleteChannel, admin.DeleteChannel, dropping(onChannel(a.deleteChannel)))
 	addFind(r, a.Node)
 	r.raw(opWatch, nothing, a.watch)
 	r.api(opListMembers, nothing, a.mesh)
 	if a.Mesh != nil {
-		r.api(opForgetMember, managesAll, a.forget)
+		r.change(opForgetMember, admin.ForgetNode, a.forget)
 	}
 	if a.Raft != nil {
 		a.addRaft(r)
@@ -131,8 +134,8 @@ func (a *lookupdAPI) deleteChannel(ctx context.Context, topic, channel string) e
 }
 
 // onProducer acts on a topic of one producer.
-func onProducer(act func(topic, node string) error) handler {
-	return func(_ *http.Request, q *params) (any, error) {
+func onProducer(act func(topic, node string) error) executor {
+	return func(_ *http.Request, q *params, _ admin.Action) (any, error) {
 		topic, node := q.required("topic"), q.required("node")
 		if q.err != nil {
 			return nil, q.err

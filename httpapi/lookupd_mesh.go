@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -128,8 +129,8 @@ var errNodeNotFound = &apiError{http.StatusNotFound, "NODE_NOT_FOUND"}
 
 // forget removes a member that is permanently gone, given by its name, id or gossip address. If several share a name, it picks one
 // that is not alive.
-func (a *lookupdAPI) forget(_ *http.Request, q *params) (any, error) {
-	node := q.required("node")
+func (a *lookupdAPI) forget(_ *http.Request, q *params, act admin.Action) (any, error) {
+	node := act.Nodes[0]
 	if node == "" {
 		q.fail(missingArg("node"))
 	}
@@ -163,29 +164,31 @@ type Raft interface {
 
 func (a *lookupdAPI) addRaft(r *router) {
 	r.api(opGetRaft, viewsAll, func(*http.Request, *params) (any, error) { return a.Raft.Status(), nil })
-	r.api(opTransferRaft, managesAll, onRaft("to", a.Raft.Transfer))
-	r.api(opRemoveFromRaft, managesAll, onRaft("server", a.Raft.Remove))
-	r.api(opSnapshotRaft, managesAll, onRaft("", func(context.Context, string) error { return a.Raft.Snapshot() }))
-	r.api(opTurnRaftOn, managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, false) }))
-	r.api(opTurnRaftOff, managesAll, onRaft("", func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, true) }))
+	r.change(opTransferRaft, admin.RaftTransfer, onRaft(a.Raft.Transfer))
+	r.change(opRemoveFromRaft, admin.RaftRemove, onRaft(a.Raft.Remove))
+	r.api(opSnapshotRaft, managesAll, func(*http.Request, *params) (any, error) { return nil, raftError(a.Raft.Snapshot()) })
+	r.change(opTurnRaftOn, admin.RaftOn, onRaft(func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, false) }))
+	r.change(opTurnRaftOff, admin.RaftOff, onRaft(func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, true) }))
 }
 
-// onRaft shows the text of unexpected errors, because these requests come from operators.
-func onRaft(arg string, act func(ctx context.Context, value string) error) handler {
-	return func(req *http.Request, q *params) (any, error) {
-		value := q.Get(arg)
-		if arg == "server" {
-			q.required(arg)
+func onRaft(do func(ctx context.Context, server string) error) executor {
+	return func(req *http.Request, q *params, act admin.Action) (any, error) {
+		if act.Kind == admin.RaftRemove {
+			q.required("server")
 		}
 		if q.err != nil {
 			return nil, q.err
 		}
-		err := act(req.Context(), value)
-		if err != nil && toAPIError(err) == nil {
-			return nil, &apiError{http.StatusConflict, "RAFT_REFUSED: " + err.Error()}
-		}
-		return nil, err
+		return nil, raftError(do(req.Context(), act.Name))
 	}
+}
+
+// raftError shows the text of unexpected errors, because these requests come from operators.
+func raftError(err error) error {
+	if err != nil && toAPIError(err) == nil {
+		return &apiError{http.StatusConflict, "RAFT_REFUSED: " + err.Error()}
+	}
+	return err
 }
 
 // raftStatus returns nil if the mesh has no catalog group and this node may not join one.

@@ -3,13 +3,11 @@ package httpapi
 import (
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // need says which rights a request requires. No route can be added without one. It reads parameters as the route's handler does, and
@@ -42,42 +40,7 @@ var (
 	viewsAll   = ofMesh(access.View)
 	managesAll = ofMesh(access.Manage)
 	profiles   = ofMesh(access.Profile)
-	replays    = ofChannel(access.Move | access.Consume)
 )
-
-// onlyLookups marks the need of a change that a stock nsqlookupd allows anybody.
-func onlyLookups(n need) need {
-	return func(req *http.Request, q *params) []access.Need {
-		needs := n(req, q)
-		needs[0].OnlyLookups = true
-		return needs
-	}
-}
-
-func movesTopic(_ *http.Request, q *params) []access.Need {
-	return access.ToMove(q.Get("topic"), "", q.Get("to"))
-}
-
-func movesChannel(_ *http.Request, q *params) []access.Need {
-	return access.ToMove(q.Get("topic"), q.Get("channel"), q.Get("to"))
-}
-
-// createsChannel is also a replay if the channel is to begin in the past.
-func createsChannel(req *http.Request, q *params) []access.Need {
-	needs := ofChannel(access.Manage)(req, q)
-	if _, fromPast := q.lookup("from"); fromPast {
-		needs = append(needs, replays(req, q)...)
-	}
-	return needs
-}
-
-// changesPolicy reads the settings ahead of the handler, because a dead-letter topic among them diverts messages.
-func changesPolicy(req *http.Request, q *params) []access.Need {
-	body, _ := readBody(req, maxPolicyBody)
-	req.Body = io.NopCloser(strings.NewReader(body))
-	change, _ := policy.ParseChange(policy.Merge, q.Get("pattern"), []byte(body)) // the handler refuses what cannot be read
-	return access.ToSetPolicy(change.Pattern, change.Set[policy.DeadLetter])
-}
 
 // Needs returns the rights that a request requires, if it has a route. The handler that NewLookupd returns has this method too.
 func (r *router) Needs(req *http.Request) (needs []access.Need, known bool) {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node"
@@ -115,6 +116,7 @@ type NsqdOptions struct {
 
 	Policies func() policy.Rules // is ignored
 	Gate     *access.Gate        // nil lets everybody in
+	Events   *admin.Admin        // records the changes; may be nil
 	Log      *slog.Logger
 }
 
@@ -133,14 +135,14 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a := &Nsqd{NsqdOptions: o, changes: newChanges()}
 	a.batches.New = func() any { return new(batch) }
 	r := newRouter(o.Gate, o.Log)
-	r.denied = a.countDenied
+	r.denied, r.events = a.countDenied, o.Events
 	a.routes = r
 	r.plain(openapi.Ping, nothing, a.ping)
 	r.api(opGetInfo, nothing, a.info)
 	r.api(opGetStats, viewsSome, a.stats)
 	r.quiet(opGetDrain, viewsAll, a.drainStatus)
-	r.api(opStartDrain, managesAll, a.drain)
-	r.api(opCancelDrain, managesAll, a.cancelDrain)
+	r.change(opStartDrain, admin.DrainNode, a.drain)
+	r.change(opCancelDrain, admin.CancelDrain, a.cancelDrain)
 	r.quiet(opListJournals, viewsAll, func(*http.Request, *params) (any, error) { return api.Journals{Journals: a.Journals()}, nil })
 	r.quiet(opGetNodeDisk, viewsSome, a.disk)
 	r.quiet(opGetVitals, viewsSome, a.vitals)
@@ -167,7 +169,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a.addMessages(r)
 	addFind(r, a.Node)
 	r.api(openapi.GetOption, viewsAll, a.getConfig)
-	r.api(openapi.SetOption, managesAll, a.putConfig)
+	r.change(openapi.SetOption, admin.SetOption, a.putConfig)
 	addPprof(r, opListProfiles)
 	r.plain(opSetBlockRate, profiles, setBlockRate)
 	r.plain(opFreeMemory, profiles, freeMemory)
@@ -252,7 +254,7 @@ func (a *Nsqd) getConfig(req *http.Request, _ *params) (any, error) {
 	return value, nil
 }
 
-func (a *Nsqd) putConfig(req *http.Request, _ *params) (any, error) {
+func (a *Nsqd) putConfig(req *http.Request, _ *params, act admin.Action) (any, error) {
 	body, err := readBody(req, a.Limits.MaxMsgSize)
 	if err != nil {
 		return nil, errInternal // the client disconnected
@@ -260,5 +262,5 @@ func (a *Nsqd) putConfig(req *http.Request, _ *params) (any, error) {
 	if body == "" || int64(len(body)) > a.Limits.MaxMsgSize {
 		return nil, errValueTooBig
 	}
-	return a.Config.Set(optionOf(req), []byte(body))
+	return a.Config.Set(act.Name, []byte(body))
 }

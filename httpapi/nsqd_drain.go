@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/node"
 )
 
@@ -21,7 +22,7 @@ var (
 )
 
 // drain starts draining and returns at once. GET /drain shows the progress.
-func (a *Nsqd) drain(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) drain(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	o := a.Draining.Defaults()
 	o.Wait = q.duration("wait", o.Wait, 0, errInvalidWait)
 	o.Timeout = q.duration("timeout", o.Timeout, 1, errInvalidTimeout)
@@ -35,7 +36,7 @@ func (a *Nsqd) drain(_ *http.Request, q *params) (any, error) {
 	return a.Draining.Status().Drain, nil
 }
 
-func (a *Nsqd) cancelDrain(*http.Request, *params) (any, error) {
+func (a *Nsqd) cancelDrain(*http.Request, *params, admin.Action) (any, error) {
 	if err := a.Draining.Cancel(); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -36,16 +37,16 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api(opPeekChannel, ofChannel(access.Consume), a.peekChannel)
 	r.api(opListKeys, ofChannel(access.Consume), a.longestKeys)
 	r.api(opLocateMessage, ofMesh(access.Consume), a.findMessage)
-	r.api(opRequeueInFlight, ofChannel(access.Requeue), a.requeueInFlight)
-	r.api(opReleaseMessages, ofChannel(access.Requeue), a.releaseMessages)
-	r.api(opMoveInFlight, movesChannel, a.moveInFlight)
-	r.api(opMoveFromTopic, movesTopic, a.withdraw("move"))
-	r.api(opDropFromTopic, ofTopic(access.Move), a.withdraw("drop"))
-	r.api(opSendBackFromTopic, ofTopic(access.Requeue), a.withdraw("return"))
-	r.api(opMoveFromChannel, movesChannel, a.withdraw("move"))
-	r.api(opDropFromChannel, ofChannel(access.Move), a.withdraw("drop"))
-	r.api(opSendBackFromChannel, ofChannel(access.Requeue), a.withdraw("return"))
-	r.api(opDisconnectClient, ofMesh(access.Requeue), a.disconnect)
+	r.change(opRequeueInFlight, admin.Requeue, a.requeueInFlight)
+	r.change(opReleaseMessages, admin.ReleaseMessage, a.releaseMessages)
+	r.change(opMoveInFlight, admin.Move, a.moveInFlight)
+	r.change(opMoveFromTopic, admin.MoveWaiting, a.withdraw)
+	r.change(opDropFromTopic, admin.DropWaiting, a.withdraw)
+	r.change(opSendBackFromTopic, admin.SendBack, a.withdraw)
+	r.change(opMoveFromChannel, admin.MoveWaiting, a.withdraw)
+	r.change(opDropFromChannel, admin.DropWaiting, a.withdraw)
+	r.change(opSendBackFromChannel, admin.SendBack, a.withdraw)
+	r.change(opDisconnectClient, admin.Disconnect, a.disconnect)
 }
 
 func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {
@@ -112,7 +113,7 @@ func reclaimArg(q *params) queue.Reclaim {
 	return r
 }
 
-func (a *Nsqd) requeueInFlight(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) requeueInFlight(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
 	if q.err != nil {
 		return nil, q.err
@@ -121,7 +122,7 @@ func (a *Nsqd) requeueInFlight(_ *http.Request, q *params) (any, error) {
 }
 
 // releaseMessages makes the messages given by id= wait for a consumer, if they are deferred or in flight.
-func (a *Nsqd) releaseMessages(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) releaseMessages(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	channel, ids := a.findChannel(q), reclaimArg(q).IDs
 	if len(ids) == 0 {
 		q.fail(missingArg("id"))
@@ -133,13 +134,13 @@ func (a *Nsqd) releaseMessages(_ *http.Request, q *params) (any, error) {
 	return api.Affected{Messages: n}, err
 }
 
-func (a *Nsqd) moveInFlight(req *http.Request, q *params) (any, error) {
+func (a *Nsqd) moveInFlight(req *http.Request, q *params, act admin.Action) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
 	to := targetTopic(q)
 	if q.err != nil {
 		return nil, q.err
 	}
-	origins := a.routes.checkOrigins(req, q, rightsTo["move"])
+	origins := a.routes.checkOrigins(req, q, act.Kind.Need(act.Topic, act.Channel).Rights)
 	which.Spares = func(id message.ID) bool { return origins.hidesID(a.Queues, id) }
 	n, err := channel.Move(which, to)
 	return api.Affected{Messages: n, Withheld: origins.hasWithheld()}, err
@@ -154,35 +155,30 @@ func targetTopic(q *params) string {
 	return to
 }
 
-// rightsTo has what each verb needs to the origin of a dead letter.
-var rightsTo = map[string]access.Rights{"move": access.Move | access.Consume, "drop": access.Move, "return": access.Requeue}
-
 // withdraw takes waiting messages out of a topic queue or a channel: those given by id=, or all. They are moved to another topic,
 // dropped or, if they are dead letters, returned to their original channel.
-func (a *Nsqd) withdraw(verb string) handler {
-	return func(req *http.Request, q *params) (any, error) {
-		var channel *queue.Channel
-		if strings.HasPrefix(req.URL.Path, "/channel/") {
-			channel = a.findChannel(q)
-		}
-		topic := a.findTopic(q)
-		w := queue.Withdrawal{IDs: reclaimArg(q).IDs, Back: verb == "return"}
-		if verb == "move" {
-			w.To = targetTopic(q)
-		}
-		if q.err != nil {
-			return nil, q.err
-		}
-		origins := a.routes.checkOrigins(req, q, rightsTo[verb])
-		if origins != nil {
-			w.Spares = origins.withholds
-		}
-		n, err := a.Withdraw(req.Context(), topic, channel, w)
-		return api.Affected{Messages: n, Withheld: origins.hasWithheld()}, err
+func (a *Nsqd) withdraw(req *http.Request, q *params, act admin.Action) (any, error) {
+	var channel *queue.Channel
+	if strings.HasPrefix(req.URL.Path, "/channel/") {
+		channel = a.findChannel(q)
 	}
+	topic := a.findTopic(q)
+	w := queue.Withdrawal{IDs: reclaimArg(q).IDs, Back: act.Kind == admin.SendBack}
+	if act.Kind == admin.MoveWaiting {
+		w.To = targetTopic(q)
+	}
+	if q.err != nil {
+		return nil, q.err
+	}
+	origins := a.routes.checkOrigins(req, q, act.Kind.Need(act.Topic, act.Channel).Rights)
+	if origins != nil {
+		w.Spares = origins.withholds
+	}
+	n, err := a.Withdraw(req.Context(), topic, channel, w)
+	return api.Affected{Messages: n, Withheld: origins.hasWithheld()}, err
 }
 
-func (a *Nsqd) disconnect(_ *http.Request, q *params) (any, error) {
+func (a *Nsqd) disconnect(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	address := q.required("address")
 	if q.err != nil {
 		return nil, q.err

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -12,53 +13,51 @@ import (
 
 func (a *Nsqd) addTopics(r *router) {
 	m := a.Metadata
-	r.api(opCreateTopic, ofTopic(access.Manage), onTopic(errInvalidTopic, m.CreateTopic))
-	r.api(opDeleteTopic, ofTopic(access.Manage), localForStockTools(onTopic(nil, m.DeleteTopic)))
-	r.api(opEmptyTopic, ofTopic(access.Manage), onTopic(errInvalidTopic, func(ctx context.Context, topic string) error {
-		return m.Empty(ctx, topic, "")
-	}))
-	r.api(opCreateChannel, createsChannel, createFrom(onChannel(m.CreateChannel), a.Node))
-	r.api(opReplayChannel, replays, replay(a.Node))
+	emptyTopic := func(ctx context.Context, topic string) error { return m.Empty(ctx, topic, "") }
+	r.change(opCreateTopic, admin.CreateTopic, onTopic(errInvalidTopic, m.CreateTopic))
+	r.change(opDeleteTopic, admin.DeleteTopic, dropping(localForStockTools(onTopic(nil, m.DeleteTopic))))
+	r.change(opEmptyTopic, admin.EmptyTopic, dropping(onTopic(errInvalidTopic, emptyTopic)))
+	r.change(opCreateChannel, admin.CreateChannel, createFrom(onChannel(m.CreateChannel), a.Node))
+	r.change(opReplayChannel, admin.Replay, replay(a.Node))
 	r.route(opReadMessages, ofTopic(access.Consume), r.logged(a.messages))
-	r.api(opDeleteChannel, ofChannel(access.Manage), onChannel(m.DeleteChannel))
-	r.api(opEmptyChannel, ofChannel(access.Manage), onChannel(m.Empty))
-	r.api(opPauseTopic, ofTopic(access.Pause), a.pauseTopic(true))
-	r.api(opUnpauseTopic, ofTopic(access.Pause), a.pauseTopic(false))
-	r.api(opPauseChannel, ofChannel(access.Pause), a.pauseChannel(true))
-	r.api(opUnpauseChannel, ofChannel(access.Pause), a.pauseChannel(false))
+	r.change(opDeleteChannel, admin.DeleteChannel, dropping(onChannel(m.DeleteChannel)))
+	r.change(opEmptyChannel, admin.EmptyChannel, dropping(onChannel(m.Empty)))
+	r.change(opPauseTopic, admin.PauseTopic, a.pauseTopic(true))
+	r.change(opUnpauseTopic, admin.UnpauseTopic, a.pauseTopic(false))
+	r.change(opPauseChannel, admin.PauseChannel, a.pauseChannel(true))
+	r.change(opUnpauseChannel, admin.UnpauseChannel, a.pauseChannel(false))
 }
 
-func (a *Nsqd) pauseTopic(paused bool) handler {
+func (a *Nsqd) pauseTopic(paused bool) executor {
 	return onTopic(nil, func(ctx context.Context, topic string) error { return a.Metadata.PauseTopic(ctx, topic, paused) })
 }
 
-func (a *Nsqd) pauseChannel(paused bool) handler {
+func (a *Nsqd) pauseChannel(paused bool) executor {
 	return onChannel(func(ctx context.Context, topic, channel string) error {
 		return a.Metadata.PauseChannel(ctx, topic, channel, paused)
 	})
 }
 
-// onTopic acts on the topic of a request, whose name is checked as params.topic does. Names are copied, so that a topic that is created
-// does not keep the request in memory.
-func onTopic(invalid error, act func(ctx context.Context, topic string) error) handler {
-	return func(req *http.Request, q *params) (any, error) {
-		topic := q.topic(invalid)
+// onTopic acts on the topic of a request, whose name is checked as params.topic does.
+func onTopic(invalid error, do func(ctx context.Context, topic string) error) executor {
+	return func(req *http.Request, q *params, act admin.Action) (any, error) {
+		q.topic(invalid)
 		q.checkScope()
 		if q.err != nil {
 			return nil, q.err
 		}
-		return nil, act(scope(req.Context(), q), strings.Clone(topic))
+		return nil, do(scope(req.Context(), q), act.Topic)
 	}
 }
 
-func onChannel(act func(ctx context.Context, topic, channel string) error) handler {
-	return func(req *http.Request, q *params) (any, error) {
-		topic, channel := q.channel()
+func onChannel(do func(ctx context.Context, topic, channel string) error) executor {
+	return func(req *http.Request, q *params, act admin.Action) (any, error) {
+		q.channel()
 		q.checkScope()
 		if q.err != nil {
 			return nil, q.err
 		}
-		return nil, act(scope(req.Context(), q), strings.Clone(topic), strings.Clone(channel))
+		return nil, do(scope(req.Context(), q), act.Topic, act.Channel)
 	}
 }
 
@@ -84,12 +83,12 @@ func (p *params) checkScope() {
 
 // localForStockTools makes this node the default scope for stock nsqadmin, which is known by its Accept header. It visits every nsqd that
 // it means, and deletes a topic on a single one even if the tombstone before has failed.
-func localForStockTools(next handler) handler {
-	return func(req *http.Request, q *params) (any, error) {
+func localForStockTools(next executor) executor {
+	return func(req *http.Request, q *params, act admin.Action) (any, error) {
 		if strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq") {
 			req = req.WithContext(node.Alone(req.Context()))
 		}
-		return next(req, q)
+		return next(req, q, act)
 	}
 }
 

@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"slices"
+
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 )
 
@@ -9,6 +11,7 @@ var (
 	topicArg   = openapi.Text("topic", "name of the topic").Required()
 	channelArg = openapi.Text("channel", "name of the channel").Required()
 	scopeArg   = openapi.Text("scope", "local is this node alone; not in NSQ", "local", "mesh")
+	reportArg  = openapi.Switch("report", "answer with the counters that the queue had on each node; not in NSQ")
 
 	opPublish = openapi.Operation{
 		ID: "publish", Route: "POST /pub", Tag: openapi.Publishing, Stock: true,
@@ -58,7 +61,7 @@ var (
 		Details: "Without `scope`, the nsqd port deletes it only on this node if the node is tombstoned for the topic, or if the header " +
 			"`Accept` has `application/vnd.nsq`, as from stock nsqadmin. Lookups then still know the name, and after a tombstone also the " +
 			"channels. Replicated messages that the node has taken over from another stay, and keep the topic there.",
-		Args:   []openapi.Arg{topicArg, scopeArg},
+		Args:   []openapi.Arg{topicArg, scopeArg, reportArg},
 		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND, on the nsqd port", 503: "NO_QUORUM"},
 	}
 	opPauseTopic = openapi.Operation{
@@ -68,7 +71,7 @@ var (
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 503: "NO_QUORUM"},
 	}
 	opUnpauseTopic = opPauseTopic.Like("unpauseTopic", "POST /topic/unpause", "Resume a topic on all nodes")
-	opEmptyTopic   = opPauseTopic.Like("emptyTopic", "POST /topic/empty",
+	opEmptyTopic   = withReport(opPauseTopic).Like("emptyTopic", "POST /topic/empty",
 		"Drop the messages that no channel has yet, on this node and at the topic's home")
 	opCreateChannel = openapi.Operation{
 		ID: "createChannel", Route: "POST /channel/create", Tag: openapi.Queues, Stock: true,
@@ -82,14 +85,20 @@ var (
 		},
 		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "NOT_RETAINED", 429: "LIMIT_REACHED"},
 	}
-	opDeleteChannel = openapi.Operation{
-		ID: "deleteChannel", Route: "POST /channel/delete", Tag: openapi.Queues, Stock: true,
-		Summary: "Delete a channel with its messages, on all nodes",
+	opPauseChannel = openapi.Operation{
+		ID: "pauseChannel", Route: "POST /channel/pause", Tag: openapi.Queues, Stock: true,
+		Summary: "Stop delivering, on all nodes",
 		Args:    []openapi.Arg{topicArg, channelArg, scopeArg},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 503: "NO_QUORUM"},
 	}
-	opPauseChannel   = opDeleteChannel.Like("pauseChannel", "POST /channel/pause", "Stop delivering, on all nodes")
-	opUnpauseChannel = opDeleteChannel.Like("unpauseChannel", "POST /channel/unpause", "Resume a channel on all nodes")
+	opDeleteChannel = withReport(opPauseChannel).Like("deleteChannel", "POST /channel/delete",
+		"Delete a channel with its messages, on all nodes")
+	opUnpauseChannel = opPauseChannel.Like("unpauseChannel", "POST /channel/unpause", "Resume a channel on all nodes")
 	opEmptyChannel   = opDeleteChannel.Like("emptyChannel", "POST /channel/empty",
 		"Drop the messages of a channel, on this node and at the topic's home")
 )
+
+func withReport(op openapi.Operation) openapi.Operation {
+	op.Args = append(slices.Clip(op.Args), reportArg)
+	return op
+}

@@ -1,9 +1,11 @@
 package httpapi
 
 import (
+	"io"
 	"net/http"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -18,10 +20,10 @@ type policyAPI struct{ *node.Node }
 func addPolicies(r *router, n *node.Node) {
 	a := policyAPI{n}
 	r.api(opListNodePolicies, ofTopic(access.View), a.list)
-	r.api(opSetPolicy, changesPolicy, a.change(policy.Replace))
-	r.api(opChangePolicy, changesPolicy, a.change(policy.Merge))
-	r.api(opDeletePolicy, managesAll, a.change(policy.Delete))
-	r.api(opPreviewPolicy, changesPolicy, a.preview)
+	r.change(opSetPolicy, admin.SetPolicy, a.change(policy.Replace))
+	r.change(opChangePolicy, admin.ChangePolicy, a.change(policy.Merge))
+	r.change(opDeletePolicy, admin.DeletePolicy, a.change(policy.Delete))
+	r.api(opPreviewPolicy, r.needOf(opPreviewPolicy, admin.ChangePolicy), a.preview)
 }
 
 // list returns all policies, or those of a topic and its channels, or those of one channel, the most general first.
@@ -38,8 +40,8 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	return answer, nil
 }
 
-func (a policyAPI) change(verb policy.Verb) handler {
-	return func(req *http.Request, q *params) (any, error) {
+func (a policyAPI) change(verb policy.Verb) executor {
+	return func(req *http.Request, q *params, _ admin.Action) (any, error) {
 		c, err := readChange(verb, req, q)
 		if err != nil {
 			return nil, err
@@ -66,7 +68,9 @@ func readChange(verb policy.Verb, req *http.Request, q *params) (policy.Change, 
 	}
 	body, err := readBody(req, maxPolicyBody)
 	if err != nil {
+		req.Body = http.NoBody
 		return policy.Change{}, errInternal
 	}
+	req.Body = io.NopCloser(strings.NewReader(body))                      // the check of rights reads it ahead of the executor
 	return policy.ParseChange(verb, strings.Clone(pattern), []byte(body)) // so that the policy does not keep the request in memory
 }

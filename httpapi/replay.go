@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -27,8 +28,8 @@ const (
 var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
 
 // replay moves a channel to a point in its topic's history or, with preview=true, only reports the effect.
-func replay(n *node.Node) handler {
-	return func(req *http.Request, q *params) (any, error) {
+func replay(n *node.Node) executor {
+	return func(req *http.Request, q *params, _ admin.Action) (any, error) {
 		topic, channel := q.channel()
 		from := q.required("from")
 		if q.err != nil {
@@ -52,21 +53,20 @@ func runReplay(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
 
 // createFrom wraps the handler that creates a channel. With from=, the channel starts at that point in the history, on all nodes
 // where it is missing.
-func createFrom(create handler, n *node.Node) handler {
-	return func(req *http.Request, q *params) (any, error) {
+func createFrom(create executor, n *node.Node) executor {
+	return func(req *http.Request, q *params, act admin.Action) (any, error) {
 		topic, channel := q.channel()
 		if q.err != nil {
 			return nil, q.err
 		}
-		from, ok := q.lookup("from")
-		if !ok {
-			return create(req, q)
+		if _, given := q.lookup("from"); !given {
+			return create(req, q, act)
 		}
-		answer, err := runReplay(n, scope(req.Context(), q), node.Replay{Topic: topic, Channel: channel, From: from, New: true})
+		answer, err := runReplay(n, scope(req.Context(), q), node.Replay{Topic: topic, Channel: channel, From: act.From, New: true})
 		if err != nil {
 			return nil, err
 		}
-		if _, err := create(req, q); err != nil { // so that lookups know it, too
+		if _, err := create(req, q, act); err != nil { // so that lookups know it, too
 			return nil, err
 		}
 		return answer, nil

@@ -19,10 +19,10 @@ import (
 	"time"
 
 	"github.com/julienschmidt/httprouter"
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
-
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // handler answers one request. A nil value is an empty body, a string or []byte is sent as text, a json.RawMessage is sent as it is,
@@ -56,6 +56,9 @@ type router struct {
 	log    *slog.Logger
 	needs  map[string]need // by method and path
 	routes []openapi.Operation
+
+	events    *admin.Admin // records changes; may be nil
+	ofLookups bool
 
 	denied func(*http.Request) // is called when the gate refuses a request
 }

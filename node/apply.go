@@ -21,6 +21,7 @@ type applier struct {
 	broker   *queue.Broker
 	registry *registry.Registry
 	policies *policies
+	receipts *receipts
 	log      *slog.Logger
 
 	applyingAll sleep.Mutex // held by applyChanged; above applying
@@ -177,6 +178,7 @@ func (a *applier) apply(i registry.Intent) error {
 // the delete covers.
 func (a *applier) deleteHere(t *queue.Topic, channel string) error {
 	defer a.updateRegistry(t.Name())
+	a.receipts.noteDelete(t.Name(), channel)
 	if channel == "" {
 		a.registry.RemoveTopic(t.Name())
 		return a.broker.DeleteTopic(t.Name())

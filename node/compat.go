@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -85,3 +86,15 @@ func (n *Node) CopyCreatedChannels() { n.MatchChannels() }
 //
 // Deprecated: no member does.
 func (n *Node) DropsFor(_, _ string) bool { return false }
+
+// Holders returns the members that may have a topic, with their HTTP addresses.
+//
+// Deprecated: the program does not use it.
+func (n *Node) Holders(topic string) (all []api.Member) {
+	for _, m := range n.peers.Holders(topic) {
+		one := n.describeMember(m)
+		one.BroadcastAddress, one.HTTPPort = m.BroadcastAddress, m.HTTPPort
+		all = append(all, one)
+	}
+	return all
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -33,18 +34,19 @@ type emptying struct {
 
 // emptier empties queues, here and at the homes of their topics.
 type emptier struct {
-	broker  *queue.Broker
-	peers   *peers.Peers
-	sender  *transfer.Sender
-	intents *intents
-	missing *missingQueues
-	homes   *homes.Homes
+	broker   *queue.Broker
+	peers    *peers.Peers
+	sender   *transfer.Sender
+	intents  *intents
+	missing  *missingQueues
+	homes    *homes.Homes
+	receipts *receipts
 }
 
 func (em *emptier) empty(ctx context.Context, topic, channel string) error {
 	err, away := queue.ErrTopicNotFound, !em.homes.Leads(topic)
 	if t := em.broker.FindTopic(topic); t != nil {
-		away, err = em.emptyHere(t, channel)
+		away, err = em.emptyHere(ctx, t, channel)
 		if err == nil && isAlone(ctx) {
 			return durable.Of(t).CheckShown()
 		}
@@ -65,7 +67,7 @@ func (em *emptier) empty(ctx context.Context, topic, channel string) error {
 		if err == nil || em.homes.NodeIsDown(topic) || !sleep.For(ctx, emptyPause) { // as a publish does, it waits for a takeover or a handover
 			return err
 		}
-		if err := em.emptyAsHome(e); !errors.Is(err, queue.ErrAway) { // this node has taken over
+		if err := em.emptyAsHome(ctx, e); !errors.Is(err, queue.ErrAway) { // this node has taken over
 			return err
 		}
 	}
@@ -86,6 +88,7 @@ func (em *emptier) emptyAtHome(ctx context.Context, home policy.Home, e emptying
 	failed := missing.Err()
 	for _, a := range answers {
 		if a.Value == "" {
+			em.receipts.collect(ctx, peers.Members{a.From}, api.QueueName(e))
 			return nil
 		}
 		if err := transfer.ParseText(a.Value).Err; !errors.Is(err, queue.ErrAway) {
@@ -95,11 +98,16 @@ func (em *emptier) emptyAtHome(ctx context.Context, home policy.Home, e emptying
 	return em.sender.HomeError(home, failed)
 }
 
-func (em *emptier) answer(_ context.Context, e emptying) (refusal string, _ error) {
-	return transfer.ResultOf(em.emptyAsHome(e)).Text(), nil
+func (em *emptier) answer(ctx context.Context, e emptying) (refusal string, _ error) {
+	var dropped api.Dropped
+	err := em.emptyAsHome(ReportDrops(ctx, &dropped), e)
+	if err == nil {
+		em.receipts.keep(api.QueueName(e), &dropped)
+	}
+	return transfer.ResultOf(err).Text(), nil
 }
 
-func (em *emptier) emptyAsHome(e emptying) error {
+func (em *emptier) emptyAsHome(ctx context.Context, e emptying) error {
 	em.missing.copy(e.Topic, "") // only the topic knows whether this node leads its home
 	t := em.broker.FindTopic(e.Topic)
 	if t == nil {
@@ -111,7 +119,7 @@ func (em *emptier) emptyAsHome(e emptying) error {
 	if !em.homes.Serves(e.Topic) {
 		return queue.ErrAway
 	}
-	away, err := em.emptyHere(t, e.Channel)
+	away, err := em.emptyHere(ctx, t, e.Channel)
 	switch {
 	case away:
 		return queue.ErrAway
@@ -122,8 +130,9 @@ func (em *emptier) emptyAsHome(e emptying) error {
 }
 
 // emptyHere also reports whether it may have missed the messages of the topic's home.
-func (em *emptier) emptyHere(t *queue.Topic, channel string) (away bool, err error) {
+func (em *emptier) emptyHere(ctx context.Context, t *queue.Topic, channel string) (away bool, err error) {
 	away = t.Away()
+	reportDropped(ctx, api.Dropped{Topics: em.broker.Stats(t.Name(), channel)})
 	err = t.EmptyQueue(channel)
 	return away || t.Away(), err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -38,6 +39,7 @@ type intents struct {
 	local      *applier
 	channels   *channelKeeper
 	missing    *missingQueues
+	receipts   *receipts
 }
 
 func (in *intents) createTopic(topic string) error {
@@ -132,7 +134,13 @@ func (in *intents) delete(ctx context.Context, i registry.Intent) error {
 func (in *intents) deleteKnown(ctx context.Context, i registry.Intent, silent error) error {
 	notFound := in.find(ctx, i.Topic, i.Channel)
 	if notFound == nil {
-		return in.change(ctx, i)
+		in.local.refresh(i.Topic) // this node may have created it a moment ago
+		holders := in.peers.Holders(i.Topic).Where(func(m peers.Member) bool { return m.Self || !isAlone(ctx) })
+		if err := in.change(ctx, i); err != nil {
+			return err
+		}
+		in.receipts.collect(ctx, holders, api.QueueName{Topic: i.Topic, Channel: i.Channel})
+		return nil
 	}
 	done, ok := in.registry.Deleted(i.Topic, i.Channel)
 	switch {

@@ -17,16 +17,6 @@ func (n *Node) Members() (all []api.Member) {
 	return all
 }
 
-// Holders returns the members that may have a topic, with their HTTP addresses.
-func (n *Node) Holders(topic string) (all []api.Member) {
-	for _, m := range n.peers.Holders(topic) {
-		one := n.describeMember(m)
-		one.BroadcastAddress, one.HTTPPort = m.BroadcastAddress, m.HTTPPort
-		all = append(all, one)
-	}
-	return all
-}
-
 func (n *Node) describeMember(m peers.Member) api.Member {
 	one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
 	one.Sidecar = m.Sidecar

@@ -147,7 +147,9 @@ func New(o Options) *Node {
 	clockFile := clocks.NewFile(files.On(o.Queues.volume), o.Queues.dir, n.policies.limitAge, o.Log)
 	n.clocks = clocks.New(n.broker.Clock(), n.peers, clockFile, o.Log)
 	n.neighbours = neighbours{n.peers, o.Registry, o.Log}
-	n.local = &applier{broker: n.broker, registry: o.Registry, policies: n.policies, log: o.Log}
+	dropped := &receipts{broker: n.broker, peers: n.peers, rules: n.Policies, usage: n.journalUsage}
+	receiptCall.Handle(n.peers, dropped.take)
+	n.local = &applier{broker: n.broker, registry: o.Registry, policies: n.policies, receipts: dropped, log: o.Log}
 	n.channels = &channelKeeper{
 		broker: n.broker, registry: o.Registry, neighbours: n.neighbours, policies: n.Policies, register: n.local.register, log: o.Log,
 		unfinished: make(chan struct{}, 1),
@@ -158,7 +160,7 @@ func New(o Options) *Node {
 	}
 	n.intents = &intents{
 		o: &n.o, broker: n.broker, registry: o.Registry, peers: n.peers, neighbours: n.neighbours, policies: n.policies,
-		local: n.local, channels: n.channels, missing: n.missing,
+		local: n.local, channels: n.channels, missing: n.missing, receipts: dropped,
 	}
 	n.idle = &idleDeleter{broker: n.broker, registry: o.Registry, policies: n.policies, local: n.local}
 	n.neighbours.answerWith(answerer{channels: n.KnownChannels, register: n.local.refresh, heed: n.intents.heed})
@@ -181,6 +183,7 @@ func New(o Options) *Node {
 	})
 	n.emptier = &emptier{
 		broker: n.broker, peers: n.peers, sender: n.sender, intents: n.intents, missing: n.missing, homes: n.homes,
+		receipts: dropped,
 	}
 	emptyCall.Handle(n.peers, n.emptier.answer)
 	o.Disk.Watch(room.Users{Measure: n.measureUse, Rules: n.Policies})

@@ -17,12 +17,12 @@ import (
 // hasPages reports whether the node serves the admin pages. Without them it keeps no history and no events, and still answers commands.
 func (s *Server) hasPages() bool { return s.listeners.admin != nil }
 
-// recorded wraps an HTTP API, so that changes appear in the admin's event log.
-func (s *Server) recorded(api http.Handler) http.Handler {
+// events returns the Admin that records the changes of the HTTP APIs, or nil.
+func (s *Server) events() *admin.Admin {
 	if !s.hasPages() {
-		return api
+		return nil
 	}
-	return s.admin.RecordChanges(api)
+	return s.admin
 }
 
 // proxy returns the reverse proxies that are trusted to name the user.
@@ -56,7 +56,7 @@ func (s *Server) newAdmin() error {
 		TLS:          s.tls.peers, Secure: s.tls.secure, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
 		HasCA: s.opts.TLSRootCAFile != "", HTTPSPort: s.httpsPortFor,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file(admin.EventFileName), CopyFile: s.file("nsqmesh.events-of-others"), Disk: s.volume,
-		Share: s.node.Witnesses.Tell, Names: knownNames{s.registry, s.node},
+		Share: s.node.Witnesses.Tell, Known: s.registry.Known,
 		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, UserKeeper: s.node.Users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,

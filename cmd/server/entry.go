@@ -39,7 +39,7 @@ func (s *Server) openDoors() {
 // way around that.
 func (s *Server) plainLookupd() http.Handler {
 	twin, required := max(portOf(s.listeners.lookupHTTPS), 0), s.opts.TLSRequired == TLSRequiredEverywhere
-	plain := s.withEntry(s.recordedLookups(s.lookupdAPI), admin.APIPort{Lookupd: true, HTTPSPort: twin, Partial: twin > 0 || required})
+	plain := s.withEntry(s.lookupdAPI, admin.APIPort{Lookupd: true, HTTPSPort: twin, Partial: twin > 0 || required})
 	if twin > 0 {
 		plain = httpapi.ReadsOnly(plain, twin)
 	}

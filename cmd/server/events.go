@@ -3,29 +3,10 @@ package server
 import (
 	"context"
 	"fmt"
-	"net/http"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node"
-	"github.com/nsqmesh/nsqmesh/node/registry"
 )
-
-// recordedLookups is recorded for the lookup API.
-func (s *Server) recordedLookups(h http.Handler) http.Handler {
-	if !s.hasPages() {
-		return h
-	}
-	return s.admin.RecordLookupChanges(h)
-}
-
-// knownNames implements admin.Names.
-type knownNames struct {
-	*registry.Registry
-	node *node.Node
-}
-
-func (k knownNames) Holders(topic string) []api.Member { return k.node.Holders(topic) }
 
 // shareEvents exchanges copies of events with other nodes.
 func (s *Server) shareEvents() {
@@ -54,13 +35,7 @@ func (s *Server) leaveEvents() {
 // drainOnSignal starts a drain with the node's own options.
 func (s *Server) drainOnSignal() {
 	drain := func() error { return s.drainer.Drain(s.drainer.Defaults()) }
-	var err error
-	if s.hasPages() {
-		err = s.admin.RecordDrain(context.Background(), "a signal", drain)
-	} else {
-		err = drain()
-	}
-	if err != nil {
+	if err := s.events().RecordDrain(context.Background(), "a signal", drain); err != nil {
 		s.log.Warn("failed to drain", "err", err)
 	}
 }

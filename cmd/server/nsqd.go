@@ -30,7 +30,7 @@ func (s *Server) startNsqd() error {
 	o := httpapi.NsqdOptions{
 		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
-		Refused: s.node.Intake.Refused, Refusals: s.node.Intake.Refusals,
+		Refused: s.node.Intake.Refused, Refusals: s.node.Intake.Refusals, Events: s.events(),
 		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
 		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
 	}
@@ -51,7 +51,7 @@ func (s *Server) startNsqd() error {
 	if s.opts.AuthClients {
 		s.life.run("rights of consumers", s.tcp.RecheckConsumers)
 	}
-	plain := s.withEntry(s.recorded(nsqdAPI), admin.APIPort{})
+	plain := s.withEntry(nsqdAPI, admin.APIPort{})
 	s.serveHTTP("nsqd HTTPS", s.listeners.https, plain, s.tls.clients)
 	if s.opts.TLSRequired == TLSRequiredEverywhere {
 		plain = nsqdAPI.TLSRequired(max(portOf(s.listeners.https), 0))

@@ -27,6 +27,20 @@ type Drop struct {
 	Text     string `json:"text,omitempty"` // a sentence, where the other fields do not say enough
 }
 
+// Dropped is what the nodes report about a queue that they have deleted or emptied.
+type Dropped struct {
+	Topics    []Topic  `json:"topics,omitempty"`    // the counters of each node at that moment
+	Retained  int64    `json:"retained,omitempty"`  // finished messages that a deleted topic kept for replay
+	Uncounted []string `json:"uncounted,omitempty"` // nodes that gave no report
+}
+
+// Add adds the report of other nodes.
+func (d *Dropped) Add(e Dropped) {
+	d.Topics = append(d.Topics, e.Topics...)
+	d.Retained += e.Retained
+	d.Uncounted = union(d.Uncounted, e.Uncounted)
+}
+
 // AddDrop adds messages, unless there are none.
 func (p *Plan) AddDrop(d Drop) {
 	i := slices.IndexFunc(p.Drops, func(e Drop) bool {

@@ -4,7 +4,10 @@
 // This package is a part of the program and may change.
 package openapi
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Operation describes a route. One that several ports have is the same value on each.
 type Operation struct {
@@ -35,6 +38,11 @@ func (o Operation) Method() string {
 func (o Operation) Path() string {
 	_, path, _ := strings.Cut(o.Route, " ")
 	return path
+}
+
+// Takes reports whether the route has an argument.
+func (o Operation) Takes(name string) bool {
+	return slices.ContainsFunc(o.Args, func(a Arg) bool { return a.name == name })
 }
 
 // Like returns a copy for a route that takes and answers the same.

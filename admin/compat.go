@@ -1,0 +1,49 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// This file keeps released names that the program no longer uses.
+
+// Names is what this node knows of topics.
+//
+// Deprecated: use Options.Known.
+type Names interface {
+	Known(topic, channel string) bool
+	Tombstoned(topic string) bool
+	Holders(topic string) []api.Member
+}
+
+func (o Options) upToDate() Options {
+	if o.Known == nil && o.Names != nil {
+		o.Known = o.Names.Known
+	}
+	return o
+}
+
+type wrapperKey struct{}
+
+// RecordChanges makes a handler of package httpapi record its changes here.
+//
+// Deprecated: set Events in the handler's options.
+func (a *Admin) RecordChanges(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		h.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), wrapperKey{}, a)))
+	})
+}
+
+// RecordLookupChanges is the same as RecordChanges.
+//
+// Deprecated: set Events in the handler's options.
+func (a *Admin) RecordLookupChanges(h http.Handler) http.Handler { return a.RecordChanges(h) }
+
+// orWrapper returns a or, if that is nil, the Admin whose RecordChanges has passed a request on.
+func (a *Admin) orWrapper(req *http.Request) *Admin {
+	wrapper, _ := req.Context().Value(wrapperKey{}).(*Admin)
+	return cmp.Or(a, wrapper)
+}

@@ -1,0 +1,116 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// subject is the kind of object that an action applies to.
+type subject int
+
+const (
+	ofTopic   subject = iota
+	ofChannel         // together with its topic
+	ofQueue           // the waiting messages of a channel or, without one, of the topic itself
+	ofNode            // the one in Nodes, and no topic
+	ofClient          // a connection to the node in Nodes
+	ofPattern         // the policy for Pattern
+)
+
+// actionSpec describes a Kind of action, for pages, commands and the routes of all ports.
+type actionSpec struct {
+	path      string // of the route that executes it on one node; for ofQueue, below /topic or /channel
+	done      string // result text on success
+	about     subject
+	rights    access.Rights // to its subject; zero means Manage
+	meshWide  bool          // members propagate it to the whole mesh
+	registers bool          // a stock nsqlookupd allows it to anybody
+
+	// run calls that route on the nodes that the action concerns.
+	run func(*Admin, context.Context, memberList, Action) ([]NodeResult, error)
+
+	// lost turns the counters of a queue into the plan: those of now for a preview, and those that the nodes have
+	// reported for an event. Other kinds that take something away have a plan function for their preview.
+	lost     func(*planner, context.Context, api.Dropped)
+	plan     func(*planner, context.Context)
+	foreseen bool // no node can report what it takes away, so its event has the preview
+}
+
+var actions map[Kind]actionSpec
+
+// The table is filled here because its functions refer to it.
+func init() {
+	actions = map[Kind]actionSpec{
+		CreateTopic: {path: "/topic/create", done: "created",
+			run: (*Admin).create, registers: true},
+		CreateChannel: {path: "/channel/create", done: "created", about: ofChannel,
+			run: (*Admin).create, registers: true},
+		DeleteTopic: {path: "/topic/delete", done: "deleted", meshWide: true,
+			run: (*Admin).remove, lost: (*planner).deleted},
+		DeleteChannel: {path: "/channel/delete", done: "deleted", about: ofChannel, meshWide: true,
+			run: (*Admin).remove, lost: (*planner).deleted},
+		PauseTopic: {path: "/topic/pause", done: "paused", rights: access.Pause, meshWide: true,
+			run: (*Admin).pause},
+		UnpauseTopic: {path: "/topic/unpause", done: "unpaused", rights: access.Pause, meshWide: true,
+			run: (*Admin).pause},
+		PauseChannel: {path: "/channel/pause", done: "paused", about: ofChannel, rights: access.Pause, meshWide: true,
+			run: (*Admin).pause},
+		UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, rights: access.Pause, meshWide: true,
+			run: (*Admin).pause},
+		EmptyTopic: {path: "/topic/empty", done: "emptied",
+			run: (*Admin).empty, lost: (*planner).emptied},
+		EmptyChannel: {path: "/channel/empty", done: "emptied", about: ofChannel,
+			run: (*Admin).empty, lost: (*planner).emptied},
+		Replay: {path: "/channel/replay", done: "redelivering", about: ofChannel, rights: access.Move | access.Consume,
+			run: (*Admin).replay, plan: (*planner).replay},
+		Tombstone: {path: "/topic/tombstone", done: "tombstoned",
+			run: (*Admin).tombstone, lost: (*planner).deleted, registers: true},
+		Untombstone: {path: "/topic/untombstone", done: "no longer tombstoned",
+			run: (*Admin).tombstone, registers: true},
+		Publish: {path: "/pub", done: "published", rights: access.Publish,
+			run: (*Admin).onOneNode},
+		Requeue: {path: "/channel/requeue", done: "requeued", about: ofChannel, rights: access.Requeue,
+			run: (*Admin).takeMessages},
+		ReleaseMessage: {path: "/channel/release", done: "released", about: ofChannel, rights: access.Requeue,
+			run: (*Admin).takeMessages},
+		Move: {path: "/channel/move", done: "moved", about: ofChannel, rights: access.Move | access.Consume,
+			run: (*Admin).takeMessages, plan: (*planner).move, foreseen: true},
+		MoveWaiting: {path: "/waiting/move", done: "moved", about: ofQueue, rights: access.Move | access.Consume,
+			run: (*Admin).takeMessages, plan: (*planner).move, foreseen: true},
+		DropWaiting: {path: "/waiting/drop", done: "deleted", about: ofQueue, rights: access.Move,
+			run: (*Admin).takeMessages, plan: (*planner).chosen},
+		SendBack: {path: "/waiting/return", done: "sent back", about: ofQueue, rights: access.Requeue,
+			run: (*Admin).takeMessages},
+		SetPolicy: {path: "/policy/set", done: "set for the whole mesh", about: ofPattern,
+			run: (*Admin).changePolicy, plan: (*planner).policy},
+		ChangePolicy: {path: "/policy/change", done: "changed for the whole mesh", about: ofPattern,
+			run: (*Admin).changePolicy, plan: (*planner).policy},
+		DeletePolicy: {path: "/policy/delete", done: "removed for the whole mesh", about: ofPattern,
+			run: (*Admin).changePolicy, plan: (*planner).policy},
+		DrainNode: {path: "/drain", done: "draining", about: ofNode,
+			run: (*Admin).onOneNode, plan: (*planner).drain},
+		CancelDrain: {path: "/drain/cancel", done: "no longer draining", about: ofNode,
+			run: (*Admin).onOneNode},
+		ForgetNode: {path: "/mesh/forget", done: "forgotten", about: ofNode,
+			run: (*Admin).forgetNode, plan: (*planner).forget, foreseen: true},
+		Disconnect: {path: "/client/disconnect", done: "disconnected", about: ofClient, rights: access.Requeue,
+			run: (*Admin).onOneNode},
+	}
+}
+
+// Known reports whether there is such an action.
+func (k Kind) Known() bool { return actions[k].path != "" }
+
+// requestURI returns the path and query of the action's HTTP call. more holds extra parameters as name, value pairs.
+func (act *Action) requestURI(more ...string) string {
+	path := actions[act.Kind].path
+	switch about := actions[act.Kind].about; {
+	case about == ofQueue && act.Channel != "":
+		path = "/channel" + path
+	case about == ofQueue:
+		path = "/topic" + path
+	}
+	return path + Query(append([]string{"topic", act.Topic, "channel", act.Channel, "pattern", act.Pattern}, more...)...)
+}

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+type droppedKey struct{}
+
+// ReportDrops returns a context for one delete or empty, which then adds to report what it has dropped on all nodes.
+func ReportDrops(ctx context.Context, report *api.Dropped) context.Context {
+	return context.WithValue(ctx, droppedKey{}, report)
+}
+
+func reportDropped(ctx context.Context, d api.Dropped) {
+	if report, wanted := ctx.Value(droppedKey{}).(*api.Dropped); wanted {
+		report.Add(d)
+	}
+}
+
+// receiptLifetime is longer than any change waits for other nodes.
+const receiptLifetime = 15 * time.Second
+
+// receiptCall takes a node's receipt for a queue.
+var receiptCall = peers.Call[api.QueueName, api.Dropped]{
+	Name: "receipt", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.JSON[api.Dropped](1 << 20),
+	Terms: peers.Terms{Timeout: 500 * time.Millisecond, Hurried: true},
+}
+
+// receipts holds what this node has dropped, until the node that made the change collects it. The answer to that
+// node's call cannot carry it, because gossip or the catalog may bring a delete first.
+type receipts struct {
+	broker *queue.Broker
+	peers  *peers.Peers
+	rules  func() policy.Rules
+	usage  func() (own, copies []map[string]journal.Usage)
+
+	waiting sync.Map // *api.Dropped by api.QueueName
+}
+
+// noteDelete keeps the receipt for a channel or, if that is empty, for a topic, which the caller deletes next.
+func (r *receipts) noteDelete(topic, channel string) {
+	d := &api.Dropped{Topics: r.broker.Stats(topic, channel)}
+	if channel == "" {
+		d.Retained = r.retained(topic)
+	}
+	r.keep(api.QueueName{Topic: topic, Channel: channel}, d)
+}
+
+func (r *receipts) retained(topic string) (n int64) {
+	if l := r.rules().For(topic); l.Retain == 0 && l.RetainBytes == 0 { // usage visits all topics
+		return 0
+	}
+	own, _ := r.usage()
+	for _, topics := range own {
+		n += topics[topic].RetainedMessages
+	}
+	return n
+}
+
+func (r *receipts) keep(q api.QueueName, d *api.Dropped) {
+	r.waiting.Store(q, d)
+	time.AfterFunc(receiptLifetime, func() { r.waiting.CompareAndDelete(q, d) })
+}
+
+// take gives a receipt out once, so that no message is in two events.
+func (r *receipts) take(_ context.Context, q api.QueueName) (api.Dropped, error) {
+	if d, found := r.waiting.LoadAndDelete(q); found {
+		return *d.(*api.Dropped), nil
+	}
+	if len(r.broker.Stats(q.Topic, q.Channel)) > 0 {
+		return api.Dropped{}, errors.New("the change has not arrived yet")
+	}
+	return api.Dropped{}, nil
+}
+
+// collect reports the receipts of some members.
+func (r *receipts) collect(ctx context.Context, members peers.Members, q api.QueueName) {
+	ask := func(ctx context.Context, m peers.Member) (api.Dropped, error) {
+		if d, err := receiptCall.Ask(ctx, r.peers, m.ID, q); err == nil {
+			return d, nil
+		}
+		return api.Dropped{Uncounted: []string{m.Name}}, nil // protocol 4 lacks the call, which is no sign of a hang
+	}
+	answers, missing := peers.Gather(context.WithoutCancel(ctx), r.peers, members, receiptCall.Terms, ask)
+	for _, a := range answers {
+		reportDropped(ctx, a.Value)
+	}
+	reportDropped(ctx, api.Dropped{Uncounted: missing.Names()})
+}
