@@ -37,7 +37,10 @@ var (
 const actionTimeout = 8 * time.Second
 
 // Do performs an action as the user of ctx. An error means that nothing was changed; otherwise the result reports on each node.
-func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
+func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) { return a.do(ctx, act, "") }
+
+// do is Do for an action that may be a step of a rollout.
+func (a *Admin) do(ctx context.Context, act Action, rollout string) (*Result, error) {
 	mesh, err := a.admit(ctx, &act)
 	if err != nil {
 		return nil, err
@@ -61,7 +64,7 @@ func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
 	r.summarize()
 	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
 		"ok", r.OK, "result", r.Account())
-	e := AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r}
+	e := AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r, Rollout: rollout}
 	a.audit.add(e.withShortLists())
 	a.share(e.brief())
 	return r, nil

@@ -65,6 +65,7 @@ func (a *Admin) routes() []route {
 		{opChangeUser, ManagesUsers, a.postUserChange, nil},
 		{opExportDefinition, ViewsAll, definitions{a}.export, nil},
 		{opPlanDefinition, ViewsSome, definitions{a}.plan, nil},
+		{opApplyDefinition, ViewsSome, definitions{a}.apply, nil},
 		{opGetLookups, ViewsSome, show(a.Lookup), nil},
 		{opGetCounter, ViewsSome, show(ofState(a, (*MeshState).Counter)), nil},
 		{opGetHistory, ViewsSome, a.showHistory, nil},

@@ -1,12 +1,16 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
@@ -17,7 +21,7 @@ type Rollout struct {
 	Actions []Action `json:"actions"` // to be done in this order, up to the first that fails
 }
 
-// definitions serves export and apply. It only plans: the caller does the actions that she has been shown, and no others.
+// definitions serves export and apply. The caller sends back the actions that she has been shown, so no others are done.
 type definitions struct{ *Admin }
 
 func (d definitions) export(req *http.Request) (any, error) {
@@ -49,12 +53,14 @@ func (d definitions) plan(req *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := d.weighDeletes(ctx, &r.Comparison); err != nil {
+		return nil, err
+	}
 	r.Actions = actionsFor(r.Comparison, held)
 	if problems := d.forbidden(ctx, r.Actions); problems != nil {
 		return refusedRollout(problems), nil
 	}
-	err = d.addDrops(ctx, &r)
-	return r, err
+	return r, nil
 }
 
 func refusedRollout(problems []api.Problem) Rollout {
@@ -147,13 +153,76 @@ func (d definitions) forbidden(ctx context.Context, all []Action) (problems []ap
 	return problems
 }
 
-func (d definitions) addDrops(ctx context.Context, r *Rollout) error {
-	for _, q := range r.Delete {
-		result, err := d.Preview(ctx, actionOn(q, DeleteTopic, DeleteChannel))
-		if err != nil {
-			return fmt.Errorf("count the messages of %v: %w", q, err)
-		}
-		r.Plan.Add(result.Plan)
+// weighDeletes adds what the deletes drop to the plan. It spares a queue that has a consumer, because clients create
+// their channels by subscribing, before any file has them.
+func (d definitions) weighDeletes(ctx context.Context, c *api.Comparison) error {
+	mesh, _, err := d.members(ctx)
+	if err != nil {
+		return err
 	}
+	c.Delete = slices.DeleteFunc(c.Delete, func(q api.QueueName) (spared bool) {
+		p := d.newPlanner(actionOn(q, DeleteTopic, DeleteChannel), mesh)
+		p.deleted(ctx, p.countQueue(ctx))
+		if why := p.inUse(); why != "" {
+			c.Plan.Notes = append(c.Plan.Notes, fmt.Sprintf("%v is not pruned: %s", q, why))
+			return true
+		}
+		c.Plan.Add(p.plan)
+		return false
+	})
 	return nil
+}
+
+// inUse says why a queue that has been counted may have a consumer, or nothing.
+func (p *planner) inUse() string {
+	if p.consumers > 0 {
+		return "it has " + Plural(p.consumers, "consumer")
+	}
+	for _, m := range p.nodes {
+		if m.reachable() && !m.lacksPort() && slices.Contains(p.plan.Uncounted, m.Name) {
+			return m.Name + " does not answer, and may have a consumer of it"
+		}
+	}
+	return ""
+}
+
+// Progress says how far the actions of a rollout have come.
+type Progress struct {
+	Done    int    `json:"done"`              // the number of actions
+	Failure string `json:"failure,omitempty"` // why the next one was not done
+}
+
+func (d definitions) apply(req *http.Request) (any, error) {
+	var r Rollout
+	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes)).Decode(&r.Actions); err != nil {
+		return nil, &apiError{http.StatusBadRequest, "INVALID_JSON: " + err.Error()}
+	}
+	id := strconv.FormatInt(time.Now().UnixNano(), 36)
+	return r.Run(req.Context(), func(ctx context.Context, act Action) (*Result, error) { return d.do(ctx, act, id) }), nil
+}
+
+// Run does the actions in order. It heeds the end of ctx only between two of them, and not while it has a topic paused.
+func (r Rollout) Run(ctx context.Context, do func(context.Context, Action) (*Result, error)) Progress {
+	advice := "" // while a topic is paused
+	for done, act := range r.Actions {
+		if ctx.Err() != nil && advice == "" {
+			return Progress{done, "interrupted"}
+		}
+		if act.Kind == PauseTopic {
+			advice = fmt.Sprintf("; %s may be paused, so that all its new channels get its messages: "+
+				"apply the file again, then run nsqmesh topic unpause %[1]s", act.Topic)
+		}
+		result, err := do(context.WithoutCancel(ctx), act)
+		if err == nil {
+			err = result.Err()
+		}
+		gone := act.dropsQueue() && (errors.Is(err, errNothingToDo) || hasStatus(err, http.StatusNotFound))
+		if err != nil && !gone {
+			return Progress{done, fmt.Sprintf("%s %s: %v%s", act.Kind, cmp.Or(act.Pattern, act.queue()), err, advice)}
+		}
+		if act.Kind == UnpauseTopic {
+			advice = ""
+		}
+	}
+	return Progress{Done: len(r.Actions)}
 }

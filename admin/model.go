@@ -483,6 +483,7 @@ type AuditEntry struct {
 	Result Result    `json:"result"`
 
 	Through string `json:"through,omitempty"` // empty for the admin UI and its API, else HTTP and the user agent
+	Rollout string `json:"rollout,omitempty"` // the same for all steps of one apply
 }
 
 // Kinds that describe an event on Nodes[0] rather than a user's action.

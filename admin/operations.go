@@ -158,6 +158,14 @@ var (
 		Answer:  Rollout{},
 		Errors:  openapi.Errors{400: "INVALID_JSON", 503: "NO_QUORUM"},
 	}
+	opApplyDefinition = openapi.Operation{
+		ID: "applyDefinition", Route: "POST /api/v1/definition/apply", Tag: openapi.Mesh,
+		Summary: "Do the actions of such a plan, up to the first that fails",
+		Details: "Each needs its own rights. If the caller leaves, it stops as soon as it has no topic paused.",
+		Body:    []Action{},
+		Answer:  Progress{},
+		Errors:  openapi.Errors{400: "INVALID_JSON"},
+	}
 	opListUsers = openapi.Operation{
 		ID: "listUsers", Route: "GET /api/v1/users", Tag: openapi.Mesh,
 		Summary: "Users of the mesh and of the users file",

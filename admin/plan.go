@@ -58,9 +58,10 @@ type planner struct {
 	nodes memberList // that the action concerns
 	plan  api.Plan
 
-	counted api.Dropped // beforehand, on the nodes that give no report
-	changed *api.PolicyChange
-	refused error // a node's reason why the action would fail
+	counted   api.Dropped // beforehand, on the nodes that give no report
+	consumers int64       // that a delete disconnects
+	changed   *api.PolicyChange
+	refused   error // a node's reason why the action would fail
 }
 
 // newPlanner returns a planner for the nodes that an action names or, if it names none, for all that may have its topic.
@@ -206,12 +207,12 @@ func (p *planner) markLetters(ctx context.Context) {
 }
 
 func (p *planner) deleted(ctx context.Context, d api.Dropped) {
-	var consumers, ids int64
+	var ids int64
 	topic, whole := p.act.Topic, p.act.Channel == ""
 	for _, t := range p.concerned(d.Topics) {
 		for i := range t.Channels {
 			p.dropChannel(topic, &t.Channels[i])
-			consumers += t.Channels[i].ClientCount
+			p.consumers += t.Channels[i].ClientCount
 		}
 		if whole {
 			p.drop(topic, "", api.Waiting, t.Depth)
@@ -220,8 +221,8 @@ func (p *planner) deleted(ctx context.Context, d api.Dropped) {
 	}
 	p.markLetters(ctx)
 	p.drop(topic, "", api.Retained, d.Retained)
-	if consumers > 0 {
-		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this disconnects %s of %s", Plural(consumers, "consumer"), p.act.queue()))
+	if p.consumers > 0 {
+		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this disconnects %s of %s", Plural(p.consumers, "consumer"), p.act.queue()))
 	}
 	if ids > 0 {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("%s forgets %s of dedupe, so repeats of those publishes are stored again", topic, Plural(ids, "id")))

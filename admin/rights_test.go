@@ -67,7 +67,7 @@ func whoMay(t *testing.T, lists map[string]string, entry string) []string {
 func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 	lists := map[string]string{
 		viewers: "GET /v1/overview, GET /v1/topics, GET /v1/channels, GET /v1/nodes, GET /v1/risk, GET /v1/disk, GET /v1/nodes/n, GET /v1/consumers, GET /v1/lookup, " +
-			"GET /v1/listing, GET /v1/traffic, POST /v1/definition/plan, " +
+			"GET /v1/listing, GET /v1/traffic, POST /v1/definition/plan, POST /v1/definition/apply, " +
 			"GET /v1/counter, GET /v1/history, GET /v1/audit, GET /v1/events, POST /v1/actions, POST /v1/actions/preview",
 		admins:       "GET /v1/users, POST /v1/users",
 		topicViewers: "GET /v1/topics/orders, GET /v1/topics/orders/channels/billing",

@@ -25,6 +25,9 @@ func (p *Pages) audit(v *visit) error {
 	}
 	v.addCoverage(all.Coverage)
 	l, list := v.list("when"), all.Latest()
+	if l.Query == "" { // a search finds each step
+		list = foldRollouts(list)
+	}
 	rows := arrange(l, convert(list, eventRow), admin.Columns[event]{
 		Text: func(e *event) string {
 			return strings.Join([]string{e.Who, e.What, e.On, e.Label, e.Node, e.Text}, " ")
@@ -33,6 +36,27 @@ func (p *Pages) audit(v *visit) error {
 	v.Title, v.JSON, v.Body = "Events", "/api/v1/audit", table{list: l, Caption: "Events", Noun: "event", Events: rows, All: len(list),
 		Empty: "No events yet. This page lists node starts, stops and failures, and changes made here or over HTTP."}
 	return nil
+}
+
+// foldRollouts replaces the steps of each apply with one entry, in the place of the latest.
+func foldRollouts(latestFirst []admin.AuditEntry) (folded []admin.AuditEntry) {
+	place, steps := map[string]int{}, map[string]int64{}
+	for _, e := range latestFirst {
+		if steps[e.Rollout]++; e.Rollout == "" || steps[e.Rollout] == 1 {
+			place[e.Rollout], folded = len(folded), append(folded, e)
+			continue
+		}
+		whole := &folded[place[e.Rollout]]
+		whole.Action = admin.Action{Kind: "apply", Name: admin.Plural(steps[e.Rollout], "step")}
+		whole.Result.Plan.Add(e.Result.Plan)
+		if whole.Result.OK { // or it keeps the reason of the latest failure
+			whole.Result.OK, whole.Result.Summary = e.Result.OK, e.Result.Summary
+		}
+		if whole.Result.OK {
+			whole.Result.Summary = "done"
+		}
+	}
+	return folded
 }
 
 func eventRow(e admin.AuditEntry) event {

@@ -27,7 +27,7 @@ func (p *Pages) overview(v *visit) error {
 	body.Topics.Rows = p.addSparklines(v, convert(pointers(o.Busiest), p.topicRow))
 	body.Nodes = table{list: unsorted, Caption: "Nodes", Members: p.members(v, worstNodes(o.NodeRows))}
 	if log, err := p.Admin.Audit(v.ctx()); err == nil {
-		for _, e := range log.Latest() {
+		for _, e := range foldRollouts(log.Latest()) {
 			if len(body.Events) < overviewEvents && time.Since(e.When) < time.Hour {
 				body.Events = append(body.Events, eventRow(e))
 			}

@@ -106,6 +106,18 @@ func TestOnlyPruneRemovesAndSaysWhatItDrops(t *testing.T) {
 	o.exports(strings.Replace(less, "[topic.orders]", "[topic.failed]\nchannels = []\n\n[topic.orders]", 1))
 }
 
+func TestPruneSparesWhatHasAConsumer(t *testing.T) {
+	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t)}}
+	o.applies("[topic.orders]\nchannels = ['mail', 'unused']\n[topic.logs]\nchannels = ['archive']", 0, "made")
+	defer o.consume(0, "orders", "mail", func(*nsq.Message) {})()
+	defer o.consume(0, "logs", "archive", func(*nsq.Message) {})()
+	const less = "[topic.orders]\n[end]"
+	const spared = "topic logs is not pruned: it has 1 consumer\nnote: channel orders/mail is not pruned: it has 1 consumer\n"
+	o.await(3, spared, "apply", tempFile(t, less), "--prune", "--preview")
+	o.applies(less, 0, "^- channel orders/unused\nnote: "+spared+"made 1 change", "--prune")
+	o.await(0, `"rollout":`, "mesh", "events", "delete-channel", "--json")
+}
+
 func TestApplyLosesNoMessageOnTheWay(t *testing.T) {
 	o := startOperator(t)
 	topics := map[string]string{"a.memory": "durability=memory", "a.fsync": "durability=fsync", "a.copies": "replicas=3"}

@@ -3,6 +3,7 @@ package tools
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -29,7 +30,8 @@ usage: nsqmesh apply FILE    - is standard input
 
     nsqmesh apply mesh.toml --prune
         also remove the settings, policies, topics and channels that the file
-        does not have, except ephemeral names and its dead-letter topics
+        does not have, except ephemeral names, its dead-letter topics, and
+        topics and channels that have a consumer
 
 nsqmesh export writes such a file, and nsqmesh policy --help has the settings.
 --prune needs [end] at the bottom, which shows that the file is whole.
@@ -87,11 +89,15 @@ func (t *applyTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	if err := t.review.Ask(ctx, std, "Make "+changes+"?", r.Plan.Warnings()); err != nil {
 		return err
 	}
-	done, err := doInOrder(ctx, c, r.Actions)
+	p, err := rollOut(ctx, c, r)
 	if err != nil {
-		return cmp.Or(err, show(done, fmt.Sprintf("stopped after %d of %d steps; applying the file again does the rest", done, len(r.Actions))))
+		return fmt.Errorf("%w; applying the file again does the rest", err)
 	}
-	return show(done, "made "+changes)
+	if p.Failure != "" {
+		stopped := fmt.Sprintf("stopped after %d of %d steps; applying the file again does the rest", p.Done, len(r.Actions))
+		return cmp.Or(errors.New(p.Failure), show(p.Done, stopped))
+	}
+	return show(p.Done, "made "+changes)
 }
 
 func (t *applyTool) plan(ctx context.Context, c *cluster.Cluster, path string, in io.Reader) (r admin.Rollout, err error) {
@@ -122,41 +128,16 @@ func readMeshFile(path string, in io.Reader) (_ *tomlfile.Mesh, err error) {
 	return tomlfile.ParseMesh(path, string(text))
 }
 
-// doInOrder returns how many actions it has done. It heeds an interrupt only between two of them, and not while it has a topic paused.
-func doInOrder(ctx context.Context, c *cluster.Cluster, actions []admin.Action) (int, error) {
-	paused := ""
-	for done, act := range actions {
-		if ctx.Err() != nil && paused == "" {
-			return done, ctx.Err()
-		}
-		if act.Kind == admin.PauseTopic {
-			paused = act.Topic
-		}
-		err := doStep(context.WithoutCancel(ctx), c, act)
-		if err != nil && paused != "" {
-			err = fmt.Errorf("%w; %s may be paused, so that all its new channels get its messages: "+
-				"apply the file again, then run nsqmesh topic unpause %[2]s", err, paused)
-		}
-		if err != nil {
-			return done, fmt.Errorf("%s %s: %w", act.Kind, cmp.Or(act.Pattern, strings.TrimSuffix(act.Topic+"/"+act.Channel, "/")), err)
-		}
-		if act.Kind == admin.UnpauseTopic {
-			paused = ""
-		}
+// rollOut leaves the actions to a node, so that a topic is unpaused even if this process is killed.
+func rollOut(ctx context.Context, c *cluster.Cluster, r admin.Rollout) (p admin.Progress, _ error) {
+	err := c.Do(ctx, "/definition/apply", r.Actions, &p)
+	if !cluster.IsNotFound(err) {
+		return p, err
 	}
-	return len(actions), nil
-}
-
-func doStep(ctx context.Context, c *cluster.Cluster, act admin.Action) error {
-	var result admin.Result
-	err := c.Do(ctx, "/actions", act, &result)
-	if cluster.IsNotFound(err) && (act.Kind == admin.DeleteTopic || act.Kind == admin.DeleteChannel) { // somebody was quicker
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return result.Err()
+	return r.Run(ctx, func(ctx context.Context, act admin.Action) (result *admin.Result, _ error) { // protocol 4
+		err := c.Do(ctx, "/actions", act, &result)
+		return result, err
+	}), nil
 }
 
 const maxKeptShown = 10
