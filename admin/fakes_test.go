@@ -24,6 +24,7 @@ type fakeNode struct {
 	stats        []byte
 	slow         time.Duration
 	hangs        bool
+	sidecar      bool
 	outdated     bool
 	asked        int // for all topics
 	generation   uint64
@@ -164,7 +165,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 			view.Members = append(view.Members, api.Member{
 				ID: "id-" + n.name, Name: n.name, Status: n.status, Self: i == 0, StatusForMs: 5000,
 				BroadcastAddress: fmt.Sprintf("10.0.0.%d", i+1), HTTPPort: 4151, TCPPort: 4150, LookupHTTPPort: 4161, Version: "1.3.0", Hostname: n.name + ".example", Generation: n.generation,
-				CleanRestart: n.cleanRestart, Outdated: n.outdated,
+				CleanRestart: n.cleanRestart, Outdated: n.outdated, Sidecar: n.sidecar,
 			})
 		}
 		writeJSON(w, 200, view)

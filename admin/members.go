@@ -17,15 +17,16 @@ import (
 // member is a node of the mesh, or a stock nsqd that registered with one, as this node knows it.
 type member struct {
 	NodeRow
-	gossip     string        // host where other members reach it; empty for a registered nsqd
-	lookup     string        // address of its lookup API; empty if it has none
-	producer   *api.Producer // as lookups describe it; nil if it is down
-	reportsRDY bool          // its counters include the consumers' RDY counts
-	isolated   bool          // it is this node, and hears from no other
-	outdated   bool          // this node refuses it
-	replaced   bool          // it is down, and a stock nsqd has its address
-	unread     string        // which part of a state it has failed to answer for, and why
-	clockAhead time.Duration // of this node's, or behind; 0 unless they differ
+	gossip      string        // host where other members reach it; empty for a registered nsqd
+	lookup      string        // address of its lookup API; empty if it has none
+	producer    *api.Producer // as lookups describe it; nil if it is down
+	reportsRDY  bool          // its counters include the consumers' RDY counts
+	isolated    bool          // it is this node, and hears from no other
+	outdated    bool          // this node refuses it
+	replaced    bool          // it is down, and a stock nsqd has its address
+	unread      string        // which part of a state it has failed to answer for, and why
+	idleSidecar bool          // see Missing.IdleSidecar
+	clockAhead  time.Duration // of this node's, or behind; 0 unless they differ
 }
 
 var errOutdated = errors.New("is refused, because its release is too old for this mesh")

@@ -49,7 +49,8 @@ type Missing struct {
 	Reason  string `json:"reason"`  // human-readable
 	SeenMs  int64  `json:"seen_ms"` // age of its numbers in the answer; 0 if there are none
 
-	Forbidden bool `json:"forbidden,omitempty"` // it wants a token, or more rights
+	Forbidden   bool `json:"forbidden,omitempty"`    // it wants a token, or more rights
+	IdleSidecar bool `json:"idle_sidecar,omitempty"` // a dead sidecar that held nothing when it was last seen
 }
 
 // Counts holds the counters of a topic, a channel or a node, summed over nodes. Cumulative counters restart at 0 when a node starts.

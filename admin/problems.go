@@ -123,6 +123,8 @@ func isDown(s *MeshState, m *member) Alert {
 	switch n := s.riskOf(m); {
 	case m.replaced:
 		return Alert{Grave: m.Status != "left", Text: m.Why, Next: afterReplacement(m.Name)}
+	case m.Status != "left" && m.idleSidecar: // still a warning, because it may have taken messages since
+		return Alert{Text: m.Why + "; " + n.Summary(), Next: "If this sidecar will not return, make the mesh forget it."}
 	case m.Status != "left" || n.OnDisk > 0:
 		return Alert{Grave: m.Status != "left", Text: m.Why + "; " + n.Summary()}
 	}

@@ -88,3 +88,17 @@ func TestRiskNamesAHomeWithoutReplica(t *testing.T) {
 		}
 	})
 }
+
+func TestDeadSidecarIsGraveOnlyWithMessages(t *testing.T) {
+	for depth := range int64(2) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeFleet(2, encodeTopics(api.Topic{Name: "known-only", Depth: depth, BackendDepth: depth}))
+			a := f.admin()
+			laterState(t, a)
+			f.set(1, func(n *fakeNode) { n.status, n.sidecar = "dead", true })
+			if s := laterState(t, a); s.Alerts()[0].Grave != (depth > 0) || s.Missing[0].IdleSidecar != (depth == 0) {
+				t.Errorf("with %d messages: %#v, %+v", depth, s.Alerts(), s.Missing)
+			}
+		})
+	}
+}

@@ -39,6 +39,8 @@ type NodeRisk struct {
 	Topics []TopicStakes `json:"topics"`  // that have messages, those with the most in memory first
 	HomeOf []string      `json:"home_of"` // topics that have their home here without a replica, and so stop with this node
 
+	IdleSidecar bool `json:"idle_sidecar,omitempty"` // a dead sidecar that held nothing when it was last seen
+
 	replaced bool // by a stock nsqd
 }
 
@@ -72,7 +74,7 @@ func (s *MeshState) Risk() *Risk {
 
 func (s *MeshState) riskOf(m *member) NodeRisk {
 	n := NodeRisk{Node: m.Name, Status: m.Status, Down: !m.Answers, Why: m.Why, SeenMs: m.SeenMs, Topics: []TopicStakes{}}
-	n.HomeOf, n.replaced = []string{}, m.replaced
+	n.HomeOf, n.IdleSidecar, n.replaced = []string{}, m.idleSidecar, m.replaced
 	for i := range s.Topics {
 		if home := s.Topics[i].Safety.Home; home != nil && home.Journal == "" && home.Node == m.Name {
 			n.HomeOf = append(n.HomeOf, s.Topics[i].Name)

@@ -142,6 +142,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 			m.Why, m.SeenMs = r.err.Error(), -1
 			if last := a.lastSeen(ctx, answering, m, s.known); last != nil {
 				s.stats[m] = statsPair{now: last}
+				m.idleSidecar = m.Sidecar && !m.reachable() && m.SeenMs >= 0 && s.riskOf(m).Total() == 0
 			}
 		}
 		if m.Status != "left" {
@@ -163,7 +164,8 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	s.Coverage = counters.coverage("")
 	s.Limited = s.safeties.hidden
 	for i := range s.Missing {
-		s.Missing[i].SeenMs = max(s.members.named(s.Missing[i].Node).SeenMs, 0)
+		m := s.members.named(s.Missing[i].Node)
+		s.Missing[i].SeenMs, s.Missing[i].IdleSidecar = max(m.SeenMs, 0), m.idleSidecar
 	}
 	addresses := s.members.addresses()
 	a.forget(func(address string) bool { return !addresses[address] })

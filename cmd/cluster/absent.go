@@ -31,6 +31,8 @@ type Absent struct {
 	Host    string `json:"hostname"`
 	Empty   bool   `json:"empty,omitempty"` // it was stopped and holds nothing, so nothing is missing
 	Sidecar bool   `json:"sidecar,omitempty"`
+
+	idleSidecar bool // see admin.Missing
 }
 
 // AbsentOf returns the members that are not present.
@@ -39,7 +41,8 @@ func AbsentOf(members []api.Member) []Absent {
 	for i := range members {
 		if m := &members[i]; !m.Present() && (m.TCPPort+m.HTTPPort > 0 || m.Status != "dead") {
 			all = append(all, Absent{
-				label(m), m.Status, m.StatusForMs, joinPort(m.BroadcastAddress, m.TCPPort), HTTPOf(m), m.Hostname, m.Empty, m.Sidecar,
+				Name: label(m), Status: m.Status, ForMs: m.StatusForMs, TCP: joinPort(m.BroadcastAddress, m.TCPPort),
+				HTTP: HTTPOf(m), Host: m.Hostname, Empty: m.Empty, Sidecar: m.Sidecar,
 			})
 		}
 	}
@@ -49,8 +52,11 @@ func AbsentOf(members []api.Member) []Absent {
 // HTTPOf returns the address of a member's nsqd API, or nothing if it has none.
 func HTTPOf(m *api.Member) string { return joinPort(m.BroadcastAddress, m.HTTPPort) }
 
-// Stopped reports whether somebody stopped the node, so that its absence is no failure.
+// Stopped reports whether somebody stopped the node.
 func (a Absent) Stopped() bool { return a.Status == "left" }
+
+// Harmless reports whether the absence fails no command: the node was stopped, or is a sidecar that was last seen empty.
+func (a Absent) Harmless() bool { return a.Stopped() || a.idleSidecar }
 
 // Error says which node is missing, and since when.
 func (a Absent) Error() string {

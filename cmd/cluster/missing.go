@@ -29,6 +29,7 @@ func (c *Cluster) Missing(ctx context.Context, covered admin.Coverage) (missing 
 		case i < 0:
 			missing = append(missing, fmt.Errorf("node %s does not answer: %s", m.Node, m.Reason))
 		case !absent[i].Stopped():
+			absent[i].idleSidecar = m.IdleSidecar
 			missing = append(missing, absent[i])
 		}
 	}
@@ -54,13 +55,14 @@ func NoteLimited(covered admin.Coverage, std cli.Stdio) {
 }
 
 // Incomplete returns an error that names the nodes whose numbers are missing, or nil. A node that somebody has stopped gets only a note,
-// because scripts must go on working during a planned restart. If it left empty, nothing is missing.
+// because scripts must go on working during a planned restart, and so does a sidecar that died without messages.
+// If a node left empty, nothing is missing.
 func Incomplete(std cli.Stdio, missing []error) error {
 	var failed []string
 	for _, err := range missing {
 		switch a, _ := errors.AsType[Absent](err); {
 		case a.Empty:
-		case a.Stopped():
+		case a.Harmless():
 			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh node risk says what it holds)\n", a)
 		default:
 			failed = append(failed, err.Error())

@@ -64,7 +64,7 @@ func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdi
 		if is {
 			absent = append(absent, a)
 		}
-		return is && a.Stopped()
+		return is && a.Harmless()
 	})
 	table := nodeTable(rows, absent, cli.NewPaint(std.Out, std.Environ))
 	return cmp.Or(table.Show(std, map[string]any{"nodes": rows, "absent": absent}, "no nodes"), healthError(rows, failed))

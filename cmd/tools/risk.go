@@ -120,7 +120,9 @@ func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] 
 func riskError(r *admin.Risk) error {
 	var reasons []string
 	for _, n := range r.Down() {
-		reasons = append(reasons, n.Node+" is down")
+		if !n.IdleSidecar {
+			reasons = append(reasons, n.Node+" is down")
+		}
 	}
 	if len(r.Homeless) > 0 {
 		reasons = append(reasons, "the home of some topics is down")
