@@ -34,7 +34,8 @@ type Stdio struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Environ  []string
-	JSON     bool // print results as JSON
+	JSON     bool   // print results as JSON
+	Target   string // the mesh or data directory that the command works on, which its questions name
 
 	object *object // nil without -o json
 }
@@ -146,8 +147,12 @@ func VersionCommand() Command {
 	return Command{
 		Name:    "version",
 		Summary: "print the version",
-		Run: func(_ []string, std Stdio) int {
-			fmt.Fprintln(std.Out, VersionLine())
+		Run: func(args []string, std Stdio) int {
+			if asksForObject(args) { // CheckOutput reports a failed write
+				_ = PrintJSON(std.Out, map[string]string{"version": ProductVersion(), "nsqd": StockVersion, "go": runtime.Version()})
+			} else {
+				fmt.Fprintln(std.Out, VersionLine())
+			}
 			return ExitOK
 		},
 	}

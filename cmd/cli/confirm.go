@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strings"
 )
 
@@ -22,9 +24,24 @@ func NewConsent(f *Flags) *Consent {
 	return c
 }
 
-// Asks reports whether Ask would wait for an answer.
+// controllingTerminal is where a person answers while standard input holds data.
+var controllingTerminal = "/dev/tty"
+
+// Asks reports whether Ask would wait for an answer. Whoever takes input from the null device, as xargs and nohup do, has
+// said that nobody will answer.
 func (c *Consent) Asks(std Stdio) bool {
-	return c != nil && !c.yes && IsTerminal(std.In) && IsTerminal(std.Err)
+	if c == nil || c.yes || !IsTerminal(std.Err) {
+		return false
+	}
+	if IsTerminal(std.In) {
+		return true
+	}
+	in, _ := std.In.(*os.File)
+	if info, err := in.Stat(); err != nil || info.Mode()&fs.ModeDevice != 0 {
+		return false
+	}
+	keyboard, err := os.Open(controllingTerminal)
+	return err == nil && keyboard.Close() == nil
 }
 
 // Ask prints warnings. If there are any and a person is there, it asks the question and returns ErrDeclined unless the answer is yes.
@@ -34,6 +51,17 @@ func (c *Consent) Ask(ctx context.Context, std Stdio, question string, warnings 
 	}
 	if len(warnings) == 0 || !c.Asks(std) {
 		return nil
+	}
+	if !IsTerminal(std.In) {
+		keyboard, err := os.Open(controllingTerminal)
+		if err != nil {
+			return fmt.Errorf("ask at the terminal: %w", err)
+		}
+		defer keyboard.Close()
+		std.In = keyboard
+	}
+	if std.Target != "" {
+		question = strings.TrimSuffix(question, "?") + " in " + HideSecrets(std.Target) + "?"
 	}
 	fmt.Fprintf(std.Err, "%s [y/N] ", question)
 	answer := make(chan string, 1)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"os"
@@ -84,5 +85,31 @@ func TestAChangeWaitsForAnAnswerOnlyIfSomethingMayBeLost(t *testing.T) {
 		if approved != tc.approved || (err == nil) != (approved || tc.preview) {
 			t.Errorf("%s: got %v, %v", name, approved, err)
 		}
+	}
+}
+
+func TestAPersonIsAskedBehindAPipe(t *testing.T) {
+	keyboard, terminal := openTerminal(t)
+	defer func(path string) { controllingTerminal = path }(controllingTerminal)
+	controllingTerminal = terminal.Name()
+	pipe, data, _ := os.Pipe()
+	defer pipe.Close()
+	fmt.Fprint(data, "y\n")
+	data.Close()
+	fmt.Fprint(keyboard, "n\n")
+	std, consent := Stdio{In: pipe, Err: terminal, Target: "the context prod"}, &Consent{}
+	if err := consent.Ask(t.Context(), std, "Delete it?", []string{"all is lost"}); !errors.Is(err, ErrDeclined) {
+		t.Fatalf("got %v, want the answer of the terminal", err)
+	}
+	if shown, _ := bufio.NewReader(keyboard).ReadString('?'); !strings.HasSuffix(shown, "Delete it in the context prod?") {
+		t.Errorf("the terminal shows %q", shown)
+	}
+	null, _ := os.Open(os.DevNull)
+	defer null.Close()
+	if consent.Asks(Stdio{In: null, Err: terminal}) || consent.Asks(Stdio{In: pipe, Err: null}) {
+		t.Error("a script is asked")
+	}
+	if controllingTerminal = t.TempDir() + "/none"; consent.Asks(std) {
+		t.Error("a process without a controlling terminal is asked")
 	}
 }

@@ -101,8 +101,14 @@ func (c *Flags) With(run func(ctx context.Context, mesh *Cluster, words []string
 		if err != nil {
 			return err
 		}
-		return run(ctx, mesh, words, std)
+		return run(ctx, mesh, words, mesh.AsTarget(std))
 	}
+}
+
+// AsTarget returns std with this mesh as its Target, unless a context has named it already.
+func (c *Cluster) AsTarget(std cli.Stdio) cli.Stdio {
+	std.Target = cmp.Or(std.Target, "the mesh at "+strings.Join(c.Lookupds, ", "))
+	return std
 }
 
 // Cluster queries a mesh through its lookup addresses.

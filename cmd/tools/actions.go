@@ -52,6 +52,7 @@ type Repair struct {
 func (r Repair) Run(ctx context.Context, review *cli.Review, std cli.Stdio, change func() error) error {
 	plan := r.Kind.Plan()
 	plan.Add(r.Lost)
+	std.Target = "the data directory " + r.DataPath
 	approved, err := review.Approve(ctx, std, r.Question, func() (api.Plan, error) { return plan, nil })
 	if !approved {
 		return err

@@ -123,7 +123,7 @@ func (s *source) open(ctx context.Context, std cli.Stdio) (err error) {
 	for _, topic := range s.topics {
 		warnings = append(warnings, newChannelWarning(ctx, s.mesh, topic, s.channel)...)
 	}
-	return s.consent.Ask(ctx, std, "Create it?", warnings)
+	return s.consent.Ask(ctx, s.mesh.AsTarget(std), "Create it?", warnings)
 }
 
 // run passes the messages of all topics to handle until ctx ends, then waits for running handlers. handle must finish or requeue

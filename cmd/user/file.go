@@ -43,14 +43,22 @@ func changeFile(path string, c api.UserChange, token string, std cli.Stdio) erro
 	return cli.Done(std, nil, "added %s as %s", c.Name, c.Rights())
 }
 
-func listFile(path string, std cli.Stdio) error {
+func readFile(path string) ([]api.User, error) {
 	users, err := access.OpenUsers(path, slog.New(slog.DiscardHandler)) // it is read once
 	if err != nil {
-		return err
+		return nil, err
 	}
 	rows := []api.User{}
 	for _, a := range users.List() {
 		rows = append(rows, a.Describe())
+	}
+	return rows, nil
+}
+
+func listFile(path string, std cli.Stdio) error {
+	rows, err := readFile(path)
+	if err != nil {
+		return err
 	}
 	return std.Show(rows, func(std cli.Stdio) {
 		for _, r := range rows {

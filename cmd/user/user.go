@@ -6,7 +6,10 @@ package user
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
@@ -31,8 +34,9 @@ usage: nsqmesh user list
 
 create asks for the password, or reads the first line of standard input. With
 --token it prints a token for a program. Only a hash is sent and stored. set
-replaces role, grants and limit, and keeps the password or token. Nodes that
-lack a change are named; unless they are down, the exit status is 1.
+replaces role, grants and limit, and keeps the password or token; it names what
+it removes, and at a terminal asks first. Nodes that lack a change are named;
+unless they are down, the exit status is 1.
 
 A role is for all topics. A viewer has read-only access and cannot view
 messages. An operator can also view messages, publish, pause, requeue and
@@ -82,6 +86,13 @@ func (t *tool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	if err != nil {
 		return err
 	}
+	if c.Verb == api.SetUser {
+		users, _ := readFile(t.file) // the change reports a file that it cannot edit
+		std.Target = t.file
+		if err := t.confirmSet(ctx, users, c.User, std); err != nil {
+			return err
+		}
+	}
 	return changeFile(t.file, c, token, std)
 }
 
@@ -102,7 +113,35 @@ func (t *tool) runOnMesh(ctx context.Context, mesh *cluster.Cluster, words []str
 			return err
 		}
 	}
+	if c.Verb == api.SetUser {
+		var list struct{ Users []api.User }
+		if err := mesh.View(ctx, "/users", nil, &list); err != nil {
+			return err
+		}
+		if err := t.confirmSet(ctx, list.Users, c.User, std); err != nil {
+			return err
+		}
+	}
 	return changeMesh(ctx, mesh, c, token, std)
+}
+
+// confirmSet names the role and the grants that one of users loses by becoming after, and asks a person.
+func (t *tool) confirmSet(ctx context.Context, users []api.User, after api.User, std cli.Stdio) error {
+	at := slices.IndexFunc(users, func(u api.User) bool { return u.Name == after.Name })
+	if at < 0 {
+		return nil
+	}
+	before := users[at]
+	lost := slices.DeleteFunc(slices.Clone(before.Grants), func(g string) bool { return slices.Contains(after.Grants, g) })
+	oldRole, _, _ := access.ParseRights(before.Role, nil) // both have been checked
+	if newRole, _, _ := access.ParseRights(after.Role, nil); newRole < oldRole {
+		lost = append(lost, "the role "+before.Role)
+	}
+	if len(lost) == 0 {
+		return nil
+	}
+	warning := fmt.Sprintf("%s loses %s, and then has %s", after.Name, strings.Join(lost, ", "), after.Rights())
+	return t.consent.Ask(ctx, std, "Replace the rights of "+after.Name+"?", []string{warning})
 }
 
 // change returns the change that the command line asks for, and a new token if it needs one.

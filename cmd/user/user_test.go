@@ -83,3 +83,18 @@ func TestAUserOfTheFileIsNotReplacedSilently(t *testing.T) {
 		}
 	}
 }
+
+func TestSetNamesWhatItRemoves(t *testing.T) {
+	file := "--file=" + filepath.Join(t.TempDir(), "users")
+	for _, step := range [][2]string{
+		{"create --token shop viewer --publish=a", ""},
+		{"set shop operator --publish=a --consume=a/c", ""},
+		{"set shop --publish=a", "warning: shop loses consume=a:c, the role operator, and then has publish=a\n"},
+	} {
+		var out, errs bytes.Buffer
+		exit := Command().Run(append(strings.Fields(step[0]), file), cli.Stdio{Out: &out, Err: &errs})
+		if exit != cli.ExitOK || errs.String() != step[1] {
+			t.Errorf("%s: got status %d and %q, want %q", step[0], exit, &errs, step[1])
+		}
+	}
+}

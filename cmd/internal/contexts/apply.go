@@ -35,6 +35,10 @@ func With(tool cli.Tool) cli.Tool {
 			if err := saved.fill(f); err != nil {
 				return err
 			}
+			if saved[address] != "" {
+				current, _ := inEffect(std.Environ) // choose has reported its error, if that matters
+				std.Target = fmt.Sprintf("the context %s (%s)", cmp.Or(name, current), saved[address])
+			}
 			return run(ctx, words, std)
 		}
 	}
