@@ -37,8 +37,7 @@ func (c Call) RunLine(ctx context.Context, flags *Flags, l Line, std Stdio) int 
 	case err != nil:
 		return c.Fail(ExplainFlagError(flags.FlagSet, err), args, std)
 	case flags.version:
-		fmt.Fprintln(std.Out, VersionLine())
-		return ExitOK
+		return VersionCommand().Run(args, std)
 	}
 	if err := cmp.Or(c.Usage.check(words, !flags.CountsWords), flags.check()); err != nil {
 		return c.Fail(err, args, std)

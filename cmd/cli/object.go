@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"io"
 	"reflect"
 	"strings"
@@ -27,7 +29,7 @@ func (o *object) show(w io.Writer, v any) error {
 		return cmp.Or(err, PrintJSON(w, v))
 	}
 	list := reflect.ValueOf(v)
-	if list.Kind() != reflect.Slice {
+	if raw, encoded := v.(json.RawMessage); list.Kind() != reflect.Slice || encoded && !bytes.HasPrefix(raw, []byte("[")) {
 		return PrintJSON(w, v)
 	}
 	if list.IsNil() {

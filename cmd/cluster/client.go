@@ -221,16 +221,19 @@ func (c *Client) call(ctx context.Context, address string, r nodehttp.Request, i
 	return err
 }
 
-// BaseURL parses host:port or a URL with a port.
+// BaseURL parses host:port or a URL, which needs no port.
 func BaseURL(address string) (*url.URL, error) {
-	if !strings.Contains(address, "://") {
+	isURL := strings.Contains(address, "://")
+	if !isURL {
 		address = "http://" + address
 	}
 	u, err := url.Parse(address)
 	switch {
 	case err != nil:
 		return nil, cli.WrongUsage("address %s: %v", address, err)
-	case u.Port() == "":
+	case u.Host == "":
+		return nil, cli.WrongUsage("address %s: missing host", address)
+	case u.Port() == "" && (!isURL || strings.HasSuffix(u.Host, ":")): // as from http://host:$UNSET
 		return nil, cli.WrongUsage("address %s: missing port", address)
 	}
 	u.Path, u.RawQuery = strings.TrimRight(u.Path, "/"), ""

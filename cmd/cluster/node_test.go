@@ -34,3 +34,11 @@ func TestAddressesOfAMeshChooseNoNode(t *testing.T) {
 		}
 	}
 }
+
+func TestURLNeedsNoPort(t *testing.T) {
+	for address, valid := range map[string]bool{"https://a/nsq/": true, "http://[::1]": true, "http://a:": false, "http://": false, "a/b": false} {
+		if _, err := BaseURL(address); (err == nil) != valid {
+			t.Errorf("%s: got %v", address, err)
+		}
+	}
+}

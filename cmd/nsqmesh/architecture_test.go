@@ -91,7 +91,7 @@ var allowedImports = map[string][]string{
 	"cmd/conformance":         {},
 	"cmd/metrics/process":     {},
 	"cmd/server/servertest":   {"cmd/server", "cmd/internal/locked", "cmd/internal/ports"},
-	"cmd/internal/grammar":    {"cmd/cli", "cmd/internal/contexts"},
+	"cmd/internal/grammar":    {"cmd/cli", "cmd/internal/contexts", "cmd/internal/queuearg", "node/policy"},
 	"cmd/internal/queuearg":   {"cmd/cli", "node/names"},
 	"cmd/internal/contexts":   {"cmd/cli", "cmd/cluster", "node/files"},
 	"httpapi/nodehttp":        {},

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"regexp"
@@ -10,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/contexts"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -93,6 +97,12 @@ func TestDoubtfulChannelIsNotGuessed(t *testing.T) {
 	}
 	o.await(1, "retian", "policy", "unset", "t", "retian", "max-attempts")
 	o.await(1, "logs/monday", "pub", "t", "logs/monday")
+	o.await(1, "nsqmesh pub t --message='hello world'", "pub", "t", "hello", "world")
+	o.run("topic", "create", "orders")
+	o.await(0, `note: ordrs matches no topic yet \(did you mean orders`, "policy", "set", "ordrs", "max-depth=5", "--preview")
+	if _, _, notes := o.try("policy", "set", "ord*:c", "max-attempts=5"); notes != "" {
+		t.Errorf("a pattern that matches got %q", notes)
+	}
 }
 
 // releasedSpellings may only grow. Each is followed by today's.
@@ -141,6 +151,12 @@ func TestShapesOfJSON(t *testing.T) {
 		}
 	}
 	o.await(1, `^\{"error":\{"code":"not_found"`, "message", "find", "t", "x", "-o", "json")
+	o.await(1, `^\{"error":\{"code":"not_found"`, "message", "list", "x", "-o", "json")
+	o.await(0, `^\{"go":.*"version":`, "version", "-o", "json")
+	var mesh struct{ Members []any }
+	if err := json.Unmarshal([]byte(o.run("mesh", "info", "-o", "json")), &mesh); len(mesh.Members) != 3 {
+		t.Errorf("mesh info has %d members (%v)", len(mesh.Members), err)
+	}
 	for _, line := range []string{"topik", "topic", "topic list --colour", "channel pause t/c u/c"} {
 		o.await(2, `^\{"error":\{"code":"usage","message":".+"\}\}\n$`, strings.Fields(line+" -o json")...)
 	}
@@ -181,6 +197,27 @@ func TestContextReachesOnlyItsMesh(t *testing.T) {
 		run(strings.Fields(step[0]), cli.Stdio{Out: &out, Err: &out, Environ: environ})
 		if !strings.Contains(out.String(), step[1]) {
 			t.Fatalf("%s: got %q, want %q", step[0], &out, step[1])
+		}
+	}
+}
+
+func TestQuestionsCanNameTheMesh(t *testing.T) {
+	var target string
+	tool := contexts.With(func(f *cli.Flags) cli.Run {
+		return cluster.NewFlags().Add(f).With(func(_ context.Context, _ *cluster.Cluster, _ []string, std cli.Stdio) error {
+			target = std.Target
+			return nil
+		})
+	})
+	std := cli.Stdio{Out: io.Discard, Err: io.Discard, Environ: []string{"HOME=" + t.TempDir()}}
+	for _, line := range []string{"create prod --address=a:1", "create test --address=b:1", "use prod"} {
+		run(strings.Fields("context "+line), std)
+	}
+	for line, want := range map[string]string{
+		"": "the context prod (a:1)", "--context=test": "the context test (b:1)", "--address=c:1": "the mesh at c:1",
+	} {
+		if (cli.Call{Tool: tool}).Run(t.Context(), strings.Fields(line), std); target != want {
+			t.Errorf("%q: got %q, want %q", line, target, want)
 		}
 	}
 }
@@ -233,6 +270,7 @@ func TestSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"topcs": "mean topic", "peak": "mean message list?", "ls": "mean topic list or channel list?", "topic rm t": "mean topic delete?",
 		"policy get t": "mean policy info?", "node forget n": "mean mesh forget?", "mesh frget n": "mean forget?", "dead-letters": "what to do? list, send-back, drop",
+		"topic create t --replicas=3": "policy change t replicas=3", "channel create t/c --max_attempts=5": "policy change t/c max-attempts=5",
 		"--address a": "is missing\n", "--top 3 topic list": "not defined: -top", "tail t --channel": "needs an argument",
 	} {
 		if status, _, errOut := nsqmesh(strings.Fields(line)...); status != 2 || !strings.Contains(errOut, want) {

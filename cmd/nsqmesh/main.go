@@ -28,7 +28,7 @@ func run(args []string, std cli.Stdio) int {
 	case isNsqd(args[0]): // "command: /nsqd" of a compose file, behind the image's entry point
 		return serve(parseNsqd, args[1:], std)
 	case strings.TrimLeft(args[0], "-") == "version":
-		return cli.VersionCommand().Run(nil, std)
+		return cli.VersionCommand().Run(args[1:], std)
 	}
 	return commands().Run(args, std)
 }

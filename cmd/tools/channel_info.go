@@ -60,5 +60,5 @@ func printChannel(d *admin.ChannelDetail, std cli.Stdio) {
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
 	fmt.Fprintln(std.Out, p.Title("channel "+d.Topic+"/"+d.Name))
-	info.printTables(std, p)
+	info.printTables(std, p, "no setting for channels applies (nsqmesh topic info "+d.Topic+" shows those of the topic)")
 }

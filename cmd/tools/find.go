@@ -171,6 +171,8 @@ func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console,
 	end()
 	if code, _ := cluster.Refused(err); code == "NOT_FOUND" {
 		return nil, errors.New("the node that was asked is too old to search: name an upgraded one with --address")
+	} else if cluster.IsNotFound(err) {
+		return nil, cli.NotFound("%w", err)
 	} else if strings.HasPrefix(code, "INVALID_") {
 		return nil, cli.WrongUsage("%v", err)
 	} else if err != nil {

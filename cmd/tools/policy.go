@@ -127,6 +127,9 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	if err != nil {
 		return err
 	}
+	if len(report.Before) == 0 {
+		noteUnmatched(ctx, c, change.Pattern, std)
+	}
 	if t.preview {
 		return std.Show(report, func(std cli.Stdio) { printChange(std, "would change", report, report.Warnings()) })
 	}
@@ -142,6 +145,20 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	}
 	done := map[string]string{"set": "set", "change": "changed", "unset": "changed", "delete": "deleted"}[verb]
 	return std.Show(report, func(std cli.Stdio) { printChange(std, done, report, nil) })
+}
+
+// noteUnmatched points out a pattern that may be mistyped. It is no error, since a policy often comes before its topics.
+func noteUnmatched(ctx context.Context, c *cluster.Cluster, pattern string, std cli.Stdio) {
+	pattern, _ = policy.SplitPattern(pattern)
+	topics, err := c.Topics(ctx)
+	if err != nil || pattern == "*" || slices.ContainsFunc(topics, func(t string) bool { return policy.Matches(pattern, t) }) {
+		return
+	}
+	note := pattern + " matches no topic yet"
+	if near, ok := cli.Nearest(strings.Trim(pattern, "*"), topics); ok {
+		note += " (did you mean " + near + "?)"
+	}
+	fmt.Fprintln(std.Err, "note:", note)
 }
 
 func parseChange(verb, pattern string, settings []string) (policy.Change, error) {

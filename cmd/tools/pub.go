@@ -134,7 +134,8 @@ func (t *pubTool) check(files []string) error {
 		switch {
 		case name == "-":
 		case errors.Is(err, fs.ErrNotExist): // before anything is published
-			return fmt.Errorf("%s: no such file; pub takes one topic, and then files (--message publishes a text)", name)
+			return fmt.Errorf("%s: no such file; pub takes one topic, and then files (to publish a text: nsqmesh pub %s --message='%s')",
+				name, t.topic, strings.ReplaceAll(strings.Join(files, " "), "'", `'\''`))
 		case err != nil:
 			return err
 		case info.IsDir():

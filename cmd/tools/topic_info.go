@@ -56,10 +56,10 @@ func (t topicInfo) print(std cli.Stdio) {
 	for _, fact := range t.facts(p) {
 		fmt.Fprintf(std.Out, "  %-12s %s\n", fact[0], fact[1])
 	}
-	t.printTables(std, p)
+	t.printTables(std, p, "no policy applies")
 }
 
-func (t topicInfo) printTables(std cli.Stdio, p cli.Paint) {
+func (t topicInfo) printTables(std cli.Stdio, p cli.Paint, noPolicy string) {
 	section := func(table *cli.Table, rows int, none string) {
 		if fmt.Fprintln(std.Out); rows == 0 {
 			fmt.Fprintln(std.Out, none)
@@ -75,7 +75,7 @@ func (t topicInfo) printTables(std cli.Stdio, p cli.Paint) {
 	if left := len(t.Consumers) - shownConsumers; left > 0 {
 		fmt.Fprintf(std.Out, "... and %d more (-o json has all)\n", left)
 	}
-	section(t.policyTable(), len(t.Policy), "no policy applies")
+	section(t.policyTable(), len(t.Policy), noPolicy)
 }
 
 // facts returns the lines of the heading, each with its label.

@@ -81,6 +81,9 @@ func (t Table) runTool(m Match, std cli.Stdio) int {
 		call.Name = m.spelling[0] // scripts may look for it
 	}
 	call.Help = func(w io.Writer, f *cli.Flags) { t.printManual(w, manual, f.FlagSet) }
+	if err := settingsAsOptions(m); err != nil {
+		return call.Fail(err, m.Options, std)
+	}
 	flags := cli.NewFlags(call.Name, m.tool)
 	return cli.UntilSignal(func(ctx context.Context) int { return call.RunLine(ctx, flags, m.Line, std) })
 }
@@ -135,7 +138,7 @@ func (t Table) runNoun(noun string, args []string, std cli.Stdio) int {
 		return cli.ExitOK
 	case err != nil:
 	case flags.Lookup("version").Value.String() == "true":
-		return cli.VersionCommand().Run(nil, std)
+		return cli.VersionCommand().Run(args, std)
 	case len(words) < 2:
 		err = cli.WrongUsage("what to do? %s", strings.Join(verbsOf(verbs), ", "))
 	default:

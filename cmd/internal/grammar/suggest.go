@@ -1,10 +1,13 @@
 package grammar
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -79,6 +82,32 @@ func meantBy(commands []Command, word string) string {
 		return meantBy(commands, ourVerbs[word])
 	}
 	return strings.Join(names[:min(2, len(names))], " or ")
+}
+
+// settingsAsOptions returns an error with the right command if a line creates a queue with settings, as other brokers do.
+func settingsAsOptions(m Match) error {
+	if m.Name != "topic create" && m.Name != "channel create" || slices.ContainsFunc(m.Options, isHelp) {
+		return nil
+	}
+	pattern, settings := "PATTERN", ""
+	if len(m.Words) == 2 {
+		pattern = m.Words[1]
+	}
+	for _, s := range policy.Settings() {
+		at := slices.IndexFunc(m.Options, func(option string) bool { return typed.Name(optionName(option)) == s.Name })
+		if at < 0 {
+			continue
+		}
+		_, value, _ := strings.Cut(m.Options[at], "=")
+		settings += " " + s.Name + "=" + cmp.Or(value, "VALUE")
+		if !s.ForChannels() {
+			pattern, _, _ = queuearg.Cut(pattern)
+		}
+	}
+	if settings == "" {
+		return nil
+	}
+	return cli.WrongUsage("create takes no settings; a policy holds them: nsqmesh policy change %s%s", pattern, settings)
 }
 
 func verbsOf(commands []Command) (verbs []string) {
