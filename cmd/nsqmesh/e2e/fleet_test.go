@@ -45,7 +45,7 @@ type fleet struct {
 	replies  int // ephemeral names so far
 
 	mu       sync.Mutex
-	received map[string]int // by body
+	received map[string]int // in the channel "archive", by body
 }
 
 type sidecar struct {
@@ -189,9 +189,11 @@ func (f *fleet) subscribe(n *sidecar, topic, channel string) (leave func()) {
 				continue
 			}
 			m := testkit.ParseMessage(data)
-			f.mu.Lock()
-			f.received[m.Body]++
-			f.mu.Unlock()
+			if channel == "archive" {
+				f.mu.Lock()
+				f.received[m.Body]++
+				f.mu.Unlock()
+			}
 			fmt.Fprintf(conn, "FIN %s\n", m.ID)
 		}
 	}()
