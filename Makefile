@@ -9,8 +9,8 @@ PKG      := ./...
 # Modules of their own, whose dependencies are not those of nsqmesh.
 MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
-MESH_REAL ?= 20,40
-MESH_LARGE ?= 20,100
+MESH_REAL ?= 6,20,80
+MESH_LARGE ?= 10,100
 MESH_ROLLOUTS ?= 12
 MESH_PART ?=
 SEARCH ?= 5m
