@@ -252,6 +252,7 @@ var (
 		"channels":   func(t *TopicRow) any { return float64(t.Channels) },
 		"nodes":      func(t *TopicRow) any { return float64(len(t.Nodes)) },
 		"oldest":     func(t *TopicRow) any { return float64(t.OldestMs) },
+		"backlog":    func(t *TopicRow) any { return float64(t.Backlog) },
 		"durability": func(t *TopicRow) any { return float64(slices.Index(durabilities, t.Safety.Durability)) },
 		"copies":     func(t *TopicRow) any { return float64(slices.Index(copyStates, t.Safety.CopyState)) },
 		"retention":  func(t *TopicRow) any { return float64(t.Safety.RetainMs) },

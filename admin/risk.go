@@ -222,7 +222,7 @@ func (n NodeRisk) Summary() string {
 			parts = append(parts, Grouped(count)+" "+n.Fates()[i])
 		}
 	}
-	return fmt.Sprintf("it had %s %s: %s", Plural(n.Total(), "message"), when, strings.Join(parts, ", "))
+	return fmt.Sprintf("it had %s %s, each counted once for all channels: %s", Plural(n.Total(), "message"), when, strings.Join(parts, ", "))
 }
 
 // Fates names what has become of the replicated messages of a node that is down, of those on its disk, and of those in its memory. A

@@ -191,9 +191,22 @@ func (a *Admin) countUnusedChannels(ctx context.Context, j *aggregator, known []
 		if err != nil {
 			return err
 		}
-		j.topic(topic).Channels = len(channels)
+		row := j.topic(topic)
+		row.Channels, row.unused = len(channels), channels
 	}
 	return nil
+}
+
+// KnownChannels returns all channels that the totals count: those on nodes, and those of topics that no node has yet.
+func (s *MeshState) KnownChannels() []ChannelRow {
+	all := slices.Clip(s.Channels)
+	for i := range s.Topics {
+		t := &s.Topics[i]
+		for _, name := range t.unused {
+			all = append(all, ChannelRow{Topic: t.Name, Name: name, Queue: t.Queue})
+		}
+	}
+	return all
 }
 
 // topic returns a topic, nil if there is none.

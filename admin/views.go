@@ -181,6 +181,29 @@ func (a *Admin) Clients(ctx context.Context) (*ClientList, error) {
 	return &ClientList{Coverage: replies.coverage(""), Clients: visibleClients(ctx, consumersOf(replies))}, nil
 }
 
+// Publishers lists the connections that have published to a topic, the busiest first.
+func (a *Admin) Publishers(ctx context.Context, s *MeshState, t *TopicRow) *ClientList {
+	holders := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return !slices.Contains(t.Nodes, m.Name) })
+	replies := askAll[statsAnswer](ctx, a, holders, "/stats?format=json&topic="+url.QueryEscape(t.Name))
+	rows := slices.DeleteFunc(publishersOf(replies), func(c ClientRow) bool { return c.Topic != t.Name })
+	slices.SortStableFunc(rows, func(x, y ClientRow) int { return cmp.Compare(y.Published, x.Published) })
+	return &ClientList{Coverage: replies.coverage(""), Clients: visibleClients(ctx, rows)}
+}
+
+func publishersOf(replies replies[statsAnswer]) (rows []ClientRow) {
+	for m, answer := range replies.answered() {
+		for _, c := range answer.Producers {
+			row := m.client(c)
+			for _, p := range c.PubCounts {
+				row.Topic = p.Topic
+				row.Published += int64(p.Count)
+			}
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
 // consumersOf returns all consumers, sorted by topic, channel, node and how near they are.
 func consumersOf(replies replies[statsAnswer]) []ClientRow {
 	rows := []ClientRow{}
@@ -247,18 +270,7 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 		d.TopicRows, d.ChannelRows, d.Memory = only.Topics, only.Channels, at.now.Memory
 	}
 	replies := askAll[statsAnswer](ctx, a, memberList{m}, "/stats?format=json")
-	d.Coverage, d.ClientRows = replies.coverage(""), consumersOf(replies)
-	for _, answer := range replies.answered() {
-		for _, c := range answer.Producers {
-			row := m.client(c)
-			for _, p := range c.PubCounts {
-				row.Topic = p.Topic
-				row.Published += int64(p.Count)
-			}
-			d.ClientRows = append(d.ClientRows, row)
-		}
-	}
-	d.ClientRows = visibleClients(ctx, d.ClientRows)
+	d.Coverage, d.ClientRows = replies.coverage(""), visibleClients(ctx, append(consumersOf(replies), publishersOf(replies)...))
 	return d, nil
 }
 

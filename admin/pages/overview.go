@@ -1,16 +1,19 @@
 package pages
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 type overview struct {
 	*admin.Overview
 	detail // with the deepest channels and the busiest topics
 	Groups []alertGroup
+	Remedy func(admin.Alert) *link
 	Events []event        // of the last hour
 	First  *admin.NodeRow // of an empty mesh: where to publish the first message
 }
@@ -20,6 +23,7 @@ func (p *Pages) overview(v *visit) error {
 	o := v.mesh.Overview()
 	body := overview{Overview: o, Groups: p.alerts(o.Alerts), detail: p.detail(v, admin.Of{}, o.Counts, countTile("Consumers", o.Clients),
 		countTile("Topics", o.Topics), tile{Name: "Nodes", Value: formatCount(o.Answering), Note: "of " + formatCount(o.Totals.Nodes)})}
+	body.Remedy = func(a admin.Alert) *link { return p.remedy(v, a) }
 	if o.Channels > 0 {
 		body.Tiles[5].Note = plural(o.Channels, "channel")
 	}
@@ -100,4 +104,41 @@ func (p *Pages) alerts(all []admin.Alert) (groups []alertGroup) {
 		groups = append(groups, g)
 	}
 	return groups
+}
+
+// remedy returns the button for the next step of an alert, or nil if the pages have none for this user. An action leads
+// to its confirmation. No button deletes, because an alert cannot know that nobody needs the messages.
+func (p *Pages) remedy(v *visit, a admin.Alert) *link {
+	of := cmp.Or(a.Channel, a.Topic, a.Node)
+	action := func(label string, kind admin.Kind) *link {
+		if !v.MayOn(kind, a.Topic, a.Channel) {
+			return nil
+		}
+		return &link{Label: label, Of: of, Path: p.actionLink(kind, "topic", a.Topic, "channel", a.Channel, "node", a.Node)}
+	}
+	page := func(label, path string, query ...string) *link {
+		return &link{Label: label, Of: of, Path: p.BasePath + path + admin.Query(query...)}
+	}
+	switch {
+	case a.Kind == admin.Paused && a.Channel == "":
+		return action("Unpause", admin.UnpauseTopic)
+	case a.Kind == admin.Paused:
+		return action("Unpause", admin.UnpauseChannel)
+	case a.Kind == "drain":
+		return action("Drain again", admin.DrainNode)
+	case a.Kind == "node", a.Kind == "replicas", a.Kind == admin.NoHome:
+		return page("View the risk", "/risk")
+	case a.Kind == "disk", a.Refuses == api.RefusedDiskFull:
+		return page("View disk use", "/disk")
+	case a.Kind == admin.Throttled, a.Kind == admin.Losing, a.Kind == admin.ShortWindow, a.Refuses == api.RefusedFull:
+		if v.User.Sees("") {
+			return page("View policies", "/policies")
+		}
+	case !v.MayConsume(a.Topic, a.Channel):
+	case a.Kind == admin.DeadLetters:
+		return page("View and send back", "/messages", "state", "dead", "topic", a.Topic)
+	case a.Kind == admin.Unfinished, a.Kind == admin.BusyKeys, a.Kind == admin.NoConsumer:
+		return page("View messages", "/messages", "topic", a.Topic, "channel", a.Channel)
+	}
+	return nil
 }

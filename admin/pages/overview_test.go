@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -24,5 +25,20 @@ func TestAlertsAreGroupedAndLimited(t *testing.T) {
 	}
 	if p.alerts(nil) != nil {
 		t.Error("got groups without any alert")
+	}
+}
+
+func TestOverviewBeginsWithTotalsAndOffersTheRemediesThatAUserMayApply(t *testing.T) {
+	node := singleNode(fakeNode{"GET /stats": json.RawMessage(`{"health": "OK", "topics": [{"topic_name": "orders",
+		"channels": [{"channel_name": "billing", "depth": 5000, "paused": true}, {"channel_name": "idle", "depth": 5000}]}]}`)})
+	text, page := read(t, site(t, node, admin.AdminRole), "/")
+	if totals := strings.Index(text, "Depth 10,000"); totals < 0 || totals > strings.Index(text, "Needs attention") {
+		t.Errorf("the totals do not come first: %s", text)
+	}
+	if !strings.Contains(page, "/actions/unpause-channel?") || strings.Contains(page, "/actions/delete") {
+		t.Errorf("want a button to unpause, and none to delete: %s", page)
+	}
+	if _, page := read(t, site(t, node, admin.Viewer), "/"); strings.Contains(page, "/actions/") {
+		t.Errorf("a viewer is offered an action: %s", page)
 	}
 }

@@ -24,6 +24,7 @@ type row struct {
 	Channels, Nodes  int
 	Growth           admin.Rate
 	OldestMs         int64
+	Backlog          int64
 	Tags, Safety     []tag
 	Latency          admin.Latency
 	Zones            admin.Zones
@@ -106,7 +107,7 @@ type tile struct {
 
 func (p *Pages) topicRow(t *admin.TopicRow) row {
 	return row{Counts: t.Counts, Of: admin.Of{Topic: t.Name}, Name: t.Name, Link: p.topicLink(t.Name), Tags: topicTags(t),
-		Channels: t.Channels, Nodes: len(t.Nodes), Latency: t.Latency, OldestMs: t.OldestMs, Safety: safetyTags(t.Safety)}
+		Backlog: t.Backlog, Channels: t.Channels, Nodes: len(t.Nodes), Latency: t.Latency, OldestMs: t.OldestMs, Safety: safetyTags(t.Safety)}
 }
 
 func topicTags(t *admin.TopicRow) (tags []tag) {

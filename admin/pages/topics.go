@@ -26,7 +26,8 @@ func (p *Pages) topics(v *visit) error {
 // channels lists all channels of all topics.
 func (p *Pages) channels(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
-	l, stuck, rows := v.list("depth"), v.param("stuck"), v.mesh.Channels
+	all := v.mesh.KnownChannels()
+	l, stuck, rows := v.list("depth"), v.param("stuck"), all
 	if stuck != "" {
 		rows = slices.DeleteFunc(slices.Clone(rows), func(c admin.ChannelRow) bool { return c.Stuck != stuck && (stuck != "any" || c.Stuck == "") })
 	}
@@ -37,7 +38,7 @@ func (p *Pages) channels(v *visit) error {
 	v.Title, v.JSON = "Channels", "/api/v1/channels"
 	v.Body = table{list: l, Caption: "Channels", Noun: "channel",
 		Rows: p.addSparklines(v, convert(arrange(l, rows, admin.ChannelColumns), p.channelRow)),
-		All:  len(v.mesh.Channels), Kinds: choices(stuck, kinds...), Empty: "No channels yet. A consumer creates one when it subscribes."}
+		All:  len(all), Kinds: choices(stuck, kinds...), Empty: "No channels yet. A consumer creates one when it subscribes."}
 	return nil
 }
 
@@ -85,6 +86,8 @@ func (p *Pages) detail(v *visit, of admin.Of, c admin.Counts, more ...tile) deta
 	return detail{Graphs: g, Tiles: append([]tile{t.in, t.out, t.depth, t.inFlight}, more...)}
 }
 
+const shownPublishers = 50
+
 type topic struct {
 	*admin.TopicDetail
 	detail
@@ -96,7 +99,8 @@ func (p *Pages) topic(v *visit) error {
 	if err != nil {
 		return err
 	}
-	v.addCoverage(t.Coverage)
+	publishers := p.Admin.Publishers(v.ctx(), v.mesh, &t.TopicRow)
+	v.addCoverage(t.And(publishers.Coverage))
 	of := admin.Of{Topic: name}
 	g, series := p.graphs(v, of)
 	tiles := trafficTiles(t.Counts, series)
@@ -109,6 +113,9 @@ func (p *Pages) topic(v *visit) error {
 	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(t.Counts), duplicateTiles(t)...)}}
 	body.Tags, body.Channels = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...), p.channelsOf(v, t)
 	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
+	busiest := publishers.Clients[:min(len(publishers.Clients), shownPublishers)]
+	body.Clients = table{list: unsorted, Clients: p.clients(v, pointers(busiest)), All: len(publishers.Clients)}
+	body.Minor = slices.Insert(body.Minor, 0, countTile("Backlog", t.Backlog))
 	body.Bar = p.actionBar(v, name, "", &t.Queue)
 	v.Title, v.JSON, v.Body = name, "/api/v1/topics/"+url.PathEscape(name), body
 	return nil

@@ -141,7 +141,7 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 		return
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
-	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " WAITING", " GROWTH/S", " OLDEST", " CONSUMERS", "WHY"}}
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " DEPTH", " GROWTH/S", " OLDEST", " CONSUMERS", "WHY"}}
 	left := 0
 	if t.top > 0 && len(rows) > t.top {
 		rows, left = rows[:t.top], len(rows)-t.top

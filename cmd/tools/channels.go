@@ -124,7 +124,7 @@ func channelRows(onNodes []admin.ChannelRow, known []string) []channelRow {
 }
 
 func channelTable(rows []channelRow, p cli.Paint) *cli.Table {
-	t := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " IN FLIGHT", " DEFERRED", " REQUEUED", " TIMED OUT", " MESSAGES", " CLIENTS", " NODES", " OLDEST", "STATE"}}
+	t := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " IN FLIGHT", " DEFERRED", " REQUEUED", " TIMED OUT", " MESSAGES", " CONSUMERS", " NODES", " OLDEST", "STATE"}}
 	for _, r := range rows {
 		t.Add(strings.TrimPrefix(r.Topic+"/"+r.Channel, "/"), r.Depth, r.InFlight, r.Deferred, r.Requeued, r.TimedOut, r.Messages, r.Clients, r.Nodes, ageCell(r.OldestMs), r.state(p))
 	}

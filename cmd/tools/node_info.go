@@ -56,7 +56,7 @@ func printNode(node *admin.NodeDetail, std cli.Stdio) {
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
 	nodeTable(nodeRows([]admin.NodeRow{node.NodeRow}), nil, p).Print(std.Out, p)
-	topics := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " DEPTH", " IN FLIGHT", " DEFERRED", " CLIENTS"}}
+	topics := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " DEPTH", " IN FLIGHT", " DEFERRED", " CONSUMERS"}}
 	for _, t := range node.TopicRows {
 		topics.Add(t.Name, t.Channels, t.Depth, t.InFlight, t.Deferred, t.Clients)
 	}

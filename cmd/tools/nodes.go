@@ -96,7 +96,7 @@ func nodeRows(nodes []admin.NodeRow) []NodeRow {
 }
 
 func nodeTable(rows []NodeRow, absent []cluster.Absent, p cli.Paint) *cli.Table {
-	t := &cli.Table{Head: []string{"NAME", "TCP", "HTTP", "HOST", "RELEASE", "ZONE", "REGION", " TOPICS", " DEPTH", " CLIENTS", " UP", "HEALTH"}}
+	t := &cli.Table{Head: []string{"NAME", "TCP", "HTTP", "HOST", "RELEASE", "ZONE", "REGION", " TOPICS", " DEPTH", " CONSUMERS", " UP", "HEALTH"}}
 	add := withKinds(t, slices.ContainsFunc(rows, func(r NodeRow) bool { return r.Sidecar }) ||
 		slices.ContainsFunc(absent, func(a cluster.Absent) bool { return a.Sidecar }))
 	for _, r := range rows {

@@ -242,7 +242,7 @@ const busyDepth = 10_000
 
 func (s *statTable) show(rates map[channelKey]rate, failed []error) error {
 	keys, left := s.busiestRows(rates)
-	t := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " IN/S", " OUT/S", " DEPTH", " DISK", " INFLT", " DEF", " REQ", " T-O", " CLIENTS", "STATE"}}
+	t := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " IN/S", " OUT/S", " DEPTH", " DISK", " INFLT", " DEF", " REQ", " T-O", " CONSUMERS", "STATE"}}
 	topic := ""
 	for _, key := range keys {
 		r := rates[key]

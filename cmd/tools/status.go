@@ -106,7 +106,7 @@ func (t *statusTool) printNodes(nodes []admin.NodeRow, out io.Writer, p cli.Pain
 	if !t.all {
 		shown = shown[:min(len(shown), statusNodes)]
 	}
-	table := &cli.Table{Head: []string{"NODE", "STATUS", "RELEASE", " UPTIME", " WAITING", " CONSUMERS", " DISK FREE"}}
+	table := &cli.Table{Head: []string{"NODE", "STATUS", "RELEASE", " UPTIME", " DEPTH", " CONSUMERS", " DISK FREE"}}
 	add := withKinds(table, slices.ContainsFunc(nodes, func(n admin.NodeRow) bool { return n.Sidecar }))
 	for _, n := range shown {
 		var waiting, free string

@@ -151,7 +151,7 @@ func oldest(ms int64) string {
 }
 
 func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
-	table := &cli.Table{Head: []string{"CHANNEL", " WAITING", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
+	table := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
 	for _, c := range t.ChannelRows {
 		state := cmp.Or(c.Why, c.HeldBack(), c.WaitsForKeys())
 		if state == "" && c.Paused > 0 {

@@ -114,7 +114,7 @@ func topicRows(list *admin.Listing) []TopicRow {
 }
 
 func topicTable(rows []TopicRow, p cli.Paint) *cli.Table {
-	t := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " BACKLOG", " IN FLIGHT", " DEFERRED", " MESSAGES", " BYTES", " CLIENTS", " NODES",
+	t := &cli.Table{Head: []string{"TOPIC", " CHANNELS", " BACKLOG", " IN FLIGHT", " DEFERRED", " MESSAGES", " BYTES", " CONSUMERS", " NODES",
 		" OLDEST", "DURABILITY", "COPIES", "RETAINS", "STATE"}}
 	for _, r := range rows {
 		t.Add(r.Topic, len(r.Channels), r.Backlog, r.InFlight, r.Deferred, r.Messages, cli.ByteSize(r.Bytes), r.Clients, r.Nodes,

@@ -286,6 +286,8 @@ const ownChecks = `(() => { const wrong = [];
 	for (const e of document.querySelectorAll("a, button")) if (!e.textContent.trim() && !e.getAttribute("aria-label")) wrong.push("no name: " + e.outerHTML);
 	for (const e of document.querySelectorAll("table")) if (!e.caption) wrong.push("a table without caption");
 	if (document.documentElement.scrollWidth > innerWidth) wrong.push("wider than the window: " + document.documentElement.scrollWidth + " > " + innerWidth);
+	for (const e of document.querySelectorAll("thead th"))
+		if (e.textContent.trim() === "Depth" && e.getBoundingClientRect().right > innerWidth) wrong.push("a depth is off the screen");
 	return wrong.join("; ") })()`
 
 // path is where the tab is, without the host.

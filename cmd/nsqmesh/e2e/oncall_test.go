@@ -176,7 +176,7 @@ func (o *onCall) seeWhetherATopicIsSafe() {
 	o.await(cli.ExitOK, "topic info orders", "copies 3 of 3", "retention 7d", "retained ", "billing", "CONSUMER", "max-attempts 2 orders mesh")
 	for command, heads := range map[string]string{ // scripts find columns by them
 		"topics": "DURABILITY COPIES", "disk": "WAITING RETAINED COPIES", "journal status": "LEADER COPIES",
-		"topic info orders": "CHANNEL WAITING",
+		"topic info orders": "CHANNEL DEPTH",
 	} {
 		o.await(cli.ExitOK, command, heads)
 	}

@@ -1,0 +1,33 @@
+package pages
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+)
+
+func TestPagesAgreeOnNumbersAndListPublishers(t *testing.T) {
+	h := site(t, singleNode(fakeNode{
+		"GET /topics":   json.RawMessage(`{"topics": ["orders", "unused"]}`),
+		"GET /channels": json.RawMessage(`{"channels": ["a"]}`),
+		"GET /stats": json.RawMessage(`{"health": "OK",
+			"topics": [{"topic_name": "orders", "channels": [{"channel_name": "a", "depth": 30}, {"channel_name": "b", "depth": 40}]}],
+			"producers": [{"client_id": "<shop>", "remote_address": "10.0.0.9:1", "pub_counts": [{"topic": "orders", "count": 77}]},
+				{"client_id": "elsewhere"}]}`),
+	}), admin.AdminRole)
+	for path, wants := range map[string][]string{
+		"/":              {"3 channels"},
+		"/channels":      {"3 channels", "unused / a on no node"},
+		"/topics":        {"orders 70 40"},
+		"/topics/orders": {"Depth 70", "Backlog 40", "Publishers 1 connected", "&lt;shop&gt; 10.0.0.9:1 77 n1"},
+	} {
+		text, _ := read(t, h, path)
+		for _, want := range wants {
+			if !strings.Contains(text, want) {
+				t.Errorf("%s lacks %q:\n%s", path, want, text)
+			}
+		}
+	}
+}
