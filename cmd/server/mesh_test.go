@@ -22,13 +22,15 @@ type allAliveMesh struct{ *gossip.Mesh }
 func (allAliveMesh) Alive(string) bool { return true }
 
 func TestAFullMeshRefusesANode(t *testing.T) {
-	first, _ := startPair(t) // a lone node would withdraw the documents when it founds a mesh
+	first, second := startPair(t) // a lone node would withdraw the documents when it founds a mesh
 	for n := range registry.NodeIDs {
 		other := registry.New(registry.Options{ID: fmt.Sprintf("%032x", n+1), Generation: 1}, nil)
 		other.SetNode(registry.Node{NodeID: n, NodeIDOrigin: registry.ChosenNodeID})
-		for _, chunk := range other.Answer(first.registry.Missing(other.Digest())) {
-			if _, err := first.registry.Merge(chunk); err != nil {
-				t.Fatal(err)
+		for _, member := range []testNode{first, second} { // the late node may sync with either
+			for _, chunk := range other.Answer(member.registry.Missing(other.Digest())) {
+				if _, err := member.registry.Merge(chunk); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
 	}
