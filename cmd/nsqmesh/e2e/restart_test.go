@@ -209,8 +209,9 @@ func (r *restart) checkOtherChannels() {
 
 // Producers and consumers that go on while their node is stopped and started again, as for an upgrade, lose nothing that
 // was acknowledged. What was not, they publish again.
+//
+// It does not run beside other tests: its thousands of round trips are cheap, but each would wait for a core.
 func TestRestartUnderLoadLosesNothing(t *testing.T) {
-	long(t)
 	const topic, total = "numbers", 30_000
 	node := startNode(t, t.TempDir(), append(fixedPorts(t), "--mem-queue-size=500")...)
 	tally := newTally(total)
