@@ -224,8 +224,9 @@ func (l *auditLog) backward(yield func(*AuditEntry) bool) {
 	}
 }
 
-// mergedLogs is the key of the merged log in the cache.
-const mergedLogs = "merged logs"
+// mergedLogs is the key of the merged log in the cache. The answers that it is made of begin with it, so they are
+// invalidated together.
+const mergedLogs = "/audit"
 
 // auditTTL is how long a merged log is cached. Pages request it every two seconds, to mark events in their graphs.
 const auditTTL = 10 * time.Second
@@ -322,9 +323,13 @@ func mergeDuplicates(list []AuditEntry) []AuditEntry {
 	return newest(kept)
 }
 
-// isFollowedBy reports whether a later entry is another change of the same queue, as an unpause between two pauses is.
+// isFollowedBy reports whether a later entry is another change of the same queue or node, as an unpause between two
+// pauses is.
 func (e AuditEntry) isFollowedBy(later AuditEntry) bool {
-	return e.Action.Topic != "" && e.Action.queue() == later.Action.queue() && e.Action.Kind != later.Action.Kind
+	a, b := &e.Action, &later.Action
+	sameQueue := a.Topic != "" && a.queue() == b.queue()
+	sameNode := actions[a.Kind].about == ofNode && actions[b.Kind].about == ofNode && slices.Equal(a.Nodes, b.Nodes)
+	return (sameQueue || sameNode) && a.Kind != b.Kind
 }
 
 // duplicateWindow is the window in which different nodes record the same event, or a program such as nsqadmin calls all of them.
@@ -350,5 +355,5 @@ func (e AuditEntry) sameAs(f AuditEntry) bool {
 	starts := func(k Kind) bool { return k == Started || k == Crashed }
 	return (a.Kind == b.Kind || starts(a.Kind) && starts(b.Kind)) && a.Topic == b.Topic && a.Channel == b.Channel && a.Pattern == "" && slices.Equal(a.Nodes, b.Nodes) &&
 		slices.Equal(a.IDs, b.IDs) && a.Name == "" && b.Name == "" && a.From == b.From && a.Client == b.Client && e.Who == f.Who &&
-		e.When.Sub(f.When).Abs() < duplicateWindow
+		a.To == b.To && e.When.Sub(f.When).Abs() < duplicateWindow
 }

@@ -143,11 +143,11 @@ func cached[T any](ctx context.Context, m *cache, k cacheKey, age time.Duration,
 	return value, p.err
 }
 
-// invalidate drops the cached answers for target or, if target is empty, all cached values.
-func (m *cache) invalidate(target string) {
+// invalidate drops the cached answers whose target begins with prefix.
+func (m *cache) invalidate(prefix string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	maps.DeleteFunc(m.values, func(k cacheKey, _ *cacheEntry) bool { return target == "" || k.target == target })
+	maps.DeleteFunc(m.values, func(k cacheKey, _ *cacheEntry) bool { return strings.HasPrefix(k.target, prefix) })
 }
 
 // noteResult records whether a request to a node timed out.

@@ -119,6 +119,13 @@ func TestCallsOfOneChangeAddUpAndOtherChangesStayApart(t *testing.T) {
 	}
 }
 
+func TestMovesToDifferentTopicsAreTwoEvents(t *testing.T) {
+	move := func(to string) AuditEntry { return AuditEntry{Action: Action{Kind: MoveWaiting, Topic: "t", To: to}} }
+	if got := mergeDuplicates([]AuditEntry{move("u"), move("v")}); len(got) != 2 {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestCopiesAreBoundedAndAFloodPushesOutOnlyItsOwnKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, witness := newFakeFleet(1, nil).admin(), newFakeFleet(1, nil).admin()

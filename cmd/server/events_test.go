@@ -55,6 +55,34 @@ func postAsNsqadmin(t *testing.T, url, body string) {
 	}
 }
 
+// takeOne returns a consumer of the channel c that has one message in flight, and the id of that message.
+func (n testNode) takeOne(t *testing.T, topic string) (*testkit.Client, string) {
+	t.Helper()
+	c := testkit.Dial(t, n.Addresses().TCP)
+	c.Send("SUB " + topic + " c\nRDY 1\n")
+	return c, c.Message().ID
+}
+
+// prepare gives a topic a policy, a dead letter, or a message in flight, whose id it returns.
+func (n testNode) prepare(t *testing.T, state, topic string) (id string) {
+	t.Helper()
+	setPolicy := n.Addresses().HTTP + "/policy/set?pattern="
+	switch state {
+	case "ruled":
+		mustPost(t, "", setPolicy+topic, `{"max-depth":"9"}`)
+	case "taken":
+		_, id = n.takeOne(t, topic)
+	case "dead":
+		origin := "of-" + topic
+		mustPost(t, "", setPolicy+origin, `{"max-attempts":1,"dead-letter-topic":"`+topic+`"}`)
+		fill(t, origin, n)
+		c, failed := n.takeOne(t, origin)
+		c.Send("RDY 0\nREQ " + failed + " 0\n")
+		testkit.Wait(t, "a dead letter", func() bool { return n.depth(topic, "") == 1 && len(n.registry.Holders(topic)) == 1 })
+	}
+	return id
+}
+
 func TestEachChangeIsTheSameEventThroughEveryPort(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t)
@@ -64,7 +92,7 @@ func TestEachChangeIsTheSameEventThroughEveryPort(t *testing.T) {
 	nsqd, lookup := []string{at.HTTP, at.AdminHTTP + nodehttp.NsqdPath + nodehttp.Self}, []string{at.LookupHTTP}
 	either := slices.Concat(nsqd, lookup)
 	for i, c := range []struct {
-		prefix              string // of the topic T
+		prefix              string // of the topic T; it selects a policy, or a state for prepare
 		nodes               []testNode
 		ports               []string
 		route, action, lost string
@@ -88,6 +116,14 @@ func TestEachChangeIsTheSameEventThroughEveryPort(t *testing.T) {
 		{"", onlyA, lookup, "/topic/tombstone?topic=T&node=" + at.HTTP, `"tombstone","topic":"T","nodes":["` + at.HTTP + `"]`, ""},
 		{"", nil, either, "/policy/set?pattern=T", `"set-policy","pattern":"T","policy":{"max-depth":"9"}`, ""},
 		{"", nil, either, "/policy/change?pattern=T", `"change-policy","pattern":"T","policy":{"max-depth":"9"}`, ""},
+		{"ruled", nil, either, "/policy/delete?pattern=T", `"delete-policy","pattern":"T"`, ""},
+		{"", onlyA, lookup, "/topic/untombstone?topic=T&node=" + at.HTTP,
+			`"untombstone","topic":"T","nodes":["` + at.HTTP + `"]`, ""},
+		{"taken", onlyA, nsqd, "/channel/requeue?topic=T&channel=c", `"requeue","topic":"T","channel":"c"`, ""},
+		{"taken", onlyA, nsqd, "/channel/release?topic=T&channel=c&id=ID",
+			`"release-message","topic":"T","channel":"c","ids":["ID"]`, ""},
+		{"taken", onlyA, nsqd, "/channel/move?topic=T&channel=c&to=u", `"move","topic":"T","channel":"c","to":"u"`, ""},
+		{"dead", nil, nsqd, "/topic/waiting/return?topic=T", `"send-back","topic":"T"`, ""},
 	} {
 		action := `{"kind":` + c.action + `}`
 		requests := [][2]string{{at.AdminHTTP + "/api/v1/actions", action}, {at.HTTP + "/api/v1/actions", action}}
@@ -96,18 +132,58 @@ func TestEachChangeIsTheSameEventThroughEveryPort(t *testing.T) {
 		}
 		for k, request := range requests {
 			topic := fmt.Sprint(c.prefix, "t", i, "-", k)
-			named := strings.NewReplacer("T", topic).Replace
 			if c.nodes != nil {
 				fill(t, topic, c.nodes...)
 			}
+			named := strings.NewReplacer("T", topic, "ID", a.prepare(t, c.prefix, topic)).Replace
+			earlier := len(a.eventsAbout(t, topic)) // this also fills the cache, which the change must invalidate
 			postAsNsqadmin(t, named(request[0]), named(request[1]))
+			events := a.eventsAbout(t, topic)
 			var got []string
-			for _, e := range a.eventsAbout(t, topic) {
+			for _, e := range events[:len(events)-earlier] {
 				act, _ := json.Marshal(e.Action)
 				got = append(got, string(act), strings.Join(e.Result.Plan.Warnings(), "; "))
 			}
 			if want := []string{named(action), named(c.lost)}; !slices.Equal(got, want) {
 				t.Errorf("%s:\ngot  %s\nwant %s", request[0], got, want)
+			}
+		}
+	}
+}
+
+func TestEachChangeOfANodeIsTheSameEventThroughEveryPort(t *testing.T) {
+	t.Parallel()
+	a, _ := startPair(t)
+	at := a.Addresses()
+	changes := func() []admin.AuditEntry {
+		return slices.DeleteFunc(a.eventsAbout(t, ""), func(e admin.AuditEntry) bool { return !e.Action.Kind.Known() })
+	}
+	const actions = "/api/v1/actions"
+	for _, port := range []string{at.AdminHTTP + actions, at.HTTP + actions, at.HTTP, at.AdminHTTP + nodehttp.NsqdPath + nodehttp.Self} {
+		consumer := testkit.Dial(t, at.TCP)
+		consumer.Send("SUB t c\n")
+		consumer.Answer()
+		client := consumer.Conn.LocalAddr().String()
+		for _, c := range []struct {
+			kind          admin.Kind
+			route, client string
+		}{
+			{admin.Disconnect, "/client/disconnect?address=" + client, client},
+			{admin.DrainNode, "/drain?stay=true", ""},
+			{admin.CancelDrain, "/drain/cancel", ""},
+		} {
+			url, earlier := port, len(changes())
+			if !strings.HasSuffix(port, actions) {
+				url += c.route
+			}
+			want, _ := json.Marshal(admin.Action{Kind: c.kind, Nodes: []string{"a"}, Client: c.client})
+			postAsNsqadmin(t, url, string(want))
+			events := changes()
+			if len(events) != earlier+1 {
+				t.Fatalf("%s at %s left %d events", c.kind, url, len(events)-earlier)
+			}
+			if got, _ := json.Marshal(events[0].Action); string(got) != string(want) || !events[0].Result.OK {
+				t.Errorf("%s:\ngot  %s, %s\nwant %s", url, got, events[0].Result.Summary, want)
 			}
 		}
 	}
