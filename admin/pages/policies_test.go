@@ -70,6 +70,15 @@ func TestPoliciesAreShownWithTheirSource(t *testing.T) {
 	}
 }
 
+func TestAPatternThatMatchesNoTopicGetsANote(t *testing.T) {
+	node := singleNode(fakeNode{"GET /policy": map[string]any{"rules": []map[string]any{
+		{"pattern": "ordrs", "source": "mesh", "policy": map[string]string{"max-depth": "10"}},
+	}}})
+	if text, _ := read(t, site(t, node, admin.Viewer), "/policies"); !strings.Contains(text, "ordrs matches no topic yet") {
+		t.Errorf("no note in:\n%s", text)
+	}
+}
+
 func TestPolicyIsChangedWhenConfirmed(t *testing.T) {
 	for name, test := range map[string]struct {
 		role         admin.Role

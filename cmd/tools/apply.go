@@ -76,6 +76,7 @@ func (t *applyTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	if !std.JSON {
 		printDifferences(std.Out, r.Comparison)
 	}
+	noteUnmatched(ctx, c, r.Comparison, std)
 	changes := admin.Plural(int64(len(r.Policies)+len(r.Create)+len(r.Delete)), "change")
 	show := func(done int, lines ...string) error {
 		return std.Show(applied{r, done}, func(std cli.Stdio) { fmt.Fprintln(std.Out, strings.Join(lines, "\n")) })

@@ -127,9 +127,7 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	if err != nil {
 		return err
 	}
-	if len(report.Before) == 0 {
-		noteUnmatched(ctx, c, change.Pattern, std)
-	}
+	noteUnmatched(ctx, c, api.Comparison{Policies: []api.PolicyChange{report}}, std)
 	if t.preview {
 		return std.Show(report, func(std cli.Stdio) { printChange(std, "would change", report, report.Warnings()) })
 	}
@@ -147,18 +145,28 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	return std.Show(report, func(std cli.Stdio) { printChange(std, done, report, nil) })
 }
 
-// noteUnmatched points out a pattern that may be mistyped. It is no error, since a policy often comes before its topics.
-func noteUnmatched(ctx context.Context, c *cluster.Cluster, pattern string, std cli.Stdio) {
-	pattern, _ = policy.SplitPattern(pattern)
+// noteUnmatched points out new patterns that may be mistyped. That is no error, since a policy often comes before its
+// topics.
+func noteUnmatched(ctx context.Context, c *cluster.Cluster, planned api.Comparison, std cli.Stdio) {
 	topics, err := c.Topics(ctx)
-	if err != nil || pattern == "*" || slices.ContainsFunc(topics, func(t string) bool { return policy.Matches(pattern, t) }) {
+	if err != nil {
 		return
 	}
-	note := pattern + " matches no topic yet"
-	if near, ok := cli.Nearest(strings.Trim(pattern, "*"), topics); ok {
-		note += " (did you mean " + near + "?)"
+	for _, q := range planned.Create {
+		topics = append(topics, q.Topic)
 	}
-	fmt.Fprintln(std.Err, "note:", note)
+	for _, p := range planned.Policies {
+		pattern, _ := policy.SplitPattern(p.Pattern)
+		matches := func(topic string) bool { return policy.Matches(pattern, topic) }
+		if len(p.Before) > 0 || pattern == "*" || slices.ContainsFunc(topics, matches) {
+			continue
+		}
+		note := pattern + " matches no topic yet"
+		if near, ok := cli.Nearest(strings.Trim(pattern, "*"), topics); ok {
+			note += " (did you mean " + near + "?)"
+		}
+		fmt.Fprintln(std.Err, "note:", note)
+	}
 }
 
 func parseChange(verb, pattern string, settings []string) (policy.Change, error) {
