@@ -165,7 +165,7 @@ func TestANodeTakesUpThePoliciesOfItsFile(t *testing.T) {
 		o.Policies, o.ReadPolicies, o.PolicyReloadInterval = given.Policies, given.ReadPolicies, given.PolicyReloadInterval
 	})}}
 	o.publish(0, "a", "m", 1)
-	for _, bad := range []string{"", options + "[policy.a]\nmax-dpeth = 1"} {
+	for _, bad := range []string{"", options + "id = 5000", options + "[policy.a]\nmax-dpeth = 1"} {
 		os.WriteFile(file, []byte(bad), 0o600)
 		if _, err := given.ReadPolicies(); err == nil {
 			t.Errorf("%q is accepted", bad)
@@ -175,6 +175,33 @@ func TestANodeTakesUpThePoliciesOfItsFile(t *testing.T) {
 	os.WriteFile(file, []byte(options+"[policy.a]\nmax-depth = 9"), 0o600)
 	o.await(0, "a +file +max-depth=9", "policy", "list")
 	o.publish(0, "a", "m", 5)
+}
+
+func TestAConfigFileIsCheckedAgainTogetherWithTheFlags(t *testing.T) {
+	file := tempFile(t, "")
+	given, err := parseServe([]string{"--config", file, "--node-id=1"}, nil, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, starts := range map[string]bool{"": true, "id = 5000": true, "max_deflate_level = 99": false, "[": false} {
+		os.WriteFile(file, []byte(text), 0o600)
+		if _, err := given.ReadPolicies(); (err == nil) != starts {
+			t.Errorf("%q: got %v", text, err)
+		}
+	}
+}
+
+func TestApplyNotesANewPatternThatMatchesNoTopic(t *testing.T) {
+	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t)}}
+	o.run("topic", "create", "logs")
+	file := "[topic.orders]\n"
+	for _, pattern := range []string{"log*", "orders:mail", "ordrs"} {
+		file += "[policy.'" + pattern + "']\nmax-attempts = 5\n"
+	}
+	const want = "note: ordrs matches no topic yet (did you mean orders?)\n"
+	if _, _, notes := o.try("apply", tempFile(t, file)); notes != want {
+		t.Errorf("got %q, want %q", notes, want)
+	}
 }
 
 func TestHelpOfPolicyHasEverySetting(t *testing.T) {

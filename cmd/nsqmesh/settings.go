@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,8 @@ type settings struct {
 	set      map[string]bool // flag names of the options that a source has given
 	warnings []string
 	notices  []string // warnings that are no mistake of the user
+
+	emptyFile bool // the config file sets nothing
 }
 
 func newSettings() *settings {
@@ -56,15 +59,42 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 	if asked.opts.ShowVersion {
 		return nil, errVersion
 	}
-	s := newSettings()
 	file := asked.opts.ConfigFile
 	if !asked.set["config"] {
 		file = cli.LookupVariable(environ, cli.EnvPrefix+"CONFIG")
 	}
+	s, err := readSources(file, environ, args)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+		follows := s.opts.PolicyReloadInterval > 0
+		s.opts.ReadPolicies = func() ([]policy.Rule, error) {
+			again, err := readSources(file, environ, args)
+			if err != nil {
+				return nil, err
+			}
+			if follows && again.emptyFile { // as a failed write leaves it
+				return nil, fmt.Errorf("%s sets nothing", file)
+			}
+			return again.opts.Policies, nil
+		}
+	}
+	log, _ := newLogger(s.opts, stderr)
+	for _, w := range slices.Concat(s.warnings, s.notices, settingWarnings(s.opts)) {
+		log.Warn(w)
+	}
+	return s.opts, nil
+}
+
+// readSources reads and validates the options as a start does. file may be empty.
+func readSources(file string, environ, args []string) (*settings, error) {
+	s := newSettings()
 	if file != "" {
 		if err := s.readFile(file); err != nil {
 			return nil, fmt.Errorf("failed to load config file %s - %w", file, err)
 		}
+		s.emptyFile = len(s.set)+len(s.opts.Policies) == 0
 	}
 	if err := s.readEnvironment(environ); err != nil {
 		return nil, fmt.Errorf("failed to read the environment - %w", err)
@@ -73,17 +103,10 @@ func parseServe(args, environ []string, stderr io.Writer) (*Options, error) {
 		return nil, err
 	}
 	s.opts.ConfigFile = file
-	if file != "" && s.opts.PolicyReloadInterval > 0 {
-		s.opts.ReadPolicies = func() ([]policy.Rule, error) { return readPolicies(file) }
-	}
 	if err := s.resolve(); err != nil {
 		return nil, fmt.Errorf("failed to instantiate nsqd - %w", err)
 	}
-	log, _ := newLogger(s.opts, stderr)
-	for _, w := range slices.Concat(s.warnings, s.notices, settingWarnings(s.opts)) {
-		log.Warn(w)
-	}
-	return s.opts, nil
+	return s, nil
 }
 
 // readFlags parses a command line with Go's flag package, as every NSQ program does. It rejects arguments after the flags: stock
@@ -271,15 +294,3 @@ func nearestKey(key string, options map[string]option) (string, bool) {
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
-
-// readPolicies reads the policies of a config file again. It refuses an empty one, as a failed write leaves it.
-func readPolicies(path string) ([]policy.Rule, error) {
-	s := newSettings()
-	if err := s.readFile(path); err != nil {
-		return nil, err
-	}
-	if len(s.set)+len(s.opts.Policies) == 0 {
-		return nil, fmt.Errorf("%s sets nothing", path)
-	}
-	return s.opts.Policies, nil
-}

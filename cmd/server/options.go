@@ -75,7 +75,8 @@ type Options struct {
 
 	Policies []policy.Rule // of the config file
 
-	// ReadPolicies returns the present value of Policies. It is called every PolicyReloadInterval, if both are set.
+	// ReadPolicies returns the present value of Policies. It is called every PolicyReloadInterval. Without an
+	// interval Reload calls it, only to report its error.
 	ReadPolicies         func() ([]policy.Rule, error)
 	PolicyReloadInterval time.Duration
 

@@ -23,7 +23,11 @@ type policyReloader struct {
 func (s *Server) startPolicyReloads() error {
 	o := s.opts
 	s.policyReloads = &policyReloader{read: o.ReadPolicies, set: s.node.SetFilePolicies, log: s.log, inForce: o.Policies, lastRead: o.Policies}
-	if o.PolicyReloadInterval == 0 || o.ReadPolicies == nil {
+	if o.ReadPolicies == nil {
+		return nil
+	}
+	if o.PolicyReloadInterval == 0 {
+		s.life.run("config checks", func(ctx context.Context) error { return s.policyReloads.check(ctx, s.checkConfig) })
 		return nil
 	}
 	s.life.run("policy reloads", func(ctx context.Context) error {
@@ -33,6 +37,26 @@ func (s *Server) startPolicyReloads() error {
 		return nil
 	})
 	return nil
+}
+
+// check reads the file when asked, and puts nothing in force. It follows a bad file until that is corrected.
+func (r *policyReloader) check(ctx context.Context, asked <-chan struct{}) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-asked:
+		}
+		_, err := r.read()
+		if err != nil {
+			r.log.Error("failed to read the config file; correct it before a restart", "err", err)
+			r.failing.Store(true)
+		}
+		for err != nil && sleep.For(ctx, pollInterval) {
+			_, err = r.read()
+		}
+		r.failing.Store(false)
+	}
 }
 
 // look takes over policies that it has read twice in a row, because a file that is half written could end retention.

@@ -59,6 +59,7 @@ type Server struct {
 	hurry         context.Context    // done when a stop should no longer wait for consumers
 	cancelHurry   context.CancelFunc // cancels hurry
 	reload, drain chan struct{}      // pending requests, capacity 1
+	checkConfig   chan struct{}      // the same
 
 	tls       tlsConfigs
 	keys      [][]byte // of gossip, at the start
@@ -102,7 +103,8 @@ func New(opts Options) *Server {
 		opts.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{opts: &opts, log: opts.Log, life: newLifecycle(opts.Log), announced: make(chan struct{}),
-		reload: make(chan struct{}, 1), drain: make(chan struct{}, 1), seedTimeout: defaultSeedTimeout}
+		reload: make(chan struct{}, 1), drain: make(chan struct{}, 1), checkConfig: make(chan struct{}, 1),
+		seedTimeout: defaultSeedTimeout}
 	s.hurry, s.cancelHurry = context.WithCancel(context.Background())
 	return s
 }
@@ -153,8 +155,12 @@ func (s *Server) Ready() <-chan struct{} { return s.announced }
 // Hurry makes a stop skip the wait for consumers. Messages in memory are still written to disk.
 func (s *Server) Hurry() { s.cancelHurry() }
 
-// Reload reloads certificates, gossip keys and users in the background. It never blocks, and calls may coalesce.
-func (s *Server) Reload() { notify(s.reload) }
+// Reload reloads certificates, gossip keys and users in the background, and checks the config file. It never blocks,
+// and calls may coalesce.
+func (s *Server) Reload() {
+	notify(s.reload)
+	notify(s.checkConfig)
+}
 
 // Drain starts draining the node in the background: its messages go to other nodes, and then Run returns. It never blocks.
 func (s *Server) Drain() { notify(s.drain) }
