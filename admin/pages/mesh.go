@@ -32,12 +32,15 @@ func (p *Pages) mesh(v *visit) error {
 
 // verdict summarizes the health of the mesh in one sentence, with its CSS class.
 func verdict(m *admin.MeshView) (class, text string) {
-	var away []string
+	var away, silent []string
 	alive := 0
 	for _, one := range m.Members {
 		switch one.Status {
 		case "alive":
 			alive++
+			if one.Error != "" && !one.Sidecar {
+				silent = append(silent, one.Name)
+			}
 		case "left":
 		default:
 			away = append(away, one.Name+" is "+one.Status)
@@ -50,6 +53,8 @@ func verdict(m *admin.MeshView) (class, text string) {
 		return "bad", "This node cannot reach any other member. It uses the last state it received."
 	case len(away) > 0:
 		return "bad", fmt.Sprintf("%d of %d members are alive: %s.", alive, len(m.Members), joinNames(away))
+	case len(silent) > 0:
+		return "warn", "All members count as alive, but there is no answer from " + joinNames(silent) + "."
 	case !m.Agree:
 		return "warn", "All members are alive, but their registries differ. This is normal for a few seconds after a change."
 	case alive == 1:

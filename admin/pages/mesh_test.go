@@ -45,3 +45,10 @@ func TestMemberWithoutNameIsShownByID(t *testing.T) {
 		}
 	}
 }
+
+func TestASilentMemberIsNotSaidToDisagree(t *testing.T) {
+	m := admin.MeshView{Mesh: api.Mesh{Members: []api.Member{{Name: "n", Status: "alive", Error: "timeout"}}}}
+	if _, text := verdict(&m); !strings.Contains(text, "no answer from n") {
+		t.Errorf("got %q", text)
+	}
+}

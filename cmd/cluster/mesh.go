@@ -49,6 +49,8 @@ func (r *Report) Check(expect int) error {
 		case m.Sidecar && m.Status != "alive":
 		case m.Status == "suspect":
 			return fmt.Errorf("member %s is suspect", label(m))
+		case m.Status == "alive" && m.Error != "" && !m.Sidecar && !r.Agree:
+			return fmt.Errorf("member %s does not answer", label(m))
 		case m.Status == "dead" && (expect == 0 || lasting < expect):
 			return fmt.Errorf("member %s is dead; if it is gone for good: nsqmesh mesh forget %s", label(m), label(m))
 		}

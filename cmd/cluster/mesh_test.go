@@ -39,3 +39,10 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 		})
 	}
 }
+
+func TestASilentMemberIsNotSaidToDisagree(t *testing.T) {
+	r := Report{Mesh: api.Mesh{Members: []api.Member{{Name: "n", Status: "alive", Error: "timeout"}}}}
+	if err := r.Check(0); err == nil || err.Error() != "member n does not answer" {
+		t.Errorf("got %v", err)
+	}
+}
