@@ -271,7 +271,8 @@ func TestSuggestions(t *testing.T) {
 		"topcs": "mean topic", "peak": "mean message list?", "ls": "mean topic list or channel list?", "topic rm t": "mean topic delete?",
 		"policy get t": "mean policy info?", "node forget n": "mean mesh forget?", "mesh frget n": "mean forget?", "dead-letters": "what to do? list, send-back, drop",
 		"topic create t --replicas=3": "policy change t replicas=3", "channel create t/c --max_attempts=5": "policy change t/c max-attempts=5",
-		"--address a": "is missing\n", "--top 3 topic list": "not defined: -top", "tail t --channel": "needs an argument",
+		"policy change t* --replicas=3": "policy change 't*' replicas=3",
+		"--address a":                   "is missing\n", "--top 3 topic list": "not defined: -top", "tail t --channel": "needs an argument",
 	} {
 		if status, _, errOut := nsqmesh(strings.Fields(line)...); status != 2 || !strings.Contains(errOut, want) {
 			t.Errorf("%s: got status %d and %q, want %q", line, status, errOut, want)

@@ -109,7 +109,7 @@ func (t *tool) runOnMesh(ctx context.Context, mesh *cluster.Cluster, words []str
 	}
 	if (c.Verb == api.DeleteUser || c.Verb == api.ReplaceUser) && t.consent.Asks(std) {
 		ends := "the token or password of " + c.Name + " ends on all nodes, also for connected clients"
-		if err := t.consent.Ask(ctx, std, "Go on?", []string{ends}); err != nil {
+		if err := t.consent.Ask(ctx, std, "End the login of "+c.Name+"?", []string{ends}); err != nil {
 			return err
 		}
 	}

@@ -84,9 +84,10 @@ func meantBy(commands []Command, word string) string {
 	return strings.Join(names[:min(2, len(names))], " or ")
 }
 
-// settingsAsOptions returns an error with the right command if a line creates a queue with settings, as other brokers do.
+// settingsAsOptions returns an error with the right command if a line gives settings as options, as other brokers do.
 func settingsAsOptions(m Match) error {
-	if m.Name != "topic create" && m.Name != "channel create" || slices.ContainsFunc(m.Options, isHelp) {
+	ofPolicy := m.Name == "policy set" || m.Name == "policy change"
+	if !ofPolicy && m.Name != "topic create" && m.Name != "channel create" || slices.ContainsFunc(m.Options, isHelp) {
 		return nil
 	}
 	pattern, settings := "PATTERN", ""
@@ -100,12 +101,18 @@ func settingsAsOptions(m Match) error {
 		}
 		_, value, _ := strings.Cut(m.Options[at], "=")
 		settings += " " + s.Name + "=" + cmp.Or(value, "VALUE")
-		if !s.ForChannels() {
+		if !ofPolicy && !s.ForChannels() {
 			pattern, _, _ = queuearg.Cut(pattern)
 		}
 	}
 	if settings == "" {
 		return nil
+	}
+	if strings.Contains(pattern, "*") {
+		pattern = "'" + pattern + "'"
+	}
+	if ofPolicy {
+		return cli.WrongUsage("a setting has no dashes in front: nsqmesh %s %s%s", m.Name, pattern, settings)
 	}
 	return cli.WrongUsage("create takes no settings; a policy holds them: nsqmesh policy change %s%s", pattern, settings)
 }
