@@ -240,7 +240,7 @@ func (p *planner) raiseBesideAFault() {
 func (p *planner) besideAFault(node int, step string) {
 	faults := []move{one(fmt.Sprintf("disk node=%d fault=DISK", node)), onEveryNode("disk node=%d fault={syncs,writes,flaky,stall}")}
 	if p.nodes > 1 {
-		faults = append(faults, one(fmt.Sprintf("cut node=%d {,way=out}", node)), onEveryNode(fmt.Sprint("cut node=%d way=out from=", node)))
+		faults = append(faults, one(fmt.Sprintf("cut node=%d {,way=out}", node)), onEveryNode(fmt.Sprintf("cut node=%%d way=out from=%d", node)))
 	}
 	both := some(p, []move{one(step), pick(p, faults...)}, 2)
 	both[0](p)
