@@ -102,11 +102,10 @@ func (t topicInfo) facts(p cli.Paint) (all [][2]string) {
 	if d := t.Disk; d != nil && d.RetainedMessages > 0 {
 		add("retained", "%s", cli.Plural(d.RetainedMessages, "message")+oldest(admin.AgeMs(d.OldestRetained)))
 	}
-	waiting := cli.Plural(t.Depth, "message")
+	add("depth", "%s", cli.Plural(t.Depth, "message")+oldest(t.OldestMs))
 	if len(t.ChannelRows) > 1 {
-		waiting += " in all channels together"
+		add("backlog", "%s for the slowest channel", cli.Plural(t.Backlog, "message"))
 	}
-	add("waiting", "%s", waiting+oldest(t.OldestMs))
 	if d := t.Disk; d != nil {
 		add("disk", "%s: %s waiting, %s retained, %s of copies", cli.ByteSize(d.Bytes()), cli.ByteSize(d.Waiting), cli.ByteSize(d.Retained), cli.ByteSize(d.Copies))
 		if len(t.DiskWithout) > 0 {

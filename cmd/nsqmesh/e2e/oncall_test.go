@@ -283,7 +283,7 @@ func (o *onCall) seeWhatIsAtRisk() {
 	o.nodes[1].Kill()
 	o.await(cli.ExitFault, "risk", "bert has been dead", onBert, "payments 20 0 0", "50 waiting on its disk, 30 lost from memory",
 		"One more failure stops", "Start bert again")
-	o.await(cli.ExitFault, "topic info payments", "copies 2 of 3", "waiting 20 messages", "bert (down)")
+	o.await(cli.ExitFault, "topic info payments", "copies 2 of 3", "depth 20 messages", "bert (down)")
 	for _, command := range []string{"topics", "channels payments", "nodes", "lag", "disk"} {
 		o.await(cli.ExitFault, command, "node bert", "has been dead")
 	}
