@@ -101,7 +101,7 @@ func (p *prober) verifyDeath(l *membership, peer meta) {
 				p.markSilent(peer)
 				continue
 			}
-			kick(p.joinKick)
+			sleep.Signal(p.joinKick)
 			sleep.For(l.ctx, p.profile.rejoin)
 		}
 	})

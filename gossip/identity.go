@@ -79,7 +79,7 @@ func (i *identity) merge(other meshID) {
 	defer i.mu.Unlock()
 	if id := i.id.merge(other); id != i.id {
 		i.id = id
-		kick(i.changed)
+		sleep.Signal(i.changed)
 	}
 }
 
@@ -90,7 +90,7 @@ func (i *identity) confirm(other meshID) bool {
 	same := i.id.number == other.number
 	if same && other.final && !i.id.final {
 		i.id.final = true
-		kick(i.changed)
+		sleep.Signal(i.changed)
 	}
 	return same
 }
@@ -207,7 +207,7 @@ func (m *Mesh) identityLoop(l *membership) {
 		m.saveIdentity()
 		m.identity.changing.Unlock()
 		_ = l.list.UpdateNode(time.Nanosecond) // queues the update; the timeout avoids waiting until it is sent
-		kick(m.news)
+		sleep.Signal(m.news)
 	}
 }
 

@@ -159,7 +159,7 @@ func (j *joiner) join(l *membership, addr netip.AddrPort, id string) (answered b
 		}
 		j.arrival.record(addr, attempt{outcome: exchanged})
 		answered = true
-		kick(j.linkKick)
+		sleep.Signal(j.linkKick)
 		if !sleep.For(l.ctx, joinCheckDelay) || j.listedAt(addr) {
 			break
 		}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -88,7 +89,7 @@ func (k *linker) beat(l *membership) {
 		k.forget(d, nil)
 	}
 	if l.beats%k.profile.syncBeats == 0 && len(all) > 0 {
-		kick(k.replicator.wake)
+		sleep.Signal(k.replicator.wake)
 	}
 }
 
@@ -169,7 +170,7 @@ func (k *linker) tryLink(l *membership, o Member) {
 	if err == nil {
 		return
 	}
-	time.AfterFunc(maxBackoff/4, func() { kick(k.linkKick) })
+	time.AfterFunc(maxBackoff/4, func() { sleep.Signal(k.linkKick) })
 	if errors.Is(err, syscall.ECONNREFUSED) && o.Status.Alive() && !k.prober.answersUDP(l, o.ID) {
 		k.prober.confirmDead(o.meta, o.LinkAddr)
 		return
@@ -334,7 +335,7 @@ func (k *linker) linkEnded(l *link) {
 		k.prober.verifyDeath(l.membership, l.peer)
 	}
 	k.table.markUnlinked(l)
-	kick(k.linkKick)
+	sleep.Signal(k.linkKick)
 	if current && !l.deliberate.Load() {
 		l.membership.group.start(func() { k.prober.checkEnded(l.membership, l.peer) })
 	}

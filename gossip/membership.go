@@ -187,8 +187,8 @@ func (d delegate) NotifyJoin(n *memberlist.Node)   { d.nodeListed(n) }
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.nodeListed(n) }
 
 func (d delegate) nodeListed(n *memberlist.Node) {
-	kick(d.mesh.news)
-	kick(d.mesh.linkKick)
+	sleep.Signal(d.mesh.news)
+	sleep.Signal(d.mesh.linkKick)
 	m, err := decodeMeta(n.Meta)
 	if err != nil || m.instance == d.membership.instance {
 		return
@@ -204,7 +204,7 @@ func (d delegate) nodeListed(n *memberlist.Node) {
 }
 
 func (d delegate) NotifyLeave(n *memberlist.Node) {
-	kick(d.mesh.news)
+	sleep.Signal(d.mesh.news)
 	m, err := decodeMeta(n.Meta)
 	if err != nil {
 		return
@@ -229,7 +229,7 @@ func (d delegate) AckPayload() []byte { return nil }
 
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	d.mesh.table.markAnswered(n.Name)
-	kick(d.mesh.probed)
+	sleep.Signal(d.mesh.probed)
 }
 
 func nodeAddr(n *memberlist.Node) netip.AddrPort {

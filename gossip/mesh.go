@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Mesh is this node's part in a mesh. Each of its parts has one job and a file of its own:
@@ -261,9 +261,9 @@ func (m *Mesh) Alive(id string) bool { return id == m.cfg.ID || m.table.isAlive(
 
 // membersChanged is called with the table's lock held.
 func (m *Mesh) membersChanged() {
-	kick(m.changes)
-	kick(m.linkKick)
-	kick(m.joinKick)
+	sleep.Signal(m.changes)
+	sleep.Signal(m.linkKick)
+	sleep.Signal(m.joinKick)
 }
 
 func (m *Mesh) notifyLoop(ctx context.Context) {
@@ -280,13 +280,6 @@ func (m *Mesh) notifyLoop(ctx context.Context) {
 			m.logIsolation(isolated)
 		}
 		m.rest(ctx, notifyPace)
-	}
-}
-
-func kick(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
 	}
 }
 

@@ -132,7 +132,7 @@ const (
 // compareSoon asks for a comparison with a member.
 func (rp *replicator) compareSoon(id string) {
 	rp.due.Store(id, nil)
-	kick(rp.wake)
+	sleep.Signal(rp.wake)
 }
 
 // antiEntropyLoop compares states when it is woken. Requests come in bursts, so it pauses after each round. While a large mesh changes,
@@ -180,7 +180,7 @@ func (rp *replicator) compareRound(ctx context.Context) (equal bool) {
 		}
 	}
 	if !equal {
-		kick(rp.wake)
+		sleep.Signal(rp.wake)
 	}
 	return equal
 }

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -48,7 +49,7 @@ func (j *joiner) seedAddresses(ctx context.Context, l *membership) []netip.AddrP
 		l.group.start(func() {
 			j.resolveAll(ctx, j.seedNames())
 			close(done)
-			kick(j.joinKick)
+			sleep.Signal(j.joinKick)
 		})
 		select {
 		case <-done:

@@ -165,10 +165,7 @@ func (k *channelKeeper) isDeleted(t *queue.Topic, channel string) bool {
 // note adds a topic to blind or failed.
 func (k *channelKeeper) note(topics *sync.Map, topic string) {
 	topics.Store(topic, nil)
-	select {
-	case k.unfinished <- struct{}{}:
-	default:
-	}
+	sleep.Signal(k.unfinished)
 }
 
 // beforeFirst brings the registry up to date if messages wait for a topic's first channels, which take them all. A node that was out of

@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A topic or channel in another node's journal must exist here before a takeover, because consumers look for new producers only once a
@@ -36,12 +37,7 @@ type missingQueues struct {
 	added    chan struct{}
 }
 
-func (m *missingQueues) wake() {
-	select {
-	case m.added <- struct{}{}:
-	default:
-	}
-}
+func (m *missingQueues) wake() { sleep.Signal(m.added) }
 
 // takeOff keeps a home from copying a topic back for a while. Otherwise a topic could never be deleted node by node.
 func (m *missingQueues) takeOff(topic string) {

@@ -115,10 +115,7 @@ func (p *policies) enforce(mesh map[string]string, counters map[string]uint64) {
 	p.counters.Store(&counters)
 	p.o.Queues.Enforce()
 	for _, c := range p.readers {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+		sleep.Signal(c)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/relay"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // RelayOptions says where a node that relays is, so that near nodes come first.
@@ -59,10 +60,7 @@ func (n *Node) RunRelay(ctx context.Context) error {
 func (rl *relaying) passOnChanges(ctx context.Context, policies <-chan struct{}) {
 	for {
 		view := rl.registry.View()
-		select {
-		case rl.changed <- struct{}{}: // for this view; the next one may be there already
-		default:
-		}
+		sleep.Signal(rl.changed) // for this view; the next one may be there already
 		select {
 		case <-ctx.Done():
 			return

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -173,9 +174,6 @@ func (p *publisher) readAnswers() error {
 		}
 		p.acked.Add(n)
 		p.bench.done.Add(n * int64(p.bench.batch))
-		select {
-		case p.room <- struct{}{}:
-		default:
-		}
+		sleep.Signal(p.room)
 	}
 }

@@ -43,12 +43,7 @@ func newGCTuner() *gcTuner {
 	return &gcTuner{wake: make(chan struct{}, 1), read: readHeap, setPercent: func(n int) { debug.SetGCPercent(n) }}
 }
 
-func (g *gcTuner) signal() {
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
-}
+func (g *gcTuner) signal() { sleep.Signal(g.wake) }
 
 // onOverflow is called whenever a queue starts or stops overflowing to disk.
 func (g *gcTuner) onOverflow(begins bool) {

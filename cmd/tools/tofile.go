@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
-
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // defaultMsgTimeout is the default --msg-timeout of a node.
@@ -202,10 +202,7 @@ func (t *toFileTool) start(ctx context.Context, topic string) {
 
 func (t *toFileTool) hangup() {
 	for _, a := range t.archives {
-		select {
-		case a.hangup <- struct{}{}:
-		default: // the previous signal is still pending
-		}
+		sleep.Signal(a.hangup) // the previous signal is still pending
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
@@ -33,10 +34,10 @@ func (r *Replica) Whole(index uint64) (size int64, whole io.ReadCloser, err erro
 
 func (r *Replica) sent(err error) {
 	if errors.Is(err, wal.ErrDamaged) {
-		signal(r.scrubNow) // which finds it in the present state, and has it repaired
+		sleep.Signal(r.scrubNow) // which finds it in the present state, and has it repaired
 	}
 	r.sending.Add(-1)
-	signal(r.wake)
+	sleep.Signal(r.wake)
 }
 
 // planWhole returns the first block of a whole snapshot, the runs that follow it, and the size of it all.

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
@@ -192,7 +193,7 @@ func (r *Replica) Adopt(index uint64, offered io.Reader, fetch func(request []by
 	k := &r.keeper
 	k.work.Lock()
 	defer k.work.Unlock()
-	defer signal(r.wake)
+	defer sleep.Signal(r.wake)
 	if k.closed {
 		return ErrClosed
 	}

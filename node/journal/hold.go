@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Hold is the committed state of a journal at one moment, which is what a crash would have left. Its messages can be read until it is
@@ -51,7 +52,7 @@ func (h *Hold) Topics() map[Name]*HeldTopic { return h.topics }
 // Release frees the files that only the hold has needed.
 func (h *Hold) Release() {
 	h.replica.keeper.held.Delete(h)
-	signal(h.replica.wake)
+	sleep.Signal(h.replica.wake)
 }
 
 // heldFiles returns the files that holds keep. Publishers come first if the disk is full.

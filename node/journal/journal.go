@@ -42,6 +42,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
@@ -152,7 +153,7 @@ func (j *Journal) endUnsure() {
 		return
 	}
 	r := j.replica
-	defer signal(r.wake)
+	defer sleep.Signal(r.wake)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, t := range r.state.topics {

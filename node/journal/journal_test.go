@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
@@ -106,7 +107,7 @@ func (c *consumer) receive(batch []message.Message) {
 		c.got[m.ID] = m
 		c.order = append(c.order, m.Body)
 	}
-	signal(c.received)
+	sleep.Signal(c.received)
 }
 
 // take waits until n messages have arrived in total, and returns their bodies.

@@ -103,7 +103,7 @@ func (k *keeper) saveIdle() {
 	if saved, err := k.save(u, k.o.fileBytes); err != nil {
 		k.o.Log.Warn("failed to save a snapshot of an idle journal", "dir", k.o.Dir, "err", err) // the log still has everything
 	} else if saved {
-		signal(k.wake) // the files of an older one may be free now
+		sleep.Signal(k.wake) // the files of an older one may be free now
 	}
 }
 

@@ -66,12 +66,12 @@ func (r *Replica) noteTrouble(at shelved, err error) {
 		r.o.Log.Error("failed to read journal messages, fetching them from another node", "topic", at.shelf.topic, "messages", at.count,
 			"damaged", damaged, "err", err)
 		r.repairing.Store(true)
-		signal(r.wake)
+		sleep.Signal(r.wake)
 	case r.shared:
 	case damaged:
 		r.giveUp(at, err)
 	case at.health.CompareAndSwap(intact, ailing):
-		signal(r.wake)
+		sleep.Signal(r.wake)
 	}
 }
 
@@ -84,7 +84,7 @@ func (r *Replica) giveUp(at shelved, err error) {
 	r.reportLost(at.shelf.topic, at.count, err)
 	if errors.Is(err, files.ErrBadSector) { // the log may be about to write there
 		r.suspect.Store(true)
-		signal(r.wake)
+		sleep.Signal(r.wake)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
@@ -139,7 +140,7 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	how.Damaged = func() {
 		o.Counters.Damaged.Add(1)
 		r.suspect.Store(true)
-		signal(r.wake)
+		sleep.Signal(r.wake)
 	}
 	if r.files, err = wal.Open(o.Dir, how); err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
@@ -231,7 +232,7 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 
 // changeState applies an entry that lies at a place of the log.
 func (r *Replica) changeState(index uint64, entry []byte, at wal.Place, overruled bool) error {
-	defer signal(r.wake)
+	defer sleep.Signal(r.wake)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.written += int64(len(entry)) + wal.EntryOverhead
@@ -264,7 +265,7 @@ func (r *Replica) Restore() error {
 }
 
 func (r *Replica) setState(s *state) {
-	defer signal(r.wake)
+	defer sleep.Signal(r.wake)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state, r.restored = s, s.index

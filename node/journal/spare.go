@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Freeing space needs space: for finishes, snapshots, and the messages that are copied out of a file. The disk's reserve does not hold that
@@ -88,7 +89,7 @@ func (s *spare) release(bytes int) bool {
 		return false
 	}
 	s.used.Store(true)
-	signal(s.wake)
+	sleep.Signal(s.wake)
 	return s.resize(max(s.size-int64(bytes)-s.piece, 0)) == nil
 }
 

@@ -137,7 +137,7 @@ func (t *Topic) lockToPropose() (unlock func()) {
 	t.mu.Lock()
 	return func() {
 		if len(j.proposed) > 0 {
-			signal(j.flushSoon)
+			sleep.Signal(j.flushSoon)
 		}
 		t.mu.Unlock()
 		j.mu.Unlock()

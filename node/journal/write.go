@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -59,13 +60,6 @@ type writer struct {
 	scratch     []byte   // allocating a buffer for each entry was a fifth of the cost of a durable message
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // submit calls add on the last entry, and returns when that entry is durable and applied, and with it all that was proposed before.
 func (j *Journal) submit(add func(*entry)) error {
 	j.mu.Lock()
@@ -81,7 +75,7 @@ func (j *Journal) submit(add func(*entry)) error {
 	add(e)
 	e.crowd.waiters++
 	j.mu.Unlock()
-	signal(j.wake)
+	sleep.Signal(j.wake)
 	<-e.done
 	return e.err
 }
@@ -102,7 +96,7 @@ func (j *Journal) addDirty(c *Cursor) {
 	j.dirtyMu.Lock()
 	j.dirty = append(j.dirty, c)
 	j.dirtyMu.Unlock()
-	signal(j.flushSoon)
+	sleep.Signal(j.flushSoon)
 }
 
 // run writes entries until the journal ends.
@@ -148,7 +142,7 @@ func (j *Journal) end() {
 		j.ended = fmt.Errorf("%w: %w", ErrLost, ErrClosed)
 	}
 	j.mu.Unlock()
-	signal(j.wake)
+	sleep.Signal(j.wake)
 	<-j.done
 }
 
@@ -161,7 +155,7 @@ func (j *Journal) takeEntry() (e *entry, last bool) {
 	if len(j.entries) == 0 {
 		j.entries = append(j.entries, newEntry())
 	} else {
-		signal(j.wake)
+		sleep.Signal(j.wake)
 	}
 	return e, j.ended != nil
 }

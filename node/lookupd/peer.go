@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -57,10 +59,7 @@ func (x *peer) enqueue(topic string, gone bool) {
 	x.mu.Lock()
 	x.changed[topic] = x.changed[topic] || gone
 	x.mu.Unlock()
-	select {
-	case x.wake <- struct{}{}:
-	default:
-	}
+	sleep.Signal(x.wake)
 }
 
 func (x *peer) takeChanged() map[string]bool {

@@ -19,6 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // TopicLister lists the topics of this node's own nsqd.
@@ -65,10 +66,7 @@ func (r *Registrar) SetPeers(addrs []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.addrs = slices.Clone(addrs)
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
+	sleep.Signal(r.changed)
 }
 
 // Run keeps this node registered until ctx is done. It unregisters nothing then: the connections just end.

@@ -73,10 +73,7 @@ func newMetadata(disk files.System, dataPath, version string, snapshot func() []
 // changed is called after a change that the file should hold.
 func (m *metadata) changed() {
 	m.changes.Add(1)
-	select {
-	case m.kick <- struct{}{}:
-	default:
-	}
+	sleep.Signal(m.kick)
 }
 
 // run writes after changes until ctx ends. It calls failed after each failed write, and tries again.

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Watch tells one reader which topics were created, deleted or paused, or had a channel that was, or that got its first local consumer
@@ -38,10 +39,7 @@ func (w *Watch) add(topic, channel string) {
 	w.mu.Lock()
 	w.names.Add(topic, channel)
 	w.mu.Unlock()
-	select {
-	case w.c <- struct{}{}:
-	default:
-	}
+	sleep.Signal(w.c)
 }
 
 // watchers are all watches of a broker.

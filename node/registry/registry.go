@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -169,7 +170,7 @@ func (r *Registry) commit() {
 	}
 	r.index.announce()
 	if len(r.index.grown) > 0 {
-		signal(r.growth)
+		sleep.Signal(r.growth)
 	}
 	r.docs.rehash(r.own)
 	var hint []byte
@@ -179,20 +180,13 @@ func (r *Registry) commit() {
 	}
 	r.mu.Unlock()
 	if intents {
-		signal(r.intents)
+		sleep.Signal(r.intents)
 	}
 	if notes {
-		signal(r.notes)
+		sleep.Signal(r.notes)
 	}
 	if hint != nil {
 		members.Broadcast(hint)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -359,6 +353,6 @@ func (c *clock) now() instant { return time.Since(c.started) + 1 }
 func (c *clock) schedule(at instant) {
 	if c.wakeAt == 0 || at < c.wakeAt {
 		c.wakeAt = at
-		signal(c.wake)
+		sleep.Signal(c.wake)
 	}
 }

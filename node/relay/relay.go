@@ -215,10 +215,7 @@ func (r *Relay) retryLater(name channelName) {
 	defer r.mu.Unlock()
 	r.refused.Add(name.topic, name.channel)
 	time.AfterFunc(refusedDelay, func() {
-		select {
-		case r.retry <- struct{}{}:
-		default:
-		}
+		sleep.Signal(r.retry)
 	})
 }
 

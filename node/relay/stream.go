@@ -8,6 +8,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
@@ -71,12 +73,7 @@ func (s *stream) add(kind byte, write func([]byte) []byte) {
 	binary.LittleEndian.PutUint32(s.buf[start-4:], uint32(len(s.buf)-start))
 }
 
-func (s *stream) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *stream) signal() { sleep.Signal(s.wake) }
 
 // writeLoop flushes on behalf of callers that must not block, until the stream is closed.
 func (s *stream) writeLoop() {

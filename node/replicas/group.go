@@ -106,8 +106,8 @@ func newGroup(r *Replicas, s membership) *group {
 }
 
 func (g *group) wake() {
-	signal(g.wakeServe)
-	signal(g.wakeManager)
+	sleep.Signal(g.wakeServe)
+	sleep.Signal(g.wakeManager)
 }
 
 func (g *group) currentState() state {
@@ -122,7 +122,7 @@ func (g *group) update(change func(*state)) {
 	g.mu.Lock()
 	change(&g.state)
 	g.mu.Unlock()
-	signal(g.r.wake) // the note may have changed
+	sleep.Signal(g.r.wake) // the note may have changed
 }
 
 // saveMembership changes the membership, first on disk and then in memory.
@@ -371,7 +371,7 @@ func (g *group) removeCopy() {
 		g.r.forget(g)
 	}
 	g.log.Info("copy of a replicated journal removed", "ended", ended)
-	signal(g.r.wake)
+	sleep.Signal(g.r.wake)
 }
 
 // awaitRemoval waits until the others have removed a damaged member, and then removes its files. Until then they are kept, because

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
@@ -65,7 +66,7 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 		case <-ctx.Done():
 		case <-g.wakeManager:
 		case <-timer.C:
-			signal(g.wakeServe) // raft does not signal every change, such as that of the voters
+			sleep.Signal(g.wakeServe) // raft does not signal every change, such as that of the voters
 		}
 	}
 }

@@ -177,16 +177,9 @@ func New(o Options) *Replicas {
 
 // Look schedules a check of all groups, because members, notes or policies may have changed. It never blocks.
 func (r *Replicas) Look() {
-	signal(r.wake)
+	sleep.Signal(r.wake)
 	for _, g := range r.all() {
 		g.wake()
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -301,7 +294,7 @@ func (r *Replicas) join(s membership) error {
 		return err
 	}
 	r.start(s)
-	signal(r.wake) // to announce it
+	sleep.Signal(r.wake) // to announce it
 	return nil
 }
 

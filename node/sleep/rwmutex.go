@@ -40,10 +40,7 @@ func (m *RWMutex) TryRLock() bool {
 // RUnlock undoes RLock or TryRLock.
 func (m *RWMutex) RUnlock() {
 	if m.state.Add(-1) == -writing {
-		select {
-		case m.idle <- struct{}{}:
-		default:
-		}
+		Signal(m.idle)
 	}
 }
 

@@ -1,4 +1,5 @@
 // Package sleep has two ways to wait: for a while, unless a context ends first, and for a lock whose holder may wait itself.
+// Signal wakes a loop that waits for work.
 //
 // This package is a part of the program and may change.
 package sleep
@@ -15,5 +16,13 @@ func For(ctx context.Context, d time.Duration) bool {
 		return true
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// Signal wakes the receiver of a channel with a buffer of one. It never blocks, and calls may coalesce.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -91,10 +91,7 @@ func (w *Watch) answer(ctx context.Context, asker reading) (reading, error) {
 	own := w.clock.State()
 	change := time.Duration(asker.Now-own.Now) - w.Ahead(peers.Asker(ctx))
 	if change.Abs() > message.Tolerance+timeout {
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		sleep.Signal(w.wake)
 	}
 	return reading{own.Now, own.Doubts}, nil
 }

@@ -38,10 +38,7 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 		}
 	}
 	js.broker.Enforce()
-	select {
-	case js.added <- struct{}{}:
-	default:
-	}
+	sleep.Signal(js.added)
 	return js.removeAllDeleted(j) // meanwhile, before they were connected to the journal
 }
 

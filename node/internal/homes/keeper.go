@@ -21,12 +21,7 @@ const (
 	goneAfter    = 3 * time.Second // a record may arrive before the news of its node or journal
 )
 
-func (h *Homes) look() {
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
-}
+func (h *Homes) look() { sleep.Signal(h.wake) }
 
 // Run founds and moves homes until ctx is done. It begins after the first sync, and sleeps while no policy asks for a home.
 func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
