@@ -47,3 +47,38 @@ func (a *Admin) orWrapper(req *http.Request) *Admin {
 	wrapper, _ := req.Context().Value(wrapperKey{}).(*Admin)
 	return cmp.Or(a, wrapper)
 }
+
+// PreviewPolicy returns what an action on a policy would do, and changes nothing.
+//
+// Deprecated: use Preview.
+func (a *Admin) PreviewPolicy(ctx context.Context, act Action) (report api.PolicyChange, err error) {
+	r, err := a.Preview(ctx, act)
+	if err != nil || r.Policy == nil {
+		return report, cmp.Or(err, error(errUnknownKind))
+	}
+	return *r.Policy, nil
+}
+
+// Safeties returns what is needed to say how safe any topic is. It is cheaper than State.
+//
+// Deprecated: use State.
+func (a *Admin) Safeties(ctx context.Context) (*Safeties, error) {
+	members, _, err := a.members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return a.fetchSafeties(ctx, members, ""), nil
+}
+
+// Of returns the safety of a topic that is on the nodes with these HTTP addresses, without LessSafe.
+//
+// Deprecated: use TopicRow.Safety.
+func (s *Safeties) Of(topic string, addresses []string) Safety {
+	var nodes []string
+	for _, address := range addresses {
+		if m := s.members.named(address); m != nil {
+			nodes = append(nodes, m.Name)
+		}
+	}
+	return s.of(topic, nodes)
+}

@@ -104,15 +104,6 @@ func (act *Action) checkPolicy() error {
 	return nil
 }
 
-// PreviewPolicy returns what an action on a policy would do, and changes nothing.
-func (a *Admin) PreviewPolicy(ctx context.Context, act Action) (report api.PolicyChange, err error) {
-	r, err := a.Preview(ctx, act)
-	if err != nil || r.Policy == nil {
-		return report, cmp.Or(err, error(errUnknownKind))
-	}
-	return *r.Policy, nil
-}
-
 // changePolicy performs an action on a policy. Its text has the previous settings, so that the change can be undone from the log.
 func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, r *NodeResult) error {

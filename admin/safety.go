@@ -128,15 +128,6 @@ type Safeties struct {
 	hidden        bool // the command that asks has the token of a user who may see only some topics
 }
 
-// Safeties returns what is needed to say how safe any topic is. It is cheaper than State.
-func (a *Admin) Safeties(ctx context.Context) (*Safeties, error) {
-	members, _, err := a.members(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return a.fetchSafeties(ctx, members, ""), nil
-}
-
 // fetchSafeties asks all members. With a topic the result holds only for that one, and needs no rights to others.
 func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic string) *Safeties {
 	s := &Safeties{members: members, differ: map[string]policy.Rules{}}
@@ -178,18 +169,7 @@ func sameRule(a, b policy.Rule) bool {
 	return a.Pattern == b.Pattern && a.Source == b.Source && maps.Equal(a.Policy, b.Policy)
 }
 
-// Of returns the safety of a topic that is on the nodes with these HTTP addresses, without LessSafe.
-func (s *Safeties) Of(topic string, addresses []string) Safety {
-	var nodes []string
-	for _, address := range addresses {
-		if m := s.members.named(address); m != nil {
-			nodes = append(nodes, m.Name)
-		}
-	}
-	return s.of(topic, nodes)
-}
-
-// of is Of for the names of nodes.
+// of returns the safety of a topic that is on the nodes with these names, without LessSafe.
 func (s *Safeties) of(topic string, nodes []string) Safety {
 	if !s.known {
 		return Safety{WeakerOn: []string{}}

@@ -13,9 +13,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// BackupState describes this node for a backup or a restore. The caller adds the copies of replicated journals.
-func (n *Node) BackupState() backup.State { return n.HoldForBackup("") }
-
 // RenewBackup keeps the holds of a backup for another backup.HoldTime.
 func (n *Node) RenewBackup(id string) { n.o.Queues.Journals.Holds.Renew(id) }
 

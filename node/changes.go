@@ -46,21 +46,8 @@ func (n *Node) Empty(ctx context.Context, topic, channel string) error {
 	return n.emptier.empty(ctx, topic, channel)
 }
 
-// Obey applies the intents for a topic at once, which Run would do in a moment.
-func (n *Node) Obey(ctx context.Context, topic string) error {
-	return n.intents.obey(ctx, topic)
-}
-
 // ApplyIntents applies the intents that have changed, which Run would do in a moment.
 func (n *Node) ApplyIntents() { n.local.applyChanged() }
-
-// Register updates a topic of this node in the registry now, which Run would do in a moment.
-func (n *Node) Register(topic string) { n.local.refresh(topic) }
-
-// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now.
-func (n *Node) Copy(topic, channel string) bool {
-	return n.missing.copy(topic, channel)
-}
 
 // Appeared notes that a copy of a journal on this node has a topic, or a channel of it. It does not block.
 func (n *Node) Appeared(topic, channel string) { n.missing.add(topic, channel) }

@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -98,3 +99,27 @@ func (n *Node) Holders(topic string) (all []api.Member) {
 	}
 	return all
 }
+
+// BackupState describes this node for a backup or a restore. The caller adds the copies of replicated journals.
+//
+// Deprecated: use HoldForBackup.
+func (n *Node) BackupState() backup.State { return n.HoldForBackup("") }
+
+// Copy creates a topic, or a channel of it, that other nodes have, once the registry lists it. It reports whether it exists now.
+//
+// Deprecated: the program does not use it.
+func (n *Node) Copy(topic, channel string) bool {
+	return n.missing.copy(topic, channel)
+}
+
+// Obey applies the intents for a topic at once, which Run would do in a moment.
+//
+// Deprecated: the program does not use it.
+func (n *Node) Obey(ctx context.Context, topic string) error {
+	return n.intents.obey(ctx, topic)
+}
+
+// Register updates a topic of this node in the registry now, which Run would do in a moment.
+//
+// Deprecated: the program does not use it.
+func (n *Node) Register(topic string) { n.local.refresh(topic) }

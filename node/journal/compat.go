@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
@@ -131,4 +133,69 @@ func (r *Replica) writeWhole(w io.Writer, head []byte, runs []*run) error {
 		}
 	}
 	return out.Flush()
+}
+
+// In reports whether the cursor belongs to j.
+//
+// Deprecated: the program does not use it.
+func (c *Cursor) In(j *Journal) bool { return c.topic.journal == j }
+
+// Journal returns the journal that the cursor belongs to.
+//
+// Deprecated: the program does not use it.
+func (c *Cursor) Journal() *Journal { return c.topic.journal }
+
+// Replicated reports whether other nodes have copies of the cursor's journal.
+//
+// Deprecated: the program does not use it.
+func (c *Cursor) Replicated() bool { return c.topic.Replicated() }
+
+// In reports whether the topic belongs to j.
+//
+// Deprecated: the program does not use it.
+func (t *Topic) In(j *Journal) bool { return t.journal == j }
+
+// Owns reports whether c belongs to this topic.
+//
+// Deprecated: the program does not use it.
+func (t *Topic) Owns(c *Cursor) bool { return c.topic == t }
+
+// DirSize returns the size of all files below a directory.
+//
+// Deprecated: use files.Volume.DirSize.
+func DirSize(dir string) (bytes int64) { return files.On(nil).DirSize(dir) }
+
+// InspectReplica is like Inspect for a replica. Its last entries may never have been committed.
+//
+// Deprecated: use InspectCopy.
+func InspectReplica(dir string, log *slog.Logger, use func(*Journal) error) error {
+	return InspectCopy(Options{Dir: dir, Log: log}, use)
+}
+
+// Places is like CompactPlaces, and fills in Progress.Unfinished. That takes time and memory for each such message.
+//
+// Deprecated: use CompactPlaces.
+func (t *Topic) Places() Places { return t.CompactPlaces().listed() }
+
+// Places is like Topic.Places.
+//
+// Deprecated: use CompactPlaces.
+func (t *HeldTopic) Places() Places { return t.places().listed() }
+
+func (p Places) listed() Places {
+	compact := p.Channels
+	p.Channels = map[string]Progress{}
+	for name, progress := range compact {
+		p.Channels[name] = progress.listed()
+	}
+	return p
+}
+
+// listed returns the progress with Unfinished filled in.
+func (p Progress) listed() Progress {
+	p.Unfinished = map[uint64]Unfinished{}
+	for number := p.FirstFrom(1); number < p.Next; number = p.FirstFrom(number + 1) {
+		p.Unfinished[number], _ = p.Lookup(number)
+	}
+	return p
 }

@@ -392,15 +392,6 @@ func (c *Cursor) dropMoved(ids []message.ID) {
 	}
 }
 
-// In reports whether the cursor belongs to j.
-func (c *Cursor) In(j *Journal) bool { return c.topic.journal == j }
-
-// Replicated reports whether other nodes have copies of the cursor's journal.
-func (c *Cursor) Replicated() bool { return c.topic.Replicated() }
-
-// Journal returns the journal that the cursor belongs to.
-func (c *Cursor) Journal() *Journal { return c.topic.journal }
-
 // Find returns the number of the message at a point.
 func (c *Cursor) Find(p Point) (uint64, error) { return c.topic.Find(p) }
 

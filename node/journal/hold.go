@@ -69,9 +69,6 @@ func (k *keeper) heldFiles() fileSet {
 // Last returns the number of the newest message.
 func (t *HeldTopic) Last() uint64 { return t.state.last }
 
-// Places is like Topic.Places.
-func (t *HeldTopic) Places() Places { return t.places().listed() }
-
 // CompactPlaces is like Topic.CompactPlaces.
 func (t *HeldTopic) CompactPlaces() Places { return t.places() }
 

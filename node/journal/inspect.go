@@ -16,11 +16,6 @@ func Inspect(dir string, log *slog.Logger, use func(*Journal) error) error {
 	return inspect(Options{Dir: dir, Log: log}, false, use)
 }
 
-// InspectReplica is like Inspect for a replica. Its last entries may never have been committed.
-func InspectReplica(dir string, log *slog.Logger, use func(*Journal) error) error {
-	return InspectCopy(Options{Dir: dir, Log: log}, use)
-}
-
 // InspectCopy is like InspectReplica, with all options.
 func InspectCopy(o Options, use func(*Journal) error) error { return inspect(o, true, use) }
 

@@ -205,9 +205,6 @@ func (j *Journal) Stats() Stats {
 	return s
 }
 
-// DirSize returns the size of all files below a directory.
-func DirSize(dir string) (bytes int64) { return files.On(nil).DirSize(dir) }
-
 // Err returns why messages are refused now, or nil.
 func (j *Journal) Err() error {
 	if err := j.failure.Load(); err != nil {

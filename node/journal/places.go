@@ -11,18 +11,6 @@ type Places struct {
 	InDoubt  bool // another node may lead the journal by now, and may have later messages
 }
 
-// Places is like CompactPlaces, and fills in Progress.Unfinished. That takes time and memory for each such message.
-func (t *Topic) Places() Places { return t.CompactPlaces().listed() }
-
-func (p Places) listed() Places {
-	compact := p.Channels
-	p.Channels = map[string]Progress{}
-	for name, progress := range compact {
-		p.Channels[name] = progress.listed()
-	}
-	return p
-}
-
 // CompactPlaces returns the places of the topic. They share most of their memory with the cursors.
 func (t *Topic) CompactPlaces() Places {
 	p := Places{Channels: map[string]Progress{}, InDoubt: t.journal.inDoubt()}

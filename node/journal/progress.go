@@ -40,15 +40,6 @@ func (p Progress) FirstFrom(number uint64) uint64 {
 	return min(p.returned.firstFrom(number).number, p.lent.firstFrom(number).number, max(number, p.Next))
 }
 
-// listed returns the progress with Unfinished filled in.
-func (p Progress) listed() Progress {
-	p.Unfinished = map[uint64]Unfinished{}
-	for number := p.FirstFrom(1); number < p.Next; number = p.FirstFrom(number + 1) {
-		p.Unfinished[number], _ = p.Lookup(number)
-	}
-	return p
-}
-
 // progress returns a function that describes the cursor as it is now. That may take long, and needs no lock. Topic.mu is held.
 func (c *Cursor) progress() func() Progress {
 	next, returned, list := c.next, c.returned(), make([]pending, 0, c.lent.count)

@@ -226,12 +226,6 @@ func (t *Topic) Channels() []string {
 	return slices.Sorted(maps.Keys(t.cursors))
 }
 
-// Owns reports whether c belongs to this topic.
-func (t *Topic) Owns(c *Cursor) bool { return c.topic == t }
-
-// In reports whether the topic belongs to j.
-func (t *Topic) In(j *Journal) bool { return t.journal == j }
-
 // Journal returns the journal that the topic belongs to.
 func (t *Topic) Journal() *Journal { return t.journal }
 

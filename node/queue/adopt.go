@@ -43,9 +43,6 @@ func (t *Topic) Owed() []string { return t.route.Load().owedNames() }
 // Waive makes the topic do without a channel that it owes.
 func (t *Topic) Waive(channel string) { t.setOwed(channel, nil) }
 
-// SetIncomplete makes the topic act as if it owed a channel. Nil ends that.
-func (t *Topic) SetIncomplete(why error) { t.setOwed("", why) }
-
 // setOwed records why a channel is owed. Nil means that it is not.
 func (t *Topic) setOwed(name string, why error) {
 	t.mu.Lock()

@@ -43,3 +43,8 @@ func (t *Topic) Check(batch []message.Message) error {
 	}
 	return t.admit(r, batch, client)
 }
+
+// SetIncomplete makes the topic act as if it owed a channel. Nil ends that.
+//
+// Deprecated: the program does not use it.
+func (t *Topic) SetIncomplete(why error) { t.setOwed("", why) }

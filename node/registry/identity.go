@@ -17,9 +17,6 @@ const (
 	identityFormat = 1
 )
 
-// ErrNewerFormat means that a newer release wrote a file. It is left as it is.
-var ErrNewerFormat = files.ErrNewerFormat
-
 // Identity holds a node's id and generation, as stored in its data directory. The low bits of a generation are random, so that two
 // nodes started from copies of one directory do not publish under the same one.
 type Identity struct {
