@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -208,6 +209,20 @@ func TestEventSaysWhatARequestHasDone(t *testing.T) {
 		}
 		if want := strings.ReplaceAll(c[1], "T", topic); got != want {
 			t.Errorf("%s: recorded %q, want %q", c[0], got, want)
+		}
+	}
+}
+
+func TestTheUserAgentOfThePagesHidesNoChange(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t)
+	for topic, address := range map[string]string{"nsqd": a.Addresses().HTTP, "lookupd": a.Addresses().LookupHTTP} {
+		fill(t, topic, a, b)
+		port := nodehttp.Port{Client: http.DefaultClient, URL: "http://" + address, Header: http.Header{"User-Agent": {api.QuietAgent}}}
+		noError(t, port.Call(t.Context(), nodehttp.Request{Method: "POST", Target: "/topic/delete?topic=" + topic}, nil))
+		got := a.eventsAbout(t, topic)
+		if len(got) != 1 || got[0].Action.Kind != admin.DeleteTopic || got[0].Through != "HTTP "+api.QuietAgent {
+			t.Errorf("%s: recorded %+v, want one delete with the pages' user agent", topic, got)
 		}
 	}
 }
