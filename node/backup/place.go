@@ -47,18 +47,17 @@ func (p place) rank() int {
 
 // placer finds the places of one topic's records, which it gets in the order of the file.
 type placer struct {
-	topic   Topic
-	limits  policy.Limits
-	nodes   int
-	hasHome bool
-	exists  map[string]bool // the channels
+	topic  Topic
+	limits policy.Limits
+	nodes  int
+	exists map[string]bool // the channels
 
 	logs     bool            // the log takes the next record
 	outlived map[string]bool // channels with a message in the log that has outlived the retention
 }
 
-func newPlacer(t Topic, limits policy.Limits, nodes int, hasHome bool) *placer {
-	p := &placer{topic: t, limits: limits, nodes: nodes, hasHome: hasHome, exists: map[string]bool{}, outlived: map[string]bool{}}
+func newPlacer(t Topic, limits policy.Limits, nodes int) *placer {
+	p := &placer{topic: t, limits: limits, nodes: nodes, exists: map[string]bool{}, outlived: map[string]bool{}}
 	p.logs = limits.Durable()
 	for _, c := range t.Channels {
 		p.exists[c.Name] = true
@@ -71,7 +70,7 @@ func (p *placer) split(records []Record) map[place][]Record {
 	parts := map[place][]Record{}
 	for _, r := range records {
 		r.Channels = slices.DeleteFunc(r.Channels, func(c Pending) bool { return !p.exists[c.Channel] })
-		if p.hasHome {
+		if p.limits.Homed() {
 			r.Source = 0
 		}
 		p.add(parts, nodeOf(p.topic.Name, r.Source, p.nodes), r)

@@ -60,8 +60,7 @@ func (r *Restorer) walkOnce(ctx context.Context, behind bool, whole func(Topic, 
 		}
 		t := r.backup.Topics[i]
 		if placers[name] == nil {
-			limits := r.inForce.For(name)
-			placers[name] = newPlacer(t, limits, len(r.found.nodes), limits.Homed())
+			placers[name] = newPlacer(t, r.inForce.For(name), len(r.found.nodes))
 		}
 		b.Records = slices.DeleteFunc(b.Records, func(one Record) bool { return behind != (one.Waiting && r.waitsBehindOthers(t)) })
 		r.backup.renameOrigins(b.Records)
