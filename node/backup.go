@@ -19,7 +19,8 @@ func (n *Node) RenewBackup(id string) { n.o.Queues.Journals.Holds.Renew(id) }
 // ReleaseBackup ends the holds of a backup.
 func (n *Node) ReleaseBackup(id string) { n.o.Queues.Journals.Holds.Release(id) }
 
-// HoldForBackup is like BackupState, and keeps the streams as they are now, under a name of the form BACKUP.SURVEY.
+// HoldForBackup describes this node for a backup or a restore. The caller adds the copies of replicated journals.
+// Given a name of the form BACKUP.SURVEY, it keeps the streams as they are now.
 func (n *Node) HoldForBackup(name string) backup.State {
 	s := n.inspector.HoldForBackup(name)
 	if name == "" {
@@ -41,7 +42,7 @@ func (n *Node) restoreTarget() *backup.Target {
 	return target
 }
 
-// BackupPage reads a stream that BackupState has listed, from a number on.
+// BackupPage reads a stream that HoldForBackup has listed, from a number on.
 func (n *Node) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page, error) {
 	return n.inspector.BackupPage(s, first, bytes)
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// This file keeps the names that earlier releases have exported. The program uses none of them.
+// This file keeps released names working for importers. The program uses none of them.
 
-// upToDate takes the Mesh from where earlier releases were given it.
+// upToDate takes the Mesh from Streams, if the caller has passed it there.
 func (o Options) upToDate() Options {
 	if o.Mesh == nil {
 		o.Mesh, _ = o.Streams.(Mesh)
@@ -100,7 +100,7 @@ func (n *Node) Holders(topic string) (all []api.Member) {
 	return all
 }
 
-// BackupState describes this node for a backup or a restore. The caller adds the copies of replicated journals.
+// BackupState is HoldForBackup without a hold.
 //
 // Deprecated: use HoldForBackup.
 func (n *Node) BackupState() backup.State { return n.HoldForBackup("") }

@@ -49,7 +49,7 @@ func (s *Server) openRaft() error {
 
 func isLoopbackBind(address string) bool {
 	host, _, err := net.SplitHostPort(address)
-	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	return err == nil && isLoopback(host)
 }
 
 // membersChanged is called by gossip.

@@ -202,7 +202,7 @@ func (t *toFileTool) start(ctx context.Context, topic string) {
 
 func (t *toFileTool) hangup() {
 	for _, a := range t.archives {
-		sleep.Signal(a.hangup) // the previous signal is still pending
+		sleep.Signal(a.hangup) // one that is still pending covers this one
 	}
 }
 

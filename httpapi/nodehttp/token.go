@@ -198,7 +198,7 @@ func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*route, error) 
 	return secure, nil
 }
 
-// describe asks a port what it is. Stock daemons and early releases name at most the HTTPS port of the same API.
+// describe asks a port what it is. A stock daemon names at most the HTTPS port of the same API.
 func (p Port) describe(ctx context.Context) (e Entry, err error) {
 	for _, path := range []string{EntryPath, "/info"} {
 		to, err := url.Parse(p.URL + path)

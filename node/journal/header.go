@@ -13,7 +13,7 @@ import (
 // header holds what a journal knows of a topic, apart from its messages and cursors. Messages are numbered from 1.
 //
 // It includes the facts that a later leader needs: when the topic was created, so that a delete covers it whenever it gets a leader, and
-// which retention was set, by which policy. They follow the fields of a record, where 0.2.0 does not read. What it writes has no facts.
+// which retention was set, by which policy. They follow the fields of a record, and a stored record may lack them.
 type header struct {
 	last     uint64   // number of the newest message
 	released uint64   // up to this one messages go to the channels; later ones wait in the topic
@@ -182,7 +182,7 @@ func (h *header) appendRetain(b []byte) []byte {
 	return h.appendFacts(binary.AppendUvarint(appendBool(b, h.retains), h.firstRetained))
 }
 
-// The flags of a Retention. 0.3.0 takes any for the first, which only makes it keep more.
+// The flags of a Retention.
 const (
 	retentionFromFile = 1 << iota
 	retentionShared

@@ -14,9 +14,8 @@
 //	    answers    ───────────────▶              FIN, REQ, TOUCH
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //
-// planner.go, upstream.go and source.go are the consumer's side,
-// downstream.go, outlet.go and loop.go are the owner's. On a topic with many
-// nodes only a few subscribe at each owner: see choice.go.
+// planner.go, upstream.go and source.go are the consumer's side, downstream.go and outlet.go are the owner's.
+// On a topic with many nodes only a few subscribe at each owner: see choice.go.
 //
 // This package is a part of the program and may change.
 package relay
@@ -214,9 +213,7 @@ func (r *Relay) retryLater(name channelName) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refused.Add(name.topic, name.channel)
-	time.AfterFunc(refusedDelay, func() {
-		sleep.Signal(r.retry)
-	})
+	time.AfterFunc(refusedDelay, func() { sleep.Signal(r.retry) })
 }
 
 func (r *Relay) takeRefused() dirty.Set {
