@@ -40,6 +40,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
@@ -158,19 +159,12 @@ func (s *Server) Hurry() { s.cancelHurry() }
 // Reload reloads certificates, gossip keys and users in the background, and checks the config file. It never blocks,
 // and calls may coalesce.
 func (s *Server) Reload() {
-	notify(s.reload)
-	notify(s.checkConfig)
+	sleep.Signal(s.reload)
+	sleep.Signal(s.checkConfig)
 }
 
 // Drain starts draining the node in the background: its messages go to other nodes, and then Run returns. It never blocks.
-func (s *Server) Drain() { notify(s.drain) }
-
-func notify(slot chan struct{}) {
-	select {
-	case slot <- struct{}{}:
-	default:
-	}
-}
+func (s *Server) Drain() { sleep.Signal(s.drain) }
 
 // start creates all parts in dependency order. It returns early, without an error, when ctx is done. Run stops the parts that it
 // created.
