@@ -20,7 +20,7 @@ func TestPagesAgreeOnNumbersAndListPublishers(t *testing.T) {
 	for path, wants := range map[string][]string{
 		"/":              {"3 channels"},
 		"/channels":      {"3 channels", "unused / a on no node"},
-		"/topics":        {"orders 70 40"},
+		"/topics":        {"Depth Last hour Backlog", " 70 40 "},
 		"/topics/orders": {"Depth 70", "Backlog 40", "Publishers 1 connected", "&lt;shop&gt; 10.0.0.9:1 77 n1"},
 	} {
 		text, _ := read(t, h, path)
