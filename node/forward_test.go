@@ -117,3 +117,13 @@ func TestLeadersRefusalReachesThePublisher(t *testing.T) {
 		t.Errorf("got %v, want that the topic is full", err)
 	}
 }
+
+func TestLostAnswerOfAnotherNodeIsNotCalledARefusal(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	syncRegistries(t, a, b)
+	a.reach(b).after = func(string) error { return errors.New("the link breaks") }
+	err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrDraining)
+	if !errors.Is(err, queue.ErrDraining) || !strings.HasPrefix(err.Error(), "another node may have stored it") {
+		t.Errorf("got %v, and the other node has %q", err, b.contents())
+	}
+}

@@ -81,6 +81,9 @@ func (s *Sender) giveUp(topic string, reason error, others Result) error {
 	if repeated, ok := s.logLimit.Allow(topic); ok {
 		s.o.Log.Warn("failed to forward publish", "topic", topic, "reason", reason, "node", others.Node.Name, "err", others.Err, "repeated", repeated)
 	}
+	if others.Fate == Unknown && !errors.Is(reason, queue.ErrNoQuorum) { // clients take the other reasons for a certain refusal
+		return fmt.Errorf("another node may have stored it, and has not confirmed that; this one cannot: %w", reason)
+	}
 	return fmt.Errorf("%w, and %d other nodes cannot take it either", reason, others.Tried)
 }
 
