@@ -62,7 +62,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		return
 	}
 	msg.stored = msg.stored || msg.survives > Stop
-	if msg.debts[c.Channel] == nil && !msg.loose && !msg.movable && !msg.lost {
+	if msg.debts[c.Channel] == nil && !msg.loose && !msg.movable && !msg.lost && !msg.mayArriveLate() {
 		m.Broken("invented", "%s/%s delivered %s, which is older than the channel", c.Topic, c.Channel, msg)
 	}
 	d := msg.debt(c.Channel)

@@ -23,6 +23,7 @@ type batch struct {
 	durable      bool // it may be in a journal
 	acknowledged bool
 	stored       bool // acknowledged, or a durable batch of which a part was delivered
+	unknown      bool // its answer has left open whether it is stored
 }
 
 type message struct {
@@ -190,6 +191,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		m.passTime()
 		m.open = slices.DeleteFunc(m.open, func(msg *message) bool { return msg.batch == b })
 		b.answered, b.ended, b.acknowledged, b.stored, t.used = true, m.now(), o == OK, b.stored || o == OK, m.now()
+		b.unknown = o == Unknown
 		m.checkRequired(b, o)
 		m.judgeAnswer(b, o, answer, due && m.mustAccept(b))
 		for _, msg := range messages {
@@ -204,6 +206,18 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	}
 }
 
+// founds reports whether the node of a message may still be founding its journal, and forwards meanwhile. In a mesh
+// with more nodes than replicas it begins that only when it first uses a replicated topic.
+func (m *Model) founds(msg *message, replicas int) bool {
+	return len(m.up) > replicas && !slices.ContainsFunc(msg.topic.messages, func(earlier *message) bool {
+		return earlier.node == msg.node && earlier.acknowledged && earlier.ended <= msg.began-Settle
+	})
+}
+
+// mayArriveLate reports whether a message can be stored after its publish has failed: a broken link may hold the
+// forwarded batch until it heals.
+func (msg *message) mayArriveLate() bool { return msg.roaming && msg.unknown }
+
 // weaken lowers what is promised for a message to what holds now. A node stores it at any time between the call and the answer.
 func (m *Model) weaken(msg *message) {
 	t := msg.topic
@@ -211,7 +225,7 @@ func (m *Model) weaken(msg *message) {
 		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
 		msg.replicas = min(msg.replicas, p.replicas)
 		msg.durable = msg.durable || p.survives > Stop
-		msg.roaming = msg.roaming || p.homed() || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle)
+		msg.roaming = msg.roaming || p.homed() || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle || m.founds(msg, p.replicas))
 	}
 	p, onePolicy := m.onlyPolicy(t)
 	msg.moved = msg.moved || len(t.policy.possible(m)) > 1
