@@ -1,7 +1,7 @@
 # The linter's rules. The import rules are the arrows of docs/design.md; an architecture test checks the same from Go.
 version: "2"
 run:
-  timeout: 10m
+  timeout: 40m
   allow-parallel-runners: true # its lock is one for the whole machine
 linters:
   default: none
