@@ -351,9 +351,6 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	if due && m.onlySplit(b.node) {
 		invariants.Sometimes("check: each part of a split goes on")
 	}
-	if due && m.shrunk > 0 {
-		invariants.Sometimes("check: history makes room for publishes")
-	}
 	bounded := one && p.maxDepth > 0 && !p.dropOldest && m.troubled == 0 && len(m.operating) == 0
 	if bounded {
 		invariants.Sometimes("check: max-depth")

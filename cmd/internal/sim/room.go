@@ -31,18 +31,27 @@ func (w *world) shrinkDisks(s Step) {
 	}
 }
 
-// fill publishes large messages. After a refusal it pauses until history has had its time to make room. It gives up after
-// a few of those.
+// fill publishes large messages, until it has met a few shortages or one that does not end.
 func (w *world) fill(s Step) {
-	const size, mostRefusals = 5000, 3
-	for left, refusals := s.number("bytes", 300_000), 0; left > 0 && refusals < mostRefusals; left -= size {
+	const size, mostShortages = 5000, 5
+	publishAfter := func(pause time.Duration) bool {
 		p := publication{topic: s.topic(), by: "tcp"}
 		w.tell(func(*model.Model) { p.bodies = []string{w.newBody(size)} })
-		time.Sleep(200 * time.Millisecond) // nodes measure their disks once a second
-		if !w.publishOnce(s.node(), p) {
-			refusals++
-			time.Sleep(model.Recovery + model.Settle)
+		time.Sleep(pause)
+		return w.publishOnce(s.node(), p)
+	}
+	for left, shortages := s.number("bytes", 300_000), 0; left > 0 && shortages < mostShortages; left -= size {
+		if publishAfter(200 * time.Millisecond) { // nodes measure their disks once a second
+			continue
 		}
+		shortages++
+		// One late try would not show that this shortage has lasted: at the reserve, any write begins another one.
+		for began := time.Now(); !publishAfter(2 * time.Second); {
+			if time.Since(began) > model.Recovery+model.Settle {
+				return
+			}
+		}
+		invariants.Sometimes("check: history makes room for publishes")
 	}
 }
 
