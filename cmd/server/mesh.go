@@ -93,6 +93,7 @@ func (s *Server) join() {
 	if s.hasOthers {
 		s.life.run("join the mesh", s.firstSync)
 	} else {
+		s.broker.SetJoining(false) // the channels find the deliveries of the last run
 		s.markSynced()
 	}
 }

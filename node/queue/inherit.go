@@ -72,11 +72,14 @@ func (c *Channel) collect(s store, from Inherited) {
 	room := maxDoubtedBytes
 	// After an error the rest is delivered again. The channel reports a journal that it cannot read.
 	_ = from.EachTried(func(batch []message.Message, lend Lend) error {
-		claims := c.askAbout(batch)
+		claims, unordered := c.askAbout(batch), c.hasUnorderedKeys()
 		isClaimed := func(m *message.Message) bool {
 			claim := claims[deliveryOf(m)]
-			if claim == nil || claim.Outcome != Kept {
-				return claim != nil
+			switch {
+			case claim == nil && !unordered:
+				return false
+			case claim != nil && claim.Outcome != Kept:
+				return true
 			}
 			room -= len(m.Body) + flightBytes
 			return room > 0 && c.isWorthDoubt(m, claim)
@@ -91,7 +94,16 @@ func (c *Channel) collect(s store, from Inherited) {
 	c.unlockAndDispatch()
 }
 
-// isWorthDoubt reports whether a message would wait for a missing node. If not, it stays in its store and keeps its place.
+// hasUnorderedKeys reports whether a key has several places. An unclaimed delivery then has to take its place before the
+// store is read, or older messages that have become due would take them all.
+func (c *Channel) hasUnorderedKeys() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lanes != nil && !c.lanes.strict()
+}
+
+// isWorthDoubt reports whether a message would wait for a missing node or for its timeout. If not, it stays in its store
+// and keeps its place.
 func (c *Channel) isWorthDoubt(m *message.Message, doubt *Claim) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

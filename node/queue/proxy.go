@@ -16,7 +16,7 @@ const (
 // limits like any others. It asks for claims until all are answered or have timed out, and takes no other messages.
 type proxy struct {
 	*Subscription
-	unclaimed map[message.ID]bool // in flight only because a node is missing that may claim them; guarded by Channel.mu
+	unclaimed map[message.ID]bool // in flight only because a consumer may still have them; guarded by Channel.mu
 }
 
 func newProxy(c *Channel) *proxy {
