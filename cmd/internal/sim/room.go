@@ -82,16 +82,16 @@ func (d *disk) sumFiles(dir string, measure func(path string, size int64) int64)
 }
 
 // idleBytes returns what the journals of a disk may hold without any message: the "few megabytes" of the manual, at the
-// disk's scale, and the snapshots of each.
+// disk's scale, and the snapshots of each. The membership record of a journal outlasts it, for members that were away.
 func (d *disk) idleBytes() int64 {
-	const scaled, fixed = 4 << 20, 8 << 10
-	journals := 0
-	for _, pattern := range []string{"journal/*/log", "journal/replicas/*/*/log"} {
-		logs, err := filepath.Glob(filepath.Join(d.dir, pattern))
+	const scaled, fixed, record = 4 << 20, 8 << 10, 1 << 10
+	count := func(pattern string) int {
+		found, err := filepath.Glob(filepath.Join(d.dir, pattern))
 		must(err)
-		journals += len(logs)
+		return len(found)
 	}
-	return int64(journals * (d.Scale(scaled) + fixed))
+	journals := count("journal/*/log") + count("journal/replicas/*/*/log")
+	return int64(journals*(d.Scale(scaled)+fixed) + count("journal/replicas/*/group")*record)
 }
 
 // awaitTidy demands that the journals shrink to what the model allows. No client may be at work.
