@@ -210,7 +210,7 @@ func (s *pageShell) run(line string) {
 		command = "go -C " + s.root + " list " + module // which was built for this test
 	case strings.HasPrefix(line, "nsqmesh journal status") && !strings.Contains(line, "--data-path"): // a reader is slower than this test
 		command = strings.Replace(command, "status", "status --wait=45s", 1)
-	case strings.HasPrefix(line, "nsqmesh health"):
+	case strings.HasPrefix(line, "nsqmesh node health"):
 		command = strings.TrimSpace(command) + " --nsqd-http-address=" + s.node.addr.HTTP
 	}
 	forever := endless.MatchString(line) && !limited.MatchString(line)
