@@ -25,7 +25,7 @@ var directFileUsers = map[string][]string{
 	"the lock that excludes a stock nsqd": {"node/queue/datadir_"},
 	"the free space of a real disk":       {"cmd/server/system_"},
 	"the file that bbolt opens itself":    {"raftstore/pages.go"},
-	"DirSize, kept for other programs":    {"node/journal/journal.go"},
+	"DirSize, kept for other programs":    {"node/journal/compat.go"},
 }
 
 // checkFileUse keeps the data directory behind files.System, where the simulation can make it fail.
