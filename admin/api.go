@@ -152,7 +152,7 @@ func (a *Admin) routeHandler(r route) http.Handler {
 			writeRefusal(w, req, refused)
 		case err == nil:
 			writeJSON(w, http.StatusOK, value)
-		case !isAPIError && a.Outside != nil:
+		case !isAPIError && a.Outside != nil: // this Admin runs inside a command, whose user gets the full error
 			writeCause(w, err)
 		case !isAPIError:
 			a.Log.Error("failed to answer admin request", "method", req.Method, "path", req.URL.Path, "err", err)
@@ -304,9 +304,10 @@ func vitalColumn(value func(*api.Vitals) float64) func(*NodeRow) any {
 	}
 }
 
-// listHandler answers with a list: ?search=, ?regexp=, ?sort=column or ?sort=-column, ?page= from 1, ?per_page=.
+// listHandler answers with a list: ?search=, ?regexp=, ?sort=column or ?sort=-column, ?page= from 1, ?per_page=. parts
+// returns pointers to the two fields of a list that the handler fills in.
 func listHandler[L, T any](get func(context.Context) (*L, error), columns Columns[T],
-	parts func(*L) (*[]T, **Page)) func(*http.Request) (any, error) {
+	parts func(*L) (rows *[]T, page **Page)) func(*http.Request) (any, error) {
 	return func(req *http.Request) (any, error) {
 		q := req.URL.Query()
 		column, descending := strings.CutPrefix(q.Get("sort"), "-")

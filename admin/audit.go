@@ -259,7 +259,7 @@ func (a *Audit) addCopies(copies []AuditEntry) {
 		switch {
 		case listed[e.id()]:
 		case e.Through == "" && e.Action.Kind.Known():
-			e.Result.Action = e.Action
+			e.Result.Action = e.Action // a copy leaves it out to save space
 			a.Entries = append(a.Entries, e)
 		default:
 			a.Events = append(a.Events, e)
@@ -289,7 +289,8 @@ func mergeDuplicates(list []AuditEntry) []AuditEntry {
 		for i >= 0 && !e.sameAs(last[i]) {
 			i--
 		}
-		if i < 0 || slices.ContainsFunc(last[i:], e.isFollowedBy) {
+		otherChangeBetween := i >= 0 && slices.ContainsFunc(last[i:], e.isFollowedBy) // as in pause, unpause, pause
+		if i < 0 || otherChangeBetween {
 			kept = append(kept, e)
 			continue
 		}
@@ -326,7 +327,8 @@ func (e AuditEntry) isPartOf(action AuditEntry) bool {
 		return call.Topic == act.Topic
 	}
 	sameKind := call.Kind == act.Kind || call.Kind == DeleteTopic && act.Kind == Tombstone && act.Delete
-	return sameKind && (call.Topic == "" || call.Topic == act.Topic && call.Channel == act.Channel)
+	namesNoQueue := call.Topic == ""
+	return sameKind && (namesNoQueue || call.Topic == act.Topic && call.Channel == act.Channel)
 }
 
 // sameAs reports whether two entries describe the same event, or the same change made on several nodes. Changes of policies,

@@ -93,7 +93,8 @@ func (d definitions) hiddenParts(ctx context.Context, w api.Wanted) (problems []
 
 // topicsToPause returns the topics to pause while their first channels are created, so that all of those get the backlog.
 func (d definitions) topicsToPause(ctx context.Context, c *api.Comparison) (toPause []string, err error) {
-	if len(c.Unread) == 0 {
+	withoutChannels := c.Unread // and about to get several
+	if len(withoutChannels) == 0 {
 		return nil, nil
 	}
 	d.invalidate(ctx)
@@ -103,7 +104,7 @@ func (d definitions) topicsToPause(ctx context.Context, c *api.Comparison) (toPa
 	}
 	for _, t := range s.Topics {
 		switch {
-		case !slices.Contains(c.Unread, t.Name) || t.Paused == len(t.Nodes):
+		case !slices.Contains(withoutChannels, t.Name) || t.Paused == len(t.Nodes):
 		case t.Paused == 0:
 			toPause = append(toPause, t.Name)
 		default: // unpausing afterwards would also end the operator's pause
@@ -114,7 +115,8 @@ func (d definitions) topicsToPause(ctx context.Context, c *api.Comparison) (toPa
 }
 
 // actionsFor returns the actions that remove the differences. Policies come first, so that they apply to a new queue's first
-// message. Deletes come last, so that a channel which replaces another misses no message.
+// message. Deletes come last, so that a channel which replaces another misses no message. A topic in toPause is paused
+// around the creation of its channels, which are adjacent in c.Create.
 func actionsFor(c api.Comparison, toPause []string) []Action {
 	all := []Action{}
 	for _, step := range c.PolicySteps {
@@ -184,8 +186,8 @@ func (d definitions) compare(ctx context.Context, wanted api.Wanted) (c api.Comp
 	return c, err
 }
 
-// belongsTo reports whether pruning must keep the policy for pattern because it spares the queue q. A channel keeps
-// only the policies for channels, not that of its whole topic.
+// belongsTo reports whether the policy for pattern belongs to the queue q, and so must not be pruned while q stays. A
+// policy for a whole topic does not belong to any of its channels.
 func belongsTo(pattern string, q api.QueueName) bool {
 	_, channels := policy.SplitPattern(pattern)
 	return policy.Concerns(pattern, q.Topic) && (q.Channel == "" || policy.Matches(channels, q.Channel))
@@ -245,9 +247,9 @@ func (d definitions) apply(req *http.Request) (any, error) {
 // Run performs the actions of an nsqmesh apply in order, up to the first failure. If ctx ends it stops between two
 // actions, but not while it has a topic paused. Deleting a queue that is already gone is no failure.
 func (r Rollout) Run(ctx context.Context, do func(context.Context, Action) (*Result, error)) Progress {
-	advice := "" // while a topic is paused
+	advice := "" // added to a failure while a topic is paused
 	for done, act := range r.Actions {
-		if ctx.Err() != nil && advice == "" {
+		if topicPaused := advice != ""; ctx.Err() != nil && !topicPaused {
 			return Progress{done, "interrupted"}
 		}
 		if act.Kind == PauseTopic {

@@ -46,7 +46,8 @@ const (
 )
 
 // wholeState returns the state of the mesh, unfiltered by rights. A request for fresh data builds its own. Others get
-// the latest state at once while it is rebuilt in the background, unless it is too old or predates an action.
+// the latest state at once while it is rebuilt in the background, unless it is too old or predates an action. A state
+// that was expensive to build has a longer pause before the next build, and may get that much older.
 func (a *Admin) wholeState(ctx context.Context) (*MeshState, error) {
 	build := func() (*MeshState, error) { return a.buildState(detached(ctx)) }
 	if freshCacheOf(ctx) != nil {
@@ -91,8 +92,7 @@ func (a *Admin) invalidate(ctx context.Context) {
 	a.cacheOf(ctx).invalidate("")
 }
 
-// buildState queries all nodes, and merges their counters, health, policies and replicas into a snapshot of the mesh. A
-// node that does not answer contributes its last known counters.
+// buildState queries all nodes, and merges their counters, health, policies and replicas into a snapshot of the mesh.
 func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	s := &MeshState{changes: a.changes.Load(), stats: map[*member]statsPair{}}
 	var err error
@@ -127,29 +127,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		m.Answers, m.Health, m.StartTime, m.reportsRDY = true, c.Health, c.StartTime, c.Cursor != ""
 	}
 	answering := s.members.answering()
-	sums := aggregator{topics: make(map[string]*TopicRow, len(known.Topics)), channels: make(map[channelName]*ChannelRow, len(known.Topics))}
-	for _, r := range counters {
-		m := r.member
-		m.Rates = unknownRates
-		if r.err == nil {
-			s.stats[m] = a.lastKnown.store(m.Address, r.value)
-		} else {
-			m.Why, m.SeenMs = r.err.Error(), -1
-			if last := a.lastSeen(ctx, answering, m, known.Topics); last != nil {
-				s.stats[m] = statsPair{now: last}
-				m.idleSidecar = m.Sidecar && !m.reachable() && m.SeenMs >= 0 && s.riskOf(m).Total() == 0
-			}
-		}
-		if stats, seen := s.stats[m]; seen {
-			// The stale counters of a dead or hung node include replicated messages that their new leader counts too.
-			if !m.reachable() || stats.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name) {
-				stats = statsPair{now: withoutReplicated(stats.now), whole: stats.now}
-				s.stats[m] = stats
-			}
-			sums.addNode(m, stats)
-		}
-		s.Nodes = append(s.Nodes, m.NodeRow)
-	}
+	sums := a.sumNodes(ctx, s, counters, answering, known.Topics, began)
 	vitals.noteUnread("health", false)
 	s.safeties.policies.noteUnread("policies", false)
 	s.safeties.replicas.noteUnread("replicas", len(s.safeties.rules.Replicas()) > 0)
@@ -167,11 +145,42 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	}
 	sums.finish(s, a.newStuckDetector(s.safeties.rules, s.trends))
 	s.Alerts = sync.OnceValue(s.findAlerts)
-	s.pause = min(stateShare*time.Since(replied), maxPause)
+	s.pause = min(stateShare*time.Since(replied), maxPause) // limits the share of CPU time that rebuilding takes
+
 	if freshCacheOf(ctx) == nil { // a command's state is not shared, because it was built with the command's own timeout
 		a.latest.Store(s)
 	}
 	return s, nil
+}
+
+// sumNodes stores each node's row and counters in s, and returns their sums by topic and channel. A node that does not
+// answer contributes its last known counters. began is when the nodes were asked.
+func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[statsAnswer], answering memberList,
+	topics []string, began time.Time) aggregator {
+	sums := aggregator{topics: make(map[string]*TopicRow, len(topics)), channels: make(map[channelName]*ChannelRow, len(topics))}
+	for _, r := range counters {
+		m := r.member
+		m.Rates = unknownRates
+		if r.err == nil {
+			s.stats[m] = a.lastKnown.store(m.Address, r.value)
+		} else {
+			m.Why, m.SeenMs = r.err.Error(), -1
+			if last := a.lastSeen(ctx, answering, m, topics); last != nil {
+				s.stats[m] = statsPair{now: last}
+				m.idleSidecar = m.Sidecar && !m.reachable() && m.SeenMs >= 0 && s.riskOf(m).Total() == 0
+			}
+		}
+		if stats, seen := s.stats[m]; seen {
+			// The stale counters of a dead or hung node include replicated messages that their new leader counts too.
+			if !m.reachable() || stats.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name) {
+				stats = statsPair{now: withoutReplicated(stats.now), whole: stats.now}
+				s.stats[m] = stats
+			}
+			sums.addNode(m, stats)
+		}
+		s.Nodes = append(s.Nodes, m.NodeRow)
+	}
+	return sums
 }
 
 // addUnusedTopics adds the topics that no node has yet, with their channels. Until their first use only lookups know them.
@@ -255,7 +264,7 @@ func (sums *aggregator) addNode(m *member, stats statsPair) {
 		m.Counts.add(counts)
 	}
 	if stats.before != nil && len(stats.now.Topics) == 0 {
-		m.Rates = Rates{}
+		m.Rates = Rates{} // no topic has added a rate, but after two answers the rates are zero rather than unknown
 	}
 }
 
@@ -335,7 +344,7 @@ func (sums *aggregator) finish(s *MeshState, detector *stuckDetector) {
 		c.Safety = t.Safety
 		s.Channels = append(s.Channels, *c)
 		t.Channels++
-		t.Backlog = max(t.Backlog, t.TopicDepth+c.Depth)
+		t.Backlog = max(t.Backlog, t.TopicDepth+c.Depth) // what the slowest channel has yet to deliver
 	}
 	s.Topics = make([]TopicRow, 0, len(sums.topics))
 	for _, t := range slices.SortedFunc(maps.Values(sums.topics), func(a, b *TopicRow) int { return strings.Compare(a.Name, b.Name) }) {
@@ -357,12 +366,12 @@ func (t *TopicRow) setSafety(by *Safeties) {
 func (s *MeshState) addUp() {
 	s.Totals.Rates = unknownRates
 	for i := range s.Channels {
-		s.Totals.Paused += min(s.Channels[i].Paused, 1)
+		s.Totals.Paused += oneIf(s.Channels[i].Paused > 0)
 	}
 	for i := range s.Topics {
 		s.Totals.Channels += s.Topics[i].Channels
 		s.Totals.Counts.add(s.Topics[i].Counts)
-		s.Totals.Paused += min(s.Topics[i].Paused, 1)
+		s.Totals.Paused += oneIf(s.Topics[i].Paused > 0)
 	}
 	s.Totals.Topics = len(s.Topics)
 }
@@ -394,7 +403,7 @@ func (pair statsPair) countsOf(t *api.Topic) (all Counts, perChannel []Counts) {
 			}
 		}
 		own := perChannel[i]
-		own.Messages, own.Rates.In = 0, UnknownRate // they were published once
+		own.Messages, own.Rates.In = 0, UnknownRate // the topic has counted these, and channels only get copies
 		all.add(own)
 	}
 	return all, perChannel

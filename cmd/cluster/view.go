@@ -105,8 +105,9 @@ func (c *Cluster) findAdminAPI(ctx context.Context) (nodehttp.Port, error) {
 // canAnswerForMesh reports whether the node at gateway can collect mesh-wide answers for this command. The other nodes
 // must accept its requests on the user's behalf, and all addresses that the user gave must belong to its mesh.
 func (c *Cluster) canAnswerForMesh(ctx context.Context, gateway *entry) bool {
-	if gateway.Instead != "" && gateway.HTTPSPort == 0 && c.API.token == "" { // HTTPS has failed, and the lookup API works without it
-		return false
+	limitedWithoutTLS := gateway.Instead != "" // the port serves only a part of the admin API
+	if limitedWithoutTLS && gateway.HTTPSPort == 0 && c.API.token == "" {
+		return false // HTTPS has failed, but this process can still use the lookup API, which needs no TLS
 	}
 	checked, err := c.API.probe(ctx, gateway.url, url.Values{"check": {"true"}})
 	if err != nil || checked.Stranger {

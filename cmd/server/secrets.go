@@ -69,7 +69,8 @@ func (f *secrets) noteCertificate(c tlsFiles, reloaded bool, err error) {
 	if !reloaded {
 		return
 	}
-	f.log.Info("certificate reloaded", "for", option, "file", file, "until", cmp.Or(c.Expiring()).NotAfter)
+	own, authority := c.Expiring()
+	f.log.Info("certificate reloaded", "for", option, "file", file, "until", cmp.Or(own, authority).NotAfter)
 	if f.mesh != nil {
 		f.mesh.ReviewSessions()
 	}
