@@ -221,7 +221,7 @@ func (c *Consumer) rebalanceRDY() {
 	c.rdyMu.Lock()
 	defer c.rdyMu.Unlock()
 	if c.inFlight > 0 {
-		c.Consumer.ChangeMaxInFlight(c.inFlight - 1)
+		c.Consumer.ChangeMaxInFlight(c.inFlight - 1) // go-nsq sends new RDY counts only if the value changes
 		c.Consumer.ChangeMaxInFlight(c.inFlight)
 	}
 }

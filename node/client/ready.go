@@ -50,8 +50,8 @@ func (c *Consumer) update(change func()) {
 	}
 }
 
-// distribute gives each connection its share of MaxInFlight as RDY, and returns those with a new RDY to send. It lowers
-// counts before it raises others, so that the total is never exceeded. c.mu is held.
+// distribute gives each connection its share of MaxInFlight as RDY, and returns those with a new RDY to send. c.mu is
+// held.
 func (c *Consumer) distribute() (changed []*subscription) {
 	c.steady.Store(false) // first, so that a handler that makes room from now on calls update again
 	c.stalled = c.stalled && c.handlers.waiting()
@@ -66,6 +66,22 @@ func (c *Consumer) distribute() (changed []*subscription) {
 		}
 		return min(each, int(c.active[i].conn.server.MaxRdyCount))
 	}
+	changed, belowShare := c.approachShares(share)
+	for _, s := range c.active {
+		switch {
+		case served == len(c.active):
+			s.turnStart = time.Time{}
+		case s.ready > 0 && s.turnStart.IsZero():
+			s.turnStart = time.Now()
+		}
+	}
+	c.steady.Store(!belowShare && !c.stalled && c.window >= c.windowLimit())
+	return changed
+}
+
+// approachShares sets the RDY of each c.active[i] as close to share(i) as MaxInFlight allows. It lowers counts before
+// it raises others, so that the total is never exceeded. belowShare reports whether any got less. c.mu is held.
+func (c *Consumer) approachShares(share func(i int) int) (changed []*subscription, belowShare bool) {
 	set := func(s *subscription, n int) {
 		s.ready = n
 		s.setReady(n)
@@ -78,28 +94,19 @@ func (c *Consumer) distribute() (changed []*subscription) {
 		}
 		rises = rises || share(i) > s.ready
 	}
-	belowShare := false
-	if rises {
-		waiting, spare := c.spareCapacity()
-		for i, s := range c.active {
-			committed := max(s.ready, waiting[s])
-			if n := min(share(i), committed+max(spare, 0)); n > s.ready {
-				spare -= max(n-committed, 0)
-				set(s, n)
-			}
-			belowShare = belowShare || s.ready < share(i)
-		}
+	if !rises {
+		return changed, false
 	}
-	for _, s := range c.active {
-		switch {
-		case served == len(c.active):
-			s.turnStart = time.Time{}
-		case s.ready > 0 && s.turnStart.IsZero():
-			s.turnStart = time.Now()
+	waiting, spare := c.spareCapacity()
+	for i, s := range c.active {
+		used := max(s.ready, waiting[s]) // what this connection already takes of MaxInFlight
+		if n := min(share(i), used+max(spare, 0)); n > s.ready {
+			spare -= max(n-used, 0)
+			set(s, n)
 		}
+		belowShare = belowShare || s.ready < share(i)
 	}
-	c.steady.Store(!belowShare && !c.stalled && c.window >= c.windowLimit())
-	return changed
+	return changed, belowShare
 }
 
 // shares returns the RDY count for each connection, and how many at the front of c.active get it. c.mu is held.
@@ -118,8 +125,8 @@ func (c *Consumer) windowLimit() int {
 	return min(max(c.maxInFlight/max(len(c.active), 1), 1), maxWindow)
 }
 
-// spareCapacity returns by how much RDY may rise in all without more than MaxInFlight messages waiting for handlers. Those that wait count even
-// if their connection has lost its RDY or has ended.
+// spareCapacity returns how many messages of each connection wait for a handler, and how much of MaxInFlight is unused.
+// A connection uses its RDY count or its waiting messages, whichever is more. Messages of closed connections count too.
 func (c *Consumer) spareCapacity() (waiting map[*subscription]int, spare int) {
 	waiting, spare = c.handlers.countWaiting(), c.maxInFlight
 	for _, n := range waiting {
@@ -159,7 +166,7 @@ func (c *Consumer) passTurns() {
 func (c *Consumer) stall() { c.update(func() { c.stalled = true }) }
 
 // adjustWindow tunes the RDY count per connection, given how long the last of n messages waited for a handler. A long
-// wait shrinks it in proportion, and it doubles when handlers get through half of it quickly.
+// wait shrinks this window in proportion. The window doubles when handlers get through half of it quickly.
 func (c *Consumer) adjustWindow(n int, waited time.Duration) {
 	maxWait := min(maxHandlerWait, c.msgTimeout()/4)
 	if waited <= maxWait && c.steady.Load() {
@@ -170,8 +177,10 @@ func (c *Consumer) adjustWindow(n int, waited time.Duration) {
 		c.taken += n
 		now := time.Now()
 		switch {
-		case waited > maxWait: // one node alone must be able to keep all handlers busy
-			c.window = max(handlers, int(float64(min(c.window, c.windowLimit()))*float64(maxWait)/float64(waited)))
+		case waited > maxWait:
+			current := min(c.window, c.windowLimit())
+			shrunk := int(float64(current) * float64(maxWait) / float64(waited))
+			c.window = max(handlers, shrunk) // one node alone must be able to keep all handlers busy
 		case 2*c.taken < c.window:
 			return
 		case now.Sub(c.since) < maxWait/2:
