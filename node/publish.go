@@ -101,6 +101,7 @@ func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
 	}
 	n.Replication.requestJournal(err)
 	err = n.sender.Forward(t.Name(), batch, err)
+	// If the topic stopped needing a home in the middle of a handover, its journal here is hidden until that ends.
 	if errors.Is(err, queue.ErrNoJournal) && n.homes.AwaitHandover(t) && t.Put(batch) == nil {
 		return nil
 	}
@@ -116,7 +117,8 @@ func (n *Node) republish(a queue.Again) error {
 	}
 	n.broker.RecordLetters(a)
 	n.sender.Origins.Share(a.Topic, a.Letters)
-	if a.Letters == nil || n.Policies().For(a.Topic).Homed() {
+	areDeadLetters := a.Letters != nil
+	if !areDeadLetters || n.Policies().For(a.Topic).Homed() {
 		t, err := n.broker.Topic(a.Topic)
 		if err != nil {
 			return err
@@ -135,14 +137,14 @@ func (n *Node) republish(a queue.Again) error {
 		return n.sender.Republish(a, err)
 	}
 	n.Replication.requestJournal(err)
-	if a.Letters == nil && a.Channel == "" && errors.Is(err, queue.ErrNoQuorum) { // a forwarded publish goes to all channels
+	if !areDeadLetters && a.Channel == "" && errors.Is(err, queue.ErrNoQuorum) { // a forwarded publish goes to all channels
 		return n.sender.Forward(a.Topic, a.Messages, err)
 	}
 	return err
 }
 
-// Withdraw moves or drops selected waiting messages, and returns how many. If the operation depends on where dead
-// letters came from, as sending them back does, it first asks other nodes for what this one does not know.
+// Withdraw moves or drops selected waiting messages, and returns how many. To send dead letters back, or to spare those
+// from some channels, it must know where each came from, so it first asks other nodes for the origins that it lacks.
 func (n *Node) Withdraw(ctx context.Context, t *queue.Topic, c *queue.Channel, w queue.Withdrawal) (int, error) {
 	byOrigin := w.Back || w.Spares != nil && slices.Contains(n.Policies().DeadLetterTopics(), t.Name())
 	if byOrigin && len(w.IDs) > 0 {
@@ -162,7 +164,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	}
 	safetyErr := n.checkSafety(b)
 	if safetyErr != nil && n.Policies().For(b.Topic).Homed() {
-		n.homes.Need(b.Topic, b.Safety)
+		n.homes.Need(b.Topic, b.Safety) // the sender may have a newer config file, so ask the home to become that safe
 		return transfer.Decline(safetyErr)
 	}
 	if safetyErr != nil && !isReplicated(b.Safety) {
@@ -175,9 +177,10 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	if err != nil {
 		return transfer.Decline(err)
 	}
+	// Timestamps must come from the same clock as due times, so that a channel notices if that clock is set back.
 	now := t.Clock().Now()
 	for i := range b.Messages {
-		b.Messages[i].Timestamp = now // by the clock of its due time, so that a channel notices if that clock is set back
+		b.Messages[i].Timestamp = now
 	}
 	switch {
 	case safetyErr != nil:
@@ -202,7 +205,7 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 	if err := n.checkSafety(b); err != nil {
 		return transfer.Decline(err)
 	}
-	defer n.broker.KeepIdle()()
+	defer n.broker.KeepIdle()() // the topic must not be deleted as idle meanwhile
 	t, err := n.broker.Topic(b.Topic)
 	switch {
 	case err != nil:
@@ -211,7 +214,7 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 		return transfer.ResultOf(durable.Of(t).AcceptHistory(b.Messages))
 	case t.Away():
 		return transfer.Decline(queue.ErrAway)
-	case b.Channel == "" && b.HasLetters && !homeOf(t.Policy()).IsZero():
+	case b.Channel == "" && b.HasLetters && !homeOf(t.Policy()).IsZero(): // a home applies max-depth to dead letters
 		return transfer.ResultOf(t.AcceptLetters(b.Messages))
 	case b.Channel == "":
 		return transfer.ResultOf(t.Accept(b.Messages))
@@ -242,7 +245,8 @@ func (n *Node) checkBatch(b transfer.Batch) error {
 			return fmt.Errorf("message too big %d > %d", len(b.Messages[i].Body), limit)
 		}
 	}
-	// A node without replicas declines, or one publish during an election would give each a journal. A home may be anywhere.
+	// A node without replicas declines. Otherwise a publish that is forwarded during an election would make every node
+	// that it reaches create a journal. A topic with a home is exempt, because any node may be its home.
 	if isReplicated(b.Safety) && n.Replication.standsBy() && !n.Policies().For(b.Topic).Homed() {
 		return queue.ErrNotLeader
 	}

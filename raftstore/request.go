@@ -160,10 +160,10 @@ func (s *Store) askLeader(ctx context.Context, kind byte, body []byte) (r reply,
 		}
 	}
 	if kind == askApply {
-		s.replica.applyEarly(ctx, r, body)
+		s.replica.applyEarly(ctx, r, body) // Raft tells a follower of the commit only with the next entry, or after a pause
 	}
 	if err := s.replica.wait(ctx, r.Position); err != nil {
-		if kind != askApply {
+		if kind != askApply { // a committed command has succeeded even if this node lags
 			return r, s.noQuorum()
 		}
 		s.log.Warn("committed entry not yet applied on this node", "index", r.Position.At)

@@ -72,7 +72,7 @@ func (k *Keeper) snapshot() stored {
 // Load reads the samples that the node saved before its restart. Its downtime stays a gap in the graphs. Call it before
 // Run.
 func (k *Keeper) Load() error {
-	saved, _ := k.file().Load(nil)
+	saved, _ := k.file().Load(nil) // any error is in saved.Damage
 	if !saved.Found {
 		return saved.Damage
 	}
@@ -91,9 +91,9 @@ func (k *Keeper) Load() error {
 	defer k.mu.Unlock()
 	k.start = time.Now().Add(-time.Duration(all.Now)*step - downtime) // so that steps go on counting
 	k.now, k.sampled = all.Now, all.At
-	first := int64(time.Since(k.start)+step/2) / int64(step)
+	nearestStep := int64(time.Since(k.start)+step/2) / int64(step)
 	for _, s := range all.Series {
-		k.restore(s, max(first, all.Now+1))
+		k.restore(s, max(nearestStep, all.Now+1))
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func (k *Keeper) Load() error {
 func (k *Keeper) restore(s storedSeries, first int64) {
 	r := &series{hour: restoreTrack(s.Hour), day: restoreTrack(s.Day), lastStep: first - 1, resumed: true}
 	copy(r.pendingDay[:], s.Peak)
-	if s.Seen/dayFactor != first/dayFactor {
+	if s.Seen/dayFactor != first/dayFactor { // the day graph's unfinished step has ended during the downtime
 		r.day.add(s.Seen/dayFactor, r.pendingDay)
 		r.pendingDay = values{}
 	}
@@ -116,7 +116,7 @@ func (k *Keeper) restore(s storedSeries, first int64) {
 	if t == nil {
 		t = &topic{tracked: tracked{since: first}}
 		k.topics[s.Topic] = t
-		k.marks[s.Topic] = 0
+		k.marks[s.Topic] = 0 // so that the next sample notices if the topic is gone
 	}
 	if s.Channel == "" {
 		t.series = r

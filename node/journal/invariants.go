@@ -10,9 +10,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// checkState checks that the state needs no message that the keeper may have freed. It also checks that a replica has the state that every
-// other one in this process had after the same entry, whether it leads or follows, and whether that came by the log, by a snapshot or from
-// its own disk. The directories of a journal's replicas are in directories of the same name. r.mu is held.
+// checkState checks that the state needs no message that may have been freed. It also checks that all replicas of a
+// journal in this process have the same state after the same entry, however they got there. The name of a replica's
+// parent directory identifies its journal. r.mu is held.
 func (r *Replica) checkState() {
 	if !invariants.On {
 		return

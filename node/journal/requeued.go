@@ -67,7 +67,8 @@ func (q *requeued) hasBefore(unread uint64) bool {
 
 func (q *requeued) clone() requeued { return requeued{slices.Clone(q.turns), q.count} }
 
-// addTo adds all messages to a set, which shares the large blocks where their order allows it.
+// addTo adds all messages to a set. It shares large blocks instead of copying them, but only those that begin after the
+// last shared one, because the blocks of a set are sorted and must not overlap.
 func (q *requeued) addTo(s *pendingSet) {
 	var shared pendingSet
 	var others []pending
@@ -108,15 +109,16 @@ func (q *requeued) remove(gone []change) {
 
 // insertUnread merges sorted, unread messages into the queue, each where it would have been delivered anyway.
 func (q *requeued) insertUnread(unread []pending) {
+	const behindNone = 0 // they wait for no unread message
 	all := q.turns
 	*q = requeued{}
 	for _, t := range all {
 		before, _ := slices.BinarySearchFunc(unread, t.behind+1, byNumber)
-		q.pushList(unread[:before], 0)
+		q.pushList(unread[:before], behindNone)
 		q.pushTurn(t)
 		unread = unread[before:]
 	}
-	q.pushList(unread, 0)
+	q.pushList(unread, behindNone)
 }
 
 // pushList is like push for a list that is sorted by sequence number.

@@ -28,7 +28,7 @@ func (t *Topic) DropFrom(first uint64, n int64) int64 {
 	return n
 }
 
-// WaitingFrom counts the cursor's messages from a sequence number on that are due. The cursor is not ordered.
+// WaitingFrom counts the cursor's due messages from a sequence number on. It must not be used on an ordered cursor.
 func (c *Cursor) WaitingFrom(first uint64) int64 {
 	t := c.topic
 	t.mu.Lock()
@@ -61,6 +61,7 @@ func (c *Cursor) DropFrom(first uint64, n int64) int64 {
 	if c.halted.Load() || c.WaitingFrom(first) == 0 {
 		return 0
 	}
+	// Unread messages are dropped by advancing the cursor, so those before first are queued for delivery beforehand.
 	if err := c.passOver(first, c.keepTurns); err != nil { // the next publish meets the same error
 		return 0
 	}
@@ -75,7 +76,8 @@ func (c *Cursor) DropFrom(first uint64, n int64) int64 {
 	}
 	dropped := min(n, int64(len(gone)))
 	if dropped > 0 {
-		c.dropReturned(lastOfEach(gone)[:dropped])
+		oldestFirst := lastOfEach(gone)
+		c.dropReturned(oldestFirst[:dropped])
 	}
 	for dropped < n && c.next <= t.released {
 		end := min(t.after(c.next, uint64(n-dropped)), t.released+1)

@@ -24,7 +24,7 @@ type Tried struct {
 }
 
 // ScanTried is like Scan for the messages that may have been in flight when the last leader ended. A message with a due
-// time counts only in an ordered cursor, which stores the deadlines of deliveries there.
+// time counts only in an ordered cursor, which stores the deadline of a delivery as its due time.
 func (c *Cursor) ScanTried() func() ([]Tried, error) {
 	t := c.topic
 	t.mu.Lock()

@@ -114,7 +114,7 @@ func (c *conn) endedByStop(err error) bool {
 
 func (c *conn) logEnd(err error) {
 	log := c.server.o.Log.With("client", c.raw.RemoteAddr())
-	if f := (*failure)(nil); errors.As(err, &f) && !f.ofAccess() {
+	if f := (*failure)(nil); errors.As(err, &f) && !f.ofAccess() { // the Authorizer logs access failures
 		log.Info("client refused", "err", f, "cause", f.err)
 	}
 	log.Debug("client disconnected", "err", err)
@@ -307,7 +307,7 @@ func (c *conn) executeGathered() (err error) {
 	if w.kind.publishes() {
 		c.owesAnswers.Store(true)
 		err = c.put()
-		c.owesAnswers.Store(err != nil)
+		c.owesAnswers.Store(err != nil) // Server.Close then waits until the client has had time to read the error
 		w.dropPublishes()
 	} else {
 		err = c.applyResponses()

@@ -46,7 +46,7 @@ func (t *Topic) Check(batch []message.Message) error {
 	return t.admit(r, batch, client)
 }
 
-// SetIncomplete makes the topic act as if it owed a channel. Nil ends that.
+// SetIncomplete makes the topic act as if it had failed to create a channel, with the error why. Nil ends that.
 //
 // Deprecated: the program does not use it.
 func (t *Topic) SetIncomplete(why error) { t.setOwed("", why) }

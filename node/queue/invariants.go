@@ -46,7 +46,7 @@ func (c *Channel) checkCopies() {
 	for _, m := range c.contents.list(everything) {
 		copies[m.Origin]++
 	}
-	for _, s := range c.contents.stores[1:] {
+	for _, s := range c.contents.stores[1:] { // the journals, which follow the disk queue
 		lent := s.Count().Lent
 		if copies[s.origin] == lent || c.exiting {
 			*s.disagrees = time.Time{}

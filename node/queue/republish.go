@@ -71,7 +71,8 @@ func (t *Topic) Republish(batch []message.Message) error {
 	case r.refusal != nil:
 		return r.refusal
 	case r.policy == nil:
-	case r.away && r.policy.MaxDepth > 0 && !r.policy.DropOldest: // a home never refuses the messages that other nodes move
+	case r.away && r.policy.MaxDepth > 0 && !r.policy.DropOldest:
+		// The batch would travel to the topic's home as moved messages, which are accepted even beyond max-depth.
 		return fmt.Errorf("%w, and only the home can check max-depth for dead letters: publish them there", ErrAway)
 	default:
 		if err := t.checkPolicy(r, batch); err != nil {
@@ -114,7 +115,8 @@ func (q *contents) prepareRepublish(topic string, originals []message.Message) A
 	return a
 }
 
-// republish publishes messages that the caller has taken from the queue on a topic, or for one channel of it.
+// republish publishes copies of the originals, which the caller has taken from q. If channel is not empty, only that
+// channel of the topic gets them.
 func (q *contents) republish(topic, channel string, originals []message.Message) error {
 	q.mu.Lock()
 	a := q.prepareRepublish(topic, originals)

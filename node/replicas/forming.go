@@ -17,8 +17,9 @@ func (g *group) isForming() bool {
 		return true
 	}
 	st := s.member.Status()
-	lacksVoters := voters(st) < s.Replicas && !g.status(g.r.nodes()).Majority
-	return g.r.liveNodes() > s.Replicas/2 && (st.Changing || lacksVoters)
+	needsVotersToServe := voters(st) < s.Replicas && !g.status(g.r.nodes()).Majority
+	quorumIsPossible := g.r.liveNodes() > s.Replicas/2
+	return quorumIsPossible && (st.Changing || needsVotersToServe)
 }
 
 // hasFailedToForm reports whether a new, empty journal lost its majority before it had all its replicas, so that this
@@ -40,7 +41,8 @@ func (mg *manager) hasFailedToForm(st raftstore.MemberStatus) bool {
 	switch {
 	case down > 1: // the nodes that are down may have gone on without this replica, and need its vote
 		return false
-	case down > 0 && st.Applied > 0: // it has been in use, so the other replica may not look empty, and would stay alone
+	case down > 0 && st.Applied > 0:
+		// The journal has been in use, so the other live replica may not look empty. It would stay, without a majority.
 		return false
 	case len(nodes)-down <= s.Replicas/2: // another journal would do no better
 		return false
@@ -55,7 +57,7 @@ func (g *group) lacksVoters(st raftstore.MemberStatus, nodes map[string]Node) bo
 	isMissing := func(server string) bool {
 		n := nodes[NodeOf(server)]
 		if !n.Alive {
-			return voters(st) <= 2
+			return voters(st) <= 2 // a larger group keeps its majority after one death
 		}
 		has, _ := n.replicaOf(g.id)
 		return has != server && n.replicaCount() < maxAnnounced // a full list may have left it out

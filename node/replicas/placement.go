@@ -29,7 +29,8 @@ type placement struct {
 	load       int // replicas of other journals on those nodes
 }
 
-// compare orders placements, best first: by replicas sharing a zone, then by nodes that own no journal, then by load.
+// compare orders placements, best first: by replicas sharing a zone, then by nodes that use no replicated topic,
+// then by load.
 func (p placement) compare(other placement) int {
 	return cmp.Or(cmp.Compare(p.crowding, other.crowding), cmp.Compare(p.bystanders, other.bystanders), cmp.Compare(p.load, other.load))
 }
@@ -45,14 +46,14 @@ func (g *group) rate(nodes []Node) (p placement) {
 		}
 		p.load += n.replicaCount()
 		if server, _ := n.replicaOf(g.id); server != "" {
-			p.load--
+			p.load-- // only other journals count, or a member would look busier than an equal candidate
 		}
 	}
 	return p
 }
 
 // hasZonesFor reports whether that many replicas can be spread so that the loss of any zone leaves a majority. Dead
-// nodes count until they are forgotten.
+// nodes count until they are forgotten, unless only their name is known and not their zone.
 func hasZonesFor(replicas int, nodes map[string]Node) bool {
 	zones, usable := map[string]int{}, 0
 	maxPerZone := (replicas - 1) / 2 // the largest minority
@@ -150,7 +151,7 @@ func (mg *manager) rebalance(ctx context.Context, st raftstore.MemberStatus, nod
 	wishedFor := mg.since.Lasts("move", len(targets) > 0)
 	wish, delay := noteWantsBalance, gossipDelay
 	if members := staying(st, nodes); len(targets) > 0 && g.rateMove(members, targets[0]).crowding < g.rate(members).crowding {
-		wish, delay = noteWantsZone, inviteDelay
+		wish, delay = noteWantsZone, inviteDelay // a better spread over zones is more urgent, so it waits less
 	}
 	switch {
 	case len(st.Members) > replicas && healthy: // the new replica was added, and an old one has yet to go
@@ -175,7 +176,7 @@ func (mg *manager) rebalance(ctx context.Context, st raftstore.MemberStatus, nod
 // completeMove takes the next step in a healthy group with too many members: it promotes the learner once that has
 // caught up, and then removes the surplus member. A dead member that returns while it is replaced also leads here.
 func (mg *manager) completeMove(ctx context.Context, st raftstore.MemberStatus, nodes map[string]Node) error {
-	out, _ := mg.g.surplus(staying(st, nodes))
+	out, _ := mg.g.surplus(staying(st, nodes)) // all members of a healthy group stay, so out also indexes st.Members
 	learner := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return !m.Voter })
 	if learner >= 0 && st.Members[out].Voter {
 		if !st.Members[learner].InStep {

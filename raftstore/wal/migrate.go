@@ -71,7 +71,8 @@ func findLegacyFrames(w *window, lazy bool) (all []frame, err error) {
 		}
 		kind, length := binary.LittleEndian.Uint32(head), int(binary.LittleEndian.Uint32(head[4:]))
 		beginsWrite := afterCommit
-		if afterCommit = kind == legacyCommit; kind != legacyEntry || length < 0 || length > legacyLargest {
+		afterCommit = kind == legacyCommit
+		if kind != legacyEntry || length < 0 || length > legacyLargest {
 			continue
 		}
 		b, err := w.read(offset+legacyFrameHead, min(length, 4*binary.MaxVarintLen64))
@@ -94,7 +95,8 @@ func findLegacyFrames(w *window, lazy bool) (all []frame, err error) {
 			}
 			all = append(all, last)
 		}
-		offset += int64(length+legacyFrameHead-1) / legacyFrameHead * legacyFrameHead // skip even a torn entry: a message in it may look like frames
+		paddedLength := int64(length+legacyFrameHead-1) / legacyFrameHead * legacyFrameHead
+		offset += paddedLength // skip even a torn entry: a message in it may look like frames
 	}
 }
 
@@ -108,8 +110,8 @@ func legacyFields(b []byte, length int) (fields [4]uint64, head int, ok bool) {
 		}
 		fields[i], head = value, head+n
 	}
-	rest := uint64(length - head)
-	return fields, head, fields[0] > 0 && fields[3] < rest && rest-fields[3] <= legacyTrailer
+	index, dataLength, rest := fields[0], fields[3], uint64(length-head)
+	return fields, head, index > 0 && dataLength < rest && rest-dataLength <= legacyTrailer
 }
 
 // decodeLegacy reports whether b is an intact entry, and returns how many bytes come before its data.
@@ -118,8 +120,9 @@ func decodeLegacy(b []byte, l *raft.Log) (head int, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	end := head + int(fields[3])
-	*l = raft.Log{Index: fields[0], Term: fields[1], Type: raft.LogType(fields[2]), Data: b[head:end:end]}
+	index, term, kind, dataLength := fields[0], fields[1], fields[2], fields[3]
+	end := head + int(dataLength)
+	*l = raft.Log{Index: index, Term: term, Type: raft.LogType(kind), Data: b[head:end:end]}
 	covered := l.Data
 	if l.Type == raft.LogCommand { // a command ends in its own four-byte checksum, which stands in for its data
 		if _, err := Unseal(l.Data); err != nil {
@@ -129,7 +132,8 @@ func decodeLegacy(b []byte, l *raft.Log) (head int, ok bool) {
 	}
 	summed := append(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, l.Index), l.Term), byte(l.Type))
 	sum := crc32.Update(crc32.Checksum(summed, castagnoli), castagnoli, covered)
-	return head, len(b) > end+4 && b[end] == 4 && binary.LittleEndian.Uint32(b[end+1:]) == sum
+	// The data is followed by one byte with the length of the checksum, and then by the checksum.
+	return head, len(b) > end+crc32.Size && b[end] == crc32.Size && binary.LittleEndian.Uint32(b[end+1:]) == sum
 }
 
 // trimLegacy gives back the space that format 1 has preallocated in its last file. On a full disk, new entries need
@@ -146,8 +150,8 @@ func (s *Store) trimLegacy(segments []segment) {
 var errHalfOfStateLost = fmt.Errorf("%w: half of the file %s cannot be read; "+
 	"release 0.4 can rebuild it from the log's files: start that release once", ErrDamaged, stateName)
 
-// checkUnmirrored refuses a state that has lost a slot, if its versions went to the two slots in turn. The lost one may
-// have had a vote or a further segment, which the next write would overwrite.
+// checkUnmirrored refuses an unmirrored state file that has lost one of its two slots. Writes alternated between the
+// slots, so the lost one may have had a newer vote or a further segment, which the next write would overwrite.
 func (s *Store) checkUnmirrored(copies *stateCopies, saved savedState) error {
 	hasSlot := func(i int) bool { return copies[2*i].data != nil || copies[2*i+1].data != nil }
 	if hasSlot(0) && hasSlot(1) {

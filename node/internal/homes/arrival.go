@@ -23,7 +23,7 @@ type arrival struct {
 func (h *Homes) answerStep(ctx context.Context, s step) (reply, error) {
 	// Due times are converted from the sender's clock to this node's.
 	move.Shift(s.Messages, s.Outlines, s.Now, h.o.Broker.Clock().Now())
-	if !h.o.Broker.SyncedBefore(ctx.Done()) {
+	if !h.o.Broker.SyncedBefore(ctx.Done()) { // waits until this node knows the mesh's channels and policies
 		return reply{}, ctx.Err()
 	}
 	r := parseRecord(s.Record)
@@ -52,7 +52,7 @@ func (a arrival) do() (reply, error) {
 	if a.Do == doOffer {
 		return reply{}, a.checkOffer()
 	}
-	if a.Do == doHide || a.Do == doOpen {
+	if a.Do == doHide || a.Do == doOpen { // these steps bring a new record, which gossip may not have delivered yet
 		a.h.adopt(a.Topic, a.record)
 		if err := a.h.resolveHandover(a.Topic); err != nil {
 			return reply{}, err
@@ -62,7 +62,7 @@ func (a arrival) do() (reply, error) {
 	s.noteMu.Lock()
 	defer s.noteMu.Unlock()
 	switch current, n := a.h.recordOf(a.Topic), parseNote(a.part.Note()); {
-	case a.Do == doOpen && current.line == a.record.line:
+	case a.Do == doOpen && current.line == a.record.line: // a later handover may have begun since, which is fine
 		return reply{}, a.part.Sync()
 	case current != a.record: // the step is of another handover
 	case a.Do == doHide && !a.part.IsHidden():
@@ -112,8 +112,9 @@ func (a arrival) checkOffer() error {
 func (a arrival) hide() (reply, error) {
 	note{clearing, a.record}.set(a.part)
 	a.part.Hide()
-	a.part.Spare()
-	if a.part.InTransit() {
+	a.part.Spare() // a delete on this node must not drop the hidden messages
+
+	if a.part.InTransit() { // a log that is being moved, as by a drain, must be neither copied nor cleared
 		return reply{}, durable.ErrMoving
 	}
 	return reply{Streams: a.part.Filled()}, nil

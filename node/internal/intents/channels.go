@@ -222,7 +222,8 @@ func (k *ChannelKeeper) Need(t *queue.Topic, channel string) error {
 	}
 	k.catchUpBeforeFirstChannel(t)
 	defer k.beginCopy(t.Name())()
-	if (k.isDeleted(t, channel) || k.registry.RecentlyDeleted(t.Name())) && !k.registry.Known(t.Name(), channel) {
+	wasDeleted := k.isDeleted(t, channel) || k.registry.RecentlyDeleted(t.Name())
+	if wasDeleted && !k.registry.Known(t.Name(), channel) { // a known channel has been created again
 		return errChannelDeleted
 	}
 	err := t.AddChannels(append([]string{channel}, k.missing(t)...))
@@ -296,7 +297,8 @@ func (k *ChannelKeeper) matchCreatedOffline() {
 		return
 	}
 	near := k.neighbours.peers.Near()
-	if silent := k.neighbours.catchUp(near, ""); len(silent) == len(near) {
+	const noTopic = "" // only pull their registries
+	if silent := k.neighbours.catchUp(near, noTopic); len(silent) == len(near) {
 		return
 	}
 	for topic := range k.createdOffline.Range {

@@ -88,7 +88,7 @@ type State struct {
 type FIFO struct{}
 
 func (FIFO) Permits() int                                             { return 0 }
-func (FIFO) Follow(p *policy.Limits) bool                             { return p == nil }
+func (FIFO) Follow(p *policy.Limits) bool                             { return p == nil } // p is nil without keys
 func (FIFO) Wanted() int                                              { return 0 }
 func (FIFO) Rewound(message.Origin)                                   {}
 func (FIFO) InTurn(message.Origin) bool                               { return true }
