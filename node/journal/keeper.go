@@ -30,6 +30,7 @@ const (
 	fileBytes = 64 << 20
 
 	keeperPause  = 250 * time.Millisecond // between rounds, at least
+	untilWoken   = 0                      // in place of a pause, when no work is left
 	pauseFactor  = 20                     // the pause after a scan, as a multiple of its duration
 	tidyDelay    = 5 * time.Second        // between checks for that, and after a failure
 	tidyStep     = time.Second            // between its two snapshots, in which other members get the last entries
@@ -65,7 +66,7 @@ type keeper struct {
 // run works in rounds as long as there is something to do, until ctx is done.
 func (k *keeper) run(ctx context.Context) {
 	for pause := keeperPause; ; {
-		if pause == 0 {
+		if pause == untilWoken {
 			k.idle(ctx)
 		}
 		if !sleep.For(ctx, max(pause, keeperPause)) {
@@ -115,7 +116,7 @@ func (k *keeper) close() {
 }
 
 // round does one pass of background upkeep: it repairs unreadable messages, frees disk space and refills the spare
-// file. It returns the pause before the next round, or 0 to wait for the next entry.
+// file. It returns the pause before the next round, or untilWoken.
 func (k *keeper) round(ctx context.Context) time.Duration {
 	k.work.Lock()
 	defer k.work.Unlock()
@@ -123,16 +124,16 @@ func (k *keeper) round(ctx context.Context) time.Duration {
 	u := k.sweep()
 	pause := min(max(pauseFactor*time.Since(begin), keeperPause), tidyDelay)
 	k.repair(ctx, u.unreadable)
-	busy, err := true, error(nil)
 	if len(u.unreadable) > 0 {
 		u = k.sweep()
 	}
+	busy, err := true, error(nil) // if it is too early for freeSpace, another round must follow
 	if !begin.Before(k.nextSnapshotAt) {
 		busy, err = k.freeSpace(ctx, u)
 	}
 	k.keepSpare(u.total)
-	if k.journal() == nil && u.small < fewSmallRuns {
-		k.files.SpareCache()
+	if isFollower := k.journal() == nil; isFollower && u.small < fewSmallRuns {
+		k.files.SpareCache() // evicts the log from the page cache, since no delivery or merge will read it soon
 	}
 	if err != nil && ctx.Err() == nil {
 		k.o.Counters.Failures.Add(1)
@@ -145,7 +146,7 @@ func (k *keeper) round(ctx context.Context) time.Duration {
 	if k.spare.used.Load() { // publishers wait until it is filled again
 		return max(pause, tidyStep)
 	}
-	return 0
+	return untilWoken
 }
 
 // usage says what the state needs of the files.
@@ -255,13 +256,14 @@ func isKeptByMessages(f sparseFile) bool { return f.Role == wal.Unused && f.need
 // that it found work.
 func (k *keeper) freeSpace(ctx context.Context, u usage) (busy bool, err error) {
 	sparse, err := k.removeUnneeded(u)
+	newSmallRuns, maxSmallRuns := u.small-k.smallLeft, int(k.o.fileBytes/bytesPerSmallRun)
 	switch {
 	case k.snapshotsDue > 0:
 		return true, errors.Join(err, k.saveDueSnapshot(u))
 	case k.shouldTidy(u, sparse):
 		return true, errors.Join(err, k.tidy(ctx, u))
 	case err != nil:
-	case u.small > k.smallLeft+int(k.o.fileBytes/bytesPerSmallRun):
+	case newSmallRuns > maxSmallRuns:
 		busy, err = true, k.mergeSmallRuns(ctx)
 	case wasteIn(sparse, isKeptByMessages) > max(2*k.o.fileBytes, u.total/4): // so that a large backlog is not copied again and again
 		_, err = k.compactFiles(ctx, slices.DeleteFunc(slices.Clone(sparse), func(f sparseFile) bool { return !isKeptByMessages(f) }))
@@ -281,12 +283,15 @@ func (k *keeper) isSnapshotDue(u usage) bool {
 	if len(snapshots) == 0 {
 		return u.written-k.writtenAtSave > k.o.fileBytes
 	}
-	hasMessages := k.snapshotFiles[snapshots[0].ID][snapshots[0].File]                        // as in formats 1 and 2
-	return hasMessages || u.written-k.writtenAtSave > max(k.o.fileBytes, 8*snapshots[0].Size) // deferred messages can make it large
+	newest := snapshots[0]
+	filesWithMessages := k.snapshotFiles[newest.ID] // in formats 1 and 2 these include the snapshot's own file
+	minGrowth := max(k.o.fileBytes, 8*newest.Size)  // so that a large snapshot is rewritten less often
+	return filesWithMessages[newest.File] || u.written-k.writtenAtSave > minGrowth
 }
 
 // removeUnneeded removes the files that neither the log, the state, a snapshot nor a backup needs. It returns the
-// candidates for compaction: the files of which less than half is needed, the emptiest first.
+// candidates for compaction: the files of which less than half is needed, the emptiest first. A file with an unreadable
+// run is no candidate, nor is any file while a leader's snapshot is being fetched (k.staged).
 func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
 	all, err := k.files.Files() // listed first, because a file that is unused now gets no new messages
 	if err != nil {
@@ -320,7 +325,7 @@ func (k *keeper) keptFiles(index uint64) (fileSet, error) {
 	k.mu.Unlock()
 	kept, bySnapshot := s.files(), map[string]fileSet{}
 	if k.staged != nil && k.staged.index <= index {
-		if err := k.files.SetNote(nil); err != nil {
+		if err := k.files.SetNote(nil); err != nil { // the note is the copy of k.staged on disk
 			return kept, err
 		}
 		k.staged = nil
@@ -328,13 +333,16 @@ func (k *keeper) keptFiles(index uint64) (fileSet, error) {
 		maps.Copy(kept, k.staged.files())
 	}
 	for _, snap := range k.files.Snapshots() {
-		if bySnapshot[snap.ID] = k.snapshotFiles[snap.ID]; bySnapshot[snap.ID] == nil {
+		needed := k.snapshotFiles[snap.ID]
+		if needed == nil {
 			var err error
-			if bySnapshot[snap.ID], err = filesOf(k.files, snap); err != nil && !errors.Is(err, wal.ErrDamaged) {
+			needed, err = filesOf(k.files, snap)
+			if err != nil && !errors.Is(err, wal.ErrDamaged) { // a damaged snapshot is unusable, so it keeps no files
 				return kept, err
 			}
 		}
-		maps.Copy(kept, bySnapshot[snap.ID])
+		bySnapshot[snap.ID] = needed
+		maps.Copy(kept, needed)
 	}
 	k.snapshotFiles = bySnapshot
 	return kept, nil
@@ -344,10 +352,11 @@ func (k *keeper) keptFiles(index uint64) (fileSet, error) {
 // otherwise if enough space is wasted while the journal is quiet or the disk is full. It looks at that every tidyDelay.
 func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
 	now, traffic, shortOfSpace := time.Now(), u.written-k.writtenAtCheck, k.isShortOfSpace()
-	switch {
-	case k.needsSnapshots.Swap(false) || k.files.Segments() > manySegments && u.written > k.writtenAtSave:
+	damaged := k.needsSnapshots.Swap(false)
+	if damaged || k.files.Segments() > manySegments && u.written > k.writtenAtSave {
 		return true
-	case k.nextTidyCheck.IsZero() && (traffic > 0 || shortOfSpace):
+	}
+	if k.nextTidyCheck.IsZero() && (traffic > 0 || shortOfSpace) {
 		k.nextTidyCheck = now.Add(tidyDelay)
 	}
 	if k.nextTidyCheck.IsZero() || now.Before(k.nextTidyCheck) {
@@ -356,12 +365,12 @@ func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
 	quiet := traffic <= k.o.fileBytes/quietShare
 	k.nextTidyCheck, k.writtenAtCheck = now.Add(tidyDelay), u.written
 	if quiet {
-		k.nextTidyCheck = time.Time{}
+		k.nextTidyCheck = time.Time{} // no more checks until there is traffic or a shortage
 	}
 	if !quiet && !shortOfSpace {
 		return false
 	}
-	if k.weigh() { // more files may turn out to be sparse
+	if k.weigh() { // it has measured partly finished runs, so the next check may find more sparse files
 		k.nextTidyCheck = now.Add(tidyDelay)
 	}
 	return wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
@@ -382,7 +391,8 @@ func (k *keeper) tidy(ctx context.Context, u usage) error {
 	return errors.Join(err, failed)
 }
 
-// saveDueSnapshot saves the next of the snapshots that tidy has planned, keeping no log before them.
+// saveDueSnapshot saves the next of the snapshots that tidy has planned, keeping no log before them. If another
+// is due, that one waits for tidyStep, so that the other members can get the last entries before they are truncated.
 func (k *keeper) saveDueSnapshot(u usage) error {
 	saved, err := k.save(u, 0)
 	if saved {

@@ -16,7 +16,8 @@ func (c *Cursor) OldestTime() int64 {
 	if first := c.aside.firstDue(1, c.topic.clock().Now()); len(first) > 0 {
 		return c.topic.publishTime(first[0], &c.frontTime)
 	}
-	if c.underWay.Load() > 0 { // or a newer message of another store could overtake these
+	// Messages on their way to the channel still count, or it might deliver a newer one from another store first.
+	if c.underWay.Load() > 0 {
 		return c.arriving
 	}
 	p, where := c.peek(false)

@@ -54,6 +54,7 @@ func (r *route) splitChannels() {
 // Publishers wait meanwhile, so that each message is either in that backlog or new.
 func (t *Topic) addEphemeral(c *Channel) error {
 	c.view = &view{paused: func() bool { return t.Paused() && !names.Tail(c.name) }}
+	// A topic that is not open queues its publishes, so it may gain a backlog at any moment.
 	if r := t.route.Load(); r.isObserver(c.name) && (!r.open || t.depth() > 0) {
 		t.publishing.Lock()
 		defer t.publishing.Unlock()
@@ -69,7 +70,8 @@ func (t *Topic) addEphemeral(c *Channel) error {
 func (c *Channel) observe(batch []message.Message) {
 	c.mu.Lock()
 	v := c.view
-	overflows := names.Tail(c.name) && int64(c.contents.memory.count+len(batch)) > c.options.MemQueueSize // a tail should show a burst, too
+	// put would drop what exceeds the memory queue. For a tail such a burst is buffered instead.
+	overflows := names.Tail(c.name) && int64(c.contents.memory.count+len(batch)) > c.options.MemQueueSize
 	if v.backlog == nil && v.later.count == 0 && !v.paused() && !overflows {
 		c.mu.Unlock()
 		_ = c.put(batch, nil, maySplit) // fails only if the channel has ended

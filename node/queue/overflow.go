@@ -12,7 +12,7 @@ import (
 // Appending has two steps, so that no goroutine waits for the disk with a lock held: put under the lock returns the messages that
 // do not fit into memory, and overflow writes those afterwards.
 
-// openDisk gives the queue its disk queue, which calls deliver with the messages that are wanted.
+// openDisk gives the queue its disk queue, which reads messages on request and passes them to deliver.
 func (q *contents) openDisk(name string, h *spool.Health, deliver func([]message.Message)) {
 	q.disk = &diskQueue{Queue: spool.Open(name, q.options.spool(h), deliver), ofChannel: !q.isTopicQueue()}
 	q.stores = []store{{Store: q.disk, origin: message.FromDisk}}
@@ -27,9 +27,9 @@ const (
 	keepWhole = true // after an error no part of the batch is stored, so a retry creates no duplicates
 )
 
-// put appends the messages that fit into memory, unless older ones are on disk, and returns the rest. If there is a
-// disk queue, the caller must pass that to overflow, and whole keeps the batch from being split. shared is nil, or has
-// the same messages in blocks for several channels. q.mu is held.
+// put appends the messages that fit into memory, unless older ones wait in a store, and returns the rest. If there is a
+// disk queue, the caller must pass a non-empty rest to overflow, and whole keeps the batch from being split. shared is
+// nil, or has the same messages in blocks for several channels. q.mu is held.
 func (q *contents) put(batch []message.Message, shared *block, whole bool) (rest []message.Message) {
 	n := 0
 	if q.available() == 0 && !q.bypassesMemory() {
@@ -45,7 +45,7 @@ func (q *contents) put(batch []message.Message, shared *block, whole bool) (rest
 		}
 	}
 	if n < len(batch) && q.disk != nil {
-		q.writes.Add(1)
+		q.writes.Add(1) // overflow calls Done
 		if whole {
 			n = 0
 		}
@@ -62,14 +62,15 @@ const (
 	relayBytes    = 64 << 20
 )
 
-// keepForRelay appends as much of an ephemeral queue's overflow as may wait for a relay, and returns the rest. mu is held.
-func (q *contents) keepForRelay(rest []message.Message) []message.Message {
+// keepForRelay lets an ephemeral queue exceed its memory limit for consumers at other nodes. It appends messages up to
+// relayMessages and relayBytes, and returns the rest. q.mu is held.
+func (q *contents) keepForRelay(excess []message.Message) (rest []message.Message) {
 	if q.memory.count >= relayMessages || q.memory.bytes >= relayBytes {
-		return rest
+		return excess
 	}
-	kept := message.Front(rest, relayMessages-q.memory.count, int(relayBytes-q.memory.bytes))
+	kept := message.Front(excess, relayMessages-q.memory.count, int(relayBytes-q.memory.bytes))
 	q.memory.push(kept, nil)
-	return rest[len(kept):]
+	return excess[len(kept):]
 }
 
 // overflow writes the messages that put returned to disk. After an error some of them may be stored.
@@ -100,7 +101,7 @@ func (q *contents) requeueAndUnlock(requeue []message.Message) {
 		q.stored -= uint64(len(requeue) - len(rest)) // put has counted them as new
 	}
 	if len(rest) > 0 {
-		rest = q.returnDurable(rest, Requeued)
+		rest = q.returnDurable(rest, Requeued) // durable messages go back to their journals, not to the disk queue
 		if len(rest) == 0 {
 			q.writes.Done() // put has announced a write to disk
 		}

@@ -24,14 +24,16 @@ func (t *Topic) DropExpired(isTurn func(ttl time.Duration) bool, longestTTL func
 		for more := true; more; {
 			c.mu.Lock()
 			p, pausedBy := c.policy, c.pausedBy
-			inherits := slices.ContainsFunc(c.contents.stores, func(s store) bool { return s.inheriting }) // its flights are not known yet
+			// After a failover or restart, the channel must first learn which messages consumers still have in flight.
+			recovering := slices.ContainsFunc(c.contents.stores, func(s store) bool { return s.inheriting })
 			c.mu.Unlock()
-			more = expires(p, pausedBy) && !inherits && c.contents.dropExpired(p.MessageTTL)
+			more = expires(p, pausedBy) && !recovering && c.contents.dropExpired(p.MessageTTL)
 		}
 	}
 	for more := true; more; {
 		r := t.route.Load()
-		more = expires(r.policy, r.pausedBy) && !r.open && t.depth() > 0 && t.queue.dropExpired(longestTTL(t.name))
+		feedsChannels := r.open // then the messages expire there
+		more = expires(r.policy, r.pausedBy) && !feedsChannels && t.depth() > 0 && t.queue.dropExpired(longestTTL(t.name))
 	}
 }
 
@@ -59,10 +61,12 @@ func (q *contents) dropLoadedExpired(expired func(timestamp int64) bool) int64 {
 	q.mu.Lock()
 	defer q.unlockAndWake()
 	sel := selection{states: notInFlight, limit: maxDropped, wants: func(m *message.Message) bool { return expired(m.Timestamp) }}
-	if q.hasKeys() { // a consumer may still have such a message, so it blocks its key until it is due
+	if q.hasKeys() {
+		// A message that awaits redelivery may still be with a consumer, so it must block its key until it is due.
 		sel.except = func(m *message.Message) bool { return m.Attempts > 0 && m.Due != 0 }
 	}
-	sel.limit = len(q.list(sel)) // so that take ends at the last of them, because it copies what it passes
+	// Removal copies every message that it skips. With the exact count it stops at the last expired one.
+	sel.limit = len(q.list(sel))
 	if sel.limit == 0 {
 		return 0
 	}

@@ -35,7 +35,8 @@ func (g *group) mayStore(bytes int64) bool {
 	}
 	st, nodes := m.Status(), g.r.nodes()
 	delete(nodes, g.o.Node)
-	return voters(st) > 0 && !hasQuorumOn(st, func(n string) bool { return nodes[n].Alive && !nodes[n].isFull() })
+	knowsVoters := voters(st) > 0
+	return knowsVoters && !hasQuorumOn(st, func(n string) bool { return nodes[n].Alive && !nodes[n].isFull() })
 }
 
 // OtherDisks describes the disks of the other replicas of a journal.
@@ -96,8 +97,8 @@ func isCramped(st raftstore.MemberStatus, nodes map[string]Node) bool {
 	return !hasQuorumOn(st, func(node string) bool { return !nodes[node].isFull() })
 }
 
-// isStuck reports whether a member has refused entries for so long that it should be replaced. That has to wait while
-// another voter lags.
+// isStuck reports whether a member has refused entries for so long that it should be replaced: a few seconds if its
+// node announces a full disk, otherwise a minute. No member counts as stuck while a voter is still catching up.
 func (mg *manager) isStuck(m raftstore.ReplicaStatus, st raftstore.MemberStatus, node Node) bool {
 	patience := learnerGrace
 	if node.isFull() {

@@ -25,9 +25,9 @@ func retentionOf(p *policy.Limits) journal.Retention {
 	return journal.Retention{Age: p.Retain, Bytes: p.RetainBytes, FromFile: p.RetainFromFile}
 }
 
-// retain applies the policy's retention to the topic's streams. A replicated journal keeps its recorded retention if this
-// node's policy may be outdated, or if either comes from a config file and another node owns the journal. t.opening is
-// held.
+// retain applies the policy's retention to the topic's streams. A replicated journal may have recorded the retention of
+// an earlier leader. That one stays if this node's policy is older. Config files can differ between nodes, so only the
+// journal's owner may replace it from a file, or end one that came from a file. t.opening is held.
 func (t *Topic) retain() {
 	state := t.state.Load()
 	for _, s := range state.streams {
@@ -35,12 +35,12 @@ func (t *Topic) retain() {
 			continue
 		}
 		r := retentionOf(state.policy)
-		r.Shared = r.Bytes > 0 && !s.hasOldLimit(r.Bytes)
+		r.Shared = r.Bytes > 0 && !s.hasOldLimit(r.Bytes) // the node's journals count towards one limit
 		if s.journal.replicated() && t.js.Mesh != nil {
 			r.Version = t.js.Mesh.PolicyVersion(t.name)
 			recorded := s.stored.Recorded()
-			fromConfigFile := r.FromFile || recorded.FromFile && !r.Keeps()
-			if recorded.Keeps() && (r.Version < recorded.Version || fromConfigFile && !s.journal.own) {
+			needsOwner := r.FromFile || recorded.FromFile && !r.Keeps()
+			if recorded.Keeps() && (r.Version < recorded.Version || needsOwner && !s.journal.own) {
 				r = recorded
 			}
 		}
