@@ -67,7 +67,8 @@ func (n *Node) RestoreLog(batch backup.Batch) error {
 		if err := cmp.Or(n.checkBatch(b), n.checkSafety(b)); err != nil {
 			return transfer.Decline(err)
 		}
-		defer n.broker.KeepIdle()()
+		allowIdleDeletes := n.broker.KeepIdle() // Load is no publish, so the topic may look idle meanwhile
+		defer allowIdleDeletes()
 		err := durable.Of(t).Load(b.Messages, batch.Records)
 		if errors.Is(err, journal.ErrWaiting) {
 			return transfer.Decline(err)

@@ -56,7 +56,7 @@ func InspectJournals(dataPath string, log *slog.Logger, use func(durability stri
 // queueHooks answers the questions of queues. While topics are loaded there is no Node yet, so the methods that loading calls allow for that.
 type queueHooks struct{ node atomic.Pointer[Node] }
 
-// policy returns the limits of a topic, or nil if no policy affects its queues.
+// policy returns the limits of a topic with its current home filled in, or nil if no policy affects its queues.
 func (m *queueHooks) policy(topic string) *policy.Limits {
 	n := m.node.Load()
 	if n == nil {

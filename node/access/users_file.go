@@ -89,6 +89,7 @@ func isAccount(words []string) bool {
 	return len(words) >= 4 && (words[0] == "user" || words[0] == "token")
 }
 
+// parseAccount parses the words of a line "user|token NAME ROLE HASH GRANT...".
 func parseAccount(words []string) (*Account, error) {
 	role, grants, err := ParseRights(words[2], words[4:])
 	if err != nil {
@@ -96,7 +97,7 @@ func parseAccount(words []string) (*Account, error) {
 	}
 	a := &Account{Principal: Principal{Name: words[1], Role: role}, Token: words[0] == "token", hash: words[3]}
 	a.setGrants(grants)
-	if a.Count() == 0 {
+	if a.Count() == 0 { // neither a role nor a grant
 		return nil, ErrBadRole
 	}
 	return a, nil

@@ -27,7 +27,7 @@ func (m *Mesh) surveyTarget(ctx context.Context) (*survey, error) {
 	}
 }
 
-// checkNodes returns an error unless every lasting node is up and takes messages. One that is away may hold data.
+// checkNodes returns an error unless all nodes but sidecars are up and take messages. An absent one may hold data.
 func (s *survey) checkNodes() error {
 	if len(s.unreachable) > 0 {
 		return errors.New(s.unreachable[0])
@@ -90,8 +90,10 @@ func (r *Restorer) checkTarget(ctx context.Context, all *survey, startOver bool)
 				rule.Pattern, policy.Restoring)
 		}
 	}
+	// An interrupted run may have closed topics to clients before it found them empty. Then the check is left to
+	// closeTopics, which reopens them if they are in use.
 	if slices.ContainsFunc(r.markedPatterns(), func(pattern string) bool { return r.marks.of(pattern) == r.marks.closed }) {
-		return nil // closeTopics makes this check, and reopens a topic that turns out to be in use
+		return nil
 	}
 	return r.checkEmpty(ctx, all)
 }
@@ -119,7 +121,7 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 	}
 	for _, t := range s.topics() {
 		switch {
-		case r.marks.owns(t.Name):
+		case r.marks.owns(t.Name): // its messages are from an interrupted run of this restore
 		case r.backup.whole:
 			if published[t.Name] || t.InMemory > 0 || len(streams[t.Name]) > 0 {
 				return fmt.Errorf("%w: it has the topic %s, and %s", ErrNotEmpty, t.Name, useANewMesh)
@@ -143,7 +145,7 @@ func (r *Restorer) checkPolicies() error {
 	inForce := r.plan.inForce(r.found)
 	for _, rule := range withoutMarks(r.found.policies()) {
 		known := r.backup.has(rule.Pattern) || slices.ContainsFunc(inForce, func(planned policy.Rule) bool { return planned.Pattern == rule.Pattern })
-		if known && r.marks.owns("*") {
+		if resumed := r.marks.owns("*"); resumed && known {
 			continue
 		}
 		if rule.Source == policy.Mesh && !maps.Equal(rule.Policy, r.plan.rules.Of(rule.Pattern)) {

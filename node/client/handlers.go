@@ -179,7 +179,7 @@ func (c *Consumer) work(w *worker) {
 			}
 		}
 		if m := b.at(i); b.from.ended.Load() && c.canSpareAttempt(m) {
-			b.from.forget() // the node delivers it again
+			b.from.forget() // m's connection has closed, so its node delivers it again anyway
 		} else {
 			c.handle(w, m)
 		}
@@ -187,8 +187,8 @@ func (c *Consumer) work(w *worker) {
 	c.growIfStarved()
 }
 
-// canSpareAttempt reports whether m may go back to its node without a handler having seen it. That uses up an attempt, so with a
-// limit on attempts it is allowed only for the first of several: a message cannot reach the limit while it waits for a handler.
+// canSpareAttempt reports whether m may go back to its node unhandled, which uses up an attempt. With MaxAttempts, only
+// the first of several attempts may be spent that way, so that no message is dropped before a handler has seen it.
 func (c *Consumer) canSpareAttempt(m *nsq.Message) bool {
 	maxAttempts := c.config.MaxAttempts
 	return maxAttempts == 0 || maxAttempts > 1 && m.Attempts == 1

@@ -45,15 +45,17 @@ func (c *Consumer) removeLink(l *link) {
 
 // stayConnected reads from the link's connection and reconnects with backoff, until the link ends.
 func (c *Consumer) stayConnected(l *link, s *subscription) {
-	first := max(min(minReconnect, c.config.LookupdPollInterval), time.Millisecond)
-	pause := first
-	for failed := s == nil; ; {
+	shortest := max(min(minReconnect, c.config.LookupdPollInterval), time.Millisecond)
+	longest := max(min(maxReconnect, c.config.LookupdPollInterval), shortest)
+	pause := shortest
+	failed := s == nil // only the first of several failures in a row is logged
+	for {
 		if s != nil {
 			begin := time.Now()
 			err := s.read()
 			c.remove(s)
 			if time.Since(begin) > pause {
-				pause = first
+				pause = shortest
 			}
 			if l.ctx.Err() == nil {
 				c.log().Warn("connection lost", "node", l.address, "err", err)
@@ -62,7 +64,7 @@ func (c *Consumer) stayConnected(l *link, s *subscription) {
 		if !sleep.For(l.ctx, pause) || !c.stillListed(l) {
 			return
 		}
-		pause = min(2*pause, max(first, min(maxReconnect, c.config.LookupdPollInterval)))
+		pause = min(2*pause, longest)
 		var err error
 		if s, err = c.subscribe(l); err != nil && !failed && l.ctx.Err() == nil {
 			c.log().Error("failed to connect", "node", l.address, "err", err)

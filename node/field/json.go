@@ -34,7 +34,7 @@ func child(text, name string) string {
 	return ""
 }
 
-// find returns the value at a path.
+// find returns the value at a path, unquoted if it is a string, and whether there is one. A null counts as missing.
 func find(text, path string) (string, bool) {
 	value := locate(text, path)
 	if startsWith(value, '"') {

@@ -44,9 +44,11 @@ func (v *values) add(w values, times int64) {
 // setReplicated records that a queue has n replicated messages. Growth since the previous sample that publishes do not
 // explain counts as taken over from another node.
 func (v *values) setReplicated(n int64, before values) {
-	v[replicated] = min(n, v[depth]+v[inFlight])
-	gained := min(v[replicated]-before[replicated], v[depth]+v[inFlight]-before[depth]-before[inFlight])
-	v[takenOver] = before[takenOver] + max(gained-max(v[in]-before[in], 0), 0)
+	unfinished, unfinishedBefore := v[depth]+v[inFlight], before[depth]+before[inFlight]
+	v[replicated] = min(n, unfinished)
+	growth := min(v[replicated]-before[replicated], unfinished-unfinishedBefore)
+	published := max(v[in]-before[in], 0)
+	v[takenOver] = before[takenOver] + max(growth-published, 0)
 }
 
 // series is the history of a topic, a channel or the node. It ends at the last step in which something changed.

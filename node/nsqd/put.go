@@ -36,7 +36,7 @@ func (c *conn) put() error {
 		n := w.planWrite(rest)
 		c.putTogether(w.batches[:w.inUse])
 		for i, cmd := range rest[:n] {
-			if cmd.batch.answered == cmd.batch.stored {
+			if notStored := cmd.batch.answered == cmd.batch.stored; notStored {
 				return c.answerFromFailure(rest[i:])
 			}
 			c.acknowledge(cmd.batch)
@@ -64,9 +64,9 @@ func (w *work) planWrite(commands []command) int {
 	var away forwarding
 	for i, cmd := range commands {
 		b := cmd.batch
-		if b.planned == b.stored {
+		if firstOfBatch := b.planned == b.stored; firstOfBatch {
 			err := b.to.topic.Obstacle()
-			b.forwarded = err != nil && !queue.Refused(err)
+			b.forwarded = err != nil && !queue.Refused(err) // another node can help, unless a limit is the obstacle
 		}
 		if b.forwarded {
 			away.addNext(b)
@@ -84,7 +84,7 @@ type forwarding struct{ batches, bytes int }
 
 // addNext adds the next publish of a batch to the count of what one write forwards to other nodes.
 func (f *forwarding) addNext(b *batch) {
-	if b.planned == b.stored {
+	if firstOfBatch := b.planned == b.stored; firstOfBatch {
 		f.batches++
 	}
 	for _, m := range b.between(b.planned, b.planned+1) {
@@ -170,7 +170,9 @@ func (c *conn) acknowledge(b *batch) {
 func (c *conn) answerFromFailure(commands []command) error {
 	w := c.work
 	first := commands[0].failure(commands[0].batch.err)
-	if w.inUse == 1 && !w.isDurable() || c.agreed.stopsAtError { // all are for one topic, so one error says it all, as with a stock nsqd
+	oneMemoryTopic := w.inUse == 1 && !w.isDurable()
+	if oneMemoryTopic || c.agreed.stopsAtError {
+		// In both cases nothing behind the failure was stored, so a single error will do, as from a stock nsqd.
 		return first
 	}
 	for _, cmd := range commands {

@@ -25,7 +25,7 @@ func (b Backoff) After(attempts uint16) (shortest, longest time.Duration) {
 	if d+d/5 <= b.Longest {
 		return d, d + d/5
 	}
-	return max(b.Longest-b.Longest/6, b.First), b.Longest
+	return max(b.Longest-b.Longest/6, b.First), b.Longest // 5/6 of Longest, plus 20%, is Longest
 }
 
 const maxRetryDelay = 365 * 24 * time.Hour // far from an overflow
@@ -148,7 +148,8 @@ func setFilter(l *Limits, text string) (string, error) {
 	}
 	name, list, compares := strings.Cut(text, "=")
 	name, excludes := strings.CutSuffix(name, "!")
-	if name = strings.TrimSpace(name); !compares || strings.TrimRight(name, "!<>") != name {
+	name = strings.TrimSpace(name)
+	if otherOperator := strings.TrimRight(name, "!<>") != name; !compares || otherOperator {
 		return "", errors.New("must compare a field with = or !=, such as /type=paid,refunded")
 	}
 	part, err := field.Parse(name)
@@ -162,7 +163,7 @@ func setFilter(l *Limits, text string) (string, error) {
 	switch {
 	case part.String() == "topic":
 		return "", errors.New("must name a part of the body")
-	case part.Several() && !strings.HasPrefix(name, "/"): // otherwise it is one pointer, too
+	case part.Several() && !strings.HasPrefix(name, "/"): // /a,/b passes, as a single JSON pointer with a comma
 		return "", errors.New("must name one field")
 	case !valueList.MatchString(list) || slices.Contains(values, ""):
 		return "", errors.New(`must list whole values with commas, such as /type=paid,refunded; inside a value, put \ before each of \ , " ' * | = ~ [`)

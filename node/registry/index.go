@@ -61,7 +61,7 @@ func (x *index) set(d *document, s subject, e entry) {
 	switch s.kind {
 	case kindNode:
 		n := decodeNode(e.value)
-		gone := e.deleted || n.TCPPort == 0
+		gone := e.deleted || n.TCPPort == 0 // a node without a TCP port is no producer
 		x.setProducer(x.source(d, ""), &producer{Producer: n.Producer(), draining: n.Draining}, gone)
 	case kindNsqd:
 		nsqd, silent := decodeNsqd(e.value)
@@ -182,7 +182,8 @@ func (x *index) nameAppeared(topic, channel string) {
 	}
 }
 
-// markSource marks the list of producers and all topics of a source as stale, so that the next view rebuilds them.
+// markSource marks the list of producers and all topics of a source as stale, so that the next view rebuilds them. If
+// the source is a live node rather than a stock nsqd, its queues also count as newly appeared.
 func (x *index) markSource(s *source) {
 	x.staleProducers = true
 	for t := range s.topics {

@@ -72,13 +72,15 @@ const (
 	continued = 0x80 // more bytes of a varint follow
 )
 
-// appendAnswers encodes answers. If one differs from the last only in its first byte, the other bytes are copied.
+// appendAnswers encodes each answer as a varint id, an outcome byte and a varint delay. The first byte holds the low 7
+// bits of the id. If only those differ from the last answer, the other bytes are copied, which is faster.
 func appendAnswers(b []byte, answers []queue.Answer) []byte {
 	var last *queue.Answer
 	var tail []byte // of the last answer
 	for i := range answers {
 		a := &answers[i]
-		sameHighBits := last != nil && a.ID > lowBits && a.ID|lowBits == last.ID|lowBits
+		hasHighBits := a.ID > lowBits
+		sameHighBits := last != nil && hasHighBits && a.ID|lowBits == last.ID|lowBits
 		if sameHighBits && a.Outcome == last.Outcome && a.Delay == last.Delay {
 			b = append(append(b, byte(a.ID)|continued), tail...)
 			continue
@@ -113,8 +115,10 @@ func (a *answerRun) read(r *message.Reader) bool {
 		tail := b[1 : idSize+1+delaySize]
 		a.outcome, b = outcome, b[idSize+1+delaySize:]
 		ids, delays = append(ids, message.ID(id)), append(delays, time.Duration(delay))
-		for idSize > 1 && len(b) > 0 && b[0] >= continued && bytes.HasPrefix(b[1:], tail) { // a shortcut for answers that differ only in their first byte
-			ids, delays = append(ids, message.ID(id&^lowBits|uint64(b[0]&lowBits))), append(delays, time.Duration(delay))
+		// Fast path: answers that repeat all bytes but the first differ only in the low 7 bits of their varint id.
+		for idSize > 1 && len(b) > 0 && b[0] >= continued && bytes.HasPrefix(b[1:], tail) {
+			nextID := id&^lowBits | uint64(b[0]&lowBits)
+			ids, delays = append(ids, message.ID(nextID)), append(delays, time.Duration(delay))
 			b = b[1+len(tail):]
 		}
 	}

@@ -62,12 +62,15 @@ func quantity(text string, units map[string]int64, invalid error) (int64, error)
 		return 0, invalid
 	}
 	unit := units[parts[3]]
-	n, err := number(parts[2], unit == 1, invalid)
+	mustBeWhole := unit == 1
+	n, err := number(parts[2], mustBeWhole, invalid)
 	if err != nil {
 		return 0, err
 	}
+	n.Mul(n, big.NewRat(unit, 1))
 	// 1.1GiB is no whole number of bytes, but nobody who types it cares about the rest.
-	if n.Mul(n, big.NewRat(unit, 1)); !n.IsInt() && (unit%1024 != 0 || n.Cmp(big.NewRat(1, 1)) < 0) {
+	mayRoundDown := unit%1024 == 0 && n.Cmp(big.NewRat(1, 1)) >= 0
+	if !n.IsInt() && !mayRoundDown {
 		return 0, invalid
 	}
 	return truncate(n, parts[1] == "-")
@@ -84,9 +87,10 @@ var (
 // reverse. So 1,500 is only accepted where the number must be whole, and 1.500 only where it need not be.
 func number(text string, whole bool, invalid error) (*big.Rat, error) {
 	switch {
-	case oneGroup.MatchString(text) && whole == strings.Contains(text, "."):
-		fraction := strings.TrimSuffix(strings.TrimRight(strings.Replace(text, ",", ".", 1), "0"), ".")
-		return nil, ambiguous("%s can mean %s or %s", text, text[:len(text)-4]+text[len(text)-3:], fraction)
+	case oneGroup.MatchString(text) && whole == strings.Contains(text, "."): // 1.500 if whole, otherwise 1,500
+		asThousands := strings.NewReplacer(",", "", ".", "").Replace(text)
+		asFraction := strings.TrimSuffix(strings.TrimRight(strings.Replace(text, ",", ".", 1), "0"), ".")
+		return nil, ambiguous("%s can mean %s or %s", text, asThousands, asFraction)
 	case groupedNumber.MatchString(text):
 		text = groupMarks.Replace(text)
 	case plainNumber.MatchString(text):

@@ -63,7 +63,9 @@ func (in *Intents) deleteTopicLocally(ctx context.Context, topic string) error {
 	if err == nil && !tombstoned {
 		in.endPauses(Everywhere(ctx), topic)
 	}
-	if err == nil { // without this news, a node that recreates the topic could copy a deleted channel from this node's old registration
+	if err == nil {
+		// Empty news just pushes this node's registry. From an outdated one, a neighbour that recreates the topic could
+		// copy a deleted channel.
 		in.neighbours.tell(in.peers.Near(), news{})
 	}
 	return err
