@@ -140,17 +140,22 @@ func New(o Options) *Admin {
 	a.audit = auditLog{disk: files.On(o.Disk), file: o.AuditFile, log: o.Log}
 	a.events = auditLog{disk: files.On(o.Disk), file: o.EventFile, log: o.Log}
 	a.copies = auditLog{disk: files.On(o.Disk), file: o.CopyFile, log: o.Log}
-	a.own.nsqd, a.own.lookupd = inProcess(o.Nsqd), inProcess(o.Lookupd)
-	if o.Outside != nil {
-		a.own.nsqd, a.own.lookupd = inProcess(http.NotFoundHandler()), caller{outside: o.Outside.Lookupd}
-		if o.Address != "" {
-			a.own.nsqd = caller{outside: o.Outside.Nsqd(o.Address)}
-		}
-	}
+	a.own.nsqd, a.own.lookupd = o.ownAPIs()
 	return a
 }
 
-// Load reads the audit log and the event log.
+// ownAPIs returns the callers of the node that the Admin runs in or, outside a node, of the one that it connects to.
+func (o *Options) ownAPIs() (nsqd, lookupd caller) {
+	switch {
+	case o.Outside == nil:
+		return inProcess(o.Nsqd), inProcess(o.Lookupd)
+	case o.Address == "": // the lookups are not those of a node, so no nsqd belongs to them
+		return inProcess(http.NotFoundHandler()), caller{outside: o.Outside.Lookupd}
+	}
+	return caller{outside: o.Outside.Nsqd(o.Address)}, caller{outside: o.Outside.Lookupd}
+}
+
+// Load reads the audit log, the event log, and the copies of what other nodes have recorded.
 func (a *Admin) Load() error { return errors.Join(a.audit.load(), a.events.load(), a.copies.load()) }
 
 // End stops all event streams, so that their server can shut down. Call it only once.
@@ -185,7 +190,7 @@ func (a *Admin) remote(m *member, address string) caller {
 	switch {
 	case a.Outside != nil && !m.Stock, a.onlyStock(): // among stock daemons alone, each is called like a member
 		return caller{outside: a.Outside.Nsqd(address)}
-	case a.Members != nil && !m.Stock:
+	case a.Members != nil && !m.Stock: // also outside a node: this transport adds the user's token
 		port.Client = &http.Client{Transport: a.Members}
 	case a.Users != nil:
 		port.Token = a.Users.NodeToken()

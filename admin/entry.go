@@ -36,7 +36,7 @@ func (a *Admin) APIHandler(port APIPort) http.Handler {
 	if port.Lookupd {
 		entry.Port = nodehttp.LookupdPort
 	}
-	if port.Partial {
+	if port.Partial { // this port refuses some requests without TLS, so commands are referred to the nsqd port
 		entry.Instead = a.Address
 	}
 	routes := newRouter("")
@@ -58,7 +58,7 @@ func (a *Admin) addAPI(mux *router, entry nodehttp.Entry) {
 		_, _ = w.Write(openAPIDocument)
 	})
 	mux.otherwise("/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
-	if a.Doors == nil {
+	if inNode := a.Doors != nil; !inNode {
 		return
 	}
 	mux.handle(opGetEntry, func(w http.ResponseWriter, req *http.Request) {
@@ -111,7 +111,8 @@ func (a *Admin) check(ctx context.Context, needs []access.Need) error {
 	}
 	err := a.Gate.Check(access.HTTP, v.user.From, &v.user.Principal, needs...)
 	if r, ok := errors.AsType[*access.Refusal](err); ok {
-		return &access.Refusal{Who: r.Who, Need: r.Need, Stranger: v.own == nil}
+		anonymous := v.own == nil // she gets 401 rather than 403
+		return &access.Refusal{Who: r.Who, Need: r.Need, Stranger: anonymous}
 	}
 	return err
 }
@@ -133,7 +134,7 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 	case errors.Is(err, access.ErrTooManyConnections):
 		w.Header().Set("Connection", "close")
 		refuse(http.StatusTooManyRequests, "LIMIT_REACHED")
-	case stranger && plain.LoginAt > 0 && access.BearerToken(req) == "": // she may have a certificate
+	case stranger && plain.LoginAt > 0 && access.BearerToken(req) == "": // over HTTPS, a client certificate can log in
 		demandTLS(plain.LoginAt)
 	case stranger:
 		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
@@ -143,8 +144,9 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 	}
 }
 
-// showAudit serves the audit log. On an nsqd or lookup port, anonymous rights may cover all topics but not the log. So
-// a caller there without the right to audit gets only the entries that her account itself (v.own) may view.
+// showAudit serves the audit log. On an nsqd or lookup port every caller also has the rights of anonymous ones, which
+// may cover all topics but must not reveal the log. So a caller there who lacks the right to audit gets only the
+// entries that her own account (v.own) may view.
 func (a *Admin) showAudit(req *http.Request) (any, error) {
 	ctx, audit := req.Context(), access.Need{Rights: access.Audit}
 	v := visitorOf(ctx)

@@ -52,7 +52,8 @@ func (n *NodeFlags) sharedAddresses(std cli.Stdio) []string {
 // address, and a saved context with a loopback address.
 func (n *NodeFlags) ChooseExactly(f *cli.Flags, std cli.Stdio) {
 	named := n.Address != "" || f.Given("address") || f.Given("context")
-	sharedAddresses, fromContext := n.sharedAddresses(std), len(n.addresses) > 0
+	sharedAddresses := n.sharedAddresses(std)
+	fromContext := len(n.addresses) > 0 // unless named, only a saved context can have filled in --address
 	namesOneNode := len(sharedAddresses) == 1 && (!fromContext || isLoopbackAddress(sharedAddresses[0]))
 	if !named && !namesOneNode {
 		n.Address = defaultNode

@@ -37,6 +37,7 @@ func (s *settings) resolve() error {
 	if o.AuthClients && !s.set["lookup-tcp-address"] { // anybody could register there as a producer, and be sent the tokens of its consumers
 		o.LookupTCPAddress = ""
 	}
+	// An nsqlookupd or nsqadmin on this host may have taken a default port. The node then does without that listener.
 	for name, address := range o.portsOfOtherDaemons() {
 		if !s.set[name] && *address != o.TCPAddress && *address != o.HTTPAddress {
 			o.OptionalAddresses = append(o.OptionalAddresses, *address)

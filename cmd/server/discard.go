@@ -43,7 +43,8 @@ func DiscardMesh(dataPath string) error {
 		if err := registry.ForgetMesh(nil, dataPath); err != nil {
 			return err
 		}
-		return removeAtomically(dataPath, raftDir, catalogCache, membersFile, meshFile) // until the id is gone, other meshes refuse the node
+		// meshFile goes last. It holds the mesh's id, so other meshes refuse the node until all else is gone.
+		return removeAtomically(dataPath, raftDir, catalogCache, membersFile, meshFile)
 	})
 }
 

@@ -95,7 +95,7 @@ func (s *Server) join() {
 	if s.hasOthers {
 		s.life.run("join the mesh", s.firstSync)
 	} else {
-		s.broker.SetJoining(false) // the channels find the deliveries of the last run
+		s.broker.SetJoining(false) // also makes the channels recover what was in flight before the restart
 		s.markSynced()
 	}
 }
@@ -119,10 +119,10 @@ func (s *Server) firstSync(ctx context.Context) error {
 	}
 	s.node.ApplyRegistry()
 	s.registry.Advertise()
-	s.node.AwaitStarters(ctx)
+	s.node.AwaitStarters(ctx) // nodes that start at the same time advertise their entries only now
 	s.learnUsers(ctx)
 	s.node.CompareClocks(ctx)
-	s.node.ApplyRegistry()
+	s.node.ApplyRegistry() // again, for the deletes and pauses of those nodes
 	s.node.MatchChannels()
 	s.broker.SetJoining(false)
 	s.markSynced()

@@ -46,7 +46,7 @@ func Read(resp *http.Response, into any) error {
 	case body.Len() > maxAnswer:
 		return fmt.Errorf("read answer: it has more than %d MiB", maxAnswer>>20)
 	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && resp.Header.Get("Content-Security-Policy") != "":
-		return ErrPage
+		return ErrPage // the web UI has answered, which shares some paths with the APIs
 	case resp.StatusCode != http.StatusOK:
 		return parseStatusError(resp.StatusCode, body.Bytes())
 	}
