@@ -150,13 +150,15 @@ func (k *Keeper) sample() {
 		k.forgetTopic(name)
 	}
 	k.record(&k.node, k.all)
-	if newDayStep || moment%int64(time.Minute/step) == 0 || k.bytes > k.maxBytes/2 { // counting is most of the work on an idle node
+	// fitMemory visits every series, which would be most of the work on an idle node if it ran at each step.
+	if newDayStep || moment%int64(time.Minute/step) == 0 || k.bytes > k.maxBytes/2 {
 		k.fitMemory()
 	}
 }
 
-// skipStall leaves a gap in the series with replicated messages after the process was suspended, because other nodes have
-// taken over and counted those messages. The gap includes the present step, since the queues may not have noticed yet.
+// skipStall handles a suspension of the process, during which other nodes have taken over and counted its replicated
+// messages. Each series that had such messages gets a gap. The gap includes the present step, since the queues may not
+// have noticed the takeover yet.
 func (k *Keeper) skipStall(moment int64, at time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -164,10 +166,11 @@ func (k *Keeper) skipStall(moment int64, at time.Time) {
 		if t.last()[replicated] > 0 {
 			t.series.repeatLast(k.now)
 			t.series.skip(moment)
-			t.series.before[depth], t.series.before[inFlight], t.series.before[replicated] = 0, 0, 0 // so that they count as taken over
+			// Restart the gauges from 0, so that replicated messages in the next sample count as taken over.
+			t.series.before[depth], t.series.before[inFlight], t.series.before[replicated] = 0, 0, 0
 		}
 	})
-	for name := range k.marks { // the next sample records every queue
+	for name := range k.marks { // makes every topic look changed, so that the next sample records it
 		k.marks[name] = 0
 	}
 	k.now, k.sampled = moment, at
@@ -194,6 +197,8 @@ func (k *Keeper) recordTopic(s *api.Topic) {
 	}
 	k.matchChannels(t, s.Channels)
 	sum := values{depth: s.Depth, in: s.MessageCount, lost: s.Lost.Dropped()}
+	// To detect a takeover, setReplicated needs the previous sample of the topic queue without the channels. t.queue
+	// keeps that sample, once the topic queue has had replicated messages.
 	if s.Replicated > 0 && t.queue == nil {
 		t.queue = &values{in: t.sum[in]}
 	}
@@ -276,8 +281,9 @@ func (k *Keeper) record(t *tracked, sample values) {
 			return
 		}
 		t.series = newSeries(t.since)
+		// out is computed as received minus still held, so a backlog from before the node's start makes it negative.
 		if sample[out] < 0 {
-			t.series.before[out] = sample[out] // out starts below 0 if messages predate the node's start
+			t.series.before[out] = sample[out]
 		}
 		k.seriesCount++
 	}
@@ -298,7 +304,8 @@ func (k *Keeper) forgetSeries(t *tracked) {
 // storedSteps returns how many samples to keep of a track whose full length is full. It is fewer while memory is short.
 func (k *Keeper) storedSteps(full int64) int64 { return max(int64(float64(full)*k.share), 1) }
 
-// fitMemory shortens all series until they fit into memory, and lets them grow again when there is room.
+// fitMemory adjusts k.share, the fraction of their full length that all series keep. It lowers the share until they fit
+// into memory, and raises it slowly when there is room.
 func (k *Keeper) fitMemory() {
 	k.trim()
 	if k.bytes < k.maxBytes*3/4 {

@@ -23,10 +23,12 @@ func (k *keeper) compactionBudget() int64 { return k.o.space().Free() / 3 }
 // two files' worth at most, within a budget of free space, and reports whether files are left. The first file may
 // exceed the budget, because it frees at least twice what it takes.
 func (k *keeper) compactFiles(ctx context.Context, sparse []sparseFile) (more bool, err error) {
-	budget, available := k.compactionBudget(), k.o.space().Free()+k.spare.bytes()-k.recordBytes()/2
+	budget := k.compactionBudget()
+	// The first copy may use all free space and the spare file, less a margin for the records of FINs and snapshots.
+	firstBudget := k.o.space().Free() + k.spare.bytes() - k.recordBytes()/2
 	chosen, toCopy := fileSet{}, int64(0)
 	for _, f := range sparse {
-		fits := f.needed == 0 || toCopy+f.needed <= budget || toCopy == 0 && f.needed <= available
+		fits := f.needed == 0 || toCopy+f.needed <= budget || toCopy == 0 && f.needed <= firstBudget
 		if !fits || toCopy > 2*k.o.fileBytes {
 			more = true
 			continue
@@ -61,7 +63,7 @@ func (k *keeper) mergeSmallRuns(ctx context.Context) error {
 		}
 		return groups
 	})
-	k.smallLeft = k.sweep().small
+	k.smallLeft = k.sweep().small // the runs that are still small must not trigger another merge
 	return err
 }
 
@@ -165,7 +167,8 @@ func (c *compaction) copyPiece(p *piece, needed func(number uint64) bool) (err e
 
 // flush writes the messages that were collected so far as one new run.
 func (c *compaction) flush() error {
-	r, bytes := c.next.take(true)
+	const indexed = true
+	r, bytes := c.next.take(indexed)
 	if r == nil {
 		return nil
 	}

@@ -54,8 +54,8 @@ type keptRuns struct {
 	skewedRuns     int   // runs at the front that are known to have such timestamps
 }
 
-// firstTime returns when the first run was published. A run with a timestamp from the future counts as old as the next
-// one, or it would keep all runs behind it at the cost of newer messages in other journals.
+// firstTime returns the newest timestamp of the first run that is not dated in the future, or else of the last run.
+// Otherwise one run from a wrong clock would protect all runs behind it, and other logs would lose newer messages.
 func (k *keptRuns) firstTime() int64 {
 	for k.skewedRuns < len(k.runs)-1 && k.runs[k.skewedRuns].newest > k.future {
 		k.skewedRuns++
@@ -78,9 +78,9 @@ func (r *Replica) keptRuns(id string, limit func(string, Retention) int64) (all 
 	return all
 }
 
-// dropOldestRuns chooses the oldest runs among the logs of one topic until the rest fits its byte limit, and sets each
-// k.before to the first message that stays. That depends only on newer runs, so a lagging replica never causes more
-// loss.
+// dropOldestRuns removes the oldest runs among the logs of one topic until the rest fits its byte limit, and sets each
+// k.before to the first message that stays. A run goes only if it does not fit together with the newer ones. So a
+// lagging replica, which lacks new runs or still has old ones, never causes more loss.
 func dropOldestRuns(all []*keptRuns) {
 	var size, limit int64
 	for _, k := range all {
@@ -96,7 +96,7 @@ func dropOldestRuns(all []*keptRuns) {
 		})
 		size -= int64(k.runs[0].length)
 		k.before, k.runs = min(k.runs[0].end, k.unread), k.runs[1:]
-		k.skewedRuns = max(k.skewedRuns-1, 0)
+		k.skewedRuns = max(k.skewedRuns-1, 0) // it is an index into k.runs
 	}
 }
 

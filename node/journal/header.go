@@ -43,12 +43,12 @@ func (h *header) apply(kind byte, r *reader, unread uint64) error {
 	case kindOpen:
 		if h.open = r.bool(); h.open {
 			h.released = h.last
-		} else if len(r.Rest) > 0 { // the number is optional
+		} else if len(r.Rest) > 0 { // a record that closes the topic may name the last released message
 			h.released = min(r.Uint(), h.last)
 		}
 	case kindDropWaiting:
 		through := min(r.Uint(), h.last)
-		var later []span
+		var later []span // further messages to drop, from the middle of the queue
 		if len(r.Rest) > 0 {
 			later = r.spans()
 		}

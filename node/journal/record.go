@@ -86,16 +86,19 @@ type cursorRecord struct {
 	created uint64 // stamp; 0 leaves it as it is
 }
 
-// append encodes the record: channel, position, the finished messages, the unfinished ones, and an optional stamp.
+// append encodes the record: channel, position, the finished messages, the unfinished ones and, if it is set, the
+// channel's creation stamp.
 func (c *cursorRecord) append(b []byte) []byte {
 	b = binary.AppendUvarint(appendBool(message.AppendText(b, c.channel), c.whole), c.next)
-	gone := 0
+	removals := 0
 	for _, one := range c.changes {
 		if one.gone {
-			gone++
+			removals++
 		}
 	}
-	b = c.appendList(c.appendList(b, true, gone), false, len(c.changes)-gone)
+	const gone = true
+	b = c.appendList(b, gone, removals)
+	b = c.appendList(b, !gone, len(c.changes)-removals)
 	if c.created != 0 {
 		b = binary.AppendUvarint(b, c.created)
 	}
@@ -110,21 +113,25 @@ func (c *cursorRecord) appendList(b []byte, gone bool, n int) []byte {
 		if one.gone != gone {
 			continue
 		}
-		if b, last = binary.AppendVarint(b, int64(one.number-last)), one.number; !gone {
+		b = binary.AppendVarint(b, int64(one.number-last))
+		last = one.number
+		if !gone {
 			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(one.attempts)), one.due)
 		}
 	}
 	return b
 }
 
-// cursor reads a cursorRecord up to its stamp. The changes are sorted by sequence number, with one for each.
+// cursor reads a cursorRecord, except for the optional creation stamp at its end. It sorts the changes by sequence
+// number, and keeps only the last change of each message.
 func (r *reader) cursor() cursorRecord {
 	c := cursorRecord{channel: r.string(), whole: r.bool(), next: r.Uint()}
 	for _, gone := range [...]bool{true, false} {
 		one, n := change{gone: gone}, r.count(1)
 		c.changes = slices.Grow(c.changes, n)
 		for range n {
-			if one.number += uint64(r.int()); !gone {
+			one.number += uint64(r.int())
+			if !gone {
 				one.attempts, one.due = uint16(min(r.Uint(), math.MaxUint16)), r.int()
 			}
 			c.changes = append(c.changes, one)
@@ -208,8 +215,8 @@ const smallestMessage = 5 // bytes
 
 // message reads the message that follows m in a batch, into m. The body is a part of the reader's bytes.
 //
-// It moves the reader once and not for each field, because that writes a pointer, which is slow while the garbage collector marks. With
-// Uint and Text, decoding a run takes twice as long.
+// It assigns r.Rest only once, because pointer writes are slow while the garbage collector marks. Uint and Text assign
+// it for each field, which makes decoding a run take twice as long.
 func (r *reader) message(m *message.Message) {
 	var head [5]uint64
 	b, at := r.Rest, 0

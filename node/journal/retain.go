@@ -35,9 +35,10 @@ func (t *Topic) Retain(r Retention) {
 	t.retention = r
 	next := t.header
 	next.retains, next.recorded = r.Keeps(), r
-	if next.retains != t.retains {
+	switch {
+	case next.retains != t.retains: // retention is turned on or off, so the history is empty
 		next.firstRetained = t.firstUnread()
-	} else if !t.retains || r == t.recorded {
+	case !t.retains, r == t.recorded: // it stays off, or the log has these limits already
 		return
 	}
 	t.changeHeader(kindRetain, next.appendRetain(nil))
@@ -58,7 +59,8 @@ func (t *Topic) Retains() bool {
 	return t.retains
 }
 
-// expire releases messages whose retention has ended, and reports whether any topic retains messages.
+// expire removes retained messages whose retention has ended, or earlier if the disk is nearly full. It reports whether
+// any topic retains messages.
 func (j *Journal) expire() (again bool) {
 	for _, t := range j.allTopics() {
 		t.mu.Lock()
@@ -69,11 +71,12 @@ func (j *Journal) expire() (again bool) {
 		if !retains || !r.Keeps() || begin.Before(t.nextExpiry) {
 			continue // the retention may not be set yet
 		}
-		if n := t.Name(); r.Shared && (n.Archive || n.Move != "") {
-			j.applyJointLimit(t.Name().Topic, r.Bytes)
+		name := t.Name()
+		if movedHere := name.Archive || name.Move != ""; movedHere && r.Shared {
+			j.applyJointLimit(name.Topic, r.Bytes) // this log shares the byte limit with the topic's other logs
 		}
 		through := t.firstUnexpired(r, t.clock().HistoryExpired)
-		t.nextExpiry = begin.Add(pauseFactor * time.Since(begin))
+		t.nextExpiry = begin.Add(pauseFactor * time.Since(begin)) // a slow scan is repeated less often
 		if through > kept {
 			t.expireBefore(through)
 		}
@@ -99,7 +102,7 @@ func (t *Topic) expireBefore(number uint64) int64 {
 func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit time.Duration) bool) uint64 {
 	t.mu.Lock()
 	unread, table := t.firstUnread(), t.runTable
-	kept := max(t.firstRetained, min(t.transferred, unread))
+	kept := max(t.firstRetained, min(t.transferred, unread)) // history that another journal has taken expires at once
 	t.mu.Unlock()
 	runs, size := runsFrom(table.all(), kept), int64(0)
 	if r.Bytes > 0 {
@@ -147,7 +150,7 @@ type Point struct {
 	ID   message.ID // the message with this id; if it is not there, Time is used
 }
 
-// Follows reports whether a message was published before the point, which is not the end.
+// Follows reports whether m was published before p. It does not consider p.End.
 func (p Point) Follows(m *message.Message) bool {
 	return m.Timestamp < p.Time && (p.ID == 0 || m.ID < p.ID)
 }
@@ -170,7 +173,8 @@ func ParsePoint(text string, now time.Time) (Point, error) {
 	return Point{Time: p.Time.UnixNano()}, nil
 }
 
-// Find returns the number of the message at a point. It reads the messages around it from disk. The number may be lower than that of the
+// Find returns the sequence number of the message with p.ID, or else of the first one published at p.Time or later, or
+// else of the next one to be published. It reads the messages around that time from disk. The result may lie before the
 // oldest retained message, because an unfinished message can be older.
 func (t *Topic) Find(p Point) (uint64, error) {
 	h, table := t.view()
@@ -181,7 +185,7 @@ func (t *Topic) Find(p Point) (uint64, error) {
 		return 1, nil
 	}
 	const disorder = int64(time.Second) // concurrent publishes may be stored out of id order
-	byTime := uint64(0)
+	byTime := uint64(0)                 // the first match by time, which is used unless p.ID is found
 	for next := uint64(1); ; {
 		if at := table.find(next); at != nil && t.newestOf(table, at) < p.Time-disorder {
 			next = at.end
@@ -214,7 +218,7 @@ func (t *Topic) LaterFrom(time int64) (number uint64) {
 		if r.newest != 0 && r.newest <= time {
 			return max(number, r.end)
 		}
-		number = r.end // it may begin before that time
+		number = r.end // only the run's newest timestamp was checked, so it may have older messages too
 	}
 	return number
 }
@@ -222,7 +226,8 @@ func (t *Topic) LaterFrom(time int64) (number uint64) {
 // oldest returns the sequence number from which on all messages can be delivered, again or for the first time. t.mu is held.
 func (t *Topic) oldest() uint64 {
 	unread := t.firstUnread()
-	return min(max(t.oldestKept(unread), t.transferred), unread)
+	historyStart := max(t.oldestKept(unread), t.transferred) // another journal has the history before t.transferred
+	return min(historyStart, unread)
 }
 
 // Count returns how many messages a new channel gets if it begins at a sequence number.
@@ -276,8 +281,9 @@ func (t *Topic) Retained() int64 {
 	return t.count(t.oldest(), t.firstUnread())
 }
 
-// Pass turns the messages that wait in a closed topic into history, without delivering them. Only a channel that is being
-// replayed gets them. A crash before the next write leaves them waiting.
+// Pass turns the messages that the topic has not released to its channels into history: cursors that have read all
+// released messages skip them. A cursor that is further back, as in a replay, still gets them. A crash before the next
+// write leaves them waiting.
 func (t *Topic) Pass() {
 	defer t.lockToPropose()()
 	if t.last == t.released {
