@@ -40,8 +40,9 @@ func (m *queueHooks) claims(topic, channel string, deliveries []queue.Delivery) 
 	return all
 }
 
-// assumedClaims returns the delivery states to assume for nodes that did not answer. Unless those nodes have stopped,
-// their consumers may still have the messages in flight; if they are expected back soon, for another peers.HealTime.
+// assumedClaims returns the claims to assume for nodes that did not answer. If those nodes have stopped, there are
+// none. Otherwise their consumers may still hold the messages, so all count as in flight. Nodes that are expected back
+// soon get peers.HealTime to answer them.
 func assumedClaims(deliveries []queue.Delivery, outlook peers.Outlook) (all []queue.Claim) {
 	var wait time.Duration
 	switch outlook {

@@ -92,7 +92,8 @@ func (f *inFlight) add(id message.ID, m *message.Message, consumer *Subscription
 	if !consumer.listed {
 		consumer.listed, f.holders = true, append(f.holders, consumer)
 	}
-	before := d.last // nearly always; only a touched message may belong further ahead
+	// Search the sorted list from its end, because the new deadline is nearly always the latest.
+	before := d.last
 	for before != 0 && f.slots[before].deadline > deadline {
 		before = f.slots[before].before
 	}
@@ -112,10 +113,9 @@ func (f *inFlight) add(id message.ID, m *message.Message, consumer *Subscription
 	return true
 }
 
-// nextFree returns the first free slot after the one that was used last, going round the table. A quarter of the slots is always free,
-// so a round looks at four slots for each delivery at most.
-//
-// This replaces a list of free slots, whose order became random: with thousands in flight each delivery and each FIN then waited for memory.
+// nextFree returns the first free slot after the one that was used last, going round the table and skipping slot 0,
+// which means none. A quarter of the slots is always free, so it looks at no more than four on average. A free list
+// would hand out slots in random order, which with thousands in flight costs each delivery and FIN a cache miss.
 func (f *inFlight) nextFree() uint32 {
 	for {
 		if f.last = (f.last + 1) & uint32(len(f.slots)-1); f.last != 0 && f.slots[f.last].consumer == nil {

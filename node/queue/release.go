@@ -7,8 +7,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Release makes the messages with some ids wait for a consumer, if they are deferred or in flight, and returns how many. They keep their
-// ids, their attempts and their turn within a key.
+// Release makes the deferred and in-flight messages among ids ready for delivery now, and returns how many. They keep
+// their ids, their attempts and their turn within a key.
 func (c *Channel) Release(ids []message.ID) (n int, err error) {
 	q := &c.contents
 	if len(ids) == 0 {
@@ -17,7 +17,7 @@ func (c *Channel) Release(ids []message.ID) (n int, err error) {
 	named := idSet(ids)
 	sel := selection{states: isDeferred, wants: func(m *message.Message) bool { return named[m.ID] }}
 	err = c.WhileFrozen(func() error {
-		q.trims.shut()
+		q.trims.shut() // max-depth and message-ttl must drop nothing meanwhile
 		defer q.trims.open()
 		backlogs := q.backlogs(sel)
 		for _, b := range backlogs {
@@ -25,7 +25,7 @@ func (c *Channel) Release(ids []message.ID) (n int, err error) {
 		}
 		n = c.Reclaim(Reclaim{IDs: ids}) // first, because a consumer may requeue one with a delay meanwhile
 		n += q.releaseLoaded(sel.wants)
-		c.onAlarm()
+		c.onAlarm() // queues the messages that have just become due
 		for _, b := range backlogs {
 			if n >= len(named) || b.count(isDeferred) == 0 {
 				continue

@@ -45,17 +45,20 @@ func (c *Channel) AddStore(s Store) {
 	added := store{Store: s, origin: q.lastOrigin, replicated: isReplicated(s), disagrees: new(time.Time)}
 	q.stores = append(slices.Clip(q.stores), added)
 	n := s.Count()
-	c.counts.handedOver -= n.Waiting + n.Deferred - int64(n.Received) // the backlog that the store brings along
+	// The store's backlog counts as handed over to this node, except for the part that already counts as received.
+	c.counts.handedOver -= n.Waiting + n.Deferred - int64(n.Received)
 	if journal := added.journal(); journal != nil {
 		journal.SetOrdered(q.hasKeys())
 	}
-	if added.replicated || c.policy != nil && c.pausedBy&joining == 0 { // while the node joins, SetJoining does this later
+	// Consumers may still hold messages of the journal from before a failover or restart, so ask for those. A local
+	// journal is checked only if the channel has a policy; while the node joins, SetJoining does it later.
+	if added.replicated || c.policy != nil && c.pausedBy&joining == 0 {
 		c.recovery.inherit(added)
 	}
 }
 
-// RemoveStore takes a store away, and returns to it all copies that the channel has. Consumers keep those in flight,
-// for whoever delivers from that log next.
+// RemoveStore makes the channel stop reading from a store, and returns to the store all unfinished messages that were
+// read from it. If the journal's next leader can ask for them through Options.Claims, consumers keep those in flight.
 func (c *Channel) RemoveStore(s Store) {
 	q := &c.contents
 	s.Halt()
@@ -70,7 +73,7 @@ func (c *Channel) RemoveStore(s Store) {
 	q.answerJournals(q.take(selection{states: anyState, from: onlyFrom(s)}), Returned)
 	q.sendAnswers()
 	if i := q.indexOf(s); i >= 0 {
-		q.stored += s.Count().Received
+		q.stored += s.Count().Received // so that the channel's message count does not fall
 		q.stores = slices.Delete(slices.Clone(q.stores), i, i+1)
 	}
 	c.counts.handedOver += before - q.count(everything)
@@ -120,7 +123,7 @@ func (c *Channel) Deliver(from Store, batch []message.Message) {
 	case i < 0: // the store was removed meanwhile
 	case q.order.InTurn(q.stores[i].origin):
 		c.load(batch, q.stores[i].origin)
-	default: // it was read before the journal was rewound
+	default: // the batch may predate a rewind of the journal, and would then break the order of its keys
 		returnUnused(from, batch)
 	}
 }
@@ -133,7 +136,7 @@ func (c *Channel) load(batch []message.Message, origin message.Origin) {
 		batch[i].Origin = origin
 	}
 	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Attempts == 0 }) {
-		q.yielding = message.FromTopic
+		q.yielding = message.FromTopic // no store has this origin, so none yields
 	} else if len(batch) > 0 { // an empty one only says that the store's depth has changed
 		q.yielding = origin
 	}
@@ -148,7 +151,8 @@ func (c *Channel) load(batch []message.Message, origin message.Origin) {
 	q.pushLoaded(batch)
 }
 
-// want asks the store whose turn it is for n messages, and the others for none. q.mu is held.
+// want asks the store whose turn it is for n messages, and the others for none. A journal is not read while it is
+// inheriting: finding out which of its messages consumers still hold after a failover or restart. q.mu is held.
 func (q *contents) want(n int) {
 	next := message.FromDisk
 	if n > 0 && q.hasJournal() {
@@ -169,16 +173,17 @@ const (
 	yieldingRank
 )
 
-// nextStore returns the store of the lowest rank that has messages. One that has just delivered only messages that came back lets the
-// others go first, so that a message which keeps failing does not block them.
+// nextStore returns the store of the lowest rank that has messages. In a channel without keys, it skips a journal that
+// must not deliver yet, and puts a store last that has just delivered only retries, so that neither blocks the others.
+// With keys no store may overtake another, and a failing message blocks only its own key.
 func (q *contents) nextStore() message.Origin {
 	next, lowest := message.FromDisk, math.MaxInt
 	for _, s := range q.stores {
-		if s.Available() == 0 || !q.hasKeys() && s.inheriting { // with keys the others must not overtake it
+		if s.Available() == 0 || !q.hasKeys() && s.inheriting {
 			continue
 		}
 		rank := q.rankOf(s)
-		if s.origin == q.yielding && !q.hasKeys() { // lanes keep it from blocking others
+		if s.origin == q.yielding && !q.hasKeys() {
 			rank = yieldingRank
 		}
 		if rank < lowest {
@@ -220,8 +225,9 @@ func (q *contents) storeOf(origin message.Origin) store {
 	return store{}
 }
 
-// rankOf returns a store's priority now; the lowest is read first. Messages that were stored for this channel alone, such
-// as dead letters sent back, wait for older ones of the topic. With keys the order must not depend on clocks.
+// rankOf returns a store's priority now; the lowest is read first. A store that is Beside the topic has messages for
+// this channel alone, such as dead letters sent back. It waits while an equally safe or safer store of the topic has
+// older messages. Keyed channels are exempt, because their order must not depend on clocks.
 func (q *contents) rankOf(s store) int {
 	standing := s.Standing()
 	if !standing.Beside || q.hasKeys() {
@@ -249,7 +255,7 @@ func (q *contents) available() (n int64) {
 	return n
 }
 
-// received counts the messages that ever came to the channel, without those that came back.
+// received counts the messages that ever entered the channel, directly or through a store. Requeues do not count.
 func (q *contents) received() uint64 {
 	n := q.stored
 	for _, s := range q.stores {

@@ -36,8 +36,8 @@ func (b *Broker) Refusal() error {
 	return b.refusal
 }
 
-// Suspend stops or resumes all deliveries, those of topics to channels as well. Ephemeral ones go on: they are not
-// transferred.
+// Suspend stops or resumes deliveries to consumers, and from topics to their channels, for a drain or a stop. Ephemeral
+// topics and channels keep delivering, because their messages are not moved to other nodes.
 func (b *Broker) Suspend(on bool) {
 	b.mu.Lock()
 	b.suspended = on
@@ -87,7 +87,7 @@ func (t *Topic) WhileStill(do func() error) error {
 		defer c.contents.moving.Unlock()
 		c.setPauseReason(frozen, true)
 		defer c.setPauseReason(frozen, false)
-		defer c.contents.rereadLanes()
+		defer c.contents.rereadLanes() // do may change the journals that a keyed channel has read ahead
 	}
 	return do()
 }
@@ -98,19 +98,21 @@ func (q *contents) awaitMove() {
 	q.moving.Unlock() //nolint:staticcheck // an empty critical section is the point
 }
 
-// Transfer sends away the topic queue, until it is empty or send fails. The topic is suspended.
+// Transfer sends away the topic queue, until it is empty or send fails. The caller has called Broker.Suspend.
 func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err error) {
 	t.queue.awaitMove()
-	t.queue.finishCopy()
+	t.queue.finishCopy() // a batch may have reached only some of the channels
 	return t.queue.transfer(everything, send)
 }
 
-// Transfer sends away the waiting and deferred messages of the channel and, if inFlight is set, those in flight. Each key keeps its order.
-// The channel is suspended.
+// Transfer sends away the waiting and deferred messages of the channel and, if inFlight is set, those in flight. Each
+// key keeps its order. The caller has called Broker.Suspend.
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
 	c.contents.awaitMove()
 	send = c.countingMoved(send)
-	if !inFlight || !c.Keyed() { // those in flight go last, as they may yet be finished; with keys they must go first
+	// Messages in flight go in a second pass, as they may yet be finished. A keyed channel sends everything in that
+	// pass, because waiting messages must not overtake those in flight.
+	if !inFlight || !c.Keyed() {
 		sent, err = c.contents.transfer(selection{states: notInFlight}, send)
 	}
 	if inFlight && err == nil {
@@ -126,7 +128,8 @@ func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (s
 	return sent, err
 }
 
-// countingMoved counts each batch as it leaves. Until then it would look finished.
+// countingMoved wraps send to count each batch as moved as soon as it is sent. The statistics would otherwise take the
+// missing messages for finished.
 func (c *Channel) countingMoved(send func([]message.Message) error) func([]message.Message) error {
 	return func(batch []message.Message) error {
 		err := send(batch)
@@ -139,7 +142,7 @@ func (c *Channel) countingMoved(send func([]message.Message) error) func([]messa
 
 // transfer moves the selected messages out until none is left. It repeats, because some may be requeued meanwhile.
 func (q *contents) transfer(sel selection, send func([]message.Message) error) (sent int, err error) {
-	sel.flushes = true
+	sel.flushes = true // each batch's removal is made durable, so a crash repeats only one
 	for {
 		n, err := q.moveOut(sel, send)
 		sent += n
