@@ -31,18 +31,18 @@ func publishAnswer(batch []message.Message) any {
 	return withHeader{published, header}
 }
 
-// duplicatePositions lists the messages that were left out, such as 0,3-5.
+// duplicatePositions lists the positions of the duplicates in a batch, such as 0,3-5. There must be at least one.
 func duplicatePositions(batch []message.Message) string {
 	leftOut := func(i int) bool { return i >= 0 && i < len(batch) && batch[i].Repeat() != message.NoRepeat }
 	var list []byte
 	for i := range batch {
 		switch {
 		case !leftOut(i):
-		case !leftOut(i - 1):
+		case !leftOut(i - 1): // a range begins
 			list = strconv.AppendInt(append(list, ','), int64(i), 10)
-		case !leftOut(i + 1):
+		case !leftOut(i + 1): // a range ends
 			list = strconv.AppendInt(append(list, '-'), int64(i), 10)
 		}
 	}
-	return string(list[1:])
+	return string(list[1:]) // without the leading comma
 }

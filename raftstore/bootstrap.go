@@ -75,6 +75,7 @@ func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 			return nil
 		}
 	}
+	// Give up if the promises are too old to rely on, or if this node has joined a group meanwhile.
 	if time.Since(begin) > promiseUse || s.hasState() {
 		return nil
 	}
@@ -127,7 +128,7 @@ func (s *Store) answerPromise(body []byte) error {
 }
 
 // ensureIdentity commits a random cluster id as the first entry of a new catalog group, so that nodes can tell groups
-// apart. It first applies the whole log, in case an earlier leader has done so.
+// apart. It first applies the whole log, in case an earlier leader has committed an id.
 func (s *Store) ensureIdentity(g *group) {
 	if s.replica.isConfirmed() {
 		return

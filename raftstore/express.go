@@ -26,10 +26,10 @@ type express struct {
 
 // expressStream is closed when the group ends.
 type expressStream struct {
-	conn        net.Conn
-	in          *bufio.Reader
-	out         *bufio.Writer
-	stopClosing func() bool // cancels that closing
+	conn            net.Conn
+	in              *bufio.Reader
+	out             *bufio.Writer
+	detachFromGroup func() bool // cancels the close at the group's end
 }
 
 func (g *group) newExpressStream(conn net.Conn, readBuffer, writeBuffer int) *expressStream {
@@ -38,7 +38,7 @@ func (g *group) newExpressStream(conn net.Conn, readBuffer, writeBuffer int) *ex
 }
 
 func (s *expressStream) close() {
-	s.stopClosing()
+	s.detachFromGroup()
 	_ = s.conn.Close()
 }
 
@@ -48,7 +48,8 @@ func (e *express) appendEntries(to raft.ServerAddress, req *raft.AppendEntriesRe
 	if err != nil {
 		return err
 	}
-	_ = s.conn.SetDeadline(time.Time{}) // tells the requestStream that a new request begins
+	// The connection is a requestStream, which sets its own deadlines and takes this call as the start of a request.
+	_ = s.conn.SetDeadline(time.Time{})
 	if err = writeRequest(s.out, req); err == nil {
 		err = readAnswer(s.in, resp)
 	}
@@ -77,7 +78,7 @@ func (e *express) take(to raft.ServerAddress) (*expressStream, error) {
 	}
 	s = e.group.newExpressStream(conn, answerBytes, writeBytes)
 	if _, err = conn.Write([]byte{expressByte}); err == nil {
-		_, err = s.in.ReadByte()
+		_, err = s.in.ReadByte() // the member echoes the byte to accept the stream
 	}
 	if err != nil {
 		s.close()

@@ -126,15 +126,18 @@ func (r *replica) adoptIdentity(id identity) {
 
 // wake wakes all goroutines that wait for a position. r.mu is held, so the entry is applied before any of them checks.
 func (r *replica) wake() {
-	r.dirty = true
+	r.dirty = true // the cached catalog on disk is now out of date
 	r.advanced.wake()
 }
 
-// wait blocks until the state has reached position p, or belongs to a later generation of the group.
+// wait blocks until the state has reached position p, or p's group was replaced by one of the same or a later
+// generation.
 func (r *replica) wait(ctx context.Context, p position) error {
 	for {
 		moved, at := r.advanced.next(), r.position()
-		if at.Generation >= p.Generation && (!at.same(p.identity) || at.At >= p.At) {
+		reached := at.same(p.identity) && at.At >= p.At
+		superseded := !at.same(p.identity) && at.Generation >= p.Generation
+		if reached || superseded {
 			return nil
 		}
 		select {

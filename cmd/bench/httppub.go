@@ -39,7 +39,8 @@ func (b *bench) httppub(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = b.createTopic(c, b.topic, 1)
+	const channels = 1
+	err = b.createTopic(c, b.topic, channels)
 	c.Close()
 	if err != nil {
 		return err
@@ -55,8 +56,7 @@ func (b *bench) httppub(ctx context.Context) error {
 	err = b.forEachHTTPConn(ctx, func(ctx context.Context, c *httpConn) error {
 		timed, cancel := b.withTimeLimit(ctx) // connecting does not count
 		defer cancel()
-		// The connections share --count. Each claims a batch, and sends it if the claims before it were below the count.
-		for timed.Err() == nil && (b.count == 0 || b.claimed.Add(int64(b.batch)) < b.count+int64(b.batch)) {
+		for timed.Err() == nil && b.claimRequest() {
 			if err := c.roundTrip(request); err != nil {
 				return err
 			}
@@ -65,4 +65,13 @@ func (b *bench) httppub(ctx context.Context) error {
 		return nil
 	})
 	return errors.Join(err, b.recordMessages(b.elapsed()))
+}
+
+// claimRequest takes one batch out of --count, which all connections share, and reports whether any was left.
+func (b *bench) claimRequest() bool {
+	if b.count == 0 {
+		return true
+	}
+	batch := int64(b.batch)
+	return b.claimed.Add(batch) < b.count+batch // the last batch may exceed the count
 }

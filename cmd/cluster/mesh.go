@@ -38,8 +38,8 @@ func (r *Report) alive() (all, lasting int) {
 }
 
 // Check returns an error if the mesh is unhealthy, or has fewer than expect live members. A dead member is tolerated
-// only if expect is set and that many lasting members are alive. Stopped members and missing sidecars are always
-// tolerated.
+// only if expect is set and that many members other than sidecars are alive. Stopped members and missing sidecars are
+// always tolerated.
 func (r *Report) Check(expect int) error {
 	if err := admin.CheckMembers(&r.Mesh); err != nil {
 		return err

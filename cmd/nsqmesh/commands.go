@@ -14,7 +14,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/user"
 )
 
-// commands returns the one table that dispatch, help, suggestions and shell completion follow. An alias is a released spelling, and stays.
+// commands returns the one table that dispatch, help, suggestions and shell completion follow. Each alias has been
+// released as the name of its command, so it must keep working.
 func commands() grammar.Table {
 	mesh := tools.MeshWith(server.DiscardMesh)
 	return grammar.Table{Intro: intro, Common: commonOptions(), Groups: []grammar.Group{

@@ -21,5 +21,5 @@ func Needs(pattern string, p Policy) (all []string) {
 
 // AwaitsSaferHome reports whether the present home is less safe than the policy asks.
 //
-// Deprecated: such a home goes on until its handover.
+// Deprecated: nothing waits for a safer home; the present one serves the topic until its handover.
 func (l Limits) AwaitsSaferHome() bool { return l.HomeSafety != 0 && l.HomeSafety < l.Safety() }

@@ -40,7 +40,8 @@ func (ds *documents) rehash(d *document) {
 	}
 	ds.sum.Store(ds.sum.Load() ^ d.hashPart ^ hashPart)
 	d.hashPart = hashPart
-	if !d.alive && hashPart != 0 { // the new version may say how the owner stopped
+	// A new version of a dead node's document may say how that node stopped, so its status is checked again.
+	if visible := hashPart != 0; visible && !d.alive {
 		ds.checkOwner(d)
 	}
 }
@@ -67,6 +68,8 @@ type request struct {
 	own digestEntry // the newest copy of this node's own document that others have
 }
 
+func (q *request) isEmpty() bool { return q.b == nil }
+
 // request adds a document to q if the given version is newer than the local copy. A version of this node's own document
 // is only noted in q.own, for refute.
 func (ds *documents) request(q *request, owner string, generation, version uint64) {
@@ -83,7 +86,7 @@ func (ds *documents) request(q *request, owner string, generation, version uint6
 	if d == nil {
 		d = newDocument(owner) // an empty copy asks for everything
 	}
-	if q.b == nil {
+	if q.isEmpty() {
 		q.b = []byte{wireVersion}
 	}
 	q.b = appendHead(q.b, owner, d.generation, d.version)
@@ -101,7 +104,7 @@ func (ds *documents) answer(a *answer, theirs digestEntry) {
 	} else {
 		d.snapshot(now, maxRecord, a.add)
 	}
-	if since, away := a.missing[d.owner]; away {
+	if since, away := a.missing[d.owner]; away { // a joining node learns here for how long the owner has been down
 		a.add(recordDead, appendHead(nil, d.owner, d.generation, uint64(time.Since(since).Milliseconds())))
 	}
 }
@@ -240,7 +243,8 @@ func (ds *documents) replace(d *document, s *staging) {
 	}
 	d.live = len(d.entries) // a snapshot has no deleted ones
 	if !sameGeneration {
-		ds.registry.documentChanged(d) // a tombstone is for a registration of one generation
+		// Even unchanged entries are affected, because a tombstone hides a registration only within one generation.
+		ds.registry.documentChanged(d)
 	}
 	ds.rehash(d)
 }
@@ -307,6 +311,6 @@ func (r *Registry) Merge(chunk []byte) (lacking bool, err error) {
 	for _, rec := range records {
 		r.docs.merge(&q, rec)
 	}
-	r.refute(q.own.generation, q.own.version)
-	return q.b != nil, nil
+	r.refute(q.own.generation, q.own.version) // in case the chunk had a newer copy of this node's own document
+	return !q.isEmpty(), nil
 }

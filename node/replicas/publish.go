@@ -28,7 +28,9 @@ func (s state) preference(st raftstore.MemberStatus, nodes map[string]Node) pref
 	switch {
 	case !s.delivering || s.transferring || voters(st) <= s.Replicas/2: // a recovered journal begins with one replica
 		return unsuited
-	case takesSmallTopics(NodeOf(s.Server)) && !hasQuorumOn(st, takesSmallTopics): // if this disk is full, the journal itself says so
+	// No majority of the replicas has space even for small topics. If this node's own disk is full, the journal
+	// stays a target, because it then refuses publishes with that reason.
+	case takesSmallTopics(NodeOf(s.Server)) && !hasQuorumOn(st, takesSmallTopics):
 		return unsuited
 	case isCramped(st, nodes):
 		return cramped

@@ -60,7 +60,8 @@ func (s *Store) snapshotNamed(id string) (snap Snapshot, ok bool) {
 	return snap, err == nil && path.Ext(id) != ".tmp"
 }
 
-// expectSnapshot lists the snapshot that the saved state names as damaged, if neither it nor a later one was found.
+// expectSnapshot checks that the snapshot which the state file names, or a later one, was found. If not, it adds the
+// missing snapshot to the list, marked as damaged.
 func (s *Store) expectSnapshot(id string) {
 	snap, ok := s.snapshotNamed(id)
 	if !ok || len(s.snapshots) > 0 && newestFirst(s.snapshots[0], snap) <= 0 {
@@ -75,7 +76,7 @@ func (s *Store) expectSnapshot(id string) {
 func (s *Store) recordNewestSnapshot() {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	_ = s.commit(s.segments, s.stable)
+	_ = s.commit(s.segments, s.stable) // every commit includes that id
 }
 
 // listSnapshots loads the descriptions of the snapshots, newest first. It skips a snapshot without a description, and
@@ -198,9 +199,10 @@ func (r *checkedReader) Read(b []byte) (int, error) {
 	return 0, r.err
 }
 
-// Save stores a snapshot of a log without raft: the state after an entry, which write produces.
+// Save stores a snapshot for a log that is not replicated by raft. write produces the state after the entry at index.
 func (s *Store) Save(index uint64, write func(io.Writer) error) error {
-	sink, err := s.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil)
+	const term, membersIndex = 1, 1 // such a log has no elections and no members
+	sink, err := s.Create(raft.SnapshotVersionMax, index, term, raft.Configuration{}, membersIndex, nil)
 	if err != nil {
 		return err
 	}
@@ -304,7 +306,7 @@ func (s *Store) writeDescription(snap Snapshot) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.unconfirmed = append(s.unconfirmed, snap)
+		s.unconfirmed = append(s.unconfirmed, snap) // the description may have reached the disk despite the error
 		return fmt.Errorf("write a snapshot: %w", err)
 	}
 	s.snapshots = slices.SortedFunc(slices.Values(append([]Snapshot{snap}, s.snapshots...)), newestFirst)

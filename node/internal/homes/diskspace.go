@@ -27,7 +27,7 @@ type Disk interface {
 	Refuses(topic string) (bytes int64, refused bool)
 }
 
-// freeSpace returns the free bytes beyond the reserve. It is negative on a short disk.
+// freeSpace returns the free bytes beyond the reserve. It is negative if less than the reserve is free.
 func (h *Homes) freeSpace() int64 {
 	free, reserve := h.o.Disk.Space()
 	return free - reserve

@@ -126,5 +126,6 @@ func (n note) write(p durable.Part) error {
 // they are the copy of a cancelled handover, or the original of a completed one. The original stays if the new home has
 // since been given up as lost, because the copy may never have been used.
 func (n note) isObsolete(later record) bool {
-	return n.role == arriving && later != n.arrived() || n.role == leaving && later.line == n.line
+	cancelled, givenUp := later != n.arrived(), later.line != n.line
+	return n.role == arriving && cancelled || n.role == leaving && !givenUp
 }

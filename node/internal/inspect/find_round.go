@@ -68,7 +68,9 @@ func (in *Inspector) readRound(ctx context.Context, q *search.Question) (a round
 	var all []search.Holdings
 	for i := range q.Query.Scopes {
 		scope := &q.Query.Scopes[i]
-		a.Copies = append(a.Copies, in.o.Copies(scope.Topic)...) // first, so that the asker retries a journal whose leader changes now
+		// List the replicas before the journals that this node leads. If a leader changes in between, the asking node
+		// sees a journal that nobody has searched, and retries.
+		a.Copies = append(a.Copies, in.o.Copies(scope.Topic)...)
 		t := in.o.Broker.FindTopic(scope.Topic)
 		if t == nil {
 			continue
@@ -168,15 +170,16 @@ func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search
 // noteMissing records why search results may be incomplete: a silent node may have messages that no other node has
 // searched, or a replicated journal had no leader to answer for it.
 func (a *pageSearch) noteMissing(scopes []search.Scope, c *peers.Coverage) {
+	askedAll := a.only == nil // only then can other replicas stand in for a silent node
 	for i := 0; i < len(scopes) && len(c.Missing) > 0; i++ {
 		holders := a.in.o.Peers.Holders(scopes[i].Topic)
 		for _, m := range c.Missing {
-			if _, holds := holders.Find(m.ID); holds && (a.only != nil || a.in.mayHaveUnreplicated(m, scopes[i].Topic, c)) {
+			if _, holds := holders.Find(m.ID); holds && (!askedAll || a.in.mayHaveUnreplicated(m, scopes[i].Topic, c)) {
 				a.missing[m.Name] = unsearched(m.Why)
 			}
 		}
 	}
-	if a.only != nil {
+	if !askedAll {
 		return
 	}
 	for _, name := range c.Unanswered() {

@@ -87,7 +87,7 @@ func (m *MissingQueues) Run(ctx context.Context) error {
 
 // Copy creates a queue if the registry lists it, and reports whether it exists now.
 func (m *MissingQueues) Copy(topic, channel string) bool {
-	if m.local.Find(topic, channel) == nil {
+	if err := m.local.Find(topic, channel); err == nil {
 		return true
 	}
 	m.broker.AwaitSync() // before beginCopy, whose lock the first sync needs

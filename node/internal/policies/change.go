@@ -80,7 +80,9 @@ func (pc *Changer) Judge(ctx context.Context, c policy.Change, preview bool) (re
 		if err := catalog.ReadBarrier(ctx); err != nil {
 			return report, err
 		}
-	} else if !preview { // or a change that another node has just answered could win over this later one
+	} else if !preview {
+		// Without Raft the later stamp wins. Catch up first, so that this change is stamped later than one that another
+		// node has just accepted.
 		pc.peers.Visit(ctx, pc.peers.Near(), peers.ChangeTerms, func(ctx context.Context, m peers.Member) error { return pc.peers.CatchUp(ctx, m.ID) })
 	}
 	pc.policies.Apply()
@@ -96,7 +98,8 @@ func (pc *Changer) Judge(ctx context.Context, c policy.Change, preview bool) (re
 	if c, err = pc.resolveHome(ctx, rules, c, preview); err != nil {
 		return report, err
 	}
-	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Change{Verb: policy.Merge}.Apply(before), After: rules.Apply(c), Ends: rules.Ends(c)}
+	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Policy{}, After: rules.Apply(c), Ends: rules.Ends(c)}
+	maps.Copy(report.Before, before)
 	if report.Notes, err = rules.Judge(c); err != nil {
 		return report, err
 	}
@@ -197,8 +200,8 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
 	rules := pc.policies.Rules()
-	changed, parts := rules.WithAll(q.policies()), q.channelParts()
-	cut := pc.history.expiring(changed)
+	changed, channelPatterns := rules.WithAll(q.policies()), q.channelParts()
+	overRetainBytes := pc.history.expiring(changed)
 	for _, t := range pc.o.Broker.Topics() {
 		if names.Ephemeral(t.Name()) {
 			continue
@@ -211,17 +214,21 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 				all = append(all, explainLosses(t.Name(), l, now, next)...)
 			}
 		}
-		for i, before := 0, len(all); i < len(parts) && len(all) == before; i++ {
-			addLosses(parts[i], t.Losses) // the topic queue counts once, for the first pattern that drops from it
+		before := len(all)
+		for _, pattern := range channelPatterns {
+			addLosses(pattern, t.Losses)
+			if len(all) > before {
+				break // the topic queue counts once, for the first pattern that drops from it
+			}
 		}
 		for _, c := range t.Channels() {
 			if !c.Ephemeral() {
 				addLosses(c.Name(), c.Losses)
 			}
 		}
-		if next := changed.For(t.Name()); rules.For(t.Name()).RetainsMoreThan(next) || cut[t.Name()] > 0 {
+		if next := changed.For(t.Name()); rules.For(t.Name()).RetainsMoreThan(next) || overRetainBytes[t.Name()] > 0 {
 			affected = true
-			if expiring := max(durable.Of(t).Expiring(next), cut[t.Name()]); expiring > 0 {
+			if expiring := max(durable.Of(t).Expiring(next), overRetainBytes[t.Name()]); expiring > 0 {
 				all = append(all, topicLoss{Topic: t.Name(), Setting: "retain", Messages: expiring, Effect: "retained for replay will be removed"})
 			}
 		}
