@@ -32,8 +32,9 @@ type identity struct {
 // continues reports whether a topic's restore resumes after what an interrupted run has stored. t may be nil.
 func (t *tally) continues() bool { return t != nil && t.found > 0 }
 
-// dryRun counts the next batch of the backup. It sets t.matches, which lets an interrupted restore resume, if the mesh
-// has exactly as many records as were counted so far, and each journal ends where one of those batches ends.
+// dryRun counts the next batch of the backup. It sets t.matches if the t.found records that an interrupted restore has
+// stored are the start of the backup: their count must fall on the end of a batch, and the last record of each stream
+// (t.ends) must be the last one of some batch up to there.
 func (t *tally) dryRun(batch []Record) {
 	t.passed += uint64(len(batch))
 	last := &batch[len(batch)-1]
@@ -62,7 +63,7 @@ func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 		}
 		t := &tally{}
 		r.tallies[topic] = t
-		if startOver || r.marks.of(topic) != r.marks.claimed {
+		if startOver || r.marks.of(topic) != r.marks.claimed { // claimed means that all records are from this restore
 			continue
 		}
 		t.found = length(streams[topic])
@@ -122,7 +123,7 @@ func (r *Restorer) hasArrived(ctx context.Context, topic string, records int) (b
 	switch {
 	case stored == sent:
 		return true, nil
-	case len(s.absent) > 0 && r.inForce.For(topic).Replicas <= 1: // that node may have it
+	case len(s.absent) > 0 && r.inForce.For(topic).Replicas <= 1: // a node that is down may have the only copy
 		return false, s.checkNodes()
 	case stored+uint64(records) == sent:
 		return false, nil

@@ -42,7 +42,8 @@ func sizeOf(batch []message.Message) int64 {
 }
 
 func (c *cache) add(r *run, p *piece) {
-	one := cachedRun{r, p, sizeOf(p.messages) + 4*messageOverhead}
+	const entryOverhead = 4 * messageOverhead
+	one := cachedRun{r, p, sizeOf(p.messages) + entryOverhead}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.cached.Store(p)
@@ -54,7 +55,7 @@ func (c *cache) add(r *run, p *piece) {
 }
 
 func (c *cache) dropOldest() {
-	c.runs[0].cached.CompareAndSwap(c.runs[0].piece, nil)
+	c.runs[0].cached.CompareAndSwap(c.runs[0].piece, nil) // a newer piece of the same run stays cached
 	c.bytes -= c.runs[0].bytes
 	c.runs[0] = cachedRun{}
 	c.runs, c.expiring = c.runs[1:], max(c.expiring-1, 0)

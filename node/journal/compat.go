@@ -30,10 +30,11 @@ func (r *Replica) Whole(index uint64) (size int64, whole io.ReadCloser, err erro
 	if err != nil {
 		return 0, nil, err
 	}
+	// The messages are read twice: now for the total size and the head's list of runs, and later to stream them.
 	runs := map[string][]*run{}
 	if err := r.eachLegacyRun(s, func(topic string, first uint64, batch []message.Message) error {
 		runs[topic] = append(runs[topic], &run{first: first, count: len(batch)})
-		size += 4 + int64(len(appendMessages(nil, batch)))
+		size += blockHead + int64(len(appendMessages(nil, batch)))
 		return nil
 	}); err != nil {
 		return 0, nil, err
@@ -48,7 +49,7 @@ func (r *Replica) Whole(index uint64) (size int64, whole io.ReadCloser, err erro
 			return writeBlock(to, appendMessages(nil, batch))
 		}))
 	}()
-	return size + 4 + int64(len(head)), from, nil
+	return size + blockHead + int64(len(head)), from, nil
 }
 
 // eachLegacyRun calls visit with all messages of s, in batches without gaps, because format 2 cannot store gaps.
@@ -165,7 +166,7 @@ func (p Places) listed() Places {
 		progress.Unfinished = map[uint64]Unfinished{}
 		for number := progress.FirstFrom(1); number < progress.Next; number = progress.FirstFrom(number + 1) {
 			u, _ := progress.Lookup(number)
-			u.Due = pending{due: u.Due}.dueTime()
+			u.Due = pending{due: u.Due}.dueTime() // turns the internal dueAtOnce into 0
 			progress.Unfinished[number] = u
 		}
 		p.Channels[name] = progress
@@ -270,21 +271,23 @@ func (t *Topic) WithoutRetained(batch []message.Message) ([]message.Message, err
 }
 
 // containedIn reads the shares, and returns a test for whether one of them has a message with the same id, time and
-// body.
+// body. It ignores a share's messages from before the point given to Since.
 func containedIn(shares ...Share) (_ func(*message.Message) bool, err error) {
 	key := func(m *message.Message) any { return [...]any{m.ID, m.Timestamp, sha256.Sum256([]byte(m.Body))} }
 	known := map[any]bool{}
 	for _, s := range shares {
 		err = errors.Join(err, s.each(func(m *message.Message) bool {
-			known[key(m)] = known[key(m)] || !s.since.Follows(m)
-			return false
+			if !s.since.Follows(m) {
+				known[key(m)] = true
+			}
+			return false // collect no batch, so that the nil visitor is never called
 		}, nil))
 	}
 	return func(m *message.Message) bool { return known[key(m)] }, err
 }
 
-// Skippable sorts messages into those that the share lacks, and those that wait in it for their first delivery. It leaves out the rest,
-// which were delivered or are deferred.
+// Skippable splits messages into those that the share's channel has finished, and those that await their first
+// delivery. It leaves out the rest, which were delivered or are deferred.
 func (s Share) Skippable(some Subset) (finished, unseen Subset) {
 	now := s.topic.clock().Now()
 	for i, number := range some.numbers {

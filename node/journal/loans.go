@@ -56,13 +56,13 @@ func (t *loans) add(l loan) {
 	t.count++
 }
 
-// grow doubles the slots, which are all in use.
+// grow doubles the full table. It rehashes the old slots, and puts the new ones on the free list.
 func (t *loans) grow() {
 	old := t.slots
 	t.slots = make([]loan, max(2*len(old), 8))
 	t.chains = make([]uint32, len(t.slots))
 	copy(t.slots, old)
-	for n := len(t.slots) - 1; n > 0; n-- {
+	for n := len(t.slots) - 1; n > 0; n-- { // slot 0 stays unused, because 0 ends a chain
 		chain := &t.free
 		if n < len(old) {
 			chain = t.chain(old[n].id)

@@ -15,10 +15,11 @@ const (
 	retainingFormat = 2 // adds the age of runs and the retention state of topics
 
 	legacyRunHead = 8 // length and checksum before a run in a data file
+	blockHead     = 4 // length before a block of a snapshot
 )
 
-func isLegacy(first []byte) bool {
-	return len(first) > 0 && (first[0] == plainFormat || first[0] == retainingFormat)
+func isLegacy(firstBlock []byte) bool {
+	return len(firstBlock) > 0 && (firstBlock[0] == plainFormat || firstBlock[0] == retainingFormat)
 }
 
 // readLegacyState reads a snapshot whose first block has been read.
@@ -37,17 +38,17 @@ func readLegacyState(first []byte, in io.Reader, index uint64, file string) (*st
 	if r.Bad {
 		return nil, errMalformed
 	}
-	at := wal.Place{File: file, Offset: 4 + int64(len(first))}
+	at := wal.Place{File: file, Offset: blockHead + int64(len(first))}
 	for _, t := range topics {
 		for i, listed := range t.runTable.runs {
-			if listed.legacyChecksum {
+			if listed.legacyChecksum { // the run is in a data file; each of the others is the next block of the snapshot
 				continue
 			}
 			b, err := readBlock(in)
 			if err != nil {
 				return nil, err
 			}
-			at.Offset += 4
+			at.Offset += blockHead
 			r := newReader(b)
 			if t.runTable.runs[i], _ = r.describeRun(listed.first, at); r.Bad || t.runTable.runs[i].count != listed.count {
 				return nil, errMalformed
@@ -67,7 +68,7 @@ func (t *topicState) readLegacyIndex(r *reader, format byte) {
 	for range r.count(3) {
 		first, count := r.Uint(), min(r.Uint(), math.MaxInt32)
 		one := &run{first: first, end: first + count, count: int(count), needed: int(count)}
-		if file := r.Uint(); file > 0 {
+		if file := r.Uint(); file > 0 { // 0 means that the messages follow in the snapshot itself
 			one.at = wal.Place{File: fmt.Sprintf("data/%09d.dat", file), Offset: int64(r.Uint()) + legacyRunHead}
 			one.length, one.legacyChecksum = int(min(r.Uint()-legacyRunHead, largestBlock)), true
 			if format == retainingFormat {

@@ -40,7 +40,8 @@ func (t *Topic) dropNumbers(numbers []uint64) error {
 // dropSpans drops ranges of messages that wait in the topic. The locks of lockToPropose are held.
 func (t *Topic) dropSpans(spans []span) { t.changeHeader(kindDropWaiting, t.appendDrop(nil, spans)) }
 
-// appendDrop appends the fields of a kindDropWaiting record. Spans at the front of the queue become a single number.
+// appendDrop appends the fields of a kindDropWaiting record: a number through which all waiting messages are dropped,
+// and further spans. A span that no waiting message precedes is folded into that number.
 func (h *header) appendDrop(b []byte, spans []span) []byte {
 	through := h.released
 	for ; len(spans) > 0 && h.count(through+1, spans[0].from) == 0; spans = spans[1:] {
@@ -50,8 +51,7 @@ func (h *header) appendDrop(b []byte, spans []span) []byte {
 }
 
 // Pick returns an iterator that reads and removes wanted messages from anywhere in the channel's backlog; the others
-// keep their order. Topic.Move can also finish the latest batch. The caller ensures that nothing is delivered
-// meanwhile.
+// keep their order. The caller ensures that nothing is delivered meanwhile.
 func (c *Cursor) Pick(wants func(*message.Message) bool) Picking {
 	p := picker{topic: c.topic, deliveryOrder: c.deliveryOrder(), wants: wants}
 	return func(n, maxBytes int) ([]message.Message, func() error, error) {
@@ -59,12 +59,13 @@ func (c *Cursor) Pick(wants func(*message.Message) bool) Picking {
 		if len(batch) == 0 || c.halted.Load() {
 			return nil, nil, err
 		}
+		// Only messages behind the cursor's position can be finished one by one.
 		if err := c.passOver(slices.Max(numbers)+1, c.keepTurns); err != nil {
 			return nil, nil, err
 		}
 		c.topic.mu.Lock()
 		defer c.topic.mu.Unlock()
-		c.picked = make(map[message.ID]uint64, len(batch))
+		c.picked = make(map[message.ID]uint64, len(batch)) // lets Topic.Move finish these messages by id
 		for i := range batch {
 			c.picked[batch[i].ID] = numbers[i]
 		}
@@ -96,6 +97,7 @@ func (c *Cursor) Release(wants func(*message.Message) bool, n int) (released int
 		if len(batch) == 0 || c.halted.Load() {
 			return released, err
 		}
+		// The cursor stores due times only for messages behind its position.
 		if err := c.passOver(slices.Max(numbers)+1, c.keepTurns); err != nil {
 			return released, err
 		}
@@ -111,8 +113,8 @@ func (c *Cursor) Release(wants func(*message.Message) bool, n int) (released int
 func (c *Cursor) makeDue(p pending) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	if _, isAside := c.aside.get(p.number); isAside { // the channel notices, and reads its keys again
-		c.rewind()
+	if _, isAside := c.aside.get(p.number); isAside {
+		c.rewind() // moves all set-aside messages to c.redeliver, from which the channel reads them again
 	}
 	for i := range c.front {
 		if c.front[i].number == p.number {
@@ -174,10 +176,10 @@ func (c *Cursor) passSome(to uint64, keep func([]pending)) (more bool) {
 	end := min(to, c.next+passStep)
 	deferred := c.keepDeferred(end)
 	var passed []pending
-	for from, to := range t.undropped(c.next, end) {
-		passed = append(passed, consecutive(from, to)...)
+	for spanFrom, spanEnd := range t.undropped(c.next, end) {
+		passed = append(passed, consecutive(spanFrom, spanEnd)...)
 	}
-	passed = slices.DeleteFunc(passed, func(p pending) bool {
+	passed = slices.DeleteFunc(passed, func(p pending) bool { // keepDeferred has already queued its messages
 		_, found := slices.BinarySearchFunc(deferred, p.number, byNumber)
 		return found
 	})
@@ -199,8 +201,9 @@ func (c *Cursor) keepTurns(passed []pending) {
 	}
 }
 
-// SkipUnseen lets a replay that starts at a sequence number skip the messages that a channel gave back undelivered. It
-// finishes the earlier ones that are due, and counts the later ones as staying. With preview it only counts.
+// SkipUnseen applies a replay from the sequence number start to the messages that wait behind the cursor's position but
+// have never reached a consumer. It finishes those before start, unless they are deferred, and counts those from start
+// on as staying. With preview it only counts.
 func (c *Cursor) SkipUnseen(start uint64, preview bool) (skipped, staying int64) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()

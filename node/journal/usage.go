@@ -24,12 +24,18 @@ func (r *Replica) Usage() map[string]Usage {
 }
 
 func (u Usage) plus(other Usage) Usage {
-	oldest := min(cmp.Or(u.OldestRetained, other.OldestRetained), cmp.Or(other.OldestRetained, u.OldestRetained))
-	return Usage{u.Unfinished + other.Unfinished, u.Retained + other.Retained, u.RetainedMessages + other.RetainedMessages, oldest}
+	u.Unfinished += other.Unfinished
+	u.Retained += other.Retained
+	u.RetainedMessages += other.RetainedMessages
+	if other.OldestRetained != 0 && (u.OldestRetained == 0 || other.OldestRetained < u.OldestRetained) {
+		u.OldestRetained = other.OldestRetained
+	}
+	return u
 }
 
 // usage estimates the bytes of the topic's unfinished messages and of those that are only retained. n is from t.need.
 func (t *topicState) usage(n *need) (u Usage) {
+	// The retained messages are the finished ones with numbers in [oldest, n.unread).
 	oldest, _ := n.nextUndropped(n.oldestKept(n.unread))
 	u.RetainedMessages = max(0, n.count(oldest, n.unread)-n.unfinishedIn(oldest, n.unread))
 	for _, r := range t.runTable.all() {
@@ -37,7 +43,7 @@ func (t *topicState) usage(n *need) (u Usage) {
 		u.Unfinished += unfinished
 		if u.RetainedMessages > 0 && r.end > oldest && r.first < n.unread {
 			u.Retained += r.bytesFor(n.neededIn(r.first, r.end)) - unfinished
-			u.OldestRetained = cmp.Or(u.OldestRetained, r.oldest, r.newest)
+			u.OldestRetained = cmp.Or(u.OldestRetained, r.oldest, r.newest) // the first time that is known
 		}
 	}
 	return u

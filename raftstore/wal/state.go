@@ -95,15 +95,23 @@ func (s *Store) openState() (saved savedState, err error) {
 	if s.o.ReadOnly {
 		return saved, nil
 	}
-	_ = s.state.file.Reserve(0, 2*slotSize)                              // the file may have been truncated
-	err = s.state.writeSlot(newest.version, newest.version, newest.data) // readable data may not be on disk yet
-	if err == nil && saved.Mirrored && !copies.allAre(newest) {
-		err = s.state.writeSlot(newest.version+1, newest.version, newest.data)
+	return saved, s.rewriteState(&copies, saved.Mirrored)
+}
+
+// rewriteState writes the newest copy back to its slot, because data that can be read may not be on disk yet. If the
+// state is mirrored, that is, kept in both slots, it also repairs the other slot.
+func (s *Store) rewriteState(copies *stateCopies, mirrored bool) error {
+	_ = s.state.file.Reserve(0, 2*slotSize) // the file may have been truncated
+	newest := copies.newest()
+	ownSlot, otherSlot := newest.version%2, (newest.version+1)%2
+	err := s.state.writeSlot(ownSlot, newest.version, newest.data)
+	if err == nil && mirrored && !copies.allAre(newest) {
+		err = s.state.writeSlot(otherSlot, newest.version, newest.data)
 	}
 	if err != nil {
-		return saved, err
+		return err
 	}
-	return saved, s.o.Disk.SyncDir(dir)
+	return s.o.Disk.SyncDir(s.logDir())
 }
 
 var errStateLost = fmt.Errorf("%w: file %s cannot be read", ErrDamaged, stateName)
@@ -112,7 +120,7 @@ var errStateLost = fmt.Errorf("%w: file %s cannot be read", ErrDamaged, stateNam
 // vote.
 func (s *Store) mustKeepVote() bool { return s.o.Member && !s.o.ReadOnly && !s.o.Salvage }
 
-// createState prepares the file of a new log.
+// createState prepares the state file of a new log. If there are snapshots already, an earlier log was lost.
 func (s *Store) createState(dir string) error {
 	if len(s.snapshots) > 0 {
 		s.reportDamage("the log is missing, going on from the last snapshot")
@@ -186,7 +194,7 @@ func (all *stateCopies) allAre(want stateCopy) bool {
 // hasDamage reports whether a copy of the state is broken in a way that a crash cannot explain. A torn write leaves
 // each sector whole, so a torn copy begins exactly like the newest version, or names a version next to it.
 func (all *stateCopies) hasDamage(newest stateCopy, mirrored bool) bool {
-	maxAge := uint64(2)
+	maxAge := uint64(2) // how many versions a torn copy may lag; unmirrored, a slot gets only every second version
 	if mirrored {
 		maxAge = 1
 	}
@@ -196,9 +204,9 @@ func (all *stateCopies) hasDamage(newest stateCopy, mirrored bool) bool {
 		case c.data != nil:
 			return false
 		case c.version == newest.version && bytes.Equal(c.sector[:slotHead], newest.sector[:slotHead]):
-			return !bytes.Equal(c.sector[:n], newest.sector[:n])
+			return !bytes.Equal(c.sector[:n], newest.sector[:n]) // a crash cannot write a head without its sector
 		case c.version == newest.version && n < sectorSize:
-			return bytes.Equal(c.sector[slotHead:n], newest.data) // only its head differs
+			return bytes.Equal(c.sector[slotHead:n], newest.data) // the same data must have the same length and checksum
 		}
 		return c.version > newest.version+1 || c.version+maxAge < newest.version
 	})
@@ -217,7 +225,7 @@ func (f *stateFile) write(saved savedState) error {
 	err = f.writeSlot(next, next, data)
 	if err == nil {
 		f.unmirrored = false
-		f.version = next // so that the next write begins with the second slot, which may be torn
+		f.version = next // if the following write tears its slot, the next version goes there first and spares this one
 		err = f.writeSlot(next+1, next, data)
 	}
 	f.unconfirmed = err != nil
@@ -237,7 +245,7 @@ func (f *stateFile) writeSlot(turn, version uint64, data []byte) error {
 			continue
 		}
 		err := f.writeCopy(b, int64(turn%2)*slotSize+offset)
-		if err == nil && f.unmirrored {
+		if err == nil && f.unmirrored { // no other slot has the state, so a crash must not tear both copies
 			err = f.file.Sync()
 		}
 		if err != nil {

@@ -34,7 +34,9 @@ func (s *journalSpace) cramped() bool { return s.replicas != nil && s.replicas.C
 // short of space, it pretends that this disk is too, so that the leader refuses large topics for them.
 func (s *journalSpace) sharedSpace() (free, reserve int64) {
 	free, reserve = s.Space()
-	if s.cramped() && free >= reserve { // their disks may have other sizes and other topics
+	if s.cramped() && free >= reserve {
+		// The other disks may differ in size and topics, so their numbers do not apply here. This value lies midway
+		// between the reserve, where refusals begin, and half of it, where all topics are refused.
 		free = reserve * 3 / 4
 	}
 	return free, reserve

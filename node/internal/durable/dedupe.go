@@ -18,8 +18,8 @@ func (s *stream) PublishOnce(batch []message.Message) (queue.Once, error) {
 		return queue.Once{Stored: batch}, s.stored.Publish(batch)
 	}
 	result, err := w.Publish(batch, s.stored.Publish)
-	if errors.Is(err, dedupe.ErrHistory) { // as during a repair; a batch that is known not to be stored is tried again
-		err = fmt.Errorf("%w: %w", queue.ErrNoJournal, err)
+	if errors.Is(err, dedupe.ErrHistory) { // the recent ids cannot be read, for example during a repair
+		err = fmt.Errorf("%w: %w", queue.ErrNoJournal, err) // tells callers that nothing was stored, so a retry is safe
 	}
 	return queue.Once(result), err
 }

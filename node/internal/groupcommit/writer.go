@@ -14,8 +14,8 @@ type Group struct {
 	Messages int
 }
 
-// isAsLargeAs is true if either count is reached. The same clients come back as fewer waiters if they use fewer topics,
-// and with fewer messages if their batches differ.
+// isAsLargeAs reports whether g has as many waiters or as many messages as other. One count is enough, because the same
+// clients may next publish to fewer topics, which makes fewer waiters, or in smaller batches.
 func (g Group) isAsLargeAs(other Group) bool {
 	return g.Waiters >= other.Waiters || other.Messages > 0 && g.Messages >= other.Messages
 }
