@@ -48,8 +48,9 @@ func (a *Admin) Record(e AuditEntry) {
 	a.share(e)
 }
 
-// RecordStopped adds a change to the event file of a stopped node, which passes it on when it starts. It creates no file, because the
-// caller may be another user than the node.
+// RecordStopped adds a change to the event file of a stopped node, which passes it on when it starts. It creates no
+// file, because the caller may be another user than the node. It also skips a file in a newer format, and one without
+// an entry to take the node's name from.
 func RecordStopped(disk files.System, file string, e AuditEntry) error {
 	l := auditLog{disk: files.On(disk), file: file, log: slog.New(slog.DiscardHandler)}
 	if err := l.load(); err != nil || l.file == "" || len(l.entries) == 0 {
@@ -110,7 +111,8 @@ func (a *Admin) recordRequest(req *http.Request, act Action, result Result) {
 // nil. It skips the log for in-process calls, which Do logs itself. Calls from other nodes are logged, because any
 // client could pose as one; mergeLogs removes the duplicates.
 func (a *Admin) Execute(req *http.Request, act Action, execute func() (answer any, err error)) (any, error) {
-	if a = a.orWrapper(req); a == nil || req.RemoteAddr == nodehttp.LocalCaller || a.createsKnownName(act) {
+	a = a.orWrapper(req) // the RecordChanges middleware may supply the Admin
+	if a == nil || req.RemoteAddr == nodehttp.LocalCaller || a.createsKnownName(act) {
 		return execute()
 	}
 	if about := actions[act.Kind].about; act.Nodes == nil && (about == ofNode || about == ofClient || act.Kind == SetOption) {

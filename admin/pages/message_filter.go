@@ -30,9 +30,9 @@ func parseFilter(line string) url.Values {
 			value = unquoted
 		}
 		switch end := strings.IndexAny(value, "/:"); {
-		case name == "case":
+		case name == "case": // filterTerm matches only case:any
 			q.Set("ignore_case", "true")
-		case (name == "topic" || name == "channel") && end >= 0:
+		case (name == "topic" || name == "channel") && end >= 0: // TOPIC/CHANNEL or TOPIC:CHANNEL
 			q.Add("topic", value[:end])
 			q.Set("channel", value[end+1:])
 		case name == "topic" || name == "node" || name == "text":

@@ -22,7 +22,7 @@ import (
 func typedPoint(req *http.Request) string { return strings.TrimSpace(req.FormValue("since")) }
 
 // previewReplay offers the points that a replay can start from, each with its number of messages. A custom point comes
-// first. The previews run concurrently, because an unreachable node delays each of them.
+// first.
 func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 	form.Choices = choices(form.From, "15m", "in the last 15 minutes", "1h", "in the last hour", "6h", "in the last 6 hours", "24h", "in the last day", "start", "at any time (all retained messages)")
 	text, now := typedPoint(v.req), v.now()
@@ -42,17 +42,7 @@ func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 	} else if text != "" {
 		form.Since, form.Problem = text, fmt.Sprintf("%q %v.", text, err)
 	}
-	previews, errs := make([]api.Replay, len(form.Choices)), make([]error, len(form.Choices))
-	var asked sync.WaitGroup
-	for i := range form.Choices {
-		asked.Go(func() {
-			previews[i], errs[i] = p.Admin.PreviewReplay(v.ctx(), form.Topic, form.Channel, form.Choices[i].Value)
-		})
-	}
-	asked.Wait()
-	for i := range form.Choices {
-		form.Choices[i].Name += ": " + plural(previews[i].Again, "message")
-	}
+	previews, errs := p.previewChoices(v, form)
 	if custom && errs[0] != nil && !errors.Is(errs[0], admin.ErrNotRetained) { // such as an id that no node has
 		form.Since, form.Problem = text, fmt.Sprintf("%q cannot be used: the node %v.", text, errs[0])
 		form.Choices, previews, errs = form.Choices[1:], previews[1:], errs[1:]
@@ -66,4 +56,21 @@ func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 		}
 	}
 	return cmp.Or(errs...)
+}
+
+// previewChoices previews a replay for each choice of the form, and adds the number of messages to its name. The
+// previews run concurrently, because an unreachable node delays each of them.
+func (p *Pages) previewChoices(v *visit, form *confirmation) ([]api.Replay, []error) {
+	previews, errs := make([]api.Replay, len(form.Choices)), make([]error, len(form.Choices))
+	var asked sync.WaitGroup
+	for i := range form.Choices {
+		asked.Go(func() {
+			previews[i], errs[i] = p.Admin.PreviewReplay(v.ctx(), form.Topic, form.Channel, form.Choices[i].Value)
+		})
+	}
+	asked.Wait()
+	for i := range form.Choices {
+		form.Choices[i].Name += ": " + plural(previews[i].Again, "message")
+	}
+	return previews, errs
 }

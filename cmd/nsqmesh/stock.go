@@ -46,7 +46,7 @@ func parseNsqd(args, environ []string, stderr io.Writer) (*Options, error) {
 		return o, err
 	}
 	for _, address := range o.portsOfOtherDaemons() {
-		if slices.Contains(o.OptionalAddresses, *address) {
+		if slices.Contains(o.OptionalAddresses, *address) { // a default that the user has not asked for
 			*address = ""
 		}
 	}

@@ -59,14 +59,17 @@ func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdi
 		return err
 	}
 	cluster.NoteLimited(list.Coverage, std)
-	rows, absent, failed := nodeRows(list.Nodes), []cluster.Absent{}, c.Missing(ctx, list.Coverage)
-	failed = slices.DeleteFunc(failed, func(err error) bool {
-		a, is := errors.AsType[cluster.Absent](err)
-		if is {
+	rows, absent := nodeRows(list.Nodes), []cluster.Absent{}
+	var failed []error
+	for _, err := range c.Missing(ctx, list.Coverage) {
+		a, isAbsent := errors.AsType[cluster.Absent](err)
+		if isAbsent {
 			absent = append(absent, a)
 		}
-		return is && a.Harmless()
-	})
+		if !isAbsent || !a.Harmless() {
+			failed = append(failed, err)
+		}
+	}
 	table := nodeTable(rows, absent, cli.NewPaint(std.Out, std.Environ))
 	return cmp.Or(table.Show(std, map[string]any{"nodes": rows, "absent": absent}, "no nodes"), healthError(rows, failed))
 }

@@ -218,7 +218,7 @@ func (p *Producer) new(c command, topic string, delay time.Duration, body []byte
 // call starts a publish and waits for the result.
 func (p *producer) call(m *publish) error {
 	if m.ctx.Done() != nil {
-		m.copyBodies()
+		m.copyBodies() // if ctx ends first, the caller may reuse its buffers while m is still queued
 	}
 	err := p.begin(m)
 	if err != nil {
@@ -267,7 +267,7 @@ func (p *producer) begin(m *publish) error {
 		}
 		select {
 		case <-x.failedOver:
-			p.current.CompareAndSwap(x, nil) // it may have become current after its end
+			p.current.CompareAndSwap(x, nil) // open may have made x current after the failover had cleared p.current
 		case <-m.ctx.Done():
 			return m.ctx.Err()
 		}
@@ -285,6 +285,7 @@ func (p *producer) pipeFor(m *publish) (*pipe, error) {
 		if err != nil || p.roundRobin.Load() {
 			return x, err
 		}
+		// Use p.current rather than x, because another caller may have set it first.
 	}
 }
 
@@ -383,7 +384,7 @@ func (p *producer) onReport(r *watch.Report) {
 		}
 		listed[address] = true
 	}
-	if !r.Stock && !p.fixed {
+	if !r.Stock && !p.fixed { // a stock lookup may not know all nodes, and addresses given to NewProducer must stay
 		p.nodes = slices.DeleteFunc(p.nodes, func(n *node) bool {
 			if !listed[n.address] {
 				go n.close()
@@ -432,7 +433,8 @@ func (p *producer) confirm(list []*publish) {
 	}
 }
 
-// fail ends publishes with an error. It does not wait for the program to take the answers, which may itself be waiting to publish.
+// fail ends publishes with an error. It uses a goroutine, because the program that must receive the results may itself
+// be blocked in a publish.
 func (p *producer) fail(list []*publish, err error) {
 	if len(list) == 0 {
 		return

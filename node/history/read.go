@@ -16,7 +16,9 @@ func (k *Keeper) Read(names []string, day bool, points int) api.History {
 	defer k.mu.Unlock()
 	now, steps, stepLength, age := k.now, int64(hourSteps), step, time.Since(k.sampled)
 	if day {
-		now, steps, stepLength, age = k.now/dayFactor-1, daySteps, dayStep, age+time.Duration(k.now%dayFactor)*step
+		steps, stepLength = daySteps, dayStep
+		now = k.now/dayFactor - 1 // the last of the day's steps that is complete
+		age += time.Duration(k.now%dayFactor) * step
 	}
 	stepsPerPoint := int64(1)
 	if points > 0 {
@@ -27,7 +29,7 @@ func (k *Keeper) Read(names []string, day bool, points int) api.History {
 	for i, name := range names {
 		columns := make([][]int64, maxFields)
 		for field := range columns {
-			columns[field] = slices.Repeat([]int64{-1}, int(n))
+			columns[field] = slices.Repeat([]int64{-1}, int(n)) // -1 marks a point without a sample
 		}
 		s := k.series(name)
 		t := &s.hour
@@ -35,7 +37,7 @@ func (k *Keeper) Read(names []string, day bool, points int) api.History {
 			t = &s.day
 		}
 		t.each(now+1-steps, func(moment int64, v *values) {
-			if at := n - 1 - (now-moment)/stepsPerPoint; at >= 0 && at < n {
+			if at := n - 1 - (now-moment)/stepsPerPoint; at >= 0 && at < n { // the last point ends now
 				for field := range columns {
 					columns[field][at] = merge(field, columns[field][at], v[field])
 				}
@@ -127,9 +129,10 @@ func (k *Keeper) Trends() api.Trends {
 
 // trend sums the counters of the last trendSpan, and finds how long ago a message was last finished.
 func (s *series) trend(now int64) (t api.Trend) {
-	from, steps, lastFinish, firstDepth := now+1-int64(trendSpan/step), int64(0), int64(-1), int64(-1)
+	from := now + 1 - int64(trendSpan/step)
+	var steps, lastFinish, firstDepth int64 = 0, -1, -1
 	s.hour.each(now+1-hourSteps, func(moment int64, v *values) {
-		if lastFinish < 0 || v[out] > 0 {
+		if lastFinish < 0 || v[out] > 0 { // if nothing was finished, the idle time counts from the first sample
 			lastFinish = moment
 		}
 		if moment < from {
@@ -142,6 +145,8 @@ func (s *series) trend(now int64) (t api.Trend) {
 		t.In, t.Out, t.Requeues, t.Timeouts = t.In+v[in], t.Out+v[out], t.Requeues+v[requeues], t.Timeouts+v[timeouts]
 		t.Lost += v[lost]
 	})
-	t.SpanMs, t.IdleMs, t.Grown = steps*step.Milliseconds(), (now-lastFinish)*step.Milliseconds(), s.hour.last[depth]-firstDepth
+	t.SpanMs = steps * step.Milliseconds()
+	t.IdleMs = (now - lastFinish) * step.Milliseconds()
+	t.Grown = s.hour.last[depth] - firstDepth
 	return t
 }

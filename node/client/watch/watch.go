@@ -73,14 +73,14 @@ func (g *group) run(ctx context.Context) {
 func (g *group) askLookups(ctx context.Context, requests []request) (watched *lookup, answered bool) {
 	due := g.watching
 	betweenPolls := time.Now().Before(g.nextPoll)
-	if betweenPolls {
+	if betweenPolls { // stock lookups are polled early only for the watchers that ask now
 		due = nil
 		for _, r := range requests {
 			due = append(due, r.watcher)
 		}
 	}
 	if len(requests) > 0 {
-		g.token = ""
+		g.token = "" // those watchers need the full state, not the changes since the last answer
 	}
 	silent := false
 	for range g.lookups {
@@ -103,10 +103,11 @@ func (g *group) askLookups(ctx context.Context, requests []request) (watched *lo
 	case !answered:
 		g.nextPoll = time.Time{}
 		if silent {
-			g.adaptTimeout(g.answerTimeout)
+			g.adaptTimeout(g.answerTimeout) // doubles the timeout, in case the lookups are only slow
 		}
 	case !betweenPolls:
-		g.nextPoll = time.Now().Add(max(minPause, time.Duration(float64(g.poll)*(1+g.jitter*(rand.Float64()-0.5)))))
+		jittered := float64(g.poll) * (1 + g.jitter*(rand.Float64()-0.5))
+		g.nextPoll = time.Now().Add(max(minPause, time.Duration(jittered)))
 	}
 	return nil, answered
 }
