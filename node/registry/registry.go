@@ -218,7 +218,7 @@ func (r *Registry) remove(k string) {
 func (r *Registry) write(k string, e entry) {
 	e.version = r.own.version + 1
 	now := r.clock.now()
-	// A name is on disk only while it is kept for a departed node, so the change that ends this must be saved too.
+	// A kindName entry is saved only while it stands in for a departed node. Replacing a saved one must reach the disk.
 	mustSave := persistent(k, e) || k[0] == kindName && persistent(k, r.own.entries[k])
 	r.own.set(k, e)
 	r.entryChanged(r.own, k, e)
@@ -227,7 +227,7 @@ func (r *Registry) write(k string, e entry) {
 	}
 	if k[0] == kindDelete && !e.deleted {
 		r.deletes = append(r.deletes, ownDelete{k, e.version, now})
-		r.clock.schedule(now + appliedLife)
+		r.clock.schedule(now + appliedLife) // when forgetDeletes may remove it
 	}
 }
 

@@ -104,17 +104,17 @@ func (g *group) status(nodes map[string]Node) Journal {
 		j.Role = RoleLeader
 	}
 	awaitsLeader := st.Leader == "" && st.Unapplied && !st.CaughtUp
-	j.Unread = awaitsLeader || leads && !s.delivering
+	j.Unread = awaitsLeader || leads && !s.delivering // this node may not know all topics in the log yet
 	alive := j.describeReplicas(st, nodes, leads)
-	reachable := j.Leader != "" && 2*alive > voters(st)
-	j.Majority = reachable && g.isEstablished(st)
+	mostAlive := 2*alive > voters(st)
+	j.Majority = mostAlive && j.Leader != "" && g.isEstablished(st)
 	switch {
 	case time.Since(time.Unix(s.Since, 0)) < gossipDelay && voters(st) < s.Replicas:
 		j.Warnings = []string{"it is being created"}
-	case !reachable && 2*alive > voters(st): // recovery is not advised here, because it would deliver everything twice
+	case mostAlive && j.Leader == "": // recovery is not advised here, because it would deliver everything twice
 		j.Waiting = s.replica.Unfinished()
 		j.warn("no leader, although %d of %d replicas are on live nodes; if that lasts, the logs of those nodes say why", alive, s.Replicas)
-	case !reachable:
+	case !mostAlive:
 		j.Waiting = s.replica.Unfinished()
 		j.warn("no majority: %d of %d replicas can be used, so nothing can be published to it or delivered; if the others are damaged or lost for good: "+
 			"nsqmesh journal recover %s", alive, s.Replicas, s.ID)
@@ -166,13 +166,20 @@ func (j *Journal) describeReplicas(st raftstore.MemberStatus, nodes map[string]N
 			j.Lag = max(j.Lag, m.Lag)
 		}
 		moving := !m.Voter && voters(st) >= j.Replicas // an extra replica, on which nothing depends yet
-		if problem != "" && !moving && (leads || !node.Alive || damaged) {
+		canJudge := leads || !node.Alive || damaged    // a follower has only gossip to go by
+		if problem != "" && !moving && canJudge {
 			j.warn("the replica on %s %s", c.Node, problem)
 		}
 	}
-	if !leads {
-		return alive
+	if leads {
+		j.assessRisk(st, nodes, inStep, zones)
 	}
+	return alive
+}
+
+// assessRisk records whether the loss of one node or one zone would stop the journal. inStep counts the replicas that
+// are in step with the leader, and zones counts them by zone.
+func (j *Journal) assessRisk(st raftstore.MemberStatus, nodes map[string]Node, inStep int, zones map[string]int) {
 	survives := func(loss int) bool { return 2*(inStep-loss) > voters(st) }
 	j.Missing, j.AtRisk = max(0, j.Replicas-inStep), !survives(1)
 	for _, zone := range slices.Sorted(maps.Keys(zones)) {
@@ -181,7 +188,6 @@ func (j *Journal) describeReplicas(st raftstore.MemberStatus, nodes map[string]N
 			j.warn("%d of its replicas are in zone %s, whose loss would stop it", zones[zone], strings.Trim(zone, "/"))
 		}
 	}
-	return alive
 }
 
 // problemOf says why a member would not help its leader's group to survive a loss, or returns "".
@@ -243,7 +249,7 @@ func (r *Replicas) CatchingUp() bool {
 func (g *group) lags(uptime time.Duration) bool {
 	s := g.currentState()
 	if s.member == nil {
-		return s.isUsable()
+		return s.isUsable() // a usable replica is still being opened; any other is not worth waiting for
 	}
 	st, nodes := s.member.Status(), g.r.nodes()
 	if st.Leader != "" {

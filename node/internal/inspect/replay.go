@@ -90,7 +90,9 @@ func newHistoryCall(maxMsgSize int64) peers.Call[question, answer] {
 // answerHistory serves a node's request to replay a channel or to read a topic's retained messages, from the journals
 // that this node leads. Errors travel inside the answer.
 func (in *Inspector) answerHistory(_ context.Context, q question) (a answer, _ error) {
-	a.Copies = in.o.Copies(q.Topic) // first, so that the asker retries a journal whose leader changes now
+	// The asker retries journals that are in a.Copies but in nobody's a.Journals. The replicas are listed first, so that
+	// this includes a journal whose leader changes during the call.
+	a.Copies = in.o.Copies(q.Topic)
 	var skip []string
 	for _, name := range q.Without {
 		skip = append(skip, in.localName(name))
@@ -137,8 +139,9 @@ func (in *Inspector) askHolders(ctx context.Context, q question, alone bool, tak
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	began, limits := time.Now(), in.o.Policies().For(q.Topic)
-	someRetainNothing, someSucceeded := false, limits.Retains()
-	covered := peers.Cover(ctx, began.Add(historyTimeout-lastRound), func(c *peers.Coverage) bool {
+	someRetainNothing, someSucceeded := false, false
+	hasNoHistory := func() bool { return someRetainNothing && !someSucceeded && !limits.Retains() }
+	covered := peers.Cover(ctx, began.Add(historyTimeout-lastRound), func(c *peers.Coverage) (mayRetry bool) {
 		q.Waited, q.Without = time.Since(began), c.Answered // a replay must not move a journal twice
 		holders := in.o.Peers.Holders(q.Topic).Where(func(m peers.Member) bool { return m.Self || !alone })
 		answers, missing := in.historyCall.AskAll(ctx, in.o.Peers, holders, q)
@@ -146,11 +149,12 @@ func (in *Inspector) askHolders(ctx context.Context, q question, alone bool, tak
 		for _, a := range answers {
 			take(a.From, a.Value)
 			c.Add(a.From, a.Value.Journals, a.Value.Copies)
-			someRetainNothing, someSucceeded = someRetainNothing || a.Value.NotRetained, someSucceeded || a.Value.err() == nil
+			someRetainNothing = someRetainNothing || a.Value.NotRetained
+			someSucceeded = someSucceeded || a.Value.err() == nil
 		}
-		return !alone && (someSucceeded || !someRetainNothing)
+		return !alone && !hasNoHistory()
 	})
-	if alone || someRetainNothing && !someSucceeded { // then no other node has anything to add
+	if alone || hasNoHistory() { // then no other node has anything to add
 		return map[string]error{}
 	}
 	return in.uncovered(covered, q.Topic)
@@ -230,8 +234,9 @@ func (in *Inspector) replayHere(t *queue.Topic, q question, skip []string, a *an
 		return err
 	}
 	c := t.FindChannel(r.Channel)
-	if c != nil && r.New { // leave the channel as it is; the preview only names the journals that this answer covers
-		_, a.Journals, _ = durable.Of(t).Replay(c, point, true, skip...)
+	if c != nil && r.New { // r.New leaves an existing channel alone, but the answer must still name its journals
+		const preview = true
+		_, a.Journals, _ = durable.Of(t).Replay(c, point, preview, skip...)
 		return nil
 	}
 	if c == nil {
@@ -245,7 +250,8 @@ func (in *Inspector) replayHere(t *queue.Topic, q question, skip []string, a *an
 		in.o.Created(r.Topic)
 	}
 	moved, journals, err := durable.Of(t).Replay(c, point, r.Preview, skip...)
-	if a.Journals = journals; !a.Created {
+	a.Journals = journals
+	if !a.Created { // a new channel keeps the count from PreviewNew
 		a.Moved = moved
 	}
 	if err == nil && !r.Preview {
@@ -270,17 +276,19 @@ type Page struct {
 
 // History reads a page of a topic's retained messages from all nodes, or from this one alone.
 func (in *Inspector) History(ctx context.Context, topic string, r Reading, alone bool) (Page, error) {
-	pages, nodes := map[string]durable.Page{}, map[string]string{}
-	err, answered := queue.ErrTopicNotFound, map[string]error{}
+	pages, nodes := map[string]durable.Page{}, map[string]string{} // by journal: its page, and who sent it
+	answered := map[string]error{}                                 // by node that retains the topic
+	whyNone := queue.ErrTopicNotFound
 	missing := in.askHolders(ctx, question{Topic: topic, Reading: &r}, alone, func(h peers.Member, a answer) {
 		switch failed := a.err(); {
 		case errors.Is(failed, ErrNotRetained):
-			err = failed
+			whyNone = failed
 		case !errors.Is(failed, queue.ErrTopicNotFound):
 			answered[h.Name] = failed
 		}
 		for _, p := range a.Pages {
-			if known, found := pages[p.Journal]; !found || known.Next < p.Next { // a node that was cut off may not know yet that another one leads
+			// A stale leader may answer for the same journal, so keep the page that reaches further.
+			if known, found := pages[p.Journal]; !found || known.Next < p.Next {
 				pages[p.Journal] = p
 				nodes[p.Journal] = h.Producer().RemoteAddress
 			}
@@ -292,7 +300,7 @@ func (in *Inspector) History(ctx context.Context, topic string, r Reading, alone
 		}
 	}
 	if len(answered)+len(missing) == 0 {
-		return Page{}, err
+		return Page{}, whyNone
 	}
 	all := joinPages(pages, nodes, r.Most)
 	for name, position := range r.Places { // journals that gave no page keep their position

@@ -152,13 +152,14 @@ func (in *Intents) ApplyCreate(ctx context.Context, topic, channel string) error
 		return nil
 	}
 	in.Channels.created(topic, channel)
-	if in.Local.Find(topic, channel) == nil || !in.inCatalog(topic, channel) {
+	exists := in.Local.Find(topic, channel) == nil
+	if exists || !in.inCatalog(topic, channel) {
 		return nil
 	}
 	if err := in.o.Catalog.ReadBarrier(ctx); err != nil { // even if this node lacks the topic, which the next publish may create
 		return err
 	}
-	in.Channels.created(topic, channel)
+	in.Channels.created(topic, channel) // try again, now that the create has arrived
 	return nil
 }
 
@@ -184,8 +185,8 @@ func (in *Intents) Delete(ctx context.Context, i registry.Intent) error {
 // deleteAfterCatchUp deletes a queue after the caller has synced with the other nodes, with the result catchUpErr.
 // NSQ's tools repeat a delete on every port, so a queue that was already deleted through another port is no error.
 func (in *Intents) deleteAfterCatchUp(ctx context.Context, i registry.Intent, catchUpErr error) error {
-	notFound := in.find(ctx, i.Topic, i.Channel)
-	if notFound == nil { // the queue exists
+	findErr := in.find(ctx, i.Topic, i.Channel)
+	if findErr == nil {
 		in.Local.Refresh(i.Topic) // this node may have created it a moment ago
 		holders := in.peers.Holders(i.Topic).Where(func(m peers.Member) bool { return m.Self || !IsAlone(ctx) })
 		if err := in.change(ctx, i); err != nil {
@@ -197,14 +198,14 @@ func (in *Intents) deleteAfterCatchUp(ctx context.Context, i registry.Intent, ca
 	earlier, wasDeleted := in.registry.Deleted(i.Topic, i.Channel)
 	samePort := earlier.ByNsqd == i.ByNsqd && earlier.Stamp.Node == in.registry.ID()
 	switch {
-	case errors.Is(notFound, peers.ErrNoQuorum):
-		return notFound
+	case errors.Is(findErr, peers.ErrNoQuorum):
+		return findErr
 	case catchUpErr != nil:
 		return fmt.Errorf("%w: this node knows no such name, but %w", peers.ErrNoQuorum, catchUpErr)
 	case !wasDeleted || samePort:
-		return notFound
+		return findErr
 	case earlier.ByNsqd && !i.ByNsqd:
-		return in.change(ctx, i) // lookups still know the name
+		return in.change(ctx, i) // a delete on an nsqd port leaves the name in lookups; this one removes it
 	}
 	return nil
 }
@@ -216,17 +217,18 @@ func (in *Intents) catchUp(ctx context.Context, i registry.Intent) error {
 		return nil
 	}
 	defer in.Local.applyIntentsOf(i.Topic)
+	// nsqadmin sends each action to every node. To avoid n² calls, a change that looks like a repeat is first checked
+	// only with the directly linked nodes.
 	if in.isInForce(i) {
 		missing := in.neighbours.catchUp(in.peers.Near(), i.Topic)
-		if in.isInForce(i) { // the linked nodes knew of nothing newer
+		if in.isInForce(i) { // still a repeat: they knew of nothing that has undone it
 			return missing.Err()
 		}
 	}
 	return in.neighbours.catchUp(in.peers.Others(), i.Topic).Err()
 }
 
-// isInForce reports whether a create, delete or pause has already been made. A repeat involves only the directly
-// connected nodes, because nsqadmin sends each action to every node, which would otherwise cost n² calls.
+// isInForce reports whether a create, delete or pause has already been made, as far as this node knows.
 func (in *Intents) isInForce(i registry.Intent) bool {
 	if i.Kind == registry.Delete {
 		_, deleted := in.registry.Deleted(i.Topic, i.Channel)
@@ -303,12 +305,12 @@ func (in *Intents) change(ctx context.Context, i registry.Intent) error {
 // locally and misses this call would never recreate it. If there may be such a node, the create gets a newer timestamp,
 // which gossip does carry.
 func (in *Intents) tellCreate(audience peers.Members, about news, repeated bool) {
-	renewFirst := repeated && in.registry.MayBeDeclined(about.topic, about.channel)
-	if renewFirst {
+	mayBeDeclined := repeated && in.registry.MayBeDeclined(about.topic, about.channel)
+	if mayBeDeclined {
 		in.registry.RenewCreate(about.topic, about.channel)
 	}
-	silent := in.neighbours.tell(audience, about)
-	if repeated && !renewFirst && silent != nil {
+	unreached := in.neighbours.tell(audience, about)
+	if repeated && !mayBeDeclined && unreached != nil { // one of them may have a local delete that is not known here yet
 		in.registry.RenewCreate(about.topic, about.channel)
 	}
 }

@@ -33,13 +33,13 @@ func checkPolicies(given map[string]map[string]string) (all map[string]policy.Po
 // compare plans how nsqmesh apply gets from rules to goal: the changes, a safe order for them, and their effect on
 // stored messages. It judges them together, since one change may prevent the loss that another would cause alone.
 func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api.Comparison) {
-	changes, portable := rules.ChangesTo(goal), rules.Portable()
+	changes, asExported := rules.ChangesTo(goal), rules.Portable()
 	var effects api.PolicyChange
 	for _, change := range changes {
 		if ctx.Err() != nil {
 			return api.Comparison{Problems: []api.Problem{{Text: "there are too many changes of policies to compare in time: apply them in parts"}}}
 		}
-		before, after := portable.Of(change.Pattern), goal.Of(change.Pattern)
+		before, after := asExported.Of(change.Pattern), goal.Of(change.Pattern)
 		c.Policies = append(c.Policies, api.PolicyChange{Pattern: change.Pattern, Before: before, After: after})
 		c.Problems = append(c.Problems, pc.checkEachSetting(change)...)
 		notes, err := goal.With(change.Pattern, before).Judge(change) // as if it came last
@@ -53,7 +53,7 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 	if changes == nil || c.Problems != nil {
 		return c
 	}
-	steps, end, err := rules.Steps(goal, func(r policy.Rules, step policy.Change) (policy.Rules, error) { return pc.try(ctx, r, step) })
+	steps, final, err := rules.Steps(goal, func(r policy.Rules, step policy.Change) (policy.Rules, error) { return pc.try(ctx, r, step) })
 	if stuck, is := errors.AsType[*policy.StepError](err); is {
 		return api.Comparison{Problems: []api.Problem{{Key: api.PolicyKey(stuck.Pattern), Text: stuck.Error()}}}
 	}
@@ -62,9 +62,9 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 	}
 	changed := map[string]policy.Policy{}
 	for _, change := range changes {
-		changed[change.Pattern] = end.Of(change.Pattern)
-		effects.Ends = append(effects.Ends, rules.EndsUnder(end, change.Pattern)...)
-		pc.explainHomes(change, end, &effects)
+		changed[change.Pattern] = final.Of(change.Pattern)
+		effects.Ends = append(effects.Ends, rules.EndsUnder(final, change.Pattern)...) // lost guarantees
+		pc.explainHomes(change, final, &effects)
 	}
 	slices.Sort(effects.Ends)
 	effects.Ends = slices.Compact(effects.Ends)
@@ -92,7 +92,8 @@ func (pc *Changer) try(ctx context.Context, rules policy.Rules, c policy.Change)
 	if givesUpHomes(c) && len(pc.homes.Down(c.Pattern)) > 0 {
 		return nil, fmt.Errorf("%s: home=auto would give up a home that is down; only nsqmesh policy change does that", c.Pattern)
 	}
-	c, err := pc.resolveHome(ctx, rules, c, true)
+	const preview = true
+	c, err := pc.resolveHome(ctx, rules, c, preview)
 	if err != nil {
 		return nil, err
 	}

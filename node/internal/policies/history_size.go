@@ -38,7 +38,7 @@ func NewHistorySize(s *Store, p *peers.Peers, r *replicas.Replicas) *HistorySize
 
 // Run keeps replicated topics within retain-bytes on this node, by having their leaders trim them, until ctx is done.
 func (h *HistorySize) Run(ctx context.Context) {
-	const interval, pauseFactor = time.Second, 20 // a long history takes a twentieth of a core at most
+	const interval, pauseFactor = time.Second, 20 // pause 20 times as long as a check took, to use at most 5% of a core
 	if h.replicas == nil {
 		return
 	}
@@ -62,8 +62,8 @@ func (h *HistorySize) Run(ctx context.Context) {
 
 func limitsBytes(r policy.Rule) bool { return policy.Rules{r}.ForPattern(r.Pattern).RetainBytes > 0 }
 
-// limitOf returns the retain-bytes that a topic's journals on this node must keep to together, or 0 for none. A topic
-// with a home has a single journal, which enforces the limit itself.
+// limitOf returns the retain-bytes that a topic's journals on this node must keep to together. It is 0 if the journal
+// has recorded a limit for itself alone, or if the topic has a home, whose single journal enforces the limit.
 func (h *HistorySize) limitOf(topic string, recorded journal.Retention) int64 {
 	if !recorded.Shared || h.policies.Rules().For(topic).Homed() {
 		return 0
