@@ -18,7 +18,7 @@ func (s *Subscription) Abandon(ids []message.ID, left []time.Duration) {
 		deadline := now + min(int64(left[i]), f.deadline-now)
 		s.setDeadline(slot, deadline)
 		q.alarm.set(now, deadline)
-		_, slot = q.inFlight.get(ids[i])
+		_, slot = q.inFlight.get(ids[i]) // setDeadline has removed the entry and added it again
 		return s.abandon(slot, requeue)
 	})
 }
@@ -55,7 +55,7 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 		q.suspect(f.message.ID)
 	}
 	_, now := q.clock()
-	if q.quarantine != nil {
+	if q.quarantine != nil { // hold suspects back until the other connections of a crashed consumer have ended too
 		q.quarantine.notBefore = now + crashTime
 	}
 	switch {

@@ -30,7 +30,7 @@ func newDeadLetters(c *Channel) *deadLetters {
 
 // add keeps a dead letter in flight, to no consumer, until its dead-letter topic has it. If another copy is in flight,
 // the letter is deferred until that one times out.
-func (d *deadLetters) add(m *message.Message, after Outcome) {
+func (d *deadLetters) add(m *message.Message, lastDelivery Outcome) {
 	c, q := d.channel, &d.channel.contents
 	_, now := q.clock()
 	m.Due = 0
@@ -41,7 +41,7 @@ func (d *deadLetters) add(m *message.Message, after Outcome) {
 		return
 	}
 	f, _ := q.inFlight.get(id)
-	f.diedAfter = after
+	f.diedAfter = lastDelivery
 	if !d.publishing {
 		d.publishing = true
 		go d.publish(nil)

@@ -47,12 +47,13 @@ func (c *Channel) readSize(n int) int {
 func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
 	limit, least := c.options.MaxReqTimeout, time.Duration(0)
 	if p := c.policy; p != nil {
-		if limit = p.DeferLimit(limit); !m.StoredElsewhere() { // it would wait in memory
+		limit = p.DeferLimit(limit)
+		if !m.StoredElsewhere() { // the policy cannot raise the limit for a message that waits in memory
 			limit = min(limit, c.options.MaxReqTimeout)
 		}
-		if p.RetryDelay.First > 0 && m.Origin != message.FromRelay {
+		if p.RetryDelay.First > 0 && m.Origin != message.FromRelay { // the node that owns a relayed message delays it
 			shortest, longest := p.RetryDelay.After(m.Attempts)
-			least = min(shortest+rand.N(longest-shortest+1), cmp.Or(p.MaxDefer, longest)) // the node's option limits only clients
+			least = min(shortest+rand.N(longest-shortest+1), cmp.Or(p.MaxDefer, longest)) // may exceed MaxReqTimeout
 		}
 	}
 	return max(min(asked, limit), least)

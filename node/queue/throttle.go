@@ -17,7 +17,8 @@ type Share struct {
 	Before int // those of them that get more where a limit cannot be divided evenly
 }
 
-// of returns the node's part of a number. The parts of all nodes add up to it, except that each gets at least 1.
+// of divides a limit evenly among the nodes, and returns this node's part, which is at least 1. The remainder goes to
+// the first nodes, one each; s.Before is this node's position.
 func (s Share) of(limit int) int {
 	nodes := s.Others + 1
 	return max((limit+nodes-1-s.Before)/nodes, 1)
@@ -74,7 +75,8 @@ func (c *Channel) setThrottle() {
 		c.throttle = &throttle{}
 	}
 	t, share := c.throttle, Share{}
-	if c.policy.Home.IsZero() || c.away() { // the home has all new messages, so it gets the whole limit
+	isHome := !p.Home.IsZero() && !c.away() // a topic's home has all new messages, so it gets the whole limit
+	if !isHome {
 		share = c.options.Share(c.topic)
 	}
 	_, now := c.contents.clock()
@@ -90,7 +92,9 @@ func (c *Channel) setThrottle() {
 
 // fill adds the tokens that have accrued since its last call, up to the burst size.
 func (t *throttle) fill(now int64) {
-	t.tokens, t.filledAt = min(t.tokens+float64(now-t.filledAt)*t.rate, 1+burstTime*t.rate), now
+	burst := 1 + burstTime*t.rate
+	t.tokens = min(t.tokens+float64(now-t.filledAt)*t.rate, burst)
+	t.filledAt = now
 }
 
 // spend counts deliveries against the rate, or takes them back if n is negative. A nil throttle counts nothing.
@@ -118,7 +122,7 @@ func (c *Channel) throttledAllowance() int {
 	if t.inFlight > 0 {
 		n = t.inFlight - q.inFlight.own()
 		if c.dead != nil {
-			n += c.dead.deadlines.count // no consumer has them
+			n += c.dead.deadlines.count // dead letters are in flight to no consumer, and so do not count
 		}
 	}
 	if t.fill(now); t.rate > 0 && n > 0 {
@@ -129,7 +133,8 @@ func (c *Channel) throttledAllowance() int {
 			t.limitedBy, t.limitedAt = setting, now
 		}
 		if setting == policy.MaxRate {
-			q.alarm.set(now, now+1+int64((1-t.tokens)/t.rate))
+			untilNextToken := int64((1-t.tokens)/t.rate) + 1 // rounded up
+			q.alarm.set(now, now+untilNextToken)
 		}
 	}
 	return max(n, 0)
@@ -138,13 +143,17 @@ func (c *Channel) throttledAllowance() int {
 // hasWaiting reports whether the channel has messages that are due. q.mu is held.
 func (q *contents) hasWaiting() bool { return q.memory.count > 0 || q.count(allWaiting) > 0 }
 
-// deliverable reports whether messages of the channel's own wait, and its limits allow one more. c.mu is held.
+// deliverable reports whether the channel has a local message to hand out: a waiting one that max-rate and
+// max-in-flight allow, or a suspected poison message that must go to another node. c.mu is held.
 func (c *Channel) deliverable() bool {
-	waits := c.contents.memory.count > 0 || !c.contents.hasKeys() && c.contents.available() > 0 // a channel with keys reads ahead by itself
-	return waits && c.allowance() > 0 || c.contents.quarantine.needsRelay(c)
+	q := &c.contents
+	// With keys, only memory counts: such a channel reads ahead by itself, and stored messages may be blocked.
+	waits := q.memory.count > 0 || !q.hasKeys() && q.available() > 0
+	return waits && c.allowance() > 0 || q.quarantine.needsRelay(c)
 }
 
-// throttledBy returns the setting that holds waiting messages back, or "". c.mu is held.
+// throttledBy returns the setting that holds waiting messages back, or has done so within the last second. Otherwise it
+// returns "". c.mu is held.
 func (c *Channel) throttledBy() string {
 	t := c.throttle
 	if t == nil || c.pausedBy != 0 || !c.contents.hasWaiting() {

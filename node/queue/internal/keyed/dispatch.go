@@ -35,10 +35,10 @@ func (ls *lanes) Wanted() int {
 // Rewound notes that a journal delivers from its oldest message again, so that InTurn refuses a batch read before.
 func (ls *lanes) Rewound(origin message.Origin) { ls.rewound[origin] = true }
 
-// InTurn reports whether a batch from a journal is in order. The first one after the journal was rewound is not, as it
-// may have been read before.
+// InTurn reports whether the channel may use a batch that has arrived from a journal. It refuses the first batch after
+// a rewind, because that read may have begun at the old position, and would overtake older messages.
 func (ls *lanes) InTurn(origin message.Origin) bool {
-	ls.checkResting()
+	ls.checkResting() // may rewind the journals
 	defer delete(ls.rewound, origin)
 	return !ls.rewound[origin]
 }
@@ -59,10 +59,10 @@ func (ls *lanes) Enter(batch []message.Message) (_ []message.Message, withoutKey
 			withoutKey++
 		}
 		switch {
-		case c.FilterOut(m): // it would block its key until it is due
+		case c.FilterOut(m): // filter now, or an unwanted deferred message would block its key until it is due
 		case m.Due != 0 && !ls.keepsPermitUntilDue(m, wall):
 			delayed = append(delayed, m)
-		case ls.resting.has(key.hash):
+		case ls.resting.has(key.hash): // the key was evicted to the journal, and m must queue up there
 			resting, restingKeys = append(resting, m), append(restingKeys, key.hash)
 		case ls.admit(key, &m):
 			ready = append(ready, m)
@@ -71,7 +71,7 @@ func (ls *lanes) Enter(batch []message.Message) (_ []message.Message, withoutKey
 	if len(resting) > 0 {
 		ls.resting.join(resting, restingKeys)
 	}
-	for _, m := range c.Defer(delayed) { // it has become due just now
+	for _, m := range c.Defer(delayed) { // Defer returns those that have become due meanwhile
 		ls.join(m)
 	}
 	return ready, withoutKey
@@ -85,7 +85,8 @@ func (ls *lanes) join(m message.Message) {
 	}
 }
 
-// keepsPermitUntilDue reports whether a deferred message blocks its key: for the order, or because a consumer may have it.
+// keepsPermitUntilDue reports whether a deferred message counts against its key's limit of messages in flight. It does
+// if keys are strictly ordered, or if its due time may really be the timeout of a delivery that a consumer still has.
 func (ls *lanes) keepsPermitUntilDue(m message.Message, wall int64) bool {
 	return ls.strict() || ls.channel.MayBeInFlight(m, wall)
 }
@@ -94,26 +95,26 @@ func (ls *lanes) keepsPermitUntilDue(m message.Message, wall int64) bool {
 // key stays without its body, and any other waits in its journal alone.
 func (ls *lanes) Delay(m message.Message, wall int64) (_ message.Message, kept bool) {
 	long := m.Due-wall > int64(LongDelay)
-	switch keepsPermit := !ls.lacksPermit(&m) && ls.keepsPermitUntilDue(m, wall); {
+	switch blocksKey := !ls.lacksPermit(&m) && ls.keepsPermitUntilDue(m, wall); {
 	case !m.Durable():
-	case !keepsPermit && long:
-		ls.channel.Answer(m, delivery.Requeued)
+	case !blocksKey && long:
+		ls.channel.Answer(m, delivery.Requeued) // back to the journal
 		return m, false
-	case !keepsPermit:
-		ls.noteAnswer(&m, delivery.Requeued)
+	case !blocksKey:
+		ls.noteAnswer(&m, delivery.Requeued) // lets the next message of the key go ahead
 	case long:
 		m.DropBody()
 	}
 	return m, true
 }
 
-// Due reports whether a message whose delay has ended can be delivered at once. If it has given up its body or its turn
-// meanwhile, it goes back to its key's queue (lane).
+// Due reports whether a message whose delay has ended can be delivered at once. It cannot if Delay has dropped its body
+// to save memory, or has let other messages of its key go ahead. It then goes back to its key's queue.
 func (ls *lanes) Due(m message.Message) bool {
 	switch {
-	case m.LacksBody(): // its lane will read the body
-		if !ls.parkFirst(m) {
-			ls.channel.Answer(m, delivery.Returned)
+	case m.LacksBody():
+		if hadTurn := ls.parkFirst(m); !hadTurn {
+			ls.channel.Answer(m, delivery.Returned) // the journal delivers it again, with its body
 		}
 	case ls.lacksPermit(&m):
 		ls.join(m)
@@ -132,7 +133,8 @@ func (ls *lanes) Answered(id message.ID, origin message.Origin, outcome delivery
 	}
 }
 
-// Advance passes the messages whose turn has come to the channel, and starts the reads that the next ones need.
+// Advance passes the messages whose turn has come to the channel, and starts to read the bodies of the next ones. It
+// also evicts keys that wait for a deferred message to the journals, where they "rest", and wakes those that are due.
 func (ls *lanes) Advance() {
 	c := ls.channel
 	if c.State().Exiting {
@@ -206,6 +208,7 @@ func (ls *lanes) nextBodiless() (waiting []*lane, wanted []message.Message) {
 		}
 		waiting = append(waiting, l)
 		for i, m := range l.parked[:min(perLane, len(l.parked))] {
+			// Bodies that were never dropped may already take keptBodyBytes, so reading ahead has a higher limit.
 			mayReadAhead := size < loadBytes && ls.bodyBytes+size < 2*keptBodyBytes
 			if m.LacksBody() && (i == 0 || mayReadAhead) {
 				wanted, size = append(wanted, m), size+m.BodySize()
