@@ -35,7 +35,8 @@ func (n *Node) refuse(reason error) {
 	n.broker.Refuse(reason)
 }
 
-// HoldsNothing reports whether the node has no message or history that outlives a stop, no replica of a journal, and is the home of no topic.
+// HoldsNothing reports whether the node has no message or history that outlives a stop, no replica of a journal, and is
+// the home of no topic. A node whose disk or journals report an error never counts as empty.
 func (n *Node) HoldsNothing() bool {
 	for _, t := range n.broker.Topics() {
 		if t.Retained() > 0 {

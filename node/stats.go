@@ -34,11 +34,12 @@ func (n *Node) moveOf(stats *api.Topic) *api.Move {
 	if p := t.Policy(); !homeOf(p).IsZero() && p.HomeSafety < p.Safety() {
 		return cmp.Or(move.Obstacle(n.homes.Obstacle(stats.Name)), &api.Move{})
 	}
-	left := stats.LessSafe
+	notInFlight := stats.LessSafe
 	for _, c := range stats.Channels {
-		left -= c.InFlight
+		notInFlight -= c.InFlight
 	}
-	if left > 0 || stats.LessSafe > 0 && stats.LessSafe > t.NotDurable() {
+	// Any excess of LessSafe over NotDurable is in a journal that is not safe enough, and moves even while in flight.
+	if notInFlight > 0 || stats.LessSafe > 0 && stats.LessSafe > t.NotDurable() {
 		return &api.Move{Remaining: t.NotDurable()}
 	}
 	return nil

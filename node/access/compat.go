@@ -37,7 +37,8 @@ func AddUser(path, name string, role Role, password string, grants ...Grant) (er
 	if err != nil {
 		return err
 	}
-	_, err = Add(path, a, func() error { return nil })
+	beforeWrite := func() error { return nil }
+	_, err = Add(path, a, beforeWrite)
 	return err
 }
 

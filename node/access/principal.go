@@ -44,7 +44,9 @@ func (p Principal) Sees(topic string) bool { return p.May(Need{Rights: View, Top
 // lacks returns which of the needed rights the principal does not have: those that neither her role nor a grant gives,
 // and those that Without or a restricted port takes away.
 func (p *Principal) lacks(n Need) Rights {
-	missing := n.Rights & (p.withheld | ^p.limit.allows(n))
+	takenAway := p.withheld | ^p.limit.allows(n)
+	missing := n.Rights & takenAway
+	// Check one right at a time, because each may come from a different grant.
 	for unchecked := n.Rights &^ roleRights[p.Role]; unchecked != 0; unchecked &^= unchecked.first() {
 		if n.Rights = unchecked.first(); !p.granted(n) {
 			missing |= n.Rights

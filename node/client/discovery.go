@@ -78,7 +78,7 @@ func (c *Consumer) ConnectToNSQLookupds(addresses []string) error {
 			m.Lookups = append(slices.Clip(m.Lookups), a)
 		}
 	}
-	if len(m.Lookups) == len(c.mesh.Lookups) && len(addresses) > 0 {
+	if alreadyWatched := len(addresses) > 0 && len(m.Lookups) == len(c.mesh.Lookups); alreadyWatched {
 		defer c.mu.Unlock()
 		return c.begin()
 	}
@@ -183,6 +183,7 @@ func (c *Consumer) onReport(r *watch.Report) {
 			c.unlist(l)
 		}
 	}
+	// A mesh reports only changes, but the filter must be called at every poll interval, as with a stock lookup.
 	stopTimer(&c.refilter)
 	if w := c.watcher; filter != nil && !r.Stock {
 		c.refilter = time.AfterFunc(c.config.LookupdPollInterval, func() { w.Refresh(c.ctx) })
@@ -232,11 +233,12 @@ func (c *Consumer) stillListed(l *link) bool {
 	if !l.discovered {
 		return true
 	}
-	l.listed = false
-	for answered, w := false, (*watch.Watcher)(nil); !answered && w != c.watcher; { // again if the lookups were changed meanwhile
-		w = c.watcher
+	l.listed = false // onReport sets it again during Refresh, if a lookup lists the node
+	var asked *watch.Watcher
+	for answered := false; !answered && asked != c.watcher; { // repeats only if the watcher was replaced meanwhile
+		asked = c.watcher
 		c.mu.Unlock()
-		answered = w.Refresh(l.ctx)
+		answered = asked.Refresh(l.ctx)
 		c.mu.Lock()
 		if answered && !l.listed {
 			c.removeLink(l)

@@ -23,7 +23,7 @@ type Space interface {
 	Shed(remove func() map[string]int64)
 }
 
-// space returns the keeper of the disk, or one that asks Room and Shortage.
+// space returns o.Space or, if that is nil, a default that relies on the callbacks o.Room and o.Shortage.
 func (o *Options) space() Space {
 	if o.Space != nil {
 		return o.Space
@@ -35,7 +35,7 @@ func (o *Options) space() Space {
 type soleUser struct{ o *Options }
 
 func (s soleUser) HasRoom() bool                 { return s.o.Room == nil || s.o.Room() }
-func (s soleUser) Free() int64                   { return math.MaxInt64 / 2 }
+func (s soleUser) Free() int64                   { return math.MaxInt64 / 2 } // unlimited, yet safe to add to
 func (s soleUser) Expendable() func(string) bool { return func(string) bool { return true } }
 
 // Shed calls remove at once, because no other journal can be making room on the disk.
@@ -58,7 +58,8 @@ func (s soleUser) Lacking() int64 {
 // isFull reports whether the disk lacks its reserve, or a write has needed the spare file, as it does under a quota.
 func (r *Replica) isFull() bool { return r.spare.used.Load() || !r.o.space().HasRoom() }
 
-// isShortOfSpace is like isFull, but is also true while most other replicas lack space, which only the leader can free.
+// isShortOfSpace reports whether the journal should free space: because this disk is full, or because the disks of most
+// replicas are, which Space.Lacking tells.
 func (r *Replica) isShortOfSpace() bool { return r.isFull() || r.o.space().Lacking() > 0 }
 
 // admit returns ErrFull if a topic must not grow, or while the journal uses the emergency space of its spare file.

@@ -38,7 +38,8 @@ func (c *conn) markPublish(err error) error {
 	return err
 }
 
-// reportRefusal passes on the error that ends a connection, if it answers a publish. Every refused publish ends its connection.
+// reportRefusal calls s.Refused if the error that ends a connection is the refusal of a publish; every refusal ends its
+// connection. A failure that is already answered was reported then.
 func (s *Server) reportRefusal(err error) {
 	if f, ok := errors.AsType[*failure](err); ok && !f.answered && f.publish != nil && s.Refused != nil {
 		s.Refused(f.publish.topic, f.publish.reason, f.err)

@@ -142,18 +142,25 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 	case doLeave:
 		g.leave(q.Server)
 	case doAsk:
-		if q.Overruled.Index > 0 {
-			g.checkOverruled(q.Overruled)
-		}
-		if q.From != "" && q.Server == g.membership().Server {
-			if err := g.checkMark(q.Remembered); err != nil {
-				return nil, err
-			}
+		if err := g.stopIfDiverged(q); err != nil {
+			return nil, err
 		}
 	default:
 		return nil, fmt.Errorf("unknown request for a journal: %q", q.Do)
 	}
 	return json.Marshal(g.answer(q.From))
+}
+
+// stopIfDiverged stops this replica if a peer's request shows that it has applied an entry that the majority rejects,
+// or that its files lack a marker that the peer has seen in them. Only the missing marker fails the request.
+func (g *group) stopIfDiverged(q request) error {
+	if q.Overruled.Index > 0 {
+		g.checkOverruled(q.Overruled)
+	}
+	if q.From != "" && q.Server == g.membership().Server {
+		return g.checkMark(q.Remembered)
+	}
+	return nil
 }
 
 // answer describes this node's member to another member.
@@ -177,7 +184,8 @@ func (g *group) answer(asker string) answer {
 	return a
 }
 
-// accept creates this node's member of a group after an invitation.
+// accept creates this node's member of a group after an invitation. A sidecar or a node that is stopping refuses. A
+// node that would then have more than q.Most replicas returns errBusy.
 func (r *Replicas) accept(q request) error {
 	r.joining.Lock()
 	defer r.joining.Unlock()

@@ -39,7 +39,7 @@ func (f *failover) check(ctx context.Context, m Member, nodes map[string]Node) t
 		return 0
 	}
 	if last, ok := f.electedAt[f.instance]; ok && time.Since(last) < electionInterval {
-		return 0
+		return 0 // this member has recently tried to replace the same process, which may not be dead after all
 	}
 	if f.deadAt.IsZero() {
 		f.deadAt = time.Now()

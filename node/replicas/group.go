@@ -123,7 +123,7 @@ func (g *group) update(change func(*state)) {
 	g.mu.Lock()
 	change(&g.state)
 	g.mu.Unlock()
-	sleep.Signal(g.r.wake) // the note may have changed
+	sleep.Signal(g.r.wake) // so that the node gossips the new state
 }
 
 // saveMembership changes the membership, first on disk and then in memory.
@@ -157,7 +157,9 @@ func (g *group) run(ctx context.Context) {
 		}
 		var dispute journal.Dispute
 		disputed := errors.As(err, &dispute)
-		if errors.Is(err, raftstore.ErrDamaged) && !disputed && !g.membership().SetBack && g.repairInTime(ctx) {
+		// A repair only fills gaps in the log. It cannot help with a disputed entry or a restored backup (SetBack).
+		repairable := errors.Is(err, raftstore.ErrDamaged) && !disputed && !g.membership().SetBack
+		if repairable && g.repairInTime(ctx) {
 			continue
 		}
 		failed.add(err)
@@ -174,7 +176,9 @@ func (g *group) run(ctx context.Context) {
 		} else {
 			g.r.counters.Failures.Add(1)
 		}
-		sleep.For(ctx, retryOpen-tick) // a leader that needs this member has stepped down by then
+		// Just before the retry, see whether the group works without this member. By then a leader that needs it for a
+		// quorum has stepped down.
+		sleep.For(ctx, retryOpen-tick)
 		led := g.isLedElsewhere(ctx)
 		g.update(func(st *state) { st.dispensable = led })
 		sleep.For(ctx, tick)
@@ -390,7 +394,7 @@ func (g *group) awaitRemoval(ctx context.Context) error {
 		if g.isRemoved(ctx) {
 			return errRemoved
 		}
-		if g.currentState().mayBeRight() {
+		if g.currentState().mayBeRight() { // it disputes a committed entry, and only a majority can prove it wrong
 			g.checkOutvoted(ctx)
 		}
 		if repairable && time.Since(tried) >= retryOpen && len(g.otherReplicaNodes()) > 0 {

@@ -36,7 +36,8 @@ func (t *Topic) Logs() (all []Log) {
 	const unmoved = "~" // sorts behind the id of any move
 	slices.SortStableFunc(all, func(a, b Log) int {
 		byMove := cmp.Compare(cmp.Or(a.Name().Move, unmoved), cmp.Or(b.Name().Move, unmoved))
-		return cmp.Or(byMove, cmp.Compare(a.host.safety, b.host.safety), cmp.Compare(kindOf(b.Name()), kindOf(a.Name())))
+		byKind := cmp.Compare(kindOf(b.Name()), kindOf(a.Name())) // logs of one channel, then archives, then shared logs
+		return cmp.Or(byMove, cmp.Compare(a.host.safety, b.host.safety), byKind)
 	})
 	return all
 }
@@ -79,7 +80,8 @@ func (l Log) Misplaced() bool {
 	case sink == nil:
 		return l.host.safety < state.policy.Safety() && l.Movable()
 	case l.host.safety == sink.safety && l.host.vacated.Load():
-		// In this node's own journal, another node's backlog would count for max-depth, and might be dropped.
+		// With max-depth, wait until consumers have finished the log's backlog. After the move it would count against
+		// this node's limit, and drop-oldest might drop it.
 		return l.Movable() && (state.policy.MaxDepth == 0 || l.Idle())
 	default:
 		return l.host.safety < sink.safety && l.Movable()
@@ -150,11 +152,11 @@ func (l Log) detach() { l.topic.leave(func(s *stream) bool { return s.stored == 
 // Journal.Sync.
 func (l Log) Show(stage journal.Stage) error {
 	js := l.topic.js
-	defer js.broker.KeepIdle()()
+	defer js.broker.KeepIdle()() // the topic must not be deleted as idle meanwhile
 	if err := js.removeDeleted(l.Topic); err != nil {
 		return err
 	}
-	if l.host.Find(l.Name()) != l.Topic { // it must not bring its topic back
+	if l.host.Find(l.Name()) != l.Topic { // the log was deleted, and Ensure would create its topic again
 		return queue.ErrTopicNotFound
 	}
 	if err := js.broker.Ensure(queue.Names{Topic: l.topic.name, Channels: l.Channels()}); err != nil {
@@ -184,8 +186,8 @@ func (t *Topic) OnAll(call func() error) error {
 // Drop durably removes a log that a move has taken out of use: an original that was copied, or an incomplete copy.
 func (l Log) Drop() error {
 	defer l.topic.queue.Enforce()
-	if l.Stage() == journal.Leaving { // a backup does not read an Arriving log
-		l.topic.js.moves.Add(1)
+	if l.Stage() == journal.Leaving {
+		l.topic.js.moves.Add(1) // tells a running backup that messages have moved; it never reads an incomplete copy
 	}
 	l.topic.opening.Lock() // or Open might make a new log of that name
 	defer l.topic.opening.Unlock()

@@ -221,14 +221,15 @@ func (h *Homes) chooseFirst(ctx context.Context, limits policy.Limits, opinions 
 		byShortage := cmp.Compare(min(b.Value.Room, 0), min(a.Value.Room, 0)) // all nodes with enough room are equal
 		return cmp.Or(cmp.Compare(b.Value.Messages, a.Value.Messages), byShortage)
 	})
-	var willing peers.Members
+	var samePolicy peers.Members
 	for _, o := range opinions {
 		if o.Value.Safety == limits.Safety() || o.From.Self {
-			willing = append(willing, o.From)
+			samePolicy = append(samePolicy, o.From)
 		}
 	}
+	// locationOn takes a node that the policy names, even one that was not polled, and otherwise the first in the list.
 	named := members.Where(func(m peers.Member) bool { return limits.NamesNode(m.Name) })
-	return h.locationOn(ctx, append(willing, named...).Where(h.canTake), limits)
+	return h.locationOn(ctx, append(samePolicy, named...).Where(h.canTake), limits)
 }
 
 // hasRecord reports whether the answering node knows of a home for the topic.
@@ -242,6 +243,7 @@ func (h *Homes) vote(ctx context.Context, topic string, proposal record, voters 
 		if len(answers) == 0 {
 			continue
 		}
+		// A voter that already knows a home as new as the proposal casts no vote, and that home counts as its choice.
 		vote := parseRecord(cmp.Or(answers[0].Value.Vote, answers[0].Value.Record))
 		if agreed == nil {
 			proposal = vote

@@ -51,7 +51,8 @@ func (t telling) encode() (b []byte) {
 
 func decodeTelling(b []byte) (telling, error) {
 	r := message.Reader{Rest: b}
-	t := telling{news{strings.Clone(r.Text()), strings.Clone(r.Text())}, r.Text(), r.Text()} // the names may outlive the call
+	about := news{topic: strings.Clone(r.Text()), channel: strings.Clone(r.Text())} // the names may outlive the call
+	t := telling{news: about, digest: r.Text(), chunk: r.Text()}
 	if r.Bad {
 		return telling{}, errors.New("malformed news")
 	}
