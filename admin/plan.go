@@ -87,7 +87,8 @@ func (p *planner) countBeforehand(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	p.nodes = slices.DeleteFunc(p.nodes, p.a.reportsDrops)
-	if spec := actions[p.act.Kind]; spec.unreported && p.a.Outside == nil { // a command records no event
+	inNode := p.a.Outside == nil // an Admin that runs in a command writes no audit log
+	if spec := actions[p.act.Kind]; spec.unreported && inNode {
 		spec.plan(p, ctx)
 	} else if p.act.dropsQueue() && len(p.nodes) > 0 {
 		p.counted = p.countQueue(ctx)
@@ -114,9 +115,9 @@ func (p *planner) conclude(ctx context.Context, nodes ...NodeResult) api.Plan {
 	case p.act.Kind == Replay:
 		return api.Replay{Skipped: skipped}.Plan(p.act.Topic, p.act.Channel)
 	case p.act.Kind == DropWaiting && len(p.act.IDs) == 0:
-		p.drop(p.act.Topic, p.act.Channel, api.Waiting, messages)
+		p.countLost(p.act.Topic, p.act.Channel, api.Waiting, messages)
 	case p.act.Kind == DropWaiting: // chosen messages may be in any state
-		p.drop(p.act.Topic, p.act.Channel, "", messages)
+		p.countLost(p.act.Topic, p.act.Channel, "", messages)
 	case p.act.dropsQueue():
 		p.plan.Add(api.Plan{Uncounted: p.counted.Uncounted})
 		actions[p.act.Kind].lost(p, ctx, p.counted)
@@ -189,20 +190,18 @@ func (p *planner) rules(ctx context.Context, topic string) policy.Rules {
 	return policy.NewRules(answer.Rules)
 }
 
-// drop counts n messages of a queue among those that the action loses. It removes nothing.
-func (p *planner) drop(topic, channel, state string, n int64) {
+func (p *planner) countLost(topic, channel, state string, n int64) {
 	p.plan.AddDrop(api.Drop{Topic: topic, Channel: channel, State: state, Messages: n})
 }
 
-// dropChannel counts all unfinished messages of a channel among those that the action loses.
-func (p *planner) dropChannel(topic string, c *api.Channel) {
-	p.drop(topic, c.Name, api.Waiting, c.Depth)
-	p.drop(topic, c.Name, api.InFlight, c.InFlight)
-	p.drop(topic, c.Name, api.Deferred, c.Deferred)
+func (p *planner) countLostChannel(topic string, c *api.Channel) {
+	p.countLost(topic, c.Name, api.Waiting, c.Depth)
+	p.countLost(topic, c.Name, api.InFlight, c.InFlight)
+	p.countLost(topic, c.Name, api.Deferred, c.Deferred)
 }
 
-// markLetters relabels the waiting messages in the plan as dead letters, if the action's topic is a dead-letter topic.
-func (p *planner) markLetters(ctx context.Context) {
+// labelDeadLetters shows the plan's waiting messages as dead letters, if the action's topic is a dead-letter topic.
+func (p *planner) labelDeadLetters(ctx context.Context) {
 	if len(p.plan.Drops) == 0 || !slices.Contains(p.rules(ctx, "").DeadLetterTopics(), p.act.Topic) {
 		return
 	}
@@ -219,16 +218,16 @@ func (p *planner) planDelete(ctx context.Context, d api.Dropped) {
 	topic, whole := p.act.Topic, p.act.Channel == ""
 	for _, t := range p.withAffectedChannels(d.Topics) {
 		for i := range t.Channels {
-			p.dropChannel(topic, &t.Channels[i])
+			p.countLostChannel(topic, &t.Channels[i])
 			p.consumers += t.Channels[i].ClientCount
 		}
 		if whole {
-			p.drop(topic, "", api.Waiting, t.Depth)
+			p.countLost(topic, "", api.Waiting, t.Depth)
 			ids += t.RememberedIDs
 		}
 	}
-	p.markLetters(ctx)
-	p.drop(topic, "", api.Retained, d.Retained)
+	p.labelDeadLetters(ctx)
+	p.countLost(topic, "", api.Retained, d.Retained)
 	if p.consumers > 0 {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this disconnects %s of %s", Plural(p.consumers, "consumer"), p.act.queue()))
 	}
@@ -262,19 +261,19 @@ func (p *planner) planEmpty(ctx context.Context, d api.Dropped) {
 	kept, total := map[string]bool{}, int64(0)
 	for _, t := range p.withAffectedChannels(d.Topics) {
 		if p.act.Kind == EmptyTopic {
-			p.drop(t.Name, "", api.Waiting, t.Depth)
+			p.countLost(t.Name, "", api.Waiting, t.Depth)
 		}
 		for i := range t.Channels {
 			c := &t.Channels[i]
 			if p.act.Kind == EmptyChannel {
-				p.dropChannel(t.Name, c)
+				p.countLostChannel(t.Name, c)
 			} else if unfinished(c) > 0 {
 				kept[t.Name+"/"+c.Name] = true
 				total += unfinished(c)
 			}
 		}
 	}
-	p.markLetters(ctx)
+	p.labelDeadLetters(ctx)
 	if total > 0 {
 		note := fmt.Sprintf("the channels keep %s: to drop those, empty %s", Plural(total, "message"), JoinNames(slices.Sorted(maps.Keys(kept))))
 		p.plan.Notes = append(p.plan.Notes, note)
@@ -289,40 +288,39 @@ func (p *planner) planDropWaiting(ctx context.Context) {
 	topic, channel := p.act.Topic, p.act.Channel
 	switch ids := len(p.act.IDs); {
 	case ids > maxSearchedIDs:
-		p.drop(topic, channel, "", int64(ids))
+		p.countLost(topic, channel, "", int64(ids))
 	case ids > 0:
 		for _, id := range p.act.IDs {
-			p.dropByID(ctx, id)
+			p.countLostByID(ctx, id)
 		}
 	default:
 		p.nodes = filter(p.nodes, (*member).reachable) // the action never reaches a node that is down
 		for _, t := range p.topics(ctx) {
 			if channel == "" {
-				p.drop(topic, "", api.Waiting, t.Depth)
+				p.countLost(topic, "", api.Waiting, t.Depth)
 			} else if len(t.Channels) > 0 {
-				p.drop(topic, channel, api.Waiting, t.Channels[0].Depth)
+				p.countLost(topic, channel, api.Waiting, t.Channels[0].Depth)
 			}
 		}
 	}
-	p.markLetters(ctx)
+	p.labelDeadLetters(ctx)
 }
 
-// dropByID searches for the message with an id, and counts it among those that the action would lose. It removes
-// nothing.
-func (p *planner) dropByID(ctx context.Context, id string) {
+// countLostByID searches for the message with an id, and counts it among those that the action would lose.
+func (p *planner) countLostByID(ctx context.Context, id string) {
 	topic, channel := p.act.Topic, p.act.Channel
 	var found api.Found
 	err := p.a.own.lookupd.get(ctx, "/messages/find"+Query("topic", topic, "channel", channel, "id", id), &found)
 	for _, m := range found.Messages {
 		for _, location := range m.Places {
 			if m.Topic == topic && m.ID == id && location.Channel == channel && location.State != api.Retained {
-				p.drop(topic, channel, location.State, 1)
+				p.countLost(topic, channel, location.State, 1)
 				return
 			}
 		}
 	}
 	if err != nil || found.Next != "" || len(found.Missing) > 0 { // the search was incomplete, so the message may exist
-		p.drop(topic, channel, "", 1)
+		p.countLost(topic, channel, "", 1)
 		return
 	}
 	p.plan.Notes = append(p.plan.Notes, p.act.queue()+" has no message "+id)

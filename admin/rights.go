@@ -71,7 +71,8 @@ func (r refusal) Unwrap() []error { return []error{ErrForbidden, r.reason} }
 // rights returns the rights that an action needs to its subject.
 func (k Kind) rights() access.Rights { return cmp.Or(actions[k].rights, access.Manage) }
 
-// Need returns what a user must have to be offered an action on a topic and channel. Without a topic, any one is enough.
+// Need returns the rights that a user must have to be offered an action on a topic and channel. If topic is empty,
+// rights to any one topic are enough.
 func (k Kind) Need(topic, channel string) access.Need {
 	switch about := actions[k].about; {
 	case !about.hasTopic():
@@ -97,7 +98,7 @@ func (act *Action) Needs(ofLookups bool) []access.Need {
 		return access.ToSetPolicy(act.Pattern, act.policyChange().Set[policy.DeadLetter])
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
-	n.SomeTopic = false
+	n.SomeTopic = false // rights to some topic are enough to be offered the action, but not to run it
 	n.OnlyLookups = ofLookups && actions[act.Kind].registers
 	if act.Kind == CreateChannel && act.From != "" {
 		return []access.Need{n, {Rights: Replay.rights(), Topic: n.Topic, Channel: n.Channel}}

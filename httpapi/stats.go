@@ -24,7 +24,7 @@ func (a *Nsqd) stats(req *http.Request, q *params) (any, error) {
 // only the topics that have changed, and holding=true only those with messages.
 func (a *Nsqd) readStats(q *params) *api.Stats {
 	stats := &api.Stats{Version: a.Info.Version, Health: a.health(), StartTime: a.Info.StartTime}
-	if q.optOut("include_mem") {
+	if included := q.optOut("include_mem"); included {
 		memory := statsd.ReadMemory()
 		stats.Memory = &memory
 	}
@@ -42,7 +42,7 @@ func (a *Nsqd) readStats(q *params) *api.Stats {
 	topic, channel, onlyNonEmpty := q.Get("topic"), q.Get("channel"), q.Get("holding") == "true"
 	topics := a.Queues.Stats(topic, channel)
 	if topic != "" && len(topics) == 0 && a.Queues.FindTopic(topic) == nil {
-		return stats
+		return stats // as in stock nsqd, an unknown topic gives null rather than an empty list
 	}
 	stats.Topics = []api.Topic{}
 	for _, t := range topics {
@@ -51,7 +51,7 @@ func (a *Nsqd) readStats(q *params) *api.Stats {
 			stats.Topics = append(stats.Topics, t)
 		}
 	}
-	if q.optOut("include_clients") {
+	if included := q.optOut("include_clients"); included {
 		a.addClients(stats, topic)
 	}
 	return stats
@@ -83,7 +83,11 @@ func (a *Nsqd) addClients(stats *api.Stats, topic string) {
 	for _, c := range a.Clients() {
 		publishes := len(c.PubCounts) > 0
 		shown := slices.IndexFunc(c.PubCounts, func(p api.PubCount) bool { return topic == "" || topic == p.Topic })
-		c.PubCounts = c.PubCounts[max(0, shown) : shown+1] // that of the topic asked for, or the first one
+		if shown >= 0 { // as in stock nsqd, a client shows the count of one topic at most
+			c.PubCounts = c.PubCounts[shown : shown+1]
+		} else {
+			c.PubCounts = c.PubCounts[:0]
+		}
 		if publishes {
 			stats.Producers = append(stats.Producers, c.Client)
 		}

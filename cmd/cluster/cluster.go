@@ -214,7 +214,7 @@ func (l *lookup) merge(m lookup) {
 // reports that none knows the topic.
 func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all lookup, unknown bool, err error) {
 	var failed []error
-	answered := false
+	var found, notFound bool // by at least one address
 	for _, address := range c.Lookupds {
 		var one lookup
 		switch err := c.getAt(ctx, address, path, query, &one); {
@@ -222,18 +222,18 @@ func (c *Cluster) Ask(ctx context.Context, path string, query url.Values) (all l
 			if err := c.CheckPort(ctx, address); err != nil {
 				return all, false, err
 			}
-			unknown = true
+			notFound = true
 		case err != nil:
 			failed = append(failed, err)
 		default:
-			answered = true
+			found = true
 			all.merge(one)
 		}
 	}
-	if !answered && !unknown {
+	if !found && !notFound {
 		return all, false, c.unreachableError(failed)
 	}
-	return all, !answered, nil
+	return all, !found, nil
 }
 
 // Get tries the lookup addresses in order until one responds, even if with an error status.
@@ -269,7 +269,7 @@ func (c *Cluster) tryLookupds(ctx context.Context, do func(address string) error
 // 404s would look like an empty mesh. It returns nil if address does not answer.
 func (c *Cluster) CheckPort(ctx context.Context, address string) error {
 	var info api.Info
-	if err := c.getAt(ctx, address, "/info", nil, &info); err != nil || info.StartTime == 0 {
+	if err := c.getAt(ctx, address, "/info", nil, &info); err != nil || info.StartTime == 0 { // a lookup has no start time
 		return nil
 	}
 	return cli.WrongUsage("%s is the HTTP port of an nsqd, not a lookup port (4161 unless configured otherwise)", address)

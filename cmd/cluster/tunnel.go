@@ -44,7 +44,7 @@ func (c *Cluster) Reach(ctx context.Context, addresses []string) []string {
 // that node's TCP port nor those of a few other members are reachable, it returns the node's TCP address. Otherwise it
 // returns nil.
 func (c *Cluster) tunnelledNode(ctx context.Context) *string {
-	if c.gateway(ctx) == nil {
+	if c.gateway(ctx) == nil { // none of the user's addresses is known to be an nsqmesh node
 		return nil
 	}
 	self, err := c.answeringNode(ctx)

@@ -32,7 +32,8 @@ func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error
 		signal.Notify(signals, drainSignal)
 	}
 	defer signal.Stop(signals)
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // never stopped, so SIGHUP stays harmless; signal.Ignore would leave a gap
+	// This keeps SIGHUP harmless after serve returns. A SIGHUP during a switch to signal.Ignore would end the process.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 
 	opts, err := parse(args, std.Environ, std.Err)
 	if err != nil {

@@ -48,6 +48,7 @@ func reaches(ip net.IP, l net.Listener) bool {
 		return localhost
 	}
 	bound := ipOf(l.Addr())
+	// A client on localhost can dial any address of this host.
 	return bound != nil && (localhost || bound.IsUnspecified() || bound.Equal(ip))
 }
 
@@ -112,13 +113,14 @@ func (s *Server) logOpenPorts() {
 		}
 		return rights
 	}
+	const plain, encrypted = true, false
 	certificates := o.TLSClientAuthPolicy != ""
 	say("tcp", addressOf(all.tcp), nothingIf(o.guardsClients(), "publish, read messages"))
-	say("http", addressOf(all.http), nothingIf(o.TLSRequired == TLSRequiredEverywhere, s.anonymousRights(all.http, true)))
-	say("https", addressOf(all.https), nothingIf(certificates, s.anonymousRights(all.https, false)))
+	say("http", addressOf(all.http), nothingIf(o.TLSRequired == TLSRequiredEverywhere, s.anonymousRights(all.http, plain)))
+	say("https", addressOf(all.https), nothingIf(certificates, s.anonymousRights(all.https, encrypted)))
 	say("lookup-tcp", addressOf(all.lookupTCP), "register as an nsqd")
-	say("lookup-http", addressOf(all.lookupHTTP), s.anonymousRights(all.lookupHTTP, true))
-	say("lookup-https", addressOf(all.lookupHTTPS), nothingIf(certificates, s.anonymousRights(all.lookupHTTPS, false)))
+	say("lookup-http", addressOf(all.lookupHTTP), s.anonymousRights(all.lookupHTTP, plain))
+	say("lookup-https", addressOf(all.lookupHTTPS), nothingIf(certificates, s.anonymousRights(all.lookupHTTPS, encrypted)))
 	say("admin", addressOf(all.admin), nothingIf(s.users != nil, s.anonymousRights(all.admin, s.tls.admin == nil)))
 	if s.mesh != nil {
 		join := nothingIf(o.GossipKeyFile != "" || o.ClusterTLSCert != "", "join as a node, with all rights")

@@ -68,7 +68,7 @@ var isTopic = cli.Texts(names.ValidTopic, "is invalid: %q")
 // after --topic, because the user may mean a second topic rather than a channel.
 func readStockWords(queues *queuearg.Names, words []string) error {
 	rest := queues.ReadTopic(words)
-	if len(words) == 2 && len(rest) == 1 {
+	if firstIsTopic := len(rest) < len(words); firstIsTopic && len(rest) == 1 {
 		queues.AddChannels(rest...)
 		return nil
 	}
@@ -87,8 +87,8 @@ func (s *source) read(words []string) error {
 	if !names.ValidChannel(s.channel) {
 		return cli.WrongUsage("--channel is invalid: %q", s.channel)
 	}
-	if wrong := isTopic(s.topics); wrong != "" {
-		return cli.WrongUsage("--topic %s", wrong)
+	if complaint := isTopic(s.topics); complaint != "" {
+		return cli.WrongUsage("--topic %s", complaint)
 	}
 	return nil
 }

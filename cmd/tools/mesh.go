@@ -117,7 +117,9 @@ func (t *meshTool) forget(ctx context.Context, c *cluster.Cluster, node string, 
 			return api.Plan{}, err
 		}
 		plan, err := planOf(ctx, c, admin.Action{Kind: admin.ForgetNode, Nodes: []string{m.ID}})()
-		if code, _ := cluster.Refused(err); code == "INVALID_NODE" && m.ID != "" { // the node has left without messages, so nothing is lost
+		// A member that the preview does not know has left without messages, so nothing is lost.
+		isMember := m.ID != ""
+		if code, _ := cluster.Refused(err); code == "INVALID_NODE" && isMember {
 			err = nil
 		}
 		return plan, err

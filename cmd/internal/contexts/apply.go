@@ -54,21 +54,21 @@ func choose(f *cli.Flags, name string, environ []string) (options, error) {
 	case f.Given("context"):
 		return openStore(environ).load(name)
 	case meshOption >= 0, slices.ContainsFunc(nodeOptions, f.Given):
-		return onlyAuthorities(environ), nil
+		return onlyRootCA(environ), nil
 	}
 	name, err := inEffect(environ)
 	switch {
 	case err != nil:
 		return nil, err
 	case name == "":
-		return onlyAuthorities(environ), nil
+		return onlyRootCA(environ), nil
 	}
 	return openStore(environ).load(name)
 }
 
-// onlyAuthorities returns the saved options for a command that names its own address: only the current context's CA
+// onlyRootCA returns the saved options for a command that names its own address: only the current context's CA
 // file, because its login must not go elsewhere. An unreadable context is ignored, as the command may not need it.
-func onlyAuthorities(environ []string) options {
+func onlyRootCA(environ []string) options {
 	contexts := openStore(environ)
 	current, _ := contexts.current()
 	saved, _ := contexts.load(cmp.Or(cli.LookupVariable(environ, contextVariable), current))
