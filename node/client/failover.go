@@ -25,7 +25,7 @@ func (n *node) selectRetries(rejections []rejection, unanswered []*publish, err 
 		return n.countFailure(unanswered, err)
 	}
 	var again, untried []*publish
-	failing := map[string]bool{} // topics
+	refusedTopics := map[string]bool{}
 	for _, r := range rejections {
 		switch {
 		case notTried(r.answer.Reason):
@@ -38,16 +38,16 @@ func (n *node) selectRetries(rejections []rejection, unanswered []*publish, err 
 		case !retriable(r.answer):
 			n.producer.fail(r.publishes, r.answer)
 		default:
-			failing[r.publishes[0].topic] = true
+			refusedTopics[r.publishes[0].topic] = true
 			again = append(again, n.countFailure(r.publishes, r.answer)...)
 			err = fmt.Errorf("hung up after: %w", r.answer)
 		}
 	}
 	untried = append(untried, unanswered...)
-	if len(failing) > 0 {
+	if len(refusedTopics) > 0 { // the node is at fault, and not just a bad message, so the others use up a try as well
 		untried = n.countFailure(untried, err)
 	}
-	last, first := split(append(again, untried...), func(m *publish) bool { return failing[m.topic] })
+	last, first := split(append(again, untried...), func(m *publish) bool { return refusedTopics[m.topic] })
 	return slices.Concat(first, last) // refused topics go last, or another refusal would hold up the rest again
 }
 

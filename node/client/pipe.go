@@ -124,8 +124,10 @@ func (x *pipe) mustWait() bool {
 	switch {
 	case x.err != nil:
 		return false
-	case x.closing: // blocking could deadlock while the reader waits for this caller to take a result
-		return !x.confirming && !x.node.producer.isStopped()
+	case x.closing && x.confirming: // blocking could deadlock: the reader may wait for this caller to take a result
+		return false
+	case x.closing:
+		return !x.node.producer.isStopped()
 	}
 	return len(x.out.b) > maxQueuedBytes
 }
@@ -148,7 +150,7 @@ func (x *pipe) isOpen() bool {
 func (x *pipe) ping() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.out.topic = "" // no message may join it
+	x.out.topic = "" // so that the next publish is not merged into the command before the NOP
 	x.out.b = append(x.out.b, "NOP\n"...)
 	x.wakeWriter()
 }
@@ -192,7 +194,7 @@ func (x *pipe) write() {
 		if err != nil {
 			x.broken, x.closing = err, true
 			x.wakeCallers()
-			x.setReadTimeout(errorWait)
+			x.setReadTimeout(errorWait) // the reader ends the pipe, after any answers that are still on their way
 			return
 		}
 	}
@@ -310,7 +312,7 @@ type rejection struct {
 func (x *pipe) reject(err nsq.ErrProtocol) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.sizes.len() == 0 { // the node closes the connection for another reason, and may do so again
+	if x.sizes.len() == 0 { // no command awaits an answer, so the error is about the connection
 		x.end(fmt.Errorf("hung up: %v", err)) //nolint:errorlint // no publish was refused
 		return
 	}
@@ -320,7 +322,8 @@ func (x *pipe) reject(err nsq.ErrProtocol) {
 		list[i] = x.waiting.pop()
 	}
 	for _, m := range list {
-		untouched := notTried(err.Reason) || n == 1 && m.command != mpub && refusedUntouched(err.Reason)
+		sentAsMPUB := n > 1 || m.command == mpub
+		untouched := notTried(err.Reason) || !sentAsMPUB && refusedUntouched(err.Reason)
 		if retriable(err) && !untouched {
 			m.unconfirmed = true // a full disk may have taken it for some channels, and replicas may commit it later
 		}

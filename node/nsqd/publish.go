@@ -84,7 +84,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	return nil
 }
 
-// readSize reads the size of a body, of a message or of a whole command.
+// readSize reads and checks a size prefix. what names it in errors: "message body", or "body" for a whole command.
 func (c *conn) readSize(verb, what string, limit int64) (int, error) {
 	code, short := badMessage, "message"
 	if what == "body" {

@@ -175,9 +175,9 @@ func (sel selection) reads(b Backlog) bool {
 // onlyFrom returns a test that selects the messages of one store.
 func onlyFrom(s Store) func(Backlog) bool { return func(b Backlog) bool { return b == s } }
 
-// mergeTests folds a selection's tests from and except into wants, so that messages in memory need only one. q.mu is
-// held.
-func (q *contents) mergeTests(sel selection) selection {
+// withSingleFilter returns a selection for messages in memory, in which sel.wants also applies sel.from and sel.except.
+// q.mu is held.
+func (q *contents) withSingleFilter(sel selection) selection {
 	if sel.from != nil {
 		volatile := sel.from(q.disk)
 		var origins []message.Origin
@@ -197,7 +197,7 @@ func (q *contents) mergeTests(sel selection) selection {
 }
 
 // backlogFilter returns the test for the selected messages in a store. A store mixes waiting and deferred messages, so
-// the test checks due times if only one kind is selected.
+// the test checks due times if only one kind is selected. In a topic all messages count as waiting, due or not.
 func (q *contents) backlogFilter(sel selection) filter {
 	if q.isTopicQueue() || sel.states&notInFlight == notInFlight {
 		return sel.wants
@@ -272,7 +272,7 @@ func (q *contents) take(sel selection) []message.Message { return q.collect(sel,
 // collect lists or takes the selected messages from each place in memory, such as in flight or deferred, up to their
 // limit.
 func (q *contents) collect(sel selection, listOrTake func(place, selection, int) []message.Message) (all []message.Message) {
-	sel = q.mergeTests(sel)
+	sel = q.withSingleFilter(sel)
 	for _, p := range q.places(sel.states) {
 		if left := sel.maxMessages() - len(all); left > 0 {
 			all = append(all, listOrTake(p, sel, left)...)
@@ -286,7 +286,7 @@ func (q *contents) each(sel selection) Scanner {
 	budget := readBudget(cmp.Or(sel.readBytes, math.MaxInt))
 	var parts []Scanner
 	q.mu.Lock()
-	loaded := q.mergeTests(sel)
+	loaded := q.withSingleFilter(sel)
 	beingCopied, _ := split(q.beingCopied(), loaded.wants.passes)
 	parts = append(parts, scanWithBodies(nil, beingCopied, &budget))
 	for _, p := range q.places(sel.states) {
@@ -358,7 +358,7 @@ func (q *contents) remove() (err error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.memory.drop(math.MaxInt) // which copies nothing
+	q.memory.drop(math.MaxInt) // cheaper than take, which would copy these messages
 	q.take(everything)
 	return err
 }
@@ -379,7 +379,7 @@ func (q *contents) clock() (wall, now int64) {
 
 // onWallClock changes the due times of deferred messages to the wall clock, and returns the batch. q.mu is held.
 func (q *contents) onWallClock(batch []message.Message) []message.Message {
-	q.clock()
+	q.clock() // updates q.clockDiff
 	for i := range batch {
 		batch[i].Due += q.clockDiff
 	}

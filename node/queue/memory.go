@@ -35,7 +35,8 @@ func (m *memoryQueue) resume(b bookmark) bookmark {
 // takeAll empties the queue at once, and returns what it was.
 func (m *memoryQueue) takeAll() memoryQueue {
 	all := *m
-	*m = memoryQueue{released: all.released + uint64(all.count)} // which invalidates all bookmarks
+	maxChunks := uint64(all.count) // counting them all as released sends readers with a bookmark back to the front
+	*m = memoryQueue{released: all.released + maxChunks}
 	return all
 }
 
@@ -188,8 +189,8 @@ func (m *memoryQueue) take(into []message.Message, n, maxBytes int) []message.Me
 	return into
 }
 
-// remove discards the messages of the first chunk that were read since from, unless other queues still need them, and returns a fully
-// read chunk to its pool. The caller counts the bytes.
+// remove discards the messages that were just read from the first chunk, starting at index from, and recycles the chunk
+// once it is fully read. A shared block keeps its messages for the other queues. The caller updates m.bytes.
 func (m *memoryQueue) remove(from int) {
 	c := m.head
 	m.count -= c.read - from

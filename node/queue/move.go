@@ -14,7 +14,7 @@ import (
 //
 // Unless only messages in flight are selected, the caller has stopped deliveries. q.mu is not held.
 func (q *contents) moveOut(sel selection, send func([]message.Message) error) (int, error) {
-	q.trims.shut()
+	q.trims.shut() // drop-oldest and expiry must not remove messages meanwhile
 	defer q.trims.open()
 	backlogs := q.backlogs(sel)
 	m := move{selection: sel, send: send, backlogs: backlogs}
@@ -92,7 +92,7 @@ func (b backlog) awaitDelivery() {
 func (q *contents) moveLoaded(m *move) error {
 	q.mu.Lock()
 	q.movingOut++
-	left := int(q.countLoaded(selection{states: m.states})) + int(q.inFlight.relayed)
+	left := int(q.countLoaded(selection{states: m.states})) + int(q.inFlight.relayed) // countLoaded omits relayed ones
 	q.mu.Unlock()
 	defer func() {
 		q.mu.Lock()
@@ -133,15 +133,16 @@ func (q *contents) finishListed(batch []message.Message, sel selection) {
 	}
 }
 
-// takeListed removes the messages from memory of which list has returned copies. They may have changed their state
-// since, so it looks in the earlier states first, and then in all. q.mu is held.
+// takeListed removes the originals of a batch of copies from memory. It looks for them in the states in which they were
+// listed, and then in all states, because some may have changed since. q.mu is held.
 func (q *contents) takeListed(batch []message.Message, earlier states) (taken []message.Message) {
 	missing := make(map[fingerprint]int, len(batch))
 	ids := idSet(message.IDs(batch)) // spares hashing the bodies of all others
 	for i := range batch {
 		missing[fingerprintOf(&batch[i])]++
 	}
-	sel := selection{delivery: func(*flight) bool { return true }, wants: func(m *message.Message) bool {
+	ownOrRelayed := func(*flight) bool { return true }
+	sel := selection{delivery: ownOrRelayed, wants: func(m *message.Message) bool {
 		if !ids[m.ID] || missing[fingerprintOf(m)] == 0 {
 			return false
 		}
@@ -157,8 +158,8 @@ func (q *contents) takeListed(batch []message.Message, earlier states) (taken []
 	return taken
 }
 
-// moveBacklog moves the wanted messages out of a journal or disk queue, batch by batch. If that cannot pick single
-// messages from its middle, it is rotated instead.
+// moveBacklog moves the wanted messages out of a journal or disk queue, batch by batch. It falls back on rotate if
+// only some are wanted and the backlog cannot remove messages from its middle.
 func (m *move) moveBacklog(b backlog, wants filter) error {
 	next := b.Oldest
 	if wants != nil {
@@ -172,7 +173,8 @@ func (m *move) moveBacklog(b backlog, wants filter) error {
 		if err != nil || len(f.Messages) == 0 {
 			return err
 		}
-		if b.store.origin >= message.FromJournal { // so that a move within one journal is one write
+		// Origin names the journal, so that a destination in the same one can store and finish a message in one write.
+		if isJournal := b.store.origin >= message.FromJournal; isJournal {
 			for i := range f.Messages {
 				f.Messages[i].Origin = b.store.origin
 			}

@@ -29,8 +29,8 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	wall, now := q.clock()
 	if outcome == Returned {
 		m.Attempts--
-		if z := q.quarantine; z != nil && (m.ID == z.localTrial.id || m.ID == z.remoteTrial.id) { // its trial has not taken place
-			q.suspect(m.ID)
+		if z := q.quarantine; z != nil && (m.ID == z.localTrial.id || m.ID == z.remoteTrial.id) {
+			q.suspect(m.ID) // it was to be delivered alone, to see if it crashes a worker, and that is still untested
 		}
 	} else if c.policy != nil && c.applyPolicy(m, wall, outcome) {
 		return false
@@ -40,7 +40,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 		m.Due = now + q.clockDiff + int64(delay)
 	}
 	if delay > 0 && q.hasKeys() {
-		m.Due = message.DelayUntil(m.Due)
+		m.Due = message.DelayUntil(m.Due) // marks it as deferred, or a new leader would take it to be in flight
 	}
 	if delay > keyed.LongDelay && m.Durable() && !q.hasKeys() { // it waits in its journal, not in memory
 		q.answerJournal(m, Requeued)
@@ -75,7 +75,7 @@ func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Mess
 }
 
 // supersede ends the earlier delivery of a message that a relay has brought again, and reports whether id is free now.
-// If the new copy waited for that delivery instead, its owner would count an attempt for each try. c.mu is held.
+// Otherwise the new copy would be requeued to the relaying node, which counts an attempt each time. c.mu is held.
 func (c *Channel) supersede(id message.ID, m *message.Message) bool {
 	q := &c.contents
 	first, slot := q.inFlight.get(id)
@@ -86,7 +86,8 @@ func (c *Channel) supersede(id message.ID, m *message.Message) bool {
 	switch {
 	case origin == message.FromRelay && m.Origin == message.FromRelay:
 		c.endFlight(slot, Superseded, 0, nil)
-	case m.Origin == message.FromRelay && !holder.forDeadLetters && slices.Contains(q.originsWithoutLease(), origin): // from the journal's next leader
+	case m.Origin == message.FromRelay && !holder.forDeadLetters && slices.Contains(q.originsWithoutLease(), origin):
+		// The first copy is from a journal that this node may no longer lead, and the new one from its next leader.
 		q.answerJournal(&first.message, Returned)
 		q.inFlight.remove(slot)
 	default:

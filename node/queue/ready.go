@@ -138,6 +138,7 @@ func (c *Channel) nextToWake(waiting int) *Subscription {
 }
 
 // expireWakeups stops counting on consumers that were woken and have not called Take, so that others are woken instead.
+// A consumer gets more time if a farther zone would take its place, because it may only be waiting for the CPU.
 func (c *Channel) expireWakeups() {
 	c.ready.watched = false
 	next := zoneLocal // the nearest zone with a consumer in line
