@@ -37,7 +37,7 @@ func Recover(dir, cache string, m Machine) (Recovered, error) {
 	}
 	result, err := recoverDisk(d, server, m)
 	if err == nil && cache != "" {
-		err = files.On(nil).RemoveAll(cache) // the snapshot has it all, and the cache may have more
+		err = files.On(nil).RemoveAll(cache) // this file of the last committed state may be ahead of the recovered log
 	}
 	return result, errors.Join(err, d.close())
 }
@@ -73,7 +73,7 @@ func recoverDisk(d disk, server string, m Machine) (Recovered, error) {
 	}
 	machine := fsm{replica: r, rewrite: func(p position) position {
 		p.Generation++
-		p.At = min(p.At, last) // the state may have more than the log, whose next index is that of the next entry
+		p.At = min(p.At, last) // if the state stayed ahead of the log, it would skip new entries as already applied
 		return p
 	}}
 	c := raft.DefaultConfig()
@@ -112,7 +112,7 @@ func resetMembers(log *wal.Store, server string) error {
 	if err != nil {
 		return err
 	}
-	// The log may have forgotten its term, which is at least that of its end.
+	// The stored term may have been lost. It was at least the term of the last entry and of every snapshot.
 	lastTerm, _ := log.TermOf(last)
 	for _, snap := range log.Snapshots() {
 		lastTerm = max(lastTerm, snap.Term)

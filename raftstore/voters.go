@@ -48,7 +48,7 @@ type Roster struct {
 // Decide returns the next change of members, keeping a live majority. In order of priority, it removes a lost spare (a
 // non-voter), removes a voter that is gone or is overdue and replaceable, promotes a ready spare, or asks for a new
 // spare, which the caller chooses.
-func (r Roster) Decide() (Change, string) {
+func (r Roster) Decide() (_ Change, server string) {
 	var voters, alive, staying, spares int
 	var toRemove, overdue ServerState
 	var ready string
@@ -65,7 +65,7 @@ func (r Roster) Decide() (Change, string) {
 		case s.Gone:
 			toRemove = s
 		case s.Overdue:
-			if overdue.Server == "" || !s.Alive {
+			if overdue.Server == "" || !s.Alive { // a dead voter goes before a live one that is leaving
 				overdue = s
 			}
 		case !s.Leaving:
@@ -149,7 +149,8 @@ func (s *Store) lead(g *group, peers []peer) {
 func (s *Store) nextSpare(g *group, peers []peer) (first string) {
 	at := s.replica.position()
 	for _, p := range peers {
-		compatible := p.Cluster == "" || p.Cluster == at.Cluster && (p.Generation == at.Generation || !p.State)
+		storesOtherGeneration := p.State && p.Generation != at.Generation // each recovery begins a new generation
+		compatible := p.Cluster == "" || p.Cluster == at.Cluster && !storesOtherGeneration
 		if p.Alive && !p.Leaving && !g.hasMember(p.Server) && compatible && (first == "" || p.Server < first) {
 			first = p.Server
 		}

@@ -49,7 +49,10 @@ func (t *Topic) Export() *Export {
 // Remaining returns about how many messages have yet to be read.
 func (e *Export) Remaining() int64 {
 	h, _ := e.topic.view()
-	return h.countFrom(max(e.next, e.needed.from)) + int64(e.needed.delivered.countBetween(min(e.next, e.needed.from), e.needed.from))
+	from := e.needed.from // all messages from here on are exported, and of the earlier ones only the unfinished
+	later := h.countFrom(max(e.next, from))
+	earlier := e.needed.delivered.countBetween(min(e.next, from), from)
+	return later + int64(earlier)
 }
 
 // Bytes returns about how much disk all the messages take.
@@ -189,15 +192,18 @@ func (t *Topic) Import(o Outline) error {
 		t.changeHeader(kindRetain, h.appendRetain(nil))
 	}
 
-	retain(true, 1) // keeps all messages until the cursors do
+	retain(true, 1) // so that no message is freed before the cursors exist
+
+	// A message can be dropped only before its release to the channels, so releases and drops are replayed in order.
 	var unreleased []span
 	for _, s := range o.Dropped {
-		if s[0] > o.Released {
-			unreleased = append(unreleased, span{s[0], s[1]})
+		first, last := s[0], s[1]
+		if first > o.Released {
+			unreleased = append(unreleased, span{first, last})
 			continue
 		}
-		t.releaseThrough(s[0] - 1)
-		t.changeHeader(kindDropWaiting, appendUints(nil, s[1]))
+		t.releaseThrough(first - 1)
+		t.changeHeader(kindDropWaiting, appendUints(nil, last))
 	}
 	t.releaseThrough(max(o.Released, t.released))
 	if len(unreleased) > 0 {

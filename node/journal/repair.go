@@ -33,7 +33,7 @@ func (r *Replica) load(table *runTable, target *run, w readHint, ahead ...*run) 
 	}
 	files := r.files.NewReader()
 	defer files.Close()
-	streak := table.streakBefore(w.from)
+	streak := table.streakBefore(w.from) // messages read in a row so far; read ahead by as many again
 	p, err := target.readToKeep(files, readHint{from: w.from, count: max(w.count, streak)})
 	if err == nil {
 		p.streak = min(streak+len(p.messages), runBytes/messageOverhead) // no run has more messages than this
@@ -84,7 +84,7 @@ func (r *Replica) giveUp(damaged topicRun, err error) {
 	}
 	r.o.Counters.Damaged.Add(1)
 	r.reportLost(damaged.runTable.topic, damaged.count, err)
-	if errors.Is(err, files.ErrBadSector) { // the log may be about to write there
+	if errors.Is(err, files.ErrBadSector) { // snapshots also start a new log file, so writes avoid that sector
 		r.needsSnapshots.Store(true)
 		sleep.Signal(r.wake)
 	}
@@ -127,11 +127,11 @@ func (k *keeper) repair(ctx context.Context, all []topicRun) {
 		switch replaced, err := k.replaceRun(failed, unreachable); {
 		case replaced:
 			k.o.Log.Info("journal messages repaired from another node", "topic", failed.runTable.topic, "messages", failed.count)
-			if files.IOError(readErr) { // handleReadError could not tell yet
+			if files.IOError(readErr) { // handleReadError has not counted it, as an I/O error need not be damage
 				k.o.Counters.Damaged.Add(1)
 			}
 			k.needsSnapshots.Store(true) // the snapshots still have the old position
-		case err == nil && errors.Is(readErr, wal.ErrDamaged):
+		case err == nil && errors.Is(readErr, wal.ErrDamaged): // all members have answered, and none has it intact
 			failed.health.Store(unrecoverable)
 			k.reportLost(failed.runTable.topic, failed.count, readErr)
 		default:
@@ -166,11 +166,12 @@ func (k *keeper) indexFor(failed topicRun) uint64 {
 	return k.repairPoints[failed.runTable].index
 }
 
-// replaceRun fetches a run from the first member that has it intact. After an error a retry may still succeed.
+// replaceRun fetches a run from the first member that has it intact. After an error a retry may still succeed. It
+// skips the members that have an error in unreachable, and adds those that fail now.
 func (k *keeper) replaceRun(broken topicRun, unreachable map[string]error) (replaced bool, failed error) {
 	q := request{index: k.indexFor(broken), wants: []wantedRange{{broken.runTable.topic, broken.first, broken.end}}}
 	if !k.isCurrent(broken.runTable) {
-		return false, errNoAnswer
+		return false, errNoAnswer // without an error, the caller could report the messages as lost
 	}
 	for _, member := range k.member.Others() {
 		var got []*run
@@ -183,7 +184,7 @@ func (k *keeper) replaceRun(broken topicRun, unreachable map[string]error) (repl
 			return true, nil
 		}
 		failed = errors.Join(failed, err)
-		if !errors.Is(err, errNoAnswer) { // after errNoAnswer the member may still supply other topics
+		if !errors.Is(err, errNoAnswer) { // that error is a reply, and concerns only this topic
 			unreachable[member] = err
 		}
 	}
@@ -211,7 +212,8 @@ func (k *keeper) fetchFrom(member string, q request) (got []*run, undamaged bool
 // scrub reads all files slowly, again and again until ctx is done, so that damage is found while other members still have the messages.
 func (r *Replica) scrub(ctx context.Context) {
 	for wait := scrubDelay; sleep.For(ctx, wait); {
-		if r.replicated { // without other members, the cache may have the last good copy
+		// The page cache hides damage on disk. But without other members, the cache may have the last good copy.
+		if r.replicated {
 			r.files.Uncache()
 		}
 		begin, sleepDebt := time.Now(), time.Duration(0)

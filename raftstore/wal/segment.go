@@ -143,10 +143,13 @@ func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 			found, torn, err = findFrames(w, seg)
 		}
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	fileMissing := errors.Is(err, fs.ErrNotExist)
+	if err != nil && !fileMissing {
 		return 0, err
 	}
-	if seg.Open && skipping.badEnd > seg.Start && len(found) > 0 && !s.mustKeepVote() { // a bad sector is no torn write, so the entries behind it count
+	// A bad sector is no torn write, so the entries behind it count. An active Raft member is stricter: it fails below
+	// if the sector may hide the end of its log.
+	if seg.Open && skipping.badEnd > seg.Start && len(found) > 0 && !s.mustKeepVote() {
 		seg.Last = max(seg.Last, found[len(found)-1].index)
 	}
 	unsynced, discarded := seg.takeFrames(found)
@@ -157,7 +160,7 @@ func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 	if seg.Open && skipping.badEnd > seg.End && s.mustKeepVote() {
 		return 0, fmt.Errorf("%w: a bad sector of %s may hide entries that this member has confirmed", ErrDamaged, seg.File)
 	}
-	if err != nil && len(seg.entries) == 0 { // format 1 does not say how many entries its last file has
+	if fileMissing && len(seg.entries) == 0 { // none of its entries is known, so the loop below would report nothing
 		s.reportDamage("a file of the log is missing, with all messages that it had", "file", seg.File)
 	}
 	if seg.Open && (torn || discarded > 0) {
@@ -174,13 +177,14 @@ func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 // takeFrames fills in the segment's entries from the intact frames of its file. It returns the offset from which they may
 // not have been synced, and how many frames it has discarded because they lie beyond the segment's end.
 func (seg *segment) takeFrames(found []frame) (unsynced int64, discarded int) {
-	if seg.Open {
+	if seg.Open { // each frame names the last entry that was synced when it was written
 		for _, f := range found {
 			seg.Last = max(seg.Last, f.synced)
 		}
 	}
 	seg.entries = make([]entryAt, seg.Last+1-seg.First)
-	lastSynced, unsynced := seg.Last, seg.End
+	lastSynced := seg.Last // up to here a missing entry is damage; after it, the first gap ends the log
+	unsynced = seg.End
 	for _, f := range found {
 		switch {
 		case f.index < seg.First:
@@ -200,7 +204,6 @@ func (seg *segment) takeFrames(found []frame) (unsynced int64, discarded int) {
 	return unsynced, discarded
 }
 
-// readEntry reads an entry from its file.
 func (s *Store) readEntry(seg *segment, at entryAt, index uint64, l *raft.Log) error {
 	ok := false
 	if !at.isDamaged() {
