@@ -108,7 +108,8 @@ func (s *MeshState) uncreatedTopicAlerts() (list []Alert) {
 		}
 	}
 	reported := slices.ContainsFunc(s.Topics, func(t TopicRow) bool { return t.Stuck == Restoring })
-	if closed := s.safeties.rules.Restoring(); len(closed) > 0 && !reported && !s.Limited {
+	userSeesAllTopics := !s.Limited
+	if closed := s.safeties.rules.Restoring(); len(closed) > 0 && !reported && userSeesAllTopics {
 		text := "topics are being restored, and are closed to clients: " + JoinNames(closed)
 		list = append(list, Alert{Grave: true, Kind: Restoring, Text: text, Refuses: api.RefusedRestoring})
 	}

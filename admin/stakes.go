@@ -51,7 +51,7 @@ func (s *statsAnswer) stakesOf(m *member, t *api.Topic) Stakes {
 // inMemory returns the number of messages that a member had only in memory. s may be nil.
 func (s *statsAnswer) inMemory() (n int64) {
 	for i := 0; s != nil && i < len(s.Topics); i++ {
-		n += s.stakesOf(new(member), &s.Topics[i]).InMemory
+		n += s.stakesOf(new(member), &s.Topics[i]).InMemory // a blank member, so that no clean stop is assumed
 	}
 	return n
 }

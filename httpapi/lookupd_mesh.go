@@ -116,7 +116,8 @@ func addDocument(m *api.Member, d registry.DocumentStatus) {
 	m.Name = cmp.Or(m.Name, n.Name)
 	m.Hostname, m.BroadcastAddress, m.Version = n.Hostname, n.BroadcastAddress, n.Version
 	m.TCPPort, m.HTTPPort, m.LookupTCPPort, m.LookupHTTPPort = n.TCPPort, n.HTTPPort, n.LookupTCPPort, n.LookupHTTPPort
-	m.Zone, m.Region, m.Draining, m.Sidecar = n.Zone, n.Region, n.Draining && !d.Empty, n.Sidecar
+	m.Zone, m.Region, m.Sidecar = n.Zone, n.Region, n.Sidecar
+	m.Draining = n.Draining && !d.Empty // the drain is over once the node has left and holds nothing
 	if n.NodeIDOrigin != registry.NoNodeID {
 		m.NodeID = &n.NodeID
 	}
@@ -164,12 +165,15 @@ type Raft interface {
 }
 
 func (a *lookupdAPI) addRaft(r *router) {
+	setOff := func(off bool) executor {
+		return onRaft(func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, off) })
+	}
 	r.api(opGetRaft, viewsAll, func(*http.Request, *params) (any, error) { return a.Raft.Status(), nil })
 	r.change(opTransferRaft, admin.RaftTransfer, onRaft(a.Raft.Transfer))
 	r.change(opRemoveFromRaft, admin.RaftRemove, onRaft(a.Raft.Remove))
 	r.api(opSnapshotRaft, managesAll, func(*http.Request, *params) (any, error) { return nil, raftError(a.Raft.Snapshot()) })
-	r.change(opTurnRaftOn, admin.RaftOn, onRaft(func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, false) }))
-	r.change(opTurnRaftOff, admin.RaftOff, onRaft(func(ctx context.Context, _ string) error { return a.Raft.Release(ctx, true) }))
+	r.change(opTurnRaftOn, admin.RaftOn, setOff(false))
+	r.change(opTurnRaftOff, admin.RaftOff, setOff(true))
 }
 
 // onRaft returns the handler for an operation on the catalog group. Only a removal must name a server.

@@ -61,7 +61,7 @@ func (n *Node) RunRelay(ctx context.Context) error {
 func (rl *relaying) signalChanges(ctx context.Context, policies <-chan struct{}) {
 	for {
 		view := rl.registry.View()
-		sleep.Signal(rl.changed) // for this view; the next one may be there already
+		sleep.Signal(rl.changed) // after taking the view, so that no change between the two is missed
 		select {
 		case <-ctx.Done():
 			return

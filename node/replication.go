@@ -132,7 +132,11 @@ func (rn *Replication) inUse() bool {
 		rn.hadReplica.Store(true)
 	}
 	return rn.journalRequested.Load() || slices.ContainsFunc(rn.o.Queues.Topics(), func(t *queue.Topic) bool {
-		return isReplicated(t.Safety()) && (!rn.hadReplica.Load() || !t.IsReplicated())
+		if !isReplicated(t.Safety()) {
+			return false
+		}
+		mayComeFromReplica := rn.hadReplica.Load() && t.IsReplicated() // it has no messages outside replicated journals
+		return !mayComeFromReplica
 	})
 }
 
@@ -210,7 +214,8 @@ func (rn *Replication) Status() []replicas.Journal {
 func (rn *Replication) replicasOf(topic string) (all []Copy) {
 	replicated := rn.policies.Rules().For(topic).Replicas > 1
 	for _, j := range rn.Status() {
-		mayHaveTopic := j.Unread && replicated || rn.replicas.Holds(j.ID, topic)
+		topicsUnknown := j.Unread // the replica has yet to apply its log
+		mayHaveTopic := topicsUnknown && replicated || rn.replicas.Holds(j.ID, topic)
 		if !mayHaveTopic {
 			continue
 		}

@@ -16,7 +16,7 @@ func (n *Node) share(topic string) (s queue.Share) {
 			s.Others++
 		}
 		if id < n.registry.ID() {
-			s.Before++
+			s.Before++ // the nodes with the lowest ids get the remainder of an uneven division
 		}
 	}
 	return s

@@ -259,7 +259,6 @@ func lostTiles(c admin.Counts) []tile {
 	return tiles
 }
 
-// countTile is a tile with a plain number.
 func countTile(name string, n any) tile { return tile{Name: name, Value: formatCount(n)} }
 
 // number converts any numeric value to float64, for templates.

@@ -47,7 +47,8 @@ func (s *Server) plainLookupd() http.Handler {
 		return plain
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if path := req.URL.Path; strings.HasPrefix(path, nodehttp.API+"/") && path != nodehttp.EntryPath { // the entry needs no login
+		// EntryPath stays open, because it only describes this port and needs no login.
+		if path := req.URL.Path; strings.HasPrefix(path, nodehttp.API+"/") && path != nodehttp.EntryPath {
 			httpapi.DemandTLS(w, max(portOf(s.listeners.https), 0))
 			return
 		}

@@ -82,9 +82,9 @@ func (p *plan) fitStorage(topic string, saved policy.Policy, was policy.Limits, 
 	meshSetsHome := valuesOf(p.inForce(s).Effective(topic))[policy.HomeSetting] != ""
 	switch {
 	case !was.Homed():
-	case !now.Homed() && (!impliesHome || meshSetsHome):
+	case !now.Homed() && (!impliesHome || meshSetsHome): // meshSetsHome can only mean home=off here
 		saved[policy.HomeSetting] = policy.AutoHome
-	default: // the saved home may be gone
+	default: // the saved home may be gone, and the topic gets one anyway: from the mesh's policies, or by key or dedupe
 		delete(saved, policy.HomeSetting)
 	}
 }

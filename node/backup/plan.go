@@ -33,11 +33,32 @@ func (p *plan) set(pattern string, settings policy.Policy) {
 	p.rules = p.rules.With(pattern, policy.Change{Verb: policy.Merge, Set: settings}.Apply(p.rules.Of(pattern)))
 }
 
-// newPlan returns the policies for a full restore, with notes for the user on what differs from the backup. Rules from
-// config files that the new nodes lack become policies of the mesh, homes and replicas are fitted to those nodes, and
-// what the mesh would refuse is left out.
+// newPlan returns the policies for a full restore, with notes for the user on what differs from the backup. Rules that
+// the mesh would refuse are left out.
 func newPlan(c *Catalog, s *survey) *plan {
-	p, original, wanted := &plan{}, withoutMarks(c.Policies), map[string]policy.Policy{}
+	p, original := &plan{}, withoutMarks(c.Policies)
+	for _, rule := range slices.Backward(p.fitRules(original, s)) { // the most specific first, as in setPolicies
+		change := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}
+		if _, err := p.rules.Judge(change); cmp.Or(change.Check(), err) != nil {
+			p.note("the policy for %s (%v) is left out: %v", rule.Pattern, rule.Policy, cmp.Or(change.Check(), err))
+			continue
+		}
+		p.rules = p.rules.With(rule.Pattern, rule.Policy)
+	}
+	inForce := p.inForce(s)
+	for _, t := range c.Topics { // a topic that was durable only through its replicas may have lost them above
+		if original.For(t.Name).Replicas > 1 && !inForce.For(t.Name).Durable() {
+			p.set(t.Name, policy.Policy{"durability": "fsync"})
+			p.note("%s gets durability=fsync, so that it stays durable", t.Name)
+		}
+	}
+	return p
+}
+
+// fitRules adapts the rules of a backup to the new nodes. Rules from config files that those lack become policies of
+// the mesh, homes are reassigned, unknown settings are left out, and replicas are lowered if necessary.
+func (p *plan) fitRules(original policy.Rules, s *survey) policy.Rules {
+	wanted := map[string]policy.Policy{}
 	for _, rule := range original { // sorted so that the mesh's rule for a pattern overrides that of a config file
 		if rule.Source == policy.File && s.allHave(rule) {
 			continue
@@ -64,22 +85,7 @@ func newPlan(c *Catalog, s *survey) *plan {
 		p.fitReplicas(pattern, wanted[pattern], len(s.nodes))
 		all = append(all, policy.Rule{Pattern: pattern, Policy: wanted[pattern], Source: policy.Mesh})
 	}
-	for _, rule := range slices.Backward(policy.NewRules(all)) { // the most specific first, as setPolicies will apply them
-		change := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}
-		if _, err := p.rules.Judge(change); cmp.Or(change.Check(), err) != nil {
-			p.note("the policy for %s (%v) is left out: %v", rule.Pattern, rule.Policy, cmp.Or(change.Check(), err))
-			continue
-		}
-		p.rules = p.rules.With(rule.Pattern, rule.Policy)
-	}
-	inForce := p.inForce(s)
-	for _, t := range c.Topics { // a topic that was durable only through its replicas may have lost them above
-		if original.For(t.Name).Replicas > 1 && !inForce.For(t.Name).Durable() {
-			p.set(t.Name, policy.Policy{"durability": "fsync"})
-			p.note("%s gets durability=fsync, so that it stays durable", t.Name)
-		}
-	}
-	return p
+	return policy.NewRules(all)
 }
 
 // inForce returns the rules of the plan together with those of the nodes' config files.
@@ -108,7 +114,6 @@ func (p *plan) fitReplicas(pattern string, settings policy.Policy, nodes int) {
 		pattern, instead, replicas)
 }
 
-// allHave reports whether each node has a rule.
 func (s *survey) allHave(rule policy.Rule) bool {
 	return !slices.ContainsFunc(s.nodes, func(node surveyed) bool {
 		return !slices.ContainsFunc(node.Policies, func(r policy.Rule) bool {

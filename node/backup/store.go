@@ -40,15 +40,15 @@ func (r *Restorer) storesWaitingLast(t Topic) bool {
 	return t.Paused && c != nil && c.Waiting > 0 && c.Waiting < c.Messages
 }
 
-// walkOnce reads the backup once for walk, and skips the batches that it cancelled when it started over. The second
-// pass has only the messages that wait in a paused topic and must be stored last; the first has all others.
+// walkOnce reads the file once for walk. The second pass has only the messages that wait in a paused topic and must be
+// stored last; the first has all others.
 func (r *Restorer) walkOnce(ctx context.Context, secondPass bool, onBatch func(Topic, []Record), onPart func(Topic, destination, []Record) error) error {
 	if _, err := r.file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
 	routers, voids := map[string]*router{}, maps.Clone(r.backup.voids)
 	head, _, err := Read(r.file, func(b Batch) error {
-		if voids[b.Topic] > 0 {
+		if voids[b.Topic] > 0 { // the backup of this topic starts over later in the file, so this batch is obsolete
 			if b.Voids() {
 				voids[b.Topic]--
 			}
@@ -92,7 +92,7 @@ func (r *Restorer) storeAll(ctx context.Context) error {
 	return r.walk(ctx, report, func(t Topic, to destination, records []Record) error {
 		if tally := r.tallies[t.Name]; tally != nil {
 			tally.passed += uint64(len(records))
-			if tally.passed <= tally.found {
+			if storedEarlier := tally.passed <= tally.found; storedEarlier {
 				return nil
 			}
 		}
@@ -127,13 +127,13 @@ func (r *Restorer) store(ctx context.Context, to destination, b Batch) error {
 				return nil
 			}
 			failed = cmp.Or(failed, err)
-			if key.topic == "" && attempts < attemptsAtOneNode {
-				break
+			if hasHome := key.topic != ""; !hasHome && attempts < attemptsAtOneNode {
+				break // retry the same node, which may still be creating its journal
 			}
 		}
 		return failed
 	})
-	if s.unconfirmed && r.tallies[b.Topic] == nil {
+	if s.unconfirmed && r.tallies[b.Topic] == nil { // offer could not check whether a failed try had stored the batch
 		r.maybeTwice += int64(len(b.Records))
 	}
 	return err
@@ -148,7 +148,8 @@ type shipment struct {
 	unconfirmed bool // a node may have stored it
 }
 
-// offer sends the batch to a node, unless an earlier try turns out to have stored it.
+// offer sends the batch to a node, unless an earlier try turns out to have stored it. That can be checked only
+// for a durable topic, which has a tally of its stored records.
 func (s *shipment) offer(ctx context.Context, address string) error {
 	r := s.restorer
 	if s.unconfirmed && r.tallies[s.batch.Topic] != nil {

@@ -49,7 +49,8 @@ func Duration(text string) (time.Duration, error) {
 	}
 	text, negative := strings.CutPrefix(tidy(text), "-")
 	if iso := isoDuration.FindStringSubmatch(text); iso != nil {
-		text = strings.ReplaceAll(strings.ToLower(iso[1]), "m", "mo") + strings.ToLower(iso[2])
+		datePart, timePart := strings.ToLower(iso[1]), strings.ToLower(iso[2])
+		text = strings.ReplaceAll(datePart, "m", "mo") + timePart // in ISO 8601, an M before the T means months
 	}
 	if text == "0" {
 		return 0, nil

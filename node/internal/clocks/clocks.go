@@ -102,29 +102,29 @@ func (w *Watch) answer(ctx context.Context, asker reading) (reading, error) {
 // tries whenever the channel from news closes, which means that there may be new members.
 func (w *Watch) Run(ctx context.Context, news func() <-chan struct{}) {
 	for ctx.Err() == nil {
-		changed, origin := news(), w.origin()
+		changed, offset := news(), w.wallOffset()
 		w.Compare(ctx)
 		w.file.refresh(w.clock.State())
 		if w.answered.Load() {
 			changed = nil
 		}
 		sleep.For(ctx, pause)
-		w.waitForRound(ctx, changed, origin)
-		if step := w.origin() - origin; step.Abs() > message.Tolerance {
+		w.waitForRound(ctx, changed, offset)
+		if step := w.wallOffset() - offset; step.Abs() > message.Tolerance {
 			w.reportStep(step)
 		}
 	}
 	w.file.save(w.clock.State())
 }
 
-// origin returns the wall time minus the monotonic time since the start. It changes only when the wall clock is set.
-func (w *Watch) origin() time.Duration {
+// wallOffset returns the wall time minus the monotonic time since the start. Only setting the wall clock changes it.
+func (w *Watch) wallOffset() time.Duration {
 	now := time.Now()
 	return time.Duration(w.clock.At(now)) - now.Sub(w.began)
 }
 
 // waitForRound waits for the next round. That begins early if the clock is set, because other nodes may soon get messages with its timestamps.
-func (w *Watch) waitForRound(ctx context.Context, changed <-chan struct{}, origin time.Duration) {
+func (w *Watch) waitForRound(ctx context.Context, changed <-chan struct{}, offset time.Duration) {
 	for range interval / stepCheckInterval {
 		select {
 		case <-ctx.Done():
@@ -135,7 +135,7 @@ func (w *Watch) waitForRound(ctx context.Context, changed <-chan struct{}, origi
 			return
 		case <-time.After(stepCheckInterval):
 		}
-		if (w.origin() - origin).Abs() > message.Tolerance {
+		if (w.wallOffset() - offset).Abs() > message.Tolerance {
 			return
 		}
 	}
@@ -159,7 +159,8 @@ func (w *Watch) Compare(ctx context.Context) {
 			continue
 		}
 		all[a.From.ID] = ahead
-		w.clock.AddSkew(message.Skew{Lead: -ahead, Ago: -(interval + pause + 2*timeout)}) // it lasts until the next round
+		const untilNextRound = interval + pause + 2*timeout
+		w.clock.AddSkew(message.Skew{Lead: -ahead, Ago: -untilNextRound}) // a negative Ago says how long the skew lasts
 		if w.Ahead(a.From.ID) == 0 {
 			w.log.Warn("clocks differ, so some messages may expire late", "node", a.From.Name, "ahead", ahead.Round(time.Second))
 		}
@@ -169,5 +170,6 @@ func (w *Watch) Compare(ctx context.Context) {
 		w.answered.Store(true)
 		w.clock.Confirm()
 	}
-	w.clock.SetUnchecked(!w.answered.Load() && time.Since(w.began) < trustAfter && len(w.peers.Members()) > 1)
+	awaitsFirstAnswer := !w.answered.Load() && time.Since(w.began) < trustAfter && len(w.peers.Members()) > 1
+	w.clock.SetUnchecked(awaitsFirstAnswer) // nothing expires meanwhile
 }

@@ -60,7 +60,8 @@ func (p *Peers) hangs(m *gossip.Member) bool {
 	case m.Linked:
 		return p.mesh.SilentSince(m.ID, f.asked)
 	}
-	return m.Since.Before(f.asked) && time.Since(f.ended) < skipUnlinked
+	statusUnchanged := m.Since.Before(f.asked)
+	return statusUnchanged && time.Since(f.ended) < skipUnlinked
 }
 
 // AnsweringFirst moves the members that lately gave no answer to the end of a list.

@@ -49,10 +49,10 @@ func (pc *Changer) tryFields(ctx context.Context, rules policy.Rules, q lossQues
 	members := pc.peers.Members()
 	answers, missing := TrialCall.AskAll(ctx, pc.peers, members, trialQuestion{q, trialMessages / max(len(members), 1)})
 	report.Doubts = warningsOf(answers, changed)
-	isDue := func(pattern string) bool {
+	needsSample := func(pattern string) bool {
 		return fieldcheck.IsDue(rules.ForPattern(pattern), changed.ForPattern(pattern))
 	}
-	if absent := missing.Names(); len(absent) > 0 && slices.ContainsFunc(q.patterns(), isDue) {
+	if absent := missing.Names(); len(absent) > 0 && slices.ContainsFunc(q.patterns(), needsSample) {
 		report.Notes = append(report.Notes, "the fields were not tried on the messages of "+strings.Join(absent, ", "))
 	}
 }

@@ -21,15 +21,15 @@ func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy
 	if c.Verb == policy.Delete {
 		return c, nil
 	}
-	requested, replicas := rules.OpenWish(c)
-	if requested == policy.AutoHome {
+	requested, replicas := rules.OpenWish(c) // the value of home after the change
+	switch requested {
+	case "", policy.AutoHome:
 		return c.WithHome(requested), nil
-	}
-	if requested == policy.NoHome {
+	case policy.NoHome:
 		return c, nil
 	}
-	if home := policy.ParseHome(requested); requested == "" || !home.IsZero() {
-		if requested != "" && (home.Replicas != replicas || !slices.Contains(rules.Homes(), home)) {
+	if home := policy.ParseHome(requested); !home.IsZero() { // an id already, and not a node's name
+		if home.Replicas != replicas || !slices.Contains(rules.Homes(), home) {
 			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",
 				policy.ErrInvalid, c.Pattern, requested, replicas)
 		}
