@@ -57,10 +57,11 @@ func (s state) encode() []byte {
 	return fmt.Appendf(nil, "%d\n%d,%d\n%d,%d\n", s.depth, s.read.file, s.read.offset, s.write.file, s.write.offset)
 }
 
+// parseState reads the three lines of a meta file. Like go-diskqueue, it ignores whatever follows them.
 func parseState(content []byte) (s state, err error) {
 	_, err = fmt.Sscanf(string(content), "%d\n%d,%d\n%d,%d\n",
 		&s.depth, &s.read.file, &s.read.offset, &s.write.file, &s.write.offset)
-	cut := !bytes.HasSuffix(content, []byte("\n")) // the last number may be truncated
+	cut := bytes.Count(content, []byte("\n")) < 3 // the last number may be truncated
 	if err == nil && (cut || !s.valid()) {
 		err = errors.New("positions out of range")
 	}
@@ -82,9 +83,13 @@ func (f *queueFiles) size(n int64) int64 {
 	return info.Size
 }
 
-// overwriteMeta writes the meta file in place, which needs no free space, and does not sync it.
+// maxMetaSize is the size of a meta file whose five numbers all have 19 digits.
+const maxMetaSize = 100
+
+// overwriteMeta writes the meta file in place, which needs no free space, and does not sync it. The content is padded so
+// that the file never shrinks: a power failure could keep the shorter length, and cut the old content off with it.
 func (f *queueFiles) overwriteMeta(s state) error {
-	err := f.disk.Overwrite(f.metaPath(), s.encode())
+	err := f.disk.Overwrite(f.metaPath(), fmt.Appendf(nil, "%-*s\n", maxMetaSize, s.encode()))
 	if files.IOError(err) { // its sector may be bad
 		return f.disk.Replace(f.metaPath(), s.encode())
 	}

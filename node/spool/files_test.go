@@ -112,6 +112,9 @@ func TestRestore(t *testing.T) {
 		"an unreadable meta file": {
 			dirContent{metaName: []byte("12\nx"), file1: rawRecords(3, 2), file2: rawRecords(5, 1)}, idRange(3, 5),
 		},
+		"a meta file that has grown, but has lost its new content": {
+			dirContent{metaName: join(metaOf(2, 0, rawSize, 0, 3*rawSize), make([]byte, 80)), file0: rawRecords(1, 3)}, idRange(2, 3),
+		},
 		"an empty meta file and no data": {dirContent{metaName: nil}, nil},
 		"a meta file with impossible positions": {
 			dirContent{metaName: metaOf(3, 1, 0, 0, 0), file0: rawRecords(1, 3)}, idRange(1, 3),
