@@ -58,6 +58,7 @@ type Queue struct {
 	engine      *engine      // reads the files; nil until a read needs it
 	file        files.Handle // the one that is written, open on demand
 	unsynced    int64        // reads and writes since the last sync
+	syncFailed  bool         // the last sync of a data file
 	savedFile   int64        // the last file whose entry in the directory was synced
 	due         dueFile
 	timer       *time.Timer // nil while nothing is open
@@ -155,7 +156,10 @@ func (q *Queue) state() state { return state{q.unread, q.read, q.write} }
 
 // Put appends a batch. After an error some of it may be stored.
 func (q *Queue) Put(batch []message.Message) error {
-	_, err := q.store(batch)
+	err := q.retrySync()
+	if err == nil {
+		_, err = q.store(batch)
+	}
 	switch {
 	case err == nil:
 		q.o.Health.Wrote()
@@ -164,6 +168,21 @@ func (q *Queue) Put(batch []message.Message) error {
 	}
 	q.pullIfWanted()
 	return err
+}
+
+// retrySync syncs the data file if that has failed last time. While it fails, Put writes nothing, because a sender that
+// retries a batch would add a copy each time.
+func (q *Queue) retrySync() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.syncFailed || q.file == nil {
+		return nil
+	}
+	q.used = true // so that the file stays open
+	if err := q.fsyncData(); err != nil {
+		return fmt.Errorf("sync disk queue %s: %w", q.files.name, err)
+	}
+	return nil
 }
 
 // Save appends a batch, which may be empty, and leaves the files as Close would. It returns how many of the messages are stored.
@@ -323,7 +342,9 @@ func (q *Queue) fsyncData() error {
 	if err := q.openFile(); err != nil {
 		return err
 	}
-	return q.file.Sync()
+	err := q.file.Sync()
+	q.syncFailed = err != nil
+	return err
 }
 
 // roll switches to a new data file. If all messages have been read, it deletes the old files instead of syncing them.
