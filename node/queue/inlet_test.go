@@ -194,7 +194,11 @@ func TestDuplicateFromSourceIsRequeuedThere(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		f.inlet.Deliver(numbered(1, 1))
 		wantIDs(t, take(s))
-		f.wantAnswers(Answer{ID: 1, Outcome: Requeued, Delay: 40 * time.Second})
+		f.wantAnswers(Answer{ID: 1, Outcome: Requeued, Delay: 20 * time.Second}) // as long as the first has been in flight
+		time.Sleep(25 * time.Second)
+		f.inlet.Deliver(numbered(1, 1))
+		wantIDs(t, take(s))
+		f.wantAnswers(Answer{ID: 1, Outcome: Requeued, Delay: 15 * time.Second}) // until the first times out
 	})
 }
 

@@ -253,15 +253,13 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	return into[:kept]
 }
 
-// deferDuplicate defers a second copy of a message in flight until the first one times out. After a failover the first one
-// is often answered much sooner, so on a replicated topic the copy is retried with exponential backoff.
+// deferDuplicate defers a second copy of a message in flight. The copy is retried with exponential backoff, and at the
+// latest when the first one times out.
 func (c *Channel) deferDuplicate(id message.ID, m message.Message, now int64) {
 	q := &c.contents
 	first, _ := q.inFlight.get(id)
-	deadline := max(first.deadline, now)
-	if c.policy != nil && c.policy.Replicas > 1 {
-		deadline = min(deadline, now+max(now-first.delivered, int64(time.Second)))
-	}
+	backoff := max(now-first.delivered, int64(time.Second))
+	deadline := min(max(first.deadline, now), now+backoff)
 	if c.answerRelay(&m, Requeued, time.Duration(deadline-now)) {
 		return
 	}
