@@ -28,6 +28,13 @@ func (n *Node) describeMember(m peers.Member) api.Member {
 	return one
 }
 
+// Advertise publishes the registry entries of a starting node, and waits until the linked nodes have them. Otherwise
+// they could still believe that it stopped holding nothing, when it has already taken messages.
+func (n *Node) Advertise() {
+	n.registry.Advertise()
+	n.intents.PushDocument()
+}
+
 // AwaitStarters waits up to a second for the registry entries of nodes that are starting too. They publish those only
 // after their own first sync, so this node's first sync has missed their deletes and pauses.
 func (n *Node) AwaitStarters(ctx context.Context) {

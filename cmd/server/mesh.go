@@ -118,7 +118,7 @@ func (s *Server) firstSync(ctx context.Context) error {
 		return err
 	}
 	s.node.ApplyRegistry()
-	s.registry.Advertise()
+	s.node.Advertise()
 	s.node.AwaitStarters(ctx) // nodes that start at the same time advertise their entries only now
 	s.learnUsers(ctx)
 	s.node.CompareClocks(ctx)

@@ -64,12 +64,13 @@ func (in *Intents) deleteTopicLocally(ctx context.Context, topic string) error {
 		in.endPauses(Everywhere(ctx), topic)
 	}
 	if err == nil {
-		// Empty news just pushes this node's registry. From an outdated one, a neighbour that recreates the topic could
-		// copy a deleted channel.
-		in.neighbours.tell(in.peers.Near(), news{})
+		in.PushDocument() // from an outdated one, a neighbour that recreates the topic could copy a deleted channel
 	}
 	return err
 }
+
+// PushDocument returns when the linked nodes have this node's registry document, or have failed to answer.
+func (in *Intents) PushDocument() { in.neighbours.tell(in.peers.Near(), news{}) }
 
 // endPauses ends the pauses of a topic that no node has any more. An nsqadmin that asks stock nsqlookupds deletes a topic node by node,
 // and the next topic of that name must not begin paused.
