@@ -48,7 +48,8 @@ func decodeRequest(b []byte) (q request, err error) {
 	}
 	r := newReader(b[1:])
 	q.index = r.Uint()
-	for range r.count(3) {
+	const smallestRange = 3 // bytes
+	for range r.count(smallestRange) {
 		q.wants = append(q.wants, wantedRange{r.Text(), r.Uint(), r.Uint()})
 	}
 	if r.Bad {
@@ -65,7 +66,7 @@ const (
 	answerUnknown = 'u' // it is behind, or cannot tell whether its topic of that name is the same
 )
 
-// Supply answers the request of another member.
+// Supply sends another member the ranges of messages that it requests, each followed by answerEnd or answerUnknown.
 func (r *Replica) Supply(request []byte, answer io.Writer) error {
 	q, err := decodeRequest(request)
 	if err != nil {
@@ -84,13 +85,13 @@ func (r *Replica) Supply(request []byte, answer io.Writer) error {
 }
 
 // runTableAt returns the runs of a topic, and answerEnd, if it is still the topic that had this name at the given log index.
-// If this replica cannot tell, it returns answerUnknown.
+// It returns answerUnknown if this replica cannot tell: a createdIndex from the restored snapshot may be too high.
 func (r *Replica) runTableAt(topic string, index uint64) (_ *runTable, end byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch t := r.state.topics[topic]; {
 	case r.state.index < index: // this replica is behind
-	case t == nil || t.createdIndex > max(index, r.restored): // it was removed
+	case t == nil || t.createdIndex > max(index, r.restored): // the topic was removed, and perhaps created again
 		return noMessages, answerEnd
 	case t.createdIndex <= index:
 		return t.runTable, answerEnd
@@ -110,7 +111,8 @@ func (r *Replica) supply(out io.Writer, files *wal.Reader, table *runTable, w wa
 		next := runs[0]
 		part, b, err := next.within(files, w.from, w.to)
 		if err != nil {
-			if r.handleReadError(topicRun{next, table}, err); !table.has(next) {
+			r.handleReadError(topicRun{next, table}, err)
+			if !table.has(next) {
 				continue // it was copied or freed meanwhile
 			}
 			if !errors.Is(err, wal.ErrDamaged) || !r.isCurrent(table) {
@@ -122,7 +124,8 @@ func (r *Replica) supply(out io.Writer, files *wal.Reader, table *runTable, w wa
 		} else if part != nil {
 			block = append(part.append(append(block[:0], answerRun)), b...)
 		}
-		if w.from = next.end; part != nil {
+		w.from = next.end
+		if part != nil { // a sparse run may have no message in the range
 			if err := writeBlock(out, block); err != nil {
 				return err
 			}
@@ -215,7 +218,7 @@ func (r *Replica) Adopt(index uint64, offered io.Reader, fetch func(request []by
 	return install(own.Bytes())
 }
 
-// readOffered reads a snapshot of another member, whose positions mean nothing here.
+// readOffered decodes another member's snapshot, and reads offered to its end. Its file positions mean nothing here.
 func readOffered(offered io.Reader, index uint64) (s *state, err error) {
 	in := bufio.NewReader(offered)
 	if s, err = readAnyState(in, index, ""); err == nil {
@@ -266,11 +269,13 @@ func usable(have, offered []*run, last uint64) (runs []*run) {
 func appendMissing(wants []wantedRange, topic string, offered, have []*run) []wantedRange {
 	for _, r := range offered {
 		for from := r.first; from < r.end; {
-			to := r.end
-			if have = runsFrom(have, from); len(have) > 0 && have[0].first <= from {
+			have = runsFrom(have, from)
+			if len(have) > 0 && have[0].first <= from {
 				from = have[0].end
 				continue
-			} else if len(have) > 0 {
+			}
+			to := r.end
+			if len(have) > 0 {
 				to = min(to, have[0].first)
 			}
 			if n := len(wants); n > 0 && wants[n-1].topic == topic && wants[n-1].to == from {

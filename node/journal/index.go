@@ -59,10 +59,11 @@ func appendIndex(b []byte, start int) []byte {
 		}
 		end = boundary{offset: offset, count: i + 1, id: m.ID, timestamp: m.Timestamp}
 	}
-	if count == 1 || end.offset < indexedRun {
+	if count == 1 || end.offset < indexedRun { // unlike len(run), end.offset leaves out the gaps of a sparse run
 		return b[:start+len(run)]
 	}
 	endSection()
+	// The footer: where the gaps begin, where the sections begin, and the checksum of the messages.
 	b = binary.LittleEndian.AppendUint32(b, uint32(end.offset))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(run)))
 	return binary.LittleEndian.AppendUint32(b, end.sum)
@@ -159,17 +160,18 @@ func (r *run) readIndex(buffer []byte, from *wal.Reader) (gaps, sections []byte,
 	return b[:sectionsAt-gapsAt], b[sectionsAt-gapsAt : size-footerBytes], nil
 }
 
-// locate returns the sections with the wanted messages. It returns false if the index is malformed.
+// locate finds the consecutive sections that hold the wanted messages. gaps and sections are the encoded parts of the
+// run's index, from readIndex. It returns false if they are malformed.
 func (r *run) locate(gaps, sections []byte, w readHint) (e excerpt, ok bool) {
 	in := newReader(gaps)
 	numbers := in.numbers(r)
-	firstWanted := int(max(w.from, r.first) - r.first)
+	firstWanted := int(max(w.from, r.first) - r.first) // counts messages from the start of the run, as e.end.count does
 	if numbers != nil {
 		firstWanted, _ = slices.BinarySearch(numbers, w.from)
 	}
 	in.Rest = sections
 	for len(in.Rest) > 0 && !in.Bad && e.end.count-firstWanted < w.count {
-		if e.end.count <= firstWanted {
+		if e.end.count <= firstWanted { // the sections so far have no wanted message
 			e.begin = e.end
 		}
 		e.end = in.section(e.end)

@@ -116,14 +116,15 @@ func (j *Journal) RemoveTopic(topic string) error {
 		t.remove()
 		t.mu.Unlock()
 	}
-	if j.mu.Unlock(); !found {
+	j.mu.Unlock()
+	if !found {
 		return nil
 	}
 	return j.Flush()
 }
 
-// RemoveChannel drops what a channel has under some names, with one write: its cursors, and the messages that only it gets. After an error
-// a later write records that.
+// RemoveChannel drops a channel's cursor from each named log, or the whole log if it belongs to that channel, with
+// one write. If that write fails, a later one records the removal.
 func (j *Journal) RemoveChannel(channel string, from ...Name) error {
 	j.mu.Lock()
 	found := false
@@ -140,7 +141,8 @@ func (j *Journal) RemoveChannel(channel string, from ...Name) error {
 			t.mu.Unlock()
 		}
 	}
-	if j.mu.Unlock(); !found {
+	j.mu.Unlock()
+	if !found {
 		return nil
 	}
 	return j.Flush()

@@ -56,17 +56,18 @@ func (r *reader) describeRun(first uint64, at wal.Place) (one *run, deferred []c
 	one.end, one.needed = first+uint64(one.count), one.count
 	var m message.Message
 	for number := first; number < one.end; number++ {
-		if r.message(&m); number == first {
+		r.message(&m)
+		if number == first {
 			one.oldest = m.Timestamp
 		}
-		if one.newest = max(one.newest, m.Timestamp); m.Due != 0 {
+		one.newest = max(one.newest, m.Timestamp)
+		if m.Due != 0 {
 			deferred = append(deferred, change{pending: pending{number, m.Due, m.Attempts}})
 		}
 	}
 	return one, deferred
 }
 
-// bytes reads the run and verifies its checksum.
 func (r *run) bytes(from *wal.Reader) ([]byte, error) { return r.bytesIn(nil, from) }
 
 // bytesIn reads the run's encoded messages from its file, into buffer if that is large enough, and checks their
@@ -121,7 +122,7 @@ func (r *run) readToKeep(from *wal.Reader, w readHint) (*piece, error) {
 	return p, err
 }
 
-// copyBodies moves bodies to new memory, in groups of a few kilobytes.
+// copyBodies moves bodies to new memory. They share allocations of a few kilobytes, so that one body pins few others.
 func copyBodies(all []message.Message) {
 	const groupBytes = 4 << 10
 	for len(all) > 0 {
@@ -150,13 +151,14 @@ func (r *run) decode(b []byte) (*piece, error) {
 	return p, nil
 }
 
-// messages reads the n messages that follow last.
+// messages reads the n messages that follow last. Each id and timestamp is stored as a difference from the one before.
 func (r *reader) messages(n int, last *message.Message) []message.Message {
 	all := make([]message.Message, n)
 	for i := range all {
 		m := &all[i] // a whole Message would be built elsewhere and copied
-		m.ID, m.Timestamp, last = last.ID, last.Timestamp, m
+		m.ID, m.Timestamp = last.ID, last.Timestamp
 		r.message(m)
+		last = m
 	}
 	return all
 }
@@ -252,7 +254,8 @@ func (b *runBuilder) take(indexed bool) (*run, []byte) {
 	}
 	r := &run{first: b.numbers[0], end: b.numbers[n-1] + 1, count: n, needed: n, oldest: b.oldest, newest: b.newest}
 	bytes := append(binary.AppendUvarint(make([]byte, 0, len(b.encoded)+n+usualIndex), uint64(n)), b.encoded...)
-	if next := r.first; r.isSparse() {
+	if r.isSparse() { // append the gap before each sequence number
+		next := r.first
 		for _, number := range b.numbers {
 			bytes, next = binary.AppendUvarint(bytes, number-next), number+1
 		}

@@ -46,8 +46,8 @@ func (s *spare) bytes() int64 {
 	return s.size
 }
 
-// keep resizes the spare file to about size, adding at most growth bytes. Publishes are accepted again once it has that
-// size, or if it fails for another reason than a full disk: some file systems cannot reserve space.
+// keep resizes the spare file to between size and a quarter more, adding at most growth bytes. The margin saves a
+// resize for each small change of size.
 func (s *spare) keep(size, growth int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,8 +58,9 @@ func (s *spare) keep(size, growth int64) {
 	case s.size < size && growth > 0:
 		err = s.resize(min(size+size/8, s.size+growth))
 	}
-	if s.size >= size || err != nil && !files.NoSpace(err) {
-		s.used.Store(false)
+	cannotReserve := err != nil && !files.NoSpace(err) // as on a file system without preallocation
+	if s.size >= size || cannotReserve {
+		s.used.Store(false) // publishes are accepted again
 	}
 }
 
@@ -145,7 +146,7 @@ func (f sparedFile) WriteAt(b []byte, offset int64) (n int, err error) {
 func (r *Replica) recordBytes() int64 {
 	bytes := r.o.fileBytes / spareShare
 	if all := r.files.Snapshots(); len(all) > 0 {
-		bytes += 3 * min(all[0].Size, r.o.fileBytes/2) // one in format 1 or 2 has messages in it
+		bytes += 3 * min(all[0].Size, r.o.fileBytes/2) // capped, because a snapshot in format 1 or 2 includes messages
 	}
 	return bytes
 }
@@ -154,7 +155,8 @@ func (r *Replica) recordBytes() int64 {
 // all live messages; the emptiest of four files has at most a quarter of them.
 func (r *Replica) keepSpare(needed int64) {
 	if r.o.Space != nil {
-		forOthers := r.o.fileBytes / spareShare / 4
-		r.spare.keep(r.recordBytes()+min(needed/4, r.o.fileBytes/2), r.o.Space.Free()/2-forOthers)
+		toCompact, leftForOthers := min(needed/4, r.o.fileBytes/2), r.o.fileBytes/spareShare/4
+		size, maxGrowth := r.recordBytes()+toCompact, r.o.Space.Free()/2-leftForOthers
+		r.spare.keep(size, maxGrowth)
 	}
 }

@@ -92,16 +92,19 @@ func (s *Store) lastGap() (gap Gap, err error) {
 	return gap, err
 }
 
-// fetchEntries returns the last entries of a gap that other members supply, the oldest first.
+// fetchEntries returns the last entries of a gap that other members supply, the oldest first. They arrive newest
+// first, so the gap shrinks from its end, and no entry may have a higher term than its successor.
 func fetchEntries(gap Gap, fetch func(Gap) []byte) (logs []*raft.Log) {
 	for size := 0; gap.Last >= gap.First && size < patchBytes; {
 		frames, before := fetch(gap), len(logs)
-		for size += len(frames); gap.Last >= gap.First; {
+		size += len(frames)
+		for gap.Last >= gap.First {
 			l, n := new(raft.Log), min(frameSize(frames), len(frames))
 			if _, intact := decodeFrame(frames[:n], l); !intact || l.Index != gap.Last || l.Term > gap.Term {
 				break
 			}
-			logs, frames, gap.Last, gap.Term = append(logs, l), frames[n:], gap.Last-1, l.Term
+			logs, frames = append(logs, l), frames[n:]
+			gap.Last, gap.Term = gap.Last-1, l.Term
 		}
 		if len(logs) == before {
 			break
