@@ -29,7 +29,6 @@ func (realNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// bestIP returns the address by which others most likely reach this host.
 func bestIP(ips []netip.Addr) netip.Addr {
 	return slices.MaxFunc(ips, func(a, b netip.Addr) int { return cmp.Compare(rankIP(a), rankIP(b)) })
 }

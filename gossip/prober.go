@@ -96,8 +96,8 @@ func (p *prober) handleSuspect(payload []byte) error {
 		return nil
 	}
 	if ms := p.membership.Load(); ms != nil {
-		ms.group.startIn(p.probing, func() { p.checkSuspicion(ms, member.meta) })
-		p.verifyDeath(ms, member.meta)
+		ms.group.startIn(p.probing, func() { p.checkSuspicion(ms, member.meta) }) // does its port refuse connections?
+		p.verifyDeath(ms, member.meta)                                            // does it stay silent?
 	}
 	return nil
 }
@@ -147,6 +147,9 @@ func (n *node) silenceLimit() time.Duration {
 	return n.profile.confirmSilence + n.pingPause() + n.patience.slack()
 }
 
+// heardLimit returns how recently data must have come from a peer to count as a sign of life.
+func (p *prober) heardLimit() time.Duration { return p.silenceLimit() * 3 / 4 }
+
 // pingPause returns how much longer than usual a link goes without a ping. Pings are the main cost of a large mesh at rest.
 func (n *node) pingPause() time.Duration {
 	if n.isLarge() {
@@ -185,7 +188,7 @@ func (p *prober) askHeard(ms *membership, peer meta) (silent, heard int) {
 		sinceHeard := time.Duration(r.uint64()) * time.Millisecond
 		switch {
 		case r.bad: // no opinion
-		case sinceHeard < p.silenceLimit()*3/4:
+		case sinceHeard < p.heardLimit():
 			heard++
 		default:
 			silent++
@@ -196,7 +199,7 @@ func (p *prober) askHeard(ms *membership, peer meta) (silent, heard int) {
 
 // pickWitnesses picks a few responsive members at random, to ask whether they still hear from a suspect.
 func (p *prober) pickWitnesses(suspect string) []*link {
-	unsuitable := func(l *link) bool { return l.peer.id == suspect || l.silentFor(p.silenceLimit()*3/4) }
+	unsuitable := func(l *link) bool { return l.peer.id == suspect || l.silentFor(p.heardLimit()) }
 	picked := slices.DeleteFunc(p.links.list(), unsuitable)
 	rand.Shuffle(len(picked), func(i, j int) { picked[i], picked[j] = picked[j], picked[i] })
 	return picked[:min(len(picked), maxAsked)]
@@ -217,7 +220,7 @@ func (p *prober) answerHeard(_ context.Context, _ string, body []byte) ([]byte, 
 // verifyReturn probes a member that others report alive although its port refused a connection, as a firewall may have done.
 func (p *prober) verifyReturn(ms *membership, id string) {
 	for range verifyProbes {
-		p.answersAny(ms, id)
+		p.answersAny(ms, id) // records an answer in the table, which decides whether the member is alive again
 		if p.table.isAlive(id) || !sleep.For(ms.ctx, proofDelay) {
 			return
 		}
@@ -245,9 +248,9 @@ const (
 	spreadRounds = 4 // memberlist sends each update four times for every digit in the number of members
 )
 
-// spreadLoop sends pings after a membership change, because every ping carries what memberlist has queued. memberlist's own gossip
-// interval is one beat: a shorter one would cost an idle node more than everything else together. In a large mesh all
-// members do this for every change, so each does one round, and a slow one none.
+// spreadLoop spreads a membership change with extra pings, each of which carries what memberlist has queued. A shorter
+// gossip interval would do that too, but cost an idle node more than everything else together. All members ping for
+// every change, so in a large mesh each sends only one round, and a node with a slow network or CPU sends none.
 func (p *prober) spreadLoop(ms *membership) {
 	for sleep.Until(ms.ctx, p.news) {
 		rounds := spreadRounds

@@ -9,7 +9,7 @@ import (
 // MayReplace returns an error if the new backup s must not overwrite a file: the file is of another mesh, or it is
 // complete and s is not. A file that is empty, damaged or no backup may always be replaced. s must come from Take.
 func (s *Summary) MayReplace(file io.ReadSeeker) error {
-	head, _, _ := Read(file, func(Batch) error { return io.EOF })
+	head, _, _ := Read(file, func(Batch) error { return io.EOF }) // stops at the first batch; Verify reports errors
 	sameMesh := head.Mesh != "" && head.Mesh == s.Mesh || slices.Contains(s.members, head.Node)
 	if sameMesh && len(s.Gaps) == 0 {
 		return nil
@@ -27,7 +27,7 @@ func (s *Summary) MayReplace(file io.ReadSeeker) error {
 		return nil
 	case len(s.Gaps) > 0 && len(old.Gaps) == 0:
 		return errors.New("it is complete, and the new backup is not: " + s.Gaps[0])
-	case sameMesh, head.Node == "" && s.resembles(old):
+	case sameMesh, head.Node == "" && s.resembles(old): // a file that names no node is judged by its contents
 		return nil
 	}
 	return errors.New("it is a backup of another mesh, or this one has lost its data")

@@ -57,8 +57,8 @@ func dial(ctx context.Context, open Dialer, address, sourceTopic string, config 
 	return c, err
 }
 
-// usesTLSIfRequired reports whether config has a secret and says how to use TLS, but does not ask for it. A node that requires TLS would
-// refuse AUTH only after the secret has crossed the network.
+// usesTLSIfRequired reports whether config has a secret and TLS settings, but TLS is off. The handshake must then find
+// out before AUTH whether the node requires TLS, or the secret would cross the network unencrypted only to be refused.
 func usesTLSIfRequired(config *nsq.Config) bool {
 	return config.AuthSecret != "" && config.TlsConfig != nil && !config.TlsV1
 }
@@ -86,9 +86,10 @@ func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error 
 	if usesTLSIfRequired(config) {
 		opening = slices.Concat(opening, []byte("NOP\n")) // only a node that requires TLS refuses it
 	}
-	if own, ok := c.socket.Conn.(interface{ Configure(*nsq.Config) }); ok {
+	// A custom Dialer may adjust the settings for one connection, such as to keep the secret from an untrusted server.
+	if custom, ok := c.socket.Conn.(interface{ Configure(*nsq.Config) }); ok {
 		config = new(*config)
-		own.Configure(config)
+		custom.Configure(config)
 	}
 	if err := c.identify(opening, sourceTopic, config); err != nil {
 		return nsq.ErrIdentify{Reason: err.Error()}

@@ -57,7 +57,7 @@ func Parse(text string) (Field, error) {
 	text = strings.TrimSpace(text)
 	f, err := parseOne(text)
 	if all, ok := parseSeveral(text); ok {
-		return Field{text, f.part, unique.Make(all)}, nil
+		return Field{text, f.part, unique.Make(all)}, nil // "/a,/b" is also one valid pointer, which Value tries first
 	}
 	return f, err
 }

@@ -50,7 +50,8 @@ func (q *contents) finishLoaded(sel selection) int64 {
 	return int64(len(dropped))
 }
 
-// skipDiskQueue drops the waiting messages of the disk queue. Its deferred messages move to memory first.
+// skipDiskQueue drops the waiting messages of the disk queue. Deferred ones lie among them and must survive, so it
+// first reads the queue with dropFrom, which loads them into memory, until none is left on disk.
 func (q *contents) skipDiskQueue() error {
 	for q.disk.Deferred() > 0 {
 		_, took, err := q.dropFrom(store{Store: q.disk, origin: message.FromDisk}, maxDropped, invariants.Skipped)

@@ -25,7 +25,7 @@ import (
 // the disk. Consumers can still answer. Memory topics refuse publishes from now on; durable ones accept them until Refuse, so that their
 // journals can be handed over first. Close follows, and tries again what has failed here.
 func (b *Broker) Save() error {
-	if b.lock == nil || b.options.stopping.Swap(true) {
+	if b.lock == nil || b.options.stopping.Swap(true) { // the broker was never opened, or is stopping already
 		return nil
 	}
 	saves := []func() error{b.metadata.persist}
@@ -34,7 +34,7 @@ func (b *Broker) Save() error {
 			continue
 		}
 		t.updateRoute(func(r *route) { r.pausedBy.set(stopping, true) })
-		if t.queue.failing.Load() { // any other copy ends by itself, on disk
+		if t.queue.failing.Load() { // a channel's disk has refused a batch, which the paused topic will not retry
 			t.queue.finishCopy()
 		}
 		saves = append(saves, t.queue.save)
@@ -107,7 +107,7 @@ func (q *contents) openCopies() *spool.Queue {
 func (f *flightCopies) write(q *contents) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	q.mu.Lock() // under f.mu, so that a remove which follows an Empty always deletes the copies
+	q.mu.Lock() // f.mu stays held, or Channel.Empty could call f.remove before the listed messages are written
 	batch := q.list(selection{states: isInFlight, wants: onlyInMemory})
 	q.mu.Unlock()
 	if len(batch) == 0 {

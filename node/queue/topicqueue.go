@@ -111,7 +111,7 @@ func (t *Topic) copyQueued(n int) (more bool) {
 		if err == nil && len(q.batch) == 0 {
 			return false
 		}
-		if !q.reached { // also on a retry: the set of channels may have changed
+		if !q.reached { // no channel has the batch yet, so even a retry goes to the channels that exist now
 			q.missing = append(q.missing[:0], r.takers...)
 		}
 		n -= len(q.batch)

@@ -61,7 +61,7 @@ func (b *Broker) selectionOf(w Withdrawal) selection {
 	sel := allWaiting
 	if ids := idSet(w.IDs); len(ids) > 0 {
 		sel = selection{states: notInFlight, wants: func(m *message.Message) bool { return ids[m.ID] }}
-		sel.limit = len(w.IDs) // an id is named once for each message
+		sel.limit = len(w.IDs) // not len(ids): if messages share an id, w.IDs repeats it
 		if w.drops() {         // a message that keeps failing may be in flight just now
 			sel.states = anyState
 		}
@@ -124,7 +124,7 @@ func (t *Topic) withdraw(sel selection, send func([]message.Message) error) (int
 	t.AwaitPublishers()
 	t.queue.finishCopy()
 	if sel.wants == nil {
-		sel.wants = everyMessage // those that are there now, so that publishers cannot keep it going
+		sel.wants = everyMessage // with a filter moveOut makes one pass, so publishers cannot keep it going
 	}
 	return t.queue.moveOut(sel, send)
 }

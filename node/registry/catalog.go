@@ -176,7 +176,6 @@ func (in *reader) catalogEntry() (subject, stamped) {
 	return s, v
 }
 
-// inCatalog reports whether entries of this kind belong in the catalog.
 func (s subject) inCatalog() bool { return s.isIntent() || s.kind == kindPolicy }
 
 // Proposal encodes a create, delete or pause as a Raft command, with a new logical timestamp. Deletes and pauses name
@@ -251,7 +250,7 @@ func (r *Registry) applyCommand(cmd []byte) {
 		r.saveDelete()
 	}
 	if s.kind == kindDelete && s.channel == "" {
-		r.index.topic(s.topic).deletedAt = r.clock.now()
+		r.index.topic(s.topic).deletedAt = r.clock.now() // for RecentlyDeleted
 	}
 }
 

@@ -51,6 +51,7 @@ func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
 		}
 		identity = Identity{ID: state.Value.Owner, Restored: true} // the generation is lost, and the other nodes will correct it
 	}
+	// The low bits are random, so that nodes started from copies of one data directory get different generations.
 	nextMultiple := identity.Generation/generationStep*generationStep + generationStep
 	identity.Generation = nextMultiple + mrand.Uint64N(generationStep)
 	if !saved.Sealed { // once the identity has a checksum, a missing state file counts as lost
@@ -150,7 +151,7 @@ func (r *Registry) chooseNodeID() {
 	switch {
 	case found:
 		r.log.Info("changed the node id, because another node has the same", "old", self.NodeID, "node-id", free)
-		sleep.Signal(r.intents)
+		sleep.Signal(r.intents) // tells the reader of Registry.C about the new node id
 		self.NodeID = free
 		r.put(key(kindNode), self.encode(), noExpiry)
 		r.saveWithin(saveSoon)

@@ -101,7 +101,7 @@ func (x *index) publish() {
 // the rest from the topic's last view.
 func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels) *TopicView {
 	s := x.state(name)
-	x.views.built += 1 + len(changed) // announce pauses in proportion to this work
+	x.views.built += 1 + len(changed) // the more is rebuilt, the longer index.announce puts off the next rebuild
 	if !s.knows("") {
 		return nil
 	}

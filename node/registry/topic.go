@@ -110,7 +110,6 @@ func (t *topicIndex) put(channel string, stmt statement) {
 	})
 }
 
-// remove removes a statement, if it is there.
 func (t *topicIndex) remove(channel string, kind byte, from *source) {
 	t.edit(kind, channel, func(n nameIndex) []statement {
 		at, found := n.find(kind, from.number)
@@ -161,7 +160,6 @@ func (n nameIndex) find(kind byte, source uint64) (int, bool) {
 	})
 }
 
-// of returns the statements of a kind.
 func (n nameIndex) of(kind byte) []statement {
 	first, _ := n.find(kind, 0)
 	end, _ := n.find(kind+1, 0)

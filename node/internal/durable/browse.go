@@ -83,7 +83,8 @@ func (b *browser) locationsOf(number uint64, m *message.Message) (all []api.Loca
 	}
 	for channel, p := range b.positions.Channels {
 		switch u, delivered := p.Lookup(number); {
-		case delivered && u.Lent && b.isInFlight(channel, m.ID): // the channel's memory tells more, unless it is finished before that is read
+		case delivered && u.Lent && b.isInFlight(channel, m.ID):
+			// The search of the channel's memory gives more detail, but misses a message that is finished by then.
 			all = append(all, api.Location{Channel: channel, State: api.InFlight, Attempts: int(u.Attempts)})
 		case delivered: // it waits in the journal, in memory or behind its key
 			all = append(all, search.Stored(channel, &message.Message{Attempts: u.Attempts, Due: u.Due}))

@@ -10,8 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// seekToStart moves a new cursor to where the policy lets new channels begin. That holds for each log on its own, because one
-// may have been hidden by a move, or without a leader, when the channel was made.
+// seekToStart moves a new cursor to where the policy lets new channels begin. The channel itself may be older: it gets
+// its cursor late in a log that was being moved, or had no leader, when the channel was created.
 func (c *cursor) seekToStart() error {
 	t := c.stream.topic
 	limits := t.state.Load().policy
@@ -42,7 +42,8 @@ func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without 
 	}
 	err = withChannel(func() error {
 		all, journals, err = t.moveCursors(c, p, preview, without)
-		if err != nil || !p.End || len(without) > 0 {
+		isRetry := len(without) > 0 // only the first attempt skips the messages that are in no journal
+		if err != nil || !p.End || isRetry {
 			return err
 		}
 		skipped, err := c.SkipVolatile(preview)
@@ -60,7 +61,7 @@ var errLeaving = errors.New("the node is draining or stopping: replay again afte
 // moveCursors moves the channel's cursor to p in each journal that retains messages, or in all if p is the end. It
 // skips the journals in without and those that another node now leads, and returns the names of the others.
 func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, without []string) (all journal.Moved, journals []string, _ error) {
-	retained := len(without) > 0 && !c.Ephemeral() // the skipped journals have been replayed already
+	retained := len(without) > 0 && !c.Ephemeral() // the journals in without were replayed, so no ErrNotRetained
 	for _, cur := range cursorsOf(c) {
 		j := cur.stream.journal
 		if slices.Contains(without, j.name) {
@@ -99,22 +100,26 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
 		defer c.Resume()
 	}
 	moved := c.Preview(to)
-	skipped, staying := c.channel.SkipUnseen(c, func(m *message.Message) bool { // those in the channel's memory
+	// Preview takes all messages behind the cursor for delivered, but some have yet to reach a consumer. Those before
+	// the point are skipped too, and the others are no repeats.
+	isBeforePoint := func(m *message.Message) bool {
 		return p.End || p.ID != 0 && m.ID < p.ID || p.ID == 0 && m.Timestamp < p.Time
-	}, preview)
-	passed, ahead := c.SkipUnseen(to, preview)
-	moved.Again = max(moved.Again-staying-ahead, 0)
-	moved.Skipped += skipped + passed
+	}
+	skippedInMemory, keptInMemory := c.channel.SkipUnseen(c, isBeforePoint, preview)
+	skippedInJournal, keptInJournal := c.SkipUnseen(to, preview)
+	moved.Again = max(moved.Again-keptInMemory-keptInJournal, 0)
+	moved.Skipped += skippedInMemory + skippedInJournal
 	if preview {
 		return moved, nil
 	}
-	c.channel.Forget(c, c.Move(to))
+	toReadAgain := c.Move(to)
+	c.channel.Forget(c, toReadAgain)
 	return moved, c.Flush()
 }
 
 // PreviewNew is the preview of Replay for a channel that does not exist yet.
 func (t *Topic) PreviewNew(p journal.Point, without ...string) (all journal.Moved, journals []string, err error) {
-	retained := len(without) > 0
+	retained := len(without) > 0 // the journals in without were counted, so no ErrNotRetained
 	for _, s := range t.streams() {
 		if slices.Contains(without, s.journal.name) {
 			continue

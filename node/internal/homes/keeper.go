@@ -75,7 +75,7 @@ func (h *Homes) taskOf(topic string, members peers.Members) task {
 	switch {
 	case h.hasLeftovers(topic, r):
 		return h.finish
-	case h.leads(r.at) && !r.to.isZero():
+	case h.leads(r.at) && !r.to.isZero(): // the record still names the target of a handover
 		return h.callOff
 	case !limits.Homed(): // the topic needs no home
 	case r.at.isZero() || h.isGone(topic, r.at, members):
@@ -162,7 +162,7 @@ func (s *state) status(copying *api.Move) (status api.Home) {
 	case !s.began.IsZero() && copying != nil && copying.Remaining > 0:
 		status.Handover = copying.String()
 	case s.obstacle != nil:
-		status.Handover, status.Waits = s.obstacle.Error(), s.warned
+		status.Handover, status.Waits = s.obstacle.Error(), s.warned // warned means stuck for longer than warnAfter
 	}
 	return status
 }

@@ -105,7 +105,7 @@ func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, poli
 // mayHaveUnreplicated reports whether a member that has a topic and gave no answer may have messages of it that no other node has.
 func (in *Inspector) mayHaveUnreplicated(m peers.Absence, topic string, c *peers.Coverage) bool {
 	replicas := in.o.Policies().For(topic).Replicas
-	if !m.Remembered { // its gossip is known, which says how many replicas it had really achieved
+	if hasDocument := !m.Remembered; hasDocument { // the member has gossiped how many replicas it really achieved
 		replicas = min(replicas, replicasIn(in.o.Registry.NoteOf(m.ID, registry.ReplicatedNote), topic))
 	}
 	return names.Ephemeral(topic) || !c.DoesWithout(m, replicas)

@@ -53,7 +53,6 @@ type Terms struct {
 	Hurried bool          // a client waits, so members that gossip suspects are left out
 }
 
-// reasonToSkip returns why a member is not asked, or nil.
 func (t Terms) reasonToSkip(m Member) error {
 	switch {
 	case m.Self:

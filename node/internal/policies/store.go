@@ -177,7 +177,6 @@ func (p *Store) LimitAge() bool {
 	return false
 }
 
-// checkTopicCount returns an error if a mesh with this many topics may get no other.
 func (o *Options) checkTopicCount(topics int) error {
 	if o.MaxTopics > 0 && topics >= o.MaxTopics {
 		return fmt.Errorf("%w topics: this node registers no more once the mesh has %d (max-topics)", queue.ErrTooMany, o.MaxTopics)
@@ -185,7 +184,6 @@ func (o *Options) checkTopicCount(topics int) error {
 	return nil
 }
 
-// checkChannelCount returns an error if a topic with this many channels may get no other.
 func (o *Options) checkChannelCount(channels int) error {
 	if o.MaxTopicChannels > 0 && channels >= o.MaxTopicChannels {
 		return fmt.Errorf("%w channels: this node registers no more once a topic has %d (max-topic-channels)", queue.ErrTooMany, o.MaxTopicChannels)

@@ -32,7 +32,7 @@ func (k *Keeper) Change(ctx context.Context, c api.UserChange) (*api.UserChanged
 		return nil, ctx.Err()
 	case k.shares():
 		k.catchUp(ctx)
-	case len(k.o.Peers.WithLeavers()) > 1:
+	case len(k.o.Peers.WithLeavers()) > 1: // there are other nodes, but no protected links to send users over
 		return nil, errOpenLinks
 	}
 	source := k.o.Users.Source(c.Name)
@@ -64,9 +64,9 @@ func (r record) after(c api.UserChange, source access.Source) (record, error) {
 	case c.Verb == api.SetUser:
 		r.Role, r.Grants = c.Role, c.Grants
 		r.Edits++
-	case r.Removed:
+	case r.Removed: // a deleted user is created again; the higher Life beats the removal
 		r = record{User: c.User, Hash: c.Hash, Life: r.Life + 1, Logins: 1}
-	default:
+	default: // a create or replace; the higher Logins beats all edits of the old login's rights
 		r = record{User: c.User, Hash: c.Hash, Life: r.Life, Logins: r.Logins + 1}
 	}
 	if len(r.text()) > maxRecord {
