@@ -86,9 +86,9 @@ func unlessAll(nodes []string, c Coverage) []string {
 	return nodes
 }
 
-// policyChange returns the change that an action on a pattern stands for.
 func (act *Action) policyChange() policy.Change {
-	return policy.Change{Verb: policy.Verb(path.Base(actions[act.Kind].path)), Pattern: act.Pattern, Set: act.Policy, Unset: act.Unset}.Normal()
+	verb := policy.Verb(path.Base(actions[act.Kind].path)) // "set" for the route /policy/set
+	return policy.Change{Verb: verb, Pattern: act.Pattern, Set: act.Policy, Unset: act.Unset}.Normal()
 }
 
 // checkPolicy refuses a policy that no node would accept.
@@ -102,12 +102,13 @@ func (act *Action) checkPolicy() error {
 	return nil
 }
 
-// changePolicy performs an action on a policy. Its text has the previous settings, so that the change can be undone from the log.
+// changePolicy has this node change a policy for the whole mesh. The result's Text lists the previous settings, so that
+// the change can be undone from the log.
 func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, r *NodeResult) error {
 		var report api.PolicyChange
 		r.err = a.own.lookupd.post(ctx, act.requestURI(), act.policyChange().Body(), &r.answer)
-		err := r.Answer(&report)
+		err := r.Answer(&report) // decodes r.answer or, without one, returns r.err
 		if err == nil {
 			r.recordAnswer(act.Kind, report)
 		}

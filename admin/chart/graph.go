@@ -113,14 +113,7 @@ func (g Graph) HTML() template.HTML {
 		d.Lines = append(d.Lines, line{class, s.Name, g.Unit.Text(latest(s.Values)), g.Unit.Text(highest(s.Values)), below, path})
 	}
 	span := time.Duration(max(n-1, 1)) * g.Step
-	xOf := func(at time.Time) float64 { return 720 * (1 - float64(g.End.Sub(at))/float64(span)) }
-	for _, m := range g.Marks {
-		if from, to := xOf(m.At), xOf(m.Until); !m.Until.IsZero() && to > 0 {
-			d.Gaps = append(d.Gaps, fmt.Sprintf("M%s 0H%sV160H%[1]sZ", coordinate(max(from, 0)), coordinate(min(to, 720))))
-		} else if m.Until.IsZero() && from >= 0 && from <= 720 {
-			d.Events = append(d.Events, fmt.Sprintf("M%s 0V160", coordinate(from)))
-		}
-	}
+	d.Gaps, d.Events = g.markPaths(span, area.width)
 	layout := "15:04:05"
 	if g.Step >= time.Minute {
 		layout = "Mon 15:04"
@@ -139,6 +132,19 @@ func (g Graph) HTML() template.HTML {
 	var b strings.Builder
 	_ = graphTemplate.Execute(&b, d) // plain strings cannot fail
 	return template.HTML(b.String())
+}
+
+// markPaths returns the SVG paths of the marks in the last span: a band for each period, and a line for each moment.
+func (g *Graph) markPaths(span time.Duration, width float64) (bands, lines []string) {
+	xOf := func(at time.Time) float64 { return width * (1 - float64(g.End.Sub(at))/float64(span)) }
+	for _, m := range g.Marks {
+		if from, to := xOf(m.At), xOf(m.Until); !m.Until.IsZero() && to > 0 {
+			bands = append(bands, fmt.Sprintf("M%s 0H%sV160H%[1]sZ", coordinate(max(from, 0)), coordinate(min(to, width))))
+		} else if m.Until.IsZero() && from >= 0 && from <= width {
+			lines = append(lines, fmt.Sprintf("M%s 0V160", coordinate(from)))
+		}
+	}
+	return bands, lines
 }
 
 // align pads or trims all series to the same length, dropping leading unknown values, and returns that length.
@@ -173,7 +179,6 @@ func (g *Graph) marksAt(before time.Duration) string {
 	return strings.Join(all, "; ")
 }
 
-// timeLabel formats g.End minus before in g.End's time zone.
 func (g *Graph) timeLabel(before time.Duration, layout string) string {
 	if before == 0 {
 		return "now"

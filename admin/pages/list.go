@@ -120,7 +120,7 @@ func (l *list) Head(column, label, class string) template.HTML {
 		if l.ascending {
 			sortAttr = ` aria-sort="ascending"`
 		}
-		if l.ascending == isTextColumn(column) {
+		if inDefaultOrder := l.ascending == isTextColumn(column); inDefaultOrder { // a click reverses it
 			order = "turned"
 		}
 	}

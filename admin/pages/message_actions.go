@@ -41,7 +41,6 @@ func (a messageAction) applies(v *visit, m api.FoundMessage, where api.Location)
 	return true
 }
 
-// actionsOn returns the links to the actions on a message in one queue.
 func (p *Pages) actionsOn(v *visit, m api.FoundMessage, where api.Location) (all []link) {
 	for _, a := range messageActions {
 		if a.applies(v, m, where) {
@@ -63,7 +62,7 @@ func (p *Pages) addQueueActions(v *visit, body *messages) {
 			for _, where := range m.Places {
 				if m.Topic == body.Topic && where.Channel == body.Channel && a.applies(v, m.FoundMessage, where) {
 					body.Found[i].Selectable, forSome = true, true
-					forAll = forAll || where.State == a.states[0]
+					forAll = forAll || where.State == a.states[0] // an action on "all" takes only this state
 				}
 			}
 		}

@@ -186,7 +186,8 @@ func readsMessages(*http.Request) access.Need {
 // download sends the body of a message as a file.
 func (p *Pages) download(w http.ResponseWriter, req *http.Request) {
 	topic, id := req.FormValue("topic"), req.FormValue("id")
-	for q := (url.Values{"topic": {topic}, "id": {id}}); ; {
+	q := url.Values{"topic": {topic}, "id": {id}}
+	for {
 		found, err := p.Admin.Find(req.Context(), q)
 		if _, bad := admin.BadSearch(err); bad || id == "" {
 			break
@@ -201,9 +202,10 @@ func (p *Pages) download(w http.ResponseWriter, req *http.Request) {
 			_, _ = w.Write(found.Messages[i].Bytes()) // an error means that the client is gone
 			return
 		}
-		if q.Set("next", found.Next); found.Next == "" {
+		if found.Next == "" {
 			break
 		}
+		q.Set("next", found.Next)
 	}
 	p.fail(w, p.visit(req), fmt.Errorf("no node that answers has this message any more: %w", admin.ErrNotFound))
 }

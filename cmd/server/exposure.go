@@ -79,7 +79,7 @@ func (o *Options) bindToNsqdHost() {
 	if tcp := hostOf(o.TCPAddress); host == "" || nodehttp.IsLoopback(tcp) {
 		host = tcp
 	}
-	optional := o.OptionalAddresses
+	optional := o.OptionalAddresses              // defaults, which may fail to bind; they stay optional on the new host
 	o.OptionalAddresses = slices.Clone(optional) // do not append to the caller's slice
 	for _, address := range []*string{&o.LookupTCPAddress, &o.LookupHTTPAddress, &o.AdminHTTPAddress} {
 		if slices.Contains(optional, *address) {

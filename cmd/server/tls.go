@@ -30,7 +30,6 @@ type tlsFiles struct {
 	certOption, authoritiesOption string
 }
 
-// loadTLS reads the files that opts name.
 func loadTLS(o *Options) (c tlsConfigs, err error) {
 	err = errors.Join(c.loadClients(o), c.loadCluster(o), c.loadAdmin(o), c.loadLogins(o))
 	return c, err

@@ -99,7 +99,8 @@ func (t *applyTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	}
 	if p.Failure != "" {
 		stopped := fmt.Sprintf("stopped after %d of %d steps; applying the file again does the rest", p.Done, len(r.Actions))
-		return cmp.Or(errors.New(p.Failure), show(p.Done, stopped))
+		_ = show(p.Done, stopped) // the failure matters more than an error in printing
+		return errors.New(p.Failure)
 	}
 	var raised []string
 	for _, change := range r.Policies {

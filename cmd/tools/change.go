@@ -125,9 +125,11 @@ func (t changeTool) changeAll(ctx context.Context, mesh *cluster.Cluster, verb s
 	actions := cli.Map(all, func(c change) admin.Action {
 		return admin.Action{Kind: admin.Kind(verb + "-" + t.kind), Topic: c.Topic, Channel: c.Channel}
 	})
-	for i := 0; t.review.Preview && i < len(actions); i++ {
-		if err := checkExists(ctx, mesh, actions[i]); err != nil {
-			return err
+	if t.review.Preview { // otherwise change.apply checks this
+		for _, act := range actions {
+			if err := checkExists(ctx, mesh, act); err != nil {
+				return err
+			}
 		}
 	}
 	queues := cli.Map(all, func(c change) string { return strings.TrimSuffix(c.Topic+"/"+c.Channel, "/") })
@@ -194,7 +196,6 @@ func (c *change) apply(ctx context.Context, mesh *cluster.Cluster, act admin.Act
 	return err
 }
 
-// checkExists returns an error if an action needs a topic or channel that does not exist.
 func checkExists(ctx context.Context, mesh *cluster.Cluster, act admin.Action) error {
 	if act.Kind == admin.CreateTopic || act.Kind == admin.CreateChannel {
 		return nil

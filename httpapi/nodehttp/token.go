@@ -172,12 +172,12 @@ func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*route, error) 
 	if err != nil {
 		return nil, err
 	}
-	if entry.HTTPSPort > 0 {
+	if entry.HTTPSPort > 0 { // the same API has an HTTPS port; otherwise that of the nsqd API has to serve
 		way := g.Decide(Recipient{Member: true, HasTLS: true, RequiresTLS: true})
 		return &route{way: way, root: OverHTTPS(base, entry.HTTPSPort).String()}, nil
 	}
 	host := base.Hostname()
-	if entry.Instead != "" { // the port refers to the nsqd API, whose host name is in the node's certificate
+	if entry.Instead != "" { // for want of TLS the port names the nsqd API's address, whose host is in the certificate
 		nsqd, err := plain.anonymousAt("http://" + entry.Instead).describe(ctx)
 		if err == nil {
 			host, _, _ = net.SplitHostPort(entry.Instead)
@@ -223,7 +223,7 @@ func (p Port) describe(ctx context.Context) (entry Entry, err error) {
 		err = Read(resp, &entry)
 		switch refusal, _ := errors.AsType[*StatusError](err); Status(err) {
 		case http.StatusNotFound, http.StatusUnauthorized: // try the next path
-		case http.StatusForbidden:
+		case http.StatusForbidden: // a node that requires TLS names its HTTPS port in the refusal
 			return Entry{HTTPSPort: refusal.HTTPSPort}, nil
 		case http.StatusBadRequest: // as a server of HTTPS answers plain HTTP
 			return entry, fmt.Errorf("%s answered 400: if it serves HTTPS, begin its address with https://", p.URL)
