@@ -72,7 +72,7 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	}
 	leads := func() bool { return r != nil && r.State() == raft.Leader }
 	if len(logs) == 1 && isAppended(logs[0]) && leads() && r.CurrentTerm() == logs[0].Term {
-		d.sendEarly(r, logs[0])
+		d.sendEarly(r, logs[0]) // so that the followers write the entry while the leader does
 	}
 	changesMembers := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if changesMembers {
@@ -85,7 +85,8 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	for {
 		err := d.store(logs)
 		d.writeFailed.Store(err != nil)
-		if mapped, is := d.StableStore.(*mappedStore); is && mapped.unreadable.Load() { // raft's cache hides the error in a text
+		// Ask the store itself: raft.LogCache does not wrap errors, so errors.Is cannot find errUnreadable.
+		if mapped, is := d.StableStore.(*mappedStore); is && mapped.unreadable.Load() {
 			d.fail(errUnreadable)
 		}
 		if err != nil && halfDone && d.closing.Load() {
@@ -103,8 +104,8 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 // they include a change of members, which raft has forgotten by now. It is always so for the catalog's log, which has
 // already deleted the old entries while raft would go on confirming them.
 func (d *guardedDisk) isHalfReplaced(index uint64) bool {
-	_, keepsEnd := d.LogStore.(*wal.Store)
-	return index <= d.last.Load() && (index <= d.lastChange.Load() || !keepsEnd)
+	_, keepsOldEntries := d.LogStore.(*wal.Store) // until the new ones are stored, unlike the catalog's log
+	return index <= d.last.Load() && (index <= d.lastChange.Load() || !keepsOldEntries)
 }
 
 // store writes entries. After a gap it first removes the old log, which a leader's snapshot has replaced.
@@ -136,7 +137,6 @@ func (d *guardedDisk) read(index uint64, log *raft.Log) error {
 
 var errNoRoom = errors.New("the disk has no room for it")
 
-// sizeOf returns about how many bytes entries take.
 func sizeOf(logs []*raft.Log) (bytes int64) {
 	for _, l := range logs {
 		bytes += entryOverhead + int64(len(l.Data))
@@ -158,23 +158,24 @@ func (d *guardedDisk) probe() error {
 func (d *guardedDisk) GetLog(index uint64, log *raft.Log) error {
 	err := d.read(index, log)
 	if errors.Is(err, raft.ErrLogNotFound) && index > 1 {
-		// Raft compares the entry before the first one that differs, which may be the one that a snapshot ends with.
+		// AppendEntries needs the term of the preceding entry. If a snapshot ends with that entry, it has the term.
 		if snapshots, _ := d.snaps.List(); len(snapshots) > 0 && snapshots[0].Index == index {
 			*log = raft.Log{Index: index, Term: snapshots[0].Term, Type: raft.LogNoop}
 			return nil
 		}
 	}
 	r := d.raft.Load()
-	if r == nil && err == nil && log.Type == raft.LogConfiguration { // at its start raft reads all entries after the snapshot, in order
+	starting := r == nil // at its start raft reads all entries after the snapshot, in order
+	if starting && err == nil && log.Type == raft.LogConfiguration {
 		d.lastChange.Store(index)
 	}
-	if r == nil && err == nil && log.Type == raft.LogCommand {
+	if starting && err == nil && log.Type == raft.LogCommand {
 		d.hasCommands.Store(true)
 	}
-	applied := r != nil && index <= r.AppliedIndex()
+	applied := !starting && index <= r.AppliedIndex()
 	switch {
-	case err == nil, errors.Is(err, raft.ErrLogNotFound) && (r == nil || applied || index > r.LastIndex()):
-		return err
+	case err == nil, errors.Is(err, raft.ErrLogNotFound) && (starting || applied || index > r.LastIndex()):
+		return err // such an entry may be missing because it is compacted or not written yet
 	case applied && (errors.Is(err, wal.ErrDamaged) || errors.Is(err, wal.ErrUnreadable)):
 		return raft.ErrLogNotFound // only another member needs it, which gets a snapshot instead
 	case !errors.Is(err, wal.ErrUnreadable):
@@ -185,7 +186,8 @@ func (d *guardedDisk) GetLog(index uint64, log *raft.Log) error {
 	return nil
 }
 
-// SetUint64 ends the calling goroutine if a term cannot be saved. That also happens after close, if raft has not stopped in time.
+// SetUint64 ends the calling goroutine if a term cannot be saved, because raft would panic at an error. It does the
+// same after close, if raft has not stopped in time.
 func (d *guardedDisk) SetUint64(key []byte, value uint64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -225,7 +227,8 @@ func (m guardedMachine) Apply(l *raft.Log) any {
 	return answer
 }
 
-// Snapshot fails once entries are skipped: raft would give the snapshot their index.
+// Snapshot fails once this member has failed. Apply skips entries from then on, but raft would label the snapshot as
+// including them.
 func (m guardedMachine) Snapshot() (raft.FSMSnapshot, error) {
 	if err := m.disk.failure(); err != nil {
 		return nil, err

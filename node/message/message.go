@@ -140,9 +140,10 @@ type IDSource struct {
 func NewIDSource(node int64) *IDSource {
 	s := &IDSource{}
 	s.node.Store(uint64(node) << sequenceBits)
-	// While the clock shows a time before idEpoch, ids go on from here. A random start in the first year keeps the next run of such a node,
-	// which may have no battery for its clock, from using them again. No message has the id 0.
-	s.next.Store(1 + rand.Uint64N(1<<(35+sequenceBits)))
+	// The start value matters if the clock is before idEpoch, as on a host without a battery. It is random so that
+	// each run of such a node uses other ids. No message has the id 0.
+	const aboutOneYear = 1 << 35 // in time units
+	s.next.Store(1 + rand.Uint64N(aboutOneYear<<sequenceBits))
 	return s
 }
 
@@ -157,13 +158,14 @@ func (s *IDSource) Number(batch []Message, now int64) {
 	node := ID(s.node.Load())
 	for i := range batch {
 		number := max(next, current) + uint64(i)
-		batch[i].ID = ID(number&^sequence)<<nodeBits | node | ID(number&sequence)
+		batch[i].ID = ID(number&^sequence)<<nodeBits | node | ID(number&sequence) // time, node, sequence
 	}
 }
 
-// SetNode changes the node id in new ids. It skips to the next time unit, because within one unit the ids might not rise.
+// SetNode changes the node id in new ids. It skips to the next time unit, because within one unit a lower node id would
+// make new ids smaller than earlier ones.
 func (s *IDSource) SetNode(node int64) {
-	if s.node.Swap(uint64(node)<<sequenceBits) == uint64(node)<<sequenceBits {
+	if shifted := uint64(node) << sequenceBits; s.node.Swap(shifted) == shifted {
 		return
 	}
 	for {

@@ -21,7 +21,8 @@ type proxy struct {
 
 // newProxy returns a stand-in for consumers that got their messages from a previous leader. It polls for their answers.
 func newProxy(c *Channel) *proxy {
-	p := &proxy{&Subscription{channel: c, zone: remote, closed: true}, map[message.ID]bool{}}
+	takesNoMessages := &Subscription{channel: c, zone: remote, closed: true}
+	p := &proxy{Subscription: takesNoMessages, unclaimed: map[message.ID]bool{}}
 	p.consumer = p
 	time.AfterFunc(claimPause, p.follow)
 	return p
@@ -43,7 +44,7 @@ func (s *Subscription) FollowClaims() {
 }
 
 // adopt puts a message that an earlier leader has delivered in flight to this stand-in consumer, and applies what the
-// nodes report about the real one. c.mu is held.
+// nodes report about the real one. It returns requeue, plus the message if that must be queued again. c.mu is held.
 func (p *proxy) adopt(m message.Message, claims delivery.Claims, requeue []message.Message) []message.Message {
 	c := p.channel
 	_, now := c.contents.clock()
@@ -92,11 +93,11 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 	_, now := c.contents.clock()
 	switch claim := claims[delivery.Of(&f.message)]; {
 	case claim == nil || claim.Outcome == Kept: // none of the nodes that have answered claims it
-		if !p.unclaimed[id] {
+		if hadConsumer := !p.unclaimed[id]; hadConsumer {
 			if claim == nil || claim.Left == 0 { // no node that is worth waiting for has it any more
 				return p.abandon(slot, requeue)
 			}
-			break
+			break // its consumer may be on a node that has not answered, so the deadline stands
 		}
 		deadline := c.recovery.claimDeadline(&f.message, claim, f.delivered)
 		if deadline <= now {
@@ -108,7 +109,8 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		}
 	case claim.Outcome == Touched:
 		deadline := now + int64(max(claim.Left, 0)+claimGrace)
-		if p.unclaimed[id] || deadline > f.deadline+int64(claimPause) { // otherwise each question would cost a write
+		muchLater := deadline > f.deadline+int64(claimPause) // small extensions could cost a journal write at each poll
+		if firstClaim := p.unclaimed[id]; firstClaim || muchLater {
 			p.extend(slot, deadline)
 			c.contents.alarm.set(now, deadline)
 		}
@@ -135,5 +137,6 @@ func (r *recovery) claimDeadline(m *message.Message, ofMissingNodes *Claim, sinc
 	if requeuesOnDisconnect(c.policy) {
 		return since + int64(wait)
 	}
-	return max(since+int64(wait), m.Due-c.contents.clockDiff)
+	recordedDeadline := m.Due - c.contents.clockDiff // converted from the wall clock to the monotonic clock
+	return max(since+int64(wait), recordedDeadline)
 }

@@ -87,7 +87,7 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 	c.consumers = append(c.consumers, s)
 	c.uses.Add(1)
 	if !c.Shared() && c.localConsumers().Relayed > 0 {
-		c.shared.Store(true)
+		c.shared.Store(true) // makes the topic's other nodes create the channel too
 	}
 	mattersToRelay := others.Count == 0 || s.noRelay || s.timeout > int64(others.Timeout)
 	if !terms.Remote && mattersToRelay && c.consumersChanged != nil {
@@ -98,10 +98,11 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 
 // capacity returns how many more messages may be in flight to the consumer.
 func (s *Subscription) capacity() int {
-	if s.closed || s.reserved {
+	if s.closed || s.reserved { // a reserved consumer gets only messages from the quarantine
 		return 0
 	}
-	return max(s.readyCount-s.deadlines.count, 0)
+	inFlight := s.deadlines.count
+	return max(s.readyCount-inFlight, 0)
 }
 
 // SetReady sets how many messages may be in flight to the consumer at once, as RDY does.
@@ -109,7 +110,7 @@ func (s *Subscription) SetReady(n int) {
 	s.channel.mu.Lock()
 	s.readyCount = n
 	if s.capacity() == 0 {
-		s.setWakeState(asleep) // a consumer without room is not counted on
+		s.setWakeState(asleep) // it can take nothing, so the channel must stop expecting a call of Take
 	} else {
 		s.capacityChanged()
 	}
@@ -133,7 +134,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	}
 	// One round is enough, unless a filter or sampling drops all of it, or keys allow only one message each per round.
 	for size := 0; c.pausedBy == 0 && size < takeBytes && (len(into) == before || q.hasKeys()); {
-		own := min(q.memory.count, c.allowance())
+		own := min(q.memory.count, c.allowance()) // messages of this node, which go before relayed ones
 		waiting := own
 		if c.inlet != nil {
 			waiting += c.inlet.arrived.count
@@ -157,12 +158,12 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	}
 	free := s.capacity()
 	if len(into) == before || free == 0 {
-		free = 0
+		free = 0 // the channel cannot count on the room of a consumer that sleeps
 		s.setWakeState(asleep)
 	}
 	mustCommit, stores := q.hasKeys() && len(into) > before, q.stores
 	if mustCommit {
-		s.uncommitted = into[before:]
+		s.uncommitted = into[before:] // with keys, the journal must record a delivery before it is sent
 	}
 	c.unlockAfterTake(free)
 	if mustCommit {
@@ -200,7 +201,8 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	}
 	for i := from; i < len(into); i++ {
 		m := &into[i]
-		own, fromDisk := m.Origin != message.FromRelay, m.Origin == message.FromDisk
+		own := m.Origin != message.FromRelay // the node that relays a message counts it and applies the policy
+		fromDisk := m.Origin == message.FromDisk
 		if fromDisk {
 			m.Origin = message.FromTopic
 		}
@@ -230,14 +232,14 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		}
 		id := m.ID
 		if !q.inFlight.add(id, m, s, now, deadline) {
-			id = q.inFlight.idFor(m)
+			id = q.inFlight.idFor(m) // the id is taken: a different message gets an alias, and a second copy does not
 			if !c.supersede(id, m) {
 				c.deferDuplicate(id, *m, now)
 				continue
 			}
 			q.inFlight.add(id, m, s, now, deadline)
 		}
-		q.answerJournal(m, Kept)
+		q.answerJournal(m, Kept) // records the new Attempts and Due
 		m.ID = id
 		if kept != i {
 			into[kept] = *m
@@ -261,9 +263,9 @@ func (c *Channel) deferDuplicate(id message.ID, m message.Message, now int64) {
 	backoff := max(now-first.delivered, int64(time.Second))
 	deadline := min(max(first.deadline, now), now+backoff)
 	if c.answerRelay(&m, Requeued, time.Duration(deadline-now)) {
-		return
+		return // the node that relayed the copy defers it
 	}
-	m.Attempts--
+	m.Attempts-- // markInFlight has counted a delivery that does not happen
 	m.Due = deadline
 	q.deferred.push(m)
 	q.alarm.set(now, q.deferred.earliest())
@@ -395,7 +397,6 @@ func (s *Subscription) Close() {
 	}
 }
 
-// name returns the consumer's name, or "" if it has none.
 func (s *Subscription) name() string {
 	if named, ok := s.consumer.(fmt.Stringer); ok {
 		return named.String()

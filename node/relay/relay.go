@@ -138,9 +138,7 @@ const (
 	checkPeriod  = 5 * time.Second // how often streams are checked for silence, and closed if they are of no more use
 	refusedDelay = time.Second     // before subscribing again after the owner ended a subscription, maybe permanently
 
-	// After each update Run rests four times as long as that took, but at most maxRest. So while thousands of consumers arrive,
-	// it handles many at once, with a fifth of a core.
-	maxRest = 100 * time.Millisecond
+	maxRest = 100 * time.Millisecond // of Run after an update, in a small mesh
 
 	// A new owner makes each channel of its topics visit every node, and
 	// in a large mesh some node changes all the time. So Run rests longer for each beyond manyPeers.
@@ -178,7 +176,9 @@ func (r *Relay) Run(ctx context.Context) error {
 		if len(p.due) > 0 {
 			began := time.Now()
 			p.update()
-			sleep.For(ctx, min(4*time.Since(began), maxRest)+restPerPeer*time.Duration(max(0, len(p.peers)-manyPeers)))
+			rest := min(4*time.Since(began), maxRest) // so that updates use about a fifth of a core
+			extraPeers := max(0, len(p.peers)-manyPeers)
+			sleep.For(ctx, rest+restPerPeer*time.Duration(extraPeers))
 		}
 		r.awaitChange(ctx, watch, check.C, polls.C)
 		p.due.Merge(watch.Take())

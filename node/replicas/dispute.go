@@ -14,20 +14,20 @@ import (
 // have been, and the journal waits for Recover.
 
 // mayBeRight reports whether this replica has stopped at an entry that contradicts its state, and no majority is known
-// to have applied it. The leader may be at fault, so the replica must not ask to be replaced: the other followers would
-// agree just before they stop at the same entry.
+// to have applied it. Such a replica must not ask to be replaced. If the leader is at fault, the other followers could
+// commit the removal of this good replica before they stop at the same entry.
 func (s state) mayBeRight() bool { return s.Disputed > 0 && !s.outvoted }
 
 // checkOutvoted is for a replica that has stopped at a committed entry that contradicts its state. If a majority has
 // applied that entry, it records that this replica is the faulty one, so that it gets replaced.
 func (g *group) checkOutvoted(ctx context.Context) {
-	s, applied := g.membership(), 0
+	own, applied := g.membership(), 0
 	for _, a := range g.r.answersOf(ctx, askTimeout, g.otherReplicaNodes(), request{Do: doAsk, ID: g.id}) {
-		if a.Applied != nil && *a.Applied >= s.Disputed {
+		if a.Applied != nil && *a.Applied >= own.Disputed { // the index of that entry
 			applied++
 		}
 	}
-	if applied > s.Replicas/2 {
+	if applied > own.Replicas/2 {
 		g.update(func(st *state) { st.outvoted = true })
 	}
 }
@@ -39,8 +39,8 @@ func (c replicaDir) offlineOptions(s membership, log *slog.Logger) journal.Optio
 
 var errOverruled = errors.New("it has applied an entry that contradicts most other replicas")
 
-// checkOverruled gives up this replica if it has applied an entry that the majority has just overruled. Only members
-// of release 0.4 do that.
+// checkOverruled stops this replica if it has applied an entry that the majority has just overruled, unless it knew of
+// that decision already. Only members of release 0.4 overrule entries.
 func (g *group) checkOverruled(d journal.Dispute) {
 	s := g.currentState()
 	if s.member != nil && !slices.Contains(s.Overruled, d) && s.member.Status().Applied >= d.Index {

@@ -49,8 +49,9 @@ type state struct {
 const maxFiles = 1 << 16
 
 func (s state) valid() bool {
+	farFromOverflow := s.write.file < never-maxFiles
 	return s.read.file >= 0 && s.read.offset >= 0 && s.write.offset >= 0 && !s.write.before(s.read) &&
-		s.write.file-s.read.file <= maxFiles && s.write.file < never-maxFiles
+		s.write.file-s.read.file <= maxFiles && farFromOverflow
 }
 
 func (s state) encode() []byte {
@@ -83,6 +84,8 @@ func (f *queueFiles) size(n int64) int64 {
 	return info.Size
 }
 
+func (f *queueFiles) exists(n int64) bool { return f.size(n) >= 0 }
+
 // maxMetaSize is the size of a meta file whose five numbers all have 19 digits.
 const maxMetaSize = 100
 
@@ -114,16 +117,16 @@ func (f *queueFiles) saveMeta(s state) error {
 // The meta file is as old as the last sync, so after a crash there are records behind its write position. load counts them.
 func (f *queueFiles) load() (s state, recounted bool, err error) {
 	s, known, err := f.loadMeta()
-	if err != nil || !known && f.size(s.read.file) < 0 {
+	if err != nil || !known && !f.exists(s.read.file) {
 		return s, false, err
 	}
 	depth, last := s.depth, s.write.file
-	recount := f.removeReadFiles(&s) || !known || f.size(last) < s.write.offset
+	fileMissing := f.removeReadFiles(&s)
 	inconsistent := (s.depth <= 0) != (s.read == s.write)
-	if recount || inconsistent {
-		s.write, s.depth = s.read, 0
+	if fileMissing || !known || f.size(last) < s.write.offset || inconsistent {
+		s.write, s.depth = s.read, 0 // the saved depth cannot be trusted, so count all unread records
 	}
-	for s.write.file <= last || f.size(s.write.file) >= 0 {
+	for s.write.file <= last || f.exists(s.write.file) {
 		if f.size(s.write.file) <= s.write.offset {
 			s.write = s.write.nextFile()
 			continue
@@ -145,14 +148,15 @@ func (f *queueFiles) load() (s state, recounted bool, err error) {
 // removeReadFiles removes files that have been read to their end. It reports whether one was missing.
 func (f *queueFiles) removeReadFiles(s *state) (missing bool) {
 	for s.read.file < s.write.file && s.read.offset >= f.size(s.read.file) {
-		missing = missing || f.size(s.read.file) < 0
+		missing = missing || !f.exists(s.read.file)
 		_ = f.disk.Remove(f.dataPath(s.read.file))
 		s.read = s.read.nextFile()
 	}
 	return missing
 }
 
-// loadMeta reads the meta file. Without a usable one reading starts at the first data file.
+// loadMeta reads the meta file. known is false if it is missing or damaged. After damage, such as a bad sector, the
+// queue starts at its first data file.
 func (f *queueFiles) loadMeta() (s state, known bool, err error) {
 	content, err := f.reader(f.metaPath(), nil).ReadFile()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -168,7 +172,6 @@ func (f *queueFiles) loadMeta() (s state, known bool, err error) {
 	return state{read: first, write: first}, false, nil
 }
 
-// firstFile returns the lowest number of a data file.
 func (f *queueFiles) firstFile() int64 {
 	entries, _ := f.disk.List(f.dir) // sorted
 	for _, e := range entries {
@@ -258,7 +261,7 @@ func ignoreEOF(err error) error {
 
 // remove deletes the data files of these numbers and any that follow, and then the meta file.
 func (f *queueFiles) remove(from, to int64) (failed error) {
-	for n := from; n <= to || f.size(n) >= 0; n++ {
+	for n := from; n <= to || f.exists(n); n++ {
 		failed = errors.Join(failed, removeFile(f.disk, f.dataPath(n)))
 	}
 	return errors.Join(failed, removeFile(f.disk, f.metaPath()))
