@@ -135,7 +135,7 @@ func (n Need) String() string {
 	case aChannel:
 		on += ":" + n.Channel
 	}
-	const longest = 2*64 + 1 // a request may name anything, and refusals are logged
+	const longest = 2*64 + 1 // of a valid TOPIC:CHANNEL; a request may name anything, and refusals are logged
 	return "the right to " + n.Rights.String() + " on " + on[:min(len(on), longest)]
 }
 

@@ -100,7 +100,7 @@ func (c *Consumer) reportSubscribe(address string, err error) {
 	}
 }
 
-// begin checks that the consumer may connect. c.mu is held.
+// begin checks that the consumer may connect, and marks it as started, which forbids new handlers. c.mu is held.
 func (c *Consumer) begin() error {
 	if c.ctx.Err() != nil {
 		return errors.New("consumer stopped")
@@ -163,7 +163,7 @@ func (c *Consumer) DisconnectFromNSQD(address string) error {
 	if i < 0 {
 		return nsq.ErrNotConnected
 	}
-	c.unreached = slices.Delete(c.unreached, i, i+1) // go-nsq counts it as added, too
+	c.unreached = slices.Delete(c.unreached, i, i+1) // as in go-nsq, leaving after a failed connect is no error
 	return nil
 }
 

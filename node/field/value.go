@@ -39,7 +39,7 @@ func (f Field) Value(body string) (string, Presence) {
 	}
 	joined, least := make([]byte, 0, 128), Set
 	for _, p := range f.several.Value() {
-		if p.kind == none {
+		if p.kind == none { // the unused rest of a fixed array
 			break
 		}
 		value, presence = p.value(body)
@@ -91,7 +91,7 @@ func valueOf(text string) (string, Presence) {
 	return text, Set
 }
 
-// normal returns the same text for equal JSON values. What it cannot read stays as it is.
+// normal returns the same text for equal JSON values. What is malformed or nested beyond depth stays as it is.
 func normal(text string, depth int) string {
 	switch {
 	case startsWith(text, '"'):
@@ -111,7 +111,7 @@ func normalNested(text string, depth int) string {
 	var items []string
 	isObject := text[0] == '{'
 	rest := skipSpace(text[1:])
-	for len(rest) > 1 {
+	for len(rest) > 1 { // until only the closing bracket is left
 		var name, value string
 		if isObject {
 			name, rest = cutString(rest)
@@ -136,7 +136,7 @@ func normalNested(text string, depth int) string {
 
 // normalNumber returns one spelling for equal numbers. It works on the digits, as floating point would merge long ids.
 func normalNumber(text string) string {
-	if isDigits(text) && len(text) <= maxZeros {
+	if isDigits(text) && len(text) <= maxZeros { // a plain integer, too short to get an exponent below
 		return text
 	}
 	unsigned := strings.TrimPrefix(text, "-")
@@ -146,7 +146,7 @@ func normalNumber(text string) string {
 	if !hasPower {
 		power = "0"
 	}
-	exponent, err := strconv.ParseInt(power, 10, 24)
+	exponent, err := strconv.ParseInt(power, 10, 24) // 24 bits, so that the sums below cannot overflow
 	if err != nil || !isDigits(whole) || hasFraction && !isDigits(fraction) {
 		return text
 	}

@@ -140,7 +140,6 @@ func (p *peer) connect(ctx context.Context) error {
 	return p.update(all)
 }
 
-// setConn switches to a new connection, which is closed when ctx is done.
 func (p *peer) setConn(ctx context.Context, conn net.Conn) {
 	p.conn, p.registered = conn, map[string][]string{}
 	p.release = context.AfterFunc(ctx, func() { _ = conn.Close() })

@@ -143,7 +143,6 @@ func (s *session) readLine() (line string, err error) {
 	return "", fatal("E_INVALID command too long")
 }
 
-// handleCommand reads and answers one command.
 func (s *session) handleCommand() error {
 	line, err := s.readLine()
 	if err != nil {

@@ -17,14 +17,14 @@ func (r Rules) Apply(c Change) Policy {
 	before := r.Of(c.Pattern)
 	after := c.Apply(before)
 	omitted := c.omitted(before, after)
-	maps.Copy(after, omitted)
-	for size := -1; size != len(after); { // repeat, as removing one setting may make another needless
-		size = len(after)
+	maps.Copy(after, omitted)       // put all back, and then remove those that protect no messages
+	for removed := true; removed; { // repeat, as removing one setting may make another needless
+		removed = false
 		for _, name := range slices.Sorted(maps.Keys(omitted)) {
 			without := maps.Clone(after)
 			delete(without, name)
 			if !r.With(c.Pattern, without).dropMoreThan(r.With(c.Pattern, after), c.Pattern) {
-				after = without
+				after, removed = without, true
 				delete(omitted, name)
 			}
 		}
@@ -46,15 +46,16 @@ func (c Change) omitted(before, after Policy) Policy {
 // dropMoreThan reports whether r drops messages that other keeps. The two differ only in the policy for pattern.
 func (r Rules) dropMoreThan(other Rules, pattern string) bool {
 	reached := other.reachOf(pattern)
-	if letters := other.Of(pattern)[DeadLetter]; letters != "" {
-		reached = append(reached, other.reachOf(letters)...)
+	if deadLetterTopic := other.Of(pattern)[DeadLetter]; deadLetterTopic != "" { // its limits depend on this policy too
+		reached = append(reached, other.reachOf(deadLetterTopic)...)
 	}
 	return slices.ContainsFunc(reached, func(name string) bool {
 		return r.withoutInherited(SplitPattern(name)).limits().dropsMoreThan(other.withoutInherited(SplitPattern(name)).limits())
 	})
 }
 
-// reachOf returns the names on which to test a change of a pattern: the pattern, and its overlap with each rule.
+// reachOf returns patterns for the groups of queues that a pattern's policy affects: the pattern itself, and its
+// overlap with each rule, where other settings may be in force.
 func (r Rules) reachOf(pattern string) []string {
 	all := []string{pattern}
 	for _, other := range r {
@@ -94,10 +95,10 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 func endOfOrder(now, next Limits) string {
 	switch {
 	case now.Key.IsZero():
-	case now.Places() > 1 && next.Key != now.Key:
+	case now.KeyInFlight > 1 && next.Key != now.Key:
 		return fmt.Sprintf("the limit for each key %v ends", now.Key)
-	case now.Places() > 1: // there was no order
-	case next.Key != now.Key || next.Places() > 1:
+	case now.KeyInFlight > 1: // there was no order
+	case next.Key != now.Key || next.KeyInFlight > 1:
 		return fmt.Sprintf("the order by key %v ends", now.Key)
 	}
 	return ""

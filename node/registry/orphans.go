@@ -26,7 +26,8 @@ type orphanedDocument struct {
 func (r *Registry) forget(d *document) {
 	now, rank := r.clock.now(), r.successorRank(d.owner)
 	d.alive = false
-	orphan := orphanedDocument{newDocument(d.owner), now + time.Duration(bits.Len(rank/wantedCopies))*turnDelay}
+	turnsToWait := bits.Len(rank / wantedCopies) // wantedCopies nodes go first, and each turn doubles the total
+	orphan := orphanedDocument{newDocument(d.owner), now + time.Duration(turnsToWait)*turnDelay}
 	orphan.entries = r.index.orphanedEntries(d)
 	for k, e := range orphan.entries {
 		s, _ := parseKey(k)
@@ -57,8 +58,8 @@ func (r *Registry) inheritEarly(d *document) {
 }
 
 // inheritLostIntents republishes the deletes, pauses and resumes that a node announced and then lost in a crash or a
-// restore. The others have applied them, so it must learn them again. d has its old entries, and restarted its new
-// ones. Only a few nodes, chosen by hash, do this.
+// restore, so that it learns again what the other nodes have applied. d is that node's document before the restart, and
+// restarted has its entries afterwards. Only a few nodes, chosen by hash, do this.
 func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 	savedStamp := func(k string) Stamp { return decodeStamped(restarted[k].value, d.owner).stamp }
 	lost := map[string]entry{}
@@ -70,7 +71,7 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 		}
 		announced := decodeStamped(e.value, d.owner).stamp
 		deleted := later(savedStamp(key(kindDelete, s.topic)), savedStamp(key(kindDelete, s.topic, s.channel)))
-		saved := later(savedStamp(k), deleted)
+		saved := later(savedStamp(k), deleted) // the entry is not needed if the node has kept it or a later delete
 		if inForce, _ := r.findIntent(IntentKind(s.kind), s.topic, s.channel); inForce.Stamp == announced && saved.Less(announced) {
 			lost[k] = e
 		}
@@ -247,7 +248,7 @@ func (r *Registry) Inherited() map[string]time.Duration {
 func (r *Registry) DropInherited(topic string) {
 	r.mu.Lock()
 	defer r.commit()
-	for _, channel := range r.index.ownChannels("", kindName, topic) {
+	for _, channel := range r.index.ownChannels("", kindName, topic) { // "" is this node, and none of its stock nsqds
 		k := key(kindName, topic, channel)
 		if v, _ := r.ownValue(k); v.flag { // the flag of a name says that it is inherited
 			r.remove(k)

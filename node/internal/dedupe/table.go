@@ -45,7 +45,9 @@ type period struct {
 }
 
 func newTable(window time.Duration, limit int64) *table {
-	return &table{window: window, limit: uint64(limit), first: 1, next: 1, buckets: make([]uint64, 1), mix: rand.Uint64() | 1}
+	const first = 1                // because 0 marks an empty bucket
+	oddFactor := rand.Uint64() | 1 // for the multiplicative hash
+	return &table{window: window, limit: uint64(limit), first: first, next: first, buckets: make([]uint64, 1), mix: oddFactor}
 }
 
 func (t *table) len() uint64 { return t.next - t.first }
@@ -129,7 +131,7 @@ func (t *table) addToBucket(number uint64) {
 	*newest = number
 }
 
-// rehash rebuilds the hash index, with a number of buckets that suits the entries.
+// rehash rebuilds the hash index with a bucket for each entry, up to half as many as a full table has entries.
 func (t *table) rehash() {
 	t.buckets = make([]uint64, min(t.len(), t.limit/2)+1)
 	for number := t.first; number < t.next; number++ {
@@ -137,7 +139,6 @@ func (t *table) rehash() {
 	}
 }
 
-// expire frees the entries at the front that are older than the window.
 func (t *table) expire(now time.Duration) {
 	for len(t.periods) > 0 && now-t.periods[0].latest >= t.window {
 		t.forgetBefore(t.periods[0].end)

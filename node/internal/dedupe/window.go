@@ -37,10 +37,10 @@ type Window struct {
 	began   time.Time      // the table counts from here, by the monotonic clock
 	count   atomic.Int64
 
-	mu      sleep.Mutex        // held while the history is read; guards what follows
-	stored  *table             // nil until that is done
-	pending map[ID]reservation // being stored
-	expires bool               // a timer will call expire
+	mu       sleep.Mutex        // held while the history is read; guards what follows
+	stored   *table             // nil until that is done
+	pending  map[ID]reservation // being stored
+	timerSet bool               // a timer will call expire
 }
 
 // reservation says that a publisher is storing a message.
@@ -172,13 +172,13 @@ func (w *Window) release(reserved []Digest, stored bool) (forgotten int) {
 	return forgotten
 }
 
-// changed publishes the count, and makes sure that a topic which falls quiet gives its memory back. w.mu is held.
+// changed publishes the number of ids, and sets a timer so that they expire even without publishes. w.mu is held.
 func (w *Window) changed() {
 	w.count.Store(int64(w.stored.len()))
-	if w.expires || w.stored.len() == 0 {
+	if w.timerSet || w.stored.len() == 0 {
 		return
 	}
-	w.expires = true
+	w.timerSet = true
 	self := weak.Make(w) // the timer must not keep the table of a topic that has gone to another node
 	time.AfterFunc(w.Length/4, func() {
 		if w := self.Value(); w != nil {
@@ -192,7 +192,7 @@ func (w *Window) expire() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.stored.expire(time.Since(w.began))
-	w.expires = false
+	w.timerSet = false
 	w.changed()
 }
 
@@ -242,8 +242,8 @@ func (w *Window) load() error {
 func (w *Window) read(found []aged, piece Piece, clock message.ClockState, elapsed time.Duration) ([]aged, error) {
 	err := piece(func(m *message.Message) bool {
 		age := clock.Age(m.Timestamp, w.Length)
-		if age < -message.Tolerance { // its clock was ahead, but it was stored before the Window began
-			age = elapsed
+		if age < -message.Tolerance { // stamped by a clock that was ahead
+			age = elapsed // the least possible age, since the message was stored before the Window was created
 		}
 		if age >= w.Length {
 			return true

@@ -23,7 +23,8 @@ type account struct {
 func (k *Keeper) AdmitWithin(b policy.Budget, bytes int64) error {
 	r := k.ledger.recent()
 	a := r.account(b.Pattern, k.ledger.rules())
-	if since := a.admitted.Load(); since > b.Bytes/overdraftShare && a.measured+since+bytes > b.Bytes {
+	tolerated := b.Bytes / overdraftShare // so that a nearly full topic is not measured at each publish
+	if unmeasured := a.admitted.Load(); unmeasured > tolerated && a.measured+unmeasured+bytes > b.Bytes {
 		a = k.ledger.renew(r).account(b.Pattern, k.ledger.rules())
 	}
 	if a.measured+bytes > b.Bytes {

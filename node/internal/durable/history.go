@@ -78,12 +78,14 @@ func (s *stream) read(r *Reading) (p Page, err error) {
 	size := 0
 	laterFrom := sync.OnceValue(func() uint64 { return s.stored.LaterFrom(r.Until.Time) })
 	p.Next, err = s.stored.History(next, func(number uint64, m *message.Message) bool {
+		tooEarly := r.From.ID == 0 && m.Timestamp < r.From.Time
+		tooLate := !r.Until.End && m.Timestamp >= r.Until.Time
+		farTooLate := !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder)
+		unordered := s.kind == archive // each drain appends another node's history, which may be older
 		switch {
-		case !r.Until.End && m.Timestamp > r.Until.Time+int64(Disorder) && s.kind != archive: // an archive is not in order
-			return number < laterFrom()
-		case !r.Until.End && m.Timestamp >= r.Until.Time || r.From.ID == 0 && m.Timestamp < r.From.Time:
-			return true
-		case s.kind == archive && r.From.Follows(m): // a later drain has brought it
+		case farTooLate && !unordered:
+			return number < laterFrom() // go on only if older messages may follow, because a clock was set back
+		case tooLate, tooEarly, unordered && r.From.Follows(m):
 			return true
 		case len(p.Messages) == r.Most || size > pageBytes:
 			p.More = true

@@ -29,8 +29,9 @@ type heldSurvey struct {
 
 var errNotHeld = errors.New("the node no longer holds that state of its journal")
 
-// Hold lists the logs for a backup as Streams does, and pins their present state, so that it stays readable while
-// messages are finished. name is the backup's id, a dot and the id of this listing; "" pins nothing.
+// Hold returns what Streams does: the logs for a backup, and the replicated journals that this node leads. It also pins
+// their present state, so that it stays readable while messages are finished. name is the backup's id, a dot and the id
+// of this listing. An empty name pins nothing, and held is false.
 func (js *Journals) Hold(name string) (all []backup.Stream, leads []string, held bool) {
 	if name == "" || seeded.Sometimes(seeded.BackupUnheld, 1) {
 		all, leads = js.Streams()

@@ -67,7 +67,7 @@ func (h *Homes) move(ctx context.Context, topic string, r record, to location) e
 	if err != nil {
 		return err
 	}
-	if ho.from.InTransit() {
+	if ho.from.InTransit() { // another move, such as a drain, has one of the topic's logs
 		return durable.ErrMoving
 	}
 	ho.copy = h.o.Mover.NewCopy(move.Route{Topic: topic, Taker: taker, Logs: ho.from.Streams, Append: ho.append})
@@ -75,14 +75,14 @@ func (h *Homes) move(ctx context.Context, topic string, r record, to location) e
 	if err := ho.copy.Reserve(ctx, to.journal()); err != nil {
 		return err
 	}
-	if home, err := h.announce(topic, r, to); err != nil || home != ho.from {
+	if home, err := h.announce(topic, r, to); err != nil || home != ho.from { // they differ if the journal was reopened
 		return cmp.Or(err, errCalledOff)
 	}
 	return ho.run(ctx)
 }
 
-// AwaitHandover is for a topic whose policy has stopped asking for a home during a handover, which may still hide the
-// journal that the topic needs now. It waits a while for that to end, and reports whether a publish should try again.
+// AwaitHandover waits a while until no handover hides the topic's journals, and reports whether a publish should try
+// again. It is for a topic that lost its key or dedupe in the middle of a handover, and now stores messages here.
 func (h *Homes) AwaitHandover(t *queue.Topic) bool {
 	if h.recordOf(t.Name()).at.isZero() {
 		return false
@@ -98,7 +98,7 @@ func (h *Homes) AwaitHandover(t *queue.Topic) bool {
 
 // callOff ends a handover that has failed, or that an earlier leader has begun.
 func (h *Homes) callOff(_ context.Context, topic string) error {
-	_, err := h.announce(topic, h.recordOf(topic), location{})
+	_, err := h.announce(topic, h.recordOf(topic), location{}) // no destination means no handover
 	return err
 }
 
@@ -146,17 +146,17 @@ func (ho *handover) ask(ctx context.Context, s step) (reply, error) {
 	return ho.h.ask(ctx, ho.copy.Taker, s)
 }
 
-// clear removes the topic from the destination, so that a failed copy can be dropped as a whole. Any messages that it
-// has there must first come to the present home.
+// clear removes the topic from the destination, so that a failed copy can be dropped as a whole. Any messages that the
+// destination has of the topic must first come to the present home.
 func (ho *handover) clear(ctx context.Context) error {
 	found, err := ho.ask(ctx, step{Do: doHide})
 	if err != nil {
 		return err
 	}
-	if len(found.Streams) > 0 && ho.h.o.Mover.Available() { // they arrived after the offer; the next try moves them here
+	if len(found.Streams) > 0 && ho.h.o.Mover.Available() { // at the next try, checkOffer has them moved here
 		return durable.ErrMoving
 	}
-	if err := ho.fetch(ctx, found.Streams); err != nil {
+	if err := ho.fetch(ctx, found.Streams); err != nil { // without the mover, copy their messages
 		return err
 	}
 	_, err = ho.ask(ctx, step{Do: doClear})
@@ -174,9 +174,9 @@ func (ho *handover) complete(ctx context.Context) error {
 	s := ho.h.stateOf(ho.topic)
 	s.stopped.Store(true)
 	defer s.stopped.Store(false)
-	defer ho.h.o.Broker.KeepIdle()()
+	defer ho.h.o.Broker.KeepIdle()() // no topic is deleted for being idle meanwhile
 	ho.from.Hide()
-	if ho.from.InTransit() {
+	if ho.from.InTransit() { // another move, such as a drain, has one of the topic's logs
 		return durable.ErrMoving
 	}
 	outlines, err := ho.copy.Rest(ctx)
@@ -199,8 +199,8 @@ func (ho *handover) complete(ctx context.Context) error {
 func (h *Homes) hasLeftovers(topic string, r record) bool {
 	for _, part := range h.o.Journals.Hidden(topic) {
 		n := parseNote(part.Note())
-		copyUnderWay := n.record == r && n.role != leaving && n.role != active
-		if !copyUnderWay {
+		isDestination := n.role != leaving && n.role != active
+		if copyUnderWay := isDestination && n.record == r; !copyUnderWay {
 			return true
 		}
 	}
@@ -247,15 +247,15 @@ func (h *Homes) resolveHandover(topic string) error {
 	for _, part := range h.o.Journals.Hidden(topic) {
 		n := parseNote(part.Note())
 		if n.role == leaving && n.record.String() > h.recordOf(topic).String() { // a later record has a greater text
-			if err := part.Sync(); err != nil { // the note counts only if it was written
+			if err := part.Sync(); err != nil { // the handover is committed only once its note is stored
 				return err
 			}
 			h.adopt(topic, n.record)
 		}
 		r := h.recordOf(topic)
-		// The note of the present home does not show that a handover has hidden it, so s.stopped tells.
-		underWay := n.role == active && s.stopped.Load() || n.role != active && r == n.record
-		if underWay {
+		copyingRest := n.role == active && s.stopped.Load() // complete hides the present home without changing its note
+		ofCurrentHandover := n.role != active && r == n.record
+		if copyingRest || ofCurrentHandover {
 			continue
 		}
 		if err := endHiding(part, n, r); err != nil {

@@ -6,7 +6,7 @@ package stack
 //
 //go:noinline
 func Grow() {
-	var frame [4 << 10]byte
+	var frame [4 << 10]byte // just too large for a stack of 4 kB, and stack sizes are powers of two
 	keep(frame[:])
 }
 

@@ -37,9 +37,10 @@ var errMalformedBatch = errors.New("malformed batch of messages")
 
 // appendTo encodes the batch for another node. Deferred messages carry their remaining delay, because clocks differ.
 func (b Batch) appendTo(out []byte, clock *message.Clock) []byte {
-	size := 64 + len(b.Topic) + len(b.Channel)
+	const batchOverhead, messageOverhead = 64, 40 // upper bounds, so that one allocation is enough
+	size := batchOverhead + len(b.Topic) + len(b.Channel)
 	for i := range b.Messages {
-		size += 40 + len(b.Messages[i].Body)
+		size += messageOverhead + len(b.Messages[i].Body)
 	}
 	out = slices.Grow(out, size)
 	switch {
@@ -73,8 +74,10 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 	}
 	b.Topic, b.Channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // they outlive the batch
 	n := r.Uint()
-	const head = 8 + 8 + 2
-	if r.Bad || version != batchVersion1 && version != batchVersion2 || b.Safety < 0 || n > uint64(len(r.Rest)/(head+2)) ||
+	const head = 8 + 8 + 2      // id, timestamp, attempts
+	const minMessage = head + 2 // with one byte each for the delay and the length of the body
+	knownVersion := version == batchVersion1 || version == batchVersion2
+	if r.Bad || !knownVersion || b.Safety < 0 || n > uint64(len(r.Rest)/minMessage) ||
 		!names.ValidTopic(b.Topic) || b.Channel != "" && !names.ValidChannel(b.Channel) {
 		return b, errMalformedBatch
 	}
@@ -89,7 +92,7 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 		m.ID, m.Timestamp = message.ID(binary.BigEndian.Uint64(fixed)), int64(binary.BigEndian.Uint64(fixed[8:]))
 		m.Attempts = binary.BigEndian.Uint16(fixed[16:])
 		if delay := r.Uint(); delay > 0 {
-			m.SetTimeLeft(int64(min(delay, math.MaxInt64/2)), now)
+			m.SetTimeLeft(int64(min(delay, math.MaxInt64/2)), now) // so that now+delay cannot overflow
 		}
 		m.Body = r.Text()
 	}

@@ -74,7 +74,6 @@ func (l *ledger) sorted() (all []record) {
 	return all
 }
 
-// edit replaces the record of a name by one that is made from it.
 func (l *ledger) edit(name string, next func(record) (record, error)) (record, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,9 +120,9 @@ func (l *ledger) mergeInMemory(records []record) (changed bool) {
 	accounts, digest := map[string]*access.Account{}, sha256.New()
 	for _, r := range l.sorted() {
 		digest.Write(r.text())
-		accounts[r.Name] = nil
+		accounts[r.Name] = nil // marks a removed user
 		if r.exists() {
-			accounts[r.Name], _ = r.account() // a user with a grant of a later release stays out
+			accounts[r.Name], _ = r.account() // nil, so no login, if a grant is known only to a later release
 		}
 	}
 	l.inForce.SetMesh(accounts)
@@ -131,7 +130,7 @@ func (l *ledger) mergeInMemory(records []record) (changed bool) {
 	return true
 }
 
-// save writes the file. The caller holds l.mu.
+// save needs l.mu. It keeps a failure in l.unsaved, so that flush tries again.
 func (l *ledger) save() {
 	err := l.file.Save(savedLedger{ledgerFormat, l.sorted()})
 	if err != nil && l.unsaved == nil {
