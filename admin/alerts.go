@@ -128,7 +128,7 @@ func (o *Overview) Check() (skipped []string, err error) {
 		needed := func(n NodeRow) bool { return n.Name == m.Node && n.Status == "alive" && !n.Sidecar && !n.Stock }
 		switch i := slices.IndexFunc(o.NodeRows, needed); {
 		case i < 0:
-		case m.Forbidden, m.Address == "" && !o.NodeRows[i].lacksDocument():
+		case m.Forbidden, m.Address == "" && !o.NodeRows[i].lacksDocument(): // no right, or known to have no HTTP port
 			skipped = append(skipped, "node "+m.Node+": "+m.Reason)
 		default:
 			return skipped, fmt.Errorf("node %s cannot be checked: %s", m.Node, m.Reason)

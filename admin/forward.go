@@ -70,11 +70,13 @@ func innerRequest(req *http.Request) *http.Request {
 // admit reports whether the caller may send a request to an API. If not, it writes the refusal.
 func (p forwarder) admit(w http.ResponseWriter, req *http.Request, to GuardedAPI) (needs []access.Need, admitted bool) {
 	needs, known := to.Needs(req)
-	if !known || req.Method == http.MethodPut || strings.HasPrefix(req.URL.Path, "/debug/") { // no command sets options or profiles
+	// Forwarding serves the command-line tools, which neither set options (PUT) nor read profiles.
+	if !known || req.Method == http.MethodPut || strings.HasPrefix(req.URL.Path, "/debug/") {
 		writeError(w, errUnknownPath)
 		return nil, false
 	}
-	if strings.HasPrefix(req.URL.Path, "/config/") && access.LimitOf(req.Context()) > access.LikeNsqd && UserOf(req.Context()).Name == "" {
+	portStricterThanNsqd := access.LimitOf(req.Context()) > access.LikeNsqd
+	if strings.HasPrefix(req.URL.Path, "/config/") && portStricterThanNsqd && UserOf(req.Context()).Name == "" {
 		needs = append(needs, access.Need{Rights: access.Manage}) // the URL of an authorization server may hold a password
 	}
 	if err := p.admin.Allow(req.Context(), needs...); err != nil {
@@ -101,7 +103,8 @@ func (p forwarder) forward(w http.ResponseWriter, req *http.Request, to *member)
 		return
 	}
 	user := UserOf(req.Context())
-	if slices.ContainsFunc(needs, func(n access.Need) bool { return n.SomeTopic && !user.May(access.Need{Rights: n.Rights}) }) {
+	needsFilteredAnswer := func(n access.Need) bool { return n.SomeTopic && !user.May(access.Need{Rights: n.Rights}) }
+	if slices.ContainsFunc(needs, needsFilteredAnswer) {
 		writeFailure(w, nodehttp.NotPassed, errors.New("its answer may have topics that you may not see"))
 		return
 	}
@@ -112,7 +115,8 @@ func (p forwarder) forward(w http.ResponseWriter, req *http.Request, to *member)
 	if token := access.BearerToken(req); token != "" {
 		port.Token = token
 	}
-	if port.Token == "" && user.Name != "" { // some routes check each message, and the member would take this node's certificate for hers
+	// Some routes check rights for each message. Without a token, the member would use those of this node's certificate.
+	if port.Token == "" && user.Name != "" {
 		writeFailure(w, nodehttp.NotPassed, errors.New("only a login by token can be passed on"))
 		return
 	}
@@ -142,13 +146,12 @@ func copyResponse(w http.ResponseWriter, resp *http.Response) {
 	}
 }
 
-// writeFailure responds with 502 and the reason why a forwarded request got no answer.
 func writeFailure(w http.ResponseWriter, message string, why error) {
 	writeJSON(w, http.StatusBadGateway, nodehttp.StatusError{Message: message, Reason: why.Error()})
 }
 
-// toTCP hands the connection to this node's TCP protocol, for pub and tail. Unless that has a login of its own, a client can publish
-// and consume anything there, so she needs those rights here.
+// toTCP hands the connection to this node's TCP protocol, for pub and tail. It checks the rights to publish and consume
+// here if that protocol has no login, or if the pages are read-only, which that protocol would not enforce.
 func (p forwarder) toTCP(w http.ResponseWriter, req *http.Request) {
 	a := p.admin
 	if a.Doors.TCP == nil || !strings.EqualFold(req.Header.Get("Upgrade"), nodehttp.TCPProtocol) {

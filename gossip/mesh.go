@@ -122,7 +122,7 @@ func (m *Mesh) Listen() error {
 	m.membersFile.load(m.node)
 	if id := m.identity.get(); id.number != 0 {
 		m.history().SetMesh(id.number)
-	} else {
+	} else { // if the id was lost, the saved members let this node recognize its own mesh
 		m.table.each(func(r *record) { m.identity.formerPeers[r.id] = true })
 	}
 	t, err := listenGossip(m.node)
@@ -185,7 +185,8 @@ func (n *node) LinkAddr() string {
 	return n.linkAdvertise.String()
 }
 
-// Run joins and serves until ctx ends; then it says goodbye. It fails if another live node has this one's name or id.
+// Run joins and serves until ctx ends; then it says goodbye. If an older live node has this one's name or id, Run waits
+// a while for that node to go, and fails if it stays.
 func (m *Mesh) Run(ctx context.Context) error {
 	defer m.Close()
 	if m.transport == nil {

@@ -37,12 +37,12 @@ func (e *rivalError) Unwrap() error { return ErrNameTaken }
 // which one yields. Usually the entry is an earlier process of this node, which does not answer.
 func (k *linker) contactRival(ms *membership, address string) {
 	if address == "" {
-		return // it takes no links
+		return // that node has no port for links, so no handshake is possible
 	}
 	ms.group.start(func() {
 		for range rivalAttempts {
 			ctx, cancel := context.WithTimeout(ms.ctx, k.profile.dial+handshakeTimeout)
-			conn, peer, err := k.dialHandshake(ctx, ms, address, "", "") // to any node, as if for a link
+			conn, peer, err := k.dialHandshake(ctx, ms, address, "", "") // expect no particular node, and ask for a link
 			cancel()
 			if err == nil {
 				_ = conn.Close()
@@ -99,7 +99,7 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 func (m *Mesh) rivalAnswers(ctx context.Context, r *rivalError) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.profile.dial+handshakeTimeout)
 	defer cancel()
-	placeholder := &membership{instance: rand.Uint64(), fail: func(error) {}}
-	_, _, err := m.dialHandshake(ctx, placeholder, r.address, "", "")
+	placeholder := &membership{instance: rand.Uint64(), fail: func(error) {}} // this node is no member at present
+	_, _, err := m.dialHandshake(ctx, placeholder, r.address, "", "")         // expect no particular node, and ask for a link
 	return errors.Is(err, ErrNameTaken)
 }

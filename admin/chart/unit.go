@@ -65,7 +65,6 @@ var (
 	}
 )
 
-// groupDigits writes 1234567 as 1,234,567.
 func groupDigits(v float64) string { return typed.Grouped(int64(math.Round(v))) }
 
 // significant formats v with about three significant digits and no trailing zeros after the point.

@@ -44,7 +44,7 @@ func ValueOf(field any) Value {
 	case *[]string:
 		return &listValue[string]{p: p, parse: func(s string) (string, error) { return s, nil }}
 	case *[]float64:
-		return &listValue[float64]{p: p, parse: parseFloat, descending: true}
+		return &listValue[float64]{p: p, parse: parseFloatInList, descending: true}
 	}
 	panic(fmt.Sprintf("no option value for %T", field)) // a programming error: add the type above
 }
@@ -72,7 +72,7 @@ type plainValue[T any] struct {
 func (v plainValue[T]) String() string   { return fmt.Sprint(*v.p) }
 func (v plainValue[T]) Get() any         { return *v.p }
 func (v plainValue[T]) Kind() string     { return v.kind }
-func (v plainValue[T]) IsBoolFlag() bool { return v.kind == "" }
+func (v plainValue[T]) IsBoolFlag() bool { return v.kind == "" } // on/off options have no placeholder in help
 
 func (v plainValue[T]) Set(s string) error {
 	parsed, err := v.parse(s)
@@ -132,7 +132,7 @@ func parseNumber[T int | int64](read func(string) (int64, error)) func(string) (
 	}
 }
 
-func parseFloat(s string) (float64, error) {
+func parseFloatInList(s string) (float64, error) {
 	f, err := strconv.ParseFloat(s, 64)
 	if err != nil {
 		return 0, MustBe("a list of numbers")

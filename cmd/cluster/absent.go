@@ -40,7 +40,7 @@ func AbsentOf(members []api.Member) []Absent {
 	all := []Absent{}
 	for i := range members {
 		m := &members[i]
-		deadWithoutPorts := m.Status == "dead" && m.TCPPort+m.HTTPPort <= 0
+		deadWithoutPorts := m.Status == "dead" && m.TCPPort+m.HTTPPort <= 0 // not known to have served as an nsqd
 		if !m.Present() && !deadWithoutPorts {
 			all = append(all, Absent{
 				Name: label(m), Status: m.Status, ForMs: m.StatusForMs, TCP: joinPort(m.BroadcastAddress, m.TCPPort),

@@ -102,7 +102,7 @@ func (t *configTool) show(ctx context.Context, std cli.Stdio) error {
 func toTOML(v cli.Value) string {
 	value := v.Get()
 	switch v.Kind() {
-	case "", "number", "size", "list":
+	case "", "number", "size", "list": // booleans have the empty kind
 	default:
 		value = v.String()
 	}
@@ -185,7 +185,6 @@ func (s *settings) demoteHostErrors(err error) error {
 	return nil
 }
 
-// splitProblems splits an error into its problems.
 func splitProblems(err error) []string {
 	if list, ok := errors.AsType[problems](err); ok {
 		return list

@@ -7,7 +7,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// readUsers reads the users file, if there is one.
 func (s *Server) readUsers() (err error) {
 	file := s.opts.AuthFile
 	if file == "" {

@@ -193,7 +193,7 @@ func (s *Server) start(ctx context.Context) error {
 	return nil
 }
 
-// prepare completes the options and reads all files that they name. It changes nothing, so Options.Check runs it too.
+// prepare completes the options and reads all files that they name. It writes nothing, so Options.Check runs it too.
 func (s *Server) prepare() (err error) {
 	if s.host, err = os.Hostname(); err != nil {
 		return fmt.Errorf("read host name: %w", err)

@@ -13,8 +13,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// pipeTo runs a shell command and lets take write to its standard input. It fails if either of them fails.
-func pipeTo(ctx context.Context, command string, std cli.Stdio, take func(io.Writer) error) error {
+// pipeTo runs a shell command and calls write with its standard input. It fails if either of them fails.
+func pipeTo(ctx context.Context, command string, std cli.Stdio, write func(io.Writer) error) error {
 	cmd := shellCommand(ctx, command)
 	cmd.Stdout, cmd.Stderr = std.Err, std.Err // the standard output is for the result
 	in, err := cmd.StdinPipe()
@@ -25,16 +25,16 @@ func pipeTo(ctx context.Context, command string, std cli.Stdio, take func(io.Wri
 		return fmt.Errorf("start the command of --pipe: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = in.Close() })() // a child of the shell may block the pipe
-	takeErr := take(in)
-	if takeErr != nil {
+	writeErr := write(in)
+	if writeErr != nil {
 		_ = cmd.Process.Kill() // so that a later step, such as a rename, does not take the part for the whole
 	}
 	_ = in.Close()
 	err = cmd.Wait()
-	if err != nil && (takeErr == nil || cmd.ProcessState.Exited()) { // being killed above is no failure of the command
-		return errors.Join(fmt.Errorf("the command of --pipe has failed: %w", err), takeErr)
+	if err != nil && (writeErr == nil || cmd.ProcessState.Exited()) { // being killed above is no failure of the command
+		return errors.Join(fmt.Errorf("the command of --pipe has failed: %w", err), writeErr)
 	}
-	return takeErr
+	return writeErr
 }
 
 // shellCommand prefers a shell with pipefail. In any other, "zstd | store" succeeds if zstd fails and nothing is stored.
@@ -74,7 +74,6 @@ func openBackup(ctx context.Context, name string, std cli.Stdio) (io.ReadSeekClo
 	return spoolToTempFile(ctx, f, std)
 }
 
-// spoolToTempFile returns a temporary file with all of a stream.
 func spoolToTempFile(ctx context.Context, in io.Reader, std cli.Stdio) (io.ReadSeekCloser, error) {
 	const failure = "copy the backup to a temporary file, whose directory TMPDIR sets: %w"
 	f, err := os.CreateTemp("", "nsqmesh-restore-")

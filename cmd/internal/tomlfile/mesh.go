@@ -45,7 +45,7 @@ func ParseMesh(name, text string) (*Mesh, error) {
 		return nil, fmt.Errorf("%s is empty", name)
 	}
 	keys := doc.meta.Keys()
-	lastTable := keys[len(keys)-1][0]
+	lastTable := keys[len(keys)-1][0] // a final [end] shows that the file was not cut off
 	m := &Mesh{name: name, doc: doc, Whole: typed.Name(lastTable) == endKey}
 	m.Policies, m.Topics = map[string]map[string]string{}, map[string][]string{}
 	var wrong problems
