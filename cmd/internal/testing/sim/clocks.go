@@ -20,7 +20,9 @@ func (w *world) setClock(s Step) {
 			invariants.Sometimes("fault: a clock jumps")
 			m.ClockSet(n.number)
 		}
-		n.clock.Set(s.duration("ahead", 0))
+		// Virtual time moves in round steps. Without a few odd nanoseconds, a clock that is set back would repeat not
+		// only ids, as a real one does, but also the exact timestamps by which nodes tell such messages apart.
+		n.clock.Set(s.duration("ahead", 0) + time.Duration(w.published))
 	})
 }
 
