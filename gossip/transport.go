@@ -62,7 +62,6 @@ func (t *transport) close() {
 
 func (t *transport) encrypted() bool { return len(t.keyring.GetKeys()) > 0 }
 
-// readPackets runs until the socket is closed.
 func (t *transport) readPackets() {
 	buf := make([]byte, maxPacket)
 	for {
@@ -93,7 +92,7 @@ func (t *transport) acceptStream(conn net.Conn) {
 	full := len(t.open) >= maxStreams
 	t.mu.Unlock()
 	ms := t.membership.Load()
-	if ms == nil || full {
+	if ms == nil || full { // without a membership, no memberlist runs that would take the stream
 		_ = conn.Close()
 		return
 	}
@@ -105,7 +104,6 @@ func (t *transport) acceptStream(conn net.Conn) {
 	}
 }
 
-// acceptAll hands out connections until the listener is closed.
 func acceptAll(listener net.Listener, take func(net.Conn)) {
 	for {
 		conn, err := listener.Accept()
@@ -143,8 +141,8 @@ func (t *transport) WriteToAddress(b []byte, addr memberlist.Address) (time.Time
 	return t.WriteTo(b, addr.Addr)
 }
 
-// extend lengthens a memberlist timeout by the allowance for a slow network, and first restores it if delayLateProbe
-// has used it up. So a slow member passes the TCP probe, and the mesh need not gossip a false suspicion.
+// extend lengthens a memberlist timeout by the allowance for a slow network, so that a slow member passes the TCP probe
+// and is not suspected. It starts from at least probeTimeout, since delayLateProbe may have slept past the deadline.
 func (t *transport) extend(timeout time.Duration) time.Duration {
 	return max(timeout, t.profile.probeTimeout) + t.patience.slack()
 }

@@ -105,8 +105,8 @@ func isForwarder(userAgent string) bool {
 }
 
 // stopsAtError reports whether a client's library fails all its pending publishes at the first error. It would repeat
-// those that were stored behind the failed one, and pynsq might take their OKs for those of newer publishes. So its
-// topics share no write.
+// those that were stored behind the failed one, and pynsq might take their OKs for those of newer publishes. So such a
+// client's publishes to different topics are stored in turn, and never gathered into one write.
 func stopsAtError(userAgent string) bool {
 	library, _, _ := strings.Cut(userAgent, "/")
 	return library == "pynsq" || library == "gnsq" || library == "nsqjs" || strings.Contains(userAgent, "stop-at-error")
@@ -292,12 +292,13 @@ func (c *conn) upgrade(f *features) error {
 	return c.out.write(okFrame, true)
 }
 
-// startTLS switches the connection to TLS. The writer is locked.
+// startTLS switches the connection to TLS. early is input that was already read. The writer is locked.
 func (c *conn) startTLS(early []byte) error {
 	below := &belowTLS{Conn: c.raw, early: early, in: c.raw}
 	t := tls.Server(below, c.server.o.TLS)
 	c.raw.SetDeadline(time.Now().Add(handshakeTimeout))
 	err := t.HandshakeContext(c.server.tcp.Context())
+	// Clear the handshake's deadline, and make the reader and the writer set their own again.
 	c.in.setTimeout(c.in.timeout)
 	c.out.renewed = time.Time{}
 	c.raw.SetWriteDeadline(time.Time{})
@@ -305,7 +306,7 @@ func (c *conn) startTLS(early []byte) error {
 		return err
 	}
 	below.records = newWriteBuffer(c.raw)
-	below.in, c.in.src = c.in.src, t
+	below.in, c.in.src = c.in.src, t // TLS goes between the reader and its source
 	c.out.addLayer(t, below.records.Flush)
 	c.tls = t
 	c.mu.Lock()

@@ -27,7 +27,9 @@ func (c *conn) beforeRefill(bytes int) error {
 // a write. That is limited by memory; bytes is the input since the last call.
 func (c *conn) mayLinger(bytes int) bool {
 	w := c.work
-	if c.in.layered && w.kind != other && w.lingering+bytes < ownBuffer { // without TLS or compression, one read would bring as much
+	gathering := w.kind != other
+	// TLS and compression yield input in small pieces, so gather as much as one read of a plain connection would bring.
+	if c.in.layered && gathering && w.lingering+bytes < ownBuffer {
 		return true
 	}
 	return w.isDurable() && w.lingering+bytes < maxLingering && len(w.commands) < maxPooledMessages && c.server.lingering.Load() < maxLingeringInNode
@@ -41,8 +43,8 @@ func (c *conn) endLinger() {
 	}
 }
 
-// beforeRead executes and answers the pending commands before a read that may block. Between two commands it also gives
-// up their buffers, so that an idle connection holds none.
+// beforeRead executes and answers the pending commands before a read that may block, unless more input arrives that may
+// join their batch. Between two commands it also gives up their buffers, so that an idle connection holds none.
 func (c *conn) beforeRead() error {
 	w := c.work
 	if w == nil || w.kind != other && c.moreArrives() {

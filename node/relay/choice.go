@@ -31,7 +31,7 @@ type choice struct {
 	self  string
 	hash  uint32
 	began time.Time
-	usage func(owner string) (received uint64, holds bool) // of the owner's messages
+	usage func(owner string) (received uint64, anyUnanswered bool) // of the owner's messages
 
 	recheck      time.Time              // when its warm-up is over, or the first lease ends; zero is never
 	leases       map[string]lease       // by owner
@@ -63,9 +63,10 @@ func (c *choice) choose(owners []string, notes map[string]Note, distances map[st
 		c.recheck = c.began.Add(warmUp)
 	}
 	for _, owner := range owners {
-		marked, announces := notes[owner].marksOf(c.hash)
+		marked, hasNote := notes[owner].marksOf(c.hash)
+		permanent := !hasNote || warmedUp && consumers.nearest(owner, notes[owner]).hasKeeper(c.self, owner)
 		l, stays := lease{permanent: true}, true
-		if announces && !(warmedUp && consumers.nearest(owner, notes[owner]).hasKeeper(c.self, owner)) {
+		if !permanent {
 			l, stays = c.extend(owner, now)
 		}
 		if stays {
@@ -75,7 +76,9 @@ func (c *choice) choose(owners []string, notes map[string]Note, distances map[st
 			}
 		} else if marked&waiting != 0 {
 			// Farther nodes help later, and each step brings in four times as many nodes of the ring.
-			steps := distances[owner] + (bits.Len(uint(consumers[area{}].between(owner, c.self)))-1)/2
+			nodesAhead := consumers[area{}].between(owner, c.self) // on the ring of the whole mesh
+			log4 := (bits.Len(uint(nodesAhead)) - 1) / 2
+			steps := distances[owner] + log4
 			helpRequests[owner] = helpRequest{since: c.helpRequests[owner].since, delay: time.Duration(steps) * helpStep}
 		}
 	}
@@ -90,11 +93,11 @@ func (c *choice) extend(owner string, now time.Time) (_ lease, stays bool) {
 	if !exists || now.Before(l.until) {
 		return l, exists
 	}
-	received, holds := c.usage(owner)
+	received, anyUnanswered := c.usage(owner)
 	if l.permanent {
 		return lease{until: now.Add(keeperGrace), received: received}, true
 	}
-	return lease{until: now.Add(helpTime), received: received}, holds || received != l.received
+	return lease{until: now.Add(helpTime), received: received}, anyUnanswered || received != l.received
 }
 
 // poll grants a lease, a temporary subscription, for each owner whose messages have waited long enough while local

@@ -28,7 +28,6 @@ const (
 	sessionLife   = time.Minute            // for a node whose stream broke to come back, and for answers of a channel that it left
 )
 
-// serve accepts streams until ctx ends.
 func (r *Relay) serve(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { _ = r.o.Listen.Close() })()
 	var serving sync.WaitGroup
@@ -81,11 +80,11 @@ func (r *Relay) serveStream(conn net.Conn) {
 			if kind != frameHello {
 				return errFrame
 			}
-			id, numbers := in.Uint(), []uint64(nil)
+			upstreamID, subscriptions := in.Uint(), []uint64(nil)
 			for len(in.Rest) > 0 {
-				numbers = append(numbers, in.Uint())
+				subscriptions = append(subscriptions, in.Uint())
 			}
-			s = r.session(r.o.Peer(conn), id, numbers, stream)
+			s = r.session(r.o.Peer(conn), upstreamID, subscriptions, stream)
 			return nil
 		}
 		s.receive(kind, &in.Reader, &answers)
@@ -100,18 +99,18 @@ func (r *Relay) serveStream(conn net.Conn) {
 	}
 }
 
-// session returns the session of a node: the existing one if only its stream broke, otherwise a new one. numbers lists the channels that
-// the node is still subscribed to.
-func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *stream) *session {
+// session attaches a stream to a node's session, and returns that. The session is resumed if the node sends the same
+// upstreamID as before, and replaced otherwise. subscriptions has the numbers of those that the node still wants.
+func (r *Relay) session(node string, upstreamID uint64, subscriptions []uint64, stream *stream) *session {
 	distance, known := r.o.Peers()[node]
 	if !known {
-		distance = distances - 1
+		distance = distances - 1 // the farthest
 	}
 	r.ownerMu.Lock()
 	s := r.sessions[node]
 	old := s
-	if s == nil || s.upstream != upstream {
-		s = &session{relay: r, node: node, distance: distance, upstream: upstream, consumers: map[uint64]*remoteConsumer{}}
+	if s == nil || s.upstream != upstreamID {
+		s = &session{relay: r, node: node, distance: distance, upstream: upstreamID, consumers: map[uint64]*remoteConsumer{}}
 		s.alive = known
 		r.sessions[node] = s
 	}
@@ -131,7 +130,7 @@ func (r *Relay) session(node string, upstream uint64, numbers []uint64, stream *
 		old.end()
 	}
 	for number, rc := range consumers {
-		if slices.Contains(numbers, number) {
+		if slices.Contains(subscriptions, number) {
 			rc.reset()
 		} else {
 			rc.leave()
@@ -217,7 +216,8 @@ func (s *session) detach(stream *stream) (ephemeral []*remoteConsumer) {
 	return ephemeral
 }
 
-// end leaves all channels. Messages in flight stay so until their timeout.
+// end leaves all channels. Messages stay in flight until their timeout, but a durable channel goes on polling for
+// the answers of their consumers.
 func (s *session) end() {
 	s.mu.Lock()
 	if s.stream != nil {
@@ -309,7 +309,7 @@ func (s *session) subscribe(number uint64, topic, channel string, timeout time.D
 	}
 	var c *queue.Channel
 	err := errForbidden
-	if s.relay.o.Allowed(topic) { // first, because an ephemeral channel that never had a consumer would stay
+	if s.relay.o.Allowed(topic) { // before Channel, or a refusal could leave a new ephemeral channel behind
 		c, err = s.relay.o.Channel(topic, channel)
 	}
 	if err == nil {
@@ -413,23 +413,7 @@ func (rc *remoteConsumer) pull(n int, how sendMethod) {
 	if more {
 		more, _ = rc.channel.Unserved()
 	}
-	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Durable() }) {
-		rc.session.send((*stream).add, frameDurable, appendNumber(rc.number))
-	}
-	if id, has := rc.subscription.Suspect(); has && slices.Contains(message.IDs(batch), id) {
-		rc.session.send((*stream).add, frameSuspect, func(b []byte) []byte {
-			return binary.AppendUvarint(binary.AppendUvarint(b, rc.number), uint64(id))
-		})
-	}
-	if rc.session.send(how, frameMessages, func(b []byte) []byte {
-		b = binary.AppendUvarint(b, rc.number)
-		if more {
-			b = append(b, 1)
-		} else {
-			b = append(b, 0)
-		}
-		return message.AppendRecords(b, batch)
-	}) {
+	if rc.sendBatch(batch, more, how) {
 		rc.session.relay.traffic.add(channelName{rc.channel.Topic(), rc.channel.Name()}, rc.session.node, 0, len(batch))
 	} else {
 		rc.subscription.Return(message.IDs(batch))
@@ -444,6 +428,28 @@ func (rc *remoteConsumer) pull(n int, how sendMethod) {
 		rc.outlet.caughtUp.Store(rc.channel.Depth() == 0)
 		rc.outlet.clearOffer(rc) // after the frame, which ends the previous offer
 	}
+}
+
+// sendBatch sends pulled messages, and reports whether there is a stream. It first tells the node if it must remember
+// their answers for a failover, and if one must be delivered alone because it may crash consumers. rc.mu is held.
+func (rc *remoteConsumer) sendBatch(batch []message.Message, more bool, how sendMethod) bool {
+	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Durable() }) {
+		rc.session.send((*stream).add, frameDurable, appendNumber(rc.number))
+	}
+	if id, has := rc.subscription.Suspect(); has && slices.Contains(message.IDs(batch), id) {
+		rc.session.send((*stream).add, frameSuspect, func(b []byte) []byte {
+			return binary.AppendUvarint(binary.AppendUvarint(b, rc.number), uint64(id))
+		})
+	}
+	return rc.session.send(how, frameMessages, func(b []byte) []byte {
+		b = binary.AppendUvarint(b, rc.number)
+		if more {
+			b = append(b, 1)
+		} else {
+			b = append(b, 0)
+		}
+		return message.AppendRecords(b, batch)
+	})
 }
 
 // take returns up to rc.pulled messages, as many as are available and fit into a frame.
@@ -461,7 +467,6 @@ func (rc *remoteConsumer) take() []message.Message {
 	return batch
 }
 
-// answer applies a run of answers from the node's consumers.
 func (rc *remoteConsumer) answer(a *answerRun) {
 	late := func(int, error) {} // the message has timed out, and is delivered again
 	switch a.outcome {

@@ -170,7 +170,7 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	s.lots[number].unanswered += len(batch)
 	s.unanswered += len(batch)
 	s.mu.Unlock()
-	tag := uint32(number) | crc32.ChecksumIEEE([]byte(from.node))<<queue.LenderShift // answers find their way back by it
+	tag := relayTag(number, from.node)
 	for i := range batch {
 		batch[i].SetRelayTag(tag)
 	}
@@ -190,6 +190,14 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	}
 	s.endPull(from)
 }
+
+// relayTag returns the tag that a relayed message and its answers carry. The low bits are an index of source.lots. The
+// high bits are a hash of the owner, by which the channel tells owners apart.
+func relayTag(lotIndex int, owner string) uint32 {
+	return uint32(lotIndex) | crc32.ChecksumIEEE([]byte(owner))<<queue.LenderShift
+}
+
+func lotIndexOf(tag uint32) uint32 { return tag % (1 << queue.LenderShift) }
 
 // lot finds or makes the entry of s.lots that counts the unanswered messages of one subscription and buffer, and
 // returns its index. Messages carry that index, so that their answers find the owner. s.mu is held.
@@ -231,7 +239,7 @@ func (s *source) Answer(answers []queue.Answer) {
 			allFinished = allFinished && answers[n].Outcome == queue.Finished
 			n++
 		}
-		fromLot := &s.lots[answers[0].Source%(1<<queue.LenderShift)]
+		fromLot := &s.lots[lotIndexOf(answers[0].Source)]
 		fromLot.unanswered -= ended
 		s.unanswered -= ended
 		if fromLot.unanswered == 0 && fromLot.memory != nil {

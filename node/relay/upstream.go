@@ -62,7 +62,6 @@ func newUpstream(r *Relay, node string, distance int, cancel context.CancelFunc)
 	}
 }
 
-// run keeps a stream to the owner open, reconnecting with backoff.
 func (u *upstream) run(ctx context.Context) {
 	defer u.cancel()
 	for retry := minRetry; ctx.Err() == nil; {
@@ -117,8 +116,8 @@ func (u *upstream) runStream(ctx context.Context) error {
 	return err
 }
 
-// maxFrameSize returns the size limit of a frame of messages: the bytes of one pull, and one message more. The owner may accept larger
-// messages than this node does.
+// maxFrameSize returns the size limit of a frame of messages: the bytes of one pull, and ample room for one message
+// more. It allows for a message of at least 32 MiB, because the owner may accept larger ones than this node does.
 func (r *Relay) maxFrameSize() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 32<<20) }
 
 // send asks the owner of messages for the subscription. Later frames refer to it by number.
@@ -172,7 +171,8 @@ func (u *upstream) unsubscribe(name channelName) {
 	}
 }
 
-// unneeded reports whether no channel wants messages of this owner, and no answer is on its way to it.
+// unneeded reports whether no channel wants messages of this owner, and all answers to it are confirmed or
+// have waited too long for a reconnect.
 func (u *upstream) unneeded() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
