@@ -41,7 +41,6 @@ func encodeCommands(id request, cmds ...[]byte) []byte {
 	return appendBlocks(append([]byte{entryVersion, entryCommands}, id[:]...), cmds...)
 }
 
-// appendBlocks appends each block with its length before it.
 func appendBlocks(b []byte, blocks ...[]byte) []byte {
 	for _, one := range blocks {
 		b = append(binary.AppendUvarint(b, uint64(len(one))), one...)

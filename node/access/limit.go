@@ -46,7 +46,11 @@ type limitValue struct {
 // explains reports whether a request was refused only because this port restricts anonymous clients.
 func (v limitValue) explains(refusal error) bool {
 	r, lacksRight := errors.AsType[*Refusal](refusal)
-	return lacksRight && r.Need.Rights&^v.allows(r.Need) != 0 && v.unlimited.May(r.Need)
+	if !lacksRight {
+		return false
+	}
+	withheldRights := r.Need.Rights &^ v.allows(r.Need)
+	return withheldRights != 0 && v.unlimited.May(r.Need)
 }
 
 // WithLimit marks a request as coming through a port that restricts anonymous clients to l. elsewhere is the URL of the

@@ -32,10 +32,10 @@ func (p destination) query() url.Values {
 
 // oldestFirst orders destinations by the age of their messages: single channels, the log, the history, the topic queue.
 func oldestFirst(a, b destination) int {
-	return cmp.Or(cmp.Compare(b.channel, a.channel), cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.node, b.node))
+	channelsFirst := cmp.Compare(b.channel, a.channel) // descending, so that the empty name comes last
+	return cmp.Or(channelsFirst, cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.node, b.node))
 }
 
-// rank is the sort key of oldestFirst: the log, then retained messages, then all others.
 func (p destination) rank() int {
 	switch {
 	case p.log:
@@ -90,8 +90,9 @@ func nodeOf(topic string, source uint32, nodes int) int {
 func (p *router) add(parts map[destination][]Record, node int, r Record) {
 	addCopy := func(to destination, progress Progress) { parts[to] = append(parts[to], r.copyWith(progress)) }
 	retained := r.Retained && p.limits.Retains()
+	topicHoldsBack := p.topic.Paused || len(p.topic.Channels) == 0
 	switch {
-	case r.Waiting && (!p.logs || p.topic.Paused || len(p.topic.Channels) == 0):
+	case r.Waiting && (!p.logs || topicHoldsBack): // it goes back into the topic queue
 		p.logs = false // later records in the log would overtake this waiting message
 		addCopy(destination{node: node}, r.Progress)
 	case !r.Waiting && !retained && len(r.Channels) == 0: // nobody needs it any more

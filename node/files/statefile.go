@@ -91,7 +91,7 @@ func (f StateFile[T]) read(path string) (got Loaded[T], err error) {
 	if path == "" {
 		return got, fs.ErrNotExist
 	}
-	readFile := f.Disk.ReadAround
+	readFile := f.Disk.ReadAround // retries a failing sector for a while, which a dispensable file is not worth
 	if f.OnDamage == Ignore {
 		readFile = f.Disk.ReadFile
 	}

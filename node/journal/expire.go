@@ -5,8 +5,8 @@ import "math"
 // Unfinished messages expire in the order of their sequence numbers, wherever they wait. Each run knows its times, so only the run with the
 // first fresh message is read.
 
-// DropExpired finishes the expired messages that wait in the cursor, deferred ones too, and returns how many. Of those
-// that were read before it drops at most passStep in one call, so more may be left.
+// DropExpired finishes the expired messages that wait in the cursor, deferred ones too, and returns how many. One call
+// drops at most passStep of the messages that were read and then returned to the cursor, so more may be left.
 func (c *Cursor) DropExpired(expired func(timestamp int64) bool) (dropped int64) {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
@@ -37,7 +37,7 @@ func (c *Cursor) DropExpired(expired func(timestamp int64) bool) (dropped int64)
 			break
 		}
 	}
-	end = max(c.next, min(end, t.released+1))
+	end = max(c.next, min(end, t.released+1)) // neither move back, nor pass messages that still wait in the topic
 	dropped = int64(len(gone)) + t.count(c.next, end)
 	if dropped > 0 {
 		c.dropReturned(gone)
@@ -47,8 +47,8 @@ func (c *Cursor) DropExpired(expired func(timestamp int64) bool) (dropped int64)
 	return dropped
 }
 
-// DropExpired finishes the expired messages that wait in the topic, and returns how many. It releases them past all cursors, so
-// they stay in the history for as long as that retains them.
+// DropExpired finishes the expired messages that wait in the topic, and returns how many; none wait in an open topic.
+// It releases them to the channels and moves every cursor past them, so they are retained like any finished message.
 func (t *Topic) DropExpired(expired func(timestamp int64) bool) (dropped int64) {
 	end := t.firstFresh(t.Released()+1, expired)
 	defer t.lockToPropose()()
@@ -69,7 +69,7 @@ func (t *Topic) DropExpired(expired func(timestamp int64) bool) (dropped int64) 
 func (t *Topic) firstFresh(number uint64, expired func(timestamp int64) bool) uint64 {
 	_, table := t.view()
 	for r := table.find(number); r != nil && expired(r.oldest); r = table.find(number) {
-		if r.newest != 0 && expired(r.newest) {
+		if r.newest != 0 && expired(r.newest) { // 0 is an unknown time
 			number = r.end
 			continue
 		}

@@ -164,9 +164,11 @@ func (r *Replica) restoreAny(readOnly bool) error {
 		} else if err != nil {
 			return err
 		}
-		forgetsEntries := i > 0 && max(index, last) < snapshots[0].Index
-		if index < r.files.Compacted() || forgetsEntries && (r.replicated || last == 0) {
-			break // a member must not forget entries that it has confirmed
+		forgetsEntries := i > 0 && max(index, last) < snapshots[0].Index // that only the damaged snapshot had
+		// A Raft member must keep the entries that it has confirmed. Any other journal goes on if it still has a log.
+		mayForget := !r.replicated && last > 0
+		if index < r.files.Compacted() || forgetsEntries && !mayForget {
+			break
 		}
 		r.setState(s)
 		for _, damaged := range snapshots[:i] {
@@ -205,7 +207,7 @@ func (r *Replica) replay() error {
 
 func (r *Replica) startBackground() {
 	if r.spare.bytes() == 0 {
-		r.keepSpare(0)
+		r.keepSpare(0) // reserve the minimum of disk space for compaction, until the live messages are measured
 	}
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
@@ -230,7 +232,8 @@ func (r *Replica) Apply(index uint64, entry []byte) error {
 	return nil
 }
 
-// changeState applies an entry that lies at a position of the log.
+// changeState applies an entry that lies at a position of the log. If the entry is overruled, because its leader
+// had a wrong state, only its publishes count.
 func (r *Replica) changeState(index uint64, entry []byte, at wal.Place, overruled bool) error {
 	defer sleep.Signal(r.wake)
 	r.mu.Lock()
@@ -281,7 +284,6 @@ func (r *Replica) setState(s *state) {
 // Capture returns a function that writes the state after the last entry, while further ones are applied.
 func (r *Replica) Capture() func(io.Writer) error { return r.currentState().write }
 
-// currentState returns a copy of the state.
 func (r *Replica) currentState() *state {
 	r.mu.Lock()
 	defer r.mu.Unlock()

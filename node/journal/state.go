@@ -66,8 +66,10 @@ func (s *state) apply(index uint64, entry []byte, how applyContext) error {
 	return forEachRecord(entry, func(r *record) error {
 		t := s.topics[r.topic]
 		switch {
-		case r.kind == kindRemoveTopic || r.kind == kindRemoveChannel && t == nil:
+		case r.kind == kindRemoveTopic:
 			delete(s.topics, r.topic)
+			return nil
+		case t == nil && r.kind == kindRemoveChannel: // any other record creates its topic
 			return nil
 		case t == nil:
 			t = s.add(r.topic)
@@ -169,7 +171,6 @@ func (t *topicState) changeCursor(rec cursorRecord) {
 	c.created = cmp.Or(rec.created, c.created)
 }
 
-// consecutive returns the messages with sequence numbers in [from, to).
 func consecutive(from, to uint64) (list []pending) {
 	for ; from < to; from++ {
 		list = append(list, pending{number: from})

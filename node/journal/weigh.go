@@ -42,7 +42,7 @@ func (k *keeper) weigh() (found bool) {
 	defer files.Close()
 	for name, t := range k.currentState().topics {
 		n := t.need()
-		n.from = n.unread // retained messages do not count, so that a shortage can tell what they would free
+		n.from = n.unread // leave out retained messages, to learn what dropping them would free on a full disk
 		for _, r := range t.runTable.all() {
 			if budget <= 0 || !r.needsWeighing(n.neededIn(r.first, r.end)) {
 				continue

@@ -146,7 +146,6 @@ func (j *Journal) hasWaiters() bool {
 	return j.entries[0].group.Waiters > 0 || j.ended != nil
 }
 
-// startTimer starts a timer unless it runs already.
 func startTimer(t *<-chan time.Time, d time.Duration) {
 	if *t == nil {
 		*t = time.After(d)
@@ -232,14 +231,15 @@ func (j *Journal) failWaiting() {
 // store writes all proposed records and e's publishes to the log, and then shows the new messages to the cursors. The
 // records come in chunks of one entry each, and the last chunk shares its entry with the publishes.
 func (j *Journal) store(e *entry) error {
-	if err := j.storeParts(0); err != nil { // left by a failed write; new records wait, so that they do not pile up
+	if err := j.storeChunksLeaving(0); err != nil { // those of a failed write; new records wait, or they would pile up
 		return err
 	}
 	trailer := j.takeProposed(e)
-	if err := j.storeParts(1); err != nil {
+	if err := j.storeChunksLeaving(1); err != nil {
 		return err
 	}
-	b := j.buffer(e.bytes + e.bytes/16 + len(trailer) + 256)
+	estimatedOverhead := e.bytes/16 + 256
+	b := j.buffer(e.bytes + estimatedOverhead + len(trailer))
 	if len(j.unwritten) > 0 {
 		b = append(b, j.unwritten[0]...)
 	}
@@ -265,9 +265,9 @@ func (j *Journal) store(e *entry) error {
 	return nil
 }
 
-// storeParts writes the oldest chunks of proposed records, one log entry each, until only leave chunks remain.
-func (j *Journal) storeParts(leave int) error {
-	for ; len(j.unwritten) > leave; j.unwritten = j.unwritten[1:] {
+// storeChunksLeaving writes the oldest chunks of proposed records, one log entry each, until only n chunks remain.
+func (j *Journal) storeChunksLeaving(n int) error {
+	for ; len(j.unwritten) > n; j.unwritten = j.unwritten[1:] {
 		if err := j.append(append(j.buffer(0), j.unwritten[0]...)); err != nil {
 			return err
 		}
@@ -303,7 +303,8 @@ func (j *Journal) takeProposed(e *entry) (trailer []byte) {
 
 // buffer begins a log entry with its format byte, and leaves room for the next chunk of records and size more bytes.
 func (j *Journal) buffer(size int) []byte {
-	if size += 8; len(j.unwritten) > 0 {
+	size += 8 // more than enough for the format byte
+	if len(j.unwritten) > 0 {
 		size += len(j.unwritten[0])
 	}
 	if j.replica.replicated || size > maxScratch { // raft keeps the entry

@@ -117,7 +117,7 @@ func (c *Channel) hasHome() bool { return c.policy != nil && !c.policy.Home.IsZe
 func (t *Topic) Holding() int64 {
 	n := t.depth() + t.Retained()
 	for _, c := range t.route.Load().takers {
-		n += c.contents.lessSafe(math.MaxInt)
+		n += c.contents.lessSafe(math.MaxInt) // all messages, since none is that safe
 	}
 	return n
 }
@@ -186,7 +186,8 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, 
 	return batch, nil
 }
 
-// dispatchReleased tells the channels that their stores have new messages.
+// dispatchReleased tells the channels that their stores have new messages, and enforces max-depth on them if
+// the policy drops the oldest. A route that is not open, as of a paused topic, has given them none.
 func (r *route) dispatchReleased() {
 	for _, c := range r.takers {
 		c.dispatch()

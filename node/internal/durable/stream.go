@@ -47,7 +47,7 @@ func (t *Topic) sharedName() journal.Name { return journal.Name{Topic: t.name} }
 func ownName(c *queue.Channel) journal.Name { return journal.Name{Topic: c.Topic(), Channel: c.Name()} }
 
 // created returns the logical creation time to store for the topic or a channel, which tells whether a delete applies.
-// It is 0 for a local journal, which is never without a leader when a delete comes.
+// A replicated journal needs it for the deletes that it misses while it has no leader. A local journal stores 0.
 func (s *stream) created(channel string) uint64 {
 	if mesh := s.topic.js.Mesh; mesh != nil && s.journal.replicated() {
 		return mesh.Created(s.topic.name, channel)
@@ -103,7 +103,8 @@ func (s *stream) DropExpired(expired func(int64) bool) int64 { return s.stored.D
 
 func (s *stream) DropAll() (int64, error) { return s.stored.DropAll() }
 
-// Oldest returns up to n of the messages that wait in the topic. Their Remove first appends those in keep again.
+// Oldest returns up to n of the messages that wait in the topic. The result's Remove takes them out, and puts
+// those in keep at the end of the topic. It counts as a move, so that a running backup notices it.
 func (s *stream) Oldest(n int) (queue.Front, error) {
 	batch, remove, err := s.stored.Oldest(n)
 	return queue.Front{Messages: batch, Remove: func(keep []message.Message) error {
@@ -129,8 +130,7 @@ func (s *stream) Pick(wants func(*message.Message) bool) func(int) (queue.Front,
 	}
 }
 
-// The ranks of a channel's cursors, around that of its disk queue, which is 0. In each group the journal that takes new messages comes
-// last: the others only shrink, and could wait forever behind it.
+// The ranks of a channel's cursors, around that of its disk queue, which is 0. The lowest is read first.
 const (
 	oneChannelRank = -6 // a backlog that is made safer goes there from the front
 	movedRank      = -4 // they are older than those that were published here
@@ -150,8 +150,9 @@ func (s *stream) Standing() queue.Standing {
 		rank = formerRank
 	}
 	if s.journal == state.sinkJournal && s.move == "" {
-		rank++
+		rank++ // this stream grows, so others of its rank could wait forever behind it
 	}
+	// A replicated journal has another node's messages if this node does not publish to it, or has taken it over.
 	foreign := s.journal.replicated() && (s.journal != state.sinkJournal || s.firstAdded() > 0)
 	return queue.Standing{Safety: s.journal.safety, Foreign: foreign, Rank: rank, Beside: s.kind == oneChannel}
 }

@@ -41,6 +41,7 @@ func (h *Homes) Spread(ctx context.Context, policies <-chan struct{}) {
 	for {
 		var again <-chan time.Time
 		if h.o.Policies().Homed() {
+			// Each step counts all topics, so pause longer the more there are.
 			slower := time.Duration(1 + len(h.o.Registry.View().Topics())/censusTopics)
 			again = time.After(slower * sp.step(ctx))
 		}
@@ -140,7 +141,8 @@ func (h *Homes) count(members peers.Members) census {
 		}
 		for _, topic := range topics {
 			c.moving = c.moving || h.policyOf(topic).Homed() && !h.recordOf(topic).to.isZero()
-			if (!owned || h.canTake(owner)) && h.isMovable(topic, at, members) {
+			ownerUnavailable := owned && !h.canTake(owner) // it is down, leaving or a sidecar
+			if !ownerUnavailable && h.isMovable(topic, at, members) {
 				c.movable[owner.ID] = append(c.movable[owner.ID], topic)
 			}
 		}

@@ -49,6 +49,7 @@ func (c *Copy) Reserve(ctx context.Context, journalName string) error {
 	if bytes <= PageBytes { // the journal judges it like a publish
 		return nil
 	}
+	// Other nodes are asked only if all members speak the protocol for moves.
 	c.reservedOn = c.mover.nodesOf(Location{c.Taker.ID, journalName}).Where(func(n peers.Member) bool { return n.Self || c.mover.Available() })
 	answers, _ := reserveCall.AskAll(ctx, c.mover.o.Peers, c.reservedOn, request{c.id, bytes})
 	return checkGrants(answers, c.Taker, bytes)
@@ -84,7 +85,7 @@ func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 
 // Close cancels the reservations of disk space, and clears the progress that the copy has reported.
 func (c *Copy) Close(ctx context.Context) {
-	reserveCall.AskAll(context.WithoutCancel(ctx), c.mover.o.Peers, c.reservedOn, request{Move: c.id})
+	reserveCall.AskAll(context.WithoutCancel(ctx), c.mover.o.Peers, c.reservedOn, request{Move: c.id, Bytes: 0})
 	c.mover.stateOf(c.Topic).progress.Store(nil)
 }
 
@@ -138,7 +139,8 @@ func Shift(batch []message.Message, outlines map[string]journal.Outline, sent, n
 	ahead := now - sent
 	for i := range batch {
 		m := &batch[i]
-		m.Due = message.ShiftDue(m.Due, ahead-m.DueAhead(sent)) // as the sender's channel would read it
+		earlierSkew := m.DueAhead(sent) // of the clock that stamped the message; the sender would have subtracted it
+		m.Due = message.ShiftDue(m.Due, ahead-earlierSkew)
 	}
 	message.AlignDelays(batch, now)
 	for _, o := range outlines {

@@ -71,15 +71,15 @@ func (s *Sender) RepublishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again
 }
 
 // storeAtHome stores a shipment at the leader of its home, and retries for up to publishTimeout during a failover. This
-// node may become the leader meanwhile, so each round also calls storeHere. here is the error of the last such call.
-func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere func() error) error {
+// node may become the leader meanwhile, so each round also calls storeHere. localErr is what the last call returned.
+func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, storeHere func() error) error {
 	deadline := time.Now().Add(publishTimeout)
-	for pause := quorumPause; !sh.endsSearch(ResultOf(here)) && !errors.Is(here, queue.ErrExiting); pause = min(pause+pause/4, maxQuorumPause) {
-		sh.maybeStored = sh.maybeStored || ResultOf(here).Fate == Unknown
+	for pause := quorumPause; !sh.endsSearch(ResultOf(localErr)) && !errors.Is(localErr, queue.ErrExiting); pause = min(pause+pause/4, maxQuorumPause) {
+		sh.maybeStored = sh.maybeStored || ResultOf(localErr).Fate == Unknown
 		if p := t.Policy(); p == nil || p.Home != sh.home || p.Safety() != sh.Safety {
 			return ErrNewHome
 		}
-		if s.failsAtOwnHome(sh.home, here) {
+		if s.failsAtOwnHome(sh.home, localErr) {
 			break
 		}
 		r := s.sendHome(sh)
@@ -93,9 +93,9 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, here error, storeHere
 			return s.HomeError(sh.home, r.Err)
 		}
 		time.Sleep(pause)
-		here = storeHere()
+		localErr = storeHere()
 	}
-	return here
+	return localErr
 }
 
 // failsAtOwnHome reports whether this node is a home and will stay it, so that its error is final.
@@ -143,7 +143,7 @@ func (s *Sender) HomeError(home policy.Home, last error) error {
 			what = "node " + m.Name
 		}
 	}
-	if last == nil || relevance(last) == 0 {
+	if last == nil || relevance(last) == 0 { // a mere "not here" adds nothing
 		return fmt.Errorf("%w: its home, %s, is not available", queue.ErrNoQuorum, what)
 	}
 	return fmt.Errorf("%w: its home, %s, is not available (%w)", queue.ErrNoQuorum, what, last)
