@@ -47,7 +47,7 @@ func (a *Admin) showListing(req *http.Request) (any, error) {
 	}
 	named := func(topic string) bool { return len(topics) == 0 || slices.Contains(topics, topic) }
 	l := a.listing(s, named, limits)
-	l.Limited = l.Limited && len(topics) == 0
+	l.Limited = l.Limited && len(topics) == 0 // the user may view all topics that were named, so none is hidden
 	if slices.Contains(q["with"], "keys") {
 		a.addLongestKeys(ctx, l)
 	}
@@ -68,7 +68,6 @@ func (a *Admin) showListing(req *http.Request) (any, error) {
 	return l, nil
 }
 
-// changedBy returns the thresholds with those that a query sets.
 func (t Thresholds) changedBy(q url.Values) (Thresholds, error) {
 	var depthErr, behindErr error
 	if q.Has("depth") {

@@ -200,13 +200,15 @@ func lacksReplicas(s *MeshState) []Alert {
 		list = append(list, Alert{Text: "replicas of " + theTopics(short) + " are missing; one more failure is survived"})
 	}
 	explained := len(list) > 0 && len(s.members.answering()) < len(s.members) // a node that is down is the cause, and an alert per journal would repeat that
+	// A user who may see only some topics gets no alerts about journals.
 	if explained || s.Limited {
 		return list
 	}
 	return slices.Concat(list, JournalAlerts(s.safeties.journals))
 }
 
-// JournalAlerts returns an alert for each replicated journal whose replicas are not all in sync.
+// JournalAlerts returns an alert for each replicated journal whose replicas are not all in sync. It shows only the last
+// warning, because those about the whole journal follow those about single replicas.
 func JournalAlerts(all []api.Journal) (list []Alert) {
 	for i := range all {
 		if j := &all[i]; len(j.Warnings) > 0 {

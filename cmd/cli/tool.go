@@ -152,7 +152,6 @@ func (f *Flags) FromContext(name string) bool {
 	return !f.Given(name) && option.Value.String() != option.DefValue
 }
 
-// check returns a UsageError for the first invalid value.
 func (f *Flags) check() (err error) {
 	f.Visit(func(option *flag.Flag) {
 		for _, check := range f.checks[option.Name] {

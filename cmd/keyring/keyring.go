@@ -101,7 +101,6 @@ func (t *keyringTool) generate(std cli.Stdio) error {
 	return t.list(std)
 }
 
-// edit reads the file, applies change and writes it back.
 func (t *keyringTool) edit(change func(*keyFile) error) error {
 	return files.Edit(t.file, func(target string) error {
 		f, err := readKeyFile(target)

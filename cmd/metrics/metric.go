@@ -77,7 +77,6 @@ func (s *scrape) send(kind dto.MetricType, name, help string, labels []string) *
 	return series
 }
 
-// write writes the metrics in Prometheus's text format, sorted by name.
 func (s *scrape) write(w io.Writer) error {
 	for _, name := range slices.Sorted(maps.Keys(s.metrics)) {
 		m := s.metrics[name]

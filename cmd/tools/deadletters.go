@@ -126,7 +126,6 @@ func (t *lettersTool) list(ctx context.Context, c *cluster.Cluster, std cli.Stdi
 	return cmp.Or(err, t.unsearched())
 }
 
-// excerpt returns the beginning of a body, on one line.
 func excerpt(body []byte) string {
 	const most = 60
 	if !admin.IsText(body) {
@@ -187,7 +186,6 @@ type lettersResult struct {
 	Plan    api.Plan         `json:"plan"`
 }
 
-// sendBackOrDrop sends the chosen letters back, or drops them.
 func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, verb string, std cli.Stdio) error {
 	if chosen := len(t.ids) > 0 || t.text != "" || t.from.Given || t.until.Given; chosen == t.all { // both or neither
 		return cli.WrongUsage("%s needs either --all, or a choice by --id, --text, --from or --until", verb)
@@ -196,7 +194,10 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 	if err := t.eachLetter(ctx, c, std, choice.add); err != nil {
 		return err
 	}
-	result := lettersResult{"dropped", t.review.Preview, choice.n, choice.skipped, append([]api.Unsearched{}, t.missing...), choice.plan}
+	result := lettersResult{
+		Done: "dropped", Preview: t.review.Preview, Letters: choice.n, Stay: choice.skipped,
+		Missing: append([]api.Unsearched{}, t.missing...), Plan: choice.plan,
+	}
 	if choice.sendBack {
 		result.Done = "sent back"
 	}
