@@ -64,12 +64,12 @@ var ErrDamaged = wal.ErrDamaged
 // ErrTransferring means that a leader takes no entries, because it is handing its leadership over.
 var ErrTransferring = raft.ErrLeadershipTransferInProgress
 
-// OpenMember joins the group of a log, if it belongs to one. The machine gets the entries after its snapshot as soon as there is a leader.
-// After ErrDamaged the files have to be removed, as after such a Failure.
+// OpenMember starts Raft on a log, which need not belong to a group yet. The machine gets the entries after its
+// snapshot as soon as there is a leader. If OpenMember or Failure returns ErrDamaged, the files have to be removed.
 func OpenMember(o MemberOptions) (*Member, error) {
 	g, err := startGroup(groupOptions{
-		MemberOptions: o, disk: disk{o.Files, o.Files, o.Files, func() error { return nil }}, machine: memberMachine{o.Machine},
-		quiet: true, heartbeatEvery: o.Timeout / 4,
+		MemberOptions: o, machine: memberMachine{o.Machine}, quiet: true, heartbeatEvery: o.Timeout / 4,
+		disk: disk{logs: o.Files, stable: o.Files, snaps: o.Files, close: func() error { return nil }},
 		tune: func(c *raft.Config) {
 			c.NoSnapshotRestoreOnStart = true
 			c.SnapshotThreshold = math.MaxUint64
@@ -117,7 +117,8 @@ func (m *Member) Append(entry []byte) (index uint64, err error) {
 	return f.Index(), m.Failure()
 }
 
-// isAppended reports whether an entry has the term that Member.Append puts in its extensions. Entries from disk lack it.
+// isAppended reports whether an entry comes from Member.Append, which puts an 8-byte term into its extensions. An entry
+// that was read back from disk has lost them.
 func isAppended(l *raft.Log) bool { return len(l.Extensions) == 8 }
 
 // isOfOtherTerm reports whether raft has put an entry into another term than the one in which Append was called.
@@ -132,7 +133,7 @@ func (m *Member) Save() error {
 	err := await(m.ctx, m.raft.Snapshot())
 	switch {
 	case errors.Is(err, raft.ErrNothingNewToSnapshot), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-	case err != nil && !strings.HasPrefix(err.Error(), "cannot take snapshot now"): // raft has no value for a pending change of members
+	case err != nil && !strings.HasPrefix(err.Error(), "cannot take snapshot now"): // a change of members is pending; raft has no sentinel error
 		return err
 	}
 	return nil

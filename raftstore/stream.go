@@ -27,7 +27,7 @@ func (s streams) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.group.o.Machine != nil {
+	if isJournal := s.group.o.Machine != nil; isJournal {
 		return &acceptedStream{stream: stream{c, s.group}}, nil
 	}
 	return stream{c, s.group}, nil
@@ -118,7 +118,8 @@ func (s *requestStream) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
 		piece := b[written:min(written+pieceBytes, len(b))]
 		s.sent += int64(len(piece))
-		if err = s.extendDeadline(min(s.sent, bufferBytes)); err == nil {
+		buffered := min(s.sent, bufferBytes) // the socket may have to send this much before it accepts the piece
+		if err = s.extendDeadline(buffered); err == nil {
 			var n int
 			n, err = s.Conn.Write(piece)
 			written += n

@@ -55,6 +55,7 @@ func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]messag
 	defer t.lockToPropose()()
 	c = t.cursors[channel]
 	if isNew = c == nil; isNew {
+		// If a damaged entry may have created this channel, it starts earlier, at the messages that were kept for it.
 		c = t.newCursor(channel, min(t.released+1, cmp.Or(t.lostCursorStart, noNumber)))
 	}
 	if isNew || c.created == 0 && created != 0 {
@@ -112,7 +113,6 @@ type Counts struct {
 }
 
 // Count returns how many of the channel's messages are waiting or deferred in the cursor, and how many it has received.
-// depth includes the deferred messages that are not parked yet, so those are subtracted from the waiting ones.
 func (c *Cursor) Count() Counts {
 	t := c.topic
 	t.mu.Lock()
@@ -120,8 +120,9 @@ func (c *Cursor) Count() Counts {
 	if c.ended {
 		return Counts{Received: c.received}
 	}
-	deferred := t.runTable.countDeferred(t.clock(), &t.header, c.next, t.released+1) + c.deferredAhead() + c.notDue.Load()
-	return Counts{Waiting: max(c.depth()+int64(c.aside.count)+c.underWay.Load()-deferred, 0), Deferred: deferred + int64(c.parked.count), Received: c.received}
+	unparkedDeferred := t.runTable.countDeferred(t.clock(), &t.header, c.next, t.released+1) + c.deferredAhead() + c.notDue.Load()
+	unparked := c.depth() + int64(c.aside.count) + c.underWay.Load()
+	return Counts{Waiting: max(unparked-unparkedDeferred, 0), Deferred: unparkedDeferred + int64(c.parked.count), Received: c.received}
 }
 
 // deferredAhead counts the messages that come before the unread ones, although they are not due yet. Topic.mu is held.
@@ -245,7 +246,7 @@ func (c *Cursor) takeBack(batch []message.Message, requeue bool) (others []messa
 	defer c.topic.mu.Unlock()
 	for i, m := range batch {
 		if requeue && m.Due == 0 {
-			m.Due = dueAtOnce
+			m.Due = dueAtOnce // tells the next leader that the message is not in flight
 		}
 		p, wasLent := c.endLoan(&m)
 		switch {
@@ -308,7 +309,7 @@ type Moved struct {
 	Skipped int64 // messages that will not be delivered
 }
 
-// Preview returns the effect that Move would have.
+// Preview returns the effect that Move would have. Move keeps deferred messages, so they do not count as skipped.
 func (c *Cursor) Preview(to uint64) Moved {
 	t := c.topic
 	t.mu.Lock()
@@ -353,7 +354,8 @@ func (c *Cursor) takeChanges() []change {
 	if cap(changes) > maxChanges || c.lent.count == 0 { // the buffer is not worth keeping
 		c.changes = nil
 	}
-	return lastOfEach(slices.DeleteFunc(changes, func(one change) bool { return one.number == 0 }))
+	voided := func(one change) bool { return one.number == 0 } // by recordLoan
+	return lastOfEach(slices.DeleteFunc(changes, voided))
 }
 
 // proposeChanges queues the cursor's position and changes for the log, in several records if there are many. A crash

@@ -128,10 +128,10 @@ func Open(o Options) (*Journal, error) {
 		return nil, errors.Join(err, r.files.Close())
 	}
 	r.member = soleMember{r}
-	skipped := r.state.skipped
-	r.state.skipped = false // topics that are created from now on are whole
+	skippedDamage := r.state.skipped
+	r.state.skipped = false // topics that are created from now on cannot have lost a record
 	j := r.newJournal()
-	if skipped {
+	if skippedDamage {
 		time.AfterFunc(lostCursorGrace, j.endLostCursorGrace)
 	}
 	r.startBackground()
@@ -222,7 +222,7 @@ func (j *Journal) Err() error {
 
 // Close writes pending changes and closes the files.
 func (j *Journal) Close() error {
-	if j.replica.journal() != j {
+	if j.replica.journal() != j { // j has already stopped leading
 		return nil
 	}
 	return j.replica.Close()

@@ -21,7 +21,7 @@ func (t *Topic) CompactPlaces() Places {
 		p.Retained = t.oldest()
 	}
 	for name, c := range t.cursors {
-		describe[name] = c.progress()
+		describe[name] = c.progress() // captures the cursor, and leaves the slow part until after the unlock
 	}
 	t.mu.Unlock()
 	for name, progress := range describe {

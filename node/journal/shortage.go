@@ -32,7 +32,8 @@ func (r *Replica) bytesWritten() int64 {
 }
 
 // endShortage expires the oldest retained messages early when the disk is nearly full, but only if that frees enough.
-// It counts on compaction first; after replicaFreeDelay it allows for new writes using up what compaction frees.
+// The space that compaction can free counts first. Once the shortage has lasted for replicaFreeDelay, the bytes written
+// meanwhile are deducted from that space, because new writes keep using it up.
 func (j *Journal) endShortage() {
 	if seeded.Sometimes(seeded.ShedHistory, 1) && !j.o.space().HasRoom() {
 		plan, _ := j.planSpace()
@@ -59,7 +60,8 @@ func (j *Journal) endShortage() {
 	if begin.Sub(j.compaction.began) >= replicaFreeDelay {
 		plan.renewedWaste = j.replica.bytesWritten() - j.compaction.written
 	}
-	if oldest, enough := plan.oldestFreeing(max(lacking, j.o.fileBytes/wasteShare+1)); enough { // compaction does not start for less
+	toFree := max(lacking, j.o.fileBytes/wasteShare+1) // compaction does not start for less
+	if oldest, enough := plan.oldestFreeing(toFree); enough {
 		j.o.space().Shed(func() map[string]int64 {
 			if j.replica.replicated { // wait for the other replicas, or one shortage would cost history twice
 				pause = replicaFreeDelay
@@ -118,8 +120,8 @@ func (j *Journal) planSpace() (p spacePlan, lacking int64) {
 	lacking = min(lackingBefore, j.o.space().Lacking()) // the keeper may have removed or written a file meanwhile
 	p = spacePlan{size: map[string]int64{}, needed: map[string]int64{}}
 	for _, f := range all {
-		if f.Role != wal.InSnapshot {
-			p.size[f.Name] = f.Size - f.Reserved // the next write would reserve it again
+		if f.Role != wal.InSnapshot { // snapshots hold no messages
+			p.size[f.Name] = f.Size - f.Reserved // preallocated space is no gain: the next write takes it again
 		}
 	}
 	committed, expendable := r.currentState(), j.o.space().Expendable()
@@ -135,17 +137,17 @@ func (j *Journal) planSpace() (p spacePlan, lacking int64) {
 // add adds a topic's runs to the plan. If the topic is expendable, its history may be chosen to expire early.
 func (p *spacePlan) add(t *Topic, committed *topicState, expendable bool) {
 	t.mu.Lock()
-	inForce := t.retention.Keeps()
+	retains := t.retention.Keeps()
 	t.mu.Unlock()
 	n, newest := committed.need(), int64(0)
 	for _, r := range committed.runTable.all() {
 		needed, unfinished := r.bytesFor(n.neededIn(r.first, r.end)), r.bytesFor(n.unfinishedIn(r.first, r.end))
-		newest = max(newest, r.newest)
+		newest = max(newest, r.newest) // never decreases, so sorting by time keeps the runs of a topic in order
 		p.needed[r.at.File] += needed
 		if unfinished > 0 && r.health.Load() != intact { // the run cannot be copied, so its file cannot be freed
 			delete(p.size, r.at.File)
 		}
-		if expendable && inForce && needed > unfinished {
+		if expendable && retains && needed > unfinished {
 			p.history = append(p.history, retainedRun{t, r.at.File, r.end, needed - unfinished, newest})
 		}
 	}
@@ -166,7 +168,7 @@ func (p *spacePlan) oldestFreeing(bytes int64) (oldest []retainedRun, enough boo
 	for file := range p.size {
 		waste += p.freeable(file)
 	}
-	bytes -= max(waste-p.renewedWaste, 0)
+	bytes -= max(waste-p.renewedWaste, 0) // compaction frees this much for good, even if nothing expires
 	n := 0
 	for ; bytes > 0 && n < len(p.history); n++ {
 		r := p.history[n]

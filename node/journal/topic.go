@@ -71,7 +71,7 @@ func (t *Topic) Obstacle() error {
 	return nil
 }
 
-// admit returns the bytes that a batch adds to an entry, or why it is refused. t.publishing is held.
+// admit estimates the bytes that a batch and its header add to an entry, or refuses the batch. t.publishing is held.
 func (t *Topic) admit(batch []message.Message) (int, error) {
 	if t.sealed {
 		return 0, ErrSealed
@@ -99,8 +99,10 @@ func (t *Topic) add(batch []message.Message, l *load) {
 	t.runTable = table
 	if t.open { // consumers are about to ask for the messages, so cache them
 		for _, run := range runsFrom(table.all(), t.last+1) {
-			begin, end := run.first-t.last-1, run.end-t.last-1 // the keeper, or the next leader, may have changed the runs by now
-			if begin < end && end <= uint64(len(batch)) && !run.isSparse() && run.oldest == batch[begin].Timestamp {
+			begin, end := run.first-t.last-1, run.end-t.last-1 // as indexes into batch
+			// The keeper or the next leader may have changed the runs by now.
+			sameMessages := begin < end && end <= uint64(len(batch)) && !run.isSparse() && run.oldest == batch[begin].Timestamp
+			if sameMessages {
 				r.cache.add(run, &piece{first: run.first, messages: batch[begin:end:end]})
 			}
 		}
@@ -122,9 +124,9 @@ func (r *Replica) runTableOf(topic string) *runTable {
 	return noMessages // another leader has removed it by now
 }
 
-// offerReleased wakes the cursors if messages were released beyond the sequence number after. t.mu is held.
-func (t *Topic) offerReleased(after uint64) {
-	if n := uint64(t.count(after+1, t.released+1)); n > 0 {
+// offerReleased wakes the cursors if t.released has moved past releasedBefore. t.mu is held.
+func (t *Topic) offerReleased(releasedBefore uint64) {
+	if n := uint64(t.count(releasedBefore+1, t.released+1)); n > 0 {
 		for _, c := range t.cursors {
 			c.received += n
 			c.pullIfWanted()
@@ -202,23 +204,23 @@ func (t *Topic) Created(channel string) uint64 {
 	return 0
 }
 
-// SetCreated records the logical time of the topic's creation, which tells whether a delete applies to it, unless it
-// has one. It does not wait for the disk, but precedes later publishes.
+// SetCreated records the topic's creation stamp, unless one is known. The stamp decides which deletes apply to the
+// topic. SetCreated does not wait for the disk, but its record precedes later publishes.
 func (t *Topic) SetCreated(stamp uint64) {
 	defer t.lockToPropose()()
 	if next := t.header; next.created == 0 && stamp != 0 {
 		next.created = stamp
-		t.changeHeader(kindRetain, next.appendRetain(nil))
+		t.changeHeader(kindRetain, next.appendRetain(nil)) // this record also carries the stamp
 	}
 }
 
-// RaiseCreated raises the known creation stamps of the topic and its channels to at least stamp. It does not wait for
-// the disk.
+// RaiseCreated raises the known creation stamps of the topic and its channels to at least stamp, so that earlier
+// deletes spare them. It does not wait for the disk.
 func (t *Topic) RaiseCreated(stamp uint64) {
 	defer t.lockToPropose()()
 	if next := t.header; next.created != 0 && next.created < stamp {
 		next.created = stamp
-		t.changeHeader(kindRetain, next.appendRetain(nil))
+		t.changeHeader(kindRetain, next.appendRetain(nil)) // this record also carries the stamp
 	}
 	for _, c := range t.cursors {
 		if c.created != 0 && c.created < stamp {
@@ -282,7 +284,8 @@ func (t *Topic) Trim(limit int64) (dropped int64) {
 	if dropped = t.countFrom(t.released+1) - limit; dropped <= 0 {
 		return 0
 	}
-	t.changeHeader(kindDropWaiting, appendUints(nil, t.after(t.released+1, uint64(dropped))-1))
+	lastDropped := t.after(t.released+1, uint64(dropped)) - 1
+	t.changeHeader(kindDropWaiting, appendUints(nil, lastDropped))
 	return dropped
 }
 
@@ -301,7 +304,7 @@ func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err
 		}
 		some := message.Front(more, n-len(batch), readBytes-int(size))
 		batch, next, size = append(batch, some...), first+uint64(len(some)), size+sizeOf(some)
-		if len(some) < len(more) || size >= smallRun {
+		if len(some) < len(more) || size >= smallRun { // only a small batch is worth another read
 			break
 		}
 	}
@@ -323,7 +326,6 @@ func (t *Topic) Scan() func() ([]message.Message, error) {
 	return t.scan(&deliveryOrder{header: h, next: h.released + 1, end: h.last + 1})
 }
 
-// view returns the topic's header and its run table at this moment.
 func (t *Topic) view() (header, *runTable) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -354,9 +356,9 @@ func (t *Topic) readSome(from uint64, count int) (first uint64, batch []message.
 			continue
 		}
 		switch first, batch = p.from(from); {
-		case len(batch) == 0:
+		case len(batch) == 0: // the run has nothing from here on
 			from = found.end
-		case first > from:
+		case first > from: // the run has a gap, and the message after it may have been dropped
 			from = first
 		default:
 			n := min(uint64(len(batch)), min(end, h.last+1)-first)
@@ -373,7 +375,7 @@ func (t *Topic) Remove() error {
 	return t.Flush()
 }
 
-// remove deletes the log with its cursors, and proposes that to the journal. The locks of lockToPropose are held.
+// remove deletes t with its cursors, and proposes that to the journal. The locks of lockToPropose are held.
 func (t *Topic) remove() {
 	if t.removed {
 		return
