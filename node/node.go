@@ -223,7 +223,7 @@ func (n *Node) Run(ctx context.Context) error {
 			}
 		case <-n.registry.C():
 			n.ApplyRegistry()
-		case <-view.Changed():
+		case <-view.Changed(): // this node's share of max-rate and max-in-flight may have changed
 			view = n.reshare(n.registry.Since(view.Revision()))
 			n.IdleChannels.Follow(view)
 		}
@@ -258,7 +258,7 @@ func (n *Node) Channels(topic string) []string {
 	return slices.DeleteFunc(known, names.Ephemeral)
 }
 
-// KnownChannels returns the channels of a topic on this node or in its registry. Other nodes ask for them in Channels.
+// KnownChannels returns the lasting channels of a topic on this node or in its registry, without asking other nodes.
 func (n *Node) KnownChannels(topic string) []string {
 	known := n.registry.Channels(topic)
 	if t := n.broker.FindTopic(topic); t != nil {

@@ -9,7 +9,6 @@ import (
 	"syscall"
 )
 
-// keepOwner gives a new file the owner of the one that it replaces.
 func keepOwner(f *os.File, old fs.FileInfo) error {
 	owner, ok := old.Sys().(*syscall.Stat_t)
 	if !ok || int(owner.Uid) == os.Geteuid() && int(owner.Gid) == os.Getegid() {

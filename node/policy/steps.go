@@ -33,7 +33,7 @@ func (r Rules) Steps(goal Rules, try Try) ([]Change, Rules, error) {
 		if len(open) == 0 {
 			return w.steps, w.now, nil
 		}
-		slices.Reverse(open) // exceptions come before their rule
+		slices.Reverse(open) // the most specific patterns first
 		if err := w.advance(open); err != nil {
 			return nil, nil, err
 		}
@@ -57,7 +57,7 @@ func (w *walk) advance(pending []Change) error {
 	var stuck error
 	for _, c := range pending {
 		err := w.take(c)
-		if err != nil && (stuck == nil || errors.Is(stuck, errNoSafeOrder)) { // a refusal says more
+		if err != nil && (stuck == nil || errors.Is(stuck, errNoSafeOrder)) { // prefer to report why the mesh refuses
 			stuck = &StepError{c.Pattern, err}
 		}
 	}
@@ -110,6 +110,7 @@ func (w *walk) take(c Change) error {
 }
 
 // hasStrayValue reports whether r gives a topic or channel a setting that it has neither at the start nor in the goal.
+// The home is exempt, because the mesh may choose it by itself.
 func (w *walk) hasStrayValue(r Rules, name string) bool {
 	topic, channel := SplitPattern(name)
 	first, between, last := w.start.matching(topic, channel), r.matching(topic, channel), w.goal.matching(topic, channel)

@@ -44,6 +44,7 @@ func (t *Topic) Owed() []string { return t.route.Load().owedNames() }
 func (t *Topic) Waive(channel string) { t.setOwed(channel, nil) }
 
 // setOwed records why a channel could not be created, or clears that record if why is nil.
+// While any channel is owed, the topic refuses messages, because that channel would miss them.
 func (t *Topic) setOwed(name string, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,19 +58,18 @@ func (t *Topic) setOwed(name string, why error) {
 // setOwed records why a channel could not be created, or clears that record if why is nil.
 func (r *route) setOwed(name string, why error) {
 	owed := map[string]error{name: why} // a new map, because older routes share theirs
-	maps.Copy(owed, r.owed)
+	maps.Copy(owed, r.owed)             // an earlier error for this name wins
 	if why == nil {
 		delete(owed, name)
 	}
 	r.owed = owed
 }
 
-// owedNames returns the channels that the topic has failed to create, sorted.
+// owedNames returns the channels that the topic has failed to create, without the placeholder "" of SetIncomplete.
 func (r *route) owedNames() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.owed)), func(name string) bool { return name == "" }) // see SetIncomplete
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.owed)), func(name string) bool { return name == "" })
 }
 
-// owedError returns the error for publishers while channels are missing, with the cause for the first by name.
 func (r *route) owedError() error {
 	first := slices.Min(slices.Collect(maps.Keys(r.owed)))
 	return fmt.Errorf("%w: %w", ErrNoJournal, r.owed[first])

@@ -114,8 +114,7 @@ func (c *Channel) Topic() string { return c.topic }
 // Ephemeral reports whether the channel ends with its last consumer.
 func (c *Channel) Ephemeral() bool { return c.contents.disk == nil }
 
-// put appends a batch from the topic, and then applies drop-oldest. It does not modify the batch, which other channels get
-// too. See contents.put for the other arguments.
+// put is add followed by drop-oldest. It does not modify the batch, which other channels get too.
 func (c *Channel) put(batch []message.Message, shared *block, whole bool) error {
 	p, err := c.add(batch, shared, whole)
 	if dropsOldest(p) {
@@ -159,7 +158,8 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 	if c.outlet != nil || len(c.consumers) == 0 && c.options.Relayed(c.topic) { // a relay serves the channel, or soon will
 		rest = q.keepForRelay(rest)
 	}
-	n := min(len(rest), max(c.ready.capacity(len(rest)+q.memory.count)-q.memory.count, 0))
+	room := c.ready.capacity(len(rest)+q.memory.count) - q.memory.count // consumers take the messages in memory first
+	n := min(len(rest), max(room, 0))
 	q.memory.push(rest[:n], nil)
 	if n < len(rest) {
 		q.trimmed.Add(uint64(len(rest) - n))
@@ -213,7 +213,8 @@ func (c *Channel) unlockAfterTake(takerCapacity int) {
 		c.wanting = want > 0
 		q.want(invariants.Batch(want))
 	}
-	if c.outlet != nil && toWake == nil && (want == 0 || waiting > 0) && c.deliverable() { // no local consumer is ready
+	awaitsStore := want != 0 && waiting <= 0
+	if c.outlet != nil && toWake == nil && !awaitsStore && c.deliverable() { // no local consumer is ready
 		c.outlet.Unserved()
 	}
 	if c.inlet != nil {
@@ -249,7 +250,7 @@ func (c *Channel) Empty() error {
 // Pause stops or resumes deliveries.
 func (c *Channel) Pause(on bool) {
 	if c.setPauseReason(paused, on) {
-		c.uses.Add(1)
+		c.uses.Add(1) // so that the channel does not count as unused all along
 		c.changed()
 	}
 }

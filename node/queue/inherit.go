@@ -64,8 +64,8 @@ const maxUnconfirmedBytes = 64 << 20
 // Afterwards the channel may read the journal.
 func (r *recovery) collect(s store) {
 	c := r.channel
-	const flightBytes = 256 // besides the body
-	budget := maxUnconfirmedBytes
+	const flightBytes = 256       // the memory of a message in flight, besides its body
+	budget := maxUnconfirmedBytes // limits the memory for messages that no node says it has
 	// After an error the rest is delivered again. The channel reports a journal that it cannot read.
 	_ = s.journal().EachTried(func(batch []message.Message, lend Lend) error {
 		claims, unclaimedToo := r.askAbout(batch), r.adoptsUnclaimed()
@@ -107,7 +107,8 @@ func (r *recovery) wouldAwaitClaim(m *message.Message, ofMissingNodes *Claim) bo
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wall, now := c.contents.clock()
-	return r.mayBeInFlight(m, wall) && (m.Due > wall || r.claimDeadline(m, ofMissingNodes, now) > now)
+	timedOut := m.Due <= wall // the Due of a message in flight is its timeout
+	return r.mayBeInFlight(m, wall) && (!timedOut || r.claimDeadline(m, ofMissingNodes, now) > now)
 }
 
 // mayBeInFlight reports whether a consumer may have a stored message. A Due beyond the longest timeout must be a delay.
@@ -132,7 +133,7 @@ func (r *recovery) adoptLent(s store, lent []message.Message, claims delivery.Cl
 			requeue = p.adopt(m, claims, requeue)
 		}
 	}
-	if q.order.Permits() > 1 { // others of their keys may have taken their turns while they were delayed
+	if q.order.Permits() > 1 { // during their delay, later messages may have used up the in-flight limit of their keys
 		requeue = q.returnDurable(requeue, Requeued)
 	}
 	q.requeueAndUnlock(requeue)
@@ -151,7 +152,10 @@ func (r *recovery) expectClaimed(batch []message.Message) {
 	found := r.askAbout(batch)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(found, func(_ Delivery, claim *Claim) bool { return claim.Outcome != Touched && claim.Outcome != Finished })
+	maps.DeleteFunc(found, func(_ Delivery, claim *Claim) bool {
+		stillHeld := claim.Outcome == Touched
+		return !stillHeld && claim.Outcome != Finished
+	})
 	if r.expected == nil {
 		r.expected = delivery.Claims{}
 	}

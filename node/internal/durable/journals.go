@@ -83,7 +83,7 @@ type Journals struct {
 type journalSet struct {
 	open    map[string]*openJournal
 	targets map[int]string // the replicated journals that take publishes, by their number of replicas
-	suited  []string       // all that could, as the home of a topic
+	suited  []string       // the replicated journals that can take publishes as the home of a topic
 }
 
 type openJournal struct {
@@ -168,7 +168,6 @@ func namesIn(j *journal.Journal) (all []queue.Names) {
 
 func (js *Journals) opened() map[string]*openJournal { return js.state.Load().open }
 
-// change replaces the set of journals by a changed copy.
 func (js *Journals) change(change func(*journalSet)) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -178,8 +177,8 @@ func (js *Journals) change(change func(*journalSet)) {
 	js.state.Store(&next)
 }
 
-// add registers an open journal. It drops the copies of interrupted moves, and keeps the topics out of use that a
-// handover has marked so. If another node owns the journal, it notes where that node's messages end, for max-depth.
+// add registers an open journal. It drops the copies of interrupted moves, and hides the topics that a handover has
+// marked. If another node owns the journal, it notes where that node's messages end, for max-depth.
 func (js *Journals) add(name string, j *journal.Journal, safety policy.Safety, own bool) *openJournal {
 	dropArriving(j)
 	added := &openJournal{Journal: j, name: name, safety: safety, own: own, users: map[string]*Topic{}}
@@ -226,8 +225,8 @@ func (js *Journals) get(name string) (*openJournal, error) {
 	return js.add(name, j, policy.Safety(durability), true), nil
 }
 
-// use returns a journal, and registers the topic to be disconnected when this node stops leading it. It refuses a
-// journal from which LeaveTakenOver or a handover keeps the topic out. t.opening is held.
+// use returns a journal, and registers the topic to be disconnected when this node stops leading it. It refuses other
+// nodes' journals during a local delete (LeaveTakenOver), and one where a handover hides the topic. t.opening is held.
 func (js *Journals) use(name string, t *Topic) (*openJournal, error) {
 	j, err := js.get(name)
 	if err != nil {
@@ -351,7 +350,6 @@ func (j *openJournal) hidesLog(name journal.Name) bool {
 	return stored != nil && stored.Stage().Hidden()
 }
 
-// local yields the journals that only this node has.
 func (js *Journals) local(yield func(*openJournal) bool) {
 	for _, j := range js.opened() {
 		if !j.replicated() && !yield(j) {

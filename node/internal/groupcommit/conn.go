@@ -27,7 +27,9 @@ func (c *Conn) Wrote(began time.Time, in Input) {
 	returning := in.Publishes - in.Publishes/8 // the next ones may be smaller, and the socket can only count bytes
 	c.size = max(in.Bytes/in.Publishes, 1)
 	c.expected = returning + in.Unread/c.size
-	if in.Forwarded { // the write has included that node's wait, and a multiple of it would only add latency
+	// The pacer waits a multiple of the write's duration. A forwarded write already includes the other node's own wait,
+	// so keep the next wait short.
+	if in.Forwarded {
 		c.pacer.backoff = max(c.pacer.backoff, 1)
 	}
 	c.pacer.wrote(began)

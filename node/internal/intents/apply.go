@@ -119,7 +119,6 @@ func (a *Applier) Find(topic, channel string) error {
 	return nil
 }
 
-// proposal encodes a create, delete or pause as a Raft command.
 func (a *Applier) proposal(i registry.Intent) []byte {
 	a.Applying.Lock()
 	defer a.Applying.Unlock()
@@ -139,7 +138,8 @@ func (a *Applier) gossip(i registry.Intent) error {
 	return nil // only other nodes have the queue
 }
 
-// applyAlone deletes or pauses on this node alone. A delete spares the messages that this node only delivers for another one.
+// applyAlone deletes or pauses on this node alone. During a delete, the topic is detached from the journals that this
+// node has taken over from other nodes, so that their messages survive.
 func (a *Applier) applyAlone(i registry.Intent) (err error) {
 	if t := a.broker.FindTopic(i.Topic); t != nil && i.Kind == registry.Delete {
 		a.log.Info("deleting on this node only", "topic", i.Topic, "channel", i.Channel)
@@ -229,10 +229,10 @@ func (a *Applier) applyIntentsOf(topic string) {
 	a.applyIntentsFor(topic, channels)
 }
 
-// applyIntentsFor applies the mesh's deletes and pauses to some local channels, and to the topic for "". It also drops
-// the messages of deleted queues that a failover has brought here.
+// applyIntentsFor applies the mesh's deletes and pauses to some local channels, where "" stands for the topic itself.
+// It also drops the messages of deleted queues that a failover has brought here.
 func (a *Applier) applyIntentsFor(topic string, channels []string) {
-	a.Applying.Lock() // before they are read, or an older pause could undo one that is made meanwhile
+	a.Applying.Lock() // before reading the intents, or a stale one could undo a pause that is made meanwhile
 	for _, i := range a.registry.IntentsFor(topic, channels...) {
 		a.applyIntent(i)
 	}

@@ -12,9 +12,9 @@ import (
 
 // idleTopic records when a topic was first found idle.
 type idleTopic struct {
-	topic    *queue.Topic
-	messages uint64
-	since    time.Time
+	topic     *queue.Topic
+	published uint64
+	since     time.Time
 }
 
 // IdleTopics deletes the topics of this node that have been idle for longer than their policy allows.
@@ -40,17 +40,17 @@ func (d *IdleTopics) deleteIdle(now time.Time) {
 	next := map[string]idleTopic{}
 	for _, t := range d.broker.Topics() {
 		limit := d.policies.Rules().For(t.Name()).IdleDelete
-		messages, idle := t.Idle()
+		published, idle := t.Idle()
 		if limit <= 0 || !idle || t.Joining() {
 			continue
 		}
 		was := d.idle[t.Name()]
-		if was.topic != t || was.messages != messages { // it is newly idle, or was recreated or used since the last round
-			was = idleTopic{t, messages, now}
+		if was.topic != t || was.published != published { // it is newly idle, or was recreated or used since the last round
+			was = idleTopic{t, published, now}
 		}
 		next[t.Name()] = was
 		if now.Sub(was.since) >= limit {
-			d.local.deleteIfIdle(t, messages, limit)
+			d.local.deleteIfIdle(t, published, limit)
 		}
 	}
 	d.idle = next

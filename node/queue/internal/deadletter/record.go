@@ -119,8 +119,8 @@ func (l *Record) Get(id message.ID) []Letter {
 	return append([]Letter{first}, l.sameID[id]...)
 }
 
-// remember adds the origins of dead letters to memory, and returns the new ones. Two letters can have one id if their
-// nodes had the same node id. l.writing is held.
+// remember adds letters to the maps, and returns those that are new. Nodes with the same node id can give two letters
+// one id, so their time of death tells them apart. l.writing is held.
 func (l *Record) remember(batch []Letter) (added []Letter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -147,7 +147,7 @@ func (l *Record) Add(batch []Letter, synced bool) {
 	switch added := l.remember(batch); {
 	case len(added) == 0:
 		return
-	case l.torn || len(l.byID) > l.kept+l.kept/4:
+	case l.torn || len(l.byID) > l.kept+l.kept/4: // the margin of a quarter keeps rewrites of the file rare
 		err = l.disk.Replace(l.file, Format(l.forgetOldest()))
 	default:
 		if err = l.disk.Append(l.file, Format(added)); err == nil && synced {
@@ -169,8 +169,9 @@ func (l *Record) forgetOldest() []Letter {
 		delete(l.byID, one.ID)
 		delete(l.sameID, one.ID)
 	}
+	remaining := all[old:]
 	for _, one := range all[old:] {
-		all = append(all, l.sameID[one.ID]...)
+		remaining = append(remaining, l.sameID[one.ID]...)
 	}
-	return all[old:]
+	return remaining
 }
