@@ -19,7 +19,7 @@ type Key struct{ api.Key }
 // shownKeys is the number of the longest keys that a channel shows.
 const shownKeys = 5
 
-// Name returns the key in quotes. It is a part of a body, so it has escapes for all that could steer a terminal.
+// Name returns the key in quotes. Keys come from message bodies, so control characters are escaped for the terminal.
 func (k Key) Name() string {
 	if k.Key.Key == "" {
 		return "(no key)"
@@ -83,21 +83,21 @@ func (c *ChannelRow) addKeys(k *api.Keys) {
 
 // WaitsForKeys says why a channel's messages wait although consumers have room for them. It is empty unless their keys are the reason.
 func (c *ChannelRow) WaitsForKeys() string {
-	switch {
-	case c.Keys == nil || c.Paused > 0 || c.Throttled != "" || c.Ready <= c.InFlight:
+	if c.Keys == nil || c.Paused > 0 || c.Throttled != "" || c.Ready <= c.InFlight {
 		return ""
+	}
+	switch mostWaitForKey := 2*c.Keys.Behind > c.Depth; {
 	case c.Keys.Full:
 		return fmt.Sprintf("%s wait behind %s, which is all that the channel can hold: newer keys wait too", Grouped(c.Keys.Behind), Plural(c.Keys.Keys, "busy key"))
-	case 2*c.Keys.Behind > c.Depth && c.Keys.Delayed > 0:
+	case mostWaitForKey && c.Keys.Delayed > 0:
 		return fmt.Sprintf("%s waiting behind others of the same key, %s held by a message that is not due; more consumers would not help",
 			Plural(c.Keys.Behind, "message"), Plural(c.Keys.Delayed, "key"))
-	case 2*c.Keys.Behind > c.Depth:
+	case mostWaitForKey:
 		return fmt.Sprintf("%s waiting behind %s; more consumers would not help", Plural(c.Keys.Behind, "message"), Plural(c.Keys.Keys, "busy key"))
 	}
 	return ""
 }
 
-// addDuplicates adds what dedupe has counted on one node.
 func (row *TopicRow) addDuplicates(t *api.Topic) {
 	row.Duplicates += t.Duplicates
 	row.WithoutID += t.WithoutID

@@ -14,7 +14,8 @@ import (
 
 // RaftProblem describes a fault of the catalog group; grave means that it has no quorum. Text is empty if all is well.
 func RaftProblem(r *api.Raft) (text string, grave bool) {
-	if r == nil || !r.Authority || r.Quorum && r.VotersAlive >= max(r.Voters, r.VotersWanted) {
+	catalogInUse := r != nil && r.Authority
+	if !catalogInUse || r.Quorum && r.VotersAlive >= max(r.Voters, r.VotersWanted) {
 		return "", false
 	}
 	var seen, missed []string
@@ -53,8 +54,10 @@ func (a *Admin) raftNodes(ctx context.Context, s *MeshState, r *api.Raft) []Raft
 		return fetch[api.Raft](ctx, a, m, a.lookupd(m), "/raft")
 	}) {
 		if st := one.value; one.err == nil {
-			nodes = append(nodes, RaftNode{one.member.Name, st.Role, st.Leader, st.Term, st.CommitIndex, st.AppliedIndex,
-				st.LastContactMs, st.Snapshots, st.SnapshotAgeMs, ""})
+			nodes = append(nodes, RaftNode{
+				Node: one.member.Name, Role: st.Role, Leader: st.Leader, Term: st.Term, CommitIndex: st.CommitIndex,
+				AppliedIndex: st.AppliedIndex, LastContactMs: st.LastContactMs, Snapshots: st.Snapshots, SnapshotAgeMs: st.SnapshotAgeMs,
+			})
 		} else {
 			nodes = append(nodes, RaftNode{Node: one.member.Name, Role: cmp.Or(roleOf(r, one.member.ID), "follower"), LastContactMs: -1, SnapshotAgeMs: -1, Error: one.err.Error()})
 		}
@@ -67,7 +70,6 @@ func (a *Admin) raftNodes(ctx context.Context, s *MeshState, r *api.Raft) []Raft
 	return nodes
 }
 
-// roleOf returns the role of the node with an id; empty if it is not in the group.
 func roleOf(r *api.Raft, node string) string {
 	for _, s := range r.Servers {
 		if s.Node == node && node != "" {

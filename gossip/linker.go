@@ -87,7 +87,7 @@ func (k *linker) beat(ms *membership) {
 		k.maintainLink(ms, link, slices.Contains(neighbours, link.peer.id))
 	}
 	for _, d := range k.table.sweep() {
-		k.forget(d, nil)
+		k.forget(d, nil) // nil: the news came over no link
 	}
 	if ms.beats%k.profile.syncBeats == 0 && len(all) > 0 {
 		sleep.Signal(k.replicator.wake)
@@ -120,7 +120,8 @@ func (k *linker) maintainLink(ms *membership, link *link, isNeighbour bool) {
 	}
 	// One ping shows both ends that the other is alive, so only a quiet link needs one. Now and then each end pings anyway,
 	// to measure the round trip.
-	if link.silentFor(k.profile.beat*3/4+k.pingPause()+k.patience.slack()/4) || ms.beats%measureEvery == 0 {
+	quiet := link.silentFor(k.profile.beat*3/4 + k.pingPause() + k.patience.slack()/4)
+	if quiet || ms.beats%measureEvery == 0 {
 		link.ping()
 	}
 }
@@ -181,7 +182,7 @@ func (k *linker) tryLink(ms *membership, member Member) {
 		return
 	}
 	if member.Status.Alive() && !errors.Is(err, errMeshChanged) {
-		k.table.updateProcess(member.ID, member.Instance, func(p *process) { p.dialFailed = p.link == nil })
+		k.table.updateProcess(member.ID, member.Instance, func(p *process) { p.dialFailed = p.link == nil }) // it may have dialled us
 		k.warnOnce("failed to link to member", member.Name, member.LinkAddr, err)
 	}
 }
@@ -189,7 +190,6 @@ func (k *linker) tryLink(ms *membership, member Member) {
 // FailingLinks returns the ids of the neighbours that count as alive, although this node fails to connect to them.
 func (m *Mesh) FailingLinks() []string { return m.table.failingLinks(m.profile.fullMesh) }
 
-// linkTo returns the link to a member, and dials one if there is none.
 func (k *linker) linkTo(ctx context.Context, id string) (*link, error) {
 	if l := k.links.get(id); l != nil && !l.closed() {
 		return l, nil
@@ -267,7 +267,7 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 		_ = raw.Close()
 		return nil, greeting{}, err
 	}
-	if hs.isRival(peer.hello) {
+	if hs.isRival(peer.hello) { // another process has this node's name or id
 		_ = conn.Close()
 		return nil, peer, k.resolveRival(membership, hs.mine, peer.hello, address)
 	}
@@ -277,7 +277,9 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
 	keys := k.keyring.GetKeys()
 	self := k.meta(ms)
-	self.mesh = k.identity.proposal() // read before the counter: a join raises that first, so a new id never goes with an old counter
+	// Joining a mesh raises the state's change counter, and then changes the mesh id. Reading them in the opposite order
+	// ensures that a hello never has the new id with the old counter.
+	self.mesh = k.identity.proposal()
 	return handshake{keys: keys, admit: k.admit, mine: hello{
 		meta: self, cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
 		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to, counter: k.history().Counter(),
@@ -296,7 +298,7 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer greeting, dia
 	l := k.newLink(membership, conn, peer.meta, dialled)
 	l.mesh = k.identity.get().number
 	replaced, added := k.links.add(l, k.cfg.ID)
-	if !added {
+	if !added { // both ends dialled and the other connection won, or this node has too many links
 		_ = conn.Close()
 		if existing := k.links.get(peer.id); existing != nil {
 			return existing, nil
@@ -331,7 +333,8 @@ func (k *linker) serveLink(l *link) {
 // linkEnded suspects the peer if this node did not close the link on purpose.
 func (k *linker) linkEnded(l *link) {
 	current := k.links.remove(l)
-	if k.isLarge() && k.table.aliveOnlyByLink(l) { // a large mesh also closes links to live members
+	// Without this link the peer would count as dead. A large mesh also closes links to live members, so probe it first.
+	if k.isLarge() && k.table.aliveOnlyByLink(l) {
 		k.prober.verifyDeath(l.membership, l.peer)
 	}
 	k.table.markUnlinked(l)

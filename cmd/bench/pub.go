@@ -160,7 +160,6 @@ func (p *publisher) await(ctx context.Context, acked int64, failed <-chan error)
 	return nil
 }
 
-// readAnswers counts OK answers until the connection fails or closes.
 func (p *publisher) readAnswers() error {
 	for {
 		var n int64

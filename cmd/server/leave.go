@@ -8,7 +8,10 @@ import (
 
 // announceStop records a clean stop in the registry. Unlike gossip's leave message, it also reaches nodes that start
 // later.
-func (s *Server) announceStop() { s.registry.SetLeft(false) }
+func (s *Server) announceStop() {
+	const knownEmpty = false
+	s.registry.SetLeft(knownEmpty)
+}
 
 // announceIfEmpty tells the mesh if this node stops without messages, replicas or a vote, so that no alert reports it. It
 // must run after all parts that take or finish messages have stopped.
@@ -23,7 +26,7 @@ func (s *Server) announceIfEmpty() {
 	}
 }
 
-// hasVoteOrReplica reports whether this node is a raft candidate, or may have a replica on disk, even a damaged one.
+// hasVoteOrReplica reports whether this node may vote in the catalog group, or may have a replica, even a damaged one.
 func (s *Server) hasVoteOrReplica() bool {
 	journals, err := replicas.CopiesOn(s.volume, s.opts.DataPath)
 	return s.opts.RaftExpect > 0 || err != nil || len(journals) > 0 || len(replicas.VerifyOn(s.volume, s.opts.DataPath)) > 0

@@ -99,7 +99,6 @@ func (a *archive) tick() error {
 	return a.ensureFile(now)
 }
 
-// ensureFile opens the file for the next message.
 func (a *archive) ensureFile(now time.Time) error {
 	name := a.currentName(now)
 	if a.file != nil && !a.file.needsRotation(name, now) {
@@ -111,7 +110,7 @@ func (a *archive) ensureFile(now time.Time) error {
 	revision := 0
 	if a.last != nil && a.last.name == name {
 		revision = a.last.revision
-		if a.tool.layout.revision {
+		if a.tool.layout.revision { // if names have no revision number, the same file is reopened
 			revision++
 		}
 	}
@@ -241,7 +240,7 @@ type archiveFile struct {
 func (layout *archiveLayout) open(name string, revision int, now time.Time) (*archiveFile, error) {
 	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
 	if layout.gzip || layout.rotateInterval > 0 {
-		flags |= os.O_EXCL // after a restart there is a new file
+		flags |= os.O_EXCL // never append to a compressed file, or to one that is rotated by age
 	}
 	for ; ; revision++ {
 		path := filepath.Join(layout.work, withRevision(name, revision))
@@ -337,7 +336,6 @@ func (a *archiveFile) sync() error {
 	return a.file.Sync()
 }
 
-// needsRotation reports whether the next message belongs in another file.
 func (a *archiveFile) needsRotation(name string, now time.Time) bool {
 	layout := a.layout
 	tooOld := layout.rotateInterval > 0 && now.Sub(a.opened) > layout.rotateInterval
@@ -412,7 +410,6 @@ func (layout *archiveLayout) nameAt(topic string, t time.Time) string {
 	return name
 }
 
-// withRevision fills in the number of the file among those of the same name.
 func withRevision(name string, revision int) string {
 	return strings.ReplaceAll(name, "<REV>", fmt.Sprintf("-%06d", revision))
 }

@@ -303,7 +303,6 @@ func verifyBackup(ctx context.Context, name string, std cli.Stdio) error {
 	return err
 }
 
-// backupTable has a row for each topic, and one for each of its channels.
 func backupTable(s *backup.Summary) *cli.Table {
 	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " UNFINISHED", " DEFERRED", " RETAINED", " SIZE", "NOTE"}}
 	paused := map[bool]string{true: "paused"}

@@ -49,7 +49,6 @@ func (t channelInfoTool) run(ctx context.Context, c *cluster.Cluster, words []st
 	return cmp.Or(err, c.Uncovered(ctx, detail.Coverage, std))
 }
 
-// printChannel prints the tables of topic info for one channel.
 func printChannel(d *admin.ChannelDetail, std cli.Stdio) {
 	info := topicInfo{
 		TopicDetail: &admin.TopicDetail{ChannelRows: []admin.ChannelRow{d.ChannelRow}, Policy: d.Policy},
