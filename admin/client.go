@@ -26,10 +26,8 @@ type caller struct {
 	outside Call // inside a command, instead of the port
 }
 
-// hasStatus reports whether err is a response with the given status.
 func hasStatus(err error, status int) bool { return nodehttp.Status(err) == status }
 
-// get sends a GET and decodes the response.
 func (c caller) get(ctx context.Context, target string, into any) error {
 	return c.call(ctx, http.MethodGet, target, nil, into)
 }
@@ -132,14 +130,12 @@ func cached[T any](ctx context.Context, c *cache, key cacheKey, ttl time.Duratio
 	}
 }
 
-// invalidate drops the cached answers whose target begins with prefix.
 func (c *cache) invalidate(prefix string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.values, func(k cacheKey, _ *cacheEntry) bool { return strings.HasPrefix(k.target, prefix) })
 }
 
-// noteResult records whether a request to a node timed out.
 func (c *cache) noteResult(address string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -175,7 +171,7 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	ctx, cancel := context.WithTimeout(ctx, cache.timeoutFor(m))
 	defer cancel()
 	return cached(ctx, cache, cacheKey{m.Address, target}, cacheTTL, func() (*T, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), cache.timeout)
+		ctx, cancel := context.WithTimeout(context.Background(), cache.timeout) // other callers share this request
 		defer cancel()
 		into := new(T)
 		err := c.get(ctx, target, into)
@@ -226,7 +222,6 @@ func askAll[T any](ctx context.Context, a *Admin, members memberList, target str
 	return ask(members, func(m *member) (*T, error) { return fetch[T](ctx, a, m, a.nsqd(m), target) })
 }
 
-// answered iterates over the members that answered and their answers.
 func (r replies[T]) answered() iter.Seq2[*member, *T] {
 	return func(yield func(*member, *T) bool) {
 		for _, one := range r {

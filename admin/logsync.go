@@ -69,8 +69,9 @@ func (a *auditAnswer) add(e listedEntry) {
 // isRoutine reports whether the entry is an event of another node that every member logs alike, such as a start, so
 // that few need to be asked for it. A crash with a count of lost messages is not: only some nodes know that.
 func (e *AuditEntry) isRoutine() bool {
-	return e.Action.Kind.seenByAll() && !slices.Contains(e.Action.Nodes, e.Via) &&
-		(e.Action.Kind != Crashed || e.Result.Summary == crashSummary)
+	aboutItself := slices.Contains(e.Action.Nodes, e.Via) // Via is the node that logged it
+	countsLosses := e.Action.Kind == Crashed && e.Result.Summary != crashSummary
+	return e.Action.Kind.seenByAll() && !aboutItself && !countsLosses
 }
 
 // ownEntries yields this node's logged actions, its events, and its copies of other nodes' entries, each log newest
@@ -135,6 +136,26 @@ func (m logMirror) store(answer *auditAnswer) (keys []entryKey) {
 	return keys
 }
 
+// carryOver copies from the last mirror the entries that the members still list. It returns each listed key once, and
+// assigns each entry that is still missing to the first member that has it.
+func (m logMirror) carryOver(last *logMirror, members memberList) (keys []entryKey, toFetch map[*member][]string) {
+	seen, toFetch := map[entryKey]bool{}, map[*member][]string{}
+	for _, node := range members {
+		for _, key := range m.indexes[node.Address].Keys {
+			if seen[key] {
+				continue
+			}
+			seen[key], keys = true, append(keys, key)
+			if e, known := last.entries[key]; known {
+				m.entries[key] = e
+			} else if _, sent := m.entries[key]; !sent {
+				toFetch[node] = append(toFetch[node], key.String())
+			}
+		}
+	}
+	return keys, toFetch
+}
+
 // syncLogs returns the union of the members' audit logs. These overlap, so it asks each member only for the hashes
 // (keys) of its entries, and fetches from one member each entry that its cache, the mirror, lacks. The replies say
 // which members failed to answer.
@@ -158,21 +179,7 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 			next.indexes[m.Address] = answer.logIndex
 		}
 	}
-	var keys []entryKey
-	seen, toFetch := map[entryKey]bool{}, map[*member][]string{}
-	for _, m := range members {
-		for _, key := range next.indexes[m.Address].Keys {
-			if seen[key] {
-				continue
-			}
-			seen[key], keys = true, append(keys, key)
-			if e, known := last.entries[key]; known {
-				next.entries[key] = e
-			} else if _, sent := next.entries[key]; !sent {
-				toFetch[m] = append(toFetch[m], key.String())
-			}
-		}
-	}
+	keys, toFetch := next.carryOver(last, members)
 	fetched := ask(members, func(m *member) (*auditAnswer, error) {
 		if toFetch[m] == nil {
 			return &auditAnswer{}, nil

@@ -73,7 +73,8 @@ type Counts struct {
 // Held returns the number of messages that are waiting, in flight or deferred.
 func (c *Counts) Held() int64 { return c.Depth + c.InFlight + c.Deferred }
 
-// LostForGood returns the number of lost messages without the dead letters, which wait in another topic, and those that a filter left out.
+// LostForGood returns the number of messages that were dropped or emptied. Dead letters and filtered messages do not
+// count.
 func (c Counts) LostForGood() int64 { return c.Lost.Dropped() + c.Lost.Emptied }
 
 // Lost counts messages that left a queue without being finished, by the reason. It is empty where there are none.

@@ -24,7 +24,7 @@ import (
 // This file implements the API of a stock nsqadmin, for existing programs. It answers like an nsqadmin whose only nsqlookupd is this
 // node, errors included. New programs should use /api/v1.
 
-// nsqadminAPI adds the routes, and answers the other methods of their paths.
+// nsqadminAPI adds the routes of nsqadmin's API. A request for one of their paths with another method gets a 405.
 func (a *Admin) nsqadminAPI(mux *router) {
 	paths := map[string]bool{}
 	for _, r := range a.nsqadminRoutes() {
@@ -42,7 +42,7 @@ func (a *Admin) nsqadminAPI(mux *router) {
 	}
 	mux.handle(openapi.GetOption, a.serveConfig)
 	mux.handle(openapi.SetOption, a.serveConfig)
-	mux.otherwise(openapi.GetOption.Path(), a.serveConfig) // which passes on the refusal of the nsqd API
+	mux.otherwise(openapi.GetOption.Path(), a.serveConfig) // the nsqd API refuses the wrong method
 }
 
 // stockMessage is in every answer: an error, a warning about nodes that did not answer, or nothing.
@@ -100,7 +100,7 @@ func (l stockLatency) MarshalJSON() ([]byte, error) {
 	var percentiles []object
 	for _, p := range l.Percentiles {
 		one := object{"quantile": p.Quantile, "min": p.Min, "max": p.Max, "average": p.Value, "count": p.Count}
-		if l.Host != "*" {
+		if l.Host != "*" { // "*" stands for all nodes together
 			one["value"] = p.Value
 		}
 		percentiles = append(percentiles, one)
@@ -108,7 +108,6 @@ func (l stockLatency) MarshalJSON() ([]byte, error) {
 	return json.Marshal(object{"count": l.Count, "percentiles": percentiles, "topic": l.Topic, "channel": l.Channel, "host": l.Host})
 }
 
-// addCounters adds each counter of from to the counter with the same index in into.
 func addCounters(into, from []*int64) {
 	for i := range into {
 		*into[i] += *from[i]
@@ -126,7 +125,6 @@ func (c *stockChannel) counters() []*int64 {
 		&c.InFlight, &c.Deferred, &c.RequeueCount, &c.TimeoutCount, &c.ClientCount}
 }
 
-// add adds the topic of one node.
 func (t *stockTopic) add(n *stockTopic) {
 	addCounters(t.counters(), n.counters())
 	t.Latency.add(n.Latency.Latency)
@@ -139,7 +137,6 @@ func (t *stockTopic) add(n *stockTopic) {
 	}
 }
 
-// add adds the channel of one node.
 func (c *stockChannel) add(n *stockChannel) {
 	addCounters(c.counters(), n.counters())
 	c.Latency.add(n.Latency.Latency)
@@ -354,7 +351,6 @@ func (a *Admin) stockCounter(req *http.Request) (any, error) {
 	return object{"stats": all, "message": a.warning(missing).Message}, nil
 }
 
-// stockBody decodes a JSON body. A decoding error becomes a 400 with the same text.
 func stockBody(req *http.Request, into any) error {
 	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, 1<<20)).Decode(into); err != nil {
 		return &apiError{http.StatusBadRequest, err.Error()}
@@ -420,7 +416,7 @@ func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 	}
 	var failed []error
 	for _, n := range r.Nodes {
-		if !n.OK && !n.Away {
+		if !n.OK && !n.Away { // a node that is down was not called
 			failed = append(failed, errors.New(n.Node+" "+n.Text))
 		}
 	}

@@ -31,7 +31,8 @@ var rememberedSpans = []Span{Hour, Day}
 // tell what they held if they fail.
 func (a *Admin) followNeighbours(ctx context.Context, neighbours func() memberList) {
 	historyAt := time.Now()
-	for pause := memberInterval + followInterval/10; sleep.For(ctx, pause); { // just after the neighbours were first chosen
+	const firstPause = memberInterval + followInterval/10 // ends just after the first check of the member list
+	for pause := firstPause; sleep.For(ctx, pause); {
 		pause = followInterval
 		for m, counters := range a.counters(ctx, neighbours()).answered() {
 			a.lastKnown.store(m.Address, counters)
@@ -114,10 +115,8 @@ func (a *Admin) RememberedJSON(address string) json.RawMessage {
 	return text
 }
 
-// unfinished returns the number of messages that are waiting, in flight or deferred in a channel.
 func unfinished(c *api.Channel) int64 { return c.Depth + c.InFlight + c.Deferred }
 
-// unfinishedInTopic returns the number of unfinished messages in a topic and all its channels.
 func unfinishedInTopic(t *api.Topic) int64 {
 	n := t.Depth
 	for i := range t.Channels {
@@ -134,7 +133,7 @@ func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *st
 	}
 	for _, theirs := range askAll[statsAnswer](ctx, a, answering.withoutStock(), "/remembered"+Query("node", m.Address)).answered() {
 		a.lastKnown.adoptHistories(m.Address, theirs.Histories)
-		if newest == nil || theirs.at.Sub(newest.at) > cacheTTL { // prefer our own if nearly as new: they have all topics
+		if newest == nil || theirs.at.Sub(newest.at) > cacheTTL { // theirs lack empty topics, so must be clearly newer
 			newest = &statsAnswer{Stats: theirs.Stats, at: theirs.at, partial: true}
 		}
 	}
@@ -150,29 +149,29 @@ func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *st
 // It returns nil if that is nothing, and sets the member's SeenMs. known has the names of all topics, sorted.
 func (a *Admin) lastSeen(ctx context.Context, answering memberList, m *member, known []string) *statsAnswer {
 	last := a.recall(ctx, answering, m)
-	now := &statsAnswer{}
+	stats := &statsAnswer{}
 	if last == nil || last.partial {
-		now.Topics = a.registeredTopics(ctx, m.Address)
+		stats.Topics = a.registeredTopics(ctx, m.Address)
 	}
-	if last == nil && len(now.Topics) == 0 {
+	if last == nil && len(stats.Topics) == 0 {
 		return nil
 	}
 	if last != nil {
 		m.SeenMs = time.Since(last.at).Milliseconds()
-		now = now.withUpdate(last)
+		stats = stats.withUpdate(last)
 	}
-	now.Topics = filter(now.Topics, func(t api.Topic) bool { // drop topics that were deleted since
+	stats.Topics = filter(stats.Topics, func(t api.Topic) bool { // drop topics that were deleted since
 		_, found := slices.BinarySearch(known, t.Name)
 		return found
 	})
-	for i := range now.Topics { // its connections are closed
-		t := &now.Topics[i]
+	for i := range stats.Topics { // its connections are closed
+		t := &stats.Topics[i]
 		t.Channels = slices.Clone(t.Channels)
 		for k := range t.Channels {
 			t.Channels[k].ClientCount, t.Channels[k].ReadyCount = 0, 0
 		}
 	}
-	return now
+	return stats
 }
 
 // registeredTopicsTTL is how long the registry's topics for a dead node are cached. Only deletes change them.
@@ -186,7 +185,7 @@ func (a *Admin) registeredTopics(ctx context.Context, address string) []api.Topi
 		if err := a.own.lookupd.get(context.Background(), "/debug", &all); err != nil {
 			return nil, err
 		}
-		for _, key := range slices.Sorted(maps.Keys(all)) { // so that topics are added at the end
+		for _, key := range slices.Sorted(maps.Keys(all)) { // sorts the channels, and makes most inserts appends
 			kind, name, _ := strings.Cut(key, ":")
 			topic, channel, _ := strings.Cut(name, ":")
 			here := slices.ContainsFunc(all[key], func(r api.Registration) bool { return joinPort(r.BroadcastAddress, r.HTTPPort) == address })

@@ -121,7 +121,6 @@ func (s *statsAnswer) topic(name string) *api.Topic {
 	return nil
 }
 
-// findTopic looks up a topic in a sorted list.
 func findTopic(sorted []api.Topic, name string) (at int, found bool) {
 	return slices.BinarySearchFunc(sorted, name, func(t api.Topic, name string) int { return strings.Compare(t.Name, name) })
 }
@@ -191,7 +190,7 @@ func publishersOf(replies replies[statsAnswer]) (rows []ClientRow) {
 	for m, answer := range replies.answered() {
 		for _, c := range answer.Producers {
 			row := m.client(c)
-			for _, p := range c.PubCounts {
+			for _, p := range c.PubCounts { // at most one, as in stock NSQ
 				row.Topic = p.Topic
 				row.Published += int64(p.Count)
 			}
@@ -261,10 +260,11 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 	}
 	d := &NodeDetail{Known: true, NodeRow: m.NodeRow, Risk: s.riskOf(m), TopicRows: []TopicRow{}, ChannelRows: []ChannelRow{}}
 	if stats, seen := s.stats[m]; seen {
-		sums, row, only := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}, *m, &MeshState{safeties: s.safeties}
-		sums.addNode(&row, stats)
-		sums.finish(only, &stuckDetector{})
-		d.TopicRows, d.ChannelRows, d.Memory = only.Topics, only.Channels, stats.now.Memory
+		sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
+		sums.addNode(new(*m), stats) // a copy, because addNode changes the member
+		meshOfOne := &MeshState{safeties: s.safeties}
+		sums.finish(meshOfOne, &stuckDetector{})
+		d.TopicRows, d.ChannelRows, d.Memory = meshOfOne.Topics, meshOfOne.Channels, stats.now.Memory
 	}
 	replies := askAll[statsAnswer](ctx, a, memberList{m}, "/stats?format=json")
 	d.Coverage, d.ClientRows = replies.coverage(""), visibleClients(ctx, append(consumersOf(replies), publishersOf(replies)...))

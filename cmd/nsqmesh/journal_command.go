@@ -294,7 +294,7 @@ func journalTable(all []api.Journal, p cli.Paint) *cli.Table {
 		}
 		state := p.Good("OK")
 		if len(j.Warnings) > 0 {
-			state = p.Bad(j.Warnings[len(j.Warnings)-1])
+			state = p.Bad(j.Warnings[len(j.Warnings)-1]) // a missing leader or majority is listed last
 		}
 		t.Add(cmp.Or(j.Owner, "(gone)"), cmp.Or(j.Leader, "none"), strings.Join(nodes, " "), behind, state)
 	}

@@ -76,7 +76,7 @@ func (t *topicsTool) run(ctx context.Context, c *cluster.Cluster, patterns []str
 		all := cli.Map(list.Topics, func(r admin.TopicRow) string { return r.Name })
 		return cmp.Or(t.printNames(all, std), c.Uncovered(ctx, list.Coverage, std))
 	}
-	channels, err := channelRows(ctx, c, list, isOnNoNode)
+	channels, err := channelRows(ctx, c, list, isOnNoNode) // only lookups know the channels of such topics
 	if err != nil {
 		return err
 	}
