@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
 
-// warnOnce logs a warning at most once a minute.
+// warnOnce logs a peer's error at most once a minute, unless the peer merely hung up or the call was cancelled.
 func (n *node) warnOnce(text, who, address string, err error) {
 	if !errors.Is(err, io.EOF) && !errors.Is(err, context.Canceled) {
 		n.warnOnceFor(text+who+withoutPorts(address)+withoutPorts(err.Error()), text, "node", who, "address", address, "err", err)

@@ -30,7 +30,6 @@ type membership struct {
 	beats    int
 }
 
-// meta describes this node during a membership.
 func (n *node) meta(ms *membership) meta {
 	return meta{
 		id: n.cfg.ID, name: n.cfg.Name, instance: ms.instance, link: n.linkAdvertise, leaving: ms.leaving.Load(),
@@ -104,7 +103,7 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 	<-ctx.Done()
 	m.leave(ms)
 	if rival, ok := errors.AsType[*rivalError](context.Cause(ctx)); ok {
-		m.lastPeers = nil // the state under its id may be the rival's
+		m.lastPeers = nil // disables SayLastWord, because the state under this node's id may be the rival's
 		return rival
 	}
 	return nil

@@ -96,10 +96,10 @@ func (t *table) reevaluate(records ...*record) {
 	}
 }
 
-// updateVerdict recomputes whether the evidence shows a member alive or dead. updateStatus must follow: it allows for
-// this node being cut off, and takes the member out of t.watched again if it can. t.mu is held.
+// updateVerdict recomputes whether the evidence shows a member alive or dead, and adds the member to t.watched. The
+// caller must then call updateStatus, which turns the verdict into a status and ends a needless watch. t.mu is held.
 func (t *table) updateVerdict(r *record, now time.Time) {
-	if r.steady() {
+	if r.steady() { // it was alive until now, without being checked
 		r.aliveAt = now
 	}
 	t.setWatched(r, true)
@@ -163,8 +163,8 @@ func (t *table) markUnlisted(peerName string, m meta) (shouldProbe bool) {
 	return shouldProbe
 }
 
-// markLinked records a new link, markUnlinked its end. When both ends dial at the same moment, one link is closed before the other is
-// recorded, so the order of these calls does not matter.
+// markLinked records a new link. If both ends have dialled at once, l may already be closed in favour of the other
+// link, and must not replace that.
 func (t *table) markLinked(m meta, addr netip.AddrPort, l *link) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -202,7 +202,7 @@ func (t *table) markEnded(id string, instance uint64) {
 	})
 }
 
-// markExpelled records that a process has no valid key. For the mesh it has ended, until it shows one.
+// markExpelled records that a process has no valid gossip key. It counts as ended until it authenticates again.
 func (t *table) markExpelled(id string, instance uint64) {
 	t.updateProcess(id, instance, func(p *process) { p.ended, p.endedAt = true, time.Now() })
 }
@@ -222,7 +222,8 @@ func (t *table) updateProcess(id string, instance uint64, f func(*process)) {
 	}
 }
 
-// markAnswered records an answer to a UDP probe. It overrules an older proof that the process had ended.
+// markAnswered records an answer to a UDP probe. That revives a process that counts as ended, unless the answer comes
+// so soon that it may have been sent before the end.
 func (t *table) markAnswered(peerName string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -303,10 +304,10 @@ func (t *table) randomLive(n int) (list []Member) {
 }
 
 // neighbourIDs returns the ids of the members to which this node keeps a connection.
-func (t *table) neighbourIDs(limit int) []string {
+func (t *table) neighbourIDs(fullMeshLimit int) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	neighbours := t.neighbours(limit)
+	neighbours := t.neighbours(fullMeshLimit)
 	ids := make([]string, len(neighbours))
 	for i, r := range neighbours {
 		ids[i] = r.id
@@ -316,15 +317,15 @@ func (t *table) neighbourIDs(limit int) []string {
 
 // toDial returns the members to connect to: neighbours without a link, and members that this node counts as dead but
 // memberlist as alive, because a handshake would prove them alive.
-func (t *table) toDial(limit int) (list []Member) {
+func (t *table) toDial(fullMeshLimit int) (list []Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	add := func(r *record) {
-		if r.shown.link == nil && r.shown.linkText != "" {
+		if r.shown.link == nil && r.shown.linkText != "" { // it has an address to dial
 			list = append(list, r.member())
 		}
 	}
-	for _, r := range t.neighbours(limit) {
+	for _, r := range t.neighbours(fullMeshLimit) {
 		add(r)
 	}
 	for _, r := range t.watched {
@@ -336,10 +337,10 @@ func (t *table) toDial(limit int) (list []Member) {
 }
 
 // failingLinks returns the live neighbours whose last dial failed. Other members are not redialled, so they are left out.
-func (t *table) failingLinks(limit int) (ids []string) {
+func (t *table) failingLinks(fullMeshLimit int) (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, r := range t.neighbours(limit) {
+	for _, r := range t.neighbours(fullMeshLimit) {
 		if r.shown.dialFailed && r.status.Alive() {
 			ids = append(ids, r.id)
 		}
@@ -354,7 +355,6 @@ func (t *table) count() int {
 	return len(t.sorted)
 }
 
-// countLive returns the number of members that count as alive.
 func (t *table) countLive() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -26,7 +26,7 @@ var ErrOutdated = fmt.Errorf("%w, from before release 0.4.0: take all nodes to 0
 // unnumbered is the version that all releases up to 0.4.0 send. A meta has the protocol 0 for it.
 const unnumbered = 1
 
-// encodeProtocol returns the byte for a protocol version. 0, for unknown, travels as the constant unnumbered.
+// encodeProtocol returns the byte for a protocol version: the version itself, or unnumbered (1) if it is unknown (0).
 func encodeProtocol(protocol uint8) byte { return max(protocol, unnumbered) }
 
 // decodeProtocol returns the protocol version that a peer has sent, or 0 if the byte does not tell it.
@@ -43,7 +43,8 @@ func decodeProtocol(b byte) uint8 {
 func (m *Mesh) LowestProtocol() int {
 	lowest := m.protocol
 	m.table.each(func(r *record) {
-		if !r.lastRun.empty && r.shown.addr != unknownAddr {
+		met := r.shown.addr != unknownAddr
+		if met && !r.lastRun.empty { // empty: it is gone, and holds nothing that the mesh would miss
 			lowest = min(lowest, r.shown.protocol)
 		}
 	})
@@ -86,7 +87,7 @@ func (k *linker) admit(peer hello) error {
 	if outdated, _ := k.versions.of(peer.meta); outdated {
 		return ErrOutdated
 	}
-	// The last word of a leaving node carries its state, which must stay within its mesh.
+	// A stopping node sends its final state (SayLastWord), which must stay within its mesh.
 	foreignState := peer.purpose == purposeLastWord && peer.mesh.number != k.identity.get().number
 	if foreignState || !k.expects(peer.meta) {
 		return errRefused{refusedMesh}
@@ -97,8 +98,9 @@ func (k *linker) admit(peer hello) error {
 	return nil
 }
 
-// checkVersion refuses a peer whose protocol is too old. If its hello does not tell, this node dials back to test it,
-// so the peer must have authenticated first. A peer that cannot be dialled passes, until departureSync.ask tests it.
+// checkVersion refuses a peer whose protocol is too old. If the hello states no version, this node dials back to test
+// the peer, which must therefore have authenticated. It does not test a peer with its own name or id. A peer that
+// cannot be dialled passes, until departureSync.ask tests it.
 func (k *linker) checkVersion(ms *membership, hs handshake, peer hello) error {
 	outdated, known := k.versions.of(peer.meta)
 	mayBeTest := hs.mine.purpose == purposeVouch || peer.purpose == purposeVouch // a test must not set off another

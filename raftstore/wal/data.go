@@ -23,8 +23,8 @@ type Place struct {
 	Offset int64
 }
 
-// sectorReader returns a reader that tells bad sectors from passing errors. A read-only store skips a failing sector at
-// once, because it gives nothing up for good.
+// sectorReader returns a reader that tells bad sectors from transient errors. A read-only store takes a failing sector
+// for bad at once: it changes no file, so a wrong guess loses no data.
 func (s *Store) sectorReader(name string, file io.ReaderAt, onSuspect files.Doubt) *files.SectorReader {
 	if s.o.ReadOnly {
 		onSuspect = files.SkipInDoubt
@@ -145,14 +145,15 @@ func (f *DataFile) Close() error { return f.file.Close() }
 // noteName is a small file that the journal may have beside the others.
 const noteName = "fetched"
 
-// Note returns the journal's record of the messages that it has fetched so far, or nil if that is missing or damaged.
+// Note returns what SetNote has stored, or nil if that is missing or damaged.
 func (s *Store) Note() []byte {
 	b, _ := s.readFile(noteName)
 	b, _ = Unseal(b)
 	return b
 }
 
-// SetNote replaces the journal's record of fetched runs, or removes it if b is empty. A damaged record reads as none.
+// SetNote stores b in a small file, or removes the file if b is empty. A replica notes there which messages of a
+// snapshot it has fetched, so that it can resume after a restart.
 func (s *Store) SetNote(b []byte) error {
 	if len(b) > 0 {
 		return s.replaceFile(noteName, Seal(b))
@@ -202,7 +203,7 @@ const (
 
 func isLogFile(name string) bool { return path.Ext(name) == ".log" || path.Ext(name) == ".wal" }
 
-// Files lists the log files, the data files and the files of snapshots. One that is Unused stays so.
+// Files lists the log files, the data files and the files of snapshots. The store never needs an Unused file again.
 func (s *Store) Files() (all []File, err error) {
 	list := func(dir string, wanted func(name string) bool) {
 		found, listErr := s.o.Disk.List(s.path(dir))
@@ -226,7 +227,7 @@ func (s *Store) Files() (all []File, err error) {
 	}
 	roles, end := s.roles() // after the listing, so that a new file has its role
 	for i, f := range all {
-		all[i].Role = max(roles[f.Name], roles[path.Dir(f.Name)])
+		all[i].Role = max(roles[f.Name], roles[path.Dir(f.Name)]) // a directory's role covers its files
 		if f.Name == end.File {
 			all[i].Reserved = max(f.Size-end.Offset, 0)
 		}
@@ -284,8 +285,8 @@ func (s *Store) Remove(name string) error {
 	return nil
 }
 
-// Check reads all entries and snapshots, so that damage is reported. It calls pause with the bytes that it has read, and
-// ends when pause returns false.
+// Check reads all entries and snapshots, and ignores errors, because the reads themselves report damage. It calls pause
+// with the bytes that it has read, and ends when pause returns false.
 func (s *Store) Check(pause func(bytes int) bool) {
 	first, last := s.Range()
 	for index := max(first, 1); index <= last; index++ {
