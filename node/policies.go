@@ -27,14 +27,14 @@ func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (api.PolicyCh
 	return n.changer.Judge(ctx, c, true)
 }
 
-// Definitions returns what exports the mesh's policies, topics and channels, and compares them with a file to apply.
+// Definitions returns the API for exporting the mesh's policies, topics and channels, and comparing them with a file.
 func (n *Node) Definitions() Definitions { return n.changer.Definitions() }
 
 // SetFilePolicies replaces the policies of this node's config file, all at once.
 func (n *Node) SetFilePolicies(rules []policy.Rule) { n.policies.SetFile(rules) }
 
-// mayCreate returns an error if no node has a topic and auto-create, max-topics or a restore forbid it. It waits until this node has
-// the policies of the mesh.
+// mayCreate returns an error if a topic is being restored, or if no node has it and auto-create or max-topics forbids
+// it. It waits until this node has the policies of the mesh.
 func (n *Node) mayCreate(topic string) error {
 	n.broker.AwaitSync()
 	if err := n.policies.CheckOpen(topic); err != nil {

@@ -67,7 +67,7 @@ func (m *marks) isOurs(mark string) bool {
 
 // owns reports whether an interrupted run of this restore has marked a topic as holding only restored messages.
 func (m *marks) owns(topic string) bool {
-	return m.hasMarker() || strings.HasPrefix(m.of(topic), m.closed+"/")
+	return m.hasMarker() || strings.HasPrefix(m.of(topic), m.closed+"/") // ID/NODES, for any number of nodes
 }
 
 // finished returns how many of the topics an interrupted restore has completed. A restore marks all topics as its own,
@@ -147,18 +147,19 @@ func (r *Restorer) openTopics(ctx context.Context) error {
 // preventOverflowDrops turns off drop-oldest for topics that would lose messages on being opened. That happens if a node
 // has accepted the batches that were planned for another.
 func (r *Restorer) preventOverflowDrops(ctx context.Context, pattern string) error {
-	for spared := true; spared; { // a report names only some topics
+	const firstNode = 0
+	for changed := true; changed; { // a preview names only some of the topics, so repeat it
 		var report api.PolicyChange
-		if err := r.post(ctx, 0, "/policy/preview", url.Values{"pattern": {pattern}, "action": {string(policy.Merge)}}, markChange(pattern, "").Body(), &report); err != nil {
+		if err := r.post(ctx, firstNode, "/policy/preview", url.Values{"pattern": {pattern}, "action": {string(policy.Merge)}}, markChange(pattern, "").Body(), &report); err != nil {
 			return err
 		}
-		spared = false
+		changed = false
 		for _, loss := range report.Losses {
 			for _, topic := range loss.Topics {
 				if loss.Setting != "max-depth" || r.plan.rules.Of(topic)[whenFull] == harmless[whenFull] {
 					continue
 				}
-				spared = true
+				changed = true
 				r.plan.turnOff(setting{topic, whenFull}, "drop-oldest")
 				if err := r.changePolicy(ctx, policy.Change{Verb: policy.Merge, Pattern: topic, Set: policy.Policy{whenFull: harmless[whenFull]}}); err != nil {
 					return err

@@ -30,7 +30,7 @@ func Mount(dir string, d Disk) (unmount func()) {
 
 // Mounted returns the simulated disk under a path, or nil if the disk is real.
 func Mounted(path string) Disk {
-	for below := ""; path != below; path, below = filepath.Dir(path), path {
+	for child := ""; path != child; path, child = filepath.Dir(path), path { // up to the root, which is its own parent
 		if d, ok := mounts.Load(path); ok {
 			return d.(Disk)
 		}

@@ -59,7 +59,8 @@ func (j *Journal) SetNote(topic, text string) {
 	t := j.Topic(Name{Topic: topic, Channel: noteMark})
 	defer t.lockToPropose()()
 	_, version := t.latestNote()
-	note := t.newCursor(text, 1)
+	const firstPosition = 1
+	note := t.newCursor(text, firstPosition)
 	note.created = version + 1
 	note.propose(cursorRecord{whole: true, next: note.next, created: note.created})
 	for _, c := range t.cursors {

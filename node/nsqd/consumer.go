@@ -65,8 +65,8 @@ func (s *consumer) String() string { return s.out.conn.RemoteAddr().String() }
 // Close closes the connection, because its channel is gone.
 func (s *consumer) Close() { s.out.conn.Close() }
 
-// Wake starts delivering, without blocking; calls may coalesce. While the connection's goroutine applies FINs or other
-// responses, it is left to deliver afterwards, which is cheaper than starting a goroutine.
+// Wake starts delivering, without blocking; calls may coalesce. If the connection's goroutine is in applyResponses,
+// Wake asks that goroutine to deliver afterwards, which is cheaper than starting another.
 func (s *consumer) Wake() {
 	if s.responding.Load() {
 		s.wakePending.Store(true)
@@ -139,7 +139,7 @@ func (s *consumer) deliver(batches int) bool {
 
 // deliverBatch takes the messages that the consumer may have and writes them at once; waiting for more would only delay them. It
 // holds the writer's lock meanwhile, so that no message can follow CLOSE_WAIT.
-func (s *consumer) deliverBatch(d *deliveryBuffer) bool {
+func (s *consumer) deliverBatch(d *deliveryBuffer) (delivered bool) {
 	s.out.Lock()
 	defer s.out.Unlock()
 	if s.out.closed {
@@ -154,8 +154,12 @@ func (s *consumer) deliverBatch(d *deliveryBuffer) bool {
 	b := d.frames[:0]
 	for i := range d.messages {
 		m := &d.messages[i]
-		direct := len(m.Body) >= directBody
-		if need := messageOverhead + len(m.Body); len(b) > 0 && len(b)+need > cap(b) && (!direct || len(b)+messageOverhead > cap(b)) {
+		direct := len(m.Body) >= directBody // a large body is written without being copied to b
+		need := messageOverhead
+		if !direct {
+			need += len(m.Body)
+		}
+		if len(b) > 0 && len(b)+need > cap(b) {
 			if s.out.write(b, false) != nil {
 				return false
 			}
@@ -206,7 +210,7 @@ func (c *conn) gatherResponse(k kind, text, delay []byte) error {
 	}
 	w.ids, w.kind = append(w.ids, id), k
 	if k == req {
-		limit := max(c.server.o.MaxReqTimeout, policy.LongestDefer) // the channel knows its own
+		limit := max(c.server.o.MaxReqTimeout, policy.LongestDefer) // the channel applies the exact limit
 		ms = min(max(ms, 0), limit.Milliseconds())                  // in milliseconds, because a large number overflows a Duration
 		w.delays = append(w.delays, time.Duration(ms)*time.Millisecond)
 	}
@@ -218,7 +222,8 @@ func appendResponseError(b []byte, k kind, id []byte, err error) []byte {
 	return appendFrame(b, frameError, string(kinds[k].failed)+" "+kinds[k].verb+" "+string(id)+" failed "+err.Error())
 }
 
-// applyResponses finishes, requeues or touches the gathered messages, and delivers if that made room. Answers come first.
+// applyResponses finishes, requeues or touches the gathered messages. If Wake was called meanwhile, it then sends the
+// pending answers and delivers more messages.
 func (c *conn) applyResponses() error {
 	w, s := c.work, &c.consumer
 	s.responding.Store(true)

@@ -131,7 +131,7 @@ func (r *reader) next(n int) (b []byte, own bool, err error) {
 	return b, false, nil
 }
 
-// readLong reads n bytes into an allocation of their own.
+// readLong reads n bytes into their own allocation. That grows as they arrive, because n is untrusted.
 func (r *reader) readLong(n int) ([]byte, error) {
 	if err := r.prepareRefill(); err != nil {
 		return nil, err
@@ -255,7 +255,7 @@ func (r *reader) prepareRead() error {
 	return nil
 }
 
-// setTimeout changes the timeout from now on.
+// setTimeout changes the timeout, and makes the next prepareRead start it afresh.
 func (r *reader) setTimeout(d time.Duration) {
 	r.timeout, r.renewed, r.heard = d, time.Time{}, true
 	r.setDeadline(time.Time{})
@@ -280,8 +280,8 @@ func (r *reader) read(b []byte) (int, error) {
 	return 0, io.ErrNoProgress
 }
 
-// prepareForLayer returns the input that is already buffered, and prepares for reading from a layer on top of the connection. From then on the
-// connection keeps its buffer, because only the layer knows when there is input.
+// prepareForLayer prepares for reading through TLS or compression, and returns the input that is already buffered. From
+// then on the connection keeps its buffer while it waits, because only that layer knows when there is input.
 func (r *reader) prepareForLayer() (early []byte) {
 	early, r.unread = bytes.Clone(r.unread), nil
 	if r.sharesBuffer() {
@@ -319,9 +319,9 @@ type coalescer struct {
 	bytes    int  // of the last read
 	ranOut   bool // the last read followed a wait that timed out
 
-	short  int       // commands in the read before the last, if its wait timed out too
-	window int       // most commands in one read of this period
-	until  time.Time // the end of the period
+	stalledAt int       // commands in the read before the last, if its wait timed out too
+	window    int       // most commands in one read of this period
+	until     time.Time // the end of the period
 }
 
 const (
@@ -341,13 +341,14 @@ func (c *coalescer) next(now func() time.Time) (bytes int) {
 	if c.useful >= leastCoalesced && c.commands > 0 && c.streams() {
 		n = min(c.allowed(now()), c.useful, mostCoalesced)
 	}
-	if n < leastCoalesced || c.commands >= 2*max(c.asked, leastCoalesced) { // a client that writes in batches needs no help
+	clientBatches := c.commands >= 2*max(c.asked, leastCoalesced) // far more arrived than the read waited for
+	if n < leastCoalesced || clientBatches {
 		n = 0
 	} else {
 		bytes = min(n*c.bytes/c.commands, sharedBuffer/2)
 	}
-	if c.short = 0; c.ranOut {
-		c.short = c.commands
+	if c.stalledAt = 0; c.ranOut {
+		c.stalledAt = c.commands
 	}
 	c.useful, c.asked, c.commands, c.ranOut = 0, n, 0, false
 	return bytes
@@ -362,7 +363,7 @@ func (c *coalescer) allowed(now time.Time) int {
 			c.until = now.Add(coalescePeriod)
 			return mostCoalesced
 		}
-	case c.ranOut && c.commands == c.short: // it has stopped at the same place twice, so it sends less than it used to
+	case c.ranOut && c.commands == c.stalledAt: // two waits timed out at this count, so it is the client's new limit
 		c.window = c.commands
 	default:
 		c.window = max(c.window, c.commands)

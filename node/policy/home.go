@@ -68,8 +68,9 @@ func (l Limits) Places() int { return max(l.KeyInFlight, 1) }
 
 // Homed reports whether one journal must store all publishes of the topic.
 func (l Limits) Homed() bool {
+	named, turnedOff := !l.Home.IsZero(), l.homeText == NoHome
 	asksForHome := l.homeText != "" || !l.Key.IsZero() || !l.Dedupe.IsZero()
-	return !l.Home.IsZero() || asksForHome && l.homeText != NoHome
+	return named || asksForHome && !turnedOff
 }
 
 // NamesNode reports whether the home is given as the name of this node, as a config file does it.
@@ -128,16 +129,18 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 	return AutoHome, replicas
 }
 
-// OpenWish returns the value to store in the setting home after a change, which leaves the choice to the mesh where it
-// can. It is the home that the user has named, or "" if other settings imply a suitable one, or else AutoHome.
+// OpenWish returns the value to store in the setting home after a change. Unlike HomeWish, it keeps a particular home
+// only if the policy names it. Otherwise it returns "" if the setting is not needed, or else AutoHome.
 func (r Rules) OpenWish(c Change) (wish string, replicas int) {
 	wish, replicas = r.HomeWish(c)
 	named := c.Apply(r.Of(c.Pattern))[HomeSetting]
 	if wish == "" || wish == named && wish != AutoHome {
 		return wish, replicas
 	}
-	without := r.With(c.Pattern, c.WithHome("").Apply(r.Of(c.Pattern))).ForPattern(c.Pattern)
-	if without.Homed() && (without.Home.IsZero() || named == "" && without.Home.Replicas == replicas) {
+	ifUnset := r.With(c.Pattern, c.WithHome("").Apply(r.Of(c.Pattern))).ForPattern(c.Pattern)
+	meshChooses := ifUnset.Home.IsZero()
+	inheritsFittingHome := named == "" && ifUnset.Home.Replicas == replicas
+	if ifUnset.Homed() && (meshChooses || inheritsFittingHome) {
 		return "", replicas
 	}
 	return AutoHome, replicas
@@ -157,7 +160,7 @@ func (c Change) WithHome(home string) Change {
 	return c
 }
 
-// replicasAsked returns the replicas that the rules ask for a topic, whatever its home has.
+// replicasAsked returns a topic's setting replicas. Limits.Replicas may differ, because a named home overrides it.
 func (r Rules) replicasAsked(topic string) int {
 	n, _ := strconv.Atoi(r.inForce(topic, "")[replicas].Value)
 	return max(n, 1)
@@ -174,13 +177,13 @@ func (r Rules) wrongHomes() (all []string) {
 			if !overlaps || isChannelPattern(other.Pattern) {
 				continue
 			}
-			set, asked := r.withoutInherited(name, "")[HomeSetting], r.replicasAsked(name)
-			if l := r.For(name); set.Value == NoHome && (!l.Key.IsZero() || !l.Dedupe.IsZero()) {
+			homeInForce, asked := r.withoutInherited(name, "")[HomeSetting], r.replicasAsked(name)
+			if l := r.For(name); homeInForce.Value == NoHome && (!l.Key.IsZero() || !l.Dedupe.IsZero()) {
 				all = append(all, name+" would have key or dedupe without a home; turn those off too")
 			}
-			if h := ParseHome(set.Value); !h.IsZero() && h.Replicas != asked {
+			if h := ParseHome(homeInForce.Value); !h.IsZero() && h.Replicas != asked {
 				all = append(all, fmt.Sprintf("%s would need replicas=%d, but the home that the policy for %s names has %d; "+
-					"set replicas in that policy first", name, asked, set.Pattern, h.Replicas))
+					"set replicas in that policy first", name, asked, homeInForce.Pattern, h.Replicas))
 			}
 		}
 	}
@@ -212,7 +215,7 @@ func (l *Limits) complete() {
 	}
 	if !l.Dedupe.IsZero() {
 		l.DedupeWindow = cmp.Or(l.DedupeWindow, defaultDedupeWindow)
-		if l.Retain > 0 || l.RetainBytes == 0 {
+		if limitedBySizeOnly := l.Retain <= 0 && l.RetainBytes != 0; !limitedBySizeOnly {
 			l.Retain = max(l.Retain, l.DedupeWindow)
 		}
 	}

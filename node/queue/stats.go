@@ -116,7 +116,7 @@ func (c *Channel) stats() api.Channel {
 		Paused:           c.pausedBy&paused != 0,
 		Keys:             q.order.Stats(c.counts.withoutKey),
 	}
-	s.Replicated = min(replicated, s.Depth+s.InFlight+s.Deferred) // a store goes on while the channel is locked
+	s.Replicated = min(replicated, s.Depth+s.InFlight+s.Deferred) // c.mu does not freeze the stores' counts
 	return s
 }
 
@@ -128,7 +128,7 @@ func (q *contents) lost() api.Lost {
 func (q *contents) volatile() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.countLoaded(selection{states: anyState, from: onlyFrom(q.disk)})
+	return q.countLoaded(selection{states: anyState, from: onlyFrom(q.disk)}) // q.disk stands for "no journal"
 }
 
 // replicatedIn counts the unfinished messages of a backlog if other nodes have replicas of it.
@@ -140,7 +140,8 @@ func replicatedIn(b Backlog) int64 {
 	return n.Waiting + n.Deferred + n.Lent
 }
 
-// oldestWaiting returns the earliest publish time among the first messages of all places, or 0 if none waits. q.mu is held.
+// oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if none
+// waits. q.mu is held.
 func (q *contents) oldestWaiting() int64 {
 	oldest := message.Earlier(q.memory.oldest(), q.order.Oldest())
 	oldest = message.Earlier(oldest, q.quarantined().memory.oldest())
@@ -211,7 +212,7 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 // alwaysMoved is the hash of a topic that counts as changed each time.
 const alwaysMoved = 0
 
-// statsHash returns a hash of the topic's counters.
+// statsHash returns a hash of the topic's counters, or alwaysMoved while it has latencies, which change as they age.
 func (t *Topic) statsHash() uint64 {
 	hash := mixHash(mixHash(1, t.messages.Load()), uint64(t.depth()))
 	hash = mixHash(mixHash(hash, t.refusals.Load()), uint64(t.queue.lost().Total()))
@@ -245,7 +246,7 @@ func (c *Channel) statsHash(hash uint64) uint64 {
 		uint64(c.pausedBy), uint64(q.depth()), uint64(q.inFlight.count), c.counts.relayed, uint64(len(c.consumers)),
 		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())),
 		uint64(q.order.Parked()),
-		uint64(q.oldestWaiting()), // a journal may find it later
+		uint64(q.oldestWaiting()), // may change by itself, once a journal has read that message from disk
 	} {
 		hash = mixHash(hash, n)
 	}

@@ -66,16 +66,17 @@ func (r *Registry) SetDeclined(topic, channel string, declined bool) {
 		// The stamp is no newer than it must be, so that the next create wins even on a node that has not seen this entry.
 		s := r.index.state(topic)
 		create, _ := s.intent(Create, channel)
-		stamp := later(later(create.Stamp, s.deletes.latest(channel)), Stamp{Node: r.own.owner})
+		oldestValid := Stamp{Node: r.own.owner}
+		stamp := later(later(create.Stamp, s.deletes.latest(channel)), oldestValid)
 		r.putStamped(k, stamped{stamp: stamp}, noExpiry)
 	} else {
 		r.remove(k)
-		r.index.nameAppeared(topic, channel)
+		r.index.nameAppeared(topic, channel) // this node may have to create the channel now
 	}
 }
 
-// MayBeDeclined reports whether some node has deleted a channel for itself alone (see SetDeclined), or may have: it is
-// down, or its document is unknown.
+// MayBeDeclined reports whether some node has deleted a channel for itself alone (see SetDeclined). It is also true if
+// that cannot be known: a node with the topic is down, or a member's document has not arrived.
 func (r *Registry) MayBeDeclined(topic, channel string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

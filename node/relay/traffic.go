@@ -64,7 +64,6 @@ func (r *Relay) Stats() []Traffic {
 	return all
 }
 
-// forgetGone drops the counters of channels and nodes that are gone.
 func (r *Relay) forgetGone() {
 	r.traffic.mu.Lock()
 	defer r.traffic.mu.Unlock()

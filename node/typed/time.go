@@ -23,7 +23,7 @@ func Time(text string, now time.Time) (time.Time, error) {
 	return p.Time, err
 }
 
-// parseMoment parses a relative or an absolute time.
+// parseMoment parses a relative or an absolute time. One in the future, such as "in 2h", becomes an absolute Point.
 func parseMoment(text string, now time.Time) (Point, error) {
 	text = tidy(text)
 	ago, err := parseRelative(text)
@@ -42,15 +42,16 @@ func parseRelative(text string) (time.Duration, error) {
 		return 0, nil
 	}
 	parts := distanceForm.FindStringSubmatch(text)
-	d, err := Duration(parts[2])
+	prefix, amount, saysAgo := parts[1], parts[2], parts[3] != ""
+	d, err := Duration(amount)
 	switch {
 	case err != nil:
 		return 0, err
-	case d < 0, parts[1] != "" && parts[3] != "":
+	case d < 0, prefix != "" && saysAgo:
 		return 0, errTime
-	case parts[1] == "+":
+	case prefix == "+":
 		return 0, errPlus
-	case strings.EqualFold(parts[1], "in "):
+	case strings.EqualFold(prefix, "in "):
 		return -d, nil
 	}
 	return d, nil
@@ -136,7 +137,8 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 	if parts == nil {
 		return nil, errTime
 	}
-	offset, _ := time.ParseDuration(parts[1] + parts[2] + "h0" + parts[3] + "m")
+	sign, hours, minutes := parts[1], parts[2], parts[3]
+	offset, _ := time.ParseDuration(sign + hours + "h0" + minutes + "m") // the 0 allows for empty minutes
 	if offset.Abs() >= day {
 		return nil, errTime
 	}

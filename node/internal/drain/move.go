@@ -20,7 +20,7 @@ func (d *Drainer) transferAll(ctx context.Context, inFlight bool) error {
 	var failed error
 	for _, t := range d.topics() {
 		if err := d.moveLogs(ctx, t); err != nil {
-			if failed == nil || errors.Is(failed, transfer.ErrNoTarget) {
+			if failed == nil || errors.Is(failed, transfer.ErrNoTarget) { // the caller may ignore ErrNoTarget
 				failed = fmt.Errorf("move topic %s: %w", t.Name(), err)
 			}
 			if d.movesLogs(t) { // they must not go channel by channel instead
@@ -33,7 +33,7 @@ func (d *Drainer) transferAll(ctx context.Context, inFlight bool) error {
 				_, err = ch.Transfer(d.send(ctx, transfer.Batch{Topic: t.Name(), Channel: ch.Name()}), inFlight)
 			}
 		}
-		if err != nil && !errors.Is(err, queue.ErrExiting) { // it was deleted meanwhile
+		if err != nil && !errors.Is(err, queue.ErrExiting) { // a queue that was deleted meanwhile is no failure
 			failed = fmt.Errorf("transfer topic %s: %w", t.Name(), err)
 		}
 	}
@@ -47,8 +47,8 @@ func (d *Drainer) topics() []*queue.Topic {
 	})
 }
 
-// movesLogs reports whether a topic is drained by copying its journal contents with the channels' positions. Otherwise
-// its messages go channel by channel.
+// movesLogs reports whether a topic is drained by copying its journal contents with the channels' positions. Otherwise,
+// as for any memory topic (safety 0), its messages go channel by channel.
 func (d *Drainer) movesLogs(t *queue.Topic) bool { return t.Safety() > 0 && d.node.Mover.Available() }
 
 // moveLogs moves a topic's journal contents, with the channels' positions, to other nodes. If that way is not open it
@@ -73,7 +73,7 @@ func (d *Drainer) send(ctx context.Context, b transfer.Batch) func([]message.Mes
 			d.count(move.Moved{History: int64(len(batch))})
 		case r.Fate == transfer.Stored:
 			d.count(move.Moved{To: r.Node.Name, Unfinished: int64(len(batch))})
-		case r.Tried > 0:
+		case r.Tried > 0: // some node was asked, so the error can name it
 			return fmt.Errorf("%s: %w", r.Node.Name, r.Err)
 		}
 		return r.Err

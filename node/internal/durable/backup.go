@@ -15,7 +15,7 @@ import (
 // after they are copied and before the originals go. Dead letters and a user's moves to another topic need not count.
 func (js *Journals) Moves() uint64 { return js.moves.Load() }
 
-// HasLocal reports whether a journal that only this node has holds a topic.
+// HasLocal reports whether any unreplicated journal of this node holds a topic.
 func (js *Journals) HasLocal() bool {
 	for j := range js.local {
 		if len(j.Topics()) > 0 {
@@ -47,7 +47,8 @@ func (js *Journals) Streams() (all []backup.Stream, leads []string) {
 	return all, leads
 }
 
-// appendStream adds a log to the list for a backup, unless it is the incomplete copy of a move or a handover.
+// appendStream adds a log to the list for a backup. During a handover (mark) or a move (stage), it leaves out the
+// incomplete copy, and flags the original as Moving. hold names the snapshot to read from, if any.
 func (j *openJournal) appendStream(all []backup.Stream, name journal.Name, stage journal.Stage, last uint64, hold string) []backup.Stream {
 	mark := markIn(j.Journal, name.Topic)
 	if mark == Copy || stage == journal.Arriving {
@@ -62,7 +63,7 @@ func (j *openJournal) appendStream(all []backup.Stream, name journal.Name, stage
 func (js *Journals) ReadStream(s backup.Stream, first uint64, bytes int) (page backup.Page, err error) {
 	name := journal.ParseName(s.Name)
 	page.Topic, page.Next = name.Topic, s.Last+1
-	if s.Hold != "" {
+	if s.Hold != "" { // read from the snapshot that is held for this backup
 		err = errNotHeld
 		if t := js.Holds.find(s); t != nil {
 			err = fillPage(&page, t, kindOf(name) == shared, first, bytes)
@@ -88,9 +89,9 @@ type readable interface {
 	ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error)
 }
 
-// fillPage adds the messages from first up to page.Next, and lowers page.Next if they exceed bytes. shared says that the
-// stream is for all channels; only there do unreleased messages count as waiting in the topic.
-func fillPage(page *backup.Page, t readable, shared bool, first uint64, bytes int) error {
+// fillPage adds the messages from first up to page.Next, and lowers page.Next if they exceed bytes. In a stream for all
+// channels, the messages that are not yet released to the channels count as waiting in the topic.
+func fillPage(page *backup.Page, t readable, forAllChannels bool, first uint64, bytes int) error {
 	positions := t.CompactPlaces() // before the messages are read: what channels need only shrinks, so nothing is missed
 	if positions.InDoubt {
 		return queue.ErrNoQuorum
@@ -107,13 +108,13 @@ func fillPage(page *backup.Page, t readable, shared bool, first uint64, bytes in
 				return nil
 			}
 			r := backupRecord(&batch[i], next, &positions, channels)
-			r.Waiting = shared && next > positions.Released
+			r.Waiting = forAllChannels && next > positions.Released
 			if r.Waiting || r.Retained || len(r.Channels) > 0 {
 				page.Records = append(page.Records, r)
 			}
 			bytes -= r.Size()
 		}
-		next++
+		next++ // past the batch's last message
 	}
 	return nil
 }

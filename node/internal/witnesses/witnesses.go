@@ -95,7 +95,6 @@ func (w *Witnesses) gather(batch []byte) (due bool) {
 	return due
 }
 
-// flush sends the buffered audit events to the neighbours that keep copies.
 func (w *Witnesses) flush() {
 	w.mu.Lock()
 	batch := w.gathered
