@@ -45,13 +45,13 @@ func (s *Safeties) homeStatus(topic string) (status api.Home) {
 	return status
 }
 
-// homeOf returns the state of a home, or nil if there is none.
+// homeOf returns the state of a topic's home, which is the node or replicated journal that stores it, or nil for none.
 func (s *Safeties) homeOf(h policy.Home) *Home {
 	const replace = "; if it is gone for good, set home=auto in the policy"
 	if h.IsZero() {
 		return nil
 	}
-	if h.Replicas == 1 {
+	if h.Replicas == 1 { // h.ID names a node, not a journal
 		switch m := s.members.named(h.ID); {
 		case m == nil && len(s.members) == 1 && s.members[0].ID == "": // a node without gossip does not say its id
 			return &Home{Node: s.members[0].Name}

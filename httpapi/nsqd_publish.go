@@ -49,7 +49,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 		ms, err := strconv.ParseInt(text, 10, 64)
 		limit := a.Limits.MaxReqTimeout
 		if p := topic.Policy(); p != nil {
-			limit = max(limit, p.DeferLimit(limit))
+			limit = max(limit, p.DeferLimit(limit)) // a lower max-defer is enforced by the publish itself
 		}
 		if err != nil || ms < 0 || ms > limit.Milliseconds() {
 			return nil, errInvalidDefer
@@ -137,7 +137,6 @@ func (a *Nsqd) isBinary(q *params) bool {
 	return true
 }
 
-// appendLines appends a message for every line that is not empty.
 func appendLines(batch []message.Message, body string, maxMsgSize int64) ([]message.Message, error) {
 	for line := range strings.SplitSeq(body, "\n") {
 		if int64(len(line)) > maxMsgSize {

@@ -16,7 +16,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// parseAction reads an action from the request's form or query.
 func parseAction(req *http.Request) admin.Action {
 	a := admin.Action{
 		Kind: admin.Kind(req.PathValue("kind")), Topic: strings.TrimSpace(req.FormValue("topic")), Channel: strings.TrimSpace(req.FormValue("channel")),
@@ -35,7 +34,7 @@ func parseAction(req *http.Request) admin.Action {
 
 // parseDelay reads a duration or, as /pub does, a number of milliseconds. It returns -1 for any other text, which the action refuses.
 func parseDelay(text string) time.Duration {
-	for _, form := range []string{text, "0" + text + "ms"} {
+	for _, form := range []string{text, "0" + text + "ms"} { // the 0 makes an empty field mean no delay
 		if d, err := typed.Duration(form); err == nil {
 			return d
 		}
@@ -84,7 +83,6 @@ type choice struct {
 	Chosen      bool
 }
 
-// showConfirmation shows the confirmation page for the requested action.
 func (p *Pages) showConfirmation(v *visit) error { return p.confirm(v, parseAction(v.req), "") }
 
 // confirm shows the confirmation page of an action. problem describes the error in the previously submitted fields, if any.
@@ -99,7 +97,10 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 		return fmt.Errorf("this address does not name the right topic, channel or node for the action %s: %w", a.Kind, admin.ErrNotFound)
 	}
 	form := confirmation{Action: a, Problem: problem, Back: p.cameFrom(v, a)}
-	err := p.prepare(v, &form)
+	err := p.loadSubject(v, &form)
+	if err == nil {
+		err = p.loadChoices(v, &form)
+	}
 	if err == nil && problem == "" {
 		// A form that is not filled in has no plan, and its error is shown when it is sent.
 		if r, err := p.Admin.Preview(v.ctx(), form.Action); err == nil {
@@ -149,11 +150,10 @@ func (p *Pages) needsConsent(req *http.Request, a admin.Action) (bool, error) {
 	return err == nil && len(r.Plan.Warnings()) > 0, err
 }
 
-// prepare loads the details of the action's subject and the available choices.
-func (p *Pages) prepare(v *visit, form *confirmation) (err error) {
-	creates := form.Kind == admin.CreateTopic || form.Kind == admin.CreateChannel
+// loadSubject adds the details of the channel, topic or node that the action concerns to the form.
+func (p *Pages) loadSubject(v *visit, form *confirmation) (err error) {
 	switch {
-	case creates:
+	case form.Kind == admin.CreateTopic, form.Kind == admin.CreateChannel: // there is nothing to load yet
 	case form.Channel != "":
 		if form.OfChannel, err = p.Admin.Channel(v.ctx(), form.Topic, form.Channel); err != nil {
 			return err
@@ -172,11 +172,17 @@ func (p *Pages) prepare(v *visit, form *confirmation) (err error) {
 			return err
 		}
 	}
+	return nil
+}
+
+// loadChoices adds what the user can choose from to a form whose subject is loaded.
+func (p *Pages) loadChoices(v *visit, form *confirmation) error {
 	switch form.Kind {
 	case admin.CreateTopic, admin.CreateChannel, admin.Publish:
 		chosen := cmp.Or(strings.Join(form.Nodes, ""), p.Name)
 		for _, n := range v.mesh.Nodes {
-			if has := creates || len(form.OfTopic.Nodes) == 0 || slices.Contains(form.OfTopic.Nodes, n.Name); has && n.Answers {
+			anyNodeWillDo := form.Kind != admin.Publish || len(form.OfTopic.Nodes) == 0
+			if (anyNodeWillDo || slices.Contains(form.OfTopic.Nodes, n.Name)) && n.Answers {
 				form.Choices = append(form.Choices, choice{n.Name, n.Name, n.Name == chosen})
 			}
 		}
@@ -214,13 +220,13 @@ func (p *Pages) cameFrom(v *visit, a admin.Action) string {
 
 // explain says why the user is refused.
 func (v *visit) explain(err error) string {
-	r, known := errors.AsType[*access.Refusal](err)
+	r, namesRight := errors.AsType[*access.Refusal](err)
 	switch {
 	case errors.Is(err, admin.ErrTLSRequired):
 		return "This node requires TLS, so it handles messages only over HTTPS. Give the web UI a certificate with --admin-tls-cert."
-	case !known, v.ReadOnly && r.Need.Rights != access.View:
+	case !namesRight, v.ReadOnly && r.Need.Rights != access.View:
 		return "Actions and messages are turned off on this node (--admin-read-only)."
-	case v.Open && v.User.Role == access.Admin:
+	case v.Open && v.User.Role == access.Admin: // the pages have no login, and even the admin role is not enough
 		return "This node checks its clients or keeps its own ports private, and these pages have no login. Give them users with --auth-file."
 	case v.User.Name == "" || v.User.Role == access.Nobody:
 		return fmt.Sprintf("This needs the role %s, or %s.", r.Need.Rights.Role(), r.Need)
@@ -301,7 +307,7 @@ func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar 
 	if q.Paused > 0 {
 		add(admin.UnpauseTopic, admin.UnpauseChannel, "Unpause", false)
 	}
-	if q.Paused < len(q.Nodes) || q.Paused == 0 {
+	if q.Paused < len(q.Nodes) || q.Paused == 0 { // Paused counts nodes, and a queue may be on none
 		add(admin.PauseTopic, admin.PauseChannel, "Pause", false)
 	}
 	if q.InFlight > 0 {

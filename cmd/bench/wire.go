@@ -79,7 +79,6 @@ func (c *benchConn) identify(identity, token string) error {
 	return err
 }
 
-// roundTrip sends a command and waits for its answer.
 func (c *benchConn) roundTrip(command []byte) ([]byte, error) {
 	_ = c.SetDeadline(time.Now().Add(dialTimeout))
 	defer c.SetDeadline(time.Time{})
@@ -99,7 +98,6 @@ func (c *benchConn) subscribe(topic, channel string) error {
 	return err
 }
 
-// ready sends RDY with n, capped at the server's maximum.
 func (c *benchConn) ready(n int) error {
 	_, err := fmt.Fprintf(c, "RDY %d\n", min(n, c.maxRdy))
 	return explainConnError(err)
@@ -184,7 +182,6 @@ func explainConnError(err error) error {
 
 // The commands.
 
-// appendBody appends a body, prefixed with its size.
 func appendBody(b []byte, body string) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(body))), body...)
 }
@@ -211,7 +208,6 @@ func appendFin(b, message []byte) []byte {
 	return append(b, '\n')
 }
 
-// benchBody returns a body of size letters.
 func benchBody(size int) string {
 	const letters = "abcdefghijklmnopqrstuvwxyz"
 	return strings.Repeat(letters, size/len(letters)+1)[:size]

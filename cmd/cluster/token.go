@@ -89,7 +89,8 @@ func (g guardedConn) Configure(config *nsq.Config) {
 func (c *Cluster) trustsWithToken(ctx context.Context, address string) bool {
 	named := func(given string) bool { u, err := BaseURL(given); return err == nil && u.Host == address }
 	isLiveMember := func() bool { live, _ := c.API.members.Load(address); return live == true }
-	if len(c.Named) > 0 || slices.ContainsFunc(c.Lookupds, named) || isLiveMember() {
+	usesOnlyNamedNodes := len(c.Named) > 0
+	if usesOnlyNamedNodes || slices.ContainsFunc(c.Lookupds, named) || isLiveMember() {
 		return true
 	}
 	sawStock, sawNsqmesh := false, false

@@ -23,7 +23,6 @@ func (s *scrape) disk(d api.Disk) map[string]api.TopicDisk {
 	return byTopic
 }
 
-// topicDisk sends the disk usage of a topic, unless it is zero.
 func (s *scrape) topicDisk(t api.TopicDisk) {
 	if t.Bytes() == 0 {
 		return

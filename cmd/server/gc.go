@@ -54,7 +54,7 @@ func (g *gcTuner) onOverflow(begins bool) {
 	}
 }
 
-// run adjusts GOGC until ctx ends.
+// run adjusts GOGC until ctx ends, unless the user has configured the collector.
 func (g *gcTuner) run(ctx context.Context) error {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
 		g.signalCollections(ctx)
@@ -102,6 +102,7 @@ func (g *gcTuner) tune(ctx context.Context) {
 // bounds that depend on the live heap. While a queue overflows to disk, the upper bound is lower, to save memory.
 func gcPercent(live, allocated uint64, overflows bool) int {
 	live = max(live, smallestHeap)
+	// Go's default allows as much garbage as live heap. A quiet node gets up to 60% less, and a busy one gets more.
 	minGarbage, maxGarbage := live-min(live*3/5, quietSaving), live+busyGarbage
 	if overflows {
 		maxGarbage = max(live/5, busyGarbage)
@@ -128,5 +129,5 @@ type heapReading struct {
 func readHeap() heapReading {
 	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(s)
-	return heapReading{s[0].Value.Uint64() + s[1].Value.Uint64(), s[2].Value.Uint64()}
+	return heapReading{live: s[0].Value.Uint64() + s[1].Value.Uint64(), allocated: s[2].Value.Uint64()}
 }

@@ -36,7 +36,6 @@ func (l *lifecycle) onStop(name string, stop func()) {
 	})
 }
 
-// onStopErr is like onStop, for a stop function that can fail.
 func (l *lifecycle) onStopErr(name string, stop func() error) {
 	l.stops = append(l.stops, namedStop{name, stop})
 }
@@ -72,7 +71,6 @@ func (l *lifecycle) run(name string, run func(context.Context) error) {
 	})
 }
 
-// onSignal calls f after each signal.
 func (l *lifecycle) onSignal(name string, signal <-chan struct{}, f func()) {
 	l.run(name, func(ctx context.Context) error {
 		for sleep.Until(ctx, signal) {

@@ -46,7 +46,7 @@ func awaitSafety(ctx context.Context, c *cluster.Cluster, std cli.Stdio, pattern
 			return nil
 		}
 		progress := moving.String()
-		advanced := progress != lastProgress && moving.Remaining > 0
+		advanced := progress != lastProgress && moving.Remaining > 0 // at 0, the text only names an obstacle
 		if lastProgress == "" || advanced {
 			lastProgress, changedAt = progress, time.Now()
 		}
