@@ -18,7 +18,7 @@ const (
 // nodes that start later.
 type lastRun struct {
 	generation uint64 // rises with each start of the member; 0 if it is unknown
-	left       bool   // the member was stopped in order
+	left       bool   // the member stopped cleanly
 	empty      bool   // and holds nothing that the mesh would miss
 	confirmed  bool   // by the state, and not only by the members' file
 }
@@ -44,13 +44,13 @@ func (n *node) Expect(id string, since time.Time) {
 	}
 }
 
-// SetLastRun records what the state says about a missing member: its generation, whether it was stopped in order, and whether it then
-// held nothing. A member that left empty is not looked for, and is forgotten after ten minutes.
+// SetLastRun records what the registry says about a missing member: its generation, whether it stopped cleanly, and
+// whether it then held nothing. A member that left empty is not looked for, and is forgotten after ten minutes.
 func (n *node) SetLastRun(id string, generation uint64, left, empty bool) {
 	n.table.setLastRun(id, lastRun{generation: generation, left: left, empty: empty, confirmed: true})
 }
 
-// LastRun reports whether a member was stopped in order, and whether it then held nothing.
+// LastRun reports whether a member stopped cleanly, and whether it then held nothing.
 func (n *node) LastRun(id string) (left, empty bool) {
 	member, _ := n.table.member(id)
 	return member.Status == Left, member.Empty
@@ -139,7 +139,7 @@ func (t *table) expireAbsent(now time.Time) (gone []departure) {
 		due := r.since.Add(forgetAfter)
 		if liveNames[r.shown.name] {
 			due = r.since.Add(replaceAfter)
-		} else if r.lastRun.empty {
+		} else if r.lastRun.empty { // it held nothing when it stopped
 			due = r.since.Add(forgetEmptyAfter)
 		}
 		switch {
@@ -149,7 +149,8 @@ func (t *table) expireAbsent(now time.Time) (gone []departure) {
 			if due.Before(t.nextExpiry) {
 				t.nextExpiry = due
 			}
-		case r.lastRun.empty && !r.lastRun.confirmed: // it may have run again while this node was down, so the others are not told
+		case r.lastRun.empty && !r.lastRun.confirmed:
+			// Only the saved list says so. The member may have run again since, so the other nodes are not told.
 			t.remove(r)
 		default:
 			gone = append(gone, departure{id: r.id, generation: r.lastRun.generation})

@@ -53,7 +53,7 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	case peer.instance == hs.mine.instance: // this node dialled itself: it now has another member's old address
 		_ = conn.Close()
 		return
-	case hs.isRival(peer.hello):
+	case hs.isRival(peer.hello): // another process has this node's name or id
 		_ = conn.Close()
 		_ = k.resolveRival(membership, hs.mine, peer.hello, peer.link.String())
 		return

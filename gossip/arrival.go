@@ -74,7 +74,6 @@ func (a *arrival) record(addr netip.AddrPort, result attempt) {
 	}
 }
 
-// refusal returns an error if a live node has turned this one away.
 func (a *arrival) refusal() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -146,11 +145,14 @@ func (j *joiner) decideIfFirst(addresses []netip.AddrPort) {
 	a.done.Store(true)
 }
 
-// expects reports whether this node may join the mesh of a peer. A new node with seeds joins an established mesh only if
-// a seed belongs to it: an unrelated mesh may have this node's address among its own seeds.
+// expects reports whether this node may join the mesh of a peer. A new node with seeds joins an established mesh only
+// through a seed or a member that it knows: an unrelated mesh may have this node's address among its own seeds.
 func (n *node) expects(peer meta) bool {
 	isNew := !n.identity.hasMesh() && len(n.cfg.Seeds) > 0
-	if !isNew || !peer.mesh.final || n.arrival.isSeed.Load() || n.arrival.invited.Load() == peer.mesh.number {
+	if !isNew || !peer.mesh.final || n.arrival.isSeed.Load() {
+		return true
+	}
+	if n.arrival.invited.Load() == peer.mesh.number { // this node has itself dialled that mesh
 		return true
 	}
 	_, known := n.table.member(peer.id)

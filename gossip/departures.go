@@ -128,7 +128,7 @@ func (t *table) departures() (list []departure) {
 	defer t.mu.Unlock()
 	now := time.Now()
 	for id, f := range t.forgotten {
-		if t.forgottenLocked(id) {
+		if t.forgottenLocked(id) { // false while the member counts as alive
 			list = append(list, departure{id: id, generation: f.generation, age: now.Sub(f.at)})
 		}
 	}

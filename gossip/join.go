@@ -47,15 +47,15 @@ func (j *joiner) joinLoop(ctx context.Context, ms *membership) {
 		allFound := j.census.complete && (len(unmetSeeds) == 0 || time.Since(j.started) > recentlyMissing)
 		j.finalizeMeshID(allFound)
 		j.probeListedDead(ms)
-		next := time.After(jitter(j.pause(len(unmetSeeds) > 0)))
+		nextRound := time.After(jitter(j.pause(len(unmetSeeds) > 0)))
 		j.joinAll(ms, append(j.census.pick(unmetSeeds, j.table.countReachable()), j.pickInformant()...))
 		j.decideIfFirst(addresses)
 		j.membersFile.saveIfDue(j.node)
 		select {
 		case <-ctx.Done():
-		case <-j.wakeJoiner: // changes come in bursts
+		case <-j.wakeJoiner: // changes come in bursts, so wait for the rest, and longer in a large mesh
 			sleep.For(ctx, j.profile.rejoin/10+j.pace(joinPace))
-		case <-next:
+		case <-nextRound:
 		}
 		j.waitSlack(ctx, time.Now(), func() bool { return !j.isLarge() }) // a large mesh pauses longer while answers are late
 	}
@@ -78,7 +78,9 @@ func (j *joiner) pause(unmetSeeds bool) time.Duration {
 	switch {
 	case j.hurried():
 		return hurriedRetry
-	case unmetSeeds, !j.arrival.done.Load(), !j.census.complete, j.census.hasUnmetRun(0):
+	case unmetSeeds, !j.arrival.done.Load(), !j.census.complete:
+		return j.profile.rejoin
+	case j.census.hasUnmetRun(0): // an absent member has lately restarted
 		return j.profile.rejoin
 	case alone && len(j.cfg.Seeds)+len(j.census.old) > 0: // seeds may resolve to more the next time
 		return j.profile.rejoin
@@ -133,8 +135,8 @@ func (j *joiner) joinAll(ms *membership, targets []target) {
 	}
 }
 
-// join exchanges members with one address. If both sides had counted each other as dead, each refutes that only after it has
-// received it, so a second exchange may be needed.
+// join exchanges member lists with one address. If both nodes count each other as dead, the first exchange only tells
+// each that it was declared dead, and a second one carries their refutations.
 func (j *joiner) join(ms *membership, addr netip.AddrPort, id string) (answered bool) {
 	name := addr.String()
 	if id != "" {

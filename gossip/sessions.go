@@ -54,7 +54,6 @@ type sessions struct {
 	open map[*session]credential
 }
 
-// check returns an error if a credential is not valid any more.
 func (ss *sessions) check(c credential) error {
 	if c.certified != nil && ss.tls.VerifyConnection != nil {
 		if err := ss.tls.VerifyConnection(*c.certified); err != nil {
@@ -113,7 +112,6 @@ func (ss *sessions) outdated() map[string][]*session {
 	return byPeer
 }
 
-// idsWith returns the ids of all sessions with a peer, one after another.
 func (ss *sessions) idsWith(peer string) (ids []byte) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

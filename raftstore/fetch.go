@@ -135,7 +135,8 @@ func (g *group) offer(server string, req *raft.InstallSnapshotRequest, resp *raf
 		return err
 	}
 	defer func() { _ = d.Close() }()
-	for _, err = io.Copy(d, snapshot); err == nil; {
+	_, err = io.Copy(d, snapshot)
+	for err == nil {
 		var answer dialogueMessage
 		switch answer, err = d.receive(); {
 		case err != nil:
@@ -174,7 +175,8 @@ func (g *group) serveDialogue(conn net.Conn) error {
 	return d.send(dialogueMessage{Installed: resp})
 }
 
-// adopt fetches the data of an offered snapshot, and then passes it to raft as if the leader had sent it.
+// adopt installs a snapshot that the leader offers. The state machine fetches the data that it lacks and builds a local
+// snapshot of the same state, which raft then gets as if the leader had sent it.
 func (g *group) adopt(d *dialogue, req raft.InstallSnapshotRequest, offered io.Reader) (resp *raft.InstallSnapshotResponse, err error) {
 	switch {
 	case req.LastLogIndex < g.applied():
@@ -185,12 +187,12 @@ func (g *group) adopt(d *dialogue, req raft.InstallSnapshotRequest, offered io.R
 	fetch := func(request []byte) (io.Reader, error) {
 		return spaceCheckReader{d, g.o.Room}, d.send(dialogueMessage{Request: request})
 	}
-	err = g.o.Machine.Adopt(req.LastLogIndex, offered, fetch, func(own []byte) error {
-		req.Size = int64(len(own))
+	err = g.o.Machine.Adopt(req.LastLogIndex, offered, fetch, func(localSnapshot []byte) error {
+		req.Size = int64(len(localSnapshot))
 		answers := make(chan raft.RPCResponse, 1)
 		for requests := g.transport.requests; ; requests = nil { // nil, so that the request is sent once
 			select {
-			case requests <- raft.RPC{Command: &req, Reader: bytes.NewReader(own), RespChan: answers}:
+			case requests <- raft.RPC{Command: &req, Reader: bytes.NewReader(localSnapshot), RespChan: answers}:
 			case answer := <-answers:
 				resp, _ = answer.Response.(*raft.InstallSnapshotResponse)
 				return answer.Error

@@ -51,10 +51,11 @@ func checkOrder(b *bbolt.Bucket) error {
 	})
 }
 
-// checkMetas checks the first two pages. bbolt takes damage to one for a torn write and goes back a transaction, which may have been a
-// vote. Each lies within one sector, so no write tears it.
+// checkMetas verifies the checksums of bbolt's two meta pages. bbolt treats a bad one as a torn write and silently
+// rolls back a transaction, which could undo a Raft vote. A meta record fits into one sector and cannot be torn, so a
+// bad checksum means damage.
 func checkMetas(path string, pageSize int64) error {
-	const pageHead, summed = 16, 56
+	const pageHead, summed = 16, 56              // bytes of the page header, and of the fields before the checksum
 	f, err := files.OS{}.Open(path, os.O_RDONLY) // as bbolt does
 	if err != nil {
 		return err

@@ -28,11 +28,13 @@ type earlyRequest struct {
 	done chan struct{}
 }
 
-// sendEarly sends an entry of Member.Append, which the leader is about to write, to the followers that wait for it.
+// sendEarly sends an entry of Member.Append to the followers that are up to date, before the leader has written it.
+// Their disk syncs then overlap with the leader's.
 func (t *transport) sendEarly(r *raft.Raft, l *raft.Log) {
 	for _, to := range t.group.servers() {
 		p := t.progress(to.ID, l.Term)
-		if p.matched != l.Index-1 || !p.logIsPrefix || p.refuses || time.Now().Before(p.delayedUntil) {
+		upToDate := p.matched == l.Index-1 && p.logIsPrefix
+		if !upToDate || p.refuses || time.Now().Before(p.delayedUntil) {
 			continue
 		}
 		e := &earlyRequest{done: make(chan struct{}), req: raft.AppendEntriesRequest{
@@ -63,9 +65,10 @@ func (t *transport) takeEarly(id raft.ServerID, req *raft.AppendEntriesRequest) 
 	return e
 }
 
-// mayDelay reports whether a quorum had the entries of req before this follower answered, so its next ones may wait.
+// mayDelay reports whether a follower's next entries may wait to be batched, which saves disk syncs. They may if a
+// quorum had the entries of req before this follower answered, unless it is catching up or might fall behind.
 func (t *transport) mayDelay(id raft.ServerID, req *raft.AppendEntriesRequest) bool {
-	if len(req.Entries) == 0 || !isAppended(req.Entries[len(req.Entries)-1]) {
+	if len(req.Entries) == 0 || !isAppended(req.Entries[len(req.Entries)-1]) { // not fresh from Member.Append
 		return false
 	}
 	if sizeOf(req.Entries) >= maxDelayedBytes || t.progress(id, req.Term).matched != req.PrevLogEntry {
