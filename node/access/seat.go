@@ -53,7 +53,6 @@ type seats struct {
 	taken map[string]int
 }
 
-// take counts one more connection for a user, unless she has reached max-connections.
 func (s *seats) take(p *Principal) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

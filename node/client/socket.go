@@ -40,7 +40,6 @@ func openSocket(ctx context.Context, open Dialer, address string, config *nsq.Co
 	return &socket{Conn: c}, nil
 }
 
-// setReadTimeout sets the read deadline to d from now, and remembers d for Read.
 func (s *socket) setReadTimeout(d time.Duration) {
 	s.readTimeout.Store(int64(d))
 	_ = s.SetReadDeadline(time.Now().Add(d))

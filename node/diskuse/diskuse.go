@@ -39,7 +39,7 @@ func MeasureOn(system files.System, dir, topic string, own, replicas []map[strin
 		return api.Disk{}, err
 	}
 	m := measure{topics: map[string]*api.TopicDisk{}}
-	if e, err := disk.Usage(dir + followLink); err == nil {
+	if e, err := disk.Usage(dir + followLink); err == nil { // the directory itself, without its files
 		m.rest.Other = e.Size
 	}
 	queues := map[string]int64{}

@@ -67,27 +67,27 @@ func (c *Cursor) ReadAside(numbers []uint64, maxBytes int) (batch []message.Mess
 func (c *Cursor) LendAside(numbers []uint64, batch []message.Message) ([]message.Message, bool) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	gone, published := make([]change, len(batch)), make(map[message.ID]int64, len(batch))
+	removals, timestampOf := make([]change, len(batch)), make(map[message.ID]int64, len(batch))
 	for i, m := range batch {
 		if sameID := c.lent.get(m.ID); sameID != nil {
-			published[m.ID] = sameID.published
+			timestampOf[m.ID] = sameID.published
 		}
 		p, found := c.aside.get(numbers[i])
-		other, taken := published[m.ID]
-		idCollides := taken && other != m.Timestamp // an answer names only the id, and could not tell the two apart
+		other, taken := timestampOf[m.ID]
+		idCollides := taken && other != m.Timestamp // a FIN or REQ names only the id, and could not tell the two apart
 		if !found || c.halted.Load() || idCollides {
 			return nil, false
 		}
-		gone[i], published[m.ID] = removal(p), m.Timestamp
+		removals[i], timestampOf[m.ID] = removal(p), m.Timestamp
 	}
 	r := reading{Cursor: c}
 	for i, m := range batch {
 		if m.ID == 0 || c.lent.get(m.ID) != nil { // it is damaged, or was stored twice
-			c.recordChange(gone[i])
+			c.recordChange(removals[i])
 		} else {
-			r.lend(m, loan{pending: gone[i].pending, id: m.ID, published: m.Timestamp})
+			r.lend(m, loan{pending: removals[i].pending, id: m.ID, published: m.Timestamp})
 		}
 	}
-	c.aside.update(lastOfEach(gone))
+	c.aside.update(lastOfEach(removals))
 	return r.batch, true
 }

@@ -34,7 +34,6 @@ func (c *Cursor) park(list []pending) {
 	}
 }
 
-// takeDue removes and returns the parked messages that are due.
 func (c *Cursor) takeDue() (due pendingSet) {
 	if now := c.topic.clock().Now(); c.earliest <= now {
 		due, c.earliest = c.parked.takeDue(now)
@@ -61,7 +60,7 @@ func (c *Cursor) keepDeferred(before uint64) []pending {
 	for _, p := range kept {
 		c.recordChange(change{pending: p})
 	}
-	if c.ordered {
+	if c.ordered { // an ordered channel gets even deferred messages in sequence
 		c.redeliver.add(kept)
 	} else {
 		c.park(kept)
@@ -74,7 +73,8 @@ func (c *Cursor) setAlarm() {
 	if c.parked.count == 0 || c.ended || c.topic.journal.hasEnded() {
 		return
 	}
-	wait := max(min(time.Duration(c.earliest-c.topic.clock().Now()), clockCheck), alarmGrain, pauseAfterScan(&c.parked))
+	wait := min(time.Duration(c.earliest-c.topic.clock().Now()), clockCheck) // the wall clock may be set meanwhile
+	wait = max(wait, alarmGrain, pauseAfterScan(&c.parked))                  // each alarm costs a scan
 	if c.alarm != nil {
 		c.alarm.Reset(wait)
 		return
@@ -83,7 +83,8 @@ func (c *Cursor) setAlarm() {
 		c.topic.mu.Lock()
 		anyDue := c.unparkDue()
 		c.setAlarm()
-		if c.topic.mu.Unlock(); anyDue {
+		c.topic.mu.Unlock()
+		if anyDue {
 			c.announce()
 		}
 	})
@@ -94,8 +95,9 @@ func (c *Cursor) announce() {
 	c.delivering.Lock()
 	c.topic.mu.Lock()
 	deliver, anyWaiting := c.deliver, c.redeliver.count+len(c.front)+c.requeued.count > 0
-	if c.topic.mu.Unlock(); anyWaiting && deliver != nil && !c.halted.Load() {
-		deliver(nil)
+	c.topic.mu.Unlock()
+	if anyWaiting && deliver != nil && !c.halted.Load() {
+		deliver(nil) // an empty batch says that the depth has changed
 	}
 	c.delivering.Unlock()
 	c.pullIfWanted()

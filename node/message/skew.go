@@ -29,8 +29,8 @@ type ClockState struct {
 	Downtimes []Skew `json:"downtimes,omitempty"` // that only this clock has measured, so it may have been set forward instead
 }
 
-// Age returns the least age that a message may have, so that a wrong clock never expires it early. It assumes the
-// slowest clock that was in use within limit and can have made the timestamp.
+// Age returns the least age that a message may have, so that a wrong clock never expires it early. Any clock that was
+// in use less than limit ago may have made the timestamp, so the slowest of them counts.
 func (s ClockState) Age(timestamp int64, limit time.Duration) time.Duration {
 	apparent := time.Duration(s.Now - timestamp)
 	age := apparent
@@ -71,7 +71,7 @@ func (c *Clock) HistoryExpired(timestamp int64, limit time.Duration) bool {
 
 // overdue returns by how much a message is surely older than a limit.
 func (c *Clock) overdue(timestamp int64, limit time.Duration) time.Duration {
-	if c != nil && c.unchecked.Load() {
+	if c != nil && c.unchecked.Load() { // the clock has yet to be compared with those of other nodes
 		return 0
 	}
 	return max(c.State().Age(timestamp, limit), limit) - limit
@@ -85,7 +85,7 @@ func (c *Clock) AddSkew(s Skew) {
 	c.state.Doubts = withSkew(c.state.Doubts, s)
 }
 
-// State returns the time and all skews.
+// State returns the time, the skews against other clocks (Doubts), and the downtimes that no other node has confirmed.
 func (c *Clock) State() ClockState {
 	if c == nil {
 		return ClockState{Now: c.Now()}
@@ -103,8 +103,9 @@ func (c *Clock) Resume(last ClockState) (gap time.Duration) {
 	defer c.mu.Unlock()
 	c.catchUp()
 	gap = time.Duration(c.state.Now - last.Now)
-	c.state.Doubts = advance(slices.Clone(last.Doubts), 0, min(gap, 0))
-	c.state.Downtimes = advance(slices.Clone(last.Downtimes), 0, gap)
+	const surelyPassed = 0 // no monotonic clock spans a restart
+	c.state.Doubts = advance(slices.Clone(last.Doubts), surelyPassed, min(gap, 0))
+	c.state.Downtimes = advance(slices.Clone(last.Downtimes), surelyPassed, gap)
 	return gap
 }
 
@@ -169,7 +170,7 @@ func withSkew(all []Skew, s Skew) []Skew {
 			return all
 		}
 		slices.SortFunc(all, func(a, b Skew) int { return cmp.Compare(b.Ago, a.Ago) })
-		s, all, i = all[0], all[1:], 0
+		s, all, i = all[0], all[1:], 0 // merge the oldest into the second oldest
 	}
 	all[i] = Skew{max(all[i].Lead, s.Lead), min(all[i].Ago, s.Ago)}
 	return all

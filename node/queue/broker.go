@@ -142,7 +142,7 @@ func (b *Broker) loadTopic(m metaTopic) {
 			b.options.Log.Warn("skipped channel with invalid name", "topic", m.Name, "channel", c.Name)
 			continue
 		}
-		channel, err := t.addOrOwe(c.Name, noLimit)
+		channel, err := t.addOrOwe(c.Name, noLimit) // after a failure, the topic refuses messages until it has the channel
 		if err == nil {
 			channel.Pause(c.Paused)
 		}
@@ -217,7 +217,7 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	if b.options.Channels != nil {
 		for _, channel := range b.options.Channels(name) {
 			if names.ValidChannel(channel) && !names.Ephemeral(channel) {
-				_, _ = t.addOrOwe(channel, noLimit) // publishers get the error
+				_, _ = t.addOrOwe(channel, noLimit) // after a failure, the topic refuses messages until it has the channel
 			}
 		}
 	}
@@ -275,7 +275,7 @@ func (b *Broker) SetJoining(on bool) {
 		t.updateRoute(func(r *route) { r.pausedBy.set(joining, on) })
 		for _, c := range t.route.Load().channels {
 			if !on {
-				c.recovery.inheritLocal()
+				c.recovery.inheritLocal() // recovers the deliveries that were in flight before the restart
 			}
 			c.setPauseReason(joining, on)
 		}
@@ -288,7 +288,7 @@ func (b *Broker) SetJoining(on bool) {
 // findOrAdd returns a topic, and adds it if it is missing. limit is the maximum number of topics, or noLimit.
 func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err error) {
 	b.mu.Lock()
-	for b.busy[name] {
+	for b.busy[name] { // another goroutine is opening or removing the topic
 		b.free.Wait()
 	}
 	t, closed := b.topics[name], b.closed
@@ -314,7 +314,7 @@ func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err er
 func (b *Broker) addTopic(name string) (*Topic, error) {
 	changed := func(channel string, persist bool) { b.changed(name, channel, persist) }
 	t := newTopic(name, &b.options, b.ids, &b.health, changed, b.removeEphemeral)
-	failed := b.options.Creating(name, "")
+	failed := b.options.Creating(name, "") // a hook that may refuse the topic
 	if failed == nil {
 		failed = t.openJournals(b.options.Policy(name))
 	}
@@ -433,7 +433,7 @@ func (b *Broker) Close() error {
 		return nil
 	}))
 	b.mu.Lock()
-	for len(b.busy) > 0 {
+	for len(b.busy) > 0 { // the files of some topics are still being opened or removed
 		b.free.Wait()
 	}
 	b.mu.Unlock()

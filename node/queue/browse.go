@@ -129,12 +129,12 @@ func (q *contents) browse(yield func(*message.Message, api.Location)) {
 		b.step(1)
 	}
 	for i := len(q.deferred.heap) - 1; i >= 0; i = min(i, len(q.deferred.heap)) - 1 { // backwards, as messages move in the heap
-		if m := &q.deferred.heap[i]; !m.LacksBody() { // its journal lists the others
+		if m := &q.deferred.heap[i]; !m.LacksBody() { // one without its body is found in its journal
 			b.add(m, locate(m, api.Deferred, m.Due))
 		}
 		b.step(1)
 	}
-	if b.unlocked {
+	if b.unlocked { // b.step released the lock, so more messages may be waiting by now
 		b.waiting(q.name, end)
 	}
 }

@@ -99,10 +99,11 @@ type frontOnly struct{ Backlog }
 // Pick returns nil, because messages cannot be removed from the middle of this backlog.
 func (frontOnly) Pick(func(*message.Message) bool) func(int) (Front, error) { return nil }
 
-// Added is 0, because only a journal can mix this node's messages with those that another has accepted.
+// Added and DropAdded return 0, because only a journal can mix this node's messages with those of another node.
 func (frontOnly) Added() int64          { return 0 }
 func (frontOnly) DropAdded(int64) int64 { return 0 }
 
+// DropAll empties the backlog and returns how many messages it had. Only a Dropper counts them exactly under traffic.
 func (b frontOnly) DropAll() (int64, error) {
 	if d, ok := b.Backlog.(Dropper); ok {
 		return d.DropAll()

@@ -25,7 +25,7 @@ func (c *Channel) setKeys(p *policy.Limits) {
 	if p != nil && (p.Key.IsZero() || c.Ephemeral()) {
 		p = nil
 	}
-	if q.order.Follow(p) {
+	if adapted := q.order.Follow(p); adapted {
 		return
 	}
 	q.answerJournals(q.take(readAhead), Returned)
@@ -42,6 +42,7 @@ func (c *Channel) setKeys(p *policy.Limits) {
 // readAhead selects the copies that a queue can give back to their journals.
 var readAhead = selection{states: notInFlight, except: onlyInMemory}
 
+// hasKeys reports whether delivery is ordered by key. Only then is there a limit of deliveries per key.
 func (q *contents) hasKeys() bool { return q.order.Permits() > 0 }
 
 // rereadLanes makes a keyed channel read its journals again, because one of them has received older messages.
@@ -60,7 +61,7 @@ func (q *contents) rewindStores() {
 	q.sendAnswers()
 	for _, s := range q.stores {
 		if s.journal() != nil {
-			s.journal().SetOrdered(q.hasKeys())
+			s.journal().SetOrdered(q.hasKeys()) // rewinds, if the channel has or had keys
 			q.order.Rewound(s.origin)
 		}
 	}
@@ -115,7 +116,8 @@ func (h keyHost) TakeDeferred(wants keyed.Filter) []message.Message {
 	return h.q.onWallClock(h.q.deferred.extract(math.MaxInt, wants))
 }
 
-// Shelf returns the journal to which messages of an origin can be evicted, or nil. It first sends the pending answers.
+// Shelf returns the journal to which messages of an origin can be evicted, or nil. It first brings the journals up to
+// date with the finishes and requeues that the channel has buffered.
 func (h keyHost) Shelf(origin message.Origin) keyed.Shelf {
 	h.q.sendAnswers()
 	return h.q.storeOf(origin).journal()

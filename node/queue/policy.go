@@ -43,8 +43,9 @@ func (t *Topic) Enforce() {
 		c.setPolicy(own)
 		c.unlockAndDispatch()
 	}
-	t.startRaising()
-	if err = errors.Join(err, t.durable.Settle()); err != nil && !t.route.Load().exiting {
+	t.startRaising()                           // moves older messages into the journal of a durable topic
+	err = errors.Join(err, t.durable.Settle()) // releases what only earlier policies needed
+	if err != nil && !t.route.Load().exiting {
 		t.options.Log.Error("failed to make a topic durable or ordinary, retrying", "topic", t.name, "err", err)
 		time.AfterFunc(enforceRetry, t.Enforce)
 	}

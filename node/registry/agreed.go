@@ -44,8 +44,8 @@ func (a agreed) all() []Intent {
 	return list
 }
 
-// with returns a topic's committed creates, deletes and pauses after adding i. i replaces an earlier one of the same
-// kind and channel, and a delete replaces all that concern what it deletes.
+// with returns a topic's committed creates, deletes and pauses after adding i. i replaces an earlier intent of the same
+// kind and channel. The delete of a channel replaces all intents of that channel, and that of the topic replaces all.
 func (a agreed) with(i Intent) agreed {
 	if i.Kind == Delete && i.Channel == "" {
 		return agreed{current: []Intent{i}}
@@ -67,7 +67,6 @@ func (a *agreed) insert(i Intent) {
 	a.current = slices.Insert(a.current, at, i)
 }
 
-// without returns the intents without one of them.
 func (a agreed) without(i Intent) agreed {
 	if deletesChannel(i.Kind, i.Channel) {
 		a.deleted.remove(i.Channel)

@@ -19,7 +19,8 @@ type lastRuns interface {
 	IsSidecar(owner string) bool
 }
 
-// SetLeft publishes that this node is being stopped in order, and whether it is known to hold nothing that the mesh would miss.
+// SetLeft publishes that this node is stopping cleanly, and whether it is known to hold nothing that the mesh would
+// miss.
 func (r *Registry) SetLeft(empty bool) {
 	r.mu.Lock()
 	defer r.commit()

@@ -27,7 +27,7 @@ type deletes struct {
 // latest returns the logical time of the last delete of a channel or its topic. Older entries are void.
 func (d deletes) latest(channel string) Stamp {
 	stamp := d.ofTopic
-	if i := d.agreed.get(channel); i.mesh.countsIn(d.mesh) {
+	if i := d.agreed.get(channel); i.mesh.countsIn(d.mesh) { // what another mesh agreed on does not count
 		stamp = later(stamp, i.Stamp)
 	}
 	for _, stmt := range d.gossiped.get(channel).statements {
@@ -42,8 +42,8 @@ func (x *index) state(topic string) topicState {
 	if s.topicIndex == nil {
 		s.topicIndex = &topicIndex{topic: topic}
 	}
-	ofTopic, _ := s.intent(Delete, "")
-	s.deletes = deletes{ofTopic.Stamp, s.deleted, s.agreed.deleted, x.mesh}
+	ofTopic, _ := s.intent(Delete, "") // of s.deletes, this needs only the mesh
+	s.deletes = deletes{ofTopic: ofTopic.Stamp, gossiped: s.deleted, agreed: s.agreed.deleted, mesh: x.mesh}
 	return s
 }
 
@@ -156,7 +156,7 @@ func (s topicState) exists(channel string) bool {
 	return created
 }
 
-// knows reports whether lookups list a channel, or the topic for "".
+// knows reports whether lookups list a channel, or the topic for "". Any existing channel implies its topic.
 func (s topicState) knows(channel string) bool {
 	if channel != "" {
 		return s.exists(channel)

@@ -21,6 +21,8 @@ const (
 	retryDelay = 30 * time.Second
 	saveDelay  = 500 * time.Millisecond
 	saveSoon   = 20 * time.Millisecond // for intents and removals
+
+	endOfTime instant = math.MaxInt64 // by then every scheduled save is due
 )
 
 // savedState is the content of the state file, which outlives a restart. Without the intents a delete would be forgotten when the node
@@ -95,8 +97,9 @@ func (r *Registry) Load() error {
 	return nil
 }
 
-// forgetStamps drops the queues' logical creation times and advances the clock, so that all queues count as newer than
-// every delete so far. With a stale time, a topic that was deleted and recreated would be deleted again.
+// forgetStamps makes all queues count as newer than every delete so far, by dropping their creation stamps and
+// advancing the logical clock. It is for stamps that cannot be trusted, as after damage to a file: an outdated stamp
+// would get a recreated topic deleted again.
 func (s *savedState) forgetStamps() {
 	s.Created = nil
 	s.Entries = slices.DeleteFunc(s.Entries, func(e savedEntry) bool { return e.Key != "" && isRegistration(e.Key[0]) })
@@ -122,7 +125,6 @@ func (s *savedState) addLater(entries []savedEntry) {
 	}
 }
 
-// restore applies a saved state.
 func (r *Registry) restore(s savedState) {
 	r.counter = max(r.counter, min(s.Counter, maxNumber))
 	for k, stamp := range s.Created {
@@ -145,8 +147,8 @@ func (r *Registry) restore(s savedState) {
 	}
 }
 
-// entryToSave converts this node's entry with a key to its form on disk. An expiry is saved as the time that is left,
-// and the pause flag of a registration is not saved.
+// entryToSave converts this node's entry with a key to its form on disk. An expiry is saved as the time that is left.
+// Whether one of the node's own queues is paused is left out, because nsqd.dat has that.
 func (r *Registry) entryToSave(k string) savedEntry {
 	v, _ := r.registered(k)
 	s := savedEntry{Key: k, Stamp: v.stamp, Policy: v.text, Shared: v.shared, Paused: v.flag && !isRegistration(k[0])}
@@ -156,7 +158,6 @@ func (r *Registry) entryToSave(k string) savedEntry {
 	return s
 }
 
-// stateToSave returns the complete state to write.
 func (r *Registry) stateToSave() savedState {
 	s := savedState{Format: stateFormat, Owner: r.opts.ID, Counter: r.counter, Created: map[string]Stamp{}}
 	for k := range r.created {
@@ -261,7 +262,7 @@ func (r *Registry) saveWithin(d time.Duration) {
 }
 
 // Persist returns when everything that changed before the call is on disk.
-func (r *Registry) Persist() error { return r.save(math.MaxInt64) }
+func (r *Registry) Persist() error { return r.save(endOfTime) }
 
 // save writes the changes if they are due by now.
 func (r *Registry) save(now instant) error {
@@ -299,7 +300,7 @@ func (r *Registry) saveLocked(now instant) error {
 	switch {
 	case rewrite:
 		err = st.replace(all)
-	case len(logged.Entries) > 0 || newDeletes:
+	case len(logged.Entries) > 0 || newDeletes: // another node's delete adds no entry, but the counter must be saved
 		err = st.append(logged)
 	}
 	if err == nil && id != nil {
@@ -331,15 +332,15 @@ func (r *Registry) closeStore() error {
 	st.saving.Lock()
 	defer st.saving.Unlock()
 	r.mu.Lock()
-	saved := st.saveAt == 0
+	nothingUnsaved := st.saveAt == 0
 	if st.log != nil {
 		r.saveWithin(0)
 	}
 	r.mu.Unlock()
-	st.closeLog() // so that the state file is written
+	st.closeLog() // without a log, saveLocked rewrites the state file
 	st.closed = true
-	err := r.saveLocked(math.MaxInt64)
-	if err != nil && saved {
+	err := r.saveLocked(endOfTime)
+	if err != nil && nothingUnsaved {
 		r.log.Warn("failed to merge the log of the registry into its file, keeping both", "err", err)
 		return nil
 	}

@@ -17,7 +17,7 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 	at, end := q.read, q.write
 	q.mu.Unlock()
 	if from > at.bookmark() {
-		at = position{int64(from >> offsetBits), int64(from & (1<<offsetBits - 1))}
+		at = position{file: int64(from >> offsetBits), offset: int64(from & (1<<offsetBits - 1))}
 	}
 	var batch []message.Message
 	for at.before(end) {
@@ -40,7 +40,8 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 			}
 			at.offset += recordHead + int64(len(batch[i].Body))
 		}
-		if at.offset = p.end; size < pullBytes { // the scan has met the end of the file, or damage
+		at.offset = p.end
+		if size < pullBytes { // the scan has met the end of the file, or damage
 			at = at.after(p)
 		}
 	}

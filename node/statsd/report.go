@@ -21,7 +21,6 @@ type report struct {
 // created again starts from zero.
 type counters map[string]uint64
 
-// report returns the datagrams for this moment.
 func (p *Pusher) report() [][]byte {
 	r := &report{prefix: p.o.Prefix, limit: p.o.PacketSize, before: p.before, now: counters{}}
 	for _, t := range p.source.Stats("", "") {

@@ -7,13 +7,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// memorySample is how many publishes into memory there are for each that is timed. Reading the clock twice costs about as much as they do.
+// memorySample is how many publishes into memory there are for each that is timed.
 const memorySample = 64
 
 // Times holds how long the batches of publishers have taken.
 type Times struct{ memory, disk, fsync, replicated timing.Histogram }
 
-// For returns where to add the time of a publish, or nil if this one is not to be timed.
+// For returns the histogram for the duration of a publish, or nil if this one is not to be timed. Publishes into memory
+// are only sampled, because timing one costs about as much as the publish.
 func (t *Times) For(s policy.Safety) *timing.Histogram {
 	switch {
 	case s > policy.Safety(policy.Synced):

@@ -66,11 +66,17 @@ func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found
 	if err != nil {
 		return nil, err
 	}
-	if len(page.Hits) == 0 && page.Next == nil && s.Next == "" && len(rounds.missing) == 0 {
+	searchedAll := s.Next == "" && page.Next == nil && len(rounds.missing) == 0
+	if searchedAll && len(page.Hits) == 0 {
 		if err := in.checkNames(&s); err != nil {
 			return nil, err
 		}
 	}
+	return describePage(page, rounds.missing), nil
+}
+
+// describePage converts a page for the API. missing has the reason for each node that was not searched.
+func describePage(page search.Page, missing map[string]string) *api.Found {
 	found := &api.Found{Messages: []api.FoundMessage{}, Searched: page.Searched, Missing: []api.Unsearched{}}
 	for _, h := range page.Hits {
 		m := api.FoundMessage{Topic: h.Topic, ID: h.ID.String(), Timestamp: time.Unix(0, h.Timestamp).UTC(), Base64: h.Body, Places: h.Places, Letter: h.Letter}
@@ -82,38 +88,40 @@ func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found
 	if page.Next != nil {
 		found.Next, found.Reached = page.Next.String(), page.Next.Reached()
 	}
-	for _, node := range slices.Sorted(maps.Keys(rounds.missing)) {
-		found.Missing = append(found.Missing, api.Unsearched{Node: node, Reason: rounds.missing[node]})
+	for _, node := range slices.Sorted(maps.Keys(missing)) {
+		found.Missing = append(found.Missing, api.Unsearched{Node: node, Reason: missing[node]})
 	}
-	return found, nil
+	return found
 }
 
 var unfinished = []string{api.Waiting, api.Deferred, api.InFlight}
 
 // scopesOf returns the queues that a search must read: the wanted topics, and the dead-letter topics that they send to.
-// "dead" is no stored state, so it becomes the unfinished messages of a dead-letter topic.
+// "dead" is no stored state, so it becomes the unfinished messages of a dead-letter topic. A dead-letter topic that the
+// user may not read is skipped, which is an error only if nothing else is left to search.
 func (in *Inspector) scopesOf(s *Search) (scopes []search.Scope, err error) {
 	topics, rules := in.topicsOf(s), in.o.Policies()
 	deadLetterTopics := rules.DeadLetterTopics()
-	wantsDead := len(s.States) == 0 || slices.Contains(s.States, api.Dead)
+	anyState, namesDead := len(s.States) == 0, slices.Contains(s.States, api.Dead)
 	sources := map[string][]string{} // by dead-letter topic
 	for _, topic := range topics {
 		own := search.Scope{Topic: topic, Channel: s.Channel, Dead: slices.Contains(deadLetterTopics, topic)}
 		own.States = slices.DeleteFunc(slices.Clone(s.States), func(state string) bool { return state == api.Dead })
 		targets := rules.DeadLetterTopicsOf(topic)
 		switch {
-		case len(s.States) == 0 || !wantsDead:
+		case !namesDead:
 		case own.Dead:
 			own.States = append(own.States, unfinished...)
 		case len(own.States) == 0 && len(targets) == 0 && slices.Contains(s.Topics, topic): // it may hold dead letters of a removed policy
 			own.States, own.Dead, own.Letters = unfinished, true, &search.Origin{}
 		}
-		if len(s.States) == 0 || len(own.States) > 0 {
+		if anyState || len(own.States) > 0 {
 			scopes = append(scopes, own)
 		}
 		// A search by state in a dead-letter topic does not follow messages that were dead-lettered again.
+		followsLetters := anyState || namesDead && !own.Dead
 		for _, to := range targets {
-			if _, listed := slices.BinarySearch(topics, to); wantsDead && !listed && !(own.Dead && len(s.States) > 0) {
+			if _, listed := slices.BinarySearch(topics, to); followsLetters && !listed {
 				sources[to] = append(sources[to], topic)
 			}
 		}
@@ -187,7 +195,7 @@ type missingError struct {
 func (e missingError) Error() string { return e.text }
 func (e missingError) Unwrap() error { return e.error }
 
-// DescribeLetter returns an origin as the API shows it, or nil if it is not known.
+// DescribeLetter returns where a dead letter comes from, in the form of the API, or nil if that is not known.
 func DescribeLetter(l queue.Letter, known bool) *api.Letter {
 	if !known {
 		return nil

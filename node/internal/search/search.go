@@ -79,10 +79,10 @@ func Run(ctx context.Context, q Question, limit time.Duration, ask func(Question
 			return Page{}, err
 		}
 		round := join(answers, q.Most)
-		ceiling := max(round.ceiling(), q.Cursor.Floor, q.Cursor.After)
+		ceiling := max(round.ceiling(), q.Cursor.Floor, q.Cursor.After) // never below the ids already listed
 		page.Hits = mergeHits(page.Hits, upTo(round.Hits, ceiling))
 		page.Searched = q.Cursor.Searched + round.fresh() + round.Memory
-		if round.Through < ceiling {
+		if round.Through < ceiling { // some hits up to the ceiling did not fit on the page
 			page.Next = new(q.Cursor.withinRound(round))
 			return page, nil
 		}
@@ -90,7 +90,9 @@ func Run(ctx context.Context, q Question, limit time.Duration, ask func(Question
 			return page, nil
 		}
 		q.Cursor = q.Cursor.afterRound(round, ceiling)
-		q.Cursor.Found = q.Cursor.Found || q.Query.ID != 0 && len(page.Hits) > 0
+		if q.Query.ID != 0 && len(page.Hits) > 0 {
+			q.Cursor.Found = true // later rounds look only for dead letters of that message
+		}
 		if q.Most = most - len(page.Hits); q.Most <= 0 || bytesOf(page.Hits) >= pageBytes || time.Since(began) >= limit {
 			page.Next = &q.Cursor
 			return page, nil

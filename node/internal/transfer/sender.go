@@ -124,10 +124,10 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to string) (r Result) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, sh.timeout)
 	defer cancel()
-	if !sh.home.IsZero() { // there is no other node to try, so a slow disk is worth the wait
+	if !sh.home.IsZero() { // no other node can stand in for a home, so give up early only if it stops answering probes
 		defer s.o.Peers.OnSilence(ctx, to, targetTimeout, cancel).Stop()
 	}
-	if !sh.home.IsZero() || s.usesUplink(sh.Batch) {
+	if !sh.home.IsZero() || s.usesUplink(sh.Batch) { // the batch must reach every channel that this node has
 		if err := s.sendChannels(ctx, to, sh.Topic); err != nil {
 			return Decline(err)
 		}
