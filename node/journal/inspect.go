@@ -54,8 +54,8 @@ func Mend(o Options, save func(files *wal.Store, write func(io.Writer) error) er
 
 // Verify reads all that a start would not: the older snapshot, and the messages that are only retained. Stats counts the damage.
 func (j *Journal) Verify() {
-	j.replica.keeper.sweep()
-	j.replica.checkAll(func(int) bool { return true })
+	j.replica.keeper.sweep() // so that messages that are no longer needed are not checked
+	j.replica.checkAll(func(int) (proceed bool) { return true })
 }
 
 // Stored is a message that is not finished.
@@ -71,13 +71,13 @@ type Contents struct {
 	Bytes    int64 // of those and the retained ones, as they are stored
 }
 
-// Contents returns a summary for each name, sorted.
+// Contents returns a summary of each stream in the journal, sorted by name.
 func (j *Journal) Contents() (all []Contents) {
 	s := j.replica.currentState()
 	for _, name := range s.names() {
-		n := s.topics[name].need()
-		u := s.topics[name].usage(n)
-		all = append(all, Contents{Name: ParseName(name), Messages: n.unfinished(), Bytes: u.Unfinished + u.Retained})
+		kept := s.topics[name].need()
+		u := s.topics[name].usage(kept)
+		all = append(all, Contents{Name: ParseName(name), Messages: kept.unfinished(), Bytes: u.Unfinished + u.Retained})
 	}
 	return all
 }
@@ -100,7 +100,8 @@ func (t *Topic) Read(yield func(Stored) error) error {
 		}
 		next = first + uint64(len(batch))
 		for i, s := range committed.describe(first, batch) {
-			if len(s.Channels) == 0 && first+uint64(i) <= committed.released {
+			waitsInTopic := first+uint64(i) > committed.released
+			if len(s.Channels) == 0 && !waitsInTopic { // all channels have finished it
 				continue
 			}
 			if err := yield(s); err != nil {

@@ -48,14 +48,15 @@ func (t *Topic) Load(batch []message.Message, owed func(channel string) []Owed) 
 	if err != nil || len(batch) == 0 {
 		return err
 	}
-	if t.Waiting() > 0 {
+	if t.Waiting() > 0 { // releasing the batch to the channels would release these earlier messages too
 		return ErrWaiting
 	}
 	l, listed := t.planLoad(batch, owed)
-	if size+listed*changeBytes > MaxBatch+partBytes/2 { // a message of MaxBatch bytes needs cursor changes too
+	const roomForCursors = partBytes / 2 // so that even a message of MaxBatch bytes fits
+	if size+listed*changeBytes > MaxBatch+roomForCursors {
 		return fmt.Errorf("%w: the channels need %d separate entries for the batch", ErrTooLarge, listed)
 	}
-	for _, j := range l.jumps {
+	for _, j := range l.jumps { // a cursor must reach the start of the batch before it can jump into it
 		if err := j.cursor.passOver(l.first, j.cursor.keepUnfinished); err != nil {
 			return err
 		}
@@ -75,11 +76,11 @@ func (t *Topic) planLoad(batch []message.Message, owed func(channel string) []Ow
 	t.mu.Unlock()
 	l = &load{topic: t, first: first, end: first + uint64(len(batch))}
 	for _, channel := range slices.Sorted(maps.Keys(cursors)) {
-		earlier, unread := cutUnread(batch, owed(channel))
-		if unread == 0 {
+		earlier, firstUnread := cutUnread(batch, owed(channel))
+		if firstUnread == 0 { // the channel needs the whole batch, so its cursor stays
 			continue
 		}
-		j := jump{cursor: cursors[channel], to: first + uint64(unread)}
+		j := jump{cursor: cursors[channel], to: first + uint64(firstUnread)}
 		for _, o := range earlier {
 			j.unfinished = append(j.unfinished, pending{first + uint64(o.Index), o.Due, o.Attempts})
 		}
@@ -108,7 +109,7 @@ func (l *load) append(b []byte) []byte {
 	t := l.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.open && !t.removed {
+	if !t.open && !t.removed { // the topic goes on holding messages back, but only those after the batch
 		b = appendRecord(b, kindOpen, t.name, func(b []byte) []byte { return appendUints(appendBool(b, t.open), l.end-1) })
 	}
 	for _, j := range l.jumps {
@@ -124,7 +125,7 @@ func (l *load) append(b []byte) []byte {
 // before any cursor can read it. The locks of lockToPropose are held.
 func (l *load) apply() {
 	if t := l.topic; !t.open {
-		t.releaseThrough(l.end - 1) // again, because the topic may have been closed during the write
+		t.releaseThrough(l.end - 1) // append may have done so, but the topic may have been paused since
 	}
 	for _, j := range l.jumps {
 		c := j.cursor
@@ -137,11 +138,13 @@ func (l *load) apply() {
 		}
 		c.keepUnfinished(j.unfinished)
 		c.next, c.proposedNext = j.to, j.to
-		c.received -= j.to - l.first - uint64(len(j.unfinished)) // offerReleased adds the whole batch
+		notOwed := j.to - l.first - uint64(len(j.unfinished))
+		c.received -= notOwed // offerReleased will count the whole batch as received
 	}
 }
 
-// keepUnfinished lines up passed messages for delivery by sequence number, and parks deferred ones. Topic.mu is held.
+// keepUnfinished queues messages that the cursor has skipped and must still deliver. Deferred ones are set aside until
+// they are due, except in an ordered cursor, where no message may overtake them. Topic.mu is held.
 func (c *Cursor) keepUnfinished(list []pending) {
 	now := c.topic.clock().Now()
 	var due, later []pending

@@ -69,7 +69,6 @@ func (s *runTable) has(r *run) bool {
 	return len(runs) > 0 && runs[0] == r
 }
 
-// replace removes some runs and adds others.
 func (s *runTable) replace(gone map[*run]bool, added []*run) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +95,8 @@ func (s *runTable) forgetDeferred(clock *message.Clock, n *need) {
 	s.deferred.count = countIn(s.deferred.blocks)
 }
 
-// countDeferred counts the messages of a topic with sequence numbers in [from, to) that were published with a delay and
-// are not due yet. A long list is pruned less often, so a message may count a moment longer.
+// countDeferred counts the messages with sequence numbers in [from, to) that were published with a delay and are not
+// due yet. The longer s.deferred is, the less often due messages are pruned from it, so they may count a moment longer.
 func (s *runTable) countDeferred(clock *message.Clock, h *header, from, to uint64) (n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

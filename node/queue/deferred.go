@@ -15,7 +15,6 @@ type deferred struct {
 	heap dueHeap
 }
 
-// earliest returns when the first message is due, or never.
 func (d *deferred) earliest() int64 {
 	if len(d.heap) == 0 {
 		return never
@@ -34,7 +33,8 @@ func (d *deferred) pop() message.Message {
 
 // extract removes up to n messages that are wanted, and returns them in order.
 func (d *deferred) extract(n int, wants filter) (taken []message.Message) {
-	for n < len(d.heap) && len(taken) < n && wants.passes(&d.heap[0]) { // a move takes the first, and need not look at the others
+	// While the heap has more than n messages and the earliest is wanted, popping avoids a scan of the whole heap.
+	for n < len(d.heap) && len(taken) < n && wants.passes(&d.heap[0]) {
 		taken = append(taken, d.pop())
 	}
 	if len(taken) == n {
@@ -150,7 +150,7 @@ func (q *contents) takeDeferred(batch []message.Message) []message.Message {
 	wall, now := q.clock()
 	var others []message.Message
 	for _, m := range batch {
-		m.Due -= m.DueAhead(wall)
+		m.Due -= m.DueAhead(wall) // corrects a due time that was set by a clock ahead of this one
 		if m.Due > wall {
 			q.pushDeferred(m, now)
 		} else {
@@ -161,8 +161,8 @@ func (q *contents) takeDeferred(batch []message.Message) []message.Message {
 	return others
 }
 
-// pushDeferred keeps a message until it is due, unless a channel with keys leaves it to its journal. Its Due is on the
-// wall clock, and now is on the monotonic clock. q.mu is held.
+// pushDeferred keeps a message in memory until it is due. A channel with keys may instead return a message with a long
+// delay to the journal. m.Due is on the wall clock, and now is on the monotonic clock. q.mu is held.
 func (q *contents) pushDeferred(m message.Message, now int64) {
 	if m, kept := q.order.Delay(m, now+q.clockDiff); kept {
 		m.Due -= q.clockDiff

@@ -52,8 +52,8 @@ func (d *diskQueue) Scan() Scanner      { return d.Queue.Scan() }
 
 func (d *diskQueue) Take(n int) ([]message.Message, error) { return d.Queue.Take(nil, n) }
 
-// Oldest returns copies of up to n messages from the front. Removing them first appends those to keep, so a crash loses
-// none.
+// Oldest returns copies of up to n messages from the front. The result's Remove appends the messages in keep to the
+// queue before it removes the batch, so that a crash loses none.
 func (d *diskQueue) Oldest(n int) (Front, error) {
 	if d.Depth() == 0 { // looking would open its files
 		return Front{}, nil

@@ -83,7 +83,8 @@ func (q *contents) suspect(id message.ID) {
 	all[id] = true
 }
 
-// Suspect returns the message in flight to another node that its consumer must get alone, if there is one.
+// Suspect returns the suspected poison message that is in flight on this relay to another node, if there is one. That
+// node must deliver the message alone.
 func (s *Subscription) Suspect() (message.ID, bool) {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
@@ -115,7 +116,7 @@ func (z *quarantine) admit(m *message.Message) bool {
 	case !z.suspects[m.ID]:
 		return false
 	case m.Origin == message.FromRelay:
-		delete(z.suspects, m.ID) // its owner announces it each time
+		delete(z.suspects, m.ID) // the node that owns the message marks it as a suspect each time it relays it
 		z.relayed.push([]message.Message{*m}, nil)
 	default:
 		z.own.push([]message.Message{*m}, nil)
@@ -128,7 +129,7 @@ func (z *quarantine) admit(m *message.Message) bool {
 func (z *quarantine) next(c *Channel) *memoryQueue {
 	switch _, now := c.contents.clock(); {
 	case c.pausedOrExiting() || z.localTrial.isRunning():
-	case now < z.notBefore:
+	case now < z.notBefore: // a worker may just have crashed, and its other connections have yet to end
 		c.contents.alarm.set(now, z.notBefore)
 	case z.relayed.count > 0:
 		return &z.relayed
@@ -143,8 +144,8 @@ func (z *quarantine) needsRelay(c *Channel) bool {
 	return z.waiting() > 0 && z.reserved == nil && z.next(c) == &z.own
 }
 
-// try delivers the next suspected poison message to s by appending it to into, if s is reserved for that and has no
-// other message. If no local consumer is reserved, s may be another node.
+// try delivers the next suspected poison message to s by appending it to into, if s is the local consumer that is
+// reserved for that and has nothing in flight. If none is reserved, s may also be the relay to another node.
 func (z *quarantine) try(s *Subscription, into []message.Message) []message.Message {
 	c, t, before := s.channel, &z.localTrial, len(into)
 	if s.zone == remote && s.capacity() > 0 && z.needsRelay(c) && s.mayTry() {
@@ -159,11 +160,11 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 	into = from.take(into, 1, takeBytes)
 	delete(z.suspects, into[before].ID)
 	if from == &z.relayed {
-		s.borrow()
+		s.borrow() // the body may still lie in the relay's buffer
 	}
 	if into = s.markInFlight(into, before); len(into) > before {
 		*t = trial{s, into[before].ID}
-		c.throttle.spend(countIfOwn(&into[before]))
+		c.throttle.spend(countIfOwn(&into[before])) // a relayed message counts against its owner's rate limit
 	}
 	return into
 }
@@ -175,7 +176,7 @@ func (z *quarantine) advance(c *Channel) {
 		z.reserve(z.leastBusy(c))
 	}
 	if z.relayed.count > 0 {
-		z.answerOwners(c)
+		z.touchOrReturnRelayed(c)
 	}
 	if s := z.reserved; s != nil && s.deadlines.count == 0 && z.next(c) != nil {
 		s.consumer.Wake()
@@ -186,7 +187,8 @@ func (z *quarantine) advance(c *Channel) {
 }
 
 // leastBusy picks the consumer for the next suspected poison message, if one waits: the ready local one with the fewest
-// messages in flight. Consumers that have let such a message time out come last.
+// messages in flight. Consumers that have let such a message time out come last, and while mayTry bars them they are
+// picked only if a relayed message waits.
 func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 	if z.own.count+z.relayed.count == 0 || c.pausedOrExiting() {
 		return nil
@@ -220,9 +222,9 @@ func (z *quarantine) reserve(next *Subscription) {
 	z.reserved = next
 }
 
-// answerOwners touches the relayed messages that wait to be delivered alone, so that their nodes do not time them out.
-// If no consumer here will take them, it gives them back.
-func (z *quarantine) answerOwners(c *Channel) {
+// touchOrReturnRelayed touches the relayed messages that wait to be delivered alone, so that their nodes do not time
+// them out. If no consumer here will take them, it gives them back.
+func (z *quarantine) touchOrReturnRelayed(c *Channel) {
 	if z.reserved == nil || z.reserved.noRelay || c.exiting {
 		z.giveUpRelayed(c, Returned, everyMessage)
 		return
@@ -239,8 +241,9 @@ func (z *quarantine) answerOwners(c *Channel) {
 
 // giveUpRelayed removes relayed messages from the quarantine, and reports the outcome to the nodes that own them.
 func (z *quarantine) giveUpRelayed(c *Channel, outcome Outcome, which filter) {
+	const noDelay = 0
 	for _, m := range z.relayed.extract(math.MaxInt, which) {
-		c.recovery.remember(&m, outcome, 0)
-		c.answerRelay(&m, outcome, 0)
+		c.recovery.remember(&m, outcome, noDelay)
+		c.answerRelay(&m, outcome, noDelay)
 	}
 }

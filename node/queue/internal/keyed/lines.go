@@ -24,10 +24,10 @@ type ticket struct {
 }
 
 func newLines() lines {
-	return lines{byKey: map[uint64]ticketLine{}, tickets: make([]ticket, 1), counts: map[message.Origin]int{}}
+	tickets := make([]ticket, 1) // slot 0 means none
+	return lines{byKey: map[uint64]ticketLine{}, tickets: tickets, counts: map[message.Origin]int{}}
 }
 
-// allocate stores a ticket in an unused slot, and returns that slot.
 func (ls *lines) allocate(t ticket) (slot uint32) {
 	ls.counts[t.origin]++
 	if ls.free == 0 {
