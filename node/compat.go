@@ -76,7 +76,7 @@ type Streams interface {
 // NewDrainer is Node.NewDrainer. It ignores its Streams: the messages go through the node's Mesh, and without one they stay.
 func NewDrainer(n *Node, _ Streams, defaults DrainOptions) *Drainer { return n.NewDrainer(defaults) }
 
-// Adopt gives a topic the channels that it lacks at once, which Run does too.
+// Adopt creates a topic's missing channels now, without waiting for Run. channel was just created on another node.
 func (n *Node) Adopt(ctx context.Context, topic, channel string) {
 	_ = n.intents.ApplyCreate(ctx, topic, channel)
 }
@@ -84,9 +84,9 @@ func (n *Node) Adopt(ctx context.Context, topic, channel string) {
 // CopyCreatedChannels is MatchChannels.
 func (n *Node) CopyCreatedChannels() { n.MatchChannels() }
 
-// DropsFor reports whether another node would drop messages for a channel that only looks at them here.
+// DropsFor reports whether another node would drop a topic's backlog for the channel of a tail command.
 //
-// Deprecated: no member does.
+// Deprecated: it always returns false.
 func (n *Node) DropsFor(_, _ string) bool { return false }
 
 // Holders returns the members that may have a topic, with their HTTP addresses.

@@ -68,8 +68,9 @@ func NewGate(o Options) *Gate {
 // Open reports whether anonymous HTTP clients may do everything, except at restricted ports.
 func (g *Gate) Open() bool { return g.stranger.withheld == 0 && !g.opts.CertificateOnTCP }
 
-// Stranger returns the rights that a request has without credentials. If nsqd's ports require a client certificate, a
-// request without one loses the rights that those ports would deny it.
+// Stranger returns the rights that a request has without credentials, or the principal that As has given it. If nsqd's
+// ports require a client certificate, other ports must not be a way around that: a request without one may not consume.
+// If even nsqd's HTTP port requires one, such a request from another machine may only view.
 func (g *Gate) Stranger(req *http.Request) Principal {
 	if p := identified(req); p != nil {
 		return *p
@@ -118,12 +119,13 @@ var ErrUnknown = errors.New("the credentials are not known")
 
 // Identify returns the principal of a client of the TCP protocol.
 func (g *Gate) Identify(ctx context.Context, c Credentials) (p *Principal, err error) {
-	if g.opts.Clients {
+	if g.opts.Clients { // built-in users count on TCP only if every client must log in
 		if p = g.user(c); p != nil {
 			return p, g.countConnection(ctx, TCP, c.RemoteIP, p)
 		}
 	}
-	if err = ErrUnknown; g.opts.Servers != nil {
+	err = ErrUnknown
+	if g.opts.Servers != nil {
 		p, err = g.opts.Servers.Query(ctx, c)
 	}
 	if err != nil {
@@ -189,9 +191,10 @@ func CrossSite(req *http.Request) bool {
 	if crossSite.Check(req) == nil {
 		return false
 	}
-	asked := *req
-	asked.Host = req.Header.Get("X-Forwarded-Host") // no page can make a browser send this header
-	return asked.Host == "" || crossSite.Check(&asked) != nil
+	// A reverse proxy may have replaced the Host, so check again with the one that the browser used.
+	original := *req
+	original.Host = req.Header.Get("X-Forwarded-Host") // no page can make a browser send this header
+	return original.Host == "" || crossSite.Check(&original) != nil
 }
 
 // sender authenticates an HTTP request: as this node, as a built-in user, or through an authorization server.

@@ -56,7 +56,7 @@ func (w *writer) write(b []byte, flush bool) error {
 		return errClosed
 	}
 	if w.interval > 0 {
-		slack := w.interval / 64
+		slack := w.interval / 64 // a slightly later deadline saves renewing it for every write
 		if now := time.Now(); now.Sub(w.renewed) >= slack {
 			w.renewed = now
 			w.conn.SetWriteDeadline(now.Add(w.interval + slack))
@@ -115,7 +115,8 @@ type writeBuffer struct {
 }
 
 func newWriteBuffer(dst io.Writer) *writeBuffer {
-	return &writeBuffer{buf: bufio.NewWriterSize(dst, deliveryBytes+deliveryBytes/8)}
+	const overhead = deliveryBytes / 8 // room for what TLS or compression adds to one batch of messages
+	return &writeBuffer{buf: bufio.NewWriterSize(dst, deliveryBytes+overhead)}
 }
 
 func (g *writeBuffer) Write(b []byte) (int, error) {

@@ -12,10 +12,10 @@ import (
 // A sidecar takes no part at all. It announces nothing, except for the replicas that it had before it became one.
 
 // isBystander reports whether a node owns no journal, which makes it a last choice for replicas. The node gossips each
-// replica as JOURNAL/SERVER, and the two ids are equal for the owner.
+// replica as JOURNAL/SERVER followed by flag letters, and the two ids are equal for the owner.
 func (n Node) isBystander() bool {
 	for word := range strings.FieldsSeq(n.Note) {
-		if id, server, _ := strings.Cut(word, "/"); strings.HasPrefix(server, id) {
+		if id, serverAndFlags, _ := strings.Cut(word, "/"); strings.HasPrefix(serverAndFlags, id) {
 			return false
 		}
 	}

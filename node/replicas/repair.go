@@ -116,11 +116,11 @@ func (g *group) otherReplicaNodes() (all []string) {
 	return all
 }
 
-// fetchEntries returns what a node supplies for a gap. It returns nothing if that node fails.
+// fetchEntries fetches, page by page, the entries that a node supplies for a gap, or nil if that node fails.
 func (g *group) fetchEntries(ctx context.Context, node string, gap wal.Gap) (frames []byte) {
-	for len(frames) < 2*wal.MaxEntry {
-		one, cancel := context.WithTimeout(ctx, entriesTimeout)
-		a, err := g.r.ask(one, node, request{Do: doSupply, ID: g.id, Gap: gap, Offset: uint(len(frames))})
+	for len(frames) < 2*wal.MaxEntry { // no valid answer is that long
+		pageCtx, cancel := context.WithTimeout(ctx, entriesTimeout)
+		a, err := g.r.ask(pageCtx, node, request{Do: doSupply, ID: g.id, Gap: gap, Offset: uint(len(frames))})
 		if cancel(); err != nil {
 			break
 		}

@@ -23,8 +23,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
 
-// harmlessShare is the part of the reserve that the disk queues of a topic may always have: refusing them would gain nothing.
-const harmlessShare = 64
+// harmlessSize returns how many bytes the disk queues of a topic may always have: refusing so few would gain nothing.
+func harmlessSize(reserve int64) int64 { return reserve / 64 }
 
 // Keeper is the keeper of one disk. It has no goroutine: it measures when somebody asks.
 type Keeper struct {
@@ -39,7 +39,7 @@ type Keeper struct {
 	history    history
 }
 
-// New returns a Keeper, which refuses writes when a disk runs short. size returns its bytes, or -1 if they are unknown.
+// New returns a Keeper, which refuses writes when a disk runs short. size measures the disk in bytes, -1 if unknown.
 func New(size func() (free, total int64), log *slog.Logger) *Keeper {
 	return &Keeper{size: size, log: cmp.Or(log, slog.New(slog.DiscardHandler)), started: time.Now()}
 }
@@ -94,13 +94,14 @@ func (k *Keeper) refusedFrom(free, reserve int64) int64 {
 }
 
 // AdmitQueued returns journal.ErrFull if the disk queues of a topic have to leave the remaining space to the journals.
+// A node without durable topics needs no reserve, and admits all.
 func (k *Keeper) AdmitQueued(topic string) error {
 	if !k.hasJournal.Load() || k.HasRoom() {
 		return nil
 	}
 	free, reserve := k.Space()
 	use := k.ledger.recent()
-	if !use.Durable || use.OnDisk[topic] < reserve/harmlessShare {
+	if !use.Durable || use.OnDisk[topic] < harmlessSize(reserve) {
 		return nil
 	}
 	return k.admit(topic, free, reserve)
@@ -130,7 +131,7 @@ func (k *Keeper) Refuses(topic string) (bytes int64, refused bool) {
 	return bytes, bytes >= k.refusedFrom(k.Space())
 }
 
-// Largest returns up to n of the topics that are refused because the disk is nearly full, the largest first.
+// Largest returns up to n of the topics that AdmitQueued refuses because the disk is nearly full, the largest first.
 func (k *Keeper) Largest(n int) (topics []string) {
 	if !k.hasJournal.Load() || k.HasRoom() {
 		return nil
@@ -140,7 +141,7 @@ func (k *Keeper) Largest(n int) (topics []string) {
 	if !use.Durable {
 		return nil
 	}
-	limit := max(k.refusedFrom(free, reserve), reserve/harmlessShare)
+	limit := max(k.refusedFrom(free, reserve), harmlessSize(reserve))
 	for topic, bytes := range use.OnDisk {
 		if bytes >= limit {
 			topics = append(topics, topic)
@@ -157,8 +158,8 @@ func (k *Keeper) NoteRefusal(topic string, err error) {
 	}
 	k.refusals.Add(1)
 	if repeated, ok := k.logLimit.Allow(topic); ok {
-		if u := k.ledger.users.Load(); u != nil && u.Refused != nil {
-			u.Refused()
+		if callbacks := k.ledger.users.Load(); callbacks != nil && callbacks.Refused != nil {
+			callbacks.Refused()
 		}
 		k.log.Warn("publish refused, because the disk is nearly full", "topic", topic, "used_bytes", k.ledger.recent().OnDisk[topic], "repeated", repeated)
 	}

@@ -26,7 +26,7 @@ func (p *Peers) Outlook(missing Missing) (best Outlook) {
 	}
 	met := p.mesh.Members()
 	for _, m := range missing {
-		var g gossip.Member
+		var g gossip.Member // stays zero if gossip has not met the member
 		if i := slices.IndexFunc(met, func(other gossip.Member) bool { return other.ID == m.ID }); i >= 0 {
 			g = met[i]
 		}
@@ -35,7 +35,7 @@ func (p *Peers) Outlook(missing Missing) (best Outlook) {
 		case g.Status.Alive() || isHealing(met, g.Since):
 			return BackSoon
 		default:
-			best = MayRun
+			best = MayRun // it counts as dead, but may only be cut off
 		}
 	}
 	return best

@@ -53,6 +53,7 @@ func (d Definitions) catchUp(ctx context.Context) (rules policy.Rules, gaps []st
 			return nil, nil, err
 		}
 	}
+	// Dead nodes are included, so that they show up as gaps. Dead sidecars are left out.
 	others := d.peers.Members().Where(func(m peers.Member) bool { return !m.Self && (m.Alive || !m.Sidecar) })
 	missing := d.peers.Visit(ctx, others, surveyTerms, func(ctx context.Context, m peers.Member) error { return d.peers.CatchUp(ctx, m.ID) })
 	for _, m := range missing {
@@ -104,8 +105,9 @@ func (d Definitions) Compare(ctx context.Context, w api.Wanted) (api.Comparison,
 	}
 	goal := rules.Goal(wanted, w.Prune)
 	c := d.changer.compare(ctx, rules, goal)
-	for _, rest := range goal.ChangesTo(rules.Goal(wanted, true)) {
-		c.Kept = append(c.Kept, fmt.Sprintf("policy %s: %s", rest.Pattern, strings.Join(rest.Unset, ", ")))
+	goalIfPruned := rules.Goal(wanted, true)
+	for _, extra := range goal.ChangesTo(goalIfPruned) {
+		c.Kept = append(c.Kept, fmt.Sprintf("policy %s: %s", extra.Pattern, strings.Join(extra.Unset, ", ")))
 	}
 	present := d.topics()
 	c.Create, c.Unread = missingNames(present, w.Topics)
@@ -143,8 +145,9 @@ func checkNames(topics map[string][]string) (problems []api.Problem) {
 	return problems
 }
 
-// missingNames returns the queues that are wanted and not present, each topic before its channels. unread lists the
-// existing topics that have no channel yet and get several. Both arguments map topics to their channels.
+// missingNames returns the queues that are wanted and not present, each topic before its channels. Both arguments map
+// topics to their channels. unread lists the existing topics that have no channel yet and get several. Unless they are
+// paused meanwhile, their first channel takes the whole backlog.
 func missingNames(present, wanted map[string][]string) (all []api.QueueName, unread []string) {
 	for _, topic := range slices.Sorted(maps.Keys(wanted)) {
 		has, exists := present[topic]

@@ -54,21 +54,21 @@ func (s *Sender) AnswerForecasts(obstacle func(Batch) error) {
 	})
 }
 
-// Forecast predicts which publishes would fail even after forwarding. here has the topics that this node cannot store,
-// with their errors, grouped by durability and home. It returns the error that a publisher would get, by topic.
-func (s *Sender) Forecast(ctx context.Context, here map[Way]map[string]error) map[string]error {
-	ways := slices.Collect(maps.Keys(here))
+// Forecast predicts which publishes would fail even after forwarding. localErrs has the errors of the topics that this
+// node cannot store, grouped by the nodes that could. It returns the error that a publisher would get, by topic.
+func (s *Sender) Forecast(ctx context.Context, localErrs map[Way]map[string]error) map[string]error {
+	ways := slices.Collect(maps.Keys(localErrs))
 	results, _ := peers.Each(ctx, forecastTimeout, ways, func(ctx context.Context, w Way) (map[string]Result, error) {
 		declined := map[string]Result{}
-		for topics := range slices.Chunk(slices.Sorted(maps.Keys(here[w])), forecastTopics) {
+		for topics := range slices.Chunk(slices.Sorted(maps.Keys(localErrs[w])), forecastTopics) {
 			maps.Copy(declined, s.declinedByAll(ctx, w, topics))
 		}
 		return declined, nil
 	})
 	refused := map[string]error{}
 	for i, w := range ways {
-		for topic, others := range results[i] {
-			refused[topic] = s.forecastError(w, here[w][topic], others)
+		for topic, remote := range results[i] {
+			refused[topic] = s.forecastError(w, localErrs[w][topic], remote)
 		}
 	}
 	return refused
@@ -84,7 +84,7 @@ func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[
 	for _, topic := range topics {
 		declined[topic] = Decline(ErrNoTarget)
 	}
-	for asked, m := range s.candidates(w, topics[0]) {
+	for asked, m := range s.candidates(w, topics[0]) { // any topic will do: it affects only the order of the nodes
 		if len(declined) == 0 || asked == forecastNodes {
 			return nil
 		}
@@ -93,8 +93,8 @@ func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[
 			return nil
 		}
 		maps.DeleteFunc(declined, func(topic string, _ Result) bool { return answers[topic] == nil })
-		for topic, sum := range declined {
-			declined[topic] = sum.then(decodeResult(answers[topic]))
+		for topic, earlier := range declined {
+			declined[topic] = earlier.then(decodeResult(answers[topic]))
 		}
 	}
 	return declined
@@ -116,7 +116,8 @@ func (s *Sender) candidates(w Way, topic string) peers.Members {
 	if w.Home.IsZero() {
 		return s.targets(Batch{Topic: topic, Safety: w.Safety})
 	}
-	return s.MayLead(w.Home, topic).Where(func(m peers.Member) bool { return w.Home.Replicas == 1 || s.o.MayHaveCopy(m.ID, w.Home.ID) })
+	unreplicated := w.Home.Replicas == 1 // such a home is one node, and MayLead returns no other
+	return s.MayLead(w.Home, topic).Where(func(m peers.Member) bool { return unreplicated || s.o.MayHaveCopy(m.ID, w.Home.ID) })
 }
 
 // forecastError returns the error that a publisher would get if both this node and the others declined. It must choose
@@ -125,9 +126,9 @@ func (s *Sender) forecastError(w Way, here error, others Result) error {
 	homed := !w.Home.IsZero()
 	switch {
 	case queue.Refused(others.Err) && (homed || errors.Is(here, queue.ErrNoQuorum)):
-		return others.Err
+		return others.Err // the topic's leader is elsewhere, and has refused because of a limit
 	case !homed || s.failsAtOwnHome(w.Home, here):
-		return here
+		return here // the topic has no home on another node
 	}
 	return s.HomeError(w.Home, others.Err)
 }
