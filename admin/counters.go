@@ -60,7 +60,6 @@ func (s *statsAnswer) isRateBaseFor(t *statsAnswer) bool {
 	return s != nil && !s.partial && s.StartTime == t.StartTime && t.at.Sub(s.at) >= minRateInterval && t.at.Sub(s.at) <= maxRateInterval
 }
 
-// get returns the latest answer of a node, nil if there is none.
 func (c *lastKnown) get(address string) *statsAnswer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,11 +72,12 @@ func (c *lastKnown) store(address string, s *statsAnswer) statsPair {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	pair := c.stats[address]
-	if pair.now != s {
+	if pair.now != s { // a cached answer may be stored repeatedly
 		if pair.now != nil && pair.now.StartTime != s.StartTime {
 			pair.restart = restart{time.Now(), pair.now.inMemory()}
 		}
-		if pair.now.isRateBaseFor(s) && (pair.before == nil || s.at.Sub(pair.before.at) >= rateInterval) {
+		needsNewerBase := pair.before == nil || s.at.Sub(pair.before.at) >= rateInterval
+		if needsNewerBase && pair.now.isRateBaseFor(s) {
 			pair.before = pair.now
 		}
 		pair.now = s
@@ -119,12 +119,12 @@ func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
 // maxCountersAge is how long a node's last counters are used in place of an answer that timed out.
 const maxCountersAge = 10 * time.Second
 
-// counters asks all members for the counters that changed since their last answer. After a timeout, a recent answer stands
-// in.
+// counters asks all members for the counters that changed since their last answer. If a node that supports such
+// incremental updates times out, its recent answer stands in.
 func (a *Admin) counters(ctx context.Context, members memberList) replies[statsAnswer] {
 	return ask(members, func(m *member) (*statsAnswer, error) {
 		last, target := a.lastKnown.get(m.Address), statsTarget+"&since="
-		if freshCacheOf(ctx) != nil { // a command must not get old counters
+		if freshCacheOf(ctx) != nil { // the request forbids cached answers
 			last = nil
 		}
 		if last != nil {
@@ -132,7 +132,7 @@ func (a *Admin) counters(ctx context.Context, members memberList) replies[statsA
 		}
 		value, err := fetch[statsAnswer](ctx, a, m, a.nsqd(m), target)
 		switch {
-		case err == nil && value.Since != "":
+		case err == nil && value.Since != "": // the answer has only the changes
 			return last.withUpdate(value), nil
 		case errors.Is(err, errTimeout) && last != nil && last.Cursor != "" && time.Since(last.at) < maxCountersAge:
 			return last, nil
@@ -151,8 +151,9 @@ func (s *statsAnswer) withUpdate(update *statsAnswer) *statsAnswer {
 	merged.Topics = make([]api.Topic, 0, len(s.Topics)+len(update.Topics))
 	changed := update.Topics // sorted by name, as s.Topics is
 	for _, t := range s.Topics {
-		before, replaced := findTopic(changed, t.Name)
-		merged.Topics, changed = append(merged.Topics, changed[:before]...), changed[before:]
+		i, replaced := findTopic(changed, t.Name)
+		merged.Topics = append(merged.Topics, changed[:i]...)
+		changed = changed[i:] // a replacement for t stays, and is appended with the next ones
 		if _, deleted := slices.BinarySearch(update.Deleted, t.Name); !deleted && !replaced {
 			merged.Topics = append(merged.Topics, t)
 		}

@@ -34,7 +34,8 @@ func openPacket(b []byte, self string) (content []byte, forUs bool) {
 	return r.rest, !r.bad && to == self
 }
 
-// openStream strips the recipient's id from a stream, if it has one, and fails if that is another node's.
+// openStream strips the recipient's id from a stream, if it has one, and fails if that is another node's. The prefix
+// consists of envelopeMark, one byte of length, and the id.
 func openStream(conn io.Reader, self string) (io.Reader, error) {
 	var b [255]byte
 	if _, err := io.ReadFull(conn, b[:1]); err != nil {

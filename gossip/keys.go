@@ -8,8 +8,9 @@ import (
 // Keys returns the ring; the first key encrypts, all of them decrypt.
 func (m *Mesh) Keys() [][]byte { return slices.Clone(m.keyring.GetKeys()) }
 
-// SetKeys replaces a ring that has keys, by one or more. A key is rotated without a restart in three steps, each on every node: add the
-// new key, put it first, leave out the old one. One goroutine at a time may call it.
+// SetKeys replaces the gossip keys. Neither the old list nor the new one may be empty. A key is rotated without a
+// restart in three steps, each on every node: add the new key, put it first, leave out the old one. One goroutine at a
+// time may call SetKeys.
 //
 // When it returns, members that have only a removed key have no link or stream to this node. A silent member delays it by some seconds.
 func (m *Mesh) SetKeys(keys [][]byte) (added, removed int, err error) {

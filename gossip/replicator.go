@@ -63,7 +63,7 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 	}
 	rp.stats.hints.Add(1)
 	repeat := rp.isRepeat(r.rest)
-	if repeat && rp.isLarge() {
+	if repeat && rp.isLarge() { // there members pass changes on, so each arrives many times
 		return nil
 	}
 	if len(r.rest) <= maxPush {
@@ -135,13 +135,14 @@ func (rp *replicator) compareSoon(id string) {
 	sleep.Signal(rp.wake)
 }
 
-// antiEntropyLoop compares states when it is woken. Requests come in bursts, so it pauses after each round. While a large mesh changes,
-// hashes hardly ever match and digests are large, so it pauses longer after it has worked through one.
+// antiEntropyLoop compares states when it is woken. Requests come in bursts, so it pauses after each round, and longer
+// while peers answer slowly. While a large mesh changes, hashes hardly ever match and digests are large, so it also
+// pauses longer after a round that has found differences and pulled them all.
 func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 	for sleep.Until(ctx, rp.wake) {
 		pause := rp.profile.rejoin / 10
 		equal := rp.compareRound(ctx)
-		if !equal && rp.stats.inSync.Load() {
+		if pulledAll := !equal && rp.stats.inSync.Load(); pulledAll {
 			pause = max(pause, rp.pace(digestPace))
 		}
 		if !sleep.For(ctx, jitter(pause+rp.patience.slack()/2)) {

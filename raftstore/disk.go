@@ -84,7 +84,7 @@ func forgetServerWithoutLog(on files.Volume, dir string) error {
 	if e, err := on.Stat(log); e.Size > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if _, err := serverID(on, dir); errors.Is(err, ErrNewerFormat) {
+	if _, err := serverID(on, dir); errors.Is(err, ErrNewerFormat) { // delete nothing in a directory of an unknown format
 		return err
 	}
 	return errors.Join(on.RemoveAll(log), on.RemoveAll(filepath.Join(dir, fileServer)))

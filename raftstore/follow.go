@@ -120,7 +120,8 @@ func (s *Store) followLoop(ctx context.Context) {
 	}
 }
 
-// Current reports whether this node has applied all that was committed when it started, or has no member to follow.
+// Current reports whether this node has applied all that was committed when it started, or has no member to follow. A
+// state that was loaded from the cache counts only once the group has confirmed it.
 func (s *Store) Current() bool {
 	if _, found := s.findMember(); !found || s.caughtUp.Load() {
 		return true
@@ -134,7 +135,8 @@ func (s *Store) Current() bool {
 func (s *Store) findMember() (peer, bool) {
 	at := s.replica.position()
 	all := slices.DeleteFunc(s.peers(), func(p peer) bool {
-		return !p.Alive || p.Self || p.Cluster == "" || p.Role == roleNone || p.foreignTo(at.Cluster) || p.Generation < at.Generation
+		inOurGroup := p.Cluster != "" && p.Role != roleNone && !p.foreignTo(at.Cluster)
+		return !p.Alive || p.Self || !inOurGroup || p.Generation < at.Generation
 	})
 	if len(all) == 0 {
 		return peer{}, false

@@ -97,7 +97,6 @@ func checkSnapshotFormat(b []byte) error {
 	return nil
 }
 
-// bytes returns the whole snapshot in memory.
 func (r *replica) bytes() (position, []byte, error) {
 	at, write := r.snapshot()
 	last := int(r.size.Load())
@@ -184,7 +183,9 @@ func (s *Store) cacheLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-moved:
-			if active { // otherwise hurry: after a crash, a node whose cache knows no group lets gossip decide
+			// A cache that shows no active group is rewritten without a pause. After a crash it would make this node
+			// change the catalog by gossip, bypassing the group.
+			if active {
 				sleep.For(ctx, max(cacheEvery, cacheShare*took))
 			}
 		}

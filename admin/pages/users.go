@@ -65,7 +65,6 @@ func (p *Pages) changeUser(w http.ResponseWriter, req *http.Request) {
 	p.render(w, v, http.StatusOK, "users", "Users", page)
 }
 
-// readUserForm returns the change that a form asks for, and a new token if it needs one.
 func readUserForm(req *http.Request) (c api.UserChange, token string, err error) {
 	field := req.PostFormValue
 	c.Verb = field("verb")

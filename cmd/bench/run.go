@@ -42,7 +42,6 @@ type bench struct {
 	done    atomic.Int64  // completed messages, requests or connections, depending on the scenario
 }
 
-// newBench returns the tool for a scenario.
 func newBench(name string) cli.Tool {
 	return func(f *cli.Flags) cli.Run {
 		s := scenarios[name]
@@ -61,7 +60,6 @@ var (
 	isHostPort = cli.Texts(func(s string) bool { _, _, err := net.SplitHostPort(s); return err == nil }, "must be host:port, not %q")
 )
 
-// tcpFlags declares the flags of all TCP scenarios.
 func (b *bench) tcpFlags(f *cli.Flags) {
 	f.Add(&b.address, "address", "TCP `host:port` of the server", isHostPort)
 	f.Add(&b.topic, "topic", "`topic` to use; remaining messages are not deleted", isTopic)
@@ -111,7 +109,6 @@ func (b *bench) elapsed() time.Duration {
 	return 0
 }
 
-// withTimeLimit returns a context that ends when the time for the load is over.
 func (b *bench) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, time.Duration(b.seconds))
 }
@@ -134,7 +131,6 @@ func (b *bench) status() string {
 	return fmt.Sprintf("%s of %s  %s, %s/s", cli.Brief(took), cli.Brief(time.Duration(b.seconds)), cli.Grouped(done), cli.Grouped(int64(cli.PerSecond(done, took))))
 }
 
-// recordMessages records the message count, the rate and the server's CPU time per message.
 func (b *bench) recordMessages(took time.Duration) error {
 	n := b.done.Load()
 	b.result.set("messages", float64(n))

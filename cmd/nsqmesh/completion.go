@@ -83,7 +83,7 @@ complete -c nsqmesh -f -a '(__nsqmesh)'
 
 func completionCommand() cli.Command {
 	return cli.ToolCommand("completion", "print a shell completion script", completionManual, func(f *cli.Flags) cli.Run {
-		f.CountsWords = true // the usage line does not show "completion words"
+		f.CountsWords = true // runCompletion checks its arguments itself, because the usage line hides "words ARG..."
 		return runCompletion
 	})
 }
@@ -104,20 +104,20 @@ func runCompletion(ctx context.Context, words []string, std cli.Stdio) error {
 
 // partialLine is a partly typed command line.
 type partialLine struct {
-	command grammar.Match
-	words   []string // without flags and without the last one
-	flags   map[string]string
-	flag    *flag.Flag // whose value is being typed, or nil
-	last    string
-	before  string // prefix that candidates must repeat, such as "--topic="
-	kept    string // start of the last word that candidates must leave out, because bash has split it there
+	command    grammar.Match
+	words      []string // without flags and without the last one
+	flags      map[string]string
+	flag       *flag.Flag // whose value is being typed, or nil
+	last       string
+	flagPrefix string // prefix that candidates must repeat, such as "--topic="
+	keptByBash string // start of the last word that candidates must leave out, because bash has split it there
 }
 
 // parsePartialLine analyses a command line for shell completion. The last argument is the word being typed. It finds
 // the command, the flags so far, and the flag whose value that word is, if any.
 func parsePartialLine(args []string) *partialLine {
 	table, partial := commands(), &partialLine{flags: map[string]string{}}
-	args, partial.kept = rejoin(args)
+	args, partial.keptByBash = rejoin(args)
 	args, partial.last = args[:len(args)-1], args[len(args)-1]
 	partial.command, _ = table.Find(args)
 	flags := partial.command.Flags()
@@ -133,7 +133,7 @@ func parsePartialLine(args []string) *partialLine {
 		}
 	}
 	if name, value, found := strings.Cut(partial.last, "="); found && strings.HasPrefix(name, "-") {
-		awaitsValue, partial.last, partial.before = strings.TrimLeft(name, "-"), value, name+"="
+		awaitsValue, partial.last, partial.flagPrefix = strings.TrimLeft(name, "-"), value, name+"="
 	}
 	if f := cmp.Or(flags.Lookup(awaitsValue), table.Option(awaitsValue)); f != nil && cli.TakesValue(f) {
 		partial.flag = f
@@ -177,7 +177,7 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 	case t.flag != nil:
 		kind, _ := describeFlag(t.flag)
 		all = t.values(ctx, kind, std)
-	case t.before != "" || strings.Contains(t.last, "="): // offer nothing for a setting's value, or after an option that takes none
+	case t.flagPrefix != "" || strings.Contains(t.last, "="): // offer nothing for a setting's value, or after an option that takes none
 	case strings.HasPrefix(t.last, "-"):
 		command := t.command.Command
 		if command.Name == "" {
@@ -205,7 +205,7 @@ func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string
 		}
 	}
 	all = slices.DeleteFunc(all, func(s string) bool { return !strings.HasPrefix(s, t.last) })
-	return cli.Map(all, func(s string) string { return strings.TrimPrefix(t.before+s, t.kept) })
+	return cli.Map(all, func(s string) string { return strings.TrimPrefix(t.flagPrefix+s, t.keptByBash) })
 }
 
 // expected returns the words of the usage lines that may come next, such as CHANNEL. A typed TOPIC/CHANNEL counts as

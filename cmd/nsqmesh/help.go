@@ -131,5 +131,4 @@ Versions: clients, nsqadmin and ` + "`/info`" + ` see the version of nsqd that t
 ` + "`nsqmesh version`" + ` and the log name its own.
 `
 
-// escapeCell escapes vertical bars for a Markdown table.
 func escapeCell(s string) string { return strings.ReplaceAll(s, "|", `\|`) }

@@ -69,7 +69,6 @@ type limitedListener struct {
 	rejection   string
 }
 
-// Accept returns the next connection within the limit.
 func (l limitedListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()

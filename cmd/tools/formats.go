@@ -64,7 +64,8 @@ func (r *recordReader) readFormatted(in io.Reader, interrupted func() bool) erro
 	} else if records, err = newCSVRecords(text, r.format, r.say); err != nil {
 		return err
 	}
-	for r.pending.after.record = 1; !interrupted(); {
+	r.pending.after.record = 1 // the number of the next record to read
+	for !interrupted() {
 		body, err := records.next()
 		if err != nil {
 			return err

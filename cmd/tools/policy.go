@@ -53,7 +53,6 @@ Values may be typed as 7d, 1h 30m, 50 GB, 1.5GiB, 100k or off, in any case. The
 answer shows how they were understood.
 `
 
-// settingsHelp lists all settings.
 func settingsHelp() string {
 	var ofTopics, ofChannels strings.Builder
 	for _, s := range policy.Settings() {
@@ -116,8 +115,8 @@ func resemblesSetting(word string) bool {
 	})
 }
 
-// change previews a policy change, asks for confirmation if there are warnings, and applies it. If it asks for more
-// durability or replicas, change waits until the stored messages have them.
+// change previews a policy change, asks for confirmation if there are warnings, and applies it. If the new policy
+// demands durability or replicas, change waits until the stored messages have them.
 func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, pattern string, settings []string, std cli.Stdio) error {
 	act, err := policyAction(verb, pattern, settings)
 	if err != nil {
@@ -148,7 +147,8 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	}
 	done := map[string]string{"set": "set", "change": "changed", "unset": "changed", "delete": "deleted"}[verb]
 	err = std.Show(report, func(std cli.Stdio) { printChange(std, done, report, nil) })
-	mustWait := mayRaise(report) || safetyOf(act.Policy) != 0 // a repeated command changes nothing, and still waits
+	// A command that sets durability or replicas waits even if it is a repeat that changes nothing.
+	mustWait := mayRaise(report) || safetyOf(act.Policy) != 0
 	if err != nil || !mustWait {
 		return err
 	}

@@ -67,7 +67,7 @@ type tailTool struct {
 // run prints messages as a consumer of a channel or, with --from, reads them from the topics' retained history.
 func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	t.source.queues.AddTopics(words...)
-	switch err := t.source.read(nil); {
+	switch err := t.source.read(nil); { // checks the topics and the channel; no words are left to parse
 	case err != nil:
 		return err
 	case len(t.source.topics) == 0:
@@ -84,6 +84,7 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
+	// A stock nsqd gives a topic's backlog to its first channel, and tail's ephemeral one would drop it.
 	if names.Tail(t.source.channel) && len(t.source.lookupds) > 0 {
 		if err := checkBacklogs(ctx, t.source.mesh, t.source.topics); err != nil {
 			return err

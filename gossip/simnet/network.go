@@ -87,7 +87,6 @@ func (n *Network) change(f func()) {
 
 // From here on n.mu is held.
 
-// blocked reports whether nothing gets from one host to another now.
 func (n *Network) blocked(from, to *Host) bool {
 	return n.cuts[[2]*Host{from, to}] || from.silent() || to.silent()
 }
@@ -97,7 +96,6 @@ func (n *Network) loses() bool { return n.rng.IntN(1000) < n.perMille }
 // retransmission is the delay that a lost segment adds to a stream.
 const retransmission = 200 * time.Millisecond
 
-// streamDelay returns how long a segment of a stream takes.
 func (n *Network) streamDelay() time.Duration {
 	if n.loses() {
 		return n.latency + retransmission
