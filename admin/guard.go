@@ -18,11 +18,11 @@ import (
 
 // visitor is the sender of a request.
 type visitor struct {
-	user     User
-	known    bool   // logged in, or no login is required
-	program  bool   // sent a bearer token, which browsers never send automatically
-	form     string // the CSRF token for this visitor's forms
-	needForm bool   // changes require the CSRF token
+	user           User
+	admitted       bool   // logged in, or no login is required
+	byBearer       bool   // sent a bearer token, which browsers never send automatically
+	csrfToken      string // for this visitor's forms
+	needsCSRFToken bool   // logged in by cookie or proxy, so changes require csrfToken
 
 	own     *access.Principal // on an API port: the user without the rights of a stranger; nil if she is one
 	refused error             // on an API port: why she may do nothing
@@ -57,7 +57,7 @@ func WithUser(ctx context.Context, u User) context.Context {
 const TokenField = "csrf"
 
 // FormToken returns the value for TokenField. It is empty for requests that do not come from a browser.
-func FormToken(ctx context.Context) string { return visitorOf(ctx).form }
+func FormToken(ctx context.Context) string { return visitorOf(ctx).csrfToken }
 
 // identify authenticates each request, redirects unknown users to the login page, and rejects cross-site request forgery.
 func (a *Admin) identify(h http.Handler) http.Handler {
@@ -69,7 +69,7 @@ func (a *Admin) identify(h http.Handler) http.Handler {
 			writeError(w, errForbidden)
 		case forged:
 			http.Error(w, "This form is out of date, or another site sent it. Go back, reload the page and try again.", http.StatusForbidden)
-		case v.known || a.isPublic(req.URL.Path):
+		case v.admitted || a.isPublic(req.URL.Path):
 			v.refresh = func() User { return a.authenticate(w, req).user }
 			h.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), visitorKey{}, v)))
 		case isAPI:
@@ -103,13 +103,13 @@ func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	v, csrfScope := visitor{user: User{From: a.Proxy.client(req)}}, ""
 	if onAPIPort(req.Context()) {
 		v.user.Principal, v.own, v.refused = a.Gate.Caller(req)
-		v.known = true
+		v.admitted = true // an API port has no login page
 	} else if a.Users == nil {
-		v.user.Principal, v.known = a.Gate.Stranger(req), true
+		v.user.Principal, v.admitted = a.Gate.Stranger(req), true
 	} else if account := a.Users.ByToken(access.BearerToken(req)); account != nil {
-		v.user.Principal, v.known, v.program = account.Principal, true, true
+		v.user.Principal, v.admitted, v.byBearer = account.Principal, true, true
 	} else if account, csrfScope = a.browserAccount(req); account != nil {
-		v.user.Principal, v.known, v.needForm = account.Principal, true, true
+		v.user.Principal, v.admitted, v.needsCSRFToken = account.Principal, true, true
 	}
 	if access.PlainPortOf(req.Context()).NoBodies {
 		v.user.Principal = v.user.Without(access.Consume)
@@ -119,10 +119,10 @@ func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 		v.user.Role = min(v.user.Role, Viewer)
 	}
 	switch {
-	case v.needForm:
-		v.form = a.Users.FormToken(csrfScope)
-	case !v.program:
-		v.form = a.anonymousFormToken(w, req)
+	case v.needsCSRFToken:
+		v.csrfToken = a.Users.FormToken(csrfScope)
+	case !v.byBearer:
+		v.csrfToken = a.anonymousFormToken(w, req)
 	}
 	return v
 }
@@ -156,23 +156,23 @@ func isSafeMethod(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
-// passesCSRF reports whether a request passes the CSRF checks. The Origin check fails if a proxy has replaced Host; then the form's
-// token decides.
+// passesCSRF reports whether a request passes the CSRF checks. Without Sec-Fetch-Site, CrossSite compares Origin with
+// Host, which a proxy may have replaced. A valid token therefore overrules that comparison.
 func passesCSRF(req *http.Request, v visitor, isAPI bool) bool {
-	if isSafeMethod(req.Method) || v.program {
+	if isSafeMethod(req.Method) || v.byBearer {
 		return true
 	}
 	sameSite := !access.CrossSite(req)
 	if isAPI { // programs send no form token
 		return sameSite
 	}
-	if v.form != "" && subtle.ConstantTimeCompare([]byte(sentToken(req)), []byte(v.form)) == 1 {
+	if v.csrfToken != "" && subtle.ConstantTimeCompare([]byte(sentToken(req)), []byte(v.csrfToken)) == 1 {
 		return sameSite || req.Header.Get("Sec-Fetch-Site") == ""
 	}
-	return sameSite && (!v.needForm || strings.HasSuffix(req.URL.Path, "/login"))
+	tokenIsOptional := !v.needsCSRFToken || strings.HasSuffix(req.URL.Path, "/login")
+	return sameSite && tokenIsOptional
 }
 
-// sentToken returns the CSRF token from the request's header or form.
 func sentToken(req *http.Request) string {
 	isForm := strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-www-form-urlencoded")
 	if token := req.Header.Get(tokenHeader); token != "" || !isForm {
@@ -292,7 +292,6 @@ func (p Proxy) contains(address netip.Addr) bool {
 	return slices.ContainsFunc(p.From, func(n netip.Prefix) bool { return n.Contains(address.Unmap()) })
 }
 
-// trusts reports whether a request comes from a trusted proxy.
 func (p Proxy) trusts(req *http.Request) bool {
 	address, err := netip.ParseAddrPort(req.RemoteAddr)
 	return err == nil && p.contains(address.Addr())

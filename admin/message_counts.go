@@ -93,7 +93,7 @@ func (m messageScope) deadLetters(s *MeshState, user User) (n int64, shared bool
 			continue
 		case !user.May(access.Need{Rights: access.Consume, Topic: topic}):
 			return -1, false
-		case others[topic] || m.channel != "" || !user.Sees(""):
+		case others[topic] || m.channel != "" || !user.Sees(""): // topics hidden from the user may send to it too
 			shared = true
 		}
 		for _, q := range letters.queues(s) {

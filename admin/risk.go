@@ -83,7 +83,7 @@ func (s *MeshState) riskOf(m *member) NodeRisk {
 	}
 	// Without a quorum its replicated messages are not safe elsewhere. They are counted with the stopped topics.
 	stalled := n.Down && s.safeties.hasHaltedJournal(m.Name)
-	topics := cmp.Or(stats.whole, stats.now).Topics
+	topics := cmp.Or(stats.whole, stats.now).Topics // whole is set if now omits the replicated messages
 	for i := range topics {
 		stakes := stats.now.stakesOf(m, &topics[i])
 		if stalled {
@@ -111,7 +111,6 @@ func (s *MeshState) homesByNode() map[string][]string {
 	return all
 }
 
-// topicsIn returns the names of the replicated topics in a state.
 func (s *MeshState) topicsIn(state CopyState) []string {
 	all := []string{}
 	for i := range s.Topics {
@@ -185,8 +184,6 @@ func unreplicatedHomeNotes(nodes []NodeRisk) (all []string) {
 	return all
 }
 
-// replicaAlerts returns one alert for the topics that have no quorum, and one for those that the next failure would
-// stop.
 func replicaAlerts(stopped []api.JournalTopic, atRisk []string) (all []Alert) {
 	if len(stopped) > 0 {
 		var topics []string

@@ -43,7 +43,7 @@ var errMeshChanged = errors.New("this node joined another mesh during the handsh
 // agreeOnMesh gives this node the mesh id that wins between two hellos; the peer computes the same id. If the id changes,
 // the state is prepared for the new mesh and all links are reconnected. The caller holds identity.changing.
 func (k *linker) agreeOnMesh(ms *membership, peer greeting) error {
-	current, agreed := k.identity.get(), peer.proposed.merge(peer.mesh)
+	current, agreed := k.identity.get(), peer.proposed.merge(peer.mesh) // proposed is the id in this node's hello
 	switch {
 	case current.merge(agreed).number != agreed.number: // since its hello, this node has got an id that beats the agreed one
 		k.redial(ms, peer.id)
@@ -78,8 +78,11 @@ func (k *linker) agreeOnMesh(ms *membership, peer greeting) error {
 // checkFirstJoin keeps a node that has always been alone from joining its seeds if its state would harm their mesh, as
 // an old delete of one of their topics would.
 func (k *linker) checkFirstJoin(peer greeting) error {
-	if k.identity.hasMesh() || len(k.cfg.Seeds) == 0 || peer.isNewcomer() || k.identity.formerPeers[peer.id] {
+	if k.identity.hasMesh() || len(k.cfg.Seeds) == 0 {
 		return nil
+	}
+	if peer.isNewcomer() || k.identity.formerPeers[peer.id] {
+		return nil // the peer joins this node, or this node returns to its own mesh
 	}
 	err := k.history().CheckJoin()
 	if err != nil && k.arrival.unfit.CompareAndSwap(nil, &err) {
@@ -103,7 +106,7 @@ func (k *linker) redial(ms *membership, id string) {
 // noteMeshOf handles the mesh id that a member gossips. If that id wins over this node's, the link to the member is
 // closed, so that a new handshake agrees on the id. It never blocks.
 func (n *node) noteMeshOf(ms *membership, member meta) {
-	if n.identity.confirm(member.mesh) {
+	if sameMesh := n.identity.confirm(member.mesh); sameMesh {
 		return
 	}
 	ours := n.identity.get()

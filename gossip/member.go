@@ -81,13 +81,13 @@ type process struct {
 func (p *process) evaluate(now time.Time, silence time.Duration) Status {
 	talking := p.receiving(now, silence)
 	if p.link != nil && p.link.lastReadAt().After(p.silentSince) {
-		p.silentSince = time.Time{}
+		p.silentSince = time.Time{} // newer data refutes the silence
 	}
 	silent := !p.silentSince.IsZero()
 	if !silent && (p.listed || talking) {
 		p.lostAt = time.Time{}
 	} else if p.lostAt.IsZero() {
-		p.lostAt = now
+		p.lostAt = now // deathUnconfirmed counts only answers after this time
 	}
 	switch {
 	case p.left:
@@ -163,6 +163,7 @@ func (r *record) needsWatching(now time.Time) bool {
 	if slices.ContainsFunc(r.procs, func(p *process) bool { return p.link != nil }) {
 		return true
 	}
+	// A death is not settled while memberlist disagrees, or while it may turn out that this node was the one cut off.
 	return r.status == Suspect || r.status == Dead && (r.shown.listed || r.aliveLately(now))
 }
 
@@ -177,13 +178,12 @@ func (r *record) evaluate(now time.Time, silence time.Duration) {
 	}
 	switch {
 	case r.verdict == Alive:
-		r.aliveAt, r.lastRun, r.unmetRunAt = now, lastRun{}, time.Time{}
-	case r.lastRun.left:
+		r.aliveAt, r.lastRun, r.unmetRunAt = now, lastRun{}, time.Time{} // the last two describe only an absent member
+	case r.lastRun.left: // it is known to have stopped cleanly, even if this node missed the goodbye
 		r.verdict = Left
 	}
 }
 
-// receiving reports whether a link to the member carries data.
 func (r *record) receiving(now time.Time, silence time.Duration) bool {
 	return slices.ContainsFunc(r.procs, func(p *process) bool { return p.receiving(now, silence) })
 }

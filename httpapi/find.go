@@ -36,7 +36,7 @@ func addFind(r *router, n *node.Node) {
 		if q.err != nil {
 			return nil, q.err
 		}
-		if stranger := r.gate.Stranger(req); !stranger.May(access.Need{Rights: access.Consume}) {
+		if openToAnonymous := r.gate.Stranger(req).May(access.Need{Rights: access.Consume}); !openToAnonymous {
 			sender := r.gate.Sender(req)
 			s.May = func(topic string) bool { return sender.May(access.Need{Rights: access.Consume, Topic: topic}) }
 		}
@@ -49,7 +49,9 @@ func addFind(r *router, n *node.Node) {
 		found.Withheld = origins.hasWithheld()
 		if s.May != nil {
 			topics := q.all("topic")
-			found.Limited = !s.May("") && (len(topics) == 0 || slices.ContainsFunc(topics, func(t string) bool { return !names.ValidTopic(t) }))
+			hasPattern := len(topics) == 0 || slices.ContainsFunc(topics, func(t string) bool { return !names.ValidTopic(t) })
+			mayConsumeAll := s.May("")
+			found.Limited = hasPattern && !mayConsumeAll
 		}
 		return found, nil
 	})
@@ -129,13 +131,12 @@ func timestampArg(q *params, name string) int64 {
 		return time.Now().UnixNano()
 	case !p.Time.IsZero():
 		return p.Time.UnixNano()
-	case !p.End && text != "" && name == "until": // before the start there is nothing
-		return 1
+	case !p.End && text != "" && name == "until": // until=start
+		return 1 // earlier than every message
 	}
 	return 0
 }
 
-// findError returns the response for an error of a search, which says what is wrong.
 func findError(err error) error {
 	for _, e := range []struct {
 		err    error
@@ -170,8 +171,11 @@ func (a *Nsqd) findMessage(req *http.Request, q *params) (any, error) {
 	}
 	answer := api.Places{Places: []api.Place{}}
 	for _, m := range found.Messages {
-		for i := 0; i < len(m.Places) && m.ID == id.String(); i++ {
-			answer.Places = append(answer.Places, api.Place{Topic: m.Topic, Channel: m.Places[i].Channel, State: m.Places[i].State})
+		if m.ID != id.String() { // a dead letter also matches the id of its original
+			continue
+		}
+		for _, at := range m.Places {
+			answer.Places = append(answer.Places, api.Place{Topic: m.Topic, Channel: at.Channel, State: at.State})
 		}
 	}
 	return answer, nil

@@ -139,8 +139,6 @@ func (a *lookupdAPI) deleteChannel(ctx context.Context, topic, channel string) e
 	return err
 }
 
-// onProducer returns a handler that calls act with the required parameters topic and node, to set or remove a
-// tombstone.
 func onProducer(act func(topic, node string) error) executor {
 	return func(_ *http.Request, q *params, _ admin.Action) (any, error) {
 		topic, node := q.required("topic"), q.required("node")

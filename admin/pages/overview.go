@@ -40,7 +40,7 @@ func (p *Pages) overview(v *visit) error {
 	}
 	for i := range o.NodeRows {
 		if n := &o.NodeRows[i]; o.Totals.Topics == 0 && n.Self && n.Address != "" {
-			body.First = n
+			body.First = n // an empty mesh shows how to publish a first message to this node
 		}
 	}
 	v.Title, v.JSON, v.Body = "Overview", "/api/v1/overview", body
@@ -127,7 +127,7 @@ func (p *Pages) remedy(v *visit, a admin.Alert) *link {
 	case a.Kind == "disk", a.Refuses == api.RefusedDiskFull:
 		return page("View disk use", "/disk")
 	case a.Kind == admin.Throttled, a.Kind == admin.Losing, a.Kind == admin.ShortWindow, a.Refuses == api.RefusedFull:
-		if v.User.Sees("") {
+		if seesAllTopics := v.User.Sees(""); seesAllTopics {
 			return page("View policies", "/policies")
 		}
 	case !v.MayConsume(a.Topic, a.Channel): // the remaining buttons show messages

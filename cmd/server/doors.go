@@ -11,7 +11,8 @@ import (
 )
 
 // securePort adapts an API and its TLS configuration to a listener. Requests at a plain port (config is nil) are marked
-// with what needs HTTPS. With --auth-client-ca-file, an HTTPS port lets clients log in by certificate.
+// with what needs HTTPS. With --auth-client-ca-file, the HTTPS ports of the nsqd and lookup APIs ask for an optional
+// certificate to log in with, unless their configuration already asks for one.
 func (s *Server) securePort(l net.Listener, api http.Handler, config *tls.Config) (http.Handler, *tls.Config) {
 	switch {
 	case config == nil:
@@ -24,8 +25,8 @@ func (s *Server) securePort(l net.Listener, api http.Handler, config *tls.Config
 	return api, config
 }
 
-// plainPort returns what a listener without TLS refers to an HTTPS port: reading message bodies if TLS is required, and
-// logins if clients can log in with a certificate.
+// plainPort returns what the clients of a listener without TLS must use HTTPS for, and at which port: to read message
+// bodies if TLS is required, and to log in with a certificate.
 func (s *Server) plainPort(l net.Listener) (p access.PlainPort) {
 	o, all := s.opts, s.listeners
 	if o.TLSRequired == TLSRequiredEverywhere {

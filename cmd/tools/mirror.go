@@ -145,7 +145,8 @@ func (t *mirrorTool) destinationOf(topic string) string { return cmp.Or(t.topic,
 
 // readsItsDestination reports whether a destination topic has the same name as a source topic, which could form a loop.
 func (t *mirrorTool) readsItsDestination() bool {
-	return t.topic == "" || slices.Contains(t.source.topics, t.topic)
+	keepsNames := t.topic == ""
+	return keepsNames || slices.Contains(t.source.topics, t.topic)
 }
 
 // destinations returns the nodes to copy to. If they come from lookups, it refreshes them until ctx ends.

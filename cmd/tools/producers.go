@@ -159,7 +159,7 @@ func (r *route) publish(ctx context.Context, topic string, deferred time.Duratio
 			if err = r.pool.publish(node.name, topic, deferred, bodies...); err == nil || messageRejected(err) {
 				return err
 			}
-			const took, backOff = 0, true
+			const took, backOff = 0, true // the attempt is not timed, and the node is at fault rather than the messages
 			if report := r.nodes.recordFailure(node, time.Now(), took, backOff); report {
 				r.console.Say("%s does not take messages: %v", node.name, err)
 			}

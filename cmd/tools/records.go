@@ -194,6 +194,7 @@ func checkText(name string) error {
 	return nil
 }
 
+// readWhole reads the input as one message, byte for byte, and returns io.EOF on success.
 func (r *recordReader) readWhole(b *bufio.Reader) error {
 	body, err := io.ReadAll(&recordSource{in: b, reader: r, perByte: 1})
 	if err != nil {
@@ -229,7 +230,6 @@ func (r *recordReader) readRecord(b *bufio.Reader) error {
 	}
 }
 
-// trimCR returns a record without the carriage return that ends a line of text before its newline.
 func (r *recordReader) trimCR(record []byte, endsLine bool) []byte {
 	if r.text && endsLine {
 		return bytes.TrimSuffix(record, []byte("\r"))
