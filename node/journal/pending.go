@@ -27,7 +27,7 @@ func (p pending) applyTo(m *message.Message) {
 }
 
 // takeFrom copies attempts and due time from m. It keeps dueAtOnce on a message that was made due early and never
-// tried, because two zeros would give the message its published delay back.
+// tried: if attempts and due were both 0, applyTo would leave the message with the delay that it was published with.
 func (p *pending) takeFrom(m *message.Message) {
 	madeDueEarly := p.due == dueAtOnce && p.attempts == 0 && m.Due == 0 && m.Attempts == 0
 	if !madeDueEarly {
@@ -51,7 +51,6 @@ type change struct {
 
 func removal(p pending) change { return change{pending: p, gone: true} }
 
-// insertions returns the changes that put the listed messages into a set.
 func insertions(list []pending) []change {
 	changes := make([]change, len(list))
 	for i, p := range list {
@@ -149,7 +148,7 @@ func (s *pendingSet) get(number uint64) (p pending, found bool) {
 			p = r.pendingAfter(p)
 		}
 	}
-	if p.number != number || number == 0 {
+	if p.number != number || number == 0 { // no message has the number 0, but an unset p would match it
 		return pending{number: number}, false
 	}
 	return p, true
@@ -192,6 +191,7 @@ func (s *pendingSet) search(number uint64) int {
 func (s *pendingSet) update(changes []change) {
 	var old, merged []pending
 	for len(changes) > 0 {
+		// Each round applies changes[:n] to blocks[from:to]. The last block also takes all changes beyond its end.
 		from := max(0, min(s.search(changes[0].number), len(s.blocks)-1))
 		to, n := min(from+1, len(s.blocks)), len(changes)
 		if to < len(s.blocks) {
@@ -239,7 +239,7 @@ func newBlocks(list []pending) (all []*block) {
 // add puts in messages of any order.
 func (s *pendingSet) add(list []pending) { s.update(lastOfEach(insertions(list))) }
 
-// addAll puts in the messages of another set.
+// addAll puts in the messages of another set. Blocks that are less than half full are merged, to keep blocks large.
 func (s *pendingSet) addAll(other pendingSet) {
 	var list []pending
 	for _, b := range other.blocks {
@@ -277,11 +277,12 @@ func (s *pendingSet) countBetween(from, to uint64) int {
 		return 0
 	}
 	begin, end := s.search(from), s.search(to)
-	n := s.countBelow(end, to) - s.countBelow(begin, from)
-	if 2*(end-begin) <= len(s.blocks) {
-		return n + countIn(s.blocks[begin:end])
+	edges := s.countBelow(end, to) - s.countBelow(begin, from) // corrects for the blocks that from and to cut through
+	if narrow := 2*(end-begin) <= len(s.blocks); narrow {
+		return countIn(s.blocks[begin:end]) + edges
 	}
-	return n + s.count - countIn(s.blocks[:begin]) - countIn(s.blocks[end:])
+	outside := countIn(s.blocks[:begin]) + countIn(s.blocks[end:])
+	return s.count - outside + edges
 }
 
 func countIn(blocks []*block) (n int) {

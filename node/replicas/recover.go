@@ -17,6 +17,11 @@ import (
 // ErrNoCopy means that a data directory has no replica of a journal.
 var ErrNoCopy = errors.New("no replica of that journal")
 
+// unknownNode stands for the id of a stopped node, which is needed only to replace a lost membership file.
+const unknownNode = ""
+
+func (s membership) shouldHaveLog() bool { return s.Ended == 0 && s.Joined }
+
 // DirOf returns the directory of a replica, relative to the data directory, and whether id can be that of a journal.
 func DirOf(id string) (dir string, ok bool) { return filepath.Join(replicasDir, id), validID(id) }
 
@@ -27,7 +32,7 @@ func Copies(dataPath string) (ids []string, err error) { return CopiesOn(nil, da
 func CopiesOn(disk files.System, dataPath string) (ids []string, err error) {
 	all, err := listReplicaDirs(disk, dataPath)
 	for _, dir := range all {
-		if s, _, err := dir.read(""); err == nil && s.Ended == 0 && s.Joined {
+		if s, _, err := dir.read(unknownNode); err == nil && s.shouldHaveLog() {
 			if _, err := dir.disk.Stat(dir.memberDir(s)); err == nil {
 				ids = append(ids, s.ID)
 			}
@@ -44,11 +49,11 @@ func VerifyOn(disk files.System, dataPath string) (faults []error) {
 	all, err := listReplicaDirs(disk, dataPath)
 	faults = append(faults, err)
 	for _, dir := range all {
-		s, damage, err := dir.read("")
+		s, damage, err := dir.read(unknownNode)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err == nil && s.Ended == 0 && s.Joined {
+		if err == nil && s.shouldHaveLog() {
 			_, err = dir.disk.Stat(dir.memberDir(s))
 		}
 		faults = append(faults, damage, err)
@@ -62,7 +67,7 @@ func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.J
 	ids, failed := Copies(dataPath)
 	for _, id := range ids {
 		c := replicaDirOf(nil, dataPath, id)
-		s, _, err := c.read("")
+		s, _, err := c.read(unknownNode)
 		if err == nil {
 			err = journal.InspectCopy(c.offlineOptions(s, log), func(j *journal.Journal) error { return use(id, j) })
 		}
@@ -79,16 +84,16 @@ func Recover(dataPath, id string, log *slog.Logger) error {
 		return errors.Join(fmt.Errorf("%w: %s", ErrNoCopy, id), err)
 	}
 	old := replicaDirOf(nil, dataPath, id)
-	s, _, err := old.read("")
+	s, _, err := old.read(unknownNode)
 	if err != nil {
 		return err
 	}
-	if NodeOf(s.Server) == "" {
+	if NodeOf(s.Server) == unknownNode {
 		return errors.New("its membership file is lost: start and stop the node once, which writes a new one")
 	}
 	from, options := old.memberDir(s), old.offlineOptions(s, log)
 	s.ID, s.Server, s.Since = newID(), NodeOf(s.Server)+"/"+newID(), time.Now().Unix()
-	s.Damaged, s.SetBack, s.Disputed, s.Remembered = false, false, 0, nil
+	s.Damaged, s.SetBack, s.Disputed, s.Remembered = false, false, 0, nil // the new group has no damage and no peers
 	next := replicaDirOf(nil, dataPath, s.ID)
 	if err := raftstore.RecoverMember(from, s.Server); err != nil {
 		return err

@@ -44,7 +44,9 @@ func (q *Queue) startEngine(p part) error {
 			})
 		}
 	}
-	e.queue = diskqueue.New(q.files.name, q.files.dir, never, message.HeaderSize, int32(min(q.files.maxRecord, math.MaxInt32)), never, never, log)
+	const newFileAt, syncEvery, syncTimeout = never, never, never // the Queue begins and syncs files itself
+	minSize, maxSize := int32(message.HeaderSize), int32(min(q.files.maxRecord, math.MaxInt32))
+	e.queue = diskqueue.New(q.files.name, q.files.dir, newFileAt, minSize, maxSize, syncEvery, syncTimeout, log)
 	q.engine = e
 	if e.queue.Depth() != p.records { // it could not read the meta file
 		q.stopEngine()

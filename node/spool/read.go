@@ -29,7 +29,6 @@ func (q *Queue) pullIfWanted() {
 	}
 }
 
-// pull delivers messages until no more are wanted or none are left.
 func (q *Queue) pull() {
 	invariants.Lag()
 	for q.pullSome() {
@@ -58,7 +57,7 @@ func (q *Queue) pullSome() bool {
 	if len(batch) > 0 {
 		q.deliver(batch)
 	}
-	q.Arrived()
+	q.Arrived() // in case deliver has not called it
 	clear(batch)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -143,7 +142,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 	return into, deferred, nil
 }
 
-// beginRead calls markUsed, loads the due times for reading, and returns the current time.
+// beginRead loads the queue and its due times if necessary, and returns the current time.
 func (q *Queue) beginRead() (now int64, err error) {
 	now = q.o.Clock.Now()
 	if err = q.markUsed(); err == nil {
@@ -161,7 +160,7 @@ func (q *Queue) logFailure(what string, err error) {
 // next returns the next record, or nil if there is none or it cannot be read now.
 func (q *Queue) next() ([]byte, error) {
 	if q.engine == nil || q.engine.left == 0 {
-		if _, err := q.advance(); q.engine == nil {
+		if _, err := q.advance(); q.engine == nil { // go-diskqueue has nothing to read, or could not start
 			return nil, err
 		}
 	}
@@ -233,13 +232,13 @@ func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() er
 		return nil, nil, err
 	}
 	if q.engine == nil || q.engine.left == 0 {
-		if _, err := q.advance(); q.engine == nil {
+		if _, err := q.advance(); q.engine == nil { // go-diskqueue has nothing to read, or could not start
 			return nil, func() error { return nil }, err
 		}
 	}
 	from := q.read
 	batch, _, err = q.copyBetween(from, q.write, n, maxBytes, now)
-	if q.engine != nil && q.engine.hasFailed() { // so the scan may have missed the first file
+	if q.engine != nil && q.engine.hasFailed() { // go-diskqueue may have renamed the file before copyBetween read it
 		return nil, nil, errUnreadable
 	}
 	q.report(invariants.Unspooled, batch)

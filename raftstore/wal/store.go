@@ -107,7 +107,7 @@ func Open(dir string, o Options) (*Store, error) {
 }
 
 // open loads the list of snapshots and the saved state, and scans the segments. Unless the store is read-only, it then
-// prepares the log for appending.
+// syncs and seals them all, so that the next write begins a new one.
 func (s *Store) open() error {
 	if err := s.listSnapshots(); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (s *Store) open() error {
 	}
 	s.expectSnapshot(saved.Snapshot)
 	s.stable, s.segments = saved.Stable, saved.Segments
-	var unsynced int64
+	var unsynced int64 // the offset from which the last segment may not be on disk
 	for i := range s.segments {
 		if unsynced, err = s.scan(&s.segments[i]); err != nil {
 			return err
@@ -217,7 +217,8 @@ func (s *Store) Range() (first, last uint64) {
 	return 0, 0
 }
 
-// Segments returns how many segments the log has. Each start and each failed write adds one, and their list holds a few hundred.
+// Segments returns how many segments the log has. Each start and each failed write adds one, and the state file has
+// room for only a few hundred.
 func (s *Store) Segments() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -280,8 +281,9 @@ func (s *Store) TermOf(index uint64) (uint64, error) {
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. The entries replace all from the first one's index on. After an error the log is as it was, unless a
-// crash comes before the next write. Without entries it only checks whether the log can be written.
+// StoreLogs implements raft.LogStore. The entries replace all from the first one's index on. After an error the log is
+// as it was, but the failed entries may appear after a crash that precedes the next write. Without entries it only
+// checks whether the log can be written.
 func (s *Store) StoreLogs(logs []*raft.Log) (err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -305,7 +307,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) (err error) {
 	return nil
 }
 
-// cacheRecent keeps the last entries of a member in memory.
+// cacheRecent keeps the last entries in memory if the log belongs to a raft group, because raft rereads them at once.
 func (s *Store) cacheRecent(logs []*raft.Log) {
 	const mostEntries, mostBytes = 64, 8 << 20
 	if !s.o.Member || len(logs) == 0 {
@@ -352,7 +354,7 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 		defer s.mu.RUnlock()
 		return raft.ErrLogNotFound
 	}
-	if len(s.recent) > 0 && index-s.recent[0].Index < uint64(len(s.recent)) {
+	if len(s.recent) > 0 && index-s.recent[0].Index < uint64(len(s.recent)) { // an older index wraps around
 		defer s.mu.RUnlock()
 		*l = *s.recent[index-s.recent[0].Index]
 		return nil
@@ -365,7 +367,7 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if seg, at = s.find(index); at == nil || seg.Salt != segCopy.Salt { // it has left the log meanwhile, and perhaps its file is gone
+	if seg, at = s.find(index); at == nil || seg.Salt != segCopy.Salt { // removed or replaced during the read
 		return raft.ErrLogNotFound
 	}
 	at.size = 0 // marks it as damaged
@@ -373,12 +375,14 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// DeleteRange implements raft.LogStore. The end of the log stays until StoreLogs replaces it: if that fails, raft expects to find it.
+// DeleteRange implements raft.LogStore. It deletes only from the start of the log. A range that reaches the end stays
+// until StoreLogs replaces it, because raft still expects those entries if StoreLogs fails.
 func (s *Store) DeleteRange(_, last uint64) error {
 	if _, newest := s.Range(); last >= newest {
 		return nil
 	}
-	return s.Compact(last, 0)
+	const keepBytes = 0
+	return s.Compact(last, keepBytes)
 }
 
 // Compact removes the entries up to an index, but leaves at least keep bytes of the newest. It removes no file.
@@ -387,7 +391,7 @@ func (s *Store) Compact(through uint64, keep int64) error {
 	defer s.writing.Unlock()
 	first, last := s.Range()
 	s.mu.RLock()
-	for ; keep > 0 && last >= max(first, 1); last-- {
+	for ; keep > 0 && last >= max(first, 1); last-- { // moves last back to the newest entry that may go
 		_, at := s.find(last)
 		keep -= int64(at.size) + EntryOverhead
 	}
@@ -403,7 +407,7 @@ func (s *Store) Compact(through uint64, keep int64) error {
 	}
 	s.mu.RUnlock()
 	unchanged := len(rest) == len(s.segments) && (len(rest) == 0 || rest[0].First == s.segments[0].First)
-	if unchanged && !s.state.unconfirmed {
+	if unchanged && !s.state.unconfirmed { // after a failed write, the state on disk may differ from memory
 		return nil
 	}
 	return s.commit(rest, s.stableWith(compactedKey, binary.LittleEndian.AppendUint64(nil, max(through, s.Compacted()))))
@@ -415,7 +419,10 @@ const compactedKey = "compacted"
 func (s *Store) Compacted() uint64 {
 	through, _ := s.GetUint64([]byte(compactedKey))
 	first, _ := s.Range()
-	return max(through+1, first) - 1
+	if first == 0 { // the log is empty
+		return through
+	}
+	return max(through, first-1)
 }
 
 // stableWith returns a copy of the stable values in which key is set to value. s.writing is held.
@@ -429,8 +436,8 @@ func (s *Store) stableWith(key string, value []byte) map[string][]byte {
 // Raft stores a vote as these two values, one right after the other.
 const voteTermKey, voteCandidateKey = "LastVoteTerm", "LastVoteCand"
 
-// Set implements raft.StableStore. It stores both values of a vote in one step, which shortens an election, and leaves no vote for the
-// candidate of an earlier term after a crash.
+// Set implements raft.StableStore. The term of a vote waits in memory until raft sets the candidate, and both are
+// written together. That shortens an election, and a crash cannot pair the new term with an earlier candidate.
 func (s *Store) Set(key, value []byte) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
