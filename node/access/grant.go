@@ -82,8 +82,8 @@ func (g Grant) allows(n Need) bool {
 	}
 }
 
-// anyChannelWillDo reports whether the right to one channel of the topic is enough. Every channel receives all messages of its topic, so
-// that holds for the topic's own messages and its history.
+// anyChannelWillDo reports whether a grant for one channel of the topic meets the need. It does for viewing. It also
+// does for consuming the topic's own messages and history, because every channel receives those anyway.
 func (n Need) anyChannelWillDo() bool {
 	return n.Rights == View || n.Rights == Consume && n.subject() != aChannel
 }

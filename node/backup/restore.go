@@ -93,7 +93,7 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 	}
 	found := all.without(isSidecar)
 	r := &Restorer{mesh: &m, file: file, backup: chosen, found: found, marks: newMarks(chosen, found), nodeOffset: map[detour]int{}}
-	finished := chosen.names()[:r.marks.finished(chosen.names())]
+	finished := chosen.names()[:r.marks.finished(chosen.names())] // by an interrupted run, which finishes topics in order
 	chosen.exclude(len(finished))
 	if err := r.checkTarget(ctx, all, o.StartOver); err != nil {
 		return nil, err
@@ -227,11 +227,12 @@ func (r *Restorer) ownRules() policy.Rules {
 	})
 }
 
-// unsetLeftovers removes the settings that an interrupted run has made and that the present plan does not have.
+// unsetLeftovers removes the settings that an interrupted run has made and that the present plan does not have. It
+// spares home, which the mesh sets by itself for key and dedupe.
 func (r *Restorer) unsetLeftovers(ctx context.Context) error {
 	for _, rule := range withoutMarks(r.found.policies()) {
-		isPlanned := func(name string) bool { return name == policy.HomeSetting || r.plan.rules.Of(rule.Pattern)[name] != "" }
-		left := slices.DeleteFunc(slices.Sorted(maps.Keys(rule.Policy)), isPlanned)
+		stays := func(name string) bool { return name == policy.HomeSetting || r.plan.rules.Of(rule.Pattern)[name] != "" }
+		left := slices.DeleteFunc(slices.Sorted(maps.Keys(rule.Policy)), stays)
 		if rule.Source != policy.Mesh || len(left) == 0 {
 			continue
 		}
@@ -290,7 +291,6 @@ func (r *Restorer) awaitPolicies(ctx context.Context) error {
 	})
 }
 
-// createTopics creates and pauses topics and channels.
 func (r *Restorer) createTopics(ctx context.Context) error {
 	for i, t := range r.backup.Topics {
 		for n := range r.found.nodes {
@@ -316,7 +316,8 @@ func (r *Restorer) keepChannels(ctx context.Context) error {
 			if !chosen || slices.ContainsFunc(r.backup.Topics[i].Channels, func(saved Channel) bool { return saved.Name == c.Name }) {
 				continue
 			}
-			if err := r.create(ctx, i%len(r.found.nodes), t.Name, c); err != nil {
+			node := i % len(r.found.nodes) // createTopics has created the topic there
+			if err := r.create(ctx, node, t.Name, c); err != nil {
 				return fmt.Errorf("create channel %s of topic %s: %w", c.Name, t.Name, err)
 			}
 		}

@@ -42,20 +42,20 @@ type attempt struct {
 // open returns the connection, and dials if there is none. It fails at once if the node has timed out since the publish
 // began, which is when producer.timeouts had the value timeoutsAtStart.
 func (n *node) open(ctx context.Context, timeoutsAtStart int64) (*pipe, error) {
-	x, a, err := n.find(timeoutsAtStart)
-	if a == nil {
-		return x, err
+	existing, dialing, err := n.pipeOrDial(timeoutsAtStart)
+	if dialing == nil {
+		return existing, err
 	}
 	select {
-	case <-a.done:
-		return a.pipe, a.err
+	case <-dialing.done:
+		return dialing.pipe, dialing.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// find returns the open connection, or a dial to wait for, or an error.
-func (n *node) find(timeoutsAtStart int64) (*pipe, *attempt, error) {
+// pipeOrDial returns the open connection, or a dial to wait for, or an error.
+func (n *node) pipeOrDial(timeoutsAtStart int64) (*pipe, *attempt, error) {
 	p := n.producer
 	p.mu.Lock() // so that Stop waits for a dial, or prevents it
 	defer p.mu.Unlock()
@@ -141,18 +141,17 @@ func (n *node) endBackoff() {
 	p := n.producer
 	nodes, roundRobin := p.order()
 	used := p.current.Load()
-	if len(nodes) > 1 && (roundRobin || used != nil && used.node.distance > n.distance) {
+	movesBack := len(nodes) > 1 && (roundRobin || used != nil && n.distance < used.node.distance)
+	if movesBack {
 		if _, err := n.open(p.life, p.timeouts.Load()); err != nil {
 			n.startBackoff()
 			return
 		}
-		n.down.Store(false)
-		if used != nil {
-			used.close()
-		}
-		return
 	}
 	n.down.Store(false)
+	if movesBack && used != nil {
+		used.close() // so that the next publish chooses its node anew
+	}
 }
 
 // resetBackoff clears the backoff after the node has accepted messages.
@@ -163,7 +162,6 @@ func (n *node) resetBackoff() {
 	}
 }
 
-// forget drops a connection that has ended.
 func (n *node) forget(x *pipe) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

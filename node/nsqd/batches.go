@@ -15,8 +15,8 @@ type batch struct {
 	messages []message.Message
 	ends     []int // where the messages of each command end
 
-	unsaved int             // bytes of its bodies that are still in the read buffer
-	bodies  strings.Builder // where copyBodies puts them
+	borrowedBytes int             // bytes of its bodies that are still in the read buffer
+	bodies        strings.Builder // where copyBodies puts them
 
 	// These count its commands, from the first.
 	planned  int // to be stored by the end of this write
@@ -49,15 +49,15 @@ func (w *work) addBorrowed(b *batch, m message.Message, body []byte) {
 // copyBodies moves the bodies out of the read buffer. Those of a topic share one allocation, which the backlog of another cannot keep alive.
 func (w *work) copyBodies() {
 	for i := range w.borrowed {
-		w.borrowed[i].batch.unsaved += len(w.borrowed[i].body)
+		w.borrowed[i].batch.borrowedBytes += len(w.borrowed[i].body)
 	}
 	for i := range w.borrowed {
 		one := &w.borrowed[i]
 		b := one.batch
-		if b.unsaved > 0 {
+		if b.borrowedBytes > 0 { // the batch's first body allocates for all
 			b.bodies.Reset()
-			b.bodies.Grow(b.unsaved)
-			b.unsaved = 0
+			b.bodies.Grow(b.borrowedBytes)
+			b.borrowedBytes = 0
 		}
 		start := b.bodies.Len()
 		b.bodies.Write(one.body)
@@ -86,12 +86,14 @@ func (w *work) endCommand(b *batch, k kind) {
 	w.kind = k
 }
 
-// mayGatherMore reports whether another topic or kind of publish may follow the gathered ones before they are stored.
+// mayGatherMore reports whether another topic or kind of publish may join the gathered ones, to share their durable
+// write. A client that stops at the first error would repeat the publishes that were stored behind a failed one.
 func (c *conn) mayGatherMore() bool {
 	return c.work.isDurable() && c.work.inUse < maxBatches && !c.agreed.stopsAtError
 }
 
-// isDurable reports whether the gathered publishes wait for a disk or for another node.
+// isDurable reports whether the gathered publishes wait for a disk or for another node. The first one decides, because
+// other topics may only join a durable one.
 func (w *work) isDurable() bool {
 	return len(w.commands) > 0 && w.commands[0].batch.to.topic.Safety() > 0
 }

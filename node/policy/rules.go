@@ -143,12 +143,12 @@ func (r Rules) withoutInherited(topic, channel string) inForce {
 // its own dead-letter topic, because its messages would then be delivered forever.
 func (r Rules) matching(topic, channel string) inForce {
 	found := inForce{}
-	for _, rule := range r {
+	for _, rule := range r { // the most general first
 		if !Applies(rule.Pattern, topic, channel) {
 			continue
 		}
 		for name, text := range rule.Policy {
-			if checkSetting(rule.Pattern, name, text) == nil { // what a later release allows beyond that is ignored
+			if checkSetting(rule.Pattern, name, text) == nil { // ignores settings that only a later release accepts
 				found[name] = Effective{name, text, rule.Pattern, rule.Source}
 			}
 		}

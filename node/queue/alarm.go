@@ -53,7 +53,7 @@ func (c *Channel) onAlarm() {
 	for n := 0; n < maxExpired && q.deferred.earliest() <= now; n++ {
 		m := q.deferred.pop()
 		m.Due = 0
-		if q.order.Due(m) {
+		if q.order.Due(m) { // otherwise it has gone back to its key's queue
 			requeue = append(requeue, m)
 		}
 	}
@@ -68,7 +68,7 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 	next := int64(never)
 	timedOut := 0
 	for _, s := range q.inFlight.holders {
-		if s.forDeadLetters {
+		if s.forDeadLetters { // dead letters stay in flight until they are published
 			continue
 		}
 		slot, deadline := q.inFlight.earliest(&s.deadlines)
@@ -81,7 +81,8 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 	}
 	q.inFlight.prune()
 	if q.inFlight.slots != nil && q.inFlight.count == 0 {
-		if next = q.inFlight.used + int64(idleTime); next <= now {
+		lastDelivery := q.inFlight.used
+		if next = lastDelivery + int64(idleTime); next <= now {
 			q.inFlight, next = inFlight{}, never
 			q.sendAnswers()
 			q.answers = nil

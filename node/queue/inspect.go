@@ -39,14 +39,15 @@ func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64)
 	}
 	total = q.count(allWaiting)
 	c.mu.Unlock()
-	return q.peekWaiting(n, total)
+	some, onDisk = q.peekWaiting(n, total)
+	return some, total, onDisk
 }
 
 // peekBytes bounds the bodies that Peek reads from disk.
 const peekBytes = 4 << 20
 
-// peekWaiting returns copies of up to n waiting messages, the given total, and how many of the others are on disk.
-func (q *contents) peekWaiting(n int, total int64) (some []Peeked, _, onDisk int64) {
+// peekWaiting returns copies of up to n of the total waiting messages, and how many of the others are on disk.
+func (q *contents) peekWaiting(n int, total int64) (some []Peeked, onDisk int64) {
 	some = []Peeked{}
 	for m := range q.each(selection{states: isWaiting, limit: max(n, 1), readBytes: peekBytes}).readable {
 		some = append(some, Peeked{Message: *m})
@@ -58,7 +59,7 @@ func (q *contents) peekWaiting(n int, total int64) (some []Peeked, _, onDisk int
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	shownOrInMemory := max(len(some), len(q.beingCopied())+q.memory.count)
-	return some, total, max(total-int64(shownOrInMemory), 0)
+	return some, max(total-int64(shownOrInMemory), 0)
 }
 
 func (q *contents) peekDeferred(n int) []Peeked {
@@ -82,7 +83,7 @@ func (q *contents) peekInFlight(n int) []Peeked {
 	for _, s := range q.inFlight.holders {
 		end := len(some) + n
 		for slot := s.deadlines.first; slot != 0 && len(some) < end; slot = q.inFlight.slots[slot].after {
-			if f := &q.inFlight.slots[slot]; f.isOwn() {
+			if f := &q.inFlight.slots[slot]; f.isOwn() { // a relayed message is left to the node that stores it
 				one := Peeked{Message: f.message, Consumer: s.name(), Left: time.Duration(f.deadline - now)}
 				one.ID = f.id // by which Reclaim finds it
 				some = append(some, one)
@@ -94,7 +95,9 @@ func (q *contents) peekInFlight(n int) []Peeked {
 
 // Peek returns copies of up to n messages in the topic queue, and how many there are and how many of them on disk.
 func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
-	return t.queue.peekWaiting(n, t.depth())
+	total = t.depth()
+	some, onDisk = t.queue.peekWaiting(n, total)
+	return some, total, onDisk
 }
 
 // Reclaim says which messages in flight are taken away from their consumers. The zero value is all.
@@ -131,14 +134,16 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 // has them, so that none is lost; one that is delivered again at that moment may be worked on twice.
 func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 	ids := idSet(c.inFlightIDs(r))
-	named := func(f *flight) bool { return ids[f.id] && (f.isOwn() || r.Consumer != "") } // a relayed message is left to its owner
+	// A relayed message is left to the node that stores it, unless r names its consumer.
+	named := func(f *flight) bool { return ids[f.id] && (f.isOwn() || r.Consumer != "") }
 	sel := selection{states: isInFlight, delivery: named, onMoved: func(m *message.Message) { c.answerRelay(m, Finished, 0) }}
 	n, err = c.contents.moveOut(sel, func(batch []message.Message) error { return c.contents.republish(topic, "", batch) })
 	c.moved.Add(uint64(n))
 	return n, err
 }
 
-// inFlightIDs returns the ids of the messages that r names, in order.
+// inFlightIDs returns the sorted ids of the messages in flight that r selects; without r.IDs, all of the wanted
+// consumers. Dead letters that wait to be published count only if r names the stand-in consumer that holds them.
 func (c *Channel) inFlightIDs(r Reclaim) (ids []message.ID) {
 	wants := func(s *Subscription) bool {
 		if r.Consumer == "" {
@@ -153,7 +158,7 @@ func (c *Channel) inFlightIDs(r Reclaim) (ids []message.ID) {
 		}
 	}
 	for _, s := range c.contents.inFlight.holders {
-		if r.IDs == nil && s.deadlines.count > 0 && wants(s) {
+		if holdsAny := s.deadlines.count > 0; r.IDs == nil && holdsAny && wants(s) {
 			for _, f := range c.contents.inFlight.of(s) {
 				ids = append(ids, f.id)
 			}

@@ -16,9 +16,8 @@ import (
 const (
 	// retryMetadata is the pause after a failed write.
 	retryMetadata = time.Second
-	// After a write there is a pause of pauseMetadata times its duration. So while many topics are created, each write covers
-	// more changes than the one before instead of keeping a CPU busy.
-	pauseMetadata = 4
+	// pausePerWriteTime is the pause after a write, as a multiple of its duration.
+	pausePerWriteTime = 4
 	// metadataFormat is that of a stock nsqd, which writes no number. A later release that adds something must write a higher one.
 	metadataFormat = 1
 )
@@ -68,7 +67,6 @@ func newMetadata(disk files.System, dataPath, version string, snapshot func() []
 	}
 }
 
-// changed is called after a change that the file should hold.
 func (m *metadata) changed() {
 	m.changes.Add(1)
 	sleep.Signal(m.kick)
@@ -90,7 +88,7 @@ func (m *metadata) run(ctx context.Context, failed func(error)) {
 			failed(err)
 			retry = time.After(retryMetadata)
 		}
-		sleep.For(ctx, pauseMetadata*time.Since(begin))
+		sleep.For(ctx, pausePerWriteTime*time.Since(begin)) // or a burst of changes would keep a CPU busy
 	}
 }
 

@@ -18,20 +18,19 @@ type trimGate struct {
 // trimmer is a topic or a channel.
 type trimmer interface{ trimToPolicy() }
 
-// enter reports whether drop-oldest may run now, and the caller must then call leave. It may not while messages are
-// being moved; it then runs for who when the move ends.
-func (g *trimGate) enter(who trimmer) bool {
+// enter reports whether drop-oldest may run now; if so, the caller must call leave afterwards. While messages are being
+// moved it returns false, and q is trimmed when the move ends.
+func (g *trimGate) enter(q trimmer) bool {
 	if g.tryEnter() {
 		return true
 	}
-	g.owed.Store(new(who))
+	g.owed.Store(new(q))
 	return g.tryEnter() // the move may have ended just before the store
 }
 
 // tryEnter reports whether messages may be dropped now, because none are being moved. The caller must then call leave.
 func (g *trimGate) tryEnter() bool { return g.lock.TryRLock() }
 
-// leave ends the dropping that enter has allowed, so that messages may be moved again.
 func (g *trimGate) leave() { g.lock.RUnlock() }
 
 // shut keeps drop-oldest and expiry out while messages are moved, until open. It waits for them, and for another move.

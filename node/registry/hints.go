@@ -41,6 +41,7 @@ func smallDelta(d *document, from uint64, now instant) (chunk []byte) {
 	if from < d.floor || from >= d.version || d.version-from > maxHintChanges {
 		return nil
 	}
+	// So few changes fit into one record, and the callback runs only once.
 	d.deltas(from, now, maxRecord, func(kind byte, body []byte) { chunk = appendRecord([]byte{wireVersion}, kind, body) })
 	if len(chunk) > maxHint {
 		return nil

@@ -10,7 +10,7 @@ import (
 // compared, so a delete from one could hit a topic of the other. Policies stay, because stored messages rely on them,
 // but get the oldest timestamp, so that those of the new mesh win.
 func ForgetMesh(disk files.System, dataPath string) error {
-	st := stateFiles{disk: files.On(disk), dir: dataPath, closed: true}
+	st := stateFiles{disk: files.On(disk), dir: dataPath, closed: true} // closed keeps replace from starting a log
 	saved, err := st.identity().Load(nil)
 	if !saved.Found {
 		return cmp.Or(err, saved.Damage) // nil for the directory of a stock nsqd

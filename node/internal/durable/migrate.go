@@ -12,11 +12,12 @@ import (
 // still does, because an upgrade must remove no history. 0.2.0 did not record the value.
 func (s *stream) hasOldLimit(bytes int64) bool {
 	recorded := s.stored.Recorded()
-	return s.stored.Retains() && !recorded.Shared && (recorded.Bytes == bytes || !recorded.Keeps())
+	perJournal, unrecorded := !recorded.Shared, !recorded.Keeps()
+	return s.stored.Retains() && perJournal && (recorded.Bytes == bytes || unrecorded)
 }
 
-// isLeftBehind reports whether a log is an archive or a single channel's, has nothing to deliver and came by no move.
-// It may have outlived its channel, which it must not create again.
+// isLeftBehind reports whether a log may have outlived its channel, and so must not cause that channel to be created.
+// That holds for an idle archive or single-channel log, unless it was moved here from another journal.
 func isLeftBehind(t *journal.Topic) bool {
 	return kindOf(t.Name()) != shared && t.Name().Move == "" && t.Idle()
 }
@@ -44,15 +45,17 @@ func (t *Topic) AcceptHistory(batch []message.Message) error {
 	if err != nil {
 		return err
 	}
-	t.retain()
-	if err := s.stored.Load(batch, func(string) []journal.Owed { return nil }); err != nil {
+	t.retain() // gives a new archive the policy's retention
+	toNoChannel := func(string) []journal.Owed { return nil }
+	if err := s.stored.Load(batch, toNoChannel); err != nil {
 		return err
 	}
-	t.js.moves.Add(1)
+	t.js.moves.Add(1) // tells a running backup that messages have moved
 	return nil
 }
 
-// SendHistory sends away the history of a suspended topic. It continues where it has stopped before.
+// SendHistory passes the history of a suspended topic to send in batches, up to the last message that reached the
+// channels. Each batch then leaves the history, so the next read or call continues behind it.
 func (t *Topic) SendHistory(send func([]message.Message) error) error {
 	for _, s := range t.streams() {
 		for s.stored.Retains() {
@@ -81,5 +84,5 @@ func (t *Topic) SendHistory(send func([]message.Message) error) error {
 	return nil
 }
 
-// RaiseRetained implements queue.Durable, which never calls it.
+// RaiseRetained does nothing. It is a deprecated method of queue.Durable.
 func (t *Topic) RaiseRetained() (int, error) { return 0, nil }

@@ -61,27 +61,30 @@ func (m *Mover) reconcile(ctx context.Context, topic string, s *state) {
 		m.sweep(t)
 		which, to := m.taskOf(t, s)
 		err := m.moveAll(ctx, t, which, to, func(Moved) {})
-		if err != nil || failures > 0 {
+		if err != nil {
 			s.progress.Store(Obstacle(err))
+			if failures++; failures == warnAfter {
+				m.o.Log.Warn("failed to move stored messages to another journal, retrying", "topic", topic, "err", err)
+			}
+			continue
 		}
-		failures++
-		if err == nil {
+		if failures > 0 {
+			s.progress.Store(nil) // the obstacle is gone
 			failures = 0
-		} else if failures == warnAfter {
-			m.o.Log.Warn("failed to move stored messages to another journal, retrying", "topic", topic, "err", err)
 		}
-		if err == nil && !slices.ContainsFunc(durable.Of(t).Logs(), durable.Log.MovePending) {
+		if !slices.ContainsFunc(durable.Of(t).Logs(), durable.Log.MovePending) {
 			return
 		}
 	}
 }
 
 // taskOf returns which logs of a topic should move now, and where. A request of Evict comes first. Otherwise misplaced
-// logs go to the journal that takes publishes here or, from a sidecar, to any other node (the zero Location).
+// logs go to the journal that takes publishes here. A sidecar without such a journal sends them to any other node (the
+// zero Location), if the topic is replicated and is not tied to a home.
 func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, to Location) {
 	sink, _ := durable.Of(t).Sink()
 	switch evict, p := s.eviction.Swap(nil), t.Policy(); {
-	case m.o.Broker.Refusal() != nil: // the node drains or stops
+	case m.o.Broker.Refusal() != nil: // no task, because the node drains or stops
 	case evict != nil:
 		return func(l durable.Log) bool { return l.JournalName() == evict.journal && l.Movable() }, evict.to
 	case sink != "":

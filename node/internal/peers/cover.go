@@ -31,14 +31,15 @@ type Coverage struct {
 
 const takeoverPause = 50 * time.Millisecond
 
-// Cover runs a query of all nodes, round, and returns which journals the answers cover. While a failover or a handover
-// hides messages from it, it repeats the query, until the deadline or until round returns false.
+// Cover calls round, which queries all nodes, and returns which journals the answers cover. While a handover hides
+// messages, or a journal that has a quorum is unanswered, it calls round again, until the deadline or until round
+// returns false.
 func Cover(ctx context.Context, deadline time.Time, round func(*Coverage) (mayWait bool)) *Coverage {
 	c := &Coverage{copies: map[string][]Copy{}}
 	for {
 		mayWait := round(c)
-		takeover := c.Handover || slices.ContainsFunc(c.unansweredJournals(), func(j Copy) bool { return j.Led })
-		if !mayWait || !takeover || time.Now().After(deadline) || !sleep.For(ctx, takeoverPause) {
+		worthRepeating := c.Handover || slices.ContainsFunc(c.unansweredJournals(), func(j Copy) bool { return j.Led })
+		if !mayWait || !worthRepeating || time.Now().After(deadline) || !sleep.For(ctx, takeoverPause) {
 			return c
 		}
 	}
@@ -73,9 +74,9 @@ func (c *Coverage) HasCopyOf(m Member) bool {
 	return slices.ContainsFunc(c.allReplicas(), func(j Copy) bool { return j.Owner == m.Name })
 }
 
-// DoesWithout reports whether a query about a replicated topic can ignore a member that gave no answer. It can if that
-// member has no journal, or another replica of it has answered, which is certain while fewer than replicas members are
-// missing. Unanswered then tells whether messages are left out.
+// DoesWithout reports whether a query about a replicated topic can ignore m, which gave no answer. It can if m holds no
+// replicas, or if a node with a replica of m's journal has answered. The latter is certain while fewer members are
+// missing than the topic has replicas. Unanswered then tells whether messages are left out.
 func (c *Coverage) DoesWithout(m Absence, replicas int) bool {
 	missing := 0
 	for _, other := range c.Missing {

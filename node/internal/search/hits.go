@@ -76,7 +76,8 @@ func (s *hitSet) add(h Hit) {
 	}
 }
 
-// result drops the hits that do not fit, and returns the others in order. Hits with the same id stay together, because a page ends at an id.
+// result drops the hits that do not fit on a page, and returns the others in order. No hit with an id up to through was
+// dropped. Hits with the same id stay together, because a page ends at an id.
 func (s *hitSet) result() (hits []Hit, through message.ID) {
 	s.bytes = 0
 	for _, key := range slices.SortedFunc(maps.Keys(s.all), func(a, b identity) int {
@@ -95,7 +96,6 @@ func (s *hitSet) result() (hits []Hit, through message.ID) {
 	return hits, s.through
 }
 
-// upTo returns the sorted hits whose ids are at most id.
 func upTo(hits []Hit, id message.ID) []Hit {
 	if i := slices.IndexFunc(hits, func(h Hit) bool { return h.ID > id }); i >= 0 {
 		return hits[:i]

@@ -10,7 +10,7 @@ func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 		if err == nil {
 			s.Origins.record(letters) // first, so that no dead letter is stored without a record of where it came from
 			b.HasLetters = len(letters) > 0
-			if kind == Moved {
+			if kind == Moved { // decoding has corrected the due times for clock skew, which must not happen twice
 				message.AlignDelays(b.Messages, s.o.Broker.Clock().Now())
 			}
 			r = store(b)
@@ -21,6 +21,6 @@ func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 		if isEnvelope(frame) {
 			return r.encode()
 		}
-		return []byte(r.shortText())
+		return []byte(r.shortText()) // the sender of a bare batch expects only an error text
 	})
 }

@@ -42,7 +42,6 @@ var errNotSharing = errors.New("the node does not share users")
 // hashes, or add an admin.
 func (k *Keeper) shares() bool { return k.o.Users != nil && k.o.Protected }
 
-// answerFetch gives all user records to a node that is catching up, provided that the links are protected.
 func (k *Keeper) answerFetch(context.Context, peers.None) ([]record, error) {
 	if !k.shares() {
 		return nil, errNotSharing
