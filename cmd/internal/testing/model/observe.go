@@ -11,6 +11,7 @@ import (
 type Counts struct {
 	Waiting, InFlight, Deferred int
 	InTopic                     int // the depth of its topic
+	Moving                      int // nodes that are moving the topic's messages to another journal
 }
 
 // Depth says that a reading of /stats begins. It returns the function to call with the counts of each channel. They have to include every
@@ -56,7 +57,7 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 	}
 	if exact && (got.Waiting != want.Waiting || got.Deferred != want.Deferred || got.InFlight != 0) {
 		m.Broken("depth", "%s/%s shows %+v instead of %+v", topic, channel, got, want)
-	} else if got.Waiting+got.InFlight+got.Deferred+got.InTopic < owed {
+	} else if got.Waiting+got.InFlight+got.Deferred+got.InTopic < owed && got.Moving == 0 { // at its commit, a move hides both copies
 		m.Broken("depth", "%s/%s shows %+v, and has at least %d messages", topic, channel, got, owed)
 	}
 }

@@ -361,7 +361,8 @@ func (w *world) look(s Step) {
 		for _, topic := range topics {
 			for _, channel := range channels[topic] {
 				got := counts[[2]string{topic, channel}]
-				got.InTopic = counts[[2]string{topic, ""}].InTopic
+				ofTopic := counts[[2]string{topic, ""}]
+				got.InTopic, got.Moving = ofTopic.InTopic, ofTopic.Moving
 				w.tell(func(*model.Model) { check(topic, channel, got) })
 			}
 		}
@@ -432,7 +433,8 @@ func (w *world) counts() (all map[[2]string]model.Counts, complete bool) {
 		}
 		sum := all[[2]string{topic, channel}]
 		all[[2]string{topic, channel}] = model.Counts{
-			Waiting: sum.Waiting + c.Waiting, InFlight: sum.InFlight + c.InFlight, Deferred: sum.Deferred + c.Deferred, InTopic: sum.InTopic + c.InTopic,
+			Waiting: sum.Waiting + c.Waiting, InFlight: sum.InFlight + c.InFlight, Deferred: sum.Deferred + c.Deferred,
+			InTopic: sum.InTopic + c.InTopic, Moving: sum.Moving + c.Moving,
 		}
 	}
 	for _, n := range w.running() {
@@ -442,6 +444,9 @@ func (w *world) counts() (all map[[2]string]model.Counts, complete bool) {
 		}
 		for _, t := range stats.Topics {
 			add(n.number, t.Name, "", model.Counts{InTopic: int(t.Depth)})
+			if t.Move != nil && t.Move.Obstacle == "" {
+				add(n.number, t.Name, "", model.Counts{Moving: 1})
+			}
 			for _, c := range t.Channels {
 				add(n.number, t.Name, c.Name, model.Counts{Waiting: int(c.Depth), InFlight: int(c.InFlight), Deferred: int(c.Deferred)})
 			}
