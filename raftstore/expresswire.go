@@ -89,7 +89,8 @@ func readRequest(in *bufio.Reader) (*raft.AppendEntriesRequest, error) {
 	req := &raft.AppendEntriesRequest{RPCHeader: headerOf(r.field(maxServer))}
 	req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex = r.number(), r.number(), r.number(), r.number()
 	for left := r.number(); left > 0 && r.err == nil; left-- {
-		l := &raft.Log{Index: lastCompared(req) + 1, Term: r.number(), Type: raft.LogType(r.number()), Data: r.field(wal.MaxEntry)}
+		index := req.PrevLogEntry + 1 + uint64(len(req.Entries))
+		l := &raft.Log{Index: index, Term: r.number(), Type: raft.LogType(r.number()), Data: r.field(wal.MaxEntry)}
 		req.Entries = append(req.Entries, l)
 	}
 	return req, r.err

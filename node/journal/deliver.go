@@ -88,7 +88,7 @@ func (c *Cursor) pull() bool {
 	}
 	r := reading{Cursor: c, forDeliver: true}
 	err := r.read(int(min(c.demand.Load(), readMessages)))
-	if r.steps > 0 {
+	if r.steps > 0 { // the cursor has moved, though the batch is empty if all messages were parked or skipped
 		c.demand.Add(-int64(len(r.batch)))
 		c.deliver(r.batch)
 		c.Arrived()
@@ -113,8 +113,8 @@ func (c *Cursor) pullAfter(pause time.Duration) {
 	})
 }
 
-// Take returns up to n messages, as if they were delivered. Parked ones come last, and none that is set aside.
-// Nothing else is delivered meanwhile.
+// Take returns up to n messages as if they were delivered, and blocks deliveries meanwhile. Parked messages come last.
+// It leaves out those that the channel has given back with SetAside.
 func (c *Cursor) Take(n int) ([]message.Message, error) {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
@@ -128,7 +128,7 @@ func (c *Cursor) Take(n int) ([]message.Message, error) {
 // Oldest returns up to n messages without removing them, and a function that removes them. The caller ensures that nothing is delivered
 // meanwhile.
 func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err error) {
-	c.endAside()
+	c.endAside() // or Take would miss the messages that the channel has given back with SetAside
 	if batch, err = c.Take(n); len(batch) == 0 {
 		return nil, nil, err
 	}
@@ -221,8 +221,8 @@ func (r *reading) read(n int) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	defer func() { r.park(r.toPark) }()
-	parkFrom := int64(0)
-	for len(r.batch) < n && r.bytes < readBytes && (r.steps < readSteps || !r.forDeliver && len(r.toPark) == 0) && !r.halted.Load() {
+	parkFrom := int64(0) // messages due after this are parked; set lazily, to spare most reads the clock
+	for len(r.batch) < n && r.bytes < readBytes && r.hasStepsLeft() && !r.halted.Load() {
 		p, where := r.peek(!r.forDeliver)
 		if where == nowhere {
 			break
@@ -236,7 +236,7 @@ func (r *reading) read(n int) error {
 		}
 		out := *published
 		p.applyTo(&out)
-		p.takeFrom(&out)
+		p.takeFrom(&out) // now both have the latest attempts and due time, or else those of the publish
 		if out.Attempts == 0 && out.Due > out.Timestamp && published.DueAhead(r.topic.clock().Now()) > 0 {
 			out.Due = published.Due // the channel corrects for clock skew, so it needs the due time as published
 		}
@@ -261,6 +261,12 @@ func (r *reading) read(n int) error {
 	return nil
 }
 
+// hasStepsLeft bounds how many messages one read passes. Take has no bound while it only skips messages, because its
+// empty batch would look like an empty cursor.
+func (r *reading) hasStepsLeft() bool {
+	return r.steps < readSteps || !r.forDeliver && len(r.toPark) == 0
+}
+
 // drop finishes a message that the cursor has just passed, without delivering it. One that was never read before
 // (inTopic) is not listed as unfinished, so saving the cursor's new position is enough.
 func (r *reading) drop(p pending, where origin) {
@@ -274,7 +280,8 @@ func (r *reading) drop(p pending, where origin) {
 // for deliver is also counted as under way, so that Depth includes it until the channel has it.
 func (r *reading) lend(m message.Message, l loan) {
 	l.lastChange = r.recordChange(change{pending: l.pending})
-	if r.lent.add(l); r.batch == nil {
+	r.lent.add(l)
+	if r.batch == nil {
 		r.batch = make([]message.Message, 0, min(r.depth()+1, max(r.demand.Load(), 1), readMessages))
 	}
 	r.batch, r.bytes = append(r.batch, m), r.bytes+len(m.Body)
@@ -282,7 +289,7 @@ func (r *reading) lend(m message.Message, l loan) {
 		return
 	}
 	if len(r.batch) == 1 {
-		r.arriving = m.Timestamp
+		r.arriving = m.Timestamp // for the age of the oldest message
 	}
 	r.underWay.Add(1)
 	if m.Due != 0 && m.Due > r.topic.clock().Now() {
@@ -296,7 +303,7 @@ func (r *reading) load(p pending, where origin, n int) (more bool, err error) {
 	t := r.topic
 	table := t.runTable
 	found := table.find(p.number)
-	loadedInVain := found == r.pieceRun && p.number == r.pieceFor
+	loadedInVain := found == r.pieceRun && p.number == r.pieceFor // the last call loaded this run for p, and p is not in it
 	if found == nil || found.first > p.number || loadedInVain {
 		r.advance(where)
 		r.drop(p, where)
@@ -310,7 +317,7 @@ func (r *reading) load(p pending, where origin, n int) (more bool, err error) {
 	if len(r.batch) > 0 && found.length >= smallRun { // do not make the batch wait for the disk
 		return false, nil
 	}
-	r.park(r.toPark) // so that they are counted meanwhile
+	r.park(r.toPark) // so that the cursor's counts include these messages while the lock is released
 	r.toPark = r.toPark[:0]
 	t.mu.Unlock()
 	defer t.mu.Lock()
@@ -333,7 +340,8 @@ func runsAhead(table *runTable, current *run, w readHint) []*run {
 	for n, r := range runs {
 		size += r.length
 		wanted := size <= sectionBytes || size <= aheadBytes && r.end-w.from <= uint64(w.count)
-		if !wanted || n == aheadRuns || r.at.File != current.at.File || r.cached.Load() != nil || r.health.Load() != intact {
+		inReach := wanted && n < aheadRuns && r.at.File == current.at.File
+		if !inReach || r.cached.Load() != nil || r.health.Load() != intact {
 			return runs[:n]
 		}
 	}

@@ -106,7 +106,7 @@ func (t *HeldTopic) ReadFrom(from uint64) (first uint64, batch []message.Message
 		switch {
 		case len(batch) == 0:
 			from = runs[0].end
-		case first > from:
+		case first > from: // a gap in the numbers; check again whether first was dropped
 			from = first
 		default:
 			return first, batch[:min(uint64(len(batch)), end-first)], lost, nil

@@ -29,7 +29,7 @@ func (c *Cursor) deliveryOrder() *deliveryOrder {
 	}
 }
 
-// take removes and returns some of the first messages, and none at the end.
+// take removes and returns the next few messages. It returns nil when none are left.
 func (l *deliveryOrder) take() (list []pending) {
 	next, undroppedEnd := l.nextUndropped(l.next)
 	switch {
@@ -44,7 +44,7 @@ func (l *deliveryOrder) take() (list []pending) {
 	case next < l.end:
 		l.next = min(l.end, undroppedEnd, next+readMessages)
 		if l.requeued.count > 0 {
-			l.next = min(l.next, l.requeued.turns[0].behind+1)
+			l.next = min(l.next, l.requeued.turns[0].behind+1) // stop where the first requeued message has its turn
 		}
 		list = consecutive(next, l.next)
 	case l.parked.count > 0:

@@ -49,8 +49,8 @@ type tail struct {
 
 	written, synced atomic.Pointer[position] // of that segment; they differ only with Options.Lazy
 
-	syncing     sleep.Mutex // held during a sync, while writes go on
-	unconfirmed atomic.Bool
+	syncing      sleep.Mutex // held during a sync, while writes go on
+	needsRewrite atomic.Bool // the bytes from synced to written; see sync
 }
 
 // position is the end of an entry.
@@ -61,8 +61,8 @@ type position struct {
 
 // sync makes all written entries durable. Any goroutine may call it, also on a nil tail.
 //
-// After a failed sync Linux takes the pages for clean, and later syncs succeed without writing them. So unconfirmed
-// bytes are written again.
+// After a failed sync Linux takes the pages for clean, and later syncs succeed without writing them. So the next
+// sync first writes those bytes again.
 func (t *tail) sync() error {
 	if t == nil {
 		return nil
@@ -74,13 +74,13 @@ func (t *tail) sync() error {
 		return nil
 	}
 	var err error
-	if t.unconfirmed.Load() {
+	if t.needsRewrite.Load() {
 		err = rewrite(t.file, from.offset, to.offset)
 	}
 	if err == nil {
 		err = t.file.Sync()
 	}
-	if t.unconfirmed.Store(err != nil); err != nil {
+	if t.needsRewrite.Store(err != nil); err != nil {
 		return fmt.Errorf("sync the log: %w", err)
 	}
 	t.synced.Store(to)
@@ -108,7 +108,8 @@ func (t *tail) close() error {
 	return t.file.Close()
 }
 
-// write writes entries of a segment at an offset, and returns where they are and where they end.
+// write writes entries at an offset, and returns where they are and where they end. Each entry's header gets the salt
+// of its segment and synced, the last index that is known to be on disk.
 func (t *tail) write(offset int64, salt, synced uint64, logs []*raft.Log) (all []entryAt, end int64, err error) {
 	b := t.buffer[:0]
 	flush := func(b []byte) {
@@ -118,7 +119,7 @@ func (t *tail) write(offset int64, salt, synced uint64, logs []*raft.Log) (all [
 		offset += int64(len(b))
 	}
 	for _, l := range logs {
-		all = append(all, entryAt{uint32(offset) + uint32(len(b)), uint32(frameHead + len(l.Data)), frameHead})
+		all = append(all, entryAt{offset: uint32(offset) + uint32(len(b)), size: uint32(frameHead + len(l.Data)), head: frameHead})
 		b = appendFrameHead(b, salt, synced, l)
 		if len(b)+len(l.Data) <= invariants.BatchBytes(directSize) {
 			b = append(b, l.Data...)
@@ -146,7 +147,8 @@ func (t *tail) reserve(logs []*raft.Log, maxSize int64) {
 		end += frameHead + int64(len(l.Data))
 	}
 	if end >= t.reserved && end < maxSize {
-		size := min(end+min(max(end, leastReserve), mostReserve), maxSize)
+		growth := min(max(end, leastReserve), mostReserve) // doubles the file, within bounds
+		size := min(end+growth, maxSize)
 		t.hasSpace = t.file.Reserve(t.reserved, size-t.reserved) == nil
 		t.reserved = size
 	}
@@ -177,7 +179,7 @@ func (t *tail) writeZeros(end int64) {
 // extendSegment appends entries to the last segment. A failure closes the segment, because its end is then unknown.
 func (s *Store) extendSegment(logs []*raft.Log) error {
 	t, seg := s.tail, &s.segments[len(s.segments)-1]
-	if t.unconfirmed.Load() {
+	if t.needsRewrite.Load() {
 		if err := t.sync(); err != nil {
 			return err
 		}
@@ -211,7 +213,8 @@ func (t *tail) advance(to position, synced bool) {
 	t.written.Store(&to)
 }
 
-// beginSegment writes entries as a new segment, and then lists it in the place of all that it replaces. So the log changes in one step.
+// beginSegment writes entries as a new segment, and then commits a list of segments in which they replace all entries
+// from their first index on. So the log changes atomically. Without entries it only tests that the disk takes writes.
 func (s *Store) beginSegment(logs []*raft.Log) error {
 	if err := s.prepareTail(); err != nil {
 		return err
@@ -235,7 +238,7 @@ func (s *Store) beginSegment(logs []*raft.Log) error {
 		return err
 	}
 	seg.entries, seg.End, seg.First, seg.Last = entries, end, logs[0].Index, logs[len(logs)-1].Index
-	t.advance(position{end, seg.Last}, true) // also if the list cannot be written: it may be on disk all the same
+	t.advance(position{end, seg.Last}, true) // before the commit, which may reach the disk even if it fails
 	earlier := s.sealedBefore(seg.First)
 	if n := len(earlier); n > 0 && earlier[n-1].Last+1 < seg.First { // a snapshot has replaced the gap and all earlier entries
 		earlier = nil
@@ -265,7 +268,6 @@ func (s *Store) prepareTail() error {
 	return nil
 }
 
-// createFile creates a log file for the entries from an index on.
 func (s *Store) createFile(first uint64) (*tail, error) {
 	name := fmt.Sprintf("%012d-%016x.log", first, random())
 	file, err := s.o.Disk.Open(s.logPath(name), os.O_RDWR|os.O_CREATE)
@@ -292,7 +294,8 @@ func (s *Store) EndFile() error {
 		return nil
 	}
 	s.tail.appendable = false
-	if err := s.commit(s.sealedBefore(noLimit), s.stable); err != nil {
+	allSealed := s.sealedBefore(noLimit)
+	if err := s.commit(allSealed, s.stable); err != nil {
 		return err
 	}
 	s.closeTail()
@@ -314,10 +317,11 @@ func (s *Store) reopenTail(unsynced int64) error {
 		return err
 	}
 	t := &tail{name: seg.File, file: file, end: seg.End, reserved: seg.End, dirSynced: true}
-	if s.tail = t; unsynced < seg.End {
+	s.tail = t
+	if unsynced < seg.End {
 		t.synced.Store(&position{offset: unsynced})
 		t.written.Store(&position{seg.End, seg.Last})
-		t.unconfirmed.Store(true)
+		t.needsRewrite.Store(true)
 	}
 	if err := t.sync(); err != nil || !seg.isLegacy() {
 		return err
@@ -370,11 +374,12 @@ func (s *Store) syncAndMark() {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	t := s.tail
-	if s.syncScheduled = false; s.closed {
+	s.syncScheduled = false
+	if s.closed {
 		return
 	}
 	s.mu.Lock()
-	s.recent = nil
+	s.recent = nil // frees the cache of entries that raft reads back right after writing them
 	s.mu.Unlock()
 	if err != nil {
 		s.o.Log.Error("failed to sync the log", "dir", s.dir, "err", err)
