@@ -66,7 +66,7 @@ func (c *choice) renameOrigins(records []Record) {
 // exclude removes the first n topics from the restore, and recomputes the totals of messages and bytes.
 func (c *choice) exclude(n int) {
 	c.Topics, c.Messages, c.Bytes = c.Topics[n:], 0, 0
-	c.dropDeleted()
+	c.dropDeleted() // keeps and adds up only the Contents of c.Topics
 }
 
 func (c *choice) names() (all []string) {

@@ -138,7 +138,6 @@ type surveyed struct {
 	*State
 }
 
-// survey asks the known addresses, and then each node that an answer calls alive. It fails only if no node answers.
 func (m *Mesh) survey(ctx context.Context) (*survey, error) { return m.surveyWith(ctx, nil) }
 
 // surveyWith collects the state of all nodes from GET /backup: first of the known addresses, then of each live member
@@ -147,10 +146,11 @@ func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error
 	states, members, failed := map[string]surveyed{}, map[string]Member{}, map[string]error{}
 	for ask := m.Addresses; len(ask) > 0; {
 		for i, answer := range m.askAll(ctx, ask, query) {
+			// The first answer defines the mesh. Later ones must come from a member that this survey or the last has found.
 			isFirst := len(m.members)+len(members) == 0
 			isMember := m.members[answer.ID].ID != "" || members[answer.ID].ID != ""
 			if answer.err == nil && !isFirst && !isMember {
-				answer.err = errAnotherNode // which may belong to another mesh
+				answer.err = errAnotherNode
 			}
 			failed[ask[i]] = answer.err
 			if answer.err == nil {
@@ -226,10 +226,10 @@ func mergeMembers(all map[string]Member, view []Member) {
 			continue
 		}
 		if known.Alive && !member.Alive {
-			member, known = known, member
+			member, known = known, member // the record that says alive is the one to keep
 		}
 		member.Local = member.Local || known.Local
-		if member.Remembered == known.Remembered { // otherwise the view that has the full record wins
+		if member.Remembered == known.Remembered { // a Remembered record must not make a full one a sidecar
 			member.Sidecar = member.Sidecar || known.Sidecar // not every node reports it
 		}
 		all[member.ID] = member

@@ -17,7 +17,7 @@ const (
 )
 
 // Compare reports whether the field of a body is among a filter's values, which are separated by newlines. JSON numbers
-// are compared numerically, and an array yields the results of all its elements.
+// are compared numerically, and an array that is not itself listed yields the union of its elements' results.
 func (f Field) Compare(body, values string) Comparison {
 	if f.kind != pointer {
 		value, found := f.Of(body)
@@ -74,7 +74,6 @@ func compareText(text, values string) Comparison {
 	return Unlisted
 }
 
-// compareValue compares one JSON value.
 func compareValue(value, values string) Comparison {
 	switch {
 	case value == "" || value == "null":
@@ -102,6 +101,8 @@ func compareString(quoted, values string) Comparison {
 const exactBelow = 1 << 53
 
 // compareNumber compares a number with the values numerically. The caller has found no value with the same spelling.
+// From exactBelow on, different numbers can parse to the same float. Two integers then count as different, while a
+// number with a fraction or an exponent may have been rounded, and so is Incomparable.
 func compareNumber(text, values string) Comparison {
 	number, ok := parseNumber(text)
 	if !ok {
@@ -114,7 +115,7 @@ func compareNumber(text, values string) Comparison {
 		case !ok || other != number:
 		case math.Abs(number) < exactBelow:
 			return Listed
-		case strings.ContainsAny(text, ".eE") || strings.ContainsAny(value, ".eE"): // it may be rounded; long integers just differ
+		case strings.ContainsAny(text, ".eE") || strings.ContainsAny(value, ".eE"):
 			result = Incomparable
 		}
 	}

@@ -35,17 +35,13 @@ func (t *track) add(moment int64, v values) {
 			mask |= 1 << i
 		}
 	}
-	if mask == 0 && c.Count > 1 {
+	if mask == 0 {
 		c.Still++
 		return
 	}
 	if c.Still > 0 {
 		c.Data = binary.AppendUvarint(append(c.Data, 0), uint64(c.Still))
 		c.Still = 0
-	}
-	if mask == 0 {
-		c.Still = 1 // a chunk that begins with zeroes
-		return
 	}
 	c.Data = binary.AppendUvarint(c.Data, mask)
 	for i := range v {
@@ -82,7 +78,7 @@ func (t *track) chunkFor(moment int64) *chunk {
 	return &t.chunks[len(t.chunks)-1]
 }
 
-// trim removes chunks that end before a step.
+// trim removes chunks that end before a step, but always keeps the last one.
 func (t *track) trim(before int64) {
 	n := 0
 	for n < len(t.chunks)-1 && t.chunks[n].From+int64(t.chunks[n].Count) <= before {

@@ -22,7 +22,7 @@ func (c *Clock) Expiry(limit time.Duration) int64 {
 	return c.State().Earliest(limit)
 }
 
-// HistoryExpiry is like Expiry for retained messages.
+// HistoryExpiry is like Expiry for retained messages, which do not age in a downtime that no other node has confirmed.
 //
 // Deprecated: Use HistoryExpired.
 func (c *Clock) HistoryExpiry(limit time.Duration) int64 {

@@ -41,8 +41,9 @@ func (r *Registry) CheckJoin() error {
 // its pauses become local, and its policies yield to those of the mesh.
 func (r *Registry) JoinMesh(counter uint64, founder bool) error {
 	r.mu.Lock()
-	hasPast := r.counter > 0
-	r.counter = safeCounter(max(r.counter, min(counter, maxNumber/2)))
+	hasPast := r.counter > 0            // saved for JoinedAt
+	counter = min(counter, maxNumber/2) // leaves room to count on, since nodes reject stamps above maxNumber
+	r.counter = safeCounter(max(r.counter, counter))
 	joined := r.nextStamp()
 	for _, d := range r.docs.all {
 		if d != r.own {
@@ -136,7 +137,7 @@ func (r *Registry) keepAgreedPauses() {
 // counting.
 func (r *Registry) SetMesh(id uint64) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commit() // unlocks r.mu
 	r.index.mesh = meshTag(id)
 	for topic := range r.index.catalog.intents.all() {
 		r.index.intentsChanged(topic, "")

@@ -79,7 +79,7 @@ func (st *stateFiles) read() (savedState, error) {
 		return s, err
 	}
 	if !saved.Found {
-		if id, _ := st.identity().Load(nil); id.Sealed { // the node has run before, so the state file should exist
+		if id, _ := st.identity().Load(nil); id.Sealed { // a node that has saved its identity with a checksum should have a state file
 			return s, fmt.Errorf("read %s: %w", st.path(stateFile), errStateLost)
 		}
 	}
@@ -145,7 +145,6 @@ func saveIfMissing[T any](f files.StateFile[T], v T) error {
 	return err
 }
 
-// saveAndMeasure saves a value and returns the size of its file.
 func saveAndMeasure[T any](f files.StateFile[T], v T) (int, error) {
 	if err := f.Save(v); err != nil {
 		return 0, err

@@ -45,7 +45,6 @@ type replicaDir struct {
 	dir  string
 }
 
-// listReplicaDirs returns the replicas in a data directory.
 func listReplicaDirs(disk files.System, dataPath string) (all []replicaDir, err error) {
 	found, err := files.On(disk).List(filepath.Join(dataPath, replicasDir))
 	for _, e := range found {
@@ -96,7 +95,7 @@ func (c replicaDir) read(node string) (s membership, damage, err error) {
 	}
 	saved, err := c.file().Load(nil)
 	switch {
-	case err != nil || saved.Sealed || saved.Value.isPlausible(members):
+	case err != nil || saved.Sealed || saved.Value.isPlausible(members): // Sealed: a checksum vouches for the file
 		return saved.Value, saved.Damage, err
 	case len(members) == 0:
 		return s, nil, fs.ErrNotExist
@@ -113,7 +112,6 @@ func (s membership) isPlausible(members []string) bool {
 		validID(ServerName(s.Server)) && (len(members) == 0 || slices.Contains(members, ServerName(s.Server)))
 }
 
-// create makes the directory, with a membership.
 func (c replicaDir) create(s membership) error {
 	if err := c.disk.MakeDir(c.dir); err != nil {
 		return fmt.Errorf("create replicated journal: %w", err)

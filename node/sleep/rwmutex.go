@@ -9,12 +9,12 @@ import (
 // RWMutex is to sync.RWMutex what Mutex is to sync.Mutex. Without a writer, a reader pays two atomic additions, as it does there.
 // The zero value is unlocked.
 type RWMutex struct {
-	state  atomic.Int64  // the number of readers, minus writing while a writer has or wants the lock
+	state  atomic.Int64  // the number of readers, minus writerBias while a writer has or wants the lock
 	writer Mutex         // held by that writer
 	idle   chan struct{} // capacity 1; signals that the last reader may have left
 }
 
-const writing = 1 << 40
+const writerBias = 1 << 40
 
 // RLock waits until no writer has or wants the lock, and takes it for reading.
 func (m *RWMutex) RLock() {
@@ -38,7 +38,7 @@ func (m *RWMutex) TryRLock() bool {
 
 // RUnlock undoes RLock or TryRLock.
 func (m *RWMutex) RUnlock() {
-	if m.state.Add(-1) == -writing {
+	if m.state.Add(-1) == -writerBias {
 		Signal(m.idle)
 	}
 }
@@ -49,8 +49,8 @@ func (m *RWMutex) Lock() {
 	if m.idle == nil {
 		m.idle = make(chan struct{}, 1)
 	}
-	m.state.Add(-writing)
-	for m.state.Load() != -writing {
+	m.state.Add(-writerBias)
+	for m.state.Load() != -writerBias {
 		<-m.idle
 	}
 }
@@ -58,7 +58,7 @@ func (m *RWMutex) Lock() {
 // TryLock takes the lock unless there are readers, and reports whether it has. It waits only for another writer.
 func (m *RWMutex) TryLock() bool {
 	m.writer.Lock()
-	taken := m.state.CompareAndSwap(0, -writing)
+	taken := m.state.CompareAndSwap(0, -writerBias)
 	if !taken {
 		m.writer.Unlock()
 	}
@@ -67,6 +67,6 @@ func (m *RWMutex) TryLock() bool {
 
 // Unlock undoes Lock or TryLock.
 func (m *RWMutex) Unlock() {
-	m.state.Add(writing)
+	m.state.Add(writerBias)
 	m.writer.Unlock()
 }

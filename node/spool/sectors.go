@@ -21,7 +21,8 @@ const (
 	proofLength = 64 // records in a row that are taken for real ones, and not for a part of a body
 )
 
-// reader returns a reader that detects bad sectors in a file. It never waits, because publishers need the queue's lock.
+// reader returns a reader that detects bad sectors in a file. It returns an error that may be transient instead of
+// retrying, because publishers need the queue's lock.
 func (f *queueFiles) reader(path string, file io.ReaderAt) *files.SectorReader {
 	return &files.SectorReader{Disk: f.disk, Path: path, File: file, Root: f.dir, Suspects: &f.suspects}
 }
@@ -46,7 +47,7 @@ func (r *dataReader) between(from, to int64) *bufio.Reader {
 	return bufio.NewReaderSize(io.NewSectionReader(r, from, max(0, to-from)), 64<<10)
 }
 
-// findRecord returns the offset of the first record behind the bad sector that r has met, or 0 if there is none before an offset.
+// findRecord returns the offset of the first record between the bad sector that r has met and the offset to, or 0.
 func (f *queueFiles) findRecord(r *dataReader, to int64) (int64, error) {
 	offset := r.behind
 	for in := r.between(offset, to); ; {

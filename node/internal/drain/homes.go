@@ -13,8 +13,8 @@ import (
 // ErrIsHome means that a node cannot be drained, because no other one takes the topics whose home it is.
 var ErrIsHome = errors.New("this node is the home of topics")
 
-// leaveHomes waits until other nodes have taken this node's homes, and fails when only reserve is left of the timeout. It
-// does not wait while no node could take them.
+// leaveHomes waits until other nodes have taken this node's homes, and fails when only reserve is left of the timeout.
+// It does not wait if no node could take them, unless a handover still hides messages from this node's queues.
 func (d *Drainer) leaveHomes(ctx context.Context, reserve time.Duration) error {
 	homes := d.node.Homes
 	for ctx.Err() == nil {

@@ -166,7 +166,7 @@ func (p Part) Hide() {
 func (p Part) Spare() {
 	p.js.mu.Lock()
 	defer p.js.mu.Unlock()
-	delete(p.host.users, p.topic)
+	delete(p.host.users, p.topic) // a delete reaches only the journals that list the topic as a user
 }
 
 // Clear drops all messages and cursors of the topic in this journal. The caller has called Hide.
@@ -185,14 +185,14 @@ func (p Part) Show(note string) error {
 		}
 	}
 	for _, s := range p.Streams() {
-		s.Seal(s.Stage() == journal.Leaving)
+		s.Seal(s.Stage() == journal.Leaving) // takes publishes again, unless the stream is being moved away
 		if err := p.js.broker.Ensure(queue.Names{Topic: p.topic, Channels: s.Channels()}); err != nil {
 			return err
 		}
 	}
 	p.SetNote(Shown, note)
 	p.js.moves.Add(1)
-	p.js.showing.Store(p.topic, true)
+	p.js.showing.Store(p.topic, true) // CheckShown keeps failing until Enforce has attached the streams
 	defer p.js.showing.Delete(p.topic)
 	p.host.hidden.Delete(p.topic)
 	if t := p.js.broker.FindTopic(p.topic); t != nil {
@@ -221,7 +221,8 @@ func (p Part) Filled() (all []string) {
 func (p Part) Records(s *journal.Topic, first uint64, bytes int) (page backup.Page, more bool, err error) {
 	end := s.End()
 	page.Next = end
-	err = fillPage(&page, s, kindOf(s.Name()) == shared, first, bytes)
+	forAllChannels := kindOf(s.Name()) == shared
+	err = fillPage(&page, s, forAllChannels, first, bytes)
 	return page, page.Next < end, err
 }
 

@@ -63,7 +63,7 @@ func roundOf(size int, q *Question, all []Holdings, origins Origins) (_ Answer, 
 		for _, s := range h.Stores { // before memory, because messages move from disk to memory, which has their newer state
 			if report, err := r.readStore(h.Scope, s); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("read topic %s: %w", h.Scope.Topic, err))
-			} else if report.End > 0 || report.Ceiling != maxID {
+			} else if isEmpty := report.End == 0 && report.Ceiling == maxID; !isEmpty {
 				a.Stores[s.Name] = report
 			}
 		}
@@ -102,8 +102,10 @@ func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
 			report.Fresh++
 		}
 		unlisted := m.ID > c.After && (m.ID > c.Floor || at >= span.Seen)
-		if unlisted && (m.ID > r.hits.through || r.matches(scope, m) && r.add(scope, m, s.Places(at, m))) {
-			if last := len(report.Marks) - 1; last >= 0 && size-marked <= r.share/64 {
+		beyondPage := m.ID > r.hits.through // is marked as a possible match, without being tested
+		if unlisted && (beyondPage || r.matches(scope, m) && r.add(scope, m, s.Places(at, m))) {
+			nearLastMark := size-marked <= r.share/64 // close matches share a mark, to keep the report small
+			if last := len(report.Marks) - 1; last >= 0 && nearLastMark {
 				report.Marks[last].ID = max(report.Marks[last].ID, m.ID)
 			} else if last < 0 || m.ID > report.Marks[last].ID {
 				report.Marks, marked = append(report.Marks, Mark{at, m.ID}), size

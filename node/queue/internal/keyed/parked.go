@@ -65,7 +65,7 @@ func (ls *lanes) extractFrom(l *lane, n, depth int, wants Filter) (taken []messa
 			skipped++
 		}
 	}
-	if len(taken) > 0 {
+	if len(taken) > 0 { // close the gap by moving the skipped messages, now at the front, up to the unvisited rest
 		copy(l.parked[len(taken):], l.parked[:skipped])
 		clear(l.parked[:len(taken)])
 		l.parked = l.parked[len(taken):]

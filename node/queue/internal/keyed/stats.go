@@ -14,7 +14,7 @@ import (
 // Stats counts the keys and the messages that wait behind them, including keys that were evicted from memory (resting).
 func (ls *lanes) Stats(withoutKey uint64) *api.Keys {
 	k := &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.Parked() - ls.NotDue(), Full: ls.full(), WithoutKey: int64(withoutKey)}
-	if ls.strict() {
+	if ls.strict() { // each key delivers one message at a time, so each deferred message holds up one key
 		k.Delayed = min(int64(ls.channel.State().Deferred), k.Keys)
 	}
 	if r := ls.resting; r != nil {
@@ -79,7 +79,8 @@ func (r *resting) longest(n int) (some []lineHead) {
 	}
 	for key, l := range r.byKey {
 		behind := int64(l.length - 1)
-		if behind == 0 || len(some) == n && behind <= some[n-1].behind || r.lanes.byKey[key] != nil {
+		tooShort := behind == 0 || len(some) == n && behind <= some[n-1].behind
+		if tooShort || r.lanes.byKey[key] != nil { // a key with a lane is partly in memory
 			continue
 		}
 		first := r.tickets[l.first]
