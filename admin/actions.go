@@ -83,7 +83,8 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 		return nil, err
 	}
 	mesh, _, err := a.members(ctx)
-	if err != nil || act.Kind == ForgetNode && a.Outside != nil { // the lookup API resolves that node's name
+	isCommand := a.Outside != nil
+	if err != nil || act.Kind == ForgetNode && isCommand { // a command may use a name that only the lookup API knows
 		return mesh, err
 	}
 	_, err = mesh.targets(act.Topic, act.Nodes)
@@ -323,13 +324,13 @@ func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]Node
 		return inLookups, nil
 	}
 	if err == nil {
-		all[0].dropped.Add(inLookups[0].dropped)
+		all[0].dropped.Add(inLookups[0].dropped) // inLookups is not returned, but what it dropped must count
 	}
 	return all, err
 }
 
-// tombstone hides nodes from the lookups of a topic, or lists them again. Only the node that set a tombstone can remove it, so
-// Untombstone goes to all members.
+// tombstone hides nodes from the lookups of a topic, and with act.Delete also deletes the topic on them. Untombstone
+// lists them again. It goes to all members, because only the node that set a tombstone can remove it.
 func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		target := act.requestURI("node", r.Address)
@@ -411,7 +412,7 @@ func (r *Result) summarize() {
 	}
 	r.OK = failed == 0
 	if r.Action.Kind == Replay {
-		spec.done, messages = replayText(messages, skipped), 0
+		spec.done, messages = replayText(messages, skipped), 0 // this text has the count, so none is appended below
 	}
 	switch {
 	case r.OK && all == 1 && spec.about == ofPattern:

@@ -73,7 +73,7 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 	}
 	d := &Disk{Topics: []api.TopicDisk{}, Nodes: []NodeDisk{}, Untold: []string{}}
 	replies := slices.DeleteFunc(askAll[api.Disk](ctx, a, members, "/disk"), func(r reply[api.Disk]) bool {
-		untold := hasStatus(r.err, http.StatusNotFound)
+		untold := hasStatus(r.err, http.StatusNotFound) // a stock nsqd has no /disk, and does not count as missing
 		if untold {
 			d.Untold = append(d.Untold, r.member.Name)
 		}
@@ -92,7 +92,7 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 			sum.Add(t)
 		}
 		rest := answer.Rest
-		if sees != nil {
+		if d.Limited { // the user may see only some topics
 			rest = api.DiskRest{}
 		}
 		n := NodeDisk{m.Name, sum.Bytes() + rest.Bytes(), sum.Waiting, sum.Retained, sum.Copies, rest.Bytes(), answer.Free}

@@ -36,7 +36,8 @@ func (n *node) Forget(id string) error {
 	return nil
 }
 
-// Forgotten reports whether a member was forgotten in the last 72 hours and has not come back. OnChange is called for each.
+// Forgotten reports whether a member was forgotten in the last 72 hours and has not come back. Forgetting a member
+// triggers OnChange.
 func (n *node) Forgotten(id string) bool {
 	return n.table.isForgotten(id)
 }
@@ -53,7 +54,6 @@ func (n *node) forget(d departure, from *link) {
 	n.passOn(from, forgetFrame(d))
 }
 
-// forgetFrame encodes the message that tells a peer to forget a member.
 func forgetFrame(d departure) []byte {
 	return plainFrame(frameForget, binary.BigEndian.AppendUint64(appendText(nil, d.id), d.generation))
 }
@@ -113,8 +113,9 @@ func (t *table) forgottenLocked(id string) bool {
 	return r == nil || !r.status.Alive()
 }
 
-// forget marks a member as forgotten, and reports whether the mark is new. It also marks unknown ids, because this node may have joined
-// after the member left. A member that counts as alive is removed only once it is dead: the report that it is alive may be outdated.
+// forget marks a member as forgotten unless the request is outdated, and reports whether the mark is new. It also marks
+// unknown ids, because this node may have joined after the member left. A marked member that still counts as alive
+// stays in the table until it is found dead.
 func (t *table) forget(d departure) (was Member, news bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

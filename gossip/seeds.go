@@ -218,7 +218,7 @@ func (j *joiner) detectIP() netip.Addr {
 		if ip := sourceIP(seed); ip.IsValid() {
 			return ip
 		}
-		guessed = guessed && !seed.Addr().IsLoopback()
+		guessed = guessed && !seed.Addr().IsLoopback() // a seed on this host needs no route
 	}
 	ip := sourceIP(defaultRouteAddr)
 	if !ip.IsValid() {

@@ -75,7 +75,7 @@ func toAPIError(err error) *apiError {
 		if !errors.Is(err, t.err) {
 			continue
 		}
-		if strings.HasSuffix(t.text, ": ") {
+		if wantsDetail := strings.HasSuffix(t.text, ": "); wantsDetail {
 			return &apiError{t.status, t.text + err.Error()}
 		}
 		return &apiError{t.status, t.text}

@@ -23,7 +23,6 @@ func (p *Pages) topics(v *visit) error {
 	return nil
 }
 
-// channels lists all channels of all topics.
 func (p *Pages) channels(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	all := v.mesh.KnownChannels()
@@ -53,7 +52,6 @@ func (p *Pages) addSparklines(v *visit, rows []row) []row {
 	return rows
 }
 
-// mapSlice maps a slice to a new one, element by element.
 func mapSlice[A, B any](all []A, to func(A) B) []B {
 	rows := make([]B, len(all))
 	for i, one := range all {

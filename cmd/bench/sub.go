@@ -71,7 +71,6 @@ func (b *bench) sub(ctx context.Context) error {
 	return errors.Join(err, b.recordMessages(time.Duration(last.Load())))
 }
 
-// dial opens all connections.
 func (b *bench) dial(ctx context.Context) (all []*benchConn, err error) {
 	for range b.conns {
 		c, err := b.dialServer(ctx)

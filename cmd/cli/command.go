@@ -51,7 +51,7 @@ type Command struct {
 	Tool    Tool // nil if Run parses the arguments in its own way
 }
 
-// Show prints v as JSON if std.JSON is set. Otherwise it calls text, which writes to std.Out.
+// Show prints v as one JSON object with -o json, or as plain JSON with --json. Otherwise it calls text to print it.
 func (std Stdio) Show(v any, text func(std Stdio)) error {
 	if std.object != nil {
 		return std.object.show(std.Out, v)

@@ -59,5 +59,5 @@ var secrets = regexp.MustCompile(`(nsq_)[A-Z2-7]{26,}|(node_)[0-9a-f]{64}|(://[^
 
 // HideSecrets returns the text of an error without the secrets that a mistyped command line may have put into it.
 func HideSecrets(text string) string {
-	return secrets.ReplaceAllString(text, "${1}${2}${3}${5}***${4}")
+	return secrets.ReplaceAllString(text, "${1}${2}${3}${5}***${4}") // keeps each secret's prefix, and a URL's "@" (4)
 }

@@ -71,7 +71,7 @@ func (o option) variable() string {
 // placeholder returns the name of the value in help. It is empty for on/off options.
 func (o option) placeholder() string { return cmp.Or(o.kind, o.value().Kind()) }
 
-// table returns all options without their sections.
+// table returns all options of a node, or those of nsqlookupd or nsqadmin when the program runs as one of them.
 func (o *Options) table() (all []option) {
 	if o.daemonTable != nil {
 		return o.daemonTable
