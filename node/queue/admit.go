@@ -15,7 +15,8 @@ func (t *Topic) Obstacle() error {
 	return t.admit(t.route.Load(), []message.Message{{Body: "x"}}, client)
 }
 
-// admit returns why the topic cannot take a batch in its present state, or nil.
+// admit returns why the topic cannot take a batch in its present state, or nil. A transfer from another node was
+// accepted there already, so the policy's limits do not apply to it.
 func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
 	switch {
 	case r.exiting, from == client && !r.durable && t.options.stopping.Load(): // a stop closes memory topics first
@@ -25,12 +26,12 @@ func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
 	case r.refusal != nil && from == client:
 		return r.refusal
 	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
-		return ErrAway
+		return ErrAway // the topic's home is elsewhere
 	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
 		return ErrNotLeader
 	case r.unavailable:
 		return ErrNoJournal
-	case len(r.owed) > 0:
+	case len(r.owed) > 0: // a channel that should get the batch is missing here
 		return r.owedError()
 	case r.policy != nil && from != otherNode:
 		if err := t.checkPolicy(r, batch); err != nil {

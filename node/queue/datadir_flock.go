@@ -23,7 +23,7 @@ func LockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
-// unlockDir releases the lock at once. Closing alone does not while the program starts a child, which has all files until it calls exec.
+// unlockDir unlocks before it closes, because a forked child shares the file, and so the lock, until it calls exec.
 func unlockDir(f *os.File) error {
 	return errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_UN), f.Close())
 }

@@ -45,9 +45,9 @@ func (r *route) waitingInOwnStreams() (n int64) {
 func (t *Topic) trimToPolicy() { t.trim(t.route.Load()) }
 
 // trim applies drop-oldest to the messages that no channel has yet: first in memory and the disk queue, then in each
-// journal. Messages that another node has accepted (Foreign) neither count nor are dropped.
+// journal. In a Foreign stream, which another node has filled, it counts and drops only what this node has added.
 func (t *Topic) trim(r *route) {
-	if !dropsOldest(r.policy) || r.open && t.queue.isEmpty() {
+	if !dropsOldest(r.policy) || r.open && t.queue.isEmpty() { // an open topic passes its messages on to the channels
 		return
 	}
 	if !t.queue.trims.enter(t) {
@@ -55,7 +55,8 @@ func (t *Topic) trim(r *route) {
 	}
 	defer t.queue.trims.leave()
 	t.queue.dropBeyond(max(r.policy.MaxDepth-r.waitingInOwnStreams(), 0))
-	if r.policy.Retains() && len(r.takers) > 0 && r.pausedBy&paused == 0 { // the channels will get them soon, and drop them without harm to the history
+	reachChannelsSoon := len(r.takers) > 0 && r.pausedBy&paused == 0
+	if r.policy.Retains() && reachChannelsSoon { // a channel can drop messages without removing them from the history
 		return
 	}
 	for _, s := range r.streams {
@@ -79,7 +80,7 @@ func (t *Topic) trim(r *route) {
 func (q *contents) excess(limit int64) int64 {
 	q.mu.Lock()
 	n := q.excessLocked(limit)
-	if len(q.answers) > 0 { // only then is a dispatch needed
+	if len(q.answers) > 0 { // excessLocked has returned messages, and their journals must be told
 		q.unlockAndWake()
 	} else {
 		q.mu.Unlock()
@@ -101,7 +102,7 @@ func (q *contents) excessLocked(limit int64) int64 {
 	if n > 0 && foreign != nil {
 		isForeign := func(m *message.Message) bool { return slices.Contains(foreign, m.Origin) }
 		sel := selection{states: isWaiting, wants: isForeign}
-		if q.movingOut > 0 { // a running move has to find them again, and nothing is dropped meanwhile
+		if q.movingOut > 0 { // they stay in memory for moveLoaded; drop-oldest does not run during a move
 			return n - q.countLoaded(sel)
 		}
 		theirs := q.take(sel)
@@ -114,7 +115,7 @@ func (q *contents) excessLocked(limit int64) int64 {
 // maxDropped bounds how many messages are dropped under one lock.
 const maxDropped = 4096
 
-// trim drops the oldest messages of the channel beyond a limit.
+// trim drops the oldest messages of the channel beyond a limit. During a move, that is put off until the move ends.
 func (c *Channel) trim(limit int64) {
 	if c.contents.trims.enter(c) {
 		c.contents.dropBeyond(limit)
@@ -132,7 +133,8 @@ func (c *Channel) trimToPolicy() {
 	}
 }
 
-// dropBeyond drops the oldest messages beyond a limit. The caller has entered q.trims.
+// dropBeyond drops the oldest messages beyond a limit: first those that an ordered channel has evicted from memory,
+// then those in memory, then those in the stores. The caller has entered q.trims.
 func (q *contents) dropBeyond(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
@@ -157,7 +159,10 @@ func (q *contents) dropBeyond(limit int64) {
 // oldest.
 func (q *contents) dropResting(limit int64) {
 	for _, s := range q.byRank() {
-		for more := !s.Standing().Foreign; more; {
+		if s.Standing().Foreign { // accepted by another node, so exempt from max-depth
+			continue
+		}
+		for more := true; more; {
 			q.mu.Lock()
 			dropped := q.order.TakeResting(s.origin, int(min(q.excessLocked(limit), maxDropped)))
 			q.traceAll(invariants.Trimmed, dropped)
@@ -174,7 +179,7 @@ func (q *contents) dropStored(n int64) (dropped int64, progressed bool) {
 	for _, s := range q.byRank() {
 		switch waiting := acceptedHere(s.Store); {
 		case waiting == 0:
-		case s.Standing().Foreign:
+		case s.Standing().Foreign: // spare the messages that another node has accepted
 			dropped = asJournal(s.Store).DropAdded(n)
 			q.trace().ReportUnread(invariants.Trimmed, dropped)
 			return dropped, dropped > 0
@@ -197,7 +202,7 @@ func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int6
 	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && !q.isTopicQueue() })
 	q.mu.Lock()
 	defer q.unlockAndWake()
-	if len(deferred) > 0 && q.indexOf(s.Store) >= 0 {
+	if len(deferred) > 0 && q.indexOf(s.Store) >= 0 { // the store may have been removed during Take
 		q.load(deferred, s.origin)
 	}
 	q.traceAll(why, waiting)

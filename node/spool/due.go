@@ -150,6 +150,8 @@ func (d *dueFile) remember(m *message.Message, now int64) {
 	d.notDue.add(m.Due, now)
 }
 
+func appendFormatEntry(b []byte) []byte { return appendDue(b, 0, dueFormat) }
+
 func appendDue(b []byte, id message.ID, at int64) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(id))
 	return binary.BigEndian.AppendUint64(b, uint64(at))
@@ -163,7 +165,7 @@ func (d *dueFile) append() (err error) {
 		}
 	}
 	if d.count == 0 {
-		d.buf = append(appendDue(nil, 0, dueFormat), d.buf...)
+		d.buf = append(appendFormatEntry(nil), d.buf...)
 	}
 	if _, err := d.file.WriteAt(d.buf, int64(d.count)*dueSize); err != nil {
 		return errors.Join(err, d.file.Truncate(int64(d.count)*dueSize))
@@ -200,19 +202,18 @@ func (d *dueFile) compact() error {
 		return nil
 	}
 	d.closeFile()
-	d.buf = appendDue(d.buf[:0], 0, dueFormat)
+	d.buf = appendFormatEntry(d.buf[:0])
 	for id, at := range d.byID {
 		d.buf = appendDue(d.buf, id, at)
 	}
 	if err := d.queue.disk.Replace(d.queue.duePath(), d.buf); err != nil {
-		d.compactAt = 2 * d.count
+		d.compactAt = 2 * d.count // do not try again before the file has doubled
 		return fmt.Errorf("rewrite due times: %w", err)
 	}
 	d.count, d.compactAt, d.buf = len(d.byID)+1, 0, nil
 	return nil
 }
 
-// sync makes the added entries survive a power failure.
 func (d *dueFile) sync() error {
 	if d.file == nil {
 		return nil
@@ -228,7 +229,6 @@ func (d *dueFile) closeFile() {
 	d.buf = nil
 }
 
-// remove deletes the file and forgets all due times.
 func (d *dueFile) remove() error {
 	d.closeFile()
 	d.byID, d.copies, d.loaded, d.count, d.compactAt = map[message.ID]int64{}, map[message.ID]int{}, true, 0, 0

@@ -122,7 +122,8 @@ func (q *Queue) Deferred() int64 {
 	if q.Depth() == 0 {
 		return 0
 	}
-	return min(q.due.notDue.after(q.o.Clock.Now())+q.notDue.Load(), q.Depth())
+	unread, beingRead := q.due.notDue.after(q.o.Clock.Now()), q.notDue.Load()
+	return min(unread+beingRead, q.Depth())
 }
 
 // setUnread changes the number of messages on disk. q.mu is held.
@@ -131,8 +132,8 @@ func (q *Queue) setUnread(n int64) {
 	q.unread = n
 }
 
-// OldestTime returns when the first message was published, in Unix nanoseconds, or 0 if the queue is empty. Once the queue is being read
-// it returns the time of the message before, so that it never waits for the disk.
+// OldestTime returns when the first message was published, in Unix nanoseconds, or 0 if the queue is empty. Once
+// reading has begun, the message that was read last stands in for the first, so that the call never waits for the disk.
 func (q *Queue) OldestTime() int64 {
 	if q.Depth() == 0 {
 		return 0
@@ -142,7 +143,8 @@ func (q *Queue) OldestTime() int64 {
 
 // readOldestTime sets oldest from the first record. It leaves errors to the first delivery, which reports them.
 func (q *Queue) readOldestTime() {
-	for at := q.read; at.before(q.write) && q.oldest.Load() == 0 && at.file <= q.read.file+1; at = at.nextFile() { // the first file may be used up
+	lastFile := q.read.file + 1 // the read position may be at the very end of its file
+	for at := q.read; at.before(q.write) && q.oldest.Load() == 0 && at.file <= lastFile; at = at.nextFile() {
 		_, _ = q.files.scan(at, q.write.limitFor(at.file), func(record []byte) bool {
 			m, _ := message.ParseRecord(record) // scan has checked the length
 			q.oldest.Store(m.Timestamp)
@@ -239,9 +241,9 @@ func (q *Queue) report(deed invariants.Deed, batch []message.Message) {
 
 // append writes a batch and returns how many messages of it are stored.
 //
-// On a short queue go-diskqueue gets them one by one, so that it can hand them out at once. Otherwise they are written here, many with
-// one write, and go-diskqueue is started again when reading reaches them. That costs 0.25 us of CPU for a message of 200 bytes in a batch
-// of 200, and a Put of go-diskqueue 5 us, because it needs two hand-overs between goroutines and a write of its own (BenchmarkPut).
+// While the queue is short and go-diskqueue (the engine) knows all its records, the engine gets the messages one by
+// one, and can hand them out at once. Otherwise many go to the file in one write, and the engine is restarted when
+// reading reaches them. In a large batch a small message then takes 0.25 us of CPU instead of 5 us (BenchmarkPut).
 func (q *Queue) append(batch []message.Message) (done int, err error) {
 	for done < len(batch) {
 		next := batch[done:]
@@ -337,7 +339,6 @@ func (q *Queue) closeFile() {
 	}
 }
 
-// fsyncData makes the current data file survive a power failure.
 func (q *Queue) fsyncData() error {
 	if err := q.openFile(); err != nil {
 		return err
@@ -391,11 +392,12 @@ func (q *Queue) sync() error {
 
 // reclaim frees the disk space of messages that have been read. It reports whether there was any.
 func (q *Queue) reclaim() bool {
-	if q.engine != nil && q.engine.left > 0 {
+	if q.engine != nil && q.engine.left > 0 { // the oldest file still has unread records
 		return false
 	}
 	from := q.read.file
-	if more, err := q.advance(); !more && err == nil && q.write.offset > 0 {
+	more, err := q.advance() // removes the older files that have been read
+	if !more && err == nil && q.write.offset > 0 {
 		return q.clear() == nil
 	}
 	return q.read.file > from
@@ -429,6 +431,9 @@ func (q *Queue) markUsed() error {
 	return nil
 }
 
+// inUse reports whether files may be open, which is from markUsed until closeAll.
+func (q *Queue) inUse() bool { return q.timer != nil }
+
 // interval returns the period of the timer that syncs the queue, or closes its files when it is idle.
 func (q *Queue) interval() time.Duration {
 	if q.o.SyncTimeout > 0 {
@@ -441,7 +446,7 @@ func (q *Queue) interval() time.Duration {
 func (q *Queue) syncOrCloseIdle() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.timer == nil {
+	if !q.inUse() {
 		return
 	}
 	var err error
@@ -452,7 +457,7 @@ func (q *Queue) syncOrCloseIdle() {
 		err = errors.Join(q.sync(), q.files.disk.Sync(q.files.metaPath()))
 	}
 	q.used = false
-	if q.timer != nil {
+	if q.inUse() {
 		q.timer.Reset(q.interval())
 	}
 	q.logFailure("failed to sync disk queue", err)
@@ -461,7 +466,7 @@ func (q *Queue) syncOrCloseIdle() {
 // closeIdle syncs and closes the files, or removes them if all messages are read.
 func (q *Queue) closeIdle() (err error) {
 	switch {
-	case q.timer != nil && q.Depth() == 0:
+	case q.inUse() && q.Depth() == 0:
 		err = errors.Join(q.clear(), q.due.remove())
 	case q.unsynced > 0:
 		q.savedFile = noFile // so that sync makes the meta file durable too
@@ -498,7 +503,7 @@ func (q *Queue) DropAll() (int64, error) {
 	if q.closed {
 		return 0, ErrClosed
 	}
-	if err := q.load(); err != nil || q.timer == nil && q.Depth() == 0 {
+	if err := q.load(); err != nil || !q.inUse() && q.Depth() == 0 {
 		return 0, err
 	}
 	n := q.unread

@@ -90,8 +90,8 @@ type pastAnswer struct {
 	outcome   Outcome
 }
 
-// add appends a consumer's answer. To bound memory it drops the older half of the log, but only when the newer half has
-// twice as many answers as can be in flight, and is large or old enough.
+// add appends a consumer's answer. To bound memory it drops the older half of the log once the journal should have
+// stored those answers: when twice inFlight newer ones have followed, and they are very many or span unwrittenTime.
 func (l *answerLog) add(a pastAnswer, inFlight int) {
 	const checkEvery = 64 // reading the clock costs more than the rest
 	if n := len(l.newer); n%checkEvery == 0 && n >= 2*inFlight && (n >= manyAnswers || time.Since(l.began) > unwrittenTime) {

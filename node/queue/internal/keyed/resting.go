@@ -64,7 +64,8 @@ func (ls *lanes) restDelayed() {
 	ls.cannotRest = min(ls.cannotRest, state.Deferred)
 	delayed := state.Deferred - ls.cannotRest
 	needed := delayed >= invariants.Batch(maxDelayedLanes) || delayed > 0 && ls.full()
-	if !needed || !ls.strict() || state.Paused || ls.resting != nil && ls.resting.fetching {
+	fetching := ls.resting != nil && ls.resting.fetching
+	if !needed || !ls.strict() || state.Paused || fetching {
 		return
 	}
 	if ls.resting == nil {
@@ -72,16 +73,16 @@ func (ls *lanes) restDelayed() {
 	}
 	blocksItsKey := func(m *message.Message) bool {
 		l := ls.permitted[idOf(m)]
-		return l != nil && l.taken == 1 && c.Shelf(m.Origin) != nil
+		return l != nil && l.taken == 1 && c.Shelf(m.Origin) != nil // m alone holds its key, and has a journal
 	}
 	ls.resting.add(c.TakeDeferred(blocksItsKey))
-	ls.cannotRest = c.State().Deferred
+	ls.cannotRest = c.State().Deferred // so that those which remain do not cause another attempt
 }
 
 // add evicts deferred messages from memory, with all that wait behind them for the same keys. Only their journal
 // positions stay, and each key sleeps until its deferred message is due.
 func (r *resting) add(delayed []message.Message) {
-	_, toWall := r.channel.Clock()
+	_, wallAhead := r.channel.Clock()
 	var batch []message.Message
 	var keys []uint64
 	for _, m := range delayed {
@@ -92,10 +93,10 @@ func (r *resting) add(delayed []message.Message) {
 			batch, keys = append(batch, r.lanes.unpark(l)), append(keys, l.hash)
 		}
 		delete(r.lanes.byKey, l.hash)
-		heap.Push(&r.asleep, sleeper{l.hash, m.Due - toWall})
+		heap.Push(&r.asleep, sleeper{l.hash, m.Due - wallAhead}) // on the channel's monotonic clock
 	}
 	for i, t := range slices.Backward(r.setAside(batch)) {
-		r.pushFront(keys[i], t)
+		r.pushFront(keys[i], t) // ahead of later messages of the key that are evicted already
 	}
 }
 
@@ -225,27 +226,27 @@ func (r *resting) fetch() {
 // pruneAwake follows a fetch, and takes keys off the list to fetch if they are in memory again, or have nothing left to
 // read.
 func (r *resting) pruneAwake() {
-	n := min(len(r.awake), loadMessages)
+	n := min(len(r.awake), loadMessages) // a fetch covers no more keys than these
 	left := slices.DeleteFunc(r.awake[:n], func(key uint64) bool { return !r.has(key) || r.lanes.byKey[key] != nil })
-	r.awake = r.awake[n-len(left):]
+	r.awake = r.awake[n-len(left):] // close the gap from the front, so that the long tail need not move
 	copy(r.awake, left)
 }
 
 // redeem takes evicted messages back into the channel after they were read: it forgets their saved positions, and
 // returns those that the journal hands over. If the journal refuses, all positions are outdated.
-func (r *resting) redeem(e ticketBatch, read []message.Message) []message.Message {
+func (r *resting) redeem(tickets ticketBatch, read []message.Message) []message.Message {
 	var batch []message.Message
 	var numbers []uint64
 	for i, m := range read {
-		if r.remove(e.keys[i], e.origin, e.numbers[i]) {
-			m.Origin = e.origin
-			batch, numbers = append(batch, m), append(numbers, e.numbers[i])
+		if r.remove(tickets.keys[i], tickets.origin, tickets.numbers[i]) {
+			m.Origin = tickets.origin
+			batch, numbers = append(batch, m), append(numbers, tickets.numbers[i])
 		}
 	}
 	if len(batch) == 0 {
 		return nil
 	}
-	batch, lent := r.channel.Shelf(e.origin).LendAside(numbers, batch)
+	batch, lent := r.channel.Shelf(tickets.origin).LendAside(numbers, batch)
 	r.outdated = !lent
 	return batch
 }
@@ -253,28 +254,28 @@ func (r *resting) redeem(e ticketBatch, read []message.Message) []message.Messag
 // TakeResting takes back up to n due messages that were evicted to a journal, but none younger than the oldest in
 // memory. It lets drop-oldest find them without reading all keys again for each publish.
 func (ls *lanes) TakeResting(origin message.Origin, n int) []message.Message {
-	c, r, e := ls.channel, ls.resting, ticketBatch{origin: origin}
+	c, r, tickets := ls.channel, ls.resting, ticketBatch{origin: origin}
 	from := c.Shelf(origin)
 	if r == nil || from == nil {
 		return nil
 	}
 	c.Unlock()
-	_, e.numbers = from.DueAside(n)
-	batch, _ := from.ReadAside(e.numbers, loadBytes) // a delivery meets the same error, and logs it
+	_, tickets.numbers = from.DueAside(n)
+	batch, _ := from.ReadAside(tickets.numbers, loadBytes) // a delivery meets the same error, and logs it
 	c.Lock()
 	if len(batch) == 0 || !r.isCurrent() {
 		return nil
 	}
-	loaded := message.Earlier(c.State().Oldest, ls.Oldest())
+	oldestInMemory := message.Earlier(c.State().Oldest, ls.Oldest())
 	for _, m := range batch {
 		if m.ID == 0 { // damaged, so its key is unknown
 			r.outdated = true
 			return nil
 		}
-		if loaded != 0 && m.Timestamp > loaded {
+		if oldestInMemory != 0 && m.Timestamp > oldestInMemory {
 			break
 		}
-		e.keys = append(e.keys, ls.keyOf(m.Body).hash)
+		tickets.keys = append(tickets.keys, ls.keyOf(m.Body).hash)
 	}
-	return r.redeem(e, batch[:len(e.keys)])
+	return r.redeem(tickets, batch[:len(tickets.keys)])
 }
