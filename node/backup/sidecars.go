@@ -10,7 +10,6 @@ import (
 // Sidecars come and go, so a backup does not wait for one that is down. It reads those that are up like any other node,
 // and names each one whose durable messages it may lack.
 
-// without returns the survey without some of the nodes that have answered.
 func (s *survey) without(exclude func(surveyed) bool) *survey {
 	rest := *s
 	rest.nodes = slices.DeleteFunc(slices.Clone(s.nodes), exclude)
@@ -40,7 +39,7 @@ func (s *survey) missedSidecars() (names []string) {
 	// A sidecar that was cut off may have begun a journal without anybody hearing of it.
 	anyMayHaveJournal := slices.ContainsFunc(s.topics(), func(t Topic) bool { return staysOnItsNode(rules.For(t.Name)) })
 	for _, m := range s.skippedSidecars {
-		if m.Local || m.Remembered || anyMayHaveJournal {
+		if m.mayHaveLocalJournal() || anyMayHaveJournal {
 			names = append(names, m.Name)
 		}
 	}
@@ -56,7 +55,6 @@ func (s *survey) missedSidecars() (names []string) {
 // staysOnItsNode reports whether a topic's messages are durable on the node where they were published, and only there.
 func staysOnItsNode(l policy.Limits) bool { return l.Durable() && l.Replicas <= 1 && !l.Homed() }
 
-// missSidecars records sidecars whose durable messages the backup may lack.
 func (c *Catalog) missSidecars(names ...string) {
 	c.MissedSidecars = slices.Compact(slices.Sorted(slices.Values(append(c.MissedSidecars, names...))))
 }

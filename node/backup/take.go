@@ -84,8 +84,9 @@ func (t *taker) read(ctx context.Context, s *survey) (*survey, error) {
 		s = stable[len(stable)-1]
 		t.acceptsGaps = t.acceptsGaps || t.partial && pass == maxPasses
 		t.repeated, t.summary.MissedSidecars = pass > 1, nil
-		t.summary.missSidecars(stable[1].missedSidecars()...)
-		unread, err := t.readHeld(ctx, stable[1:len(stable)-1]) // the first and the last only show that nothing moved
+		held := stable[1 : len(stable)-1] // the first and the last round only show that nothing moved
+		t.summary.missSidecars(held[0].missedSidecars()...)
+		unread, err := t.readHeld(ctx, held)
 		switch {
 		case err != nil || ctx.Err() != nil:
 			return nil, cmp.Or(err, ctx.Err())
@@ -133,15 +134,16 @@ func (t *taker) voidAll() error {
 	return nil
 }
 
-// surveyUntilStable has all nodes snapshot their journals, round after round, until enough rounds in a row are complete
-// and no message has moved between them. A moving message could be in no snapshot. It returns those rounds.
+// surveyUntilStable has all nodes snapshot their journals, round after round, until roundsNeeded rounds in a row are
+// usable and no message has moved between them. A moving message could be in no snapshot. It returns those rounds and
+// the next one, which confirms that nothing has moved.
 func (t *taker) surveyUntilStable(ctx context.Context, s *survey) (stable []*survey, err error) {
 	stable = []*survey{s}
 	for moving := false; len(stable) <= s.roundsNeeded(); {
-		complete := false
+		usable := false
 		if moving {
 			sleep.For(ctx, retryPause)
-		} else if complete, err = t.checkObstacles(ctx, s); err != nil {
+		} else if usable, err = t.checkObstacles(ctx, s); err != nil {
 			return nil, err
 		}
 		before := s
@@ -153,7 +155,7 @@ func (t *taker) surveyUntilStable(ctx context.Context, s *survey) (stable []*sur
 		}
 		now, then := s.without(isSidecarWithoutStreams), before.without(isSidecarWithoutStreams)
 		t.summary.Moved = t.summary.Moved || now.size() < then.size() // a node has been drained
-		if !complete || moving || !now.hasNodesOf(then) {
+		if !usable || moving || !now.hasNodesOf(then) {
 			stable = nil
 		}
 		stable = append(stable, s)
@@ -172,7 +174,7 @@ func (t *taker) noteMoves() {
 
 // checkObstacles reports whether the backup can use this state of the mesh. If messages are out of reach, it pauses for
 // a retry. When the time is up it fails or, if a partial backup is allowed, accepts gaps from then on.
-func (t *taker) checkObstacles(ctx context.Context, s *survey) (complete bool, err error) {
+func (t *taker) checkObstacles(ctx context.Context, s *survey) (usable bool, err error) {
 	obstacles := s.obstacles()
 	if len(obstacles) == 0 {
 		t.retryBudget.renew()
@@ -181,7 +183,7 @@ func (t *taker) checkObstacles(ctx context.Context, s *survey) (complete bool, e
 	case len(obstacles) == 0, t.acceptsGaps:
 		t.addGaps(obstacles...)
 		return true, nil
-	case t.retryBudget.wait(ctx, obstacles[0]), ctx.Err() != nil:
+	case t.retryBudget.wait(ctx, obstacles[0]), ctx.Err() != nil: // wait is true while there is time for a retry
 		return false, ctx.Err()
 	case !t.partial:
 		return false, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(obstacles, "; "))
@@ -231,6 +233,9 @@ func sameProcess(a, b surveyed) bool { return a.State.ID == b.State.ID && a.Gene
 // minReplicas is the number of replicas of the smallest replicated journal.
 const minReplicas = 3
 
+// mayHaveLocalJournal reports whether a node has an unreplicated journal, or is known only by name.
+func (m Member) mayHaveLocalJournal() bool { return m.Local || m.Remembered }
+
 // obstacles returns why a backup of this state of the mesh might miss a durable message, or have one twice.
 func (s *survey) obstacles() []string {
 	all, rules, unreplicated := slices.Concat(s.unreachable, s.silentSidecars()), s.policies(), false
@@ -241,8 +246,9 @@ func (s *survey) obstacles() []string {
 			all = append(all, fmt.Sprintf("topic %s has messages from before it was durable, which are not in a journal yet", t.Name))
 		}
 	}
+	allReplicasMayBeDown := len(s.absent) >= minReplicas
 	for _, node := range s.absent {
-		if node.Local || node.Remembered || unreplicated || len(s.absent) >= minReplicas {
+		if node.mayHaveLocalJournal() || unreplicated || allReplicasMayBeDown {
 			all = append(all, fmt.Sprintf("%s is down, and may have durable messages that no running node has: "+
 				"start it, or run nsqmesh mesh forget %[1]s if it is gone for good", node.Name))
 		}

@@ -67,7 +67,6 @@ func (m *publish) free() {
 	m.pool.Put(m)
 }
 
-// count returns how many messages there are.
 func (m *publish) count() int {
 	if m.command == mpub {
 		return len(m.bodies)
@@ -132,7 +131,7 @@ const (
 type commands struct {
 	b     []byte
 	sizes []int  // number of publishes in each command
-	topic string // of the last command, if more messages may join it
+	topic string // of the last command; empty if no more messages may join it
 	start int    // of that command
 }
 
@@ -145,7 +144,7 @@ func (c *commands) add(m *publish) {
 		}
 		c.topic, c.start = "", len(c.b)
 		if !m.alone && len(m.body) <= maxGroupedBody {
-			c.topic = m.topic
+			c.topic = m.topic // lets later messages join this command
 		}
 		c.line("PUB ", m.topic)
 		c.body(m.body)
@@ -167,7 +166,7 @@ func (c *commands) add(m *publish) {
 			c.body(b)
 		}
 	}
-	c.sizes = append(c.sizes, 1)
+	c.sizes = append(c.sizes, 1) // one publish, however many bodies it has
 }
 
 // join appends a message to the last command, turning a PUB into an MPUB. It reports false if the message does not fit
@@ -180,19 +179,21 @@ func (c *commands) join(m *publish) bool {
 	if *last == groupMessages || len(c.b)-c.start+len(m.body) > groupBytes {
 		return false
 	}
-	const more = len("M") + 4 + 4 // extra bytes of an MPUB before its first message, compared with a PUB
-	head := c.start + len("MPUB \n") + len(m.topic)
-	if *last == 1 {
+	// A PUB is "PUB topic\n" and a message. An MPUB is "MPUB topic\n", a size, a count and the messages.
+	const more = len("M") + 4 + 4
+	sizeAt := c.start + len("MPUB \n") + len(m.topic)
+	countAt := sizeAt + 4
+	if *last == 1 { // shift the PUB to the right, and rewrite its line
 		c.b = append(c.b, make([]byte, more)...)
 		copy(c.b[c.start+more:], c.b[c.start:len(c.b)-more])
 		copy(c.b[c.start:], "MPUB ")
 		copy(c.b[c.start+len("MPUB "):], m.topic)
-		c.b[head-1] = '\n'
+		c.b[sizeAt-1] = '\n'
 	}
 	c.body(m.body)
 	*last++
-	binary.BigEndian.PutUint32(c.b[head:], uint32(len(c.b)-head-4))
-	binary.BigEndian.PutUint32(c.b[head+4:], uint32(*last))
+	binary.BigEndian.PutUint32(c.b[sizeAt:], uint32(len(c.b)-countAt))
+	binary.BigEndian.PutUint32(c.b[countAt:], uint32(*last))
 	return true
 }
 

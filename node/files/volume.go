@@ -54,7 +54,6 @@ func (OS) Stat(path string) (Entry, error) {
 	return Entry{info.Name(), info.Size(), info.IsDir()}, nil
 }
 
-// withFile opens a file for the time of a call.
 func (v Volume) withFile(path string, flags int, use func(Handle) error) error {
 	f, err := v.Open(path, flags)
 	if err != nil {

@@ -114,7 +114,7 @@ func decodeHead(b []byte) (h snapshotHead, err error) {
 	}
 	r := newReader(b[1:])
 	h.index = r.Uint()
-	for range r.count(1) {
+	for range r.count(1) { // a name takes at least one byte
 		h.files = append(h.files, r.string())
 	}
 	if h.topics = r.Uint(); r.Bad {
@@ -160,7 +160,8 @@ func (s *state) readTopic(in io.Reader, files []string) error {
 		}
 	}
 	t.runTable.deferred, err = readSet(in, r.Uint())
-	for n := r.count(4); n > 0 && err == nil; n-- {
+	const smallestCursor = 4 // bytes, one for each field
+	for n := r.count(smallestCursor); n > 0 && err == nil; n-- {
 		channel, c := r.string(), &cursorState{next: r.Uint(), created: r.Uint()}
 		c.unfinished, err = readSet(in, r.Uint())
 		t.cursors[channel] = c

@@ -88,7 +88,8 @@ func (r Rules) changeTo(goal Rules, pattern string) Change {
 			c.Unset = append(c.Unset, name)
 		}
 	}
-	if next.asksForHome() && now.needsHome() && !next.needsHome() { // or the home would go with key and dedupe
+	// A change that removes key and dedupe also removes the home, unless it sets one.
+	if next.asksForHome() && now.needsHome() && !next.needsHome() {
 		c.Set[HomeSetting] = AutoHome
 	}
 	return c

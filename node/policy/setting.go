@@ -168,7 +168,7 @@ type setter func(l *Limits, text string) (normal string, err error)
 func (s Setting) Choices() []string {
 	words := strings.FieldsFunc(strings.ReplaceAll(s.Form, " or ", ","), func(r rune) bool { return r == ',' || r == ' ' })
 	invalid := func(word string) bool { _, err := s.set(&Limits{}, word); return err != nil }
-	if len(words) < 2 || slices.ContainsFunc(words, invalid) || !invalid("any-other-word") {
+	if len(words) < 2 || slices.ContainsFunc(words, invalid) || !invalid("any-other-word") { // free text is no enumeration
 		return nil
 	}
 	return words
@@ -270,7 +270,6 @@ var settings = []Setting{
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.AlertBehind = cmp.Or(d, -1) }))},
 }
 
-// findSetting returns the setting with exactly this name.
 func findSetting(name string) (*Setting, error) {
 	if i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name }); i >= 0 {
 		return &settings[i], nil

@@ -84,7 +84,8 @@ func (v *View) Nodes() []NodeTopics {
 func (v *View) NodesJSON() []byte {
 	return v.nodes.get(func() []byte {
 		return append(appendList([]byte(`{"producers":`), v.Nodes(), func(b []byte, n NodeTopics) []byte {
-			b = append(append(b, n.json[:len(n.json)-1]...), `,"tombstones":`...)
+			unclosed := n.json[:len(n.json)-len("}")]
+			b = append(append(b, unclosed...), `,"tombstones":`...)
 			b = appendList(b, n.Tombstones, strconv.AppendBool) // stock nsqadmin needs as many of them as topics
 			return append(appendNames(append(b, `,"topics":`...), n.Topics), '}')
 		}), '}')
@@ -105,7 +106,7 @@ func (v *View) PublishJSON(topic string) []byte {
 	if len(t.tombstoned) == 0 {
 		b = append(b, v.PublishersJSON()...)
 	} else {
-		hidden := map[address]bool{}
+		hidden := map[address]bool{} // by address: an nsqd has a *producer for each node that it has registered with
 		for _, p := range t.sorted() {
 			hidden[p.address()] = t.tombstoned[p]
 		}

@@ -247,8 +247,8 @@ func (r *Replicas) load() error {
 			r.o.Log.Error("failed to read a replicated journal, it stays closed", "dir", replica.dir, "err", err)
 		case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > rememberEnded:
 			_ = replica.disk.RemoveAll(replica.dir)
-		case s.Ended != 0 && damage == nil:
-			r.start(s)
+		case s.Ended != 0 && damage == nil: // a damaged file is rewritten below
+			r.start(s) // only registers a journal that has ended
 		default:
 			r.start(r.withNewMark(s)).catchingUp.Store(true)
 		}
@@ -331,7 +331,6 @@ func (r *Replicas) group(id string) *group {
 	return r.groups[id]
 }
 
-// nodes returns all nodes by id.
 func (r *Replicas) nodes() map[string]Node {
 	all := map[string]Node{}
 	for _, n := range r.o.Nodes() {
@@ -348,7 +347,7 @@ func (r *Replicas) liveNodes() int {
 // possible, or ctx is done.
 func (r *Replicas) Yield(ctx context.Context) {
 	r.yielding.Store(true)
-	r.Look()
+	r.Look() // each group wakes up and transfers its own leadership
 	for ctx.Err() == nil && slices.ContainsFunc(r.all(), (*group).canYield) {
 		sleep.For(ctx, 5*time.Millisecond)
 	}

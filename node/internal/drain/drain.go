@@ -204,15 +204,16 @@ func (d *Drainer) drain(ctx context.Context) {
 	d.node.Registry.SetDraining(true)
 	d.node.Homes.SetLeaving(true)
 	_, timeout := d.timeLeft()
-	_ = d.leaveHomes(ctx, timeout/2) // before publishes are refused, because only a home takes those of its topic
+	// Only a home takes the publishes of its topic, so spend up to half the time on handovers before refusing them.
+	_ = d.leaveHomes(ctx, timeout/2)
 	d.node.Refuse(queue.ErrDraining)
 	err := d.empty(ctx)
 	if err == nil {
-		err = d.leaveHomes(ctx, 0)
+		err = d.leaveHomes(ctx, 0) // with all the time that is left
 	}
-	d.node.Broker.Suspend(false)
+	d.node.Broker.Suspend(false) // resumes the deliveries that moveRest has stopped
 	if d.finish(ctx, err) {
-		sleep.For(ctx, drainLinger)
+		sleep.For(ctx, drainLinger) // so that clients which poll the status see the result
 	}
 
 	d.mu.Lock()
@@ -257,7 +258,8 @@ func (d *Drainer) leaveJournals(ctx context.Context) error {
 	d.mu.Lock()
 	started := d.status.Started
 	d.mu.Unlock()
-	sleep.For(ctx, drainGossipDelay-time.Since(started)) // two nodes must not each leave the quorum to the other
+	// Wait to hear of simultaneous drains, or two nodes could each count on the other's replica for a majority.
+	sleep.For(ctx, drainGossipDelay-time.Since(started))
 	for ctx.Err() == nil {
 		n := d.node.Replicated()
 		if n == 0 {
@@ -274,7 +276,6 @@ func (d *Drainer) leaveJournals(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// showProblem lets the status say what holds the drain up.
 func (d *Drainer) showProblem(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -293,6 +294,11 @@ func (d *Drainer) empty(ctx context.Context) error {
 		}
 		sleep.For(ctx, Poll)
 	}
+	return d.moveRest(ctx)
+}
+
+// moveRest stops deliveries and moves messages to other nodes, until only ephemeral ones remain or the time is up.
+func (d *Drainer) moveRest(ctx context.Context) error {
 	d.mu.Lock()
 	d.status.State = Moving
 	d.mu.Unlock()
@@ -326,7 +332,6 @@ func (d *Drainer) empty(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// timeLeft returns the time that remains of Options.Wait and Options.Timeout.
 func (d *Drainer) timeLeft() (wait, timeout time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

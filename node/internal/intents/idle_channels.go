@@ -134,8 +134,8 @@ func (ic *IdleChannels) allAgree(ctx context.Context, c *queue.Channel, name api
 	return unused && keep == 0 || seeded.Sometimes(seeded.DeleteUnasked, 1)
 }
 
-// toAsk returns the nodes that must agree to a delete. That includes nodes that have stopped empty, except sidecars,
-// because consumers may be waiting for them to return.
+// toAsk returns the nodes that must agree to a delete. A node that has stopped empty is among them, because consumers
+// may be waiting for it to return. A sidecar that has stopped empty counts as gone for good.
 func (ic *IdleChannels) toAsk() peers.Members {
 	gone := map[string]bool{}
 	for _, d := range ic.intents.registry.Documents() {

@@ -53,7 +53,7 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 		}
 		time.Sleep(pause)
 		if t := s.o.Broker.FindTopic(topic); t != nil {
-			reason = t.Put(batch)
+			reason = t.Put(batch) // this node may have become the leader
 		}
 		if reason == nil || queue.Refused(reason) {
 			s.outage.end()
@@ -75,7 +75,8 @@ func (s *Sender) forwardOnce(sh *shipment) Result {
 // giveUp returns the error for a publisher whose batch no node has confirmed. reason is this node's own error, and
 // others is the combined result of the nodes that were asked.
 func (s *Sender) giveUp(topic string, reason error, others Result) error {
-	if safety := s.safetyOf(topic); isReplicated(safety) && errors.Is(reason, queue.ErrNoQuorum) {
+	leaderless, maybeStored := errors.Is(reason, queue.ErrNoQuorum), others.Fate == Unknown
+	if safety := s.safetyOf(topic); isReplicated(safety) && leaderless {
 		if err := s.o.Peers.Members().CheckReplicas(int(safety)); err != nil {
 			return fmt.Errorf("%w: %w", reason, err)
 		}
@@ -86,10 +87,10 @@ func (s *Sender) giveUp(topic string, reason error, others Result) error {
 	if repeated, ok := s.logLimit.Allow(topic); ok {
 		s.o.Log.Warn("failed to forward publish", "topic", topic, "reason", reason, "node", others.Node.Name, "err", others.Err, "repeated", repeated)
 	}
-	if others.Fate == Unknown && !errors.Is(reason, queue.ErrNoQuorum) { // clients take the other reasons for a certain refusal
+	if maybeStored && !leaderless { // reason alone would tell the client that nothing was stored
 		return fmt.Errorf("another node may have stored it, and has not confirmed that; this one cannot: %w", reason)
 	}
-	if errors.Is(reason, queue.ErrNoQuorum) && others.Fate != Unknown && !errors.Is(others.Err, queue.ErrNoQuorum) { // a leader knows the real cause
+	if leaderless && !maybeStored && !errors.Is(others.Err, queue.ErrNoQuorum) { // a leader knows the real cause
 		return fmt.Errorf("%w on this node, and node %s cannot take it: %s", reason, others.Node.Name, others.Text())
 	}
 	return fmt.Errorf("%w, and %d other nodes cannot take it either", reason, others.Tried)
@@ -130,7 +131,8 @@ func (s *Sender) Targets(topic string) peers.Members {
 	return s.targets(Batch{Topic: topic, Safety: s.safetyOf(topic)})
 }
 
-// targets returns the nodes that may take a batch. A sidecar keeps no messages for others, unless it still leads a journal.
+// targets returns the nodes that may take a batch. A sidecar keeps no messages for others, but one that still has
+// replicas may lead the journal of a replicated topic.
 func (s *Sender) targets(b Batch) peers.Members {
 	return s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || isReplicated(b.Safety) && !m.NoReplicas })
 }
@@ -153,9 +155,9 @@ func (s *Sender) available(b Batch) peers.Members {
 	for _, m := range all {
 		h := fnv.New64a()
 		_, _ = h.Write([]byte(m.ID + affinity))
-		rank[m.ID] = h.Sum64() / 2
+		rank[m.ID] = h.Sum64() >> 1 // frees the top bit, which puts nodes without the topic last
 		if !hasTopic[m.Producer().RemoteAddress] {
-			rank[m.ID] += 1 << 63
+			rank[m.ID] |= 1 << 63
 		}
 	}
 	slices.SortFunc(all, func(x, y peers.Member) int { return cmp.Compare(rank[x.ID], rank[y.ID]) })

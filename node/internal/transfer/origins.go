@@ -93,12 +93,12 @@ func (or *Origins) Pass(ctx context.Context, to peers.Member, topic string, batc
 	return or.send(ctx, to, letters)
 }
 
-// send tells one node where some dead letters came from.
 func (or *Origins) send(ctx context.Context, to peers.Member, letters []queue.Letter) error {
 	if len(letters) == 0 {
 		return nil
 	}
-	_, _, err := or.streams.send(ctx, route{to.ID, TellOriginsPurpose}, queue.FormatLetters(letters), true)
+	const repeatable = true
+	_, _, err := or.streams.send(ctx, route{to.ID, TellOriginsPurpose}, queue.FormatLetters(letters), repeatable)
 	return err
 }
 
