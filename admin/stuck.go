@@ -78,12 +78,10 @@ type stuckDetector struct {
 	deadLetterSources map[string][]string // patterns of topics by their dead-letter topic
 }
 
-// newStuckDetector returns the detector of alerts about queues, with the policies that set thresholds or dead-letter
-// topics.
 func (a *Admin) newStuckDetector(rules policy.Rules, trends map[channelName]api.Trend) *stuckDetector {
 	d := &stuckDetector{Thresholds: a.Alerts, trends: trends, all: rules, deadLetterSources: map[string][]string{}}
 	for _, rule := range rules {
-		if rule.Policy[policy.AlertDepth]+rule.Policy[policy.AlertBehind] != "" {
+		if rule.Policy[policy.AlertDepth] != "" || rule.Policy[policy.AlertBehind] != "" {
 			d.rules = append(d.rules, rule)
 		}
 		if to := rule.Policy[policy.DeadLetter]; to != "" {
@@ -93,8 +91,8 @@ func (a *Admin) newStuckDetector(rules policy.Rules, trends map[channelName]api.
 	return d
 }
 
-// limits returns the thresholds of a topic or channel, and the minimum depth for alerts about paused queues, missing consumers and dead
-// letters.
+// limits returns the thresholds of a topic or channel, and the minimum depth for alerts about paused queues, missing
+// consumers and dead letters. In a policy, 0 keeps the default and -1 turns an alert off. In Thresholds, 0 is off.
 func (d *stuckDetector) limits(topic, channel string) (t Thresholds, minDepth int64) {
 	t, l := d.Thresholds, d.rules.ForChannel(topic, channel)
 	if l.AlertDepth != 0 {
@@ -131,12 +129,14 @@ func (d *stuckDetector) channel(c *ChannelRow) {
 	idle := time.Duration(trend.IdleMs) * time.Millisecond
 	waiting, consumers := Plural(c.Depth, "message"), Plural(c.Clients, "consumer")
 	retried, removed := trend.Timeouts+trend.Requeues, trend.Out
-	if c.Lost.Filtered > 0 { // most of the waiting messages may need no consumer
+	if c.Lost.Filtered > 0 { // the filter also removes messages, so count all that have left the channel
 		removed = max(removed, trend.In-trend.Grown)
 	}
 	noneReady := c.Clients > 0 && c.Ready == 0 && !c.rdyUnknown && c.InFlight == 0 && idle >= notReadyTime
 	noneFinished := trend.Out == 0 && (retried > 0 && idle >= alertIdle || c.InFlight > 0 && idle >= alertSilence)
 	growing := trend.Grown > 0 && trend.In > trend.Out && seconds >= alertIdle.Seconds()
+	// At the recent rate, clearing the backlog would take longer than limits.Behind.
+	behind := growing && limits.Behind > 0 && float64(c.Depth) > limits.Behind.Seconds()*float64(removed)/seconds
 	switch {
 	case c.Paused > 0 && c.Depth >= minDepth:
 		say(Paused, "paused with %s waiting", waiting)
@@ -155,7 +155,7 @@ func (d *stuckDetector) channel(c *ChannelRow) {
 		if trend.Requeues > 0 {
 			c.Why += ", " + Plural(trend.Requeues, "message") + " requeued"
 		}
-	case growing && limits.Behind > 0 && float64(c.Depth) > limits.Behind.Seconds()*float64(removed)/seconds:
+	case behind:
 		say(Behind, "%s waiting; %.3g/s come in, consumers finish %.3g/s", waiting, float64(trend.In)/seconds, float64(trend.Out)/seconds)
 	case limits.Depth > 0 && c.Depth >= limits.Depth:
 		say(Deep, "%s waiting", waiting)
@@ -175,7 +175,6 @@ func (d *stuckDetector) channel(c *ChannelRow) {
 	}
 }
 
-// lossReasons says why messages were dropped.
 func lossReasons(l Lost) string {
 	var all []string
 	if l.Expired > 0 {
@@ -225,6 +224,7 @@ func (s *MeshState) stuckAlerts() (list []Alert) {
 		}
 	}
 	for i := range s.Channels {
+		// The alert of a topic with dead letters, or of one being restored, covers its channels.
 		if c := &s.Channels[i]; c.Stuck != "" && !slices.Contains([]string{DeadLetters, Restoring}, s.topic(c.Topic).Stuck) {
 			urgency := float64(c.Depth)
 			if c.Growth > 0 {

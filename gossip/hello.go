@@ -154,7 +154,7 @@ func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ n
 	if dialler {
 		hellos = [2][]byte{mine, theirs}
 	}
-	peer.credential, err = hs.exchangeProofs(conn, dialler, hellos, "")
+	peer.credential, err = hs.exchangeProofs(conn, dialler, hellos, "") // not bound to a TLS session
 	if secure, ok := conn.(*tls.Conn); ok {
 		peer.certified = new(secure.ConnectionState())
 	}

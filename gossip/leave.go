@@ -12,7 +12,7 @@ import (
 // goodbyeForever is the payload of the goodbye of a node that leaves for good.
 const goodbyeForever = 1
 
-// leave says goodbye over links and by gossip, and then waits a moment until the queues are empty.
+// leave says goodbye over links and by gossip, allows a moment for that to be sent, and then ends the membership.
 func (m *Mesh) leave(ms *membership) {
 	ms.leaving.Store(true)
 	var goodbye []byte
@@ -26,7 +26,7 @@ func (m *Mesh) leave(ms *membership) {
 		m.log.Debug("failed to announce leave", "err", err)
 	}
 	time.Sleep(spreadRounds * m.profile.spread)
-	m.ended, m.lastPeers = ms, m.table.randomLive(fullMesh)
+	m.ended, m.lastPeers = ms, m.table.randomLive(fullMesh) // for SayLastWord
 	m.membership.Store(nil)
 	_ = ms.list.Shutdown()
 	ms.cancel() // which ends the links as well
@@ -113,7 +113,7 @@ func (m *Mesh) sayLastWordTo(ctx context.Context, member Member) error {
 	if err != nil {
 		return err
 	}
-	_, err = exchangeFrames(conn, append(m.cfg.State.Answer(want), nil)...)
+	_, err = exchangeFrames(conn, append(m.cfg.State.Answer(want), nil)...) // an empty frame marks the end
 	return err
 }
 
@@ -128,8 +128,8 @@ func exchangeFrames(conn net.Conn, payloads ...[]byte) ([]byte, error) {
 	return payload, err
 }
 
-// hearLastWord merges and broadcasts the final state of a stopping member. If this node is leaving too, it does not
-// confirm, so that the member tries another node.
+// hearLastWord reads a stopping member's digest, asks for what this node lacks, and merges and broadcasts the chunks up
+// to an empty one. If this node is leaving too, it does not confirm, so that the member tries another node.
 func (m *Mesh) hearLastWord(ms *membership, s *Stream) {
 	digest, err := exchangeFrames(s)
 	if err != nil {

@@ -91,7 +91,6 @@ func (l *link) closeUnneeded() {
 	l.close()
 }
 
-// offer queues a frame if there is room.
 func (l *link) offer(frame []byte) (queued bool) {
 	if l.closed() {
 		return false
@@ -170,7 +169,6 @@ func (l *link) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// read hands every frame to the mesh until the link ends.
 func (l *link) read() {
 	defer l.close()
 	r := bufio.NewReaderSize(l, 8<<10)

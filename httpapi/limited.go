@@ -19,10 +19,11 @@ func viewsSome(*http.Request, *params) []access.Need {
 
 // hiddenTopics returns a function that reports the topics which the sender must not see, or nil if she sees all.
 func (r *router) hiddenTopics(req *http.Request) func(topic string) bool {
-	if r.gate.Stranger(req).Sees("") {
+	const allTopics = ""
+	if r.gate.Stranger(req).Sees(allTopics) { // even without credentials
 		return nil
 	}
-	if p := r.gate.Sender(req); !p.Sees("") {
+	if p := r.gate.Sender(req); !p.Sees(allTopics) {
 		return func(topic string) bool { return !p.Sees(topic) }
 	}
 	return nil
@@ -34,7 +35,8 @@ func hideStats(stats *api.Stats, hidden func(string) bool) {
 	stats.Deleted = slices.DeleteFunc(stats.Deleted, hidden)
 	hiddenCount := func(p api.PubCount) bool { return hidden(p.Topic) }
 	stats.Producers = slices.DeleteFunc(stats.Producers, func(c api.Client) bool {
-		return len(c.PubCounts) == 0 || slices.ContainsFunc(c.PubCounts, hiddenCount)
+		topicUnknown := len(c.PubCounts) == 0 // so it may be a hidden one
+		return topicUnknown || slices.ContainsFunc(c.PubCounts, hiddenCount)
 	})
 	for _, t := range stats.Topics {
 		for _, c := range t.Channels {

@@ -241,7 +241,7 @@ func (a *Nsqd) vitals(req *http.Request, q *params) (any, error) {
 	return answer, nil
 }
 
-var errValueTooBig = &apiError{http.StatusRequestEntityTooLarge, "INVALID_VALUE"} // or empty
+var errValueEmptyOrTooBig = &apiError{http.StatusRequestEntityTooLarge, "INVALID_VALUE"}
 
 func optionOf(req *http.Request) string { return strings.TrimPrefix(req.URL.Path, "/config/") }
 
@@ -249,7 +249,7 @@ func optionOf(req *http.Request) string { return strings.TrimPrefix(req.URL.Path
 func (a *Nsqd) getConfig(req *http.Request, _ *params) (any, error) {
 	value, ok := a.Config.Get(optionOf(req))
 	if !ok {
-		return nil, ErrFixedOption
+		return nil, ErrFixedOption // also stands for an unknown option
 	}
 	return value, nil
 }
@@ -260,7 +260,7 @@ func (a *Nsqd) putConfig(req *http.Request, _ *params, act admin.Action) (any, e
 		return nil, errInternal // the client disconnected
 	}
 	if body == "" || int64(len(body)) > a.Limits.MaxMsgSize {
-		return nil, errValueTooBig
+		return nil, errValueEmptyOrTooBig
 	}
 	return a.Config.Set(act.Name, []byte(body))
 }

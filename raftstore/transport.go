@@ -72,7 +72,8 @@ func (t *transport) admit(rpc raft.RPC) {
 	t.admitting.Lock()
 	defer t.admitting.Unlock()
 	if entries, is := rpc.Command.(*raft.AppendEntriesRequest); is {
-		t.caughtUp() // latches if the previous commit index was reached; under load the latest never is
+		// Under load a follower always trails the newest commit index, so note if it has reached the previous one.
+		t.caughtUp()
 		t.catchUp.announced.Store(entries.LeaderCommitIndex)
 		if commitsUncompared(entries) {
 			entries.LeaderCommitIndex = lastCompared(entries)
@@ -111,7 +112,6 @@ func (t *transport) receiveHeartbeat(rpc raft.RPC) {
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: t.header(), Term: term, LastLog: r.LastIndex(), Success: true}, nil)
 }
 
-// header returns the header of this server's requests and answers.
 func (t *transport) header() raft.RPCHeader { return headerOf([]byte(t.group.o.Server)) }
 
 func headerOf(server []byte) raft.RPCHeader {
@@ -221,10 +221,13 @@ func commitsUncompared(req *raft.AppendEntriesRequest) bool {
 	return req.LeaderCommitIndex > lastCompared(req)
 }
 
-// fill adds entries to a request, up to last or requestBytes. Raft can limit only their number, and any number is too few for small
-// entries over a long distance or too many for large ones. It looks at the request after sending it, so it counts the added ones too.
+// fill adds entries to a request, up to index last or requestBytes. Raft can limit only their number, and no number
+// suits both small entries over a long distance and large ones. Raft reads req.Entries again after the call, so it
+// counts the added entries as replicated.
 func (t *transport) fill(id raft.ServerID, req *raft.AppendEntriesRequest, last uint64) {
-	if p := t.progress(id, req.Term); p.matched != req.PrevLogEntry || p.refuses || len(req.Entries) == 0 && !p.logIsPrefix {
+	p := t.progress(id, req.Term)
+	logsMayDiffer := p.matched != req.PrevLogEntry || len(req.Entries) == 0 && !p.logIsPrefix
+	if logsMayDiffer || p.refuses {
 		return // the member may well refuse the request, so keep it small
 	}
 	entries, size := req.Entries, sizeOf(req.Entries)
@@ -243,14 +246,13 @@ func (t *transport) fill(id raft.ServerID, req *raft.AppendEntriesRequest, last 
 func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) (err error) {
 	if t.group.o.Machine == nil {
 		err = t.NetworkTransport.InstallSnapshot(id, at, req, resp, data)
-	} else {
+	} else { // a journal's snapshot lacks the messages, so the member asks for those that it needs
 		err = t.group.offer(string(id), req, resp, data)
 	}
 	t.update(id, req.Term, func(p *progress) { p.refuses = err != nil && strings.Contains(err.Error(), errNoRoom.Error()) })
 	return err
 }
 
-// update changes a server's progress in a term.
 func (t *transport) update(id raft.ServerID, term uint64, change func(*progress)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

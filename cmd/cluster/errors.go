@@ -43,7 +43,6 @@ func explainError(address string, r nodehttp.Request, err error) error {
 	return fmt.Errorf("%s %s%s: %w", r.Method, base, path, err)
 }
 
-// asRefusal returns a refusal for an answer with an error status, and any other error as it is.
 func asRefusal(err error) error {
 	if answer, ok := errors.AsType[*nodehttp.StatusError](err); ok {
 		return refusal{answer}

@@ -20,7 +20,6 @@ func newLogger(opts *Options, w io.Writer) (*slog.Logger, *slog.LevelVar) {
 	return slog.New(newLineHandler(w, level, opts.LogPrefix)), level
 }
 
-// levelName returns the name of a level as NSQ logs it.
 func levelName(l slog.Level) string {
 	switch {
 	case l < slog.LevelInfo:

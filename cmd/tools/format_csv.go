@@ -25,10 +25,10 @@ const (
 // csvRecords turns the rows of a table into JSON objects, with the names of the columns as keys. All values are strings: a cell does not
 // say whether 007 or 1,500 is a number, and a long one would lose digits in many consumers.
 type csvRecords struct {
-	rows    *csv.Reader
-	columns []string
-	skipped int  // lines before those that rows reads
-	guessed bool // the header has no separator, and the user has named none
+	rows         *csv.Reader
+	columns      []string
+	skipped      int  // lines before those that rows reads
+	assumesComma bool // the header has no separator, and the user has named none
 
 	text    bytes.Buffer
 	encoder *json.Encoder // into text
@@ -47,7 +47,7 @@ func newCSVRecords(text *bufio.Reader, f inputFormat, say func(format string, ar
 		if f.separator, err = findSeparator(first); err != nil {
 			return nil, fmt.Errorf("line %d: %w", c.skipped+1, err)
 		}
-		c.guessed = f.separator == 0
+		c.assumesComma = f.separator == 0
 	}
 	separator := cmp.Or(f.separator, ',')
 	c.rows = csv.NewReader(&columnLimiter{in: io.MultiReader(bytes.NewReader(first), text), separator: separator, lines: c.skipped})
@@ -213,7 +213,7 @@ func (c *csvRecords) checkRow(cells []string) error {
 		return errors.New("the row repeats the names of the columns: give pub each file by itself, or add --skip-lines=1 to --columns")
 	}
 	// If the header has no separator, rows are split at commas, so only the other separators can be left in a cell.
-	if c.guessed && strings.ContainsAny(cells[0], csvSeparators[1:]) {
+	if c.assumesComma && strings.ContainsAny(cells[0], csvSeparators[1:]) {
 		return fmt.Errorf("the header has one column, but this row may have several: %s", headerAdvice)
 	}
 	if len(cells) < len(c.columns) && slices.ContainsFunc(c.columns[len(cells):], hasText) {

@@ -63,7 +63,6 @@ func (t topicInfo) printTables(std cli.Stdio, p cli.Paint, noPolicy string) {
 	t.policyTable().PrintSection(std.Out, p, noPolicy)
 }
 
-// printFacts prints the lines below the title, each with its label.
 func (t topicInfo) printFacts(std cli.Stdio, p cli.Paint) {
 	add := func(label, format string, args ...any) {
 		fmt.Fprintf(std.Out, "  %-12s %s\n", label, fmt.Sprintf(format, args...))
