@@ -12,21 +12,20 @@ func (c *Consumer) msgTimeout() time.Duration {
 	return cmp.Or(time.Duration(c.shortestTimeout.Load()), time.Minute)
 }
 
-// touchEvery returns how often to look for slow messages that need a TOUCH. A message may be touched only at the second
-// look, and may have waited before, so this is a third of the timeout.
+// touchEvery returns the interval of watchSlowHandlers. That touches a message only when it finds a handler busy with
+// it twice, after up to two intervals. The last third of the timeout allows for the wait for a handler.
 func (c *Consumer) touchEvery() time.Duration { return c.msgTimeout() / 3 }
 
-// watchSlowHandlers runs while there are handlers with work. It keeps their messages from timing out, and those that wait for them.
-//
-// Once messages wait for a quarter of the timeout, the consumer is stalled and asks for no more. After the whole timeout it returns
-// them to their nodes, for other consumers.
+// watchSlowHandlers repeats while any handler is busy. It touches messages that are slow to handle or that wait for a
+// handler, so that they do not time out. Once messages have waited for a quarter of the timeout, the consumer stalls:
+// it asks for no more. After the whole timeout it returns them to their nodes, for other consumers.
 func (c *Consumer) watchSlowHandlers() {
 	h := &c.handlers
 	h.mu.Lock()
 	var touch []*nsq.Message
 	for _, w := range h.all {
 		m := w.message.Load()
-		if m != nil && m == w.seen && !c.NoTouch {
+		if sameAsLastRun := m != nil && m == w.seen; sameAsLastRun && !c.NoTouch {
 			touch = append(touch, m)
 		}
 		w.seen = m
@@ -51,16 +50,17 @@ func (c *Consumer) watchSlowHandlers() {
 	}
 }
 
-// splitOverdue returns the messages that have waited long for a handler: those to touch and keep, and those to requeue,
-// which it removes. Each connection keeps one for each handler, so that slow handlers still serve every node. c.handlers.mu
-// is held.
+// splitOverdue returns the messages that have waited for a handler for a quarter of the timeout or more. Those that
+// have waited for the whole timeout are removed, to be requeued, except that each connection keeps one for each
+// handler, so that slow handlers still serve every node. c.handlers.mu is held.
 func (c *Consumer) splitOverdue() (kept, returned []*nsq.Message) {
 	h, timeout := &c.handlers, c.msgTimeout()
 	staying := map[*subscription]int{}
 	for slot := &h.first; *slot != nil && time.Since((*slot).arrived) >= timeout/4; slot = &(*slot).next {
 		if old := *slot; time.Since(old.arrived) >= timeout {
 			rest := &batch{from: old.from, arrived: old.arrived, next: old.next}
-			for i := int(old.taken.Swap(int64(old.count))); i < old.count; i++ {
+			firstUntaken := int(old.taken.Swap(int64(old.count))) // claims them all, because handlers take no lock
+			for i := firstUntaken; i < old.count; i++ {
 				if m := old.at(i); staying[old.from] >= len(h.all) && c.canSpareAttempt(m) {
 					returned = append(returned, m)
 				} else {

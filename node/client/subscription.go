@@ -42,7 +42,7 @@ type subscription struct {
 	out                []byte
 	unsent             int  // answers in out
 	flushAt            int  // number of answers that triggers a write: half of RDY
-	more               bool // messages can be read at once
+	moreInput          bool // the last read filled the buffer, so more messages are probably waiting
 	urgent             bool // out has a command that must be written at once
 	writing            bool
 	timer              *time.Timer // ends the wait for more answers
@@ -51,8 +51,8 @@ type subscription struct {
 	got                int64
 	lastMessage        time.Time
 	finished, requeued int64
-	left               bool // the node sends no more messages
-	silent             bool // it has not answered CLS in time
+	draining           bool // CLS is answered or has timed out, so the last FIN or REQ closes the connection
+	clsTimedOut        bool
 	closed             bool // nothing will be written
 }
 
@@ -64,7 +64,7 @@ var answerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, answerBytes
 func (s *subscription) read() error {
 	var b *batch
 	var bodies copies
-	more := 0 // buffered frames that are not processed yet
+	framesLeft := 0 // in the read buffer; like bytesLeft it only sizes allocations
 	deliver := func() {
 		if b != nil {
 			s.deliver(b)
@@ -93,11 +93,12 @@ func (s *subscription) read() error {
 			}
 			if b == nil {
 				b = &batch{from: s}
-				more = s.in.count() + 1
+				framesLeft = s.in.count() + 1
 			}
-			more--
-			*b.add(more) = nsq.Message{
-				ID: nsq.MessageID(data[10:messageHead]), Body: bodies.add(data[messageHead:], s.in.end-s.in.at),
+			framesLeft--
+			bytesLeft := s.in.end - s.in.at
+			*b.add(framesLeft) = nsq.Message{
+				ID: nsq.MessageID(data[10:messageHead]), Body: bodies.add(data[messageHead:], bytesLeft),
 				Timestamp: int64(binary.BigEndian.Uint64(data)), Attempts: binary.BigEndian.Uint16(data[8:]),
 				NSQDAddress: s.address, Delegate: s,
 			}
@@ -133,7 +134,7 @@ func (s *subscription) deliver(b *batch) {
 	b.arrived = time.Now()
 	s.mu.Lock()
 	s.inFlight += b.count
-	s.more = s.in.full()
+	s.moreInput = s.in.full()
 	s.got += int64(b.count)
 	s.lastMessage = b.arrived
 	s.mu.Unlock()
@@ -146,7 +147,7 @@ func (s *subscription) handleResponse(answer string) {
 		s.command("NOP\n")
 	case "CLOSE_WAIT":
 		s.mu.Lock()
-		s.left = true
+		s.draining = true
 		s.flush()
 		s.mu.Unlock()
 	}
@@ -161,7 +162,6 @@ func (s *subscription) logError(answer string) {
 	log.Error("node returned an error", "node", s.address, "err", answer)
 }
 
-// command writes a command at once.
 func (s *subscription) command(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,7 +189,7 @@ func (s *subscription) setReady(n int) {
 	defer s.mu.Unlock()
 	s.append("RDY ", strconv.Itoa(n), "\n")
 	s.urgent = true
-	s.flushAt = n / 2
+	s.flushAt = n / 2 // answer in halves, so that the node can refill one half while the other is handled
 }
 
 // flushNow writes the RDY that setReady has buffered.
@@ -260,15 +260,15 @@ func (s *subscription) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.inFlight--
-	s.flush()
+	s.flush() // buffered answers, or the close, may have waited only for this message
 }
 
 // flush writes the buffered commands, unless it is worth waiting for more FINs. After CLS it closes the connection once
 // all messages are answered. s.mu is held, and released during the write.
 func (s *subscription) flush() {
 	for !s.writing && len(s.out) > 0 {
-		due := s.urgent || s.left || s.unsent >= s.flushAt || len(s.out) >= answerBytes
-		if moreToCome := s.inFlight > 0 || s.more; !due && moreToCome {
+		due := s.urgent || s.draining || s.unsent >= s.flushAt || len(s.out) >= answerBytes
+		if moreToCome := s.inFlight > 0 || s.moreInput; !due && moreToCome {
 			s.delayFlush()
 			return
 		}
@@ -287,11 +287,11 @@ func (s *subscription) flush() {
 			_ = s.conn.socket.Close() // the reader then fails and reports it
 		}
 	}
-	if s.left && s.inFlight <= 0 && !s.writing && !s.closed {
+	if s.draining && s.inFlight <= 0 && !s.writing && !s.closed {
 		s.closed = true
 		wait := closeTimeout
-		if s.silent {
-			wait = 0 // the node has already failed to answer CLS
+		if s.clsTimedOut {
+			wait = 0
 		}
 		s.conn.socket.setReadTimeout(wait)
 		s.conn.socket.closeWrite()
@@ -317,14 +317,15 @@ func (s *subscription) delayFlush() {
 	s.waiting = true
 }
 
-// leave asks the node for no more messages. The connection ends when all are answered.
+// leave sends CLS. Once the node has confirmed that, or closeTimeout has passed, the connection closes as soon as all
+// messages are answered.
 func (s *subscription) leave() {
 	s.command("CLS\n")
 	time.AfterFunc(closeTimeout, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if !s.left {
-			s.left, s.silent = true, true
+		if !s.draining {
+			s.draining, s.clsTimedOut = true, true
 			s.flush()
 		}
 	})
@@ -337,7 +338,6 @@ func (s *subscription) atLimit(limit int) bool {
 	return s.inFlight >= max(limit, 1)
 }
 
-// addTo adds the connection's counters to sum.
 func (s *subscription) addTo(sum *nsq.ConsumerStats) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -351,7 +351,7 @@ func (s *subscription) end() (agreed bool) {
 	s.ended.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	agreed = s.closed && s.left
+	agreed = s.closed && s.draining
 	s.closed = true
 	_ = s.conn.socket.Close()
 	return agreed
