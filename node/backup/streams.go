@@ -135,7 +135,6 @@ func (t *taker) fetch(ctx context.Context, s *stream, bytes int) error {
 	return nil
 }
 
-// readPage returns the page of a stream that begins at s.next.
 func (m *Mesh) readPage(ctx context.Context, s *stream, bytes int) (Page, error) {
 	var encoded string
 	err := m.Client.Get(ctx, s.node.HTTP, "/backup/messages", url.Values{

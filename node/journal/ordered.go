@@ -17,7 +17,8 @@ func (c *Cursor) SetOrdered(on bool) {
 	c.ordered = on
 }
 
-// rewind lines up all returned, parked and set-aside messages for delivery by sequence number. Topic.mu is held.
+// rewind merges all messages that await another delivery into c.redeliver, which yields them by sequence number.
+// Topic.mu is held.
 func (c *Cursor) rewind() {
 	c.redeliver = c.returned()
 	c.front, c.requeued, c.parked, c.aside = nil, requeued{}, pendingSet{}, pendingSet{}

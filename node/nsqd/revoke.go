@@ -24,7 +24,7 @@ func (s *Server) RecheckConsumers(ctx context.Context) error {
 		now := time.Now()
 		for _, c := range s.tcp.Sessions() {
 			if p := c.subscriber.Load(); p != nil && p.Expired(now) {
-				c.subscriber.Store(nil)
+				c.subscriber.Store(nil) // so that later rounds skip the consumer until this check ends
 				checks.Go(func() { c.subscriber.Store(c.recheck(ctx, p)) })
 			}
 		}
@@ -32,8 +32,8 @@ func (s *Server) RecheckConsumers(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// recheck identifies a consumer again and returns its principal, or disconnects it and returns nil. An authorization server that is down
-// takes no right away.
+// recheck identifies a consumer again and returns its principal, or disconnects it and returns nil. While its
+// authorization server is down, a consumer keeps its old rights.
 func (c *conn) recheck(ctx context.Context, old *access.Principal) *access.Principal {
 	p, err := c.server.o.Auth.Identify(ctx, *c.credentials)
 	switch {
@@ -44,7 +44,7 @@ func (c *conn) recheck(ctx context.Context, old *access.Principal) *access.Princ
 		if err = c.check("SUB", p, need); err == nil {
 			return p
 		}
-	case old.BuiltIn() || errors.Is(err, access.ErrUnknown):
+	case old.BuiltIn() || errors.Is(err, access.ErrUnknown): // a built-in user depends on no server, so any error is final
 		err = fail(authFailed, "AUTH failed")
 	default:
 		sleep.For(ctx, recheckBackoff)

@@ -222,6 +222,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 		}
 	}
 	now, next := r.For(topics), after.For(topics)
+	// A home that comes from another pattern counts only if this change sets relay.
 	if next.NoRelay && (own.needsHome() || own.asksForHome() || next.Homed() && c.Set["relay"] != "") {
 		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
 	}
@@ -236,19 +237,10 @@ func sizeNotes(now, next Limits) []string {
 	return nil
 }
 
-// notes returns warnings for the user about a change. r holds the rules after it, and own the pattern's new policy.
-func (r Rules) notes(c Change, own Policy) (all []string) {
-	if stay := maps.Clone(own); c.Verb == Replace {
-		for name := range c.Set {
-			delete(stay, name)
-		}
-		if len(stay) > 0 {
-			all = append(all, fmt.Sprintf("kept %v; nsqmesh policy unset removes such settings", stay))
-		}
-	}
-	l := r.ForPattern(c.Pattern)
-	for _, idle := range []struct {
-		is              bool
+// noEffectNotes warns of the settings in own that depend on another setting, which the resulting limits l lack.
+func noEffectNotes(own Policy, l Limits) (all []string) {
+	for _, d := range []struct {
+		unmet           bool
 		setting, needed string
 	}{
 		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts},
@@ -259,10 +251,26 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		{l.DropOldest && l.MaxDepth == 0, whenFull, maxDepth},
 		{l.NewChannelFrom != "" && l.NewChannelFrom != "end" && !l.Retains(), "new-channel-from", "retain or retain-bytes"},
 	} {
-		if idle.is && own[idle.setting] != "" {
-			all = append(all, fmt.Sprintf("%s has no effect on topics without %s", idle.setting, idle.needed))
+		if d.unmet && own[d.setting] != "" {
+			all = append(all, fmt.Sprintf("%s has no effect on topics without %s", d.setting, d.needed))
 		}
 	}
+	return all
+}
+
+// notes returns warnings for the user about a change. r holds the rules after it, and own the pattern's new policy.
+func (r Rules) notes(c Change, own Policy) (all []string) {
+	if c.Verb == Replace {
+		carriedOver := maps.Clone(own) // Replace keeps the settings that clients rely on
+		for name := range c.Set {
+			delete(carriedOver, name)
+		}
+		if len(carriedOver) > 0 {
+			all = append(all, fmt.Sprintf("kept %v; nsqmesh policy unset removes such settings", carriedOver))
+		}
+	}
+	l := r.ForPattern(c.Pattern)
+	all = append(all, noEffectNotes(own, l)...)
 	if n, err := strconv.Atoi(c.Set[retainBytes]); err == nil && n > 0 && n < 1e6 {
 		all = append(all, fmt.Sprintf("%s=%d has no unit, so it means bytes; write %[2]dMB or %[2]dGB for more", retainBytes, n))
 	}

@@ -132,7 +132,6 @@ func Refused(err error) bool {
 		errors.Is(err, ErrRestoring)
 }
 
-// withDefaults returns the options with the optional ones filled in.
 func (o Options) withDefaults() Options {
 	if o.Creating == nil {
 		o.Creating = func(string, string) error { return nil }
@@ -169,7 +168,6 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// spool returns the options of the disk queues.
 func (o *Options) spool(h *spool.Health) *spool.Options {
 	return &spool.Options{
 		Dir: o.DataPath, Disk: o.Disk, Clock: o.Clock,

@@ -38,7 +38,7 @@ func (t *Topic) startRaising() {
 		if err != nil && !errors.Is(err, ErrExiting) {
 			t.options.Log.Warn("failed to move messages to a safer journal, retrying", "topic", t.name, "err", err)
 		}
-		time.AfterFunc(raiseRetry, func() {
+		time.AfterFunc(raiseRetry, func() { // even after a success, because messages in flight may come back
 			t.mu.Lock()
 			t.raising = false
 			t.mu.Unlock()
@@ -90,7 +90,7 @@ func (t *Topic) raiseBatch(r *route) (int, error) {
 	}
 	sel := selection{states: anyState, from: outsideJournals, oneBatch: true, flushes: true}
 	n, err := q.moveOut(sel, func(batch []message.Message) error {
-		if r.sink == nil {
+		if r.sink == nil { // this node has no replicated journal, so another one stores them
 			return t.options.Republish(Again{Topic: t.name, Messages: withoutOrigins(batch)})
 		}
 		return r.sink.Publish(batch, Replaced{})
@@ -108,7 +108,7 @@ func (c *Channel) raiseBatch() (n int, err error) {
 		return 0, nil
 	}
 	err = c.WhileFrozen(func() error {
-		defer c.contents.rereadLanes()
+		defer c.contents.rereadLanes() // the journal gets older messages, which must go first within their keys
 		sel := selection{states: notInFlight, from: outsideJournals, oneBatch: true, flushes: true}
 		sel.except = func(m *message.Message) bool { return m.Due != 0 } // deferred messages go last, or they would block their keys
 		if n, err = c.contents.moveOut(sel, c.storeSafer); n == 0 && err == nil {
@@ -117,7 +117,8 @@ func (c *Channel) raiseBatch() (n int, err error) {
 		}
 		return err
 	})
-	if errors.Is(err, ErrBusy) || errors.Is(err, errNotDurable) { // another node is about to get them, or they may stay
+	// Nothing needs to move if another node is about to get the messages, or if the topic is no longer durable.
+	if errors.Is(err, ErrBusy) || errors.Is(err, errNotDurable) {
 		return 0, nil
 	}
 	return n, err
@@ -146,7 +147,6 @@ func (c *Channel) sendSafer(batch []message.Message) error {
 	return c.options.Republish(Again{Topic: c.topic, Channel: c.name, Messages: withoutOrigins(batch)})
 }
 
-// lessSafeThan returns a test for the stores that are less durable than wanted.
 func lessSafeThan(want policy.Safety) func(Backlog) bool {
 	return func(b Backlog) bool { return b.Standing().Safety < want }
 }
@@ -157,8 +157,8 @@ func (t *Topic) lessSafe() int64 {
 	if !t.wantsJournal(r.policy) {
 		return 0
 	}
-	_, n := t.durable.Retained()
-	n += t.queue.depth()
+	_, retainedLessSafe := t.durable.Retained()
+	n := retainedLessSafe + t.queue.depth()
 	for _, s := range r.streams {
 		if lessSafeThan(r.policy.Safety())(s) {
 			n += s.Count().Waiting
@@ -173,10 +173,10 @@ func (t *Topic) lessSafe() int64 {
 // IsReplicated reports whether all messages that the topic has here, and all that it will get, are in replicated journals.
 func (t *Topic) IsReplicated() bool {
 	r := t.route.Load()
-	if r.sink != nil && lessSafeThan(r.policy.Safety())(r.sink) { // a home that has yet to be handed over
-		return false
+	if r.sink != nil && lessSafeThan(r.policy.Safety())(r.sink) {
+		return false // until its handover, the topic's home stays in a journal with too few replicas
 	}
-	storedElsewhere := r.away && len(r.streams) == 0
+	storedElsewhere := r.away && len(r.streams) == 0 // its home is on another node, so this one gets no messages
 	return t.wantsJournal(r.policy) && (r.policy.Replicas > 1 || storedElsewhere) && t.lessSafe() == 0
 }
 
@@ -191,7 +191,6 @@ func (t *Topic) NotDurable() int64 {
 	return n
 }
 
-// lessSafe counts the channel's messages that are less safe than wanted.
 func (q *contents) lessSafe(want policy.Safety) int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -114,8 +114,8 @@ func (t *Topic) Put(batch []message.Message) error {
 	return t.publish(batch, client, Replaced{})
 }
 
-// PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the topic. It returns ErrNotLeader unless the
-// node leads such a journal.
+// PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the topic. It returns
+// ErrNotLeader if this node leads no journal with that many replicas, or if the topic de-duplicates.
 func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 	sink, err := t.durable.OpenReplicated(replicas)
 	if errors.Is(err, ErrNoQuorum) {
@@ -190,22 +190,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 			return err
 		}
 	}
-	now := t.Clock().Now()
-	if from == client || from == thisNode && batch[0].ID == 0 { // dead letters have their ids
-		t.ids.Number(batch, now)
-	}
-	deferred := false
-	for i := range batch {
-		m := &batch[i]
-		deferred = deferred || m.Due != 0
-		if m.Timestamp == 0 {
-			m.Timestamp = now
-		}
-		if from != otherNode {
-			m.Attempts = 0
-		}
-	}
-
+	deferred := t.fillHeaders(batch, from)
 	if from == client && t.options.tapped.Load() {
 		r.showToTaps(batch)
 	}
@@ -238,6 +223,25 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 		c.observe(batch)
 	}
 	return nil
+}
+
+// fillHeaders sets the ids, timestamps and attempts of new messages, and reports whether any message is deferred.
+func (t *Topic) fillHeaders(batch []message.Message, from publisher) (deferred bool) {
+	now := t.Clock().Now()
+	if from == client || from == thisNode && batch[0].ID == 0 { // dead letters have their ids
+		t.ids.Number(batch, now)
+	}
+	for i := range batch {
+		m := &batch[i]
+		deferred = deferred || m.Due != 0
+		if m.Timestamp == 0 {
+			m.Timestamp = now
+		}
+		if from != otherNode {
+			m.Attempts = 0
+		}
+	}
+	return deferred
 }
 
 func bodyBytes(batch []message.Message) (n int) {
@@ -341,13 +345,13 @@ func (t *Topic) insert(c *Channel, failed error) error {
 	}
 	c.mu.Lock()
 	c.setPolicy(c.policyUnder(current.policy))
-	c.pausedBy.set(suspended, current.pausedBy&suspended != 0 && !c.Ephemeral())
+	c.pausedBy.set(suspended, current.pausedBy&suspended != 0 && !c.Ephemeral()) // ephemeral ones deliver in a drain
 	c.pausedBy.set(joining, current.pausedBy&joining != 0)
 	c.unlockAndDispatch()
 	t.updateRouteLocked(func(r *route) {
 		at, _ := r.find(c.name)
 		r.channels = slices.Concat(r.channels[:at], []*Channel{c}, r.channels[at:])
-		r.setOwed(c.name, nil)
+		r.setOwed(c.name, nil) // forget an earlier failure to create it
 	})
 	return nil
 }
@@ -436,18 +440,18 @@ func (t *Topic) removeIdle(c *Channel) {
 	}
 }
 
-// Pause stops or resumes the deliveries to channels. It is in nsqd.dat after Broker.Persist.
+// Pause stops or resumes the deliveries to channels. The next Broker.Persist saves the change in nsqd.dat.
 func (t *Topic) Pause(on bool) {
 	t.mu.Lock()
 	if on != t.Paused() {
 		t.updateRouteLocked(func(r *route) { r.pausedBy.set(paused, on) })
 		for _, c := range t.route.Load().channels {
-			c.uses.Add(1)
+			c.uses.Add(1) // a pause counts as a use, so that the channel is not deleted as idle
 		}
 		t.changed("", !names.Ephemeral(t.name))
 	}
 	t.mu.Unlock()
-	for _, c := range t.route.Load().observers {
+	for _, c := range t.route.Load().observers { // they check the topic's pause themselves before they deliver
 		c.dispatch()
 	}
 }
@@ -503,7 +507,7 @@ func (t *Topic) metadata() metaTopic {
 			m.Channels = append(m.Channels, metaChannel{Name: c.name, Paused: c.Paused()})
 		}
 	}
-	for _, name := range r.owedNames() {
+	for _, name := range r.owedNames() { // channels that should exist, but could not be created
 		if t.inMetadata(name) {
 			m.Channels = append(m.Channels, metaChannel{Name: name})
 		}

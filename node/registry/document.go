@@ -70,13 +70,13 @@ func newDocument(owner string) *document {
 	return &document{digestEntry: digestEntry{owner: owner}, entries: map[string]entry{}, recentLimit: maxRecentOfCopy}
 }
 
-// has reports whether an entry is there, and not deleted.
 func (d *document) has(key string) bool {
 	e, found := d.entries[key]
 	return found && !e.deleted
 }
 
-// set writes an entry whose version is above all others.
+// set writes an entry whose version is above all others, and adds it to the history that deltas are built from. A large
+// document keeps a longer history, because a peer that falls behind it needs the whole document.
 func (d *document) set(key string, e entry) {
 	if d.has(key) {
 		d.live--
@@ -138,13 +138,13 @@ func (d *document) deltas(from uint64, now instant, limit int, emit func(kind by
 // snapshot calls emit with records that hold all live entries. No record is larger than limit.
 func (d *document) snapshot(now instant, limit int, emit func(kind byte, body []byte)) {
 	keys := d.liveKeys()
-	d.encode(keys, now, limit, func(entries []byte, before, done int) {
-		after := ""
-		if before > 0 {
-			after = keys[before-1]
+	d.encode(keys, now, limit, func(entries []byte, start, end int) {
+		previousKey := "" // lets the receiver notice a missing record
+		if start > 0 {
+			previousKey = keys[start-1]
 		}
-		last := uint64(bit(done == len(keys)))
-		head := appendText(appendHead(nil, d.owner, d.generation, d.version, last), after)
+		isLast := uint64(bit(end == len(keys)))
+		head := appendText(appendHead(nil, d.owner, d.generation, d.version, isLast), previousKey)
 		emit(recordSnapshot, append(head, entries...))
 	})
 }
@@ -165,7 +165,6 @@ func (d *document) encode(keys []string, now instant, limit int, emit func(entri
 	}
 }
 
-// liveKeys returns the keys of all entries that are not deleted, sorted.
 func (d *document) liveKeys() []string {
 	keys := make([]string, 0, len(d.entries))
 	for key, e := range d.entries {

@@ -54,8 +54,8 @@ func (p *producer) servesHTTPAt(address string) bool {
 	return address == p.BroadcastAddress+":"+port || address == net.JoinHostPort(p.BroadcastAddress, port)
 }
 
-// Tombstoned reports whether this node has a tombstone for a topic. That lasts its lifetime, even if the topic is created again and lookups
-// list the node.
+// Tombstoned reports whether a tombstone for a topic names this node. It stays true until the tombstone expires or is
+// removed, even if the topic has been created again and lookups list the node.
 func (r *Registry) Tombstoned(topic string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

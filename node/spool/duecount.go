@@ -14,7 +14,7 @@ type dueCount struct {
 func (c *dueCount) add(due, now int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forget(now)
+	c.dropPassed(now)
 	heap.Push(&c.added, due)
 }
 
@@ -35,12 +35,12 @@ func (c *dueCount) reset() {
 func (c *dueCount) after(now int64) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forget(now)
+	c.dropPassed(now)
 	return int64(max(len(c.added)-len(c.removed), 0))
 }
 
-// forget drops the times that have passed, and those at the front that cancel each other.
-func (c *dueCount) forget(now int64) {
+// dropPassed drops the times that have passed, and those at the front that cancel each other.
+func (c *dueCount) dropPassed(now int64) {
 	for _, h := range []*times{&c.added, &c.removed} {
 		for len(*h) > 0 && (*h)[0] <= now {
 			heap.Pop(h)

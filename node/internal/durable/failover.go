@@ -16,16 +16,17 @@ import (
 // each topic in it gets another stream, and each channel another cursor, while consumers stay connected and take messages of other
 // journals. When the leadership ends, the journal's messages are removed from memory: the next leader delivers them.
 
-// AddJournal gives the broker a replicated journal that this node leads from now on, whole or not at all. Topics and channels that were
-// deleted while it had no leader are removed from it. Others that only the journal has are created, whatever the node's limits are. The
-// journal takes publishes once PublishTo names it.
+// AddJournal gives the broker a replicated journal that this node leads from now on, whole or not at all. own is false
+// if the journal belongs to another node. Topics and channels that were deleted while it had no leader are removed from
+// it. Others that only the journal has are created, whatever the node's limits are. The journal takes publishes once
+// PublishTo names it.
 func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own bool) (err error) {
-	js.broker.AwaitSync() // for the deletes and policies that this node has missed
-	defer js.broker.KeepIdle()()
+	js.broker.AwaitSync()        // for the deletes and policies that this node has missed
+	defer js.broker.KeepIdle()() // no topic may be deleted as idle while its messages arrive
 	if err := js.removeAllDeleted(j); err != nil {
 		return err
 	}
-	js.readNotesOf(j) // this node may not know yet that a home has left it
+	js.readNotesOf(j) // the journal records where its topics have their homes, and gossip may lag behind that
 	js.add(id, j, policy.Safety(replicas), own)
 	defer func() {
 		if err != nil {
@@ -84,7 +85,7 @@ func (js *Journals) deleted(t *journal.Topic) (channels []string, whole bool) {
 
 // removeDeleted removes a log, or its cursors, if the mesh has deleted the topic or those channels. t may be nil.
 func (js *Journals) removeDeleted(t *journal.Topic) error {
-	js.restamp(t)
+	js.restamp(t) // deletes from before this node joined the mesh do not count
 	channels, whole := js.deleted(t)
 	if whole {
 		return t.Remove()
@@ -104,7 +105,7 @@ func (t *Topic) RemoveDeleted() {
 		t.js.restamp(s.stored)
 		if channels, whole := t.js.deleted(s.stored); whole || len(channels) > 0 {
 			t.leaveJournal(s.journal)
-			t.queue.Enforce() // opens it again, without them
+			t.queue.Enforce() // reconnects to the journal, and newStream applies the deletes on the way
 		}
 	}
 }
@@ -209,7 +210,6 @@ func (js *Journals) ResumeJournal(id string) {
 	}
 }
 
-// cursorsIn returns the cursors of all channels in one journal.
 func (js *Journals) cursorsIn(j *openJournal) (all []*cursor) {
 	for _, t := range js.usersOf(j) {
 		for _, c := range t.queue.Channels() {

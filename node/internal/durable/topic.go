@@ -80,7 +80,7 @@ func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
 		}
 	}
 	t.change(func(state *topicState) { state.policy, state.sinkJournal = p, sinkJournal })
-	t.setWindows()
+	t.setWindows() // only the sink has a de-duplication window
 	for _, l := range t.Logs() {
 		failed = errors.Join(failed, t.openLog(l))
 	}
@@ -102,8 +102,8 @@ func (t *Topic) reportPendingMoves() {
 func (t *Topic) openLog(l Log) (err error) {
 	name := l.Name()
 	switch i := slices.IndexFunc(t.channels, func(c *queue.Channel) bool { return c.Name() == name.Channel }); {
-	case l.Stage().Hidden():
-		_, err = t.js.use(l.host.name, t) // so that deletes reach it
+	case l.Stage().Hidden(): // no channel may read a moving log
+		_, err = t.js.use(l.host.name, t) // only register with its journal, so that deletes reach the log
 	case name.Channel == "":
 		_, err = t.openStream(l.host.name, name)
 	case i >= 0:
@@ -207,8 +207,12 @@ func (t *Topic) Settle() (failed error) {
 	needed := func(s *stream) bool {
 		// Package move removes moved logs itself. Until then the main log stays, to show other nodes that the topic is here.
 		hasMoved := slices.ContainsFunc(t.streams(), func(other *stream) bool { return other.journal == s.journal && other.move != "" })
-		return s.journal == t.state.Load().sinkJournal || t.js.onlyDelivers(s.journal) || s.forOthers.Load() || !isEmpty(s.stored) ||
-			s.journal.hides(t.name) || hasMoved
+		return s.journal == t.state.Load().sinkJournal ||
+			t.js.onlyDelivers(s.journal) ||
+			s.forOthers.Load() || // it takes the publishes of nodes that ask for more replicas
+			!isEmpty(s.stored) ||
+			s.journal.hides(t.name) || // a handover has taken the topic out of use there
+			hasMoved
 	}
 	unneeded := slices.DeleteFunc(slices.Clone(t.streams()), needed)
 	if len(unneeded) == 0 {
@@ -307,7 +311,7 @@ func (t *Topic) PublishFor(c *queue.Channel, batch []message.Message) (stored bo
 		err = s.stored.Publish(batch)
 	}
 	if err == nil {
-		t.js.moves.Add(1)
+		t.js.moves.Add(1) // tells a running backup that messages have moved
 	}
 	return err == nil, err
 }

@@ -50,7 +50,7 @@ func (em *Emptier) Empty(ctx context.Context, topic, channel string) error {
 	homeIsElsewhere := !em.homes.Leads(topic)
 	if t := em.broker.FindTopic(topic); t != nil {
 		if IsAlone(ctx) || em.homes.Of(topic).IsZero() {
-			return durable.Of(t).OnAll(func() error {
+			return durable.Of(t).OnAll(func() error { // fails with ErrMoving if moving messages may have been missed
 				_, err := em.emptyHere(ctx, t, channel)
 				return err
 			})
@@ -60,8 +60,8 @@ func (em *Emptier) Empty(ctx context.Context, topic, channel string) error {
 	if em.homes.Of(topic).IsZero() || !homeIsElsewhere || IsAlone(ctx) {
 		return err
 	}
-	if errors.Is(err, queue.ErrTopicNotFound) || errors.Is(err, queue.ErrChannelNotFound) { // only the home may have it
-		err = em.intents.find(ctx, topic, channel)
+	if errors.Is(err, queue.ErrTopicNotFound) || errors.Is(err, queue.ErrChannelNotFound) {
+		err = em.intents.find(ctx, topic, channel) // a queue that is missing here may still exist at the home
 	}
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func (em *Emptier) answer(ctx context.Context, e emptyRequest) (refusal string, 
 
 // emptyAsHome empties a queue if this node serves the topic's home. Otherwise it returns queue.ErrAway.
 func (em *Emptier) emptyAsHome(ctx context.Context, e emptyRequest) error {
-	em.missing.Copy(e.Topic, "") // only the topic knows whether this node leads its home
+	em.missing.Copy(e.Topic, "") // create it here if the mesh has it: only a Topic knows whether its home is here
 	t := em.broker.FindTopic(e.Topic)
 	if t == nil {
 		if em.homes.Of(e.Topic).Replicas == 1 && em.homes.Serves(e.Topic) {

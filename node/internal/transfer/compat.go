@@ -11,9 +11,9 @@ func isEnvelope(frame []byte) bool { return len(frame) > 0 && frame[0] == envelo
 
 // shortText returns the error's text, cut so that the whole answer fits into the 1 kB that protocol 4 reads.
 func (r Result) shortText() string {
-	const maxAnswer = 1 << 10
+	const maxAnswer, headerSize = 1 << 10, 2
 	text := r.Text()
-	return text[:min(len(text), maxAnswer-2)]
+	return text[:min(len(text), maxAnswer-headerSize)]
 }
 
 // affinityOf returns a key that is equal for batches which should go to the same node: those of one channel. For a topic

@@ -28,8 +28,8 @@ func (r record) beats(other record) bool {
 	return cmp.Or(slices.Compare(r.rank(), other.rank()), slices.Compare(r.text(), other.text())) > 0
 }
 
-// rank returns the version of a user's record, most significant first: re-creations, removed or not, new credentials,
-// edits of rights. So a removal beats all concurrent changes, and only a later create beats the removal.
+// rank returns the version of a user's record. Life counts re-creations, Logins new credentials, and Edits changes of
+// rights. Within one Life a removal beats all changes, so only a later create undoes it.
 func (r record) rank() []uint64 {
 	if r.Removed {
 		return []uint64{r.Life, 1}
