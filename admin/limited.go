@@ -69,7 +69,7 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 		m := whole.only(sees)
 		if stats, seen := s.stats[whole]; seen {
 			part.stats[m] = statsPair{now: stats.now.only(sees), before: stats.before, whole: stats.whole.only(sees)}
-			sums.addNode(m, part.stats[m])
+			sums.addNode(m, part.stats[m]) // only to recompute the totals in m
 		}
 		part.members, part.Nodes = append(part.members, m), append(part.Nodes, m.NodeRow)
 	}
@@ -82,7 +82,7 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 func (m member) only(sees topicFilter) *member {
 	m.Counts = Counts{Rates: unknownRates}
 	m.Tombstoned = visible(sees, m.Tombstoned, func(topic string) string { return topic })
-	m.Health, _, _ = strings.Cut(m.Health, " - ")
+	m.Health, _, _ = strings.Cut(m.Health, " - ") // the error in "NOK - error" may name a topic
 	if m.Vitals != nil {
 		m.Vitals = new(*m.Vitals)
 		m.Vitals.Drain = nil
@@ -118,10 +118,15 @@ func visibleClients(ctx context.Context, rows []ClientRow) []ClientRow {
 // actions on those, and all node events except HistoryRemoved for a hidden topic.
 func Shows(ctx context.Context, act *Action) bool {
 	sees := topicFilterOf(ctx)
-	if sees == nil || act.Kind == HistoryRemoved {
-		return sees == nil || sees(act.Topic)
+	switch {
+	case sees == nil:
+		return true
+	case act.Kind == HistoryRemoved:
+		return sees(act.Topic)
+	case act.Kind.IsEvent():
+		return true
 	}
-	return act.Kind.IsEvent() || actions[act.Kind].about.hasTopic() && sees(act.Topic) && (act.To == "" || sees(act.To))
+	return actions[act.Kind].about.hasTopic() && sees(act.Topic) && (act.To == "" || sees(act.To))
 }
 
 // only returns a copy of the audit log without the entries that the user of ctx may not see.
@@ -141,7 +146,10 @@ func (s *MeshState) seriesNames(ctx context.Context, of Of) (names []string) {
 	if of.Topic != "" || topicFilterOf(ctx) == nil {
 		return []string{of.name()}
 	}
-	for i := 0; i < len(s.Topics) && len(s.Topics) <= maxSummed; i++ {
+	if len(s.Topics) > maxSummed {
+		return nil
+	}
+	for i := range s.Topics {
 		names = append(names, s.Topics[i].Name)
 	}
 	return names

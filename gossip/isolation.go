@@ -55,6 +55,7 @@ func (t *table) wasStalled(now time.Time) bool {
 // so, it may be this node that is cut off.
 func (t *table) silentMayBeAlive(now time.Time) bool {
 	for r := range t.present {
+		// During an isolation, spared holds what aliveLately returned when the isolation began.
 		aliveBeforeSilence := t.isolated && r.spared || !t.isolated && r.aliveLately(now)
 		if aliveBeforeSilence && !r.provenEnded() {
 			return true

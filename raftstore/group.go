@@ -70,10 +70,10 @@ func startGroup(o groupOptions) (*group, error) {
 		// the stop of the node.
 		MaxRPCsInFlight: 1,
 	}, g)
-	close(g.hasTransport)
+	close(g.hasTransport) // streams that were accepted meanwhile may use g.transport now
 	g.disk.sendEarly = g.transport.sendEarly
 	started := make(chan struct{})
-	go func() { // a goroutine, because the guards may call runtime.Goexit
+	go func() { // on a fatal error, guardedDisk ends the calling goroutine with runtime.Goexit
 		defer close(started)
 		defer func() {
 			if p := recover(); p != nil {
@@ -139,7 +139,7 @@ func (g *group) Close() error {
 	g.end()
 	err := errors.Join(shutdown(g.raft), g.transport.Close())
 	g.transport.CloseStreams()
-	g.disk.close()
+	g.disk.close() // only the guard between raft and the files, which are closed next
 	return errors.Join(err, g.o.disk.close())
 }
 
@@ -163,7 +163,7 @@ func await(ctx context.Context, f raft.Future) error {
 }
 
 func (g *group) applied() uint64 {
-	if r := g.started.Load(); r != nil {
+	if r := g.started.Load(); r != nil { // unlike g.raft, this is safe to read while raft starts
 		return r.AppliedIndex()
 	}
 	return 0

@@ -110,10 +110,10 @@ func (s *Store) Load() error {
 	return s.replica.loadCache(files.On(s.o.Disk), s.o.Cache, s.log)
 }
 
-// Run takes part in the group, or follows it, until ctx is done. A candidate whose raft directory cannot be used continues as a
-// follower.
+// Run keeps the catalog up to date until ctx is done. With Expect set, the node runs a raft server. Otherwise, or if
+// its raft directory cannot be used, it copies the catalog from the nodes that do.
 func (s *Store) Run(ctx context.Context) error {
-	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	life, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the loops go on until raft has stopped
 	s.runCtx = life
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -136,7 +136,7 @@ func (s *Store) Run(ctx context.Context) error {
 	return nil
 }
 
-// reconcileLoop compares the group with the mesh after every change. A candidate does so regularly as well.
+// reconcileLoop compares the group with the mesh after every change and, with Expect set, also on a timer.
 func (s *Store) reconcileLoop(ctx context.Context) {
 	for {
 		changed := s.changed.next()
@@ -187,7 +187,7 @@ func (s *Store) reconcile() {
 	case g.Leads():
 		s.lead(g, peers)
 	default:
-		clear(s.since)
+		clear(s.since) // only a leader tracks how long servers have been dead or caught up
 	}
 }
 

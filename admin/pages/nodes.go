@@ -62,7 +62,6 @@ func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 	return tags
 }
 
-// drainTag returns a tag with the progress of a drain.
 func drainTag(d *api.Drain) tag {
 	switch d.State {
 	case "drained":
@@ -109,17 +108,19 @@ func (p *Pages) nodeBar(n *admin.NodeDetail) (bar []link) {
 	return append(bar, link{Label: "Drain status", Path: p.nodeLink(n.Name) + "/drain"})
 }
 
+const oneNode = 1
+
 // topicOn returns the table row of a topic with the numbers of a single node.
 func (p *Pages) topicOn(n *admin.NodeDetail, t *admin.TopicRow) row {
 	r := p.topicRow(t)
-	r.Of.Node, r.Tags = n.Name, pausedTag(t.Paused, 1)
+	r.Of.Node, r.Tags = n.Name, pausedTag(t.Paused, oneNode)
 	return r
 }
 
 // channelOn returns the table row of a channel with the numbers of a single node.
 func (p *Pages) channelOn(n *admin.NodeDetail, c *admin.ChannelRow) row {
 	r := p.channelRow(c)
-	r.Of.Node, r.Tags = n.Name, stuckTags(c, 1)
+	r.Of.Node, r.Tags = n.Name, stuckTags(c, oneNode)
 	return r
 }
 

@@ -151,7 +151,6 @@ func (p *Pages) Handler() http.Handler {
 	return mux
 }
 
-// guarded answers only the users who meet a need.
 func (p *Pages) guarded(need admin.Need, h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if err := p.Admin.Allow(req.Context(), need(req)); err != nil {
@@ -181,7 +180,6 @@ func (r redirect) Error() string { return "redirect to " + string(r) }
 
 func (v *visit) ctx() context.Context { return v.req.Context() }
 
-// param returns a query or form parameter.
 func (v *visit) param(name string) string { return v.req.FormValue(name) }
 
 // addCoverage records which nodes did not answer, so that the page can say that it is incomplete.
@@ -253,7 +251,6 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	p.render(w, v, status, "error", title, text)
 }
 
-// render renders the named template and sends it.
 func (p *Pages) render(w http.ResponseWriter, v *visit, status int, name, title string, body any) {
 	v.Title, v.Body = title, body
 	var page bytes.Buffer
@@ -280,7 +277,6 @@ func (p *Pages) setTheme(w http.ResponseWriter, req *http.Request) {
 	p.setPreference(w, req, themeCookie, themes[req.FormValue("theme")])
 }
 
-// preference returns the value of a cookie, or nothing.
 func preference(req *http.Request, name string) string {
 	if c, err := req.Cookie(name); err == nil {
 		return c.Value
@@ -307,7 +303,6 @@ var templateFiles embed.FS
 // sharedTemplates lists the templates that all pages use; every other file is one page.
 var sharedTemplates = []string{"templates/layout.html", "templates/parts.html", "templates/nodes.html", "templates/policy_form.html"}
 
-// functions returns the functions available to templates.
 func (p *Pages) functions() template.FuncMap {
 	return template.FuncMap{
 		"asset":       func(name string) string { return p.BasePath + "/assets/" + name + "?v=" + assetHash() },

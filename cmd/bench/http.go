@@ -16,7 +16,6 @@ import (
 
 // This file is a minimal HTTP client: requests are built once, and connections stay open.
 
-// httpFlags declares the flags of all HTTP scenarios.
 func (b *bench) httpFlags(f *cli.Flags, server string) {
 	f.Add(&b.address, "http-address", "HTTP `host:port` of "+server, isHostPort)
 	f.Add(&b.conns, "conns", "`number` of connections", cli.Positive)

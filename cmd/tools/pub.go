@@ -349,7 +349,6 @@ func (t *pubTool) count(bodies [][]byte) {
 	t.done.messages.Add(int64(len(bodies)))
 }
 
-// status returns the progress line.
 func (t *pubTool) status() string {
 	n := t.done.messages.Load()
 	line := fmt.Sprintf("%s, %s, %s/s", cli.Plural(n, "message"), cli.ByteSize(t.done.bytes.Load()),

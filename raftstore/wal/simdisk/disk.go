@@ -300,11 +300,12 @@ func (h *handle) WriteAt(b []byte, off int64) (int, error) {
 	if h.d.off {
 		return 0, ErrPowerOff
 	}
-	if h.d.Full.Load() && !h.reserved && !bytes.HasPrefix(h.f.now[min(int(off), len(h.f.now)):], b) {
+	changesNothing := func() bool { return bytes.HasPrefix(h.f.now[min(int(off), len(h.f.now)):], b) }
+	if h.d.Full.Load() && !h.reserved && !changesNothing() {
 		return 0, syscall.ENOSPC
 	}
 	h.f.now = grown(h.f.now, int(off)+len(b))
-	if len(b) > 0 && (!h.d.NoRewrite || !bytes.HasPrefix(h.f.now[off:], b)) {
+	if len(b) > 0 && (!h.d.NoRewrite || !changesNothing()) {
 		copy(h.f.now[off:], b)
 		for s := int(off) / sectorSize; s <= (int(off)+len(b)-1)/sectorSize; s++ {
 			h.f.dirty[s] = true
@@ -324,7 +325,7 @@ func (h *handle) Sync() error {
 	h.d.mu.Lock()
 	defer h.d.mu.Unlock()
 	err := h.d.step()
-	if err == nil && h.d.Unsynced.Load() > 0 && !h.reserved {
+	if err == nil && h.d.Unsynced.Load() > 0 && !h.reserved { // an injected failure, which spares the file Reserved
 		h.d.Unsynced.Add(-1)
 		err = syscall.EIO
 	}
