@@ -54,17 +54,22 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 			continue
 		}
 		redelivered[delivery.Of(&f.message)] = true
-		drainedAway := c.pausedBy&suspended != 0 && f.message.Origin != message.FromRelay
-		if staying && !drainedAway && f.consumer.isConnected() {
+		ownWhileDraining := c.pausedBy&suspended != 0 && f.message.Origin != message.FromRelay
+		if staying && !ownWhileDraining && f.consumer.isConnected() {
 			all = append(all, Claim{Delivery: delivery.Of(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)})
 		}
 	}
-	answers := c.recovery.witness.Claims(isAsked, now)
+	return append(all, withoutObsolete(c.recovery.witness.Claims(isAsked, now), redelivered)...)
+}
+
+// withoutObsolete removes the Returned answers of attempts that were made again, which a new leader would take for the
+// answer to the repetition. Abandoned is no answer: it only shows that the attempt reached a consumer that has left.
+func withoutObsolete(answers []Claim, redelivered map[Delivery]bool) []Claim {
 	for _, a := range answers {
 		redelivered[a.Delivery] = redelivered[a.Delivery] || a.Outcome == Abandoned
 	}
 	isObsolete := func(a Claim) bool { return a.Outcome == Abandoned || a.Outcome == Returned && redelivered[a.Delivery] }
-	return append(all, slices.DeleteFunc(answers, isObsolete)...)
+	return slices.DeleteFunc(answers, isObsolete)
 }
 
 // isConnected reports whether a holder of messages in flight, which may be nil, is a client of this node. c.mu is held.
@@ -123,7 +128,7 @@ func (c *Channel) RememberRelayed() {
 // mayChangeLeader reports whether a message can get another leader while this node runs. c.mu is held.
 func (r *recovery) mayChangeLeader(m *message.Message) bool {
 	c := r.channel
-	if m.Origin == message.FromRelay { // not every owner says that its messages are durable, so the policy counts too
+	if m.Origin == message.FromRelay { // durable if its owner has said so (r.relayed), or else if the policy does
 		return r.relayed || c.policy != nil && c.policy.Durable()
 	}
 	return c.hasHome() || c.contents.hasReplicatedStore()
@@ -147,5 +152,6 @@ func (r *recovery) remember(m *message.Message, outcome Outcome, delay time.Dura
 		_, now = c.contents.clock()
 	}
 	from := delivery.Lender{Origin: m.Origin, Node: uint16(m.RelayTag() >> LenderShift)}
-	r.witness.Remember(from, delivery.Of(m), outcome, delay, now, len(c.contents.inFlight.slots))
+	maxInFlight := len(c.contents.inFlight.slots) // decides how many answers are kept
+	r.witness.Remember(from, delivery.Of(m), outcome, delay, now, maxInFlight)
 }

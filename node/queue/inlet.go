@@ -86,7 +86,7 @@ func (c *Channel) relayCapacity() (sum int) {
 		return 0
 	}
 	for _, s := range c.consumers {
-		if s.noRelay {
+		if s.noRelay { // a forwarder such as nsq_to_nsq could get back what it has published to another node
 			return 0
 		}
 		if s.zone != remote { // a message is relayed once
@@ -96,8 +96,8 @@ func (c *Channel) relayCapacity() (sum int) {
 	return sum
 }
 
-// unlock ends Channel.unlockAndDispatch for a channel with a relay. It returns the relayed messages that no consumer can
-// take, asks for more, unlocks, wakes toWake unless that is nil, and sends the answers.
+// unlock ends Channel.unlockAndDispatch for a channel with a relay. It gives back the relayed messages that no consumer
+// can take, and asks for more if the channel has none of its own to deliver. toWake may be nil.
 func (in *Inlet) unlock(toWake *Subscription) {
 	c := in.channel
 	free := c.relayCapacity()
@@ -133,7 +133,7 @@ func (c *Channel) answerRelay(m *message.Message, outcome Outcome, delay time.Du
 	if m.Origin != message.FromRelay {
 		return false
 	}
-	if c.inlet != nil && m.RelayTag() != noLender {
+	if c.inlet != nil && m.RelayTag() != noLender { // noLender: from a journal that this node no longer leads
 		c.inlet.answers = append(c.inlet.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.RelayTag(), Delay: delay})
 	}
 	return true

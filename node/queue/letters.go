@@ -56,8 +56,8 @@ func (b *Broker) RecordLetters(a Again) {
 	b.letters.Add(a.Letters, synced)
 }
 
-// LearnLetters records the origins of other nodes' dead letters, which may come here. They have a record of their own, so that they do not
-// displace this node's.
+// LearnLetters records, without an fsync, the origins of other nodes' dead letters, which may move here. These origins
+// are stored separately, so that they do not displace those of this node's own dead letters.
 func (b *Broker) LearnLetters(all []Letter) { b.othersLetters.Add(all, false) }
 
 // WithoutOrigin returns the ids of up to n dead letters of which this node does not know the source channel, so that it

@@ -20,8 +20,8 @@ func (c *Channel) SetOutlet(o Outlet) {
 	c.unlockAndDispatch()
 }
 
-// Unserved reports whether messages wait that no local consumer can take now, and whether such a consumer has a RDY above
-// 0.
+// Unserved reports whether messages wait that no local consumer can take now. If so, busy reports whether any local
+// consumer has a RDY above 0.
 func (c *Channel) Unserved() (unserved, busy bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,7 +32,7 @@ func (c *Channel) Unserved() (unserved, busy bool) {
 		if s.zone == remote {
 			continue
 		}
-		if s.capacity() > 0 && !c.contents.quarantine.needsRelay(c) {
+		if s.capacity() > 0 && !c.contents.quarantine.needsRelay(c) { // a poison suspect may find no taker despite room
 			return false, false
 		}
 		busy = busy || s.readyCount > 0
@@ -76,7 +76,7 @@ func (c *Channel) localConsumers() (all LocalConsumers) {
 func (s *Subscription) Return(ids []message.ID) {
 	s.answer(ids, ignoreLate, func(_ int, f *flight, slot uint32, requeue []message.Message) []message.Message {
 		s.remember(&f.message, Returned, 0)
-		s.channel.throttle.spend(-countIfOwn(&f.message))
+		s.channel.throttle.spend(-countIfOwn(&f.message)) // refunds the delivery to the rate limit
 		return s.channel.endFlight(slot, Returned, 0, requeue)
 	})
 }

@@ -21,10 +21,10 @@ type place interface {
 	take(sel selection, n int) []message.Message
 }
 
-// places returns the in-memory containers that hold messages in the given states, in the order of a key's messages.
-// Only these may be listed or taken from.
+// places returns the in-memory containers that hold messages in the given states. A container with earlier messages of
+// a key precedes one with later ones. Only the returned containers may be listed or taken from.
 func (q *contents) places(s states) (some []place) {
-	if s&isInFlight != 0 { // also with a count of 0, which leaves out relayed messages
+	if s&isInFlight != 0 { // flightPlace.count omits relayed messages, so 0 would not mean empty
 		some = append(some, flightPlace{q})
 	}
 	for _, p := range [...]place{q.quarantined(), memoryPlace{&q.memory}, deferredPlace{q}, lanePlace{q}} {
@@ -160,6 +160,7 @@ func (q *contents) dropOldest(n int) int {
 	switch {
 	case n == 0:
 	case q.order.Parked() > 0: // parked messages count too, or one blocked key would fill the queue
+		// q.memory is not sorted by age, so all of its messages are candidates.
 		dropped = append(memoryPlace{&q.memory}.list(allWaiting, math.MaxInt), lanePlace{q}.list(allWaiting, n)...)
 		dropped = append(dropped, q.quarantined().list(allWaiting, n)...)
 		slices.SortStableFunc(dropped, message.ByAge)

@@ -14,7 +14,6 @@ func (ds *documents) setAlive(d *document, alive bool) {
 	}
 }
 
-// remove deletes a document and all its entries.
 func (ds *documents) remove(d *document) {
 	for k, e := range d.entries {
 		if !e.deleted {
@@ -62,12 +61,12 @@ func (r *Registry) updateLiveness() {
 		default:
 			r.docs.setAlive(d, alive)
 			if !alive {
-				r.members.Expect(owner, time.Now())
+				r.members.Expect(owner, time.Now()) // gossip counts the node as missing, even if it has never met it
 				r.reportLastRun(d)
 			}
 		}
 	}
-	for _, d := range due { // afterwards, because it depends on who else is alive
+	for _, d := range due { // which node takes over a stopped node's entries depends on who is alive, so do it last
 		r.inheritEarly(d)
 	}
 }
@@ -87,9 +86,9 @@ type ownDelete struct {
 	since   instant
 }
 
-// forgetDeletes removes deletes that every node has had time to apply. A node that is away needs them when it returns, so all
-// are kept while one is or a forgotten one may return, for intentLife at most.
-// Without this, a topic for each job would cost memory for three days.
+// forgetDeletes removes the delete entries that every node has had time to apply. Otherwise they would cost memory
+// until they expire after intentLife, which adds up with a topic for each job. A node that returns needs the deletes
+// that it has missed, so they are kept while a member is away, and while a forgotten node may still return.
 func (r *Registry) forgetDeletes(now instant) {
 	away := len(r.missing()) > 0
 	if away || r.away { // a node is away, or was at the last call

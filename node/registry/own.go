@@ -44,8 +44,7 @@ func (r *Registry) SetTopics(topics map[string]Topic) {
 		r.setTopic(name, t)
 	}
 	for k := range r.created { // saved registrations whose queues are gone
-		delete(r.created, k)
-		r.saveKey(k, true)
+		r.dropSaved(k)
 	}
 }
 
@@ -96,8 +95,9 @@ func (r *Registry) register(k string, v stamped) {
 		old.stamp = r.newStamp(name)
 		r.remove(key(kindDeclined, name.topic, name.channel))
 	}
-	delete(r.created, k)
-	v.stamp, v.shared = old.stamp, v.shared || old.shared
+	delete(r.created, k) // the published entry replaces the one that was loaded from disk
+	v.stamp = old.stamp
+	v.shared = v.shared || old.shared // a channel that all nodes need stays so until it is deleted
 	r.putStamped(k, v, noExpiry)
 }
 
@@ -127,9 +127,14 @@ func (r *Registry) RemoveTopic(name string) {
 	k := key(kindTopic, name)
 	r.remove(k)
 	if _, had := r.created[k]; had { // deleted before it was published
-		delete(r.created, k)
-		r.saveKey(k, true)
+		r.dropSaved(k)
 	}
+}
+
+// dropSaved removes a registration that was loaded from disk and has not been published since.
+func (r *Registry) dropSaved(k string) {
+	delete(r.created, k)
+	r.saveKey(k, true)
 }
 
 // KeepNames makes lookups list a topic of this node, and optionally its channels, until they are deleted for the mesh,

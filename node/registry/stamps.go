@@ -58,7 +58,7 @@ func originalsOf(s topicState, own *document) *originals {
 	o := &originals{s.deletes, map[string]Stamp{}, map[string]bool{}}
 	for _, n := range s.names {
 		o.had[n.channel] = own.has(registrationKey(s.topic, n.channel))
-		for stmt := range s.listing(n) {
+		for stmt := range s.listing(n) { // the entries of all nodes that list this name since its last delete
 			o.stamps[n.channel] = later(o.stamps[n.channel], stmt.stamp)
 		}
 	}

@@ -59,8 +59,8 @@ func (p *planner) follow(c Changes) {
 	}
 }
 
-// ownersChanged reports whether other nodes have a topic than its plan says. A topic without a plan counts only if it
-// is now on so many nodes that this one must announce its channels.
+// ownersChanged reports whether the set of nodes with a topic differs from the one in its plan. A topic without a plan
+// counts only if it is now on so many nodes that this one must announce its channels.
 func (p *planner) ownersChanged(topic string) bool {
 	if t := p.topics[topic]; t != nil {
 		return !slices.Equal(t.owners, p.ownersOf(topic))
@@ -210,7 +210,8 @@ func (p *planner) subscribe(c *channelPlan, owners []string, timeout time.Durati
 	}
 	var notes map[string]Note
 	if isWide(owners) {
-		if p.notes == nil || slices.ContainsFunc(owners, p.lacksNote) { // all nodes subscribe at an owner without a note
+		// choose always picks an owner whose announcement (note) is missing, so check first whether it has arrived.
+		if p.notes == nil || slices.ContainsFunc(owners, p.lacksNote) {
 			p.readNotes()
 		}
 		notes = p.notes

@@ -108,7 +108,7 @@ func (ls *lanes) strict() bool { return ls.permits == 1 }
 // for another key or filter.
 func (ls *lanes) Follow(p *policy.Limits) bool {
 	if p == nil || ls.key != p.Key || ls.strict() != (p.Places() == 1) || ls.filter != p.Filter {
-		ls.resting = nil // which ends a fetch
+		ls.resting = nil // so that a read of evicted messages that is under way discards its result
 		return false
 	}
 	if ls.permits != p.Places() {
@@ -220,7 +220,6 @@ func (ls *lanes) parkFirst(m message.Message) bool {
 	return l != nil
 }
 
-// unpark removes the first parked message of a lane.
 func (ls *lanes) unpark(l *lane) message.Message {
 	m := l.parked[0]
 	l.parked[0] = message.Message{}
@@ -246,7 +245,7 @@ func (ls *lanes) noteAnswer(m *message.Message, outcome delivery.Outcome) {
 	if l == nil {
 		return
 	}
-	if l.undelivered == m.ID {
+	if l.undelivered == m.ID { // the key has waited for a consumer to take this message
 		l.undelivered = 0
 	}
 	if outcome != delivery.Kept {
