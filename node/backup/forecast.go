@@ -24,9 +24,9 @@ var harmless = policy.Policy{whenFull: "refuse", messageTTL: "0", filter: "off",
 
 // forecast finds out what the policies will do to the restored messages.
 type forecast struct {
-	backup   *choice
-	original policy.Rules
-	final    []policy.Rules // of each node
+	backup    *choice
+	original  policy.Rules
+	nodeRules []policy.Rules // after the restore
 
 	queues   map[queueAt]*queueForecast
 	retained map[queueAt]int64  // bytes
@@ -51,8 +51,8 @@ type queueAt struct {
 
 type queueForecast struct {
 	before, after policy.Limits
-	inForce       []policy.Effective
-	messages      int64 // unfinished, deferred ones too
+	settings      []policy.Effective // those of after, each with the pattern that sets it
+	messages      int64              // unfinished, deferred ones too
 }
 
 // newForecast returns an empty prediction of what each node's policies will do to the restored messages.
@@ -62,7 +62,7 @@ func newForecast(c *choice, p *plan, s *survey) *forecast {
 		harmful: map[setting]string{}, dropped: map[setting]int64{}, full: map[string]bool{}, expiring: map[string]bool{},
 	}
 	for _, node := range s.nodes {
-		f.final = append(f.final, p.inForceOn(node))
+		f.nodeRules = append(f.nodeRules, p.inForceOn(node))
 	}
 	return f
 }
@@ -70,10 +70,10 @@ func newForecast(c *choice, p *plan, s *survey) *forecast {
 // queue returns the prediction for one queue on one node, which begins with its policy before and after the restore.
 func (f *forecast) queue(at queueAt) *queueForecast {
 	if f.queues[at] == nil {
-		final := f.final[at.node]
+		final := f.nodeRules[at.node]
 		f.queues[at] = &queueForecast{
 			before: f.original.ForChannel(f.backup.oldName[at.topic], at.channel), after: final.ForChannel(at.topic, at.channel),
-			inForce: final.EffectiveForChannel(at.topic, at.channel),
+			settings: final.EffectiveForChannel(at.topic, at.channel),
 		}
 	}
 	return f.queues[at]
@@ -83,9 +83,9 @@ func (f *forecast) queue(at queueAt) *queueForecast {
 func (f *forecast) add(t Topic, records []Record) {
 	now, hasHome := time.Now().UnixNano(), f.queue(queueAt{topic: t.Name}).after.Homed()
 	for i := range records {
-		first := nodeOf(t.Name, records[i].Source, len(f.final))
-		for node := range f.final {
-			if hasHome || node == first { // a home may be on any node
+		receiver := nodeOf(t.Name, records[i].Source, len(f.nodeRules))
+		for node := range f.nodeRules {
+			if hasHome || node == receiver { // a home may be on any node
 				f.addRecord(t, node, &records[i], now)
 			}
 		}
@@ -137,7 +137,8 @@ func (f *forecast) addUnfinished(at queueAt, r *Record, p Progress, now int64) {
 func (f *forecast) addRetained(at queueAt, r *Record, now int64) {
 	limits, bytes := &f.queue(at).after, storedSize(r)
 	if limits.Replicas > 1 && !limits.Homed() { // the replicas of all journals on a node count together
-		at.node, bytes = 0, bytes*int64(limits.Replicas)/int64(len(f.final))
+		// Node 0 stands for the average node, which has its share of all copies.
+		at.node, bytes = 0, bytes*int64(limits.Replicas)/int64(len(f.nodeRules))
 	}
 	f.retained[at] += bytes
 	tooOld := !limits.Retains() || limits.Retain > 0 && now-r.Timestamp > int64(limits.Retain)
@@ -151,7 +152,7 @@ func (f *forecast) addRetained(at queueAt, r *Record, now int64) {
 // markHarmful records settings that would drop messages of a queue. When single topics are restored, it narrows their
 // pattern to this topic, so that they stay on for all others.
 func (f *forecast) markHarmful(at queueAt, names ...string) {
-	for _, e := range f.queue(at).inForce {
+	for _, e := range f.queue(at).settings {
 		if !slices.Contains(names, e.Setting) {
 			continue
 		}

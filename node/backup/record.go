@@ -174,7 +174,6 @@ func (d *decoder) progress() Progress {
 	return Progress{uint16(d.below(math.MaxUint16 + 1)), int64(d.Uint())}
 }
 
-// below reads a number that must be less than a limit. It returns 0 for any other.
 func (d *decoder) below(limit uint64) uint64 {
 	n := d.Uint()
 	if n >= limit {

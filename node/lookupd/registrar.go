@@ -106,7 +106,7 @@ func (r *Registrar) reconcile(ctx context.Context, runs *sync.WaitGroup) {
 
 // enqueue queues topics for all peers. It checks now whether each exists, because a deleted one may soon be created again.
 func (r *Registrar) enqueue(topics []string) {
-	if len(r.peers) == 0 {
+	if len(r.peers) == 0 { // needs no lock: only Run, the caller, changes r.peers
 		return
 	}
 	for _, topic := range topics {

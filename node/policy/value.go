@@ -128,7 +128,7 @@ func setDeadLetter(l *Limits, text string) (string, error) {
 
 // setNewChannelFrom parses where new channels begin in the retained messages. A fixed time or message id is refused.
 func setNewChannelFrom(l *Limits, text string) (string, error) {
-	if _, err := time.ParseDuration(text); err != nil {
+	if _, err := time.ParseDuration(text); err != nil { // a duration in Go's syntax is stored as it was typed
 		p, err := typed.ParsePoint(text, time.Now())
 		switch {
 		case errors.Is(err, typed.ErrAmbiguous):

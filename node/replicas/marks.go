@@ -52,8 +52,8 @@ func (s membership) knowsMark(m mark) bool {
 	return m.Number == 0 || len(s.Marks) > 0 && m.Number < s.Marks[0].Number || slices.Contains(s.Marks, m)
 }
 
-// checkMark stops this replica and takes its vote if its files lack a marker that a peer has seen in them. It was then
-// restored from a backup, and may have forgotten Raft entries or votes.
+// checkMark stops this replica and bars it from voting if its files lack a marker that a peer has seen in them. Such a
+// replica was restored from a backup, and may have forgotten Raft entries or votes.
 func (g *group) checkMark(remembered mark) error {
 	s := g.membership()
 	if s.knowsMark(remembered) && !s.SetBack {

@@ -49,7 +49,7 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 		next, nodes := tick, g.r.nodes()
 		if m.Leads() {
 			mg.failover.forgetLeader()
-			if mg.lead(ctx, nodes) {
+			if catchingUp := mg.lead(ctx, nodes); catchingUp {
 				next = catchUpCheck
 			}
 		} else {
@@ -57,7 +57,7 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 				next = min(next, checkIn)
 			}
 			g.announceMove(noMove)
-			mg.follow(ctx)
+			mg.checkMembership(ctx)
 		}
 		marks.start(ctx, m.Status(), nodes)
 		timer.Reset(next)
@@ -70,8 +70,9 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 	}
 }
 
-// follow detects that this member was removed from the group or that the group has failed to form, and warns once if there is no majority.
-func (mg *manager) follow(ctx context.Context) {
+// checkMembership makes a follower leave its group if it was removed, or if the group has failed to form. It warns once
+// if there is no majority.
+func (mg *manager) checkMembership(ctx context.Context) {
 	st, server := mg.member.Status(), mg.g.membership().Server
 	outside := !isMember(st, server)
 	if mg.since.Lasts("unformed", mg.hasFailedToForm(st)) > gossipDelay {
@@ -94,9 +95,9 @@ func (mg *manager) follow(ctx context.Context) {
 	}
 }
 
-// lead performs one of the leader's tasks: a leadership transfer or a change of members. It reports whether there may soon be more to
-// do.
-func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (more bool) {
+// lead transfers the leadership if another member should have it. Otherwise it adjusts the members, and ends a journal
+// that is unused. It reports whether the group has a non-voter or moves a replica, so that the next step is due soon.
+func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp bool) {
 	st := mg.member.Status()
 	if st.Term != mg.term { // a new term: this node did not watch the members while it was not leading
 		mg.term = st.Term

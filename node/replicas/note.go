@@ -38,7 +38,7 @@ func (r *Replicas) announce() {
 	}
 	for _, s := range r.announced() {
 		note += " " + s.ID + "/" + ServerName(s.Server)
-		if s.Damaged && !s.mayBeRight() {
+		if s.Damaged && !s.mayBeRight() { // asks to be replaced, unless the leader may be the one at fault
 			note += string(noteDamaged)
 		}
 		if s.isRepairing() {
@@ -49,7 +49,7 @@ func (r *Replicas) announce() {
 		}
 	}
 	if r.o.Sidecar && !r.HasCopies() {
-		note = ""
+		note = "" // a node without a note is no candidate for replicas
 	}
 	if note != r.note {
 		r.note = note
@@ -67,19 +67,21 @@ func (r *Replicas) announced() (all []state) {
 	return all
 }
 
-// isFull reports whether a node's disk is nearly full.
-func (n Node) isFull() bool {
-	version, _, _ := strings.Cut(n.Note, " ")
-	return strings.ContainsRune(version, noteFull)
+// diskFlags returns the first word of the node's note, such as "1f-4096".
+func (n Node) diskFlags() string {
+	word, _, _ := strings.Cut(n.Note, " ")
+	return word
 }
+
+// isFull reports whether a node's disk is nearly full.
+func (n Node) isFull() bool { return strings.ContainsRune(n.diskFlags(), noteFull) }
 
 // shortage returns how many bytes a node says that it must free to reach its minimum of free space, or unknownShortage.
 func (n Node) shortage() int64 {
 	if !n.isFull() {
 		return 0
 	}
-	version, _, _ := strings.Cut(n.Note, " ")
-	_, number, _ := strings.Cut(version, string(noteLacks))
+	_, number, _ := strings.Cut(n.diskFlags(), string(noteLacks))
 	bytes, err := strconv.ParseInt(number, 10, 64)
 	if err != nil {
 		return unknownShortage
@@ -90,8 +92,7 @@ func (n Node) shortage() int64 {
 // takesSmallTopics reports whether a node accepts publishes at least for topics that use little disk. A nearly full
 // node does while over half of its reserve of free space is left.
 func (n Node) takesSmallTopics() bool {
-	version, _, _ := strings.Cut(n.Note, " ")
-	return !n.isFull() || strings.ContainsRune(version, noteSmall)
+	return !n.isFull() || strings.ContainsRune(n.diskFlags(), noteSmall)
 }
 
 // replicaCount counts the replicas that a node announces.

@@ -27,8 +27,8 @@ func ranked(topic string, members peers.Members) peers.Members {
 // isUp reports whether a member is alive and its registry entries have arrived.
 func isUp(m peers.Member) bool { return m.Self || m.Alive && !m.Remembered }
 
-// stays reports whether a member is not about to leave. Another node that only restarts looks like one that drains, so
-// only this node can tell the two apart.
+// stays reports whether a member is not about to leave the mesh. A node also gossips Draining when it merely restarts,
+// so for itself this node uses h.leaving, which only a real drain sets.
 func (h *Homes) stays(m peers.Member) bool {
 	if m.Self {
 		return !h.leaving.Load()
@@ -66,8 +66,8 @@ func (h *Homes) isDown(p location, members peers.Members) bool {
 	return len(h.nodesOf(p, members).Where(isUp)) <= p.home().Replicas/2
 }
 
-// pinned returns the location that a policy's home setting names. It returns none if that journal no longer exists, or
-// if that node drains or is a sidecar.
+// pinned returns the location that a policy's home setting names, even if it is down. It returns none if that journal
+// no longer exists, or if that node drains or is a sidecar.
 func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
 	if isReplicated(limits.Safety()) {
 		if p := (location{limits.Safety(), limits.Home.ID}); !p.isZero() && len(h.nodesOf(p, members)) > 0 {
@@ -76,7 +76,8 @@ func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
 		return location{}
 	}
 	for _, m := range members {
-		if !m.Sidecar && (m.ID == limits.Home.ID || limits.NamesNode(m.Name)) && (!isUp(m) || h.stays(m)) {
+		named := m.ID == limits.Home.ID || limits.NamesNode(m.Name)
+		if named && !m.Sidecar && (!isUp(m) || h.stays(m)) {
 			return location{limits.Safety(), m.ID}
 		}
 	}
@@ -119,7 +120,7 @@ func (h *Homes) checkLowering(ctx context.Context, topic string, at location, to
 
 // chooseNext returns where a home should go that does not suit its policy. It stays on its node if it can, so homes remain spread.
 func (h *Homes) chooseNext(ctx context.Context, topic string, at location, limits policy.Limits, members peers.Members) (location, error) {
-	// The location that the policy names wins, unless it is down and the home cannot wait where it is.
+	// The location that the policy names wins, unless that location is down and the home must leave its current one.
 	if pinned := h.pinned(limits, members); !pinned.isZero() && (h.mayStay(at, limits) || !h.isDown(pinned, members)) {
 		return pinned, nil
 	}
@@ -144,7 +145,6 @@ func (h *Homes) locationOn(ctx context.Context, nodes peers.Members, l policy.Li
 	return location{l.Safety(), id}, nil
 }
 
-// describe names a location for people.
 func (h *Homes) describe(p location) string {
 	if isReplicated(p.safety) {
 		return "journal " + p.id

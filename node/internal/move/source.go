@@ -26,7 +26,7 @@ type Moved struct {
 
 // Drain moves all logs of a topic to other nodes, and reports each.
 func (m *Mover) Drain(ctx context.Context, t *queue.Topic, report func(Moved)) error {
-	m.sweep(t) // waits for a copy that is being completed; the node refuses later ones
+	m.sweep(t) // its lock waits for an incoming move that is completing; a draining node refuses further ones
 	return m.moveAll(ctx, t, durable.Log.Movable, Location{}, report)
 }
 
@@ -130,7 +130,6 @@ func (d *departure) try(ctx context.Context, taker peers.Member) error {
 	return d.topic.WhileStill(func() error { return d.switchOver(ctx) })
 }
 
-// ask sends one step of the move to its target.
 func (d *departure) ask(ctx context.Context, do string, page []message.Message, outlines map[string]journal.Outline) (reply, error) {
 	s := d.step
 	s.Do, s.Messages, s.Outlines = do, page, outlines
@@ -179,7 +178,7 @@ func (m *Mover) resolve(ctx context.Context, log durable.Log) error {
 	s := step{Do: doResolve}
 	_, _ = fmt.Sscan(log.Destination(), &node, &s.Journal, &s.Log) // switchOver has written it
 	if !durable.OnlyHere(s.Journal) && !m.o.Journals.Leads(s.Journal) {
-		node = "" // the journal may have left it, or ended
+		node = "" // that node may no longer have a replica, so ask the journal's current members
 	}
 	nodes := m.nodesOf(Location{node, s.Journal})
 	taker, r, err := m.ask(ctx, s, nodes...)

@@ -18,8 +18,8 @@ var errNoCopy = errors.New("the copy was dropped meanwhile")
 
 // answerStep executes a step on the target of a move, and records when it has last heard of that move.
 func (m *Mover) answerStep(ctx context.Context, s step) (reply, error) {
-	Shift(s.Messages, s.Outlines, s.Now, m.o.Broker.Clock().Now())
-	if !m.o.Broker.SyncedBefore(ctx.Done()) || ctx.Err() != nil {
+	Shift(s.Messages, s.Outlines, s.Now, m.o.Broker.Clock().Now()) // converts due times to this node's clock
+	if !m.o.Broker.SyncedBefore(ctx.Done()) || ctx.Err() != nil {  // waits until this node knows the mesh's policies
 		return reply{}, ctx.Err()
 	}
 	name := journal.ParseName(s.Log)
@@ -41,7 +41,8 @@ func (m *Mover) answerStep(ctx context.Context, s step) (reply, error) {
 // copy, and says that the move may be forgotten. After an error it sends doResolve, which confirms a complete copy and
 // drops any other.
 func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
-	if s.Safety > 0 && s.Do != doResolve && s.Do != doForget { // at each step, because this node may begin to drain
+	targetChoosesJournal := s.Safety > 0
+	if targetChoosesJournal && s.Do != doResolve && s.Do != doForget { // at each step, as this node may begin to drain
 		if err := m.o.Admit(name.Topic, s.Safety, s.Messages); err != nil {
 			return reply{}, err
 		}
@@ -76,7 +77,7 @@ func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
 // acceptOffer begins a move on its target. It chooses a journal that is safe enough, unless the source has named one,
 // and creates an empty log there that channels do not see yet.
 func (m *Mover) acceptOffer(s step, name journal.Name) (reply, error) {
-	if m.o.Journals.Mesh.Deleted(name.Topic, "", 0) {
+	if m.o.Journals.Mesh.Deleted(name.Topic, "", 0) { // do not bring back a topic that was deleted a moment ago
 		return reply{}, queue.ErrTopicNotFound
 	}
 	t, err := m.o.Broker.Topic(name.Topic)
@@ -118,13 +119,14 @@ const (
 	forgottenAfter = 72 * time.Hour               // like a node that is down
 )
 
-// sweep drops the copies that their sources have abandoned, and the moved logs that are empty.
+// sweep drops the copies that their sources have abandoned, and the moved logs that are empty. An Arrived log stays
+// until forgottenAfter has passed, because its source may still ask whether it has arrived.
 func (m *Mover) sweep(t *queue.Topic) {
 	s := m.stateOf(t.Name())
 	s.taking.Lock()
 	defer s.taking.Unlock()
 	maps.DeleteFunc(s.lastStep, func(_ string, at time.Time) bool { return time.Since(at) > abandonedAfter })
-	oldestRememberedID := idAt(t.Clock().Now() - int64(forgottenAfter))
+	oldestRememberedID := idAt(t.Clock().Now() - int64(forgottenAfter)) // the ids of moves sort by time
 	for _, log := range durable.Of(t).Logs() {
 		switch id, stage := log.Name().Move, log.Stage(); {
 		case id == "": // no move has brought this log

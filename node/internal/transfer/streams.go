@@ -31,12 +31,12 @@ type streams struct {
 type route struct{ node, purpose string }
 
 type stream struct {
-	to       route
-	numbered bool
-	life     context.Context
-	end      context.CancelCauseFunc
-	dialed   chan struct{} // closed when out has its connection
-	out      outbox
+	to          route
+	multiplexed bool // its frames are numbered, so many can be under way
+	life        context.Context
+	end         context.CancelCauseFunc
+	dialed      chan struct{} // closed when out has its connection
+	out         outbox
 
 	// Guarded by streams.mu.
 	load       int64 // the cost of its senders' frames
@@ -66,7 +66,8 @@ func (s *streams) send(ctx context.Context, to route, frame []byte, repeatable b
 			lost = lost || err != nil
 		}
 		s.release(st, cost(frame), err != nil)
-		mayRetry := !lastAnswer.IsZero() && (repeatable || !lost) && ctx.Err() == nil
+		reused := !lastAnswer.IsZero()
+		mayRetry := reused && (repeatable || !lost) && ctx.Err() == nil
 		if err == nil || !mayRetry {
 			return answer, lost, err
 		}
@@ -80,13 +81,13 @@ func (s *streams) acquire(to route, size int64) (st *stream, lastAnswer time.Tim
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, st := range s.open[to] {
-		if st.load == 0 || st.numbered && st.load+size <= window {
+		if st.load == 0 || st.multiplexed && st.load+size <= window {
 			st.load += size
 			return st, st.lastAnswer
 		}
 	}
 	st = &stream{
-		to: to, numbered: s.numbersFrames(), load: size,
+		to: to, multiplexed: s.numbersFrames(), load: size,
 		dialed: make(chan struct{}), waiting: map[uint64]chan []byte{},
 	}
 	st.life, st.end = context.WithCancelCause(context.Background())
@@ -119,13 +120,13 @@ func (s *streams) retire(st *stream) {
 	}
 }
 
-// expire takes a connection out of use once it is broken or idle. One that carries only a single frame at a time goes
-// after keepIdle even if it is busy, since its successor may be able to carry many.
+// expire takes a connection out of use once it is broken or idle. One that is not multiplexed goes after keepIdle even
+// if it is busy, since its successor may be multiplexed.
 func (s *streams) expire(st *stream) {
 	for needed := true; needed; {
 		works := sleep.For(st.life, keepIdle)
 		s.mu.Lock()
-		if needed = works && st.numbered && time.Since(st.lastAnswer) < keepIdle; !needed {
+		if needed = works && st.multiplexed && time.Since(st.lastAnswer) < keepIdle; !needed {
 			s.retire(st)
 		}
 		s.mu.Unlock()
@@ -173,7 +174,7 @@ func (s *streams) readAnswers(st *stream) error {
 func (s *streams) exchange(ctx context.Context, st *stream, frame []byte) ([]byte, error) {
 	answered := make(chan []byte, 1)
 	s.mu.Lock()
-	if st.numbered {
+	if st.multiplexed {
 		st.lastNumber++
 	}
 	number := st.lastNumber
