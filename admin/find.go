@@ -38,7 +38,8 @@ func (a *Admin) Find(ctx context.Context, q url.Values) (*api.Found, error) {
 		return nil, asAPIError(err)
 	}
 	user := UserOf(ctx)
-	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { // a dead letter is in another topic
+	// A search also finds dead letters in other topics. The user needs rights to both their topic and their origin.
+	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool {
 		return !slices.Contains(topics, m.Topic) && !user.May(access.Need{Rights: access.Consume, Topic: m.Topic})
 	})
 	all := len(found.Messages)

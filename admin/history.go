@@ -107,8 +107,9 @@ func (s *Series) add(stored *storedHistory, i int, node string) {
 	if s.End.IsZero() {
 		s.End = time.Now().Truncate(s.Step)
 	}
-	if missed := int((s.End.Sub(stored.end) + s.Step/2) / max(s.Step, 1)); missed > 1 { // an old answer of an unreachable node
-		past = shiftSeries(past, missed)
+	ageInSteps := int((s.End.Sub(stored.end) + s.Step/2) / max(s.Step, 1))
+	if ageInSteps > 1 { // an old answer of an unreachable node
+		past = shiftSeries(past, ageInSteps)
 	}
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
 	for _, gap := range s.fillGaps(waiting, node, past) {
@@ -120,12 +121,12 @@ func (s *Series) add(stored *storedHistory, i int, node string) {
 	sum := func(x, y float64) float64 { return x + y }
 	s.Depth.merge(waiting, 1, sum)
 	s.InFlight.merge(inFlight, 1, sum)
-	second := max(s.Step.Seconds(), 1e-9)
-	s.In.merge(past.In, second, sum)
-	s.Out.merge(past.Out, second, sum)
-	s.Requeues.merge(past.Requeues, second, sum)
-	s.Timeouts.merge(past.Timeouts, second, sum)
-	s.Lost.merge(past.Lost, second, sum)
+	stepSeconds := max(s.Step.Seconds(), 1e-9) // turns counts per step into rates
+	s.In.merge(past.In, stepSeconds, sum)
+	s.Out.merge(past.Out, stepSeconds, sum)
+	s.Requeues.merge(past.Requeues, stepSeconds, sum)
+	s.Timeouts.merge(past.Timeouts, stepSeconds, sum)
+	s.Lost.merge(past.Lost, stepSeconds, sum)
 	if s.Topic == "" {
 		return
 	}
@@ -155,7 +156,7 @@ func shiftSeries(s api.Series, steps int) api.Series {
 func (s *Series) fillGaps(values []int64, node string, past api.Series) (gaps []Gap) {
 	last, fraction := int64(-1), 1.0
 	for i, v := range values {
-		if v >= 0 || last < 0 {
+		if v >= 0 || last < 0 { // values before the first known one stay unknown
 			last, fraction = v, unreplicatedShare(past, i)
 			continue
 		}

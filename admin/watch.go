@@ -63,7 +63,6 @@ func (w *watcher) neighbours() memberList {
 	return followed
 }
 
-// checkMembers reads the member list if it may have changed, records its events and chooses the neighbours.
 func (w *watcher) checkMembers(ctx context.Context) {
 	version := w.a.MeshVersion()
 	if version == w.version && version != 0 {
@@ -75,17 +74,17 @@ func (w *watcher) checkMembers(ctx context.Context) {
 	}
 	w.version = version
 	w.recordEvents(&view)
-	w.follow(&view)
+	w.chooseNeighbours(&view)
 }
 
-// follow chooses the neighbours, the members whose counters this node polls, and drops what it knows of former members.
-func (w *watcher) follow(view *api.Mesh) {
+// chooseNeighbours chooses the members whose counters this node polls, and drops what it knows of former members.
+func (w *watcher) chooseNeighbours(view *api.Mesh) {
 	all := membersOf(view)
 	slices.SortFunc(all, func(x, y *member) int { return cmp.Compare(x.ID, y.ID) }) // by id, because nodes with similar names tend to fail together
 	followed, known := all.neighbours(), map[string]memberState{}
 	for _, m := range all {
 		state, has := w.known[m.ID]
-		if m.reachable() {
+		if m.reachable() { // a failed member keeps its flag, which crashText needs when the member returns
 			state.followed = slices.Contains(followed, m)
 		}
 		if !state.followed {
@@ -119,15 +118,16 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		restarted := known && before.generation < now.generation
 		// A quick restart falls between two checks, and its new generation may be known while gossip still says "left".
 		stoppedCleanly := before.status == "left" || m.CleanRestart || now.status == "left" && before.status == "alive"
+		cameBack := (restarted || known && before.status != "alive") && now.status == "alive"
 		switch {
 		case first && !m.Self: // the first list shows no change of the others
 		case !known && !m.Self:
 			w.record(Joined, m, "joined the mesh")
 		case restarted && !stoppedCleanly:
 			w.record(Crashed, m, w.crashText(before))
-		case first && w.a.events.lacksCleanStop(m.Name):
+		case first && w.a.events.lacksCleanStop(m.Name): // m is this node, which has just started
 			w.record(Crashed, m, crashSummary)
-		case (restarted || known && before.status != "alive") && now.status == "alive", first:
+		case cameBack, first:
 			w.record(Started, m, "started")
 		case before.status == "alive" && now.status == "left":
 			w.record(Stopped, m, "stopped")
@@ -137,10 +137,11 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 	}
 }
 
-// lacksCleanStop reports whether the log has no Stopped event for a node since its last start.
+// lacksCleanStop reports whether the log has a start or failure of a node that no Stopped event follows.
 func (l *auditLog) lacksCleanStop(node string) bool {
 	for e := range l.backward {
-		if k := e.Action.Kind; k.seenByAll() && k != Joined && slices.Equal(e.Action.Nodes, []string{node}) {
+		k := e.Action.Kind
+		if slices.Contains([]Kind{Started, Crashed, Stopped, Died}, k) && slices.Equal(e.Action.Nodes, []string{node}) {
 			return k != Stopped
 		}
 	}
@@ -201,7 +202,6 @@ func (w *watcher) crashText(m memberState) string {
 	return text
 }
 
-// record adds an event about a member, such as its start or crash, to this node's event log.
 func (w *watcher) record(k Kind, m *api.Member, text string) {
 	w.a.events.add(AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{cmp.Or(m.Name, m.ID)}}, Result: Result{OK: true, Summary: text}})
 }

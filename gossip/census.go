@@ -62,7 +62,7 @@ func (c *census) update(n *node) {
 func (c *census) add(r *record) {
 	p := r.shown
 	t := target{p.addr, p.id}
-	if c.takenAt.Sub(r.unmetRunAt) < unmetRunUntil && !r.lastRun.left {
+	if c.takenAt.Sub(r.unmetRunAt) < unmetRunUntil && !r.lastRun.left { // a restart that memberlist has missed
 		c.unmetRuns = append(c.unmetRuns, r.unmetRunAt)
 	}
 	switch {
@@ -73,7 +73,7 @@ func (c *census) add(r *record) {
 		return
 	case r.status == Left && (p.met() || r.lastRun.empty && c.hasPeers):
 		// The member will look for this node when it returns. One that left before this node started may not do so,
-		// because each may have heard the other's goodbye.
+		// because each may have heard the other's goodbye. If it left without data, only a lone node looks for it.
 		return
 	case p.listed:
 		c.listedDead = append(c.listedDead, r.id)
@@ -101,7 +101,7 @@ func (c *census) pick(seeds []target, peers int) []target {
 		return (len(list)*searchers + rand.IntN(peers+1)) / (peers + 1)
 	}
 	leadingSeeds, maxOld := maxJoins-1, maxJoins
-	if peers > 0 {
+	if peers > 0 { // already in a mesh: try one seed first, and at most one member that has long been missing
 		leadingSeeds, maxOld = 1, min(ownPart(c.old, 1), 1)
 	}
 	maxUnlisted := maxJoins

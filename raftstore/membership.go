@@ -162,8 +162,8 @@ func (s *Store) checkLeader(peers []peer) {
 	}
 }
 
-// checkOtherGroups logs the nodes of other catalog groups, which are never added or followed. If this node's group was
-// recovered without it, it stops its raft server. A node with an empty raft directory goes on, and may join.
+// checkOtherGroups logs the nodes of other catalog groups, which are never added or followed. It stops the local raft
+// server if the group was recovered without this node. A node with an empty raft directory goes on, and may join.
 func (s *Store) checkOtherGroups(peers []peer) {
 	at := s.replica.position()
 	for _, p := range peers {

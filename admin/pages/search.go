@@ -48,16 +48,8 @@ func (p *Pages) search(v *visit) error {
 	}
 	v.addCoverage(v.mesh.Coverage)
 	groups := p.pageCandidates(v.mesh)
-	for _, group := range groups {
-		named := slices.DeleteFunc(slices.Clone(group.candidates), func(c candidate) bool {
-			return !slices.Contains(strings.Fields(c.names), strings.ReplaceAll(text, " / ", "/"))
-		})
-		if len(named) == 1 {
-			return redirect(named[0].Path)
-		}
-		if len(named) > 1 {
-			break
-		}
+	if named := exactMatches(groups, text); len(named) == 1 {
+		return redirect(named[0].Path)
 	}
 	others, err := p.otherCandidates(v, text)
 	if err != nil {
@@ -79,6 +71,18 @@ func (p *Pages) search(v *visit) error {
 	}
 	v.Title, v.Body = "Search", &body
 	return p.findMessages(v, &body)
+}
+
+// exactMatches returns the candidates that have text as a name, from the first group that has any.
+func exactMatches(groups []searchGroup, text string) []candidate {
+	name := strings.ReplaceAll(text, " / ", "/") // channels are shown as "topic / channel"
+	lacksName := func(c candidate) bool { return !slices.Contains(strings.Fields(c.names), name) }
+	for _, group := range groups {
+		if named := slices.DeleteFunc(slices.Clone(group.candidates), lacksName); len(named) > 0 {
+			return named
+		}
+	}
+	return nil
 }
 
 // pageCandidates lists the things that have pages of their own.

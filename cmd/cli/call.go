@@ -43,7 +43,7 @@ func (c Call) RunLine(ctx context.Context, flags *Flags, line Line, std Stdio) i
 	if err := cmp.Or(c.Usage.check(words, countWordsHere), flags.check()); err != nil {
 		return c.Fail(err, args, std)
 	}
-	if flags.format.Word == "json" {
+	if flags.format.Word == "json" { // -o json prints exactly one object, unlike --json and --output
 		std.object = &object{lines: c.Lines}
 	}
 	std.JSON = flags.output.Word == "json" || std.object != nil

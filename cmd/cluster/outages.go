@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,10 +34,9 @@ func newOutages(addresses []string) *outages {
 func (o *outages) skip(address string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, err := range o.errs {
-		if err == nil && time.Now().Before(o.retryAt[address]) {
-			return o.errs[address]
-		}
+	anyAnswers := slices.Contains(slices.Collect(maps.Values(o.errs)), nil)
+	if anyAnswers && time.Now().Before(o.retryAt[address]) {
+		return o.errs[address]
 	}
 	return nil
 }

@@ -112,7 +112,6 @@ func (f *keyFile) use(fingerprint string) error {
 	return nil
 }
 
-// remove removes a key. It refuses the first one, which encrypts.
 func (f *keyFile) remove(fingerprint string) error {
 	i, err := f.find(fingerprint)
 	if err != nil {

@@ -100,7 +100,7 @@ func (d daemon) configure(args []string, std cli.Stdio) error {
 	if o.ShowVersion {
 		return errVersion
 	}
-	if err := s.read(o.ConfigFile, nil, args); err != nil {
+	if err := s.read(o.ConfigFile, nil, args); err != nil { // no environment; the flags again, to override the file
 		return err
 	}
 	o.Log, _ = newLogger(o, std.Err)

@@ -30,7 +30,7 @@ func (s *Server) queueOptions() queue.Options {
 func (s *Server) openQueues() error {
 	o := s.opts
 	gc := newGCTuner()
-	synced := make(chan struct{}) // closed after the first sync, or when the node stops
+	synced := make(chan struct{}) // closed once the node knows the mesh's channels and policies, or stops
 	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.disk = node.KeepDisk(s.diskSpace, s.log)
 	queues := s.queueOptions()
@@ -61,8 +61,8 @@ func (s *Server) openRegistry() error {
 	s.registry = registry.New(registry.Options{
 		ID: identity.ID, Generation: identity.Generation, DataPath: s.opts.DataPath, Disk: s.volume,
 		TombstoneLifetime: s.opts.TombstoneLifetime, InactiveProducerTimeout: s.opts.InactiveProducerTimeout,
-		Hold: s.hasSeeds(), Log: s.log,
-	}, nil)
+		Hold: s.hasSeeds(), Log: s.log, // Hold: a joining node keeps its own entries back until Advertise
+	}, nil) // Connect supplies the membership later
 	if err := s.registry.Load(); err != nil {
 		return err
 	}

@@ -61,9 +61,9 @@ type half struct {
 	segments        []segment
 	buffered        int
 	ready           time.Time // of the latest segment: nothing overtakes it
-	written         bool      // nothing more will be written
-	closed          error     // what the reader gets, at once
-	broken          error     // what the writer gets
+	writeClosed     bool
+	closed          error // what the reader gets, at once
+	broken          error // what the writer gets
 }
 
 func newHalf(from, to *Host) *half {
@@ -80,7 +80,7 @@ func (h *half) write(b []byte) (sent int, err error) {
 		switch {
 		case h.broken != nil:
 			return sent, h.broken
-		case h.written: // the writing end is closed
+		case h.writeClosed:
 			return sent, net.ErrClosed
 		case h.writeBy.passed():
 			return sent, os.ErrDeadlineExceeded
@@ -149,8 +149,8 @@ func (h *half) take(b []byte) (int, error) {
 
 // finish is the writer's close.
 func (h *half) finish() {
-	if !h.written {
-		h.written = true
+	if !h.writeClosed {
+		h.writeClosed = true
 		h.append(segment{end: io.EOF})
 	}
 }
@@ -174,6 +174,6 @@ func (h *half) reset(crashed *Host) {
 		}
 		return
 	}
-	h.written, h.segments, h.ready = true, nil, time.Time{}
+	h.writeClosed, h.segments, h.ready = true, nil, time.Time{}
 	h.append(segment{end: syscall.ECONNRESET})
 }
