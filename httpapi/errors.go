@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -31,6 +32,9 @@ func (e withReason) Unwrap() error { return e.error }
 func reasonOf(err error) string {
 	if e, ok := errors.AsType[withReason](err); ok {
 		return e.reason.Error()
+	}
+	if files.NoSpace(err) { // the error's own text would reveal a path
+		return "the node's disk is full"
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -166,6 +167,12 @@ func TestErrorsOfMetadata(t *testing.T) {
 		n := newTestNode(t, func(o *NsqdOptions) { o.Metadata = failing{err: test.err} })
 		exchange{"POST", "/topic/delete?topic=t", "", test.status, failure(text), v1JSON}.run(t, n.api)
 	}
+}
+
+func TestInternalErrorSaysThatTheDiskIsFull(t *testing.T) {
+	n := newTestNode(t, func(o *NsqdOptions) { o.Metadata = failing{err: fmt.Errorf("write /data/t: %w", syscall.ENOSPC)} })
+	want := `{"message":"INTERNAL_ERROR","reason":"the node's disk is full"}`
+	exchange{"POST", "/topic/delete?topic=t", "", 500, want, v1JSON}.run(t, n.api)
 }
 
 func TestLimitErrorNamesTheLimit(t *testing.T) {

@@ -32,7 +32,7 @@ var allowedImports = map[string][]string{
 	"admin":           {"httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
 	"admin/pages":     {"node/access", "admin", "admin/chart", "httpapi/api"},
-	"httpapi":         {"admin", "httpapi/openapi", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup"},
+	"httpapi":         {"admin", "httpapi/openapi", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup", "node/files"},
 	"httpapi/api":     {},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
 	"node":            {"gossip", "httpapi/api", "node/access", "node/backup", "node/diskuse", "node/files", "node/internal/admission", "node/internal/clocks", "node/internal/diskspace", "node/internal/drain", "node/internal/durable", "node/internal/homes", "node/internal/inspect", "node/internal/intents", "node/internal/lastbackup", "node/internal/move", "node/internal/peers", "node/internal/policies", "node/internal/search", "node/internal/transfer", "node/internal/users", "node/internal/witnesses", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/relay", "node/replicas", "raftstore", "raftstore/wal"},
