@@ -34,11 +34,12 @@ func (s *Store) eligible(peers []peer) []string {
 			servers = append(servers, p.Server)
 		}
 	}
+	slices.Sort(servers)
+	servers = slices.Compact(servers) // nodes with a copied directory announce the same server
 	if len(servers) < s.o.Expect {
 		return nil
 	}
-	slices.Sort(servers)
-	return slices.Compact(servers)[:s.o.Expect]
+	return servers[:s.o.Expect]
 }
 
 // maybeFormGroup forms the catalog group once the candidates are stable, if this node has the lowest server id.
