@@ -60,22 +60,25 @@ func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
 	beat := time.NewTicker(beatEvery)
 	defer beat.Stop()
 	w := bufio.NewWriter(conn)
-	writeFrame(w, frameBeat, s.replica.position().At, nil) // the index that the follower must reach
+	send := func(kind byte, index uint64, block []byte) {
+		_ = conn.SetWriteDeadline(time.Now().Add(beatMissed)) // as long as the follower waits for a frame
+		writeFrame(w, kind, index, block)
+	}
+	send(frameBeat, s.replica.position().At, nil) // the index that the follower must reach
 	for {
 		entries, advanced, err := s.replica.since(at)
 		if errors.Is(err, errNeedSnapshot) {
 			var b []byte
 			at, b, err = s.replica.bytes()
-			writeFrame(w, frameSnapshot, at.At, b)
+			send(frameSnapshot, at.At, b)
 		}
 		if err != nil {
 			return err
 		}
 		for _, e := range entries {
-			writeFrame(w, frameEntry, e.index, e.data)
+			send(frameEntry, e.index, e.data)
 			at.At = e.index
 		}
-		_ = conn.SetWriteDeadline(time.Now().Add(beatMissed + time.Duration(w.Buffered())*time.Microsecond))
 		if err := w.Flush(); err != nil {
 			return err
 		}
@@ -87,7 +90,7 @@ func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
 			return nil
 		case <-advanced:
 		case <-beat.C:
-			writeFrame(w, frameBeat, at.At, nil)
+			send(frameBeat, at.At, nil)
 		}
 	}
 }
