@@ -18,11 +18,14 @@ import (
 // If inFlight is set, it also moves the messages that consumers have not answered.
 func (d *Drainer) transferAll(ctx context.Context, inFlight bool) error {
 	var failed error
+	fail := func(err error) {
+		if failed == nil || errors.Is(failed, transfer.ErrNoTarget) { // the caller may ignore that, so it must hide no other
+			failed = err
+		}
+	}
 	for _, t := range d.topics() {
 		if err := d.moveLogs(ctx, t); err != nil {
-			if failed == nil || errors.Is(failed, transfer.ErrNoTarget) { // the caller may ignore ErrNoTarget
-				failed = fmt.Errorf("move topic %s: %w", t.Name(), err)
-			}
+			fail(fmt.Errorf("move topic %s: %w", t.Name(), err))
 			if d.movesLogs(t) { // they must not go channel by channel instead
 				continue
 			}
@@ -34,7 +37,7 @@ func (d *Drainer) transferAll(ctx context.Context, inFlight bool) error {
 			}
 		}
 		if err != nil && !errors.Is(err, queue.ErrExiting) { // a queue that was deleted meanwhile is no failure
-			failed = fmt.Errorf("transfer topic %s: %w", t.Name(), err)
+			fail(fmt.Errorf("transfer topic %s: %w", t.Name(), err))
 		}
 	}
 	return failed
