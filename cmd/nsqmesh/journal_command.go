@@ -315,8 +315,7 @@ func (t *journalTool) discardPlan(which []string) (plan api.Plan) {
 			return nil
 		}
 		for _, c := range j.Contents() {
-			topic, _, _ := strings.Cut(c.String(), ":")
-			plan.AddDrop(api.Drop{Topic: topic, Messages: c.Messages})
+			plan.AddDrop(api.Drop{Topic: c.Topic, Messages: c.Messages})
 		}
 		if name.id != "" {
 			plan.Ends = append(plan.Ends, "journal "+name.id+" has one replica less; its messages stay only where other nodes have them")
