@@ -241,6 +241,7 @@ func (g *group) get(ctx context.Context, l *lookup, path, accept string, query u
 		return resp, nil
 	case http.StatusNotFound:
 		if text, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)); path == "lookup" && bytes.Contains(text, []byte("TOPIC_NOT_FOUND")) {
+			resp.Body.Close()
 			resp.Body = io.NopCloser(strings.NewReader("{}"))
 			return resp, nil
 		}
