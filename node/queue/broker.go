@@ -87,7 +87,6 @@ func (b *Broker) Load() (err error) {
 	if errors.Is(err, files.ErrBadSector) {
 		b.options.Log.Error("failed to read nsqd.dat; pauses and empty queues that no other node knows are lost", "err", err)
 		topics, err = b.metadata.fromDiskQueues()
-		defer b.metadata.changed()
 	}
 	if err != nil {
 		return fmt.Errorf("failed to load metadata - %w", err)

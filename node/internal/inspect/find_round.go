@@ -160,9 +160,6 @@ func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search
 		}
 		all = append(all, r.Value.Answer)
 	}
-	for range covered.Missing {
-		all = append(all, search.Nothing())
-	}
 	a.noteMissing(q.Query.Scopes, covered)
 	return all
 }
