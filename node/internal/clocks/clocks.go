@@ -170,6 +170,7 @@ func (w *Watch) Compare(ctx context.Context) {
 		w.answered.Store(true)
 		w.clock.Confirm()
 	}
-	awaitsFirstAnswer := !w.answered.Load() && time.Since(w.began) < trustAfter && len(w.peers.Members()) > 1
+	mayAnswer := func(m peers.Member) bool { return !m.Self && (m.Alive || !m.Sidecar) } // a sidecar need not return
+	awaitsFirstAnswer := !w.answered.Load() && time.Since(w.began) < trustAfter && len(w.peers.Members().Where(mayAnswer)) > 0
 	w.clock.SetUnchecked(awaitsFirstAnswer) // nothing expires meanwhile
 }
