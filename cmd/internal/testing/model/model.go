@@ -212,9 +212,11 @@ func (m *Model) Disk(node int, faulty, short bool) {
 	}
 }
 
+func ailment(what string, node int) string { return fmt.Sprint(what, " of node ", node) }
+
 // ail records a fault during which a node may forward publishes to other nodes.
 func (m *Model) ail(node int, what string, begins bool) {
-	name := fmt.Sprint(what, " of node ", node)
+	name := ailment(what, node)
 	if m.faults[name] == begins {
 		return
 	}

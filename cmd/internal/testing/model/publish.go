@@ -248,7 +248,7 @@ func (m *Model) weaken(msg *message) {
 	if len(m.short) > 0 {
 		msg.retained = 0
 	}
-	held := slices.Contains(t.paused.possible(m), true)
+	held := slices.Contains(t.paused.possible(m), true) || m.mayMeetStop(msg)
 	placed := false
 	for name, c := range t.channels {
 		if m.deleting(&c.name) {
@@ -280,6 +280,17 @@ func (m *Model) weaken(msg *message) {
 		msg.loose = true
 		msg.remove("", byDelete)
 	}
+}
+
+// mayMeetStop reports whether a stopping node may store a message. Such a node pauses its topics, and still takes
+// durable publishes until it has handed its journals over.
+func (m *Model) mayMeetStop(msg *message) bool {
+	for node := range m.up {
+		if msg.durable && msg.mayBeOn(node) && m.faults[ailment("stop", node)] {
+			return true
+		}
+	}
+	return false
 }
 
 // mustAccept reports whether a publish has to succeed now, unless the queue is full. This is the promise of progress.
