@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"slices"
@@ -41,51 +40,6 @@ const (
 	historyTimeout = 10 * time.Second // for nodes to find the place on their disks, and for takeovers
 	lastRound      = time.Second      // of that time, in which no further round begins
 )
-
-// question is a request to other nodes: to move a channel, or to read a page. replay_wire.go has its format.
-type question struct {
-	Topic   string
-	Replay  *Replay
-	Reading *Reading
-	Without []string      // journals to skip, because they were already answered for
-	Waited  time.Duration // since the first attempt
-}
-
-type answer struct {
-	Journals []string     // that this answer covers
-	Copies   []peers.Copy // with messages of the topic
-
-	Moved   journal.Moved
-	Created bool
-	Pages   []durable.Page
-
-	Unknown, NotRetained bool
-	Error                string
-}
-
-func (a *answer) err() error {
-	switch {
-	case a.Unknown:
-		return queue.ErrTopicNotFound
-	case a.NotRetained:
-		return ErrNotRetained
-	case a.Error != "":
-		return errors.New(a.Error)
-	}
-	return nil
-}
-
-// newHistoryCall defines the RPC by which nodes ask each other to replay a channel or to read retained messages.
-func newHistoryCall(maxMsgSize int64) peers.Call[question, answer] {
-	return peers.Call[question, answer]{
-		Name: HistoryPurpose, OnStream: true, Terms: peers.Terms{Timeout: historyTimeout},
-		Question: peers.Format[question]{Write: func(w io.Writer, q question) error { return q.write(w) }, Read: readQuestion},
-		Answer: peers.Format[answer]{
-			Write: func(w io.Writer, a answer) error { return a.write(w) },
-			Read:  func(r io.Reader) (answer, error) { return readAnswer(r, maxHistoryAnswer+maxMsgSize) },
-		},
-	}
-}
 
 // answerHistory serves a node's request to replay a channel or to read a topic's retained messages, from the journals
 // that this node leads. Errors travel inside the answer.
@@ -150,7 +104,7 @@ func (in *Inspector) askHolders(ctx context.Context, q question, alone bool, tak
 			take(a.From, a.Value)
 			c.Add(a.From, a.Value.Journals, a.Value.Copies)
 			someRetainNothing = someRetainNothing || a.Value.NotRetained
-			someSucceeded = someSucceeded || a.Value.err() == nil
+			someSucceeded = someSucceeded || a.Value.Error == ""
 		}
 		return !alone && !hasNoHistory()
 	})
@@ -277,14 +231,14 @@ type Page struct {
 // History reads a page of a topic's retained messages from all nodes, or from this one alone.
 func (in *Inspector) History(ctx context.Context, topic string, r Reading, alone bool) (Page, error) {
 	pages, nodes := map[string]durable.Page{}, map[string]string{} // by journal: its page, and who sent it
-	answered := map[string]error{}                                 // by node that retains the topic
+	answered := map[string]string{}                                // the error, or "", of each node that retains the topic
 	whyNone := queue.ErrTopicNotFound
 	missing := in.askHolders(ctx, question{Topic: topic, Reading: &r}, alone, func(h peers.Member, a answer) {
-		switch failed := a.err(); {
-		case errors.Is(failed, ErrNotRetained):
-			whyNone = failed
-		case !errors.Is(failed, queue.ErrTopicNotFound):
-			answered[h.Name] = failed
+		switch {
+		case a.NotRetained:
+			whyNone = ErrNotRetained
+		case !a.Unknown:
+			answered[h.Name] = a.Error
 		}
 		for _, p := range a.Pages {
 			// A stale leader may answer for the same journal, so keep the page that reaches further.
@@ -295,8 +249,8 @@ func (in *Inspector) History(ctx context.Context, topic string, r Reading, alone
 		}
 	})
 	for name, failed := range answered {
-		if failed != nil {
-			missing[name] = failed
+		if failed != "" {
+			missing[name] = errors.New(failed)
 		}
 	}
 	if len(answered)+len(missing) == 0 {

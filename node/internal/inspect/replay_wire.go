@@ -9,61 +9,45 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// A history stream carries one wireQuestion and then one wireAnswer, by gob. Gob matches fields by their Go names and drops unknown ones
-// without an error. So these types may get new fields, but none may change its name or kind (TestHistoryQuestionsKeepTheirFormat).
-type (
-	wireQuestion struct {
-		Topic   string
-		Replay  *wireReplay
-		Reading *wireReading
-		Without []string
-		Waited  time.Duration
-	}
-	wireReplay struct {
-		Topic, Channel, From string
-		Preview, New         bool
-	}
-	wireReading struct {
-		From, Until wirePoint
-		Places      map[string]uint64
-		Most        int
-	}
-	wirePoint struct {
-		End  bool
-		Time int64
-		ID   uint64
-	}
+// A history stream carries one question and then one answer, by gob. Gob matches fields by their Go names, and drops
+// unknown ones without an error. So no field of these types, or of those in them, may change its name or kind.
+// TestHistoryQuestionsKeepTheirFormat notices if one does.
 
-	wireAnswer struct {
-		Journals                      []string
-		Copies                        []wireCopy
-		Moved                         wireMoved
-		Pages                         []wirePage
-		Created, Unknown, NotRetained bool
-		Error                         string
+// question is a request to other nodes: to move a channel, or to read a page.
+type question struct {
+	Topic   string
+	Replay  *Replay
+	Reading *Reading
+	Without []string      // journals to skip, because they were already answered for
+	Waited  time.Duration // since the first attempt
+}
+
+type answer struct {
+	Journals []string     // that this answer covers
+	Copies   []peers.Copy // with messages of the topic
+
+	Moved   journal.Moved
+	Created bool
+	Pages   []durable.Page
+
+	Error       string
+	Unknown     bool // Error is that the node lacks the topic
+	NotRetained bool // Error is ErrNotRetained
+}
+
+// newHistoryCall defines the RPC by which nodes ask each other to replay a channel or to read retained messages.
+func newHistoryCall(maxMsgSize int64) peers.Call[question, answer] {
+	return peers.Call[question, answer]{
+		Name: HistoryPurpose, OnStream: true, Terms: peers.Terms{Timeout: historyTimeout},
+		Question: peers.Format[question]{Write: func(w io.Writer, q question) error { return q.write(w) }, Read: readQuestion},
+		Answer: peers.Format[answer]{
+			Write: func(w io.Writer, a answer) error { return a.write(w) },
+			Read:  func(r io.Reader) (answer, error) { return readAnswer(r, maxHistoryAnswer+maxMsgSize) },
+		},
 	}
-	wireCopy struct {
-		Journal, Owner string
-		Led            bool
-	}
-	wireMoved struct{ Again, Skipped int64 }
-	wirePage  struct {
-		Journal  string
-		Messages []wireMessage
-		Numbers  []uint64
-		Next     uint64
-		More     bool
-	}
-	wireMessage struct {
-		ID             uint64
-		Timestamp, Due int64
-		Body           string
-		Attempts       uint16
-	}
-)
+}
 
 const (
 	maxHistoryQuestion = 1 << 20 // names and places of some thousand journals
@@ -72,69 +56,23 @@ const (
 
 var errMalformedPage = errors.New("malformed page of history")
 
-func (q question) write(to io.Writer) error {
-	w := wireQuestion{Topic: q.Topic, Without: q.Without, Waited: q.Waited, Replay: (*wireReplay)(q.Replay)}
-	if r := q.Reading; r != nil {
-		point := func(p journal.Point) wirePoint { return wirePoint{End: p.End, Time: p.Time, ID: uint64(p.ID)} }
-		w.Reading = &wireReading{From: point(r.From), Until: point(r.Until), Places: r.Places, Most: r.Most}
-	}
-	return gob.NewEncoder(to).Encode(w)
+func (q question) write(to io.Writer) error { return gob.NewEncoder(to).Encode(q) }
+func (a answer) write(to io.Writer) error   { return gob.NewEncoder(to).Encode(a) }
+
+func readQuestion(from io.Reader) (q question, err error) {
+	err = gob.NewDecoder(io.LimitReader(from, maxHistoryQuestion)).Decode(&q)
+	return q, err
 }
 
-// readQuestion decodes another node's request to replay a channel or to read retained messages.
-func readQuestion(from io.Reader) (question, error) {
-	var w wireQuestion
-	if err := gob.NewDecoder(io.LimitReader(from, maxHistoryQuestion)).Decode(&w); err != nil {
-		return question{}, err
-	}
-	q := question{Topic: w.Topic, Without: w.Without, Waited: w.Waited, Replay: (*Replay)(w.Replay)}
-	if r := w.Reading; r != nil {
-		point := func(p wirePoint) journal.Point { return journal.Point{End: p.End, Time: p.Time, ID: message.ID(p.ID)} }
-		q.Reading = &Reading{From: point(r.From), Until: point(r.Until), Places: r.Places, Most: r.Most}
-	}
-	return q, nil
-}
-
-func (a *answer) write(to io.Writer) error {
-	w := wireAnswer{
-		Journals: a.Journals, Moved: wireMoved{Again: a.Moved.Again, Skipped: a.Moved.Skipped},
-		Created: a.Created, Unknown: a.Unknown, NotRetained: a.NotRetained, Error: a.Error,
-	}
-	for _, c := range a.Copies {
-		w.Copies = append(w.Copies, wireCopy(c))
-	}
-	for _, p := range a.Pages {
-		messages := make([]wireMessage, len(p.Messages))
-		for i, m := range p.Messages {
-			messages[i] = wireMessage{ID: uint64(m.ID), Timestamp: m.Timestamp, Due: m.Due, Body: m.Body, Attempts: m.Attempts}
-		}
-		w.Pages = append(w.Pages, wirePage{Journal: p.Journal, Messages: messages, Numbers: p.Numbers, Next: p.Next, More: p.More})
-	}
-	return gob.NewEncoder(to).Encode(w)
-}
-
-// readAnswer decodes a node's answer to a replay or to a read of retained messages. It reads at most limit bytes.
-func readAnswer(from io.Reader, limit int64) (answer, error) {
-	var w wireAnswer
-	if err := gob.NewDecoder(io.LimitReader(from, limit)).Decode(&w); err != nil {
+// readAnswer decodes an answer of at most limit bytes, and checks that each message has its number.
+func readAnswer(from io.Reader, limit int64) (a answer, err error) {
+	if err := gob.NewDecoder(io.LimitReader(from, limit)).Decode(&a); err != nil {
 		return answer{}, err
 	}
-	a := answer{
-		Journals: w.Journals, Moved: journal.Moved{Again: w.Moved.Again, Skipped: w.Moved.Skipped},
-		Created: w.Created, Unknown: w.Unknown, NotRetained: w.NotRetained, Error: w.Error,
-	}
-	for _, c := range w.Copies {
-		a.Copies = append(a.Copies, peers.Copy(c))
-	}
-	for _, p := range w.Pages {
+	for _, p := range a.Pages {
 		if len(p.Numbers) != len(p.Messages) {
 			return answer{}, errMalformedPage
 		}
-		messages := make([]message.Message, len(p.Messages))
-		for i, m := range p.Messages {
-			messages[i] = message.Message{ID: message.ID(m.ID), Timestamp: m.Timestamp, Due: m.Due, Body: m.Body, Attempts: m.Attempts}
-		}
-		a.Pages = append(a.Pages, durable.Page{Journal: p.Journal, Messages: messages, Numbers: p.Numbers, Next: p.Next, More: p.More})
 	}
 	return a, nil
 }
