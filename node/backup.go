@@ -55,34 +55,50 @@ var ErrNotStored = errors.New("not stored")
 // Restore stores messages of a backup as it would those of a node that drains: for all channels of a topic that exists here, for one
 // channel, or as history. They keep their ids, times and attempts.
 func (n *Node) Restore(batch backup.Batch, channel string, history bool) error {
-	return n.restoreWith(batch, func(_ *queue.Topic, b transfer.Batch) transfer.Result {
-		b.Channel, b.History = channel, history
-		return n.receiveMoved(b)
-	})
+	_, b, err := n.prepareRestore(batch)
+	if err != nil {
+		return notStored(err)
+	}
+	b.Channel, b.History = channel, history
+	return restoreError(n.receiveMoved(b))
 }
 
 // RestoreLog appends messages of a backup to a durable topic, each once, with its state in every channel.
 func (n *Node) RestoreLog(batch backup.Batch) error {
-	return n.restoreWith(batch, func(t *queue.Topic, b transfer.Batch) transfer.Result {
-		if err := cmp.Or(n.checkBatch(b), n.checkSafety(b)); err != nil {
-			return transfer.Decline(err)
-		}
-		allowIdleDeletes := n.broker.KeepIdle() // Load is no publish, so the topic may look idle meanwhile
-		defer allowIdleDeletes()
-		err := durable.Of(t).Load(b.Messages, batch.Records)
-		if errors.Is(err, journal.ErrWaiting) {
-			return transfer.Decline(err)
-		}
-		return transfer.ResultOf(err)
-	})
+	t, b, err := n.prepareRestore(batch)
+	if err != nil {
+		return notStored(err)
+	}
+	if err := cmp.Or(n.checkBatch(b), n.checkSafety(b)); err != nil {
+		return notStored(err)
+	}
+	allowIdleDeletes := n.broker.KeepIdle() // Load is no publish, so the topic may look idle meanwhile
+	defer allowIdleDeletes()
+	err = durable.Of(t).Load(b.Messages, batch.Records)
+	if errors.Is(err, journal.ErrWaiting) {
+		return notStored(err)
+	}
+	return restoreError(transfer.ResultOf(err))
 }
 
-// storeRestored stores the messages of a backup in a topic that is ready for them.
-type storeRestored func(*queue.Topic, transfer.Batch) transfer.Result
-
-// restoreWith converts a backup's batch to messages and the origins of its dead letters, and restores them with store.
-func (n *Node) restoreWith(batch backup.Batch, store storeRestored) error {
+// prepareRestore returns the topic and the messages of a backup's batch, if this node can take them now. It records
+// which channels the dead letters among them came from, so that they can be sent back.
+func (n *Node) prepareRestore(batch backup.Batch) (*queue.Topic, transfer.Batch, error) {
 	b := transfer.Batch{Topic: batch.Topic, Safety: n.Policies().For(batch.Topic).Safety()}
+	t := n.broker.FindTopic(b.Topic)
+	if t == nil {
+		return nil, b, queue.ErrTopicNotFound
+	}
+	if err := n.homes.Await(t); err != nil {
+		return nil, b, err
+	}
+	switch {
+	case t.Away(): // even retained messages must go to the home, because dedupe reads its ids from them
+		return nil, b, queue.ErrAway
+	case !durable.Of(t).Accepts():
+		n.Replication.requestJournal(queue.ErrNotLeader)
+		return nil, b, errors.New("this node leads no journal for the topic yet")
+	}
 	var letters []queue.Letter
 	for _, r := range batch.Records {
 		b.Messages = append(b.Messages, message.Message{ID: r.ID, Timestamp: r.Timestamp, Attempts: r.Attempts, Due: r.Due, Body: r.Body})
@@ -94,31 +110,17 @@ func (n *Node) restoreWith(batch backup.Batch, store storeRestored) error {
 			})
 		}
 	}
-	r := n.restore(b, letters, store)
-	if r.Fate == transfer.Refused || r.Fate == transfer.TryAnother {
-		return fmt.Errorf("%w: %w", ErrNotStored, r.Err)
-	}
-	return r.Err
-}
-
-// restore calls store for messages of a backup, if this node can take their topic now. It first records which channels
-// the dead letters among them came from, so that they can be sent back.
-func (n *Node) restore(b transfer.Batch, letters []queue.Letter, store storeRestored) transfer.Result {
-	t := n.broker.FindTopic(b.Topic)
-	if t == nil {
-		return transfer.Decline(queue.ErrTopicNotFound)
-	}
-	if err := n.homes.Await(t); err != nil {
-		return transfer.Decline(err)
-	}
-	switch {
-	case t.Away(): // even retained messages must go to the home, because dedupe reads its ids from them
-		return transfer.Decline(queue.ErrAway)
-	case !durable.Of(t).Accepts():
-		n.Replication.requestJournal(queue.ErrNotLeader)
-		return transfer.Decline(errors.New("this node leads no journal for the topic yet"))
-	}
 	n.broker.LearnLetters(letters)
 	n.sender.Origins.Share(b.Topic, letters)
-	return store(t, b)
+	return t, b, nil
+}
+
+func notStored(err error) error { return fmt.Errorf("%w: %w", ErrNotStored, err) }
+
+// restoreError returns the error of a result, as an ErrNotStored if nothing was written.
+func restoreError(r transfer.Result) error {
+	if r.Fate == transfer.Refused || r.Fate == transfer.TryAnother {
+		return notStored(r.Err)
+	}
+	return r.Err
 }

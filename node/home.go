@@ -5,23 +5,10 @@ import (
 	"errors"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/internal/homes"
-	"github.com/nsqmesh/nsqmesh/node/internal/move"
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
-
-// newHomes joins package homes to a node's policies and replicas.
-func newHomes(o *Options, p *peers.Peers, rules *policies.Store, mover *move.Mover, changed func()) *homes.Homes {
-	return homes.New(homes.Options{
-		Broker: o.Queues.Broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: p, Policies: rules.Rules, Changed: changed, Log: o.Log,
-		Disk: o.Disk, OwnJournal: o.ownJournal, Mover: mover, MayHaveCopy: o.mayHaveCopy, Sidecar: o.Sidecar,
-		Owns: o.owns,
-	})
-}
 
 // mayHaveCopy reports whether a node may have a replica of a journal, judged by what it announces.
 func (o *Options) mayHaveCopy(node, journal string) bool {

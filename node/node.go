@@ -103,21 +103,21 @@ type Node struct {
 
 	IdleChannels *IdleChannels
 
-	o         Options
-	broker    *queue.Broker
-	registry  *registry.Registry
-	peers     *peers.Peers
-	clocks    *clocks.Watch
-	intents   *intents.Intents
-	changes   *queue.Watch
-	policies  *policies.Store
-	homes     *homes.Homes
-	mover     *move.Mover
-	changer   *policies.Changer
-	history   *policies.HistorySize
-	relaying  *relaying // nil if the node does not relay
-	sender    *transfer.Sender
-	inspector *inspect.Inspector
+	o           Options
+	broker      *queue.Broker
+	registry    *registry.Registry
+	peers       *peers.Peers
+	clocks      *clocks.Watch
+	intents     *intents.Intents
+	changes     *queue.Watch
+	policies    *policies.Store
+	homes       *homes.Homes
+	mover       *move.Mover
+	changer     *policies.Changer
+	historySize *policies.HistorySize
+	relaying    *relaying // nil if the node does not relay
+	sender      *transfer.Sender
+	inspector   *inspect.Inspector
 }
 
 // New builds the parts of a node and wires them together. o.Queues must be loaded, and o.Registry must have its id.
@@ -146,10 +146,14 @@ func New(o Options) *Node {
 		Broker: n.broker, Journals: o.Queues.Journals, Peers: n.peers, Sidecar: o.Sidecar, Space: o.Disk.Space, Log: o.Log,
 		MayHaveCopy: n.o.mayHaveCopy, Targets: n.sender.Targets, Admit: n.admitLog, PassOrigins: n.sender.Origins.Pass,
 	})
-	n.homes = newHomes(&n.o, n.peers, n.policies, n.mover, func() { n.intents.Missing.Wake() })
+	n.homes = homes.New(homes.Options{
+		Broker: n.broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: n.peers, Policies: n.Policies,
+		Disk: o.Disk, Mover: n.mover, OwnJournal: n.o.ownJournal, Owns: n.o.owns, MayHaveCopy: n.o.mayHaveCopy,
+		Sidecar: o.Sidecar, Changed: func() { n.intents.Missing.Wake() }, Log: o.Log,
+	})
 	n.Replication = newReplication(&n.o, n.peers, n.policies, n.homes.InUse, n.Appeared)
-	n.history = policies.NewHistorySize(n.policies, n.peers, n.Replication.replicas)
-	n.changer = policies.NewChanger(n.policies, n.peers, n.homes, n.history)
+	n.historySize = policies.NewHistorySize(n.policies, n.peers, n.Replication.replicas)
+	n.changer = policies.NewChanger(n.policies, n.peers, n.homes, n.historySize)
 	if o.Mesh != nil && o.Relay != nil {
 		n.relaying = n.newRelaying()
 	}
@@ -176,7 +180,7 @@ func New(o Options) *Node {
 		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.replicasOf, Created: n.intents.Local.Register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
 	o.Disk.Watch(diskspace.Users{Measure: n.measureUse, Rules: n.Policies, Refused: n.Replication.Look})
-	o.Queues.mesh.node.Store(n)
+	o.Queues.hooks.node.Store(n)
 	return n
 }
 
@@ -207,7 +211,7 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 	workers.Go(func() { n.inspector.AnnounceReplicated(ctx, n.PolicyChanges()) })
 	workers.Go(func() { n.mover.Run(ctx) })
-	workers.Go(func() { n.history.Run(ctx) })
+	workers.Go(func() { n.historySize.Run(ctx) })
 	workers.Go(func() { n.policies.ExpireMessages(ctx) })
 	workers.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
 	workers.Go(func() { n.homes.Spread(ctx, n.PolicyChanges()) })

@@ -19,7 +19,7 @@ type Queues struct {
 	*queue.Broker
 	Journals *durable.Journals
 
-	mesh   queueHooks
+	hooks  queueHooks
 	dir    string          // the data directory
 	volume files.System    // that has it
 	synced <-chan struct{} // see queue.Options
@@ -40,10 +40,10 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 		o.Clock = new(message.Clock)
 	}
 	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced}
-	o.Policy, o.Channels, o.Republish = q.mesh.policy, q.mesh.channels, q.mesh.republish
-	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.mesh.channelPolicy, q.mesh.share, q.mesh.paused, q.mesh.creating
-	o.Claims, o.Relayed = q.mesh.claims, q.mesh.relayed
-	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.mesh, Room: room})
+	o.Policy, o.Channels, o.Republish = q.hooks.policy, q.hooks.channels, q.hooks.republish
+	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.share, q.hooks.paused, q.hooks.creating
+	o.Claims, o.Relayed = q.hooks.claims, q.hooks.relayed
+	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.hooks, Room: room})
 	return q
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
@@ -67,13 +68,8 @@ func (rn *Replication) Run(ctx context.Context) error {
 	defer cancel()
 	changed := rn.policies.Changes() // first, or the replicas could miss a change
 	go func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-changed:
-				rn.Look()
-			}
+		for sleep.Until(ctx, changed) {
+			rn.Look()
 		}
 	}()
 	return rn.replicas.Run(ctx)
