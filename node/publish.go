@@ -167,7 +167,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 		n.homes.Need(b.Topic, b.Safety) // the sender may have a newer config file, so ask the home to become that safe
 		return transfer.Decline(safetyErr)
 	}
-	if safetyErr != nil && !isReplicated(b.Safety) {
+	if safetyErr != nil && !b.Safety.Replicated() {
 		return transfer.Decline(safetyErr)
 	}
 	t, err := n.Topic(b.Topic)
@@ -247,7 +247,7 @@ func (n *Node) checkBatch(b transfer.Batch) error {
 	}
 	// A node without replicas declines. Otherwise a publish that is forwarded during an election would make every node
 	// that it reaches create a journal. A topic with a home is exempt, because any node may be its home.
-	if isReplicated(b.Safety) && n.Replication.standsBy() && !n.Policies().For(b.Topic).Homed() {
+	if b.Safety.Replicated() && n.Replication.standsBy() && !n.Policies().For(b.Topic).Homed() {
 		return queue.ErrNotLeader
 	}
 	if n.wasJustDeleted(b.Topic) {

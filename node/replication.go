@@ -13,7 +13,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
@@ -118,9 +117,6 @@ func (rn *Replication) names() map[string]string {
 	return all
 }
 
-// isReplicated reports whether s asks for replicas, which rank above fsync on one node.
-func isReplicated(s policy.Safety) bool { return s > policy.Safety(policy.Synced) }
-
 // inUse reports whether this node needs a replicated journal of its own: a publish has found none, or the node has a
 // replicated topic. A topic does not count if a replica of another node's journal may have created it here.
 func (rn *Replication) inUse() bool {
@@ -128,7 +124,7 @@ func (rn *Replication) inUse() bool {
 		rn.hadReplica.Store(true)
 	}
 	return rn.journalRequested.Load() || slices.ContainsFunc(rn.o.Queues.Topics(), func(t *queue.Topic) bool {
-		if !isReplicated(t.Safety()) {
+		if !t.Safety().Replicated() {
 			return false
 		}
 		mayComeFromReplica := rn.hadReplica.Load() && t.IsReplicated() // it has no messages outside replicated journals

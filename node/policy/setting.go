@@ -83,9 +83,12 @@ func (l Limits) Safety() Safety {
 	return Safety(l.Durability)
 }
 
+// Replicated reports whether s is a number of replicas, and not a durability on one disk.
+func (s Safety) Replicated() bool { return s > Safety(Synced) }
+
 // String returns the setting that asks for s.
 func (s Safety) String() string {
-	if s > Safety(Synced) {
+	if s.Replicated() {
 		return fmt.Sprintf("%s=%d", replicas, int(s))
 	}
 	return durability + "=" + Durability(s).String()

@@ -17,7 +17,7 @@ type Times struct{ memory, disk, fsync, replicated timing.Histogram }
 // are only sampled, because timing one costs about as much as the publish.
 func (t *Times) For(s policy.Safety) *timing.Histogram {
 	switch {
-	case s > policy.Safety(policy.Synced):
+	case s.Replicated():
 		return &t.replicated
 	case s == policy.Safety(policy.Synced):
 		return &t.fsync

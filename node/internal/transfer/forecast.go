@@ -103,7 +103,7 @@ func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[
 // awaitsFirstJournal reports whether the mesh has no replicated journal yet, but enough nodes for one. A publish would
 // then create it and succeed, so no refusal must be predicted.
 func (s *Sender) awaitsFirstJournal(w Way) bool {
-	if !isReplicated(w.Safety) || !w.Home.IsZero() {
+	if !w.Safety.Replicated() || !w.Home.IsZero() {
 		return false
 	}
 	all := s.o.Peers.Members()

@@ -76,7 +76,7 @@ func (s *Sender) forwardOnce(sh *shipment) Result {
 // others is the combined result of the nodes that were asked.
 func (s *Sender) giveUp(topic string, reason error, others Result) error {
 	leaderless, maybeStored := errors.Is(reason, queue.ErrNoQuorum), others.Fate == Unknown
-	if safety := s.safetyOf(topic); isReplicated(safety) && leaderless {
+	if safety := s.safetyOf(topic); safety.Replicated() && leaderless {
 		if err := s.o.Peers.Members().CheckReplicas(int(safety)); err != nil {
 			return fmt.Errorf("%w: %w", reason, err)
 		}
@@ -123,9 +123,6 @@ func (s *Sender) safetyOf(topic string) policy.Safety {
 	return s.o.Policies().For(topic).Safety()
 }
 
-// isReplicated reports whether s asks for replicas, which rank above fsync on one node.
-func isReplicated(s policy.Safety) bool { return s > policy.Safety(policy.Synced) }
-
 // Targets returns the nodes that may take the messages of a topic.
 func (s *Sender) Targets(topic string) peers.Members {
 	return s.targets(Batch{Topic: topic, Safety: s.safetyOf(topic)})
@@ -134,7 +131,7 @@ func (s *Sender) Targets(topic string) peers.Members {
 // targets returns the nodes that may take a batch. A sidecar keeps no messages for others, but one that still has
 // replicas may lead the journal of a replicated topic.
 func (s *Sender) targets(b Batch) peers.Members {
-	return s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || isReplicated(b.Safety) && !m.NoReplicas })
+	return s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || b.Safety.Replicated() && !m.NoReplicas })
 }
 
 // available returns the nodes that are up and not draining. Those that have the topic come

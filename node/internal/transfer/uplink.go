@@ -42,7 +42,7 @@ func (u *uplinks) get(topic string, choose func() peers.Members) *uplink {
 }
 
 // usesUplink reports whether a batch must go to a lasting node, because it needs replicas and this node is a sidecar.
-func (s *Sender) usesUplink(b Batch) bool { return s.o.Sidecar && isReplicated(b.Safety) }
+func (s *Sender) usesUplink(b Batch) bool { return s.o.Sidecar && b.Safety.Replicated() }
 
 // sendByUplink forwards a sidecar's shipment to the lasting nodes. If the first of them does not store it, that node is
 // asked to create a journal. The others are tried only if they have replicas, because an offer creates the topic there.
