@@ -44,7 +44,7 @@ func choose(backup *Summary, wanted map[string]string) (*choice, error) {
 		}
 	}
 	slices.SortFunc(c.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
-	c.exclude(0) // only adds up the totals
+	c.addUp()
 	return c, nil
 }
 
@@ -61,12 +61,6 @@ func (c *choice) renameOrigins(records []Record) {
 			r.Letter.Topic, r.Letter.Died = name, r.Timestamp
 		}
 	}
-}
-
-// exclude removes the first n topics from the restore, and recomputes the totals of messages and bytes.
-func (c *choice) exclude(n int) {
-	c.Topics, c.Messages, c.Bytes = c.Topics[n:], 0, 0
-	c.dropDeleted() // keeps and adds up only the Contents of c.Topics
 }
 
 func (c *choice) names() (all []string) {

@@ -53,13 +53,13 @@ type router struct {
 	nodes  int
 	exists map[string]bool // the channels
 
-	logs     bool            // records still go to the shared log of a durable topic
+	usesLog  bool            // records still go to the shared log of a durable topic
 	outlived map[string]bool // channels with a message in the log that has outlived the retention
 }
 
 func newRouter(t Topic, limits policy.Limits, nodes int) *router {
 	p := &router{topic: t, limits: limits, nodes: nodes, exists: map[string]bool{}, outlived: map[string]bool{}}
-	p.logs = limits.Durable()
+	p.usesLog = limits.Durable()
 	for _, c := range t.Channels {
 		p.exists[c.Name] = true
 	}
@@ -92,11 +92,11 @@ func (p *router) add(parts map[destination][]Record, node int, r Record) {
 	retained := r.Retained && p.limits.Retains()
 	topicHoldsBack := p.topic.Paused || len(p.topic.Channels) == 0
 	switch {
-	case r.Waiting && (!p.logs || topicHoldsBack): // it goes back into the topic queue
-		p.logs = false // later records in the log would overtake this waiting message
+	case r.Waiting && (!p.usesLog || topicHoldsBack): // it goes back into the topic queue
+		p.usesLog = false // later records in the log would overtake this waiting message
 		addCopy(destination{node: node}, r.Progress)
 	case !r.Waiting && !retained && len(r.Channels) == 0: // nobody needs it any more
-	case p.logs && !p.bypassesLog(&r):
+	case p.usesLog && !p.bypassesLog(&r):
 		p.noteOutlived(&r)
 		to := destination{node: node, log: true}
 		parts[to] = append(parts[to], r)

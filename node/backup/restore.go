@@ -17,7 +17,7 @@ import (
 //
 //	choice.go            which topics, under which names
 //	target.go            whether the mesh may take them
-//	plan.go, adopt.go    the policies of a whole mesh, and of single topics
+//	plan.go, single.go   the policies of a whole mesh, and of single topics
 //	forecast.go, fit.go  what policies, limits and disks would do to the messages
 //	tally.go             how far an earlier run has come
 //
@@ -71,7 +71,7 @@ type Restorer struct {
 	mesh    *Mesh
 	file    io.ReadSeeker
 	backup  *choice
-	found   *survey // the lasting nodes before this run
+	before  *survey // the lasting nodes before this run
 	marks   marks
 	plan    *plan
 	inForce policy.Rules      // once the plan is carried out
@@ -91,10 +91,11 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 	if err != nil {
 		return nil, err
 	}
-	found := all.without(isSidecar)
-	r := &Restorer{mesh: &m, file: file, backup: chosen, found: found, marks: newMarks(chosen, found), nodeOffset: map[detour]int{}}
+	before := all.without(isSidecar)
+	r := &Restorer{mesh: &m, file: file, backup: chosen, before: before, marks: newMarks(chosen, before), nodeOffset: map[detour]int{}}
 	finished := chosen.names()[:r.marks.finished(chosen.names())] // by an interrupted run, which finishes topics in order
-	chosen.exclude(len(finished))
+	chosen.Topics = chosen.Topics[len(finished):]
+	chosen.addUp()
 	if err := r.checkTarget(ctx, all, o.StartOver); err != nil {
 		return nil, err
 	}
@@ -114,22 +115,22 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 
 func (r *Restorer) planPolicies() (err error) {
 	if r.backup.whole {
-		r.plan = newPlan(&r.backup.Catalog, r.found)
+		r.plan = newPlan(&r.backup.Catalog, r.before)
 		err = r.checkPolicies()
 	} else {
-		r.plan, err = planSingleTopics(r.backup, r.found)
+		r.plan, err = planSingleTopics(r.backup, r.before)
 	}
 	if err != nil {
 		return err
 	}
-	r.inForce = r.plan.inForce(r.found)
+	r.inForce = r.plan.inForce(r.before)
 	return nil
 }
 
 // dryRun reads the backup without storing anything. It finds out which topics can resume an interrupted restore, which
 // settings would drop restored messages, and whether everything fits on the nodes.
 func (r *Restorer) dryRun(ctx context.Context) error {
-	f, needs := newForecast(r.backup, r.plan, r.found), newNeeds(r.inForce, r.found)
+	f, needs := newForecast(r.backup, r.plan, r.before), newNeeds(r.inForce, r.before)
 	err := r.walk(ctx, f.add, func(t Topic, to destination, records []Record) error {
 		needs.add(t.Name, to.node, records)
 		if counted := r.tallies[t.Name]; counted != nil {
@@ -165,7 +166,7 @@ func (r *Restorer) Summary() *Summary {
 // Planned describes what Run will do.
 func (r *Restorer) Planned() *Restored {
 	return &Restored{
-		Nodes: len(r.found.nodes), Policies: len(r.ownRules()), Topics: len(r.backup.Topics), Messages: r.backup.Messages, Bytes: r.backup.Bytes,
+		Nodes: len(r.before.nodes), Policies: len(r.ownRules()), Topics: len(r.backup.Topics), Messages: r.backup.Messages, Bytes: r.backup.Bytes,
 		MaybeTwice: r.maybeTwice, Notes: append([]string{}, r.plan.notes...),
 	}
 }
@@ -173,7 +174,7 @@ func (r *Restorer) Planned() *Restored {
 // Run carries out the plan.
 func (r *Restorer) Run(ctx context.Context) (*Restored, error) {
 	for _, step := range []func(context.Context) error{
-		r.closeTopics, r.clear, r.claimTopics, r.unsetLeftovers, r.setPolicies, r.createTopics, r.storeAll, r.checkCounts, r.keepChannels, r.openTopics,
+		r.closeTopics, r.deleteTopics, r.claimTopics, r.unsetLeftovers, r.setPolicies, r.createTopics, r.storeAll, r.checkCounts, r.recreateChannels, r.openTopics,
 	} {
 		err := step(ctx)
 		if errors.Is(err, ErrNotEmpty) {
@@ -188,12 +189,12 @@ func (r *Restorer) Run(ctx context.Context) (*Restored, error) {
 
 // post sends an idempotent request to the node with an index, and retries it until Mesh.Wait is over.
 func (r *Restorer) post(ctx context.Context, node int, path string, query url.Values, content []byte, into any) error {
-	return r.mesh.retry(ctx, func() error { return r.mesh.Client.Post(ctx, r.found.nodes[node].HTTP, path, query, content, into) })
+	return r.mesh.retry(ctx, func() error { return r.mesh.Client.Post(ctx, r.before.nodes[node].HTTP, path, query, content, into) })
 }
 
-// clear deletes the topics that are restored from scratch, which also ends their subscriptions. Topics that resume an
+// deleteTopics deletes the topics that are restored from scratch, which also ends their subscriptions. Topics that resume an
 // interrupted restore stay. It returns when all nodes have done so.
-func (r *Restorer) clear(ctx context.Context) error {
+func (r *Restorer) deleteTopics(ctx context.Context) error {
 	deleted := map[string]bool{} // each only once: a second delete that arrives late could meet the new topic
 	return r.mesh.retry(ctx, func() error {
 		s, err := r.mesh.survey(ctx)
@@ -230,7 +231,7 @@ func (r *Restorer) ownRules() policy.Rules {
 // unsetLeftovers removes the settings that an interrupted run has made and that the present plan does not have. It
 // spares home, which the mesh sets by itself for key and dedupe.
 func (r *Restorer) unsetLeftovers(ctx context.Context) error {
-	for _, rule := range withoutMarks(r.found.policies()) {
+	for _, rule := range withoutMarks(r.before.policies()) {
 		stays := func(name string) bool { return name == policy.HomeSetting || r.plan.rules.Of(rule.Pattern)[name] != "" }
 		left := slices.DeleteFunc(slices.Sorted(maps.Keys(rule.Policy)), stays)
 		if rule.Source != policy.Mesh || len(left) == 0 {
@@ -246,7 +247,7 @@ func (r *Restorer) unsetLeftovers(ctx context.Context) error {
 // setPolicies applies the planned settings that the mesh lacks. Specific patterns come first, because they may lift the
 // limits of general ones. Settings for homes come last, because a home must fit the replicas of all policies.
 func (r *Restorer) setPolicies(ctx context.Context) error {
-	present := r.found.policies()
+	present := r.before.policies()
 	for _, ofHome := range []bool{false, true} {
 		for _, rule := range slices.Backward(r.ownRules()) {
 			c := policy.Change{Verb: policy.Merge, Pattern: rule.Pattern, Set: maps.Clone(rule.Policy)}
@@ -267,7 +268,7 @@ func (r *Restorer) setPolicies(ctx context.Context) error {
 // changePolicy sends a change to the first node. Any other node might not have received the previous change yet.
 func (r *Restorer) changePolicy(ctx context.Context, c policy.Change) error {
 	return r.mesh.retry(ctx, func() error {
-		err := r.mesh.Client.Post(ctx, r.found.nodes[0].HTTP, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
+		err := r.mesh.Client.Post(ctx, r.before.nodes[0].HTTP, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
 		if codeOf(err) == "POLICY_NOT_FOUND" { // it was to be removed
 			return nil
 		}
@@ -293,8 +294,8 @@ func (r *Restorer) awaitPolicies(ctx context.Context) error {
 
 func (r *Restorer) createTopics(ctx context.Context) error {
 	for i, t := range r.backup.Topics {
-		for n := range r.found.nodes {
-			if !r.backup.isCreatedOn(i, n, len(r.found.nodes)) {
+		for n := range r.before.nodes {
+			if !r.backup.isCreatedOn(i, n, len(r.before.nodes)) {
 				continue
 			}
 			for _, queue := range append([]Channel{{Paused: t.Paused}}, t.Channels...) { // the topic itself comes first
@@ -307,16 +308,16 @@ func (r *Restorer) createTopics(ctx context.Context) error {
 	return nil
 }
 
-// keepChannels recreates the channels that existed before the restore deleted their topic, and that the backup lacks,
+// recreateChannels recreates the channels that existed before the restore deleted their topic, and that the backup lacks,
 // so that they miss no later publish.
-func (r *Restorer) keepChannels(ctx context.Context) error {
-	for _, t := range r.found.topics() {
+func (r *Restorer) recreateChannels(ctx context.Context) error {
+	for _, t := range r.before.topics() {
 		i, chosen := r.backup.index(t.Name)
 		for _, c := range t.Channels {
 			if !chosen || slices.ContainsFunc(r.backup.Topics[i].Channels, func(saved Channel) bool { return saved.Name == c.Name }) {
 				continue
 			}
-			node := i % len(r.found.nodes) // createTopics has created the topic there
+			node := i % len(r.before.nodes) // createTopics has created the topic there
 			if err := r.create(ctx, node, t.Name, c); err != nil {
 				return fmt.Errorf("create channel %s of topic %s: %w", c.Name, t.Name, err)
 			}

@@ -61,7 +61,7 @@ func (r *Restorer) walkOnce(ctx context.Context, secondPass bool, onBatch func(T
 		}
 		t := r.backup.Topics[i]
 		if routers[name] == nil {
-			routers[name] = newRouter(t, r.inForce.For(name), len(r.found.nodes))
+			routers[name] = newRouter(t, r.inForce.For(name), len(r.before.nodes))
 		}
 		b.Records = slices.DeleteFunc(b.Records, func(one Record) bool { return secondPass != (one.Waiting && r.storesWaitingLast(t)) })
 		r.backup.renameOrigins(b.Records)
@@ -91,8 +91,8 @@ func (r *Restorer) storeAll(ctx context.Context) error {
 	}
 	return r.walk(ctx, report, func(t Topic, to destination, records []Record) error {
 		if tally := r.tallies[t.Name]; tally != nil {
-			tally.passed += uint64(len(records))
-			if storedEarlier := tally.passed <= tally.found; storedEarlier {
+			tally.walked += uint64(len(records))
+			if tally.walked <= tally.storedEarlier {
 				return nil
 			}
 		}
@@ -112,7 +112,7 @@ const attemptsAtOneNode = 20
 // store sends a batch to the planned node or, if that refuses, to the next ones. Later batches start at the one that
 // accepted.
 func (r *Restorer) store(ctx context.Context, to destination, b Batch) error {
-	nodes, key := r.found.nodes, detour{node: to.node}
+	nodes, key := r.before.nodes, detour{node: to.node}
 	if r.inForce.For(b.Topic).Homed() {
 		key.topic = b.Topic
 	}

@@ -76,7 +76,7 @@ func (t *taker) readTopic(ctx context.Context, topic string) (obstacles []string
 		for _, s := range streams {
 			switch err := t.fetch(ctx, s, pageBytes); {
 			case err == nil:
-			case s.node.Sidecar && t.repeated:
+			case s.node.Sidecar && t.startedOver:
 				t.summary.missSidecars(s.node.Name)
 				s.node = nil
 			default:

@@ -37,7 +37,7 @@ func Verify(in io.Reader) (*Summary, error) {
 	if s.Head, s.Catalog, err = Read(in, func(b Batch) error { s.count(b); return nil }); err != nil {
 		return nil, err
 	}
-	s.dropDeleted()
+	s.addUp()
 	return s, nil
 }
 
@@ -80,8 +80,10 @@ func (s *Summary) count(b Batch) {
 	}
 }
 
-// dropDeleted leaves out the topics that were deleted during the backup, as a restore does, and adds up the others.
-func (s *Summary) dropDeleted() {
+// addUp computes the totals of s.Topics. It drops the Contents of other topics, such as those that were deleted during
+// the backup.
+func (s *Summary) addUp() {
+	s.Messages, s.Bytes = 0, 0
 	kept := map[string]*Contents{}
 	for _, t := range s.Topics {
 		if c := s.Contents[t.Name]; c != nil {

@@ -51,7 +51,7 @@ func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, e
 	t.summary.addresses = m.Addresses
 	c := &t.summary.Catalog
 	c.Ended, c.Nodes, c.Policies, c.Topics = time.Now().UTC(), s.size(), s.policies(), s.topics()
-	t.summary.dropDeleted()
+	t.summary.addUp()
 	return &t.summary, t.file.writeJSON(kindCatalog, c)
 }
 
@@ -63,7 +63,7 @@ type taker struct {
 	retryBudget retryBudget
 	partial     bool
 	acceptsGaps bool // obstacles are gaps from now on
-	repeated    bool // this is not the first pass, so a failing sidecar is skipped
+	startedOver bool // this is not the first pass, so a failing sidecar is skipped
 
 	sources         map[string]uint32    // by journal
 	streams         map[string][]*stream // by topic
@@ -83,7 +83,7 @@ func (t *taker) read(ctx context.Context, s *survey) (*survey, error) {
 		}
 		s = stable[len(stable)-1]
 		t.acceptsGaps = t.acceptsGaps || t.partial && pass == maxPasses
-		t.repeated, t.summary.MissedSidecars = pass > 1, nil
+		t.startedOver, t.summary.MissedSidecars = pass > 1, nil
 		held := stable[1 : len(stable)-1] // the first and the last round only show that nothing moved
 		t.summary.missSidecars(held[0].missedSidecars()...)
 		unread, err := t.readHeld(ctx, held)

@@ -15,10 +15,10 @@ import (
 
 // tally counts the records of a topic.
 type tally struct {
-	found  uint64 // that an earlier run has stored
-	passed uint64 // in this walk through the file
+	storedEarlier uint64 // by an interrupted run
+	walked        uint64 // so far in this walk through the file
 
-	// If a node has lost records or has some twice, those that were found are not the first ones of the file. The ends of the streams show
+	// If a node has lost records or has some twice, those that are stored are not the first ones of the file. The ends of the streams show
 	// that: each must be the end of a batch among the first ones, and one that of the last of these.
 	ends    []identity // that the dry run has not met yet
 	matches bool
@@ -30,22 +30,22 @@ type identity struct {
 }
 
 // continues reports whether a topic's restore resumes after what an interrupted run has stored. t may be nil.
-func (t *tally) continues() bool { return t != nil && t.found > 0 }
+func (t *tally) continues() bool { return t != nil && t.storedEarlier > 0 }
 
-// dryRun counts the next batch of the backup. It sets t.matches if the t.found records that an interrupted restore has
+// dryRun counts the next batch of the backup. It sets t.matches if the records that an interrupted restore has
 // stored are the start of the backup: their count must fall on the end of a batch, and the last record of each stream
 // (t.ends) must be the last one of some batch up to there.
 func (t *tally) dryRun(batch []Record) {
-	t.passed += uint64(len(batch))
+	t.walked += uint64(len(batch))
 	last := &batch[len(batch)-1]
-	if i := slices.Index(t.ends, identity{last.ID, last.Timestamp}); i >= 0 && t.passed <= t.found {
+	if i := slices.Index(t.ends, identity{last.ID, last.Timestamp}); i >= 0 && t.walked <= t.storedEarlier {
 		t.ends = slices.Delete(t.ends, i, i+1)
-		t.matches = len(t.ends) == 0 && t.passed == t.found
+		t.matches = len(t.ends) == 0 && t.walked == t.storedEarlier
 	}
 }
 
-// length returns how many records were ever appended to the streams, which number them from 1.
-func length(streams []stream) (records uint64) {
+// countRecords returns how many records were ever appended to the streams, which number them from 1.
+func countRecords(streams []stream) (records uint64) {
 	for _, s := range streams {
 		records += s.Last
 	}
@@ -56,7 +56,7 @@ func length(streams []stream) (records uint64) {
 // journal. The dry run compares them with the backup to decide whether the topic can resume.
 func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 	r.tallies = map[string]*tally{}
-	streams := r.found.streamsByTopic()
+	streams := r.before.streamsByTopic()
 	for topic := range r.backup.Contents {
 		if !r.isDurable(topic) {
 			continue
@@ -66,7 +66,7 @@ func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 		if startOver || r.marks.of(topic) != r.marks.claimed { // claimed means that all records are from this restore
 			continue
 		}
-		t.found = length(streams[topic])
+		t.storedEarlier = countRecords(streams[topic])
 		for _, s := range streams[topic] {
 			last, err := r.mesh.firstRecord(ctx, s, s.Last)
 			if err != nil {
@@ -81,7 +81,7 @@ func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 
 // isDurable reports whether a topic will be durable on all nodes, whose config files may differ.
 func (r *Restorer) isDurable(topic string) bool {
-	return !slices.ContainsFunc(r.found.nodes, func(node surveyed) bool { return !r.plan.inForceOn(node).For(topic).Durable() })
+	return !slices.ContainsFunc(r.before.nodes, func(node surveyed) bool { return !r.plan.inForceOn(node).For(topic).Durable() })
 }
 
 // chooseContinuedTopics decides where an interrupted restore resumes. A topic continues if the dry run found its stored
@@ -91,10 +91,10 @@ func (r *Restorer) chooseContinuedTopics() {
 	for topic, t := range r.tallies {
 		if t.matches {
 			continued = append(continued, topic)
-		} else if t.found > 0 {
-			again, t.found = append(again, topic), 0
+		} else if t.storedEarlier > 0 {
+			again, t.storedEarlier = append(again, topic), 0
 		}
-		t.passed = 0
+		t.walked = 0
 	}
 	r.plan.noteAbout(continued, "the restore of %s goes on where it was interrupted")
 	r.plan.noteAbout(again, "the restore of %s begins again, because the stored part has changed")
@@ -119,7 +119,7 @@ func (r *Restorer) hasArrived(ctx context.Context, topic string, records int) (b
 	if err != nil {
 		return false, err
 	}
-	stored, sent := length(s.streamsByTopic()[topic]), r.tallies[topic].passed
+	stored, sent := countRecords(s.streamsByTopic()[topic]), r.tallies[topic].walked
 	switch {
 	case stored == sent:
 		return true, nil
@@ -144,8 +144,8 @@ func (r *Restorer) checkCounts(ctx context.Context) error {
 		}
 		streams := s.streamsByTopic()
 		for topic, t := range r.tallies {
-			if stored := length(streams[topic]); stored != t.passed {
-				return cmp.Or(s.checkNodes(), miscounted(topic, stored, t.passed))
+			if stored := countRecords(streams[topic]); stored != t.walked {
+				return cmp.Or(s.checkNodes(), miscounted(topic, stored, t.walked))
 			}
 		}
 		return nil

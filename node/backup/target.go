@@ -100,8 +100,8 @@ func (r *Restorer) checkTarget(ctx context.Context, all *survey, startOver bool)
 
 // noteNodes adds to the plan what a user should know of the nodes.
 func (r *Restorer) noteNodes() {
-	r.plan.noteAbout(r.found.missedSidecars(), "sidecars that are down may return with messages of their own: %s")
-	for _, node := range r.found.nodes {
+	r.plan.noteAbout(r.before.missedSidecars(), "sidecars that are down may return with messages of their own: %s")
+	for _, node := range r.before.nodes {
 		if node.Unjoined { // no obstacle, because its seeds may be the very nodes that were lost
 			r.plan.note("%s has never reached its seeds, and is restored alone: if they return with their data, messages are there twice", node.Name)
 		}
@@ -142,8 +142,8 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 // checkPolicies returns an error if the mesh already has a policy that differs from the plan. When a restore is resumed,
 // it is enough that the plan has the same pattern.
 func (r *Restorer) checkPolicies() error {
-	inForce := r.plan.inForce(r.found)
-	for _, rule := range withoutMarks(r.found.policies()) {
+	inForce := r.plan.inForce(r.before)
+	for _, rule := range withoutMarks(r.before.policies()) {
 		known := r.backup.has(rule.Pattern) || slices.ContainsFunc(inForce, func(planned policy.Rule) bool { return planned.Pattern == rule.Pattern })
 		if resumed := r.marks.owns("*"); resumed && known {
 			continue
