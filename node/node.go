@@ -157,7 +157,7 @@ func New(o Options) *Node {
 	if o.Mesh != nil && o.Relay != nil {
 		n.relaying = n.newRelaying()
 	}
-	clockFile := clocks.NewFile(files.On(o.Queues.volume), o.Queues.dir, n.policies.LimitAge, o.Log)
+	clockFile := clocks.NewFile(files.On(o.Queues.volume), o.Queues.dir, n.policies.JudgesByAge, o.Log)
 	n.clocks = clocks.New(n.broker.Clock(), n.peers, clockFile, o.Log)
 	n.intents = intents.New(intents.Options{
 		Broker: n.broker, Registry: o.Registry, Peers: n.peers, Catalog: o.Catalog, Policies: n.policies,

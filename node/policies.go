@@ -24,7 +24,7 @@ func (n *Node) ChangePolicy(ctx context.Context, c policy.Change) (api.PolicyCha
 
 // PreviewPolicy returns what ChangePolicy would, and changes nothing.
 func (n *Node) PreviewPolicy(ctx context.Context, c policy.Change) (api.PolicyChange, error) {
-	return n.changer.Judge(ctx, c, true)
+	return n.changer.Preview(ctx, c)
 }
 
 // Definitions returns the API for exporting the mesh's policies, topics and channels, and comparing them with a file.

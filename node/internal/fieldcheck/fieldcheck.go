@@ -35,9 +35,9 @@ type Use struct {
 	Age  int64  `json:"age"` // in nanoseconds
 }
 
-// IsDue reports whether a policy change should be tested on stored messages: it sets a new key or dedupe field, or
+// NeedsSample reports whether a policy change should be tested on stored messages: it sets a new key or dedupe field, or
 // turns on require-fields.
-func IsDue(now, next policy.Limits) bool {
+func NeedsSample(now, next policy.Limits) bool {
 	newKey := next.Key != now.Key && !next.Key.IsZero()
 	newDedupe := next.Dedupe != now.Dedupe && !next.Dedupe.IsZero()
 	return newKey || newDedupe || next.RequireFields && !now.RequireFields

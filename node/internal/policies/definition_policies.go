@@ -92,8 +92,7 @@ func (pc *Changer) try(ctx context.Context, rules policy.Rules, c policy.Change)
 	if givesUpHomes(c) && len(pc.homes.Down(c.Pattern)) > 0 {
 		return nil, fmt.Errorf("%s: home=auto would give up a home that is down; only nsqmesh policy change does that", c.Pattern)
 	}
-	const preview = true
-	c, err := pc.resolveHome(ctx, rules, c, preview)
+	c, err := pc.resolveHome(ctx, rules, c, previewing)
 	if err != nil {
 		return nil, err
 	}

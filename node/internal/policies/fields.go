@@ -50,7 +50,7 @@ func (pc *Changer) tryFields(ctx context.Context, rules policy.Rules, q lossQues
 	answers, missing := TrialCall.AskAll(ctx, pc.peers, members, trialQuestion{q, trialMessages / max(len(members), 1)})
 	report.Doubts = warningsOf(answers, changed)
 	needsSample := func(pattern string) bool {
-		return fieldcheck.IsDue(rules.ForPattern(pattern), changed.ForPattern(pattern))
+		return fieldcheck.NeedsSample(rules.ForPattern(pattern), changed.ForPattern(pattern))
 	}
 	if absent := missing.Names(); len(absent) > 0 && slices.ContainsFunc(q.patterns(), needsSample) {
 		report.Notes = append(report.Notes, "the fields were not tried on the messages of "+strings.Join(absent, ", "))
@@ -87,7 +87,7 @@ func (pc *Changer) samplesHere(ctx context.Context, q trialQuestion) (map[string
 	rules := pc.policies.Rules()
 	changed := rules.WithAll(q.policies())
 	topics := slices.DeleteFunc(pc.o.Broker.Topics(), func(t *queue.Topic) bool {
-		return names.Ephemeral(t.Name()) || !fieldcheck.IsDue(rules.For(t.Name()), changed.For(t.Name()))
+		return names.Ephemeral(t.Name()) || !fieldcheck.NeedsSample(rules.For(t.Name()), changed.For(t.Name()))
 	})
 	samples := map[string]fieldcheck.Sample{}
 	for _, t := range topics {

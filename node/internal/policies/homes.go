@@ -17,7 +17,7 @@ import (
 // resolveHome validates the home setting of a change, and replaces a node's name in it by the id of that node or, with
 // replicas, of its journal. The node creates that journal if necessary. A preview must create none, so it keeps the
 // name then.
-func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy.Change, preview bool) (policy.Change, error) {
+func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy.Change, why purpose) (policy.Change, error) {
 	if c.Verb == policy.Delete {
 		return c, nil
 	}
@@ -46,7 +46,7 @@ func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy
 	}
 	home := policy.Home{Replicas: replicas, ID: candidates[i].ID}
 	if replicas > 1 {
-		if preview {
+		if why == previewing {
 			return c.WithHome(requested), nil
 		}
 		err := retryWhileForming(ctx, func() (err error) {

@@ -33,10 +33,10 @@ type Options struct {
 
 // Store holds the policies of this node's config file and those of the mesh.
 type Store struct {
-	o   *Options
-	all atomic.Pointer[policy.Rules]
+	o     *Options
+	rules atomic.Pointer[policy.Rules]
 
-	counters atomic.Pointer[map[string]uint64] // of the latest change of each pattern; never newer than all
+	counters atomic.Pointer[map[string]uint64] // of the latest change of each pattern; never newer than rules
 
 	mu      sleep.Mutex // held while policies are applied
 	file    []policy.Rule
@@ -47,13 +47,13 @@ type Store struct {
 // NewStore returns a Store with the policies of a config file, which Apply puts into force.
 func NewStore(o Options, file []policy.Rule) *Store {
 	p := &Store{o: &o, file: file}
-	p.all.Store(&policy.Rules{})
+	p.rules.Store(&policy.Rules{})
 	p.counters.Store(&map[string]uint64{})
 	return p
 }
 
 // Rules returns all policies in force, the most general first.
-func (p *Store) Rules() policy.Rules { return *p.all.Load() }
+func (p *Store) Rules() policy.Rules { return *p.rules.Load() }
 
 // Changes returns a channel that receives after each change of the policies. Changes may coalesce.
 func (p *Store) Changes() <-chan struct{} {
@@ -124,7 +124,7 @@ func (p *Store) enforce(mesh map[string]string, counters map[string]uint64) {
 	}
 	p.applied = mesh
 	rules := policy.NewRules(all)
-	p.all.Store(&rules)
+	p.rules.Store(&rules)
 	p.counters.Store(&counters)
 	p.o.Broker.Enforce()
 	for _, c := range p.readers {
@@ -166,8 +166,8 @@ func checkPatternLimit(rules policy.Rules, topic string, others []string) error 
 	return fmt.Errorf("%w topics: the policy for %s allows %d (%s)", queue.ErrTooMany, pattern, limit, policy.MaxTopics)
 }
 
-// LimitAge reports whether any policy judges messages by their age.
-func (p *Store) LimitAge() bool {
+// JudgesByAge reports whether any policy judges messages by their age.
+func (p *Store) JudgesByAge() bool {
 	for _, r := range p.Rules() {
 		l := policy.Rules{r}.ForPattern(r.Pattern)
 		if l.Retain > 0 || l.MessageTTL > 0 || !l.Dedupe.IsZero() {
