@@ -165,9 +165,9 @@ func (k *Keeper) skipStall(moment int64, at time.Time) {
 	k.each(func(t *tracked) {
 		if t.last()[replicated] > 0 {
 			t.series.repeatLast(k.now)
-			t.series.skip(moment)
+			t.series.advance(moment)
 			// Restart the gauges from 0, so that replicated messages in the next sample count as taken over.
-			t.series.before[depth], t.series.before[inFlight], t.series.before[replicated] = 0, 0, 0
+			t.series.lastSample[depth], t.series.lastSample[inFlight], t.series.lastSample[replicated] = 0, 0, 0
 		}
 	})
 	for name := range k.marks { // makes every topic look changed, so that the next sample records it
@@ -283,12 +283,12 @@ func (k *Keeper) record(t *tracked, sample values) {
 		t.series = newSeries(t.since)
 		// out is computed as received minus still held, so a backlog from before the node's start makes it negative.
 		if sample[out] < 0 {
-			t.series.before[out] = sample[out]
+			t.series.lastSample[out] = sample[out]
 		}
 		k.seriesCount++
 	}
 	if s := t.series; s.resumed { // the first sample after a restart, which has reset the counters
-		s.resumed, s.before[out] = false, min(sample[out], 0)
+		s.resumed, s.lastSample[out] = false, min(sample[out], 0)
 	}
 	t.series.record(k.now, sample)
 }

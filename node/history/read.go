@@ -101,7 +101,7 @@ func (t *tracked) last() values {
 	if t.series == nil {
 		return values{}
 	}
-	return t.series.before
+	return t.series.lastSample
 }
 
 // trendSpan is the period that a trend covers.

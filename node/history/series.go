@@ -55,7 +55,7 @@ func (v *values) setReplicated(n int64, before values) {
 type series struct {
 	hour, day  track
 	pendingDay values // the day's next step so far
-	before     values // the last sample, with cumulative counters
+	lastSample values // with cumulative counters
 	lastStep   int64  // the newest step
 	resumed    bool   // loaded from the file, and not continued yet
 }
@@ -70,15 +70,11 @@ func (s *series) record(now int64, sample values) {
 	s.repeatLast(now - 1)
 	v := sample
 	for _, i := range counters {
-		v[i] = max(sample[i]-s.before[i], 0)
+		v[i] = max(sample[i]-s.lastSample[i], 0)
 	}
-	s.before = sample
-	if now/dayFactor != s.lastStep/dayFactor {
-		s.day.add(s.lastStep/dayFactor, s.pendingDay)
-		s.pendingDay = values{}
-	}
+	s.lastSample = sample
+	s.advance(now)
 	s.hour.add(now, v)
-	s.lastStep = now
 	for i := range v {
 		s.pendingDay[i] = merge(i, s.pendingDay[i], v[i])
 	}
@@ -103,9 +99,9 @@ func (s *series) repeatLast(until int64) {
 	s.lastStep = until
 }
 
-// skip advances the series to the sampling step until without recording values, which leaves a gap in the graphs. If
-// that completes a step of the coarser day track, it stores what was collected for it.
-func (s *series) skip(until int64) {
+// advance moves the series to the sampling step until. Steps in between stay a gap in the graphs. If that completes a
+// step of the coarser day track, it stores what was collected for it.
+func (s *series) advance(until int64) {
 	if day := s.lastStep / dayFactor; day != until/dayFactor {
 		s.day.add(day, s.pendingDay)
 		s.pendingDay = values{}

@@ -101,12 +101,9 @@ func (k *Keeper) Load() error {
 // restore installs a series from the history file for the node, topic or channel that it names. Sampling resumes at the
 // step first, so the downtime stays a gap.
 func (k *Keeper) restore(s storedSeries, first int64) {
-	r := &series{hour: restoreTrack(s.Hour), day: restoreTrack(s.Day), lastStep: first - 1, resumed: true}
+	r := &series{hour: restoreTrack(s.Hour), day: restoreTrack(s.Day), lastStep: s.Seen, resumed: true}
 	copy(r.pendingDay[:], s.Peak)
-	if s.Seen/dayFactor != first/dayFactor { // the day graph's unfinished step has ended during the downtime
-		r.day.add(s.Seen/dayFactor, r.pendingDay)
-		r.pendingDay = values{}
-	}
+	r.advance(first - 1)
 	k.seriesCount++
 	if s.Topic == "" {
 		k.node.series = r
