@@ -9,7 +9,7 @@ import (
 // credentials; all has the rights of own and of an anonymous client. The only error is ErrTooManyConnections.
 func (g *Gate) Caller(req *http.Request) (all Principal, own *Principal, err error) {
 	stranger := g.Stranger(req)
-	own, unidentified := g.sender(req)
+	own, unidentified := g.authenticate(req)
 	if unidentified != nil {
 		return stranger, nil, nil
 	}

@@ -120,7 +120,7 @@ var ErrUnknown = errors.New("the credentials are not known")
 // Identify returns the principal of a client of the TCP protocol.
 func (g *Gate) Identify(ctx context.Context, c Credentials) (p *Principal, err error) {
 	if g.opts.Clients { // built-in users count on TCP only if every client must log in
-		if p = g.user(c); p != nil {
+		if p = g.builtInUser(c); p != nil {
 			return p, g.countConnection(ctx, TCP, c.RemoteIP, p)
 		}
 	}
@@ -134,8 +134,8 @@ func (g *Gate) Identify(ctx context.Context, c Credentials) (p *Principal, err e
 	return p, err
 }
 
-// user returns the user of the file that a token or a verified certificate names, or nil.
-func (g *Gate) user(c Credentials) *Principal {
+// builtInUser returns the user, of the file or of the mesh, that a token or a verified certificate names, or nil.
+func (g *Gate) builtInUser(c Credentials) *Principal {
 	if g.opts.Users == nil {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 	if stranger.May(needs...) {
 		return nil
 	}
-	p, cause := g.sender(req)
+	p, cause := g.authenticate(req)
 	for _, n := range needs {
 		if n.Rights = stranger.lacks(n); n.Rights == 0 {
 			continue
@@ -174,7 +174,7 @@ func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 
 // Sender returns who has sent an HTTP request. Without valid credentials that is the anonymous principal.
 func (g *Gate) Sender(req *http.Request) *Principal {
-	if p, err := g.sender(req); err == nil {
+	if p, err := g.authenticate(req); err == nil {
 		return p
 	}
 	return new(g.Stranger(req))
@@ -197,8 +197,8 @@ func CrossSite(req *http.Request) bool {
 	return original.Host == "" || crossSite.Check(&original) != nil
 }
 
-// sender authenticates an HTTP request: as this node, as a built-in user, or through an authorization server.
-func (g *Gate) sender(req *http.Request) (*Principal, error) {
+// authenticate identifies the sender of an HTTP request: as this node, as a built-in user, or through an authorization server.
+func (g *Gate) authenticate(req *http.Request) (*Principal, error) {
 	if req.Context().Value(trustedKey{}) != nil {
 		return &thisNode, nil
 	}
@@ -207,7 +207,7 @@ func (g *Gate) sender(req *http.Request) (*Principal, error) {
 	}
 	c := NewCredentials(req.RemoteAddr, req.TLS, BearerToken(req))
 	c.Verified = c.Verified && !CrossSite(req) // a browser shows its certificate for the forms of any site
-	switch p := g.user(c); {
+	switch p := g.builtInUser(c); {
 	case p != nil:
 		return p, nil
 	case c.Secret == "":

@@ -89,7 +89,7 @@ func (p *Principal) BuiltIn() bool { return p.roster != nil }
 // Expired reports whether the principal's rights may have changed, so that the client must be identified again.
 func (p *Principal) Expired(now time.Time) bool {
 	if p.roster != nil {
-		return p.roster != p.roster.users.at(now)
+		return p.roster != p.roster.users.rosterAt(now)
 	}
 	return !now.Before(p.expires)
 }

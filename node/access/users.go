@@ -29,7 +29,7 @@ type Users struct {
 	inForce atomic.Pointer[roster]
 	due     atomic.Int64 // nanoseconds after opened at which the file is read again
 
-	reading sync.Mutex // guards what follows
+	mu      sync.Mutex // guards what follows
 	mesh    map[string]*Account
 	file    *usersFile
 	text    []byte // of file
@@ -66,14 +66,14 @@ func (u *Users) load() (changed bool, err error) {
 
 // SetMesh replaces the accounts of the mesh, and keeps the map. A name without an account has been removed.
 func (u *Users) SetMesh(accounts map[string]*Account) {
-	u.reading.Lock()
-	defer u.reading.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	u.mesh = accounts
 	u.combine()
 }
 
 // combine merges the accounts of the file and of the mesh, and puts them in force. Connected clients are then
-// identified again. The caller holds u.reading.
+// identified again. The caller holds u.mu.
 func (u *Users) combine() {
 	r := newRoster(u, u.file, u.mesh)
 	u.inForce.Store(r)
@@ -88,8 +88,8 @@ func (u *Users) Digest() string { return u.current().digest }
 // Failure returns why the last reload of the file failed, or "" if it succeeded.
 func (u *Users) Failure() string {
 	u.current() // reads the file if that is due
-	u.reading.Lock()
-	defer u.reading.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	return u.failure
 }
 
@@ -101,8 +101,8 @@ func (u *Users) Overruled() []string { return slices.Clone(u.current().overruled
 
 // Reload reads the file now. If that fails, the last valid users stay, and the log says so once.
 func (u *Users) Reload() {
-	u.reading.Lock()
-	defer u.reading.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	u.reload()
 }
 
@@ -122,12 +122,12 @@ func (u *Users) reload() {
 	u.due.Store(int64(time.Since(u.opened) + ReloadInterval))
 }
 
-// at returns the accounts in force, after reloading the file if that is due at now. Every publish calls it, so it locks
+// rosterAt returns the accounts in force, after reloading the file if that is due at now. Every publish calls it, so it locks
 // only for a reload. Other callers wait for the reload, because on an idle node the loaded file may be hours old.
-func (u *Users) at(now time.Time) *roster {
+func (u *Users) rosterAt(now time.Time) *roster {
 	if age := int64(now.Sub(u.opened)); age > u.due.Load() {
-		u.reading.Lock()
-		defer u.reading.Unlock()
+		u.mu.Lock()
+		defer u.mu.Unlock()
 		if age > u.due.Load() {
 			u.reload()
 		}
@@ -135,7 +135,7 @@ func (u *Users) at(now time.Time) *roster {
 	return u.inForce.Load()
 }
 
-func (u *Users) current() *roster { return u.at(time.Now()) }
+func (u *Users) current() *roster { return u.rosterAt(time.Now()) }
 
 // List returns the accounts in force: those of the file in its order, then those of the mesh by name.
 func (u *Users) List() []*Account { return slices.Clone(u.current().accounts) }

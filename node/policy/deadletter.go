@@ -59,7 +59,7 @@ func (r Rules) sourcesOf(topic string) (all []string) {
 
 // setsSafety reports whether p has a setting that can make a topic durable.
 func (p Policy) setsSafety() bool {
-	return cmp.Or(p[durability], p[replicas], p[retain], p[retainBytes]) != "" || p.needsHome()
+	return cmp.Or(p[durability], p[replicas], p[retain], p[retainBytes]) != "" || p.hasKeyOrDedupe()
 }
 
 // Dead letters wait until somebody has looked at them. A pattern such as orders* matches orders_dead only by accident, so its limits drop

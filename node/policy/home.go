@@ -93,8 +93,8 @@ func (r Rules) Homes() (all []Home) {
 	return all
 }
 
-// needsHome reports whether a policy turns on key or dedupe, which need all publishes in one journal.
-func (p Policy) needsHome() bool {
+// hasKeyOrDedupe reports whether a policy turns on key or dedupe, which need all publishes in one journal.
+func (p Policy) hasKeyOrDedupe() bool {
 	var l Limits
 	_, _ = l.set(Key, p[Key]), l.set(Dedupe, p[Dedupe]) // a missing one stays none
 	return !l.Key.IsZero() || !l.Dedupe.IsZero()
@@ -111,10 +111,10 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 	if wish := c.Set[HomeSetting]; wish != "" && (wish != before[HomeSetting] || wish == NoHome || ParseHome(wish).Replicas == replicas) {
 		return wish, replicas // the change names a home, and does not merely repeat one with other replicas
 	}
-	if after[HomeSetting] == NoHome && !after.needsHome() {
+	if after[HomeSetting] == NoHome && !after.hasKeyOrDedupe() {
 		return NoHome, replicas // it stays exempt from the home of a wider pattern
 	}
-	if !after.needsHome() && (after[HomeSetting] == "" || before.needsHome()) {
+	if !after.hasKeyOrDedupe() && (after[HomeSetting] == "" || before.hasKeyOrDedupe()) {
 		return "", replicas // it had no home, or had one only for a key or dedupe that now goes
 	}
 	homes := []string{before[HomeSetting]}

@@ -31,7 +31,7 @@ func (r Rules) Portable() Rules {
 		p := maps.Clone(rule.Policy)
 		all[i].Policy = p
 		delete(p, Restoring)
-		if !p.asksForHome() {
+		if !p.setsHome() {
 			continue
 		}
 		delete(p, HomeSetting)
@@ -42,7 +42,8 @@ func (r Rules) Portable() Rules {
 	return slices.DeleteFunc(all, func(one Rule) bool { return len(one.Policy) == 0 })
 }
 
-func (p Policy) asksForHome() bool { return p[HomeSetting] != "" && p[HomeSetting] != NoHome }
+// setsHome reports whether a policy has the setting home, other than home=off.
+func (p Policy) setsHome() bool { return p[HomeSetting] != "" && p[HomeSetting] != NoHome }
 
 // Goal returns the portable rules after a file with the wanted policies is applied. prune removes what the file lacks.
 func (r Rules) Goal(wanted map[string]Policy, prune bool) Rules {
@@ -75,7 +76,7 @@ func (r Rules) ChangesTo(goal Rules) (all []Change) {
 // nor a particular home, so the change leaves restoring alone, and home too while one is needed.
 func (r Rules) changeTo(goal Rules, pattern string) Change {
 	now, next := r.Of(pattern), goal.Of(pattern)
-	keepsHome := now.asksForHome() && goal.ForPattern(pattern).Homed()
+	keepsHome := now.setsHome() && goal.ForPattern(pattern).Homed()
 	stays := func(name string) bool { return name == Restoring || name == HomeSetting && keepsHome }
 	c := Change{Verb: Merge, Pattern: pattern, Set: Policy{}}
 	for name, value := range next {
@@ -89,7 +90,7 @@ func (r Rules) changeTo(goal Rules, pattern string) Change {
 		}
 	}
 	// A change that removes key and dedupe also removes the home, unless it sets one.
-	if next.asksForHome() && now.needsHome() && !next.needsHome() {
+	if next.setsHome() && now.hasKeyOrDedupe() && !next.hasKeyOrDedupe() {
 		c.Set[HomeSetting] = AutoHome
 	}
 	return c

@@ -39,6 +39,44 @@ func NewRules(rules []Rule) Rules {
 	return kept
 }
 
+// Of returns the mesh's policy for a pattern, or nil.
+func (r Rules) Of(pattern string) Policy {
+	if i := slices.IndexFunc(r, func(one Rule) bool { return one.Pattern == pattern && one.Source == Mesh }); i >= 0 {
+		return r[i].Policy
+	}
+	return nil
+}
+
+// With returns the rules with another policy of the mesh for a pattern, or without one if p is empty.
+func (r Rules) With(pattern string, p Policy) Rules {
+	return r.WithAll(map[string]Policy{pattern: p})
+}
+
+// OfMesh returns the policies of the mesh by pattern.
+func (r Rules) OfMesh() map[string]Policy {
+	all := map[string]Policy{}
+	for _, rule := range r {
+		if rule.Source == Mesh {
+			all[rule.Pattern] = rule.Policy
+		}
+	}
+	return all
+}
+
+// WithAll is like With for several patterns.
+func (r Rules) WithAll(policies map[string]Policy) Rules {
+	all := slices.DeleteFunc(slices.Clone(r), func(one Rule) bool {
+		_, named := policies[one.Pattern]
+		return named && one.Source == Mesh
+	})
+	for pattern, p := range policies {
+		if len(p) > 0 {
+			all = append(all, Rule{pattern, p, Mesh})
+		}
+	}
+	return NewRules(all)
+}
+
 // For returns the effective policy of a topic.
 func (r Rules) For(topic string) Limits { return r.ForChannel(topic, "") }
 
@@ -95,6 +133,12 @@ func (r Rules) Replicas() (all []int) {
 		}
 	}
 	return all
+}
+
+// TopicLimit returns the max-topics that applies to a new topic, and the pattern whose topics count. 0 is no limit.
+func (r Rules) TopicLimit(topic string) (pattern string, limit int) {
+	found := r.withoutInherited(topic, "")
+	return found[MaxTopics].Pattern, found.limits().MaxTopics
 }
 
 // Effective is one setting of an effective policy, and the rule that it comes from.

@@ -187,6 +187,7 @@ const (
 	retryDelay  = "retry-delay"
 	MaxRate     = "max-rate"
 	MaxInFlight = "max-in-flight"
+	MaxTopics   = "max-topics"
 	filter      = "filter"
 	durability  = "durability"
 	replicas    = "replicas"
