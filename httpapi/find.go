@@ -32,7 +32,7 @@ const (
 // the sender may consume. It is not logged, because its text may be as private as a body.
 func addFind(r *router, n *node.Node) {
 	r.quiet(opFindMessages, searches, func(req *http.Request, q *params) (any, error) {
-		s := parseSearch(q)
+		s, ctx := parseSearch(q), q.withScope(req.Context())
 		if q.err != nil {
 			return nil, q.err
 		}
@@ -40,7 +40,7 @@ func addFind(r *router, n *node.Node) {
 			sender := r.gate.Sender(req)
 			s.May = func(topic string) bool { return sender.May(access.Need{Rights: access.Consume, Topic: topic}) }
 		}
-		found, err := n.Find(withScope(req.Context(), q), s)
+		found, err := n.Find(ctx, s)
 		if err != nil {
 			return nil, findError(err)
 		}

@@ -43,11 +43,11 @@ func (a *Nsqd) pauseChannel(paused bool) executor {
 func onTopic(invalid error, do func(ctx context.Context, topic string) error) executor {
 	return func(req *http.Request, q *params, act admin.Action) (any, error) {
 		q.topic(invalid)
-		q.checkScope()
+		ctx := q.withScope(req.Context())
 		if q.err != nil {
 			return nil, q.err
 		}
-		return nil, do(withScope(req.Context(), q), act.Topic)
+		return nil, do(ctx, act.Topic)
 	}
 }
 
@@ -55,32 +55,28 @@ func onTopic(invalid error, do func(ctx context.Context, topic string) error) ex
 func onChannel(do func(ctx context.Context, topic, channel string) error) executor {
 	return func(req *http.Request, q *params, act admin.Action) (any, error) {
 		q.channel()
-		q.checkScope()
+		ctx := q.withScope(req.Context())
 		if q.err != nil {
 			return nil, q.err
 		}
-		return nil, do(withScope(req.Context(), q), act.Topic, act.Channel)
+		return nil, do(ctx, act.Topic, act.Channel)
 	}
-}
-
-// withScope returns a context with the scope that the request states, if any.
-func withScope(ctx context.Context, q *params) context.Context {
-	switch q.Get("scope") {
-	case "local":
-		return node.Alone(ctx)
-	case "mesh":
-		return node.Everywhere(ctx)
-	}
-	return ctx
 }
 
 var errInvalidScope = &apiError{http.StatusBadRequest, "INVALID_SCOPE: scope must be local or mesh"}
 
-// checkScope rejects an unknown scope, so that a misspelt scope=local does not change the whole mesh.
-func (p *params) checkScope() {
-	if s := p.Get("scope"); s != "" && s != "local" && s != "mesh" {
+// withScope returns a context with the scope that the request states, if any. It records an error for an unknown scope,
+// so that a misspelt scope=local does not change the whole mesh.
+func (p *params) withScope(ctx context.Context) context.Context {
+	switch scope := p.Get("scope"); {
+	case scope == "local":
+		return node.Alone(ctx)
+	case scope == "mesh":
+		return node.Everywhere(ctx)
+	case scope != "":
 		p.fail(errInvalidScope)
 	}
+	return ctx
 }
 
 // localForStockTools makes scope=local the default for stock nsqadmin, which is recognized by its Accept header. It calls

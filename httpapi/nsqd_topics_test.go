@@ -42,6 +42,11 @@ func TestTopicsAndChannels(t *testing.T) {
 			post("/topic/delete?topic=not/legal", 404, "TOPIC_NOT_FOUND"),
 			post("/topic/delete?x=%zz", 400, "INVALID_REQUEST"),
 		}, "a(c d) b()"},
+		"refuse a misspelt scope": {steps{
+			post("/topic/delete?topic=a&scope=locl", 400, errInvalidScope.text),
+			post("/channel/replay?topic=a&channel=c&from=end&scope=locl", 400, errInvalidScope.text),
+			post("/channel/create?topic=a&channel=n&from=start&scope=locl", 400, errInvalidScope.text),
+		}, "a(c d) b()"},
 		"refuse to empty a topic": {steps{
 			post("/topic/empty", 400, "MISSING_ARG_TOPIC"),
 			post("/topic/empty?topic=", 400, "INVALID_TOPIC"),

@@ -30,19 +30,19 @@ var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
 // replay moves a channel to a point in its topic's history or, with preview=true, only reports the effect.
 func replay(n *node.Node) executor {
 	return func(req *http.Request, q *params, _ admin.Action) (any, error) {
-		topic, channel := q.channel()
-		from := q.required("from")
-		if q.err != nil {
-			return nil, q.err
-		}
-		return runReplay(n, withScope(req.Context(), q), node.Replay{
-			Topic: topic, Channel: channel, From: from, Preview: q.optIn("preview"),
-		})
+		return runReplay(req.Context(), n, q, node.Replay{Preview: q.optIn("preview")})
 	}
 }
 
-// runReplay moves a channel to the point r.From among its topic's retained messages.
-func runReplay(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
+// runReplay completes r with the request's channel and its parameter from, and moves that channel to that point among
+// its topic's retained messages.
+func runReplay(ctx context.Context, n *node.Node, q *params, r node.Replay) (any, error) {
+	r.Topic, r.Channel = q.channel()
+	r.From = q.required("from")
+	ctx = q.withScope(ctx)
+	if q.err != nil {
+		return nil, q.err
+	}
 	if names.Ephemeral(r.Channel) {
 		return nil, &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL: an ephemeral channel cannot be replayed"}
 	}
@@ -56,14 +56,10 @@ func runReplay(n *node.Node, ctx context.Context, r node.Replay) (any, error) {
 // where it is missing.
 func createFrom(create executor, n *node.Node) executor {
 	return func(req *http.Request, q *params, act admin.Action) (any, error) {
-		topic, channel := q.channel()
-		if q.err != nil {
-			return nil, q.err
-		}
 		if _, given := q.lookup("from"); !given {
 			return create(req, q, act)
 		}
-		answer, err := runReplay(n, withScope(req.Context(), q), node.Replay{Topic: topic, Channel: channel, From: act.From, New: true})
+		answer, err := runReplay(req.Context(), n, q, node.Replay{New: true})
 		if err != nil {
 			return nil, err
 		}
@@ -80,11 +76,12 @@ func createFrom(create executor, n *node.Node) executor {
 func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	q := query(req)
 	name, r := parseReading(&q)
+	ctx := q.withScope(req.Context())
 	if q.err != nil {
 		return writeError(w, a.routes.clientError(req, q.err))
 	}
 	began := time.Now()
-	page, err := a.Node.History(withScope(req.Context(), &q), name, r)
+	page, err := a.Node.History(ctx, name, r)
 	if err != nil {
 		return writeError(w, a.routes.clientError(req, err))
 	}
