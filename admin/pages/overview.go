@@ -92,8 +92,12 @@ func (p *Pages) alerts(all []admin.Alert) (groups []alertGroup) {
 			g.Class = "bad"
 		}
 		if g.Alerts, g.More = list[:n], len(list)-n; g.More > 0 {
-			g.Link = p.BasePath + "/channels" + admin.Query("stuck", kind)
-			if list[0].Node != "" {
+			switch hidden := list[n]; {
+			case hidden.Channel != "":
+				g.Link = p.BasePath + "/channels" + admin.Query("stuck", kind)
+			case hidden.Topic != "":
+				g.Link = p.BasePath + "/topics"
+			default:
 				g.Link = p.BasePath + "/nodes?sort=status"
 			}
 		}

@@ -3,6 +3,7 @@ package pages
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,5 +41,18 @@ func TestOverviewBeginsWithTotalsAndOffersTheRemediesThatAUserMayApply(t *testin
 	}
 	if _, page := read(t, site(t, node, admin.Viewer), "/"); strings.Contains(page, "/actions/") {
 		t.Errorf("a viewer is offered an action: %s", page)
+	}
+}
+
+func TestFurtherAlertsLeadToTheListOfTheirSubjects(t *testing.T) {
+	for want, alert := range map[string]admin.Alert{
+		"/channels?stuck=depth": {Kind: admin.Deep, Topic: "orders", Channel: "billing"},
+		"/topics":               {Kind: admin.NoHome, Topic: "orders"},
+		"/nodes?sort=status":    {Kind: "disk", Node: "n1"},
+	} {
+		groups := new(Pages).alerts(slices.Repeat([]admin.Alert{alert}, overviewAlerts+1))
+		if got := groups[0].Link; got != want {
+			t.Errorf("further alerts of the kind %s lead to %s, want %s", alert.Kind, got, want)
+		}
 	}
 }
