@@ -64,7 +64,7 @@ func (a *Nsqd) backupState(req *http.Request, q *params) (any, error) {
 
 // backupHold renews the lease on a backup's snapshots or, with release, ends it.
 func (a *Nsqd) backupHold(_ *http.Request, q *params) (any, error) {
-	id, release := q.required("backup"), q.optIn("release")
+	id, release := q.required("backup"), q.isOn("release")
 	switch {
 	case q.err != nil:
 		return nil, q.err
@@ -116,7 +116,7 @@ func (a *Nsqd) backupPage(req *http.Request, q *params) (any, error) {
 // restore stores a batch of messages from a backup in their topic. With channel= they go to that channel only, with
 // history they are only retained for replay, and with log each is stored once, for the channels that it names.
 func (a *Nsqd) restore(req *http.Request, q *params) (any, error) {
-	channel, history, log := q.Get("channel"), q.optIn("history"), q.optIn("log")
+	channel, history, log := q.Get("channel"), q.isOn("history"), q.isOn("log")
 	severalTargets := history && log || channel != "" && (history || log)
 	if severalTargets || channel != "" && !names.ValidChannel(channel) {
 		q.fail(errInvalidArgChannel)

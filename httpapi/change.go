@@ -21,10 +21,10 @@ type executor func(*http.Request, *params, admin.Action) (any, error)
 func (r *router) change(op openapi.Operation, kind admin.Kind, do executor) {
 	r.api(op, r.needOf(op, kind), func(req *http.Request, q *params) (any, error) {
 		act := readAction(op, kind, req, q)
-		if op.Takes("preview") && q.optIn("preview") {
+		if op.Takes("preview") && q.isOn("preview") {
 			return do(req, q, act)
 		}
-		reports := op.Takes("report") && q.optIn("report")
+		reports := op.Takes("report") && q.isOn("report")
 		answer, err := r.events.Execute(req, act, func() (any, error) { return do(req, q, act) })
 		if _, dropped := answer.(api.Dropped); dropped && !reports { // NSQ answers without a body
 			return nil, err

@@ -39,12 +39,14 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// errorResponses maps the node's errors to responses. A text that ends in ": " is followed by the error's own text.
-var errorResponses = []struct {
+// errorTable maps the node's errors to responses. A text that ends in ": " is followed by the error's own text.
+type errorTable []struct {
 	err    error
 	status int
 	text   string
-}{
+}
+
+var errorResponses = errorTable{
 	{queue.ErrTopicNotFound, http.StatusNotFound, "TOPIC_NOT_FOUND"},
 	{queue.ErrNoAutoCreate, http.StatusNotFound, "TOPIC_NOT_FOUND: "},
 	{queue.ErrChannelNotFound, http.StatusNotFound, "CHANNEL_NOT_FOUND"},
@@ -72,17 +74,20 @@ var errorResponses = []struct {
 
 // toAPIError returns the response for err, or nil if err is internal and must not be shown.
 func toAPIError(err error) *apiError {
-	if e, ok := errors.AsType[*apiError](err); ok {
-		return e
-	}
-	for _, t := range errorResponses {
-		if !errors.Is(err, t.err) {
+	e, _ := errors.AsType[*apiError](errorResponses.translate(err))
+	return e
+}
+
+// translate returns the response for an error that the table lists, and any other error unchanged.
+func (table errorTable) translate(err error) error {
+	for _, row := range table {
+		if !errors.Is(err, row.err) {
 			continue
 		}
-		if wantsDetail := strings.HasSuffix(t.text, ": "); wantsDetail {
-			return &apiError{t.status, t.text + err.Error()}
+		if strings.HasSuffix(row.text, ": ") {
+			return &apiError{row.status, row.text + err.Error()}
 		}
-		return &apiError{t.status, t.text}
+		return &apiError{row.status, row.text}
 	}
-	return nil
+	return err
 }

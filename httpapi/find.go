@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -42,7 +41,7 @@ func addFind(r *router, n *node.Node) {
 		}
 		found, err := n.Find(ctx, s)
 		if err != nil {
-			return nil, findError(err)
+			return nil, findErrors.translate(err)
 		}
 		origins := r.checkOrigins(req, q, access.Consume)
 		found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return origins.hides(m.Letter) })
@@ -77,7 +76,7 @@ func invalidArg(name, format string, args ...any) error {
 
 func parseSearch(q *params) node.Search {
 	s := node.Search{
-		Topics: q.all("topic"), Channel: q.Get("channel"), Text: q.Get("text"), IgnoreCase: q.optIn("ignore_case"), Nodes: q.all("node"),
+		Topics: q.all("topic"), Channel: q.Get("channel"), Text: q.Get("text"), IgnoreCase: q.isOn("ignore_case"), Nodes: q.all("node"),
 		From: timestampArg(q, "from"), Until: timestampArg(q, "until"), Next: q.Get("next"),
 		Most:    q.number("max", findDefault, findMax, invalidArg("max", "max must be from 1 to %d", findMax)),
 		Timeout: min(q.duration("timeout", findTimeout, 0, invalidArg("timeout", "timeout must be a duration")), findMaxTimeout),
@@ -137,24 +136,13 @@ func timestampArg(q *params, name string) int64 {
 	return 0
 }
 
-func findError(err error) error {
-	for _, e := range []struct {
-		err    error
-		status int
-		code   string
-	}{
-		{queue.ErrTopicNotFound, http.StatusNotFound, "TOPIC_NOT_FOUND"},
-		{queue.ErrChannelNotFound, http.StatusNotFound, "CHANNEL_NOT_FOUND"},
-		{node.ErrUnknownNode, http.StatusNotFound, "NODE_NOT_FOUND"},
-		{node.ErrCursor, http.StatusBadRequest, "INVALID_NEXT"},
-		{node.ErrLettersHidden, http.StatusForbidden, "FORBIDDEN"},
-		{context.Canceled, http.StatusRequestTimeout, "CANCELED"}, // the client is gone
-	} {
-		if errors.Is(err, e.err) {
-			return &apiError{e.status, e.code + ": " + err.Error()}
-		}
-	}
-	return err
+var findErrors = errorTable{
+	{queue.ErrTopicNotFound, http.StatusNotFound, "TOPIC_NOT_FOUND: "},
+	{queue.ErrChannelNotFound, http.StatusNotFound, "CHANNEL_NOT_FOUND: "},
+	{node.ErrUnknownNode, http.StatusNotFound, "NODE_NOT_FOUND: "},
+	{node.ErrCursor, http.StatusBadRequest, "INVALID_NEXT: "},
+	{node.ErrLettersHidden, http.StatusForbidden, "FORBIDDEN: "},
+	{context.Canceled, http.StatusRequestTimeout, "CANCELED: "}, // the client is gone
 }
 
 // findMessage says which queues of this node have the message with an id, as far as it can read them in a second.
@@ -167,7 +155,7 @@ func (a *Nsqd) findMessage(req *http.Request, q *params) (any, error) {
 		Topics: []string{"*"}, ID: id, States: []string{api.Waiting, api.InFlight, api.Deferred}, Most: findDefault, Timeout: time.Second,
 	})
 	if err != nil {
-		return nil, findError(err)
+		return nil, findErrors.translate(err)
 	}
 	answer := api.Places{Places: []api.Place{}}
 	for _, m := range found.Messages {

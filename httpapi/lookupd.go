@@ -73,8 +73,8 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	m := a.Metadata
 	r.change(opCreateTopic, admin.CreateTopic, onTopic(errInvalidArgTopic, m.CreateTopic))
 	r.change(opDeleteTopic, admin.DeleteTopic, reportingDrops(onTopic(nil, a.deleteTopic)))
-	r.change(opTombstone, admin.Tombstone, onProducer(a.tombstone))
-	r.change(opUntombstone, admin.Untombstone, onProducer(a.untombstone))
+	r.change(opTombstone, admin.Tombstone, a.tombstone)
+	r.change(opUntombstone, admin.Untombstone, a.tombstone)
 	r.change(opDeleteChannel, admin.DeleteChannel, reportingDrops(onChannel(a.deleteChannel)))
 	addPprof(r, opListLookupProfiles)
 	if a.Alone {
@@ -139,31 +139,25 @@ func (a *lookupdAPI) deleteChannel(ctx context.Context, topic, channel string) e
 	return err
 }
 
-func onProducer(act func(topic, node string) error) executor {
-	return func(_ *http.Request, q *params, _ admin.Action) (any, error) {
-		topic, node := q.required("topic"), q.required("node")
-		if q.err != nil {
-			return nil, q.err
-		}
-		return nil, act(topic, node)
-	}
+// tombstoner is the optional method of a LookupdMetadata that, unlike TombstoneProducer, can report a failure.
+type tombstoner interface {
+	Tombstone(topic, node string) error
 }
 
-// tombstone hides a producer from the lookups of a topic. It prefers the optional method Tombstone, which can report a
-// failure.
-func (a *lookupdAPI) tombstone(topic, node string) error {
-	if m, can := a.Metadata.(interface {
-		Tombstone(topic, node string) error
-	}); can {
-		return m.Tombstone(topic, node)
+// tombstone hides a producer from the lookups of a topic or, for Untombstone, lists it again.
+func (a *lookupdAPI) tombstone(_ *http.Request, q *params, act admin.Action) (any, error) {
+	topic, node := q.required("topic"), q.required("node")
+	switch m, reportsFailure := a.Metadata.(tombstoner); {
+	case q.err != nil:
+		return nil, q.err
+	case act.Kind == admin.Untombstone:
+		a.Metadata.UntombstoneProducer(topic, node)
+	case reportsFailure:
+		return nil, m.Tombstone(topic, node)
+	default:
+		a.Metadata.TombstoneProducer(topic, node)
 	}
-	a.Metadata.TombstoneProducer(topic, node)
-	return nil
-}
-
-func (a *lookupdAPI) untombstone(topic, node string) error {
-	a.Metadata.UntombstoneProducer(topic, node)
-	return nil
+	return nil, nil
 }
 
 // ErrNoAuthority is returned for a consistent read on a mesh without a catalog.

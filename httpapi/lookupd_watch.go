@@ -39,7 +39,7 @@ type watcher struct {
 // watch reports changes as a stream of server-sent events or, with wait=, as a long poll. since= and Last-Event-ID resume from a
 // token; one from another process, or one that is too old, yields a snapshot.
 func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
-	q := query(req)
+	q := paramsOf(req)
 	if q.malformed {
 		writeError(w, errInvalidRequest)
 		return

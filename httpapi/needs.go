@@ -53,7 +53,7 @@ func (r *router) Needs(req *http.Request) (needs []access.Need, known bool) {
 	if n == nil {
 		return nil, false
 	}
-	return n(req, new(query(req))), true
+	return n(req, new(paramsOf(req))), true
 }
 
 // Needs returns the rights that a request requires, if it has a route.
@@ -67,14 +67,14 @@ func (r *router) guarded(needsOf need, next answerer) answerer {
 		if open && access.LimitOf(req.Context()) == access.NoLimit {
 			return next(w, req)
 		}
-		q := queries.Get().(*params)
-		*q = query(req)
+		q := paramsPool.Get().(*params)
+		*q = paramsOf(req)
 		err := r.gate.Admit(req, needsOf(req, q)...)
-		queries.Put(q)
+		paramsPool.Put(q)
 		if err == nil {
 			return next(w, req)
 		}
-		r.denied(req)
+		r.onDenied(req)
 		if access.Redirect(w, req, err) {
 			return http.StatusTemporaryRedirect
 		}
@@ -103,7 +103,7 @@ func sameSite(next answerer) answerer {
 // port.
 func requireTLSForBodies(needsOf need, next answerer) answerer {
 	return func(w http.ResponseWriter, req *http.Request) int {
-		if port := access.PlainPortOf(req.Context()); port.NoBodies && port.Withholds(needsOf(req, new(query(req)))...) {
+		if port := access.PlainPortOf(req.Context()); port.NoBodies && port.Withholds(needsOf(req, new(paramsOf(req)))...) {
 			DemandTLS(w, port.BodiesAt)
 			return http.StatusForbidden
 		}

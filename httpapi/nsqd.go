@@ -126,16 +126,16 @@ type Nsqd struct {
 	routes     *router
 	batches    sync.Pool // of *batch
 	warnBinary sync.Once // about odd values of the parameter "binary"
-	changes    *changes
+	changes    *changeTracker
 	backups    loglimit.Limiter
 }
 
 // NewNsqd returns the API with these options.
 func NewNsqd(o NsqdOptions) *Nsqd {
-	a := &Nsqd{NsqdOptions: o, changes: newChanges()}
+	a := &Nsqd{NsqdOptions: o, changes: newChangeTracker()}
 	a.batches.New = func() any { return new(batch) }
 	r := newRouter(o.Gate, o.Log)
-	r.denied, r.events = a.countDenied, o.Events
+	r.onDenied, r.events = a.countDenied, o.Events
 	a.routes = r
 	r.plain(openapi.Ping, nothing, a.ping)
 	r.api(opGetInfo, nothing, a.info)

@@ -27,7 +27,7 @@ func (a *Nsqd) drain(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	o := a.Draining.Defaults()
 	o.Wait = q.duration("wait", o.Wait, 0, errInvalidWait)
 	o.Timeout = q.duration("timeout", o.Timeout, time.Nanosecond, errInvalidTimeout)
-	o.Stay = q.optIn("stay")
+	o.Stay = q.isOn("stay")
 	if q.err != nil {
 		return nil, q.err
 	}

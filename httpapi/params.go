@@ -26,9 +26,9 @@ type params struct {
 	err error
 }
 
-// query returns the URL parameters of a request. A query without escapes stays unparsed, which saves each publish a
+// paramsOf returns the URL parameters of a request. A query without escapes stays unparsed, which saves each publish a
 // map.
-func query(req *http.Request) params {
+func paramsOf(req *http.Request) params {
 	raw := req.URL.RawQuery
 	if !strings.ContainsAny(raw, "%+;") {
 		return params{raw: raw}
@@ -89,6 +89,14 @@ func missingArg(key string) error {
 	return &apiError{http.StatusBadRequest, "MISSING_ARG_" + strings.ToUpper(key)}
 }
 
+// text returns a parameter, even an empty one. It returns otherwise if the parameter is missing.
+func (p *params) text(key, otherwise string) string {
+	if value, ok := p.lookup(key); ok {
+		return value
+	}
+	return otherwise
+}
+
 // number parses a parameter from 1 to most. It returns otherwise if the parameter is missing.
 func (p *params) number(key string, otherwise, most int, invalid error) int {
 	text, ok := p.lookup(key)
@@ -124,14 +132,14 @@ func withAmbiguity(invalid error, text string, cause error) error {
 	return &apiError{http.StatusBadRequest, fmt.Sprintf("%v: %q %v", invalid, text, cause)}
 }
 
-// optOut reads a boolean of stock nsqd that defaults to true. Only "false" and "0" turn it off.
-func (p *params) optOut(key string) bool {
+// isNotFalse reads a boolean of stock nsqd that defaults to true. Only "false" and "0" turn it off.
+func (p *params) isNotFalse(key string) bool {
 	value := p.Get(key)
 	return value != "false" && value != "0"
 }
 
-// optIn reads a switch that defaults to false.
-func (p *params) optIn(key string) bool { return p.onOff(key, false) }
+// isOn reads a switch that defaults to false.
+func (p *params) isOn(key string) bool { return p.onOff(key, false) }
 
 // onOff reads a switch, which is on if it has no value. It returns otherwise if the parameter is missing.
 func (p *params) onOff(key string, otherwise bool) bool {

@@ -47,7 +47,7 @@ func (a policyAPI) change(verb policy.Verb) executor {
 		if err != nil {
 			return nil, err
 		}
-		if q.optIn("preview") {
+		if q.isOn("preview") {
 			return a.PreviewPolicy(req.Context(), c)
 		}
 		return a.ChangePolicy(req.Context(), c)
@@ -55,7 +55,7 @@ func (a policyAPI) change(verb policy.Verb) executor {
 }
 
 func (a policyAPI) preview(req *http.Request, q *params) (any, error) {
-	c, err := readChange(policy.Verb(paramOr(q, "action", string(policy.Merge))), req, q)
+	c, err := readChange(policy.Verb(q.text("action", string(policy.Merge))), req, q)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
 // replay moves a channel to a point in its topic's history or, with preview=true, only reports the effect.
 func replay(n *node.Node) executor {
 	return func(req *http.Request, q *params, _ admin.Action) (any, error) {
-		return runReplay(req.Context(), n, q, node.Replay{Preview: q.optIn("preview")})
+		return runReplay(req.Context(), n, q, node.Replay{Preview: q.isOn("preview")})
 	}
 }
 
@@ -74,7 +74,7 @@ func createFrom(create executor, n *node.Node) executor {
 // letters that the sender may not see. X-Nsqmesh-Next holds the token for the next page, unless no more can come.
 // X-Nsqmesh-Missing names the nodes that are left out.
 func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
-	q := query(req)
+	q := paramsOf(req)
 	name, r := parseReading(&q)
 	ctx := q.withScope(req.Context())
 	if q.err != nil {
@@ -120,20 +120,13 @@ func parseReading(q *params) (topic string, r node.Reading) {
 	}
 	r.Most = most
 	now := time.Now()
-	if r.Until, err = journal.ParsePoint(paramOr(q, "until", "end"), now); err != nil {
+	if r.Until, err = journal.ParsePoint(q.text("until", "end"), now); err != nil {
 		q.fail(&apiError{http.StatusBadRequest, "INVALID_UNTIL: " + err.Error()})
 	}
-	if r.From, err = journal.ParsePoint(paramOr(q, "from", "start"), now); err != nil {
+	if r.From, err = journal.ParsePoint(q.text("from", "start"), now); err != nil {
 		q.fail(err)
 	}
 	return topic, r
-}
-
-func paramOr(q *params, name, byDefault string) string {
-	if text, ok := q.lookup(name); ok {
-		return text
-	}
-	return byDefault
 }
 
 // formatNext encodes the token for the next page: the absolute range, so that it does not move with the clock, and the position in

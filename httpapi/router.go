@@ -60,7 +60,7 @@ type router struct {
 	events    *admin.Admin // records changes; may be nil
 	ofLookups bool
 
-	denied func(*http.Request) // is called when the gate refuses a request
+	onDenied func(*http.Request) // is called when the gate refuses a request
 }
 
 // newRouter returns a router without routes. A nil gate lets everybody in.
@@ -68,7 +68,7 @@ func newRouter(gate *access.Gate, log *slog.Logger) *router {
 	if gate == nil {
 		gate = access.NewGate(access.Options{})
 	}
-	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}, denied: func(*http.Request) {}}
+	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}, onDenied: func(*http.Request) {}}
 	r.mux.NotFound = r.logged(r.respond(failWith(errNotFound), false))
 	r.mux.MethodNotAllowed = r.logged(r.respond(failWith(errMethodNotAllowed), false))
 	r.mux.PanicHandler = r.panicked
@@ -149,8 +149,8 @@ func failWith(err error) handler {
 	return func(*http.Request, *params) (any, error) { return nil, err }
 }
 
-// queries pools params, which saves an allocation per request.
-var queries = sync.Pool{New: func() any { return new(params) }}
+// paramsPool saves an allocation per request.
+var paramsPool = sync.Pool{New: func() any { return new(params) }}
 
 // withHeader is a handler's value with headers for its response.
 type withHeader struct {
@@ -162,9 +162,9 @@ type withHeader struct {
 // added.
 func (r *router) respond(h handler, plain bool) answerer {
 	return func(w http.ResponseWriter, req *http.Request) int {
-		q := queries.Get().(*params)
-		defer queries.Put(q)
-		*q = query(req)
+		q := paramsPool.Get().(*params)
+		defer paramsPool.Put(q)
+		*q = paramsOf(req)
 		value, err := h(req, q)
 		if err == nil {
 			err = q.err

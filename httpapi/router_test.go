@@ -276,14 +276,14 @@ func TestParams(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			q := query(&http.Request{URL: &url.URL{RawQuery: test.raw}})
+			q := paramsOf(&http.Request{URL: &url.URL{RawQuery: test.raw}})
 			if value, found := q.lookup("k"); q.err != nil || value != test.want || found != test.found {
 				t.Errorf("got %q, %t, %v", value, found, q.err)
 			}
 		})
 	}
 	for _, raw := range []string{"k=%", "k=v;a=b", "a=%zz&k=v", ";"} {
-		q := query(&http.Request{URL: &url.URL{RawQuery: raw}})
+		q := paramsOf(&http.Request{URL: &url.URL{RawQuery: raw}})
 		if q.required("k"); !errors.Is(q.err, errInvalidRequest) {
 			t.Errorf("%q: error %v", raw, q.err)
 		}
@@ -297,7 +297,7 @@ func FuzzParams(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw, key string) {
 		want, wantErr := url.ParseQuery(raw)
-		q := query(&http.Request{URL: &url.URL{RawQuery: raw}})
+		q := paramsOf(&http.Request{URL: &url.URL{RawQuery: raw}})
 		value, found := q.lookup(key)
 		if (q.err != nil) != (wantErr != nil) {
 			t.Fatalf("error %v, net/url has %v", q.err, wantErr)

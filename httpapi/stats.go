@@ -24,7 +24,7 @@ func (a *Nsqd) stats(req *http.Request, q *params) (any, error) {
 // only the topics that have changed, and holding=true only those with messages.
 func (a *Nsqd) readStats(q *params) *api.Stats {
 	stats := &api.Stats{Version: a.Info.Version, Health: a.health(), StartTime: a.Info.StartTime}
-	if included := q.optOut("include_mem"); included {
+	if q.isNotFalse("include_mem") {
 		memory := statsd.ReadMemory()
 		stats.Memory = &memory
 	}
@@ -51,7 +51,7 @@ func (a *Nsqd) readStats(q *params) *api.Stats {
 			stats.Topics = append(stats.Topics, t)
 		}
 	}
-	if included := q.optOut("include_clients"); included {
+	if q.isNotFalse("include_clients") {
 		a.addClients(stats, topic)
 	}
 	return stats

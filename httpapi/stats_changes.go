@@ -10,9 +10,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// changes tracks when the counters of each topic last changed, so that clients that poll /stats get only the changed topics.
+// changeTracker tracks when the counters of each topic last changed, so that clients that poll /stats get only the changed topics.
 // Encoding 5,000 topics for each request was most of the cost of an open admin page.
-type changes struct {
+type changeTracker struct {
 	mu      sync.Mutex
 	process string // makes the cursors of an earlier process invalid
 	marks   queue.Marks
@@ -24,13 +24,13 @@ type changes struct {
 // maxDeleted limits the deleted topics that are tracked. Beyond it all cursors become invalid, and each client gets all topics once.
 const maxDeleted = 10_000
 
-func newChanges() *changes {
-	return &changes{process: rand.Text()[:8], marks: queue.Marks{}, changed: map[string]uint64{}, deleted: map[string]uint64{}}
+func newChangeTracker() *changeTracker {
+	return &changeTracker{process: rand.Text()[:8], marks: queue.Marks{}, changed: map[string]uint64{}, deleted: map[string]uint64{}}
 }
 
 // since returns the topics that were changed or deleted since a cursor of /stats, and the next cursor. known is false
 // if the cursor is empty or invalid. A restart, or more than maxDeleted deletes, invalidates all cursors.
-func (c *changes) since(q Queues, cursor string) (changed map[string]bool, deleted []string, next string, known bool) {
+func (c *changeTracker) since(q Queues, cursor string) (changed map[string]bool, deleted []string, next string, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	moved, gone := q.Moved(c.marks)
