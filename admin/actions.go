@@ -82,7 +82,7 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 	if err := act.check(); err != nil {
 		return nil, err
 	}
-	mesh, _, err := a.members(ctx)
+	mesh, err := a.members(ctx)
 	isCommand := a.Outside != nil
 	if err != nil || act.Kind == ForgetNode && isCommand { // a command may use a name that only the lookup API knows
 		return mesh, err

@@ -64,7 +64,7 @@ func (a *Admin) PreviewPolicy(ctx context.Context, act Action) (report api.Polic
 //
 // Deprecated: use State.
 func (a *Admin) Safeties(ctx context.Context) (*Safeties, error) {
-	members, _, err := a.members(ctx)
+	members, err := a.members(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -196,7 +196,7 @@ func belongsTo(pattern string, q api.QueueName) bool {
 // planDeletes works out what pruning by nsqmesh apply would lose. It takes queues that may have a consumer off c.Delete
 // and returns them, because clients create channels by subscribing, before any file lists them.
 func (d definitions) planDeletes(ctx context.Context, c *api.Comparison) (spared []api.QueueName, _ error) {
-	mesh, _, err := d.members(ctx)
+	mesh, err := d.members(ctx)
 	if err != nil {
 		return nil, err
 	}

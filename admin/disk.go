@@ -60,7 +60,7 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 	if a.onlyStock() {
 		return nil, errOnlyStock
 	}
-	members, _, err := a.members(ctx)
+	members, err := a.members(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 		raft:     s.raft, safeties: s.safeties, stats: map[*member]statsPair{},
 	}
 	part.Limited, part.trends = true, s.trends
-	sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
+	sums := newAggregator(len(part.Topics))
 	for _, whole := range s.members {
 		m := whole.only(sees)
 		if stats, seen := s.stats[whole]; seen {

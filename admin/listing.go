@@ -86,8 +86,7 @@ func (a *Admin) listing(s *MeshState, named topicFilter, limits Thresholds) *Lis
 	part.Topics = visible(named, s.Topics, func(t TopicRow) string { return t.Name })
 	part.Channels = visible(named, s.Channels, func(c ChannelRow) string { return c.Topic })
 	if limits != a.Alerts {
-		detector := a.newStuckDetector(s.safeties.rules, s.trends)
-		detector.Thresholds = limits
+		detector := s.newStuckDetector(limits)
 		for i := range part.Channels {
 			part.Channels[i].Stuck, part.Channels[i].Why = "", ""
 			detector.channel(&part.Channels[i])

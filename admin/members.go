@@ -140,9 +140,15 @@ func (l memberList) targets(topic string, names []string) (list memberList, err 
 	return list, nil
 }
 
-// members asks this node's own lookupd, in process, for all members, registered nsqds and the state of raft.
-func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
-	var view MeshView
+// members asks the lookup API for all members and registered nsqds.
+func (a *Admin) members(ctx context.Context) (memberList, error) {
+	all, _, err := a.membersAndCatalog(ctx)
+	return all, err
+}
+
+// membersAndCatalog is like members, and also returns the state of the catalog group, which is nil without raft.
+func (a *Admin) membersAndCatalog(ctx context.Context) (memberList, *api.Raft, error) {
+	var view api.Mesh
 	if err := a.own.lookupd.get(ctx, "/mesh?compare=false", &view); err != nil {
 		return nil, nil, err
 	}
@@ -150,7 +156,7 @@ func (a *Admin) members(ctx context.Context) (memberList, *api.Raft, error) {
 	if err := a.own.lookupd.get(ctx, "/nodes", &registered); err != nil {
 		return nil, nil, err
 	}
-	all, byAddress := membersOf(&view.Mesh).present(), map[string]*member{}
+	all, byAddress := membersOf(&view).present(), map[string]*member{}
 	for _, m := range all {
 		byAddress[m.Address] = m
 	}

@@ -191,7 +191,7 @@ func (a *Admin) warning(errs []error) stockMessage {
 
 // currentStats asks some of the members for fresh statistics: programs expect to see the effect of their last request.
 func (a *Admin) currentStats(ctx context.Context, target string, include func(*member) bool) (all replies[statsAnswer], missing []error, err error) {
-	mesh, _, err := a.members(ctx)
+	mesh, err := a.members(ctx)
 	if err != nil {
 		return nil, nil, upstreamError("nsqlookupd", err)
 	}
@@ -281,7 +281,7 @@ type stockNode struct {
 
 // stockNodes serves nsqadmin's /api/nodes: all producers with their topics.
 func (a *Admin) stockNodes(req *http.Request) (any, error) {
-	mesh, _, err := a.members(req.Context())
+	mesh, err := a.members(req.Context())
 	if err != nil {
 		return nil, upstreamError("nsqlookupd", err)
 	}
@@ -301,7 +301,7 @@ func (a *Admin) stockNodes(req *http.Request) (any, error) {
 
 // stockMember returns the producer that the request's path names.
 func (a *Admin) stockMember(req *http.Request) (*member, error) {
-	mesh, _, err := a.members(req.Context())
+	mesh, err := a.members(req.Context())
 	if err != nil {
 		return nil, upstreamError("nsqlookupd", err)
 	}
@@ -454,7 +454,7 @@ func (a *Admin) lookupdAddresses(req *http.Request) (any, error) {
 		}
 		return addresses, nil
 	}
-	mesh, _, err := a.members(req.Context())
+	mesh, err := a.members(req.Context())
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,10 @@
 package admin
 
 import (
+	"net/http"
+
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"net/http"
 )
 
 // nsqadminRoutes returns the routes of a stock nsqadmin. Do checks the rights for a change again.

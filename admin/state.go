@@ -99,7 +99,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	if a.Weaknesses != nil {
 		s.weaknesses = a.Weaknesses()
 	}
-	if s.members, s.raft, err = a.members(ctx); err != nil {
+	if s.members, s.raft, err = a.membersAndCatalog(ctx); err != nil {
 		return nil, err
 	}
 	var known api.Lookup
@@ -126,13 +126,12 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	for m, c := range counters.answered() {
 		m.Answers, m.Health, m.StartTime, m.reportsRDY = true, c.Health, c.StartTime, c.Cursor != ""
 	}
-	answering := s.members.answering()
-	sums := a.sumNodes(ctx, s, counters, answering, known.Topics, began)
+	sums := a.sumNodes(ctx, s, counters, known.Topics, began)
 	vitals.noteUnread("health", false)
 	s.safeties.policies.noteUnread("policies", false)
 	s.safeties.replicas.noteUnread("replicas", len(s.safeties.rules.Replicas()) > 0)
 	s.Coverage = counters.coverage("")
-	s.Totals.Nodes, s.Totals.Answering = s.Asked, len(answering)
+	s.Totals.Nodes, s.Totals.Answering = s.Asked, len(s.members.answering())
 	s.Limited = s.safeties.hidden
 	for i := range s.Missing {
 		m := s.members.named(s.Missing[i].Node)
@@ -140,10 +139,11 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	}
 	addresses := s.members.addresses()
 	a.forget(func(address string) bool { return !addresses[address] })
-	if err := a.addUnusedTopics(ctx, &sums, known.Topics); err != nil {
+	if err := a.addUnusedTopics(ctx, sums, known.Topics); err != nil {
 		return nil, err
 	}
-	sums.finish(s, a.newStuckDetector(s.safeties.rules, s.trends))
+	s.Topics, s.Channels = sums.rows(s.safeties, s.members.refusals(), s.newStuckDetector(a.Alerts))
+	s.addUp()
 	s.Alerts = sync.OnceValue(s.findAlerts)
 	s.pause = min(stateShare*time.Since(replied), maxPause) // limits the share of CPU time that rebuilding takes
 
@@ -155,9 +155,8 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 
 // sumNodes stores each node's row and counters in s, and returns their sums by topic and channel. A node that does not
 // answer contributes its last known counters. began is when the nodes were asked.
-func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[statsAnswer], answering memberList,
-	topics []string, began time.Time) aggregator {
-	sums := aggregator{topics: make(map[string]*TopicRow, len(topics)), channels: make(map[channelName]*ChannelRow, len(topics))}
+func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[statsAnswer], topics []string, began time.Time) *aggregator {
+	sums := newAggregator(len(topics))
 	for _, r := range counters {
 		m := r.member
 		m.Rates = unknownRates
@@ -165,7 +164,7 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 			s.stats[m] = a.lastKnown.store(m.Address, r.value)
 		} else {
 			m.Why, m.SeenMs = r.err.Error(), -1
-			if last := a.lastSeen(ctx, answering, m, topics); last != nil {
+			if last := a.lastSeen(ctx, s.members.answering(), m, topics); last != nil {
 				s.stats[m] = statsPair{now: last}
 				m.idleSidecar = m.Sidecar && !m.reachable() && m.SeenMs >= 0 && s.riskOf(m).Total() == 0
 			}
@@ -189,7 +188,7 @@ func (a *Admin) addUnusedTopics(ctx context.Context, sums *aggregator, known []s
 		if sums.topics[topic] != nil {
 			continue
 		}
-		channels, err := a.knownOnly(ctx, topic, nil)
+		channels, err := a.channelsInLookups(ctx, topic)
 		if err != nil {
 			return err
 		}
@@ -234,6 +233,10 @@ func (s *MeshState) channelsOf(topic string) []ChannelRow {
 type aggregator struct {
 	topics   map[string]*TopicRow
 	channels map[channelName]*ChannelRow
+}
+
+func newAggregator(expectedTopics int) *aggregator {
+	return &aggregator{make(map[string]*TopicRow, expectedTopics), make(map[channelName]*ChannelRow, expectedTopics)}
 }
 
 type channelName struct{ topic, channel string }
@@ -327,31 +330,30 @@ func (q *Queue) add(m *member, counts Counts, paused bool, l api.Latency) {
 	q.Latency.add(latencyOf(l))
 }
 
-// finish stores the sorted topics and channels in the state, with their safety, their alerts and the totals.
-func (sums *aggregator) finish(s *MeshState, detector *stuckDetector) {
-	refusals := s.members.refusals()
+// rows returns the sorted topics and channels, with their safety and their alerts. refusals are by topic, and may be nil.
+func (sums *aggregator) rows(safeties *Safeties, refusals map[string][]PublishRefusal, detector *stuckDetector) ([]TopicRow, []ChannelRow) {
 	for _, t := range sums.topics {
-		t.setSafety(s.safeties)
+		t.setSafety(safeties)
 		t.Waiting, t.Backlog = t.Depth, t.TopicDepth
 		t.Refusals = append([]PublishRefusal{}, refusals[t.Name]...)
 	}
-	s.Channels = make([]ChannelRow, 0, len(sums.channels))
+	channels := make([]ChannelRow, 0, len(sums.channels))
 	for _, c := range slices.SortedFunc(maps.Values(sums.channels), func(a, b *ChannelRow) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), strings.Compare(a.Name, b.Name))
 	}) {
 		detector.channel(c)
 		t := sums.topics[c.Topic]
 		c.Safety = t.Safety
-		s.Channels = append(s.Channels, *c)
+		channels = append(channels, *c)
 		t.Channels++
 		t.Backlog = max(t.Backlog, t.TopicDepth+c.Depth) // what the slowest channel has yet to deliver
 	}
-	s.Topics = make([]TopicRow, 0, len(sums.topics))
+	topics := make([]TopicRow, 0, len(sums.topics))
 	for _, t := range slices.SortedFunc(maps.Values(sums.topics), func(a, b *TopicRow) int { return strings.Compare(a.Name, b.Name) }) {
 		detector.topic(t)
-		s.Topics = append(s.Topics, *t)
+		topics = append(topics, *t)
 	}
-	s.addUp()
+	return topics, channels
 }
 
 // setSafety sets a topic's durability and replica health, and keeps the two fields that were summed from the nodes'

@@ -78,9 +78,9 @@ type stuckDetector struct {
 	deadLetterSources map[string][]string // patterns of topics by their dead-letter topic
 }
 
-func (a *Admin) newStuckDetector(rules policy.Rules, trends map[channelName]api.Trend) *stuckDetector {
-	d := &stuckDetector{Thresholds: a.Alerts, trends: trends, all: rules, deadLetterSources: map[string][]string{}}
-	for _, rule := range rules {
+func (s *MeshState) newStuckDetector(limits Thresholds) *stuckDetector {
+	d := &stuckDetector{Thresholds: limits, trends: s.trends, all: s.safeties.rules, deadLetterSources: map[string][]string{}}
+	for _, rule := range d.all {
 		if rule.Policy[policy.AlertDepth] != "" || rule.Policy[policy.AlertBehind] != "" {
 			d.rules = append(d.rules, rule)
 		}

@@ -33,14 +33,14 @@ func (a *Admin) showTraffic(req *http.Request) (any, error) {
 			return nil, err
 		}
 	}
-	members, _, err := a.members(ctx)
+	members, err := a.members(ctx)
 	if err != nil {
 		return nil, err
 	}
 	target := "/stats" + Query("format", "json", "include_clients", "false", "include_mem", "false", "topic", topic, "channel", channel)
 	replies := askAll[statsAnswer](ctx, a, members, target)
 	t := &Traffic{Coverage: replies.coverage(""), Flows: map[string][]Flow{}}
-	sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
+	sums := newAggregator(0)
 	for _, r := range replies {
 		m, counters := r.member, r.value.only(topicFilterOf(ctx))
 		m.Answers = r.err == nil
@@ -51,9 +51,7 @@ func (a *Admin) showTraffic(req *http.Request) (any, error) {
 		}
 		sums.addNode(m, statsPair{now: counters})
 	}
-	all := &MeshState{safeties: &Safeties{}}
-	sums.finish(all, &stuckDetector{})
-	t.Topics, t.Channels = all.Topics, all.Channels
+	t.Topics, t.Channels = sums.rows(&Safeties{}, nil, &stuckDetector{})
 	return t, nil
 }
 

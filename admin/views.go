@@ -67,7 +67,7 @@ func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 }
 
 // topicIn returns the details of a topic in the state s, and asks the nodes for what that lacks, such as its disk use.
-func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (_ *TopicDetail, err error) {
+func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicDetail, error) {
 	row := s.topic(name)
 	if row == nil {
 		return nil, fmt.Errorf("topic %s does not exist: %w", name, errNoTopic)
@@ -80,7 +80,10 @@ func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (_ *Topi
 	}
 	d.Policy = safeties.effectivePolicy(name, "")
 	a.addDisk(ctx, s.members, d)
-	d.KnownOnly, err = a.knownOnly(ctx, name, d.ChannelRows)
+	channels, err := a.channelsInLookups(ctx, name)
+	d.KnownOnly = filter(channels, func(channel string) bool {
+		return !slices.ContainsFunc(d.ChannelRows, func(c ChannelRow) bool { return c.Name == channel })
+	})
 	return d, err
 }
 
@@ -134,16 +137,14 @@ func channelOf(t *api.Topic, name string) *api.Channel {
 	return nil
 }
 
-// knownOnly returns the names of the topic's channels that lookups list, except those in have.
-func (a *Admin) knownOnly(ctx context.Context, topic string, have []ChannelRow) ([]string, error) {
+// channelsInLookups returns the names of a topic's channels, including those that no node has yet.
+func (a *Admin) channelsInLookups(ctx context.Context, topic string) ([]string, error) {
 	var known api.Lookup
 	err := a.own.lookupd.get(ctx, "/channels?topic="+url.QueryEscape(topic), &known)
 	if err != nil && !hasStatus(err, http.StatusNotFound) {
 		return nil, err
 	}
-	return filter(known.Channels, func(name string) bool {
-		return !slices.ContainsFunc(have, func(c ChannelRow) bool { return c.Name == name })
-	}), nil
+	return append([]string{}, known.Channels...), nil // nil would be null in JSON
 }
 
 // Channel returns the details of a channel and its consumers.
@@ -156,7 +157,7 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	channels := s.channelsOf(topic)
 	if i := slices.IndexFunc(channels, func(c ChannelRow) bool { return c.Name == name }); i >= 0 {
 		d.ChannelRow = channels[i]
-	} else if names, err := a.knownOnly(ctx, topic, nil); err != nil { // lookups know channels that no node has, or that are newer than the state
+	} else if names, err := a.channelsInLookups(ctx, topic); err != nil { // lookups know channels that no node has, or that are newer than the state
 		return nil, err
 	} else if !slices.Contains(names, name) {
 		return nil, fmt.Errorf("channel %s of topic %s does not exist: %w", name, topic, errNoChannel)
@@ -260,11 +261,10 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 	}
 	d := &NodeDetail{Known: true, NodeRow: m.NodeRow, Risk: s.riskOf(m), TopicRows: []TopicRow{}, ChannelRows: []ChannelRow{}}
 	if stats, seen := s.stats[m]; seen {
-		sums := aggregator{map[string]*TopicRow{}, map[channelName]*ChannelRow{}}
+		sums := newAggregator(len(stats.now.Topics))
 		sums.addNode(new(*m), stats) // a copy, because addNode changes the member
-		meshOfOne := &MeshState{safeties: s.safeties}
-		sums.finish(meshOfOne, &stuckDetector{})
-		d.TopicRows, d.ChannelRows, d.Memory = meshOfOne.Topics, meshOfOne.Channels, stats.now.Memory
+		d.TopicRows, d.ChannelRows = sums.rows(s.safeties, nil, &stuckDetector{})
+		d.Memory = stats.now.Memory
 	}
 	replies := askAll[statsAnswer](ctx, a, memberList{m}, "/stats?format=json")
 	d.Coverage, d.ClientRows = replies.coverage(""), visibleClients(ctx, append(consumersOf(replies), publishersOf(replies)...))
@@ -310,7 +310,7 @@ func (a *Admin) Lookup(ctx context.Context) (*LookupView, error) {
 		if len(t.Nodes) > len(t.Tombstoned) {
 			continue
 		}
-		channels, err := a.knownOnly(ctx, t.Name, nil)
+		channels, err := a.channelsInLookups(ctx, t.Name)
 		if err != nil {
 			return nil, err
 		}

@@ -31,7 +31,7 @@ func (a *Admin) Run(ctx context.Context) error {
 	}
 	w.recordRemovals()
 	if len(w.known) > 0 { // other nodes may miss the event if they stop too
-		w.record(Stopped, &api.Member{Name: a.Name}, "stopped")
+		w.record(Stopped, a.Name, "stopped")
 	}
 	return ctx.Err()
 }
@@ -119,20 +119,20 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		// A quick restart falls between two checks, and its new generation may be known while gossip still says "left".
 		stoppedCleanly := before.status == "left" || m.CleanRestart || now.status == "left" && before.status == "alive"
 		cameBack := (restarted || known && before.status != "alive") && now.status == "alive"
-		switch {
+		switch name := cmp.Or(m.Name, m.ID); {
 		case first && !m.Self: // the first list shows no change of the others
 		case !known && !m.Self:
-			w.record(Joined, m, "joined the mesh")
+			w.record(Joined, name, "joined the mesh")
 		case restarted && !stoppedCleanly:
-			w.record(Crashed, m, w.crashText(before))
+			w.record(Crashed, name, w.crashText(before))
 		case first && w.a.events.lacksCleanStop(m.Name): // m is this node, which has just started
-			w.record(Crashed, m, crashSummary)
+			w.record(Crashed, name, crashSummary)
 		case cameBack, first:
-			w.record(Started, m, "started")
+			w.record(Started, name, "started")
 		case before.status == "alive" && now.status == "left":
-			w.record(Stopped, m, "stopped")
+			w.record(Stopped, name, "stopped")
 		case before.status == "alive" && now.status == "dead":
-			w.record(Died, m, "stopped answering other nodes")
+			w.record(Died, name, "stopped answering other nodes")
 		}
 	}
 }
@@ -183,7 +183,7 @@ func (w *watcher) checkReleases(ctx context.Context) {
 			continue
 		}
 		if state.release != "" && state.release != v.Product {
-			w.record(Upgraded, &api.Member{ID: m.ID, Name: m.Name}, "runs "+v.Product+" instead of "+state.release)
+			w.record(Upgraded, cmp.Or(m.Name, m.ID), "runs "+v.Product+" instead of "+state.release)
 		}
 		state.release, state.releaseOf = v.Product, state.generation
 		w.known[m.ID] = state
@@ -202,8 +202,8 @@ func (w *watcher) crashText(m memberState) string {
 	return text
 }
 
-func (w *watcher) record(k Kind, m *api.Member, text string) {
-	w.a.events.add(AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{cmp.Or(m.Name, m.ID)}}, Result: Result{OK: true, Summary: text}})
+func (w *watcher) record(k Kind, node, text string) {
+	w.a.events.add(AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{node}}, Result: Result{OK: true, Summary: text}})
 }
 
 // removalInterval is the time for which removals are added up, so that a disk that stays full does not push out all other events.
