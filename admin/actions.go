@@ -83,8 +83,7 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 		return nil, err
 	}
 	mesh, err := a.members(ctx)
-	isCommand := a.Outside != nil
-	if err != nil || act.Kind == ForgetNode && isCommand { // a command may use a name that only the lookup API knows
+	if err != nil || act.Kind == ForgetNode && !a.InNode() { // a command may use a name that only the lookup API knows
 		return mesh, err
 	}
 	_, err = mesh.targets(act.Topic, act.Nodes)
@@ -169,17 +168,17 @@ func (a *Admin) pause(ctx context.Context, mesh memberList, act Action) ([]NodeR
 // that a topic's home is emptied only once.
 func (a *Admin) empty(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
-		return a.drop(ctx, m, a.nsqd(m), act.requestURI("scope", "local"), r)
+		return a.postAndCountDrops(ctx, m, a.nsqd(m), act.requestURI("scope", "local"), r)
 	})
 }
 
 // reportsDrops reports whether a member can count the messages that a delete or an empty drops. A stock nsqd cannot,
 // and an Admin outside a node must assume that any address is one.
-func (a *Admin) reportsDrops(m *member) bool { return !m.Stock && a.Outside == nil }
+func (a *Admin) reportsDrops(m *member) bool { return !m.Stock && a.InNode() }
 
-// drop posts a delete or an empty to a member, and stores in r how many messages that has dropped. After a timeout or
+// postAndCountDrops posts a delete or an empty to a member, and stores in r how many messages that has dropped. After a timeout or
 // an unreadable report, the member is listed as uncounted.
-func (a *Admin) drop(ctx context.Context, m *member, to caller, target string, r *NodeResult) error {
+func (a *Admin) postAndCountDrops(ctx context.Context, m *member, to caller, target string, r *NodeResult) error {
 	if !a.reportsDrops(m) {
 		return to.post(ctx, target, nil, nil)
 	}
@@ -274,8 +273,8 @@ func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, done
 		if a.onlyStock() {
 			r.Node = "nsqlookupd"
 		}
-		if actions[act.Kind].lost != nil {
-			return a.drop(ctx, m, a.own.lookupd, act.requestURI(), r)
+		if actions[act.Kind].planDrops != nil {
+			return a.postAndCountDrops(ctx, m, a.own.lookupd, act.requestURI(), r)
 		}
 		return a.own.lookupd.post(ctx, act.requestURI(params...), nil, nil)
 	})
@@ -285,7 +284,7 @@ func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, done
 // nodes that have its topic.
 func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	inLookups := a.onLookupd(ctx, mesh, act, "known to lookups")
-	topicIsOnNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.has(act.Topic) && !m.lacksHTTPPort() })
+	topicIsOnNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.hasTopic(act.Topic) && !m.lacksHTTPPort() })
 	callsNodes := len(act.Nodes) > 0 || act.Kind == CreateChannel && topicIsOnNode
 	if a.lacksLookupd() && hasStatus(inLookups[0].err, http.StatusNotFound) { // a new name has no place to be stored
 		inLookups[0].err = errNoLookupd
@@ -302,9 +301,9 @@ func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]Node
 	})
 }
 
-// remove deletes a topic or channel from lookups, which makes all members delete it. It also calls each node directly, to get a
+// deleteQueue deletes a topic or channel from lookups, which makes all members delete it. It also calls each node directly, to get a
 // result per node.
-func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+func (a *Admin) deleteQueue(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	if err := a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(act.Topic), nil); hasStatus(err, http.StatusNotFound) {
 		return nil, errNothingToDo
 	}
@@ -314,7 +313,7 @@ func (a *Admin) remove(ctx context.Context, mesh memberList, act Action) ([]Node
 		return inLookups, nil
 	}
 	all, err := a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
-		err := a.drop(ctx, m, a.nsqd(m), act.requestURI("scope", "mesh"), r)
+		err := a.postAndCountDrops(ctx, m, a.nsqd(m), act.requestURI("scope", "mesh"), r)
 		if !unknown && hasStatus(err, http.StatusNotFound) { // the propagated delete arrived first
 			return nil
 		}
@@ -345,7 +344,7 @@ func (a *Admin) tombstone(ctx context.Context, mesh memberList, act Action) ([]N
 		}
 		topic := Action{Kind: DeleteTopic, Topic: act.Topic}
 		r.Text = "tombstoned, and the topic deleted"
-		return a.drop(ctx, m, a.nsqd(m), topic.requestURI("scope", "local"), r)
+		return a.postAndCountDrops(ctx, m, a.nsqd(m), topic.requestURI("scope", "local"), r)
 	})
 }
 
@@ -354,7 +353,7 @@ func (a *Admin) untombstone(ctx context.Context, mesh memberList, target string)
 	if a.onlyStock() {
 		return errors.New("an nsqlookupd keeps a tombstone until its --tombstone-lifetime is over")
 	}
-	members := filter(mesh, func(m *member) bool { return m.Self || m.lookup != "" && m.reachable() })
+	members := filter(mesh, func(m *member) bool { return m.Self || m.lookupAddress != "" && m.reachable() })
 	post := func(ctx context.Context, m *member, _ *NodeResult) error {
 		return a.lookupd(m).post(ctx, target, nil, nil)
 	}
@@ -442,7 +441,7 @@ var ErrNotRetained = errors.New("The topic keeps no finished messages. To delive
 func (a *Admin) PreviewReplay(ctx context.Context, topic, channel, from string) (answer api.Replay, err error) {
 	act := Action{Kind: Replay, Topic: topic, Channel: channel}
 	err = a.own.lookupd.post(ctx, act.requestURI("from", from, "preview", "true"), nil, &answer)
-	if hasStatus(err, http.StatusConflict) && a.Outside == nil { // a command prints the node's own error
+	if hasStatus(err, http.StatusConflict) && a.InNode() { // a command prints the node's own error
 		err = ErrNotRetained
 	}
 	return answer, err

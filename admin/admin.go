@@ -97,20 +97,20 @@ type Options struct {
 // Admin serves merged data and performs actions for the whole mesh.
 type Admin struct {
 	Options
-	own       struct{ nsqd, lookupd caller }
-	http      *http.Client
-	tokens    *nodehttp.TokenGuard
-	cache     *cache
-	latest    atomic.Pointer[MeshState] // nil until the first state is built
-	changes   atomic.Int64              // counts changes that invalidate earlier states
-	lastKnown lastKnown
-	audit     auditLog
-	events    auditLog
-	copies    auditLog
-	mirror    atomic.Pointer[logMirror] // the latest one, until it expires
-	expiry    *time.Timer               // of the mirror
-	logins    *loginLimiter
-	ended     chan struct{} // closed by End to stop event streams
+	own          struct{ nsqd, lookupd caller }
+	http         *http.Client
+	tokens       *nodehttp.TokenGuard
+	cache        *cache
+	latest       atomic.Pointer[MeshState] // nil until the first state is built
+	changes      atomic.Int64              // counts changes that invalidate earlier states
+	lastKnown    lastKnown
+	audit        auditLog
+	events       auditLog
+	copies       auditLog
+	mirror       atomic.Pointer[logMirror] // the latest one, until it expires
+	mirrorExpiry *time.Timer               // of the mirror
+	logins       *loginLimiter
+	ended        chan struct{} // closed by End to stop event streams
 }
 
 // New returns an Admin. It does not contact any node.
@@ -130,8 +130,8 @@ func New(o Options) *Admin {
 		lastKnown: lastKnown{stats: map[string]statsPair{}, histories: map[cacheKey]*storedHistory{}},
 		cache:     newCache(o.Timeout),
 	}
-	a.expiry = time.AfterFunc(mirrorLife, func() { a.mirror.Store(nil) })
-	a.expiry.Stop() // syncLogs starts it
+	a.mirrorExpiry = time.AfterFunc(mirrorLife, func() { a.mirror.Store(nil) })
+	a.mirrorExpiry.Stop() // syncLogs starts it
 	a.tokens = nodehttp.NewTokenGuard(o.Timeout, o.TLS)
 	a.tokens.Verifies, a.tokens.NeedsTLS = o.HasCA, o.TLSRequired
 	if o.Secure != nil {
@@ -180,13 +180,13 @@ func (a *Admin) lookupd(m *member) caller {
 	if m.Self {
 		return a.own.lookupd
 	}
-	return a.remote(m, m.lookup)
+	return a.remote(m, m.lookupAddress)
 }
 
 // remote returns the client for an HTTP API of another node. Outside a node, requests to members carry the user's
 // token; inside one they carry the token of nodes, which the guard keeps from stock nsqds.
 func (a *Admin) remote(m *member, address string) caller {
-	port := nodehttp.Port{Client: a.http, URL: "http://" + address, Fallback: m.gossip, Header: quietHeader, Guard: a.tokens, Member: !m.Stock}
+	port := nodehttp.Port{Client: a.http, URL: "http://" + address, Fallback: m.gossipHost, Header: quietHeader, Guard: a.tokens, Member: !m.Stock}
 	switch {
 	case a.Outside != nil && !m.Stock, a.onlyStock(): // among stock daemons alone, each is called like a member
 		return caller{outside: a.Outside.Nsqd(address)}

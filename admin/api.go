@@ -152,7 +152,7 @@ func (a *Admin) routeHandler(r route) http.Handler {
 			writeRefusal(w, req, refused)
 		case err == nil:
 			writeJSON(w, http.StatusOK, value)
-		case !isAPIError && a.Outside != nil: // this Admin runs inside a command, whose user gets the full error
+		case !isAPIError && !a.InNode(): // this Admin runs inside a command, whose user gets the full error
 			writeCause(w, err)
 		case !isAPIError:
 			a.Log.Error("failed to answer admin request", "method", req.Method, "path", req.URL.Path, "err", err)

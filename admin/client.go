@@ -232,16 +232,16 @@ func (r replies[T]) answered() iter.Seq2[*member, *T] {
 	}
 }
 
-// noteUnread marks the members that failed to report part, such as "policies", which raises an alert. Sidecars and
+// noteUnchecked marks the members that failed to report part, such as "policies", which raises an alert. Sidecars and
 // members without that route are exempt. A refusal for lack of rights counts only if the part is required.
-func (r replies[T]) noteUnread(part string, required bool) {
+func (r replies[T]) noteUnchecked(part string, required bool) {
 	for _, one := range r {
 		counts := one.member.Answers // a member that does not answer at all is reported as down
 		if nodehttp.Forbidden(one.err) {
 			counts = required
 		}
 		if counts && one.err != nil && !hasStatus(one.err, http.StatusNotFound) && !one.member.Sidecar {
-			one.member.unread = "its " + part + " cannot be checked: " + one.err.Error()
+			one.member.whyUnchecked = "its " + part + " cannot be checked: " + one.err.Error()
 		}
 	}
 }

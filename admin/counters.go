@@ -43,9 +43,9 @@ func (c *lastKnown) lostInCrash(address string) int64 {
 
 // statsPair is the latest answer of a node and an earlier one, possibly nil, to compute rates from.
 type statsPair struct {
-	now, before *statsAnswer
-	whole       *statsAnswer // with the replicated messages, if now leaves them to other nodes; else nil
-	restart     restart
+	now, before    *statsAnswer
+	withReplicated *statsAnswer // nil unless now leaves the replicated messages to other nodes
+	restart        restart
 }
 
 // Minimum, preferred and maximum interval between the two answers that rates are computed from.
@@ -89,8 +89,8 @@ func (c *lastKnown) store(address string, s *statsAnswer) statsPair {
 	return pair
 }
 
-// forget drops all that is remembered of the addresses that no node has any more.
-func (a *Admin) forget(gone func(address string) bool) {
+// dropCachedOf drops all that is remembered of the addresses that no node has any more.
+func (a *Admin) dropCachedOf(gone func(address string) bool) {
 	c := &a.lastKnown
 	c.mu.Lock()
 	maps.DeleteFunc(c.stats, func(address string, _ statsPair) bool { return gone(address) })
@@ -119,9 +119,9 @@ func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
 // maxCountersAge is how long a node's last counters are used in place of an answer that timed out.
 const maxCountersAge = 10 * time.Second
 
-// counters asks all members for the counters that changed since their last answer. If a node that supports such
+// fetchCounters asks all members for the counters that changed since their last answer. If a node that supports such
 // incremental updates times out, its recent answer stands in.
-func (a *Admin) counters(ctx context.Context, members memberList) replies[statsAnswer] {
+func (a *Admin) fetchCounters(ctx context.Context, members memberList) replies[statsAnswer] {
 	return ask(members, func(m *member) (*statsAnswer, error) {
 		last, target := a.lastKnown.get(m.Address), statsTarget+"&since="
 		if freshCacheOf(ctx) != nil { // the request forbids cached answers

@@ -58,7 +58,7 @@ func (a *Admin) addAPI(mux *router, entry nodehttp.Entry) {
 		_, _ = w.Write(openAPIDocument)
 	})
 	mux.otherwise("/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
-	if inNode := a.Doors != nil; !inNode {
+	if a.Doors == nil {
 		return
 	}
 	mux.handle(opGetEntry, func(w http.ResponseWriter, req *http.Request) {
@@ -98,11 +98,11 @@ func (a *Admin) isRefusedByPeers(ctx context.Context) bool {
 	})
 }
 
-// check asks the gate whether the user meets the needs, by the rules of the port on which the request arrived.
-func (a *Admin) check(ctx context.Context, needs []access.Need) error {
+// checkRights asks the gate whether the user meets the needs, by the rules of the port on which the request arrived.
+func (a *Admin) checkRights(ctx context.Context, needs []access.Need) error {
 	v := visitorOf(ctx)
 	switch {
-	case a.Outside != nil && ctx.Value(visitorKey{}) == nil: // the command itself, whose token the nodes check
+	case !a.InNode() && ctx.Value(visitorKey{}) == nil: // the command itself, whose token the nodes check
 		return nil
 	case !onAPIPort(ctx):
 		return a.Gate.Check(access.Pages, v.user.From, &v.user.Principal, needs...)
@@ -111,7 +111,7 @@ func (a *Admin) check(ctx context.Context, needs []access.Need) error {
 	}
 	err := a.Gate.Check(access.HTTP, v.user.From, &v.user.Principal, needs...)
 	if r, ok := errors.AsType[*access.Refusal](err); ok {
-		anonymous := v.own == nil // she gets 401 rather than 403
+		anonymous := v.account == nil // she gets 401 rather than 403
 		return &access.Refusal{Who: r.Who, Need: r.Need, Stranger: anonymous}
 	}
 	return err
@@ -146,15 +146,15 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 
 // showAudit serves the audit log. On an nsqd or lookup port every caller also has the rights of anonymous ones, which
 // may cover all topics but must not reveal the log. So a caller there who lacks the right to audit gets only the
-// entries that her own account (v.own) may view.
+// entries that her own account may view.
 func (a *Admin) showAudit(req *http.Request) (any, error) {
 	ctx, audit := req.Context(), access.Need{Rights: access.Audit}
 	v := visitorOf(ctx)
 	switch {
 	case !onAPIPort(ctx) || v.user.May(audit):
 		return a.Audit(ctx)
-	case v.own == nil || !v.own.May(ViewsSome(req)):
+	case v.account == nil || !v.account.May(ViewsSome(req)):
 		return nil, a.Allow(ctx, audit)
 	}
-	return a.Audit(WithUser(ctx, User{Principal: *v.own, From: v.user.From}))
+	return a.Audit(WithUser(ctx, User{Principal: *v.account, From: v.user.From}))
 }

@@ -24,7 +24,7 @@ type visitor struct {
 	csrfToken      string // for this visitor's forms
 	needsCSRFToken bool   // logged in by cookie or proxy, so changes require csrfToken
 
-	own     *access.Principal // on an API port: the user without the rights of a stranger; nil if she is one
+	account *access.Principal // on an API port: the user without the rights of a stranger; nil if she is one
 	refused error             // on an API port: why she may do nothing
 
 	refresh func() User // identifies the user again
@@ -102,7 +102,7 @@ func pageOf(req *http.Request) string {
 func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	v, csrfScope := visitor{user: User{From: a.Proxy.client(req)}}, ""
 	if onAPIPort(req.Context()) {
-		v.user.Principal, v.own, v.refused = a.Gate.Caller(req)
+		v.user.Principal, v.account, v.refused = a.Gate.Caller(req)
 		v.admitted = true // an API port has no login page
 	} else if a.Users == nil {
 		v.user.Principal, v.admitted = a.Gate.Stranger(req), true

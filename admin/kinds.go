@@ -38,9 +38,9 @@ type actionSpec struct {
 	// run calls that route on the nodes that the action concerns.
 	run func(*Admin, context.Context, memberList, Action) ([]NodeResult, error)
 
-	// lost turns the counters of a queue into the plan: those of now for a preview, and those that the nodes have
+	// planDrops turns the counters of a queue into the plan: those of now for a preview, and those that the nodes have
 	// reported for an event. Other kinds that take something away have a plan function for their preview.
-	lost       func(*planner, context.Context, api.Dropped)
+	planDrops  func(*planner, context.Context, api.Dropped)
 	plan       func(*planner, context.Context)
 	unreported bool // no node can report what it takes away, so its event has the preview
 }
@@ -56,9 +56,9 @@ func init() {
 		CreateChannel: {path: "/channel/create", done: "created", about: ofChannel,
 			run: (*Admin).create, registers: true},
 		DeleteTopic: {path: "/topic/delete", done: "deleted", meshWide: true,
-			run: (*Admin).remove, lost: (*planner).planDelete},
+			run: (*Admin).deleteQueue, planDrops: (*planner).planDelete},
 		DeleteChannel: {path: "/channel/delete", done: "deleted", about: ofChannel, meshWide: true,
-			run: (*Admin).remove, lost: (*planner).planDelete},
+			run: (*Admin).deleteQueue, planDrops: (*planner).planDelete},
 		PauseTopic: {path: "/topic/pause", done: "paused", rights: access.Pause, meshWide: true,
 			run: (*Admin).pause},
 		UnpauseTopic: {path: "/topic/unpause", done: "unpaused", rights: access.Pause, meshWide: true,
@@ -68,13 +68,13 @@ func init() {
 		UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, rights: access.Pause, meshWide: true,
 			run: (*Admin).pause},
 		EmptyTopic: {path: "/topic/empty", done: "emptied",
-			run: (*Admin).empty, lost: (*planner).planEmpty},
+			run: (*Admin).empty, planDrops: (*planner).planEmpty},
 		EmptyChannel: {path: "/channel/empty", done: "emptied", about: ofChannel,
-			run: (*Admin).empty, lost: (*planner).planEmpty},
+			run: (*Admin).empty, planDrops: (*planner).planEmpty},
 		Replay: {path: "/channel/replay", done: "redelivering", about: ofChannel, rights: access.Move | access.Consume,
 			run: (*Admin).replay, plan: (*planner).planReplay},
 		Tombstone: {path: "/topic/tombstone", done: "tombstoned",
-			run: (*Admin).tombstone, lost: (*planner).planDelete, registers: true},
+			run: (*Admin).tombstone, planDrops: (*planner).planDelete, registers: true},
 		Untombstone: {path: "/topic/untombstone", done: "no longer tombstoned",
 			run: (*Admin).tombstone, registers: true},
 		Publish: {path: "/pub", done: "published", rights: access.Publish,

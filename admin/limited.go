@@ -35,7 +35,7 @@ func visible[T any](sees topicFilter, rows []T, topic func(T) string) []T {
 
 // allowView returns an error unless the user may view a topic. The error does not reveal whether the topic exists.
 func (a *Admin) allowView(ctx context.Context, topic string) error {
-	if a.Outside != nil { // in a command only the nodes know her rights, so probe with a request about the topic
+	if !a.InNode() { // in a command only the nodes know her rights, so probe with a request about the topic
 		if err := a.own.nsqd.get(ctx, "/policy"+Query("topic", topic), nil); nodehttp.Forbidden(err) {
 			return err
 		}
@@ -68,7 +68,7 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 	for _, whole := range s.members {
 		m := whole.only(sees)
 		if stats, seen := s.stats[whole]; seen {
-			part.stats[m] = statsPair{now: stats.now.only(sees), before: stats.before, whole: stats.whole.only(sees)}
+			part.stats[m] = statsPair{now: stats.now.only(sees), before: stats.before, withReplicated: stats.withReplicated.only(sees)}
 			sums.addNode(m, part.stats[m]) // only to recompute the totals in m
 		}
 		part.members, part.Nodes = append(part.members, m), append(part.Nodes, m.NodeRow)

@@ -89,11 +89,11 @@ func (a *Admin) listing(s *MeshState, named topicFilter, limits Thresholds) *Lis
 		detector := s.newStuckDetector(limits)
 		for i := range part.Channels {
 			part.Channels[i].Stuck, part.Channels[i].Why = "", ""
-			detector.channel(&part.Channels[i])
+			detector.diagnoseChannel(&part.Channels[i])
 		}
 		for i := range part.Topics {
 			part.Topics[i].Stuck, part.Topics[i].Why = "", ""
-			detector.topic(&part.Topics[i])
+			detector.diagnoseTopic(&part.Topics[i])
 		}
 	}
 	return &Listing{Coverage: s.Coverage, Nodes: s.Nodes, Topics: part.Topics, Channels: part.Channels, Stuck: withNextSteps(part.stuckAlerts())}

@@ -198,7 +198,7 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 		}
 	}
 	a.mirror.Store(&next)
-	a.expiry.Reset(mirrorLife)
+	a.mirrorExpiry.Reset(mirrorLife)
 	return union, listed
 }
 

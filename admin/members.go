@@ -17,17 +17,17 @@ import (
 // member is a node of the mesh, or a stock nsqd that registered with one, as this node knows it.
 type member struct {
 	NodeRow
-	gossip      string        // host where other members reach it; empty for a registered nsqd
-	lookup      string        // address of its lookup API; empty if it has none
-	producer    *api.Producer // as lookups describe it; nil if it is down
-	reportsRDY  bool          // its counters include the consumers' RDY counts
-	isolated    bool          // it is this node, and hears from no other
-	empty       bool          // it has left, and holds nothing
-	outdated    bool          // this node refuses it
-	replaced    bool          // it is down, and a stock nsqd has its address
-	unread      string        // which part of a state it has failed to answer for, and why
-	idleSidecar bool          // see Missing.IdleSidecar
-	clockAhead  time.Duration // of this node's, or behind; 0 unless they differ
+	gossipHost    string        // host where other members reach it; empty for a registered nsqd
+	lookupAddress string        // address of its lookup API; empty if it has none
+	producer      *api.Producer // as lookups describe it; nil if it is down
+	reportsRDY    bool          // its counters include the consumers' RDY counts
+	isolated      bool          // it is this node, and hears from no other
+	leftEmpty     bool          // it has left, and holds nothing
+	outdated      bool          // this node refuses it
+	replaced      bool          // it is down, and a stock nsqd has its address
+	whyUnchecked  string        // which part of a state it has failed to answer for, and why
+	idleSidecar   bool          // see Missing.IdleSidecar
+	clockAhead    time.Duration // of this node's, or behind; 0 unless they differ
 }
 
 var errOutdated = errors.New("is refused, because its release is too old for this mesh")
@@ -109,15 +109,15 @@ func (l memberList) addresses() map[string]bool {
 func (l memberList) lookupds() []string {
 	addresses := []string{}
 	for _, m := range l {
-		if m.lookup != "" && m.reachable() {
-			addresses = append(addresses, m.lookup)
+		if m.lookupAddress != "" && m.reachable() {
+			addresses = append(addresses, m.lookupAddress)
 		}
 	}
 	return addresses
 }
 
-// has reports whether lookups know that the member has a topic.
-func (m *member) has(topic string) bool {
+// hasTopic reports whether lookups know that the member has a topic.
+func (m *member) hasTopic(topic string) bool {
 	return m.producer != nil && slices.Contains(m.producer.Topics, topic)
 }
 
@@ -128,7 +128,7 @@ func (m *member) isTombstoned(topic string) bool { return slices.Contains(m.Tomb
 // and a partial result does not look complete.
 func (l memberList) targets(topic string, names []string) (list memberList, err error) {
 	if len(names) == 0 {
-		return filter(l, func(m *member) bool { return m.Status != "left" && (!m.reachable() || m.has(topic)) }), nil
+		return filter(l, func(m *member) bool { return m.Status != "left" && (!m.reachable() || m.hasTopic(topic)) }), nil
 	}
 	for _, name := range names {
 		m := l.named(name)
@@ -203,7 +203,9 @@ func (a *Admin) recentMembers(ctx context.Context) (memberList, error) {
 }
 
 // present leaves out the members that have left and hold nothing.
-func (l memberList) present() memberList { return filter(l, func(m *member) bool { return !m.empty }) }
+func (l memberList) present() memberList {
+	return filter(l, func(m *member) bool { return !m.leftEmpty })
+}
 
 func membersOf(mesh *api.Mesh) (all memberList) {
 	for i := range mesh.Members {
@@ -213,10 +215,10 @@ func membersOf(mesh *api.Mesh) (all memberList) {
 			Hostname: m.Hostname, Version: m.Version, Zone: m.Zone, Region: m.Region, Self: m.Self,
 			Status: m.Status, StatusFor: m.StatusForMs, Draining: m.Draining, Sidecar: m.Sidecar,
 		}
-		one := &member{NodeRow: row, lookup: joinPort(m.BroadcastAddress, m.LookupHTTPPort), outdated: m.Outdated, empty: m.Empty}
+		one := &member{NodeRow: row, lookupAddress: joinPort(m.BroadcastAddress, m.LookupHTTPPort), outdated: m.Outdated, leftEmpty: m.Empty}
 		one.isolated = m.Self && mesh.Isolated
 		one.clockAhead = time.Duration(m.ClockAheadMs) * time.Millisecond
-		one.gossip, _, _ = net.SplitHostPort(m.Address)
+		one.gossipHost, _, _ = net.SplitHostPort(m.Address)
 		all = append(all, one)
 	}
 	return all

@@ -137,7 +137,7 @@ type TopicRow struct {
 
 	otherBodiesLately, forgottenIDsLately bool
 	restoring                             bool
-	unused                                []string // its channels, while no node has it
+	unusedChannels                        []string // its channels, while no node has it
 }
 
 // ChannelRow is a channel in a list.

@@ -242,7 +242,7 @@ func (a *Admin) stockTopic(req *http.Request) (any, error) {
 		return nil, upstreamError("nsqlookupd", err)
 	}
 	target := "/stats" + Query("format", "json", "topic", name, "channel", channel, "include_clients", strconv.FormatBool(channel != ""))
-	replies, missing, err := a.currentStats(req.Context(), target, func(m *member) bool { return m.has(name) && !m.isTombstoned(name) })
+	replies, missing, err := a.currentStats(req.Context(), target, func(m *member) bool { return m.hasTopic(name) && !m.isTombstoned(name) })
 	if err != nil {
 		return nil, err
 	}
@@ -288,7 +288,7 @@ func (a *Admin) stockNodes(req *http.Request) (any, error) {
 	var nodes []stockNode
 	for _, m := range filter(mesh, func(m *member) bool { return m.producer != nil }) {
 		p := m.producer
-		n := stockNode{RemoteAddresses: []string{mesh.self().lookup + "/" + cmp.Or(p.RemoteAddress, "N/A")}, Producer: *p,
+		n := stockNode{RemoteAddresses: []string{mesh.self().lookupAddress + "/" + cmp.Or(p.RemoteAddress, "N/A")}, Producer: *p,
 			Zone: p.Zone, Region: p.Region, Topics: []object{}, OutOfDate: m.OutOfDate}
 		for _, t := range slices.Sorted(slices.Values(p.Topics)) {
 			n.Topics = append(n.Topics, object{"topic": t, "tombstoned": m.isTombstoned(t)})

@@ -23,11 +23,14 @@ type Outside struct {
 	Lookupds func() map[string]error
 }
 
+// InNode reports whether the Admin runs in a node, rather than in a command or a standalone nsqadmin.
+func (o *Options) InNode() bool { return o.Outside == nil }
+
 var errOnlyStock = &apiError{http.StatusBadRequest, "NO_NODE: stock daemons do not keep this: name the address of a node of nsqmesh"}
 
 // onlyStock reports whether the Admin talks only to stock daemons, which keep no events and report no disk use. Outside
 // a node, Name is that of the node which answers the lookups, if there is one.
-func (a *Admin) onlyStock() bool { return a.Outside != nil && a.Name == "" }
+func (a *Admin) onlyStock() bool { return !a.InNode() && a.Name == "" }
 
 // Nsqlookupds returns the nsqlookupds of a standalone nsqadmin by address, with an error for each that does not answer.
 // It returns nil in a node or a command.

@@ -31,7 +31,7 @@ func (a *Admin) Preview(ctx context.Context, act Action) (*Result, error) {
 	if plan := actions[act.Kind].plan; plan != nil {
 		plan(p, ctx)
 	} else if act.dropsQueue() {
-		actions[act.Kind].lost(p, ctx, p.countQueue(ctx))
+		actions[act.Kind].planDrops(p, ctx, p.countQueue(ctx))
 	}
 	if p.refused != nil {
 		return nil, asAPIError(p.refused)
@@ -73,7 +73,7 @@ func (a *Admin) newPlanner(act Action, mesh memberList) *planner {
 	if len(act.Nodes) > 0 {
 		p.nodes, _ = mesh.targets(act.Topic, act.Nodes) // admit has checked the names
 	} else {
-		p.nodes = filter(mesh, func(m *member) bool { return m.Self || !m.reachable() || m.has(act.Topic) })
+		p.nodes = filter(mesh, func(m *member) bool { return m.Self || !m.reachable() || m.hasTopic(act.Topic) })
 	}
 	return p
 }
@@ -87,8 +87,7 @@ func (p *planner) countBeforehand(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	p.nodes = slices.DeleteFunc(p.nodes, p.a.reportsDrops)
-	inNode := p.a.Outside == nil // an Admin that runs in a command writes no audit log
-	if spec := actions[p.act.Kind]; spec.unreported && inNode {
+	if spec := actions[p.act.Kind]; spec.unreported && p.a.InNode() { // only a node writes an audit log
 		spec.plan(p, ctx)
 	} else if p.act.dropsQueue() && len(p.nodes) > 0 {
 		p.counted = p.countQueue(ctx)
@@ -120,14 +119,14 @@ func (p *planner) conclude(ctx context.Context, nodes ...NodeResult) api.Plan {
 		p.countLost(p.act.Topic, p.act.Channel, "", messages)
 	case p.act.dropsQueue():
 		p.plan.Add(api.Plan{Uncounted: p.counted.Uncounted})
-		actions[p.act.Kind].lost(p, ctx, p.counted)
+		actions[p.act.Kind].planDrops(p, ctx, p.counted)
 	}
 	return p.plan
 }
 
 // dropsQueue reports whether the action deletes or empties a topic or channel.
 func (act *Action) dropsQueue() bool {
-	return actions[act.Kind].lost != nil && (act.Kind != Tombstone || act.Delete)
+	return actions[act.Kind].planDrops != nil && (act.Kind != Tombstone || act.Delete)
 }
 
 // planPolicy asks this node what a change of a policy would take away, or why it would be refused.

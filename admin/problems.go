@@ -153,7 +153,7 @@ func failsToLink(s *MeshState, m *member) Alert {
 }
 
 // answersInPart raises an alert if a member has failed to report its health, its policies or its replicas.
-func answersInPart(_ *MeshState, m *member) Alert { return Alert{Text: m.unread} }
+func answersInPart(_ *MeshState, m *member) Alert { return Alert{Text: m.whyUnchecked} }
 
 func hasBrokenConfig(_ *MeshState, m *member) Alert {
 	return alertIf(m.Vitals != nil && m.Vitals.ReloadFails, "it fails to reload its config file, and may not start again")

@@ -48,7 +48,7 @@ func (a *Admin) raftNodes(ctx context.Context, s *MeshState, r *api.Raft) []Raft
 	asked := slices.DeleteFunc(s.members.withoutStock(), func(m *member) bool { return !m.reachable() && roleOf(r, m.ID) == "" })
 	nodes := []RaftNode{}
 	for _, one := range ask(asked, func(m *member) (*api.Raft, error) {
-		if !m.Self && m.lookup == "" {
+		if !m.Self && m.lookupAddress == "" {
 			return nil, errors.New("has no lookup API (--lookup-http-address), so its state is unknown")
 		}
 		return fetch[api.Raft](ctx, a, m, a.lookupd(m), "/raft")

@@ -34,7 +34,7 @@ func (a *Admin) followNeighbours(ctx context.Context, neighbours func() memberLi
 	const firstPause = memberInterval + followInterval/10 // ends just after the first check of the member list
 	for pause := firstPause; sleep.For(ctx, pause); {
 		pause = followInterval
-		for m, counters := range a.counters(ctx, neighbours()).answered() {
+		for m, counters := range a.fetchCounters(ctx, neighbours()).answered() {
 			a.lastKnown.store(m.Address, counters)
 			pause = max(pause, followPause(counters.Topics))
 		}

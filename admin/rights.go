@@ -53,7 +53,7 @@ func (a *Admin) Allow(ctx context.Context, needs ...access.Need) error {
 	if access.PlainPortOf(ctx).Withholds(needs...) {
 		return refusal{ErrTLSRequired}
 	}
-	if err := a.check(ctx, needs); err != nil {
+	if err := a.checkRights(ctx, needs); err != nil {
 		return refusal{err}
 	}
 	return nil

@@ -83,7 +83,7 @@ func (s *MeshState) riskOf(m *member) NodeRisk {
 	}
 	// Without a quorum its replicated messages are not safe elsewhere. They are counted with the stopped topics.
 	stalled := n.Down && s.safeties.hasHaltedJournal(m.Name)
-	topics := cmp.Or(stats.whole, stats.now).Topics // whole is set if now omits the replicated messages
+	topics := cmp.Or(stats.withReplicated, stats.now).Topics
 	for i := range topics {
 		stakes := stats.now.stakesOf(m, &topics[i])
 		if stalled {

@@ -119,23 +119,23 @@ func (s Safety) Warnings() (all []string) {
 
 // Safeties holds all that decides how safe topics are: the policies of each node, and the replicated journals.
 type Safeties struct {
-	members  memberList
-	policies replies[policyAnswer]
-	replicas replies[api.Journals]
-	rules    policy.Rules            // of the node that answers
-	known    bool                    // rules could be read
-	differ   map[string]policy.Rules // of the nodes that have others, by name; nil for a node that knows no durability
-	journals []api.Journal           // each as its leader reports it
+	members    memberList
+	policies   replies[policyAnswer]
+	replicas   replies[api.Journals]
+	rules      policy.Rules // of the node that answers
+	rulesKnown bool
+	otherRules map[string]policy.Rules // of the nodes that have others, by name; nil for a node that knows no durability
+	journals   []api.Journal           // each as its leader reports it
 
-	journalsKnown bool // some node has answered for its journals
-	hidden        bool // the command that asks has the token of a user who may see only some topics
+	journalsKnown  bool // some node has answered for its journals
+	rulesForbidden bool // the command that asks has the token of a user who may see only some topics
 }
 
 // fetchSafeties fetches what decides which failures topics survive: the policies and replicated journals of all
 // members. It notes the members whose policies differ from this node's. Naming a topic fetches only its policies, which
 // needs fewer rights.
 func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic string) *Safeties {
-	s := &Safeties{members: members, differ: map[string]policy.Rules{}}
+	s := &Safeties{members: members, otherRules: map[string]policy.Rules{}}
 	var asked sync.WaitGroup
 	asked.Go(func() {
 		s.policies = askAll[policyAnswer](ctx, a, members.withoutStock(), "/policy"+Query("topic", topic))
@@ -145,8 +145,8 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 
 	for _, r := range s.policies {
 		if r.member.Self {
-			s.hidden = nodehttp.Forbidden(r.err)
-			s.known = r.err == nil || hasStatus(r.err, http.StatusNotFound) // a stock nsqd has no policies
+			s.rulesForbidden = nodehttp.Forbidden(r.err)
+			s.rulesKnown = r.err == nil || hasStatus(r.err, http.StatusNotFound) // a stock nsqd has no policies
 			if r.err == nil {
 				s.rules = policy.NewRules(r.value.Rules)
 			}
@@ -154,12 +154,12 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 	}
 	for m, answer := range s.policies.answered() {
 		if rules := policy.NewRules(answer.Rules); !slices.EqualFunc(rules, s.rules, sameRule) {
-			s.differ[m.Name] = rules
+			s.otherRules[m.Name] = rules
 		}
 	}
 	for _, m := range members {
 		if m.Stock {
-			s.differ[m.Name] = nil
+			s.otherRules[m.Name] = nil
 		}
 	}
 	for _, answer := range s.replicas.answered() {
@@ -176,7 +176,7 @@ func sameRule(a, b policy.Rule) bool {
 // of returns the durability, replica health and home of a topic that is on the named nodes. The caller fills in
 // LessSafe, which comes from counters.
 func (s *Safeties) of(topic string, nodes []string) Safety {
-	if !s.known {
+	if !s.rulesKnown {
 		return Safety{WeakerOn: []string{}}
 	}
 	limits := s.rules.For(topic)
@@ -190,7 +190,7 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 		safety.Home.Handover, safety.Home.Waits = status.Handover, status.Waits
 	}
 	for _, node := range nodes {
-		if rules, differs := s.differ[node]; differs && limits.Durable() && rules.For(topic).Safety() < limits.Safety() {
+		if rules, differs := s.otherRules[node]; differs && limits.Durable() && rules.For(topic).Safety() < limits.Safety() {
 			safety.WeakerOn = append(safety.WeakerOn, node)
 		}
 	}

@@ -22,13 +22,13 @@ type MeshState struct {
 	Channels []ChannelRow
 	Alerts   func() []Alert // grave ones first; computed once
 
-	members  memberList
-	raft     *api.Raft             // nil without raft
-	stats    map[*member]statsPair // current or last known counters
-	safeties *Safeties
-	trends   map[channelName]api.Trend
-	pause    time.Duration // minimum time until the next state is built
-	changes  int64         // Admin.changes when this state was begun
+	members      memberList
+	raft         *api.Raft             // nil without raft
+	stats        map[*member]statsPair // current or last known counters
+	safeties     *Safeties
+	trends       map[channelName]api.Trend
+	rebuildAfter time.Duration // minimum time until the next state is built
+	changes      int64         // Admin.changes when this state was begun
 
 	weaknesses []api.Weakness // left out for a user who sees only some topics
 }
@@ -57,10 +57,10 @@ func (a *Admin) wholeState(ctx context.Context) (*MeshState, error) {
 		return cached(ctx, a.cache, cacheKey{target: "state"}, 0, build)
 	}
 	latest := a.latest.Load()
-	if latest == nil || latest.changes != a.changes.Load() || time.Since(latest.At) >= maxStateAge+latest.pause {
+	if latest == nil || latest.changes != a.changes.Load() || time.Since(latest.At) >= maxStateAge+latest.rebuildAfter {
 		return rebuild(ctx)
 	}
-	if time.Since(latest.At) >= max(cacheTTL, latest.pause) {
+	if time.Since(latest.At) >= max(cacheTTL, latest.rebuildAfter) {
 		go func() { _, _ = rebuild(context.Background()) }() // an error shows once the state is too old to serve
 	}
 	return latest, nil
@@ -111,12 +111,12 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	var asked sync.WaitGroup
 	asked.Go(func() {
 		s.trends, _ = cached(ctx, a.cacheOf(ctx), cacheKey{target: "trends"}, trendsTTL,
-			func() (map[channelName]api.Trend, error) { return a.trends(ctx, s.members), nil })
+			func() (map[channelName]api.Trend, error) { return a.fetchTrends(ctx, s.members), nil })
 	})
 	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget+"?refusals=true") })
 	asked.Go(func() { s.safeties = a.fetchSafeties(ctx, s.members, "") })
 	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
-	counters := a.counters(ctx, s.members)
+	counters := a.fetchCounters(ctx, s.members)
 	asked.Wait()
 
 	replied := time.Now()
@@ -127,25 +127,25 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		m.Answers, m.Health, m.StartTime, m.reportsRDY = true, c.Health, c.StartTime, c.Cursor != ""
 	}
 	sums := a.sumNodes(ctx, s, counters, known.Topics, began)
-	vitals.noteUnread("health", false)
-	s.safeties.policies.noteUnread("policies", false)
-	s.safeties.replicas.noteUnread("replicas", len(s.safeties.rules.Replicas()) > 0)
+	vitals.noteUnchecked("health", false)
+	s.safeties.policies.noteUnchecked("policies", false)
+	s.safeties.replicas.noteUnchecked("replicas", len(s.safeties.rules.Replicas()) > 0)
 	s.Coverage = counters.coverage("")
 	s.Totals.Nodes, s.Totals.Answering = s.Asked, len(s.members.answering())
-	s.Limited = s.safeties.hidden
+	s.Limited = s.safeties.rulesForbidden
 	for i := range s.Missing {
 		m := s.members.named(s.Missing[i].Node)
 		s.Missing[i].SeenMs, s.Missing[i].IdleSidecar = max(m.SeenMs, 0), m.idleSidecar
 	}
 	addresses := s.members.addresses()
-	a.forget(func(address string) bool { return !addresses[address] })
+	a.dropCachedOf(func(address string) bool { return !addresses[address] })
 	if err := a.addUnusedTopics(ctx, sums, known.Topics); err != nil {
 		return nil, err
 	}
 	s.Topics, s.Channels = sums.rows(s.safeties, s.members.refusals(), s.newStuckDetector(a.Alerts))
 	s.addUp()
 	s.Alerts = sync.OnceValue(s.findAlerts)
-	s.pause = min(stateShare*time.Since(replied), maxPause) // limits the share of CPU time that rebuilding takes
+	s.rebuildAfter = min(stateShare*time.Since(replied), maxPause) // limits the share of CPU time that rebuilding takes
 
 	if freshCacheOf(ctx) == nil { // a command's state is not shared, because it was built with the command's own timeout
 		a.latest.Store(s)
@@ -172,7 +172,7 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 		if stats, seen := s.stats[m]; seen {
 			// The stale counters of a dead or hung node include replicated messages that their new leader counts too.
 			if !m.reachable() || stats.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name) {
-				stats = statsPair{now: withoutReplicated(stats.now), whole: stats.now}
+				stats = statsPair{now: withoutReplicated(stats.now), withReplicated: stats.now}
 				s.stats[m] = stats
 			}
 			sums.addNode(m, stats)
@@ -193,7 +193,7 @@ func (a *Admin) addUnusedTopics(ctx context.Context, sums *aggregator, known []s
 			return err
 		}
 		row := sums.topic(topic)
-		row.Channels, row.unused = len(channels), channels
+		row.Channels, row.unusedChannels = len(channels), channels
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (s *MeshState) KnownChannels() []ChannelRow {
 	all := slices.Clip(s.Channels)
 	for i := range s.Topics {
 		t := &s.Topics[i]
-		for _, name := range t.unused {
+		for _, name := range t.unusedChannels {
 			all = append(all, ChannelRow{Topic: t.Name, Name: name, Queue: t.Queue})
 		}
 	}
@@ -341,7 +341,7 @@ func (sums *aggregator) rows(safeties *Safeties, refusals map[string][]PublishRe
 	for _, c := range slices.SortedFunc(maps.Values(sums.channels), func(a, b *ChannelRow) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), strings.Compare(a.Name, b.Name))
 	}) {
-		detector.channel(c)
+		detector.diagnoseChannel(c)
 		t := sums.topics[c.Topic]
 		c.Safety = t.Safety
 		channels = append(channels, *c)
@@ -350,7 +350,7 @@ func (sums *aggregator) rows(safeties *Safeties, refusals map[string][]PublishRe
 	}
 	topics := make([]TopicRow, 0, len(sums.topics))
 	for _, t := range slices.SortedFunc(maps.Values(sums.topics), func(a, b *TopicRow) int { return strings.Compare(a.Name, b.Name) }) {
-		detector.topic(t)
+		detector.diagnoseTopic(t)
 		topics = append(topics, *t)
 	}
 	return topics, channels

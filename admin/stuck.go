@@ -51,9 +51,9 @@ const (
 	trendsTTL     = 10 * time.Second // nodes sample their queues this often
 )
 
-// trends returns the recent activity of the channels that have messages, summed over all nodes. Stock
+// fetchTrends returns the recent activity of the channels that have messages, summed over all nodes. Stock
 // nsqds report none.
-func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]api.Trend {
+func (a *Admin) fetchTrends(ctx context.Context, members memberList) map[channelName]api.Trend {
 	all := map[channelName]api.Trend{}
 	for _, answer := range askAll[api.Trends](ctx, a, members.withoutStock(), "/history/trends").answered() {
 		for _, one := range answer.Channels {
@@ -73,16 +73,16 @@ func (a *Admin) trends(ctx context.Context, members memberList) map[channelName]
 type stuckDetector struct {
 	Thresholds
 	trends            map[channelName]api.Trend
-	all               policy.Rules
-	rules             policy.Rules        // policies that set alert thresholds
+	rules             policy.Rules
+	alertRules        policy.Rules        // policies that set alert thresholds
 	deadLetterSources map[string][]string // patterns of topics by their dead-letter topic
 }
 
 func (s *MeshState) newStuckDetector(limits Thresholds) *stuckDetector {
-	d := &stuckDetector{Thresholds: limits, trends: s.trends, all: s.safeties.rules, deadLetterSources: map[string][]string{}}
-	for _, rule := range d.all {
+	d := &stuckDetector{Thresholds: limits, trends: s.trends, rules: s.safeties.rules, deadLetterSources: map[string][]string{}}
+	for _, rule := range d.rules {
 		if rule.Policy[policy.AlertDepth] != "" || rule.Policy[policy.AlertBehind] != "" {
-			d.rules = append(d.rules, rule)
+			d.alertRules = append(d.alertRules, rule)
 		}
 		if to := rule.Policy[policy.DeadLetter]; to != "" {
 			d.deadLetterSources[to] = append(d.deadLetterSources[to], rule.Pattern)
@@ -94,7 +94,7 @@ func (s *MeshState) newStuckDetector(limits Thresholds) *stuckDetector {
 // limits returns the thresholds of a topic or channel, and the minimum depth for alerts about paused queues, missing
 // consumers and dead letters. In a policy, 0 keeps the default and -1 turns an alert off. In Thresholds, 0 is off.
 func (d *stuckDetector) limits(topic, channel string) (t Thresholds, minDepth int64) {
-	t, l := d.Thresholds, d.rules.ForChannel(topic, channel)
+	t, l := d.Thresholds, d.alertRules.ForChannel(topic, channel)
 	if l.AlertDepth != 0 {
 		t.Depth, minDepth = max(l.AlertDepth, 0), l.AlertDepth
 	}
@@ -107,9 +107,9 @@ func (d *stuckDetector) limits(topic, channel string) (t Thresholds, minDepth in
 	return t, max(minDepth, 1)
 }
 
-// channel finds the most urgent reason why a channel's messages do not get through, and sets Stuck to its kind of alert
+// diagnoseChannel finds the most urgent reason why a channel's messages do not get through, and sets Stuck to its kind of alert
 // and Why to its explanation. It also sets Growth, the change of the depth per second.
-func (d *stuckDetector) channel(c *ChannelRow) {
+func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	trend, known := d.trends[channelName{c.Topic, c.Name}]
 	seconds := float64(trend.SpanMs) / 1000
 	c.Growth = UnknownRate
@@ -189,9 +189,9 @@ func lossReasons(l Lost) string {
 	return strings.Join(all, "; ")
 }
 
-// topic finds the most urgent problem of a topic, if any, and sets Stuck to its kind of alert and Why to its
+// diagnoseTopic finds the most urgent problem of a topic, if any, and sets Stuck to its kind of alert and Why to its
 // explanation.
-func (d *stuckDetector) topic(t *TopicRow) {
+func (d *stuckDetector) diagnoseTopic(t *TopicRow) {
 	limits, minDepth := d.limits(t.Name, "")
 	say := func(kind, text string, args ...any) { t.Stuck, t.Why = kind, fmt.Sprintf(text, args...) }
 	waiting := Plural(t.TopicDepth, "message")
@@ -257,10 +257,10 @@ func (d *stuckDetector) describeThrottle(c *ChannelRow) {
 	if c.Throttled == "" {
 		return
 	}
-	for _, e := range d.all.EffectiveForChannel(c.Topic, c.Name) {
+	for _, e := range d.rules.EffectiveForChannel(c.Topic, c.Name) {
 		if e.Setting == c.Throttled {
 			c.Throttled += "=" + e.Value
-			c.SharedLimit = len(c.Nodes) > 1 && !d.all.For(c.Topic).Homed()
+			c.SharedLimit = len(c.Nodes) > 1 && !d.rules.For(c.Topic).Homed()
 		}
 	}
 }

@@ -55,15 +55,15 @@ func TestStuckChannels(t *testing.T) {
 		"only on an unreachable node":     {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			j := &stuckDetector{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: map[channelName]api.Trend{}, rules: policy.NewRules([]policy.Rule{
+			j := &stuckDetector{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: map[channelName]api.Trend{}, alertRules: policy.NewRules([]policy.Rule{
 				{Pattern: "slow", Policy: policy.Policy{policy.AlertBehind: "0"}}, {Pattern: "archive", Policy: policy.Policy{policy.AlertDepth: "0"}},
 				{Pattern: "t:spare", Policy: policy.Policy{policy.AlertDepth: "0"}}, {Pattern: "t:c", Policy: policy.Policy{policy.MaxRate: "6/s"}},
 			})}
-			j.all = j.rules
+			j.rules = j.alertRules
 			if tc.trend.SpanMs > 0 {
 				j.trends[channelName{tc.row.Topic, "c"}] = tc.trend
 			}
-			j.channel(&tc.row)
+			j.diagnoseChannel(&tc.row)
 			kind, text, _ := strings.Cut(tc.want, ": ")
 			if tc.row.Stuck != kind || !strings.Contains(tc.row.Why, text) {
 				t.Errorf("got %q: %s", tc.row.Stuck, tc.row.Why)

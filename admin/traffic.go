@@ -47,7 +47,7 @@ func (a *Admin) showTraffic(req *http.Request) (any, error) {
 		if m.Answers {
 			t.Flows[m.Address] = flowsOf(counters)
 		} else {
-			counters = a.remembered(ctx, m, topic, channel)
+			counters = a.lastCountersOf(ctx, m, topic, channel)
 		}
 		sums.addNode(m, statsPair{now: counters})
 	}
@@ -55,8 +55,8 @@ func (a *Admin) showTraffic(req *http.Request) (any, error) {
 	return t, nil
 }
 
-// remembered returns the last known counters of a member that is down. An empty topic or channel means all.
-func (a *Admin) remembered(ctx context.Context, m *member, topic, channel string) *statsAnswer {
+// lastCountersOf returns the last known counters of a member that is down. An empty topic or channel means all.
+func (a *Admin) lastCountersOf(ctx context.Context, m *member, topic, channel string) *statsAnswer {
 	if m.reachable() { // the member hangs, and building a state would wait for it again
 		return &statsAnswer{}
 	}

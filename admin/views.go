@@ -74,7 +74,7 @@ func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicD
 	}
 	d := &TopicDetail{Coverage: s.Coverage, Known: true, TopicRow: *row, OnNodes: s.onNodes(name, ""), ChannelRows: s.channelsOf(name)}
 	safeties := s.safeties
-	if !safeties.known { // a command runs with the token of a user who may see only some topics
+	if !safeties.rulesKnown { // a command runs with the token of a user who may see only some topics
 		safeties = a.fetchSafeties(ctx, s.members, name)
 		d.setSafety(safeties)
 	}

@@ -95,7 +95,7 @@ func (w *watcher) chooseNeighbours(view *api.Mesh) {
 		}
 	}
 	addresses := all.addresses()
-	w.a.forget(func(address string) bool { return w.addresses[address] && !addresses[address] })
+	w.a.dropCachedOf(func(address string) bool { return w.addresses[address] && !addresses[address] })
 	w.known, w.addresses = known, addresses
 	w.followed.Store(followed)
 }

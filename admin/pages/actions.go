@@ -324,7 +324,7 @@ func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar 
 
 // tombstoneLinks returns the link that hides a node from the lookups of a topic or, if it is hidden, lists it again.
 func (p *Pages) tombstoneLinks(topic, node string, tombstoned bool) []link {
-	if tombstoned && p.Outside != nil { // a tombstone in a stock nsqlookupd can only expire
+	if tombstoned && !p.InNode() { // a tombstone in a stock nsqlookupd can only expire
 		return nil
 	}
 	k, word := admin.Tombstone, "Tombstone"

@@ -50,7 +50,7 @@ func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 	if n.Sidecar {
 		tags = append(tags, tag{"sidecar", "", "it gets no replica, home or vote"})
 	}
-	if n.Stock && p.Outside == nil { // an nsqadmin treats every node as stock
+	if n.Stock && p.InNode() { // an nsqadmin treats every node as stock
 		tags = append(tags, tag{"stock nsqd", "", "registered with a member of the mesh"})
 	}
 	if n.OutOfDate {

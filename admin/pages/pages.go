@@ -122,7 +122,7 @@ func (p *Pages) routes() []route {
 		{"/search", "search", "", admin.ViewsSome, p.search},
 		{"/actions/{kind}", "confirm", "", admin.ViewsSome, p.showConfirmation},
 	}
-	if p.Outside != nil { // an nsqadmin has no node that would know the rest
+	if !p.InNode() { // an nsqadmin has no node that would know the rest
 		return all
 	}
 	return append(all, []route{
@@ -197,7 +197,7 @@ func (p *Pages) visit(req *http.Request) *visit {
 		User: admin.UserOf(req.Context()), Open: p.Users == nil, ReadOnly: p.ReadOnly, req: req,
 		Limited: !admin.UserOf(req.Context()).May(access.Need{Rights: access.AllRights}),
 	}
-	v.Nav, v.HasNode = p.tabsFor(v), p.Outside == nil
+	v.Nav, v.HasNode = p.tabsFor(v), p.InNode()
 	if req.Method != http.MethodGet {
 		v.Back = p.BasePath + "/"
 	}
