@@ -226,7 +226,7 @@ func (v *visit) explain(err error) string {
 		return "This node requires TLS, so it handles messages only over HTTPS. Give the web UI a certificate with --admin-tls-cert."
 	case !namesRight, v.ReadOnly && r.Need.Rights != access.View:
 		return "Actions and messages are turned off on this node (--admin-read-only)."
-	case v.Open && v.User.Role == access.Admin: // the pages have no login, and even the admin role is not enough
+	case v.NoLogin && v.User.Role == access.Admin: // even the admin role is not enough
 		return "This node checks its clients or keeps its own ports private, and these pages have no login. Give them users with --auth-file."
 	case v.User.Name == "" || v.User.Role == access.Nobody:
 		return fmt.Sprintf("This needs the role %s, or %s.", r.Need.Rights.Role(), r.Need)

@@ -67,7 +67,8 @@ type visit struct {
 	Theme, NextTheme        string
 	Token                   string // CSRF token
 	User                    admin.User
-	Open, ReadOnly, Limited bool
+	NoLogin, ReadOnly       bool
+	LacksRights             bool   // the user has fewer than all
 	HasNode                 bool   // false in an nsqadmin
 	JSON                    string // API path of the page's data
 	Nav                     []tab
@@ -194,8 +195,8 @@ func (p *Pages) visit(req *http.Request) *visit {
 	v := &visit{
 		Base: p.BasePath, Back: req.URL.RequestURI(), Cluster: p.Cluster, Node: p.Name, Version: p.Version,
 		Theme: themes[preference(req, themeCookie)], Zone: readerZone(req), Token: admin.FormToken(req.Context()),
-		User: admin.UserOf(req.Context()), Open: p.Users == nil, ReadOnly: p.ReadOnly, req: req,
-		Limited: !admin.UserOf(req.Context()).May(access.Need{Rights: access.AllRights}),
+		User: admin.UserOf(req.Context()), NoLogin: p.Users == nil, ReadOnly: p.ReadOnly, req: req,
+		LacksRights: !admin.UserOf(req.Context()).May(access.Need{Rights: access.AllRights}),
 	}
 	v.Nav, v.HasNode = p.tabsFor(v), p.InNode()
 	if req.Method != http.MethodGet {
