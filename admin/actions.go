@@ -176,8 +176,8 @@ func (a *Admin) empty(ctx context.Context, mesh memberList, act Action) ([]NodeR
 // and an Admin outside a node must assume that any address is one.
 func (a *Admin) reportsDrops(m *member) bool { return !m.Stock && a.InNode() }
 
-// postAndCountDrops posts a delete or an empty to a member, and stores in r how many messages that has dropped. After a timeout or
-// an unreadable report, the member is listed as uncounted.
+// postAndCountDrops posts a delete or an empty to a member, and stores in r how many messages that has dropped. After a
+// timeout or an unreadable report, the member is listed as uncounted.
 func (a *Admin) postAndCountDrops(ctx context.Context, m *member, to caller, target string, r *NodeResult) error {
 	if !a.reportsDrops(m) {
 		return to.post(ctx, target, nil, nil)
@@ -301,8 +301,8 @@ func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]Node
 	})
 }
 
-// deleteQueue deletes a topic or channel from lookups, which makes all members delete it. It also calls each node directly, to get a
-// result per node.
+// deleteQueue deletes a topic or channel from lookups, which makes all members delete it. It also calls each node
+// directly, to get a result per node.
 func (a *Admin) deleteQueue(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	if err := a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(act.Topic), nil); hasStatus(err, http.StatusNotFound) {
 		return nil, errNothingToDo

@@ -108,7 +108,7 @@ type Admin struct {
 	events       auditLog
 	copies       auditLog
 	mirror       atomic.Pointer[logMirror] // the latest one, until it expires
-	mirrorExpiry *time.Timer               // of the mirror
+	mirrorExpiry *time.Timer
 	logins       *loginLimiter
 	ended        chan struct{} // closed by End to stop event streams
 }

@@ -155,7 +155,8 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 
 // sumNodes stores each node's row and counters in s, and returns their sums by topic and channel. A node that does not
 // answer contributes its last known counters. began is when the nodes were asked.
-func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[statsAnswer], topics []string, began time.Time) *aggregator {
+func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[statsAnswer],
+	topics []string, began time.Time) *aggregator {
 	sums := newAggregator(len(topics))
 	for _, r := range counters {
 		m := r.member
@@ -331,7 +332,8 @@ func (q *Queue) add(m *member, counts Counts, paused bool, l api.Latency) {
 }
 
 // rows returns the sorted topics and channels, with their safety and their alerts. refusals are by topic, and may be nil.
-func (sums *aggregator) rows(safeties *Safeties, refusals map[string][]PublishRefusal, detector *stuckDetector) ([]TopicRow, []ChannelRow) {
+func (sums *aggregator) rows(safeties *Safeties, refusals map[string][]PublishRefusal,
+	detector *stuckDetector) ([]TopicRow, []ChannelRow) {
 	for _, t := range sums.topics {
 		t.setSafety(safeties)
 		t.Waiting, t.Backlog = t.Depth, t.TopicDepth

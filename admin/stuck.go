@@ -107,8 +107,8 @@ func (d *stuckDetector) limits(topic, channel string) (t Thresholds, minDepth in
 	return t, max(minDepth, 1)
 }
 
-// diagnoseChannel finds the most urgent reason why a channel's messages do not get through, and sets Stuck to its kind of alert
-// and Why to its explanation. It also sets Growth, the change of the depth per second.
+// diagnoseChannel finds the most urgent reason why a channel's messages do not get through, and sets Stuck to its kind
+// of alert and Why to its explanation. It also sets Growth, the change of the depth per second.
 func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	trend, known := d.trends[channelName{c.Topic, c.Name}]
 	seconds := float64(trend.SpanMs) / 1000
