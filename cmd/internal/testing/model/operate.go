@@ -139,8 +139,19 @@ func (m *Model) move(from *topic, channel string, target *topic) {
 	}
 }
 
-// mayGet records that a debt may be paid in this topic instead of its own. Sending dead letters back needs no call of the model: a
-// message that is away may be finished in either place.
+// SendBack returns the dead letters of a topic to their channels, which it creates again if they were deleted.
+func (m *Model) SendBack(topic string) {
+	for _, msg := range m.topic(topic).letters {
+		for channel, d := range msg.debts {
+			if d.away && channel != anyChannel {
+				m.use(msg.topic, channel)
+			}
+		}
+	}
+}
+
+// mayGet records that a debt may be paid in this topic instead of its own. A message that is away may be finished in
+// either place, because it can be sent back.
 func (t *topic) mayGet(msg *message, d *debt) {
 	d.away, d.exact, msg.movable, msg.roaming, msg.topic.moved = true, false, true, true, true
 	if !slices.Contains(t.letters, msg) {

@@ -233,7 +233,10 @@ func (w *world) move(s Step) {
 }
 
 // sendBack returns dead letters to the channels where they died.
-func (w *world) sendBack(s Step) { w.everywhere(s, about(s, "waiting/return")) }
+func (w *world) sendBack(s Step) {
+	w.tell(func(m *model.Model) { m.SendBack(s.topic()) })
+	w.everywhere(s, about(s, "waiting/return"))
+}
 
 func (w *world) requeueInFlight(s Step) {
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.Disturb(s.topic()) },
