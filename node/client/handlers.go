@@ -178,11 +178,11 @@ func (c *Consumer) work(w *worker) {
 				c.adjustWindow(i+1, b.estimateWait(i+1, waited))
 			}
 		}
-		if m := b.at(i); b.from.ended.Load() && c.canSpareAttempt(m) {
-			b.from.forget() // m's connection has closed, so its node delivers it again anyway
-		} else {
-			c.handle(w, m)
+		m := b.at(i)
+		if b.from.ended.Load() && c.canSpareAttempt(m) {
+			continue // m's connection has closed, so its node delivers it again anyway
 		}
+		c.handle(w, m)
 	}
 	c.growIfStarved()
 }

@@ -2,9 +2,7 @@ package client
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
 	"math"
 	"strconv"
 	"strings"
@@ -59,9 +57,10 @@ type subscription struct {
 // answerBuffers pools the buffers for answers, so that an idle connection holds none.
 var answerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, answerBytes+4096); return &b }}
 
-// read receives frames, and passes messages that arrived together to the handlers as one batch. It returns when the
-// connection ends, with nil after an orderly close.
+// read receives frames, and passes messages that arrived together to the handlers as one batch. It returns why the
+// connection has ended.
 func (s *subscription) read() error {
+	defer s.end()
 	var b *batch
 	var bodies copies
 	framesLeft := 0 // in the read buffer; like bytesLeft it only sizes allocations
@@ -80,15 +79,11 @@ func (s *subscription) read() error {
 		kind, data, err := s.in.next()
 		if err != nil {
 			s.reportOnce(err)
-			if s.end() && errors.Is(err, io.EOF) {
-				return nil
-			}
 			return err
 		}
 		switch kind {
 		case nsq.FrameTypeMessage:
 			if len(data) < messageHead {
-				s.end()
 				return fmt.Errorf("message frame of %d bytes is too short", len(data))
 			}
 			if b == nil {
@@ -255,14 +250,6 @@ func (s *subscription) appendAnswer(m *nsq.Message, more ...string) {
 	s.inFlight--
 }
 
-// forget stops counting a message as in flight, without answering it.
-func (s *subscription) forget() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.inFlight--
-	s.flush() // buffered answers, or the close, may have waited only for this message
-}
-
 // flush writes the buffered commands, unless it is worth waiting for more FINs. After CLS it closes the connection once
 // all messages are answered. s.mu is held, and released during the write.
 func (s *subscription) flush() {
@@ -346,13 +333,11 @@ func (s *subscription) addTo(sum *nsq.ConsumerStats) {
 	sum.MessagesRequeued += uint64(s.requeued)
 }
 
-// end closes the connection after a read error. It reports whether both sides had agreed to close.
-func (s *subscription) end() (agreed bool) {
+// end closes the connection after a read error.
+func (s *subscription) end() {
 	s.ended.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	agreed = s.closed && s.draining
 	s.closed = true
 	_ = s.conn.socket.Close()
-	return agreed
 }
