@@ -72,7 +72,7 @@ func (n *node) countFailure(list []*publish, err error) []*publish {
 // resend gives publishes to the best node, or fails them if none can be reached.
 func (p *producer) resend(list []*publish) {
 	for taken := len(list) == 0; !taken; {
-		x, err := p.open(p.life, list[0].began)
+		x, err := p.open(p.life, list[0].timeoutsAtStart)
 		if err != nil {
 			p.fail(list, err)
 			return

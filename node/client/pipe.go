@@ -32,15 +32,16 @@ type pipe struct {
 	idleTimeout   time.Duration // read timeout while no publish is unanswered
 	answerTimeout time.Duration // read timeout while a publish is unanswered
 	failedOver    chan struct{} // closed when it has ended, and its publishes have failed or are on another pipe
+	confirmed     []*publish    // a buffer that confirm reuses
 
 	mu         sync.Mutex
-	out        commands // not written yet
-	spare      []byte   // second buffer, swapped with out's
-	waiting    fifo[*publish]
-	sizes      fifo[int]     // number of publishes in each unanswered command that is written or being written
-	wake       chan struct{} // signals that the writer has work, or that the pipe has ended
-	sleeping   bool          // the writer waits on wake
-	canAdd     chan struct{} // closed when callers of add should look again; nil if nobody waits
+	out        commands       // not written yet
+	spare      []byte         // second buffer, swapped with out's
+	pending    fifo[*publish] // without an answer, whether written or not
+	written    fifo[int]      // number of publishes in each unanswered command that is written or being written
+	wake       chan struct{}  // signals that the writer has work, or that the pipe has ended
+	sleeping   bool           // the writer waits on wake
+	canAdd     chan struct{}  // closed when callers of add should look again; nil if nobody waits
 	heartbeat  *time.Timer
 	confirming bool        // the reader is giving answers to the program
 	parked     []*publish  // came while it was closing, and are for the next pipe
@@ -65,7 +66,7 @@ func (x *pipe) restartTimeout() {
 	switch {
 	case x.broken != nil || len(x.rejections) > 0:
 		x.setReadTimeout(errorWait)
-	case x.sizes.len() > 0:
+	case x.written.len() > 0:
 		x.setReadTimeout(x.answerTimeout)
 	default:
 		x.setReadTimeout(x.idleTimeout)
@@ -135,7 +136,7 @@ func (x *pipe) mustWait() bool {
 // queue gives a publish to the writer. x.mu is held.
 func (x *pipe) queue(m *publish) {
 	x.out.add(m)
-	x.waiting.push(m)
+	x.pending.push(m)
 	x.wakeWriter()
 }
 
@@ -150,7 +151,7 @@ func (x *pipe) isOpen() bool {
 func (x *pipe) ping() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.out.topic = "" // so that the next publish is not merged into the command before the NOP
+	x.out.joinableTopic = "" // so that the next publish is not merged into the command before the NOP
 	x.out.b = append(x.out.b, "NOP\n"...)
 	x.wakeWriter()
 }
@@ -203,13 +204,13 @@ func (x *pipe) write() {
 // takeQueued hands the buffered commands to the writer, and counts them as awaiting an answer. x.mu is held.
 func (x *pipe) takeQueued() []byte {
 	b := x.out.b
-	if x.sizes.len() == 0 && len(x.out.sizes) > 0 {
+	if x.written.len() == 0 && len(x.out.counts) > 0 {
 		x.setReadTimeout(x.answerTimeout)
 	}
-	for _, n := range x.out.sizes {
-		x.sizes.push(n)
+	for _, n := range x.out.counts {
+		x.written.push(n)
 	}
-	x.out = commands{b: x.spare, sizes: x.out.sizes[:0]}
+	x.out = commands{b: x.spare, counts: x.out.counts[:0]}
 	x.spare = nil
 	x.wakeCallers()
 	return b
@@ -217,7 +218,6 @@ func (x *pipe) takeQueued() []byte {
 
 // read handles answers until the pipe ends, and then hands over the unanswered publishes.
 func (x *pipe) read() {
-	var answered []*publish
 	oks := 0
 	for {
 		kind, data, err := x.in.next()
@@ -227,25 +227,25 @@ func (x *pipe) read() {
 			x.failOver()
 			return
 		case kind == nsq.FrameTypeError:
-			x.confirm(&answered, oks, nil)
+			x.confirm(oks, nil)
 			x.reject(nsq.ErrProtocol{Reason: string(data)})
 			oks = 0
 		case kind == nsq.FrameTypeResponse && string(data) == "OK":
 			oks++
 		case kind == nsq.FrameTypeResponse && bytes.HasPrefix(data, []byte(okWithDuplicates)):
-			x.confirm(&answered, oks, nil)
-			x.confirm(&answered, 1, data[len(okWithDuplicates):])
+			x.confirm(oks, nil)
+			x.confirm(1, data[len(okWithDuplicates):])
 			oks = 0
 		case kind == nsq.FrameTypeResponse && string(data) == "_heartbeat_":
 			x.ping()
 			x.mu.Lock()
-			if x.sizes.len() == 0 {
+			if x.written.len() == 0 {
 				x.setReadTimeout(x.idleTimeout)
 			}
 			x.mu.Unlock()
 		}
 		if oks > 0 && !x.in.hasFrame() {
-			x.confirm(&answered, oks, nil)
+			x.confirm(oks, nil)
 			oks = 0
 		}
 	}
@@ -256,10 +256,10 @@ func (x *pipe) endAfterRead(err error) {
 	x.mu.Lock()
 	switch {
 	case len(x.rejections) > 0:
-		x.sizes = fifo[int]{} // the node has not executed the commands that it leaves unanswered
+		x.written = fifo[int]{} // the node has not executed the commands that it leaves unanswered
 	case x.broken != nil:
 		err = x.broken
-	case errors.Is(err, os.ErrDeadlineExceeded) && x.sizes.len() > 0:
+	case errors.Is(err, os.ErrDeadlineExceeded) && x.written.len() > 0:
 		err = fmt.Errorf("%w (%v)", errAnswerTimeout, x.answerTimeout)
 	}
 	x.mu.Unlock()
@@ -271,18 +271,14 @@ func (x *pipe) endAfterRead(err error) {
 	x.end(err)
 }
 
-// confirm reports success for the publishes of the n oldest unanswered commands. list is a reusable buffer. duplicates
-// is nil, or has a digit for each message that says whether dedupe left it out.
-func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
+// confirm reports success for the publishes of the n oldest unanswered commands. duplicates is nil, or has a digit for
+// each message that says whether dedupe left it out.
+func (x *pipe) confirm(n int, duplicates []byte) {
 	if n == 0 {
 		return
 	}
 	x.mu.Lock()
-	for range min(n, x.sizes.len()) {
-		for range x.sizes.pop() {
-			*list = append(*list, x.waiting.pop())
-		}
-	}
+	x.confirmed = x.popCommands(x.confirmed[:0], n)
 	x.confirming = true
 	if x.closing {
 		x.wakeCallers()
@@ -290,16 +286,25 @@ func (x *pipe) confirm(list *[]*publish, n int, duplicates []byte) {
 	x.mu.Unlock()
 	x.node.resetBackoff()
 	if duplicates != nil {
-		reportDuplicates(*list, duplicates)
+		reportDuplicates(x.confirmed, duplicates)
 	}
-	x.node.producer.confirm(*list)
+	x.node.producer.confirm(x.confirmed)
 	x.mu.Lock()
 	x.confirming = false
 	x.restartTimeout() // only now: the program may have been slow to take the answers
 	x.endIfDone()
 	x.mu.Unlock()
-	clear(*list)
-	*list = (*list)[:0]
+	clear(x.confirmed)
+}
+
+// popCommands removes up to n of the oldest written commands, and appends their publishes to list. x.mu is held.
+func (x *pipe) popCommands(list []*publish, n int) []*publish {
+	for range min(n, x.written.len()) {
+		for range x.written.pop() {
+			list = append(list, x.pending.pop())
+		}
+	}
+	return list
 }
 
 // rejection is a command that was answered with an error.
@@ -312,17 +317,13 @@ type rejection struct {
 func (x *pipe) reject(err nsq.ErrProtocol) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.sizes.len() == 0 { // no command awaits an answer, so the error is about the connection
+	if x.written.len() == 0 { // no command awaits an answer, so the error is about the connection
 		x.end(fmt.Errorf("hung up: %v", err)) //nolint:errorlint // no publish was refused
 		return
 	}
-	n := x.sizes.pop()
-	list := make([]*publish, n)
-	for i := range list {
-		list[i] = x.waiting.pop()
-	}
+	list := x.popCommands(nil, 1)
 	for _, m := range list {
-		sentAsMPUB := n > 1 || m.command == mpub
+		sentAsMPUB := len(list) > 1 || m.command == mpub
 		untouched := notTried(err.Reason) || !sentAsMPUB && refusedUntouched(err.Reason)
 		if retriable(err) && !untouched {
 			m.unconfirmed = true // a full disk may have taken it for some channels, and replicas may commit it later
@@ -345,7 +346,7 @@ func (x *pipe) close() {
 
 // endIfDone ends a closing pipe once all publishes are answered. x.mu is held.
 func (x *pipe) endIfDone() {
-	if x.closing && x.waiting.len() == 0 {
+	if x.closing && x.pending.len() == 0 {
 		x.end(errClosed)
 	}
 }
@@ -367,14 +368,12 @@ func (x *pipe) end(err error) {
 func (x *pipe) unanswered() (list, parked []*publish, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	written := 0
-	for x.sizes.len() > 0 {
-		written += x.sizes.pop()
+	list = x.popCommands(nil, x.written.len())
+	for _, m := range list {
+		m.unconfirmed = true
 	}
-	for x.waiting.len() > 0 {
-		m := x.waiting.pop()
-		m.unconfirmed = m.unconfirmed || len(list) < written
-		list = append(list, m)
+	for x.pending.len() > 0 {
+		list = append(list, x.pending.pop())
 	}
 	return list, x.parked, x.err
 }

@@ -148,33 +148,33 @@ func (p *Producer) Repeated() int64 { return p.repeated.Load() }
 
 // Publish sends a message and waits until a node has it.
 func (p *Producer) Publish(topic string, body []byte) error {
-	return p.call(p.new(pub, topic, 0, body))
+	return p.sendAndWait(p.new(pub, topic, 0, body))
 }
 
 // MultiPublish sends several messages, all to one node, and waits until that has them.
 func (p *Producer) MultiPublish(topic string, bodies [][]byte) error {
-	return p.call(p.new(mpub, topic, 0, nil, bodies...))
+	return p.sendAndWait(p.new(mpub, topic, 0, nil, bodies...))
 }
 
 // DeferredPublish sends a message that is delivered after a delay at the earliest, and waits until a node has it.
 func (p *Producer) DeferredPublish(topic string, delay time.Duration, body []byte) error {
-	return p.call(p.new(dpub, topic, delay, body))
+	return p.sendAndWait(p.new(dpub, topic, delay, body))
 }
 
 // PublishAsync sends a message without waiting for the answer, which goes to done unless that is nil. The body must not change
 // before. An error that is returned does not go to done.
 func (p *Producer) PublishAsync(topic string, body []byte, done chan *nsq.ProducerTransaction, args ...any) error {
-	return p.send(p.new(pub, topic, 0, body), done, args)
+	return p.sendAsync(p.new(pub, topic, 0, body), done, args)
 }
 
 // MultiPublishAsync is MultiPublish without waiting, as PublishAsync is.
 func (p *Producer) MultiPublishAsync(topic string, bodies [][]byte, done chan *nsq.ProducerTransaction, args ...any) error {
-	return p.send(p.new(mpub, topic, 0, nil, bodies...), done, args)
+	return p.sendAsync(p.new(mpub, topic, 0, nil, bodies...), done, args)
 }
 
 // DeferredPublishAsync is DeferredPublish without waiting, as PublishAsync is.
 func (p *Producer) DeferredPublishAsync(topic string, delay time.Duration, body []byte, done chan *nsq.ProducerTransaction, args ...any) error {
-	return p.send(p.new(dpub, topic, delay, body), done, args)
+	return p.sendAsync(p.new(dpub, topic, delay, body), done, args)
 }
 
 // Ping connects to a node if there is no connection, and returns why that fails.
@@ -208,15 +208,15 @@ func (p *producer) isStopped() bool { return p.life.Err() != nil }
 func (p *Producer) new(c command, topic string, delay time.Duration, body []byte, bodies ...[]byte) *publish {
 	m := p.publishes.Get().(*publish)
 	m.ctx, m.command, m.topic, m.delay, m.body, m.bodies = p.ctx, c, topic, delay, body, bodies
-	m.began = p.timeouts.Load()
+	m.timeoutsAtStart = p.timeouts.Load()
 	if p.onDuplicate != nil {
 		m.onDuplicate = *p.onDuplicate
 	}
 	return m
 }
 
-// call starts a publish and waits for the result.
-func (p *producer) call(m *publish) error {
+// sendAndWait starts a publish and waits for the result.
+func (p *producer) sendAndWait(m *publish) error {
 	if m.ctx.Done() != nil {
 		m.copyBodies() // if ctx ends first, the caller may reuse its buffers while m is still queued
 	}
@@ -239,7 +239,7 @@ func (p *producer) call(m *publish) error {
 	}
 }
 
-func (p *producer) send(m *publish, done chan *nsq.ProducerTransaction, args []any) error {
+func (p *producer) sendAsync(m *publish, done chan *nsq.ProducerTransaction, args []any) error {
 	m.async, m.done, m.args = true, done, args
 	err := p.begin(m)
 	if err != nil {
@@ -281,7 +281,7 @@ func (p *producer) pipeFor(m *publish) (*pipe, error) {
 		if x := p.current.Load(); x != nil {
 			return x, nil
 		}
-		x, err := p.open(m.ctx, m.began)
+		x, err := p.open(m.ctx, m.timeoutsAtStart)
 		if err != nil || p.roundRobin.Load() {
 			return x, err
 		}
@@ -441,13 +441,13 @@ func (p *producer) fail(list []*publish, err error) {
 	}
 	p.running.Go(func() {
 		for _, m := range list {
-			p.finishWithError(m, err)
+			m.fail(err)
 		}
 	})
 }
 
-// finishWithError ends a publish with an error.
-func (p *producer) finishWithError(m *publish, err error) {
+// fail ends a publish with an error. It may block until the program takes the result.
+func (m *publish) fail(err error) {
 	if m.unconfirmed {
 		err = fmt.Errorf("%w; %w", err, ErrUnconfirmed)
 	}

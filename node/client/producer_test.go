@@ -43,8 +43,8 @@ func TestSingleMessagesOfATopicBecomeOneCommand(t *testing.T) {
 	want := "MPUB a\n\x00\x00\x00\x14\x00\x00\x00\x03\x00\x00\x00\x011\x00\x00\x00\x0222\x00\x00\x00\x013" +
 		"PUB b\n\x00\x00\x00\x014" + "PUB a\n\x00\x00\x00\x015" + "PUB a\n\x00\x00\x00\x016" + "PUB a\n\x00\x00\x00\x017" +
 		"DPUB a 1000\n\x00\x00\x00\x018" + "PUB a\n\x00\x00\x00\x019" + "MPUB a\n\x00\x00\x00\x0e\x00\x00\x00\x02\x00\x00\x00\x01x\x00\x00\x00\x01y"
-	if string(c.b) != want || !slices.Equal(c.sizes, []int{3, 1, 1, 1, 1, 1, 1, 1}) {
-		t.Errorf("%v\n%q, want\n%q", c.sizes, c.b, want)
+	if string(c.b) != want || !slices.Equal(c.counts, []int{3, 1, 1, 1, 1, 1, 1, 1}) {
+		t.Errorf("%v\n%q, want\n%q", c.counts, c.b, want)
 	}
 }
 

@@ -38,10 +38,10 @@ type publish struct {
 
 	onDuplicate func(Duplicate) // may be nil
 
-	began       int64 // the producer's count of timeouts at the call
-	failures    int
-	unconfirmed bool // a node may have it
-	alone       bool // refused together with others: send it by itself
+	timeoutsAtStart int64 // the producer's count of timeouts at the call
+	failures        int
+	unconfirmed     bool // a node may have it
+	alone           bool // refused together with others: send it by itself
 }
 
 // copyBodies copies the bodies, because a caller that returns early when ctx is done may change them.
@@ -129,10 +129,10 @@ const (
 // commands are encoded publishes. Single messages of a topic that follow each other become one MPUB, which costs a node half as
 // much.
 type commands struct {
-	b     []byte
-	sizes []int  // number of publishes in each command
-	topic string // of the last command; empty if no more messages may join it
-	start int    // of that command
+	b             []byte
+	counts        []int  // number of publishes in each command
+	joinableTopic string // of the last command; empty if no more messages may join it
+	start         int    // of that command
 }
 
 // add encodes a publish. Consecutive small PUBs to one topic are merged into an MPUB, which costs the node less.
@@ -142,19 +142,19 @@ func (c *commands) add(m *publish) {
 		if c.join(m) {
 			return
 		}
-		c.topic, c.start = "", len(c.b)
+		c.joinableTopic, c.start = "", len(c.b)
 		if !m.alone && len(m.body) <= maxGroupedBody {
-			c.topic = m.topic // lets later messages join this command
+			c.joinableTopic = m.topic
 		}
 		c.line("PUB ", m.topic)
 		c.body(m.body)
 	case dpub:
-		c.topic = ""
+		c.joinableTopic = ""
 		c.b = append(append(append(c.b, "DPUB "...), m.topic...), ' ')
 		c.b = append(strconv.AppendInt(c.b, m.delay.Milliseconds(), 10), '\n')
 		c.body(m.body)
 	case mpub:
-		c.topic = ""
+		c.joinableTopic = ""
 		c.line("MPUB ", m.topic)
 		size := 4
 		for _, b := range m.bodies {
@@ -166,16 +166,16 @@ func (c *commands) add(m *publish) {
 			c.body(b)
 		}
 	}
-	c.sizes = append(c.sizes, 1) // one publish, however many bodies it has
+	c.counts = append(c.counts, 1) // one publish, however many bodies it has
 }
 
 // join appends a message to the last command, turning a PUB into an MPUB. It reports false if the message does not fit
 // there.
 func (c *commands) join(m *publish) bool {
-	if m.topic != c.topic || m.alone || len(m.body) > maxGroupedBody {
+	if m.topic != c.joinableTopic || m.alone || len(m.body) > maxGroupedBody {
 		return false
 	}
-	last := &c.sizes[len(c.sizes)-1]
+	last := &c.counts[len(c.counts)-1]
 	if *last == groupMessages || len(c.b)-c.start+len(m.body) > groupBytes {
 		return false
 	}

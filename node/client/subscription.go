@@ -44,9 +44,9 @@ type subscription struct {
 	urgent             bool // out has a command that must be written at once
 	writing            bool
 	timer              *time.Timer // ends the wait for more answers
-	waiting            bool        // for timer
-	inFlight           int         // messages without an answer
-	got                int64
+	timerRunning       bool
+	inFlight           int // messages without an answer
+	received           int64
 	lastMessage        time.Time
 	finished, requeued int64
 	draining           bool // CLS is answered or has timed out, so the last FIN or REQ closes the connection
@@ -130,7 +130,7 @@ func (s *subscription) deliver(b *batch) {
 	s.mu.Lock()
 	s.inFlight += b.count
 	s.moreInput = s.in.full()
-	s.got += int64(b.count)
+	s.received += int64(b.count)
 	s.lastMessage = b.arrived
 	s.mu.Unlock()
 	s.consumer.enqueue(b)
@@ -288,20 +288,20 @@ func (s *subscription) flush() {
 // delayFlush waits a moment for more answers before they are written. The lock is held.
 func (s *subscription) delayFlush() {
 	switch {
-	case s.waiting:
+	case s.timerRunning:
 		return
 	case s.timer == nil:
 		s.timer = time.AfterFunc(answerDelay, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.waiting = false
+			s.timerRunning = false
 			s.urgent = len(s.out) > 0
 			s.flush()
 		})
 	default:
 		s.timer.Reset(answerDelay)
 	}
-	s.waiting = true
+	s.timerRunning = true
 }
 
 // leave sends CLS. Once the node has confirmed that, or closeTimeout has passed, the connection closes as soon as all
@@ -328,7 +328,7 @@ func (s *subscription) atLimit(limit int) bool {
 func (s *subscription) addTo(sum *nsq.ConsumerStats) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sum.MessagesReceived += uint64(s.got)
+	sum.MessagesReceived += uint64(s.received)
 	sum.MessagesFinished += uint64(s.finished)
 	sum.MessagesRequeued += uint64(s.requeued)
 }
