@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -161,14 +160,9 @@ func (g *group) requestWatch(ctx context.Context, l *lookup, wait time.Duration)
 	if g.token != "" {
 		q.Set("since", g.token)
 	}
-	resp, err := g.get(ctx, l, "watch", "application/json", q)
+	text, err := g.get(ctx, l, "watch", "application/json", q)
 	if err != nil {
 		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxReport))
-	if err != nil {
-		return fmt.Errorf("read answer: %w", err)
 	}
 	return g.handleReport(text)
 }
@@ -196,13 +190,12 @@ func (g *group) stockReport(ctx context.Context, l *lookup, topic string) (*Repo
 	if topic == "" {
 		path = "nodes"
 	}
-	resp, err := g.get(ctx, l, path, "application/vnd.nsq; version=1.0", url.Values{"topic": {topic}})
+	text, err := g.get(ctx, l, path, "application/vnd.nsq; version=1.0", url.Values{"topic": {topic}})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = resp.Body.Close() }()
 	var t Topic
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxReport)).Decode(&t); err != nil {
+	if err := json.Unmarshal(text, &t); err != nil {
 		return nil, fmt.Errorf("read answer: %w", err)
 	}
 	g.adaptTimeout(time.Since(begin))
@@ -215,7 +208,7 @@ func (g *group) stockReport(ctx context.Context, l *lookup, topic string) (*Repo
 }
 
 // get sends a GET to a lookup. An unknown topic yields an empty answer, and any other 404 yields errNotFound.
-func (g *group) get(ctx context.Context, l *lookup, path, accept string, query url.Values) (*http.Response, error) {
+func (g *group) get(ctx context.Context, l *lookup, path, accept string, query url.Values) ([]byte, error) {
 	u := l.url.JoinPath(path)
 	for key, values := range u.Query() {
 		query[key] = append(query[key], values...)
@@ -236,21 +229,20 @@ func (g *group) get(ctx context.Context, l *lookup, path, accept string, query u
 		}
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	switch resp.StatusCode {
-	case http.StatusOK:
-		return resp, nil
-	case http.StatusNotFound:
-		if text, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)); path == "lookup" && bytes.Contains(text, []byte("TOPIC_NOT_FOUND")) {
-			resp.Body.Close()
-			resp.Body = io.NopCloser(strings.NewReader("{}"))
-			return resp, nil
-		}
-		err = errNotFound
-	default:
-		err = fmt.Errorf("status %s", resp.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
+		return nil, fmt.Errorf("%s: status %s", path, resp.Status)
 	}
-	_ = resp.Body.Close()
-	return nil, fmt.Errorf("%s: %w", path, err)
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxReport))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("read answer: %w", err)
+	case resp.StatusCode == http.StatusOK:
+		return text, nil
+	case path == "lookup" && bytes.Contains(text, []byte("TOPIC_NOT_FOUND")):
+		return []byte("{}"), nil
+	}
+	return nil, fmt.Errorf("%s: %w", path, errNotFound)
 }
 
 // handleReport passes an answer of /watch to the watchers, unless its version token shows that nothing has changed.
