@@ -77,7 +77,7 @@ var scenarios = map[string]scenario{
 		(*bench).tcpFlags, (*bench).idle},
 	"lookup": {lookupManual, load{address: lookupd, topic: "bench", conns: 2, lookups: cli.OneOf("all", "lookup", "topics", "nodes")},
 		(*bench).lookupFlags, (*bench).lookup},
-	"httppub": {httppubManual, load{address: nsqdHTTP, topic: "bench", conns: 16, size: 200, batch: 1},
+	"httppub": {httppubManual, load{address: nsqdHTTP, topic: "bench", conns: 16, size: 200, batch: 1, channels: 1},
 		(*bench).httppubFlags, (*bench).httppub},
 	"create": {createManual, load{address: nsqdHTTP, topic: "bench-create-", conns: 1, topics: 1000, channels: 2},
 		(*bench).createFlags, (*bench).create},

@@ -40,7 +40,7 @@ func (b *bench) create(ctx context.Context) error {
 	}
 	err := b.forEachHTTPConn(ctx, func(ctx context.Context, c *httpConn) error {
 		for n := b.claimed.Add(1); n <= int64(b.topics) && ctx.Err() == nil; n = b.claimed.Add(1) {
-			if err := b.createTopic(c, fmt.Sprint(b.topic, n), b.channels); err != nil {
+			if err := b.createTopic(c, fmt.Sprint(b.topic, n)); err != nil {
 				return err
 			}
 			b.done.Add(1)
@@ -56,10 +56,10 @@ func (b *bench) create(ctx context.Context) error {
 }
 
 // createTopic creates a topic with channels c1, c2 and so on, with one request for each.
-func (b *bench) createTopic(c *httpConn, topic string, channels int) error {
+func (b *bench) createTopic(c *httpConn, topic string) error {
 	topic = "topic=" + url.QueryEscape(topic)
 	err := c.roundTrip(b.request("POST", "/topic/create?"+topic, ""))
-	for i := 0; i < channels && err == nil; i++ {
+	for i := 0; i < b.channels && err == nil; i++ {
 		err = c.roundTrip(b.request("POST", fmt.Sprintf("/channel/create?%s&channel=c%d", topic, i+1), ""))
 	}
 	return err

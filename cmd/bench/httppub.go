@@ -39,8 +39,7 @@ func (b *bench) httppub(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	const channels = 1
-	err = b.createTopic(c, b.topic, channels)
+	err = b.createTopic(c, b.topic)
 	c.Close()
 	if err != nil {
 		return err
@@ -56,7 +55,7 @@ func (b *bench) httppub(ctx context.Context) error {
 	err = b.forEachHTTPConn(ctx, func(ctx context.Context, c *httpConn) error {
 		timed, cancel := b.withTimeLimit(ctx) // connecting does not count
 		defer cancel()
-		for timed.Err() == nil && b.claimRequest() {
+		for timed.Err() == nil && b.claimBatches(1) > 0 {
 			if err := c.roundTrip(request); err != nil {
 				return err
 			}
@@ -65,13 +64,4 @@ func (b *bench) httppub(ctx context.Context) error {
 		return nil
 	})
 	return errors.Join(err, b.recordMessages(b.elapsed()))
-}
-
-// claimRequest takes one batch out of --count, which all connections share, and reports whether any was left.
-func (b *bench) claimRequest() bool {
-	if b.count == 0 {
-		return true
-	}
-	batch := int64(b.batch)
-	return b.claimed.Add(batch) < b.count+batch // the last batch may exceed the count
 }

@@ -107,7 +107,8 @@ func (p *publisher) run(ctx context.Context) error {
 	failed := make(chan error, 1)
 	go func() { failed <- p.readAnswers() }()
 	for ctx.Err() == nil {
-		n := p.allowed()
+		unanswered := p.sent - p.acked.Load()
+		n := p.bench.claimBatches(p.window - unanswered)
 		if n == 0 {
 			break
 		}
@@ -134,10 +135,9 @@ func (p *publisher) explainWriteError(err error, failed <-chan error) error {
 	}
 }
 
-// allowed returns how many commands fit into the window now. With --count, it claims their messages from the total that
-// all connections share, and returns fewer when that runs out.
-func (p *publisher) allowed() int64 {
-	n, b := p.window-(p.sent-p.acked.Load()), p.bench
+// claimBatches takes up to n batches out of --count, which all connections share, and returns how many it got. The last
+// batch may exceed the count.
+func (b *bench) claimBatches(n int64) int64 {
 	if b.count == 0 {
 		return n
 	}
