@@ -13,10 +13,10 @@ import (
 // keeps its files. If a quorum has applied the entry, this replica was wrong and is replaced. Otherwise the leader may
 // have been, and the journal waits for Recover.
 
-// mayBeRight reports whether this replica has stopped at an entry that contradicts its state, and no majority is known
-// to have applied it. Such a replica must not ask to be replaced. If the leader is at fault, the other followers could
-// commit the removal of this good replica before they stop at the same entry.
-func (s state) mayBeRight() bool { return s.Disputed > 0 && !s.outvoted }
+// hasOpenDispute reports whether this replica has stopped at an entry that contradicts its state, and no majority is
+// known to have applied it. Such a replica must not ask to be replaced. If the leader is at fault, the other followers
+// could commit the removal of this good replica before they stop at the same entry.
+func (s state) hasOpenDispute() bool { return s.Disputed > 0 && !s.outvoted }
 
 // checkOutvoted is for a replica that has stopped at a committed entry that contradicts its state. If a majority has
 // applied that entry, it records that this replica is the faulty one, so that it gets replaced.

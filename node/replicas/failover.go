@@ -19,13 +19,19 @@ const (
 // connection proves the death within milliseconds. Such an election skips raft's pre-vote, and its new term would depose a leader that
 // only this member cannot reach. So a majority has to agree first.
 type failover struct {
-	g         *group
-	leader    string // the last known leader; "" if no failover is needed
-	term      uint64
-	instance  uint64               // the process of the leader's node; 0 until that node was seen alive
-	deadAt    time.Time            // when it was found to be dead; zero is alive
-	agreedAt  time.Time            // since when a majority agrees
-	electedAt map[uint64]time.Time // when this member last held an election, by the instance that it replaced
+	g            *group
+	leader       string // the last known leader; "" if no failover is needed
+	term         uint64
+	instance     uint64    // the process of the leader's node; 0 until that node was seen alive
+	deadAt       time.Time // when it was found to be dead; zero is alive
+	agreedAt     time.Time // since when a majority agrees
+	lastElection election  // that this member has held
+}
+
+// election is an attempt to replace a leader.
+type election struct {
+	instance uint64 // the leader's process
+	at       time.Time
 }
 
 // check holds an election if the leader's process is dead, a majority agrees, and the better candidates have had their
@@ -38,7 +44,7 @@ func (f *failover) check(ctx context.Context, m Member, nodes map[string]Node) t
 		f.deadAt, f.agreedAt = time.Time{}, time.Time{}
 		return 0
 	}
-	if last, ok := f.electedAt[f.instance]; ok && time.Since(last) < electionInterval {
+	if f.lastElection.instance == f.instance && time.Since(f.lastElection.at) < electionInterval {
 		return 0 // this member has recently tried to replace the same process, which may not be dead after all
 	}
 	if f.deadAt.IsZero() {
@@ -61,7 +67,7 @@ func (f *failover) check(ctx context.Context, m Member, nodes map[string]Node) t
 	if now := m.Status(); now.Term != st.Term { // another member was quicker
 		return pollPause
 	}
-	f.electedAt = map[uint64]time.Time{f.instance: time.Now()}
+	f.lastElection = election{f.instance, time.Now()}
 	f.g.log.Info("the leader of a replicated journal is dead, this node holds an election", "leader", leader.Name, "place", p.ahead)
 	m.Elect()
 	return 0
@@ -70,7 +76,7 @@ func (f *failover) check(ctx context.Context, m Member, nodes map[string]Node) t
 // watchLeader remembers the latest leader and its process. It returns the leader's node, and whether that process is dead.
 func (f *failover) watchLeader(st raftstore.MemberStatus, nodes map[string]Node) (_ Node, dead bool) {
 	if st.Leader != "" && (st.Leader != f.leader || st.Term != f.term) {
-		*f = failover{g: f.g, leader: st.Leader, term: st.Term, electedAt: f.electedAt}
+		*f = failover{g: f.g, leader: st.Leader, term: st.Term, lastElection: f.lastElection}
 	}
 	node := nodes[NodeOf(f.leader)]
 	if f.instance == 0 && node.Alive {

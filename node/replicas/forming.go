@@ -59,8 +59,7 @@ func (g *group) lacksVoters(st raftstore.MemberStatus, nodes map[string]Node) bo
 		if !n.Alive {
 			return voters(st) <= 2 // a larger group keeps its majority after one death
 		}
-		has, _ := n.replicaOf(g.id)
-		return has != server && n.replicaCount() < maxAnnounced // a full list may have left it out
+		return n.lacksReplica(g.id, server)
 	}
 	if len(st.Members) == 0 {
 		return isMissing(g.membership().Owner)

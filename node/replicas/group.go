@@ -394,7 +394,7 @@ func (g *group) awaitRemoval(ctx context.Context) error {
 		if g.isRemoved(ctx) {
 			return errRemoved
 		}
-		if g.currentState().mayBeRight() { // it disputes a committed entry, and only a majority can prove it wrong
+		if g.currentState().hasOpenDispute() {
 			g.checkOutvoted(ctx)
 		}
 		if repairable && time.Since(tried) >= retryOpen && len(g.otherReplicaNodes()) > 0 {

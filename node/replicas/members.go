@@ -173,8 +173,6 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 		if !known { // it may have been down since before this node's start
 			node, known = mg.g.r.namedNodes()[NodeOf(m.Server)]
 		}
-		server, _ := node.replicaOf(mg.g.id)
-		announced := server == m.Server
 		self := m.Server == mg.g.membership().Server
 		grace := mg.g.o.Grace
 		if !m.Voter {
@@ -186,8 +184,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 			unknown := mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay
 			damaged := node.hasDamaged(mg.g.id, m.Server)
 			stuck := mg.isStuck(m, st, node)
-			// A node announces at most maxAnnounced replicas, so a full list proves nothing.
-			lostReplica := mg.since.Lasts("without "+m.Server, node.Alive && !announced && node.replicaCount() < maxAnnounced) > 2*gossipDelay
+			lostReplica := mg.since.Lasts("without "+m.Server, node.Alive && node.lacksReplica(mg.g.id, m.Server)) > 2*gossipDelay
 			dead := mg.since.Lasts("dead "+m.Server, !node.Alive) > grace
 			draining := mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace
 			silent := node.Alive && m.Silent > max(grace, gossipDelay)

@@ -38,7 +38,7 @@ func (r *Replicas) announce() {
 	}
 	for _, s := range r.announced() {
 		note += " " + s.ID + "/" + ServerName(s.Server)
-		if s.Damaged && !s.mayBeRight() { // asks to be replaced, unless the leader may be the one at fault
+		if s.Damaged && !s.hasOpenDispute() { // asks to be replaced, unless the leader may be the one at fault
 			note += string(noteDamaged)
 		}
 		if s.isRepairing() {
@@ -107,6 +107,12 @@ func (n Node) replicaOf(id string) (server, letters string) {
 		return "", ""
 	}
 	return n.ID + "/" + found[:idLength], found[idLength:]
+}
+
+// lacksReplica reports whether the node's note shows that it does not have a server. A full list proves nothing.
+func (n Node) lacksReplica(id, server string) bool {
+	has, _ := n.replicaOf(id)
+	return has != server && n.replicaCount() < maxAnnounced
 }
 
 // hasDamaged reports whether a live node announces that its replica of a journal is damaged and should be replaced.

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -215,10 +216,7 @@ func problemOf(id string, m raftstore.ReplicaStatus, node Node) string {
 
 // nameOf returns the name of a server's node, or its id if the name is not known.
 func nameOf(server string, nodes map[string]Node) string {
-	if n := nodes[NodeOf(server)]; n.Name != "" {
-		return n.Name
-	}
-	return NodeOf(server)
+	return cmp.Or(nodes[NodeOf(server)].Name, NodeOf(server))
 }
 
 // How long a node that has started waits to hear of a journal's leader before it counts as ready.
