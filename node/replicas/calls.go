@@ -107,48 +107,62 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 	if err := json.Unmarshal(body, &q); err != nil || !validID(q.ID) {
 		return nil, fmt.Errorf("malformed request for a journal: %q", body[:min(len(body), 100)])
 	}
-	g := r.group(q.ID)
-	if g == nil && slices.Contains([]string{doSupply, doDrop, doLeave, doAsk}, q.Do) {
-		return json.Marshal(answer{}) // this node has no such replica
+	a, err := r.handle(q)
+	if err != nil {
+		return nil, err
 	}
+	return json.Marshal(a)
+}
+
+func (r *Replicas) handle(q request) (answer, error) {
 	switch q.Do {
 	case doInvite:
-		if g == nil {
-			if err := r.accept(q); errors.Is(err, errBusy) {
-				return json.Marshal(answer{Busy: true})
-			} else if err != nil {
-				return nil, err
-			}
-			g = r.group(q.ID)
-		}
-		if s := g.currentState(); !s.isUsable() || s.leaving {
-			return nil, errCannotAccept
-		}
-		g.update(func(st *state) { st.invitedAt = time.Now() })
+		return r.answerInvite(q)
 	case doOwn:
-		a, err := r.answerOwn(q.Replicas)
-		if err != nil {
-			return nil, err
+		return r.answerOwn(q.Replicas)
+	case doSupply, doDrop, doLeave, doAsk:
+		if g := r.group(q.ID); g != nil {
+			return g.handle(q)
 		}
-		return json.Marshal(a)
+		return answer{}, nil
+	}
+	return answer{}, fmt.Errorf("unknown request for a journal: %q", q.Do)
+}
+
+// answerInvite describes this node's member of a group, which it creates if needed.
+func (r *Replicas) answerInvite(q request) (answer, error) {
+	g := r.group(q.ID)
+	if g == nil {
+		if err := r.accept(q); errors.Is(err, errBusy) {
+			return answer{Busy: true}, nil
+		} else if err != nil {
+			return answer{}, err
+		}
+		g = r.group(q.ID)
+	}
+	if s := g.currentState(); !s.isUsable() || s.leaving {
+		return answer{}, errCannotAccept
+	}
+	g.update(func(st *state) { st.invitedAt = time.Now() })
+	return g.answer(q.From), nil
+}
+
+// handle answers a request for an existing replica.
+func (g *group) handle(q request) (answer, error) {
+	switch q.Do {
 	case doSupply:
 		entries, err := g.supply(q.Gap, q.Offset)
-		if err != nil {
-			return nil, err
-		}
-		return json.Marshal(answer{Entries: entries})
+		return answer{Entries: entries}, err
 	case doDrop:
 		g.drop()
 	case doLeave:
 		g.leave(q.Server)
 	case doAsk:
 		if err := g.stopIfDiverged(q); err != nil {
-			return nil, err
+			return answer{}, err
 		}
-	default:
-		return nil, fmt.Errorf("unknown request for a journal: %q", q.Do)
 	}
-	return json.Marshal(g.answer(q.From))
+	return g.answer(q.From), nil
 }
 
 // stopIfDiverged stops this replica if a peer's request shows that it has applied an entry that the majority rejects,
