@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"bufio"
-	"context"
 	"net"
 	"sync"
 	"time"
@@ -26,20 +25,13 @@ type express struct {
 
 // expressStream is closed when the group ends.
 type expressStream struct {
-	conn            net.Conn
-	in              *bufio.Reader
-	out             *bufio.Writer
-	detachFromGroup func() bool // cancels the close at the group's end
+	conn net.Conn
+	in   *bufio.Reader
+	out  *bufio.Writer
 }
 
 func (g *group) newExpressStream(conn net.Conn, readBuffer, writeBuffer int) *expressStream {
-	detach := context.AfterFunc(g.ctx, func() { _ = conn.Close() })
-	return &expressStream{conn, bufio.NewReaderSize(conn, readBuffer), bufio.NewWriterSize(conn, writeBuffer), detach}
-}
-
-func (s *expressStream) close() {
-	s.detachFromGroup()
-	_ = s.conn.Close()
+	return &expressStream{closeWith(g.ctx, conn), bufio.NewReaderSize(conn, readBuffer), bufio.NewWriterSize(conn, writeBuffer)}
 }
 
 // appendEntries sends a request and waits for its answer.
@@ -58,7 +50,7 @@ func (e *express) appendEntries(to raft.ServerAddress, req *raft.AppendEntriesRe
 	if err == nil && e.idle[to] == nil {
 		e.idle[to] = s
 	} else {
-		s.close()
+		_ = s.conn.Close()
 	}
 	return err
 }
@@ -81,7 +73,7 @@ func (e *express) take(to raft.ServerAddress) (*expressStream, error) {
 		_, err = s.in.ReadByte() // the member echoes the byte to accept the stream
 	}
 	if err != nil {
-		s.close()
+		_ = s.conn.Close()
 		return nil, err
 	}
 	return s, nil
@@ -90,7 +82,7 @@ func (e *express) take(to raft.ServerAddress) (*expressStream, error) {
 // serveExpress passes the requests of a stream to raft, until the stream or the group ends.
 func (g *group) serveExpress(conn net.Conn) error {
 	s := g.newExpressStream(conn, writeBytes, answerBytes)
-	defer s.close()
+	defer s.conn.Close()
 	if _, err := conn.Write([]byte{expressByte}); err != nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,21 +39,13 @@ type dialogueMessage struct {
 // dialogue is a stream whose deadline follows its progress. It is closed when the group ends.
 type dialogue struct {
 	*bufio.Reader
-	conn        idleTimeoutConn
-	stopClosing func() bool
+	io.WriteCloser
 }
 
 // newDialogue wraps a connection for fetching messages or a snapshot. It ends after a long silence, or with the group.
 func (g *group) newDialogue(conn net.Conn) *dialogue {
-	timed := idleTimeoutConn{conn, silentAfter * g.o.Timeout}
-	return &dialogue{bufio.NewReaderSize(timed, writeBytes), timed, context.AfterFunc(g.ctx, func() { _ = conn.Close() })}
-}
-
-func (d *dialogue) Write(b []byte) (int, error) { return d.conn.Write(b) }
-
-func (d *dialogue) Close() error {
-	d.stopClosing()
-	return d.conn.Close()
+	timed := idleTimeoutConn{closeWith(g.ctx, conn), silentAfter * g.o.Timeout}
+	return &dialogue{bufio.NewReaderSize(timed, writeBytes), timed}
 }
 
 func (d *dialogue) send(t dialogueMessage) error { return json.NewEncoder(d).Encode(t) }

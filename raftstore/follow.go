@@ -40,9 +40,8 @@ func (s *Store) serveFollowers(ctx context.Context, l net.Listener) {
 			return
 		}
 		go func() {
+			conn := closeWith(ctx, conn)
 			defer conn.Close()
-			stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-			defer stop()
 			if err := s.serveFollower(ctx, conn); err != nil {
 				s.log.Debug("follower of the catalog disconnected", "err", err)
 			}
@@ -156,9 +155,8 @@ func (s *Store) follow(ctx context.Context, p peer) error {
 	if err != nil {
 		return err
 	}
+	conn = closeWith(ctx, conn)
 	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	defer stop()
 	if err := json.NewEncoder(conn).Encode(s.replica.position()); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"io"
 	"net"
 	"time"
@@ -56,6 +57,21 @@ func (s stream) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	return s.Conn.Write(b)
+}
+
+// scopedConn is a connection that is closed at the latest when a context ends.
+type scopedConn struct {
+	net.Conn
+	stopWatching func() bool
+}
+
+func closeWith(ctx context.Context, conn net.Conn) net.Conn {
+	return scopedConn{conn, context.AfterFunc(ctx, func() { _ = conn.Close() })}
+}
+
+func (c scopedConn) Close() error {
+	c.stopWatching()
+	return c.Conn.Close()
 }
 
 // acceptedStream is a stream that another member has opened. Its first byte says whether it is for raft.
