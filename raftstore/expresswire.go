@@ -23,7 +23,7 @@ const (
 	maxServer   = 1 << 10 // bytes of its name
 )
 
-var errLongField = errors.New("a field of raft's request is too long")
+var errLongField = errors.New("a field is longer than its format allows")
 
 // writeNumbers leaves its error to Flush, as the functions below do with all writes.
 func writeNumbers(w *bufio.Writer, all ...uint64) {

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -96,9 +95,9 @@ func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
 
 // writeFrame writes an entry, a snapshot or a heartbeat for a follower of the catalog. w reports errors at its Flush.
 func writeFrame(w *bufio.Writer, kind byte, index uint64, block []byte) {
-	b := binary.AppendUvarint([]byte{kind}, index)
-	_, _ = w.Write(binary.AppendUvarint(b, uint64(len(block))))
-	_, _ = w.Write(block)
+	_ = w.WriteByte(kind)
+	writeNumbers(w, index)
+	writeField(w, block)
 }
 
 // followLoop follows the group while raft does not feed this node.
@@ -173,16 +172,10 @@ func (s *Store) follow(ctx context.Context, p peer) error {
 // applyFrame applies the next frame from the member that this node follows, and records when it has caught up.
 func (s *Store) applyFrame(in *bufio.Reader) error {
 	kind, err := in.ReadByte()
-	if err != nil {
-		return err
-	}
-	index, err := binary.ReadUvarint(in)
-	if err != nil {
-		return err
-	}
-	block, err := readBlock(in, maxFrame)
-	if err != nil {
-		return err
+	r := fieldReader{in, err}
+	index, block := r.number(), r.field(maxFrame)
+	if r.err != nil {
+		return r.err
 	}
 	switch kind {
 	case frameBeat:

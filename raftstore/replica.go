@@ -261,24 +261,18 @@ func (a *answers) encode() []byte {
 const maxAnswer = 1 << 20
 
 // readAnswers reads the results of recent requests from a snapshot, as answers.encode wrote them.
-func readAnswers(r *bufio.Reader) (a answers, err error) {
-	a = newAnswers()
-	n, err := binary.ReadUvarint(r)
-	if err != nil || n > keptAnswers {
-		return a, errors.Join(errSnapshotFormat, err)
+func readAnswers(in *bufio.Reader) (answers, error) {
+	a, r := newAnswers(), fieldReader{in: in}
+	n := r.number()
+	if r.err != nil || n > keptAnswers {
+		return a, errors.Join(errSnapshotFormat, r.err)
 	}
-	for range n {
+	for ; n > 0 && r.err == nil; n-- {
 		var id request
-		if _, err := io.ReadFull(r, id[:]); err != nil {
-			return a, err
-		}
-		answer, err := readBlock(r, maxAnswer)
-		if err != nil {
-			return a, err
-		}
-		a.add(id, answer)
+		_, r.err = io.ReadFull(in, id[:])
+		a.add(id, r.field(maxAnswer))
 	}
-	return a, nil
+	return a, r.err
 }
 
 // fsm adapts the replica to raft.FSM.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -73,9 +72,10 @@ func readSnapshotHead(in *bufio.Reader) (at position, a answers, err error) {
 	if err := checkSnapshotFormat(line); err != nil {
 		return at, a, err
 	}
-	header, err := readBlock(in, maxHeader)
-	if err != nil {
-		return at, a, err
+	r := fieldReader{in: in}
+	header := r.field(maxHeader)
+	if r.err != nil {
+		return at, a, r.err
 	}
 	if err := json.Unmarshal(header, &at); err != nil {
 		return at, a, fmt.Errorf("%w: %w", errSnapshotFormat, err)
@@ -104,19 +104,6 @@ func (r *replica) bytes() (position, []byte, error) {
 	err := write(b)
 	r.size.Store(int64(b.Len()))
 	return at, b.Bytes(), err
-}
-
-func readBlock(r *bufio.Reader, limit uint64) ([]byte, error) {
-	n, err := binary.ReadUvarint(r)
-	if err != nil {
-		return nil, err
-	}
-	if n > limit {
-		return nil, fmt.Errorf("%w: a block of %d bytes", errSnapshotFormat, n)
-	}
-	b := make([]byte, n)
-	_, err = io.ReadFull(r, b)
-	return b, err
 }
 
 // The cache is the last committed state, in one file: a snapshot and its CRC-32, big-endian. After a restart raft shows a
