@@ -71,19 +71,29 @@ func recoverDisk(d disk, server string, m Machine) (Recovered, error) {
 	if err != nil {
 		return Recovered{}, err
 	}
-	machine := fsm{replica: r, rewrite: func(p position) position {
-		p.Generation++
-		p.At = min(p.At, last) // if the state stayed ahead of the log, it would skip new entries as already applied
-		return p
-	}}
 	c := raft.DefaultConfig()
 	c.LocalID, c.Logger = raft.ServerID(server), hclog.NewNullLogger()
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(server))
-	if err := raft.RecoverCluster(c, machine, d.logs, d.stable, d.snaps, transport, groupOf(server)); err != nil {
+	if err := raft.RecoverCluster(c, recoveryFSM{fsm{r}, last}, d.logs, d.stable, d.snaps, transport, groupOf(server)); err != nil {
 		return Recovered{}, fmt.Errorf("recover the raft group: %w", err)
 	}
 	at := r.position()
 	return Recovered{server, at.Cluster, at.Generation, at.At}, nil
+}
+
+// recoveryFSM gives its snapshot the group's next generation.
+type recoveryFSM struct {
+	fsm
+	lastIndex uint64 // of the log
+}
+
+func (f recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
+	r := f.replica
+	r.mu.Lock()
+	r.id.Generation++
+	r.at = min(r.at, f.lastIndex) // if the state stayed ahead of the log, it would skip new entries as already applied
+	r.mu.Unlock()
+	return f.fsm.Snapshot()
 }
 
 // RecoverMember makes a closed member the only one of its group, under a new server id, for when most of the others are lost for good.

@@ -276,10 +276,7 @@ func readAnswers(in *bufio.Reader) (answers, error) {
 }
 
 // fsm adapts the replica to raft.FSM.
-type fsm struct {
-	replica *replica
-	rewrite func(position) position // a recovery uses it to change a snapshot's position; may be nil
-}
+type fsm struct{ replica *replica }
 
 func (f fsm) Apply(l *raft.Log) any { return f.replica.apply(l.Index, l.Data) }
 
@@ -288,14 +285,7 @@ func (f fsm) Restore(from io.ReadCloser) error {
 	return f.replica.restore(from, fromRaft)
 }
 
-// Snapshot implements raft.FSM. A recovery sets rewrite, to give the snapshot the group's next generation.
 func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
-	if f.rewrite != nil {
-		f.replica.mu.Lock()
-		p := f.rewrite(position{f.replica.id, f.replica.at})
-		f.replica.id, f.replica.at = p.identity, p.At
-		f.replica.mu.Unlock()
-	}
 	_, write := f.replica.snapshot()
 	return fsmSnapshot{write}, nil
 }
