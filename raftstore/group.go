@@ -162,6 +162,9 @@ func await(ctx context.Context, f raft.Future) error {
 	}
 }
 
+// isJournal reports whether the group replicates a journal rather than the catalog.
+func (g *group) isJournal() bool { return g.o.Machine != nil }
+
 func (g *group) applied() uint64 {
 	if r := g.started.Load(); r != nil { // unlike g.raft, this is safe to read while raft starts
 		return r.AppliedIndex()

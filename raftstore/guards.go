@@ -71,7 +71,7 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 		return errOtherTerm
 	}
 	leads := func() bool { return r != nil && r.State() == raft.Leader }
-	if len(logs) == 1 && isAppended(logs[0]) && leads() && r.CurrentTerm() == logs[0].Term {
+	if len(logs) == 1 && isFreshAppend(logs[0]) && leads() && r.CurrentTerm() == logs[0].Term {
 		d.sendEarly(r, logs[0]) // so that the followers write the entry while the leader does
 	}
 	changesMembers := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })

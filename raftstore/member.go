@@ -117,14 +117,14 @@ func (m *Member) Append(entry []byte) (index uint64, err error) {
 	return f.Index(), m.Failure()
 }
 
-// isAppended reports whether an entry comes from Member.Append, which puts an 8-byte term into its extensions. An entry
-// that was read back from disk has lost them.
-func isAppended(l *raft.Log) bool { return len(l.Extensions) == 8 }
+// isFreshAppend reports whether an entry comes from Member.Append, which puts an 8-byte term into its extensions. An
+// entry that was read back from disk has lost them.
+func isFreshAppend(l *raft.Log) bool { return len(l.Extensions) == 8 }
 
 // isOfOtherTerm reports whether raft has put an entry into another term than the one in which Append was called.
 // Another node may have led in between, so the entry may rest on an outdated state.
 func isOfOtherTerm(l *raft.Log) bool {
-	return isAppended(l) && binary.LittleEndian.Uint64(l.Extensions) != l.Term
+	return isFreshAppend(l) && binary.LittleEndian.Uint64(l.Extensions) != l.Term
 }
 
 // Save writes a snapshot, even if only the machine's own files have changed. It writes none if there was no leader since the member was

@@ -35,17 +35,17 @@ const (
 // replica is the machine of this node and its position. It gets entries from raft on members of the group, and from a stream on
 // followers. Before that it is loaded from the cache.
 type replica struct {
-	mu        sync.Mutex
-	machine   Machine
-	empty     []byte // the machine's snapshot before anything happened
-	id        identity
-	confirmed bool   // the group itself, not only the cache, has confirmed the state
-	at        uint64 // index of the last entry that is in the state
-	answers   answers
-	recent    recent
-	advanced  signal       // the position has changed
-	dirty     bool         // the cache is behind
-	size      atomic.Int64 // of the last snapshot in memory
+	mu         sync.Mutex
+	machine    Machine
+	empty      []byte // the machine's snapshot before anything happened
+	id         identity
+	confirmed  bool   // the group itself, not only the cache, has confirmed the state
+	at         uint64 // index of the last entry that is in the state
+	answers    answers
+	recent     recent
+	advanced   signal       // the position has changed
+	cacheStale bool         // the state has changed since the cache was written
+	size       atomic.Int64 // of the last snapshot in memory
 }
 
 func newReplica(m Machine) (*replica, error) {
@@ -94,7 +94,7 @@ func (r *replica) applyLocked(index uint64, data []byte) []byte {
 	}
 	r.at = index
 	r.recent.add(index, data)
-	r.wake()
+	r.markChanged()
 	switch {
 	case err != nil: // written by a later release; all nodes of this release skip it
 	case e.kind == entryOff, e.kind == entryOn:
@@ -124,9 +124,10 @@ func (r *replica) adoptIdentity(id identity) {
 	r.id, r.recent = id, recent{}
 }
 
-// wake wakes all goroutines that wait for a position. r.mu is held, so the entry is applied before any of them checks.
-func (r *replica) wake() {
-	r.dirty = true // the cached catalog on disk is now out of date
+// markChanged outdates the cache, and wakes all goroutines that wait for a position. r.mu is held, so the entry is
+// applied before any of them checks.
+func (r *replica) markChanged() {
+	r.cacheStale = true
 	r.advanced.wake()
 }
 

@@ -63,7 +63,7 @@ func (r *replica) restore(from io.Reader, confirmed bool) error {
 		return fmt.Errorf("restore the catalog: %w", err)
 	}
 	r.id, r.at, r.answers, r.recent = at.identity, at.At, answers, recent{floor: at.At}
-	r.wake()
+	r.markChanged()
 	return nil
 }
 
@@ -135,10 +135,10 @@ func (r *replica) loadCache(on files.Volume, file string, log *slog.Logger) erro
 
 func (r *replica) saveCache(on files.Volume, file string) error {
 	r.mu.Lock()
-	dirty := r.dirty
-	r.dirty = false
+	stale := r.cacheStale
+	r.cacheStale = false
 	r.mu.Unlock()
-	if !dirty {
+	if !stale {
 		return nil
 	}
 	_, b, err := r.bytes()
@@ -147,7 +147,7 @@ func (r *replica) saveCache(on files.Volume, file string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.dirty = r.dirty || err != nil
+	r.cacheStale = r.cacheStale || err != nil
 	return err
 }
 

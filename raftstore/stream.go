@@ -28,7 +28,7 @@ func (s streams) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if isJournal := s.group.o.Machine != nil; isJournal {
+	if s.group.isJournal() {
 		return &acceptedStream{stream: stream{c, s.group}}, nil
 	}
 	return stream{c, s.group}, nil

@@ -68,7 +68,7 @@ func (t *transport) takeEarly(id raft.ServerID, req *raft.AppendEntriesRequest) 
 // mayDelay reports whether a follower's next entries may wait to be batched, which saves disk syncs. They may if a
 // quorum had the entries of req before this follower answered, unless it is catching up or might fall behind.
 func (t *transport) mayDelay(id raft.ServerID, req *raft.AppendEntriesRequest) bool {
-	if len(req.Entries) == 0 || !isAppended(req.Entries[len(req.Entries)-1]) { // not fresh from Member.Append
+	if len(req.Entries) == 0 || !isFreshAppend(req.Entries[len(req.Entries)-1]) {
 		return false
 	}
 	if sizeOf(req.Entries) >= maxDelayedBytes || t.progress(id, req.Term).matched != req.PrevLogEntry {

@@ -166,7 +166,7 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *
 func (t *transport) send(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := time.Now()
 	var err error
-	if t.group.o.Machine != nil && !isHeartbeat(req) {
+	if t.group.isJournal() && !isHeartbeat(req) {
 		err = t.express.appendEntries(at, req, resp)
 	} else {
 		err = t.NetworkTransport.AppendEntries(id, at, req, resp)
@@ -244,10 +244,10 @@ func (t *transport) fill(id raft.ServerID, req *raft.AppendEntriesRequest, last 
 
 // InstallSnapshot sends a snapshot, and notes if the other server has no room for it. Of its error only the text arrives.
 func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) (err error) {
-	if t.group.o.Machine == nil {
-		err = t.NetworkTransport.InstallSnapshot(id, at, req, resp, data)
-	} else { // a journal's snapshot lacks the messages, so the member asks for those that it needs
+	if t.group.isJournal() { // its snapshot lacks the messages, so the member asks for those that it needs
 		err = t.group.offer(string(id), req, resp, data)
+	} else {
+		err = t.NetworkTransport.InstallSnapshot(id, at, req, resp, data)
 	}
 	t.update(id, req.Term, func(p *progress) { p.refuses = err != nil && strings.Contains(err.Error(), errNoRoom.Error()) })
 	return err

@@ -239,7 +239,7 @@ func (s *Store) Files() (all []File, err error) {
 // may refer to files, which must not be removed before.
 func (s *Store) resolveFailedWrites() (err error) {
 	s.mu.RLock()
-	failed := s.unconfirmed
+	failed := s.failedSnapshots
 	s.mu.RUnlock()
 	for _, snap := range failed {
 		err = errors.Join(err, s.RemoveSnapshot(snap))
@@ -255,7 +255,7 @@ func (s *Store) roles() (roles map[string]Role, end Place) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	roles = map[string]Role{}
-	if s.state.unconfirmed || s.closed {
+	if s.state.writeFailed || s.closed {
 		roles[s.relativePath("log")] = InLog
 	}
 	if s.tail != nil {
@@ -265,7 +265,7 @@ func (s *Store) roles() (roles map[string]Role, end Place) {
 	for _, seg := range s.segments {
 		roles[s.relativePath("log", seg.File)] = InLog
 	}
-	for _, snap := range slices.Concat(s.snapshots, s.unconfirmed) {
+	for _, snap := range slices.Concat(s.snapshots, s.failedSnapshots) {
 		roles[path.Dir(snap.File)] = InSnapshot
 	}
 	for id := range s.unsaved {

@@ -306,7 +306,7 @@ func (s *Store) writeDescription(snap Snapshot) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.unconfirmed = append(s.unconfirmed, snap) // the description may have reached the disk despite the error
+		s.failedSnapshots = append(s.failedSnapshots, snap) // the description may have reached the disk despite the error
 		return fmt.Errorf("write a snapshot: %w", err)
 	}
 	s.snapshots = slices.SortedFunc(slices.Values(append([]Snapshot{snap}, s.snapshots...)), newestFirst)
@@ -325,6 +325,7 @@ func (s *Store) RemoveSnapshot(snap Snapshot) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	same := func(other Snapshot) bool { return other.ID == snap.ID }
-	s.snapshots, s.unconfirmed = slices.DeleteFunc(slices.Clone(s.snapshots), same), slices.DeleteFunc(slices.Clone(s.unconfirmed), same)
+	s.snapshots = slices.DeleteFunc(slices.Clone(s.snapshots), same)
+	s.failedSnapshots = slices.DeleteFunc(slices.Clone(s.failedSnapshots), same)
 	return nil
 }

@@ -31,7 +31,7 @@ const (
 type stateFile struct {
 	file        files.Handle
 	version     uint64
-	unconfirmed bool // the last write failed, and may be on disk all the same
+	writeFailed bool // the last version may be on disk all the same
 
 	unmirrored bool // only one slot has this version, so its two copies are synced one by one
 }
@@ -228,7 +228,7 @@ func (f *stateFile) write(saved savedState) error {
 		f.version = next // if the following write tears its slot, the next version goes there first and spares this one
 		err = f.writeSlot(next+1, next, data)
 	}
-	f.unconfirmed = err != nil
+	f.writeFailed = err != nil
 	return err
 }
 

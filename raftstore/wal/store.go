@@ -25,6 +25,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"maps"
+	"math"
 	"path"
 	"path/filepath"
 	"slices"
@@ -83,14 +84,14 @@ type Store struct {
 	closed        bool
 	voteTerm      []byte // of a vote whose candidate comes next
 
-	mu          sync.RWMutex // guards what follows. Segments and stable values change with both locks
-	segments    []segment    // the oldest first, without gaps
-	stable      map[string][]byte
-	recent      []*raft.Log     // the last entries, which raft reads again at once
-	snapshots   []Snapshot      // the newest first
-	unsaved     map[string]bool // ids of snapshots that are being written
-	unconfirmed []Snapshot      // that failed at their last step, and may be on disk all the same
-	lastStamp   int64           // in the name of a snapshot
+	mu              sync.RWMutex // guards what follows. Segments and stable values change with both locks
+	segments        []segment    // the oldest first, without gaps
+	stable          map[string][]byte
+	recent          []*raft.Log     // the last entries, which raft reads again at once
+	snapshots       []Snapshot      // the newest first
+	unsaved         map[string]bool // ids of snapshots that are being written
+	failedSnapshots []Snapshot      // they failed at their last step, and may be on disk all the same
+	lastStamp       int64           // in the name of a snapshot
 }
 
 // Open opens the files in a directory, and creates an empty log if there is none. It needs no free space if there is one.
@@ -134,7 +135,7 @@ func (s *Store) open() error {
 		s.closeTail()
 	}
 	found := s.segments
-	if err := s.commit(s.sealedBefore(noLimit), s.stable); err != nil { // also the step from format 1 to this one
+	if err := s.sealAll(); err != nil { // also the step from format 1 to this one
 		return err
 	}
 	s.trimLegacy(found)
@@ -193,7 +194,8 @@ func (s *Store) commit(segments []segment, stable map[string][]byte) error {
 	return nil
 }
 
-const noLimit = ^uint64(0)
+// sealAll closes all segments to further entries, and commits that. s.writing is held.
+func (s *Store) sealAll() error { return s.commit(s.sealedBefore(math.MaxUint64), s.stable) }
 
 // sealedBefore returns the list of segments cut off before index, with all of them closed to further entries.
 func (s *Store) sealedBefore(index uint64) (all []segment) {
@@ -407,7 +409,7 @@ func (s *Store) Compact(through uint64, keep int64) error {
 	}
 	s.mu.RUnlock()
 	unchanged := len(rest) == len(s.segments) && (len(rest) == 0 || rest[0].First == s.segments[0].First)
-	if unchanged && !s.state.unconfirmed { // after a failed write, the state on disk may differ from memory
+	if unchanged && !s.state.writeFailed { // after a failed write, the state on disk may differ from memory
 		return nil
 	}
 	return s.commit(rest, s.stableWith(compactedKey, binary.LittleEndian.AppendUint64(nil, max(through, s.Compacted()))))
@@ -480,7 +482,7 @@ func (s *Store) Close() error {
 	var err error
 	if !s.closed {
 		if err = s.tail.sync(); err == nil {
-			_ = s.commit(s.sealedBefore(noLimit), s.stable) // without it the log counts as crashed
+			_ = s.sealAll() // without it the log counts as crashed
 		}
 	}
 	s.closed = true

@@ -294,8 +294,7 @@ func (s *Store) EndFile() error {
 		return nil
 	}
 	s.tail.appendable = false
-	allSealed := s.sealedBefore(noLimit)
-	if err := s.commit(allSealed, s.stable); err != nil {
+	if err := s.sealAll(); err != nil {
 		return err
 	}
 	s.closeTail()
