@@ -112,7 +112,7 @@ func (h *Homes) checkLowering(ctx context.Context, topic string, at location, to
 			return fmt.Errorf("the policy of node %s asks for %v", o.From.Name, o.Value.Safety)
 		}
 	}
-	if h.isInConfigFile(topic) {
+	if mayDifferByNode(h.o.Policies(), topic, at.safety) {
 		return missing.Err()
 	}
 	return nil

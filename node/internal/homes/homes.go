@@ -174,7 +174,7 @@ const needTime = time.Hour
 // Need raises a home's durability or replicas, for needTime, to what a forwarding node asks for. During a rolling
 // restart that node may have a new config file first, and its publishers rely on it.
 func (h *Homes) Need(topic string, safety policy.Safety) {
-	if !h.Leads(topic) || !h.isInConfigFile(topic) {
+	if !h.Leads(topic) || !mayDifferByNode(h.o.Policies(), topic, safety) {
 		return
 	}
 	s := h.stateOf(topic)
@@ -185,9 +185,17 @@ func (h *Homes) Need(topic string, safety policy.Safety) {
 	h.wakeUp()
 }
 
-// isInConfigFile reports whether this node's config file has a policy for a topic, so that other nodes may have another one.
-func (h *Homes) isInConfigFile(topic string) bool {
-	return slices.ContainsFunc(h.o.Policies(), func(r policy.Rule) bool { return r.Source == policy.File && policy.Matches(r.Pattern, topic) })
+// mayDifferByNode reports whether config files decide if a topic has some durability or replicas. If a policy of the mesh
+// decides that, a node that asks for more has merely not seen its latest change.
+func mayDifferByNode(rules policy.Rules, topic string, safety policy.Safety) bool {
+	setting := "durability"
+	if safety.Replicated() {
+		setting = "replicas"
+	}
+	return slices.ContainsFunc(rules, func(r policy.Rule) bool {
+		return r.Source == policy.File && policy.Matches(r.Pattern, topic) &&
+			rules.Of(r.Pattern)[setting] == "" && rules.Of(topic)[setting] == "" // neither mesh policy overrides it
+	})
 }
 
 // withNeededSafety raises a policy's durability or replicas to what another node has lately asked for; see Need.
