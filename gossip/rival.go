@@ -99,7 +99,7 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 func (m *Mesh) rivalAnswers(ctx context.Context, r *rivalError) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.profile.dial+handshakeTimeout)
 	defer cancel()
-	placeholder := &membership{instance: rand.Uint64(), fail: func(error) {}} // this node is no member at present
-	_, _, err := m.dialHandshake(ctx, placeholder, r.address, "", "")         // expect no particular node, and ask for a link
+	placeholder := &membership{ctx: ctx, instance: rand.Uint64(), fail: func(error) {}} // this node is no member at present
+	_, _, err := m.dialHandshake(ctx, placeholder, r.address, "", "")                   // expect no particular node, and ask for a link
 	return errors.Is(err, ErrNameTaken)
 }

@@ -87,6 +87,18 @@ func TestSimLowestProtocolIncludesMembersThatAreDown(t *testing.T) {
 	}
 }
 
+func TestSimUnnumberedNodeTakesTheAddressOfARival(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		rival := s.start("a", "10.0.1.1", nil)
+		time.Sleep(5 * time.Second)
+		waiting := s.start("a", "10.0.2.1", func(c *Config) { c.ID = "another" })
+		time.Sleep(time.Millisecond)
+		s.within(10*time.Second, "standing by", func() bool { return !waiting.Stats().Serving })
+		s.crash(rival)
+		s.waitConverged(time.Minute, waiting, s.addUnnumbered(false, nil))
+	})
+}
+
 func TestUnknownPurposeIsRecognizedUnderTLS(t *testing.T) {
 	ca := newTestCA(t)
 	client, server := ca.config("a"), ca.config("b")
