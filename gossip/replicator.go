@@ -303,11 +303,7 @@ func (rp *replicator) answerHash(_ context.Context, from string, body []byte) ([
 		return nil, nil
 	}
 	rp.compareSoon(from)
-	digest := rp.cfg.State.Digest()
-	if len(digest) >= maxBody {
-		return nil, nil
-	}
-	return append([]byte{hashesDiffer}, digest...), nil
+	return append([]byte{hashesDiffer}, rp.cfg.State.Digest()...), nil
 }
 
 // serveChunks serves kindPull: it replies with each requested chunk of the state, and then with an empty last part.

@@ -65,6 +65,23 @@ func TestSyncFollowsHints(t *testing.T) {
 	})
 }
 
+type hugeDigest struct{ State }
+
+func (hugeDigest) Digest() []byte { return make([]byte, maxBody) }
+
+func TestCatchUpFailsIfTheDigestIsTooLarge(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		a := s.start("a", "10.0.1.1", func(c *Config) { c.State = hugeDigest{c.State} })
+		a.state.bump("owner")
+		b := s.add("b")
+		s.waitConverged(time.Minute, a, b)
+		time.Sleep(3 * time.Second) // until both ends keep the same link
+		if err := b.CatchUp(s.t.Context(), a.cfg.ID); err == nil || b.Stats().InSync {
+			t.Errorf("got %v and InSync %t for a state that it lacks", err, b.Stats().InSync)
+		}
+	})
+}
+
 // A chunk that is too large to be pushed comes by anti-entropy; a malformed one is counted.
 func TestBroadcastOfLargeAndOfBadChunks(t *testing.T) {
 	simulate(t, 4, func(s *sim) {
