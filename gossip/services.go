@@ -146,6 +146,10 @@ func (l *streamListener) Close() error {
 // end makes Accept fail, and closes the streams that wait for it.
 func (l *streamListener) end() {
 	close(l.done)
+	l.closeWaiting()
+}
+
+func (l *streamListener) closeWaiting() {
 	for {
 		select {
 		case c := <-l.streams:
@@ -165,9 +169,10 @@ func (l *streamListener) deliver(s *Stream) {
 		return
 	}
 	select {
-	case <-l.done:
-		_ = s.Close()
 	case l.streams <- s:
+		if l.services.listenerFor(l.purpose) != l { // end may have emptied the queue already
+			l.closeWaiting()
+		}
 	default:
 		_ = s.Close()
 	}
