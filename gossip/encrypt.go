@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
@@ -37,13 +38,9 @@ func (hs handshake) encrypt(raw net.Conn, dialler bool, hellos [2][]byte) (net.C
 	if err != nil {
 		return nil, credential{}, fmt.Errorf("make a certificate: %w", err)
 	}
-	side := tls.Server
-	if dialler {
-		side = tls.Client
-	}
-	conn := side(raw, config)
-	if err := conn.Handshake(); err != nil {
-		return nil, credential{}, fmt.Errorf("TLS: %w", err)
+	conn, err := startTLS(context.Background(), raw, dialler, config)
+	if err != nil {
+		return nil, credential{}, err
 	}
 	state := conn.ConnectionState()
 	binding, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
@@ -54,7 +51,7 @@ func (hs handshake) encrypt(raw net.Conn, dialler bool, hellos [2][]byte) (net.C
 	return encryptedConn{conn}, proved, err
 }
 
-// encryptedConn closes at once, as a plain connection does. TLS would wait to say goodbye to a peer that does not read.
+// encryptedConn closes at once, as a plain connection does.
 type encryptedConn struct{ *tls.Conn }
 
 // Close skips the TLS goodbye, which would wait for a peer that does not read.

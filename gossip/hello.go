@@ -21,6 +21,9 @@ const (
 	nonceSize = 16
 
 	asDialler, asListener = true, false // the sides of a handshake
+
+	anyNode     = "" // as the recipient of a hello
+	purposeLink = ""
 )
 
 // hello is the first message that each end of a link sends.
@@ -29,7 +32,7 @@ type hello struct {
 	cluster string
 	uptime  uint64         // milliseconds since the node started; of two nodes with one name or id, the younger yields
 	gossip  netip.AddrPort // where the node gossips
-	purpose string         // "" for a link, otherwise the purpose of a stream
+	purpose string         // purposeLink, or the purpose of a stream
 	keyed   bool           // the node wants a proof that the other holds a gossip key
 	nonce   [nonceSize]byte
 	to      string // the id of the node that is expected to answer, if that is known
@@ -135,14 +138,14 @@ func newNonce() (n [nonceSize]byte) {
 type greeting struct {
 	hello
 	credential
-	proposed meshID // by this node
+	ours hello // what this node has said to the peer
 }
 
 // run performs the handshake on a new connection. It returns the connection to go on with.
 func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer greeting, err error) {
 	defer setTimeout(conn, timeout)()
 	mine := hs.mine.encode()
-	peer.proposed = hs.mine.mesh
+	peer.ours = hs.mine
 	theirs, err := hs.exchange(conn, dialler, frameHello, mine, func(theirs []byte) (err error) {
 		peer.hello, err = hs.checkHello(theirs)
 		return err
@@ -213,7 +216,7 @@ func (hs handshake) checkHello(raw []byte) (hello, error) {
 		return hello{}, errRefused{refusedCluster}
 	case peer.keyed != (len(hs.keys) > 0):
 		return hello{}, errRefused{refusedKey}
-	case peer.to != "" && peer.to != hs.mine.id:
+	case peer.to != anyNode && peer.to != hs.mine.id:
 		return hello{}, errRefused{refusedAddress}
 	case !hs.mine.mesh.admits(peer.mesh):
 		return hello{}, errRefused{refusedMesh}

@@ -43,7 +43,7 @@ var errMeshChanged = errors.New("this node joined another mesh during the handsh
 // agreeOnMesh gives this node the mesh id that wins between two hellos; the peer computes the same id. If the id changes,
 // the state is prepared for the new mesh and all links are reconnected. The caller holds identity.changing.
 func (k *linker) agreeOnMesh(ms *membership, peer greeting) error {
-	current, agreed := k.identity.get(), peer.proposed.merge(peer.mesh) // proposed is the id in this node's hello
+	current, agreed := k.identity.get(), peer.ours.mesh.merge(peer.mesh)
 	switch {
 	case current.merge(agreed).number != agreed.number: // since its hello, this node has got an id that beats the agreed one
 		k.redial(ms, peer.id)
@@ -94,7 +94,7 @@ func (k *linker) checkFirstJoin(peer greeting) error {
 // isNewcomer reports whether the peer is joining this node rather than the reverse: its state has never changed, or
 // this node's proposed mesh id wins over its id. A peer of unknown protocol (0) reveals neither, and does not count.
 func (g greeting) isNewcomer() bool {
-	return g.protocol != 0 && (g.counter == 0 || g.proposed.merge(g.mesh) == g.proposed)
+	return g.protocol != 0 && (g.counter == 0 || g.ours.mesh.merge(g.mesh) == g.ours.mesh)
 }
 
 // redial reconnects to a member at once, so that it adopts this node's new mesh id. The linker retries a failure.

@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -223,68 +222,11 @@ func (k *linker) dialLink(ctx context.Context, to Member) (*link, error) {
 	if membership == nil {
 		return nil, ErrNotRunning
 	}
-	conn, peer, err := k.dialMember(ctx, membership, to, "")
+	conn, peer, err := k.dialMember(ctx, membership, to, purposeLink)
 	if err != nil {
 		return nil, err
 	}
 	return k.adopt(membership, conn, peer, asDialler)
-}
-
-var errTakesNoLinks = errors.New("it takes no links")
-
-// dialMember connects to a member by its id, so another node that has its address now refuses the hello.
-func (k *linker) dialMember(ctx context.Context, membership *membership, to Member, purpose string) (net.Conn, greeting, error) {
-	if to.LinkAddr == "" {
-		return nil, greeting{}, errTakesNoLinks
-	}
-	return k.dialHandshake(ctx, membership, to.LinkAddr, to.ID, purpose)
-}
-
-// dialHandshake connects and runs the handshake. An empty to accepts any node, and an empty purpose asks for a link.
-func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, greeting, error) {
-	dctx, cancel := context.WithTimeout(ctx, k.profile.dial+k.patience.slack())
-	defer cancel()
-	raw, err := k.cfg.Network.Dial(dctx, address)
-	if err != nil {
-		return nil, greeting{}, err
-	}
-	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	defer stop()
-	conn, err := k.wrapTLS(ctx, raw, tls.Client, []string{alpnName(purpose)})
-	if err != nil {
-		_ = raw.Close()
-		return nil, greeting{}, fmt.Errorf("TLS: %w", err)
-	}
-	hs := k.newHandshake(membership, to, purpose)
-	conn, peer, err := hs.run(conn, asDialler, handshakeTimeout+k.patience.slack())
-	if err == nil {
-		err = k.checkVersion(membership, hs, peer.hello)
-	}
-	if err == nil {
-		conn, err = k.sessions.add(conn, raw, peer)
-	}
-	if err != nil {
-		_ = raw.Close()
-		return nil, greeting{}, err
-	}
-	if hs.isRival(peer.hello) { // another process has this node's name or id
-		_ = conn.Close()
-		return nil, peer, k.resolveRival(membership, hs.mine, peer.hello, address)
-	}
-	return conn, peer, nil
-}
-
-func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
-	keys := k.keyring.GetKeys()
-	self := k.meta(ms)
-	// Joining a mesh raises the state's change counter, and then changes the mesh id. Reading them in the opposite order
-	// ensures that a hello never has the new id with the old counter.
-	self.mesh = k.identity.proposal()
-	return handshake{keys: keys, admit: k.admit, mine: hello{
-		meta: self, cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
-		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to, counter: k.history().Counter(),
-		encrypts: len(keys) > 0 && k.cfg.TLS == nil,
-	}}
 }
 
 // adopt turns a connection into the link to its peer, after the handshake.

@@ -133,7 +133,7 @@ func checkALPN(t *testing.T, a, b *realNode) {
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	conn, err := b.wrapTLS(t.Context(), raw, tls.Client, []string{alpnName("")})
+	conn, err := b.wrapTLS(t.Context(), raw, asDialler, purposeLink)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,12 +41,7 @@ func (k *linker) contactRival(ms *membership, address string) {
 	}
 	ms.group.start(func() {
 		for range rivalAttempts {
-			ctx, cancel := context.WithTimeout(ms.ctx, k.profile.dial+handshakeTimeout)
-			conn, peer, err := k.dialHandshake(ctx, ms, address, "", "") // expect no particular node, and ask for a link
-			cancel()
-			if err == nil {
-				_ = conn.Close()
-			}
+			peer, _ := k.greet(ms, address)
 			if answered := peer.id != ""; answered || !sleep.For(ms.ctx, rivalRetry) {
 				return
 			}
@@ -54,9 +49,20 @@ func (k *linker) contactRival(ms *membership, address string) {
 	})
 }
 
-// isRival reports whether the peer of a handshake is a different process with this node's name or id.
-func (hs handshake) isRival(peer hello) bool {
-	return peer.instance != hs.mine.instance && (peer.id == hs.mine.id || peer.name == hs.mine.name)
+// greet runs a handshake with whichever node has an address, and hangs up.
+func (k *linker) greet(ms *membership, address string) (greeting, error) {
+	ctx, cancel := context.WithTimeout(ms.ctx, k.profile.dial+handshakeTimeout)
+	defer cancel()
+	conn, peer, err := k.dialHandshake(ctx, ms, address, anyNode, purposeLink)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return peer, err
+}
+
+// hasOurNameOrID reports whether the peer is a rival: a different process with this node's name or id.
+func (g greeting) hasOurNameOrID() bool {
+	return g.instance != g.ours.instance && (g.id == g.ours.id || g.name == g.ours.name)
 }
 
 // yields reports whether this node gives way to a rival. It uses only the two hellos, so that both sides decide the same.
@@ -68,9 +74,9 @@ func yields(mine, peer hello) bool {
 }
 
 // resolveRival returns the error for a peer with this node's name or id. If this node is the younger, it also leaves.
-func (k *linker) resolveRival(ms *membership, mine, peer hello, address string) error {
+func (k *linker) resolveRival(ms *membership, peer greeting, address string) error {
 	err := &rivalError{peer: peer.meta, address: address}
-	if yields(mine, peer) {
+	if yields(peer.ours, peer.hello) {
 		ms.fail(err)
 	}
 	return err
@@ -97,9 +103,7 @@ func (m *Mesh) standBy(ctx context.Context, r *rivalError) error {
 
 // rivalAnswers reports whether the other node with this node's name or id still runs, by trying a handshake with it.
 func (m *Mesh) rivalAnswers(ctx context.Context, r *rivalError) bool {
-	ctx, cancel := context.WithTimeout(ctx, m.profile.dial+handshakeTimeout)
-	defer cancel()
 	placeholder := &membership{ctx: ctx, instance: rand.Uint64(), fail: func(error) {}} // this node is no member at present
-	_, _, err := m.dialHandshake(ctx, placeholder, r.address, "", "")                   // expect no particular node, and ask for a link
+	_, err := m.greet(placeholder, r.address)
 	return errors.Is(err, ErrNameTaken)
 }

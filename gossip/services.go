@@ -215,7 +215,7 @@ func (m *Mesh) DialStream(ctx context.Context, id, purpose string) (net.Conn, er
 
 // alpnNames returns the ALPN names for links and for all purposes that have a listener.
 func (sv *services) alpnNames() []string {
-	all := []string{alpnName("")}
+	all := []string{alpnName(purposeLink)}
 	for purpose := range sv.purposes.Range {
 		all = append(all, alpnName(purpose.(string)))
 	}

@@ -82,30 +82,14 @@ func (t *testedVersions) of(m meta) (outdated, known bool) {
 	return known && v.outdated, known
 }
 
-// admit refuses a peer that is known to be outdated, is of another mesh, or wants a stream that has no listener.
-func (k *linker) admit(peer hello) error {
-	if outdated, _ := k.versions.of(peer.meta); outdated {
-		return ErrOutdated
-	}
-	// A stopping node sends its final state (SayLastWord), which must stay within its mesh.
-	foreignState := peer.purpose == purposeLastWord && peer.mesh.number != k.identity.get().number
-	if foreignState || !k.expects(peer.meta) {
-		return errRefused{refusedMesh}
-	}
-	if peer.purpose != "" && k.services.listenerFor(peer.purpose) == nil {
-		return errRefused{refusedPurpose}
-	}
-	return nil
-}
-
 // checkVersion refuses a peer whose protocol is too old. If the hello states no version, this node dials back to test
-// the peer, which must therefore have authenticated. It does not test a peer with its own name or id. A peer that
-// cannot be dialled passes, until departureSync.ask tests it.
-func (k *linker) checkVersion(ms *membership, hs handshake, peer hello) error {
+// the peer, which must therefore have authenticated. A peer that cannot be dialled passes, until
+// departureSync.ask tests it.
+func (k *linker) checkVersion(ms *membership, peer greeting) error {
 	outdated, known := k.versions.of(peer.meta)
-	mayBeTest := hs.mine.purpose == purposeVouch || peer.purpose == purposeVouch // a test must not set off another
-	if !known && !mayBeTest && !hs.isRival(peer) {
-		outdated = k.testVersion(ms, peer)
+	mayBeTest := peer.ours.purpose == purposeVouch || peer.purpose == purposeVouch // a test must not set off another
+	if !known && !mayBeTest && !peer.hasOurNameOrID() {
+		outdated = k.testVersion(ms, peer.hello)
 	}
 	if outdated {
 		return ErrOutdated
