@@ -150,7 +150,7 @@ func FuzzLink(f *testing.F) {
 	l := m.newLink(&membership{}, nil, meta{id: "peer", name: "peer"}, true)
 	l.membership.group.closed = true // requests are decoded, and start nothing
 	f.Fuzz(func(t *testing.T, kind byte, b []byte) {
-		_ = l.handleFrame(frameType(kind), b)
+		_ = m.handleFrame(l, frameType(kind), b)
 		for {
 			select {
 			case p := <-m.pushed:

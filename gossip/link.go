@@ -27,7 +27,6 @@ var errLinkClosed = errors.New("link closed")
 // the queue is full, and anti-entropy repairs the loss. send waits for space.
 type link struct {
 	node       *node
-	fallback   func(*link, frameType, []byte) error // handles the frame types that the link does not
 	membership *membership
 	peer       meta
 	mesh       uint64 // the id on which both ends have agreed
@@ -53,7 +52,7 @@ type link struct {
 
 func (k *linker) newLink(membership *membership, conn net.Conn, peer meta, dialled bool) *link {
 	l := &link{
-		node: k.node, fallback: k.fallback, membership: membership, peer: peer, conn: conn, dialled: dialled, created: time.Now(),
+		node: k.node, membership: membership, peer: peer, conn: conn, dialled: dialled, created: time.Now(),
 		small: make(chan []byte, smallQueue), bulk: make(chan []byte, 1),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -169,16 +168,16 @@ func (l *link) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (l *link) read() {
+func (k *linker) readFrames(l *link) {
 	defer l.close()
 	r := bufio.NewReaderSize(l, 8<<10)
 	for {
 		t, payload, err := readFrame(r, maxFrame)
 		if err == nil {
-			t, payload, err = l.node.framer.open(t, payload)
+			t, payload, err = k.framer.open(t, payload)
 		}
 		if err == nil {
-			err = l.handleFrame(t, payload)
+			err = k.handleFrame(l, t, payload)
 		}
 		if err != nil {
 			return
@@ -188,7 +187,7 @@ func (l *link) read() {
 
 // handleFrame handles one frame. It must not block, because the peer's pings wait behind it. Unknown types are skipped, so that later
 // releases can add some.
-func (l *link) handleFrame(t frameType, payload []byte) error {
+func (k *linker) handleFrame(l *link, t frameType, payload []byte) error {
 	switch t {
 	case framePing:
 		l.offer(plainFrame(framePong, payload))
@@ -198,8 +197,18 @@ func (l *link) handleFrame(t frameType, payload []byte) error {
 		return l.handleResponse(payload)
 	case frameCancel:
 		return l.handleCancel(payload)
-	default:
-		return l.fallback(l, t, payload)
+	case framePush:
+		return k.replicator.handlePush(l, payload)
+	case frameRequest:
+		return k.services.handleRequest(l, payload)
+	case frameGoodbye:
+		k.handleGoodbye(l, payload)
+	case frameLeft:
+		return k.handleLeft(l, payload)
+	case frameForget:
+		return k.handleForget(l, payload)
+	case frameSuspect:
+		return k.prober.handleSuspect(payload)
 	}
 	return nil
 }

@@ -21,9 +21,8 @@ type linker struct {
 	prober        *prober
 	services      *services
 	replicator    *replicator
-	fallback      func(*link, frameType, []byte) error // handles the frame types that links do not
-	handshakes    chan struct{}                        // handshakes under way
-	dials         singleflight.Group                   // by id
+	handshakes    chan struct{}      // handshakes under way
+	dials         singleflight.Group // by id
 }
 
 const measureEvery = 16 // beats; then both ends of a link measure the round trip
@@ -268,7 +267,7 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer greeting, dia
 func (k *linker) serveLink(l *link) {
 	stop := context.AfterFunc(l.membership.ctx, l.closeUnneeded)
 	defer stop()
-	l.read()
+	k.readFrames(l)
 	k.linkEnded(l)
 }
 

@@ -107,7 +107,7 @@ func New(cfg Config) *Mesh {
 	departureSync := &departureSync{node: n}
 	m.Handle(kindDepartures, departureSync.answer)
 	m.linker = &linker{node: n, departureSync: departureSync, prober: m.prober, services: m.services, replicator: m.replicator,
-		fallback: m.dispatchFrame, handshakes: make(chan struct{}, maxHandshakes)}
+		handshakes: make(chan struct{}, maxHandshakes)}
 	return m
 }
 
@@ -274,25 +274,6 @@ func (m *Mesh) notifyLoop(ctx context.Context) {
 		}
 		m.throttle(ctx, notifyPace)
 	}
-}
-
-// dispatchFrame dispatches a frame that the link does not handle itself.
-func (m *Mesh) dispatchFrame(l *link, t frameType, payload []byte) error {
-	switch t {
-	case framePush:
-		return m.handlePush(l, payload)
-	case frameRequest:
-		return m.handleRequest(l, payload)
-	case frameGoodbye:
-		m.handleGoodbye(l, payload)
-	case frameLeft:
-		return m.handleLeft(l, payload)
-	case frameForget:
-		return m.handleForget(l, payload)
-	case frameSuspect:
-		return m.handleSuspect(payload)
-	}
-	return nil
 }
 
 // counters only grow.
