@@ -131,12 +131,12 @@ func exchangeFrames(conn net.Conn, payloads ...[]byte) ([]byte, error) {
 // hearLastWord reads a stopping member's digest, asks for what this node lacks, and merges and broadcasts the chunks up
 // to an empty one. If this node is leaving too, it does not confirm, so that the member tries another node.
 func (m *Mesh) hearLastWord(ms *membership, s *Stream) {
-	digest, err := exchangeFrames(s)
+	_, digest, err := readFrame(s, maxFrame)
 	if err != nil {
 		return
 	}
 	chunk, err := exchangeFrames(s, m.cfg.State.Missing(digest))
-	for ; err == nil && len(chunk) > 0; chunk, err = exchangeFrames(s) {
+	for ; err == nil && len(chunk) > 0; _, chunk, err = readFrame(s, maxFrame) {
 		if _, err := m.merge(s.Peer, chunk); err != nil {
 			return
 		}

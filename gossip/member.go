@@ -201,13 +201,13 @@ func (r *record) member() Member {
 	return m
 }
 
-// linkAddr uses the gossip address for the host if the member announced only a port.
-func (p *process) linkAddr() string {
-	switch ip := p.meta.link.Addr(); {
-	case p.meta.link.Port() == 0:
+// linkAddr takes the host from the gossip address if the member announced only a port.
+func (m meta) linkAddr(gossip netip.AddrPort) string {
+	switch ip := m.link.Addr(); {
+	case m.link.Port() == 0:
 		return ""
 	case !ip.IsValid() || ip.IsUnspecified():
-		return netip.AddrPortFrom(p.addr.Addr(), p.meta.link.Port()).String()
+		return netip.AddrPortFrom(gossip.Addr(), m.link.Port()).String()
 	}
-	return p.meta.link.String()
+	return m.link.String()
 }

@@ -197,7 +197,7 @@ func (d delegate) nodeListed(n *memberlist.Node) {
 	}
 	addr := nodeAddr(n)
 	if m.id == d.mesh.cfg.ID || m.name == d.mesh.cfg.Name {
-		d.mesh.contactRival(d.membership, (&process{meta: m, addr: addr}).linkAddr())
+		d.mesh.contactRival(d.membership, m.linkAddr(addr))
 	}
 	d.mesh.noteMeshOf(d.membership, m)
 	if m.id != d.mesh.cfg.ID && d.mesh.table.markListed(m, addr) {

@@ -188,13 +188,12 @@ func (n *node) LinkAddr() string {
 // Run joins and serves until ctx ends; then it says goodbye. If an older live node has this one's name or id, Run waits
 // a while for that node to go, and fails if it stays.
 func (m *Mesh) Run(ctx context.Context) error {
-	defer m.Close()
-	if m.transport == nil {
-		return fmt.Errorf("%w: not listening", ErrNotRunning)
-	}
 	var sockets sync.WaitGroup
 	defer sockets.Wait()
 	defer m.Close() // before the wait, because it ends the goroutines below
+	if m.transport == nil {
+		return fmt.Errorf("%w: not listening", ErrNotRunning)
+	}
 	sockets.Go(m.transport.readPackets)
 	sockets.Go(func() { acceptAll(m.transport.listener, m.transport.acceptStream) })
 	if m.linkListener != nil {

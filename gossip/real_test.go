@@ -94,7 +94,7 @@ func TestRealLinksUnderTLS(t *testing.T) {
 	testkit.Wait(t, "change", func() bool { return a.state.count("id-b") == 1 })
 	checkALPN(t, a, b)
 	member, _ := a.table.member(b.cfg.ID)
-	if _, _, err := a.askToVouch(a.membership.Load(), member); err != nil {
+	if _, _, err := a.askToVouch(member); err != nil {
 		t.Errorf("a stream of this package: %v", err)
 	}
 

@@ -62,8 +62,7 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 		return errMalformed
 	}
 	rp.stats.hints.Add(1)
-	repeat := rp.isRepeat(r.rest)
-	if repeat && rp.isLarge() { // there members pass changes on, so each arrives many times
+	if rp.isRepeat(r.rest) && rp.isLarge() {
 		return nil
 	}
 	if len(r.rest) <= maxPush {

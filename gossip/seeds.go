@@ -28,7 +28,6 @@ const (
 // systemResolver sends a new query for each look-up. A net.Resolver would let a retry wait for the answer to a query that was lost.
 type systemResolver struct{}
 
-// fresh returns a new resolver, because a shared one would make a retry wait for an earlier query that was lost.
 func (systemResolver) fresh() *net.Resolver {
 	d := net.DefaultResolver
 	return &net.Resolver{PreferGo: d.PreferGo, StrictErrors: d.StrictErrors, Dial: d.Dial}

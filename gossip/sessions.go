@@ -147,8 +147,7 @@ func (m *Mesh) ReviewSessions() {
 // that the member confirms after authenticating again, and closes the others.
 func (m *Mesh) reviewSessionsWith(id string, outdated []*session) {
 	member, _ := m.table.member(id)
-	ms := m.membership.Load()
-	vouched, shown, err := m.askToVouch(ms, member)
+	vouched, shown, err := m.askToVouch(member)
 	if errors.Is(err, errRefused{refusedKey}) {
 		m.table.markExpelled(id, member.Instance)
 	}
@@ -167,7 +166,8 @@ func (m *Mesh) reviewSessionsWith(id string, outdated []*session) {
 
 // askToVouch makes a member authenticate again on a new connection. It returns the key or certificate that the member
 // showed, and the ids of the existing connections that the member confirms as its own.
-func (m *Mesh) askToVouch(ms *membership, member Member) (ids []byte, shown credential, err error) {
+func (m *Mesh) askToVouch(member Member) (ids []byte, shown credential, err error) {
+	ms := m.membership.Load()
 	if ms == nil {
 		return nil, shown, ErrNotRunning
 	}

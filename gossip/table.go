@@ -65,7 +65,7 @@ func (t *table) upsertProcess(m meta, addr netip.AddrPort) *process {
 	m.sidecar = m.sidecar || p.sidecar // a hello lacks this flag, and must not clear it
 	p.meta, p.addr = m, addr
 	if addr != unknownAddr {
-		p.addrText, p.linkText = addr.String(), p.linkAddr()
+		p.addrText, p.linkText = addr.String(), m.linkAddr(addr)
 	}
 	return p
 }
@@ -341,7 +341,7 @@ func (t *table) failingLinks(fullMeshLimit int) (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, r := range t.neighbours(fullMeshLimit) {
-		if r.shown.dialFailed && r.status.Alive() {
+		if r.shown.dialFailed {
 			ids = append(ids, r.id)
 		}
 	}

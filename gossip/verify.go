@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"net/netip"
 	"time"
 
@@ -56,11 +57,11 @@ func (t *table) beginVerifying(peer meta) (begun *process) {
 }
 
 // endVerifying ends the check of a reported death, and returns true, if memberlist counts the process as alive again,
-// its fate is known without further probes, or force is set.
-func (t *table) endVerifying(p *process, force bool) bool {
+// its fate is known without further probes, or ctx is done.
+func (t *table) endVerifying(ctx context.Context, p *process) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !force && !p.listed && !t.decided(p) {
+	if ctx.Err() == nil && !p.listed && !t.decided(p) {
 		return false
 	}
 	p.verifying = false // the next sweep draws the conclusion
@@ -100,7 +101,7 @@ func (p *prober) verifyDeath(ms *membership, peer meta) {
 		return
 	}
 	started := ms.group.start(func() {
-		for done := false; !done; done = p.table.endVerifying(suspect, ms.ctx.Err() != nil) {
+		for done := false; !done; done = p.table.endVerifying(ms.ctx, suspect) {
 			if p.staysSilent(ms, peer.id, suspect) {
 				p.markSilent(peer)
 				continue
@@ -109,9 +110,8 @@ func (p *prober) verifyDeath(ms *membership, peer meta) {
 			sleep.For(ms.ctx, p.profile.rejoin)
 		}
 	})
-	if !started {
-		const force = true
-		p.table.endVerifying(suspect, force)
+	if !started { // the membership has ended
+		p.table.endVerifying(ms.ctx, suspect)
 	}
 }
 

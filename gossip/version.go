@@ -102,7 +102,7 @@ func (k *linker) checkVersion(ms *membership, peer greeting) error {
 func (k *linker) testVersion(ms *membership, peer hello) (outdated bool) {
 	ctx, cancel := context.WithTimeout(ms.ctx, versionTestTimeout+k.patience.slack())
 	defer cancel()
-	to := Member{ID: peer.id, Name: peer.name, LinkAddr: (&process{meta: peer.meta, addr: peer.gossip}).linkAddr()}
+	to := Member{ID: peer.id, Name: peer.name, LinkAddr: peer.linkAddr(peer.gossip)}
 	conn, _, err := k.dialMember(ctx, ms, to, purposeVouch)
 	switch {
 	case err == nil:
