@@ -99,7 +99,7 @@ func (t *table) setLastRun(id string, run lastRun) {
 	// The first generation reported for a member that this node saw die counts as that run, not as a restart.
 	justDied := r.status == Dead && r.statusKnown() && r.lastRun.generation == 0
 	if run.generation > r.lastRun.generation && !justDied {
-		r.unmetRunAt = time.Now()
+		r.missedRestartAt = time.Now()
 	}
 	r.lastRun = r.lastRun.merge(run)
 	t.reevaluate(r)

@@ -24,7 +24,7 @@ type arrival struct {
 	isSeed   atomic.Bool   // this node is one of its seeds, and no other one runs
 	invited  atomic.Uint64 // the final id of the mesh that a seed belongs to
 
-	unfit atomic.Pointer[error] // why the state of this node keeps it out of the mesh that it has found
+	joinErr atomic.Pointer[error] // why the state of this node keeps it out of the mesh that it has found
 
 	mu       sync.Mutex
 	attempts map[netip.AddrPort]attempt // the last one at each address, until done
@@ -109,7 +109,7 @@ var errUnheard = errors.New("has not yet heard from the mesh")
 
 // Arrived returns nil once this node has synced with a member or found itself the first node, and until then why not.
 func (m *Mesh) Arrived() error {
-	if err := m.arrival.unfit.Load(); err != nil && !m.identity.hasMesh() {
+	if err := m.arrival.joinErr.Load(); err != nil && !m.identity.hasMesh() {
 		return fmt.Errorf("cannot join the mesh: %w", *err)
 	}
 	if m.arrival.done.Load() {

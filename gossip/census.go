@@ -16,8 +16,8 @@ const (
 // The packets that announce a new process can miss a node, and memberlist repairs that only after up to 90 s. So a node that knows of a run
 // from the state alone exchanges members with a live one.
 const (
-	unmetRunAfter = 2 * time.Second  // and between two exchanges
-	unmetRunUntil = 10 * time.Second // then the run has most likely ended
+	missedRestartAfter = 2 * time.Second  // and between two exchanges
+	missedRestartUntil = 10 * time.Second // then the run has most likely ended
 )
 
 // target is an address to join. The id of its member is empty for seeds.
@@ -31,12 +31,12 @@ type census struct {
 	version uint64 // of the table
 	takenAt time.Time
 
-	alive      map[netip.AddrPort]bool // this node's address among them
-	listedDead []string                // dead, but listed by memberlist: a join would change nothing, a probe may
-	unlisted   []target                // alive, which memberlist must learn
-	recent     []target                // missing for less than recentlyMissing
-	old        []target                // missing for longer, or stopped
-	unmetRuns  []time.Time             // since when runs are known from the state alone
+	alive          map[netip.AddrPort]bool // this node's address among them
+	listedDead     []string                // dead, but listed by memberlist: a join would change nothing, a probe may
+	unlisted       []target                // alive, which memberlist must learn
+	recent         []target                // missing for less than recentlyMissing
+	old            []target                // missing for longer, or stopped
+	missedRestarts []time.Time             // since when runs are known from the state alone
 
 	complete bool // no member is missing without a goodbye
 	hasPeers bool // some member is alive
@@ -62,8 +62,8 @@ func (c *census) update(n *node) {
 func (c *census) add(r *record) {
 	p := r.shown
 	t := target{p.addr, p.id}
-	if c.takenAt.Sub(r.unmetRunAt) < unmetRunUntil && !r.lastRun.left { // a restart that memberlist has missed
-		c.unmetRuns = append(c.unmetRuns, r.unmetRunAt)
+	if c.takenAt.Sub(r.missedRestartAt) < missedRestartUntil && !r.lastRun.left {
+		c.missedRestarts = append(c.missedRestarts, r.missedRestartAt)
 	}
 	switch {
 	case p.addr.Port() == 0: // its address is unknown
@@ -87,10 +87,12 @@ func (c *census) add(r *record) {
 	c.complete = c.complete && r.status == Left
 }
 
-// hasUnmetRun reports whether this node recently learnt, at least atLeast ago, that an absent member has restarted. The
+// hasMissedRestart reports whether this node recently learnt, at least atLeast ago, that an absent member has restarted. The
 // gossiped state can show that before memberlist does.
-func (c *census) hasUnmetRun(atLeast time.Duration) bool {
-	return slices.ContainsFunc(c.unmetRuns, func(at time.Time) bool { return time.Since(at) >= atLeast && time.Since(at) < unmetRunUntil })
+func (c *census) hasMissedRestart(atLeast time.Duration) bool {
+	return slices.ContainsFunc(c.missedRestarts, func(at time.Time) bool {
+		return time.Since(at) >= atLeast && time.Since(at) < missedRestartUntil
+	})
 }
 
 // pick returns up to maxJoins addresses to try joining: some seeds, then missing members, the most promising first. All

@@ -21,12 +21,12 @@ const (
 	allDepartures  = 1
 )
 
-// departure says that a member is forgotten or, if remembered is set, that it has said goodbye.
+// departure says that a member is forgotten or, if stopped is set, that it has said goodbye.
 type departure struct {
 	id         string
 	generation uint64 // 0 if it is unknown
 	age        time.Duration
-	remembered bool
+	stopped    bool
 }
 
 // encodeDepartures encodes as many departures as fit into a call.
@@ -37,14 +37,14 @@ func encodeDepartures(list []departure) (b []byte) {
 		}
 		b = binary.BigEndian.AppendUint64(appendText(b, d.id), d.generation)
 		b = binary.BigEndian.AppendUint32(b, uint32(max(0, d.age/time.Second)))
-		b = append(b, bit(d.remembered, 1))
+		b = append(b, bit(d.stopped, 1))
 	}
 	return b
 }
 
 func decodeDepartures(b []byte) (list []departure, err error) {
 	for r := (reader{rest: b}); len(r.rest) > 0; {
-		d := departure{id: r.text(), generation: r.uint64(), age: time.Duration(r.uint32()) * time.Second, remembered: r.uint8() == 1}
+		d := departure{id: r.text(), generation: r.uint64(), age: time.Duration(r.uint32()) * time.Second, stopped: r.uint8() == 1}
 		if r.bad || d.id == "" {
 			return nil, errMalformed
 		}
@@ -94,7 +94,7 @@ func (h *departureSync) ask(l *link, request []byte) (forgotten int) {
 	for _, d := range list {
 		switch {
 		case d.id == h.cfg.ID || h.table.isAlive(d.id):
-		case d.remembered: // it stopped cleanly, which the state does not show if its final update was lost
+		case d.stopped: // the state does not show that if the member's final update was lost
 			h.Expect(d.id, time.Now().Add(-d.age))
 			h.table.setLastRun(d.id, lastRun{generation: d.generation, left: true})
 		default:
@@ -134,7 +134,7 @@ func (t *table) departures() (list []departure) {
 	}
 	for _, r := range t.sorted {
 		if r.status == Left && r.lastRun.confirmed && !r.lastRun.empty && !r.shown.sidecar {
-			list = append(list, departure{id: r.id, generation: r.lastRun.generation, age: now.Sub(r.since), remembered: true})
+			list = append(list, departure{id: r.id, generation: r.lastRun.generation, age: now.Sub(r.since), stopped: true})
 		}
 	}
 	return list

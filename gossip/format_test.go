@@ -49,7 +49,7 @@ func TestCallsKeepTheirFormat(t *testing.T) {
 	l := New(Config{ID: "id", Name: "n", State: newCounterState()}).newLink(&membership{}, nil, meta{id: "peer"}, true)
 	wiretest.Bytes(t, l.responseFrame(9, answerMore, []byte("body")), "0000000a 08 00000009 01 'body'")
 	wiretest.Bytes(t, encodeProcess("id", 3), "02'id' 0000000000000003")
-	gone := departure{id: "id", generation: 3, age: 4 * time.Second, remembered: true}
+	gone := departure{id: "id", generation: 3, age: 4 * time.Second, stopped: true}
 	wiretest.Codec(t, []departure{gone}, encodeDepartures, decodeDepartures, "02'id' 0000000000000003 00000004 01")
 	wiretest.Bytes(t, forgetFrame(gone), "0000000c 0d 02'id' 0000000000000003")
 }

@@ -85,7 +85,7 @@ func (k *linker) checkFirstJoin(peer greeting) error {
 		return nil // the peer joins this node, or this node returns to its own mesh
 	}
 	err := k.history().CheckJoin()
-	if err != nil && k.arrival.unfit.CompareAndSwap(nil, &err) {
+	if err != nil && k.arrival.joinErr.CompareAndSwap(nil, &err) {
 		k.log.Error("this node cannot join the mesh", "node", peer.name, "err", err)
 	}
 	return err

@@ -183,8 +183,7 @@ func (m *Mesh) Identity() (id string, unjoined bool) {
 
 // noteSilentSeeds records whether all seeds answer, so that Identity can tell a mesh of one from a failure to join.
 func (j *joiner) noteSilentSeeds(seeds []netip.AddrPort) {
-	answeredAsNonMember := func(seed netip.AddrPort) bool { return !j.foreign[seed].IsZero() }
-	silent := func(seed netip.AddrPort) bool { return !j.census.alive[seed] && !answeredAsNonMember(seed) }
+	silent := func(seed netip.AddrPort) bool { return !j.census.alive[seed] && j.nonMembers[seed].IsZero() }
 	j.identity.seedsAnswer.Store(len(seeds) > 0 && !slices.ContainsFunc(seeds, silent))
 }
 

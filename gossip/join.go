@@ -14,7 +14,7 @@ import (
 
 const (
 	resolveEvery   = lookupTimeout   // while a member is missing
-	foreignRetry   = time.Minute     // pause before retrying an address that answers but is no member's (our own, a load balancer's)
+	nonMemberRetry = time.Minute     // pause before retrying an address that answers but is no member's (our own, a load balancer's)
 	hurryFor       = 5 * time.Second // after a start; DNS often fails just after a machine was made
 	hurriedRetry   = 250 * time.Millisecond
 	joinCheckDelay = 250 * time.Millisecond
@@ -30,7 +30,7 @@ type joiner struct {
 	informedAt    time.Time // when pickInformant last picked one
 	census        census
 	membersFile   membersFile
-	foreign       map[netip.AddrPort]time.Time // addresses that are no member's, and when they answered
+	nonMembers    map[netip.AddrPort]time.Time // addresses that are no member's, and when they answered
 	completeSince time.Time                    // since when no member is missing
 }
 
@@ -80,7 +80,7 @@ func (j *joiner) pause(unmetSeeds bool) time.Duration {
 		return hurriedRetry
 	case unmetSeeds, !j.arrival.done.Load(), !j.census.complete:
 		return j.profile.rejoin
-	case j.census.hasUnmetRun(0): // an absent member has lately restarted
+	case j.census.hasMissedRestart(0):
 		return j.profile.rejoin
 	case alone && len(j.cfg.Seeds)+len(j.census.old) > 0: // seeds may resolve to more the next time
 		return j.profile.rejoin
@@ -99,7 +99,7 @@ func (j *joiner) hurried() bool {
 func (j *joiner) unmetSeeds(seeds []netip.AddrPort) (unmet []target) {
 	alone := j.table.countReachable() == 0
 	for _, s := range seeds {
-		if !j.census.alive[s] && (alone || time.Since(j.foreign[s]) > foreignRetry) {
+		if !j.census.alive[s] && (alone || time.Since(j.nonMembers[s]) > nonMemberRetry) {
 			unmet = append(unmet, target{addr: s})
 		}
 	}
@@ -109,7 +109,7 @@ func (j *joiner) unmetSeeds(seeds []netip.AddrPort) (unmet []target) {
 // pickInformant picks a live member to exchange member lists with, if this node has missed the announcement of another
 // member's restart. memberlist alone could take 90 s to repair that.
 func (j *joiner) pickInformant() (picked []target) {
-	if !j.census.hasUnmetRun(unmetRunAfter) || time.Since(j.informedAt) < unmetRunAfter {
+	if !j.census.hasMissedRestart(missedRestartAfter) || time.Since(j.informedAt) < missedRestartAfter {
 		return nil
 	}
 	j.informedAt = time.Now()
@@ -119,18 +119,18 @@ func (j *joiner) pickInformant() (picked []target) {
 	return picked
 }
 
-// joinAll joins targets concurrently, and notes in j.foreign the addresses that answered but belong to no member.
+// joinAll joins targets concurrently, and notes in j.nonMembers the addresses that answered but belong to no member.
 func (j *joiner) joinAll(ms *membership, targets []target) {
-	foreign := make([]bool, len(targets))
+	nonMember := make([]bool, len(targets))
 	var joins sync.WaitGroup
 	for i, t := range targets {
-		joins.Go(func() { foreign[i] = j.join(ms, t.addr, t.id) && !j.listedAt(t.addr) })
+		joins.Go(func() { nonMember[i] = j.join(ms, t.addr, t.id) && !j.listedAt(t.addr) })
 	}
 	joins.Wait()
-	maps.DeleteFunc(j.foreign, func(_ netip.AddrPort, at time.Time) bool { return time.Since(at) > foreignRetry })
+	maps.DeleteFunc(j.nonMembers, func(_ netip.AddrPort, at time.Time) bool { return time.Since(at) > nonMemberRetry })
 	for i, t := range targets {
-		if foreign[i] {
-			j.foreign[t.addr] = time.Now()
+		if nonMember[i] {
+			j.nonMembers[t.addr] = time.Now()
 		}
 	}
 }

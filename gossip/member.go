@@ -57,18 +57,18 @@ type Member struct {
 // is dead.
 type process struct {
 	meta
-	addr        netip.AddrPort // where it gossips
-	addrText    string
-	linkText    string // the result of linkAddr
-	order       uint64 // creation order; the latest process is shown
-	listed      bool   // memberlist counts it as alive
-	left        bool
-	ended       bool // its host refuses connections, so the process has ended
-	endedAt     time.Time
-	silentSince time.Time // no member has received anything from it since then; zero: some member may have
-	lostAt      time.Time // when memberlist and the link had both given it up
-	link        *link
-	dialFailed  bool // a dial failed while it counted as alive, and there has been no link since
+	addr         netip.AddrPort // where it gossips
+	addrText     string
+	linkAddrText string
+	order        uint64 // creation order; the latest process is shown
+	listed       bool   // memberlist counts it as alive
+	left         bool
+	ended        bool // its host refuses connections, so the process has ended
+	endedAt      time.Time
+	silentSince  time.Time // no member has received anything from it since then; zero: some member may have
+	lostAt       time.Time // when memberlist and the link had both given it up
+	link         *link
+	dialFailed   bool // a dial failed while it counted as alive, and there has been no link since
 
 	postponedUntil time.Time // until then a report of its death does not count
 	answeredAt     time.Time // when it last answered a probe of this node
@@ -115,20 +115,20 @@ func (p *process) receiving(now time.Time, silence time.Duration) bool {
 
 // record is one member: the processes that were seen under its id.
 type record struct {
-	id         string
-	rank       uint64 // random; see roster.neighbours
-	procs      []*process
-	shown      *process // the process with the best status, which represents the member
-	latest     *process // the newest process, even if it is no longer in procs
-	previous   *process // the one before latest; may be nil
-	status     Status
-	since      time.Time
-	verdict    Status    // the status by the evidence alone, without regard to this node's isolation
-	aliveAt    time.Time // when that was last Alive; not updated while the member is steady
-	spared     bool      // silence alone does not make it dead (isolation.go)
-	watched    bool      // it is in roster.watched
-	lastRun    lastRun   // zero while it is alive
-	unmetRunAt time.Time // when the state showed a run that this node has not met
+	id              string
+	rank            uint64 // random; see roster.neighbours
+	procs           []*process
+	shown           *process // the process with the best status, which represents the member
+	latest          *process // the newest process, even if it is no longer in procs
+	previous        *process // the one before latest; may be nil
+	status          Status
+	since           time.Time
+	verdict         Status    // the status by the evidence alone, without regard to this node's isolation
+	aliveAt         time.Time // when that was last Alive; not updated while the member is steady
+	spared          bool      // silence alone does not make it dead (isolation.go)
+	watched         bool      // it is in roster.watched
+	lastRun         lastRun   // zero while it is alive
+	missedRestartAt time.Time // when the state showed a run that this node has not met
 }
 
 func (r *record) process(instance uint64) *process {
@@ -178,7 +178,7 @@ func (r *record) evaluate(now time.Time, silence time.Duration) {
 	}
 	switch {
 	case r.verdict == Alive:
-		r.aliveAt, r.lastRun, r.unmetRunAt = now, lastRun{}, time.Time{} // the last two describe only an absent member
+		r.aliveAt, r.lastRun, r.missedRestartAt = now, lastRun{}, time.Time{} // the last two describe only an absent member
 	case r.lastRun.left: // it is known to have stopped cleanly, even if this node missed the goodbye
 		r.verdict = Left
 	}
@@ -191,7 +191,7 @@ func (r *record) receiving(now time.Time, silence time.Duration) bool {
 func (r *record) member() Member {
 	p := r.shown
 	m := Member{
-		ID: p.id, Name: p.name, Instance: p.instance, Addr: p.addrText, LinkAddr: p.linkText,
+		ID: p.id, Name: p.name, Instance: p.instance, Addr: p.addrText, LinkAddr: p.linkAddrText,
 		Status: r.status, Since: r.since, Linked: p.link != nil, meta: p.meta, addr: p.addr, Empty: r.lastRun.empty,
 	}
 	m.AfterGoodbye = r.previous != nil && r.previous.left

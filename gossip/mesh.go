@@ -99,7 +99,7 @@ func New(cfg Config) *Mesh {
 		}
 	}
 	m.prober = &prober{node: n, probing: make(chan struct{}, maxProbing), turn: signal()}
-	m.joiner = &joiner{node: n, prober: m.prober, foreign: make(map[netip.AddrPort]time.Time)}
+	m.joiner = &joiner{node: n, prober: m.prober, nonMembers: make(map[netip.AddrPort]time.Time)}
 	m.replicator = &replicator{node: n, pushed: make(chan push, maxPushed), wake: signal(), answering: make(chan struct{}, maxAnswering)}
 	m.services = &services{node: n, replicator: m.replicator, serving: make(chan struct{}, maxServing)}
 	m.Handle(kindHash, m.answerHash)

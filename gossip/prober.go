@@ -20,7 +20,7 @@ type prober struct {
 	*node
 	probing  chan struct{} // limits concurrent checks of other members' suspicions
 	turn     chan struct{} // see throttleProbes
-	dialling sync.Map      // names of the processes for which checkSuspicion runs
+	checking sync.Map      // names of the processes for which checkSuspicion runs
 }
 
 const maxProbing = 32
@@ -105,11 +105,11 @@ func (p *prober) handleSuspect(payload []byte) error {
 // checkSuspicion tests whether a peer that another member suspects refuses connections. The same suspicion arrives over
 // many links, so repeats are ignored during the test and, on a slow network, for a while after it.
 func (p *prober) checkSuspicion(ms *membership, peer meta) {
-	_, repeated := p.dialling.LoadOrStore(peer.peerName(), nil)
+	_, repeated := p.checking.LoadOrStore(peer.peerName(), nil)
 	if repeated {
 		return
 	}
-	defer p.dialling.Delete(peer.peerName())
+	defer p.checking.Delete(peer.peerName())
 	p.checkEnded(ms, peer)
 	p.waitSlack(ms.ctx, time.Now(), func() bool { return !p.table.isAlive(peer.id) })
 }

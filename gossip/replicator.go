@@ -18,11 +18,11 @@ import (
 // thirty others takes the state from one of them, and finds the others equal.
 type replicator struct {
 	*node
-	pushed    chan push     // waits to be merged
-	wake      chan struct{} // to compare with the members that are due, or with any
-	answering chan struct{}
-	due       sync.Map                     // ids of members to compare with
-	lately    [2 * maxPushed]atomic.Uint64 // hashes of pushed chunks
+	pushed       chan push     // waits to be merged
+	wake         chan struct{} // to compare with the members that are due, or with any
+	answering    chan struct{}
+	due          sync.Map                     // ids of members to compare with
+	recentPushes [2 * maxPushed]atomic.Uint64 // hashes of pushed chunks
 }
 
 const (
@@ -80,7 +80,7 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 // isRepeat records a pushed change, and reports whether it was seen lately. A large mesh delivers each a dozen times.
 func (rp *replicator) isRepeat(chunk []byte) bool {
 	sum := maphash.Bytes(chunkSeed, chunk)
-	return rp.lately[sum%uint64(len(rp.lately))].Swap(sum) == sum
+	return rp.recentPushes[sum%uint64(len(rp.recentPushes))].Swap(sum) == sum
 }
 
 var chunkSeed = maphash.MakeSeed()

@@ -65,7 +65,7 @@ func (t *table) upsertProcess(m meta, addr netip.AddrPort) *process {
 	m.sidecar = m.sidecar || p.sidecar // a hello lacks this flag, and must not clear it
 	p.meta, p.addr = m, addr
 	if addr != unknownAddr {
-		p.addrText, p.linkText = addr.String(), m.linkAddr(addr)
+		p.addrText, p.linkAddrText = addr.String(), m.linkAddr(addr)
 	}
 	return p
 }
@@ -321,7 +321,7 @@ func (t *table) toDial(fullMeshLimit int) (list []Member) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	add := func(r *record) {
-		if r.shown.link == nil && r.shown.linkText != "" { // it has an address to dial
+		if r.shown.link == nil && r.shown.linkAddrText != "" {
 			list = append(list, r.member())
 		}
 	}
