@@ -119,6 +119,8 @@ func (a *Applier) Find(topic, channel string) error {
 	return nil
 }
 
+func (a *Applier) has(topic, channel string) bool { return a.Find(topic, channel) == nil }
+
 func (a *Applier) proposal(i registry.Intent) []byte {
 	a.Applying.Lock()
 	defer a.Applying.Unlock()
@@ -264,7 +266,7 @@ func (a *Applier) pending(i registry.Intent) bool {
 	}
 	if i.Kind == registry.Delete {
 		created, here := a.registry.Created(i.Topic, i.Channel)
-		return here && i.Covers(created) && a.Find(i.Topic, i.Channel) == nil
+		return here && i.Covers(created) && a.has(i.Topic, i.Channel)
 	}
 	if i.Channel == "" {
 		return t.Paused() != i.Paused

@@ -32,7 +32,7 @@ type ChannelKeeper struct {
 	registry   *registry.Registry
 	neighbours neighbours
 	policies   func() policy.Rules
-	register   func(topic string) // updates a topic in the registry, and applies its intents
+	local      *Applier
 	log        *slog.Logger
 	logLimit   loglimit.Limiter
 
@@ -109,9 +109,9 @@ func (k *ChannelKeeper) Join() {
 	}
 }
 
-// created creates a topic's missing channels after an explicit create of one of them. Such a create also undoes an
+// applyCreate creates a topic's missing channels after an explicit create of one of them. Such a create also undoes an
 // earlier delete of that channel on this node alone.
-func (k *ChannelKeeper) created(topic, channel string) {
+func (k *ChannelKeeper) applyCreate(topic, channel string) {
 	k.registry.SetDeclined(topic, channel, false)
 	k.match(topic)
 }
@@ -263,7 +263,7 @@ func (k *ChannelKeeper) beginCopy(topic string) (end func()) {
 	lock.Lock()
 	endInherit := k.registry.Inherit(topic)
 	return func() {
-		k.register(topic)
+		k.local.Register(topic)
 		endInherit()
 		lock.Unlock()
 	}
@@ -297,8 +297,7 @@ func (k *ChannelKeeper) matchCreatedOffline() {
 		return
 	}
 	near := k.neighbours.peers.Near()
-	const noTopic = "" // only pull their registries
-	if silent := k.neighbours.catchUp(near, noTopic); len(silent) == len(near) {
+	if silent := k.neighbours.catchUp(near, ""); len(silent) == len(near) {
 		return
 	}
 	for topic := range k.createdOffline.Range {

@@ -21,16 +21,16 @@ var (
 )
 
 // answerProtocol4 handles adoptCall and obeyCall. They carry only names, so this node pulls the change from the caller.
-func (nb neighbours) answerProtocol4(a answerer) {
+func (in *Intents) answerProtocol4() {
 	pullAndApply := func(ctx context.Context, names string) (peers.None, error) {
-		if err := nb.peers.CatchUp(ctx, peers.Asker(ctx)); err != nil {
+		if err := in.peers.CatchUp(ctx, peers.Asker(ctx)); err != nil {
 			return peers.None{}, err
 		}
 		topic, channel, _ := strings.Cut(names, " ")
-		return peers.None{}, a.applyNews(ctx, news{topic, channel})
+		return peers.None{}, in.applyNews(ctx, news{topic, channel})
 	}
-	adoptCall.Handle(nb.peers, pullAndApply)
-	obeyCall.Handle(nb.peers, pullAndApply)
+	adoptCall.Handle(in.peers, pullAndApply)
+	obeyCall.Handle(in.peers, pullAndApply)
 }
 
 // askOrUncounted returns a function that asks a member how many messages it dropped from q, or lists it as uncounted.

@@ -12,7 +12,6 @@ import (
 
 // idleTopic records when a topic was first found idle.
 type idleTopic struct {
-	topic     *queue.Topic
 	published uint64
 	since     time.Time
 }
@@ -24,31 +23,31 @@ type IdleTopics struct {
 	policies *policies.Store
 	local    *Applier
 
-	idle map[string]idleTopic // at the last check; only Run uses it
+	idle map[*queue.Topic]idleTopic // at the last check; only Run uses it
 }
 
 // Run deletes idle topics until ctx is done.
 func (d *IdleTopics) Run(ctx context.Context) {
 	d.policies.Sweep(ctx, policy.IdleDelete, func(time.Duration) {
-		d.deleteIdle(time.Now())
+		d.deleteIdle()
 		d.dropIdleNames()
 	})
 }
 
 // deleteIdle deletes the topics whose time is over, and notes those that are idle.
-func (d *IdleTopics) deleteIdle(now time.Time) {
-	next := map[string]idleTopic{}
+func (d *IdleTopics) deleteIdle() {
+	now, next := time.Now(), map[*queue.Topic]idleTopic{}
 	for _, t := range d.broker.Topics() {
 		limit := d.policies.Rules().For(t.Name()).IdleDelete
 		published, idle := t.Idle()
 		if limit <= 0 || !idle || t.Joining() {
 			continue
 		}
-		was := d.idle[t.Name()]
-		if was.topic != t || was.published != published { // it is newly idle, or was recreated or used since the last round
-			was = idleTopic{t, published, now}
+		was, wasIdle := d.idle[t]
+		if !wasIdle || was.published != published {
+			was = idleTopic{published, now}
 		}
-		next[t.Name()] = was
+		next[t] = was
 		if now.Sub(was.since) >= limit {
 			d.local.deleteIfIdle(t, published, limit)
 		}

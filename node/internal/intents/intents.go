@@ -69,7 +69,7 @@ func New(o Options) *Intents {
 	in.Local = &Applier{broker: o.Broker, registry: o.Registry, policies: o.Policies, receipts: in.receipts, log: o.Log}
 	in.Channels = &ChannelKeeper{
 		broker: o.Broker, registry: o.Registry, neighbours: in.neighbours, policies: o.Policies.Rules,
-		register: in.Local.Register, log: o.Log, unfinished: make(chan struct{}, 1),
+		local: in.Local, log: o.Log, unfinished: make(chan struct{}, 1),
 	}
 	in.Missing = &MissingQueues{
 		broker: o.Broker, registry: o.Registry, policies: o.Policies, local: in.Local, channels: in.Channels,
@@ -84,7 +84,7 @@ func New(o Options) *Intents {
 	receiptCall.Handle(o.Peers, in.receipts.take)
 	idleCall.Handle(o.Peers, in.IdleChannels.answer)
 	EmptyCall.Handle(o.Peers, in.Emptier.answer)
-	in.neighbours.answerWith(answerer{channels: o.KnownChannels, register: in.Local.Refresh, applyNews: in.applyNews})
+	in.answerNeighbours()
 	return in
 }
 
@@ -151,15 +151,14 @@ func (in *Intents) ApplyCreate(ctx context.Context, topic, channel string) error
 	if seeded.Sometimes(seeded.MissChannel, 3) {
 		return nil
 	}
-	in.Channels.created(topic, channel)
-	exists := in.Local.Find(topic, channel) == nil
-	if exists || !in.inCatalog(topic, channel) {
+	in.Channels.applyCreate(topic, channel)
+	if in.Local.has(topic, channel) || !in.inCatalog(topic, channel) {
 		return nil
 	}
 	if err := in.o.Catalog.ReadBarrier(ctx); err != nil { // even if this node lacks the topic, which the next publish may create
 		return err
 	}
-	in.Channels.created(topic, channel) // try again, now that the create has arrived
+	in.Channels.applyCreate(topic, channel) // try again, now that the create has arrived
 	return nil
 }
 
@@ -232,7 +231,7 @@ func (in *Intents) catchUp(ctx context.Context, i registry.Intent) error {
 func (in *Intents) isInForce(i registry.Intent) bool {
 	if i.Kind == registry.Delete {
 		_, deleted := in.registry.Deleted(i.Topic, i.Channel)
-		return deleted && in.Local.Find(i.Topic, i.Channel) != nil // an error means that it is gone from this node too
+		return deleted && !in.Local.has(i.Topic, i.Channel)
 	}
 	return slices.ContainsFunc(in.registry.IntentsFor(i.Topic, i.Channel), func(old registry.Intent) bool {
 		return old.Kind == i.Kind && old.Paused == i.Paused

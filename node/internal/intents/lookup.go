@@ -29,7 +29,7 @@ func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error 
 	if err := l.intents.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel}); err != nil || channel == "" {
 		return err
 	}
-	l.intents.Channels.created(topic, channel)
+	l.intents.Channels.applyCreate(topic, channel)
 	return nil
 }
 

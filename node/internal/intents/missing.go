@@ -87,7 +87,7 @@ func (m *MissingQueues) Run(ctx context.Context) error {
 
 // Copy creates a queue if the registry lists it, and reports whether it exists now.
 func (m *MissingQueues) Copy(topic, channel string) bool {
-	if err := m.local.Find(topic, channel); err == nil {
+	if m.local.has(topic, channel) {
 		return true
 	}
 	m.broker.AwaitSync() // before beginCopy, whose lock the first sync needs

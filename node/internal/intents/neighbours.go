@@ -59,35 +59,28 @@ func decodeTelling(b []byte) (telling, error) {
 	return t, nil
 }
 
-// answerer has the functions that answer a node's neighbours.
-type answerer struct {
-	channels  func(topic string) []string
-	register  func(topic string)
-	applyNews func(context.Context, news) error
-}
-
-// answerWith registers the handlers by which other nodes ask for a topic's channels, have its registry entries
+// answerNeighbours registers the handlers by which other nodes ask for a topic's channels, have its registry entries
 // refreshed, and announce a change. A change is applied only once this node has the registry data behind it.
-func (nb neighbours) answerWith(a answerer) {
-	channelsCall.Handle(nb.peers, func(_ context.Context, topic string) (string, error) {
-		return strings.Join(a.channels(topic), "\n"), nil
+func (in *Intents) answerNeighbours() {
+	channelsCall.Handle(in.peers, func(_ context.Context, topic string) (string, error) {
+		return strings.Join(in.o.KnownChannels(topic), "\n"), nil
 	})
-	registerCall.Handle(nb.peers, func(_ context.Context, topic string) (peers.None, error) {
-		a.register(topic)
+	registerCall.Handle(in.peers, func(_ context.Context, topic string) (peers.None, error) {
+		in.Local.Refresh(topic)
 		return peers.None{}, nil
 	})
-	tellCall.Handle(nb.peers, func(ctx context.Context, t telling) (string, error) {
+	tellCall.Handle(in.peers, func(ctx context.Context, t telling) (string, error) {
 		if t.chunk != "" {
-			if _, err := nb.registry.Merge([]byte(t.chunk)); err != nil {
+			if _, err := in.registry.Merge([]byte(t.chunk)); err != nil {
 				return "", err
 			}
 		}
-		if want := nb.registry.Missing([]byte(t.digest)); want != nil {
+		if want := in.registry.Missing([]byte(t.digest)); want != nil {
 			return string(want), nil
 		}
-		return "", a.applyNews(ctx, t.news)
+		return "", in.applyNews(ctx, t.news)
 	})
-	nb.answerProtocol4(a)
+	in.answerProtocol4()
 }
 
 // channels returns the channels of a topic that the linked nodes know at this moment, and whether any has answered.
@@ -102,8 +95,8 @@ func (nb neighbours) channels(topic string) (all []string, answered bool) {
 	return all, len(answers) > 0
 }
 
-// catchUp makes members register the current state of a topic, and then pulls their registries. It returns those that
-// did not answer.
+// catchUp makes members register the current state of a topic, if one is named, and then pulls their registries. It
+// returns those that did not answer.
 func (nb neighbours) catchUp(members peers.Members, topic string) peers.Missing {
 	return nb.peers.Visit(context.Background(), members, peers.ChangeTerms, func(ctx context.Context, m peers.Member) error {
 		if _, err := registerCall.Ask(ctx, nb.peers, m.ID, topic); err != nil {
