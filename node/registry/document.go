@@ -37,9 +37,9 @@ type digestEntry struct {
 	version    uint64 // rises with each change
 }
 
-// behind reports whether the copy is older than (generation, version).
-func (m digestEntry) behind(generation, version uint64) bool {
-	return cmp.Or(cmp.Compare(m.generation, generation), cmp.Compare(m.version, version)) < 0
+// behind reports whether the copy is older than another.
+func (m digestEntry) behind(other digestEntry) bool {
+	return cmp.Or(cmp.Compare(m.generation, other.generation), cmp.Compare(m.version, other.version)) < 0
 }
 
 type entry struct {
@@ -61,9 +61,9 @@ type change struct {
 
 // staging collects the parts of a snapshot until the last one has come.
 type staging struct {
-	generation, version uint64
-	after               string // the last key so far
-	entries             map[string]entry
+	digestEntry
+	after   string // the last key so far
+	entries map[string]entry
 }
 
 func newDocument(owner string) *document {

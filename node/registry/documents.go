@@ -34,16 +34,15 @@ func (ds *documents) visible(d *document) bool {
 
 // rehash updates, after one document has changed, the hash by which nodes detect that their registries differ.
 func (ds *documents) rehash(d *document) {
-	hashPart := d.hash()
-	if !ds.visible(d) {
-		hashPart = 0
+	var hashPart uint64
+	if ds.visible(d) {
+		hashPart = d.hash()
+		if !d.alive { // the new version may say how its node stopped
+			ds.checkOwner(d)
+		}
 	}
 	ds.sum.Store(ds.sum.Load() ^ d.hashPart ^ hashPart)
 	d.hashPart = hashPart
-	// A new version of a dead node's document may say how that node stopped, so its status is checked again.
-	if visible := hashPart != 0; visible && !d.alive {
-		ds.checkOwner(d)
-	}
 }
 
 // decodeDigest parses a digest. It returns nil if any part is malformed.
@@ -72,30 +71,30 @@ func (q *request) isEmpty() bool { return q.b == nil }
 
 // request adds a document to q if the given version is newer than the local copy. A version of this node's own document
 // is only noted in q.own, for refute.
-func (ds *documents) request(q *request, owner string, generation, version uint64) {
-	if owner == ds.registry.own.owner {
-		if q.own.behind(generation, version) {
-			q.own = digestEntry{owner, generation, version}
+func (ds *documents) request(q *request, theirs digestEntry) {
+	if theirs.owner == ds.registry.own.owner {
+		if q.own.behind(theirs) {
+			q.own = theirs
 		}
 		return
 	}
-	d := ds.all[owner]
-	if ds.refused(owner) || d != nil && !d.behind(generation, version) {
+	d := ds.all[theirs.owner]
+	if ds.refused(theirs.owner) || d != nil && !d.behind(theirs) {
 		return
 	}
 	if d == nil {
-		d = newDocument(owner) // an empty copy asks for everything
+		d = newDocument(theirs.owner) // an empty copy asks for everything
 	}
 	if q.isEmpty() {
 		q.b = []byte{wireVersion}
 	}
-	q.b = appendHead(q.b, owner, d.generation, d.version)
+	q.b = appendHead(q.b, d.owner, d.generation, d.version)
 }
 
 // answer packs a document into chunks: a delta if one leads from the version that the other node has, otherwise a snapshot.
 func (ds *documents) answer(a *answer, theirs digestEntry) {
 	d := ds.all[theirs.owner]
-	if d == nil || !ds.visible(d) || !theirs.behind(d.generation, d.version) {
+	if d == nil || !ds.visible(d) || !theirs.behind(d.digestEntry) {
 		return
 	}
 	now := ds.registry.clock.now()
@@ -135,12 +134,12 @@ func (ds *documents) merge(q *request, rec record) {
 	switch {
 	case rec.kind == recordDead:
 		if d != nil && !d.alive && ds.registry.members != nil { // a joining node has no other way to learn of earlier deaths
-			deadFor := time.Duration(min(rec.to, maxAway)) * time.Millisecond // this kind of record has a time in place of the version
+			deadFor := time.Duration(min(rec.version, maxAway)) * time.Millisecond // this kind of record has a time in place of the version
 			ds.registry.members.Expect(rec.owner, time.Now().Add(-deadFor))
 		}
 	case rec.owner == ds.registry.own.owner || ds.refused(rec.owner): // never applied; request only notes a version of this node's own
-		ds.request(q, rec.owner, rec.generation, rec.to)
-	case d != nil && !d.behind(rec.generation, rec.to): // nothing new
+		ds.request(q, rec.digestEntry)
+	case d != nil && !d.behind(rec.digestEntry): // nothing new
 	case d == nil && len(ds.all) >= maxOwners: // no room for another document
 	case follows:
 		ds.applyDelta(d, rec)
@@ -152,7 +151,7 @@ func (ds *documents) merge(q *request, rec record) {
 		}
 		ds.applySnapshot(q, d, rec)
 	default:
-		ds.request(q, rec.owner, rec.generation, rec.to)
+		ds.request(q, rec.digestEntry)
 	}
 }
 
@@ -186,7 +185,7 @@ func (ds *documents) applyDelta(d *document, rec record) {
 		d.set(k.key, e)
 		ds.registry.entryChanged(d, k.key, e)
 	}
-	d.version, d.updatedAt = rec.to, time.Now()
+	d.version, d.updatedAt = rec.version, time.Now()
 	ds.rehash(d)
 }
 
@@ -200,13 +199,13 @@ func (k keyedEntry) toLocalClock(now instant) entry {
 
 // applySnapshot collects the parts of a snapshot, and replaces the document when the last one has come.
 func (ds *documents) applySnapshot(q *request, d *document, rec record) {
-	sameSnapshot := func(s *staging) bool { return s != nil && s.generation == rec.generation && s.version == rec.to }
+	sameSnapshot := func(s *staging) bool { return s != nil && s.digestEntry == rec.digestEntry }
 	if firstPart := rec.after == ""; firstPart && !sameSnapshot(d.staged) {
-		d.staged = &staging{generation: rec.generation, version: rec.to, entries: map[string]entry{}}
+		d.staged = &staging{digestEntry: rec.digestEntry, entries: map[string]entry{}}
 	}
 	s := d.staged
 	if !sameSnapshot(s) || s.after < rec.after {
-		ds.request(q, rec.owner, rec.generation, rec.to) // a part before this one was lost
+		ds.request(q, rec.digestEntry) // a part before this one was lost
 		return
 	}
 	now := ds.registry.clock.now()
@@ -272,9 +271,9 @@ func (r *Registry) Missing(digest []byte) []byte {
 	r.mu.Lock()
 	defer r.commit()
 	for _, m := range theirs {
-		r.docs.request(&q, m.owner, m.generation, m.version)
+		r.docs.request(&q, m)
 	}
-	r.refute(q.own.generation, q.own.version)
+	r.refute(q.own)
 	return q.b
 }
 
@@ -311,6 +310,6 @@ func (r *Registry) Merge(chunk []byte) (lacking bool, err error) {
 	for _, rec := range records {
 		r.docs.merge(&q, rec)
 	}
-	r.refute(q.own.generation, q.own.version) // in case the chunk had a newer copy of this node's own document
+	r.refute(q.own) // in case the chunk had a newer copy of this node's own document
 	return !q.isEmpty(), nil
 }

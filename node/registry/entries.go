@@ -39,8 +39,6 @@ type subject struct {
 	pattern        string
 }
 
-func isIntent(kind byte) bool { return kind == kindCreate || kind == kindDelete || kind == kindPause }
-
 // isRegistration reports whether entries of a kind say that a producer has a topic or channel.
 func isRegistration(kind byte) bool {
 	return kind == kindTopic || kind == kindChannel || kind == kindNsqdTopic || kind == kindNsqdChannel
@@ -49,7 +47,9 @@ func isRegistration(kind byte) bool {
 // listsName reports whether entries of a kind put a topic or channel into lookups. Explicit creates are handled apart.
 func listsName(kind byte) bool { return isRegistration(kind) || kind == kindName }
 
-func (s subject) isIntent() bool { return isIntent(s.kind) }
+func (s subject) isIntent() bool {
+	return s.kind == kindCreate || s.kind == kindDelete || s.kind == kindPause
+}
 
 // hasStamp reports whether the entry's value begins with the stamp of a topic, a channel or an intent.
 func (s subject) hasStamp() bool { return s.topic != "" && s.kind != kindTombstone }
@@ -81,10 +81,10 @@ func key(kind byte, parts ...string) string {
 // release does not know.
 func parseKey(k string) (subject, bool) {
 	if len(k) < 2 || k[1] != '/' {
-		if k == key(kindDeparture) || k == key(kindJoined) {
+		if k == key(kindNode) || k == key(kindDeparture) || k == key(kindJoined) {
 			return subject{kind: k[0]}, true
 		}
-		return subject{kind: kindNode}, k == "n"
+		return subject{}, false
 	}
 	s := subject{kind: k[0]}
 	first, rest, _ := strings.Cut(k[2:], "/")

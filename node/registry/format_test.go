@@ -30,10 +30,10 @@ func TestDocumentsKeepTheirFormat(t *testing.T) {
 	chunk := wiretest.Bytes(t, a.chunks[0], "01  02 2d"+storedOwner+"07 00 03"+live+"01 03 03't/t'  03 28"+storedOwner+"07 03 01 00"+live)
 	chunk = append(chunk, wiretest.Parse(t, "01 12"+storedOwner+"07 03  04 12"+storedOwner+"07 09")...)
 	want := []record{
-		{kind: recordDelta, owner: storedOwner, generation: 7, to: 3, entries: entries},
-		{kind: recordSnapshot, owner: storedOwner, generation: 7, to: 3, last: true, entries: entries[:2]},
-		{kind: recordVersion, owner: storedOwner, generation: 7, to: 3},
-		{kind: recordDead, owner: storedOwner, generation: 7, to: 9},
+		{kind: recordDelta, digestEntry: digestEntry{storedOwner, 7, 3}, entries: entries},
+		{kind: recordSnapshot, digestEntry: digestEntry{storedOwner, 7, 3}, last: true, entries: entries[:2]},
+		{kind: recordVersion, digestEntry: digestEntry{storedOwner, 7, 3}},
+		{kind: recordDead, digestEntry: digestEntry{storedOwner, 7, 9}},
 	}
 	if got, _, err := decodeChunk(chunk); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("read %+v (%v), want %+v", got, err, want)

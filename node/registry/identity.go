@@ -214,9 +214,9 @@ const (
 
 // refute handles a peer whose copy of this node's document is newer than the original, which means that this node was
 // restored from a backup or has a clone. It republishes the document under a higher generation, so that it wins.
-func (r *Registry) refute(generation, version uint64) {
-	r.returned = r.returned || generation > 0                          // another node has a copy of this node's document
-	if !r.own.behind(generation, version) || generation >= maxNumber { // no real generation reaches maxNumber
+func (r *Registry) refute(theirs digestEntry) {
+	r.returned = r.returned || theirs.generation > 0             // another node has a copy of this node's document
+	if !r.own.behind(theirs) || theirs.generation >= maxNumber { // no real generation reaches maxNumber
 		return
 	}
 	if r.hasClone() {
@@ -224,10 +224,10 @@ func (r *Registry) refute(generation, version uint64) {
 		return // a clone does the same, and the two would never stop
 	}
 	r.refuted = append(r.refuted, r.clock.now())
-	r.own.restart(generation + 1)
+	r.own.restart(theirs.generation + 1)
 	r.index.markDocument(r.own)
 	r.saveWithin(saveSoon)
-	r.log.Warn("another copy of this node's document was newer", "id", r.opts.ID, "generation", generation+1)
+	r.log.Warn("another copy of this node's document was newer", "id", r.opts.ID, "generation", r.own.generation)
 	if r.hasClone() {
 		r.log.Error("another node uses the id of this one; give one of them its own data directory", "id", r.opts.ID)
 	}

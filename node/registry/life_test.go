@@ -59,7 +59,7 @@ func TestDeadNodeIsHiddenAndItsChannelsStay(t *testing.T) {
 		if want := r.Missing(other.Digest()); want != nil {
 			t.Error("a node with a slower clock brings it back")
 		}
-		other.refute(other.own.generation, other.own.version+1) // it starts again
+		other.refute(digestEntry{other.ID(), other.own.generation, other.own.version + 1}) // it starts again
 		peers.setDead(id(2), false)
 		pull(t, r, other)
 		if d := r.docs.all[id(2)]; d == nil || len(d.entries) == 0 {

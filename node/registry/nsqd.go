@@ -102,7 +102,7 @@ func (r *Registry) putNew(k string) bool {
 	if r.own.has(k) {
 		return false
 	}
-	r.write(k, entry{value: stamped{stamp: r.nextStamp()}.encode(r.own.owner)})
+	r.putStamped(k, stamped{stamp: r.nextStamp()}, noExpiry)
 	return true
 }
 

@@ -138,7 +138,7 @@ func TestLargeDocumentsComeInChunks(t *testing.T) {
 	if got := len(b.View().Topics()); got != len(many) {
 		t.Errorf("%d topics came by delta", got)
 	}
-	a.refute(a.own.generation, a.own.version+1)
+	a.refute(digestEntry{a.ID(), a.own.generation, a.own.version + 1})
 	a.SetTopic("one.more", with())
 	pull(t, b, a)     // a snapshot
 	b.Channels("any") // forces a postponed rebuild of the view
@@ -223,7 +223,7 @@ func randomHistory(rng *rand.Rand, n int) (*Registry, [][]byte) {
 		case 3:
 			pauseTopic(r, topic, rng.IntN(2) == 0)
 		case 4:
-			r.refute(r.own.generation, r.own.version+1)
+			r.refute(digestEntry{r.ID(), r.own.generation, r.own.version + 1})
 			r.refuted = nil
 		case 5:
 			r.SetNode(Node{Name: "n", BroadcastAddress: "a", TCPPort: 1 + rng.IntN(3)})
@@ -329,7 +329,7 @@ func TestVersionsNeverGoBack(t *testing.T) {
 		if d == nil {
 			continue
 		}
-		if d.behind(generation, version) {
+		if d.behind(digestEntry{d.owner, generation, version}) {
 			t.Fatalf("from %d/%d back to %d/%d", generation, version, d.generation, d.version)
 		}
 		generation, version = d.generation, d.version

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 )
 
@@ -16,22 +15,14 @@ type View struct {
 	revision  uint64
 	topics    nameMap[*TopicView]
 	producers *producerSet
-	names     func() []string
+	names     cached[string]
 	list      cached[byte]
 	nodes     cached[byte]
 	changed   chan struct{}
 }
 
 func newView(revision uint64, topics nameMap[*TopicView], producers *producerSet) *View {
-	v := &View{revision: revision, topics: topics, producers: producers, changed: make(chan struct{})}
-	v.names = sync.OnceValue(func() []string {
-		list := []string{}
-		for name := range topics.all() {
-			list = append(list, name)
-		}
-		return list
-	})
-	return v
+	return &View{revision: revision, topics: topics, producers: producers, changed: make(chan struct{})}
 }
 
 // Revision rises with every view of this process. It means nothing on other nodes.
@@ -44,7 +35,15 @@ func (v *View) Changed() <-chan struct{} { return v.changed }
 func (v *View) Topic(name string) *TopicView { return v.topics.get(name) }
 
 // Topics returns the names of all topics, sorted. The caller must not change it.
-func (v *View) Topics() []string { return v.names() }
+func (v *View) Topics() []string {
+	return v.names.get(func() []string {
+		list := make([]string, 0, v.topics.len())
+		for name := range v.topics.all() {
+			list = append(list, name)
+		}
+		return list
+	})
+}
 
 // TopicsJSON returns the answer to /topics.
 func (v *View) TopicsJSON() []byte {

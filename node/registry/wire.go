@@ -36,13 +36,12 @@ var (
 
 // record is one piece of a chunk.
 type record struct {
-	kind       byte
-	owner      string
-	generation uint64
-	from, to   uint64 // only a delta has from; in recordDead, to is the milliseconds since the death
-	after      string
-	last       bool
-	entries    []keyedEntry
+	kind        byte
+	digestEntry        // in recordDead, the version is the milliseconds since the death
+	from        uint64 // of a delta
+	after       string
+	last        bool
+	entries     []keyedEntry
 }
 
 func validID(id string) bool {
@@ -162,16 +161,16 @@ func decodeChunk(chunk []byte) (records []record, skipped int, err error) {
 }
 
 func (r *reader) record(kind byte) record {
-	rec := record{kind: kind, owner: r.owner(), generation: r.number()}
+	rec := record{kind: kind, digestEntry: digestEntry{owner: r.owner(), generation: r.number()}}
 	if kind == recordDelta {
 		rec.from = r.number()
 	}
-	rec.to = r.number()
+	rec.version = r.number()
 	if kind == recordSnapshot {
 		rec.last = r.number() == 1
 		rec.after = r.text(maxKey)
 	}
-	if kind == recordDelta && rec.from >= rec.to {
+	if kind == recordDelta && rec.from >= rec.version {
 		r.bad = true
 	}
 	for (kind == recordDelta || kind == recordSnapshot) && len(r.b) > 0 && !r.bad {
@@ -190,7 +189,7 @@ func (r *reader) entry(rec *record) keyedEntry {
 	if !k.deleted {
 		k.value = r.text(maxValue)
 	}
-	outside := k.version <= rec.from || k.version > rec.to
+	outside := k.version <= rec.from || k.version > rec.version
 	deletedInSnapshot := k.deleted && rec.kind == recordSnapshot
 	unknownFlags := flags&^(entryDeleted|entryExpires) != 0
 	if k.key == "" || outside || deletedInSnapshot || unknownFlags {
