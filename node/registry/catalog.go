@@ -220,7 +220,7 @@ func (r *Registry) Catalog() Catalog { return Catalog{r} }
 // Apply applies commands in order; all become visible at once. It returns no answers.
 func (c Catalog) Apply(cmds ...[]byte) [][]byte {
 	c.r.mu.Lock()
-	defer c.r.commit()
+	defer c.r.commitAndUnlock()
 	for _, cmd := range cmds {
 		c.r.applyCommand(cmd)
 	}
@@ -247,7 +247,7 @@ func (r *Registry) applyCommand(cmd []byte) {
 	}
 	r.addToCatalog(s, v)
 	if s.kind == kindDelete {
-		r.saveDelete()
+		r.noteUnsavedDelete()
 	}
 	if s.kind == kindDelete && s.channel == "" {
 		r.index.topic(s.topic).deletedAt = r.clock.now() // for RecentlyDeleted
@@ -280,11 +280,11 @@ func (c Catalog) Restore(from io.Reader) error {
 	}
 	r := c.r
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	old := r.index.catalog
 	r.index.catalog = next
 	r.observeStamp(next.latest)
-	r.saveDelete() // the snapshot may contain new deletes
+	r.noteUnsavedDelete() // the snapshot may contain new deletes
 	for pattern, v := range next.policies {
 		r.adoptPolicy(pattern, v)
 	}

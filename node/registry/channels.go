@@ -61,7 +61,7 @@ func (s topicState) shared(channel string) bool {
 // delete for the mesh.
 func (r *Registry) SetDeclined(topic, channel string, declined bool) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	if k := key(kindDeclined, topic, channel); declined {
 		// The stamp is no newer than it must be, so that the next create wins even on a node that has not seen this entry.
 		s := r.index.state(topic)
@@ -102,7 +102,7 @@ func (r *Registry) MayBeDeclined(topic, channel string) bool {
 // deleted the channel locally create it again. It is barely newer, so as not to override a concurrent delete.
 func (r *Registry) RenewCreate(topic, channel string) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	s := r.index.state(topic)
 	create, found := s.intent(Create, channel)
 	if !found {

@@ -21,7 +21,7 @@ const (
 type documents struct {
 	unadvertised bool // the own document is not shown to others yet
 	all          map[string]*document
-	unchecked    map[string]*document // see checkOwner
+	unchecked    map[string]*document // see recheckLiveness
 	sum          atomic.Uint64
 	registry     *Registry
 }
@@ -38,7 +38,7 @@ func (ds *documents) rehash(d *document) {
 	if ds.visible(d) {
 		hashPart = d.hash()
 		if !d.alive { // the new version may say how its node stopped
-			ds.checkOwner(d)
+			ds.recheckLiveness(d)
 		}
 	}
 	ds.sum.Store(ds.sum.Load() ^ d.hashPart ^ hashPart)
@@ -162,7 +162,7 @@ func (ds *documents) add(owner string, generation uint64) *document {
 	ds.all[owner] = d
 	ds.setAlive(d, ds.registry.members != nil && ds.registry.members.Alive(owner))
 	if !d.alive {
-		ds.checkOwner(d)
+		ds.recheckLiveness(d)
 	}
 	return d
 }
@@ -269,7 +269,7 @@ func (r *Registry) Missing(digest []byte) []byte {
 	q := request{}
 	theirs := decodeDigest(digest)
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	for _, m := range theirs {
 		r.docs.request(&q, m)
 	}
@@ -306,7 +306,7 @@ func (r *Registry) Merge(chunk []byte) (lacking bool, err error) {
 	}
 	q := request{}
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	for _, rec := range records {
 		r.docs.merge(&q, rec)
 	}

@@ -30,7 +30,7 @@ func (r *Registry) Home(topic string) string {
 // RaiseHome gossips the encoded home of a topic, unless a newer one is known. Newer texts sort after older ones.
 func (r *Registry) RaiseHome(topic, text string) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	r.adoptHome(topic, text)
 }
 
@@ -51,7 +51,7 @@ func (r *Registry) adoptHome(topic, text string) {
 	topic, text = strings.Clone(topic), strings.Clone(text)
 	r.homes.all.Store(topic, text)
 	r.homes.changed[topic] = true
-	sleep.Signal(r.intents)
+	sleep.Signal(r.changes)
 	v := stamped{stamp: Stamp{1, r.own.owner}, text: text} // the store takes an entry without a stamp for a removal
 	r.putStamped(key(kindHome, topic), v, noExpiry)
 }

@@ -151,7 +151,7 @@ func (r *Registry) chooseNodeID() {
 	switch {
 	case found:
 		r.log.Info("changed the node id, because another node has the same", "old", self.NodeID, "node-id", free)
-		sleep.Signal(r.intents) // tells the reader of Registry.C about the new node id
+		sleep.Signal(r.changes)
 		self.NodeID = free
 		r.put(key(kindNode), self.encode(), noExpiry)
 		r.saveWithin(saveSoon)
@@ -201,7 +201,7 @@ var ErrMeshFull = fmt.Errorf("the mesh is full: other live nodes have all %d nod
 func (r *Registry) Admit() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, found := r.freeNodeID(); found || r.returned {
+	if _, found := r.freeNodeID(); found || r.knownToOthers {
 		return nil
 	}
 	return ErrMeshFull
@@ -215,7 +215,7 @@ const (
 // refute handles a peer whose copy of this node's document is newer than the original, which means that this node was
 // restored from a backup or has a clone. It republishes the document under a higher generation, so that it wins.
 func (r *Registry) refute(theirs digestEntry) {
-	r.returned = r.returned || theirs.generation > 0             // another node has a copy of this node's document
+	r.knownToOthers = r.knownToOthers || theirs.generation > 0
 	if !r.own.behind(theirs) || theirs.generation >= maxNumber { // no real generation reaches maxNumber
 		return
 	}

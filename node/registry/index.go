@@ -32,11 +32,14 @@ type index struct {
 	inheritedAt map[string]instant // by topic: when this node last inherited a name of it
 }
 
+// nodeItself takes the place of a stock nsqd's id in what a node says about itself.
+const nodeItself = ""
+
 // source is a node, or a stock nsqd that registered with it, as the author of entries.
 type source struct {
 	number   uint64 // orders the statements about a name
 	doc      *document
-	nsqd     string              // "" is the node itself
+	nsqd     string              // or nodeItself
 	producer *producer           // nil if it has not described itself, or runs no nsqd
 	topics   map[*topicIndex]int // how many statements it has about each
 }
@@ -62,7 +65,7 @@ func (x *index) set(d *document, s subject, e entry) {
 	case kindNode:
 		n := decodeNode(e.value)
 		gone := e.deleted || n.TCPPort == 0 // a node without a TCP port is no producer
-		x.setProducer(x.source(d, ""), &producer{Producer: n.Producer(), draining: n.Draining}, gone)
+		x.setProducer(x.source(d, nodeItself), &producer{Producer: n.Producer(), draining: n.Draining}, gone)
 	case kindNsqd:
 		nsqd, silent := decodeNsqd(e.value)
 		x.setProducer(x.source(d, s.nsqd), &producer{Producer: nsqd, silent: silent}, e.deleted)
@@ -99,7 +102,7 @@ func (x *index) setStatement(from *source, s subject, e entry) {
 			x.inheritedAt[s.topic] = x.clock.now()
 		}
 	}
-	if !e.deleted && from.nsqd == "" {
+	if !e.deleted && from.nsqd == nodeItself {
 		x.nameAppeared(s.topic, s.channel)
 	}
 	x.dropIfUnused(from)
@@ -110,8 +113,7 @@ func (x *index) setStatement(from *source, s subject, e entry) {
 	}
 }
 
-// source returns the index's record of an author of entries, and adds it if it is new. The author is d's node if nsqd
-// is "", and otherwise a stock nsqd that has registered with that node.
+// source returns the index's record of an author of entries, and adds it if it is new.
 func (x *index) source(d *document, nsqd string) *source {
 	if s := x.sources[d][nsqd]; s != nil {
 		return s
@@ -188,7 +190,7 @@ func (x *index) markSource(s *source) {
 	x.staleProducers = true
 	for t := range s.topics {
 		x.nameChanged(t.topic, "")
-		if s.nsqd == "" && s.doc.alive {
+		if s.nsqd == nodeItself && s.doc.alive {
 			x.nameAppeared(t.topic, "")
 		}
 	}
@@ -202,7 +204,7 @@ func (x *index) markDocument(d *document) {
 }
 
 // ownChannels returns the channels of a topic that have an entry of a kind in this node's document; "" stands for the
-// topic. nsqd is the id of a registered stock nsqd, or "" for the node itself.
+// topic. nsqd is the id of a registered stock nsqd, or nodeItself.
 func (x *index) ownChannels(nsqd string, kind byte, topic string) (channels []string) {
 	t, from := x.topics[topic], x.sources[x.own][nsqd]
 	if t == nil || from == nil {

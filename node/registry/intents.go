@@ -101,7 +101,7 @@ func (r *Registry) Paused(topic, channel string) bool {
 }
 
 // C signals a create, delete or pause, or a change of policies, homes or the node id. Signals may coalesce.
-func (r *Registry) C() <-chan struct{} { return r.intents }
+func (r *Registry) C() <-chan struct{} { return r.changes }
 
 // Intend gossips a create, delete or pause for all nodes to apply, and returns its logical timestamp. Creating a
 // channel creates its topic too. It returns zero for an invalid name, or for the delete of an unknown one.
@@ -110,7 +110,7 @@ func (r *Registry) Intend(i Intent) Stamp {
 		return Stamp{}
 	}
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	if i.Kind == Delete && !r.known(i.Topic, i.Channel) {
 		old, found := r.findIntent(Delete, i.Topic, i.Channel)
 		removesFromLookups := found && old.ByNsqd && !i.ByNsqd // lookups still list a topic that was deleted on an nsqd port
@@ -252,7 +252,7 @@ func (r *Registry) policyFits(pattern, text string) bool {
 // not valid, or if there are too many.
 func (r *Registry) SetPolicy(pattern, text string) bool {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	fits := r.policyFits(pattern, text)
 	if fits {
 		r.putStamped(key(kindPolicy, pattern), stamped{stamp: r.nextStamp(), text: text}, noExpiry)
@@ -282,6 +282,6 @@ func (r *Registry) adoptPolicy(pattern string, v stamped) {
 	}
 	pattern, v.text = strings.Clone(pattern), strings.Clone(v.text)
 	r.policies[pattern] = v
-	sleep.Signal(r.intents)
+	sleep.Signal(r.changes)
 	r.putStamped(key(kindPolicy, pattern), v, noExpiry)
 }

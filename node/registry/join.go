@@ -61,7 +61,7 @@ func (r *Registry) JoinMesh(counter uint64, founder bool) error {
 		r.keepAgreedPauses()
 	}
 	r.putStamped(key(kindJoined), stamped{stamp: joined, flag: hasPast}, noExpiry)
-	r.commit()
+	r.commitAndUnlock()
 	return r.Persist()
 }
 
@@ -137,7 +137,7 @@ func (r *Registry) keepAgreedPauses() {
 // counting.
 func (r *Registry) SetMesh(id uint64) {
 	r.mu.Lock()
-	defer r.commit() // unlocks r.mu
+	defer r.commitAndUnlock()
 	r.index.mesh = meshTag(id)
 	for topic := range r.index.catalog.intents.all() {
 		r.index.intentsChanged(topic, "")

@@ -23,7 +23,7 @@ type lastRuns interface {
 // miss.
 func (r *Registry) SetLeft(empty bool) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	value := leftHolding
 	if empty {
 		value = leftEmpty

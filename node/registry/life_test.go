@@ -204,8 +204,8 @@ func TestStateOutlivesRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantLookup(t, again, "made", " | ")
-	if len(again.IntentsOf("gone")) != 1 || len(again.IntentsOf("made")) != 2 || len(again.created) != 3 {
-		t.Errorf("loaded %+v, %v", again.Intended(), again.created)
+	if len(again.IntentsOf("gone")) != 1 || len(again.IntentsOf("made")) != 2 || len(again.unpublished) != 3 {
+		t.Errorf("loaded %+v, %v", again.Intended(), again.unpublished)
 	}
 	if next := createTopic(again, "next"); next.Counter <= again.IntentsOf("made")[1].Stamp.Counter {
 		t.Error("the counter went back")
@@ -283,8 +283,8 @@ func TestACrashLosesNothingThatWasWritten(t *testing.T) {
 
 	check := func(name string, created int, policy string, intents int) {
 		t.Helper()
-		if c := reopened(t, dir); len(c.created) != created || c.Policies()["*"] != policy || len(c.IntentsOf("a")) != intents {
-			t.Errorf("%s: %v, %v, %v", name, c.created, c.Policies(), c.IntentsOf("a"))
+		if c := reopened(t, dir); len(c.unpublished) != created || c.Policies()["*"] != policy || len(c.IntentsOf("a")) != intents {
+			t.Errorf("%s: %v, %v, %v", name, c.unpublished, c.Policies(), c.IntentsOf("a"))
 		}
 	}
 	check("all of it", 2, "new", 1)
@@ -376,8 +376,8 @@ func TestOlderFilesAreReadAndNewerRefused(t *testing.T) {
 	if i, err := OpenIdentity(dir); err != nil || i.ID != id(1) || i.Generation < 2*generationStep {
 		t.Errorf("the first release's identity is %v, %v", i, err)
 	}
-	if r := reopened(t, dir); len(r.created) != 1 || len(r.IntentsOf("gone")) != 1 || r.Policies()["*"] != "x" {
-		t.Errorf("the first release's state is %v, %v", r.created, r.Policies())
+	if r := reopened(t, dir); len(r.unpublished) != 1 || len(r.IntentsOf("gone")) != 1 || r.Policies()["*"] != "x" {
+		t.Errorf("the first release's state is %v, %v", r.unpublished, r.Policies())
 	}
 	for name, open := range map[string]func() error{
 		stateFile:    New(Options{ID: id(1), DataPath: dir}, nil).Load,

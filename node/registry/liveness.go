@@ -36,8 +36,8 @@ func (r *Registry) markMembersStale() {
 	r.clock.schedule(r.clock.now())
 }
 
-// checkOwner makes Run ask gossip again whether a node is alive, because its document changed while it counted as dead.
-func (ds *documents) checkOwner(d *document) {
+// recheckLiveness makes Run ask gossip again whether a node is alive, because its document changed while it counted as dead.
+func (ds *documents) recheckLiveness(d *document) {
 	ds.unchecked[d.owner] = d
 	ds.registry.clock.schedule(ds.registry.clock.now())
 }
@@ -106,7 +106,7 @@ func (r *Registry) forgetDeletes(now instant) {
 				r.clock.schedule(due + appliedLife/60) // a little late, so that many are removed at once
 				return
 			}
-			if r.index.covers(d.key, e) { // a node still has the deleted queue
+			if r.index.needsDelete(d.key, e) { // a node still has the deleted queue
 				r.deletes = append(r.deletes[1:], ownDelete{d.key, d.version, now})
 				continue
 			}

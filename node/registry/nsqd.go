@@ -23,7 +23,7 @@ type RegisteredNsqd struct {
 // Identify adds a stock nsqd.
 func (r *Registry) Identify(p Producer) *RegisteredNsqd {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	r.lastNsqd++
 	n := &RegisteredNsqd{r: r, id: strconv.FormatUint(r.lastNsqd, 10), producer: p}
 	r.nsqds[n.id] = n
@@ -55,7 +55,7 @@ func (n *RegisteredNsqd) recordPing() {
 // Ping records a sign of life. An nsqd that was hidden is shown again.
 func (n *RegisteredNsqd) Ping() {
 	n.r.mu.Lock()
-	defer n.r.commit()
+	defer n.r.commitAndUnlock()
 	if !n.gone {
 		n.recordPing()
 	}
@@ -79,7 +79,7 @@ func (r *Registry) hideSilent(now instant) {
 // included.
 func (n *RegisteredNsqd) Register(topic, channel string) {
 	n.r.mu.Lock()
-	defer n.r.commit()
+	defer n.r.commitAndUnlock()
 	if n.gone {
 		return
 	}
@@ -110,7 +110,7 @@ func (r *Registry) putNew(k string) bool {
 // except for ephemeral ones that no nsqd has any more.
 func (n *RegisteredNsqd) Unregister(topic, channel string) {
 	n.r.mu.Lock()
-	defer n.r.commit()
+	defer n.r.commitAndUnlock()
 	if channel != "" {
 		n.unregisterChannel(topic, channel)
 		return
@@ -135,14 +135,14 @@ func (n *RegisteredNsqd) unregisterChannel(topic, channel string) {
 func (r *Registry) nsqdHas(topic, channel string) bool {
 	t := r.index.topics[topic]
 	return t != nil && slices.ContainsFunc(t.name(channel).statements, func(stmt statement) bool {
-		return stmt.from.doc == r.own && stmt.from.nsqd != ""
+		return stmt.from.doc == r.own && stmt.from.nsqd != nodeItself
 	})
 }
 
 // Disconnect removes the nsqd and its registrations. All names stay known.
 func (n *RegisteredNsqd) Disconnect() {
 	n.r.mu.Lock()
-	defer n.r.commit()
+	defer n.r.commitAndUnlock()
 	if n.gone {
 		return
 	}

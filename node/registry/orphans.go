@@ -129,7 +129,7 @@ func (r *Registry) inheritDueOrphans(now instant) {
 // names that are still in force, and that too few live nodes have.
 func (x *index) orphanedEntries(d *document) map[string]entry {
 	found := map[string]entry{}
-	from := x.sources[d][""] // the node's own source, which also lists the names of its stock nsqds
+	from := x.sources[d][nodeItself] // it also lists the names of its stock nsqds
 	if from == nil {
 		return found
 	}
@@ -247,8 +247,8 @@ func (r *Registry) Inherited() map[string]time.Duration {
 // DropInherited removes the names of a topic that this node keeps for forgotten nodes.
 func (r *Registry) DropInherited(topic string) {
 	r.mu.Lock()
-	defer r.commit()
-	for _, channel := range r.index.ownChannels("", kindName, topic) { // "" is this node, and none of its stock nsqds
+	defer r.commitAndUnlock()
+	for _, channel := range r.index.ownChannels(nodeItself, kindName, topic) {
 		k := key(kindName, topic, channel)
 		if v, _ := r.ownValue(k); v.flag { // the flag of a name says that it is inherited
 			r.remove(k)

@@ -20,7 +20,7 @@ type Channel struct {
 // SetNode publishes this node's description.
 func (r *Registry) SetNode(n Node) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	r.nodeID.initial = n.NodeID
 	r.put(key(kindNode), n.encode(), noExpiry)
 }
@@ -28,7 +28,7 @@ func (r *Registry) SetNode(n Node) {
 // SetDraining publishes whether producers should go elsewhere. Call SetNode first.
 func (r *Registry) SetDraining(on bool) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	if n := r.own.node; n.Draining != on {
 		n.Draining = on
 		r.put(key(kindNode), n.encode(), noExpiry)
@@ -39,11 +39,11 @@ func (r *Registry) SetDraining(on bool) {
 // before the restart.
 func (r *Registry) SetTopics(topics map[string]Topic) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	for name, t := range topics {
 		r.setTopic(name, t)
 	}
-	for k := range r.created { // saved registrations whose queues are gone
+	for k := range r.unpublished { // saved registrations whose queues are gone
 		r.dropSaved(k)
 	}
 }
@@ -51,7 +51,7 @@ func (r *Registry) SetTopics(topics map[string]Topic) {
 // SetTopic publishes the present state of a topic of this node's nsqd.
 func (r *Registry) SetTopic(name string, t Topic) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	r.setTopic(name, t)
 }
 
@@ -71,7 +71,7 @@ func (r *Registry) setTopic(name string, t Topic) {
 // SetChannels publishes the present state of some channels of a published topic, and that others are gone.
 func (r *Registry) SetChannels(topic string, present []Channel, gone []string) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	for _, c := range present {
 		r.setChannel(topic, c)
 	}
@@ -95,7 +95,7 @@ func (r *Registry) register(k string, v stamped) {
 		old.stamp = r.newStamp(name)
 		r.remove(key(kindDeclined, name.topic, name.channel))
 	}
-	delete(r.created, k) // the published entry replaces the one that was loaded from disk
+	delete(r.unpublished, k)
 	v.stamp = old.stamp
 	v.shared = v.shared || old.shared // a channel that all nodes need stays so until it is deleted
 	r.putStamped(k, v, noExpiry)
@@ -104,14 +104,14 @@ func (r *Registry) register(k string, v stamped) {
 // registered returns a registration of this node, also one that is saved and not published yet.
 func (r *Registry) registered(k string) (v stamped, found bool) {
 	if v, found = r.ownValue(k); !found {
-		v, found = r.created[k]
+		v, found = r.unpublished[k]
 	}
 	return v, found
 }
 
 // removeTopicEntries removes the own entries of one kind about a topic, except those of the channels to keep.
 func (r *Registry) removeTopicEntries(topic string, kind byte, keep map[string]bool) {
-	for _, channel := range r.index.ownChannels("", kind, topic) {
+	for _, channel := range r.index.ownChannels(nodeItself, kind, topic) {
 		if !keep[channel] {
 			r.remove(key(kind, topic, channel))
 		}
@@ -121,19 +121,19 @@ func (r *Registry) removeTopicEntries(topic string, kind byte, keep map[string]b
 // RemoveTopic publishes that this node's nsqd no longer has a topic.
 func (r *Registry) RemoveTopic(name string) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	r.removeTopicEntries(name, kindChannel, nil)
 	r.removeTopicEntries(name, kindDeclined, nil)
 	k := key(kindTopic, name)
 	r.remove(k)
-	if _, had := r.created[k]; had { // deleted before it was published
+	if _, had := r.unpublished[k]; had { // deleted before it was published
 		r.dropSaved(k)
 	}
 }
 
 // dropSaved removes a registration that was loaded from disk and has not been published since.
 func (r *Registry) dropSaved(k string) {
-	delete(r.created, k)
+	delete(r.unpublished, k)
 	r.saveKey(k, true)
 }
 
@@ -141,10 +141,10 @@ func (r *Registry) dropSaved(k string) {
 // even if no node has them any more. It skips ephemeral names.
 func (r *Registry) KeepNames(topic string, withChannels bool) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	keep := []string{""}
 	if withChannels {
-		keep = append(keep, r.index.ownChannels("", kindChannel, topic)...)
+		keep = append(keep, r.index.ownChannels(nodeItself, kindChannel, topic)...)
 	}
 	for _, channel := range keep {
 		if v, has := r.ownValue(registrationKey(topic, channel)); has && lasting(topic, channel) {
@@ -183,7 +183,7 @@ func signalsNotesChanged(k string) bool {
 // SetNote gossips a few opaque bytes about this node for another package, one note per kind. An empty one removes it.
 func (r *Registry) SetNote(kind NoteKind, note []byte) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	if len(note) == 0 {
 		r.remove(string(kind))
 	} else {

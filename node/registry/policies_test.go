@@ -25,7 +25,7 @@ func TestPolicy(t *testing.T) {
 			pull(t, b, a)
 			b.mu.Lock()
 			b.docs.remove(b.docs.all[a.ID()])
-			b.commit()
+			b.commitAndUnlock()
 			pull(t, c, b)
 		}, first},
 		"that is later wins, in any order of arrival": {func(t *testing.T, a, b, c *Registry) {

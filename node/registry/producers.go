@@ -25,7 +25,7 @@ type address struct {
 
 func (p *producer) address() address { return address{p.BroadcastAddress, p.TCPPort} }
 
-func (p *producer) isNode() bool { return p.nsqd == "" }
+func (p *producer) isNode() bool { return p.nsqd == nodeItself }
 
 // compareProducers sorts by address. Of those with one address, nodes come first.
 func compareProducers(a, b *producer) int {

@@ -108,7 +108,7 @@ func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels)
 	if last != nil && changed != nil {
 		t := &TopicView{holders: last.holders, tombstoned: last.tombstoned}
 		t.channels = s.revise(last.channels, changed, s.hasChannel)
-		t.once.made.Store(last.once.made.Load()) // the producers are the same, so their cached list stays valid
+		t.byAddress.made.Store(last.byAddress.made.Load()) // the producers are the same, so their cached list stays valid
 		return t
 	}
 	registrations := len(s.name("").statements)

@@ -72,7 +72,7 @@ type Registry struct {
 	opts     Options
 	log      *slog.Logger
 	clock    *clock
-	intents  chan struct{}
+	changes  chan struct{} // see C
 	notes    chan struct{}
 	growth   chan struct{}
 	rejected struct{ garbage, foreign atomic.Uint64 }
@@ -87,7 +87,7 @@ type Registry struct {
 	nodeID        nodeID
 	counter       uint64                     // the highest Lamport counter seen
 	copying       map[string]*originals      // by topic; see Inherit
-	created       map[string]stamped         // registrations from disk, by key, until the topic is registered
+	unpublished   map[string]stamped         // registrations from disk, by key, until the topic is registered
 	nsqds         map[string]*RegisteredNsqd // by id
 	pinging       list.List                  // of the nsqds that are not silent, by their last ping
 	lastNsqd      uint64
@@ -98,7 +98,7 @@ type Registry struct {
 	lastAway      instant            // when a node was last away
 	departedUntil instant            // a forgotten node may return until then
 	orphans       []orphanedDocument // of forgotten nodes
-	returned      bool               // other nodes have a copy of the own document
+	knownToOthers bool               // other nodes have a copy of the own document
 	refuted       []instant
 	store         store
 	nodesVersion  uint64
@@ -122,8 +122,8 @@ func New(o Options, members Membership) *Registry {
 	r := &Registry{
 		opts: o, log: o.Log, members: members,
 		clock:   &clock{started: time.Now(), wake: make(chan struct{}, 1)},
-		intents: make(chan struct{}, 1), notes: make(chan struct{}, 1), growth: make(chan struct{}, 1),
-		created: map[string]stamped{}, copying: map[string]*originals{},
+		changes: make(chan struct{}, 1), notes: make(chan struct{}, 1), growth: make(chan struct{}, 1),
+		unpublished: map[string]stamped{}, copying: map[string]*originals{},
 		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{}, homes: homeTexts{changed: map[string]bool{}},
 		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
 	}
@@ -146,7 +146,7 @@ func (r *Registry) Connect(members Membership) {
 	r.mu.Lock()
 	r.members = members
 	r.markMembersStale()
-	r.commit()
+	r.commitAndUnlock()
 }
 
 // Advertise starts gossiping this node's entries, which Options.Hold kept back so that a returning node can first apply
@@ -154,11 +154,11 @@ func (r *Registry) Connect(members Membership) {
 func (r *Registry) Advertise() {
 	r.mu.Lock()
 	r.docs.unadvertised = false
-	r.commit()
+	r.commitAndUnlock()
 }
 
-// commit ends a critical section: changes become visible here and are sent to the other nodes. It releases r.mu.
-func (r *Registry) commit() {
+// commitAndUnlock ends a critical section: changes become visible here and are sent to the other nodes.
+func (r *Registry) commitAndUnlock() {
 	r.chooseNodeID()
 	intentsChanged := len(r.index.unreviewed) > 0
 	for len(r.index.unreviewed) > 0 { // removing an obsolete intent calls for another review
@@ -178,7 +178,7 @@ func (r *Registry) commit() {
 	}
 	r.mu.Unlock()
 	if intentsChanged {
-		sleep.Signal(r.intents)
+		sleep.Signal(r.changes)
 	}
 	if hint != nil {
 		members.Broadcast(hint)
@@ -275,7 +275,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 			r.observeStamp(decodeStamped(e.value, d.owner).stamp)
 		}
 		if !e.deleted && s.kind == kindDelete && !s.ephemeral() {
-			r.saveDelete()
+			r.noteUnsavedDelete()
 		}
 	}
 }
@@ -334,7 +334,7 @@ func (r *Registry) tick() instant {
 	if r.store.saveAt > now {
 		r.clock.schedule(r.store.saveAt)
 	}
-	r.commit() // may schedule a broadcast, or the waking of watchers
+	r.commitAndUnlock() // may schedule a broadcast, or the waking of watchers
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {

@@ -205,9 +205,9 @@ func (s topicState) obsolete(d *document, channels dirty.Channels) (keys []strin
 	return keys
 }
 
-// covers reports whether this node's delete, with key k and entry e, is still needed: some node or the catalog has an
+// needsDelete reports whether this node's delete, with key k and entry e, is still needed: some node or the catalog has an
 // older entry for that queue, which would count again without it.
-func (x *index) covers(k string, e entry) bool {
+func (x *index) needsDelete(k string, e entry) bool {
 	s, _ := parseKey(k)
 	deleted := decodeStamped(e.value, x.own.owner).stamp
 	hidden := func(kind byte, channel string, stamp Stamp) bool {

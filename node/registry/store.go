@@ -64,7 +64,7 @@ type store struct {
 	policyChanges      uint64 // calls of saveKey for a policy
 	savedPolicyChanges uint64 // those that policyFile has; guarded by saving
 
-	deletes      uint64 // calls of saveDelete
+	deletes      uint64 // calls of noteUnsavedDelete
 	savedDeletes uint64 // those whose effects are on disk
 
 	saving sleep.Mutex // taken before Registry.mu; guards the files
@@ -89,7 +89,7 @@ func (r *Registry) Load() error {
 		return err
 	}
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	r.restore(s)
 	if lost {
 		r.saveWithin(saveDelay)
@@ -129,7 +129,7 @@ func (r *Registry) restore(s savedState) {
 	r.counter = max(r.counter, min(s.Counter, maxNumber))
 	for k, stamp := range s.Created {
 		if _, ok := parseKey(k); ok {
-			r.created[k] = stamped{stamp: stamp}
+			r.unpublished[k] = stamped{stamp: stamp}
 		}
 	}
 	for k, e := range s.latest() {
@@ -137,10 +137,10 @@ func (r *Registry) restore(s savedState) {
 		v := stamped{flag: e.Paused, shared: e.Shared, stamp: e.Stamp, text: e.Policy}
 		switch value := v.encode(r.own.owner); {
 		case e.Stamp.IsZero(): // records a removal
-			delete(r.created, k)
+			delete(r.unpublished, k)
 		case !persistent(k, entry{value: value}): // it does not belong on disk, so it is ignored
 		case isRegistration(k[0]):
-			r.created[k] = v
+			r.unpublished[k] = v
 		default:
 			r.put(k, value, min(life, intentLife))
 		}
@@ -160,7 +160,7 @@ func (r *Registry) entryToSave(k string) savedEntry {
 
 func (r *Registry) stateToSave() savedState {
 	s := savedState{Format: stateFormat, Owner: r.opts.ID, Counter: r.counter, Created: map[string]Stamp{}}
-	for k := range r.created {
+	for k := range r.unpublished {
 		s.add(r.entryToSave(k))
 	}
 	for k, e := range r.own.entries {
@@ -218,7 +218,7 @@ func (r *Registry) saveKey(k string, removed bool) {
 	}
 	r.store.changed[k] = struct{}{}
 	if removed {
-		r.saveDelete()
+		r.noteUnsavedDelete()
 	}
 	if k[0] == kindPolicy {
 		r.store.policyChanges++
@@ -230,8 +230,8 @@ func (r *Registry) saveKey(k string, removed bool) {
 	}
 }
 
-// saveDelete schedules a save after a delete, and counts it, so that PersistDeletes knows that one is unsaved.
-func (r *Registry) saveDelete() {
+// noteUnsavedDelete schedules a save after a delete, and counts it, so that PersistDeletes knows that one is unsaved.
+func (r *Registry) noteUnsavedDelete() {
 	if r.opts.DataPath != "" {
 		r.store.deletes++
 		r.saveWithin(saveDelay)

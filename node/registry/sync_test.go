@@ -232,7 +232,7 @@ func randomHistory(rng *rand.Rand, n int) (*Registry, [][]byte) {
 		}
 		r.hints.at = 0 // no pause between broadcasts
 		r.mu.Lock()
-		r.commit()
+		r.commitAndUnlock()
 		if rng.IntN(4) == 0 {
 			sent = append(sent, r.Answer(appendHead([]byte{wireVersion}, id(n), r.own.generation, rng.Uint64N(r.own.version+1)))...)
 			sent = append(sent, r.Answer(appendHead([]byte{wireVersion}, id(n), 0, 0))...)

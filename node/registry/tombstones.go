@@ -11,7 +11,7 @@ import (
 // again restarts the time.
 func (r *Registry) TombstoneProducer(topic, node string) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	for of, stamp := range r.tombstoneTargets(topic, node) {
 		t := tombstone{of.doc.generation, stamp}
 		r.put(key(kindTombstone, topic, of.doc.owner, of.nsqd), t.encode(r.own.owner), r.opts.TombstoneLifetime)
@@ -21,7 +21,7 @@ func (r *Registry) TombstoneProducer(topic, node string) {
 // UntombstoneProducer removes the tombstones that TombstoneProducer set on this node. Those of other nodes are not affected.
 func (r *Registry) UntombstoneProducer(topic, node string) {
 	r.mu.Lock()
-	defer r.commit()
+	defer r.commitAndUnlock()
 	for of := range r.tombstoneTargets(topic, node) {
 		r.remove(key(kindTombstone, topic, of.doc.owner, of.nsqd))
 	}
@@ -36,7 +36,7 @@ func (r *Registry) tombstoneTargets(topic, node string) map[*source]Stamp {
 	}
 	found := map[*source]Stamp{}
 	for _, ofDocument := range r.index.sources {
-		if s := ofDocument[""]; s != nil && s.producer != nil && s.producer.servesHTTPAt(node) { // "" is the node itself, not a stock nsqd
+		if s := ofDocument[nodeItself]; s != nil && s.producer != nil && s.producer.servesHTTPAt(node) {
 			found[s] = Stamp{Node: r.own.owner}
 		}
 	}

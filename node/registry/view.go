@@ -120,14 +120,14 @@ type TopicView struct {
 	channels   []string
 	holders    []*producer        // that are up, in the order of the index
 	tombstoned map[*producer]bool // of the holders
-	once       cached[*producer]
+	byAddress  cached[*producer]
 	lookup     cached[byte]
 	list       cached[byte]
 }
 
 // sorted returns the holders by address, each once.
 func (t *TopicView) sorted() []*producer {
-	return t.once.get(func() []*producer { return sortAndDedupe(slices.Clone(t.holders)) })
+	return t.byAddress.get(func() []*producer { return sortAndDedupe(slices.Clone(t.holders)) })
 }
 
 // listed returns the producers that lookups show, by address: those that are not tombstoned.
