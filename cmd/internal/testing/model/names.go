@@ -24,7 +24,8 @@ type topic struct {
 	former   []policy   // under which its home may still store messages
 	moved    bool       // some of its messages may have gone to another topic
 	policy   setting[*Settings]
-	parsed   map[policyKey]policy // what effective has returned
+	parsed   map[policyKey]policy // what effective has returned for the present config files
+	everHad  []policy             // the same, for all time
 	shaken   time.Duration        // see shake
 	trimmed  map[string]int       // by channel; see trimmedUnread
 	config   map[int]Settings     // policies in the config files of nodes, or of EveryNode

@@ -161,6 +161,7 @@ func (m *Model) policiesOn(t *topic, node int) (all []policy) {
 		key := policyKey{node, s}
 		if _, known := t.parsed[key]; !known {
 			t.parsed[key] = effective(t.configOf(node), *cmp.Or(s, new(Settings)))
+			t.everHad = append(t.everHad, t.parsed[key])
 		}
 		all = append(all, t.parsed[key])
 	}
@@ -190,7 +191,7 @@ func (m *Model) onlyPolicy(t *topic) (policy, bool) {
 
 // ever reports whether something is true of a policy that the topic has had, on any node.
 func (t *topic) ever(is func(policy) bool) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(t.parsed)), is)
+	return slices.ContainsFunc(t.everHad, is)
 }
 
 // changesHands reports whether a takeover or a handover may give its messages to another node.

@@ -43,7 +43,7 @@ func (msg *message) copies() int {
 
 // mostReplicas returns the highest number of replicas that a topic has had, or 0 if it was never durable.
 func (t *topic) mostReplicas() (n int) {
-	for _, p := range t.parsed {
+	for _, p := range t.everHad {
 		if p.survives > Stop {
 			n = max(n, p.replicas)
 		}
