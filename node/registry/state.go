@@ -187,17 +187,20 @@ func (s topicState) holders(channel string) iter.Seq[statement] {
 	}
 }
 
-// obsolete returns the keys of d's entries that a later delete has voided. It leaves out the node's own topics and
-// channels, whose entries go when the queues do, and deletes, which expire.
+// obsolete returns the keys of d's entries that a later delete, pause or unpause has voided. A node saves only its own
+// entries, so after a restart it would go by those again.
 func (s topicState) obsolete(d *document, channels dirty.Channels) (keys []string) {
 	for _, n := range s.some(channels) {
 		deleted := s.deletes.latest(n.channel)
-		if deleted.IsZero() {
+		lastPause, hasPause := s.intent(Pause, n.channel)
+		if deleted.IsZero() && !hasPause {
 			continue
 		}
 		for _, stmt := range n.statements {
+			// The entries of the node's own queues go with those, and deletes expire.
 			endsOtherwise := stmt.kind == kindTopic || stmt.kind == kindChannel || stmt.kind == kindDelete
-			if stmt.from.doc == d && stmt.stamp.Less(deleted) && !endsOtherwise {
+			voided := stmt.stamp.Less(deleted) || stmt.kind == kindPause && stmt.stamp.Less(lastPause.Stamp)
+			if stmt.from.doc == d && voided && !endsOtherwise {
 				keys = append(keys, key(stmt.kind, stmt.from.nsqd, s.topic, n.channel))
 			}
 		}
