@@ -139,6 +139,7 @@ func (k *keeper) round(ctx context.Context) time.Duration {
 		k.o.Counters.Failures.Add(1)
 		k.o.Log.Error("failed to free space of the journal", "dir", k.o.Dir, "err", err)
 		k.nextSnapshotAt = time.Now().Add(tidyDelay)
+		k.nextTidyCheck = k.nextSnapshotAt // even if the journal is idle from now on
 	}
 	if busy || err != nil || len(u.unreadable) > 0 || k.snapshotsDue > 0 || !k.nextTidyCheck.IsZero() {
 		return pause
@@ -385,7 +386,7 @@ func (k *keeper) tidy(ctx context.Context, u usage) error {
 	}
 	sparse, err := k.removeUnneeded(u) // that file is smaller now
 	more, failed := k.compactFiles(ctx, sparse)
-	if more || failed != nil {
+	if more {
 		k.nextTidyCheck = time.Now().Add(tidyDelay)
 	}
 	return errors.Join(err, failed)
