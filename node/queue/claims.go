@@ -50,7 +50,7 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	redelivered := map[Delivery]bool{} // an attempt that was returned has the same number the next time
 	for i := range c.contents.inFlight.slots {
 		f := &c.contents.inFlight.slots[i]
-		if f.consumer == nil || f.consumer.zone == remote || !isAsked[delivery.Of(&f.message)] {
+		if f.consumer == nil || f.consumer.isProxy() || !isAsked[delivery.Of(&f.message)] {
 			continue
 		}
 		redelivered[delivery.Of(&f.message)] = true
@@ -74,6 +74,12 @@ func withoutObsolete(answers []Claim, redelivered map[Delivery]bool) []Claim {
 
 // isConnected reports whether a holder of messages in flight, which may be nil, is a client of this node. c.mu is held.
 func (s *Subscription) isConnected() bool { return s != nil && s.zone != remote && !s.closed }
+
+// isProxy reports whether s holds deliveries that an earlier leader has made, and not this node.
+func (s *Subscription) isProxy() bool {
+	_, is := s.consumer.(*proxy)
+	return is
+}
 
 // disown is called when this node stops leading a journal. Local consumers keep its messages in flight, which count as
 // relayed from now on, so that the next leader can ask about them. c.mu is held.
