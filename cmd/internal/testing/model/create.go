@@ -2,6 +2,8 @@ package model
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -57,6 +59,7 @@ func (m *Model) create(node int, topic, channel string, then func()) func(Outcom
 
 // want records that a node passes a channel on to the others.
 func (m *Model) want(c *channel, node int) {
+	c.offeredBy = nil
 	if c.wanted == nil || len(c.wanted.knownTo) == 0 {
 		c.wanted = &change{at: m.now(), knownTo: map[int]time.Duration{node: m.now()}}
 		m.changes = append(m.changes, c.wanted)
@@ -68,8 +71,9 @@ func (m *Model) offerChannels() {
 	for _, t := range m.topics {
 		for _, c := range t.channels {
 			for node, since := range c.on {
-				if m.sure(c) && m.up[node] && m.now()-since >= Settle {
+				if m.sure(c) && m.up[node] && m.now()-since >= Settle && (c.wanted == nil || len(c.wanted.knownTo) == 0) {
 					m.want(c, node)
+					c.offeredBy = slices.Collect(maps.Keys(c.on))
 				}
 			}
 		}

@@ -38,6 +38,7 @@ type channel struct {
 	name
 	on         map[int]time.Duration // the nodes that surely have it, and since when
 	wanted     *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
+	offeredBy  []int                 // the nodes that had it, if it spreads only to those that create the topic later
 	consumers  []int                 // the node of each consumer that is connected, or connects
 	served     time.Duration         // when the last one left
 	left       map[int]time.Duration // the same, by node
@@ -116,7 +117,12 @@ func (m *Model) sureFor(c *channel, msg *message) bool {
 // forgetNewNames records that a crash may lose the channels that a node has not written down yet.
 func (t *topic) forgetNewNames(node int, now time.Duration) {
 	for name, c := range t.channels {
-		if since, has := c.on[node]; has && now-since < Settle {
+		// As in stock NSQ, a node copies such a channel only while it creates the topic, and a crash may interrupt that.
+		interrupted := c.offeredBy != nil && !slices.Contains(c.offeredBy, node) && now-t.used < Settle
+		if interrupted {
+			c.wanted = nil
+		}
+		if since, has := c.on[node]; has && (interrupted || now-since < Settle) {
 			delete(c.on, node)
 			for _, msg := range t.messages {
 				if d := msg.debts[name]; d != nil {
