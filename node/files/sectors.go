@@ -147,11 +147,16 @@ func (r *SectorReader) readOnce(b []byte, offset int64) (int, error) {
 	if offset+int64(n) >= file.Size {
 		return n, io.EOF
 	}
-	b = b[:min(int64(len(b)), file.Size-offset)]
+	wanted := len(b)
+	b = b[:min(int64(wanted), file.Size-offset)]
 	bad, certain, err := r.readSectors(b[n:], offset+int64(n))
 	switch {
-	case err != nil || len(bad) == 0:
+	case err != nil:
 		return n, failure
+	case len(bad) == 0 && len(b) < wanted:
+		return len(b), io.EOF
+	case len(bad) == 0: // the failure has passed
+		return len(b), nil
 	case !certain && r.Doubt != SkipInDoubt:
 		return n, fmt.Errorf("%w: %w", errSuspect, failure)
 	}
