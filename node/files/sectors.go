@@ -151,7 +151,7 @@ func (r *SectorReader) readOnce(b []byte, offset int64) (int, error) {
 	b = b[:min(int64(wanted), file.Size-offset)]
 	bad, certain, err := r.readSectors(b[n:], offset+int64(n))
 	switch {
-	case err != nil:
+	case err != nil, len(bad) == 0 && r.Doubt != WaitInDoubt: // only a reader that waits does its own retries
 		return n, failure
 	case len(bad) == 0 && len(b) < wanted:
 		return len(b), io.EOF

@@ -21,14 +21,15 @@ func (f *failsOnce) ReadAt(b []byte, offset int64) (int, error) {
 	return f.ReaderAt.ReadAt(b, offset)
 }
 
-func TestReadSucceedsIfItsSectorRecoversAtOnce(t *testing.T) {
+func TestWaitingReadSucceedsIfItsSectorRecoversAtOnce(t *testing.T) {
 	const content = "abc"
 	disk, path := On(nil), filepath.Join(t.TempDir(), "a")
 	if err := disk.Overwrite(path, []byte(content)); err != nil {
 		t.Fatal(err)
 	}
 	for size, want := range map[int]error{len(content): nil, len(content) + 1: io.EOF} {
-		r := SectorReader{Disk: disk, Path: path, File: &failsOnce{ReaderAt: strings.NewReader(content)}, Suspects: new(Suspects)}
+		file := &failsOnce{ReaderAt: strings.NewReader(content)}
+		r := SectorReader{Disk: disk, Path: path, File: file, Suspects: new(Suspects), Doubt: WaitInDoubt}
 		b := make([]byte, size)
 		if n, err := r.ReadAt(b, 0); string(b[:n]) != content || err != want {
 			t.Errorf("reading %d bytes: got %q and %v", size, b[:n], err)
