@@ -92,6 +92,7 @@ func TestRecoveredIndexDoesNotExceedTheLog(t *testing.T) {
 	if err := snapshot.Persist(sink); err != nil {
 		t.Fatal(err)
 	}
+	time.Sleep(2 * time.Millisecond) // raft names snapshots of the same entry by the millisecond
 	got, err := recoverDisk(d, server, newLedger(newTruth(t)))
 	if err != nil || got.Index != 1 || got.Generation != 2 {
 		t.Errorf("recovered %+v, %v", got, err)
