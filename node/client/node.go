@@ -150,7 +150,7 @@ func (n *node) endBackoff() {
 	}
 	n.down.Store(false)
 	if movesBack && used != nil {
-		used.close() // so that the next publish chooses its node anew
+		used.close() // so that the next publish chooses its node again
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
@@ -18,7 +17,7 @@ import (
 // may claim it, it waits with the proxy (claimDeadline).
 
 // isReplicated reports whether a store is safer than one synced disk, which takes replicas.
-func isReplicated(b Backlog) bool { return b.Standing().Safety > policy.Safety(policy.Synced) }
+func isReplicated(b Backlog) bool { return b.Standing().Safety.Replicated() }
 
 // hasReplicatedStore reports whether the channel reads a replicated journal, whatever its policy is. q.mu is held.
 func (q *contents) hasReplicatedStore() bool {

@@ -98,7 +98,7 @@ type openJournal struct {
 	vacated atomic.Bool // see Vacate
 }
 
-func (j *openJournal) replicated() bool { return j.safety > policy.Safety(policy.Synced) }
+func (j *openJournal) replicated() bool { return j.safety.Replicated() }
 
 // The journals that only this node has.
 const (

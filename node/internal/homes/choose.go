@@ -57,7 +57,7 @@ func (h *Homes) HasSuccessor() bool { return slices.ContainsFunc(h.o.Peers.Other
 // not.
 func (h *Homes) nodesOf(home location, members peers.Members) peers.Members {
 	return members.Where(func(m peers.Member) bool {
-		return m.ID == home.id || isReplicated(home.safety) && !m.NoReplicas && h.o.MayHaveCopy(m.ID, home.id)
+		return m.ID == home.id || home.safety.Replicated() && !m.NoReplicas && h.o.MayHaveCopy(m.ID, home.id)
 	})
 }
 
@@ -69,7 +69,7 @@ func (h *Homes) isDown(p location, members peers.Members) bool {
 // pinned returns the location that a policy's home setting names, even if it is down. It returns none if that journal
 // no longer exists, or if that node drains or is a sidecar.
 func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
-	if isReplicated(limits.Safety()) {
+	if limits.Safety().Replicated() {
 		if p := (location{limits.Safety(), limits.Home.ID}); !p.isZero() && len(h.nodesOf(p, members)) > 0 {
 			return p
 		}
@@ -87,7 +87,7 @@ func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
 // mayStay reports whether a home that this node leads has the durability and replicas that its policy asks for. A home
 // without replicas must also be on a node that neither drains nor is a sidecar.
 func (h *Homes) mayStay(at location, l policy.Limits) bool {
-	return at.safety == l.Safety() && (isReplicated(at.safety) || !h.leaving.Load() && !h.o.Sidecar)
+	return at.safety == l.Safety() && (at.safety.Replicated() || !h.leaving.Load() && !h.o.Sidecar)
 }
 
 // suits reports whether a home need not move: it meets its policy, which does not pin the topic elsewhere.
@@ -102,7 +102,7 @@ func (h *Homes) checkLowering(ctx context.Context, topic string, at location, to
 	if to >= at.safety {
 		return nil
 	}
-	if h.leaving.Load() && !isReplicated(at.safety) { // the home cannot stay on a node that drains
+	if h.leaving.Load() && !at.safety.Replicated() { // the home cannot stay on a node that drains
 		return nil
 	}
 	asked := slices.Concat(h.nodesOf(at, members), electorateOf(topic, h.eligibleVoters(members)).voters)
@@ -135,7 +135,7 @@ func (h *Homes) locationOn(ctx context.Context, nodes peers.Members, l policy.Li
 		return location{}, errNoNode
 	}
 	node := nodes[max(0, slices.IndexFunc(nodes, func(m peers.Member) bool { return l.NamesNode(m.Name) }))]
-	if !isReplicated(l.Safety()) {
+	if !l.Safety().Replicated() {
 		return location{l.Safety(), node.ID}, nil
 	}
 	id, err := h.o.OwnJournal(ctx, node.ID, l.Replicas)
@@ -146,7 +146,7 @@ func (h *Homes) locationOn(ctx context.Context, nodes peers.Members, l policy.Li
 }
 
 func (h *Homes) describe(p location) string {
-	if isReplicated(p.safety) {
+	if p.safety.Replicated() {
 		return "journal " + p.id
 	}
 	if m, known := h.o.Peers.Members().Find(p.id); known {

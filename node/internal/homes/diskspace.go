@@ -36,7 +36,7 @@ func (h *Homes) freeSpace() int64 {
 // lacksSpace reports whether this node's disk is too full for a home without replicas that could move to another node.
 func (h *Homes) lacksSpace(topic string, at location, members peers.Members) bool {
 	_, refused := h.o.Disk.Refuses(topic)
-	return refused && !isReplicated(at.safety) && h.leads(at) && h.isMovable(topic, at, members)
+	return refused && !at.safety.Replicated() && h.leads(at) && h.isMovable(topic, at, members)
 }
 
 // noteLackOfSpace records whether the disk is too full for the topic, and returns for how long it has been.

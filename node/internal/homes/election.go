@@ -213,7 +213,7 @@ func (h *Homes) chooseFirst(ctx context.Context, limits policy.Limits, opinions 
 	if pinned := h.pinned(limits, members); !pinned.isZero() {
 		return pinned, nil
 	}
-	if !limits.Home.IsZero() && isReplicated(limits.Safety()) && !slices.ContainsFunc(opinions, hasRecord) {
+	if !limits.Home.IsZero() && limits.Safety().Replicated() && !slices.ContainsFunc(opinions, hasRecord) {
 		// No node knows of a home, so assume that gossip has yet to bring the journal that the policy names.
 		return location{limits.Safety(), limits.Home.ID}, nil
 	}

@@ -204,7 +204,7 @@ func (s *state) withNeededSafety(l policy.Limits) policy.Limits {
 	defer s.mu.Unlock()
 	switch {
 	case s.needed <= l.Safety() || time.Since(s.neededAt) > needTime:
-	case isReplicated(s.needed):
+	case s.needed.Replicated():
 		l.Replicas, l.Home = int(s.needed), policy.Home{} // a home that the policy names has too few replicas
 	default:
 		l.Durability = policy.Synced
@@ -235,11 +235,11 @@ func (h *Homes) Serves(topic string) bool {
 // NodeIsDown reports whether the home of a topic is one node, and that is down.
 func (h *Homes) NodeIsDown(topic string) bool {
 	at := h.locationOf(topic)
-	return !isReplicated(at.safety) && h.isDown(at, h.o.Peers.Members())
+	return !at.safety.Replicated() && h.isDown(at, h.o.Peers.Members())
 }
 
 func (h *Homes) leads(p location) bool {
-	if isReplicated(p.safety) {
+	if p.safety.Replicated() {
 		return h.o.Journals.Leads(p.id)
 	}
 	return p.id == h.o.Registry.ID()

@@ -16,15 +16,12 @@ type location struct {
 	id     string // of the replicated journal, or of the node
 }
 
-// isReplicated reports whether s is a number of replicas. Those rank above all levels of durability on one disk.
-func isReplicated(s policy.Safety) bool { return s > policy.Safety(policy.Synced) }
-
 func (p location) isZero() bool    { return p.id == "" }
 func (p location) journal() string { return durable.JournalOf(p.home(), p.safety) }
 func (p location) String() string  { return fmt.Sprintf("%d/%s", p.safety, p.id) }
 
 func (p location) home() policy.Home {
-	if isReplicated(p.safety) {
+	if p.safety.Replicated() {
 		return policy.Home{Replicas: int(p.safety), ID: p.id}
 	}
 	return policy.Home{Replicas: 1, ID: p.id}
