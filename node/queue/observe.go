@@ -53,7 +53,8 @@ func (r *route) splitChannels() {
 // addEphemeral adds an ephemeral channel. One that only watches, such as a tail, also gets the topic's backlog.
 // Publishers wait meanwhile, so that each message is either in that backlog or new.
 func (t *Topic) addEphemeral(c *Channel) error {
-	c.view = &view{paused: func() bool { return t.Paused() && !names.Tail(c.name) }}
+	// A joining node may yet learn of a pause, which would not stop messages that are in the channel by then.
+	c.view = &view{paused: func() bool { return t.route.Load().pausedBy&(paused|joining) != 0 && !names.Tail(c.name) }}
 	// A topic that is not open queues its publishes, so it may gain a backlog at any moment.
 	if r := t.route.Load(); r.isObserver(c.name) && (!r.open || t.depth() > 0) {
 		t.publishing.Lock()

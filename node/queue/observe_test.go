@@ -134,3 +134,22 @@ func TestTailShowsABurstBeyondTheMemoryQueue(t *testing.T) {
 		t.Errorf("got %q, want 0 to 599", got)
 	}
 }
+
+func TestObserverKeepsToAPauseThatAJoiningNodeLearnsOf(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := durableBroker(t, t.TempDir(), synced)
+		tp := topicOf(t, b, "orders")
+		publish(t, tp, "1", "2")
+		b.SetJoining(true)
+		s, w := subscribe(t, channelOf(t, tp, "any#ephemeral"), 2, Terms{})
+		synctest.Wait()
+		tp.Pause(true)
+		b.SetJoining(false)
+		synctest.Wait()
+		if got := s.Take(make([]message.Message, 0, 2)); len(got) > 0 {
+			t.Fatalf("the observer got %q from a paused topic", bodiesOf(got))
+		}
+		tp.Pause(false)
+		takeBodies(t, s, w, 2)
+	})
+}
