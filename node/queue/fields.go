@@ -60,20 +60,6 @@ func (f *fieldChecks) addStats(s *api.Topic, sink Stream) {
 	}
 }
 
-// state returns a number that changes with the counters of dedupe and require-fields, also when no message is stored.
-func (f *fieldChecks) state(sink Stream) uint64 {
-	var s api.Topic
-	f.addStats(&s, sink)
-	state := uint64(s.RememberedIDs<<32 + s.Duplicates + s.RefusedWithoutField)
-	for _, lately := range []bool{s.OtherBodiesLately, s.ForgottenIDsLately} {
-		state <<= 1
-		if lately {
-			state++
-		}
-	}
-	return state
-}
-
 // incidents counts something that needs attention while it goes on.
 type incidents struct {
 	count atomic.Int64

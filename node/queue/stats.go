@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"hash/maphash"
 	"maps"
 	"slices"
 
@@ -214,17 +215,14 @@ const alwaysMoved = 0
 
 // statsHash returns a hash of the topic's counters, or alwaysMoved while it has latencies, which change as they age.
 func (t *Topic) statsHash() uint64 {
-	hash := mixHash(mixHash(1, t.messages.Load()), uint64(t.depth()))
-	hash = mixHash(mixHash(hash, t.refusals.Load()), uint64(t.queue.lost().Total()))
-	hash = mixHash(mixHash(hash, uint64(t.lessSafe())), t.fields.state(t.route.Load().sink))
-	hash = mixHash(hash, uint64(t.oldestWaiting()))
 	r := t.route.Load()
-	if restoring(r.policy) {
-		hash = mixHash(hash, 1)
-	}
-	if t.Paused() {
-		hash++
-	}
+	var s api.Topic
+	t.fields.addStats(&s, r.sink)
+	hash := mixHash(1, [...]int64{
+		int64(t.messages.Load()), int64(t.refusals.Load()), t.depth(), t.queue.lost().Total(), t.lessSafe(), t.oldestWaiting(),
+		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, // these also change when no message is stored
+	})
+	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately})
 	for _, c := range r.channels {
 		if c.latency.hasSamples() {
 			return alwaysMoved
@@ -239,7 +237,7 @@ func (c *Channel) statsHash(hash uint64) uint64 {
 	q := &c.contents
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, n := range [...]uint64{
+	hash = mixHash(hash, [...]uint64{
 		q.received(), uint64(q.count(allDeferred)),
 		uint64(q.start.UnixNano()), // distinguishes it from a deleted one of the same name
 		c.counts.requeues, c.counts.timeouts, q.expired.Load(), q.trimmed.Load(), q.emptied.Load(), c.moved.Load(),
@@ -247,16 +245,14 @@ func (c *Channel) statsHash(hash uint64) uint64 {
 		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())),
 		uint64(q.order.Parked()),
 		uint64(q.oldestWaiting()), // may change by itself, once a journal has read that message from disk
-	} {
-		hash = mixHash(hash, n)
-	}
+	})
 	for _, s := range c.consumers {
-		hash = mixHash(hash, s.messages+uint64(s.readyCount)<<32)
+		hash = mixHash(hash, [...]uint64{s.messages, uint64(s.readyCount)})
 	}
 	return hash
 }
 
-func mixHash(hash, n uint64) uint64 {
-	hash = (hash ^ n) * 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
-	return hash ^ hash>>32
+// mixHash returns a hash of an earlier hash and of further values.
+func mixHash[T comparable](hash uint64, values T) uint64 {
+	return maphash.Comparable(hashSeed, hash^maphash.Comparable(hashSeed, values))
 }
