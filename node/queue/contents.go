@@ -269,6 +269,14 @@ func (q *contents) list(sel selection) []message.Message { return q.collect(sel,
 // take removes the selected messages from memory and returns them. The caller must tell their journals or owners.
 func (q *contents) take(sel selection) []message.Message { return q.collect(sel, place.take) }
 
+// unload removes the selected messages from memory, gives their journals an outcome, and returns how many they were.
+// q.mu is held.
+func (q *contents) unload(sel selection, outcome Outcome) int64 {
+	taken := q.take(sel)
+	q.answerJournals(taken, outcome)
+	return int64(len(taken))
+}
+
 // collect lists or takes the selected messages from each place in memory, such as in flight or deferred, up to their
 // limit.
 func (q *contents) collect(sel selection, listOrTake func(place, selection, int) []message.Message) (all []message.Message) {
@@ -324,7 +332,7 @@ func (q *contents) empty() (failed error) {
 	if !q.hasJournal() { // no journal needs an answer, so a long queue can be freed without the lock
 		volatile = q.memory.takeAll()
 	}
-	q.answerJournals(q.take(everything), Finished)
+	q.unload(everything, Finished)
 	q.unlockAndWake()
 	volatile.drop(math.MaxInt)
 	return failed

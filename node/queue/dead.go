@@ -23,11 +23,6 @@ type deadLetters struct {
 	publishing   bool // publish runs, or will again in a moment
 }
 
-// newDeadLetters returns the stand-in consumer that holds a channel's dead letters in flight until they are published.
-func newDeadLetters(c *Channel) *deadLetters {
-	return &deadLetters{Subscription: Subscription{channel: c, closed: true, forDeadLetters: true}}
-}
-
 // add keeps a dead letter in flight, to no consumer, until its dead-letter topic has it. If another copy is in flight,
 // the letter is deferred until that one times out.
 func (d *deadLetters) add(m *message.Message, lastDelivery Outcome) {

@@ -78,7 +78,7 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 	default:
 		q.trace().Report(invariants.Dead, m.Body)
 		if c.dead == nil {
-			c.dead = newDeadLetters(c)
+			c.dead = &deadLetters{Subscription: Subscription{channel: c, closed: true, forDeadLetters: true}}
 		}
 		c.dead.add(m, after)
 	}

@@ -105,9 +105,7 @@ func (q *contents) excessLocked(limit int64) int64 {
 		if q.movingOut > 0 { // they stay in memory for moveLoaded; drop-oldest does not run during a move
 			return n - q.countLoaded(sel)
 		}
-		theirs := q.take(sel)
-		q.answerJournals(theirs, Returned)
-		n -= int64(len(theirs))
+		n -= q.unload(sel, Returned)
 	}
 	return n
 }

@@ -42,7 +42,7 @@ func TestTransferMovesAllMessagesWithOneID(t *testing.T) {
 		}
 		s, _ := subscribe(t, c, 5, Terms{})
 		take(s)
-		c.suspend(true)
+		c.setPauseReason(suspended, true)
 		var moved []message.Message
 		_, err := c.Transfer(func(batch []message.Message) error {
 			moved = append(moved, batch...)

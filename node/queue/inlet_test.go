@@ -152,7 +152,7 @@ func TestSourceGetsMessagesBack(t *testing.T) {
 	}{
 		"when the consumer wants none":   {func(_ *Channel, s *Subscription) { s.SetReady(0) }, Answer{ID: 2, Outcome: Returned}, Answer{}},
 		"when the channel is paused":     {func(c *Channel, _ *Subscription) { c.Pause(true) }, Answer{ID: 2, Outcome: Returned}, Answer{}},
-		"when the channel is suspended":  {func(c *Channel, _ *Subscription) { c.suspend(true) }, Answer{ID: 2, Outcome: Returned}, Answer{}},
+		"when the channel is suspended":  {func(c *Channel, _ *Subscription) { c.setPauseReason(suspended, true) }, Answer{ID: 2, Outcome: Returned}, Answer{}},
 		"when the source is closed":      {func(c *Channel, _ *Subscription) { c.inlet.Close() }, Answer{ID: 2, Outcome: Returned}, Answer{}},
 		"finished when it is emptied":    {func(c *Channel, _ *Subscription) { _ = c.Empty() }, Answer{ID: 2, Outcome: Finished}, Answer{ID: 1, Outcome: Finished}},
 		"when the channel is deleted":    {func(c *Channel, _ *Subscription) { _ = c.remove() }, Answer{ID: 2, Outcome: Returned}, Answer{ID: 1, Outcome: Requeued}},

@@ -28,7 +28,7 @@ func (c *Channel) setKeys(p *policy.Limits) {
 	if adapted := q.order.Follow(p); adapted {
 		return
 	}
-	q.answerJournals(q.take(readAhead), Returned)
+	q.unload(readAhead, Returned)
 	q.order = keyed.FIFO{}
 	if p != nil {
 		q.order = keyed.New(keyHost{c, q}, p, c.options.Clock, c.options.Log.With("topic", c.topic, "channel", c.name))
@@ -50,7 +50,7 @@ func (q *contents) rereadLanes() {
 	q.mu.Lock()
 	defer q.unlockAndWake()
 	if q.hasKeys() {
-		q.answerJournals(q.take(readAhead), Returned)
+		q.unload(readAhead, Returned)
 		q.rewindStores()
 	}
 }

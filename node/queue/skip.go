@@ -40,14 +40,7 @@ func (q *contents) skip(sel selection, preview bool) int64 {
 	if preview {
 		return q.countLoaded(sel)
 	}
-	return q.finishLoaded(sel)
-}
-
-// finishLoaded drops the selected messages from memory and from their journals, and returns how many. q.mu is held.
-func (q *contents) finishLoaded(sel selection) int64 {
-	dropped := q.take(sel)
-	q.answerJournals(dropped, Finished)
-	return int64(len(dropped))
+	return q.unload(sel, Finished)
 }
 
 // skipDiskQueue drops the waiting messages of the disk queue. Deferred ones lie among them and must survive, so it

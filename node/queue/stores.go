@@ -70,7 +70,7 @@ func (c *Channel) RemoveStore(s Store) {
 	if c.options.Claims != nil {
 		c.recovery.disown(s)
 	}
-	q.answerJournals(q.take(selection{states: anyState, from: onlyFrom(s)}), Returned)
+	q.unload(selection{states: anyState, from: onlyFrom(s)}, Returned)
 	q.sendAnswers()
 	if i := q.indexOf(s); i >= 0 {
 		q.stored += s.Count().Received // so that the channel's message count does not fall
@@ -84,7 +84,7 @@ func (c *Channel) Recall(s Store) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	c.contents.trace().Report(invariants.Recalled, "")
-	c.contents.answerJournals(c.contents.take(selection{states: notInFlight, from: onlyFrom(s)}), Returned)
+	c.contents.unload(selection{states: notInFlight, from: onlyFrom(s)}, Returned)
 }
 
 // Forget drops messages from the channel's memory that a replay is going to read from s again. s is halted.

@@ -46,18 +46,11 @@ func (b *Broker) Suspend(on bool) {
 	for _, t := range topics {
 		t.updateRoute(func(r *route) { r.pausedBy.set(suspended, on) })
 		for _, c := range t.route.Load().channels {
-			c.suspend(on)
+			c.setPauseReason(suspended, on && !c.Ephemeral())
 		}
 	}
 	for _, t := range topics {
 		t.AwaitPublishers()
-	}
-}
-
-// suspend stops or resumes deliveries for a drain or a stop. Ephemeral channels go on, as their messages are not moved.
-func (c *Channel) suspend(on bool) {
-	if !c.Ephemeral() {
-		c.setPauseReason(suspended, on)
 	}
 }
 

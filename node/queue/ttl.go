@@ -70,7 +70,7 @@ func (q *contents) dropLoadedExpired(expired func(timestamp int64) bool) int64 {
 	if sel.limit == 0 {
 		return 0
 	}
-	return q.finishLoaded(sel)
+	return q.unload(sel, Finished)
 }
 
 // DropExpired drops expired messages from the front in growing batches, up to the first fresh message or an error.

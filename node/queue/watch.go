@@ -14,9 +14,7 @@ import (
 type Watch struct {
 	c     chan struct{}
 	owner *watchers
-
-	mu    sync.Mutex
-	names dirty.Set
+	names dirty.Set // guarded by owner.mu
 }
 
 // C receives after a change. Changes may coalesce.
@@ -24,8 +22,8 @@ func (w *Watch) C() <-chan struct{} { return w.c }
 
 // Take returns the topics and channels that changed since the last call of Take or Names.
 func (w *Watch) Take() dirty.Set {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.owner.mu.Lock()
+	defer w.owner.mu.Unlock()
 	return w.names.Take()
 }
 
@@ -60,9 +58,7 @@ func (ws *watchers) add(topic, channel string) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for w := range ws.all {
-		w.mu.Lock()
 		w.names.Add(topic, channel)
-		w.mu.Unlock()
 		sleep.Signal(w.c)
 	}
 }

@@ -153,7 +153,7 @@ type instant int64
 
 func (i instant) Before(other instant) bool { return i < other }
 
-// minHeap implements heap.Interface. Pop returns nothing, so callers read the first element before.
+// minHeap implements heap.Interface.
 type minHeap[T interface{ Before(T) bool }] []T
 
 func (h minHeap[T]) Len() int           { return len(h) }
