@@ -23,9 +23,8 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 	for at.before(end) {
 		batch = batch[:0]
 		size := 0
-		p, err := q.files.scan(at, end.limitFor(at.file), func(record []byte) bool {
-			m, _ := message.ParseRecord(record) // scan has checked the length
-			batch, size = append(batch, m), size+len(record)
+		p, err := q.files.scan(at, end.limitFor(at.file), func(m message.Message) bool {
+			batch, size = append(batch, m), size+message.HeaderSize+len(m.Body)
 			return size < pullBytes
 		})
 		if err == nil {

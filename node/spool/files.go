@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // queueFiles are the files of one queue: numbered data files, and the meta file that tells the next process where to go on.
@@ -202,7 +203,7 @@ func (p position) after(read part) position {
 
 // scan counts the records from a position to an offset, damage or the end of the file. If visit is not nil, scan calls it for each
 // record until it returns false.
-func (f *queueFiles) scan(from position, to int64, visit func(record []byte) bool) (part, error) {
+func (f *queueFiles) scan(from position, to int64, visit func(message.Message) bool) (part, error) {
 	p := part{end: from.offset}
 	file, err := f.disk.Open(f.dataPath(from.file), os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -223,7 +224,7 @@ func (f *queueFiles) scan(from position, to int64, visit func(record []byte) boo
 
 // scanRecords counts the length-prefixed records that begin at offset, and passes each to visit unless that is nil. It
 // stops at the end, at an impossible length, or when visit returns false.
-func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(record []byte) bool) (part, error) {
+func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(message.Message) bool) (part, error) {
 	p := part{end: offset}
 	for more := true; more; {
 		head, err := in.Peek(lengthSize)
@@ -240,7 +241,8 @@ func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(reco
 		} else {
 			record := make([]byte, size)
 			if _, err = io.ReadFull(in, record); err == nil {
-				more = visit(record[lengthSize:])
+				m, _ := message.ParseRecord(record[lengthSize:]) // the length was checked above
+				more = visit(m)
 			}
 		}
 		if err != nil {

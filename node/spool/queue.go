@@ -145,8 +145,7 @@ func (q *Queue) OldestTime() int64 {
 func (q *Queue) readOldestTime() {
 	lastFile := q.read.file + 1 // the read position may be at the very end of its file
 	for at := q.read; at.before(q.write) && q.oldest.Load() == 0 && at.file <= lastFile; at = at.nextFile() {
-		_, _ = q.files.scan(at, q.write.limitFor(at.file), func(record []byte) bool {
-			m, _ := message.ParseRecord(record) // scan has checked the length
+		_, _ = q.files.scan(at, q.write.limitFor(at.file), func(m message.Message) bool {
 			q.oldest.Store(m.Timestamp)
 			return false
 		})
@@ -158,10 +157,12 @@ func (q *Queue) state() state { return state{q.unread, q.read, q.write} }
 
 // Put appends a batch. After an error some of it may be stored.
 func (q *Queue) Put(batch []message.Message) error {
+	q.mu.Lock()
 	err := q.retrySync()
 	if err == nil {
 		_, err = q.store(batch)
 	}
+	q.mu.Unlock()
 	switch {
 	case err == nil:
 		q.o.Health.Wrote()
@@ -173,10 +174,8 @@ func (q *Queue) Put(batch []message.Message) error {
 }
 
 // retrySync syncs the data file if that has failed last time. While it fails, Put writes nothing, because a sender that
-// retries a batch would add a copy each time.
+// retries a batch would add a copy each time. q.mu is held.
 func (q *Queue) retrySync() error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	if !q.syncFailed || q.file == nil {
 		return nil
 	}
@@ -189,19 +188,22 @@ func (q *Queue) retrySync() error {
 
 // Save appends a batch, which may be empty, and leaves the files as Close would. It returns how many of the messages are stored.
 func (q *Queue) Save(batch []message.Message) (n int, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.saveLocked(batch)
+}
+
+func (q *Queue) saveLocked(batch []message.Message) (n int, err error) {
 	if len(batch) > 0 {
 		n, err = q.store(batch)
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	q.stopEngine() // first, because it may write the meta file when it finds damage
 	return n, errors.Join(err, q.closeIdle())
 }
 
 // store appends a batch, and returns how many messages are stored. After an error it frees space and tries once more.
+// q.mu is held.
 func (q *Queue) store(batch []message.Message) (n int, err error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	if err := q.markUsed(); err != nil {
 		return 0, err
 	}
@@ -392,9 +394,6 @@ func (q *Queue) sync() error {
 
 // reclaim frees the disk space of messages that have been read. It reports whether there was any.
 func (q *Queue) reclaim() bool {
-	if q.engine != nil && q.engine.left > 0 { // the oldest file still has unread records
-		return false
-	}
 	from := q.read.file
 	more, err := q.advance() // removes the older files that have been read
 	if !more && err == nil && q.write.offset > 0 {
@@ -511,15 +510,11 @@ func (q *Queue) DropAll() (int64, error) {
 }
 
 // Close appends the remaining messages and closes the files.
-func (q *Queue) Close(remaining []message.Message) (err error) {
+func (q *Queue) Close(remaining []message.Message) error {
 	q.Halt()
-	if len(remaining) > 0 {
-		_, err = q.store(remaining)
-	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.stopEngine() // first, because it may write the meta file when it finds damage
-	err = errors.Join(err, q.closeIdle())
+	_, err := q.saveLocked(remaining)
 	q.closed = true
 	return err
 }

@@ -159,10 +159,8 @@ func (q *Queue) logFailure(what string, err error) {
 
 // next returns the next record, or nil if there is none or it cannot be read now.
 func (q *Queue) next() ([]byte, error) {
-	if q.engine == nil || q.engine.left == 0 {
-		if _, err := q.advance(); q.engine == nil { // go-diskqueue has nothing to read, or could not start
-			return nil, err
-		}
+	if _, err := q.advance(); q.engine == nil { // go-diskqueue has nothing to read, or could not start
+		return nil, err
 	}
 	record := q.engine.next()
 	if record == nil {
@@ -174,9 +172,12 @@ func (q *Queue) next() ([]byte, error) {
 	return record, nil
 }
 
-// advance restarts go-diskqueue on the next unread records, because it only reads those that were there at its start.
+// advance restarts go-diskqueue if it has run out of records, because it only reads those that were there at its start.
 // It removes files that have been read, and reports whether there are more records.
 func (q *Queue) advance() (more bool, err error) {
+	if q.engine != nil && q.engine.left > 0 {
+		return true, nil
+	}
 	q.stopEngine()
 	for q.read != q.write {
 		p, err := q.files.scan(q.read, q.write.limitFor(q.read.file), nil)
@@ -231,10 +232,8 @@ func (q *Queue) Peek(n, maxBytes int) (batch []message.Message, remove func() er
 	if err != nil {
 		return nil, nil, err
 	}
-	if q.engine == nil || q.engine.left == 0 {
-		if _, err := q.advance(); q.engine == nil { // go-diskqueue has nothing to read, or could not start
-			return nil, func() error { return nil }, err
-		}
+	if _, err := q.advance(); q.engine == nil { // go-diskqueue has nothing to read, or could not start
+		return nil, func() error { return nil }, err
 	}
 	from := q.read
 	batch, _, err = q.copyBetween(from, q.write, n, maxBytes, now)
@@ -273,8 +272,7 @@ func (q *Queue) Scan() func() ([]message.Message, error) {
 func (q *Queue) copyBetween(at, end position, n, maxBytes int, now int64) (batch []message.Message, _ position, _ error) {
 	wantsMore := func() bool { return len(batch) < n && maxBytes > 0 }
 	for at.before(end) {
-		p, err := q.files.scan(at, end.limitFor(at.file), func(record []byte) bool {
-			m, _ := message.ParseRecord(record) // scan has checked the length
+		p, err := q.files.scan(at, end.limitFor(at.file), func(m message.Message) bool {
 			if due := q.due.byID[m.ID]; due > now {
 				m.Due = due
 			}
