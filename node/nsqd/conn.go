@@ -64,22 +64,13 @@ func newConn(s *Server, raw net.Conn) *conn {
 		out:    writer{conn: raw, dst: raw},
 		agreed: newAgreement(&s.o),
 	}
-	c.in.init(raw, c)
+	c.in.init(c)
 	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.socket, time.Now()
-	host := remoteHost(raw)
+	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // empty for Unix sockets
 	c.info = ClientStats{Client: api.Client{
 		ClientID: host, Hostname: host, Version: "V2", RemoteAddress: raw.RemoteAddr().String(), Connected: time.Now().Unix(),
 	}}
 	return c
-}
-
-// remoteHost is empty for Unix sockets.
-func remoteHost(c net.Conn) string {
-	host, _, err := net.SplitHostPort(c.RemoteAddr().String())
-	if err != nil {
-		return ""
-	}
-	return host
 }
 
 // Serve executes commands until the connection ends. All functions between here and the wait for input keep their stack frames small, so
@@ -114,7 +105,7 @@ func (c *conn) endedByStop(err error) bool {
 
 func (c *conn) logEnd(err error) {
 	log := c.server.o.Log.With("client", c.raw.RemoteAddr())
-	if f := (*failure)(nil); errors.As(err, &f) && !f.ofAccess() { // the Authorizer logs access failures
+	if f, refused := errors.AsType[*failure](err); refused && !f.ofAccess() { // the Authorizer logs access failures
 		log.Info("client refused", "err", f, "cause", f.err)
 	}
 	log.Debug("client disconnected", "err", err)
@@ -326,8 +317,7 @@ const (
 // sendFinalError sends the client the error that ends the connection, and gives it time to read it: closing a socket with unread input would
 // reset the connection and could destroy the frame in transit.
 func (c *conn) sendFinalError(err error) {
-	var f *failure
-	refused := errors.As(err, &f)
+	f, refused := errors.AsType[*failure](err)
 	if !refused && !errors.Is(err, errLineTooLong) {
 		return
 	}

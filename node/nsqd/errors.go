@@ -75,8 +75,7 @@ var (
 // readFailure returns the failure for an error while reading a part of a command. If the error comes from an earlier command, which was
 // executed before waiting for input, it stays as it is.
 func readFailure(err error, c code, format string, args ...any) error {
-	var before *failure
-	if errors.As(err, &before) {
+	if before, ok := errors.AsType[*failure](err); ok {
 		return before
 	}
 	return fail(c, format, args...).because(err)

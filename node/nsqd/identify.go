@@ -294,7 +294,7 @@ func (c *conn) upgrade(f *features) error {
 
 // startTLS switches the connection to TLS. early is input that was already read. The writer is locked.
 func (c *conn) startTLS(early []byte) error {
-	below := &belowTLS{Conn: c.raw, early: early, in: c.raw}
+	below := &belowTLS{Conn: c.raw, in: io.MultiReader(bytes.NewReader(early), c.raw)}
 	t := tls.Server(below, c.server.o.TLS)
 	c.raw.SetDeadline(time.Now().Add(handshakeTimeout))
 	err := t.HandshakeContext(c.server.tcp.Context())

@@ -39,7 +39,7 @@ type reader struct {
 	socket  *waiter   // nil if conn is none
 	src     io.Reader // a bareReader, or what was negotiated on top of it
 	layered bool
-	owner   readerOwner
+	owner   *conn // executes its gathered commands before their bytes are overwritten, and before the reader waits
 	failed  error // of a command that the owner has executed below a layer
 
 	received int // bytes from conn since the owner has reset it
@@ -57,16 +57,9 @@ type reader struct {
 	heard    bool          // a command has arrived since
 }
 
-// readerOwner executes the commands that it has gathered before their bytes are overwritten, and before the reader waits.
-type readerOwner interface {
-	beforeRefill(bytes int) error
-	beforeRead() error
-	flush() error
-}
-
 // init prepares the reader. Only a socket can wait for input without a buffer, so any other connection gets its own.
-func (r *reader) init(conn net.Conn, owner readerOwner) {
-	*r = reader{conn: conn, socket: newWaiter(conn), src: bareReader{r}, owner: owner}
+func (r *reader) init(owner *conn) {
+	*r = reader{conn: owner.raw, socket: newWaiter(owner.raw), src: bareReader{r}, owner: owner}
 	if r.socket == nil {
 		r.buf = &buffer{make([]byte, ownBuffer)}
 	}

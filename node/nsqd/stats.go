@@ -2,7 +2,7 @@ package nsqd
 
 import (
 	"crypto/tls"
-	"fmt"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
@@ -35,14 +35,7 @@ func (c *conn) stats() ClientStats {
 func (s *ClientStats) setTLS(t tls.ConnectionState) {
 	s.TLS = true
 	s.CipherSuite = tls.CipherSuiteName(t.CipherSuite)
-	s.TLSVersion = tlsVersion(t.Version)
+	s.TLSVersion = strings.ReplaceAll(tls.VersionName(t.Version), " ", "")
 	s.ALPN = t.NegotiatedProtocol
 	s.ALPNIsMutual = true
-}
-
-func tlsVersion(v uint16) string {
-	if v < tls.VersionTLS10 || v > tls.VersionTLS13 {
-		return fmt.Sprintf("Unknown %d", v)
-	}
-	return fmt.Sprintf("TLS1.%d", v-tls.VersionTLS10)
 }
