@@ -42,8 +42,10 @@ func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without 
 	}
 	err = withChannel(func() error {
 		all, journals, err = t.moveCursors(c, p, preview, without)
-		isRetry := len(without) > 0 // only the first attempt skips the messages that are in no journal
-		if err != nil || !p.End || isRetry {
+		// Messages that are in no journal are skipped once, in the first round in which this node answers for a journal.
+		answered := func(cur *cursor) bool { return slices.Contains(without, cur.stream.journal.name) }
+		isFirst := len(without) == 0 || len(journals) > 0 && !slices.ContainsFunc(cursorsOf(c), answered)
+		if err != nil || !p.End || !isFirst {
 			return err
 		}
 		skipped, err := c.SkipVolatile(preview)

@@ -135,6 +135,22 @@ func TestReplayToEndSkipsNonDurableMessages(t *testing.T) {
 	}
 }
 
+func TestReplayToEndSkipsNonDurableMessagesInTheFirstRoundThatReachesTheNode(t *testing.T) {
+	b := durableBroker(t, t.TempDir(), policy.Limits{})
+	tp, c := durableChannel(t, b, "orders", "billing")
+	putBodies(t, tp, "1", "2")
+	b.setPolicy(synced)
+	putBodies(t, tp, "3")
+	answered := []string{"another node's journal"}
+	for round, want := range []int64{3, 0} {
+		moved, journals, err := Of(tp).Replay(c, journal.Point{End: true}, true, answered...)
+		if err != nil || moved.Skipped != want {
+			t.Errorf("retry %d skips %d messages, want %d: %v", round+1, moved.Skipped, want, err)
+		}
+		answered = append(answered, journals...)
+	}
+}
+
 func TestReplayWithoutRetentionCanOnlySkipToEnd(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
