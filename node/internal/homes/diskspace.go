@@ -39,25 +39,11 @@ func (h *Homes) lacksSpace(topic string, at location, members peers.Members) boo
 	return refused && !at.safety.Replicated() && h.leads(at) && h.isMovable(topic, at, members)
 }
 
-// noteLackOfSpace records whether the disk is too full for the topic, and returns for how long it has been.
-func (s *state) noteLackOfSpace(full bool) (lasted time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !full {
-		s.fullSince = time.Time{}
-		return 0
-	}
-	if s.fullSince.IsZero() {
-		s.fullSince = time.Now()
-	}
-	return time.Since(s.fullSince)
-}
-
 // moveToFreeSpace hands a home on a full disk over, if one of a few other nodes has space for it.
 func (h *Homes) moveToFreeSpace(ctx context.Context, topic string) error {
 	h.leavingFullDisk.Lock()
 	defer h.leavingFullDisk.Unlock()
-	defer h.stateOf(topic).noteLackOfSpace(false) // restarts the wait before the next attempt
+	defer h.stateOf(topic).diskFull.observe(false) // restarts the wait before the next attempt
 	members := h.o.Peers.Members()
 	if !h.lacksSpace(topic, h.recordOf(topic).at, members) {
 		return nil

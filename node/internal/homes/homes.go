@@ -77,17 +77,17 @@ type state struct {
 	stopped    atomic.Bool // a handover has hidden the home, and is not complete
 	electionMu sleep.Mutex // held during a vote
 	noteMu     sleep.Mutex // held while a hidden part or its note changes
+	missed     condition   // the home is nowhere
+	diskFull   condition   // its disk refuses it
 
-	mu        sync.Mutex // guards what follows
-	vote      record
-	voted     time.Time
-	missed    time.Time     // since when the home is nowhere
-	fullSince time.Time     // since when its disk refuses it
-	needed    policy.Safety // see Need
-	neededAt  time.Time
-	began     time.Time // of the work that is not done yet
-	obstacle  error
-	warned    bool
+	mu       sync.Mutex // guards what follows
+	vote     record
+	voted    time.Time
+	needed   policy.Safety // see Need
+	neededAt time.Time
+	began    time.Time // of the work that is not done yet
+	obstacle error
+	warned   bool
 }
 
 // unknown is the home of a topic before the mesh has chosen one. No node leads it.

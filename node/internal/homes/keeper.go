@@ -85,7 +85,7 @@ func (h *Homes) taskOf(topic string, members peers.Members) task {
 	case !h.leads(r.at): // only the leader of a home moves it
 	case !h.suits(r.at, limits, members):
 		return h.handOver
-	case h.stateOf(topic).noteLackOfSpace(h.lacksSpace(topic, r.at, members)) >= fullDiskTime:
+	case h.stateOf(topic).diskFull.observe(h.lacksSpace(topic, r.at, members)) >= fullDiskTime:
 		return h.moveToFreeSpace
 	}
 	return nil
@@ -118,16 +118,27 @@ func (h *Homes) reconcile(ctx context.Context, topic string) {
 // isGone reports whether a home is lost, because its node was forgotten or its journal has ended. That must have held
 // for goneAfter, since gossip may name a home before it brings news of its node or journal.
 func (h *Homes) isGone(topic string, at location, members peers.Members) bool {
-	missed := len(h.nodesOf(at, members)) == 0
-	s := h.stateOf(topic)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !missed {
-		s.missed = time.Time{}
-	} else if s.missed.IsZero() {
-		s.missed = time.Now()
+	return h.stateOf(topic).missed.observe(len(h.nodesOf(at, members)) == 0) >= goneAfter
+}
+
+// condition measures for how long something has been true.
+type condition struct {
+	mu    sync.Mutex
+	since time.Time // zero while it is false
+}
+
+// observe records whether the condition holds now, and returns for how long it has.
+func (c *condition) observe(holds bool) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !holds {
+		c.since = time.Time{}
+		return 0
 	}
-	return missed && time.Since(s.missed) >= goneAfter
+	if c.since.IsZero() {
+		c.since = time.Now()
+	}
+	return time.Since(c.since)
 }
 
 // setBegan records when work on the topic's home began, or zero when it has ended, and forgets the last failure.
