@@ -168,6 +168,13 @@ func (c *Cursor) returned() pendingSet {
 	return all
 }
 
+// delivered is like returned, and includes the messages that the channel holds.
+func (c *Cursor) delivered() pendingSet {
+	all := c.returned()
+	all.add(c.lent.appendTo(nil))
+	return all
+}
+
 // recordChange queues a change for the next log entry, and returns the serial number of the change. Topic.mu is held.
 func (c *Cursor) recordChange(one change) uint64 {
 	c.changes = append(c.changes, one)

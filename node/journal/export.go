@@ -151,8 +151,7 @@ func (e *Export) Outline() (Outline, error) {
 
 // outlineOf returns a cursor's position and unfinished messages, in the sequence numbers of the copy. Topic.mu is held.
 func (e *Export) outlineOf(c *Cursor) CursorOutline {
-	unfinished := c.returned()
-	unfinished.add(c.lent.appendTo(nil))
+	unfinished := c.delivered()
 	o := CursorOutline{Channel: c.channel, Created: c.created, Next: e.renumber(c.next), Unfinished: make([]UnfinishedAt, 0, unfinished.count)}
 	for p := range unfinished.all() {
 		if at := e.renumber(p.number); at < e.renumber(p.number+1) { // otherwise it was damaged, and the copy lacks it

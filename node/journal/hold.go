@@ -87,39 +87,15 @@ func (t *topicState) places() Places {
 // ReadFrom returns the first consecutive messages of the pinned topic from a sequence number on, and none at the end.
 // They must not be modified. lost counts the damaged messages that it skipped.
 func (t *HeldTopic) ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error) {
-	for {
-		var end uint64
-		from, end = t.state.nextUndropped(from)
-		runs := runsFrom(t.state.runTable.all(), from)
-		if len(runs) == 0 {
-			return from, nil, lost, nil
-		}
-		p, err := t.load(runs[0], from)
-		if err != nil {
-			return from, nil, lost, err
-		}
-		if p == nil {
-			from, lost = runs[0].end, lost+int64(runs[0].count)
-			continue
-		}
-		first, batch = p.from(from)
-		switch {
-		case len(batch) == 0:
-			from = runs[0].end
-		case first > from: // a gap in the numbers; check again whether first was dropped
-			from = first
-		default:
-			return first, batch[:min(uint64(len(batch)), end-first)], lost, nil
-		}
-	}
+	return t.state.readRuns(t.state.runTable, readHint{from, allMessages}, t.load)
 }
 
 // load reads a run for a backup: through the journal's cache if the run is still in use, and otherwise from its pinned
 // file. It returns nil if the run is lost for good, and an error if a later Hold may be able to read it.
-func (t *HeldTopic) load(target *run, from uint64) (*piece, error) {
-	live := t.replica.runTableOf(t.state.runTable.topic)
+func (t *HeldTopic) load(pinned *runTable, target *run, w readHint) (*piece, error) {
+	live := t.replica.runTableOf(pinned.topic)
 	if live.has(target) {
-		p, err := t.replica.load(live, target, readHint{from: from, count: allMessages})
+		p, err := t.replica.load(live, target, w)
 		// An empty result means a lost run, unless the run or its topic was freed during the read: then the pinned file has it.
 		if p != nil || err != nil || live.has(target) && t.replica.isCurrent(live) {
 			return p, err

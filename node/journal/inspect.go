@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"log/slog"
@@ -93,46 +94,30 @@ func (t *Topic) Read(yield func(Stored) error) error {
 	}
 	n := committed.need()
 	n.from = n.unread // leave out messages that are only retained
-	for next := uint64(0); ; {
-		first, batch, err := t.read(n.firstFrom(next))
-		if err != nil || len(batch) == 0 {
-			return err
-		}
-		next = first + uint64(len(batch))
-		for i, s := range committed.describe(first, batch) {
-			waitsInTopic := first+uint64(i) > committed.released
-			if len(s.Channels) == 0 && !waitsInTopic { // all channels have finished it
-				continue
-			}
-			if err := yield(s); err != nil {
-				return err
-			}
-		}
-	}
+	positions := committed.places()
+	channels := slices.Sorted(maps.Keys(positions.Channels))
+	var failed error
+	_, err := t.eachKept(n, 0, func(number uint64, m *message.Message) bool {
+		failed = yield(positions.describe(channels, number, *m))
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
 }
 
-// describe says for consecutive messages which channels have yet to finish them, and the latest due time among those.
-func (t *topicState) describe(first uint64, batch []message.Message) []Stored {
-	all, end := make([]Stored, len(batch)), first+uint64(len(batch))
-	for i := range all {
-		all[i].Message = batch[i]
-	}
-	add := func(channel string, p pending) {
-		s, m := &all[p.number-first], batch[p.number-first]
-		p.applyTo(&m)
+// describe says which of the channels have yet to finish a message, and the latest due time among those.
+func (p Places) describe(channels []string, number uint64, published message.Message) Stored {
+	s := Stored{Message: published}
+	for _, channel := range channels {
+		u, delivered := p.Channels[channel].Lookup(number)
+		if !delivered && number < p.Channels[channel].Next {
+			continue
+		}
+		m := published
+		pending{due: u.Due, attempts: u.Attempts}.applyTo(&m)
 		if len(s.Channels) == 0 {
 			s.Message = m
 		}
 		s.Channels, s.Attempts, s.Due = append(s.Channels, channel), max(s.Attempts, m.Attempts), max(s.Due, m.Due)
 	}
-	for _, channel := range slices.Sorted(maps.Keys(t.cursors)) {
-		c := t.cursors[channel]
-		for p := range c.unfinished.between(first, min(end, c.next)) {
-			add(channel, p)
-		}
-		for number := max(first, c.next); number < end; number++ {
-			add(channel, pending{number: number})
-		}
-	}
-	return all
+	return s
 }

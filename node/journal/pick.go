@@ -16,21 +16,19 @@ type Picking func(n, maxBytes int) (batch []message.Message, remove func() error
 // Pick returns an iterator that reads and removes wanted messages from anywhere among those that wait in the topic now.
 // The topic must not be open, that is, releasing messages to its channels.
 func (t *Topic) Pick(wants func(*message.Message) bool) Picking {
-	h, _ := t.view()
-	waiting := deliveryOrder{header: h, next: h.released + 1, end: h.last + 1}
-	p := picker{topic: t, deliveryOrder: &waiting, wants: wants}
+	p := picker{topic: t, deliveryOrder: t.deliveryOrder(), wants: wants}
 	return func(n, maxBytes int) ([]message.Message, func() error, error) {
 		batch, numbers, err := p.next(n, maxBytes)
-		return batch, func() error { return t.dropNumbers(numbers) }, err
+		var spans []span
+		for _, number := range numbers {
+			spans = appendSpan(spans, span{number, number})
+		}
+		return batch, func() error { return t.dropDurably(spans...) }, err
 	}
 }
 
-// dropNumbers drops waiting messages, whose numbers are sorted, and waits for the disk.
-func (t *Topic) dropNumbers(numbers []uint64) error {
-	var spans []span
-	for _, number := range numbers {
-		spans = appendSpan(spans, span{number, number})
-	}
+// dropDurably drops sorted ranges of waiting messages, and waits for the disk.
+func (t *Topic) dropDurably(spans ...span) error {
 	unlock := t.lockToPropose()
 	t.dropSpans(spans)
 	unlock()

@@ -34,19 +34,6 @@ func (t *Topic) CompactPlaces() Places {
 // sequence number on. It returns none at the end. lost counts the messages before them that it skipped because they are
 // damaged.
 func (t *Topic) ReadFrom(from uint64) (first uint64, batch []message.Message, lost int64, err error) {
-	first, batch, err = t.read(from)
 	h, table := t.view()
-	end := h.last + 1
-	if len(batch) > 0 {
-		end = first
-	}
-	for _, r := range runsFrom(table.all(), from) {
-		if r.first >= end {
-			break
-		}
-		if r.health.Load() == unrecoverable {
-			lost += int64(r.count)
-		}
-	}
-	return first, batch, lost, err
+	return h.readRuns(table, readHint{from, allMessages}, t.load)
 }

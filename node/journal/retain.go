@@ -248,6 +248,11 @@ func (t *Topic) History(from uint64, yield func(number uint64, m *message.Messag
 		kept.delivered = t.delivered()
 	}
 	t.mu.Unlock()
+	return t.eachKept(&kept, next, yield)
+}
+
+// eachKept is like History for the messages that kept names.
+func (t *Topic) eachKept(kept *need, next uint64, yield func(number uint64, m *message.Message) bool) (uint64, error) {
 	for {
 		first, batch, err := t.read(kept.firstFrom(next))
 		if err != nil || len(batch) == 0 {
@@ -265,12 +270,9 @@ func (t *Topic) History(from uint64, yield func(number uint64, m *message.Messag
 
 // delivered returns the messages that were delivered and that some cursor has not finished. t.mu is held.
 func (t *Topic) delivered() (all pendingSet) {
-	var lent []pending
 	for _, c := range t.cursors {
-		all.addAll(c.returned())
-		lent = c.lent.appendTo(lent)
+		all.addAll(c.delivered())
 	}
-	all.add(lent)
 	return all
 }
 

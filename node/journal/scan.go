@@ -29,6 +29,12 @@ func (c *Cursor) deliveryOrder() *deliveryOrder {
 	}
 }
 
+// deliveryOrder returns a snapshot of which messages wait in the topic.
+func (t *Topic) deliveryOrder() *deliveryOrder {
+	h, _ := t.view()
+	return &deliveryOrder{header: h, next: h.released + 1, end: h.last + 1}
+}
+
 // take removes and returns the next few messages. It returns nil when none are left.
 func (l *deliveryOrder) take() (list []pending) {
 	next, undroppedEnd := l.nextUndropped(l.next)

@@ -293,38 +293,18 @@ func (t *Topic) Trim(limit int64) (dropped int64) {
 // removes them once the caller has stored them elsewhere. It returns fewer if they are large. The topic must not be
 // open, or channels could get the same messages meanwhile.
 func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err error) {
-	next, size := t.Released()+1, int64(0)
-	for len(batch) < n && size < readBytes {
-		first, more, err := t.readSome(next, n-len(batch))
-		if err != nil {
-			return nil, nil, err
-		}
-		if len(more) == 0 {
-			break
-		}
-		some := message.Front(more, n-len(batch), readBytes-int(size))
-		batch, next, size = append(batch, some...), first+uint64(len(some)), size+sizeOf(some)
-		if len(some) < len(more) || size >= smallRun { // only a small batch is worth another read
-			break
-		}
-	}
+	p := picker{topic: t, deliveryOrder: t.deliveryOrder()}
+	batch, numbers, err := p.next(n, readBytes)
 	if len(batch) == 0 {
-		return nil, nil, nil
+		return nil, nil, err
 	}
-	return batch, func() error {
-		unlock := t.lockToPropose()
-		t.changeHeader(kindDropWaiting, appendUints(nil, next-1))
-		unlock()
-		return t.Flush()
-	}, nil
+	front := span{0, numbers[len(numbers)-1]} // with the damaged messages among them
+	return batch, func() error { return t.dropDurably(front) }, nil
 }
 
 // Scan returns a function that returns the messages that wait in the topic now, batch by batch, and none at the end. They stay where they
 // are, and the caller must not modify them.
-func (t *Topic) Scan() func() ([]message.Message, error) {
-	h, _ := t.view()
-	return t.scan(&deliveryOrder{header: h, next: h.released + 1, end: h.last + 1})
-}
+func (t *Topic) Scan() func() ([]message.Message, error) { return t.scan(t.deliveryOrder()) }
 
 func (t *Topic) view() (header, *runTable) {
 	t.mu.Lock()
@@ -341,28 +321,50 @@ func (t *Topic) read(from uint64) (first uint64, batch []message.Message, err er
 // readSome is like read for a caller that needs only count messages. It may return more or fewer.
 func (t *Topic) readSome(from uint64, count int) (first uint64, batch []message.Message, err error) {
 	h, table := t.view()
+	first, batch, _, err = h.readRuns(table, readHint{from, count}, t.load)
+	return first, batch, err
+}
+
+// load returns the wanted messages of a run, or nil if the run is lost or was freed.
+func (t *Topic) load(table *runTable, target *run, w readHint) (*piece, error) {
+	if target.health.Load() == unrecoverable {
+		return nil, nil
+	}
+	return t.journal.replica.load(table, target, w)
+}
+
+// runLoader is Topic.load or HeldTopic.load.
+type runLoader func(*runTable, *run, readHint) (*piece, error)
+
+// readRuns returns the first consecutive messages from w.from on that are stored and were not dropped, and none at the
+// end. lost counts the damaged messages that it has skipped.
+func (h *header) readRuns(table *runTable, w readHint, load runLoader) (first uint64, batch []message.Message, lost int64, err error) {
 	for {
 		var end uint64
-		from, end = h.nextUndropped(from)
-		found := table.find(from)
-		if found == nil || from > h.last || found.first > h.last {
-			return from, nil, nil
+		w.from, end = h.nextUndropped(w.from)
+		runs := runsFrom(table.all(), w.from)
+		if len(runs) == 0 || max(w.from, runs[0].first) > h.last {
+			return w.from, nil, lost, nil
 		}
-		p, err := t.journal.replica.load(table, found, readHint{from: from, count: count})
+		found := runs[0]
+		p, err := load(table, found, w)
 		if err != nil {
-			return from, nil, err
+			return w.from, nil, lost, err
 		}
-		if p == nil { // the run is lost or was freed, so look it up again
+		if p == nil {
+			if table.has(found) { // otherwise it was copied or freed, and is looked up again
+				w.from, lost = found.end, lost+int64(found.count)
+			}
 			continue
 		}
-		switch first, batch = p.from(from); {
+		switch first, batch = p.from(w.from); {
 		case len(batch) == 0: // the run has nothing from here on
-			from = found.end
-		case first > from: // the run has a gap, and the message after it may have been dropped
-			from = first
+			w.from = found.end
+		case first > w.from: // the run has a gap, and the message after it may have been dropped
+			w.from = first
 		default:
 			n := min(uint64(len(batch)), min(end, h.last+1)-first)
-			return first, batch[:n:n], nil
+			return first, batch[:n:n], lost, nil
 		}
 	}
 }
