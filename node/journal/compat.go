@@ -78,7 +78,11 @@ func (s *state) legacyHead(runs map[string][]*run) []byte {
 	var trailer []byte
 	for _, name := range s.names() {
 		t := s.topics[name]
-		b = t.appendLegacyCursors(t.appendNumbering(message.AppendText(b, name)))
+		b = appendUints(t.appendNumbering(message.AppendText(b, name)), uint64(len(t.cursors)))
+		for channel, c := range t.cursors {
+			rec := cursorRecord{channel: channel, whole: true, next: c.next, changes: insertions(slices.Collect(c.unfinished.all()))}
+			b = rec.append(b)
+		}
 		b = appendUints(b, uint64(len(runs[name])))
 		for _, r := range runs[name] {
 			b = appendUints(b, r.first, uint64(r.count), 0) // 0: the messages follow as a block
@@ -87,15 +91,6 @@ func (s *state) legacyHead(runs map[string][]*run) []byte {
 		trailer = t.appendLegacyTrailer(trailer)
 	}
 	return append(b, trailer...)
-}
-
-func (t *topicState) appendLegacyCursors(b []byte) []byte {
-	b = appendUints(b, uint64(len(t.cursors)))
-	for channel, c := range t.cursors {
-		rec := cursorRecord{channel: channel, whole: true, next: c.next, changes: insertions(slices.Collect(c.unfinished.all()))}
-		b = rec.append(b)
-	}
-	return b
 }
 
 func (t *topicState) appendLegacyTrailer(b []byte) []byte {
@@ -156,13 +151,11 @@ func (t *Topic) Places() Places { return t.CompactPlaces().listed() }
 // Places is like Topic.Places.
 //
 // Deprecated: use CompactPlaces.
-func (t *HeldTopic) Places() Places { return t.places().listed() }
+func (t *HeldTopic) Places() Places { return t.state.places().listed() }
 
-// listed returns a copy of p in which each channel's unfinished messages are expanded into the map Progress.Unfinished.
+// listed expands each channel's unfinished messages into the map Progress.Unfinished, and returns p.
 func (p Places) listed() Places {
-	compact := p.Channels
-	p.Channels = map[string]Progress{}
-	for name, progress := range compact {
+	for name, progress := range p.Channels {
 		progress.Unfinished = map[uint64]Unfinished{}
 		for number := progress.FirstFrom(1); number < progress.Next; number = progress.FirstFrom(number + 1) {
 			u, _ := progress.Lookup(number)
@@ -185,30 +178,24 @@ func NamesOf(topic, channel string) []Name {
 //
 // Deprecated: the program does not use it. A log that moves stores each message once.
 type Share struct {
-	topic    *Topic
-	progress Progress
-	end      uint64 // this one and the later ones had not been released
-	since    Point  // twins before it do not count
-}
-
-func (s Share) has(number uint64) bool {
-	return number < s.end && s.progress.FirstFrom(number) == number
+	topic     *Topic
+	delivered pendingSet
+	next, end uint64 // of the unread messages
+	since     Point  // twins before it do not count
 }
 
 // Share returns a snapshot of which messages the cursor's channel has yet to finish.
 func (c *Cursor) Share() Share {
 	c.topic.mu.Lock()
-	progress, end := c.progress(), c.topic.released+1
-	c.topic.mu.Unlock()
-	return Share{topic: c.topic, progress: progress(), end: end}
+	defer c.topic.mu.Unlock()
+	return Share{topic: c.topic, delivered: c.delivered(), next: c.next, end: c.topic.released + 1}
 }
 
 // ShareFrom returns the messages that a cursor delivers if it moves to a number.
 func (t *Topic) ShareFrom(to uint64) Share {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	end := t.released + 1
-	return Share{topic: t, progress: newProgress(min(max(to, t.oldest()), end), pendingSet{}, pendingSet{}), end: end}
+	return Share{topic: t, next: max(to, t.oldest()), end: t.released + 1}
 }
 
 // Since returns a copy of s whose messages from before p do not count as duplicates when it is passed to EachTwins.
@@ -217,7 +204,7 @@ func (s Share) Since(p Point) Share {
 	return s
 }
 
-// Subset holds some messages of a share, with their attempts there.
+// Subset holds some messages of a share, with their attempts and due times there.
 type Subset struct {
 	Messages []message.Message
 	numbers  []uint64 // rising
@@ -230,23 +217,16 @@ func (s *Subset) add(m message.Message, number uint64) {
 
 // each calls visit with the wanted messages, batch by batch.
 func (s Share) each(wanted func(*message.Message) bool, visit func(Subset) error) error {
-	for next := uint64(1); ; {
-		first, batch, err := s.topic.read(s.progress.FirstFrom(next))
-		var found Subset
-		for i, m := range batch {
-			if number := first + uint64(i); s.has(number) && wanted(&m) {
-				u, _ := s.progress.Lookup(number)
-				m.Attempts = max(m.Attempts, u.Attempts)
-				found.add(m, number)
-			}
-		}
-		if len(found.numbers) > 0 {
-			err = visit(found)
-		}
-		if err != nil || len(batch) == 0 {
+	h, _ := s.topic.view()
+	order := deliveryOrder{header: h, redeliver: s.delivered.clone(), next: s.next, end: s.end}
+	for p := (picker{topic: s.topic, deliveryOrder: &order, wants: wanted}); ; {
+		batch, numbers, err := p.next(readSteps, readBytes)
+		if len(batch) == 0 {
 			return err
 		}
-		next = first + uint64(len(batch))
+		if err := visit(Subset{batch, numbers}); err != nil {
+			return err
+		}
 	}
 }
 
@@ -292,11 +272,11 @@ func (s Share) Skippable(some Subset) (finished, unseen Subset) {
 	now := s.topic.clock().Now()
 	for i, number := range some.numbers {
 		m := some.Messages[i]
-		state, _ := s.progress.Lookup(number)
+		state, delivered := s.delivered.get(number)
 		switch {
-		case !s.has(number):
+		case number >= s.end || number < s.next && !delivered:
 			finished.add(m, number)
-		case state.Attempts == 0 && m.Due <= now:
+		case state.attempts == 0 && m.Due <= now:
 			unseen.add(m, number)
 		}
 	}
