@@ -171,7 +171,9 @@ func (a *pageSearch) noteMissing(scopes []search.Scope, c *peers.Coverage) {
 	for i := 0; i < len(scopes) && len(c.Missing) > 0; i++ {
 		holders := a.in.o.Peers.Holders(scopes[i].Topic)
 		for _, m := range c.Missing {
-			if _, holds := holders.Find(m.ID); holds && (!askedAll || a.in.mayHaveUnreplicated(m, scopes[i].Topic, c)) {
+			_, hadTopic := holders.Find(m.ID)
+			mayHaveTopic := hadTopic || !m.Left // a node that is only cut off goes on creating topics
+			if mayHaveTopic && (!askedAll || a.in.mayHaveUnreplicated(m, scopes[i].Topic, c)) {
 				a.missing[m.Name] = unsearched(m.Why)
 			}
 		}

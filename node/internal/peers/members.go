@@ -17,6 +17,7 @@ type Member struct {
 	Generation uint64 // of its document
 	Self       bool
 	Alive      bool
+	Left       bool // it is away after an orderly stop
 	Remembered bool // there is no document, as after a restart or while it joins: Node has only Name and Sidecar
 	NoReplicas bool // it is a sidecar, and has handed over any replicas that it had
 
@@ -134,7 +135,8 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 	all := make(Members, 0, len(docs))
 	for _, d := range docs {
 		m := Member{
-			Node: d.Node, ID: d.Owner, Generation: d.Generation, Self: d.Owner == p.registry.ID(), Alive: d.Alive, Remembered: d.Remembered,
+			Node: d.Node, ID: d.Owner, Generation: d.Generation, Self: d.Owner == p.registry.ID(),
+			Alive: d.Alive, Left: d.Left, Remembered: d.Remembered,
 		}
 		m.NoReplicas = m.Sidecar && !p.HasReplicas(m)
 		m.Met = met[m.ID]
