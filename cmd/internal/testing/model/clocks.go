@@ -20,8 +20,10 @@ func (m *Model) Skew(most time.Duration) { m.skew = most }
 func (m *Model) ClockSet(node int) {
 	m.trouble()
 	for _, msg := range m.messages {
-		msg.shifted = msg.shifted || msg.mayBeOn(node)
-		if msg.delay > 0 && msg.mayBeOn(node) {
+		if !msg.mayBeOn(node) {
+			continue
+		}
+		if msg.shifts++; msg.delay > 0 {
 			msg.blur()
 		}
 	}
@@ -29,11 +31,13 @@ func (m *Model) ClockSet(node int) {
 
 // slack returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
 func (m *Model) slack(msg *message) time.Duration {
-	stepped := msg.shifted && (msg.reloaded || msg.loose || msg.durable || msg.topic.ever(func(p policy) bool { return p.survives > Stop }))
+	stepped := msg.shifts > 0 && (msg.reloaded || msg.loose || msg.durable || msg.topic.ever(func(p policy) bool { return p.survives > Stop }))
 	switch {
 	case stepped && m.skew == 0:
 		return forever // nobody has said how far
-	case stepped, m.skew > 0 && msg.topic.changesHands():
+	case msg.topic.changesHands():
+		return m.skew * time.Duration(max(msg.shifts, 1)) // a handover keeps the remaining delay, so jumps on both nodes add up
+	case stepped:
 		return m.skew
 	}
 	return 0
@@ -42,7 +46,7 @@ func (m *Model) slack(msg *message) time.Duration {
 // falseAge returns by how much a node may overestimate the age of a message. A lone node that restarts takes a jump of
 // its clock for downtime.
 func (m *Model) falseAge(msg *message) time.Duration {
-	if m.fewest == 1 && msg.shifted && msg.reloaded {
+	if m.fewest == 1 && msg.shifts > 0 && msg.reloaded {
 		return m.skew
 	}
 	return min(m.skew, unnoticed)

@@ -72,3 +72,14 @@ func (m *Model) hasRested(msg *message) bool {
 	}
 	return msg.acknowledged && m.now()-msg.ended >= lazySync && (msg.topic.policy.age(m) > m.now()-msg.began || msg.era != nil && msg.era == msg.topic.era())
 }
+
+// diskFault is a time in which a node may be unable to write.
+type diskFault struct{ savedUntil, ended time.Duration }
+
+// savedUntil returns the time up to which a node has surely written down the names of its queues.
+func (m *Model) savedUntil(node int) time.Duration {
+	if f := m.badDisk[node]; m.within(Settle, f.ended) {
+		return f.savedUntil
+	}
+	return m.now() - Settle
+}

@@ -40,7 +40,7 @@ func (t *topic) longestWindow() (window time.Duration) {
 func (m *Model) decide(msg *message, o Outcome) {
 	window := msg.topic.longestWindow()
 	remembered := func(twin *message) bool {
-		expired := twin.decidedBy > 0 && !twin.shifted && msg.began > twin.decidedBy+window+Settle+m.skew
+		expired := twin.decidedBy > 0 && twin.shifts == 0 && msg.began > twin.decidedBy+window+Settle+m.skew
 		return window > 0 && !expired && !(m.surelyDeleted(twin.deleted) && msg.began > twin.deleted.at+Settle)
 	}
 	twins := msg.twins()
@@ -67,7 +67,7 @@ func (m *Model) decide(msg *message, o Outcome) {
 // those of messages that are removed early.
 func (m *Model) excludes(a, b *message, until time.Duration) bool {
 	e, first := a.era, min(a.began, b.began)
-	kept := func(msg *message) bool { return msg.era == e && msg.retained >= e.window && !msg.shifted }
+	kept := func(msg *message) bool { return msg.era == e && msg.retained >= e.window && msg.shifts == 0 }
 	return e != nil && e == a.topic.era() && until-first+min(m.skew, transit) < e.window && kept(a) && kept(b) && !e.crowded(a, b, until)
 }
 

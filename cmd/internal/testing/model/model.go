@@ -68,6 +68,7 @@ type Model struct {
 	short    map[int]bool          // nodes whose disk is short of space
 	ailments map[int]int           // by node: how many of its faults make it forward publishes
 	ailed    map[int]time.Duration // by node: when one of those last ended
+	badDisk  map[int]diskFault     // by node: the latest one
 	troubled time.Duration         // when a node last came or went, or a fault began or ended; 0 is never
 	faulted  time.Duration         // when there last was a fault other than the end of a node
 	lagged   time.Duration         // see Lagged
@@ -94,7 +95,8 @@ type Model struct {
 // New returns the model of an empty mesh whose nodes are up and know each other.
 func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model {
 	m := &Model{fewest: len(nodes), now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, ailments: map[int]int{},
-		ailed: map[int]time.Duration{}, topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}}
+		ailed: map[int]time.Duration{}, badDisk: map[int]diskFault{},
+		topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}}
 	for _, node := range nodes {
 		m.up[node] = true
 	}
@@ -151,7 +153,7 @@ func (m *Model) Down(node int, blow Blow) {
 		}
 	}
 	for _, t := range m.topics {
-		t.forgetNewNames(node, m.now())
+		t.forgetNewNames(node, m.savedUntil(node))
 		t.homeless = t.homeless || blow == Wipe
 		for _, msg := range t.messages {
 			if msg.mayBeOn(node) {
@@ -201,6 +203,9 @@ func (m *Model) Fault(name string, begins bool) {
 func (m *Model) Disk(node int, faulty, short bool) {
 	if m.ail(node, "disk", faulty); faulty {
 		m.doubtFinishes(node)
+		m.badDisk[node] = diskFault{m.savedUntil(node), forever}
+	} else if f := m.badDisk[node]; f.ended == forever {
+		m.badDisk[node] = diskFault{f.savedUntil, m.now()}
 	}
 	if !short {
 		delete(m.short, node)

@@ -115,14 +115,14 @@ func (m *Model) sureFor(c *channel, msg *message) bool {
 }
 
 // forgetNewNames records that a crash may lose the channels that a node has not written down yet.
-func (t *topic) forgetNewNames(node int, now time.Duration) {
+func (t *topic) forgetNewNames(node int, savedUntil time.Duration) {
 	for name, c := range t.channels {
 		// As in stock NSQ, a node copies such a channel only while it creates the topic, and a crash may interrupt that.
-		interrupted := c.offeredBy != nil && !slices.Contains(c.offeredBy, node) && now-t.used < Settle
+		interrupted := c.offeredBy != nil && !slices.Contains(c.offeredBy, node) && t.used > savedUntil
 		if interrupted {
 			c.wanted = nil
 		}
-		if since, has := c.on[node]; has && (interrupted || now-since < Settle) {
+		if since, has := c.on[node]; has && (interrupted || since > savedUntil) {
 			delete(c.on, node)
 			for _, msg := range t.messages {
 				if d := msg.debts[name]; d != nil {

@@ -43,7 +43,7 @@ type message struct {
 	loose    bool          // it may wait in the topic, and so reach a channel that is created later
 	lost     bool          // a blow that it need not survive has struck
 	reloaded bool          // it may have been read from disk at a start
-	shifted  bool          // the wall clock of its node has jumped
+	shifts   int           // how often the wall clock of its node has jumped
 	movable  bool          // it may have gone to another topic, and back
 	letters  int           // how often it was finished in another topic
 	deleted  *change       // with its topic
@@ -283,10 +283,10 @@ func (m *Model) weaken(msg *message) {
 }
 
 // mayMeetStop reports whether a stopping node may store a message. Such a node pauses its topics, and still takes
-// durable publishes until it has handed its journals over.
+// the publishes that are under way, and durable ones until it has handed its journals over.
 func (m *Model) mayMeetStop(msg *message) bool {
 	for node := range m.up {
-		if msg.durable && msg.mayBeOn(node) && m.faults[ailment("stop", node)] {
+		if msg.mayBeOn(node) && m.faults[ailment("stop", node)] {
 			return true
 		}
 	}
