@@ -258,6 +258,8 @@ func TestTheClusterScriptGoesOnWithoutANode(t *testing.T) {
 		case err == nil:
 			p, _ := os.FindProcess(pid)
 			nodes = append(nodes, p)
+		case strings.Contains(lines.Text(), "Killed"):
+			t.Errorf("bash reports the node, too: %s", lines.Text())
 		case strings.Contains(lines.Text(), "Ctrl-C"):
 			_ = nodes[1].Kill()
 		case strings.HasPrefix(lines.Text(), "node2 has ended."):
