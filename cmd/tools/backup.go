@@ -18,7 +18,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const backupManual = `nsqmesh backup copies a running mesh into one file: policies, topics, channels
@@ -324,9 +323,9 @@ func describeBackup(s *backup.Summary) string {
 // printOmissions says what a backup does not hold, or may hold twice.
 func printOmissions(w io.Writer, s *backup.Summary) {
 	var topics []string
-	rules, messages := policy.NewRules(s.Policies), int64(0)
+	var messages int64
 	for _, t := range s.Topics {
-		if t.InMemory > 0 || !rules.For(t.Name).Durable() {
+		if t.InMemory > 0 {
 			topics, messages = append(topics, t.Name), messages+t.InMemory
 		}
 	}
