@@ -55,7 +55,7 @@ type keyringTool struct {
 	file string
 }
 
-func (t *keyringTool) run(_ context.Context, words []string, std cli.Stdio) error {
+func (t *keyringTool) run(ctx context.Context, words []string, std cli.Stdio) error {
 	verb, id := words[0], words[len(words)-1]
 	if t.file == "" && verb != "generate" {
 		return cli.WrongUsage("--file is missing")
@@ -66,7 +66,7 @@ func (t *keyringTool) run(_ context.Context, words []string, std cli.Stdio) erro
 	case "list":
 		return t.list(std)
 	case "add":
-		text, err := plaintext.Read(std.In)
+		text, err := cli.Interruptibly(ctx, func() ([]byte, error) { return plaintext.Read(std.In) })
 		if err != nil {
 			return fmt.Errorf("read key: %w", err)
 		}

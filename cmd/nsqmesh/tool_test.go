@@ -1,9 +1,12 @@
 package main
 
 import (
+	"context"
 	"errors"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
@@ -173,4 +176,24 @@ func shellWords(line string) (words []string) {
 		}
 	}
 	return words
+}
+
+func TestInterruptEndsTheWaitForInput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in, keyboard := io.Pipe()
+		defer keyboard.Close()
+		std := cli.Stdio{In: in, Out: io.Discard, Err: io.Discard}
+		for _, line := range [][]string{{"apply", "-"}, {"keyring", "add", "--file=keys"}, {"backup", "verify", "-"}} {
+			m, _ := commands().Find(line)
+			ctx, interrupt := context.WithCancel(t.Context())
+			status := make(chan int, 1)
+			go func() { status <- cli.RunTool(ctx, m.Runs.Name, m.Runs.Manual, m.Runs.Tool, line[1:], std) }()
+			synctest.Wait()
+			interrupt()
+			synctest.Wait()
+			if len(status) == 0 || <-status != cli.ExitFault {
+				t.Errorf("%s has not failed", line)
+			}
+		}
+	})
 }

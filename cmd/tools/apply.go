@@ -117,7 +117,7 @@ func (t *applyTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 // plan reads a file of policies, topics and channels, and asks a node for the actions that would make the mesh match
 // it.
 func (t *applyTool) plan(ctx context.Context, c *cluster.Cluster, path string, in io.Reader) (r admin.Rollout, err error) {
-	file, err := readMeshFile(path, in)
+	file, err := cli.Interruptibly(ctx, func() (*tomlfile.Mesh, error) { return readMeshFile(path, in) })
 	if err != nil {
 		return r, err
 	}

@@ -252,9 +252,9 @@ func (w *syncingWriter) Write(b []byte) (int, error) {
 
 // readSummary reads and checks a whole backup.
 func readSummary(ctx context.Context, name string, in io.Reader, std cli.Stdio) (*backup.Summary, error) {
-	counted := &countingReader{in: interruptibleReader{ctx, in, new(atomic.Bool)}}
+	counted := &countingReader{in: in}
 	defer cli.NewConsole(std).Follow(func() string { return "checking " + name + ": " + cli.ByteSize(counted.bytes.Load()) })()
-	summary, err := backup.Verify(bufio.NewReaderSize(counted, inputBuffer))
+	summary, err := cli.Interruptibly(ctx, func() (*backup.Summary, error) { return backup.Verify(bufio.NewReaderSize(counted, inputBuffer)) })
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
