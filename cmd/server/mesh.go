@@ -130,14 +130,6 @@ func (s *Server) firstSync(ctx context.Context) error {
 	return nil
 }
 
-// arrived returns nil once the node has reached its mesh, or if it has none. Until then it serves, but is not ready.
-func (s *Server) arrived() error {
-	if !s.hasOthers {
-		return nil
-	}
-	return s.mesh.Arrived()
-}
-
 // liveNodes counts the other nodes that are up.
 func (s *Server) liveNodes() int {
 	if s.mesh == nil {

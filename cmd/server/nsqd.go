@@ -23,7 +23,6 @@ func (s *Server) startNsqd() {
 	if s.opts.Config != nil {
 		conf = s.opts.Config(*s.opts, s.registrar.SetPeers)
 	}
-	s.startReadiness()
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
 	s.tcp.Refused = s.node.Intake.Refused
 	s.tcp.Find = s.broker.FindTopic
@@ -31,7 +30,7 @@ func (s *Server) startNsqd() {
 		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		Refused: s.node.Intake.Refused, Refusals: s.node.Intake.Refusals, Events: s.events(),
-		NotReady: s.ready.reasons, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
+		NotReady: s.notReady, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
 		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
 	}
 	if s.hasPages() {
@@ -149,8 +148,8 @@ func (s *Server) nodeMetrics() metrics.Node {
 	free, total := s.diskSpace()
 	_, reserve := s.disk.Space()
 	return metrics.Node{
-		Healthy: s.broker.Health() == nil, Ready: len(s.ready.reasons()) == 0,
-		Draining:    s.ready.draining(),
+		Healthy: s.broker.Health() == nil, Ready: len(s.notReady()) == 0,
+		Draining:    s.drainer.Draining(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
 		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),

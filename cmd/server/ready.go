@@ -17,34 +17,36 @@ const probeEvery = time.Second
 type readiness struct {
 	started, joined, stopping atomic.Bool
 	refused                   atomic.Bool // by the mesh (mesh.go)
-	draining, catchingUp      func() bool
-	health, arrived           func() error
 	probe                     diskProbe
 }
 
-// reasons returns why the node is not ready, or nothing if it is.
-func (r *readiness) reasons() (all []string) {
-	switch absent := r.arrived(); {
-	case r.stopping.Load():
+// notReady returns why the node is not ready, or nothing if it is.
+func (s *Server) notReady() (all []string) {
+	var absent error // until the node has reached its mesh, it serves but is not ready
+	if s.hasOthers {
+		absent = s.mesh.Arrived()
+	}
+	switch {
+	case s.ready.stopping.Load():
 		all = append(all, "stopping")
-	case !r.started.Load():
+	case !s.ready.started.Load():
 		all = append(all, "starting")
 	case absent != nil:
 		all = append(all, absent.Error())
-	case !r.joined.Load():
+	case s.hasOthers && !s.ready.joined.Load():
 		all = append(all, "has not yet heard from the mesh")
-	case r.catchingUp():
+	case s.node.Replication.CatchingUp():
 		all = append(all, "replicas are catching up")
 	}
-	if r.refused.Load() {
+	if s.ready.refused.Load() {
 		all = append(all, "not let into the mesh: another live node has this name or id")
 	}
-	if r.draining() {
+	if s.drainer.Draining() {
 		all = append(all, "draining")
 	}
-	err := ignoreDiskFull(r.health())
+	err := ignoreDiskFull(s.broker.RecentHealth())
 	if err == nil {
-		err = ignoreDiskFull(r.probe.check())
+		err = ignoreDiskFull(s.ready.probe.check(files.On(s.volume), s.file("nsqmesh.probe")))
 	}
 	if err != nil {
 		all = append(all, "the disk: "+err.Error())
@@ -63,37 +65,20 @@ func ignoreDiskFull(err error) error {
 
 // diskProbe finds out whether a file can be written.
 type diskProbe struct {
-	disk files.Volume
-	file string
-
 	mu  sync.Mutex
 	at  time.Time
 	err error
 }
 
 // check returns the result of a test write to the data directory, which it repeats at most once per probeEvery.
-func (p *diskProbe) check() error {
+func (p *diskProbe) check(disk files.Volume, file string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.at.IsZero() || time.Since(p.at) >= probeEvery {
-		p.err, p.at = p.write(), time.Now()
+	if time.Since(p.at) >= probeEvery {
+		if p.err = disk.Overwrite(file, []byte("x")); p.err == nil {
+			p.err = disk.Remove(file)
+		}
+		p.at = time.Now()
 	}
 	return p.err
-}
-
-func (p *diskProbe) write() error {
-	if err := p.disk.Overwrite(p.file, []byte("x")); err != nil {
-		return err
-	}
-	return p.disk.Remove(p.file)
-}
-
-// startReadiness creates the state behind /health/ready. The node is ready once it has announced itself and its replicas have caught up.
-func (s *Server) startReadiness() {
-	s.ready = &readiness{
-		draining: s.drainer.Draining, catchingUp: s.node.Replication.CatchingUp,
-		health: s.broker.RecentHealth, arrived: s.arrived,
-		probe: diskProbe{disk: files.On(s.volume), file: s.file("nsqmesh.probe")},
-	}
-	s.ready.joined.Store(!s.hasOthers)
 }

@@ -65,7 +65,7 @@ type Server struct {
 	keys            [][]byte // of gossip, at the start
 	securityMonitor *securityMonitor
 	listeners       *listeners
-	ready           *readiness
+	ready           readiness
 	alone           bool   // nothing suggests that it is meant to be part of a mesh
 	exposure        string // why anybody can read the messages of a node that checks its clients; empty otherwise
 
@@ -136,9 +136,7 @@ func (s *Server) Run(ctx context.Context) error {
 // stop saves the messages in memory, and then stops the node's components. Saving comes first because many components
 // wait for clients or other nodes, and the process may be killed meanwhile.
 func (s *Server) stop() error {
-	if s.ready != nil {
-		s.ready.stopping.Store(true)
-	}
+	s.ready.stopping.Store(true)
 	if s.users != nil {
 		s.users.Release(false) // logins that wait for the first sync fail
 	}
