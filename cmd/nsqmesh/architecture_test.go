@@ -92,7 +92,7 @@ var allowedImports = map[string][]string{
 	"cmd/drills":                  {},
 	"cmd/conformance":             {},
 	"cmd/metrics/process":         {},
-	"cmd/server/servertest":       {"admin", "httpapi/api", "node/files", "cmd/internal/tomlfile", "cmd/internal/sockets", "cmd/server", "cmd/internal/testing/locked", "cmd/internal/testing/ports"},
+	"cmd/server/servertest":       {"admin", "httpapi/api", "httpapi/nodehttp", "node/files", "cmd/internal/tomlfile", "cmd/internal/sockets", "cmd/server", "cmd/internal/testing/locked", "cmd/internal/testing/ports"},
 	"cmd/internal/grammar":        {"cmd/cli", "cmd/internal/contexts", "cmd/internal/queuearg", "node/policy"},
 	"cmd/internal/queuearg":       {"cmd/cli", "node/names"},
 	"cmd/internal/contexts":       {"cmd/cli", "cmd/cluster", "node/files"},

@@ -1,16 +1,15 @@
 package servertest
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/tomlfile"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
@@ -62,14 +61,5 @@ func (n *Node) post(path string, request, answer any) error {
 	if err != nil {
 		return err
 	}
-	resp, err := web.Post("http://"+n.HTTP+"/api/v1"+path, "application/json", bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(resp.Body)
-		return fmt.Errorf("%s: %s", resp.Status, why)
-	}
-	return json.NewDecoder(resp.Body).Decode(answer)
+	return call(n.HTTP, nodehttp.Request{Method: http.MethodPost, Target: nodehttp.API + path, Body: body}, answer)
 }

@@ -16,7 +16,6 @@ package servertest
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -27,6 +26,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/ports"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // joinTimeout limits the wait for a mesh, which normally takes a moment.
@@ -163,16 +163,15 @@ func (n *Node) run() {
 	})
 }
 
-// web keeps no connection, so that nothing is left when a test has ended.
-var web = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: joinTimeout}
+// call sends a request to a port of a node. It keeps no connection, so that nothing is left when a test has ended.
+func call(address string, r nodehttp.Request, answer any) error {
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: joinTimeout}
+	return nodehttp.Port{Client: client, URL: "http://" + address}.Call(context.Background(), r, answer)
+}
 
 // hasJoined reports whether the node's lookup lists size nodes. A node lists itself only when it is in sync with the mesh.
 func (n *Node) hasJoined(size int) bool {
-	resp, err := web.Get("http://" + n.LookupHTTP + "/nodes")
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
 	var listed struct{ Producers []struct{} }
-	return json.NewDecoder(resp.Body).Decode(&listed) == nil && len(listed.Producers) >= size
+	err := call(n.LookupHTTP, nodehttp.Request{Method: http.MethodGet, Target: "/nodes"}, &listed)
+	return err == nil && len(listed.Producers) >= size
 }
