@@ -102,17 +102,15 @@ type Client struct {
 	HTTP           http.Client // it adds no token, so it serves for other hosts, too
 	connectTimeout time.Duration
 
-	gateway   func(context.Context) *entry // Cluster.gateway; nil if the user has named all nodes
-	preferred sync.Map                     // maps the address of an nsqd to the route to try first
-	fallbacks sync.Map                     // maps a node's client address to its fallback
+	mesh      *Cluster // finds the gateway, and who may get the token; nil if the user has named all nodes
+	preferred sync.Map // maps the address of an nsqd to the route to try first
+	fallbacks sync.Map // maps a node's client address to its fallback
 
 	token      string
 	tls        *tls.Config
 	givenHTTPS bool // the user has named a URL with HTTPS
 	guard      *nodehttp.TokenGuard
 	members    sync.Map // maps a host:port to whether a live member has it
-
-	trusts func(ctx context.Context, address string) bool // nil if the user has named all addresses
 }
 
 func (c *Client) timeout() time.Duration { return cmp.Or(c.HTTP.Timeout, DefaultTimeout) }

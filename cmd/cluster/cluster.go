@@ -159,7 +159,7 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	}
 	mesh := &Cluster{API: client, Lookupds: addresses, Named: c.Nodes, usesDefault: usesDefault}
 	if len(c.Nodes) == 0 {
-		client.gateway, client.trusts = mesh.gateway, mesh.trustsWithToken
+		client.mesh = mesh
 	}
 	return mesh, nil
 }
@@ -294,8 +294,8 @@ func (c *Cluster) Nodes(ctx context.Context) ([]Producer, error) {
 // learnFallbacks makes sure that each address has a fallback on record: its node's gossip host, to dial if the address
 // is unreachable. Fetching the members records those as a side effect.
 func (c *Cluster) learnFallbacks(ctx context.Context, addresses []string) {
-	known := func(address string) bool { _, known := c.API.fallbacks.Load(address); return known }
-	if slices.ContainsFunc(addresses, func(a string) bool { return !known(a) }) {
+	isNew := func(address string) bool { _, known := c.API.fallbacks.Load(address); return !known }
+	if slices.ContainsFunc(addresses, isNew) {
 		c.Members(ctx)
 	}
 	for _, a := range addresses {
@@ -359,11 +359,7 @@ func (c *Cluster) ExtendedLookupds(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, extraLookupdsTimeout)
 	defer cancel()
 	all := slices.Clone(c.Lookupds)
-	mesh, err := c.Mesh(ctx)
-	if err != nil {
-		return all // stock nsqlookupds do not know each other
-	}
-	others := slices.DeleteFunc(mesh.Members, func(m api.Member) bool { return m.Self || m.Status != "alive" || m.LookupHTTPPort <= 0 })
+	others := slices.DeleteFunc(c.Members(ctx), func(m api.Member) bool { return m.Self || m.Status != "alive" || m.LookupHTTPPort <= 0 })
 	var mu sync.Mutex
 	InParallel(len(others), func(i int) error {
 		address := c.API.reachableAddress(ctx, joinPort(others[i].BroadcastAddress, others[i].LookupHTTPPort))

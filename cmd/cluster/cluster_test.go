@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // startServer answers paths with fixed bodies, and everything else as NSQ's daemons do.
@@ -219,4 +220,17 @@ func TestCommandsForOneNodeObeyTheSharedAddress(t *testing.T) {
 	if local.Choose(cli.Stdio{Environ: []string{LookupVariableName + "=" + node}}); local.Address != defaultNode {
 		t.Errorf("a lookup address has chosen the node %s", local.Address)
 	}
+}
+
+func TestSpareLookupdsAreFoundWhileAMemberHangs(t *testing.T) {
+	spare := startServer(t, map[string]string{"/info": "{}"})
+	host, port, _ := net.SplitHostPort(spare)
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/mesh" && r.FormValue("compare") != "false" { // a comparison waits for every member
+			<-r.Context().Done()
+		}
+		fmt.Fprintf(w, `{"members":[{"status":"alive","broadcast_address":%q,"lookup_http_port":%s}]}`, host, port)
+	}))
+	defer node.Close()
+	testkit.Wait(t, "the spare", func() bool { return slices.Contains(open(t, node.URL).ExtendedLookupds(t.Context()), spare) })
 }

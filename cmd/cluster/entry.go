@@ -112,8 +112,8 @@ func (c *Cluster) gateway(ctx context.Context) *entry {
 // gateway has gone. After a failure it tries the other route, and prefers that from then on.
 func (c *Client) toNsqd(ctx context.Context, address string, r nodehttp.Request, into any) error {
 	var gateway *entry
-	if c.gateway != nil {
-		gateway = c.gateway(ctx)
+	if c.mesh != nil {
+		gateway = c.mesh.gateway(ctx)
 	}
 	if gateway == nil {
 		return c.call(ctx, address, r, into)

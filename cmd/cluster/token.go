@@ -126,7 +126,7 @@ func (c *Client) port(ctx context.Context, address string) (nodehttp.Port, error
 	if err != nil {
 		return nodehttp.Port{}, err
 	}
-	trusted := c.token != "" && (c.trusts == nil || c.trusts(ctx, base.Host))
+	trusted := c.token != "" && (c.mesh == nil || c.mesh.trustsWithToken(ctx, base.Host))
 	port := c.anonymous(base)
 	port.Token, port.Guard, port.Member = c.token, c.guard, trusted
 	return port, nil
