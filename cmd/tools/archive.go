@@ -72,8 +72,7 @@ func (a *archive) run(ctx context.Context) (err error) {
 
 // write writes a message. It syncs if max-in-flight is reached, because the nodes send no more until messages are finished.
 func (a *archive) write(m *nsq.Message) error {
-	now := time.Now()
-	if err := a.ensureFile(now); err != nil {
+	if err := a.ensureFile(time.Now()); err != nil {
 		return err
 	}
 	if err := a.file.write(m.Body); err != nil {

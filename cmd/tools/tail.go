@@ -122,7 +122,7 @@ func (p *printer) print(topic string, m *nsq.Message) {
 		client.Return(m)
 		return
 	}
-	if _, err := p.std.Out.Write(p.line(newMessage(topic, m))); err != nil {
+	if _, err := p.std.Out.Write(p.tool.line(newMessage(topic, m), p.std.JSON)); err != nil {
 		p.failed = true
 		client.Return(m)
 		p.end(fmt.Errorf("print message: %w", err))
@@ -136,13 +136,13 @@ func (p *printer) print(topic string, m *nsq.Message) {
 }
 
 // line formats a message for output. Despite its name, m.Base64 holds the raw bytes of a body that is not UTF-8.
-func (p *printer) line(m *message) []byte {
-	if p.std.JSON {
+func (t *tailTool) line(m *message, asJSON bool) []byte {
+	if asJSON {
 		line, _ := json.Marshal(m) // nothing in it can fail
 		return append(line, '\n')
 	}
 	var line []byte
-	if p.tool.printTopic {
+	if t.printTopic {
 		line = append(line, m.Topic+" | "...)
 	}
 	if m.Body != nil {

@@ -43,7 +43,7 @@ func (t *tailTool) printHistory(ctx context.Context, c *cluster.Cluster, _ []str
 		query := admin.Params("topic", topic, "from", t.from.String(), "until", t.until.String(), "max", strconv.Itoa(pageSize))
 		return &historyReader{topic: topic, query: query}
 	})
-	out, con := &printer{tool: t, std: std}, cli.NewConsole(std)
+	con := cli.NewConsole(std)
 	for printed := 0; t.limit == 0 || printed < t.limit; {
 		next, moreMayCome, err := oldestUnprinted(ctx, c, con, all)
 		switch {
@@ -52,7 +52,7 @@ func (t *tailTool) printHistory(ctx context.Context, c *cluster.Cluster, _ []str
 		case err != nil:
 			return err
 		case next != nil:
-			if _, err := std.Out.Write(out.line(&next.lines[0])); err != nil {
+			if _, err := std.Out.Write(t.line(&next.lines[0], std.JSON)); err != nil {
 				return fmt.Errorf("print message: %w", err)
 			}
 			next.lines = next.lines[1:]
