@@ -18,6 +18,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const backupManual = `nsqmesh backup copies a running mesh into one file: policies, topics, channels
@@ -323,9 +324,9 @@ func describeBackup(s *backup.Summary) string {
 // printOmissions says what a backup does not hold, or may hold twice.
 func printOmissions(w io.Writer, s *backup.Summary) {
 	var topics []string
-	var messages int64
+	rules, messages := policy.NewRules(s.Policies), int64(0)
 	for _, t := range s.Topics {
-		if t.InMemory > 0 {
+		if t.InMemory > 0 || !rules.For(t.Name).Durable() {
 			topics, messages = append(topics, t.Name), messages+t.InMemory
 		}
 	}

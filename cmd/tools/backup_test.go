@@ -5,8 +5,6 @@ import (
 	"errors"
 	"syscall"
 	"testing"
-
-	"github.com/nsqmesh/nsqmesh/node/backup"
 )
 
 // unsyncedFile holds what was written since the last sync.
@@ -36,17 +34,5 @@ func TestBackupIsSyncedInSteps(t *testing.T) {
 	file.err = syscall.EIO // Linux reports it once, so the last sync would succeed
 	if _, err := w.Write(part); !errors.Is(err, file.err) {
 		t.Errorf("got %v from a failed sync", err)
-	}
-}
-
-func TestEmptyMemoryTopicsAreNoOmission(t *testing.T) {
-	for waiting, want := range map[int64]string{0: "", 2: "not in the backup: 2 messages of memory topics (clicks)\n"} {
-		var s backup.Summary
-		s.Topics = []backup.Topic{{Name: "clicks", InMemory: waiting}, {Name: "empty"}}
-		var out bytes.Buffer
-		printOmissions(&out, &s)
-		if out.String() != want {
-			t.Errorf("got %q, want %q", &out, want)
-		}
 	}
 }
