@@ -113,13 +113,13 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 	case "status":
 		return t.status(std)
 	case "verify":
-		return t.verify(std)
+		return t.verify(ctx, std)
 	case "discard":
 		return t.discard(ctx, words[1:], std)
 	case "recover":
 		return t.recover(ctx, words[1:], std)
 	}
-	return t.export(words[1:], std)
+	return t.export(ctx, words[1:], std)
 }
 
 // journalName says which of a node's journals is meant.
@@ -172,9 +172,9 @@ func (t *journalTool) status(std cli.Stdio) error {
 
 // verify reads every message in a stopped node's journals, checks its replica and registry files, and fails if any is
 // damaged.
-func (t *journalTool) verify(std cli.Stdio) error {
+func (t *journalTool) verify(ctx context.Context, std cli.Stdio) error {
 	var messages int64
-	damaged, err := t.inspect(t.log, func(_ journalName, j *journal.Journal) error {
+	readAll := func(_ journalName, j *journal.Journal) error {
 		j.Verify()
 		for _, t := range j.Topics() {
 			if err := t.Read(func(journal.Stored) error { messages++; return nil }); err != nil {
@@ -182,7 +182,8 @@ func (t *journalTool) verify(std cli.Stdio) error {
 			}
 		}
 		return nil
-	})
+	}
+	damaged, err := cli.Interruptibly(ctx, func() (int64, error) { return t.inspect(t.log, readAll) })
 	if err != nil {
 		return err
 	}
@@ -213,10 +214,10 @@ type exportedMessage struct {
 }
 
 // export prints all that can be read, and fails afterwards if it has met damage.
-func (t *journalTool) export(topics []string, std cli.Stdio) error {
+func (t *journalTool) export(ctx context.Context, topics []string, std cli.Stdio) error {
 	out := bufio.NewWriter(std.Out)
 	damaged, err := t.inspect(t.log, func(name journalName, j *journal.Journal) error {
-		return exportJournal(name.id, j, topics, out)
+		return exportJournal(ctx, name.id, j, topics, out)
 	})
 	if err = errors.Join(err, out.Flush()); err == nil && damaged > 0 {
 		return fmt.Errorf("the export may lack messages, because %s of the journals cannot be read; the lines above say more", cli.Plural(damaged, "part"))
@@ -224,7 +225,7 @@ func (t *journalTool) export(topics []string, std cli.Stdio) error {
 	return err
 }
 
-func exportJournal(id string, j *journal.Journal, topics []string, out io.Writer) error {
+func exportJournal(ctx context.Context, id string, j *journal.Journal, topics []string, out io.Writer) error {
 	lines := json.NewEncoder(out)
 	lines.SetEscapeHTML(false)
 	for _, t := range j.Topics() {
@@ -245,7 +246,7 @@ func exportJournal(id string, j *journal.Journal, topics []string, out io.Writer
 			} else {
 				line.Base64 = []byte(m.Body)
 			}
-			return lines.Encode(line)
+			return cmp.Or(lines.Encode(line), ctx.Err())
 		})
 		if err != nil {
 			return fmt.Errorf("export topic %s: %w", topic, err)
@@ -352,8 +353,8 @@ func (t *journalTool) recover(ctx context.Context, ids []string, std cli.Stdio) 
 	if err != nil || len(all) == 0 {
 		return cmp.Or(err, errors.New("this node has no replica of a journal"))
 	}
-	fmt.Fprintln(std.Out, strings.Join(all, "\n"))
+	err = std.Show(all, func(std cli.Stdio) { cli.PrintLines(std.Out, "", all) })
 	fmt.Fprintln(std.Err, "Nothing was changed. Name the journals without a majority (nsqmesh journal status), and only if the other nodes with\n"+
 		"replicas are permanently lost. Messages that only they had will be missing, and others may be redelivered.")
-	return nil
+	return err
 }

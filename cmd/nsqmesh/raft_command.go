@@ -95,12 +95,8 @@ func (t *raftTool) recover(std cli.Stdio) error {
 		return err
 	}
 	r, err := server.RecoverRaft(t.dataPath)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(std.Out, "server %s is now the only voter of group %s, generation %d\n", r.Server, r.Cluster, r.Generation)
-	fmt.Fprintf(std.Out, "start its node; on every other candidate run nsqmesh raft discard server, then start it\n")
-	return nil
+	return cli.Done(std, err, "server %s is now the only voter of group %s, generation %d\n"+
+		"start its node; on every other candidate run nsqmesh raft discard server, then start it", r.Server, r.Cluster, r.Generation)
 }
 
 // discard deletes a stopped node's Raft state, after confirmation. Part "catalog" also deletes its copy of the catalog.

@@ -213,8 +213,8 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	status, out, errOut := runTool(t, nodes[3], "", "raft", "recover", "--data-path="+nodes[0].dir)
-	if status != 0 || !strings.Contains(out, "only voter") {
+	status, out, errOut := runTool(t, nodes[3], "", "raft", "recover", "-o", "json", "--data-path="+nodes[0].dir)
+	if status != 0 || !json.Valid([]byte(out)) || !strings.Contains(out, "only voter") {
 		t.Fatalf("recover: %d\n%s%s", status, out, errOut)
 	}
 	nodes[0].start("--gossip-seed=" + nodes[3].addr.Gossip)

@@ -211,6 +211,9 @@ func TestJournalIsRecoveredFromLastReplica(t *testing.T) {
 	if status != 0 || strings.Count(ids, "\n") != 3 || !strings.Contains(errOut, "Nothing was changed") {
 		t.Fatalf("list: %d\n%s%s", status, ids, errOut)
 	}
+	if _, out, _ := nsqmesh("", append(recover, "-o", "json")...); !json.Valid([]byte(out)) || !strings.Contains(out, strings.Fields(ids)[0]) {
+		t.Errorf("list as JSON: %s", out)
+	}
 	if status, out, errOut := nsqmesh("", append(recover, strings.Fields(ids)...)...); status != 0 {
 		t.Fatalf("recover: %d\n%s%s", status, out, errOut)
 	}
