@@ -305,3 +305,14 @@ func TestWordsThatPeopleTryNameTheCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestAMessageOnANodeThatIsDownIsNotSaidToBeGone(t *testing.T) {
+	o := startOperator(t)
+	o.postToAll("/topic/create?topic=orders")
+	o.postToAll("/channel/create?topic=orders&channel=billing")
+	o.publish(2, "orders", "order", 1)
+	id := o.found("find", "orders")[0].ID
+	o.await(1, "1 message not found in channel", "message", "drop", "orders/billing", "0000000000000001")
+	o.nodes[2].Stop()
+	o.await(1, "1 message not found on the nodes that are up: .*node3", "message", "drop", "orders/billing", id)
+}

@@ -209,7 +209,8 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 			return err
 		}
 		if result.Letters, failed = choice.apply(ctx, c); failed == nil && result.Letters < choice.n {
-			failed = fmt.Errorf("%s had left their place meanwhile: list them again", cli.Plural(choice.n-result.Letters, "letter"))
+			rest := cli.Plural(choice.n-result.Letters, "letter")
+			failed = cmp.Or(mayBeOnAbsentNode(ctx, c, rest), fmt.Errorf("%s had left their place meanwhile: list them again", rest))
 		}
 	}
 	shown := std.Show(result, func(std cli.Stdio) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -97,9 +98,19 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 		return shown
 	}
 	if failed == nil {
-		failed = cli.NotFound("%s %s in channel %s of %s", cli.Plural(wanted-result.Messages, "message"), verb.missing, act.Channel, act.Topic)
+		rest := cli.Plural(wanted-result.Messages, "message")
+		failed = cmp.Or(mayBeOnAbsentNode(ctx, mesh, rest), cli.NotFound("%s %s in channel %s of %s", rest, verb.missing, act.Channel, act.Topic))
 	}
 	return errors.Join(shown, failed)
+}
+
+// mayBeOnAbsentNode returns an error for messages that an action has not found, if it has skipped nodes that are down.
+func mayBeOnAbsentNode(ctx context.Context, mesh *cluster.Cluster, messages string) error {
+	absent := slices.DeleteFunc(cluster.AbsentOf(mesh.Members(ctx)), func(a cluster.Absent) bool { return a.Empty })
+	if len(absent) == 0 {
+		return nil
+	}
+	return cli.Incomplete("%s not found on the nodes that are up: %s", messages, strings.Join(cli.Map(absent, cluster.Absent.Error), "; "))
 }
 
 func countMessages(r *admin.Result) (n int64) {
