@@ -405,8 +405,11 @@ func (r *Result) summarize() {
 		}
 		failed++
 		n.Text = n.err.Error()
-		if spec.meshWide && n.Away && !n.stock {
+		switch {
+		case spec.meshWide && n.Away && !n.stock:
 			n.Text += "; it will apply this when it returns"
+		case errors.Is(n.err, errTimeout):
+			n.Text += "; it may still apply this"
 		}
 	}
 	r.OK = failed == 0

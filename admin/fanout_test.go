@@ -182,11 +182,11 @@ func TestActionsReportResultPerNode(t *testing.T) {
 		for _, n := range r.Nodes {
 			got[n.Node] = n.Text
 		}
-		if len(got) != 3 || got["n1"] != "paused" || got["n2"] != errTimeout.Error() ||
+		if len(got) != 3 || got["n1"] != "paused" || got["n2"] != "did not answer in time; it may still apply this" ||
 			!strings.Contains(got["n3"], "dead for 5 s; it will apply this") {
 			t.Errorf("results by node: %v", got)
 		}
-		if r.OK || r.Summary != "paused on 1 of 3 nodes, failed on 2 (n2: did not answer in time)" {
+		if r.OK || r.Summary != "paused on 1 of 3 nodes, failed on 2 (n2: did not answer in time; it may still apply this)" {
 			t.Errorf("OK %v, summary %q", r.OK, r.Summary)
 		}
 		if log := a.audit.latest(10); len(log) != 1 || log[0].Who != "anna" || log[0].Result.OK {
