@@ -64,6 +64,7 @@ recover without a JOURNAL lists the journals of which the node has a replica.
 With one, the node delivers that journal's messages after its next start. Use it
 only if the other replicas are damaged or permanently lost. Messages that only
 they had are missing; others may be redelivered, also if a lost node returns.
+A topic with key or dedupe then needs "nsqmesh policy change TOPIC home=auto".
 
 discard deletes journals with all their messages, so export those first. JOURNAL
 is an id, "replicas" for all replicated journals, "disk", "fsync" or
@@ -215,10 +216,16 @@ type exportedMessage struct {
 
 // export prints all that can be read, and fails afterwards if it has met damage.
 func (t *journalTool) export(ctx context.Context, topics []string, std cli.Stdio) error {
-	out := bufio.NewWriter(std.Out)
+	out, unknown := bufio.NewWriter(std.Out), slices.Clone(topics)
 	damaged, err := t.inspect(t.log, func(name journalName, j *journal.Journal) error {
+		for _, stored := range j.Topics() {
+			unknown = slices.DeleteFunc(unknown, func(topic string) bool { return topic == stored.Name().Topic })
+		}
 		return exportJournal(ctx, name.id, j, topics, out)
 	})
+	if err == nil {
+		cli.PrintLines(std.Err, "note: this node has no durable topic ", unknown)
+	}
 	if err = errors.Join(err, out.Flush()); err == nil && damaged > 0 {
 		return fmt.Errorf("the export may lack messages, because %s of the journals cannot be read; the lines above say more", cli.Plural(damaged, "part"))
 	}

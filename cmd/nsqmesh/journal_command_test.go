@@ -12,19 +12,27 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 )
 
-func TestInterruptedExportEndsWithAWholeLine(t *testing.T) {
+func TestJournalCommandsOnAStoppedNode(t *testing.T) {
 	var tool journalTool
 	node := servertest.Start(t, func(o *server.Options) { tool.dataPath = o.DataPath })
 	o := operator{T: t, nodes: []*servertest.Node{node}}
-	o.setPolicy("orders", "durability=disk")
+	o.setPolicy("orders", "durability=disk key=topic")
 	o.publish(0, "orders", "order", 3)
 	node.Stop()
+
+	dir := "--data-path=" + tool.dataPath
+	if _, out, _ := nsqmesh("journal", "status", dir); strings.Count(out, "orders") != 1 {
+		t.Errorf("want one row for the topic, and none for the record of its home:\n%s", out)
+	}
+	if status, _, notes := nsqmesh("journal", "export", dir, "orders", "odrers"); status != 0 || notes != "note: this node has no durable topic odrers\n" {
+		t.Errorf("export of a mistyped topic: status %d and %q", status, notes)
+	}
 
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	var out strings.Builder
 	err := tool.run(ctx, []string{"export"}, cli.Stdio{Out: &out, Err: io.Discard})
 	if !errors.Is(err, context.Canceled) || !strings.HasSuffix(out.String(), `"body":"order 00"}`+"\n") {
-		t.Errorf("got %v after %q", err, &out)
+		t.Errorf("an interrupted export must end with a whole line: got %v after %q", err, &out)
 	}
 }

@@ -76,6 +76,9 @@ type Contents struct {
 func (j *Journal) Contents() (all []Contents) {
 	s := j.replica.currentState()
 	for _, name := range s.names() {
+		if ParseName(name).isNote() {
+			continue
+		}
 		kept := s.topics[name].need()
 		u := s.topics[name].usage(kept)
 		all = append(all, Contents{Name: ParseName(name), Messages: kept.unfinished(), Bytes: u.Unfinished + u.Retained})
