@@ -17,7 +17,7 @@ func (c *Cursor) DropExpired(expired func(timestamp int64) bool) (dropped int64)
 	if oldest := returned.firstDue(1, math.MaxInt64); len(oldest) > 0 {
 		from = min(from, oldest[0])
 	}
-	end := t.firstFresh(from, expired)
+	end := t.firstFresh(from, noNumber, expired)
 	if end == from || c.halted.Load() || c.InDoubt() {
 		return 0
 	}
@@ -50,7 +50,7 @@ func (c *Cursor) DropExpired(expired func(timestamp int64) bool) (dropped int64)
 // DropExpired finishes the expired messages that wait in the topic, and returns how many; none wait in an open topic.
 // It releases them to the channels and moves every cursor past them, so they are retained like any finished message.
 func (t *Topic) DropExpired(expired func(timestamp int64) bool) (dropped int64) {
-	end := t.firstFresh(t.Released()+1, expired)
+	end := t.firstFresh(t.Released()+1, noNumber, expired)
 	defer t.lockToPropose()()
 	hasOlder := t.count(t.firstUnread(), t.released+1) > 0 // a channel has older unread messages, which its cursor must drop first
 	if t.open || end <= t.released+1 || hasOlder {
@@ -66,10 +66,12 @@ func (t *Topic) DropExpired(expired func(timestamp int64) bool) (dropped int64) 
 }
 
 // firstFresh returns the number of the first message, from a sequence number on, that has not expired or cannot be read.
-func (t *Topic) firstFresh(number uint64, expired func(timestamp int64) bool) uint64 {
+// It looks at no run beyond end.
+func (t *Topic) firstFresh(number, end uint64, expired func(timestamp int64) bool) uint64 {
 	_, table := t.view()
-	for r := table.find(number); r != nil && expired(r.oldest); r = table.find(number) {
-		if r.newest != 0 && expired(r.newest) { // 0 is an unknown time
+	clocks := t.clock().State()
+	for r := table.find(number); r != nil && number < end && expired(r.oldest); r = table.find(number) {
+		if r.newest != 0 && expired(r.newest) && clocks.ReachedByAll(r.newest) { // 0 is an unknown time
 			number = r.end
 			continue
 		}

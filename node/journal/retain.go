@@ -110,7 +110,8 @@ func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit 
 			size += int64(one.length)
 		}
 	}
-	future := t.clock().Now() + int64(message.Tolerance)
+	clocks, tooOld := t.clock().State(), func(timestamp int64) bool { return expired(timestamp, r.Age) }
+	future := clocks.Now + int64(message.Tolerance)
 	for i := 0; i < len(runs) && kept < unread; i++ {
 		one := runs[i]
 		if r.Bytes == 0 || size <= r.Bytes { // within the byte limit, a run expires only by its age
@@ -121,7 +122,7 @@ func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit 
 			if newest > future { // a wrong clock has stamped it, so it goes with the next run, which is younger
 				continue
 			}
-			if !expired(newest, r.Age) {
+			if !tooOld(newest) || !clocks.ReachedByAll(newest) && t.firstFresh(one.first, one.end, tooOld) < one.end {
 				break
 			}
 		}

@@ -329,3 +329,33 @@ func TestStoredRetentionMarkCannotSkipUnreadMessages(t *testing.T) {
 		t.Errorf("got %q, want all five", got)
 	}
 }
+
+// Compaction and handovers join messages that different leaders have stamped. The highest timestamp is then not the youngest.
+func TestMessageOfASlowClockOutlivesItsNeighbours(t *testing.T) {
+	const limit, lag = time.Minute, time.Hour
+	synctest.Test(t, func(t *testing.T) {
+		clock := new(message.Clock)
+		clock.AddSkew(message.Skew{Lead: lag, Ago: -lag})
+		j := openOn(t, newDisk(1), Options{Clock: clock})
+		retaining, c := orders(t, j)
+		retaining.Retain(Retention{Age: limit})
+		waiting := j.topic("offers")
+		for _, topic := range []*Topic{retaining, waiting} {
+			b := batch("old", "young")
+			b[0].Timestamp -= int64(2 * limit)
+			b[1].Timestamp -= int64(lag)
+			must(t, topic.Publish(b))
+		}
+		c.finish(c.take(t, 2)...)
+
+		for _, isYoung := range []bool{true, false} {
+			time.Sleep(limit * 2 / 3)
+			if history := readHistory(t, retaining); slices.Contains(history, "young") != isYoung {
+				t.Errorf("within retain: %t, but the history is %q", isYoung, history)
+			}
+			if n := waiting.DropExpired(func(at int64) bool { return clock.Expired(at, limit) }); n != 1 {
+				t.Errorf("within message-ttl: %t; dropped %d messages, want 1", isYoung, n)
+			}
+		}
+	})
+}

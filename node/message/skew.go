@@ -42,6 +42,12 @@ func (s ClockState) Age(timestamp int64, limit time.Duration) time.Duration {
 	return age
 }
 
+// ReachedByAll reports whether every clock has passed a timestamp. Only then is each lower timestamp older. Otherwise a
+// slow clock may have made a lower one a moment ago.
+func (s ClockState) ReachedByAll(timestamp int64) bool {
+	return !slices.ContainsFunc(s.Doubts, func(skew Skew) bool { return s.Now-int64(skew.Lead) < timestamp })
+}
+
 // Earliest returns the lowest timestamp whose Age may be within a limit.
 func (s ClockState) Earliest(limit time.Duration) int64 {
 	return s.Now - int64(limit) - int64(largestLead(s.Doubts, limit))
