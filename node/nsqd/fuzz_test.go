@@ -97,6 +97,13 @@ func TestAnnouncedBodySizeIsNotAllocated(t *testing.T) {
 			for range clients {
 				c := h.dial(l)
 				c.Send(command, "few bytes")
+				// Wait until the server has read all and hung up, or its allocations could count for the next command.
+				if err := c.Conn.(*net.TCPConn).CloseWrite(); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := io.ReadAll(c.Conn); err != nil {
+					t.Fatal(err)
+				}
 				c.Close()
 			}
 			testkit.WaitWithin(t, 30*time.Second, "no clients", func() bool { return len(h.server.Clients()) == 0 })
