@@ -83,7 +83,7 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 		return nil, err
 	}
 	mesh, err := a.members(ctx)
-	if err != nil || act.Kind == ForgetNode && !a.InNode() { // a command may use a name that only the lookup API knows
+	if err != nil || (act.Kind == ForgetNode && !a.InNode()) { // a command may use a name that only the lookup API knows
 		return mesh, err
 	}
 	_, err = mesh.targets(act.Topic, act.Nodes)
@@ -184,7 +184,7 @@ func (a *Admin) postAndCountDrops(ctx context.Context, m *member, to caller, tar
 	}
 	var answer nodehttp.Raw
 	err := to.post(ctx, target+"&report=true", nil, &answer)
-	if errors.Is(err, errTimeout) || err == nil && json.Unmarshal(answer.Body, &r.dropped) != nil {
+	if errors.Is(err, errTimeout) || (err == nil && json.Unmarshal(answer.Body, &r.dropped) != nil) {
 		r.dropped.Uncounted = []string{m.Name}
 	}
 	return err
@@ -285,7 +285,7 @@ func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, done
 func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	inLookups := a.onLookupd(ctx, mesh, act, "known to lookups")
 	topicIsOnNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.hasTopic(act.Topic) && !m.lacksHTTPPort() })
-	callsNodes := len(act.Nodes) > 0 || act.Kind == CreateChannel && topicIsOnNode
+	callsNodes := len(act.Nodes) > 0 || (act.Kind == CreateChannel && topicIsOnNode)
 	if a.lacksLookupd() && hasStatus(inLookups[0].err, http.StatusNotFound) { // a new name has no place to be stored
 		inLookups[0].err = errNoLookupd
 	}
@@ -353,7 +353,7 @@ func (a *Admin) untombstone(ctx context.Context, mesh memberList, target string)
 	if a.onlyStock() {
 		return errors.New("an nsqlookupd keeps a tombstone until its --tombstone-lifetime is over")
 	}
-	members := filter(mesh, func(m *member) bool { return m.Self || m.lookupAddress != "" && m.reachable() })
+	members := filter(mesh, func(m *member) bool { return m.Self || (m.lookupAddress != "" && m.reachable()) })
 	post := func(ctx context.Context, m *member, _ *NodeResult) error {
 		return a.lookupd(m).post(ctx, target, nil, nil)
 	}

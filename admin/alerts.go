@@ -100,7 +100,7 @@ func (a Alert) FailsPublishers() bool { return a.Refuses != "" && a.Refuses != a
 // grave.
 func (a Alert) failsCheck() bool {
 	p, known := problemsByKind[a.Kind]
-	return p.failsCheck || a.FailsPublishers() || !known && a.Grave
+	return p.failsCheck || a.FailsPublishers() || (!known && a.Grave)
 }
 
 // checkAlerts returns the first alert that fails nsqmesh mesh --check as an error, with the advice what to do.

@@ -326,9 +326,9 @@ func (e AuditEntry) isPartOf(action AuditEntry) bool {
 	if call.Kind == CreateTopic && act.Kind == CreateChannel {
 		return call.Topic == act.Topic
 	}
-	sameKind := call.Kind == act.Kind || call.Kind == DeleteTopic && act.Kind == Tombstone && act.Delete
+	sameKind := call.Kind == act.Kind || (call.Kind == DeleteTopic && act.Kind == Tombstone && act.Delete)
 	namesNoQueue := call.Topic == ""
-	return sameKind && (namesNoQueue || call.Topic == act.Topic && call.Channel == act.Channel)
+	return sameKind && (namesNoQueue || (call.Topic == act.Topic && call.Channel == act.Channel))
 }
 
 // sameAs reports whether two entries describe the same event, or the same change made on several nodes. Changes of policies,
@@ -336,7 +336,7 @@ func (e AuditEntry) isPartOf(action AuditEntry) bool {
 func (e AuditEntry) sameAs(other AuditEntry) bool {
 	a, b := &e.Action, &other.Action
 	starts := func(k Kind) bool { return k == Started || k == Crashed }
-	sameKind := a.Kind == b.Kind || starts(a.Kind) && starts(b.Kind)
+	sameKind := a.Kind == b.Kind || (starts(a.Kind) && starts(b.Kind))
 	sameSubject := a.Topic == b.Topic && a.Channel == b.Channel && slices.Equal(a.Nodes, b.Nodes) && a.Client == b.Client
 	sameArguments := slices.Equal(a.IDs, b.IDs) && a.From == b.From && a.To == b.To
 	recordedOnce := a.Pattern != "" || a.Name != "" || b.Name != ""

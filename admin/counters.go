@@ -105,7 +105,7 @@ func (a *Admin) dropCachedOf(gone func(address string) bool) {
 func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
 	unknown := slices.DeleteFunc(members.withoutStock(), func(m *member) bool {
 		last := a.lastKnown.get(m.Address)
-		return !m.reachable() || last != nil && !last.partial && time.Since(last.at) < maxRateInterval
+		return !m.reachable() || (last != nil && !last.partial && time.Since(last.at) < maxRateInterval)
 	})
 	for m, base := range askAll[statsAnswer](ctx, a, unknown, "/history/base").answered() {
 		a.lastKnown.mu.Lock()

@@ -177,7 +177,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 		producers := []api.Producer{}
 		for i, n := range f.nodes {
 			var s statsAnswer
-			if err := json.Unmarshal(n.stats, &s); err != nil || n.status != "alive" && !n.stock {
+			if err := json.Unmarshal(n.stats, &s); err != nil || (n.status != "alive" && !n.stock) {
 				continue
 			}
 			p := api.Producer{BroadcastAddress: fmt.Sprintf("10.0.0.%d", i+1), HTTPPort: 4151, TCPPort: 4150, Hostname: n.name + ".example", RemoteAddress: "r:1", Version: "1.3.0"}

@@ -84,7 +84,7 @@ func (a *Admin) searchable(ctx context.Context, wanted []string, channel string)
 // BadSearch reports whether Find has refused its parameters, and returns why.
 func BadSearch(err error) (why string, bad bool) {
 	e, ok := errors.AsType[*apiError](err)
-	if !ok || e.status != http.StatusBadRequest && e.status != http.StatusNotFound {
+	if !ok || (e.status != http.StatusBadRequest && e.status != http.StatusNotFound) {
 		return "", false
 	}
 	code, why, _ := strings.Cut(e.text, ": ")

@@ -334,6 +334,6 @@ const (
 // cookie returns an HttpOnly cookie that is limited to the admin's base path. It is Secure if the browser used HTTPS, to this node or
 // to a trusted proxy.
 func (a *Admin) cookie(req *http.Request, name, value string) *http.Cookie {
-	secure := req.TLS != nil || a.Proxy.trusts(req) && req.Header.Get("X-Forwarded-Proto") == "https"
+	secure := req.TLS != nil || (a.Proxy.trusts(req) && req.Header.Get("X-Forwarded-Proto") == "https")
 	return &http.Cookie{Name: name, Value: value, Path: a.BasePath + "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
 }

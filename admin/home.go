@@ -38,7 +38,7 @@ func (s *Safeties) homeStatus(topic string) (status api.Home) {
 		switch one := answer.Homes[topic]; {
 		case one.Handover != "":
 			return one
-		case status.At == "" || m.Self && one.At != "":
+		case status.At == "" || (m.Self && one.At != ""):
 			status = one
 		}
 	}

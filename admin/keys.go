@@ -40,7 +40,7 @@ func (k Key) Holder() string {
 		}
 		all = append(all, fmt.Sprintf("a %s message is due in %s", how, FormatDuration(max(time.Second, time.Duration(k.DelayedMs)*time.Millisecond))))
 	}
-	if k.Attempts > 1 || k.Attempts > 0 && k.DelayedMs > 0 {
+	if k.Attempts > 1 || (k.Attempts > 0 && k.DelayedMs > 0) {
 		all = append(all, Plural(int64(k.Attempts), "attempt")+" so far")
 	}
 	return cmp.Or(strings.Join(all, ", "), "its next message waits for a consumer")

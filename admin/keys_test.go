@@ -75,7 +75,7 @@ func TestHomeThatIsDownNeedsAttention(t *testing.T) {
 				stops := func(w string) bool {
 					return strings.HasPrefix(w, "the topic orders refuses publishes") || strings.HasPrefix(w, "no quorum for the topic orders")
 				}
-				if r := s.Risk(); slices.ContainsFunc(r.Warnings(), stops) != (c.why != "") || c.why != "" && len(r.Advice) == 0 {
+				if r := s.Risk(); slices.ContainsFunc(r.Warnings(), stops) != (c.why != "") || (c.why != "" && len(r.Advice) == 0) {
 					t.Errorf("the risk has the warnings %q and the advice %q", r.Warnings(), r.Advice)
 				}
 			})

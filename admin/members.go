@@ -38,7 +38,7 @@ func (n *NodeRow) lacksDocument() bool { return n.Version == "" }
 // reachable reports whether the member is this node, alive or suspect. Other members are not queried, nor are outdated
 // ones, which would ignore the limits of a request.
 func (m *member) reachable() bool {
-	return m.Self || !m.outdated && (m.Status == "alive" || m.Status == "suspect")
+	return m.Self || (!m.outdated && (m.Status == "alive" || m.Status == "suspect"))
 }
 
 // unreachableError returns an error that says why a member is unreachable, or nil if it is reachable.

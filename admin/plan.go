@@ -242,7 +242,7 @@ func (p *planner) countQueue(ctx context.Context) api.Dropped {
 		p.nodes = filter(p.nodes, (*member).reachable) // the action never reaches a node that is down
 	}
 	all := api.Dropped{Topics: p.topics(ctx)}
-	if l := p.rules(ctx, topic).For(topic); empties || p.act.Channel != "" || l.Retain == 0 && l.RetainBytes == 0 {
+	if l := p.rules(ctx, topic).For(topic); empties || p.act.Channel != "" || (l.Retain == 0 && l.RetainBytes == 0) {
 		return all // measuring a disk is expensive
 	}
 	for _, d := range countOn[api.Disk](ctx, p, p.nodes.withoutStock(), "/disk"+Query("topic", topic)) {

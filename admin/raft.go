@@ -15,7 +15,7 @@ import (
 // RaftProblem describes a fault of the catalog group; grave means that it has no quorum. Text is empty if all is well.
 func RaftProblem(r *api.Raft) (text string, grave bool) {
 	catalogInUse := r != nil && r.Authority
-	if !catalogInUse || r.Quorum && r.VotersAlive >= max(r.Voters, r.VotersWanted) {
+	if !catalogInUse || (r.Quorum && r.VotersAlive >= max(r.Voters, r.VotersWanted)) {
 		return "", false
 	}
 	var seen, missed []string

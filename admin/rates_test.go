@@ -40,7 +40,7 @@ func TestRates(t *testing.T) {
 	}
 }
 
-func same(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
+func same(a, b float64) bool { return a == b || (math.IsNaN(a) && math.IsNaN(b)) }
 
 func TestSumOfRatesSkipsUnknown(t *testing.T) {
 	if sum := UnknownRate.plus(3).plus(UnknownRate).plus(4); sum != 7 {

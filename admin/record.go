@@ -121,7 +121,7 @@ func (a *Admin) Execute(req *http.Request, act Action, execute func() (answer an
 	p := a.newPlanner(act, nil)
 	p.countBeforehand(req.Context())
 	answer, err := execute()
-	if affected, ok := answer.(api.Affected); err != nil || ok && affected.Messages == 0 { // nothing has changed
+	if affected, ok := answer.(api.Affected); err != nil || (ok && affected.Messages == 0) { // nothing has changed
 		return answer, err
 	}
 	var here NodeResult

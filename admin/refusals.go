@@ -70,7 +70,7 @@ func (t *TopicRow) explainRefusals() {
 		texts = append(texts, t.Why)
 	}
 	t.Why = strings.Join(texts, "; ")
-	if t.Stuck == "" || t.Stuck != Handover && t.refusesNow() != "" {
+	if t.Stuck == "" || (t.Stuck != Handover && t.refusesNow() != "") {
 		t.Stuck = Refusing
 	}
 }

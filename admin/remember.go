@@ -64,7 +64,7 @@ func followPause(topics []api.Topic) time.Duration {
 // neighbours returns the next two live members after this node, treating the list as a ring. This node polls their
 // counters, to tell what they held if they fail.
 func (l memberList) neighbours() memberList {
-	live := slices.DeleteFunc(l.withoutStock(), func(m *member) bool { return !m.reachable() || m.Address == "" && !m.Self })
+	live := slices.DeleteFunc(l.withoutStock(), func(m *member) bool { return !m.reachable() || (m.Address == "" && !m.Self) })
 	self := slices.IndexFunc(live, func(m *member) bool { return m.Self })
 	if self < 0 {
 		return nil

@@ -27,12 +27,12 @@ func (s *Stakes) add(t Stakes) {
 // stakesOf divides a member's messages of a topic into those that are replicated, only on its disk, and only in its
 // memory. To count each message once, it takes the maximum over the channels, not their sum.
 func (s *statsAnswer) stakesOf(m *member, t *api.Topic) Stakes {
-	volatile := t.Volatile > 0 || m.Stock && s.Cursor == ""   // a stock nsqd, which sends no Cursor, does not report Volatile
+	volatile := t.Volatile > 0 || (m.Stock && s.Cursor == "") // a stock nsqd, which sends no Cursor, does not report Volatile
 	flushed := m.Status == "left" && !names.Ephemeral(t.Name) // a clean stop writes memory to disk
 	var all, local, memory int64                              // of the channel that has the most
 	for i := range t.Channels {
 		c := &t.Channels[i]
-		if names.Tail(c.Name) || names.Ephemeral(c.Name) && !volatile { // it only duplicates messages that are stored anyway
+		if names.Tail(c.Name) || (names.Ephemeral(c.Name) && !volatile) { // it only duplicates messages that are stored anyway
 			continue
 		}
 		own := unfinished(c) - c.Replicated

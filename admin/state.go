@@ -172,7 +172,7 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 		}
 		if stats, seen := s.stats[m]; seen {
 			// The stale counters of a dead or hung node include replicated messages that their new leader counts too.
-			if !m.reachable() || stats.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name) {
+			if !m.reachable() || (stats.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name)) {
 				stats = statsPair{now: withoutReplicated(stats.now), withReplicated: stats.now}
 				s.stats[m] = stats
 			}
@@ -291,7 +291,7 @@ func (sums *aggregator) addChannel(m *member, topic string, c *api.Channel, coun
 		sums.channels[name] = row
 	}
 	row.add(m, counts, c.Paused, c.Latency)
-	row.rdyUnknown = row.rdyUnknown || c.ClientCount > 0 && !m.reportsRDY
+	row.rdyUnknown = row.rdyUnknown || (c.ClientCount > 0 && !m.reportsRDY)
 	row.Unfiltered += c.Unfiltered
 	if m.Answers {
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)

@@ -133,7 +133,7 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		removed = max(removed, trend.In-trend.Grown)
 	}
 	noneReady := c.Clients > 0 && c.Ready == 0 && !c.rdyUnknown && c.InFlight == 0 && idle >= notReadyTime
-	noneFinished := trend.Out == 0 && (retried > 0 && idle >= alertIdle || c.InFlight > 0 && idle >= alertSilence)
+	noneFinished := trend.Out == 0 && ((retried > 0 && idle >= alertIdle) || (c.InFlight > 0 && idle >= alertSilence))
 	growing := trend.Grown > 0 && trend.In > trend.Out && seconds >= alertIdle.Seconds()
 	// At the recent rate, clearing the backlog would take longer than limits.Behind.
 	behind := growing && limits.Behind > 0 && float64(c.Depth) > limits.Behind.Seconds()*float64(removed)/seconds
@@ -169,7 +169,7 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	}
 	if keys := c.WaitsForKeys(); keys != "" {
 		old := limits.Behind > 0 && c.OldestMs > limits.Behind.Milliseconds() // one key is enough, however well the others go
-		if c.Stuck == Behind || c.Stuck == Deep || c.Stuck == "" && (old || c.Keys.Full) {
+		if c.Stuck == Behind || c.Stuck == Deep || (c.Stuck == "" && (old || c.Keys.Full)) {
 			say(BusyKeys, "%s", keys)
 		}
 	}

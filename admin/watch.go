@@ -117,8 +117,8 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		w.known[m.ID] = now
 		restarted := known && before.generation < now.generation
 		// A quick restart falls between two checks, and its new generation may be known while gossip still says "left".
-		stoppedCleanly := before.status == "left" || m.CleanRestart || now.status == "left" && before.status == "alive"
-		cameBack := (restarted || known && before.status != "alive") && now.status == "alive"
+		stoppedCleanly := before.status == "left" || m.CleanRestart || (now.status == "left" && before.status == "alive")
+		cameBack := (restarted || (known && before.status != "alive")) && now.status == "alive"
 		switch name := cmp.Or(m.Name, m.ID); {
 		case first && !m.Self: // the first list shows no change of the others
 		case !known && !m.Self:

@@ -43,7 +43,7 @@ func TestNodeEventsAreRecorded(t *testing.T) {
 			if list := a.events.latest(maxAuditEntries); len(list) > before {
 				got = fmt.Sprintf("%s %s %s", list[0].Action.Kind, strings.Join(list[0].Action.Nodes, " "), list[0].Result.Summary)
 			}
-			if !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
+			if !strings.HasPrefix(got, c.want) || (c.want == "" && got != "") {
 				t.Errorf("%s in generation %d: recorded %q, want %q", c.status, c.generation, got, c.want)
 			}
 		}

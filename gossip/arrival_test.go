@@ -125,7 +125,7 @@ func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
 				}
 				time.Sleep(aloneAfter + 5*time.Second)
 				err := n.Arrived()
-				if (err == nil) != test.finally || err != nil && !strings.Contains(err.Error(), test.seeds[1]) {
+				if (err == nil) != test.finally || (err != nil && !strings.Contains(err.Error(), test.seeds[1])) {
 					s.t.Errorf("in the end Arrived returns %v", err)
 				}
 			})

@@ -71,7 +71,7 @@ func (c *census) add(r *record) {
 	case r.status.Alive() && p.listed:
 		c.alive[p.addr] = true
 		return
-	case r.status == Left && (p.met() || r.lastRun.empty && c.hasPeers):
+	case r.status == Left && (p.met() || (r.lastRun.empty && c.hasPeers)):
 		// The member will look for this node when it returns. One that left before this node started may not do so,
 		// because each may have heard the other's goodbye. If it left without data, only a lone node looks for it.
 		return

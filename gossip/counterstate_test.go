@@ -90,7 +90,7 @@ func (s *counterState) hint(owner string, n uint64) []byte {
 func (s *counterState) Merge(chunk []byte) (lacking bool, err error) {
 	r := reader{rest: chunk}
 	kind, owner, n := r.uint8(), r.text(), r.uint64()
-	if r.bad || kind != '=' && kind != '?' {
+	if r.bad || (kind != '=' && kind != '?') {
 		return false, errors.New("malformed chunk")
 	}
 	s.mu.Lock()

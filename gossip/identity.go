@@ -39,7 +39,7 @@ func (id meshID) admits(other meshID) bool {
 // provisional one, and of two provisional ids the lower one wins.
 func (id meshID) merge(other meshID) meshID {
 	switch {
-	case other.number == 0 || id.final && id.number != other.number:
+	case other.number == 0 || (id.final && id.number != other.number):
 		return id
 	case id.number == other.number:
 		return meshID{id.number, id.final || other.final}

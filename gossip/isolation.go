@@ -14,7 +14,7 @@ const (
 // seemsIsolated reports whether nothing arrives from any member, although some may be alive. Silence just after a stall
 // of this process does not begin an isolation. t.mu is held.
 func (t *table) seemsIsolated(now time.Time) bool {
-	if !t.isolated && t.wasStalled(now) || now.Sub(t.answeredAt) < t.silence {
+	if (!t.isolated && t.wasStalled(now)) || now.Sub(t.answeredAt) < t.silence {
 		return false
 	}
 	for _, r := range t.watched {
@@ -56,7 +56,7 @@ func (t *table) wasStalled(now time.Time) bool {
 func (t *table) silentMayBeAlive(now time.Time) bool {
 	for r := range t.present {
 		// During an isolation, spared holds what aliveLately returned when the isolation began.
-		aliveBeforeSilence := t.isolated && r.spared || !t.isolated && r.aliveLately(now)
+		aliveBeforeSilence := (t.isolated && r.spared) || (!t.isolated && r.aliveLately(now))
 		if aliveBeforeSilence && !r.provenEnded() {
 			return true
 		}
@@ -71,9 +71,9 @@ func (r *record) provenEnded() bool { return r.verdict == Left || r.shown.ended 
 // be cut off itself. Then, and shortly afterwards, members that merely fell silent are only Suspect.
 func (t *table) statusOf(r *record, now time.Time) Status {
 	// A member stays spared during the isolation, and afterwards until it answers or the grace period ends.
-	r.spared = r.spared && (t.isolated || r.verdict != Alive && now.Before(t.graceUntil))
+	r.spared = r.spared && (t.isolated || (r.verdict != Alive && now.Before(t.graceUntil)))
 	onlySilent := r.verdict == Dead && r.spared && !r.provenEnded()
-	if onlySilent || r.verdict == Alive && t.isolated {
+	if onlySilent || (r.verdict == Alive && t.isolated) {
 		return Suspect
 	}
 	return r.verdict

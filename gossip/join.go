@@ -169,7 +169,7 @@ func (j *joiner) join(ms *membership, addr netip.AddrPort, id string) (answered 
 
 // listedAt reports whether memberlist counts a node at that address as alive.
 func (j *joiner) listedAt(addr netip.AddrPort) (listed bool) {
-	j.table.each(func(r *record) { listed = listed || r.shown.listed && r.status != Dead && r.shown.addr == addr })
+	j.table.each(func(r *record) { listed = listed || (r.shown.listed && r.status != Dead && r.shown.addr == addr) })
 	return listed
 }
 

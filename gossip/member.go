@@ -164,7 +164,7 @@ func (r *record) needsWatching(now time.Time) bool {
 		return true
 	}
 	// A death is not settled while memberlist disagrees, or while it may turn out that this node was the one cut off.
-	return r.status == Suspect || r.status == Dead && (r.shown.listed || r.aliveLately(now))
+	return r.status == Suspect || (r.status == Dead && (r.shown.listed || r.aliveLately(now)))
 }
 
 // evaluate judges a member by its most alive process, the latest among equals. After a restart it briefly has two.
@@ -172,7 +172,7 @@ func (r *record) evaluate(now time.Time, silence time.Duration) {
 	r.shown = nil
 	for _, p := range r.procs {
 		s := p.evaluate(now, silence)
-		if r.shown == nil || s < r.verdict || s == r.verdict && p.order > r.shown.order { // a lower Status is more alive
+		if r.shown == nil || s < r.verdict || (s == r.verdict && p.order > r.shown.order) { // a lower Status is more alive
 			r.shown, r.verdict = p, s
 		}
 	}

@@ -117,8 +117,8 @@ func (a *Nsqd) backupPage(req *http.Request, q *params) (any, error) {
 // history they are only retained for replay, and with log each is stored once, for the channels that it names.
 func (a *Nsqd) restore(req *http.Request, q *params) (any, error) {
 	channel, history, log := q.Get("channel"), q.isOn("history"), q.isOn("log")
-	severalTargets := history && log || channel != "" && (history || log)
-	if severalTargets || channel != "" && !names.ValidChannel(channel) {
+	severalTargets := (history && log) || (channel != "" && (history || log))
+	if severalTargets || (channel != "" && !names.ValidChannel(channel)) {
 		q.fail(errInvalidArgChannel)
 	}
 	if req.ContentLength > backup.MaxBatch {

@@ -67,7 +67,7 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 func (a *lookupdAPI) compareRegistries(ctx context.Context, members []api.Member, own uint64, isolated bool) {
 	var asked []*api.Member
 	for i := range members {
-		if m := &members[i]; m.Self || !isolated && m.Present() {
+		if m := &members[i]; m.Self || (!isolated && m.Present()) {
 			asked = append(asked, m)
 		}
 	}

@@ -153,7 +153,7 @@ func TestLookupdAnswers(t *testing.T) {
 				t.Errorf("%d %s", w.Code, w.Body)
 			}
 			marked := w.Header().Get(markerHeader) == "nsq; version=1.0"
-			if bare := c.target == "/ping" && c.method == "GET" || c.method == "OPTIONS"; marked == bare {
+			if bare := (c.target == "/ping" && c.method == "GET") || c.method == "OPTIONS"; marked == bare {
 				t.Errorf("marker is %v", marked)
 			}
 		})

@@ -33,7 +33,7 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	channel := q.Get("channel")
 	answer.Homes = a.Homes(topic)
 	for _, rule := range a.Policies() {
-		if !hasTopic || policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel)) {
+		if !hasTopic || (policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel))) {
 			answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: rule.Pattern, Policy: rule.Policy, Source: rule.Source})
 		}
 	}

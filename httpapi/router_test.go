@@ -63,7 +63,7 @@ func (e exchange) ask(t *testing.T, server string) {
 	}
 	for key, want := range e.header {
 		got, ok := resp.Header[key]
-		if want == "-" && ok || want != "-" && (!ok || got[0] != want) {
+		if (want == "-" && ok) || (want != "-" && (!ok || got[0] != want)) {
 			t.Errorf("%s %s: header %s is %q, want %q", e.method, e.uri, key, got, want)
 		}
 	}
@@ -158,7 +158,7 @@ func TestAccessLog(t *testing.T) {
 			}}))
 			testRouter(log).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(test.method, test.uri, nil))
 			got := strings.NewReplacer("level=", "", "msg=", "").Replace(out.String())
-			if !strings.HasPrefix(got, test.want) || test.want == "" && got != "" {
+			if !strings.HasPrefix(got, test.want) || (test.want == "" && got != "") {
 				t.Errorf("got %s", got)
 			}
 		})

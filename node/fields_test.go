@@ -116,7 +116,7 @@ func TestNewFieldIsTriedOnTheMessagesOfAllNodes(t *testing.T) {
 		} {
 			report, err := a.PreviewPolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t*", Set: step.set})
 			got := strings.Join(report.Warnings(), "; ")
-			if err != nil || !strings.HasPrefix(got, step.count) || !strings.Contains(got, step.want) || step.want == "" && got != "" {
+			if err != nil || !strings.HasPrefix(got, step.count) || !strings.Contains(got, step.want) || (step.want == "" && got != "") {
 				t.Errorf("%v warns %q (%v), want %q and %q", step.set, got, err, step.count, step.want)
 			}
 		}

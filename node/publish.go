@@ -146,7 +146,7 @@ func (n *Node) republish(a queue.Again) error {
 // Withdraw moves or drops selected waiting messages, and returns how many. To send dead letters back, or to spare those
 // from some channels, it must know where each came from, so it first asks other nodes for the origins that it lacks.
 func (n *Node) Withdraw(ctx context.Context, t *queue.Topic, c *queue.Channel, w queue.Withdrawal) (int, error) {
-	byOrigin := w.Back || w.Spares != nil && slices.Contains(n.Policies().DeadLetterTopics(), t.Name())
+	byOrigin := w.Back || (w.Spares != nil && slices.Contains(n.Policies().DeadLetterTopics(), t.Name()))
 	if byOrigin && len(w.IDs) > 0 {
 		n.sender.Origins.Learn(ctx, w.IDs)
 	} else if byOrigin && n.o.LiveNodes() > 0 {

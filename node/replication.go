@@ -207,7 +207,7 @@ func (rn *Replication) replicasOf(topic string) (all []Copy) {
 	replicated := rn.policies.Rules().For(topic).Replicas > 1
 	for _, j := range rn.Status() {
 		topicsUnknown := j.Unread // the replica has yet to apply its log
-		mayHaveTopic := topicsUnknown && replicated || rn.replicas.Holds(j.ID, topic)
+		mayHaveTopic := (topicsUnknown && replicated) || rn.replicas.Holds(j.ID, topic)
 		if !mayHaveTopic {
 			continue
 		}

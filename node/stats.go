@@ -39,7 +39,7 @@ func (n *Node) moveOf(stats *api.Topic) *api.Move {
 		notInFlight -= c.InFlight
 	}
 	// Any excess of LessSafe over NotDurable is in a journal that is not safe enough, and moves even while in flight.
-	if notInFlight > 0 || stats.LessSafe > 0 && stats.LessSafe > t.NotDurable() {
+	if notInFlight > 0 || (stats.LessSafe > 0 && stats.LessSafe > t.NotDurable()) {
 		return &api.Move{Remaining: t.NotDurable()}
 	}
 	return nil

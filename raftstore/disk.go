@@ -81,7 +81,7 @@ func openDisk(on files.Volume, dir string) (d disk, server string, err error) {
 // forgetServerWithoutLog removes the id of a server that has lost its log. With that id it would vote as if it had never had an entry.
 func forgetServerWithoutLog(on files.Volume, dir string) error {
 	log := filepath.Join(dir, fileLog)
-	if e, err := on.Stat(log); e.Size > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if e, err := on.Stat(log); e.Size > 0 || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
 		return err
 	}
 	if _, err := serverID(on, dir); errors.Is(err, ErrNewerFormat) { // delete nothing in a directory of an unknown format

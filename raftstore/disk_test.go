@@ -238,7 +238,7 @@ func TestLateSnapshotIsRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := c.write(sink); errors.Is(err, errStaleSnapshot) != c.late || !c.late && err != nil {
+		if err := c.write(sink); errors.Is(err, errStaleSnapshot) != c.late || (!c.late && err != nil) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

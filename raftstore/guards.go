@@ -81,7 +81,7 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
 		d.hasCommands.Store(true)
 	}
-	insist := halfDone || changesMembers && leads() // it goes on retrying even if it loses the leadership meanwhile
+	insist := halfDone || (changesMembers && leads()) // it goes on retrying even if it loses the leadership meanwhile
 	for {
 		err := d.store(logs)
 		d.writeFailed.Store(err != nil)

@@ -106,7 +106,7 @@ func (l *ledger) lookup(name string) nameState {
 	h := l.state.Names[name]
 	is, paused := l.catalog.View().Topic(name) != nil, false
 	for _, i := range l.catalog.IntentsOf(name) {
-		paused = paused || i.Kind == registry.Pause && i.Paused
+		paused = paused || (i.Kind == registry.Pause && i.Paused)
 	}
 	if is != (h.Created > 0) || paused != h.Paused {
 		l.truth.t.Errorf("%s at %d: the catalog has %v, paused %v; it should have %+v", name, l.state.At, is, paused, h)

@@ -66,7 +66,7 @@ type note struct {
 // newer reports whether n knows a later election than o, or leads in the same term.
 func (n note) newer(o note) bool {
 	later := cmp.Or(cmp.Compare(n.Generation, o.Generation), cmp.Compare(n.Term, o.Term))
-	return later > 0 || later == 0 && n.Role == roleLeader
+	return later > 0 || (later == 0 && n.Role == roleLeader)
 }
 
 // foreignTo reports whether n belongs to another catalog group than cluster. A node that knows no group yet is foreign to none.
@@ -168,7 +168,7 @@ func (s *Store) checkOtherGroups(peers []peer) {
 	at := s.replica.position()
 	for _, p := range peers {
 		recovered := at.Cluster != "" && p.Cluster == at.Cluster && p.Generation > at.Generation && s.group.Load().HasState()
-		if p.Self || !p.Alive || !recovered && !p.foreignTo(at.Cluster) {
+		if p.Self || !p.Alive || (!recovered && !p.foreignTo(at.Cluster)) {
 			continue
 		}
 		if !s.loggedForeign[p.Node+p.Cluster] {

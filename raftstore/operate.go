@@ -90,7 +90,7 @@ func (s *Store) groupExists() bool { return s.hasState() || len(s.Status().Serve
 func (s *Store) find(name string) (Server, error) {
 	var found []Server
 	for _, one := range s.Status().Servers {
-		if name == one.Name || name == one.Node || name == one.ID || len(name) >= 6 && strings.HasPrefix(one.ID, name) {
+		if name == one.Name || name == one.Node || name == one.ID || (len(name) >= 6 && strings.HasPrefix(one.ID, name)) {
 			found = append(found, one)
 		}
 	}

@@ -211,7 +211,7 @@ func (r *recent) add(index uint64, data []byte) {
 	r.entries = append(r.entries, recentEntry{index, bytes.Clone(data)})
 	r.bytes += len(data)
 	n := 0
-	for len(r.entries)-n > keptEntries || r.bytes > keptBytes && n < len(r.entries)-1 {
+	for len(r.entries)-n > keptEntries || (r.bytes > keptBytes && n < len(r.entries)-1) {
 		r.floor = r.entries[n].index
 		r.bytes -= len(r.entries[n].data)
 		n++

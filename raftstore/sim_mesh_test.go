@@ -124,7 +124,7 @@ func (m simMesh) Members() (all []MeshNode) {
 			continue
 		}
 		self := n == m.simNode
-		alive := self || n.up && m.simNode.host == m.host && m.simNode.up && !m.sim.cuts[[2]string{n.name, m.name}] && !m.sim.cuts[[2]string{m.name, n.name}]
+		alive := self || (n.up && m.simNode.host == m.host && m.simNode.up && !m.sim.cuts[[2]string{n.name, m.name}] && !m.sim.cuts[[2]string{m.name, n.name}])
 		if alive {
 			m.seen[n.name] = n.note
 		}

@@ -226,7 +226,7 @@ func commitsUncompared(req *raft.AppendEntriesRequest) bool {
 // counts the added entries as replicated.
 func (t *transport) fill(id raft.ServerID, req *raft.AppendEntriesRequest, last uint64) {
 	p := t.progress(id, req.Term)
-	logsMayDiffer := p.matched != req.PrevLogEntry || len(req.Entries) == 0 && !p.logIsPrefix
+	logsMayDiffer := p.matched != req.PrevLogEntry || (len(req.Entries) == 0 && !p.logIsPrefix)
 	if logsMayDiffer || p.refuses {
 		return // the member may well refuse the request, so keep it small
 	}

@@ -118,7 +118,7 @@ func (s *sim) trouble(rng *rand.Rand, depth int) (story string) {
 // safeToWipe reports whether the group can lose this disk: two others have all that is committed.
 func (s *sim) safeToWipe(n *simNode) bool {
 	l := s.leader()
-	if l == nil || l == n && len(s.running()) < 3 {
+	if l == nil || (l == n && len(s.running()) < 3) {
 		return false
 	}
 	if err := l.ReadBarrier(context.Background()); err != nil {

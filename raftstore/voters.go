@@ -150,7 +150,7 @@ func (s *Store) nextSpare(g *group, peers []peer) (first string) {
 	at := s.replica.position()
 	for _, p := range peers {
 		storesOtherGeneration := p.State && p.Generation != at.Generation // each recovery begins a new generation
-		compatible := p.Cluster == "" || p.Cluster == at.Cluster && !storesOtherGeneration
+		compatible := p.Cluster == "" || (p.Cluster == at.Cluster && !storesOtherGeneration)
 		if p.Alive && !p.Leaving && !g.hasMember(p.Server) && compatible && (first == "" || p.Server < first) {
 			first = p.Server
 		}

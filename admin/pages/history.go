@@ -58,7 +58,7 @@ func (p *Pages) marks(v *visit, of admin.Of, s admin.Series) (marks []chart.Mark
 	}
 	for _, e := range all.Latest() {
 		a := e.Action
-		sameQueue := a.Topic == "" || a.Topic == of.Topic && (a.Channel == "" || of.Channel == "" || a.Channel == of.Channel)
+		sameQueue := a.Topic == "" || (a.Topic == of.Topic && (a.Channel == "" || of.Channel == "" || a.Channel == of.Channel))
 		if sameNode := of.Node == "" || len(a.Nodes) == 0 || slices.Contains(a.Nodes, of.Node); sameQueue && sameNode && a.Kind != admin.Publish {
 			marks = append(marks, chart.Mark{At: e.When, Text: eventRow(e).Summary})
 		}

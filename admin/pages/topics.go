@@ -28,7 +28,7 @@ func (p *Pages) channels(v *visit) error {
 	all := v.mesh.KnownChannels()
 	l, stuck, rows := v.list("depth"), v.param("stuck"), all
 	if stuck != "" {
-		rows = slices.DeleteFunc(slices.Clone(rows), func(c admin.ChannelRow) bool { return c.Stuck == "" || stuck != "any" && c.Stuck != stuck })
+		rows = slices.DeleteFunc(slices.Clone(rows), func(c admin.ChannelRow) bool { return c.Stuck == "" || (stuck != "any" && c.Stuck != stuck) })
 	}
 	kinds := []string{"", "all channels", "any", "all that need attention"}
 	for _, kind := range admin.StuckKinds {

@@ -119,7 +119,7 @@ func (m *consumer) run(ctx context.Context) error {
 		var n int64
 		fins = fins[:0]
 		// Wait for one frame, and then read those that have already arrived, until fins is full.
-		for first := true; first || !m.conn.bufferEmpty() && len(fins) < finBytes; first = false {
+		for first := true; first || (!m.conn.bufferEmpty() && len(fins) < finBytes); first = false {
 			kind, data, err := m.conn.readFrame()
 			switch {
 			case err != nil && ctx.Err() != nil:

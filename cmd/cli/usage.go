@@ -91,7 +91,7 @@ func (u Usage) check(words []string, countWords bool) error {
 			}
 		}
 		required := slices.DeleteFunc(slices.Clone(line), func(w string) bool { return w[0] == '[' })
-		if !countWords || len(words) >= len(required) && matchesPrefix(line, words) {
+		if !countWords || (len(words) >= len(required) && matchesPrefix(line, words)) {
 			return nil
 		}
 	}

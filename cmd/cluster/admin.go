@@ -141,7 +141,7 @@ func (l lookupds) merged(ctx context.Context, target *url.URL, into any) error {
 func (l lookupds) onAll(ctx context.Context, send func(lookupd string) error) error {
 	errs := cli.Map(l.cluster.Lookupds, func(address string) error { return l.cluster.atLookupd(ctx, address, send) })
 	if slices.Contains(errs, nil) {
-		errs = slices.DeleteFunc(errs, func(err error) bool { return IsNotFound(err) || l.skipsDown && nodehttp.Status(err) == 0 })
+		errs = slices.DeleteFunc(errs, func(err error) bool { return IsNotFound(err) || (l.skipsDown && nodehttp.Status(err) == 0) })
 	}
 	return errors.Join(errs...)
 }

@@ -144,7 +144,7 @@ func (c *Client) toNsqd(ctx context.Context, address string, r nodehttp.Request,
 // mayRetry reports whether a failed request is safe to send again: it never arrived, or is a GET that did not time out.
 func mayRetry(r nodehttp.Request, err error) bool {
 	_, notPassed := errors.AsType[notPassedError](err)
-	return notPassed || nodehttp.NeverArrived(err) || r.Method == http.MethodGet && !errors.Is(err, context.DeadlineExceeded)
+	return notPassed || nodehttp.NeverArrived(err) || (r.Method == http.MethodGet && !errors.Is(err, context.DeadlineExceeded))
 }
 
 type notPassedError struct{ error }

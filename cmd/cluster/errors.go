@@ -22,7 +22,7 @@ func explainError(address string, r nodehttp.Request, err error) error {
 	err = asRefusal(err)
 	answer, refused := errors.AsType[refusal](err)
 	switch {
-	case err == nil || refused && answer.explanation() != "":
+	case err == nil || (refused && answer.explanation() != ""):
 		return err
 	case errors.Is(err, nodehttp.ErrPage):
 		return cli.WrongUsage("%s serves pages for a browser, not the API that commands use %s", address, usualPorts)

@@ -146,14 +146,14 @@ func (c *conn) next(timeout time.Duration, n int) event {
 			return -1
 		}
 		s := int(int32(binary.BigEndian.Uint32(c.buf)))
-		if s < 0 || s > 64<<20 || c.framing == "v2" && s < 4 {
+		if s < 0 || s > 64<<20 || (c.framing == "v2" && s < 4) {
 			return -2
 		}
 		return 4 + s
 	}
 	done := func() bool {
 		s := size()
-		return s == -2 || s >= 0 && len(c.buf) >= s || c.err != nil
+		return s == -2 || (s >= 0 && len(c.buf) >= s) || c.err != nil
 	}
 	ok := c.wait(timeout, done)
 	c.mu.Lock()

@@ -234,7 +234,7 @@ func (m *jmatcher) diff(exp, act *jnode, path string) []string {
 	case 'n':
 		a, err1 := strconv.ParseFloat(exp.text, 64)
 		b, err2 := strconv.ParseFloat(act.text, 64)
-		if exp.text == act.text || err1 == nil && err2 == nil && a == b {
+		if exp.text == act.text || (err1 == nil && err2 == nil && a == b) {
 			return nil
 		}
 		return differ("")
@@ -371,7 +371,7 @@ func jsonMask(name string, act *jnode) (ok, known bool) {
 	case "array":
 		return kind == 'a', true
 	case "none": // null, an empty list, or not there
-		return kind == 0 || kind == 'z' || kind == 'a' && len(act.kids) == 0, true
+		return kind == 0 || kind == 'z' || (kind == 'a' && len(act.kids) == 0), true
 	case "unixtime": // seconds, near now
 		return integer && math.Abs(number-float64(time.Now().Unix())) < 300, true
 	case "nanotime":

@@ -29,7 +29,7 @@ func main() {
 	flag.Float64Var(&cfg.scale, "scale", 4, "stretch all upper time limits by this `factor`")
 	flag.BoolVar(&cfg.keep, "keep", false, "keep the data directories")
 	flag.Parse()
-	if *stock == (*bin != "") || cfg.record && !*stock || flag.NArg() > 0 {
+	if *stock == (*bin != "") || (cfg.record && !*stock) || flag.NArg() > 0 {
 		fatal("give either -bin or -stock, and -record only with -stock")
 	}
 	chosen := []target{{name: "stock"}}
@@ -99,7 +99,7 @@ func pick(files []*caseFile, t *target, only string, all bool) (picked []*testCa
 	for _, f := range files {
 		for _, c := range f.cases {
 			usual := !c.tags["flaw"] && !slices.Contains(differ[c.name], t.name) && (all || t.peers == 0 || c.followsMessages())
-			if only == "" && usual || only != "" && pattern.MatchString(c.name) {
+			if (only == "" && usual) || (only != "" && pattern.MatchString(c.name)) {
 				picked = append(picked, c)
 			}
 		}

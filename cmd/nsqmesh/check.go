@@ -202,7 +202,7 @@ func isHostPortOrPath(s string) bool {
 // isHostPort accepts host:port with a port number or a service name.
 func isHostPort(s string) bool {
 	host, port, err := net.SplitHostPort(s)
-	if err != nil || port == "" || host != "" && !isHost(host) {
+	if err != nil || port == "" || (host != "" && !isHost(host)) {
 		return false
 	}
 	_, err = strconv.ParseUint(port, 10, 16)

@@ -56,7 +56,7 @@ func TestDeployedCommandLines(t *testing.T) {
 		t.Run(file, func(t *testing.T) {
 			text := readDeployFile(t, file)
 			for _, line := range strings.Split(text, "\n") {
-				if strings.HasPrefix(line, "#") || !strings.Contains(line, "serve") && !strings.Contains(line, "- --") {
+				if strings.HasPrefix(line, "#") || (!strings.Contains(line, "serve") && !strings.Contains(line, "- --")) {
 					continue
 				}
 				for _, f := range flag.FindAllString(line, -1) {

@@ -270,7 +270,7 @@ func (t *journalTool) printReplicas(ctx context.Context, c *cluster.Cluster, _ [
 		all, failed = c.Journals(ctx)
 		return failed == nil && cluster.CheckJournals(all) == nil
 	})
-	if err != nil || len(all) == 0 && failed != nil {
+	if err != nil || (len(all) == 0 && failed != nil) {
 		return cmp.Or(err, failed)
 	}
 	err = journalTable(all, cli.NewPaint(std.Out, std.Environ)).Show(std, api.Journals{Journals: all},
@@ -341,7 +341,7 @@ func (t *journalTool) discardPlan(which []string) (plan api.Plan) {
 
 // matches reports whether an argument of "journal discard" selects this journal. Only replicated journals have an id.
 func (n journalName) matches(word string) bool {
-	return word == "all" || word == cmp.Or(n.id, n.durability) || word == "replicas" && n.id != ""
+	return word == "all" || word == cmp.Or(n.id, n.durability) || (word == "replicas" && n.id != "")
 }
 
 // recover makes a stopped node serve the named replicated journals from its own replicas, after their majority is lost.

@@ -146,7 +146,7 @@ func exampleCommands(text string) (all [][]string) {
 	text = strings.ReplaceAll(text, "\\\n", " ")
 	for _, line := range strings.Split(text, "\n") {
 		_, line, found := strings.Cut(line, "nsqmesh ")
-		if !found || !strings.Contains(text, "    nsqmesh "+line) && !strings.Contains(text, "| nsqmesh "+line) {
+		if !found || (!strings.Contains(text, "    nsqmesh "+line) && !strings.Contains(text, "| nsqmesh "+line)) {
 			continue
 		}
 		line, _, _ = strings.Cut(line, " |")

@@ -76,7 +76,7 @@ func TestAnAuthorizationServerGuardsBodiesOnEveryPort(t *testing.T) {
 		{"POST", a.AdminHTTP + "/api/v1/actions", `{"kind":"set-policy","pattern":"*","policy":{"max-attempts":"1","dead-letter-topic":"mine"}}`},
 	} {
 		for _, secret := range []string{"", "mine"} {
-			if status, text := call(t, secret, c[0], c[1], c[2]); status != http.StatusUnauthorized && status != http.StatusForbidden || showsBody(text) {
+			if status, text := call(t, secret, c[0], c[1], c[2]); (status != http.StatusUnauthorized && status != http.StatusForbidden) || showsBody(text) {
 				t.Errorf("%v with the secret %q: %d %s", c, secret, status, text)
 			}
 		}

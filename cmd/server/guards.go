@@ -161,7 +161,7 @@ func (m *securityMonitor) weaknesses() []api.Weakness {
 	usersChanged := m.publish()
 	nodes := map[string][]string{}
 	for _, n := range m.registry.Notes(registry.GuardNote) {
-		if n.Owner == m.registry.ID() || m.mesh != nil && m.mesh.Alive(n.Owner) {
+		if n.Owner == m.registry.ID() || (m.mesh != nil && m.mesh.Alive(n.Owner)) {
 			nodes[n.Text] = append(nodes[n.Text], n.Node.Name)
 		}
 	}

@@ -110,7 +110,7 @@ func TestPlainPortsShowNoBodyIfTLSIsRequiredEverywhere(t *testing.T) {
 			a.AdminHTTP + nodehttp.LookupdPath + find: port, a.AdminHTTP + nodehttp.NsqdPath + nodehttp.Self + find: port,
 		} {
 			testkit.Retry(t, func() error {
-				if status, text := call(t, "", "GET", url, ""); showsBody(text) != shown || !shown && !strings.Contains(text, hint) {
+				if status, text := call(t, "", "GET", url, ""); showsBody(text) != shown || (!shown && !strings.Contains(text, hint)) {
 					return fmt.Errorf("with TLSRequired %d, %s: %d %s", required, url, status, text)
 				}
 				return nil

@@ -58,7 +58,7 @@ func admitted(t *testing.T, base string, pages bool, header http.Header) string 
 		case strings.HasPrefix(target, "/api/"):
 			return try(method, target, "")
 		}
-		return !pages && try(method, target, "") ||
+		return (!pages && try(method, target, "")) ||
 			try(method, "/api/v1/via/nsqd/self"+target, "") || try(method, "/api/v1/via/lookupd"+target, "")
 	}
 	var names []string

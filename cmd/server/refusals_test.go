@@ -31,7 +31,7 @@ func (n testNode) foresees(t *testing.T, topic string, want api.Reason) {
 		return nil
 	})
 	status, text := call(t, "", "POST", n.Addresses().HTTP+"/pub?topic="+topic, "x")
-	if (status == http.StatusOK) != (want == "") || want != "" && in.Totals()[want] != before+1 {
+	if (status == http.StatusOK) != (want == "") || (want != "" && in.Totals()[want] != before+1) {
 		t.Errorf("after the forecast %q a publish got %d %s, and the totals are %v", want, status, text, in.Totals())
 	}
 }

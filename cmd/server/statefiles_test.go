@@ -80,7 +80,7 @@ func TestStartWithADamagedSmallFile(t *testing.T) {
 	wantAllFilesListed(t, intact.DataPath)
 	for i, file := range smallFiles {
 		for k, damage := range damages {
-			if damage.name == file.except || testing.Short() && k != i%(len(damages)-1) {
+			if damage.name == file.except || (testing.Short() && k != i%(len(damages)-1)) {
 				continue
 			}
 			t.Run(path.Base(file.pattern)+" "+damage.name, func(t *testing.T) {

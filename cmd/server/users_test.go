@@ -197,7 +197,7 @@ func (m *sharedMesh) checkLists(t *testing.T) {
 	for _, url := range lists {
 		testkit.Wait(t, "salaries in "+url, func() bool { _, text := call(t, m.admin, "GET", url, ""); return strings.Contains(text, "salaries") })
 		for _, token := range []string{m.team, ""} {
-			if status, text := call(t, token, "GET", url, ""); strings.Contains(text, "salaries") || token != "" && status != http.StatusOK {
+			if status, text := call(t, token, "GET", url, ""); strings.Contains(text, "salaries") || (token != "" && status != http.StatusOK) {
 				t.Errorf("%s: %d %s", url, status, text)
 			}
 		}

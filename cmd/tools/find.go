@@ -143,7 +143,7 @@ func (s *finder) each(ctx context.Context, c *cluster.Cluster, std cli.Stdio, us
 				return n, err
 			}
 		}
-		if s.next == "" || s.limit > 0 && n >= s.limit {
+		if s.next == "" || (s.limit > 0 && n >= s.limit) {
 			return n, nil
 		}
 	}

@@ -96,7 +96,7 @@ func (j *jsonRecords) explain(err error) error {
 // single array.
 func spansLinesOrIsArray(head []byte) bool {
 	head = bytes.TrimSpace(head)
-	if len(head) < 2 || head[0] != '[' && head[0] != '{' {
+	if len(head) < 2 || (head[0] != '[' && head[0] != '{') {
 		return bytes.Equal(head, []byte("["))
 	}
 	var first json.RawMessage

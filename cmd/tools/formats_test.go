@@ -124,7 +124,7 @@ func TestLinesThatLookLikeAnotherFormatGetAWarning(t *testing.T) {
 			r := &recordReader{delimiter: '\n', text: true, format: inputFormat{name: format}, maxRecords: batchRecords,
 				say: func(format string, args ...any) { fmt.Fprintf(&said, format, args...) }}
 			readAll(t.Context(), r, nil, strings.NewReader(in))
-			if warned := said.Len() > 0; warned != (want != "" && format == "") || warned && !strings.Contains(said.String(), want) {
+			if warned := said.Len() > 0; warned != (want != "" && format == "") || (warned && !strings.Contains(said.String(), want)) {
 				t.Errorf("%q with format %q: the warning is %q", in, format, said.String())
 			}
 		}

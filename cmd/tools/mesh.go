@@ -81,7 +81,7 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 		if t.check && err == nil {
 			skipped, unhealthy = checkMesh(ctx, c, report, t.expect)
 		}
-		return !t.check || err == nil && unhealthy == nil
+		return !t.check || (err == nil && unhealthy == nil)
 	})
 	if cluster.IsNotFound(err) {
 		return fmt.Errorf("%w (a stock nsqlookupd has no mesh: give the --address of an nsqmesh node, or use nsqmesh node list)", err)

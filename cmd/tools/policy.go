@@ -86,7 +86,7 @@ type policyTool struct {
 func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	verb, settings := words[0], t.queues.ReadTopic(words[1:])
 	takesSettings := verb == "set" || verb == "change" || verb == "unset"
-	hasSpareWord := len(settings) > 1 || len(settings) == 1 && !takesSettings
+	hasSpareWord := len(settings) > 1 || (len(settings) == 1 && !takesSettings)
 	if hasSpareWord && !resemblesSetting(settings[0]) {
 		settings = t.queues.ReadChannel(settings)
 	}

@@ -183,7 +183,7 @@ func (t *pubTool) inputFormat() inputFormat {
 // isText reports whether the input is treated as lines of text. It is binary with --whole, or with a --delimiter that is neither printable
 // nor a tab.
 func (t *pubTool) isText() bool {
-	textDelimiter := t.delimiter == "" || t.delimiter == `\t` || len(t.delimiter) == 1 && t.delimiter >= " "
+	textDelimiter := t.delimiter == "" || t.delimiter == `\t` || (len(t.delimiter) == 1 && t.delimiter >= " ")
 	return textDelimiter && !t.whole && !t.inputFormat().structured()
 }
 

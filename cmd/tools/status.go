@@ -76,7 +76,7 @@ func (t *statusTool) verdict(alerts []admin.Alert) error {
 			warnings++
 		}
 	}
-	if problems > 0 || t.strict && warnings > 0 {
+	if problems > 0 || (t.strict && warnings > 0) {
 		return fmt.Errorf("%s and %s", cli.Plural(problems, "problem"), cli.Plural(warnings, "warning"))
 	}
 	return nil

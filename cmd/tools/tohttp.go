@@ -100,7 +100,7 @@ func (t *toHTTPTool) check() error {
 	}
 	for _, address := range slices.Concat(t.posts, t.gets) {
 		u, err := url.Parse(strings.Replace(address, "%s", "", 1))
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 			return cli.WrongUsage("%s is not an http:// or https:// address", address)
 		}
 	}

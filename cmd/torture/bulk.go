@@ -127,7 +127,7 @@ func (b *bulk) check(v *verdict) {
 		twice -= int64(bits.OnesCount64(b.came[i].Load()))
 	}
 	l := b.run.ledger
-	if !l.setting.durable() && l.blows[model.Kill] > 0 || !l.setting.replicated() && l.blows[model.Wipe] > 0 {
+	if (!l.setting.durable() && l.blows[model.Kill] > 0) || (!l.setting.replicated() && l.blows[model.Wipe] > 0) {
 		lost, excused = 0, lost
 	}
 	if lost > 0 {

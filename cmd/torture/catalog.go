@@ -117,9 +117,9 @@ func (t *torture) change(ctx context.Context, client int, at *node, in catalogRe
 	end := t.ledger.now()
 	out := catalogResult{}
 	switch {
-	case sentNothing(err) || a.status == http.StatusNotFound && in.action != "delete": // the topic is gone with its node's disk
+	case sentNothing(err) || (a.status == http.StatusNotFound && in.action != "delete"): // the topic is gone with its node's disk
 		return false
-	case err != nil || a.status == http.StatusServiceUnavailable || a.status == http.StatusInternalServerError && t.disksFail():
+	case err != nil || a.status == http.StatusServiceUnavailable || (a.status == http.StatusInternalServerError && t.disksFail()):
 		out.unknown = true
 	case a.status == http.StatusNotFound:
 		out.notFound = true

@@ -40,7 +40,7 @@ var catalogModel = porcupine.Model{
 }
 
 func (s catalogState) step(in catalogRequest, out catalogResult) (bool, any) {
-	has := s.is && in.channel == "" || strings.Contains(s.channels, in.channel) && in.channel != ""
+	has := (s.is && in.channel == "") || (strings.Contains(s.channels, in.channel) && in.channel != "")
 	switch {
 	case in.action == "paused":
 		return out.yes == s.paused, s

@@ -89,7 +89,7 @@ func TestTypedPasswordIsNotShown(t *testing.T) {
 				}
 			}
 			got := <-done
-			if !errors.Is(got.err, test.err) || got.err == nil && got.password != test.first {
+			if !errors.Is(got.err, test.err) || (got.err == nil && got.password != test.first) {
 				t.Errorf("got %q, %v, want %q, %v", got.password, got.err, test.first, test.err)
 			}
 			if _, err := io.WriteString(program, "end\n"); err != nil { // any echo arrives before this

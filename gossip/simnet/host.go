@@ -105,7 +105,7 @@ func (h *Host) port(address string, taken func(int) bool) (int, error) {
 		return 0, syscall.ENETDOWN
 	}
 	port := int(a.Port())
-	for port == 0 || a.Port() == 0 && taken(port) { // port 0 asks for any free one
+	for port == 0 || (a.Port() == 0 && taken(port)) { // port 0 asks for any free one
 		h.nextPort++
 		port = h.nextPort
 	}

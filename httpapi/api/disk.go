@@ -29,7 +29,7 @@ func (t *TopicDisk) Add(u TopicDisk) {
 	t.Retained += u.Retained
 	t.Copies += u.Copies
 	t.RetainedMessages += u.RetainedMessages
-	if t.OldestRetained == 0 || u.OldestRetained != 0 && u.OldestRetained < t.OldestRetained {
+	if t.OldestRetained == 0 || (u.OldestRetained != 0 && u.OldestRetained < t.OldestRetained) {
 		t.OldestRetained = u.OldestRetained
 	}
 }

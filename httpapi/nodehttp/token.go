@@ -198,7 +198,7 @@ func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*route, error) 
 		secure.prefix = LookupdPath
 	}
 	there, err := g.portFor(secure.way, plain.anonymousAt(secure.root)).describe(ctx)
-	notThere := failedToDial(err) || err == nil && there.Node != entry.Node
+	notThere := failedToDial(err) || (err == nil && there.Node != entry.Node)
 	switch {
 	case notThere && IsLoopback(base.Hostname()) && entry.Instead == "":
 		return direct, nil // only this one port is forwarded, as by ssh or kubectl, and loopback is no network

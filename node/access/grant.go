@@ -41,7 +41,7 @@ func ParseGrant(kind, pattern string) (Grant, error) {
 		return Grant{}, errors.New("a grant must be view, publish, consume or manage")
 	case ofChannel && g.rights&Consume == 0:
 		return Grant{}, fmt.Errorf("%s takes a topic without a channel", kind)
-	case !policy.ValidPart(topic) || ofChannel && !policy.ValidPart(channel):
+	case !policy.ValidPart(topic) || (ofChannel && !policy.ValidPart(channel)):
 		return Grant{}, fmt.Errorf("the pattern of %s must be a name, in which * stands for any characters", kind)
 	}
 	if ofChannel {
@@ -85,5 +85,5 @@ func (g Grant) allows(n Need) bool {
 // anyChannelWillDo reports whether a grant for one channel of the topic meets the need. It does for viewing. It also
 // does for consuming the topic's own messages and history, because every channel receives those anyway.
 func (n Need) anyChannelWillDo() bool {
-	return n.Rights == View || n.Rights == Consume && n.subject() != aChannel
+	return n.Rights == View || (n.Rights == Consume && n.subject() != aChannel)
 }

@@ -30,7 +30,7 @@ func (u *Users) Release(learnt bool) {
 func (u *Users) find(look func(*roster) *Account) *Account {
 	r := u.current()
 	a := look(r)
-	if u.barrier.ended == nil || a != nil && r.sources[a.Name] == AdminOfFile {
+	if u.barrier.ended == nil || (a != nil && r.sources[a.Name] == AdminOfFile) {
 		return a
 	}
 	<-u.barrier.ended

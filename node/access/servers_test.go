@@ -282,7 +282,7 @@ func FuzzParseAuthorization(f *testing.F) {
 		if a.Expired(time.Now().Add(-time.Hour)) {
 			t.Error("a valid answer is expired before it came")
 		}
-		if a.May(Need{Rights: Manage, Topic: "t"}) || a.May(Need{Rights: Consume, Topic: "t", Channel: "c"}) && !a.Sees("t") {
+		if a.May(Need{Rights: Manage, Topic: "t"}) || (a.May(Need{Rights: Consume, Topic: "t", Channel: "c"}) && !a.Sees("t")) {
 			t.Error("the answer gives other rights than it names")
 		}
 	})

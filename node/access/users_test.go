@@ -47,7 +47,7 @@ func TestUsersReloadFailureIsLoggedOnce(t *testing.T) {
 				t.Errorf("the users are %v", all)
 			}
 		}
-		if told := log.String(); !strings.Contains(told, step.tells) || strings.Count(told, "level=") > 1 || step.tells == "" && told != "" {
+		if told := log.String(); !strings.Contains(told, step.tells) || strings.Count(told, "level=") > 1 || (step.tells == "" && told != "") {
 			t.Errorf("logged %q, want %q once", told, step.tells)
 		}
 	}
@@ -79,7 +79,7 @@ func TestUsersFile(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "users")
 			os.WriteFile(path, []byte(c.text), 0o600)
 			_, err := OpenUsers(path, slog.New(slog.DiscardHandler))
-			if (err == nil) != (c.fault == "") || err != nil && !strings.Contains(err.Error(), c.fault) {
+			if (err == nil) != (c.fault == "") || (err != nil && !strings.Contains(err.Error(), c.fault)) {
 				t.Errorf("got error %v", err)
 			}
 			if err != nil && strings.Contains(err.Error(), "xxxx") {

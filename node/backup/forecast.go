@@ -141,10 +141,10 @@ func (f *forecast) addRetained(at queueAt, r *Record, now int64) {
 		at.node, bytes = 0, bytes*int64(limits.Replicas)/int64(len(f.nodeRules))
 	}
 	f.retained[at] += bytes
-	tooOld := !limits.Retains() || limits.Retain > 0 && now-r.Timestamp > int64(limits.Retain)
+	tooOld := !limits.Retains() || (limits.Retain > 0 && now-r.Timestamp > int64(limits.Retain))
 	tooLarge := limits.RetainBytes > 0 && f.retained[at] > limits.RetainBytes
 	finished := !r.Waiting && len(r.Channels) == 0
-	if tooOld && finished || tooLarge && f.backup.Contents[at.topic].Retained > 0 {
+	if (tooOld && finished) || (tooLarge && f.backup.Contents[at.topic].Retained > 0) {
 		f.expiring[at.topic] = true
 	}
 }

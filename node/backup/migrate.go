@@ -14,7 +14,7 @@ var errOutdated = errors.New("the node runs a release before 0.4.0: upgrade it, 
 
 // isOutdated reports whether the node's release is too old for backups and restores.
 func (a *stateAnswer) isOutdated() bool {
-	return codeOf(a.err) == "NOT_FOUND" || a.err == nil && !a.Loads
+	return codeOf(a.err) == "NOT_FOUND" || (a.err == nil && !a.Loads)
 }
 
 // markerPrefix begins the pattern of a policy without effect, by which 0.3.0 has marked a restore. The topics were open

@@ -10,7 +10,7 @@ import (
 // complete and s is not. A file that is empty, damaged or no backup may always be replaced. s must come from Take.
 func (s *Summary) MayReplace(file io.ReadSeeker) error {
 	head, _, _ := Read(file, func(Batch) error { return io.EOF }) // stops at the first batch; Verify reports errors
-	sameMesh := head.Mesh != "" && head.Mesh == s.Mesh || slices.Contains(s.members, head.Node)
+	sameMesh := (head.Mesh != "" && head.Mesh == s.Mesh) || slices.Contains(s.members, head.Node)
 	if sameMesh && len(s.Gaps) == 0 {
 		return nil
 	}

@@ -158,6 +158,6 @@ func (s *shipment) offer(ctx context.Context, address string) error {
 		}
 	}
 	err := r.mesh.Client.Post(ctx, address, "/restore", s.to.query(), s.encoded, nil)
-	s.unconfirmed = s.unconfirmed || err != nil && mayBeStored(err)
+	s.unconfirmed = s.unconfirmed || (err != nil && mayBeStored(err))
 	return err
 }

@@ -34,7 +34,7 @@ func (t *taker) readAll(ctx context.Context, s *survey, wanted func(topic string
 		}
 		unread, err := t.readTopic(ctx, topic)
 		obstacles = append(obstacles, unread...)
-		if err != nil || len(obstacles) > 0 && !t.acceptsGaps {
+		if err != nil || (len(obstacles) > 0 && !t.acceptsGaps) {
 			return obstacles, err
 		}
 	}
@@ -108,7 +108,7 @@ func (t *taker) readTopic(ctx context.Context, topic string) (obstacles []string
 }
 
 func (r *Record) precedes(other *Record) bool {
-	return r.Timestamp < other.Timestamp || r.Timestamp == other.Timestamp && r.ID < other.ID
+	return r.Timestamp < other.Timestamp || (r.Timestamp == other.Timestamp && r.ID < other.ID)
 }
 
 // fetch refills the buffer of a stream, one topic's messages in one journal, if it is empty. It tags the records with a

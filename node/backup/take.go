@@ -82,7 +82,7 @@ func (t *taker) read(ctx context.Context, s *survey) (*survey, error) {
 			return nil, err
 		}
 		s = stable[len(stable)-1]
-		t.acceptsGaps = t.acceptsGaps || t.partial && pass == maxPasses
+		t.acceptsGaps = t.acceptsGaps || (t.partial && pass == maxPasses)
 		t.startedOver, t.summary.MissedSidecars = pass > 1, nil
 		held := stable[1 : len(stable)-1] // the first and the last round only show that nothing moved
 		t.summary.missSidecars(held[0].missedSidecars()...)
@@ -113,7 +113,7 @@ func (t *taker) readHeld(ctx context.Context, held []*survey) (unread []string, 
 		letters = append(letters, s.deadLetterTopics()...)
 		more, err := t.readAll(ctx, s, func(topic string) bool { return i == 0 || slices.Contains(letters, topic) })
 		unread = append(unread, more...)
-		if err != nil || len(unread) > 0 && !t.acceptsGaps {
+		if err != nil || (len(unread) > 0 && !t.acceptsGaps) {
 			return unread, err
 		}
 	}
@@ -241,7 +241,7 @@ func (s *survey) obstacles() []string {
 	all, rules, unreplicated := slices.Concat(s.unreachable, s.silentSidecars()), s.policies(), false
 	for _, t := range s.without(isSidecar).topics() {
 		limits := rules.For(t.Name)
-		unreplicated = unreplicated || limits.Durable() && limits.Replicas <= 1
+		unreplicated = unreplicated || (limits.Durable() && limits.Replicas <= 1)
 		if t.InMemory > 0 && rules.SharedSafety(t.Name) > 0 {
 			all = append(all, fmt.Sprintf("topic %s has messages from before it was durable, which are not in a journal yet", t.Name))
 		}

@@ -181,7 +181,7 @@ func TestMessagesBehindAStuckHandlerAreNotDropped(t *testing.T) {
 					t.Errorf("%d attempts, trouble %s: %d of 10 are finished", attempts, trouble, n.countFinished())
 				}
 				for i := range 10 {
-					if got := seen.of(fmt.Sprint("a-", i+1)); got == 0 || got > 1 && trouble == "none" {
+					if got := seen.of(fmt.Sprint("a-", i+1)); got == 0 || (got > 1 && trouble == "none") {
 						t.Errorf("%d attempts, trouble %s: message %d was handled %d times", attempts, trouble, i+1, got)
 					}
 				}

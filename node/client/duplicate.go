@@ -44,7 +44,7 @@ func (m *publish) reportDuplicates(digits []byte) {
 		if m.command == mpub {
 			d.Body = m.bodies[i]
 		}
-		if d.OtherBody || digit == sameBody && !m.unconfirmed {
+		if d.OtherBody || (digit == sameBody && !m.unconfirmed) {
 			m.onDuplicate(d)
 		}
 	}

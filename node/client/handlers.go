@@ -191,7 +191,7 @@ func (c *Consumer) work(w *worker) {
 // the first of several attempts may be spent that way, so that no message is dropped before a handler has seen it.
 func (c *Consumer) canSpareAttempt(m *nsq.Message) bool {
 	maxAttempts := c.config.MaxAttempts
-	return maxAttempts == 0 || maxAttempts > 1 && m.Attempts == 1
+	return maxAttempts == 0 || (maxAttempts > 1 && m.Attempts == 1)
 }
 
 func (c *Consumer) handle(w *worker, m *nsq.Message) {

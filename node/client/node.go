@@ -108,7 +108,7 @@ func (n *node) connect(a *attempt) {
 
 // noteTimeout keeps the publishes under way from waiting for this node again, if err says that it did not answer.
 func (n *node) noteTimeout(err error) {
-	if slow, ok := errors.AsType[net.Error](err); errors.Is(err, errAnswerTimeout) || ok && slow.Timeout() {
+	if slow, ok := errors.AsType[net.Error](err); errors.Is(err, errAnswerTimeout) || (ok && slow.Timeout()) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.timedOutAt, n.timeoutErr = n.producer.timeouts.Add(1), err
@@ -141,7 +141,7 @@ func (n *node) endBackoff() {
 	p := n.producer
 	nodes, roundRobin := p.order()
 	used := p.current.Load()
-	movesBack := len(nodes) > 1 && (roundRobin || used != nil && n.distance < used.node.distance)
+	movesBack := len(nodes) > 1 && (roundRobin || (used != nil && n.distance < used.node.distance))
 	if movesBack {
 		if _, err := n.open(p.life, p.timeouts.Load()); err != nil {
 			n.startBackoff()

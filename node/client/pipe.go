@@ -324,7 +324,7 @@ func (x *pipe) reject(err nsq.ErrProtocol) {
 	list := x.popCommands(nil, 1)
 	for _, m := range list {
 		sentAsMPUB := len(list) > 1 || m.command == mpub
-		untouched := notTried(err.Reason) || !sentAsMPUB && refusedUntouched(err.Reason)
+		untouched := notTried(err.Reason) || (!sentAsMPUB && refusedUntouched(err.Reason))
 		if retriable(err) && !untouched {
 			m.unconfirmed = true // a full disk may have taken it for some channels, and replicas may commit it later
 		}

@@ -66,7 +66,7 @@ func TestPublishesFailOverInBoundedTime(t *testing.T) {
 		for body, result := range results.Range {
 			err, _ := result.(error)
 			n := m.copies(body.(string))
-			if duplicates += max(n-1, 0); err == nil && n == 0 || err != nil && n > 0 && !errors.Is(err, ErrUnconfirmed) {
+			if duplicates += max(n-1, 0); (err == nil && n == 0) || (err != nil && n > 0 && !errors.Is(err, ErrUnconfirmed)) {
 				t.Errorf("publish %s returned %v, and is stored %d times", body, err, n)
 			}
 		}

@@ -148,7 +148,7 @@ func (c *Consumer) passTurns() {
 		idle := now.Sub(s.lastMessage) >= c.config.LowRdyIdleTimeout
 		s.mu.Unlock()
 		elapsed := now.Sub(s.turnStart)
-		keepsTurn := elapsed < period || !idle && elapsed < c.config.LowRdyTimeout
+		keepsTurn := elapsed < period || (!idle && elapsed < c.config.LowRdyTimeout)
 		if s.turnStart.IsZero() || keepsTurn {
 			return false
 		}

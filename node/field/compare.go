@@ -91,7 +91,7 @@ func compareValue(value, values string) Comparison {
 func compareString(quoted, values string) Comparison {
 	text, ok := unquote(quoted)
 	result := compareText(text, values)
-	if !ok || result == Unlisted && strings.ContainsRune(text, utf8.RuneError) { // it may be a listed one in another encoding
+	if !ok || (result == Unlisted && strings.ContainsRune(text, utf8.RuneError)) { // it may be a listed one in another encoding
 		return Incomparable
 	}
 	return result

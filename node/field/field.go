@@ -74,7 +74,7 @@ func parseSeveral(text string) (all parts, ok bool) {
 	from := 0
 	for i, comma := range append(commas, []int{len(text)}) {
 		f, err := parseOne(text[from:comma[0]])
-		if err != nil || f.kind != pointer && f.kind != byteRange {
+		if err != nil || (f.kind != pointer && f.kind != byteRange) {
 			return all, false
 		}
 		all[i], from = f.part, comma[0]+1

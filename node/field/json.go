@@ -65,7 +65,7 @@ func member(text, name string) string {
 
 // element returns the rest of the text, starting at an array's element, or "" if it has none at that index.
 func element(text, index string) string {
-	if !isDigits(index) || index[0] == '0' && len(index) > 1 { // as RFC 6901 says; an error of Atoi would allocate
+	if !isDigits(index) || (index[0] == '0' && len(index) > 1) { // as RFC 6901 says; an error of Atoi would allocate
 		return ""
 	}
 	n, err := strconv.Atoi(index)

@@ -147,7 +147,7 @@ func normalNumber(text string) string {
 		power = "0"
 	}
 	exponent, err := strconv.ParseInt(power, 10, 24) // 24 bits, so that the sums below cannot overflow
-	if err != nil || !isDigits(whole) || hasFraction && !isDigits(fraction) {
+	if err != nil || !isDigits(whole) || (hasFraction && !isDigits(fraction)) {
 		return text
 	}
 	digits := strings.TrimLeft(whole+fraction, "0")

@@ -15,7 +15,7 @@ func tryLock(path string) (unlock func(), err error) {
 		return nil, err
 	}
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) || err == nil && !isAt(f, path) { // its last holder may have removed the file since the open
+	if errors.Is(err, syscall.EWOULDBLOCK) || (err == nil && !isAt(f, path)) { // its last holder may have removed the file since the open
 		err = errLocked
 	}
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 
 func keepOwner(f *os.File, old fs.FileInfo) error {
 	owner, ok := old.Sys().(*syscall.Stat_t)
-	if !ok || int(owner.Uid) == os.Geteuid() && int(owner.Gid) == os.Getegid() {
+	if !ok || (int(owner.Uid) == os.Geteuid() && int(owner.Gid) == os.Getegid()) {
 		return nil
 	}
 	return f.Chown(int(owner.Uid), int(owner.Gid))

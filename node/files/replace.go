@@ -31,7 +31,7 @@ func setModeAndOwner(f *os.File, path string) error {
 // NoSpace reports whether an error says that a disk, or a quota on it, is full.
 func NoSpace(err error) bool {
 	const windowsDiskFull = syscall.Errno(112)
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull)
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || (runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull))
 }
 
 // cannotSync reports whether an error says that a file system never syncs directories, as those that Windows shares with other systems.

@@ -36,7 +36,7 @@ var errSuspect = errors.New("a sector may be bad")
 // IOError reports whether an error is one with which a disk reports a bad sector, among other troubles.
 func IOError(err error) bool {
 	const windowsCRC = syscall.Errno(23)
-	return errors.Is(err, syscall.EIO) || runtime.GOOS == "windows" && errors.Is(err, windowsCRC)
+	return errors.Is(err, syscall.EIO) || (runtime.GOOS == "windows" && errors.Is(err, windowsCRC))
 }
 
 // Suspects remembers the sectors whose last read has failed. The zero value is ready.
@@ -192,7 +192,7 @@ func (r *SectorReader) readSectors(b []byte, offset int64) (failed []int64, cert
 // failing sector is the file's only data, another file below Root serves as the proof.
 func (r *SectorReader) diskWorks(size int64) bool {
 	gotData, failures := r.Disk.sample(r.Path, size)
-	return gotData || failures == 1 && r.Disk.canReadAny(r.Root)
+	return gotData || (failures == 1 && r.Disk.canReadAny(r.Root))
 }
 
 // sample reads sectors of a file at growing distances, bypassing the cache, until one has data. Zeros prove nothing,

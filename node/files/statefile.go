@@ -58,7 +58,7 @@ func (f StateFile[T]) Load(log *slog.Logger) (Loaded[T], error) {
 	damaged := errors.Is(err, ErrDamaged)
 	switch {
 	case err == nil || errors.Is(err, fs.ErrNotExist):
-	case f.OnDamage == Ignore || f.OnDamage == Rebuild && damaged:
+	case f.OnDamage == Ignore || (f.OnDamage == Rebuild && damaged):
 		got.Damage = err
 	case damaged && f.Effect != "":
 		return got, fmt.Errorf("%w; %s", err, f.Effect)
@@ -80,7 +80,7 @@ func (f StateFile[T]) readCopies() (Loaded[T], error) {
 	case errors.Is(secondErr, fs.ErrNotExist): // also after a crash during the first Save
 	case err == nil && errors.Is(secondErr, ErrDamaged):
 		first.Damage = secondErr
-	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) || IOError(err) && secondErr == nil:
+	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) || (IOError(err) && secondErr == nil):
 		second.Damage = err
 		return second, secondErr
 	}

@@ -126,7 +126,7 @@ func (v Volume) Truncate(path string, size int64) error {
 // RemoveAll removes a file, or a directory with its content, if it exists. It does not follow links.
 func (v Volume) RemoveAll(path string) error {
 	err := v.Remove(path)
-	if err == nil || !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist) { // a directory with content is ErrExist
+	if err == nil || (!errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist)) { // a directory with content is ErrExist
 		return err
 	}
 	all, err := v.List(path)

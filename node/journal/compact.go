@@ -28,7 +28,7 @@ func (k *keeper) compactFiles(ctx context.Context, sparse []sparseFile) (more bo
 	firstBudget := k.o.space().Free() + k.spare.bytes() - k.recordBytes()/2
 	chosen, toCopy := fileSet{}, int64(0)
 	for _, f := range sparse {
-		fits := f.needed == 0 || toCopy+f.needed <= budget || toCopy == 0 && f.needed <= firstBudget
+		fits := f.needed == 0 || toCopy+f.needed <= budget || (toCopy == 0 && f.needed <= firstBudget)
 		if !fits || toCopy > 2*k.o.fileBytes {
 			more = true
 			continue

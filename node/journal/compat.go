@@ -274,7 +274,7 @@ func (s Share) Skippable(some Subset) (finished, unseen Subset) {
 		m := some.Messages[i]
 		state, delivered := s.delivered.get(number)
 		switch {
-		case number >= s.end || number < s.next && !delivered:
+		case number >= s.end || (number < s.next && !delivered):
 			finished.add(m, number)
 		case state.attempts == 0 && m.Due <= now:
 			unseen.add(m, number)

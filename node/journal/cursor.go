@@ -58,7 +58,7 @@ func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]messag
 		// If a damaged entry may have created this channel, it starts earlier, at the messages that were kept for it.
 		c = t.newCursor(channel, min(t.released+1, cmp.Or(t.lostCursorStart, noNumber)))
 	}
-	if isNew || c.created == 0 && created != 0 {
+	if isNew || (c.created == 0 && created != 0) {
 		c.created = created
 		c.propose(cursorRecord{whole: isNew, next: c.proposedNext, created: created})
 	}

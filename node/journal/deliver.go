@@ -264,7 +264,7 @@ func (r *reading) read(n int) error {
 // hasStepsLeft bounds how many messages one read passes. Take has no bound while it only skips messages, because its
 // empty batch would look like an empty cursor.
 func (r *reading) hasStepsLeft() bool {
-	return r.steps < readSteps || !r.forDeliver && len(r.toPark) == 0
+	return r.steps < readSteps || (!r.forDeliver && len(r.toPark) == 0)
 }
 
 // drop finishes a message that the cursor has just passed, without delivering it. One that was never read before
@@ -339,7 +339,7 @@ func runsAhead(table *runTable, current *run, w readHint) []*run {
 	runs, size := runsFrom(table.all(), current.end), current.length
 	for n, r := range runs {
 		size += r.length
-		wanted := size <= sectionBytes || size <= aheadBytes && r.end-w.from <= uint64(w.count)
+		wanted := size <= sectionBytes || (size <= aheadBytes && r.end-w.from <= uint64(w.count))
 		inReach := wanted && n < aheadRuns && r.at.File == current.at.File
 		if !inReach || r.cached.Load() != nil || r.health.Load() != intact {
 			return runs[:n]

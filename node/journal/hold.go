@@ -97,7 +97,7 @@ func (t *HeldTopic) load(pinned *runTable, target *run, w readHint) (*piece, err
 	if live.has(target) {
 		p, err := t.replica.load(live, target, w)
 		// An empty result means a lost run, unless the run or its topic was freed during the read: then the pinned file has it.
-		if p != nil || err != nil || live.has(target) && t.replica.isCurrent(live) {
+		if p != nil || err != nil || (live.has(target) && t.replica.isCurrent(live)) {
 			return p, err
 		}
 	}

@@ -95,7 +95,7 @@ func (k *keeper) saveIdle() {
 	k.work.Lock()
 	defer k.work.Unlock()
 	u, snapshots := k.sweep(), k.files.Snapshots()
-	if u.index == 0 || len(snapshots) > 0 && snapshots[0].Index >= u.index {
+	if u.index == 0 || (len(snapshots) > 0 && snapshots[0].Index >= u.index) {
 		return
 	}
 	if len(snapshots) > 0 && snapshots[0].Size > max(k.o.fileBytes/quietShare, u.written-k.writtenAtSave) { // deferred messages can make it large
@@ -354,7 +354,7 @@ func (k *keeper) keptFiles(index uint64) (fileSet, error) {
 func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
 	now, traffic, shortOfSpace := time.Now(), u.written-k.writtenAtCheck, k.isShortOfSpace()
 	damaged := k.needsSnapshots.Swap(false)
-	if damaged || k.files.Segments() > manySegments && u.written > k.writtenAtSave {
+	if damaged || (k.files.Segments() > manySegments && u.written > k.writtenAtSave) {
 		return true
 	}
 	if k.nextTidyCheck.IsZero() && (traffic > 0 || shortOfSpace) {

@@ -15,7 +15,7 @@ func TestLoansBehaveLikeAMap(t *testing.T) {
 	for number := uint64(1); number <= 20_000; number++ {
 		id := message.ID(rnd.Uint64N(30)<<22 | rnd.Uint64N(40)) // rows of ids, as batches have them
 		switch l := table.get(id); {
-		case (l != nil) != (want[id] != 0) || l != nil && l.number != want[id]:
+		case (l != nil) != (want[id] != 0) || (l != nil && l.number != want[id]):
 			t.Fatalf("step %d: id %v has the loan %+v, want number %d", number, id, l, want[id])
 		case l == nil:
 			table.add(loan{id: id, pending: pending{number: number}})

@@ -243,7 +243,7 @@ func (s *pendingSet) add(list []pending) { s.update(lastOfEach(insertions(list))
 func (s *pendingSet) addAll(other pendingSet) {
 	var list []pending
 	for _, b := range other.blocks {
-		if n := len(s.blocks); n == 0 || s.blocks[n-1].last < b.first && b.count >= blockLength/2 {
+		if n := len(s.blocks); n == 0 || (s.blocks[n-1].last < b.first && b.count >= blockLength/2) {
 			s.push(b) // the block goes at the end, so it is shared without decoding
 		} else {
 			list = decodeBlock(list[:0], b.bytes)

@@ -246,7 +246,7 @@ func (p *picker) next(n, maxBytes int) (batch []message.Message, numbers []uint6
 		if err != nil {
 			return nil, nil, err
 		}
-		if !found || p.wants != nil && !p.wants(&m) {
+		if !found || (p.wants != nil && !p.wants(&m)) {
 			continue
 		}
 		maxBytes -= len(m.Body)

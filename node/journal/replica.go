@@ -167,7 +167,7 @@ func (r *Replica) restoreAny(readOnly bool) error {
 		forgetsEntries := i > 0 && max(index, last) < snapshots[0].Index // that only the damaged snapshot had
 		// A Raft member must keep the entries that it has confirmed. Any other journal goes on if it still has a log.
 		mayForget := !r.replicated && last > 0
-		if index < r.files.Compacted() || forgetsEntries && !mayForget {
+		if index < r.files.Compacted() || (forgetsEntries && !mayForget) {
 			break
 		}
 		r.setState(s)

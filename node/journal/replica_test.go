@@ -225,7 +225,7 @@ func TestContradictingRecordIsDamage(t *testing.T) {
 			for i := 0; i < len(entries) && err == nil; i++ {
 				err = applyTo(s, entries[i], salvage)
 			}
-			if salvage && err != nil || !salvage && !errors.Is(err, wal.ErrDamaged) {
+			if (salvage && err != nil) || (!salvage && !errors.Is(err, wal.ErrDamaged)) {
 				t.Errorf("%s: got %v with salvage = %t", name, err, salvage)
 			}
 		}

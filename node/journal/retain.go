@@ -122,7 +122,7 @@ func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit 
 			if newest > future { // a wrong clock has stamped it, so it goes with the next run, which is younger
 				continue
 			}
-			if !tooOld(newest) || !clocks.ReachedByAll(newest) && t.firstFresh(one.first, one.end, tooOld) < one.end {
+			if !tooOld(newest) || (!clocks.ReachedByAll(newest) && t.firstFresh(one.first, one.end, tooOld) < one.end) {
 				break
 			}
 		}

@@ -224,7 +224,7 @@ func TestHistoryExpiresEarlyOnlyAsFarAsThatEndsAShortage(t *testing.T) {
 			time.Sleep(time.Minute)
 			capacity.Store(int64(disk.Size() - c.lacking))
 			time.Sleep(time.Minute)
-			if left := topic.Retained(); left < c.least || left > c.most || left < 2000 && shortage() > 0 {
+			if left := topic.Retained(); left < c.least || left > c.most || (left < 2000 && shortage() > 0) {
 				t.Errorf("%d messages are left and %d bytes are lacking, want %d to %d", left, shortage(), c.least, c.most)
 			}
 		})

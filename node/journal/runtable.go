@@ -91,7 +91,7 @@ func (s *runTable) forgetDeferred(clock *message.Clock, n *need) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := clock.Now()
-	s.deferred.blocks = slices.DeleteFunc(s.deferred.blocks, func(b *block) bool { return b.last < n.from || b.last < n.unread && b.latest <= now })
+	s.deferred.blocks = slices.DeleteFunc(s.deferred.blocks, func(b *block) bool { return b.last < n.from || (b.last < n.unread && b.latest <= now) })
 	s.deferred.count = countIn(s.deferred.blocks)
 }
 

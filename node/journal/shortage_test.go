@@ -70,7 +70,7 @@ func TestShortageEndsAlthoughTrafficRenewsTheWaste(t *testing.T) {
 			publish(t, busy, strings.Repeat("x", 4000))
 			must(t, busy.Empty())
 			time.Sleep(100 * time.Millisecond)
-			hadRoom = hadRoom || i > 100 && shortage() <= 0
+			hadRoom = hadRoom || (i > 100 && shortage() <= 0)
 		}
 		if left := history.Retained(); !hadRoom || left < 1000 {
 			t.Errorf("the disk had room: %t, and %d messages are retained", hadRoom, left)

@@ -120,7 +120,7 @@ func (f *fakeLookupd) waitFor(t *testing.T, want ...string) []string {
 		defer f.mu.Unlock()
 		rest := want
 		for _, line := range f.log {
-			if len(rest) > 0 && (line == rest[0] || strings.HasSuffix(rest[0], "*") && strings.HasPrefix(line, strings.TrimSuffix(rest[0], "*"))) {
+			if len(rest) > 0 && (line == rest[0] || (strings.HasSuffix(rest[0], "*") && strings.HasPrefix(line, strings.TrimSuffix(rest[0], "*")))) {
 				rest = rest[1:]
 			}
 		}

@@ -151,7 +151,7 @@ func TestParseIDTakesOnlyLowerCaseDigitsInEachPlace(t *testing.T) {
 			text[place] = byte(c)
 			want, err := strconv.ParseUint(string(text), 16, 64)
 			valid := err == nil && (c < 'A' || c > 'F')
-			if id, ok := ParseID(text); ok != valid || ok && id != ID(want) {
+			if id, ok := ParseID(text); ok != valid || (ok && id != ID(want)) {
 				t.Errorf("%q parsed as %x, %t", text, id, ok)
 			}
 		}

@@ -96,7 +96,7 @@ func ByAge(a, b Message) int {
 
 // Earlier returns the earlier of two timestamps, and ignores one that is 0.
 func Earlier(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
+	if a == 0 || (b != 0 && b < a) {
 		return b
 	}
 	return a

@@ -188,7 +188,7 @@ func (c *conn) gatherResponse(k kind, text, delay []byte) error {
 	if c.state.Load() == stateInit {
 		return fail(invalid, "cannot %s in current state", verb)
 	}
-	if text == nil || k == req && delay == nil {
+	if text == nil || (k == req && delay == nil) {
 		return fail(invalid, "%s insufficient number of params", verb)
 	}
 	if len(text) != idLength {

@@ -47,7 +47,7 @@ func (c *conn) endLinger() {
 // join their batch. Between two commands it also gives up their buffers, so that an idle connection holds none.
 func (c *conn) beforeRead() error {
 	w := c.work
-	if w == nil || w.kind != other && c.moreArrives() {
+	if w == nil || (w.kind != other && c.moreArrives()) {
 		return nil
 	}
 	if err := c.flush(); err != nil {

@@ -26,7 +26,7 @@ type destination struct {
 // publish reads a PUB, DPUB or MPUB and gathers its messages.
 func (c *conn) publish(k kind, topic, delay []byte) error {
 	verb := kinds[k].verb
-	if topic == nil || k == dpub && delay == nil {
+	if topic == nil || (k == dpub && delay == nil) {
 		return fail(invalid, "%s insufficient number of parameters", verb).ofPublish(string(topic), api.RefusedInvalid)
 	}
 	if c.to == nil || c.to.name != string(topic) {

@@ -195,7 +195,7 @@ func (c *conn) answerFromFailure(commands []command) error {
 // nextError returns the error for the next unanswered publish of a batch. A refusal, as by max-depth, concerns only the
 // first that was not stored. Any other error concerns all publishes of that write, which may yet be committed.
 func (b *batch) nextError() error {
-	if b.answered >= b.planned || b.answered > b.stored && queue.Refused(b.err) {
+	if b.answered >= b.planned || (b.answered > b.stored && queue.Refused(b.err)) {
 		return errNotTried
 	}
 	return b.err

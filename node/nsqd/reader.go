@@ -92,7 +92,7 @@ var buffers = sync.Pool{New: func() any { return &buffer{make([]byte, sharedBuff
 func (r *reader) line() ([]byte, error) {
 	for {
 		i := bytes.IndexByte(r.unread, '\n')
-		if i >= maxLine || i < 0 && len(r.unread) >= maxLine {
+		if i >= maxLine || (i < 0 && len(r.unread) >= maxLine) {
 			return nil, errLineTooLong
 		}
 		if i >= 0 {

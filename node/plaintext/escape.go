@@ -25,7 +25,7 @@ func escape(text, except string) string {
 	for text != "" {
 		r, size := utf8.DecodeRuneInString(text)
 		char := text[:size]
-		if !utf8.ValidString(char) || isInvisible(r, before) || controlsLayout(r) && !strings.Contains(except, char) {
+		if !utf8.ValidString(char) || isInvisible(r, before) || (controlsLayout(r) && !strings.Contains(except, char)) {
 			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
 		}
 		b.WriteString(char)

@@ -20,7 +20,7 @@ func TestStartNamesOtherFormats(t *testing.T) {
 		"PK\x03\x04\x14":                     "zip archive",
 	} {
 		_, err := Start([]byte(head))
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%q: got %v, want %q", head, err, want)
 		}
 	}

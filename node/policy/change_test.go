@@ -94,7 +94,7 @@ func TestChangeIsJudgedWithTheOtherPolicies(t *testing.T) {
 	} {
 		pattern, text, _ := strings.Cut(tc.change, " ")
 		notes, err := rulesOf(tc.rules...).Judge(Change{Verb: Merge, Pattern: pattern, Set: settingsOf(text)})
-		if (err != nil) != (tc.refusal != "") || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tc.refusal)) {
+		if (err != nil) != (tc.refusal != "") || (err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tc.refusal))) {
 			t.Errorf("%s: got error %v, want one with %q", name, err, tc.refusal)
 		}
 		if got := strings.Join(notes, "\n"); (got == "") != (tc.note == "") || !strings.Contains(got, tc.note) {

@@ -49,7 +49,7 @@ func TestBackoffStaysInItsRange(t *testing.T) {
 		var before time.Duration
 		for _, attempts := range []uint16{1, 2, 3, 10, 11, 64, 65535} {
 			shortest, longest := b.After(attempts)
-			if shortest < max(b.First, before) || longest < shortest || longest > b.Longest || attempts >= 64 && longest != b.Longest {
+			if shortest < max(b.First, before) || longest < shortest || longest > b.Longest || (attempts >= 64 && longest != b.Longest) {
 				t.Errorf("%v after attempt %d is %v to %v", b, attempts, shortest, longest)
 			}
 			before = shortest

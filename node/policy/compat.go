@@ -7,7 +7,7 @@ import "github.com/nsqmesh/nsqmesh/node/field"
 // Deprecated: every member has all of them.
 func Needs(pattern string, p Policy) (all []string) {
 	for _, ability := range Abilities() {
-		if _, sets := p[ability]; sets || ability == ChannelPatterns && isChannelPattern(pattern) && len(p) > 0 {
+		if _, sets := p[ability]; sets || (ability == ChannelPatterns && isChannelPattern(pattern) && len(p) > 0) {
 			all = append(all, ability)
 		}
 	}

@@ -70,7 +70,7 @@ func (l Limits) Places() int { return max(l.KeyInFlight, 1) }
 func (l Limits) Homed() bool {
 	named, turnedOff := !l.Home.IsZero(), l.homeText == NoHome
 	asksForHome := l.homeText != "" || !l.Key.IsZero() || !l.Dedupe.IsZero()
-	return named || asksForHome && !turnedOff
+	return named || (asksForHome && !turnedOff)
 }
 
 // NamesNode reports whether the home is given as the name of this node, as a config file does it.
@@ -134,7 +134,7 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 func (r Rules) OpenWish(c Change) (wish string, replicas int) {
 	wish, replicas = r.HomeWish(c)
 	named := c.Apply(r.Of(c.Pattern))[HomeSetting]
-	if wish == "" || wish == named && wish != AutoHome {
+	if wish == "" || (wish == named && wish != AutoHome) {
 		return wish, replicas
 	}
 	ifUnset := r.With(c.Pattern, c.WithHome("").Apply(r.Of(c.Pattern))).ForPattern(c.Pattern)

@@ -38,7 +38,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	}
 	now, next := r.For(topics), after.For(topics)
 	// A home that comes from another pattern counts only if this change sets relay.
-	if next.NoRelay && (own.hasKeyOrDedupe() || own.setsHome() || next.Homed() && c.Set["relay"] != "") {
+	if next.NoRelay && (own.hasKeyOrDedupe() || own.setsHome() || (next.Homed() && c.Set["relay"] != "")) {
 		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
 	}
 	return slices.Concat(after.notes(c, own), after.letterNotes(c), homeNotes(now, next), sizeNotes(now, next)), nil

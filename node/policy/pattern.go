@@ -21,7 +21,7 @@ func isChannelPattern(pattern string) bool { return strings.Contains(pattern, ":
 // Applies reports whether a pattern applies to a channel, or to the topic itself if the channel is empty.
 func Applies(pattern, topic, channel string) bool {
 	topics, channels := SplitPattern(pattern)
-	return Matches(topics, topic) && (channels == "" || channel != "" && Matches(channels, channel))
+	return Matches(topics, topic) && (channels == "" || (channel != "" && Matches(channels, channel)))
 }
 
 // Concerns reports whether a pattern applies to a topic or may apply to one of its channels.
@@ -93,7 +93,7 @@ func commonPattern(a, b string) (string, bool) {
 	aTopic, aChannel := SplitPattern(a)
 	bTopic, bChannel := SplitPattern(b)
 	topic, overlaps := commonName(aTopic, bTopic)
-	if !overlaps || aChannel == "" && bChannel == "" {
+	if !overlaps || (aChannel == "" && bChannel == "") {
 		return topic, overlaps
 	}
 	channel, overlaps := commonName(cmp.Or(aChannel, "*"), cmp.Or(bChannel, "*"))

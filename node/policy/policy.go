@@ -52,7 +52,7 @@ func (p Policy) Normal() Policy {
 		text, usual := p[name], typed.Name(name)
 		_, alreadyAdded := normal[usual]
 		_, alsoSpeltRight := p[usual]
-		if s, err := findSetting(usual); err == nil && (name == usual || !alreadyAdded && !alsoSpeltRight) {
+		if s, err := findSetting(usual); err == nil && (name == usual || (!alreadyAdded && !alsoSpeltRight)) {
 			name = usual
 			if value, err := s.set(&Limits{}, text); err == nil {
 				text = value

@@ -37,7 +37,7 @@ func TestCheckRejectsInvalidPolicies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := Check(tc.pattern, tc.policy)
-			if tc.want == "" && err != nil || tc.want != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tc.want)) {
+			if (tc.want == "" && err != nil) || (tc.want != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tc.want))) {
 				t.Errorf("error %v, want one with %q", err, tc.want)
 			}
 		})

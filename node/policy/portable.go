@@ -77,7 +77,7 @@ func (r Rules) ChangesTo(goal Rules) (all []Change) {
 func (r Rules) changeTo(goal Rules, pattern string) Change {
 	now, next := r.Of(pattern), goal.Of(pattern)
 	keepsHome := now.setsHome() && goal.ForPattern(pattern).Homed()
-	stays := func(name string) bool { return name == Restoring || name == HomeSetting && keepsHome }
+	stays := func(name string) bool { return name == Restoring || (name == HomeSetting && keepsHome) }
 	c := Change{Verb: Merge, Pattern: pattern, Set: Policy{}}
 	for name, value := range next {
 		if old, has := now[name]; (!has || old != value) && !stays(name) {

@@ -105,7 +105,7 @@ func TestNoStepLosesWhatBothEndsKeep(t *testing.T) {
 			now, _ = asANode(now, step)
 			for _, name := range strings.Fields("x ax xb axb ab d x:c ax:c xb:c axb:c ab:c d:c") {
 				a, l, b := from.ForPattern(name), now.ForPattern(name), to.ForPattern(name)
-				if l.worseThanBoth(a, b) || a == b && a.MayLoseUnder(l) {
+				if l.worseThanBoth(a, b) || (a == b && a.MayLoseUnder(l)) {
 					t.Fatalf("%v to %v: %s loses under %v", from, to, name, now)
 				}
 			}

@@ -30,7 +30,7 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 		add(&t.queue.contents)
 	}
 	for _, c := range r.channels {
-		if c.name == scope.Channel || scope.Channel == "" && !r.isObserver(c.name) {
+		if c.name == scope.Channel || (scope.Channel == "" && !r.isObserver(c.name)) {
 			add(&c.contents)
 		}
 	}

@@ -155,7 +155,7 @@ func (c *Channel) add(batch []message.Message, shared *block, whole bool) (*poli
 func (c *Channel) deliverOrDrop(rest []message.Message) {
 	q := &c.contents
 	q.stored += uint64(len(rest))
-	if c.outlet != nil || len(c.consumers) == 0 && c.options.Relayed(c.topic) { // a relay serves the channel, or soon will
+	if c.outlet != nil || (len(c.consumers) == 0 && c.options.Relayed(c.topic)) { // a relay serves the channel, or soon will
 		rest = q.keepForRelay(rest)
 	}
 	room := c.ready.capacity(len(rest)+q.memory.count) - q.memory.count // consumers take the messages in memory first

@@ -68,7 +68,9 @@ func withoutObsolete(answers []Claim, redelivered map[Delivery]bool) []Claim {
 	for _, a := range answers {
 		redelivered[a.Delivery] = redelivered[a.Delivery] || a.Outcome == Abandoned
 	}
-	isObsolete := func(a Claim) bool { return a.Outcome == Abandoned || a.Outcome == Returned && redelivered[a.Delivery] }
+	isObsolete := func(a Claim) bool {
+		return a.Outcome == Abandoned || (a.Outcome == Returned && redelivered[a.Delivery])
+	}
 	return slices.DeleteFunc(answers, isObsolete)
 }
 
@@ -135,7 +137,7 @@ func (c *Channel) RememberRelayed() {
 func (r *recovery) mayChangeLeader(m *message.Message) bool {
 	c := r.channel
 	if m.Origin == message.FromRelay { // durable if its owner has said so (r.relayed), or else if the policy does
-		return r.relayed || c.policy != nil && c.policy.Durable()
+		return r.relayed || (c.policy != nil && c.policy.Durable())
 	}
 	return c.hasHome() || c.contents.hasReplicatedStore()
 }

@@ -31,7 +31,7 @@ func (r *route) showToTaps(batch []message.Message) {
 // Deprecated: Use Obstacle.
 func (t *Topic) MayRefuse() bool {
 	p := t.Policy()
-	return p != nil && (p.MaxDepth > 0 && !p.DropOldest || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))
+	return p != nil && ((p.MaxDepth > 0 && !p.DropOldest) || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))
 }
 
 // Check returns an error if Put would refuse a batch now, before it writes. It stores nothing, and counts no refusal. What is wrong with

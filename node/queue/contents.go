@@ -187,7 +187,7 @@ func (q *contents) withSingleFilter(sel selection) selection {
 			}
 		}
 		sel.wants = sel.wants.and(func(m *message.Message) bool {
-			return volatile && onlyInMemory(m) || slices.Contains(origins, m.Origin)
+			return (volatile && onlyInMemory(m)) || slices.Contains(origins, m.Origin)
 		})
 	}
 	if except := sel.except; except != nil {
@@ -248,7 +248,7 @@ func (q *contents) count(sel selection) int64 {
 // countLoaded counts the selected messages that are in memory. Where it can, it avoids listing them: it takes the
 // totals, and subtracts what the unselected stores have handed out (Lent). q.mu is held.
 func (q *contents) countLoaded(sel selection) (n int64) {
-	canSubtractLent := sel.from == nil || sel.states == anyState && sel.from(q.disk)
+	canSubtractLent := sel.from == nil || (sel.states == anyState && sel.from(q.disk))
 	if sel.wants != nil || sel.except != nil || !canSubtractLent { // the counters cannot answer
 		return int64(len(q.list(sel)))
 	}

@@ -130,7 +130,7 @@ func (d *deferred) shrink() {
 }
 
 func sooner(a, b *message.Message) bool {
-	return a.Due < b.Due || a.Due == b.Due && a.ID < b.ID
+	return a.Due < b.Due || (a.Due == b.Due && a.ID < b.ID)
 }
 
 func hasDueTimes(batch []message.Message) bool {

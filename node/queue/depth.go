@@ -47,7 +47,7 @@ func (t *Topic) trimToPolicy() { t.trim(t.route.Load()) }
 // trim applies drop-oldest to the messages that no channel has yet: first in memory and the disk queue, then in each
 // journal. In a Foreign stream, which another node has filled, it counts and drops only what this node has added.
 func (t *Topic) trim(r *route) {
-	if !dropsOldest(r.policy) || r.open && t.queue.isEmpty() { // an open topic passes its messages on to the channels
+	if !dropsOldest(r.policy) || (r.open && t.queue.isEmpty()) { // an open topic passes its messages on to the channels
 		return
 	}
 	if !t.queue.trims.enter(t) {

@@ -46,7 +46,7 @@ var hashSeed = maphash.MakeSeed()
 // the same id. It then gets an alias, which is the same for all of its copies.
 func (f *inFlight) idFor(m *message.Message) message.ID {
 	first, _ := f.get(m.ID)
-	if first == nil || identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body { // timestamps may coincide
+	if first == nil || (identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body) { // timestamps may coincide
 		return m.ID
 	}
 	return message.ID(maphash.Comparable(hashSeed, identityOf(m))^maphash.String(hashSeed, m.Body)) | aliasBit

@@ -24,7 +24,7 @@ func TestInFlightFindsMessagesByID(t *testing.T) {
 				f, slot := flights.get(id)
 				delivered, known := want[id]
 				switch {
-				case (f != nil) != known || known && (f.message.ID != id || f.delivered != delivered):
+				case (f != nil) != known || (known && (f.message.ID != id || f.delivered != delivered)):
 					t.Fatalf("step %d: %x is %+v, want it to be known: %t, since %d", step, id, f, known, delivered)
 				case r.IntN(3) > 0:
 					if added := flights.add(id, &message.Message{ID: id}, s, step, step+r.Int64N(3)); added == known {

@@ -95,7 +95,7 @@ func (r *recovery) adoptsUnclaimed() bool {
 	c := r.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	limited := c.contents.order.Permits() > 1 || c.policy != nil && c.policy.MaxInFlight > 0
+	limited := c.contents.order.Permits() > 1 || (c.policy != nil && c.policy.MaxInFlight > 0)
 	return limited || requeuesOnDisconnect(c.policy)
 }
 
@@ -185,7 +185,7 @@ func (r *recovery) adoptExpected(batch []message.Message) []message.Message {
 // asksForClaims reports whether other nodes remember the answers for this channel's messages. c.mu is held.
 func (r *recovery) asksForClaims() bool {
 	c := r.channel
-	return c.options.Claims != nil && (c.policy != nil && c.policy.Durable() || c.contents.hasReplicatedStore())
+	return c.options.Claims != nil && ((c.policy != nil && c.policy.Durable()) || c.contents.hasReplicatedStore())
 }
 
 // askAbout asks all nodes what their consumers have done with those messages of a batch that may be in flight.

@@ -221,7 +221,7 @@ func (m *move) rotate(b backlog, wants filter) error {
 		err = f.Remove(rest)
 		wantedLeft -= len(wanted)
 		unseen -= int64(len(f.Messages))
-		rotating = rotating || len(rest) > 0 && total <= maxRotated
+		rotating = rotating || (len(rest) > 0 && total <= maxRotated)
 	}
 	return cmp.Or(sendErr, err)
 }

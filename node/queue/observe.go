@@ -31,7 +31,7 @@ const (
 
 // isObserver reports whether a channel of that name takes no messages away from the topic.
 func (r *route) isObserver(channel string) bool {
-	return names.Tail(channel) || r.durable && names.Ephemeral(channel)
+	return names.Tail(channel) || (r.durable && names.Ephemeral(channel))
 }
 
 // splitChannels divides the channels into takers, which consume the topic's messages, and observers, which get copies.

@@ -54,7 +54,7 @@ func (t *Topic) raise() (moved int, err error) {
 	for before := -1; moved > before; {
 		before = moved
 		r := t.route.Load()
-		if r.exiting || r.sink == nil && !t.raisesElsewhere(r) {
+		if r.exiting || (r.sink == nil && !t.raisesElsewhere(r)) {
 			break
 		}
 		n, err := t.raiseBatch(r)

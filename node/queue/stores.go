@@ -52,7 +52,7 @@ func (c *Channel) AddStore(s Store) {
 	}
 	// Consumers may still hold messages of the journal from before a failover or restart, so ask for those. A local
 	// journal is checked only if the channel has a policy; while the node joins, SetJoining does it later.
-	if added.replicated || c.policy != nil && c.pausedBy&joining == 0 {
+	if added.replicated || (c.policy != nil && c.pausedBy&joining == 0) {
 		c.recovery.inherit(added)
 	}
 }
@@ -179,7 +179,7 @@ const (
 func (q *contents) nextStore() message.Origin {
 	next, lowest := message.FromDisk, math.MaxInt
 	for _, s := range q.stores {
-		if s.Available() == 0 || !q.hasKeys() && s.inheriting {
+		if s.Available() == 0 || (!q.hasKeys() && s.inheriting) {
 			continue
 		}
 		rank := q.rankOf(s)

@@ -148,8 +148,8 @@ func (q *contents) hasWaiting() bool { return q.memory.count > 0 || q.count(allW
 func (c *Channel) deliverable() bool {
 	q := &c.contents
 	// With keys, only memory counts: such a channel reads ahead by itself, and stored messages may be blocked.
-	waits := q.memory.count > 0 || !q.hasKeys() && q.available() > 0
-	return waits && c.allowance() > 0 || q.quarantine.needsRelay(c)
+	waits := q.memory.count > 0 || (!q.hasKeys() && q.available() > 0)
+	return (waits && c.allowance() > 0) || q.quarantine.needsRelay(c)
 }
 
 // throttledBy returns the setting that holds waiting messages back, or has done so within the last second. Otherwise it

@@ -228,7 +228,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 // fillHeaders sets the ids, timestamps and attempts of new messages, and reports whether any message is deferred.
 func (t *Topic) fillHeaders(batch []message.Message, from publisher) (deferred bool) {
 	now := t.Clock().Now()
-	if from == client || from == thisNode && batch[0].ID == 0 { // dead letters have their ids
+	if from == client || (from == thisNode && batch[0].ID == 0) { // dead letters have their ids
 		t.ids.Number(batch, now)
 	}
 	for i := range batch {

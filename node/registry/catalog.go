@@ -231,7 +231,7 @@ func (c Catalog) Apply(cmds ...[]byte) [][]byte {
 func (r *Registry) applyCommand(cmd []byte) {
 	s, v, err := decodeProposal(cmd)
 	c := r.index.catalog
-	if err != nil || s.kind == kindCreate && c.has(intentOf(s, v)) { // an existing create keeps its stamp
+	if err != nil || (s.kind == kindCreate && c.has(intentOf(s, v))) { // an existing create keeps its stamp
 		return
 	}
 	v.stamp = later(v.stamp, Stamp{c.latest.Counter + 1, v.stamp.Node}) // stamps follow the order of commands
@@ -257,7 +257,7 @@ func (r *Registry) applyCommand(cmd []byte) {
 // addToCatalog records a create, delete or pause that Raft has committed, unless it repeats a create. r.mu is held.
 func (r *Registry) addToCatalog(s subject, v stamped) {
 	i := intentOf(s, v)
-	if s.kind == kindCreate && r.index.catalog.has(i) || seeded.Sometimes(seeded.SkipApply, 3) {
+	if (s.kind == kindCreate && r.index.catalog.has(i)) || seeded.Sometimes(seeded.SkipApply, 3) {
 		return
 	}
 	for _, changed := range r.index.catalog.add(i) {

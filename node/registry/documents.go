@@ -79,7 +79,7 @@ func (ds *documents) request(q *request, theirs digestEntry) {
 		return
 	}
 	d := ds.all[theirs.owner]
-	if ds.refused(theirs.owner) || d != nil && !d.behind(theirs) {
+	if ds.refused(theirs.owner) || (d != nil && !d.behind(theirs)) {
 		return
 	}
 	if d == nil {

@@ -128,7 +128,7 @@ type Stamp struct {
 
 // Less reports whether s is older than o.
 func (s Stamp) Less(o Stamp) bool {
-	return s.Counter < o.Counter || s.Counter == o.Counter && s.Node < o.Node
+	return s.Counter < o.Counter || (s.Counter == o.Counter && s.Node < o.Node)
 }
 
 // IsZero reports whether s is no stamp, which is older than every stamp.

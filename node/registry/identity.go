@@ -73,7 +73,7 @@ func newID() string {
 }
 
 func (i Identity) check() error {
-	if !validID(i.ID) || i.Generation > maxNumber || i.NodeID != nil && (*i.NodeID < 0 || *i.NodeID >= NodeIDs) {
+	if !validID(i.ID) || i.Generation > maxNumber || (i.NodeID != nil && (*i.NodeID < 0 || *i.NodeID >= NodeIDs)) {
 		return errors.New("an id or the generation is not valid")
 	}
 	return nil
@@ -174,7 +174,7 @@ func (r *Registry) freeNodeID() (id int, found bool) {
 			continue
 		}
 		other := userOf[d.node.NodeID]
-		if other == nil || d.alive || !other.alive && diedAt[other.owner].Before(diedAt[d.owner]) {
+		if other == nil || d.alive || (!other.alive && diedAt[other.owner].Before(diedAt[d.owner])) {
 			userOf[d.node.NodeID] = d
 		}
 	}

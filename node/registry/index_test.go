@@ -25,7 +25,7 @@ func plainLookup(r *Registry, topic string) string {
 			s, _ := parseKey(k)
 			stamp := decodeStamped(e.value, d.owner).stamp
 			switch {
-			case s.topic != topic || e.deleted || e.expires != 0 && e.expires <= r.clock.now() || s.kind == kindPause:
+			case s.topic != topic || e.deleted || (e.expires != 0 && e.expires <= r.clock.now()) || s.kind == kindPause:
 			case s.kind == kindDelete:
 				deleted[s.channel] = later(deleted[s.channel], stamp)
 			case s.kind == kindTombstone:

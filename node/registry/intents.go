@@ -277,7 +277,7 @@ func (r *Registry) Policies() map[string]string {
 // node on which it was set. r.mu is held.
 func (r *Registry) adoptPolicy(pattern string, v stamped) {
 	r.observeStamp(v.stamp)
-	if old, known := r.policies[pattern]; known && !old.stamp.Less(v.stamp) || !r.policyFits(pattern, v.text) {
+	if old, known := r.policies[pattern]; (known && !old.stamp.Less(v.stamp)) || !r.policyFits(pattern, v.text) {
 		return
 	}
 	pattern, v.text = strings.Clone(pattern), strings.Clone(v.text)

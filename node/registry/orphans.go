@@ -65,7 +65,7 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 	lost := map[string]entry{}
 	for k, e := range d.entries {
 		s, valid := parseKey(k)
-		mustSurvive := s.kind == kindPause || s.kind == kindDelete && !s.ephemeral()
+		mustSurvive := s.kind == kindPause || (s.kind == kindDelete && !s.ephemeral())
 		if !valid || !mustSurvive || e.deleted {
 			continue
 		}

@@ -219,7 +219,7 @@ func (r *Registry) write(k string, e entry) {
 	e.version = r.own.version + 1
 	now := r.clock.now()
 	// A kindName entry is saved only while it stands in for a departed node. Replacing a saved one must reach the disk.
-	mustSave := persistent(k, e) || k[0] == kindName && persistent(k, r.own.entries[k])
+	mustSave := persistent(k, e) || (k[0] == kindName && persistent(k, r.own.entries[k]))
 	r.own.set(k, e)
 	r.entryChanged(r.own, k, e)
 	if mustSave {

@@ -199,7 +199,7 @@ func (s topicState) obsolete(d *document, channels dirty.Channels) (keys []strin
 		for _, stmt := range n.statements {
 			// The entries of the node's own queues go with those, and deletes expire.
 			endsOtherwise := stmt.kind == kindTopic || stmt.kind == kindChannel || stmt.kind == kindDelete
-			voided := stmt.stamp.Less(deleted) || stmt.kind == kindPause && stmt.stamp.Less(lastPause.Stamp)
+			voided := stmt.stamp.Less(deleted) || (stmt.kind == kindPause && stmt.stamp.Less(lastPause.Stamp))
 			if stmt.from.doc == d && voided && !endsOtherwise {
 				keys = append(keys, key(stmt.kind, stmt.from.nsqd, s.topic, n.channel))
 			}

@@ -64,7 +64,7 @@ func (c *choice) choose(owners []string, notes map[string]Note, distances map[st
 	}
 	for _, owner := range owners {
 		marked, hasNote := notes[owner].marksOf(c.hash)
-		permanent := !hasNote || warmedUp && consumers.nearest(owner, notes[owner]).hasKeeper(c.self, owner)
+		permanent := !hasNote || (warmedUp && consumers.nearest(owner, notes[owner]).hasKeeper(c.self, owner))
 		l, stays := lease{permanent: true}, true
 		if !permanent {
 			l, stays = c.extend(owner, now)
@@ -116,7 +116,7 @@ func (c *choice) poll(hasCapacity func() bool) (changed bool) {
 			c.leases[owner], changed = lease{until: now.Add(helpTime), received: received}, true
 		}
 	}
-	return changed || !c.recheck.IsZero() && !now.Before(c.recheck)
+	return changed || (!c.recheck.IsZero() && !now.Before(c.recheck))
 }
 
 // pending reports whether time alone can change from which nodes the channel pulls, so that the choice needs polling.
@@ -165,7 +165,7 @@ func (c *choice) findConsumers(owners []string, notes map[string]Note) rings {
 // zone, its region or the mesh.
 func (all rings) nearest(owner string, at Note) ring {
 	for _, p := range at.areas() {
-		if r := all[p]; len(r) > 1 || len(r) == 1 && r[0] != owner {
+		if r := all[p]; len(r) > 1 || (len(r) == 1 && r[0] != owner) {
 			return r
 		}
 	}

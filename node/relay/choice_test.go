@@ -144,7 +144,7 @@ func TestEphemeralChannelStaysWhenItGetsOtherKeepers(t *testing.T) {
 			all = append(all, s)
 			time.Sleep(2 * checkPeriod)
 			c := m.topic("5", "t").FindChannel(name)
-			if c == nil || first != nil && c != first {
+			if c == nil || (first != nil && c != first) {
 				t.Fatalf("the channel was missing after a consumer came to node %s", node)
 			}
 			first = c
@@ -177,7 +177,7 @@ func FuzzNote(f *testing.F) {
 			all[hash+i*0x9e3779b9] = marks(i + 1)
 		}
 		got, ok := Note{Text: encodeNote(all)}.marksOf(hash)
-		if ok != (len(all) <= maxNote/entrySize) || ok && got != all[hash] {
+		if ok != (len(all) <= maxNote/entrySize) || (ok && got != all[hash]) {
 			t.Errorf("%d channels: got marks %d, %v", len(all), got, ok)
 		}
 	})

@@ -109,7 +109,7 @@ func (a *answerRun) read(r *message.Reader) bool {
 		}
 		outcome := queue.Outcome(b[idSize])
 		delay, delaySize := binary.Uvarint(b[idSize+1:])
-		if delaySize <= 0 || len(ids) > 0 && outcome != a.outcome {
+		if delaySize <= 0 || (len(ids) > 0 && outcome != a.outcome) {
 			break
 		}
 		tail := b[1 : idSize+1+delaySize]
@@ -123,6 +123,6 @@ func (a *answerRun) read(r *message.Reader) bool {
 		}
 	}
 	r.Rest, a.ids, a.delays = b, ids, delays
-	r.Bad = r.Bad || len(ids) == 0 && len(b) > 0
+	r.Bad = r.Bad || (len(ids) == 0 && len(b) > 0)
 	return len(ids) > 0
 }

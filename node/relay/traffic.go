@@ -70,6 +70,6 @@ func (r *Relay) forgetGone() {
 	maps.DeleteFunc(r.traffic.all, func(key trafficKey, _ *Traffic) bool {
 		_, alive := r.planner.peers[key.node]
 		t := r.o.Broker.FindTopic(key.topic)
-		return t == nil || t.FindChannel(key.channel) == nil || !alive && r.o.Forgotten(key.node)
+		return t == nil || t.FindChannel(key.channel) == nil || (!alive && r.o.Forgotten(key.node))
 	})
 }

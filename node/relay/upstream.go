@@ -176,7 +176,7 @@ func (u *upstream) unsubscribe(name channelName) {
 func (u *upstream) unneeded() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return len(u.channels) == 0 && (len(u.answers) == 0 || u.stream == nil && time.Since(u.lostAt) > answerLife)
+	return len(u.channels) == 0 && (len(u.answers) == 0 || (u.stream == nil && time.Since(u.lostAt) > answerLife))
 }
 
 // closeIfSilent closes a stream whose owner does not reply, such as after a network cut that this connection has not detected.

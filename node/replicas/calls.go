@@ -286,7 +286,7 @@ func (g *group) isRemoved(ctx context.Context) bool {
 	for _, a := range g.r.answersOf(ctx, askTimeout, nodes, request{Do: doAsk, ID: g.id}) {
 		unlisted := a.Leads && len(a.Members) > 0 && !slices.Contains(a.Members, server)
 		justInvited := time.Since(g.currentState().invitedAt) < inviteTimeout // the leader has yet to add it
-		if a.Ended || unlisted && !justInvited {
+		if a.Ended || (unlisted && !justInvited) {
 			return true
 		}
 	}

@@ -344,7 +344,7 @@ func (g *group) isEstablished(st raftstore.MemberStatus) bool {
 	live, s := g.r.liveNodes(), g.membership()
 	young := time.Since(time.Unix(s.Since, 0)) < 2*gossipDelay
 	awaitsVoters := young && voters(st) < min(s.Replicas, live)
-	return !isMember(st, s.Owner) || voters(st) > s.Replicas/2 && !awaitsVoters
+	return !isMember(st, s.Owner) || (voters(st) > s.Replicas/2 && !awaitsVoters)
 }
 
 // needsThisNode reports whether messages of the journal may be delayed or lost if this node leaves.

@@ -49,7 +49,7 @@ func (s *membership) addMark() {
 // knowsMark reports whether this replica still has a marker that a peer once saw in it. If not, it was restored from a
 // backup. The zero mark passes, as does one that is too old to check.
 func (s membership) knowsMark(m mark) bool {
-	return m.Number == 0 || len(s.Marks) > 0 && m.Number < s.Marks[0].Number || slices.Contains(s.Marks, m)
+	return m.Number == 0 || (len(s.Marks) > 0 && m.Number < s.Marks[0].Number) || slices.Contains(s.Marks, m)
 }
 
 // checkMark stops this replica and bars it from voting if its files lack a marker that a peer has seen in them. Such a

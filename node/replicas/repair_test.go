@@ -64,7 +64,7 @@ func TestCopiesThatAreDamagedInDifferentPlacesRepairEachOther(t *testing.T) {
 			w.boot("c")
 			wait(25 * time.Second)
 			for i, h := range all {
-				if s := h.replicas.group(id).currentState(); !s.isUsable() || pause == 0 && s.Server != servers[i] {
+				if s := h.replicas.group(id).currentState(); !s.isUsable() || (pause == 0 && s.Server != servers[i]) {
 					t.Errorf("after a pause of %v the replica %s has become %+v", pause, servers[i], s)
 				}
 			}

@@ -105,7 +105,7 @@ func (g *group) status(nodes map[string]Node) Journal {
 		j.Role = RoleLeader
 	}
 	awaitsLeader := st.Leader == "" && st.Unapplied && !st.CaughtUp
-	j.Unread = awaitsLeader || leads && !s.delivering // this node may not know all topics in the log yet
+	j.Unread = awaitsLeader || (leads && !s.delivering) // this node may not know all topics in the log yet
 	alive := j.describeReplicas(st, nodes, leads)
 	mostAlive := 2*alive > voters(st)
 	j.Majority = mostAlive && j.Leader != "" && g.isEstablished(st)
@@ -254,5 +254,5 @@ func (g *group) lags(uptime time.Duration) bool {
 		return !st.CaughtUp && !s.member.Leads()
 	}
 	quorumIsUp := hasQuorumOn(st, func(node string) bool { return nodes[node].Alive })
-	return uptime < leaderDelay || uptime < electionDelay && quorumIsUp
+	return uptime < leaderDelay || (uptime < electionDelay && quorumIsUp)
 }

@@ -23,7 +23,7 @@ func TestRWMutexLetsTimePassAndKeepsWritersAlone(t *testing.T) {
 					lock()
 					inside.Add(1)
 					time.Sleep(time.Duration(i+1) * time.Second)
-					if r, w := readers.Load(), writers.Load(); w > 1 || w == 1 && r > 0 {
+					if r, w := readers.Load(), writers.Load(); w > 1 || (w == 1 && r > 0) {
 						t.Errorf("%d readers and %d writers hold the lock", r, w)
 					} else if r > 1 {
 						together.Add(1)

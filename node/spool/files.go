@@ -29,7 +29,7 @@ type position struct{ file, offset int64 }
 func (p position) nextFile() position { return position{file: p.file + 1} }
 
 func (p position) before(q position) bool {
-	return p.file < q.file || p.file == q.file && p.offset < q.offset
+	return p.file < q.file || (p.file == q.file && p.offset < q.offset)
 }
 
 // limitFor returns the offset at which to stop reading a file so as not to pass p. For other files there is no limit.
@@ -118,7 +118,7 @@ func (f *queueFiles) saveMeta(s state) error {
 // The meta file is as old as the last sync, so after a crash there are records behind its write position. load counts them.
 func (f *queueFiles) load() (s state, recounted bool, err error) {
 	s, known, err := f.loadMeta()
-	if err != nil || !known && !f.exists(s.read.file) {
+	if err != nil || (!known && !f.exists(s.read.file)) {
 		return s, false, err
 	}
 	depth, last := s.depth, s.write.file

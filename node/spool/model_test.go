@@ -132,7 +132,7 @@ func (m *model) wantNext(got []message.ID, n int) {
 func (m *model) peek(n int) {
 	m.note("peek %d", n)
 	batch, remove, err := m.q.Peek(n, 1000)
-	if err != nil || len(batch) == 0 && m.read < len(m.all) {
+	if err != nil || (len(batch) == 0 && m.read < len(m.all)) {
 		m.fatalf("peeked at %d: %v", len(batch), err)
 	}
 	if m.r.IntN(2) == 0 {

@@ -502,7 +502,7 @@ func (q *Queue) DropAll() (int64, error) {
 	if q.closed {
 		return 0, ErrClosed
 	}
-	if err := q.load(); err != nil || !q.inUse() && q.Depth() == 0 {
+	if err := q.load(); err != nil || (!q.inUse() && q.Depth() == 0) {
 		return 0, err
 	}
 	n := q.unread

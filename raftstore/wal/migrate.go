@@ -88,7 +88,7 @@ func findLegacyFrames(w *window, lazy bool) (all []frame, err error) {
 		var l raft.Log
 		headSize, ok := decodeLegacy(b, &l)
 		// The index must rise, and may skip only as many entries as fit between the last frame and this one.
-		if ok && (last.index == 0 || l.Index > last.index && l.Index-last.index <= 1+uint64(offset-last.end())/legacySmallest) {
+		if ok && (last.index == 0 || (l.Index > last.index && l.Index-last.index <= 1+uint64(offset-last.end())/legacySmallest)) {
 			last = frame{entryAt{uint32(offset + legacyFrameHead), uint32(length), uint8(headSize)}, l.Index, last.synced}
 			if beginsWrite && !lazy {
 				last.synced = l.Index - 1

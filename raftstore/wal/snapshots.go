@@ -64,7 +64,7 @@ func (s *Store) snapshotNamed(id string) (snap Snapshot, ok bool) {
 // missing snapshot to the list, marked as damaged.
 func (s *Store) expectSnapshot(id string) {
 	snap, ok := s.snapshotNamed(id)
-	if !ok || len(s.snapshots) > 0 && newestFirst(s.snapshots[0], snap) <= 0 {
+	if !ok || (len(s.snapshots) > 0 && newestFirst(s.snapshots[0], snap) <= 0) {
 		return
 	}
 	snap.damaged = true
@@ -98,7 +98,7 @@ func (s *Store) listSnapshots() error {
 		snap := Snapshot{File: named.File, stamp: named.stamp}
 		readable := json.Unmarshal(text, &snap) == nil && snap.Version == raft.SnapshotVersionMax
 		fitsName := snap.ID == named.ID && snap.Index == named.Index && snap.Term == named.Term
-		if !readable || !fitsName || snap.Check != 0 && snap.Check != snap.checksum() {
+		if !readable || !fitsName || (snap.Check != 0 && snap.Check != snap.checksum()) {
 			snap = named
 			snap.damaged = true
 			s.reportDamage("damaged snapshot found", "snapshot", snap.ID)
@@ -188,7 +188,7 @@ func (r *checkedReader) Read(b []byte) (int, error) {
 		r.err = r.store.markDamaged(r.snap.ID)
 	case n < len(b) && !errors.Is(err, io.EOF):
 		r.err = fmt.Errorf("%w: %w", ErrUnreadable, err)
-	case n < len(b) || atEnd && !bytes.Equal(r.sum.Sum(nil), r.snap.CRC):
+	case n < len(b) || (atEnd && !bytes.Equal(r.sum.Sum(nil), r.snap.CRC)):
 		r.err = r.store.markDamaged(r.snap.ID)
 	case atEnd:
 		r.err = io.EOF

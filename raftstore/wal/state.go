@@ -74,7 +74,7 @@ func (s *Store) openState() (saved savedState, err error) {
 	}
 	newest := copies.newest()
 	if newest.data == nil {
-		if hasEntries || len(s.snapshots) > 0 && s.mustKeepVote() {
+		if hasEntries || (len(s.snapshots) > 0 && s.mustKeepVote()) {
 			return saved, errStateLost
 		}
 		return saved, s.createState(dir)

@@ -80,7 +80,7 @@ func (f Files) parse(text contents) (m *material, err error) {
 
 func (m *material) validAt(now time.Time) bool {
 	leaf := m.pair.Leaf
-	return leaf == nil || !now.Before(leaf.NotBefore) && !now.After(leaf.NotAfter)
+	return leaf == nil || (!now.Before(leaf.NotBefore) && !now.After(leaf.NotAfter))
 }
 
 // certificatesIn parses the certificates of a PEM text. It skips all other blocks, as crypto/x509 does.

@@ -126,7 +126,7 @@ func TestFiles(t *testing.T) {
 	h := newHome(t)
 	file := filepath.Join(h.dir, ".config/nsqmesh/contexts/prod.json")
 	for range 2 {
-		if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 && runtime.GOOS != "windows" {
+		if info, err := os.Stat(file); err != nil || (info.Mode().Perm() != 0o600 && runtime.GOOS != "windows") {
 			t.Fatalf("got %v, %v, want mode 0600", info, err)
 		}
 		os.Chmod(file, 0o644)

@@ -74,7 +74,7 @@ func meantBy(commands []Command, word string) string {
 	word = typed.Name(word)
 	var names []string
 	for _, c := range commands {
-		if slices.Contains(strings.Fields(c.Verb()+" "+c.Guesses), word) || word != "" && c.Alias == word {
+		if slices.Contains(strings.Fields(c.Verb()+" "+c.Guesses), word) || (word != "" && c.Alias == word) {
 			names = append(names, c.Name)
 		}
 	}
@@ -88,7 +88,7 @@ func meantBy(commands []Command, word string) string {
 func settingsAsOptions(m Match) error {
 	ofPolicy := m.Name == "policy set" || m.Name == "policy change"
 	creates := m.Name == "topic create" || m.Name == "channel create"
-	if !ofPolicy && !creates || slices.ContainsFunc(m.Options, isHelp) {
+	if (!ofPolicy && !creates) || slices.ContainsFunc(m.Options, isHelp) {
 		return nil
 	}
 	pattern, settings := "PATTERN", ""

@@ -95,7 +95,7 @@ func TestAdminActionsReachOtherNodes(t *testing.T) {
 			t.Errorf("an action of the pages is also listed as a call by HTTP: %+v", e)
 		}
 	}
-	if len(log.Entries) < 10 || log.Entries[0].Action.Kind != admin.Untombstone && log.Entries[0].Action.Kind != admin.DeleteTopic {
+	if len(log.Entries) < 10 || (log.Entries[0].Action.Kind != admin.Untombstone && log.Entries[0].Action.Kind != admin.DeleteTopic) {
 		t.Errorf("got %d audit entries, want at least 10 with an untombstone or delete first", len(log.Entries))
 	}
 }

@@ -389,8 +389,8 @@ func TestCommandsInRaftDocsWork(t *testing.T) {
 			nodes[0].Kill()
 			nodes[1].Kill()
 		}
-		if status, out, errOut := runTool(t, nodes[0], "", words[1:]...); status != 0 || strings.Contains(line, "status") &&
-			!strings.Contains(out, "n0") {
+		if status, out, errOut := runTool(t, nodes[0], "", words[1:]...); status != 0 || (strings.Contains(line, "status") &&
+			!strings.Contains(out, "n0")) {
 			t.Errorf("%s: %d %s%s", line, status, out, errOut)
 		}
 		if strings.Contains(line, "raft recover") {

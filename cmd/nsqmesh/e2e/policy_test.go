@@ -149,7 +149,7 @@ func checkFullQueue(t *testing.T, n *process) {
 		if err := c.ConnectToNSQD(n.addr.TCP); err != nil {
 			t.Fatal(err)
 		}
-		if both := receive(t, got) + receive(t, got); topic == "small" && both != "12" || topic == "latest" && both != "23" {
+		if both := receive(t, got) + receive(t, got); (topic == "small" && both != "12") || (topic == "latest" && both != "23") {
 			t.Errorf("%s has %s", topic, both)
 		}
 	}

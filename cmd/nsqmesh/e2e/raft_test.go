@@ -170,7 +170,7 @@ func TestNoQuorumRejectsOnlyCatalogRequests(t *testing.T) {
 	nodes[2].Kill()
 	for _, p := range []*process{nodes[0], nodes[3]} {
 		status, answer := request(http.MethodPost, p.lookupd("/topic/delete?topic=t"), nil)
-		if status != http.StatusServiceUnavailable || !strings.Contains(answer, "NO_QUORUM") || !strings.Contains(answer, "not seen: n1 n2") && !strings.Contains(answer, "not seen: n2 n1") {
+		if status != http.StatusServiceUnavailable || !strings.Contains(answer, "NO_QUORUM") || (!strings.Contains(answer, "not seen: n1 n2") && !strings.Contains(answer, "not seen: n2 n1")) {
 			t.Errorf("delete without a quorum: %d %s", status, answer)
 		}
 		if status, answer := request(http.MethodGet, p.lookupd("/topics?consistent=1"), nil); status != http.StatusServiceUnavailable ||

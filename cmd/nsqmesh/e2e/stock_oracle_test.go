@@ -256,7 +256,7 @@ func (c *nsqCluster) consume(at target, want []string) []string {
 		return !slices.ContainsFunc(c.holders(at.topic), func(p *process) bool {
 			topic := p.topic(at.topic)
 			s := topic.channel(at.channel)
-			return s.Clients == 0 || topic.Depth > 0 && !topic.Paused || !s.Paused && s.Depth+s.InFlight+s.Deferred > 0
+			return s.Clients == 0 || (topic.Depth > 0 && !topic.Paused) || (!s.Paused && s.Depth+s.InFlight+s.Deferred > 0)
 		})
 	})
 	consumer.Stop()

@@ -66,7 +66,7 @@ func TestTail(t *testing.T) {
 			if m.Topic != "bytes" || len(m.ID) != 16 || m.Attempts != 1 || m.Node != nodes[0].addr.TCP || m.Timestamp.Before(begin) {
 				t.Errorf("got %+v, want a recent first attempt on topic bytes from the first node", m)
 			}
-			if i == 0 && (m.Body == nil || *m.Body != "text ü \"" || m.Base64 != nil) || i == 1 && (m.Body != nil || string(m.Base64) != "\xff\x00") {
+			if (i == 0 && (m.Body == nil || *m.Body != "text ü \"" || m.Base64 != nil)) || (i == 1 && (m.Body != nil || string(m.Base64) != "\xff\x00")) {
 				t.Errorf("got %s, want text in body and binary data in body_base64", line)
 			}
 		}

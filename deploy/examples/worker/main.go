@@ -55,7 +55,7 @@ func handle(m *nsq.Message) error {
 
 // work stands for your own code.
 func work(job string, attempt uint16) error {
-	if job == "broken" || job == "flaky" && attempt == 1 {
+	if job == "broken" || (job == "flaky" && attempt == 1) {
 		return errors.New("failed")
 	}
 	return nil

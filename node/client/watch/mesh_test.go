@@ -17,7 +17,7 @@ func TestLookupAddresses(t *testing.T) {
 		"http://a b:1":                  "",
 	} {
 		u, err := parseLookup(given)
-		if err == nil && u.String() != want || (err != nil) != (want == "") {
+		if (err == nil && u.String() != want) || (err != nil) != (want == "") {
 			t.Errorf("%s: got %v, %v, want %q", given, u, err, want)
 		}
 		if err != nil && !errors.Is(err, ErrLookup) {

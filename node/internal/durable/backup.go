@@ -140,5 +140,5 @@ func backupRecord(m *message.Message, number uint64, positions *journal.Places, 
 // Accepts reports whether the topic has a journal for new messages now, or needs none.
 func (t *Topic) Accepts() bool {
 	state := t.state.Load()
-	return !state.durable() || state.sinkJournal != nil && t.js.isOpen(state.sinkJournal)
+	return !state.durable() || (state.sinkJournal != nil && t.js.isOpen(state.sinkJournal))
 }

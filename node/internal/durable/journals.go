@@ -234,7 +234,7 @@ func (js *Journals) use(name string, t *Topic) (*openJournal, error) {
 	}
 	js.mu.Lock()
 	defer js.mu.Unlock()
-	if !js.isOpen(j) || t.takenOverLeft > 0 && !j.own {
+	if !js.isOpen(j) || (t.takenOverLeft > 0 && !j.own) {
 		return nil, queue.ErrNoQuorum
 	}
 	if j.hides(t.name) {

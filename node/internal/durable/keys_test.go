@@ -216,7 +216,7 @@ func TestOperatorsActionsReachMessagesBehindTheirKeys(t *testing.T) {
 					all = append(all, bodiesOf(got)...)
 					finishAll(t, s, got)
 				}
-				if st := b.stats(c); !slices.Equal(all, tc.want) || st.Depth != 0 || st.Keys != nil && st.Keys.Keys != 0 {
+				if st := b.stats(c); !slices.Equal(all, tc.want) || st.Depth != 0 || (st.Keys != nil && st.Keys.Keys != 0) {
 					t.Errorf("got %q and then %+v, want %q and nothing left", all, st, tc.want)
 				}
 			})

@@ -63,7 +63,7 @@ func (t *Topic) SendHistory(send func([]message.Message) error) error {
 			size, last := 0, s.stored.Released()
 			next, err := s.stored.History(0, func(number uint64, m *message.Message) bool {
 				size += len(m.Body)
-				if number > last || len(batch) == queue.MoveMessages || size > queue.MoveBytes && len(batch) > 0 {
+				if number > last || len(batch) == queue.MoveMessages || (size > queue.MoveBytes && len(batch) > 0) {
 					return false
 				}
 				batch = append(batch, *m)

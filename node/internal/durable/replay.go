@@ -44,7 +44,7 @@ func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without 
 		all, journals, err = t.moveCursors(c, p, preview, without)
 		// Messages that are in no journal are skipped once, in the first round in which this node answers for a journal.
 		answered := func(cur *cursor) bool { return slices.Contains(without, cur.stream.journal.name) }
-		isFirst := len(without) == 0 || len(journals) > 0 && !slices.ContainsFunc(cursorsOf(c), answered)
+		isFirst := len(without) == 0 || (len(journals) > 0 && !slices.ContainsFunc(cursorsOf(c), answered))
 		if err != nil || !p.End || !isFirst {
 			return err
 		}
@@ -105,7 +105,7 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
 	// Preview takes all messages behind the cursor for delivered, but some have yet to reach a consumer. Those before
 	// the point are skipped too, and the others are no repeats.
 	isBeforePoint := func(m *message.Message) bool {
-		return p.End || p.ID != 0 && m.ID < p.ID || p.ID == 0 && m.Timestamp < p.Time
+		return p.End || (p.ID != 0 && m.ID < p.ID) || (p.ID == 0 && m.Timestamp < p.Time)
 	}
 	skippedInMemory, keptInMemory := c.channel.SkipUnseen(c, isBeforePoint, preview)
 	skippedInJournal, keptInJournal := c.SkipUnseen(to, preview)

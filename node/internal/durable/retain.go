@@ -39,8 +39,8 @@ func (t *Topic) retain() {
 		if s.journal.replicated() && t.js.Mesh != nil {
 			r.Version = t.js.Mesh.PolicyVersion(t.name)
 			recorded := s.stored.Recorded()
-			needsOwner := r.FromFile || recorded.FromFile && !r.Keeps()
-			if recorded.Keeps() && (r.Version < recorded.Version || needsOwner && !s.journal.own) {
+			needsOwner := r.FromFile || (recorded.FromFile && !r.Keeps())
+			if recorded.Keeps() && (r.Version < recorded.Version || (needsOwner && !s.journal.own)) {
 				r = recorded
 			}
 		}

@@ -40,7 +40,7 @@ type Use struct {
 func NeedsSample(now, next policy.Limits) bool {
 	newKey := next.Key != now.Key && !next.Key.IsZero()
 	newDedupe := next.Dedupe != now.Dedupe && !next.Dedupe.IsZero()
-	return newKey || newDedupe || next.RequireFields && !now.RequireFields
+	return newKey || newDedupe || (next.RequireFields && !now.RequireFields)
 }
 
 // Try applies the policy's fields to a message and counts the result. now is by the clock that set m.Timestamp.

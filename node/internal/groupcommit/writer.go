@@ -17,7 +17,7 @@ type Group struct {
 // isAsLargeAs reports whether g has as many waiters or as many messages as other. One count is enough, because the same
 // clients may next publish to fewer topics, which makes fewer waiters, or in smaller batches.
 func (g Group) isAsLargeAs(other Group) bool {
-	return g.Waiters >= other.Waiters || other.Messages > 0 && g.Messages >= other.Messages
+	return g.Waiters >= other.Waiters || (other.Messages > 0 && g.Messages >= other.Messages)
 }
 
 // Writer decides when a journal begins its next write. Only the goroutine that writes uses it.

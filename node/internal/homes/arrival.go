@@ -93,7 +93,7 @@ func (a arrival) checkOffer() error {
 	}
 	limits, members := h.policyOf(a.Topic), h.o.Peers.Members()
 	// A home that its policy pins elsewhere is taken all the same while that place is down.
-	wouldPassOn := !h.mayStay(to, limits) || !h.suits(to, limits, members) && !h.isDown(h.pinned(limits, members), members)
+	wouldPassOn := !h.mayStay(to, limits) || (!h.suits(to, limits, members) && !h.isDown(h.pinned(limits, members), members))
 	if wouldPassOn {
 		return errors.New("it drains, or has another policy for the topic")
 	}

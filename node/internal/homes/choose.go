@@ -25,7 +25,7 @@ func ranked(topic string, members peers.Members) peers.Members {
 }
 
 // isUp reports whether a member is alive and its registry entries have arrived.
-func isUp(m peers.Member) bool { return m.Self || m.Alive && !m.Remembered }
+func isUp(m peers.Member) bool { return m.Self || (m.Alive && !m.Remembered) }
 
 // stays reports whether a member is not about to leave the mesh. A node also gossips Draining when it merely restarts,
 // so for itself this node uses h.leaving, which only a real drain sets.
@@ -57,7 +57,7 @@ func (h *Homes) HasSuccessor() bool { return slices.ContainsFunc(h.o.Peers.Other
 // not.
 func (h *Homes) nodesOf(home location, members peers.Members) peers.Members {
 	return members.Where(func(m peers.Member) bool {
-		return m.ID == home.id || home.safety.Replicated() && !m.NoReplicas && h.o.MayHaveCopy(m.ID, home.id)
+		return m.ID == home.id || (home.safety.Replicated() && !m.NoReplicas && h.o.MayHaveCopy(m.ID, home.id))
 	})
 }
 
@@ -87,7 +87,7 @@ func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
 // mayStay reports whether a home that this node leads has the durability and replicas that its policy asks for. A home
 // without replicas must also be on a node that neither drains nor is a sidecar.
 func (h *Homes) mayStay(at location, l policy.Limits) bool {
-	return at.safety == l.Safety() && (at.safety.Replicated() || !h.leaving.Load() && !h.o.Sidecar)
+	return at.safety == l.Safety() && (at.safety.Replicated() || (!h.leaving.Load() && !h.o.Sidecar))
 }
 
 // suits reports whether a home need not move: it meets its policy, which does not pin the topic elsewhere.

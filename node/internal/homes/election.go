@@ -116,7 +116,7 @@ func electorateOf(topic string, members peers.Members) electorate {
 // up, and most voters must agree. Exactly half is enough if it includes the first member.
 func (e electorate) isQuorum(agreed peers.Members) bool {
 	isMajority := func(some peers.Members, of int) bool {
-		return 2*len(some) > of || len(some) > 0 && 2*len(some) == of && some[0].ID == e.all[0].ID
+		return 2*len(some) > of || (len(some) > 0 && 2*len(some) == of && some[0].ID == e.all[0].ID)
 	}
 	return isMajority(e.all.Where(isUp), len(e.all)) && isMajority(agreed, min(len(e.all), maxVoters))
 }

@@ -287,7 +287,7 @@ func (h *Homes) Here() []string {
 // NeedsThisNode reports whether this node is a home, is in a handover, or is named as a home by a policy.
 func (h *Homes) NeedsThisNode() bool {
 	named := slices.Contains(h.o.Policies().Homes(), policy.Home{Replicas: 1, ID: h.o.Registry.ID()})
-	return len(h.Here()) > 0 || named && !h.o.Sidecar // a sidecar takes no home, even if it is named
+	return len(h.Here()) > 0 || (named && !h.o.Sidecar) // a sidecar takes no home, even if it is named
 }
 
 // Hides reports whether this node has messages that its queues do not count, because of a handover.

@@ -124,5 +124,5 @@ func (n note) write(p durable.Part) error {
 // since been given up as lost, because the copy may never have been used.
 func (n note) isObsolete(later record) bool {
 	cancelled, givenUp := later != n.arrived(), later.line != n.line
-	return n.role == arriving && cancelled || n.role == leaving && !givenUp
+	return (n.role == arriving && cancelled) || (n.role == leaving && !givenUp)
 }

@@ -140,7 +140,7 @@ func (h *Homes) count(members peers.Members) census {
 			continue
 		}
 		for _, topic := range topics {
-			c.moving = c.moving || h.policyOf(topic).Homed() && !h.recordOf(topic).to.isZero()
+			c.moving = c.moving || (h.policyOf(topic).Homed() && !h.recordOf(topic).to.isZero())
 			ownerUnavailable := owned && !h.canTake(owner) // it is down, leaving or a sidecar
 			if !ownerUnavailable && h.isMovable(topic, at, members) {
 				c.movable[owner.ID] = append(c.movable[owner.ID], topic)

@@ -119,7 +119,7 @@ func (in *Inspector) scopesOf(s *Search) (scopes []search.Scope, err error) {
 			scopes = append(scopes, own)
 		}
 		// A search by state in a dead-letter topic does not follow messages that were dead-lettered again.
-		followsLetters := anyState || namesDead && !own.Dead
+		followsLetters := anyState || (namesDead && !own.Dead)
 		for _, to := range targets {
 			if _, listed := slices.BinarySearch(topics, to); followsLetters && !listed {
 				sources[to] = append(sources[to], topic)
@@ -149,7 +149,7 @@ func (in *Inspector) topicsOf(s *Search) (topics []string) {
 			topics = append(topics, pattern)
 			continue
 		}
-		unwanted := func(topic string) bool { return !policy.Matches(pattern, topic) || s.May != nil && !s.May(topic) }
+		unwanted := func(topic string) bool { return !policy.Matches(pattern, topic) || (s.May != nil && !s.May(topic)) }
 		topics = append(topics, slices.DeleteFunc(in.knownTopics(), unwanted)...)
 	}
 	slices.Sort(topics)
@@ -172,7 +172,7 @@ func (in *Inspector) checkNames(s *Search) error {
 	for _, topic := range s.Topics {
 		known := func(channel string) bool {
 			t := in.o.Broker.FindTopic(topic)
-			return t != nil && (channel == "" || t.FindChannel(channel) != nil) || in.o.Registry.Known(topic, channel)
+			return (t != nil && (channel == "" || t.FindChannel(channel) != nil)) || in.o.Registry.Known(topic, channel)
 		}
 		awaitsLetters := slices.Contains(in.o.Policies().DeadLetterTopics(), topic)
 		switch {

@@ -131,7 +131,7 @@ func (ic *IdleChannels) allAgree(ctx context.Context, c *queue.Channel, name api
 		u.passed = max(u.limit-keep, 0)
 		ic.unused[c] = u
 	}
-	return unused && keep == 0 || seeded.Sometimes(seeded.DeleteUnasked, 1)
+	return (unused && keep == 0) || seeded.Sometimes(seeded.DeleteUnasked, 1)
 }
 
 // toAsk returns the nodes that must agree to a delete. A node that has stopped empty is among them, because consumers

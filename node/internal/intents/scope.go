@@ -38,7 +38,7 @@ func IsAlone(ctx context.Context) bool { return ctx.Value(scopeKey{}) == thisNod
 func (in *Intents) DeleteTopic(ctx context.Context, topic string) error {
 	i := registry.Intent{Kind: registry.Delete, Topic: topic, ByNsqd: true}
 	catchUpErr := in.catchUp(ctx, i) // first, because a tombstone may be on its way
-	if IsAlone(ctx) || ctx.Value(scopeKey{}) != wholeMesh && in.tombstoned(ctx, topic) {
+	if IsAlone(ctx) || (ctx.Value(scopeKey{}) != wholeMesh && in.tombstoned(ctx, topic)) {
 		return in.deleteTopicLocally(ctx, topic)
 	}
 	return in.deleteAfterCatchUp(ctx, i, catchUpErr)
@@ -46,7 +46,7 @@ func (in *Intents) DeleteTopic(ctx context.Context, topic string) error {
 
 // tombstoned reports whether the mesh or a stock nsqlookupd hides this node from the lookups of a topic.
 func (in *Intents) tombstoned(ctx context.Context, topic string) bool {
-	return in.registry.Tombstoned(topic) || in.o.Tombstoned != nil && in.o.Tombstoned(ctx, topic)
+	return in.registry.Tombstoned(topic) || (in.o.Tombstoned != nil && in.o.Tombstoned(ctx, topic))
 }
 
 // deleteTopicLocally deletes a topic on this node alone. As in NSQ, lookups keep its name. If this node is tombstoned,

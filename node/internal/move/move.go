@@ -131,7 +131,7 @@ func Obstacle(err error) *api.Move {
 // nodesOf returns the members that may have a replica of a journal, whether they are up or not.
 func (m *Mover) nodesOf(p Location) peers.Members {
 	return m.o.Peers.Members().Where(func(n peers.Member) bool {
-		return n.ID == p.Node || !durable.OnlyHere(p.Journal) && !n.NoReplicas && m.o.MayHaveCopy(n.ID, p.Journal)
+		return n.ID == p.Node || (!durable.OnlyHere(p.Journal) && !n.NoReplicas && m.o.MayHaveCopy(n.ID, p.Journal))
 	})
 }
 

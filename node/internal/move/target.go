@@ -51,7 +51,7 @@ func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
 		return m.acceptOffer(s, name)
 	}
 	log, found, err := m.o.Journals.FindLog(s.Journal, name)
-	if err != nil || !found && s.Do == doResolve {
+	if err != nil || (!found && s.Do == doResolve) {
 		return reply{}, err
 	}
 	if !found {

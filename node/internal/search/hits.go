@@ -40,7 +40,7 @@ func (h *Hit) addLocations(locations []api.Location) {
 			continue
 		}
 		h.Places = append(slices.DeleteFunc(h.Places, func(o api.Location) bool {
-			return o.State == api.Retained || o.Node == p.Node && o.Channel == p.Channel
+			return o.State == api.Retained || (o.Node == p.Node && o.Channel == p.Channel)
 		}), p)
 	}
 	slices.SortFunc(h.Places, func(a, b api.Location) int {

@@ -68,7 +68,7 @@ func newMatcher(q *Question, origins Origins) matcher {
 // and, if only dead letters are wanted, the queue that they come from.
 func (w *matcher) matches(scope *Scope, m *message.Message) bool {
 	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(scope, m, w.id)) &&
-		(w.contains(m.Body) || w.textAsID != 0 && w.hasID(scope, m, w.textAsID)) &&
+		(w.contains(m.Body) || (w.textAsID != 0 && w.hasID(scope, m, w.textAsID))) &&
 		(scope.Letters == nil || scope.Letters.includes(w.origins(scope, m)))
 }
 

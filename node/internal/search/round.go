@@ -103,7 +103,7 @@ func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
 		}
 		unlisted := m.ID > c.After && (m.ID > c.Floor || at >= span.Seen)
 		beyondPage := m.ID > r.hits.through // is marked as a possible match, without being tested
-		if unlisted && (beyondPage || r.matches(scope, m) && r.add(scope, m, s.Places(at, m))) {
+		if unlisted && (beyondPage || (r.matches(scope, m) && r.add(scope, m, s.Places(at, m)))) {
 			nearLastMark := size-marked <= r.share/64 // close matches share a mark, to keep the report small
 			if last := len(report.Marks) - 1; last >= 0 && nearLastMark {
 				report.Marks[last].ID = max(report.Marks[last].ID, m.ID)

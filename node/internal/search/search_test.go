@@ -130,7 +130,7 @@ func TestAMessageOfSeveralChannelsIsListedOnceWithAllOfThem(t *testing.T) {
 		}
 		hits := search(queues, func() {})
 		for i, h := range hits {
-			if len(h.Places) != places[h.ID] || i > 0 && h.ID <= hits[i-1].ID {
+			if len(h.Places) != places[h.ID] || (i > 0 && h.ID <= hits[i-1].ID) {
 				return fmt.Errorf("hit %d is message %d in %v, want rising ids and %d places", i, h.ID, h.Places, places[h.ID])
 			}
 		}

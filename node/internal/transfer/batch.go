@@ -78,7 +78,7 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 	const minMessage = head + 2 // with one byte each for the delay and the length of the body
 	knownVersion := version == batchVersion1 || version == batchVersion2
 	if r.Bad || !knownVersion || b.Safety < 0 || n > uint64(len(r.Rest)/minMessage) ||
-		!names.ValidTopic(b.Topic) || b.Channel != "" && !names.ValidChannel(b.Channel) {
+		!names.ValidTopic(b.Topic) || (b.Channel != "" && !names.ValidChannel(b.Channel)) {
 		return b, errMalformedBatch
 	}
 	b.Messages = make([]message.Message, n)

@@ -131,7 +131,7 @@ func (s *Sender) Targets(topic string) peers.Members {
 // targets returns the nodes that may take a batch. A sidecar keeps no messages for others, but one that still has
 // replicas may lead the journal of a replicated topic.
 func (s *Sender) targets(b Batch) peers.Members {
-	return s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || b.Safety.Replicated() && !m.NoReplicas })
+	return s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || (b.Safety.Replicated() && !m.NoReplicas) })
 }
 
 // available returns the nodes that are up and not draining. Those that have the topic come

@@ -130,7 +130,7 @@ func (s *Sender) sendHome(sh *shipment) Result {
 // MayLead returns the other nodes that may lead the home of a topic.
 func (s *Sender) MayLead(home policy.Home, topic string) peers.Members {
 	return s.available(Batch{Topic: topic}).Where(func(m peers.Member) bool {
-		return home.Replicas > 1 && !m.NoReplicas || m.ID == home.ID
+		return (home.Replicas > 1 && !m.NoReplicas) || m.ID == home.ID
 	})
 }
 

@@ -81,7 +81,7 @@ func (s *streams) acquire(to route, size int64) (st *stream, lastAnswer time.Tim
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, st := range s.open[to] {
-		if st.load == 0 || st.multiplexed && st.load+size <= window {
+		if st.load == 0 || (st.multiplexed && st.load+size <= window) {
 			st.load += size
 			return st, st.lastAnswer
 		}

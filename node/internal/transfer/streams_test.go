@@ -51,7 +51,7 @@ func withEchoNode(t *testing.T, protocol int, test func(n *echoNode, send func(b
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			answer, lost, err := s.send(ctx, route{}, []byte(body), false)
-			if lost != (err != nil) || err == nil && string(answer) != body {
+			if lost != (err != nil) || (err == nil && string(answer) != body) {
 				t.Errorf("%.10q got the answer %.10q (%v), and is lost: %t", body, answer, err, lost)
 			}
 			return err

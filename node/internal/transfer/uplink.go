@@ -52,7 +52,7 @@ func (s *Sender) sendByUplink(ctx context.Context, sh *shipment) Result {
 		return all.Where(func(m peers.Member) bool { return m.ID == all[0].ID || s.o.Peers.HasReplicas(m) })
 	})
 	r := s.send(ctx, sh, slices.Values(up.nodes))
-	if firstFailed := r.Tried > 1 || r.Tried == 1 && r.Fate != Stored; firstFailed {
+	if firstFailed := r.Tried > 1 || (r.Tried == 1 && r.Fate != Stored); firstFailed {
 		replicas := int(sh.Safety)
 		go up.creating.Do(func() { // a failure shows in the next offer
 			_, _ = s.o.OwnJournal(context.WithoutCancel(ctx), up.nodes[0].ID, replicas)

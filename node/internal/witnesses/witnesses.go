@@ -119,7 +119,7 @@ func (w *Witnesses) Run(ctx context.Context) error {
 	var told time.Time
 	for sleep.For(ctx, witnessInterval) {
 		near := w.peers.NearIDs()
-		if !slices.Equal(near, known) || w.behind.Load() && time.Since(told) >= resendRetry {
+		if !slices.Equal(near, known) || (w.behind.Load() && time.Since(told) >= resendRetry) {
 			known, told = near, time.Now()
 			w.TellAll(ctx)
 		}

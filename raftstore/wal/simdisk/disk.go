@@ -329,7 +329,7 @@ func (h *handle) Sync() error {
 		h.d.Unsynced.Add(-1)
 		err = syscall.EIO
 	}
-	if h.d.off || h.d.NoSync && !h.reserved {
+	if h.d.off || (h.d.NoSync && !h.reserved) {
 		return err
 	}
 	if err == nil {

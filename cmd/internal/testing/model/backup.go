@@ -56,7 +56,7 @@ func (m *Model) savedFor(msg *message, channel string, places []Saved) bool {
 	}
 	for _, p := range places {
 		own := m.topics[p.Topic] == msg.topic
-		if own && (p.Channel == channel || p.Channel == "" || channel == anyChannel) || !own && away {
+		if (own && (p.Channel == channel || p.Channel == "" || channel == anyChannel)) || (!own && away) {
 			return true
 		}
 	}

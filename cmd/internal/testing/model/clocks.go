@@ -64,7 +64,7 @@ func (m *Model) Stamped(body string, at time.Duration) {
 		return
 	}
 	invariants.Sometimes("check: a message keeps its timestamp")
-	if at < msg.began-m.skew || at > msg.ended+m.skew && !msg.doubled {
+	if at < msg.began-m.skew || (at > msg.ended+m.skew && !msg.doubled) {
 		m.Broken("timestamp", "%s was published from %v to %v, and has the timestamp %v", msg, msg.began, msg.ended, at)
 	}
 }

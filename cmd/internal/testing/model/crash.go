@@ -50,7 +50,7 @@ func (msg *message) safeInDiskQueue(channel string, struck int, blow Blow) bool 
 	if holder == 0 || msg.movable {
 		return false
 	}
-	return holder != struck || blow == Kill && channel != anyChannel && msg.topic.channel(channel).on[holder] > 0
+	return holder != struck || (blow == Kill && channel != anyChannel && msg.topic.channel(channel).on[holder] > 0)
 }
 
 // Logged says that a journal's log has synced the message of a name. Then no power cut may take it, however young it is.
@@ -70,7 +70,7 @@ func (m *Model) hasRested(msg *message) bool {
 			return false
 		}
 	}
-	return msg.acknowledged && m.now()-msg.ended >= lazySync && (msg.topic.policy.age(m) > m.now()-msg.began || msg.era != nil && msg.era == msg.topic.era())
+	return msg.acknowledged && m.now()-msg.ended >= lazySync && (msg.topic.policy.age(m) > m.now()-msg.began || (msg.era != nil && msg.era == msg.topic.era()))
 }
 
 // diskFault is a time in which a node may be unable to write.

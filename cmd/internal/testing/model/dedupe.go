@@ -26,7 +26,7 @@ func (msg *message) twins() []*message {
 }
 
 // surelyStored reports whether a node has a message. Of a batch it stores all or nothing, apart from repeats.
-func (msg *message) surelyStored() bool { return msg.certain || msg.stored && len(msg.twins()) == 0 }
+func (msg *message) surelyStored() bool { return msg.certain || (msg.stored && len(msg.twins()) == 0) }
 
 // longestWindow returns the longest dedupe-window that a topic has ever had.
 func (t *topic) longestWindow() (window time.Duration) {
@@ -48,7 +48,7 @@ func (m *Model) decide(msg *message, o Outcome) {
 		msg.okBefore, msg.decidedBy = len(m.messages), cmp.Or(msg.decidedBy, m.now())
 		msg.certain = msg.certain || !slices.ContainsFunc(twins, remembered)
 	}
-	if msg.fields.ID == "" || window == 0 || o == OK && msg.certain {
+	if msg.fields.ID == "" || window == 0 || (o == OK && msg.certain) {
 		return
 	}
 	own := *msg.batch // its fate is no longer that of the others
@@ -93,7 +93,7 @@ func (m *Model) Numbered(body, id string) {
 	if msg == nil || msg.movable {
 		return
 	}
-	once := m.reports && !msg.roaming || msg.fields.ID != "" && m.excludes(msg, msg, cmp.Or(msg.decidedBy, m.now()))
+	once := (m.reports && !msg.roaming) || (msg.fields.ID != "" && m.excludes(msg, msg, cmp.Or(msg.decidedBy, m.now())))
 	if once && msg.given != "" {
 		invariants.Sometimes("check: a message keeps its id")
 		if msg.given != id {

@@ -54,7 +54,7 @@ func (msg *message) offered(channel string) bool {
 func (m *Model) Delivered(c Consumer, body string, attempts int) {
 	m.passTime()
 	t, msg := m.topic(c.Topic), m.messages[body]
-	if msg == nil || msg.topic != t && !slices.Contains(t.letters, msg) {
+	if msg == nil || (msg.topic != t && !slices.Contains(t.letters, msg)) {
 		m.Broken("invented", "%s/%s delivered %.20q, which nobody published there", c.Topic, c.Channel, body)
 		return
 	}

@@ -29,7 +29,7 @@ func (m *Model) checkExpired(t *topic, topic, channel string, got Counts) {
 	}
 	mayBeThere := func(msg *message) bool {
 		return !msg.answered || msg.movable || m.now()-msg.ended < p.ttl+2*m.skew+lag || m.within(m.timeout+lag, t.channel(channel).served) ||
-			p.key != "" && !m.unsent(msg, channel) && got.Deferred > 0
+			(p.key != "" && !m.unsent(msg, channel) && got.Deferred > 0)
 	}
 	if len(t.messages) == 0 || slices.ContainsFunc(t.messages, mayBeThere) {
 		return

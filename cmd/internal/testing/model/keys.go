@@ -121,7 +121,7 @@ func (m *Model) Pipeline(bodies []string) {
 // precedes reports whether a message has to come before another one of its key. One whose publish has failed may be stored late, behind
 // those of other connections.
 func (msg *message) precedes(other *message) bool {
-	return msg.okBefore > 0 && other.number >= msg.okBefore || msg.connection == other.connection && msg.number < other.number
+	return (msg.okBefore > 0 && other.number >= msg.okBefore) || (msg.connection == other.connection && msg.number < other.number)
 }
 
 // turn is what consumers have seen of a debt since the last replay. It stays true through faults.
@@ -182,7 +182,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		case o.must && other.surelyStored() && other.precedes(msg) && m.outOfOperatorsReach(other, o):
 			broken("key-order", "%s has its key, came first and is not finished", other)
 		case msg.topic.channel(c.Channel).replaying > 0: // the other one may have been delivered before the channel moved
-		case o.turn.delivered && (d.must || before.finished && !before.late && !m.crossedFIN(c, before, attempts)) && msg.precedes(other):
+		case o.turn.delivered && (d.must || (before.finished && !before.late && !m.crossedFIN(c, before, attempts))) && msg.precedes(other):
 			broken("key-order", "%s has its key, came later and was delivered; before that, %s", other, m.lastFinish(before))
 		}
 	}

@@ -148,7 +148,7 @@ func (m *Model) Down(node int, blow Blow) {
 	}
 	m.doubtFinishes(node)
 	for _, c := range m.changes {
-		if blow == Wipe || m.now()-c.knownTo[node] < Settle && !c.saved {
+		if blow == Wipe || (m.now()-c.knownTo[node] < Settle && !c.saved) {
 			delete(c.knownTo, node)
 		}
 	}
@@ -234,7 +234,7 @@ func (m *Model) ail(node int, what string, begins bool) {
 
 // ailing reports whether a node may be unable to store messages itself.
 func (m *Model) ailing(node int) bool {
-	return !m.up[node] || m.ailments[node] > 0 || m.ailed[node] > 0 && m.now()-m.ailed[node] < Settle
+	return !m.up[node] || m.ailments[node] > 0 || (m.ailed[node] > 0 && m.now()-m.ailed[node] < Settle)
 }
 
 // Vouch says that all nodes are ready and report no journal with a warning. Then any one of them may be lost.
@@ -360,7 +360,7 @@ func (m *Model) spread(c *change) {
 	if !m.steadyFor(Settle) || m.now()-c.at < Settle {
 		return
 	}
-	c.spent = c.spent || c.answered && m.recovered()
+	c.spent = c.spent || (c.answered && m.recovered())
 	source := false
 	for node := range c.knownTo {
 		source = source || m.up[node]

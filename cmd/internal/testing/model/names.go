@@ -111,7 +111,7 @@ func (m *Model) sure(c *channel) bool {
 // sureFor reports whether a channel is on every node that may store a message.
 func (m *Model) sureFor(c *channel, msg *message) bool {
 	_, has := c.on[msg.node]
-	return has && !msg.roaming || m.sure(c)
+	return (has && !msg.roaming) || m.sure(c)
 }
 
 // forgetNewNames records that a crash may lose the channels that a node has not written down yet.
@@ -175,7 +175,7 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 func (m *Model) spendDeletes() {
 	members := slices.Collect(maps.Keys(m.up))
 	for _, c := range m.changes {
-		c.spent = c.spent || c.answered && !slices.ContainsFunc(members, func(node int) bool { return !c.isKnownTo(node) })
+		c.spent = c.spent || (c.answered && !slices.ContainsFunc(members, func(node int) bool { return !c.isKnownTo(node) }))
 	}
 }
 
@@ -255,10 +255,10 @@ func (m *Model) pausedBefore(msg *message, t *topic, n *name) bool {
 func (m *Model) checkPauses(c Consumer, msg *message) {
 	t := m.topic(c.Topic)
 	channel := &t.channel(c.Channel).name
-	if pause := m.surePause(t, channel); pause != nil && m.now()-pause.at >= Settle || m.pausedBefore(msg, t, channel) {
+	if pause := m.surePause(t, channel); (pause != nil && m.now()-pause.at >= Settle) || m.pausedBefore(msg, t, channel) {
 		m.Broken("paused", "%s/%s delivered %s although it is paused", c.Topic, c.Channel, msg)
 	}
-	held := msg.heldBy != nil && msg.heldBy == t.lastPause(&t.name) || m.pausedBefore(msg, t, &t.name)
+	held := (msg.heldBy != nil && msg.heldBy == t.lastPause(&t.name)) || m.pausedBefore(msg, t, &t.name)
 	if held && msg.topic == t && !msg.movable {
 		m.Broken("paused", "%s/%s delivered %s, which was published while the topic was paused", c.Topic, c.Channel, msg)
 	}

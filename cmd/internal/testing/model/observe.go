@@ -37,14 +37,14 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 	owed, exact := 0, len(t.letters) == 0 && !c.delaysRetries()
 	for _, msg := range t.messages {
 		d := msg.debts[channel]
-		if d == nil || d.barred != "" && !msg.movable {
+		if d == nil || (d.barred != "" && !msg.movable) {
 			continue
 		}
 		if d.must && !d.away && msg.acknowledged {
 			owed++
 		}
 		switch {
-		case !d.exact || !msg.acknowledged || d.state != waiting || msg.delay > 0 && (m.now()-d.notBefore).Abs() < transit:
+		case !d.exact || !msg.acknowledged || d.state != waiting || (msg.delay > 0 && (m.now()-d.notBefore).Abs() < transit):
 			exact = false
 		case m.now() < d.notBefore:
 			want.Deferred++
@@ -76,7 +76,7 @@ func (m *Model) History(topic string) func(bodies []string) {
 		has := map[string]bool{}
 		for _, body := range bodies {
 			has[body] = true
-			if msg := m.messages[body]; msg == nil || msg.topic != t && !slices.Contains(t.letters, msg) {
+			if msg := m.messages[body]; msg == nil || (msg.topic != t && !slices.Contains(t.letters, msg)) {
 				m.Broken("invented", "the history of %s has %.20q, which nobody published there", topic, body)
 			} else if msg.topic == t && !msg.movable && m.surelyDeleted(msg.deleted) {
 				m.Broken("deleted", "the history of %s has %s, which was deleted", topic, msg)
@@ -106,7 +106,7 @@ func (m *Model) Owed() (all []string) {
 			letters := msg.letters
 			for channel, d := range msg.debts {
 				switch {
-				case !d.must || !msg.stored && !msg.owedForTwins(channel):
+				case !d.must || (!msg.stored && !msg.owedForTwins(channel)):
 				case channel == anyChannel && msg.letters > 0:
 				case d.away && letters > 0:
 					letters--

@@ -244,7 +244,7 @@ func (m *Model) mostWaiting(t *topic, node int) (n int) {
 func (m *Model) copiesWaiting(msg *message, node int) int {
 	waits := msg.loose || msg.movable
 	for _, d := range msg.debts {
-		waits = waits || d.barred == "" && (!d.exact || d.state != waiting || m.now() >= d.notBefore)
+		waits = waits || (d.barred == "" && (!d.exact || d.state != waiting || m.now() >= d.notBefore))
 	}
 	switch {
 	case !waits || !msg.mayBeOn(node):

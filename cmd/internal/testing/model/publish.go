@@ -197,7 +197,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		m.judgeAnswer(b, o, answer, due && m.mustAccept(b))
 		for _, msg := range messages {
 			for _, d := range msg.debts {
-				if o == Refused || o == Full && !msg.roaming {
+				if o == Refused || (o == Full && !msg.roaming) {
 					d.barred = "its publish was refused"
 				}
 				d.exact = d.exact && o == OK
@@ -226,17 +226,17 @@ func (m *Model) weaken(msg *message) {
 		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
 		msg.replicas = min(msg.replicas, p.replicas)
 		msg.durable = msg.durable || p.survives > Stop
-		msg.roaming = msg.roaming || p.homed() || p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle || m.founds(msg, p.replicas))
+		msg.roaming = msg.roaming || p.homed() || (p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle || m.founds(msg, p.replicas)))
 	}
 	m.weakenByHome(msg)
 	p, onePolicy := m.onlyPolicy(t)
-	predictable := !msg.roaming || p.homed() && (p.key == "" || msg.delay == 0) // a deferred message that waits for its key may count as either
+	predictable := !msg.roaming || (p.homed() && (p.key == "" || msg.delay == 0)) // a deferred message that waits for its key may count as either
 	steady := m.steadyFor(Settle)
 	if msg.roaming = msg.roaming || m.ailing(msg.node); msg.roaming && !steady {
 		msg.doubled = true
 	}
 	if m.reports { // it is enough that the message is stored once; sent looks at the time of its delivery
-		steady = !msg.roaming || m.calm() && !m.within(Settle, t.shaken)
+		steady = !msg.roaming || (m.calm() && !m.within(Settle, t.shaken))
 		predictable = p.key == "" || msg.delay == 0
 	}
 	predictable = predictable && (msg.delay == 0 || m.slack(msg) == 0)
@@ -312,7 +312,7 @@ func (m *Model) mustAccept(b *batch) bool {
 			if !m.steadyFor(Settle) && !m.onlySplit(b.node) {
 				return false
 			}
-		case len(m.up) < p.replicas || !m.well && min(t.policy.age(m), m.now()-m.troubled) < Recovery:
+		case len(m.up) < p.replicas || (!m.well && min(t.policy.age(m), m.now()-m.troubled) < Recovery):
 			return false
 		case !m.calm() && !m.spared:
 			return false
@@ -326,7 +326,7 @@ func (m *Model) mustAccept(b *batch) bool {
 // followsFailure reports whether an earlier publish of a pipeline has failed, which ends the connection.
 func (b *batch) followsFailure() bool {
 	before := b.follows
-	return before != nil && (before.answered && !before.acknowledged || before.followsFailure())
+	return before != nil && ((before.answered && !before.acknowledged) || before.followsFailure())
 }
 
 // Split is the name of the Fault that cuts nodes off from each other, and no client from a node.

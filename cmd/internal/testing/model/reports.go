@@ -188,7 +188,7 @@ func (m *Model) trimmedUnread(node int, t *topic, channel string) {
 	for _, msg := range t.messages {
 		inQueue := channel != "" || len(msg.sends) == 0 || msg.doubled
 		if inQueue && !msg.trimmable[channel] && m.anyPolicy(t, func(p policy) bool { return m.mayTrim(p, node, msg, channel) }) {
-			owed := msg.owes(channel) || channel == "" && msg.isOwed()
+			owed := msg.owes(channel) || (channel == "" && msg.isOwed())
 			m.dropByPolicy(msg, channel)
 			msg.trimmable[channel] = owed
 		}
@@ -204,7 +204,7 @@ func (t *topic) overTrimmed() (n int) {
 	for channel, reported := range t.trimmed {
 		missing := 0
 		for _, msg := range t.messages {
-			unsent := len(msg.sends) == 0 || channel != "" && msg.sends[channel] == 0
+			unsent := len(msg.sends) == 0 || (channel != "" && msg.sends[channel] == 0)
 			if msg.trimmable[channel] && msg.acknowledged && unsent && !msg.movable {
 				missing++
 			}

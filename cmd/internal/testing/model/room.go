@@ -73,7 +73,7 @@ func (m *Model) onlyHistoryFills(b *batch) bool {
 			continue
 		}
 		for channel, d := range msg.debts {
-			isHistory := d.state == finished && !m.within(Recovery, d.since) || channel == anyChannel && msg.paid
+			isHistory := (d.state == finished && !m.within(Recovery, d.since)) || (channel == anyChannel && msg.paid)
 			if !isHistory || msg.topic != b.topic {
 				return false
 			}

@@ -73,7 +73,7 @@ func placesIn(file []byte, history bool) (map[string][]model.Saved, backup.Catal
 			}
 		}
 		for _, r := range b.Records {
-			if r.Waiting || history && r.Retained {
+			if r.Waiting || (history && r.Retained) {
 				saved[r.Body] = append(saved[r.Body], model.Saved{Topic: b.Topic})
 			}
 			for _, p := range r.Channels {

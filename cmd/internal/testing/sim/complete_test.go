@@ -34,7 +34,7 @@ func TestNothingIsLeftOut(t *testing.T) {
 		for _, names := range leftOut {
 			for pattern := range strings.SplitSeq(names, ", ") {
 				prefix, wild := strings.CutSuffix(pattern, "*")
-				listed = listed || name == pattern || wild && strings.HasPrefix(name, prefix)
+				listed = listed || name == pattern || (wild && strings.HasPrefix(name, prefix))
 			}
 		}
 		if listed && used[name] {

@@ -149,7 +149,7 @@ func (d *disk) spring(at string) bool {
 
 // fails reports whether the next of the "writes" or "syncs" fails. d.mu is held.
 func (d *disk) fails(what string) bool {
-	return d.fault == what || d.fault == "flaky" && d.rng.IntN(10) == 0
+	return d.fault == what || (d.fault == "flaky" && d.rng.IntN(10) == 0)
 }
 
 // votesFile lies among the files of a log. A stall spares it, so that it meets a leader and not a candidate.

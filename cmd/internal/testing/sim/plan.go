@@ -257,7 +257,7 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 		} else if verb == "configure" && p.IntN(6) > 0 {
 			onEveryNode("configure node=%d " + settings)(p)
 		} else {
-			p.weakened = p.weakened || verb == "configure" && p.nodes > 1
+			p.weakened = p.weakened || (verb == "configure" && p.nodes > 1)
 			p.add("%s node=NODE %s", verb, settings)
 		}
 		for _, channel := range p.channels {

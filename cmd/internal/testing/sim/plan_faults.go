@@ -57,7 +57,7 @@ func (p *planner) durable() bool    { return p.storage+p.keying != "" }
 func (p *planner) blow() string {
 	switch {
 	case p.weakened && p.IntN(6) > 0:
-	case p.IntN(30) == 0 || !p.lazy && (p.replicated() || p.storage == "durability=fsync"):
+	case p.IntN(30) == 0 || (!p.lazy && (p.replicated() || p.storage == "durability=fsync")):
 		return p.choose("how={cleanly,kill,kill,power-cut,power-cut}")
 	case p.durable():
 		return p.choose("how={cleanly,cleanly,kill,kill,kill,kill,kill,power-cut}")

@@ -25,7 +25,7 @@ var messageName = regexp.MustCompile(`m\d{4}`)
 func (wt *witness) report(q invariants.Queue, deed invariants.Deed, body string) {
 	node, runs := wt.nodes.Load(q.DataPath)
 	_, struck := wt.struck.Load(q.DataPath)
-	if !runs || struck && deed == invariants.Spooled {
+	if !runs || (struck && deed == invariants.Spooled) {
 		return
 	}
 	wt.w.say("    %s: %s %s in %s/%s", nodeName(node.(int)), deed, model.Name(body), q.Topic, q.Channel)

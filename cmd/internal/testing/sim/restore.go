@@ -57,7 +57,7 @@ func compareBackups(first, second []byte) error {
 	expired := expiredIn(first, policy.NewRules(catalog.Policies))
 	for body, places := range want {
 		for _, p := range places {
-			there := func(other model.Saved) bool { return other == p || other.Topic == p.Topic && p.Channel == "" }
+			there := func(other model.Saved) bool { return other == p || (other.Topic == p.Topic && p.Channel == "") }
 			if policy.NewRules(catalog.Policies).For(p.Topic).Durable() && !expired[body] && !slices.ContainsFunc(got[body], there) {
 				return fmt.Errorf("the backup has %s in %v, and the restored node in %v", model.Name(body), places, got[body])
 			}

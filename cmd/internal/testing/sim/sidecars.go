@@ -73,7 +73,7 @@ func (w *world) endSidecar(n *node, blow model.Blow) {
 // config files of other nodes does not make them.
 func (p *planner) passSidecars() {
 	inOtherFiles := slices.ContainsFunc(p.script, func(s Step) bool { return s.Verb == "configure" && s.node() != 0 })
-	if inOtherFiles || p.weakened || !p.replicated() && p.keying == "" || p.nodes > 5 || p.IntN(4) > 0 {
+	if inOtherFiles || p.weakened || (!p.replicated() && p.keying == "") || p.nodes > 5 || p.IntN(4) > 0 {
 		return
 	}
 	p.add("sidecars TOPIC {,CHANNEL} count={1,2,4} for={1s,6s} how={cleanly,kill,power-cut} {,then=forget}")

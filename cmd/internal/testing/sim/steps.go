@@ -419,7 +419,7 @@ func (w *world) readHistory(topic string) {
 			}
 		}
 		next := a.header.Get(api.NextHeader)
-		if next == "" || until == "end" && a.text == "" {
+		if next == "" || (until == "end" && a.text == "") {
 			break
 		}
 		page = []string{"next", next, "max", "20", "topic", topic}

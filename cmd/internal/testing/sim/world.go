@@ -280,7 +280,7 @@ func (w *world) logger(n *node) *slog.Logger {
 
 // boot starts a node and waits until it serves clients.
 func (w *world) boot(n *node) {
-	if seeded.Sometimes(stayLocal, 1) || seeded.Sometimes(startUnaware, 1) && n.host != nil {
+	if seeded.Sometimes(stayLocal, 1) || (seeded.Sometimes(startUnaware, 1) && n.host != nil) {
 		w.cutUnseen(n)
 	}
 	if n.host != nil {

@@ -63,7 +63,7 @@ func (ls *lanes) restDelayed() {
 	state := c.State()
 	ls.cannotRest = min(ls.cannotRest, state.Deferred)
 	delayed := state.Deferred - ls.cannotRest
-	needed := delayed >= invariants.Batch(maxDelayedLanes) || delayed > 0 && ls.full()
+	needed := delayed >= invariants.Batch(maxDelayedLanes) || (delayed > 0 && ls.full())
 	fetching := ls.resting != nil && ls.resting.fetching
 	if !needed || !ls.strict() || state.Paused || fetching {
 		return
@@ -184,7 +184,7 @@ func (r *resting) nextTickets() (e ticketBatch) {
 	perKey := invariants.Batch(min(max(loadMessages/len(r.awake), 1), keptBodies))
 	for _, key := range r.awake[:min(len(r.awake), loadMessages)] {
 		for i, t := range r.in(r.byKey[key]) {
-			if i == perKey || len(e.keys) > 0 && t.origin != e.origin {
+			if i == perKey || (len(e.keys) > 0 && t.origin != e.origin) {
 				break
 			}
 			e = ticketBatch{t.origin, append(e.keys, key), append(e.numbers, t.number)}

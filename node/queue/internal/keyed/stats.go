@@ -79,7 +79,7 @@ func (r *resting) longest(n int) (some []lineHead) {
 	}
 	for key, l := range r.byKey {
 		behind := int64(l.length - 1)
-		tooShort := behind == 0 || len(some) == n && behind <= some[n-1].behind
+		tooShort := behind == 0 || (len(some) == n && behind <= some[n-1].behind)
 		if tooShort || r.lanes.byKey[key] != nil { // a key with a lane is partly in memory
 			continue
 		}
