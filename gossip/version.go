@@ -15,8 +15,8 @@ import (
 
 // The versions of the protocol between nodes.
 const (
-	Protocol       = 5 // of this release
-	OldestProtocol = 4 // of 0.4.0
+	Protocol       = 6 // of this release
+	OldestProtocol = 5 // of 0.5.0
 )
 
 // ErrOutdated says why a node that speaks less than OldestProtocol is refused, and what to do.

@@ -83,15 +83,11 @@ func TestMaxTopicsLimitsAPatternInTheWholeMesh(t *testing.T) {
 	}
 }
 
-func TestNewSettingsWaitForAllNodes(t *testing.T) {
+func TestSettingsOfTheLastReleaseNeedNoUpgrade(t *testing.T) {
 	n := newNode(t, 1)
 	for _, p := range []policy.Policy{{"requeue-on-disconnect": "true"}, {"channel-idle-delete": "1h"}} {
-		for _, protocol := range []int{4, 5} {
-			n.mesh.protocol.Store(int32(protocol))
-			_, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t:c", Set: p})
-			if errors.Is(err, policy.ErrInvalid) != (protocol == 4) {
-				t.Errorf("%v with protocol %d: got %v", p, protocol, err)
-			}
+		if _, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t:c", Set: p}); err != nil {
+			t.Errorf("%v: got %v", p, err)
 		}
 	}
 	if l := n.Policies().ForChannel("t", "c"); !l.RequeueOnDisconnect || l.ChannelIdleDelete != time.Hour {

@@ -58,13 +58,8 @@ func (n *testNode) history(t *testing.T, topic string) (bodies []string) {
 }
 
 func TestDrainTakesTheHistoryAlong(t *testing.T) {
-	t.Run("as a log", func(t *testing.T) { drainHistory(t, 5, 1) })
-	t.Run("with protocol 4", func(t *testing.T) { drainHistory(t, 4, 2) }) // which stores the waiting one apart
-}
-
-func drainHistory(t *testing.T, protocol int32, again int64) {
+	const again = 1
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.mesh.protocol.Store(protocol)
 	a.registry.SetPolicy("*", policy.Policy{"retain": "1h"}.Encode())
 	a.policies.Apply()
 	c := a.channel(t, "t", "c")

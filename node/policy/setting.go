@@ -138,7 +138,7 @@ type marks uint8
 const (
 	forChannels marks = 1 << iota // a pattern for channels may have it
 	kept                          // clients rely on it, so it goes only when a user names it (promise.go)
-	protocol5                     // a node with an older protocol would ignore it
+	protocol6                     // a node with an older protocol would ignore it
 )
 
 // The groups of settings.
@@ -153,8 +153,8 @@ const (
 
 // Protocol returns the version of the protocol that all nodes must speak before the mesh may have the setting, or 0.
 func (s Setting) Protocol() int {
-	if s.marks&protocol5 != 0 {
-		return 5
+	if s.marks&protocol6 != 0 {
+		return 6
 	}
 	return 0
 }
@@ -218,7 +218,7 @@ var settings = []Setting{
 	{filter, onDeliveries, forChannels, "FIELD=VALUES, such as /type=paid,refunded",
 		"messages that a channel delivers, or with != leaves out; the others are dropped",
 		orNoLimit(setFilter)},
-	{"requeue-on-disconnect", onDeliveries, forChannels | protocol5, "true or false",
+	{"requeue-on-disconnect", onDeliveries, forChannels, "true or false",
 		"whether messages in flight come again at once when their consumer's connection ends; false if unset",
 		onOff(func(l *Limits, on bool) { l.RequeueOnDisconnect = on })},
 	{maxDepth, onLimits, 0, "number", "messages that may wait in one channel, or in a topic without channels",
@@ -229,7 +229,7 @@ var settings = []Setting{
 		orNoLimit(size(func(l *Limits, n int64) { l.Budget.Bytes = n }))},
 	{IdleDelete, onCleanup, 0, "duration", "time without consumers and publishes after which a node deletes an empty topic",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.IdleDelete = d }))},
-	{ChannelIdleDelete, onCleanup, forChannels | protocol5, "duration",
+	{ChannelIdleDelete, onCleanup, forChannels, "duration",
 		"time without a consumer in the whole mesh after which a channel is deleted, with its messages",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.ChannelIdleDelete = d }))},
 	{"max-defer", onLimits, 0, "duration", "longest delay of a publish or a requeue; up to 366d on durable topics",
