@@ -27,7 +27,39 @@ import (
 //	each         list               copies
 //	moveOut      take               removes them; moveOut first stores them elsewhere
 //
-// Publishing, delivering and answering go to their places directly, because they do so for every message.
+// Publishing, delivering and answering go to their places directly, because they do so for every message. In a channel
+// they move it like this. The last column is the answer to the journal of a durable message:
+//
+//	event              from                 to                                            answer
+//	put                the topic            memory or, if that is full, the disk queue    (it is not durable)
+//	put with a delay   the topic            deferred                                      (it is not durable)
+//	load               a store              memory, deferred, or parked behind its key    none
+//	its key is free    parked               memory or deferred                            none
+//	Take               memory               in flight                                     Kept, with one more attempt
+//	Take of a suspect  memory               quarantine, and later in flight               Kept, once it is in flight
+//	Take of a copy     memory               deferred, as the first copy is in flight      none
+//	Finish             in flight            gone                                          Finished
+//	requeue, timeout   in flight            memory or, if that is full, its store         Kept, and Requeued if it leaves
+//	  with a delay     in flight            deferred or, if that is long, its journal     Kept, or Requeued if it leaves
+//	its delay ends     deferred             as for a requeue, or parked behind its key    Requeued if it leaves
+//	no attempt left    in flight, memory    gone, or first in flight as a dead letter     Finished, once it is gone
+//	drop, expiry       any place            gone                                          Finished
+//	moveOut            any place            gone, after send has stored it elsewhere      Finished
+//	close              any loaded place     its store                                     Returned
+//
+// A requeued message stays loaded if it blocks its key. Without a delay it also does so in any channel with keys, if
+// the disk refuses it, and during a move or a stop.
+//
+// After a crash a journal delivers its unfinished messages again. Other loaded messages are lost, unless a stop has
+// saved them (stop.go). A relayed message is only ever in flight or in quarantine here, and its own node gets the answers.
+//
+// These invariants hold whenever mu is free. invariants.go checks the second and the third.
+//
+//   - A message is in one place, or on its way to or from a store, which writes, saving or the store's Available shows.
+//   - The loaded messages of a journal are those that it has lent, but for a batch on its way. None goes to the disk queue.
+//   - An id is in flight at most once, and in the list of one consumer, which is sorted by deadline.
+//   - put adds nothing to memory while a store has messages available, so that new ones do not overtake them.
+//   - Due is on the monotonic clock in deferred, and on the wall clock everywhere else.
 type contents struct {
 	common
 	start time.Time // zero of the monotonic clock
