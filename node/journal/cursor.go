@@ -11,6 +11,40 @@ import (
 
 // Cursor is the position of a channel in its topic: the next message to deliver, and the earlier ones that are not finished. Its size
 // grows with the unfinished messages, never with the backlog.
+//
+// For a cursor, each message that the topic has released is in one of these states:
+//
+//	state      the message                     event                   next state
+//	unread     has a number from next on       read                    lent, or parked if its delay exceeds parkAfter
+//	                                           passOver                requeued or redeliver, or parked if it is not due
+//	lent       is with the channel             Finish                  finished
+//	                                           Return                  front, or parked if it is not due
+//	                                           Requeue                 requeued, or parked if it is not due
+//	                                           SetAside                aside
+//	aside      waits until it is asked for     LendAside               lent
+//	front      is delivered next               read                    as from unread
+//	redeliver  follows, by number              peek                    front
+//	requeued   follows the backlog it found    peek                    front
+//	parked     is not due                      its time comes          requeued
+//	                                           Take finds no other     front
+//	finished   is before next, and in no set   Move to it or before    unread
+//
+// Drops, expiry and a Move forward finish messages without lending them. A Move back makes all from its number on unread.
+//
+// In an ordered cursor only Requeue parks a message for its delay. The other events that would lead to requeued or parked
+// lead to redeliver, as Return does, except that read lends. rewind puts all unfinished messages there that are not lent.
+//
+// The log has only next and the unfinished messages before it, with their attempts and due times. So after a crash or a
+// failover each of those is in redeliver or, if it is not due, parked (resume).
+//
+// These invariants hold whenever Topic.mu is free:
+//
+//   - An unfinished message before next is in exactly one set, and no set has a number from next on.
+//   - No two lent messages have the same id, because the channel's answers name only that. read drops a second copy of a
+//     message, and parks another message with that id for a moment.
+//   - Each difference between the unfinished messages and those in the log is in changes, or is proposed.
+//   - No record moves the position past an unfinished message that the log does not list by then. So a crash may repeat
+//     messages or forget attempts, but loses no message (proposeChanges).
 type Cursor struct {
 	topic   *Topic
 	channel string
