@@ -12,6 +12,30 @@
 //
 // A handover copies the topic, with its history and cursors, to a journal that hides the copy. One write to the old journal then hides the
 // original and names the new home. The copy is shown only when that record arrives, so two homes never deliver at once.
+//
+// The table has the record, and the role in each journal's note, after each step. The old home's leader takes the steps
+// in parentheses by itself:
+//
+//	step        record      old journal       new journal        if a crash stops it here
+//	offer       old         active            as it was          the handover begins again
+//	(announce)  old to new  active            as it was          it is called off, and begins again
+//	hide        old to new  active            clearing           the same; the new journal shows what it had
+//	clear       old to new  active            arriving           the same; the copy is dropped
+//	append      old to new  active            arriving           the same
+//	complete    old to new  active, stopped   arriving, synced   the same; the original is in use again
+//	(commit)    old to new  leaving           arriving, synced   the old journal's leader finds the new record in the note
+//	open        new         leaving           active             it sends open again
+//	(drop)      new         active, empty     active             the same, if the note is still leaving
+//
+// These invariants hold throughout:
+//
+//   - At most one of the two journals has the topic in use. Only an active one does, and a stopped one goes on only if it
+//     has not committed.
+//   - The commit follows only a complete that has succeeded, so the copy then has all messages and cursors on disk.
+//   - The records that begin, call off and commit a handover are in the old journal before they are gossiped.
+//   - Between offer and open, the new journal takes only steps of the present record that fit its note.
+//   - A copy is dropped only if the next record is not its commit. The original is dropped only once the new home has
+//     answered open or written a later record. If that home is given up before, the original stays (isObsolete).
 package homes
 
 import (
