@@ -75,7 +75,7 @@ func (s jetStream) start(v *server, l level) (broker, error) {
 	if l != copies {
 		return nodes[0], err
 	}
-	return cluster{nodes[leader], v.groups[leader], nodes[(leader+1)%len(nodes)]}, err
+	return cluster{nodes[leader], v.groups[leader], nodes[(leader+1)%len(nodes)], workNodes(nodes, leader)}, err
 }
 
 // create makes the stream and its consumers, and returns the number of the node that leads the stream.
@@ -196,6 +196,15 @@ func publishFast(js jetstream.JetStream, j *job, window int) error {
 }
 
 func (n natsServer) consume(j *job, s subscription) (stop func(), err error) {
+	var options []jetstream.PullConsumeOpt
+	if !j.untuned {
+		options = append(options, jetstream.PullMaxMessages(prefetch))
+	}
+	return n.pull(s, func(body []byte) { j.recordArrival(s, body) }, options...)
+}
+
+// pull passes one message after the other to handle, and acknowledges each.
+func (n natsServer) pull(s subscription, handle func([]byte), options ...jetstream.PullConsumeOpt) (stop func(), err error) {
 	c, js, err := n.dial(0)
 	if err != nil {
 		return nil, err
@@ -206,10 +215,21 @@ func (n natsServer) consume(j *job, s subscription) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	var options []jetstream.PullConsumeOpt
-	if !j.untuned {
-		options = append(options, jetstream.PullMaxMessages(prefetch))
-	}
-	sub, err := consumer.Consume(func(m jetstream.Msg) { j.recordArrival(s, m.Data()); _ = m.Ack() }, options...)
+	sub, err := consumer.Consume(func(m jetstream.Msg) { handle(m.Data()); _ = m.Ack() }, options...)
 	return func() { sub.Drain(); <-sub.Closed(); _ = c.Flush(); c.Close() }, err
+}
+
+func (n natsServer) dialPublisher(count int) (publish func([]byte) error, stop func(), err error) {
+	c, js, err := n.dial(count)
+	if err != nil {
+		return nil, nil, err
+	}
+	return func(body []byte) error {
+		_, err := js.PublishAsync(firstSubscription.topic, body)
+		return err
+	}, c.Close, nil
+}
+
+func (n natsServer) work(handle func([]byte)) (stop func(), err error) {
+	return n.pull(firstSubscription, handle, jetstream.PullMaxMessages(workerPrefetch))
 }

@@ -51,7 +51,8 @@ type rewinder interface{ rewind() error }
 type cluster struct {
 	broker
 	leader *exec.Cmd
-	other  broker // for clients once the leader is gone
+	other  broker     // for clients once the leader is gone
+	nodes  []workNode // for workers; the leader is the first
 }
 
 const clusterNodes = 3
@@ -105,7 +106,7 @@ func main() {
 	if err != nil {
 		log.Fatalf("--jobs: %v", err)
 	}
-	selected, err := selectShapes(strings.Fields(strings.ReplaceAll(*named, ",", " ")))
+	selected, loads, err := selectShapes(strings.Fields(strings.ReplaceAll(*named, ",", " ")))
 	if err != nil {
 		log.Fatalf("--shapes: %v", err)
 	}
@@ -118,13 +119,10 @@ func main() {
 			log.Fatalf("--levels: %q is none of memory, files, fsync and replicas", l)
 		}
 	}
-	here := slices.DeleteFunc(slices.Clone(systems), func(s system) bool {
-		_, err := exec.LookPath(s.program)
-		if err != nil && chosen.MatchString(s.name) {
-			log.Printf("%s is left out: no %s in PATH", s.name, s.program)
-		}
-		return err != nil || !chosen.MatchString(s.name)
-	})
+	var here []system
+	if len(selected) > 0 {
+		here = installed(systems, chosen)
+	}
 	begin, busy := time.Now(), otherCPU()
 	switch {
 	case *distance:
@@ -140,8 +138,16 @@ func main() {
 	case *what != "" || *past > 0:
 		compare(here, run, work, *rounds, *past, *file)
 	default:
+		if len(selected) == 0 {
+			run = nil
+		}
 		for _, l := range run {
 			contest{selected, *rounds, *length}.run(os.Stdout, here, l)
+		}
+		if len(loads) > 0 {
+			clusters := installed(workerSystems, chosen)
+			measureWaits(os.Stdout, clusters, loads, *length)
+			here = append(here, clusters...)
 		}
 	}
 	if err != nil {
@@ -149,6 +155,17 @@ func main() {
 	}
 	fmt.Printf("\n%s.\n%s. Other programs used %.0f %% of the machine meanwhile.\n", versions(here), machine(),
 		cpuShare(otherCPU()-busy, time.Since(begin))*100)
+}
+
+// installed returns the chosen systems whose program is in PATH.
+func installed(all []system, chosen *regexp.Regexp) []system {
+	return slices.DeleteFunc(slices.Clone(all), func(s system) bool {
+		_, err := exec.LookPath(s.program)
+		if err != nil && chosen.MatchString(s.name) {
+			log.Printf("%s is left out: no %s in PATH", s.name, s.program)
+		}
+		return err != nil || !chosen.MatchString(s.name)
+	})
 }
 
 // compare runs the jobs that work selects and prints their table or, if past is not 0, replays that number of messages.

@@ -19,6 +19,7 @@ import (
 // An nsqd is a server of the NSQ protocol, used by go-nsq or by nsqmesh's own client.
 type nsqd struct {
 	address string
+	lookup  string // if set, workers connect to the nodes that it names
 	own     bool
 	tls     *tls.Config
 }
@@ -65,12 +66,14 @@ func startMesh(v *server, l level, own bool) (broker, error) {
 		return n, err
 	}
 	first, err := node(0)
-	c := cluster{broker: first}
+	c := cluster{broker: first, nodes: []workNode{first}}
 	if err == nil {
 		c.leader = v.last()
 	}
 	for i := 1; l == copies && i < clusterNodes && err == nil; i++ {
-		c.other, err = node(i)
+		var n meshNode
+		n, err = node(i)
+		c.other, c.nodes = n, append(c.nodes, n)
 	}
 	settings := map[level]string{memory: `"durability":"memory"`, files: `"durability":"disk"`, fsync: `"durability":"fsync"`, copies: `"replicas":"3"`}[l]
 	if v.setup.keyed {

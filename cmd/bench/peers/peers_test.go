@@ -2,6 +2,7 @@ package main
 
 import (
 	"os/exec"
+	"slices"
 	"testing"
 	"time"
 )
@@ -29,6 +30,30 @@ func TestLatencyIncludesTheWaitOfAStalledPublisher(t *testing.T) {
 	}
 	if got := j.percentiles(); got == nil || got[0] < time.Hour-time.Second {
 		t.Fatalf("latencies after a stall of an hour: %v", got)
+	}
+}
+
+func TestAnIdealQueueGivesATaskToTheFirstFreeWorker(t *testing.T) {
+	tasks := []task{{due: 0, takes: 100}, {due: 1, takes: 10}, {due: 2, takes: 10}, {due: 3, takes: 200}, {due: 4, takes: 1}, {due: 150, takes: 1}}
+	if got, want := idealWaits(tasks, 2), []time.Duration{0, 0, 9, 18, 96, 0}; !slices.Equal(got, want) {
+		t.Fatalf("waits are %d, want %d", got, want)
+	}
+}
+
+func TestTasksAreTheSameEachTimeAndKeepWorkersBusy(t *testing.T) {
+	tasks := drawTasks(time.Minute)
+	if !slices.Equal(tasks, drawTasks(time.Minute)) {
+		t.Fatal("two draws differ")
+	}
+	var work time.Duration
+	long := 0
+	for _, one := range tasks {
+		if work += one.takes; one.takes == longTask {
+			long++
+		}
+	}
+	if busy := work.Minutes() / workers; busy < 0.69 || busy > 0.7 || len(tasks) != 50*long {
+		t.Fatalf("%d tasks, of which %d are long, keep workers busy for %.3f of the time", len(tasks), long, busy)
 	}
 }
 

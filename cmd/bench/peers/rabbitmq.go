@@ -78,7 +78,7 @@ func startRabbit(v *server, l level, queue string) (broker, error) {
 	if l != copies {
 		return r, err
 	}
-	return cluster{r, v.last(), nodes[0]}, err
+	return cluster{r, v.last(), nodes[0], workNodes(nodes, len(nodes)-1)}, err
 }
 
 // declareQueues makes a queue for each subscription, which gets the messages whose routing key is its topic.
@@ -126,22 +126,11 @@ func (r rabbitServer) publish(j *job, window int, _ bool) error {
 }
 
 func (r rabbitServer) consume(j *job, s subscription) (stop func(), err error) {
-	c, ch, err := r.dial()
-	if err != nil {
-		return nil, err
+	limit := prefetch
+	if j.untuned {
+		limit = 0
 	}
-	if !j.untuned {
-		if err := ch.Qos(prefetch, 0, false); err != nil {
-			return nil, err
-		}
-	}
-	messages, err := ch.Consume(s.name(), "c", false, false, false, false, nil)
-	if err != nil {
-		return nil, err
-	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
+	return r.subscribe(s, limit, func(messages <-chan amqp.Delivery) {
 		open := 0
 		for m := range messages {
 			j.recordArrival(s, m.Body)
@@ -150,6 +139,45 @@ func (r rabbitServer) consume(j *job, s subscription) (stop func(), err error) {
 				open = 0
 			}
 		}
+	})
+}
+
+// subscribe runs read in a goroutine, with up to limit messages unacknowledged. 0 is no limit.
+func (r rabbitServer) subscribe(s subscription, limit int, read func(<-chan amqp.Delivery)) (stop func(), err error) {
+	c, ch, err := r.dial()
+	if err != nil {
+		return nil, err
+	}
+	if err := ch.Qos(limit, 0, false); err != nil {
+		return nil, err
+	}
+	messages, err := ch.Consume(s.name(), "c", false, false, false, false, nil)
+	if err != nil {
+		return nil, err
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		read(messages)
 	}()
 	return func() { _ = ch.Cancel("c", false); <-ended; c.Close() }, nil
+}
+
+func (r rabbitServer) dialPublisher(int) (publish func([]byte) error, stop func(), err error) {
+	c, ch, err := r.dial()
+	if err != nil {
+		return nil, nil, err
+	}
+	return func(body []byte) error {
+		return ch.Publish(exchange, firstSubscription.topic, false, false, amqp.Publishing{DeliveryMode: r.mode, Body: body})
+	}, func() { c.Close() }, ch.Confirm(false)
+}
+
+func (r rabbitServer) work(handle func([]byte)) (stop func(), err error) {
+	return r.subscribe(firstSubscription, workerPrefetch, func(messages <-chan amqp.Delivery) {
+		for m := range messages {
+			handle(m.Body)
+			_ = m.Ack(false)
+		}
+	})
 }

@@ -168,24 +168,31 @@ func (t trial) finish(j *job, start time.Time, used time.Duration, o *outcome) e
 // limit returns the time after which a trial counts as failed.
 func (t trial) limit() time.Duration { return 2*silence + 15*t.length }
 
-// selectShapes returns the named shapes in the given order, or all without names.
-func selectShapes(names []string) (chosen []shape, err error) {
+// selectShapes returns the named shapes and workloads in the given order, or all without names.
+func selectShapes(names []string) (chosen []shape, loads []workload, err error) {
 	if len(names) == 0 {
-		return shapes, nil
+		return shapes, workloads, nil
 	}
 	for _, name := range names {
-		i := slices.Index(shapeNames(), name)
-		if i < 0 {
-			return nil, fmt.Errorf("%q is none of %v", name, shapeNames())
+		switch i := slices.Index(shapeNames(), name); {
+		case i < 0:
+			return nil, nil, fmt.Errorf("%q is none of %v", name, shapeNames())
+		case i < len(shapes):
+			chosen = append(chosen, shapes[i])
+		default:
+			loads = append(loads, workloads[i-len(shapes)])
 		}
-		chosen = append(chosen, shapes[i])
 	}
-	return chosen, nil
+	return chosen, loads, nil
 }
 
+// shapeNames returns the names of the shapes, and then those of the workloads.
 func shapeNames() (names []string) {
 	for _, s := range shapes {
 		names = append(names, s.name)
+	}
+	for _, l := range workloads {
+		names = append(names, l.name)
 	}
 	return names
 }

@@ -171,5 +171,6 @@ func versions(systems []system) string {
 		out, _ := exec.Command(s.version[0], s.version[1:]...).CombinedOutput()
 		all = append(all, s.program+" "+number.FindString(string(out)))
 	}
+	slices.Sort(all)
 	return strings.Join(slices.Compact(all), ", ")
 }

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/nsqio/go-nsq"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// startMeshWithoutPolicy starts three nodes with the default settings.
+func startMeshWithoutPolicy(v *server, _ level) (broker, error) {
+	seed, _ := freeAddress()
+	var c cluster
+	var lookups []string
+	for i := range clusterNodes {
+		lookup, _ := freeAddress()
+		n, err := startMeshNode(v, i, seed, "--lookup-http-address="+lookup)
+		if err == nil {
+			err = createChannels(n.web, v.setup)
+		}
+		if err != nil {
+			return nil, err
+		}
+		c.nodes, lookups = append(c.nodes, n), append(lookups, lookup)
+	}
+	for _, lookup := range lookups {
+		if err := awaitProducers(lookup); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// startNsqdWithLookup starts three nsqds, to all of which each worker connects.
+func startNsqdWithLookup(v *server, _ level) (broker, error) {
+	registrations, _ := freeAddress()
+	lookup, _ := freeAddress()
+	err := v.run(registrations, nil, "nsqlookupd", "--tcp-address="+registrations, "--http-address="+lookup, "--broadcast-address=127.0.0.1")
+	if err != nil {
+		return nil, err
+	}
+	var c cluster
+	for i := range clusterNodes {
+		n, web, err := startNSQ(v, fmt.Sprint("n", i), "nsqd", "--lookupd-tcp-address="+registrations)
+		if err == nil {
+			err = createChannels(web, v.setup)
+		}
+		if err != nil {
+			return nil, err
+		}
+		n.lookup = lookup
+		c.nodes = append(c.nodes, n)
+	}
+	return c, awaitProducers(lookup)
+}
+
+// awaitProducers waits until a lookup names all nodes for the first topic.
+func awaitProducers(lookup string) error {
+	return retry(func() error {
+		var answer api.Lookup
+		if err := get("http://"+lookup+"/lookup?topic="+firstSubscription.topic, &answer); err != nil {
+			return err
+		}
+		if len(answer.Producers) != clusterNodes {
+			return fmt.Errorf("the lookup names %d of %d nodes", len(answer.Producers), clusterNodes)
+		}
+		return nil
+	})
+}
+
+func (n nsqd) dialPublisher(int) (publish func([]byte) error, stop func(), err error) {
+	p, err := n.newProducer()
+	if err != nil {
+		return nil, nil, err
+	}
+	return func(body []byte) error { return p.PublishAsync(firstSubscription.topic, body, nil) }, p.Stop, p.Ping()
+}
+
+func (n nsqd) work(handle func([]byte)) (stop func(), err error) {
+	config := n.config()
+	config.MaxInFlight = 0       // until all connections are there; otherwise go-nsq may leave one without its share for 5 s
+	config.OutputBufferSize = -1 // nsqd holds messages back otherwise, for up to 250 ms
+	c, err := nsq.NewConsumer(firstSubscription.topic, firstSubscription.channel(), config)
+	if err != nil {
+		return nil, err
+	}
+	c.SetLogger(nil, nsq.LogLevelError)
+	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error { handle(m.Body); return nil }))
+	if n.lookup == "" {
+		err = c.ConnectToNSQD(n.address)
+	} else if err = c.ConnectToNSQLookupd(n.lookup); err == nil && c.Stats().Connections != clusterNodes {
+		err = fmt.Errorf("a worker has connected to %d of %d nodes", c.Stats().Connections, clusterNodes)
+	}
+	c.ChangeMaxInFlight(workerPrefetch)
+	return func() { c.Stop(); <-c.StopChan }, err
+}
