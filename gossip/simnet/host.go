@@ -61,7 +61,7 @@ func (h *Host) end(off bool) {
 		for _, c := range h.sockets {
 			_ = c.close()
 		}
-		for half := range h.net.halves {
+		for half := range h.net.eachHalf {
 			if half.from == h || half.to == h {
 				half.reset(h)
 			}
@@ -145,7 +145,7 @@ func (h *Host) connect(a netip.AddrPort) (*conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	to := n.hosts[a.Addr().String()]
-	if to == nil || to.off || h.silent() || n.cuts[[2]*Host{h, to}] || n.cuts[[2]*Host{to, h}] || n.loses() {
+	if to == nil || to.off || h.silent() || n.cuts[[2]*Host{h, to}] || n.cuts[[2]*Host{to, h}] || n.loses(h, to) {
 		return nil, nil
 	}
 	latency := n.latency

@@ -8,6 +8,8 @@
 package simnet
 
 import (
+	"container/list"
+	"hash/fnv"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -16,13 +18,14 @@ import (
 // Network is a set of hosts and the conditions between them.
 type Network struct {
 	mu       sync.Mutex
-	rng      *rand.Rand
+	seed     uint64
+	links    map[[2]string]*rand.Rand // by the addresses from and to; see generator
 	hosts    map[string]*Host
 	cuts     map[[2]*Host]bool // from, to
 	latency  time.Duration
 	perMille int
-	rate     int // bytes a second on each stream; 0 is no limit
-	halves   map[*half]struct{}
+	rate     int       // bytes a second on each stream; 0 is no limit
+	halves   list.List // of *half. A map would wake them in an order that depends on their addresses in memory
 }
 
 // DefaultLatency is that of a new network.
@@ -31,8 +34,8 @@ const DefaultLatency = 200 * time.Microsecond
 // New makes a network without loss. The seed decides which packets get lost.
 func New(seed uint64) *Network {
 	return &Network{
-		rng: rand.New(rand.NewPCG(seed, 1)), hosts: make(map[string]*Host), cuts: make(map[[2]*Host]bool),
-		latency: DefaultLatency, halves: make(map[*half]struct{}),
+		seed: seed, links: make(map[[2]string]*rand.Rand), hosts: make(map[string]*Host), cuts: make(map[[2]*Host]bool),
+		latency: DefaultLatency,
 	}
 }
 
@@ -80,7 +83,7 @@ func (n *Network) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
-	for h := range n.halves {
+	for h := range n.eachHalf {
 		h.Broadcast()
 	}
 }
@@ -91,13 +94,35 @@ func (n *Network) blocked(from, to *Host) bool {
 	return n.cuts[[2]*Host{from, to}] || from.silent() || to.silent()
 }
 
-func (n *Network) loses() bool { return n.rng.IntN(1000) < n.perMille }
+// eachHalf yields both directions of all streams that their readers have not closed, the oldest first.
+func (n *Network) eachHalf(yield func(*half) bool) {
+	for e := n.halves.Front(); e != nil && yield(e.Value.(*half)); e = e.Next() {
+	}
+}
+
+// generator returns the source of the losses and delays from one host to another. Each link has its own, so that these do
+// not depend on the traffic of other links, or on the order in which hosts send at the same moment.
+func (n *Network) generator(from, to *Host) *rand.Rand {
+	link := [2]string{from.ip, to.ip}
+	rng := n.links[link]
+	if rng == nil {
+		name := fnv.New64a()
+		name.Write([]byte(from.ip + " " + to.ip))
+		rng = rand.New(rand.NewPCG(n.seed, name.Sum64()))
+		n.links[link] = rng
+	}
+	return rng
+}
+
+func (n *Network) loses(from, to *Host) bool {
+	return n.perMille > 0 && n.generator(from, to).IntN(1000) < n.perMille
+}
 
 // retransmission is the delay that a lost segment adds to a stream.
 const retransmission = 200 * time.Millisecond
 
-func (n *Network) streamDelay() time.Duration {
-	if n.loses() {
+func (n *Network) streamDelay(from, to *Host) time.Duration {
+	if n.loses(from, to) {
 		return n.latency + retransmission
 	}
 	return n.latency
@@ -142,7 +167,7 @@ func (n *Network) Connections() map[*Host]int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	open := make(map[*Host]int)
-	for half := range n.halves {
+	for half := range n.eachHalf {
 		open[half.to]++
 	}
 	return open

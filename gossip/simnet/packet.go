@@ -55,11 +55,11 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	c.host.traffic.PacketBytes += uint64(len(b))
 	n := c.host.net
 	target := n.hosts[a.Addr().Unmap().String()]
-	if target == nil || n.loses() || n.blocked(c.host, target) {
+	if target == nil || n.loses(c.host, target) || n.blocked(c.host, target) {
 		return len(b), nil
 	}
 	p := packet{data: append([]byte(nil), b...), from: c.LocalAddr()}
-	jitter := time.Duration(n.rng.Int64N(int64(n.latency/2) + 1))
+	jitter := time.Duration(n.generator(c.host, target).Int64N(int64(n.latency/2) + 1))
 	time.AfterFunc(n.latency+jitter, func() { target.deliver(int(a.Port()), p) })
 	return len(b), nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -164,4 +165,35 @@ func TestLossAndCutsDropPackets(t *testing.T) {
 			t.Errorf("traffic %+v", sent)
 		}
 	})
+}
+
+func TestLossesOfALinkDependOnTheSeedAndNotOnOtherLinks(t *testing.T) {
+	arrivals := func(seed uint64, othersSend bool) (got []byte) {
+		synctest.Test(t, func(*testing.T) {
+			n := New(seed)
+			n.SetLoss(500)
+			a, _ := n.Host("10.0.0.1").ListenPacket("0.0.0.0:1")
+			b, _ := n.Host("10.0.0.2").ListenPacket("0.0.0.0:1")
+			c, _ := n.Host("10.0.0.3").ListenPacket("0.0.0.0:1")
+			for i := range byte(100) {
+				if othersSend {
+					_, _ = a.WriteTo(nil, c.LocalAddr())
+					_, _ = b.WriteTo(nil, a.LocalAddr())
+				}
+				_, _ = a.WriteTo([]byte{i}, b.LocalAddr())
+				_ = b.SetReadDeadline(time.Now().Add(time.Second))
+				if _, _, err := b.ReadFrom(make([]byte, 1)); err == nil {
+					got = append(got, i)
+				}
+			}
+		})
+		return got
+	}
+	alone := arrivals(1, false)
+	if beside := arrivals(1, true); !slices.Equal(alone, beside) {
+		t.Errorf("%v arrive alone, and %v beside other traffic", alone, beside)
+	}
+	if slices.Equal(alone, arrivals(2, false)) {
+		t.Errorf("%v arrive with either seed", alone)
+	}
 }

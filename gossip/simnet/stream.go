@@ -1,6 +1,7 @@
 package simnet
 
 import (
+	"container/list"
 	"errors"
 	"io"
 	"net"
@@ -57,6 +58,7 @@ type segment struct {
 type half struct {
 	waiter
 	from, to        *Host
+	listed          *list.Element // in Network.halves
 	readBy, writeBy deadline
 	segments        []segment
 	buffered        int
@@ -69,7 +71,7 @@ type half struct {
 func newHalf(from, to *Host) *half {
 	h := &half{from: from, to: to}
 	h.L = &from.net.mu
-	from.net.halves[h] = struct{}{}
+	h.listed = from.net.halves.PushBack(h)
 	return h
 }
 
@@ -119,7 +121,7 @@ func (h *half) read(b []byte) (int, error) {
 
 // append queues a segment behind the others, and wakes the reader when it has arrived.
 func (h *half) append(s segment) {
-	s.ready = time.Now().Add(h.from.net.streamDelay())
+	s.ready = time.Now().Add(h.from.net.streamDelay(h.from, h.to))
 	if s.ready.Before(h.ready) {
 		s.ready = h.ready
 	}
@@ -162,7 +164,7 @@ func (h *half) abandon() {
 		h.broken = syscall.EPIPE
 	}
 	h.Broadcast()
-	delete(h.from.net.halves, h)
+	h.from.net.halves.Remove(h.listed)
 }
 
 // reset ends the direction because one of its hosts has crashed: that host's side at once, the other side when the reset arrives.
