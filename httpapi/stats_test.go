@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -209,21 +210,22 @@ func TestStatsText(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			s := busy()
-			s.started = time.Now().Add(-63*time.Second - 200*time.Millisecond)
-			for i := range s.clients {
-				s.clients[i].Connected = s.started.Unix()
-			}
-			got := s.get(t, "/stats?format=text&include_mem=0"+test.query)
-			head, rest, _ := strings.Cut(got, "\nHealth: OK\n")
-			form := `^nsqd v1\.2\.3 \(built w/` + regexp.QuoteMeta(runtime.Version()) + `\)\nstart_time \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S+\nuptime 1m\d\.\d+s\n$`
-			if !regexp.MustCompile(form).MatchString(head) {
-				t.Errorf("begins with\n%s", head)
-			}
-			rest = with(rest, "1m4s", "1m3s") // a second may have begun meanwhile
-			if rest != test.want {
-				t.Errorf("got\n%s\nwant\n%s", rest, test.want)
-			}
+			synctest.Test(t, func(t *testing.T) { // the text has ages, so the clock must stand still
+				s := busy()
+				s.started = time.Now().Add(-63 * time.Second)
+				for i := range s.clients {
+					s.clients[i].Connected = s.started.Unix()
+				}
+				got := s.get(t, "/stats?format=text&include_mem=0"+test.query)
+				head, rest, _ := strings.Cut(got, "\nHealth: OK\n")
+				form := `^nsqd v1\.2\.3 \(built w/` + regexp.QuoteMeta(runtime.Version()) + `\)\nstart_time \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S+\nuptime 1m3s\n$`
+				if !regexp.MustCompile(form).MatchString(head) {
+					t.Errorf("begins with\n%s", head)
+				}
+				if rest != test.want {
+					t.Errorf("got\n%s\nwant\n%s", rest, test.want)
+				}
+			})
 		})
 	}
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -165,24 +166,28 @@ try nsqmesh -o json message list orders/
 				want[i] = "--topic=" + strings.ReplaceAll(word, " ", " --topic=")
 			}
 		}
-		cmd := exec.Command(path, "-c", script+more)
-		cmd.Env = []string{"PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
-		p := startCommand(t, node, cmd)
-		status, got := p.wait(), p.out.Lines()
-		if status != cli.ExitOK || len(got) != len(want) {
-			t.Errorf("%s ended with %d: %q; %s", shell, status, got, p.err.String())
-			continue
-		}
-		for i := range want {
-			words := strings.Fields(got[i])
-			slices.Sort(words)
-			wanted := strings.Fields(want[i])
-			slices.Sort(wanted)
-			if !slices.Equal(words, wanted) && (want[i] != "NODES" || len(words) != 2 || !strings.HasPrefix(words[0], "node-")) {
-				t.Errorf("%s, line %d: got %q, want %q", shell, i+1, got[i], want[i])
+		testkit.Retry(t, func() error { // completion waits only a second for a node, and then offers no names
+			cmd := exec.Command(path, "-c", script+more)
+			cmd.Env = []string{"PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
+			p := startCommand(t, node, cmd)
+			status, got := p.wait(), p.out.Lines()
+			if status != cli.ExitOK || !slices.EqualFunc(got, want, offers) {
+				return fmt.Errorf("%s ended with %d and offered %q, want %q; %s", shell, status, got, want, p.err.String())
 			}
-		}
+			return nil
+		})
 	}
+}
+
+// offers reports whether a line of completions has the wanted words, in any order. NODES stands for the names of two nodes.
+func offers(line, want string) bool {
+	words, wanted := strings.Fields(line), strings.Fields(want)
+	if want == "NODES" {
+		return len(words) == 2 && strings.HasPrefix(words[0], "node-")
+	}
+	slices.Sort(words)
+	slices.Sort(wanted)
+	return slices.Equal(words, wanted)
 }
 
 // Topics and channels are created, paused, emptied and deleted on all nodes, by way of any.
