@@ -65,10 +65,17 @@ type fileState struct {
 type trap struct {
 	at     string
 	skip   int // of those
-	strike func()
+	strike func(moment string)
 }
 
+// A trap springs just before such a call.
 const atWrite, atSync, atName = "write", "sync", "name"
+
+// atSynced is the end of a sync. The data is safe then, and the node has told nobody.
+const atSynced = "synced"
+
+// atAny is each of those four.
+const atAny = "any"
 
 // atMessage is a sync of messages. A leader has then written an entry that no other node has.
 const atMessage = "message"
@@ -129,11 +136,12 @@ func (d *disk) setTrap(t *trap) bool {
 	return unused
 }
 
-// spring strikes if the trap waits for this call, and reports whether it did.
-func (d *disk) spring(at string) bool {
+// spring strikes if the trap waits for this call on a file or directory, and reports whether it did.
+func (d *disk) spring(at, path string) bool {
 	d.mu.Lock()
 	t := d.trap
-	if t != nil && t.at == at {
+	inAny := at != atMessage // which is a sync, and would count twice
+	if t != nil && (t.at == at || (t.at == atAny && inAny)) {
 		t.skip--
 	}
 	due := t != nil && t.skip < 0
@@ -142,7 +150,7 @@ func (d *disk) spring(at string) bool {
 	}
 	d.mu.Unlock()
 	if due {
-		t.strike()
+		t.strike(fmt.Sprintf("at=%s %s", at, strings.TrimPrefix(path, d.dir)))
 	}
 	return due
 }

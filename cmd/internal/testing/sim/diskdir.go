@@ -77,7 +77,7 @@ func exists(path string) bool {
 
 // Rename implements files.System.
 func (d *disk) Rename(from, to string) error {
-	d.springAtName()
+	d.springAtName(to)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.changeName(to, from, func() error { return d.OS.Rename(from, to) })
@@ -85,7 +85,7 @@ func (d *disk) Rename(from, to string) error {
 
 // Remove implements files.System.
 func (d *disk) Remove(path string) error {
-	d.springAtName()
+	d.springAtName(path)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if seeded.Sometimes(keepFiles, 1) {
@@ -96,15 +96,15 @@ func (d *disk) Remove(path string) error {
 
 // SyncDir implements files.System.
 func (d *disk) SyncDir(dir string) error {
-	d.springAtName()
+	d.springAtName(dir)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.names, cmp.Or(strings.TrimPrefix(dir, d.dir), string(filepath.Separator)))
 	return nil
 }
 
-func (d *disk) springAtName() {
-	if d.spring(atName) {
+func (d *disk) springAtName(path string) {
+	if d.spring(atName, path) {
 		invariants.Sometimes("fault: a crash at a change of a directory")
 	}
 }

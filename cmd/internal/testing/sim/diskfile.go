@@ -48,7 +48,7 @@ func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
 
 func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 	d := f.disk
-	if d.spring(atWrite) {
+	if d.spring(atWrite, f.path) {
 		invariants.Sometimes("fault: a crash at a write")
 	}
 	d.mu.Lock()
@@ -132,15 +132,16 @@ func (f *diskFile) hasMessages() bool {
 
 func (f *diskFile) Sync() error {
 	d := f.disk
-	if d.spring(atSync) {
+	if d.spring(atSync, f.path) {
 		invariants.Sometimes("fault: a crash at a sync")
 	}
-	if f.hasMessages() && d.spring(atMessage) {
+	if f.hasMessages() && d.spring(atMessage, f.path) {
 		invariants.Sometimes("fault: a crash between writing a message and passing it on")
 	}
 	if f.inLog {
 		time.Sleep(d.nextSyncTime(f))
 	}
+	defer d.spring(atSynced, f.path)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if seeded.Sometimes(ignoreSyncs, 1) && f.inLog && len(f.messages) > 0 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
@@ -16,7 +17,7 @@ import (
 var blows = map[string]model.Blow{"cleanly": model.Stop, "kill": model.Kill, "power-cut": model.PowerCut, "wipe": model.Wipe,
 	"damage": model.Kill}
 
-// stop ends a node, at once or just before one of its writes or syncs in the next second.
+// stop ends a node, at once or at one of its writes or syncs: within a second, unless the step allows longer.
 func (w *world) stop(s Step) {
 	n, blow := w.nodes[s.node()], blows[s.text("how", "cleanly")]
 	if n == nil || n.process == nil {
@@ -42,6 +43,23 @@ func (w *world) stop(s Step) {
 	case "damage":
 		w.damage(n, s)
 	}
+}
+
+// withCrash makes the call of a step. With crash=N that node crashes meanwhile: at its first write, sync or change of a
+// directory from the start of the call on, or after it has made skip of them. It stays down for a while, and starts again.
+func (w *world) withCrash(s Step, call func()) {
+	victim := s.number("crash", 0)
+	if victim == 0 {
+		call()
+		return
+	}
+	invariants.Sometimes("fault: a crash during a drain or a change of policy")
+	var calling sync.WaitGroup
+	calling.Go(call) // it takes time to reach a node, so the trap is set before
+	w.stop(stepf("stop node=%d how=%s at=any skip=%d within=3s", victim, s.text("how", "kill"), s.number("skip", 0)))
+	time.Sleep(s.duration("down", 0))
+	w.start(stepf("start node=%d", victim))
+	calling.Wait()
 }
 
 // stopWithin stops a node cleanly. With a limit, it kills one that still waits for its consumers then, as an orchestrator does. That
@@ -153,7 +171,7 @@ func (w *world) join(Step) {
 }
 
 // drain empties a node. It leaves if that succeeds and then=leave; otherwise the drain is cancelled. With then=go-on that
-// is left to "await-drain", so that other steps meet the drain. With crash=N that node crashes meanwhile, and starts again.
+// is left to "await-drain", so that other steps meet the drain. It does not leave with crash=N either (withCrash).
 func (w *world) drain(s Step) {
 	w.awaitDrain(s)
 	n := w.nodes[s.node()]
@@ -167,19 +185,19 @@ func (w *world) drain(s Step) {
 		w.mendDisk(n)
 	}
 	stay := map[bool]string{false: "true"}[leave]
-	a := w.call(n.number, nsqdPort, "POST /drain", "", "wait", s.text("wait", "0s"), "timeout", "20s", "stay", stay)
 	draining := n.process
+	var a answer
+	w.withCrash(s, func() {
+		a = w.call(n.number, nsqdPort, "POST /drain", "", "wait", s.text("wait", "0s"), "timeout", "20s", "stay", stay)
+	})
+	if n.process != draining && n.process != nil { // on a lossy link the call may have reached the new process, so that gets a cancel
+		draining, a = n.process, answer{}
+	}
 	w.endDrain = func() {
 		if n.process == draining {
 			w.followDrain(n, a, leave)
 		}
 		w.tell(func(*model.Model) { over() })
-	}
-	if victim := s.number("crash", 0); victim > 0 {
-		invariants.Sometimes("fault: a crash during a drain")
-		time.Sleep(s.duration("after", 0))
-		w.stop(stepf("stop node=%d how=%s", victim, s.text("how", "kill")))
-		w.start(stepf("start node=%d", victim))
 	}
 	if s.text("then", "") != "go-on" {
 		w.awaitDrain(s)

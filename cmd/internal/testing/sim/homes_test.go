@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
@@ -44,23 +43,6 @@ func TestHandoverKeepsOrderAndIDs(t *testing.T) {
 		"drain":           {fsync, "drain node=1 wait=0s then=leave"},
 	} {
 		t.Run(name, func(t *testing.T) { holds(t, busyHome(t, c.before, c.change)) })
-	}
-}
-
-func TestHandoverSurvivesAPowerCutOfEitherSide(t *testing.T) {
-	long(t)
-	pace := 70 * time.Millisecond / time.Duration(*runs)
-	for _, storage := range []string{"durability=fsync", "replicas=3"} {
-		for node := 1; node <= 2; node++ {
-			for after := pace; after < 300*time.Millisecond; after += pace {
-				t.Run(fmt.Sprint(storage, " node ", node, " after ", after), func(t *testing.T) {
-					crash := fmt.Sprintf("\nwait for=%v\nstop node=%d how=power-cut\nwait for=2s\nstart node=%[2]d", after, node)
-					if f := try(t, busyHome(t, storage, keyedPolicy+storage+" home=node2"+crash)); f.promise != "" {
-						t.Errorf("%s; the trace is in %s", f.how, f.save(t))
-					}
-				})
-			}
-		}
 	}
 }
 

@@ -121,7 +121,7 @@ func (p *planner) moveHome() {
 	}
 	if p.IntN(3) == 0 {
 		node := p.node()
-		p.add("stop node=%d %s", node, pick(p, "how=kill", p.blow()))
+		p.add("stop node=%d %s %s", node, pick(p, "how=kill", p.blow()), anyMoment)
 		p.wait()
 		p.add("start node=%d", node)
 	}

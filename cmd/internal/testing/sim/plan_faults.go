@@ -75,7 +75,7 @@ func (p *planner) busyNode() int {
 	return node
 }
 
-const anyMoment = "{,at=sync,at=message,at=write,at=name} {,,skip=1,skip=2,skip=5}"
+const anyMoment = "{,at=sync,at=synced,at=message,at=write,at=name} {,,skip=1,skip=2,skip=5}"
 
 func (p *planner) restartOne() {
 	node := p.busyNode()
@@ -186,11 +186,11 @@ func briefly(fault string) move {
 	}
 }
 
-// interruptDrain crashes a node before a drain moves messages or, after its first second, meanwhile.
+// interruptDrain crashes a node at one of its writes or syncs during a drain.
 func (p *planner) interruptDrain() {
 	node := p.busyNode()
 	if blow := p.blow(); blow != "how=cleanly" {
-		p.add("drain node=%d crash={%d,NODE} %s after={5ms,300ms,1001ms,1005ms,1030ms}", node, node, blow)
+		p.add("drain node=%d crash={%d,NODE} %s skip=%d", node, node, blow, p.IntN(24))
 	} else {
 		p.add("drain node=%d wait={0s,1s} then=cancel", node)
 	}

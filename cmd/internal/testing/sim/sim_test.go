@@ -2,9 +2,11 @@ package sim
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -31,40 +33,44 @@ var (
 func TestMain(m *testing.M) {
 	os.Setenv("GOGC", "400") // so that the nodes leave the collector of the process alone
 	debug.SetGCPercent(400)
-	if flag.Parse(); *searchTime == 0 && os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(1) // the runs of a script are then more alike
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(1) // the runs of a script are then more alike, so what a search finds is likelier to come again
 	}
 	os.Exit(m.Run())
 }
 
-// failure is a run that has broken a promise. Its zero value is a run that has not.
-type failure struct {
+// result is what came of a run. Its promise is empty unless the run has broken one.
+type result struct {
+	script       Script
 	promise, how string
 	trace        *locked.Buffer // every run keeps one, because a rare failure may not come again
 }
 
-func try(t *testing.T, script Script) failure {
-	var kept locked.Buffer
-	var to io.Writer = &kept
+func try(t *testing.T, script Script) result { return tryAndCheck(t, script, func(*world) {}) }
+
+func tryAndCheck(t *testing.T, script Script, check func(*world)) result {
+	r := result{script: script, trace: new(locked.Buffer)}
+	var to io.Writer = r.trace
 	if *traced {
 		to = io.MultiWriter(to, os.Stdout)
 	}
-	b, shares := Run(t, script, to)
+	b, shares := runAndCheck(t, script, to, check)
 	judged.Add(shares)
 	if b != nil {
-		return failure{b.Promise, b.String(), &kept}
+		r.promise, r.how = b.Promise, b.String()
 	}
-	return failure{}
+	return r
 }
 
-// save writes the trace to a file that outlasts the test, and returns its path.
-func (f failure) save(t *testing.T) string {
+// save writes the trace to a file that outlasts the test, and returns its path. The script lies beside it, as NAME.txt.
+func (r result) save(t *testing.T) string {
 	file, err := os.CreateTemp("", "nsqmesh-"+filepath.Base(t.Name())+"-*.trace")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer file.Close()
-	if _, err := file.WriteString(f.trace.String()); err != nil {
+	_, err = file.WriteString(r.trace.String())
+	scriptErr := os.WriteFile(strings.TrimSuffix(file.Name(), ".trace")+".txt", []byte(r.script.String()), 0o600)
+	if err := errors.Join(err, file.Close(), scriptErr); err != nil {
 		t.Fatal(err)
 	}
 	return file.Name()
@@ -72,7 +78,7 @@ func (f failure) save(t *testing.T) string {
 
 // holds fails a test if any run of a script breaks a promise.
 func holds(t *testing.T, script Script) {
-	var failures []failure
+	var failures []result
 	for range *runs {
 		if f := try(t, script); f.promise != "" {
 			failures = append(failures, f)
@@ -141,7 +147,7 @@ func TestSearch(t *testing.T) {
 		t.Skip("needs -search or -seed")
 	}
 	if *firstSeed == 0 {
-		*firstSeed = uint64(time.Now().Unix()) * 1000
+		*firstSeed = 1 + rand.Uint64N(1e12) // searches that run side by side do not meet
 	}
 	var searched time.Duration
 	tried, failed := 0, 0
@@ -162,9 +168,13 @@ func TestSearch(t *testing.T) {
 				return
 			}
 			failed++
-			script, f = cutDown(t, script, f)
-			t.Errorf("found after %v and %d seeds; the trace is in %s\n# %s\n# fails: %s\n%v", searched.Round(time.Second), tried, f.save(t), f.how,
-				f.promise, script)
+			// Saved first, because the failure may never come again, and cutting down may be interrupted.
+			t.Errorf("found after %v and %d seeds; the trace is in %s\n# %s", searched.Round(time.Second), tried, f.save(t), f.how)
+			if short, cameAgain := cutDown(t, f); cameAgain {
+				t.Logf("cut down; that trace is in %s\n# %s\n# fails: %s\n%v", short.save(t), short.how, short.promise, short.script)
+			} else {
+				t.Logf("not cut down, because it was not seen again\n# fails: %s\n%v", f.promise, script)
+			}
 		})
 		if tried == before { // as with -failfast after a failure
 			break
@@ -176,26 +186,26 @@ func TestSearch(t *testing.T) {
 	}
 }
 
-// cutDown shrinks a script that has broken a promise, for at most shrinkTime. It returns the last failure of the result.
-func cutDown(t *testing.T, script Script, last failure) (Script, failure) {
+// cutDown shrinks the script of a run that has broken a promise, for at most shrinkTime. It returns the last run that has
+// broken it again, if any has.
+func cutDown(t *testing.T, failed result) (last result, cameAgain bool) {
 	end := time.Now().Add(*shrinkTime)
 	// repeat returns the number of the first of some runs that breaks the same promise, or 0.
 	repeat := func(script Script, runs int) int {
 		for run := 1; run <= runs && time.Now().Before(end); run++ {
-			if f := try(t, script); f.promise == last.promise {
-				last = f
+			if r := try(t, script); r.promise == failed.promise {
+				last = r
 				return run
 			}
 		}
 		return 0
 	}
-	if last.promise == Stalled { // every stall leaves a mesh in memory
-		return script, last
+	if failed.promise == Stalled { // every stall leaves a mesh in memory
+		return last, false
 	}
-	first, second := repeat(script, 20), repeat(script, 20)
-	if first == 0 || second == 0 {
-		return script, last
+	first, second := repeat(failed.script, 20), repeat(failed.script, 20)
+	if first > 0 && second > 0 {
+		Shrink(failed.script, func(less Script) bool { return repeat(less, first+second-1) > 0 }) // a rare failure needs more runs
 	}
-	script = Shrink(script, func(less Script) bool { return repeat(less, first+second-1) > 0 }) // a rare failure needs more runs
-	return script, last
+	return last, first+second > 0
 }

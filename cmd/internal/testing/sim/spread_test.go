@@ -164,7 +164,7 @@ func TestSpreadingKeepsOrderAndIDs(t *testing.T) {
 		must(err)
 		var trace locked.Buffer
 		if breach, _ := Run(t, script, &trace); breach != nil || !strings.Contains(trace.String(), "home handed over") {
-			t.Errorf("got %v, want a handover and no breach; the trace is in %s", breach, failure{trace: &trace}.save(t))
+			t.Errorf("got %v, want a handover and no breach; the trace is in %s", breach, result{script: script, trace: &trace}.save(t))
 		}
 	}
 }

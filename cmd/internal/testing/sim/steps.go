@@ -24,6 +24,7 @@ const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N retries=N " +
 		"seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
+	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|tcp-burst|http|http-lines|http-batch "
 )
 
@@ -48,7 +49,7 @@ var verbs = map[string]verb{
 	"pause":     {(*world).pause, queueArgs},
 	"unpause":   {(*world).pause, queueArgs},
 	"empty":     {(*world).empty, queueArgs},
-	"policy":    {(*world).setPolicy, policyArgs() + " by=set|change"},
+	"policy":    {(*world).setPolicy, policyArgs() + " by=set|change " + crashArgs},
 	"no-policy": {(*world).deletePolicy, "node=N topic=S"},
 	"requeue":   {(*world).requeueInFlight, queueArgs},
 	"move":      {(*world).move, queueArgs + "which=waiting|in-flight"},
@@ -60,13 +61,13 @@ var verbs = map[string]verb{
 
 	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
 
-	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|message|name skip=N kill-after=D"},
+	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|synced|name|any|message skip=N within=D kill-after=D"},
 	"start":  {(*world).start, "node=N disk=full"},
 	"lose":   {(*world).lose, "node=N how=cleanly|kill|power-cut|wipe|damage damage=bit|zeros|unreadable aim=needed|any for=D"},
 	"rot":    {(*world).rot, "node=N damage=bit|zeros|unreadable"},
 	"forget": {(*world).forget, ""},
 	"join":   {(*world).join, ""},
-	"drain":  {(*world).drain, "node=N wait=D then=leave|cancel|go-on crash=N how=kill|power-cut after=D"},
+	"drain":  {(*world).drain, "node=N wait=D then=leave|cancel|go-on " + crashArgs},
 	"leader": {(*world).moveLeader, "node=N"},
 	"cut":    {(*world).cut, "node=N also=N from=N way=both|out"},
 	"links":  {(*world).degradeLinks, "delay=D loss=N bytes-per-second=N"},
@@ -297,10 +298,12 @@ func (w *world) setPolicy(s Step) {
 	if action == "change" {
 		w.call(s.node(), nsqdPort, "POST /policy/preview", string(text), "pattern", s.topic(), "action", action)
 	}
-	w.judged(func(m *model.Model) func(model.Outcome) { return m.SetPolicy(s.node(), s.topic(), settings) },
-		func() model.Outcome {
-			return w.call(s.node(), nsqdPort, "POST /policy/"+action, string(text), "pattern", s.topic()).outcome
-		})
+	w.withCrash(s, func() {
+		w.judged(func(m *model.Model) func(model.Outcome) { return m.SetPolicy(s.node(), s.topic(), settings) },
+			func() model.Outcome {
+				return w.call(s.node(), nsqdPort, "POST /policy/"+action, string(text), "pattern", s.topic()).outcome
+			})
+	})
 }
 
 func (w *world) setChannelPolicy(s Step) {

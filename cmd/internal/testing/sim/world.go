@@ -42,9 +42,17 @@ const Stalled = "stalled"
 // Run runs a script and the ending. It returns the first promise that is broken, or nil, and how much was judged. If trace is not nil,
 // it gets the steps, the calls, the deliveries and the logs of the nodes. Only one Run may be under way in a process.
 func Run(t *testing.T, script Script, trace io.Writer) (first *model.Breach, judged model.Shares) {
+	return runAndCheck(t, script, trace, func(*world) {})
+}
+
+// runAndCheck is Run with a further check between the script and the ending, for what the model would allow. It reports to w.broken.
+func runAndCheck(t *testing.T, script Script, trace io.Writer, check func(*world)) (first *model.Breach, judged model.Shares) {
 	stacks := inWorld(t, script, trace, func(w *world) {
 		defer w.tell(func(m *model.Model) { judged = m.Shares() })
-		for _, step := range slices.Concat(script, ending) {
+		for i, step := range slices.Concat(script, ending) {
+			if i == len(script) {
+				check(w)
+			}
 			w.say("> %v", step)
 			verbs[step.Verb].take(w, step)
 			if w.tell(func(m *model.Model) { first = m.Breach() }); first != nil {
@@ -321,12 +329,16 @@ func (w *world) halt(n *node) {
 	}
 }
 
+// untrapped is the moment of a crash that has met no write or sync.
+const untrapped = "while it is idle"
+
 // crash ends a node from one moment to the next: at the write or sync that the step names, or else when all its goroutines wait. They cannot
 // be killed, so the old process is cut off from the network and left to stop on the old directory, while the machine goes on with a copy.
 func (w *world) crash(n *node, blow model.Blow, s Step) {
 	old, dir, struck := n.disk, w.newDir(), make(chan struct{})
-	strike := func() {
+	strike := func(moment string) {
 		defer close(struck)
+		w.say("  %s crashes %s", nodeName(n.number), moment)
 		w.witness.struck.Store(old.dir, true)
 		w.tell(func(m *model.Model) { m.Stopping(n.number) }) // a client may notice before the step goes on
 		if blow >= model.PowerCut {
@@ -343,12 +355,12 @@ func (w *world) crash(n *node, blow model.Blow, s Step) {
 	if at != "" {
 		select {
 		case <-struck:
-		case <-time.After(time.Second):
+		case <-time.After(s.duration("within", time.Second)):
 		}
 	}
 	synctest.Wait()
 	if old.setTrap(nil) {
-		strike()
+		strike(untrapped)
 	}
 	w.abandon(n)
 }
