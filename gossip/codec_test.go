@@ -20,6 +20,7 @@ func TestMetaRoundTrip(t *testing.T) {
 	}
 	for name, want := range tests {
 		t.Run(name, func(t *testing.T) {
+			want.protocol = Protocol
 			b := want.encode()
 			if len(b) >= 200 {
 				t.Errorf("got %d bytes, want fewer than 200", len(b))
@@ -38,7 +39,7 @@ func TestMetaRoundTrip(t *testing.T) {
 }
 
 func TestHelloRoundTrip(t *testing.T) {
-	want := hello{cluster: "c", meta: meta{id: "id", name: "n", instance: 3, link: netip.MustParseAddrPort("10.0.0.1:2")},
+	want := hello{cluster: "c", meta: meta{protocol: Protocol, id: "id", name: "n", instance: 3, link: netip.MustParseAddrPort("10.0.0.1:2")},
 		uptime: 4, gossip: netip.MustParseAddrPort("10.0.0.1:1"), purpose: "raft", keyed: true, nonce: [nonceSize]byte{1, 2}}
 	b := want.encode()
 	if got, err := decodeHello(b); got != want || err != nil {
@@ -115,8 +116,8 @@ func TestRequestRoundTrip(t *testing.T) {
 }
 
 func FuzzDecoders(f *testing.F) {
-	f.Add(meta{id: "id", name: "n", link: netip.MustParseAddrPort("10.1.2.3:4156")}.encode())
-	f.Add(hello{cluster: "c", meta: meta{id: "id", name: "n"}}.encode())
+	f.Add(meta{protocol: Protocol, id: "id", name: "n", link: netip.MustParseAddrPort("10.1.2.3:4156")}.encode())
+	f.Add(hello{cluster: "c", meta: meta{protocol: Protocol, id: "id", name: "n"}}.encode())
 	f.Add(encodeRequest(request{id: 1, kind: "k", body: []byte("b")}))
 	f.Add(appendBlock(nil, []byte("w")))
 	f.Add(plainFrame(framePush, []byte("x")))

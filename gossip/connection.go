@@ -108,9 +108,6 @@ func (k *linker) authenticate(ctx context.Context, ms *membership, raw net.Conn,
 		err = verifyALPN(conn, peer.purpose)
 	}
 	if err == nil {
-		err = k.checkVersion(ms, peer)
-	}
-	if err == nil {
 		conn, err = k.sessions.add(conn, raw, peer)
 	}
 	if err != nil {
@@ -119,9 +116,9 @@ func (k *linker) authenticate(ctx context.Context, ms *membership, raw net.Conn,
 	return conn, peer, err
 }
 
-// admit refuses a peer that is known to be outdated, is of another mesh, or wants a stream that has no listener.
+// admit refuses a peer that is outdated, is of another mesh, or wants a stream that has no listener.
 func (k *linker) admit(peer hello) error {
-	if outdated, _ := k.versions.of(peer.meta); outdated {
+	if peer.isOutdated() {
 		return ErrOutdated
 	}
 	// A stopping node sends its final state (SayLastWord), which must stay within its mesh.

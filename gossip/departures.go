@@ -3,7 +3,6 @@ package gossip
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
 	"time"
 
@@ -78,18 +77,10 @@ func (h *departureSync) learnFrom(l *link) {
 }
 
 // ask asks a peer which members have stopped or been forgotten, records that here, and returns how many were forgotten.
-// A peer that lacks this call is too old for the mesh, and is disconnected.
 func (h *departureSync) ask(l *link, request []byte) (forgotten int) {
 	ctx, cancel := context.WithTimeout(l.ctx, hashTimeout)
 	defer cancel()
-	answer, err := l.call(ctx, kindDepartures, request)
-	outdated := errors.Is(err, ErrNoHandler)
-	if err == nil || outdated {
-		h.versions.record(l.peer, outdated)
-	}
-	if outdated {
-		l.closeUnneeded()
-	}
+	answer, _ := l.call(ctx, kindDepartures, request)
 	list, _ := decodeDepartures(answer) // after an error, the peer of the next link is asked
 	for _, d := range list {
 		switch {

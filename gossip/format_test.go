@@ -32,7 +32,7 @@ func TestMetasAndHellosKeepTheirFormat(t *testing.T) {
 		cluster: "c", uptime: 4, gossip: netip.MustParseAddrPort("10.0.0.1:1"), purpose: "raft", keyed: true, nonce: [nonceSize]byte{5},
 	}
 
-	h.mesh, h.to, h.encrypts = meshID{number: 6, final: true}, "to", true
+	h.protocol, h.mesh, h.to, h.encrypts = 1, meshID{number: 6, final: true}, "to", true
 	wiretest.Codec(t, h.meta, meta.encode, decodeMeta, "01 06"+storedMeta+"0000000000000006")
 	wiretest.Codec(t, h, hello.encode, decodeHello, storedHello+"0000000000000006 01 02'to' 01")
 	h.leaving, h.mesh.final, h.protocol = true, false, 5

@@ -42,7 +42,7 @@ type hello struct {
 }
 
 func (h hello) encode() []byte {
-	b := append([]byte(linkMagic), encodeProtocol(h.protocol))
+	b := append([]byte(linkMagic), h.protocol)
 	b = appendText(b, h.cluster)
 	b = appendText(b, h.id)
 	b = appendText(b, h.name)
@@ -78,7 +78,7 @@ func decodeHello(b []byte) (hello, error) {
 	if r.bad || h.id == "" || len(h.id) > maxName || len(h.name) > maxName {
 		return hello{}, errMalformed
 	}
-	h.protocol, h.mesh, h.to = decodeProtocol(version), meshID{r.uint64(), r.uint8() == 1}, r.text()
+	h.protocol, h.mesh, h.to = version, meshID{r.uint64(), r.uint8() == 1}, r.text()
 	h.encrypts = r.uint8() == 1
 	if r.bad { // the hello of an outdated release ends before these fields
 		return hello{}, ErrOutdated

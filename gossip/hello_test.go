@@ -10,7 +10,7 @@ import (
 )
 
 func newSide(name string, keys ...[]byte) handshake {
-	return handshake{keys: keys, mine: hello{cluster: "c", meta: meta{id: "id-" + name, name: name}, keyed: len(keys) > 0, nonce: newNonce()}}
+	return handshake{keys: keys, mine: hello{cluster: "c", meta: meta{protocol: Protocol, id: "id-" + name, name: name}, keyed: len(keys) > 0, nonce: newNonce()}}
 }
 
 // runHandshake runs a handshake over a pipe and returns the errors of the dialler and the listener.
@@ -67,13 +67,13 @@ func TestHandshakes(t *testing.T) {
 }
 
 func TestProofIsValidForOneSideOfOneHandshake(t *testing.T) {
-	a, b := hello{meta: meta{id: "a"}, nonce: newNonce()}.encode(), hello{meta: meta{id: "b"}, nonce: newNonce()}.encode()
+	a, b := hello{meta: meta{protocol: Protocol, id: "a"}, nonce: newNonce()}.encode(), hello{meta: meta{protocol: Protocol, id: "b"}, nonce: newNonce()}.encode()
 	g := handshake{keys: [][]byte{key(1)}}
 	shown := g.prove("dialler", a, b)
 	if g.provenKey("dialler", a, b, shown) == nil {
 		t.Error("a good proof is refused")
 	}
-	again := hello{meta: meta{id: "a"}, nonce: newNonce()}.encode()
+	again := hello{meta: meta{protocol: Protocol, id: "a"}, nonce: newNonce()}.encode()
 	for what, proven := range map[string]bool{
 		"sent back to its maker":    g.provenKey("listener", a, b, shown) != nil,
 		"replayed":                  g.provenKey("dialler", again, b, shown) != nil,
@@ -184,9 +184,9 @@ func withPort(s, placeholder string, bound net.Addr) string {
 }
 
 func TestHelloForAnotherNodeIsRefused(t *testing.T) {
-	listener := handshake{mine: hello{meta: meta{id: "new"}}}
+	listener := handshake{mine: hello{meta: meta{protocol: Protocol, id: "new"}}}
 	for to, want := range map[string]error{"": nil, "new": nil, "former": errRefused{refusedAddress}} {
-		if _, err := listener.checkHello(hello{meta: meta{id: "a"}, to: to}.encode()); !errors.Is(err, want) {
+		if _, err := listener.checkHello(hello{meta: meta{protocol: Protocol, id: "a"}, to: to}.encode()); !errors.Is(err, want) {
 			t.Errorf("hello to %q: got %v, want %v", to, err, want)
 		}
 	}

@@ -92,9 +92,9 @@ func (k *linker) checkFirstJoin(peer greeting) error {
 }
 
 // isNewcomer reports whether the peer is joining this node rather than the reverse: its state has never changed, or
-// this node's proposed mesh id wins over its id. A peer of unknown protocol (0) reveals neither, and does not count.
+// this node's proposed mesh id wins over its id.
 func (g greeting) isNewcomer() bool {
-	return g.protocol != 0 && (g.counter == 0 || g.ours.mesh.merge(g.mesh) == g.ours.mesh)
+	return g.counter == 0 || g.ours.mesh.merge(g.mesh) == g.ours.mesh
 }
 
 // redial reconnects to a member at once, so that it adopts this node's new mesh id. The linker retries a failure.

@@ -59,7 +59,6 @@ type node struct {
 	links    *links
 	sessions *sessions
 	protocol uint8 // that this node announces
-	versions testedVersions
 	patience patience
 	stats    counters
 
@@ -236,7 +235,7 @@ func (m *Mesh) Members() []Member {
 	m.table.each(func(r *record) {
 		if r.statusKnown() {
 			one := r.member()
-			one.Outdated, _ = m.versions.of(one.meta)
+			one.Outdated = one.meta.isOutdated()
 			list = append(list, one)
 		}
 	})

@@ -17,12 +17,12 @@ import (
 
 // sim is a mesh of nodes on a simulated network, inside a bubble.
 type sim struct {
-	t          *testing.T
-	net        *simnet.Network
-	nodes      []*simNode
-	rng        *rand.Rand
-	unnumbered bool // nodes that start now name no version of the protocol
-	fewLinks   bool // as in a large mesh: few links, and unused ones are closed soon
+	t        *testing.T
+	net      *simnet.Network
+	nodes    []*simNode
+	rng      *rand.Rand
+	protocol uint8 // that the nodes name which start now, unless it is 0
+	fewLinks bool  // as in a large mesh: few links, and unused ones are closed soon
 }
 
 type simNode struct {
@@ -88,8 +88,8 @@ func (s *sim) start(name, ip string, change func(*Config)) *simNode {
 		change(&cfg)
 	}
 	n.Mesh = New(cfg)
-	if s.unnumbered {
-		n.protocol = 0
+	if s.protocol != 0 {
+		n.protocol = s.protocol
 	}
 	if s.fewLinks {
 		n.profile.fullMesh, n.profile.idle = 12, 3*time.Second

@@ -1,30 +1,24 @@
 package gossip
 
 import (
-	"crypto/tls"
 	"errors"
-	"net"
 	"path/filepath"
 	"testing"
 	"time"
 )
 
-// addUnnumbered starts a node like one of 0.4.0 or, if it is outdated, of 0.3.0.
-func (s *sim) addUnnumbered(outdated bool, change func(*Config)) *simNode {
-	s.unnumbered = true
-	n := s.start("old", "10.0.1.1", change)
-	s.unnumbered = false
+// addOld starts a node that names an earlier version of the protocol.
+func (s *sim) addOld(protocol uint8) *simNode {
+	s.protocol = protocol
+	n := s.start("old", "10.0.1.1", nil)
+	s.protocol = 0
 	time.Sleep(time.Second)
-	if outdated {
-		n.listenerFor(purposeVouch).Close()
-		n.handlers.Delete(kindDepartures)
-	}
 	return n
 }
 
 func TestSimOutdatedNodeIsRefusedUntilItsUpgrade(t *testing.T) {
 	simulate(t, 1, func(s *sim) {
-		old := s.addUnnumbered(true, nil)
+		old := s.addOld(1) // as all releases up to 0.4.0 do
 		old.publish()
 		a := s.add("a")
 		a.publish()
@@ -49,25 +43,12 @@ func TestSimOutdatedNodeIsRefusedUntilItsUpgrade(t *testing.T) {
 	})
 }
 
-func TestSimVersionOfANodeThatCannotBeDialledShowsOnItsLink(t *testing.T) {
-	for _, outdated := range []bool{false, true} {
-		simulate(t, 1, func(s *sim) {
-			s.addUnnumbered(outdated, func(c *Config) { c.LinkAdvertise = "10.0.9.9:4156" })
-			a := s.add("a")
-			time.Sleep(time.Minute)
-			if m := a.Members()[1]; m.Outdated != outdated || m.Linked == outdated {
-				t.Errorf("outdated %t: got %+v", outdated, m)
-			}
-		})
-	}
-}
-
 func TestSimLowestProtocolIncludesMembersThatAreDown(t *testing.T) {
 	for _, want := range []int{OldestProtocol, Protocol} {
 		simulate(t, 1, func(s *sim) {
 			file := filepath.Join(s.t.TempDir(), "members")
 			withFile := func(c *Config) { c.MembersFile = file }
-			other, a := s.addUnnumbered(false, nil), s.start("a", "10.0.2.1", withFile)
+			other, a := s.addOld(OldestProtocol), s.start("a", "10.0.2.1", withFile)
 			s.waitConverged(10*time.Second, a, other)
 			if want == Protocol { // an upgrade
 				s.crash(other)
@@ -87,7 +68,7 @@ func TestSimLowestProtocolIncludesMembersThatAreDown(t *testing.T) {
 	}
 }
 
-func TestSimUnnumberedNodeTakesTheAddressOfARival(t *testing.T) {
+func TestSimOlderNodeTakesTheAddressOfARival(t *testing.T) {
 	simulate(t, 1, func(s *sim) {
 		rival := s.start("a", "10.0.1.1", nil)
 		time.Sleep(5 * time.Second)
@@ -95,18 +76,6 @@ func TestSimUnnumberedNodeTakesTheAddressOfARival(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		s.within(10*time.Second, "standing by", func() bool { return !waiting.Stats().Serving })
 		s.crash(rival)
-		s.waitConverged(time.Minute, waiting, s.addUnnumbered(false, nil))
+		s.waitConverged(time.Minute, waiting, s.addOld(OldestProtocol))
 	})
-}
-
-func TestUnknownPurposeIsRecognizedUnderTLS(t *testing.T) {
-	ca := newTestCA(t)
-	client, server := ca.config("a"), ca.config("b")
-	client.NextProtos, server.NextProtos = []string{alpnName(purposeVouch)}, []string{alpnName("")}
-	near, far := net.Pipe()
-	defer near.Close()
-	go func() { _ = tls.Server(far, server).HandshakeContext(t.Context()) }()
-	if err := tls.Client(near, client).HandshakeContext(t.Context()); err == nil || !isUnknownPurpose(err) {
-		t.Errorf("got %v", err)
-	}
 }

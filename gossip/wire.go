@@ -216,7 +216,7 @@ func bit(set bool, flag byte) byte {
 
 func (m meta) encode() []byte {
 	flags := bit(m.leaving, flagLeaving) | flagAddressed | bit(m.mesh.final, flagFinal) | bit(m.sidecar, flagSidecar)
-	b := []byte{encodeProtocol(m.protocol), flags}
+	b := []byte{m.protocol, flags}
 	b = binary.BigEndian.AppendUint64(b, m.instance)
 	b = appendText(b, m.id)
 	b = appendText(b, m.name)
@@ -238,7 +238,7 @@ func decodeMeta(b []byte) (meta, error) {
 		return meta{}, ErrOutdated
 	}
 	m.sidecar = flags&flagSidecar != 0
-	m.protocol, m.mesh = decodeProtocol(version), meshID{r.uint64(), flags&flagFinal != 0}
+	m.protocol, m.mesh = version, meshID{r.uint64(), flags&flagFinal != 0}
 	if err := r.err(); err != nil {
 		return meta{}, err
 	}

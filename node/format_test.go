@@ -1,8 +1,6 @@
 package node
 
 import (
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
@@ -14,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
-func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
+func TestPurposesAndNotesKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{
 		"publish-once": string(transfer.Deduped), "policy-trial": policies.TrialCall.Name,
 		"publish": string(transfer.Forwarded), "hand-over": string(transfer.Moved), "history": inspect.HistoryPurpose,
@@ -24,13 +22,15 @@ func TestPurposesAndAbilitiesKeepTheirFormat(t *testing.T) {
 		"registry-hash": hashCall.Name, "journal/server": journalPurpose("node/server"),
 	})
 	n := newNode(t, 1)
-	for word := range strings.FieldsSeq(`batch-2 policy-losses observers backup search origins tell fates
-		channel-patterns retry-delay max-rate max-in-flight filter key key-in-flight dedupe dedupe-window home
-		repeats field-trial several-fields require-fields dedupe-max-ids journal-2 replicated
-		events users claims handover clocks policy-sets refounds`) {
-		if !slices.Contains(strings.Fields(n.registry.NoteOf(n.registry.ID(), registry.AbilityNote)), word) {
-			t.Errorf("%s is not announced", word)
+	for has, stored := range map[bool]string{true: " local-journal", false: ""} {
+		n.peers.Announce(has)
+		if got := n.registry.NoteOf(n.registry.ID(), registry.AbilityNote); got != stored {
+			t.Errorf("with a local journal %t the note is %q, want %q", has, got, stored)
 		}
+	}
+	n.registry.SetNote(registry.AbilityNote, []byte("journal-2 restoring local-journal"))
+	if !n.peers.HasLocalJournal(n.registry.ID()) {
+		t.Error("the note of 0.5.0 is not understood")
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -41,18 +40,6 @@ func TestRepeatedCreatePassesOnTheIntentOfAThirdNode(t *testing.T) {
 	must(t, third.Lookup().CreateChannel(t.Context(), "t", "new"))
 	syncRegistries(t, a, third)
 	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
-	must(t, b.intents.Local.Find("t", "new"))
-}
-
-func TestNodePullsAChangeOfWhichItGetsOnlyTheNames(t *testing.T) {
-	a, b := newNode(t, 1), newNode(t, 2)
-	b.channel(t, "t", "old")
-	syncRegistries(t, a, b)
-	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
-	a.neighbour = b
-	adoptCall := peers.Call[string, peers.None]{Name: "adopt-channel", Question: peers.Text, Answer: peers.Nothing}
-	_, err := adoptCall.Ask(t.Context(), a.peers, b.registry.ID(), "t new")
-	must(t, err)
 	must(t, b.intents.Local.Find("t", "new"))
 }
 

@@ -98,7 +98,6 @@ func TestSettingsOfTheLastReleaseNeedNoUpgrade(t *testing.T) {
 func TestIdleChannelIsAnnouncedAndWaitsForAStockNsqd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		n.mesh.protocol.Store(5)
 		topic, err := n.Topic("t")
 		if err != nil {
 			t.Fatal(err)

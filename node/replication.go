@@ -99,7 +99,7 @@ func (rn *Replication) nodes() (all []replicas.Node) {
 			n.Instance, n.Alive = m.Met.Instance, m.Alive
 		}
 		if n.Note != "" {
-			n.Sidecar = m.Sidecar && rn.peers.AllKnowSidecars() // or an older leader would hand its journal back
+			n.Sidecar = m.Sidecar
 			all = append(all, n)
 		}
 	}

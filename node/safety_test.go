@@ -58,7 +58,6 @@ func (n *testNode) history(t *testing.T, topic string) (bodies []string) {
 }
 
 func TestDrainTakesTheHistoryAlong(t *testing.T) {
-	const again = 1
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.registry.SetPolicy("*", policy.Policy{"retain": "1h"}.Encode())
 	a.policies.Apply()
@@ -83,7 +82,7 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 	if here, got := a.history(t, "t"), b.history(t, "t"); here != nil || !slices.Equal(got, []string{"finished", "waiting", "own"}) || s.HistoryLeft != 0 {
 		t.Errorf("the history is %q here and %q there, want all of it there, once", here, got)
 	}
-	if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != again || there.Depth() != 2+again {
-		t.Errorf("a replay repeats %d messages, want %d: %v", moved.Again, again, err)
+	if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != 1 || there.Depth() != 3 {
+		t.Errorf("a replay repeats %d messages, want 1: %v", moved.Again, err)
 	}
 }

@@ -9,8 +9,6 @@ func TestCallsKeepTheirFormat(t *testing.T) {
 	mustPost(t, "", b.Addresses().HTTP+"/channel/create?topic=t&channel=c", "")
 	for _, stored := range []struct{ call, request, response string }{
 		{"register", "t", ""},
-		{"adopt-channel", "t c", ""},
-		{"obey-intents", "t", ""},
 		{"tell", "\x01t\x01c\x00\x00", ""},
 		{"channels", "t", "c\nc"}, // from the registry and from the broker
 	} {

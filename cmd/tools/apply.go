@@ -93,8 +93,9 @@ func (t *applyTool) run(ctx context.Context, c *cluster.Cluster, words []string,
 	if err := t.review.Ask(ctx, std, "Make "+changes+"?", r.Plan.Warnings()); err != nil {
 		return err
 	}
-	p, err := rollOut(ctx, c, r)
-	if err != nil {
+	// A node runs all actions, so that a topic that they pause is unpaused even if this process is killed.
+	var p admin.Progress
+	if err := c.Do(ctx, "/definition/apply", r.Actions, &p); err != nil {
 		return fmt.Errorf("%w; applying the file again does the rest", err)
 	}
 	if p.Failure != "" {
@@ -142,19 +143,6 @@ func readMeshFile(path string, in io.Reader) (_ *tomlfile.Mesh, err error) {
 		return nil, err
 	}
 	return tomlfile.ParseMesh(path, string(text))
-}
-
-// rollOut has a node run all actions of an apply, so that a topic that they pause is unpaused even if this process is
-// killed. If the node lacks that route (protocol 4), rollOut sends the actions one by one.
-func rollOut(ctx context.Context, c *cluster.Cluster, r admin.Rollout) (p admin.Progress, _ error) {
-	err := c.Do(ctx, "/definition/apply", r.Actions, &p)
-	if !cluster.IsNotFound(err) {
-		return p, err
-	}
-	return r.Run(ctx, func(ctx context.Context, act admin.Action) (result *admin.Result, _ error) {
-		err := c.Do(ctx, "/actions", act, &result)
-		return result, err
-	}), nil
 }
 
 const maxKeptShown = 10

@@ -16,7 +16,7 @@ import (
 // answer before the connection closes, and one that follows an error without an answer was not stored.
 
 const (
-	maxForwarded      = 256       // batches at once; until all nodes are upgraded, each needs a stream
+	maxForwarded      = 256       // batches at once
 	maxForwardedBytes = 256 << 10 // which a slow link has to carry before that node counts as silent
 )
 

@@ -2,6 +2,21 @@ package policy
 
 import "github.com/nsqmesh/nsqmesh/node/field"
 
+// ChannelPatterns is the ability to read a pattern TOPIC:CHANNEL. The other abilities are the names of settings.
+const ChannelPatterns = "channel-patterns"
+
+// SeveralFields is the ability to read a key or an id of several fields.
+const SeveralFields = "several-fields"
+
+// Abilities returns the policy features that the API lists by name, for clients of earlier releases. The list never
+// grows: a new setting requires a protocol version instead.
+func Abilities() []string {
+	return []string{
+		ChannelPatterns, SeveralFields, retryDelay, MaxRate, MaxInFlight, filter, MaxBytes, Key, keyInFlight,
+		Dedupe, dedupeWindow, dedupeMaxIDs, RequireFields, HomeSetting, MaxTopics, Restoring,
+	}
+}
+
 // Needs returns the abilities that a node must have to follow a policy.
 //
 // Deprecated: every member has all of them.

@@ -304,7 +304,7 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 	d.mu.Unlock()
 	d.log.Info("moving the remaining messages to other nodes")
 	for _, t := range d.topics() {
-		if d.movesLogs(t) { // their consumers go on meanwhile
+		if movesLogs(t) { // their consumers go on meanwhile
 			_ = d.moveLogs(ctx, t) // transferAll tries again
 		}
 	}

@@ -26,7 +26,7 @@ func (d *Drainer) transferAll(ctx context.Context, inFlight bool) error {
 	for _, t := range d.topics() {
 		if err := d.moveLogs(ctx, t); err != nil {
 			fail(fmt.Errorf("move topic %s: %w", t.Name(), err))
-			if d.movesLogs(t) { // they must not go channel by channel instead
+			if movesLogs(t) { // they must not go channel by channel instead
 				continue
 			}
 		}
@@ -52,12 +52,12 @@ func (d *Drainer) topics() []*queue.Topic {
 
 // movesLogs reports whether a topic is drained by copying its journal contents with the channels' positions. Otherwise,
 // as for any memory topic (safety 0), its messages go channel by channel.
-func (d *Drainer) movesLogs(t *queue.Topic) bool { return t.Safety() > 0 && d.node.Mover.Available() }
+func movesLogs(t *queue.Topic) bool { return t.Safety() > 0 }
 
-// moveLogs moves a topic's journal contents, with the channels' positions, to other nodes. If that way is not open it
-// sends only the retained messages, and leaves the rest to transferAll.
+// moveLogs moves a topic's journal contents, with the channels' positions, to other nodes. Of a topic that is no longer
+// durable it sends only the retained messages, and leaves the rest to transferAll.
 func (d *Drainer) moveLogs(ctx context.Context, t *queue.Topic) error {
-	if !d.movesLogs(t) {
+	if !movesLogs(t) {
 		return durable.Of(t).SendHistory(d.send(ctx, transfer.Batch{Topic: t.Name(), History: true}))
 	}
 	return d.node.Mover.Drain(ctx, t, func(moved move.Moved) {

@@ -3,7 +3,6 @@ package durable
 import (
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -215,15 +214,6 @@ func (p Part) Filled() (all []string) {
 		}
 	}
 	return all
-}
-
-// Records returns the messages of a stream that are unfinished or retained, from a sequence number on, and the number at which to go on.
-func (p Part) Records(s *journal.Topic, first uint64, bytes int) (page backup.Page, more bool, err error) {
-	end := s.End()
-	page.Next = end
-	forAllChannels := kindOf(s.Name()) == shared
-	err = fillPage(&page, s, forAllChannels, first, bytes)
-	return page, page.Next < end, err
 }
 
 // Added receives after this node has taken a journal over. Signals may coalesce.

@@ -67,9 +67,6 @@ func (a arrival) do() (reply, error) {
 	case current != a.record: // the step is of another handover
 	case a.Do == doHide && !a.part.IsHidden():
 		return a.hide()
-	case a.Do == doRead && n == note{clearing, current}:
-		page, more, err := a.part.Records(a.stream(a.Stream), a.First, move.PageBytes)
-		return reply{Records: page.Records, Next: page.Next, More: more}, err
 	case a.Do == doClear && n == note{clearing, current}:
 		note{arriving, current}.set(a.part)
 		return reply{}, a.part.Clear()
@@ -101,7 +98,7 @@ func (a arrival) checkOffer() error {
 		return fmt.Errorf("journal %s lacks members or disk space", to.journal())
 	}
 	// Messages from before the topic had a home must leave first, because a failed copy is dropped with all that is here.
-	if h.o.Mover.Available() && !a.part.IsHidden() && len(a.part.Filled()) > 0 {
+	if !a.part.IsHidden() && len(a.part.Filled()) > 0 {
 		h.o.Mover.Evict(a.Topic, to.journal(), move.Location{Node: a.record.at.id, Journal: a.record.at.journal()})
 		return errors.New("its own messages of the topic move to the present home first")
 	}

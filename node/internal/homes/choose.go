@@ -105,7 +105,7 @@ func (h *Homes) checkLowering(ctx context.Context, topic string, at location, to
 	if h.leaving.Load() && !at.safety.Replicated() { // the home cannot stay on a node that drains
 		return nil
 	}
-	asked := slices.Concat(h.nodesOf(at, members), electorateOf(topic, h.eligibleVoters(members)).voters)
+	asked := slices.Concat(h.nodesOf(at, members), electorateOf(topic, members).voters)
 	opinions, missing := voteCall.AskAll(ctx, h.o.Peers, asked, ballot{Topic: topic})
 	for _, o := range opinions {
 		if o.Value.Safety > to {

@@ -96,18 +96,10 @@ type electorate struct {
 	voters peers.Members // the first of them that are up
 }
 
-// eligibleVoters returns the members that may vote on homes. It leaves out sidecars only if all nodes can recognize
-// them, because two nodes with different lists of voters could both find a majority.
-func (h *Homes) eligibleVoters(members peers.Members) peers.Members {
-	if h.o.Peers.AllKnowSidecars() {
-		return members.Lasting()
-	}
-	return members
-}
-
 // electorateOf picks the voters on a topic's home: the first few live members, in an order that all nodes share.
+// Sidecars do not vote.
 func electorateOf(topic string, members peers.Members) electorate {
-	all := ranked(topic, members)
+	all := ranked(topic, members.Lasting())
 	up := all.Where(isUp)
 	return electorate{all, up[:min(len(up), maxVoters)]}
 }
@@ -123,7 +115,7 @@ func (e electorate) isQuorum(agreed peers.Members) bool {
 
 // startsElection reports whether it is up to this node to have a home elected when no publisher waits for one.
 func (h *Homes) startsElection(topic string, members peers.Members) bool {
-	voters := electorateOf(topic, h.eligibleVoters(members)).voters
+	voters := electorateOf(topic, members).voters
 	return len(voters) > 0 && voters[0].Self
 }
 
@@ -156,7 +148,7 @@ func (h *Homes) elect(ctx context.Context, topic string, after record) error {
 	if h.recordOf(topic) != after || !limits.Homed() {
 		return nil
 	}
-	e := electorateOf(topic, h.eligibleVoters(members))
+	e := electorateOf(topic, members)
 	opinions := h.poll(ctx, topic, e)
 	if h.recordOf(topic) != after {
 		return nil
@@ -277,7 +269,7 @@ func (h *Homes) Down(pattern string) []string {
 // GiveUp replaces a home that is down with a new one, without its messages. A user has asked, so no vote is needed.
 func (h *Homes) GiveUp(ctx context.Context, topic string) error {
 	members := h.o.Peers.Members()
-	e := electorateOf(topic, h.eligibleVoters(members))
+	e := electorateOf(topic, members)
 	opinions, limits := h.poll(ctx, topic, e), h.policyOf(topic)
 	current := h.recordOf(topic)
 	if !limits.Homed() || !h.isDown(current.at, members) {

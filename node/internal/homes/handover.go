@@ -153,11 +153,8 @@ func (ho *handover) clear(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(found.Streams) > 0 && ho.h.o.Mover.Available() { // at the next try, checkOffer has them moved here
+	if len(found.Streams) > 0 { // at the next try, checkOffer has them moved here
 		return durable.ErrMoving
-	}
-	if err := ho.fetch(ctx, found.Streams); err != nil { // without the mover, copy their messages
-		return err
 	}
 	_, err = ho.ask(ctx, step{Do: doClear})
 	return err

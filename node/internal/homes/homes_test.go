@@ -8,7 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -78,21 +77,14 @@ func TestHomesKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, ballot{"t", "r", "p"}, `{"topic":"t","record":"r","proposal":"p"}`)
 	wiretest.JSON(t, opinion{"r", true, "v", 3, 4, 5}, `{"record":"r","known":true,"vote":"v","safety":3,"messages":4,"room":5}`)
 	readsStored(t, "step", stepCall.Question, step{
-		Do: doComplete, Topic: "t", Record: "r", Now: 1, Stream: "t:c", First: 2, Messages: []message.Message{{ID: 1, Timestamp: 2, Due: 3, Attempts: 4, Body: "body"}},
+		Do: doComplete, Topic: "t", Record: "r", Now: 1, Stream: "t:c", Messages: []message.Message{{ID: 1, Timestamp: 2, Due: 3, Attempts: 4, Body: "body"}},
 		Outlines: map[string]journal.Outline{"t": {
 			Last: 9, Released: 8, FirstRetained: 1, Dropped: [][2]uint64{{2, 3}}, Created: 4,
 			Retention: journal.Retention{Age: 1, Bytes: 2, Version: 3, FromFile: true},
 			Cursors:   []journal.CursorOutline{{Channel: "c", Created: 5, Next: 7, Unfinished: []journal.UnfinishedAt{{Number: 6, Due: 1, Attempts: 2}}}},
 		}},
 	})
-	progress := backup.Progress{Attempts: 1, Due: 2}
-	readsStored(t, "reply", stepCall.Answer, reply{
-		Refusal: "no", Elsewhere: true, Now: 1, Streams: []string{"t"}, Next: 2, More: true,
-		Records: []backup.Record{{
-			ID: 1, Timestamp: 2, Body: "body", Progress: progress, Waiting: true, Retained: true,
-			Channels: []backup.Pending{{Channel: "c", Progress: progress}},
-		}},
-	})
+	readsStored(t, "reply", stepCall.Answer, reply{Refusal: "no", Elsewhere: true, Now: 1, Streams: []string{"t"}})
 }
 
 // readsStored only reads, because gob numbers its types anew in each process.

@@ -59,7 +59,7 @@ func (sp *spreader) step(ctx context.Context) (pause time.Duration) {
 	h, members := sp.h, sp.h.o.Peers.Members()
 	able := members.Where(h.canTake)
 	sp.noteMembers(able)
-	if time.Now().Before(sp.notBefore) || !h.o.Peers.AllKnowSidecars() { // until all do, a home could move to a sidecar
+	if time.Now().Before(sp.notBefore) {
 		return censusPause
 	}
 	c := h.count(members)

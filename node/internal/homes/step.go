@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -15,8 +14,7 @@ import (
 const (
 	doOffer    = "offer"    // would you take it?
 	doHide     = "hide"     // hide what you have of the topic, and name the streams with messages
-	doRead     = "read"     // give me a page of one
-	doClear    = "clear"    // drop them
+	doClear    = "clear"    // drop what is left of it
 	doAppend   = "append"   // add messages to the copy
 	doComplete = "complete" // add the cursors, and sync
 	doOpen     = "open"     // you are the home
@@ -34,7 +32,6 @@ type step struct {
 	Now               int64 // on the clock of the due times
 
 	Stream   string
-	First    uint64
 	Messages []message.Message
 	Outlines map[string]journal.Outline // by stream
 }
@@ -45,9 +42,6 @@ type reply struct {
 	Now       int64
 
 	Streams []string
-	Records []backup.Record
-	Next    uint64
-	More    bool
 }
 
 // ask asks a node, which may be this one, to execute one step of a handover. A refusal becomes an error.

@@ -80,7 +80,6 @@ func (in *Intents) answerNeighbours() {
 		}
 		return "", in.applyNews(ctx, t.news)
 	})
-	in.answerProtocol4()
 }
 
 // channels returns the channels of a topic that the linked nodes know at this moment, and whether any has answered.

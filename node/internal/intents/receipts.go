@@ -95,3 +95,14 @@ func (r *receipts) collect(ctx context.Context, members peers.Members, q api.Que
 	}
 	reportDropped(ctx, api.Dropped{Uncounted: missing.Names()})
 }
+
+// askOrUncounted returns a function that asks a member how many messages it dropped from q, or lists it as uncounted.
+// It returns no error, which would mark a member as hanging that the change has merely not reached yet.
+func (r *receipts) askOrUncounted(q api.QueueName) func(context.Context, peers.Member) (api.Dropped, error) {
+	return func(ctx context.Context, m peers.Member) (api.Dropped, error) {
+		if d, err := receiptCall.Ask(ctx, r.peers, m.ID, q); err == nil {
+			return d, nil
+		}
+		return api.Dropped{Uncounted: []string{m.Name}}, nil
+	}
+}

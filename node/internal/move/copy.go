@@ -49,8 +49,7 @@ func (c *Copy) Reserve(ctx context.Context, journalName string) error {
 	if bytes <= PageBytes { // the journal judges it like a publish
 		return nil
 	}
-	// Other nodes are asked only if all members speak the protocol for moves.
-	c.reservedOn = c.mover.nodesOf(Location{c.Taker.ID, journalName}).Where(func(n peers.Member) bool { return n.Self || c.mover.Available() })
+	c.reservedOn = c.mover.nodesOf(Location{c.Taker.ID, journalName})
 	answers, _ := reserveCall.AskAll(ctx, c.mover.o.Peers, c.reservedOn, request{c.id, bytes})
 	return checkGrants(answers, c.Taker, bytes)
 }

@@ -87,12 +87,7 @@ type state struct {
 // Location names a journal, and for a local one also its node. Without a journal, the target node chooses one.
 type Location struct{ Node, Journal string }
 
-const (
-	maxMoves = 16 // at once, from one node
-	protocol = 5  // the first in which a log can move on its own
-)
-
-var errProtocol = errors.New("stored messages move once all nodes are upgraded")
+const maxMoves = 16 // at once, from one node
 
 // New returns the Mover of a node, which answers other nodes from now on.
 func New(o Options) *Mover {
@@ -103,9 +98,6 @@ func New(o Options) *Mover {
 	reserveCall.Handle(o.Peers, m.reservations.answer)
 	return m
 }
-
-// Available reports whether all members speak a protocol in which a single log can move.
-func (m *Mover) Available() bool { return m.o.Peers.Protocol() >= protocol }
 
 func (m *Mover) stateOf(topic string) *state {
 	s, _ := m.topics.LoadOrStore(topic, &state{lastStep: map[string]time.Time{}})

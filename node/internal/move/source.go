@@ -71,9 +71,6 @@ type departure struct {
 // run moves the log to a journal or, if to names none, to any node that stores it safely enough. It tries nodes in
 // turn, and stops as soon as one has the log or may have it.
 func (d *departure) run(ctx context.Context, to Location) error {
-	if !d.mover.Available() {
-		return errProtocol
-	}
 	select {
 	case d.mover.slots <- struct{}{}:
 		defer func() { <-d.mover.slots }()

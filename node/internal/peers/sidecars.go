@@ -7,12 +7,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// sidecarProtocol is the first version in which a node can be a sidecar.
-const sidecarProtocol = 5
-
-// AllKnowSidecars reports whether all members speak a protocol version that tells sidecars from other nodes.
-func (p *Peers) AllKnowSidecars() bool { return p.Protocol() >= sidecarProtocol }
-
 // HasReplicas reports whether a member announces a replica of a journal. Its JournalNote has one leading word, and then
 // a word for each replica.
 func (p *Peers) HasReplicas(m Member) bool {

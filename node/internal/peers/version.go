@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -20,20 +19,15 @@ func (p *Peers) Protocol() int {
 	return gossip.OldestProtocol
 }
 
-// abilities are the words by which a node of protocol 4 recognizes its equals. It would send older formats to a member
-// without them. Nothing here reads them, and the list never grows.
-var abilities = "journal-2 replicated events users batch-2 policy-losses observers backup search origins tell fates " +
-	"claims handover clocks repeats field-trial policy-sets refounds " + strings.Join(policy.Abilities(), " ")
-
-// localJournal follows the abilities while it holds, so that others know what they lack while the node is down.
+// localJournal is the AbilityNote of a node that has an unreplicated journal. 0.5.0 looks for it with its space, and
+// sends it after other words.
 const localJournal = " local-journal"
 
-// Announce gossips the features that this node supports, and whether it has an unreplicated journal, so that others
-// know what they lack while it is down.
+// Announce gossips whether this node has an unreplicated journal, so that others know what they lack while it is down.
 func (p *Peers) Announce(hasLocalJournal bool) {
-	note := abilities
+	note := ""
 	if hasLocalJournal {
-		note += localJournal
+		note = localJournal
 	}
 	if note != p.registry.NoteOf(p.registry.ID(), registry.AbilityNote) {
 		p.registry.SetNote(registry.AbilityNote, []byte(note))

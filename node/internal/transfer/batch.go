@@ -111,16 +111,13 @@ func encodeEnvelope(b Batch, letters []queue.Letter, clock *message.Clock) []byt
 	return b.appendTo(message.AppendText([]byte{envelopeMark}, string(queue.FormatLetters(letters))), clock)
 }
 
-// decodeEnvelope decodes a batch from another node and, if the frame has them, the sources of its dead letters.
+// decodeEnvelope decodes a batch from another node and the sources of its dead letters.
 func decodeEnvelope(frame []byte, clock *message.Clock) (b Batch, letters []queue.Letter, err error) {
-	if isEnvelope(frame) {
-		r := message.Reader{Rest: frame[1:]}
-		lines := r.Text()
-		if r.Bad {
-			return b, nil, errMalformedBatch
-		}
-		letters, frame = queue.ParseLetters([]byte(lines)), r.Rest
+	r := message.Reader{Rest: frame}
+	mark, lines := r.Uint(), r.Text()
+	if r.Bad || mark != envelopeMark {
+		return b, nil, errMalformedBatch
 	}
-	b, err = decodeBatch(frame, clock)
-	return b, letters, err
+	b, err = decodeBatch(r.Rest, clock)
+	return b, queue.ParseLetters([]byte(lines)), err
 }

@@ -122,7 +122,7 @@ func (e remoteError) Unwrap() error { return e.cause }
 // encode returns the answer to a batch: a byte for the outcome, a byte for a well-known error, and then the error's
 // text or, after a success, which messages were duplicates.
 func (r Result) encode() []byte {
-	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.shortText()+r.Repeats...)
+	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.Text()+r.Repeats...)
 }
 
 // decodeResult parses a node's answer to a batch: a byte for the outcome, a byte for a well-known error, and then the

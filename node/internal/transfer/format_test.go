@@ -77,8 +77,8 @@ func TestTransferBatch(t *testing.T) {
 }
 
 func FuzzTransferBatch(f *testing.F) {
-	f.Add(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}.appendTo(nil, nil))
-	f.Add([]byte{batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
+	f.Add(encodeEnvelope(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}, nil, nil))
+	f.Add([]byte{envelopeMark, 0, batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Add(encodeEnvelope(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}, nil))
 	f.Add(appendFrame(nil, 7, []byte("batch")))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -144,7 +144,7 @@ func (s *Sender) available(b Batch) peers.Members {
 			hasTopic[p.RemoteAddress] = true
 		}
 	}
-	affinity := s.affinityOf(b)
+	affinity := b.Topic + ":" + b.Channel
 	if s.o.Sidecar { // or a whole fleet would choose the same node
 		affinity += s.o.Registry.ID()
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 // A frame has a length, numberMark, a number and a body. Its answer has the same form and number, so answers may come
-// in any order. The number 0 stands for a frame without mark and number (compat.go).
+// in any order. The number 0 stands for a frame without mark and number, which is answered in the same form. 0.5.0
+// sends those, one at a time, as long as it remembers a member of 0.4.0.
 const (
 	numberMark = 4 // no body begins with it
 	numberSize = 1 + 8

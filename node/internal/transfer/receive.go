@@ -18,9 +18,6 @@ func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 		if kind == Deduped && r.Fate == Stored {
 			r.Repeats = message.Repeats(b.Messages)
 		}
-		if isEnvelope(frame) {
-			return r.encode()
-		}
-		return []byte(r.shortText()) // the sender of a bare batch expects only an error text
+		return r.encode()
 	})
 }

@@ -19,7 +19,6 @@ type streams struct {
 	mesh interface {
 		Dial(ctx context.Context, node, purpose string) (net.Conn, error)
 		HandleStreams(purpose string, serve func(context.Context, net.Conn))
-		Protocol() int
 	}
 	maxMsgSize int64
 
@@ -31,12 +30,11 @@ type streams struct {
 type route struct{ node, purpose string }
 
 type stream struct {
-	to          route
-	multiplexed bool // its frames are numbered, so many can be under way
-	life        context.Context
-	end         context.CancelCauseFunc
-	dialed      chan struct{} // closed when out has its connection
-	out         outbox
+	to     route
+	life   context.Context
+	end    context.CancelCauseFunc
+	dialed chan struct{} // closed when out has its connection
+	out    outbox
 
 	// Guarded by streams.mu.
 	load       int64 // the cost of its senders' frames
@@ -81,15 +79,12 @@ func (s *streams) acquire(to route, size int64) (st *stream, lastAnswer time.Tim
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, st := range s.open[to] {
-		if st.load == 0 || (st.multiplexed && st.load+size <= window) {
+		if st.load == 0 || st.load+size <= window {
 			st.load += size
 			return st, st.lastAnswer
 		}
 	}
-	st = &stream{
-		to: to, multiplexed: s.numbersFrames(), load: size,
-		dialed: make(chan struct{}), waiting: map[uint64]chan []byte{},
-	}
+	st = &stream{to: to, load: size, dialed: make(chan struct{}), waiting: map[uint64]chan []byte{}}
 	st.life, st.end = context.WithCancelCause(context.Background())
 	s.open[to] = append(s.open[to], st)
 	go func() { st.end(s.readAnswers(st)) }()
@@ -120,13 +115,12 @@ func (s *streams) retire(st *stream) {
 	}
 }
 
-// expire takes a connection out of use once it is broken or idle. One that is not multiplexed goes after keepIdle even
-// if it is busy, since its successor may be multiplexed.
+// expire takes a connection out of use once it is broken or idle.
 func (s *streams) expire(st *stream) {
 	for needed := true; needed; {
 		works := sleep.For(st.life, keepIdle)
 		s.mu.Lock()
-		if needed = works && st.multiplexed && time.Since(st.lastAnswer) < keepIdle; !needed {
+		if needed = works && time.Since(st.lastAnswer) < keepIdle; !needed {
 			s.retire(st)
 		}
 		s.mu.Unlock()
@@ -174,9 +168,7 @@ func (s *streams) readAnswers(st *stream) error {
 func (s *streams) exchange(ctx context.Context, st *stream, frame []byte) ([]byte, error) {
 	answered := make(chan []byte, 1)
 	s.mu.Lock()
-	if st.multiplexed {
-		st.lastNumber++
-	}
+	st.lastNumber++
 	number := st.lastNumber
 	st.waiting[number] = answered
 	s.mu.Unlock()

@@ -15,12 +15,9 @@ import (
 
 // echoNode returns each frame after a millisecond, or after half a minute if it begins with "slow".
 type echoNode struct {
-	protocol           int
 	serve              func(context.Context, net.Conn)
 	dials, open, began atomic.Int32
 }
-
-func (n *echoNode) Protocol() int { return n.protocol }
 
 func (n *echoNode) HandleStreams(_ string, serve func(context.Context, net.Conn)) { n.serve = serve }
 
@@ -36,9 +33,9 @@ func (n *echoNode) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 }
 
 // withEchoNode also checks that idle streams are closed.
-func withEchoNode(t *testing.T, protocol int, test func(n *echoNode, send func(body string, timeout time.Duration) error)) {
+func withEchoNode(t *testing.T, test func(n *echoNode, send func(body string, timeout time.Duration) error)) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &echoNode{protocol: protocol}
+		n := &echoNode{}
 		s := &streams{mesh: n, open: map[route][]*stream{}}
 		s.receive("", func(frame []byte) []byte {
 			n.began.Add(1)
@@ -63,30 +60,28 @@ func withEchoNode(t *testing.T, protocol int, test func(n *echoNode, send func(b
 	})
 }
 
-func TestFramesShareAStreamOnceAllNodesAreUpgraded(t *testing.T) {
-	for protocol, want := range map[int]int32{4: 100, 5: 1} {
-		withEchoNode(t, protocol, func(n *echoNode, send func(string, time.Duration) error) {
-			for range 2 {
-				var senders sync.WaitGroup
-				for i := range 100 {
-					senders.Go(func() {
-						if err := send(fmt.Sprint(i), 5*time.Millisecond); err != nil {
-							t.Error(err)
-						}
-					})
-				}
-				senders.Wait()
+func TestFramesShareAStream(t *testing.T) {
+	withEchoNode(t, func(n *echoNode, send func(string, time.Duration) error) {
+		for range 2 {
+			var senders sync.WaitGroup
+			for i := range 100 {
+				senders.Go(func() {
+					if err := send(fmt.Sprint(i), 5*time.Millisecond); err != nil {
+						t.Error(err)
+					}
+				})
 			}
-			if got := n.dials.Load(); got != want {
-				t.Errorf("protocol %d took %d streams, want %d", protocol, got, want)
-			}
-		})
-	}
+			senders.Wait()
+		}
+		if got := n.dials.Load(); got != 1 {
+			t.Errorf("they took %d streams, want 1", got)
+		}
+	})
 }
 
 func TestSlowFramesHoldUpNoOthers(t *testing.T) {
 	for _, size := range []int{0, window / 3, 2 * window} {
-		withEchoNode(t, 5, func(_ *echoNode, send func(string, time.Duration) error) {
+		withEchoNode(t, func(_ *echoNode, send func(string, time.Duration) error) {
 			for _, timeout := range []time.Duration{time.Minute, time.Second, time.Minute, time.Second} {
 				go func() {
 					if err := send("slow"+strings.Repeat(" ", size), timeout); (err == nil) != (timeout == time.Minute) {
@@ -105,7 +100,7 @@ func TestSlowFramesHoldUpNoOthers(t *testing.T) {
 }
 
 func TestReceiverStopsReadingBeyondTheWindow(t *testing.T) {
-	withEchoNode(t, 5, func(n *echoNode, _ func(string, time.Duration) error) {
+	withEchoNode(t, func(n *echoNode, _ func(string, time.Duration) error) {
 		conn, _ := n.Dial(t.Context(), "", "")
 		defer conn.Close()
 		out := outbox{conn: conn}
