@@ -116,7 +116,7 @@ func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) 
 		"tls_v1": config.TlsV1, "deflate": config.Deflate, "deflate_level": config.DeflateLevel, "snappy": config.Snappy,
 		"heartbeat_interval": milliseconds(config.HeartbeatInterval), "sample_rate": config.SampleRate,
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
-		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true,
+		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true, "reads_after_error": true,
 	}
 	if sourceTopic != "" {
 		fields["source_topic"] = sourceTopic

@@ -87,6 +87,16 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 		"nothing passes for pynsq":     {as("pynsq/0.9.1") + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"}},
 		"nothing passes on request":    {as("shop/2 stop-at-error") + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"}},
 		"nothing passes as with stock": {pub("memory", "!") + pub("d1", "a"), []string{failed}, 1, stored{}},
+		"nothing passes for an earlier Go client": {
+			"IDENTIFY\n" + sized(`{"report_duplicates":true}`) + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"},
+		},
+		"an earlier Go client learns of each publish in doubt": {
+			"IDENTIFY\n" + sized(`{"report_duplicates":true}`) + pub("d1", "!") + pub("d1", "a"), []string{ok, failed, failed}, 1, stored{},
+		},
+		"our Go client reads on": {
+			"IDENTIFY\n" + sized(`{"report_duplicates":true,"reads_after_error":true}`) + pastAFailure,
+			[]string{ok, ok, failed, ok, failed}, 1, stored{"d1": "ab"},
+		},
 		"a bad command comes last": {
 			pub("d1", "a") + pub("d2", "b") + pub("d1", ""),
 			[]string{ok, ok, "error E_BAD_MESSAGE PUB invalid message body size 0"}, 1, stored{"d1": "a", "d2": "b"},

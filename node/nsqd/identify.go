@@ -36,6 +36,7 @@ type identity struct {
 	SourceTopic         string `json:"source_topic"`      // a stock nsqd ignores it
 	ReportDuplicates    bool   `json:"report_duplicates"` // and this
 	ReportLimits        bool   `json:"report_limits"`     // and this
+	ReadsAfterError     bool   `json:"reads_after_error"` // and this
 }
 
 // agreement holds the settings that server and client have agreed on.
@@ -47,6 +48,7 @@ type agreement struct {
 	sourceTopic         string      // from which the client has the messages that it publishes
 	reportDuplicates    bool        // an OK says which messages dedupe has left out
 	stopsAtError        bool        // the client reads no answer behind an error
+	sharesWrites        bool        // publishes to different topics may be stored at the same time
 }
 
 const (
@@ -62,6 +64,7 @@ func newAgreement(o *Options) agreement {
 		heartbeat:           o.ClientTimeout / 2,
 		outputBufferTimeout: o.OutputBufferTimeout,
 		outputBufferSize:    defaultOutputBufferSize,
+		sharesWrites:        true,
 		terms:               queue.Terms{MsgTimeout: o.MsgTimeout},
 	}
 }
@@ -85,6 +88,7 @@ func (c *conn) identify() error {
 	}
 	c.agreed.terms.NoRelay = isForwarder(id.UserAgent)
 	c.agreed.stopsAtError = stopsAtError(id.UserAgent)
+	c.agreed.sharesWrites = !c.agreed.stopsAtError && !id.isEarlierGoClient()
 	c.mu.Lock()
 	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent
 	c.info.Zone, c.info.Region = id.TopologyZone, id.TopologyRegion
@@ -111,6 +115,11 @@ func stopsAtError(userAgent string) bool {
 	library, _, _ := strings.Cut(userAgent, "/")
 	return library == "pynsq" || library == "gnsq" || library == "nsqjs" || strings.Contains(userAgent, "stop-at-error")
 }
+
+// isEarlierGoClient reports whether the client may be package client of 0.4.0, which stops reading at an error and sends
+// the remaining publishes again. That of 0.5.0 identifies itself in the same way, and needs an answer to each publish. So
+// both get all answers, but no shared writes.
+func (id *identity) isEarlierGoClient() bool { return id.ReportDuplicates && !id.ReadsAfterError }
 
 // readBody reads the body of IDENTIFY or AUTH. It is valid until more is read.
 func (c *conn) readBody(verb string) ([]byte, error) {
