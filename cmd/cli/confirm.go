@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"strings"
 )
@@ -15,7 +14,12 @@ var ErrDeclined = errors.New("nothing was changed")
 
 // Consent asks a person at a terminal before a command does something that cannot be taken back. Scripts are never asked, and a
 // nil Consent asks nobody.
-type Consent struct{ yes bool }
+type Consent struct {
+	// InputIsData says that the command has read its data from standard input, so a pipe there is no sign of a script.
+	InputIsData bool
+
+	yes bool
+}
 
 // NewConsent declares the flag that answers the question in advance.
 func NewConsent(f *Flags) *Consent {
@@ -27,8 +31,8 @@ func NewConsent(f *Flags) *Consent {
 // controllingTerminal is where a person answers while standard input holds data.
 var controllingTerminal = "/dev/tty"
 
-// Asks reports whether Ask would wait for an answer. If standard input is a pipe or a file, the answer comes from the
-// controlling terminal. If it is the null device, as under xargs and nohup, nobody is asked.
+// Asks reports whether Ask would wait for an answer. If standard input is no terminal, as in "echo y |", nobody is
+// asked, unless it holds the command's data. The answer then comes from the controlling terminal.
 func (c *Consent) Asks(std Stdio) bool {
 	if c == nil || c.yes || !IsTerminal(std.Err) {
 		return false
@@ -36,8 +40,7 @@ func (c *Consent) Asks(std Stdio) bool {
 	if IsTerminal(std.In) {
 		return true
 	}
-	in, _ := std.In.(*os.File) // if it is no file, Stat fails on the nil pointer
-	if info, err := in.Stat(); err != nil || info.Mode()&fs.ModeDevice != 0 {
+	if !c.InputIsData {
 		return false
 	}
 	keyboard, err := os.Open(controllingTerminal)

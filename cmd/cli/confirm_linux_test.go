@@ -88,7 +88,7 @@ func TestAChangeWaitsForAnAnswerOnlyIfSomethingMayBeLost(t *testing.T) {
 	}
 }
 
-func TestAPersonIsAskedBehindAPipe(t *testing.T) {
+func TestAPersonIsAskedBehindAPipeOnlyIfThatHoldsData(t *testing.T) {
 	keyboard, terminal := openTerminal(t)
 	defer func(path string) { controllingTerminal = path }(controllingTerminal)
 	controllingTerminal = terminal.Name()
@@ -97,7 +97,7 @@ func TestAPersonIsAskedBehindAPipe(t *testing.T) {
 	fmt.Fprint(data, "y\n")
 	data.Close()
 	fmt.Fprint(keyboard, "n\n")
-	std, consent := Stdio{In: pipe, Err: terminal, Target: "the context prod"}, &Consent{}
+	std, consent := Stdio{In: pipe, Err: terminal, Target: "the context prod"}, &Consent{InputIsData: true}
 	if err := consent.Ask(t.Context(), std, "Delete it?", []string{"all is lost"}); !errors.Is(err, ErrDeclined) {
 		t.Fatalf("got %v, want the answer of the terminal", err)
 	}
@@ -106,7 +106,7 @@ func TestAPersonIsAskedBehindAPipe(t *testing.T) {
 	}
 	null, _ := os.Open(os.DevNull)
 	defer null.Close()
-	if consent.Asks(Stdio{In: null, Err: terminal}) || consent.Asks(Stdio{In: pipe, Err: null}) {
+	if new(Consent).Asks(std) || consent.Asks(Stdio{In: pipe, Err: null}) {
 		t.Error("a script is asked")
 	}
 	if controllingTerminal = t.TempDir() + "/none"; consent.Asks(std) {

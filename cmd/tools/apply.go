@@ -69,6 +69,7 @@ type applied struct {
 // run shows how the mesh differs from a file, and makes it match after confirmation. If that raises durability or
 // replicas, it waits until the stored messages have them.
 func (t *applyTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+	t.review.InputIsData = words[0] == "-" || words[0] == "/dev/stdin"
 	r, err := t.plan(ctx, c, words[0], std.In)
 	if err != nil {
 		return err
