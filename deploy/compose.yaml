@@ -6,8 +6,8 @@ name: nsqmesh
 x-node: &node
   # Each node gets a tag of its own, because builds that write one tag at the same time fail. They share all layers.
   build: {context: .., dockerfile: deploy/Dockerfile}
-  # A drained node exits with status 0, and must not join again.
-  restart: on-failure
+  # This also starts the nodes after a reboot. A node that exits would join again, so drain one with --stay, and then stop it.
+  restart: unless-stopped
   stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]

@@ -74,6 +74,13 @@ func TestDeployedCommandLines(t *testing.T) {
 	}
 }
 
+// Docker does not start a container again after a reboot if its policy is on-failure.
+func TestComposeReturnsAfterAReboot(t *testing.T) {
+	if !strings.Contains(readDeployFile(t, "compose.yaml"), "\n  restart: unless-stopped\n") {
+		t.Error("the nodes of compose.yaml do not restart with Docker")
+	}
+}
+
 // The config file of the package is valid, also with its commented-out options enabled.
 func TestDeployedConfig(t *testing.T) {
 	text := readDeployFile(t, "debian/nsqmesh.toml")
