@@ -73,17 +73,18 @@ func (s *Server) guardMesh() error {
 }
 
 // bindToNsqdHost binds the default lookup, admin and mesh listeners to the host that nsqd listens on, so that they
-// expose no more than nsqd does. If clients must log in but nodes need not, the mesh ports go to loopback.
+// expose no more than nsqd does. The lookup ports follow the TCP port alone, because its consumers need them, and they are
+// restricted where the HTTP port is private. If clients must log in but nodes need not, the mesh ports go to loopback.
 func (o *Options) bindToNsqdHost() {
-	host := hostOf(o.HTTPAddress)
-	if tcp := hostOf(o.TCPAddress); host == "" || nodehttp.IsLoopback(tcp) {
-		host = tcp
+	host, tcpHost := hostOf(o.HTTPAddress), hostOf(o.TCPAddress)
+	if host == "" || nodehttp.IsLoopback(tcpHost) {
+		host = tcpHost
 	}
 	optional := o.OptionalAddresses              // defaults, which may fail to bind; they stay optional on the new host
 	o.OptionalAddresses = slices.Clone(optional) // do not append to the caller's slice
-	for _, address := range []*string{&o.LookupTCPAddress, &o.LookupHTTPAddress, &o.AdminHTTPAddress} {
+	for address, to := range map[*string]string{&o.LookupTCPAddress: tcpHost, &o.LookupHTTPAddress: tcpHost, &o.AdminHTTPAddress: host} {
 		if slices.Contains(optional, *address) {
-			*address = narrowed(*address, host)
+			*address = narrowed(*address, to)
 			o.OptionalAddresses = append(o.OptionalAddresses, *address)
 		}
 	}

@@ -60,15 +60,17 @@ func TestListenersThatWereNotGivenFollowThoseOfNsqd(t *testing.T) {
 		tcp, http string
 		mesh      bool
 		want      string
+		lookups   string
 	}{
-		"all interfaces":   {":1", "[::]:2", false, all},
-		"loopback":         {local + ":1", local + ":2", false, local},
-		"only TCP":         {private + ":1", all + ":2", false, private},
-		"only HTTP":        {all + ":1", private + ":2", false, private},
-		"the narrower one": {"[::1]:1", private + ":2", false, "[::1]"},
-		"a Unix socket":    {all + ":1", "/run/nsqd.sock", false, local},
-		"no HTTP":          {local + ":1", "", false, local},
-		"a mesh":           {local + ":1", local + ":2", true, all},
+		"all interfaces":   {":1", "[::]:2", false, all, all},
+		"loopback":         {local + ":1", local + ":2", false, local, local},
+		"only TCP":         {private + ":1", all + ":2", false, private, private},
+		"only HTTP":        {all + ":1", private + ":2", false, private, all},
+		"HTTP on loopback": {private + ":1", local + ":2", false, local, private},
+		"the narrower one": {"[::1]:1", private + ":2", false, "[::1]", "[::1]"},
+		"a Unix socket":    {all + ":1", "/run/nsqd.sock", false, local, all},
+		"no HTTP":          {local + ":1", "", false, local, local},
+		"a mesh":           {local + ":1", local + ":2", true, all, all},
 	} {
 		o := Defaults()
 		o.DataPath, o.TCPAddress, o.HTTPAddress, o.MeshGiven = t.TempDir(), c.tcp, c.http, c.mesh
@@ -77,7 +79,7 @@ func TestListenersThatWereNotGivenFollowThoseOfNsqd(t *testing.T) {
 		noError(t, s.guardMesh())
 		o = *s.opts
 		got := strings.Join([]string{o.GossipAddress, o.ClusterAddress, o.LookupTCPAddress, o.LookupHTTPAddress, o.AdminHTTPAddress}, " ")
-		if want := strings.ReplaceAll("H:4155 H:4156 H:4160 0.0.0.0:4161 H:4171", "H", c.want); got != want {
+		if want := strings.NewReplacer("H", c.want, "L", c.lookups).Replace("H:4155 H:4156 L:4160 0.0.0.0:4161 H:4171"); got != want {
 			t.Errorf("%s: listens on %s, want %s", name, got, want)
 		}
 		if !slices.Contains(o.OptionalAddresses, o.AdminHTTPAddress) {

@@ -52,12 +52,16 @@ func (s *Server) listen() error {
 			continue
 		}
 		socket, err := listenAt(s.network, port.address, port.tcpOnly)
-		if errors.Is(err, syscall.EADDRINUSE) && slices.Contains(opts.OptionalAddresses, port.address) {
+		isDefault := slices.Contains(opts.OptionalAddresses, port.address)
+		if errors.Is(err, syscall.EADDRINUSE) && isDefault {
 			s.log.Warn("port is in use, running without it: give the option another address, or an empty one", "option", port.option, "address", port.address)
 			continue
 		}
 		if err != nil {
 			return fmt.Errorf("listen (%s) failed - %w (set by %s)", port.address, err, port.option)
+		}
+		if isDefault {
+			socket = alsoOnLoopback(s.network, socket)
 		}
 		*port.at = socket
 	}
