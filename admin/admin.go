@@ -68,7 +68,7 @@ type Options struct {
 	Outside     *Outside          // instead of Nsqd and Lookupd; nil inside a node
 	Doors       *Doors            // nil passes no requests on
 
-	// HasCA says that the operator has named the CA of other nodes, so they are verified even where TLS is optional.
+	// HasCA has the certificates of other nodes verified with their names even where TLS is optional.
 	HasCA bool
 
 	// HTTPSPort returns the HTTPS port of the nsqd API that the sender of a request should use, or 0. It may be nil.

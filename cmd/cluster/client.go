@@ -69,9 +69,7 @@ func (a *APIFlags) Client(std cli.Stdio) (*Client, error) {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	c := &Client{connectTimeout: a.ConnectTimeout, token: token, tls: config.Clone()}
-	c.guard = nodehttp.NewTokenGuard(a.ConnectTimeout, config)
-	hasCAsForAddress := a.RootCA != "" && !a.hasOnlyCAsFromContext()
-	c.guard.Verifies = a.SkipVerify || a.Cert != "" || hasCAsForAddress // the user has said which certificates to trust
+	c.setTrust(a.RootCA != "" && !a.hasOnlyCAsFromContext(), a.SkipVerify || a.Cert != "")
 	c.HTTP = *nodehttp.NewClient(a.ConnectTimeout, config)
 	c.HTTP.Timeout = a.RequestTimeout
 	return c, nil
@@ -109,6 +107,7 @@ type Client struct {
 	token      string
 	tls        *tls.Config
 	givenHTTPS bool // the user has named a URL with HTTPS
+	hasCAs     bool // the user has named the CAs of this mesh
 	guard      *nodehttp.TokenGuard
 	members    sync.Map // maps a host:port to whether a live member has it
 }

@@ -33,10 +33,21 @@ func (c *Client) LogIn(config *nsq.Config) {
 	}
 }
 
+// setTrust creates the guard of the token for c.tls. hasCAs says that the user has named CAs, and hasOtherTLS that she has
+// given other TLS options. Without CAs of her own, only a certificate's name can show whose it is.
+func (c *Client) setTrust(hasCAs, hasOtherTLS bool) {
+	config := c.tls
+	if c.hasCAs = hasCAs; hasCAs {
+		config = nodehttp.AnyName(config)
+	}
+	c.guard = nodehttp.NewTokenGuard(c.connectTimeout, config)
+	c.guard.Verifies = hasOtherTLS && !hasCAs
+}
+
 // shareTrust copies the CAs and client certificates from HTTP to TCP, or back, if only one of them is configured.
 func (c *Client) shareTrust(config *nsq.Config) {
 	tcp := config.TlsConfig
-	httpConfigured := c.guard.Verifies
+	httpConfigured := c.hasCAs || c.guard.Verifies
 	tcpConfigured := tcp != nil && (tcp.RootCAs != nil || tcp.InsecureSkipVerify)
 	switch {
 	case httpConfigured && tcp == nil:
@@ -47,7 +58,7 @@ func (c *Client) shareTrust(config *nsq.Config) {
 	case !httpConfigured && tcpConfigured && !c.givenHTTPS: // a given URL may be a proxy with a public certificate
 		c.tls = &tls.Config{RootCAs: tcp.RootCAs, InsecureSkipVerify: tcp.InsecureSkipVerify, Certificates: tcp.Certificates}
 		c.HTTP.Transport = nodehttp.NewClient(c.connectTimeout, c.tls).Transport
-		c.guard.Verifies = true
+		c.setTrust(tcp.RootCAs != nil, tcp.InsecureSkipVerify)
 	}
 }
 
@@ -57,12 +68,13 @@ func (c *Cluster) guardToken(ctx context.Context, conn net.Conn, address string,
 		return conn
 	}
 	to := nodehttp.Recipient{Member: c.trustsWithToken(ctx, address), HasTLS: true} // a server without TLS declines it
-	return guardedConn{conn, c.API.guard.Decide(to)}
+	return guardedConn{conn, c.API.guard.Decide(to), c.API.hasCAs}
 }
 
 type guardedConn struct {
 	net.Conn
-	way nodehttp.Way
+	way    nodehttp.Way
+	hasCAs bool
 }
 
 // CloseWrite lets package client end the connection without losing what it has written.
@@ -79,7 +91,10 @@ func (g guardedConn) Configure(config *nsq.Config) {
 	switch {
 	case g.way == nodehttp.Withheld:
 		config.AuthSecret = ""
-	case g.way == nodehttp.Encrypted && !config.TlsV1:
+	case config.TlsV1, g.way != nodehttp.Encrypted:
+	case g.hasCAs:
+		config.TlsV1, config.TlsConfig = true, nodehttp.AnyName(config.TlsConfig)
+	default:
 		config.TlsV1, config.TlsConfig = true, nodehttp.Unverified(config.TlsConfig)
 	}
 }

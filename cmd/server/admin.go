@@ -56,7 +56,7 @@ func (s *Server) newAdmin() error {
 		Weaknesses:   s.securityMonitor.weaknesses,
 		RemovedEarly: s.disk.TakeRemoved,
 		TLS:          s.tls.peers, Secure: s.tls.secure, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
-		HasCA: s.opts.TLSRootCAFile != "", HTTPSPort: s.httpsPortFor,
+		HTTPSPort: s.httpsPortFor,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file(admin.EventFileName), CopyFile: s.file("nsqmesh.events-of-others"), Disk: s.volume,
 		Share: s.node.Witnesses.Tell, Known: s.registry.Known,
 		BasePath: basePath(s.opts.AdminBasePath), ReadOnly: s.opts.AdminReadOnly,

@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/certs"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // tlsConfigs holds the TLS configurations of a node.
@@ -61,6 +62,9 @@ func (c *tlsConfigs) loadClients(o *Options) error {
 	if !hasCertificate {
 		return nil
 	}
+	if o.TLSRootCAFile != "" {
+		c.peers.VerifyConnection = func(s tls.ConnectionState) error { return verifyMember(own, s) }
+	}
 	c.clients = &tls.Config{GetCertificate: own.ForClient, MinVersion: o.TLSMinVersion}
 	switch o.TLSClientAuthPolicy {
 	case "require":
@@ -75,6 +79,15 @@ func (c *tlsConfigs) loadClients(o *Options) error {
 		}
 	}
 	return nil
+}
+
+// verifyMember checks that the CAs of --tls-root-ca-file have signed another node's certificate. If they have not signed this
+// node's own, they are meant for clients, as in NSQ, and say nothing about nodes.
+func verifyMember(own *certs.Source, s tls.ConnectionState) error {
+	if !own.SignsItsOwn() {
+		return nil
+	}
+	return nodehttp.VerifyChain(s.PeerCertificates, own.Pool())
 }
 
 // loadCluster requires a certificate signed by the cluster's authority at both ends of a link. Host names are not verified, because

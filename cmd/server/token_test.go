@@ -140,3 +140,49 @@ func TestACommandWithoutATokenWorksAtAGuardedLookupPort(t *testing.T) {
 		}
 	}
 }
+
+func TestOptionalTLSWorksWithACertificateForTheServiceName(t *testing.T) {
+	t.Parallel()
+	users, ca, foreign := filepath.Join(t.TempDir(), "users"), certtest.New(t), certtest.New(t)
+	root := addAdmin(t, users, "root")
+	start := func(issuer, named *certtest.Authority, seeds ...string) Addresses {
+		return startNode(t, func(o *Options) {
+			o.TLSCert, o.TLSKey = issuer.Issue("queue.example")
+			o.BroadcastAddress = "localhost" // which the certificate does not name
+			o.TLSRootCAFile, o.AuthFile, o.AuthClients, o.GossipSeeds = named.File, users, true, seeds
+		}).Addresses()
+	}
+	a := start(ca, ca)
+	start(ca, ca, a.Gossip)
+	awaitWords(t, root, a.AdminHTTP+"/api/v1/overview", `"asked":2`, `"missing":[]`)
+
+	forClients := start(foreign, ca, a.Gossip) // its CA file says nothing about nodes, while the others distrust it
+	awaitWords(t, root, forClients.AdminHTTP+"/api/v1/overview", `"asked":3`, `"missing":[]`)
+	awaitWords(t, root, a.AdminHTTP+"/api/v1/overview", `"asked":3`, "its certificate is not trusted")
+
+	byName := func(address string) string { return strings.Replace(address, "127.0.0.1", "localhost", 1) }
+	a.LookupHTTP, a.TCP = byName(a.LookupHTTP), byName(a.TCP)
+	for authority, trusted := range map[*certtest.Authority]bool{ca: true, foreign: false} {
+		mesh, config := commandAt(t, a.LookupHTTP, root), nsq.NewConfig()
+		noError(t, config.Set("tls_root_ca_file", authority.File))
+		mesh.API.LogIn(config)
+		if _, err := mesh.Topics(t.Context()); (err == nil) != trusted {
+			t.Errorf("over HTTP, trusted %v: %v", trusted, err)
+		}
+		if !trusted {
+			continue
+		}
+		raw, err := mesh.Dialer(config)(t.Context(), "tcp", a.TCP)
+		noError(t, err)
+		raw.Close()
+		raw.(interface{ Configure(*nsq.Config) }).Configure(config)
+		conn := nsq.NewConn(a.TCP, config, subscription{frames: make(chan string, 16)})
+		conn.SetLogger(nil, nsq.LogLevelError, "")
+		agreed, err := conn.Connect()
+		noError(t, err)
+		conn.Close()
+		if !agreed.TLSv1 {
+			t.Error("the token went in the clear")
+		}
+	}
+}

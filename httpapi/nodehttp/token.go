@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -29,22 +30,22 @@ type Way int
 const (
 	Withheld  Way = iota // it is not sent
 	Plain                // in the clear
-	Encrypted            // over TLS with any certificate, which still hides it from those who only listen
+	Encrypted            // over TLS with a certificate for any name, which still hides it from those who only listen
 	Verified             // over TLS with a certificate that the sender trusts
 )
 
 // TokenGuard decides where a token goes, for commands and between nodes, over HTTP and TCP. Its fields must not change
 // after the first request.
 type TokenGuard struct {
-	Verifies bool // the sender was told which certificates to trust
+	Verifies bool // the sender verifies certificates with their names even where TLS is optional
 	NeedsTLS bool // the sender itself requires TLS
 
 	routes    sync.Map // maps the URL of a plain port to its *route
 	encrypted *http.Client
 }
 
-// NewTokenGuard returns a guard that decides how tokens travel. Where it encrypts without verifying the peer, it takes
-// its other TLS settings from config, which may be nil.
+// NewTokenGuard returns a guard that decides how tokens travel. Where it encrypts without verifying the peer's name,
+// it takes its other TLS settings, such as VerifyConnection, from config, which may be nil.
 func NewTokenGuard(connectTimeout time.Duration, config *tls.Config) *TokenGuard {
 	return &TokenGuard{encrypted: NewClient(connectTimeout, Unverified(config))}
 }
@@ -56,11 +57,33 @@ func Unverified(config *tls.Config) *tls.Config {
 	return config
 }
 
+// AnyName returns a copy of config that accepts a certificate of its RootCAs, whatever name that has. Where TLS is optional,
+// a certificate often names the service, while nodes are reached by their addresses.
+func AnyName(config *tls.Config) *tls.Config {
+	lenient := Unverified(config)
+	if !config.InsecureSkipVerify {
+		lenient.VerifyConnection = func(s tls.ConnectionState) error { return VerifyChain(s.PeerCertificates, config.RootCAs) }
+	}
+	return lenient
+}
+
+// VerifyChain checks that one of roots has signed the certificates that a server has shown. It ignores their names.
+func VerifyChain(shown []*x509.Certificate, roots *x509.CertPool) error {
+	o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range shown[1:] { // a handshake fails without a certificate
+		o.Intermediates.AddCert(c)
+	}
+	if _, err := shown[0].Verify(o); err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: shown, Err: err}
+	}
+	return nil
+}
+
 // Close closes the guard's idle connections.
 func (g *TokenGuard) Close() { g.encrypted.CloseIdleConnections() }
 
-// Decide returns how a token may travel: only to members, and over TLS wherever the member has it. The certificate is
-// verified if either side requires TLS, or the sender was told whom to trust.
+// Decide returns how a token may travel: only to members, and over TLS wherever the member has it. The certificate's
+// name is verified if either side requires TLS, or the sender insists.
 func (g *TokenGuard) Decide(to Recipient) Way {
 	switch {
 	case !to.Member, !to.HasTLS && g.NeedsTLS:

@@ -102,6 +102,12 @@ func (s *Source) Expiring() (own, authority *x509.Certificate) {
 	return m.firstToExpire, m.mainAuthority
 }
 
+// SignsItsOwn reports whether the authorities have signed the source's own certificate.
+func (s *Source) SignsItsOwn() bool {
+	_, err := s.Verify(certificatesIn(s.current.Load().text.cert), x509.ExtKeyUsageServerAuth)
+	return err == nil
+}
+
 // Verify checks the certificates that a peer has shown, ignoring host names.
 func (s *Source) Verify(shown []*x509.Certificate, usage x509.ExtKeyUsage) (chains [][]*x509.Certificate, err error) {
 	if len(shown) == 0 {
