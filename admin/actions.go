@@ -31,6 +31,7 @@ var (
 	errInvalidClient  = &apiError{http.StatusBadRequest, "INVALID_CLIENT"}
 	errInvalidID      = &apiError{http.StatusBadRequest, "INVALID_ID"}
 	errNothingToDo    = &apiError{http.StatusNotFound, "NOTHING_TO_DO"}
+	errTopicOnNoNode  = fmt.Errorf("no live node has the topic: %w", errNothingToDo)
 )
 
 // actionTimeout is the timeout of an action. It exceeds the 5 s in which a catalog reports that it has no quorum.
@@ -82,7 +83,7 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 	if err := act.check(); err != nil {
 		return nil, err
 	}
-	mesh, err := a.members(ctx)
+	mesh, err := a.membersFor(ctx, act.Topic)
 	if err != nil || (act.Kind == ForgetNode && !a.InNode()) { // a command may use a name that only the lookup API knows
 		return mesh, err
 	}
@@ -259,10 +260,13 @@ func (a *Admin) onTopicNodes(ctx context.Context, mesh memberList, act Action, d
 		targets = append(targets, mesh.self())
 	}
 	all := slices.DeleteFunc(runOnEach(ctx, targets, do), func(r NodeResult) bool { return hasStatus(r.err, http.StatusNotFound) })
-	if !slices.ContainsFunc(all, func(r NodeResult) bool { return !r.Away }) {
+	switch {
+	case slices.ContainsFunc(all, func(r NodeResult) bool { return !r.Away }):
+		return all, nil
+	case slices.ContainsFunc(targets, func(m *member) bool { return m.reachable() && m.hasTopic(act.Topic) }):
 		return nil, errNothingToDo
 	}
-	return all, nil
+	return nil, errTopicOnNoNode
 }
 
 // onLookupd sends an action to the local lookup API, which passes it on to the whole mesh. For an action that loses
@@ -319,10 +323,12 @@ func (a *Admin) deleteQueue(ctx context.Context, mesh memberList, act Action) ([
 		}
 		return err
 	})
-	if errors.Is(err, errNothingToDo) && !unknown {
+	switch {
+	case errors.Is(err, errNothingToDo) && unknown:
+		return nil, errNothingToDo
+	case errors.Is(err, errNothingToDo):
 		return inLookups, nil
-	}
-	if err == nil {
+	case err == nil:
 		all[0].dropped.Add(inLookups[0].dropped) // inLookups is not returned, but what it dropped must count
 	}
 	return all, err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -144,6 +145,24 @@ func (l memberList) targets(topic string, names []string) (list memberList, err 
 func (a *Admin) members(ctx context.Context) (memberList, error) {
 	all, _, err := a.membersAndCatalog(ctx)
 	return all, err
+}
+
+// membersFor is like members, and makes sure that hasTopic is right for one topic. /nodes hides all topics from an nsqadmin
+// that logs in with a certificate, which the plain lookup port cannot see, while /lookup names a topic's nodes to anybody.
+func (a *Admin) membersFor(ctx context.Context, topic string) (memberList, error) {
+	all, err := a.members(ctx)
+	if err != nil || a.InNode() || topic == "" {
+		return all, err
+	}
+	var found api.Lookup
+	_ = a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(topic), &found) // without an answer, that of /nodes stands
+	for i := range found.Producers {
+		p := &found.Producers[i]
+		if m := all.named(joinPort(p.BroadcastAddress, p.HTTPPort)); m != nil && m.producer != nil && !m.hasTopic(topic) {
+			m.producer.Topics = append(m.producer.Topics, topic)
+		}
+	}
+	return all, nil
 }
 
 // membersAndCatalog is like members, and also returns the state of the catalog group, which is nil without raft.

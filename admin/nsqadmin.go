@@ -190,8 +190,9 @@ func (a *Admin) warning(errs []error) stockMessage {
 }
 
 // currentStats asks some of the members for fresh statistics: programs expect to see the effect of their last request.
-func (a *Admin) currentStats(ctx context.Context, target string, include func(*member) bool) (all replies[statsAnswer], missing []error, err error) {
-	mesh, err := a.members(ctx)
+// topic is the one that include asks about, or empty.
+func (a *Admin) currentStats(ctx context.Context, topic, target string, include func(*member) bool) (all replies[statsAnswer], missing []error, err error) {
+	mesh, err := a.membersFor(ctx, topic)
 	if err != nil {
 		return nil, nil, upstreamError("nsqlookupd", err)
 	}
@@ -242,7 +243,7 @@ func (a *Admin) stockTopic(req *http.Request) (any, error) {
 		return nil, upstreamError("nsqlookupd", err)
 	}
 	target := "/stats" + Query("format", "json", "topic", name, "channel", channel, "include_clients", strconv.FormatBool(channel != ""))
-	replies, missing, err := a.currentStats(req.Context(), target, func(m *member) bool { return m.hasTopic(name) && !m.isTombstoned(name) })
+	replies, missing, err := a.currentStats(req.Context(), name, target, func(m *member) bool { return m.hasTopic(name) && !m.isTombstoned(name) })
 	if err != nil {
 		return nil, err
 	}
@@ -317,7 +318,7 @@ func (a *Admin) stockNode(req *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	replies, _, err := a.currentStats(req.Context(), "/stats?format=json", func(other *member) bool { return other.Name == m.Name })
+	replies, _, err := a.currentStats(req.Context(), "", "/stats?format=json", func(other *member) bool { return other.Name == m.Name })
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +337,7 @@ func (a *Admin) stockNode(req *http.Request) (any, error) {
 
 // stockCounter serves nsqadmin's /api/counter: the message count of each channel on each node.
 func (a *Admin) stockCounter(req *http.Request) (any, error) {
-	replies, missing, err := a.currentStats(req.Context(), statsTarget, func(m *member) bool { return m.producer != nil })
+	replies, missing, err := a.currentStats(req.Context(), "", statsTarget, func(m *member) bool { return m.producer != nil })
 	if err != nil {
 		return nil, err
 	}
@@ -352,7 +353,7 @@ func (a *Admin) stockCounter(req *http.Request) (any, error) {
 }
 
 func stockBody(req *http.Request, into any) error {
-	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, 1<<20)).Decode(into); err != nil {
+	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxSmallBody)).Decode(into); err != nil {
 		return &apiError{http.StatusBadRequest, err.Error()}
 	}
 	return nil
@@ -401,9 +402,13 @@ func (a *Admin) stockTombstone(req *http.Request) (any, error) {
 	return a.stockDo(req.Context(), Action{Kind: Tombstone, Topic: body.Topic, Nodes: []string{m.Address}, Delete: true})
 }
 
-// stockDo performs an action. A failure on a node, or a missing topic or channel, is returned as a warning.
+// stockDo performs an action. It fails if no node has performed it. A failure on some nodes, or their answer that they lack
+// the topic or channel, is returned as a warning.
 func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 	r, err := a.Do(ctx, act)
+	if errors.Is(err, errTopicOnNoNode) {
+		return nil, upstreamError("nsqd", err)
+	}
 	if errors.Is(err, errNothingToDo) {
 		missing := "TOPIC_NOT_FOUND"
 		if act.Channel != "" {
@@ -419,6 +424,9 @@ func (a *Admin) stockDo(ctx context.Context, act Action) (any, error) {
 		if !n.OK && !n.Away { // a node that is down was not called
 			failed = append(failed, errors.New(n.Node+" "+n.Text))
 		}
+	}
+	if !slices.ContainsFunc(r.Nodes, func(n NodeResult) bool { return n.OK || hasStatus(n.err, http.StatusNotFound) }) {
+		return nil, upstreamError("nsqd", errors.New(r.Summary))
 	}
 	return a.warning(failed), nil
 }
@@ -445,7 +453,7 @@ func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 func (a *Admin) lookupdAddresses(req *http.Request) (any, error) {
 	if req.Method == http.MethodPut {
 		var addresses []string
-		body, err := io.ReadAll(http.MaxBytesReader(nil, req.Body, 1<<20))
+		body, err := io.ReadAll(http.MaxBytesReader(nil, req.Body, maxSmallBody))
 		if err != nil || len(body) == 0 {
 			return nil, &apiError{http.StatusRequestEntityTooLarge, "INVALID_VALUE"}
 		}

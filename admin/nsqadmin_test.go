@@ -1,6 +1,9 @@
 package admin
 
 import (
+	"context"
+	"encoding/json"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -8,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // stockStats is one topic with a channel and a consumer, as a stock nsqd describes it.
@@ -114,6 +119,7 @@ func TestNsqadminAPIActs(t *testing.T) {
 		"empty a channel":              {AdminRole, "POST", "/api/topics/topic-a/c", `{"action":"empty"}`, 200, "", "/channel/empty?channel=c&scope=local&topic=topic-a&report=true"},
 		"explode a channel":            {AdminRole, "POST", "/api/topics/topic-a/c", `{"action":"explode"}`, 400, "INVALID_ACTION", ""},
 		"pause an unknown topic":       {AdminRole, "POST", "/api/topics/gone", `{"action":"pause"}`, 502, "UPSTREAM_ERROR", ""},
+		"empty a topic of no node":     {AdminRole, "POST", "/api/topics/known-only", `{"action":"empty"}`, 502, "no live node has the topic", ""},
 		"delete a topic":               {AdminRole, "DELETE", "/api/topics/topic-a", "", 200, "", "/topic/delete?scope=mesh&topic=topic-a&report=true"},
 		"delete a channel":             {AdminRole, "DELETE", "/api/topics/topic-a/c", "", 200, "", "/channel/delete?channel=c&scope=mesh&topic=topic-a&report=true"},
 		"delete an unknown topic":      {AdminRole, "DELETE", "/api/topics/gone", "", 502, "TOPIC_NOT_FOUND", ""},
@@ -152,6 +158,38 @@ func TestNsqadminAPIWarnsOfNodesThatDoNotAnswer(t *testing.T) {
 		}
 		time.Sleep(defaultTimeout) // requests to the hung node end
 	})
+}
+
+func TestNsqadminAPIFailsAnActionThatNoNodeHasPerformed(t *testing.T) {
+	f := newFakeFleet(2, []byte(stockStats))
+	f.lost = true
+	w := stockCall(f.patientAdmin(), AdminRole, "DELETE", "/api/topics/topic-a", "")
+	if w.Code != http.StatusBadGateway || !strings.Contains(w.Body.String(), "NO_QUORUM") {
+		t.Errorf("answered %d %s", w.Code, w.Body)
+	}
+}
+
+// A secured node lists no topics under /nodes for a caller without a login.
+func TestAnNsqadminFindsTheNodesOfAHiddenTopic(t *testing.T) {
+	f := newFakeFleet(2, []byte(stockStats))
+	lookupd := func(_ context.Context, _, target string, _ []byte, into any) error {
+		if into == nil || strings.HasPrefix(target, "/mesh") {
+			return nil
+		}
+		return json.Unmarshal([]byte(`{"producers":[{"broadcast_address":"10.0.0.2","http_port":4151,"tcp_port":4150}]}`), into)
+	}
+	nsqd := func(address string) Call {
+		return caller{port: nodehttp.Port{Client: &http.Client{Transport: f}, URL: "http://" + address}}.call
+	}
+	a := New(Options{Outside: &Outside{Lookupd: lookupd, Nsqd: nsqd}, Timeout: 10 * time.Minute, Log: slog.New(slog.DiscardHandler)})
+	for body, method := range map[string]string{"": "GET", `{"action":"pause"}`: "POST", `{"action":"empty"}`: "POST"} {
+		if w := stockCall(a, AdminRole, method, "/api/topics/topic-a/c", body); w.Code != 200 || !strings.Contains(w.Body.String(), `"message":""`) {
+			t.Errorf("%s %s answered %d %s", method, body, w.Code, w.Body)
+		}
+	}
+	if posts := f.nodes[1].posts; len(posts) != 2 {
+		t.Errorf("the node received %q", posts)
+	}
 }
 
 func TestConfigIsLimitedToLoopbackAndAdmins(t *testing.T) {
