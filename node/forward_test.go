@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -116,6 +119,34 @@ func TestLeadersRefusalReachesThePublisher(t *testing.T) {
 	if err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrNotLeader); !errors.Is(err, queue.ErrFull) || errors.Is(err, queue.ErrNoQuorum) {
 		t.Errorf("got %v, want that the topic is full", err)
 	}
+}
+
+func TestEachForwardedPublishHasItsOwnDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, 1), newNode(t, 2)
+		syncRegistries(t, a, b)
+		a.reach(b)
+		for _, n := range []*testNode{a, b} { // neither has a replicated journal
+			n.SetFilePolicies([]policy.Rule{{Pattern: "t", Policy: policy.Policy{"replicas": "3"}, Source: policy.File}})
+		}
+		var others sync.WaitGroup
+		defer others.Wait()
+		others.Go(func() {
+			for range 30 {
+				if err := a.Forward("healthy", []message.Message{{Body: "x"}}, queue.ErrDraining); err != nil {
+					t.Errorf("another topic: %v", err)
+				}
+				time.Sleep(time.Second)
+			}
+		})
+		for range 2 {
+			began := time.Now()
+			err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrNoQuorum)
+			if waited := time.Since(began); !errors.Is(err, queue.ErrNoQuorum) || waited < 5*time.Second || waited > 6*time.Second {
+				t.Errorf("got %v after %v, want no quorum after 5 s", err, waited)
+			}
+		}
+	})
 }
 
 func TestLostAnswerOfAnotherNodeIsNotCalledARefusal(t *testing.T) {

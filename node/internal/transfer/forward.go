@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -37,18 +36,21 @@ func OthersMayTake(err error) bool {
 // replicated topic has no leader, Forward keeps trying for about publishTimeout; if a leader refuses the batch itself, that is the error.
 func (s *Sender) Forward(topic string, batch []message.Message, reason error) error {
 	sh := &shipment{Batch: Batch{Topic: topic, Messages: batch}, kind: Forwarded, timeout: targetTimeout, repeatable: true}
+	var deadline time.Time
 	for pause := quorumPause; ; pause = min(pause+pause/4, maxQuorumPause) {
 		sh.Safety = s.safetyOf(topic)
 		sh.maybeStored = sh.maybeStored || ResultOf(reason).Fate == Unknown
 		r := s.forwardOnce(sh)
+		if deadline.IsZero() { // only now, because a leader that hangs may use up the first try
+			deadline = time.Now().Add(publishTimeout)
+		}
 		leaderless := errors.Is(reason, queue.ErrNoQuorum)
 		switch {
 		case r.Fate == Stored:
-			s.outage.end()
 			return nil
 		case leaderless && queue.Refused(r.Err):
 			return sh.publisherError(r.Err)
-		case !leaderless || s.outage.hasLastedTooLong():
+		case !leaderless || time.Now().After(deadline):
 			return s.giveUp(topic, reason, r)
 		}
 		time.Sleep(pause)
@@ -56,7 +58,6 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 			reason = t.Put(batch) // this node may have become the leader
 		}
 		if reason == nil || queue.Refused(reason) {
-			s.outage.end()
 			return sh.publisherError(reason)
 		}
 	}
@@ -160,29 +161,4 @@ func (s *Sender) available(b Batch) peers.Members {
 	slices.SortFunc(all, func(x, y peers.Member) int { return cmp.Compare(rank[x.ID], rank[y.ID]) })
 	s.o.Peers.AnsweringFirst(all)
 	return all
-}
-
-// outage tracks a period in which publishes to replicated topics find no quorum. During its first publishTimeout they wait for a
-// quorum; later ones are refused at once.
-type outage struct {
-	mu          sync.Mutex
-	began, last time.Time
-}
-
-func (o *outage) end() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.last = time.Time{}
-}
-
-// hasLastedTooLong notes one more failed publish, and reports whether publishes have failed for over publishTimeout.
-func (o *outage) hasLastedTooLong() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	now := time.Now()
-	if now.Sub(o.last) > publishTimeout {
-		o.began = now
-	}
-	o.last = now
-	return now.Sub(o.began) > publishTimeout
 }

@@ -50,7 +50,6 @@ type Sender struct {
 
 	o        Options
 	streams  *streams
-	outage   outage
 	uplinks  uplinks
 	leaders  sync.Map         // maps each policy.Home to the Target that has last taken its publishes
 	logLimit loglimit.Limiter // publishers may retry thousands of times a second

@@ -4,38 +4,11 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
-
-func TestPublishWaitsForAQuorumOnlyAtFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var o outage
-		begin := time.Now()
-		for !o.hasLastedTooLong() {
-			time.Sleep(quorumPause)
-		}
-		if waited := time.Since(begin); waited < publishTimeout || waited > publishTimeout+time.Second {
-			t.Errorf("waited for %v, want about %v", waited, publishTimeout)
-		}
-		time.Sleep(time.Second)
-		if !o.hasLastedTooLong() {
-			t.Error("waits again in the same outage")
-		}
-		o.end()
-		if o.hasLastedTooLong() {
-			t.Error("does not wait in the next outage")
-		}
-		time.Sleep(time.Minute)
-		if o.hasLastedTooLong() {
-			t.Error("does not wait in the outage after that")
-		}
-	})
-}
 
 func TestOnlyAnErrorBeforeWritingLetsAKeyedBatchGoOn(t *testing.T) {
 	keyed := shipment{home: policy.Home{Replicas: 3, ID: "j"}}
