@@ -77,6 +77,11 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 	if a.readOnly(ctx) {
 		return nil, ErrForbidden
 	}
+	if actions[act.Kind].about == ofPattern { // to find its further needs, the whole policy must be parsed
+		if err := a.Allow(ctx, act.Kind.Need("", "")); err != nil {
+			return nil, err
+		}
+	}
 	if err := a.Allow(ctx, act.needs()...); err != nil {
 		return nil, err
 	}

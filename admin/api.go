@@ -90,14 +90,15 @@ func (a *Admin) showMessages(req *http.Request) (any, error) {
 	return a.Peek(req.Context(), req.PathValue("topic"), req.PathValue("channel"), state, q["node"], most)
 }
 
-// maxActionBytes limits the request body of an action, which may include a message to publish.
-const maxActionBytes = 8 << 20
-
 // onAction returns a handler that decodes an Action and passes it to do, which must check the rights for the action's kind.
 func onAction(do func(context.Context, Action) (*Result, error)) func(*http.Request) (any, error) {
 	return func(req *http.Request) (any, error) {
 		var act Action
-		if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes)).Decode(&act); err != nil {
+		user := UserOf(req.Context())
+		switch err := jsonBody(req, user.maxBodyBytes()).Decode(&act); {
+		case exceedsLimit(err):
+			return nil, invalidJSON(err)
+		case err != nil:
 			return nil, &apiError{http.StatusBadRequest, "INVALID_JSON"}
 		}
 		return do(req.Context(), act)

@@ -38,10 +38,10 @@ func (d definitions) export(req *http.Request) (any, error) {
 func (d definitions) plan(req *http.Request) (any, error) {
 	ctx := req.Context()
 	var wanted api.Wanted
-	in := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes))
+	in := jsonBody(req, maxSmallBody)
 	in.DisallowUnknownFields() // a misspelt "topics" would prune them all
 	if err := in.Decode(&wanted); err != nil {
-		return nil, &apiError{http.StatusBadRequest, "INVALID_JSON: " + err.Error()}
+		return nil, invalidJSON(err)
 	}
 	if problems := d.hiddenParts(ctx, wanted); problems != nil {
 		return refusedRollout(problems), nil
@@ -65,6 +65,9 @@ func (d definitions) plan(req *http.Request) (any, error) {
 	return r, nil
 }
 
+// maxProblems limits how many missing rights a plan lists.
+const maxProblems = 100
+
 // refusedRollout returns the plan for an nsqmesh apply that must not run: the problems, and no actions.
 func refusedRollout(problems []api.Problem) Rollout {
 	return Rollout{Comparison: api.Comparison{Problems: problems}, Actions: []Action{}}
@@ -74,6 +77,9 @@ func refusedRollout(problems []api.Problem) Rollout {
 // policies need the right to view all topics, written as the empty topic.
 func (d definitions) hiddenParts(ctx context.Context, w api.Wanted) (problems []api.Problem) {
 	check := func(key []string, subject, topic string) {
+		if len(problems) == maxProblems {
+			return
+		}
 		if err := d.allowView(ctx, topic); err != nil {
 			problems = append(problems, api.Problem{Key: key, Text: subject + ": " + err.Error()})
 		}
@@ -118,7 +124,7 @@ func (d definitions) topicsToPause(ctx context.Context, c *api.Comparison) (toPa
 // message. Deletes come last, so that a channel which replaces another misses no message. A topic in toPause is paused
 // around the creation of its channels, which are adjacent in c.Create.
 func actionsFor(c api.Comparison, toPause []string) []Action {
-	all := []Action{}
+	all := make([]Action, 0, len(c.PolicySteps)+len(c.Create)+2*len(toPause)+len(c.Delete))
 	for _, step := range c.PolicySteps {
 		all = append(all, Action{Kind: ChangePolicy, Pattern: step.Pattern, Policy: step.Set, Unset: step.Unset})
 	}
@@ -148,6 +154,9 @@ func actionOn(verb string, q api.QueueName) Action {
 // forbidden returns a problem for each action of an nsqmesh apply that the user lacks the rights for.
 func (d definitions) forbidden(ctx context.Context, all []Action) (problems []api.Problem) {
 	for _, act := range all {
+		if len(problems) == maxProblems {
+			break
+		}
 		q := api.QueueName{Topic: act.Topic, Channel: act.Channel}
 		key, subject := q.Key(), q.String()
 		if act.Pattern != "" {
@@ -236,12 +245,37 @@ type Progress struct {
 // apply performs the actions that plan has returned for nsqmesh apply. They share an id, which groups them in the audit
 // log.
 func (d definitions) apply(req *http.Request) (any, error) {
-	var r Rollout
-	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes)).Decode(&r.Actions); err != nil {
-		return nil, &apiError{http.StatusBadRequest, "INVALID_JSON: " + err.Error()}
+	all, err := d.readActions(req)
+	if err != nil {
+		return nil, invalidJSON(err)
 	}
+	r := Rollout{Actions: all}
 	id := strconv.FormatInt(time.Now().UnixNano(), 36)
 	return r.Run(req.Context(), func(ctx context.Context, act Action) (*Result, error) { return d.do(ctx, act, id) }), nil
+}
+
+// readActions decodes the actions of an apply, up to the first that is invalid or not allowed. The apply will end there, so
+// the rest need no memory.
+func (d definitions) readActions(req *http.Request) (all []Action, _ error) {
+	in, user := jsonBody(req, maxSmallBody), UserOf(req.Context())
+	switch first, err := in.Token(); {
+	case err != nil || first == nil: // null is an empty list
+		return nil, err
+	case first != json.Delim('['):
+		return nil, errors.New("the body must be a list of actions")
+	}
+	for in.More() {
+		var act Action
+		if err := in.Decode(&act); err != nil {
+			return nil, err
+		}
+		all = append(all, act)
+		if !user.May(act.needs()...) || act.check() != nil {
+			return all, nil
+		}
+	}
+	_, err := in.Token() // a list that is cut short does nothing
+	return all, err
 }
 
 // Run performs the actions of an nsqmesh apply in order, up to the first failure. If ctx ends it stops between two

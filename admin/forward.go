@@ -110,7 +110,7 @@ func (p forwarder) forward(w http.ResponseWriter, req *http.Request, to *member)
 	}
 	port, limit := p.admin.nsqd(to).port, int64(maxPassedBody)
 	if !user.May(access.Need{Rights: access.AllRights}) {
-		port.Token, limit = "", maxActionBytes // the token of nodes has all rights
+		port.Token, limit = "", user.maxBodyBytes() // the token of nodes has all rights
 	}
 	if token := access.BearerToken(req); token != "" {
 		port.Token = token

@@ -63,6 +63,9 @@ func FormToken(ctx context.Context) string { return visitorOf(ctx).csrfToken }
 func (a *Admin) identify(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		v, isAPI := a.authenticate(w, req), a.isAPI(req.URL.Path) || onAPIPort(req.Context())
+		if !isAPI {
+			limitForm(req, &v.user)
+		}
 		forged := !passesCSRF(req, v, isAPI)
 		switch {
 		case forged && isAPI:
@@ -178,7 +181,6 @@ func sentToken(req *http.Request) string {
 	if token := req.Header.Get(tokenHeader); token != "" || !isForm {
 		return token
 	}
-	req.Body = http.MaxBytesReader(nil, req.Body, 2*maxActionBytes)
 	return req.PostFormValue(TokenField)
 }
 

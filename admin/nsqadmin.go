@@ -352,8 +352,10 @@ func (a *Admin) stockCounter(req *http.Request) (any, error) {
 	return object{"stats": all, "message": a.warning(missing).Message}, nil
 }
 
+const maxStockBody = 1 << 20
+
 func stockBody(req *http.Request, into any) error {
-	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxSmallBody)).Decode(into); err != nil {
+	if err := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxStockBody)).Decode(into); err != nil {
 		return &apiError{http.StatusBadRequest, err.Error()}
 	}
 	return nil
@@ -453,7 +455,7 @@ func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 func (a *Admin) lookupdAddresses(req *http.Request) (any, error) {
 	if req.Method == http.MethodPut {
 		var addresses []string
-		body, err := io.ReadAll(http.MaxBytesReader(nil, req.Body, maxSmallBody))
+		body, err := io.ReadAll(http.MaxBytesReader(nil, req.Body, maxStockBody))
 		if err != nil || len(body) == 0 {
 			return nil, &apiError{http.StatusRequestEntityTooLarge, "INVALID_VALUE"}
 		}

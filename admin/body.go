@@ -1,0 +1,86 @@
+package admin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+// Some routes learn only from the body which rights they need, and decoding can take a hundred times its size. So the
+// limits on a body depend on the rights that its sender is already known to have.
+
+const (
+	maxActionBytes = 8 << 20   // of a body that may hold a message to publish, or comes from a manager of the whole mesh
+	maxSmallBody   = 512 << 10 // of any other
+	maxJSONValues  = 20_000    // for a sender who may not manage the whole mesh
+)
+
+// maxBodyBytes returns the size of the largest body that the user may send where that can hold a message.
+func (u *User) maxBodyBytes() int64 {
+	if u.May(access.Need{Rights: access.Publish, SomeTopic: true}) || u.managesAll() {
+		return maxActionBytes
+	}
+	return maxSmallBody
+}
+
+func (u *User) managesAll() bool { return u.May(access.Need{Rights: access.Manage}) }
+
+// limitForm limits the body of a request for a page. A form encodes a message less compactly than JSON does.
+func limitForm(req *http.Request, u *User) {
+	req.Body = http.MaxBytesReader(nil, req.Body, 2*u.maxBodyBytes())
+}
+
+// jsonBody returns a decoder for the body of a request, within the limits of its sender. Unless she manages the whole
+// mesh, it has at most maxBytes.
+func jsonBody(req *http.Request, maxBytes int64) *json.Decoder {
+	if u := UserOf(req.Context()); u.managesAll() {
+		return json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxActionBytes))
+	}
+	return json.NewDecoder(&valueLimiter{in: http.MaxBytesReader(nil, req.Body, maxBytes)})
+}
+
+var errTooManyValues = fmt.Errorf("more than %d values need the right to manage the whole mesh", maxJSONValues)
+
+// invalidJSON returns the answer to a body that could not be decoded.
+func invalidJSON(err error) error {
+	return &apiError{http.StatusBadRequest, "INVALID_JSON: " + err.Error()}
+}
+
+// exceedsLimit reports whether a decoder of jsonBody has failed at one of its limits.
+func exceedsLimit(err error) bool {
+	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
+	return tooLarge || errors.Is(err, errTooManyValues)
+}
+
+// valueLimiter passes JSON text on until that has had maxJSONValues values. A decoder reads a whole value before it allocates
+// its parts, so it fails in time.
+type valueLimiter struct {
+	in                io.Reader
+	values            int
+	inString, escaped bool
+}
+
+// Read implements io.Reader.
+func (l *valueLimiter) Read(p []byte) (int, error) {
+	n, err := l.in.Read(p)
+	for _, c := range p[:n] {
+		switch {
+		case l.escaped:
+			l.escaped = false
+		case c == '"':
+			l.inString = !l.inString
+		case l.inString:
+			l.escaped = c == '\\'
+		case c == ',', c == '[', c == '{': // one of them comes before each element
+			l.values++
+		}
+	}
+	if l.values > maxJSONValues {
+		return 0, errTooManyValues
+	}
+	return n, err
+}
