@@ -153,7 +153,7 @@ type ChannelRow struct {
 	Unfiltered int64  `json:"unfiltered"` // messages that passed the filter because their field is missing or cannot be compared, since the start
 
 	ThrottledOn int  `json:"throttled_nodes"` // on how many nodes
-	SharedLimit bool `json:"shared_limit"`    // several nodes have shares of the limit in Throttled
+	SharedLimit bool `json:"shared_limit"`    // several nodes divide the limit in Throttled among them, by demand
 
 	rdyUnknown bool // some node does not report its consumers' RDY counts
 }
@@ -178,7 +178,7 @@ type OnNode struct {
 	OldestMs   int64         `json:"oldest_ms"`         // channels only: approximate age of the first waiting message; 0 if unknown
 	Relayed    []api.Relayed `json:"relayed,omitempty"` // channels only: messages from and to consumers of other nodes
 	Paused     bool          `json:"paused"`
-	Throttled  string        `json:"throttled"`  // channels only: max-rate or max-in-flight, if the node has used its share
+	Throttled  string        `json:"throttled"`  // channels only: max-rate or max-in-flight, if it holds this node's messages back
 	Tombstoned bool          `json:"tombstoned"` // topics only
 	Away       bool          `json:"away"`       // the node does not answer
 	SeenMs     int64         `json:"seen_ms"`    // age of the numbers of a node that is away; -1 if there are none

@@ -244,11 +244,7 @@ func (c *ChannelRow) HeldBack() string {
 	if c.Throttled == "" {
 		return ""
 	}
-	text := "held back by " + c.Throttled
-	if c.SharedLimit {
-		text += fmt.Sprintf(", which %d nodes share equally", len(c.Nodes))
-	}
-	return text
+	return "held back by " + c.Throttled
 }
 
 // describeThrottle adds the limit's value to Throttled, if the policies are known. It sets SharedLimit if several nodes

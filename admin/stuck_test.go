@@ -35,7 +35,7 @@ func TestStuckChannels(t *testing.T) {
 		"a very long job":                 {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
 		"more published than finished":    {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
 		"a limit that keeps up":           {waiting(func(c *ChannelRow) { c.Throttled = "max-rate" }), working, ""},
-		"a limit that falls behind":       {waiting(func(c *ChannelRow) { c.Throttled, c.Nodes = "max-rate", []string{"n1", "n2"} }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "throttled: held back by max-rate=6/s, which 2 nodes share"},
+		"a limit that falls behind":       {waiting(func(c *ChannelRow) { c.Throttled, c.Nodes = "max-rate", []string{"n1", "n2"} }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "throttled: held back by max-rate=6/s"},
 		"a filter takes most":             {waiting(func(c *ChannelRow) { c.Lost.Filtered = 33800 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
 		"nobody consumes a spare channel": {waiting(func(c *ChannelRow) { c.Name, c.Clients = "spare", 0 }), api.Trend{}, ""},
 		"a short burst":                   {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 35000, Grown: 400}, ""},

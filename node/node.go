@@ -26,6 +26,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/intents"
 	"github.com/nsqmesh/nsqmesh/node/internal/lastbackup"
+	"github.com/nsqmesh/nsqmesh/node/internal/limits"
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
@@ -112,6 +113,7 @@ type Node struct {
 	changes     *queue.Watch
 	policies    *policies.Store
 	homes       *homes.Homes
+	limits      *limits.Keeper
 	mover       *move.Mover
 	changer     *policies.Changer
 	historySize *policies.HistorySize
@@ -129,6 +131,7 @@ func New(o Options) *Node {
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.LastBackup = lastbackup.Load(o.Queues.volume, o.Queues.dir, n.broker.Clock().Time, o.Log)
 	n.peers = peers.New(o.Mesh, o.Registry)
+	n.limits = n.newLimits()
 	n.Witnesses = witnesses.New(n.peers, o.Registry.ID())
 	n.Users = users.New(users.Options{
 		Users: o.Users, Protected: o.ProtectedLinks, Peers: n.peers, Registry: o.Registry, Synced: n.broker.SyncedBefore,
@@ -216,7 +219,8 @@ func (n *Node) Run(ctx context.Context) error {
 	workers.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
 	workers.Go(func() { n.homes.Spread(ctx, n.PolicyChanges()) })
 	workers.Go(func() { n.intents.Channels.Run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
-	view := n.reshare(n.registry.Since(0))
+	workers.Go(func() { n.limits.Run(ctx) })
+	view := n.registry.View()
 	for {
 		select {
 		case <-ctx.Done():
@@ -227,8 +231,9 @@ func (n *Node) Run(ctx context.Context) error {
 			}
 		case <-n.registry.C():
 			n.ApplyRegistry()
-		case <-view.Changed(): // this node's share of max-rate and max-in-flight may have changed
-			view = n.reshare(n.registry.Since(view.Revision()))
+		case <-view.Changed():
+			view = n.registry.View()
+			n.limits.MeshChanged()
 			n.IdleChannels.Follow(view)
 		}
 		n.peers.Announce(n.o.Queues.Journals.HasLocal())

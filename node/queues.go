@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/limits"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -41,7 +42,7 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 	}
 	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced}
 	o.Policy, o.Channels, o.Republish = q.hooks.policy, q.hooks.channels, q.hooks.republish
-	o.ChannelPolicy, o.Share, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.share, q.hooks.paused, q.hooks.creating
+	o.ChannelPolicy, o.Limits, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.limits, q.hooks.paused, q.hooks.creating
 	o.Claims, o.Relayed = q.hooks.claims, q.hooks.relayed
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.hooks, Room: room})
 	return q
@@ -100,7 +101,7 @@ func (m *queueHooks) creating(topic, channel string) error {
 	return nil
 }
 
-func (m *queueHooks) share(topic string) queue.Share { return m.node.Load().share(topic) }
+func (m *queueHooks) limits() *limits.Keeper         { return m.node.Load().limits }
 func (m *queueHooks) channels(topic string) []string { return m.node.Load().Channels(topic) }
 func (m *queueHooks) republish(a queue.Again) error  { return m.node.Load().republish(a) }
 

@@ -180,7 +180,7 @@ func (p *Pages) onNode(of admin.Of, o *admin.OnNode) row {
 		r.Tags = append(r.Tags, tag{"paused", "warn", ""})
 	}
 	if o.Throttled != "" {
-		r.Tags = append(r.Tags, tag{"throttled", "note", "it has used its share of " + o.Throttled})
+		r.Tags = append(r.Tags, tag{"throttled", "note", "held back by " + o.Throttled})
 	}
 	if o.Tombstoned {
 		r.Tags = append(r.Tags, tag{"tombstoned", "warn", "hidden from lookups of this topic"})

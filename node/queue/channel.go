@@ -307,6 +307,7 @@ func (c *Channel) end() bool {
 		return false
 	}
 	c.exiting, c.ended = true, true
+	c.throttle.close()
 	if c.contents.alarm.timer != nil {
 		c.contents.alarm.timer.Stop()
 	}

@@ -55,3 +55,18 @@ func (t *Topic) SetIncomplete(why error) { t.setOwed("", why) }
 //
 // Deprecated: a channel no longer copies its messages in flight.
 func (c *Channel) ForgetRaised([]message.Message) {}
+
+// Share was a node's equal part of max-rate and max-in-flight.
+//
+// Deprecated: nodes lease the limits by demand.
+type Share struct{ Others, Before int }
+
+// Reshare does nothing.
+//
+// Deprecated: nodes lease the limits by demand.
+func (b *Broker) Reshare() {}
+
+// Reshare does nothing.
+//
+// Deprecated: nodes lease the limits by demand.
+func (t *Topic) Reshare() {}

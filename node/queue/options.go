@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/limits"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -87,7 +88,11 @@ type Options struct {
 	// ChannelPolicy is like Policy for a channel. It returns nil for one that has the policy of its topic.
 	ChannelPolicy func(topic, channel string) *policy.Limits
 
-	// Share returns this node's part of a topic's limits. It is called with a channel locked, when that gets a policy and by Reshare.
+	// Limits returns what leases this node its part of max-rate and max-in-flight. It is called with a channel locked.
+	// With nil, each channel has its whole limit.
+	Limits func() *limits.Keeper
+
+	// Deprecated: Share is ignored.
 	Share func(topic string) Share
 
 	// Relayed reports whether consumers at other nodes may want a topic's messages. It must not block. Nil is never.
@@ -154,8 +159,8 @@ func (o Options) withDefaults() Options {
 	if o.Relayed == nil {
 		o.Relayed = func(string) bool { return false }
 	}
-	if o.Share == nil {
-		o.Share = func(string) Share { return Share{} }
+	if o.Limits == nil {
+		o.Limits = func() *limits.Keeper { return nil }
 	}
 	if o.Journals == nil {
 		o.Journals = noJournals{}

@@ -67,6 +67,7 @@ func (c *Channel) RemoveStore(s Store) {
 	q.trace().Report(invariants.Recalled, "")
 	before := q.count(everything)
 	c.recovery.undoUncommitted(s)
+	c.throttle.storeLost(s)
 	if c.options.Claims != nil {
 		c.recovery.disown(s)
 	}

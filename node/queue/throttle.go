@@ -1,106 +1,67 @@
 package queue
 
 import (
+	"maps"
 	"math"
+	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/limits"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// The node that has a message counts its delivery against max-rate and max-in-flight, wherever the consumer is. So nodes need not talk
-// about it: each keeps to its share. A channel that has used its share is like one without messages. It wakes no consumer, reads no store
-// and offers nothing to other nodes, until an answer or its alarm gives it more.
+// The node that has a message counts its delivery against max-rate and max-in-flight, wherever the consumer is. Package limits leases it a
+// part of them. A channel that has used its lease is like one without messages. It wakes no consumer, reads no store and offers nothing to
+// other nodes, until an answer, its alarm or a new grant gives it more.
 
-// Share is a node's part of the limits that hold for the whole mesh. The zero value is all of them.
-type Share struct {
-	Others int // nodes that deliver messages of the topic besides this one
-	Before int // those of them that get more where a limit cannot be divided evenly
-}
-
-// of divides a limit evenly among the nodes, and returns this node's part, which is at least 1. The remainder goes to
-// the first nodes, one each; s.Before is this node's position.
-func (s Share) of(limit int) int {
-	nodes := s.Others + 1
-	return max((limit+nodes-1-s.Before)/nodes, 1)
-}
-
-// throttle is this node's share of a channel's limits. Channel.mu guards it.
+// throttle keeps a channel within its limits. Channel.mu guards it.
 type throttle struct {
-	inFlight int     // 0 is no limit
-	rate     float64 // deliveries in a nanosecond; 0 is no limit
-	tokens   float64 // deliveries that the rate allows
-	filledAt int64   // when tokens was computed, on the monotonic clock
+	channel *Channel
+	lease   *limits.Lease
+
+	// Deliveries that the node which has made them no longer counts; see limits.Use.
+	strays         map[message.ID]bool // in flight to consumers here
+	remoteStrays   int                 // that this node has made to consumers elsewhere, from a journal that it has lost
+	remoteStraysTo int64               // until when those count, on the channel's clock
 
 	limitedBy string // the setting that last held waiting messages back
 	limitedAt int64  // when it did
 }
 
 const (
-	burstTime      = float64(100 * time.Millisecond) // the burst size as a time, so that a late consumer or a relay's round trip loses none
-	shownThrottled = int64(time.Second)              // how long a channel is shown as throttled after a limit held messages back
+	shownThrottled = int64(time.Second)     // how long a channel is shown as throttled after a limit held messages back
+	adoptionTime   = int64(2 * time.Second) // for a journal's next leader to count the deliveries of this node
 )
 
-// Reshare recomputes this node's share of max-rate and max-in-flight for all channels.
-func (b *Broker) Reshare() {
-	for _, t := range b.Topics() {
-		t.Reshare()
-	}
-}
-
-// Reshare recomputes this node's share of max-rate and max-in-flight for the topic's channels.
-func (t *Topic) Reshare() {
-	t.mu.Lock() // waits for a channel that is being inserted, which may have the old share
-	channels := t.route.Load().channels
-	t.mu.Unlock()
-	for _, c := range channels {
-		c.setShare()
-	}
-}
-
-// setShare recomputes this node's share of max-rate and max-in-flight.
-func (c *Channel) setShare() {
-	c.mu.Lock()
-	defer c.unlockAndDispatch()
-	c.setThrottle()
-}
-
-// setThrottle sets this node's share of max-rate and max-in-flight, which hold for the whole mesh. c.mu is held.
+// setThrottle makes the channel follow the max-rate and max-in-flight of its policy. c.mu is held.
 func (c *Channel) setThrottle() {
 	p := c.policy
-	if p == nil || !p.Throttles() {
+	if p == nil || !p.Throttles() || c.ended {
+		c.throttle.close()
 		c.throttle = nil
 		return
 	}
-	if c.throttle == nil {
-		c.throttle = &throttle{}
+	limit := limits.Limit{InFlight: p.MaxInFlight, Rate: p.MaxRate.PerSecond(), IsHome: !p.Home.IsZero() && !c.away()}
+	if c.throttle != nil {
+		c.throttle.lease.SetLimit(limit)
+		return
 	}
-	t, share := c.throttle, Share{}
-	isHome := !p.Home.IsZero() && !c.away() // a topic's home has all new messages, so it gets the whole limit
-	if !isHome {
-		share = c.options.Share(c.topic)
-	}
-	_, now := c.contents.clock()
-	t.fill(now)
-	if t.rate == 0 { // a new rate limit allows one delivery at once
-		t.tokens = 1
-	}
-	t.rate, t.inFlight = p.MaxRate.PerSecond()/float64(time.Second)/float64(share.Others+1), 0
-	if p.MaxInFlight > 0 {
-		t.inFlight = share.of(p.MaxInFlight)
-	}
+	c.throttle = &throttle{channel: c}
+	c.throttle.lease = c.options.Limits().Open(limits.Name{Topic: c.topic, Channel: c.name}, c.throttle, limit)
 }
 
-// fill adds the tokens that have accrued since its last call, up to the burst size.
-func (t *throttle) fill(now int64) {
-	burst := 1 + burstTime*t.rate
-	t.tokens = min(t.tokens+float64(now-t.filledAt)*t.rate, burst)
-	t.filledAt = now
+// close gives the channel's part of the limits back to the mesh. t may be nil.
+func (t *throttle) close() {
+	if t != nil {
+		t.lease.Close()
+	}
 }
 
 // spend counts deliveries against the rate, or takes them back if n is negative. A nil throttle counts nothing.
 func (t *throttle) spend(n int) {
 	if t != nil {
-		t.tokens -= float64(n)
+		t.lease.Spend(n)
 	}
 }
 
@@ -109,35 +70,143 @@ func (c *Channel) allowance() int {
 	if c.throttle == nil {
 		return math.MaxInt
 	}
-	return c.throttledAllowance()
+	return c.throttle.allowance()
 }
 
-// throttledAllowance returns how many deliveries max-in-flight and max-rate allow now. If they hold messages back, it
-// records which setting does so, and sets the alarm for the next token.
-func (c *Channel) throttledAllowance() int {
-	q := &c.contents
-	t := c.throttle
+// allowance returns how many deliveries max-in-flight and max-rate allow now. If they hold messages back, it records
+// which setting does so, and sets the alarm for the next token.
+func (t *throttle) allowance() int {
+	c, q := t.channel, &t.channel.contents
+	if len(t.strays)+t.remoteStrays > 0 {
+		t.lease.Changed()
+	}
+	waiting := !c.pausedOrExiting() && q.depth() > 0
+	a := t.lease.Allow(t.inFlight(), waiting)
+	if a.Count == 0 && waiting {
+		_, now := q.clock()
+		if a.Binds && q.hasWaiting() {
+			t.limitedBy, t.limitedAt = policy.MaxInFlight, now
+			if a.ByRate {
+				t.limitedBy = policy.MaxRate
+			}
+		}
+		if a.Wait > 0 {
+			q.alarm.set(now, now+int64(a.Wait))
+		}
+	}
+	return a.Count
+}
+
+// inFlight counts the channel's own messages that consumers have. Dead letters are in flight to none.
+func (t *throttle) inFlight() int {
+	c := t.channel
+	if c.dead != nil {
+		return c.contents.inFlight.own() - c.dead.deadlines.count
+	}
+	return c.contents.inFlight.own()
+}
+
+// Visit implements limits.Channel.
+func (t *throttle) Visit(f func(limits.Use) (raised bool)) {
+	c := t.channel
+	c.mu.Lock()
+	if f(t.use()) {
+		c.unlockAndDispatch()
+	} else {
+		c.mu.Unlock()
+	}
+}
+
+func (t *throttle) use() limits.Use {
+	c, q := t.channel, &t.channel.contents
+	u := limits.Use{
+		InFlight: t.inFlight(), Relayed: c.outlet != nil, Strays: t.countStrays(),
+		Recovering: slices.ContainsFunc(q.stores, func(s store) bool { return s.inheriting }),
+	}
+	for _, s := range q.inFlight.holders {
+		if s.isProxy() {
+			u.Adopted += s.deadlines.count
+		}
+	}
+	if c.pausedOrExiting() {
+		return u
+	}
+	u.Waiting = q.memory.count + q.quarantine.waiting()
+	if !q.hasKeys() { // with keys, stored messages may be blocked
+		u.Waiting += int(q.available())
+	}
+	for _, s := range c.consumers {
+		if u.Room >= u.Waiting {
+			break
+		}
+		if s.isConnected() { // not capacity, which is 0 for a consumer that waits for a suspected poison message
+			u.Room += max(s.readyCount-s.deadlines.count, 0)
+		}
+	}
+	return u
+}
+
+// LenderLost says that the relay has lost its subscription at a node. That node may have died, and the messages that
+// consumers have from it must still count for max-in-flight. tag is the relay tag of any of them.
+func (c *Channel) LenderLost(tag uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.throttle == nil {
+		return
+	}
+	for i := range c.contents.inFlight.slots {
+		if f := &c.contents.inFlight.slots[i]; !f.isOwn() && f.message.RelayTag()>>LenderShift == tag>>LenderShift {
+			c.throttle.addStray(f.id)
+		}
+	}
+}
+
+// storeLost goes on counting the deliveries from a store that the channel is about to lose. t may be nil.
+func (t *throttle) storeLost(s Store) {
+	if t == nil {
+		return
+	}
+	q := &t.channel.contents
 	_, now := q.clock()
-	n, setting := math.MaxInt32, policy.MaxInFlight
-	if t.inFlight > 0 {
-		n = t.inFlight - q.inFlight.own()
-		if c.dead != nil {
-			n += c.dead.deadlines.count // dead letters are in flight to no consumer, and so do not count
+	isCopy, lost := q.copiesOf(s), 0
+	for i := range q.inFlight.slots {
+		f := &q.inFlight.slots[i]
+		if f.consumer == nil || f.consumer.forDeadLetters || !isCopy(&f.message) {
+			continue
+		}
+		lost++
+		if f.consumer.isConnected() {
+			t.addStray(f.id)
+		} else {
+			t.remoteStrays, t.remoteStraysTo = t.remoteStrays+1, now+adoptionTime
 		}
 	}
-	if t.fill(now); t.rate > 0 && n > 0 {
-		n, setting = int(min(t.tokens, float64(n))), policy.MaxRate
+	t.lease.Strand(lost)
+}
+
+func (t *throttle) addStray(id message.ID) {
+	if t.strays == nil {
+		t.strays = map[message.ID]bool{}
 	}
-	if n <= 0 && !c.pausedOrExiting() && q.depth() > 0 {
-		if q.hasWaiting() {
-			t.limitedBy, t.limitedAt = setting, now
-		}
-		if setting == policy.MaxRate {
-			untilNextToken := int64((1-t.tokens)/t.rate) + 1 // rounded up
-			q.alarm.set(now, now+untilNextToken)
+	t.strays[id] = true
+	t.lease.Changed()
+}
+
+// countStrays forgets the strays that have ended or are this node's own again, and counts the others.
+func (t *throttle) countStrays() int {
+	q := &t.channel.contents
+	maps.DeleteFunc(t.strays, func(id message.ID, _ bool) bool {
+		f, _ := q.inFlight.get(id)
+		return f == nil || f.isOwn()
+	})
+	if t.remoteStrays > 0 {
+		if _, now := q.clock(); now < t.remoteStraysTo {
+			q.alarm.set(now, t.remoteStraysTo)
+		} else {
+			t.remoteStrays = 0
 		}
 	}
-	return max(n, 0)
+	return len(t.strays) + t.remoteStrays
 }
 
 // hasWaiting reports whether the channel has messages that are due. q.mu is held.
@@ -159,7 +228,8 @@ func (c *Channel) throttledBy() string {
 	if t == nil || c.pausedBy != 0 || !c.contents.hasWaiting() {
 		return ""
 	}
-	if c.allowance() > 0 && t.filledAt-t.limitedAt > shownThrottled { // allowance has set filledAt to now
+	t.allowance() // renews limitedAt if a limit holds messages back now
+	if _, now := c.contents.clock(); now-t.limitedAt > shownThrottled {
 		return ""
 	}
 	return t.limitedBy

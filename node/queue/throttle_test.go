@@ -97,53 +97,6 @@ func TestMaxInFlightHoldsForAllConsumersTogether(t *testing.T) {
 	})
 }
 
-func TestLimitsFollowTheShareOfTheNode(t *testing.T) {
-	inEveryStore(t, "max-in-flight=6", func(t *testing.T, tp *Topic, c *Channel) {
-		publish(t, tp, numberedBodies(1, 100)...)
-		s, w := subscribe(t, c, 50, Terms{})
-		for _, step := range []struct{ others, inFlight int }{{9, 1}, {2, 2}, {1, 3}, {0, 6}} {
-			c.options.Share = func(string) Share { return Share{Others: step.others} }
-			c.setShare()
-			if consumeFor(time.Second, s, w, noAnswer); s.Stats().InFlight != step.inFlight {
-				t.Errorf("with %d other nodes %d messages are in flight, want %d", step.others, s.Stats().InFlight, step.inFlight)
-			}
-		}
-	})
-}
-
-func TestOnlyTheHomeGetsTheWholeLimit(t *testing.T) {
-	for _, node := range []struct {
-		away     bool
-		inFlight int
-	}{{false, 6}, {true, 2}} {
-		inEveryStore(t, "max-in-flight=6", func(t *testing.T, tp *Topic, c *Channel) {
-			publish(t, tp, numberedBodies(1, 100)...)
-			homed := *c.policy
-			homed.Home.ID = "node1"
-			c.policy, c.away, c.options.Share = &homed, func() bool { return node.away }, func(string) Share { return Share{Others: 2} }
-			c.setShare()
-			s, w := subscribe(t, c, 50, Terms{})
-			if consumeFor(time.Second, s, w, noAnswer); s.Stats().InFlight != node.inFlight {
-				t.Errorf("away is %v and %d messages are in flight, want %d", node.away, s.Stats().InFlight, node.inFlight)
-			}
-		})
-	}
-}
-
-func TestSharesAddUpToTheLimit(t *testing.T) {
-	for limit := 1; limit < 20; limit++ {
-		for nodes := 1; nodes < 9; nodes++ {
-			sum := 0
-			for before := range nodes {
-				sum += Share{nodes - 1, before}.of(limit)
-			}
-			if sum != max(limit, nodes) {
-				t.Errorf("%d nodes share %d as %d", nodes, limit, sum)
-			}
-		}
-	}
-}
-
 func TestRetryDelayGrowsAfterRequeuesAndTimeouts(t *testing.T) {
 	inEveryStore(t, "retry-delay=10s..1m", func(t *testing.T, tp *Topic, c *Channel) {
 		publish(t, tp, "fails")

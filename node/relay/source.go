@@ -263,6 +263,7 @@ func (s *source) Answer(answers []queue.Answer) {
 
 // upstreamLost removes the offers of a node, and pulls from another one if a pull to it was outstanding.
 func (s *source) upstreamLost(node *upstream) {
+	s.channel.LenderLost(relayTag(0, node.node))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.offers = s.offersWithout(node)

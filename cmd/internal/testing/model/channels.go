@@ -62,40 +62,19 @@ func (m *Model) keyInFlight(c *channel, msg *message) int {
 	return most
 }
 
-// checkChannelPolicy checks a delivery that checkKey has recorded. Only with a home is max-in-flight exact.
+// checkChannelPolicy checks a delivery that checkKey has recorded.
 func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
-	ch := msg.topic.channel(c.Channel)
-	p, sure := m.channelPolicyFor(ch, msg)
-	if !sure || !m.calm() || !m.steadyFor(2*m.timeout) {
+	p, sure := m.channelPolicyFor(msg.topic.channel(c.Channel), msg)
+	if !sure {
 		return
 	}
-	if p.filter != "" {
-		invariants.Sometimes("check: filter")
+	m.checkLimits(c, msg, p)
+	if p.filter == "" || !m.calm() || !m.steadyFor(2*m.timeout) {
+		return
 	}
+	invariants.Sometimes("check: filter")
 	if p.leavesOut(msg) {
 		m.Broken("filter", "%s/%s delivered %s, which filter=%s leaves out", c.Topic, c.Channel, msg, p.filter)
-	}
-	e := msg.topic.era()
-	beforeHome := e != nil && e.homed() && msg.era != e // other nodes deliver these with shares of their own
-	if p.maxRate > 0 && !beforeHome {
-		invariants.Sometimes("check: max-rate")
-		// Each node may send one at once, saves a tenth of a second, and deliveries may arrive together.
-		each := time.Duration(float64(time.Second) / p.maxRate)
-		ch.ratedUntil = max(ch.ratedUntil, m.now()) + each
-		if ch.ratedUntil > m.now()+transit+time.Second/10+time.Duration(len(m.up))*each {
-			m.Broken("limit", "%s/%s delivers faster than max-rate", c.Topic, c.Channel)
-		}
-	}
-	if p.maxInFlight == 0 || msg.era == nil || msg.era != e {
-		return
-	}
-	invariants.Sometimes("check: max-in-flight")
-	held := slices.DeleteFunc(slices.Clone(msg.topic.messages), func(other *message) bool {
-		d := other.debts[c.Channel]
-		return d == nil || other.era != msg.era || other.movable || !m.holds(other, d, d.turn)
-	})
-	if len(held) > p.maxInFlight {
-		m.Broken("limit", "%s/%s has %v in flight, beyond max-in-flight", c.Topic, c.Channel, held)
 	}
 }
 

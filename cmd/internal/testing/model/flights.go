@@ -58,6 +58,8 @@ func (m *Model) heldSince(msg *message, t turn) time.Duration {
 // Ready checks that a consumer has no more messages than its RDY, which it has never changed.
 func (m *Model) Ready(c Consumer, ready int) {
 	t, held := m.topic(c.Topic), 0
+	u := &t.channel(c.Channel).usage
+	u.ready, u.readyAt = ready, m.now()
 	if len(t.channel(c.Channel).consumers) > 1 || len(m.operating) > 0 {
 		return
 	}

@@ -12,6 +12,7 @@
 //	create.go    which nodes have a channel
 //	policy.go    policies of topics
 //	channels.go  policies of channels
+//	limits.go    max-rate and max-in-flight
 //	publish.go   what an answer to a publish means, and when it has to be OK
 //	deliver.go   when a message may be delivered
 //	reports.go   what nodes say that they send and drop, and whether they may

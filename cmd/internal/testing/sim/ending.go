@@ -137,17 +137,17 @@ func (s *standstills) note(counts map[[2]string]model.Counts, longest time.Durat
 	return stuck
 }
 
-// timeAtLimits returns how long the script's policies let a backlog take. One node may have it all, and only its share of max-rate. With
-// one key or one message in flight, each takes two round trips: to the consumer, and to the replicas or a relay.
+// timeAtLimits returns how long the script's policies let a backlog take. With one key or one message in flight, each takes
+// up to four round trips: to the consumer, to the replicas or a relay, and to pass the limit on to the next node.
 func (w *world) timeAtLimits() (longest time.Duration) {
 	var messages int
 	w.tell(func(*model.Model) { messages = w.published })
 	for _, s := range w.script {
 		if rate, err := strconv.Atoi(strings.TrimSuffix(s.text("max-rate", ""), "/s")); err == nil && rate > 0 {
-			longest = max(longest, time.Duration(messages*len(w.nodes))*time.Second/time.Duration(rate))
+			longest = max(longest, time.Duration(messages)*time.Second/time.Duration(rate))
 		}
 		if s.text("key", "") == "topic" || s.text("max-in-flight", "") == "1" {
-			longest = max(longest, time.Duration(messages)*4*w.script[0].duration("delay", 0))
+			longest = max(longest, time.Duration(messages)*8*w.script[0].duration("delay", 0))
 		}
 	}
 	return longest

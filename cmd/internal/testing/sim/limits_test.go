@@ -1,0 +1,171 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// jobLog records the jobs of a channel as its workers see them. Unlike the model, it also counts those of a node that has died.
+type jobLog struct {
+	mu            sync.Mutex
+	running, most int
+	began         int
+	byOrigin      map[string]int
+	work          time.Duration
+	workers       sync.WaitGroup
+}
+
+// startWorker consumes orders/jobs at a node until ctx ends. It works on all its messages at once.
+func (w *world) startWorker(ctx context.Context, node int, log *jobLog) {
+	c, err := w.connect(ctx, node)
+	must(err)
+	c.ask([]byte(`{"heartbeat_interval":5000,"output_buffer_size":-1}`), "IDENTIFY")
+	c.ask(nil, "SUB", "orders", "jobs")
+	c.send(nil, "RDY", 50)
+	context.AfterFunc(ctx, func() { c.Close() })
+	log.workers.Go(func() {
+		for {
+			c.SetReadDeadline(time.Now().Add(time.Hour))
+			kind, data, err := c.read()
+			if err != nil && ctx.Err() != nil {
+				return
+			}
+			if err != nil {
+				<-ctx.Done()
+			} else if kind == messageFrame {
+				id := string(data[10:26])
+				log.note(string(data[26:]), 1)
+				log.workers.Go(func() {
+					sleep.For(ctx, log.work)
+					log.note("", -1)
+					c.send(nil, "FIN", id)
+				})
+			}
+		}
+	})
+}
+
+func (log *jobLog) note(origin string, change int) {
+	log.mu.Lock()
+	defer log.mu.Unlock()
+	log.running += change
+	log.most = max(log.most, log.running)
+	if change > 0 {
+		log.began++
+		log.byOrigin[origin]++
+	}
+}
+
+// during returns how many jobs begin in some time, and the most that have ever run at once.
+func (log *jobLog) during(d time.Duration) (began, most int) {
+	log.mu.Lock()
+	log.began = 0
+	log.mu.Unlock()
+	time.Sleep(d)
+	log.mu.Lock()
+	defer log.mu.Unlock()
+	return log.began, log.most
+}
+
+// withJobs publishes jobs at some nodes, each named after its node, and runs a test while workers at some nodes take them.
+func (w *world) withJobs(each int, owners, workers []int, work time.Duration, test func(*jobLog)) {
+	for _, node := range owners {
+		w.call(node, nsqdPort, "POST /mpub", strings.Repeat(fmt.Sprintln(node), each), "topic", "orders")
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	log := &jobLog{work: work, byOrigin: map[string]int{}}
+	defer log.workers.Wait()
+	defer stop()
+	for _, node := range workers {
+		w.startWorker(ctx, node, log)
+	}
+	test(log)
+}
+
+func limitedMesh(mesh, storage, limit string) string {
+	return fmt.Sprintf("mesh %s\npolicy topic=orders %s %s\ncreate topic=orders channel=jobs\nwait for=12s", mesh, storage, limit)
+}
+
+func TestModelDemandsTheWholeLimitAndNoMore(t *testing.T) {
+	for name, c := range map[string]struct{ limit, publish, work string }{
+		"a rate, with backlog on one node":     {"max-rate=20/s", "publish node=1 count=700", "100ms"},
+		"nine at once, backlog on one node":    {"max-in-flight=9", "publish node=1 count=150", "3s"},
+		"one at a time, backlog on every node": {"max-in-flight=1", "publish node=1 count=4\npublish node=2 count=4\npublish node=3 count=4", "1s"},
+	} {
+		script, err := Parse(fmt.Sprintf(`mesh nodes=3 delay=2ms
+create topic=orders channel=billing
+channel-policy topic=orders channel=billing %s
+wait for=8s
+publish node=2
+publish node=3
+%s
+consume id=1 node=2 topic=orders channel=billing ready=30 work=%s
+wait for=27s`, c.limit, c.publish, c.work))
+		must(err)
+		if breach, _ := Run(t, script, nil); breach != nil {
+			t.Errorf("%s: %v", name, breach)
+		}
+	}
+}
+
+func TestMaxInFlightHoldsThroughTheEndOfANode(t *testing.T) {
+	long(t)
+	for _, storage := range []string{"durability=memory", "replicas=3", "replicas=3 key=/none key-in-flight=50"} {
+		for _, end := range []string{"stop node=%d how=kill\nwait for=9s\nstart node=%[1]d", "stop node=%d how=power-cut", "drain node=%d"} {
+			for node := 1; node <= 3; node++ { // one of them is the coordinator
+				byHand(t, limitedMesh("nodes=4 delay=2ms", storage, "max-in-flight=2"), func(w *world, take func(string)) {
+					w.withJobs(30, []int{1, 2, 3}, []int{4}, 7*time.Second, func(log *jobLog) {
+						take("wait for=2s\n" + fmt.Sprintf(end, node) + "\nwait for=10s")
+						if began, most := log.during(21 * time.Second); most != 2 || began < 5 {
+							t.Errorf("%s, %q of node %d: %d jobs at once, and %d in three turns", storage, end, node, most, began)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestMaxRateHoldsThroughAFailover(t *testing.T) {
+	long(t)
+	for node := 1; node <= 3; node++ {
+		byHand(t, limitedMesh("nodes=3 delay=10ms", "replicas=3", "max-rate=30/s"), func(w *world, take func(string)) {
+			w.withJobs(500, []int{1, 2, 3}, []int{1 + node%3}, 0, func(log *jobLog) {
+				for _, step := range []struct {
+					take  string
+					least int
+				}{{"wait for=1s", 290}, {fmt.Sprintf("stop node=%d how=kill", node), 180}, {"wait for=1s", 290}} {
+					take(step.take)
+					if began, _ := log.during(10 * time.Second); began < step.least || began > 306 {
+						t.Errorf("%d jobs in 10s after %q, want %d to 306", began, step.take, step.least)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestEveryNodeOfAWideTopicGetsItsTurns(t *testing.T) {
+	long(t)
+	byHand(t, limitedMesh("nodes=18 delay=1ms", "", "max-in-flight=1"), func(w *world, take func(string)) {
+		var all []int
+		for _, n := range w.running() {
+			all = append(all, n.number)
+		}
+		w.withJobs(10, all, []int{1, 2}, 200*time.Millisecond, func(log *jobLog) {
+			take("wait for=2s")
+			began, most := log.during(8 * time.Second)
+			log.mu.Lock()
+			defer log.mu.Unlock()
+			if most != 1 || began < 33 || len(log.byOrigin) != len(all) {
+				t.Errorf("%d jobs in 8s and %d at once, by node: %v", began, most, log.byOrigin)
+			}
+		})
+	})
+}

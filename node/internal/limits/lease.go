@@ -1,0 +1,291 @@
+package limits
+
+import (
+	"math"
+	"time"
+)
+
+// Lease is this node's part of one channel's limits. The channel's lock guards it.
+type Lease struct {
+	keeper  *Keeper // nil if the lease always has the whole limit
+	name    Name
+	channel Channel
+	limit   Limit
+	queued  bool // for a visit of the keeper
+	closed  bool
+
+	// What the node holds.
+	slots    int
+	tokens   float64
+	refill   float64   // the fraction of the rate at which tokens accrue here; 0 if they come from the coordinator
+	filledAt time.Time // when tokens was computed
+	fixed    bool      // no coordinator has a say, because the node is alone or the mesh has equal shares
+	expires  time.Time // unless it is fixed
+
+	// How the node uses it.
+	spent       bool // since the last call of Allow
+	served      bool // it has delivered since it last had no slot
+	deliveredAt time.Time
+	busyAt      time.Time // when it last had work
+	offeredAt   time.Time // since when it could deliver and has not; zero if it cannot
+
+	// Its exchange with the coordinator.
+	coordinator string
+	term, seq   uint64  // of the last grant
+	returned    float64 // tokens that the next report gives back
+	reported    report
+	reportedAt  time.Time
+	alarm       alarm
+}
+
+// Allowance says how many messages a channel may deliver now, and why not more.
+type Allowance struct {
+	Count  int
+	Binds  bool          // false if the node has not asked for more, because no consumer would take it
+	ByRate bool          // max-rate bounds Count, and not max-in-flight
+	Wait   time.Duration // until the next token accrues here; 0 if Count is above 0, or if a Visit will bring the news
+}
+
+// SetLimit changes the limit for the whole mesh.
+func (l *Lease) SetLimit(limit Limit) {
+	if limit = limit.bounded(); limit == l.limit {
+		return
+	}
+	l.fill(time.Now())
+	if l.limit.Rate == 0 && l.refill > 0 { // a new rate limit allows one delivery at once
+		l.tokens = 1
+	}
+	l.limit = limit
+	if l.keeper == nil {
+		l.fix(wholeShare(limit), time.Now())
+	}
+	l.Changed()
+}
+
+// Allow returns how many messages the channel may deliver besides those in flight. The channel calls it whenever its
+// Use may have changed. waiting says whether it has messages to deliver.
+func (l *Lease) Allow(inFlight int, waiting bool) Allowance {
+	now := time.Now()
+	if l.spent {
+		l.spent, l.served, l.deliveredAt, l.busyAt, l.offeredAt = false, true, now, now, time.Time{}
+	}
+	switch dormant := l.isDormant(); {
+	case dormant && !waiting && inFlight == 0:
+	case dormant && waiting && !l.queued && l.keeper.o.Alone():
+		l.fix(wholeShare(l.limit), now)
+		l.Changed()
+	case !l.fixed && !l.hasAll(now):
+		l.Changed()
+	}
+	return l.allowance(inFlight, now)
+}
+
+// isDormant reports whether the node holds nothing, and has asked for nothing.
+func (l *Lease) isDormant() bool { return !l.fixed && l.reported.isEmpty() }
+
+// hasAll reports whether the node holds the whole limit, so that the coordinator need not hear how it is used.
+func (l *Lease) hasAll(now time.Time) bool {
+	return l.refill > 0 && l.slots >= l.limit.InFlight && now.Before(l.expires)
+}
+
+func (l *Lease) allowance(inFlight int, now time.Time) Allowance {
+	a := Allowance{Count: math.MaxInt32, Binds: l.fixed || l.reported.Wanted > 0}
+	if l.limit.InFlight > 0 {
+		a.Count = max(min(l.slots, l.limit.InFlight)-inFlight, 0)
+	}
+	if l.limit.Rate > 0 && a.Count > 0 {
+		l.fill(now)
+		a.Count, a.ByRate = int(min(max(l.tokens, 0), float64(a.Count))), true
+		if a.Count == 0 && l.refill > 0 {
+			a.Wait = time.Duration((1-l.tokens)/(l.limit.Rate*l.refill)*float64(time.Second)) + 1 // rounded up
+		}
+	}
+	if !l.fixed && !now.Before(l.expires) {
+		a.Count, a.Wait = 0, 0
+	}
+	return a
+}
+
+// fill adds the tokens that have accrued since its last call.
+func (l *Lease) fill(now time.Time) {
+	if rate := l.limit.Rate * l.refill; rate > 0 {
+		l.tokens = min(l.tokens+now.Sub(l.filledAt).Seconds()*rate, burst(rate, burstTime))
+	}
+	l.filledAt = now
+}
+
+// Spend counts deliveries against the rate, or takes them back if n is negative.
+func (l *Lease) Spend(n int) {
+	l.spent = l.spent || n > 0
+	if l.limit.Rate > 0 {
+		l.tokens -= float64(n)
+	}
+}
+
+// Strand gives up the slots of n deliveries that have just become strays. They would otherwise be used again at once.
+func (l *Lease) Strand(n int) {
+	if l.keeper != nil {
+		l.slots = max(l.slots-n, 0)
+		l.Changed()
+	}
+}
+
+// Changed makes the keeper visit the channel soon. Allow calls it where necessary, but does not see strays.
+func (l *Lease) Changed() {
+	if l.keeper != nil && !l.queued {
+		l.queued = true
+		l.keeper.enqueue(func() { l.keeper.visit(l, nil) })
+	}
+}
+
+// Close gives the lease back, when the channel ends or has no limits any more.
+func (l *Lease) Close() {
+	l.closed = true
+	l.Changed()
+}
+
+// fix makes the node hold a share without a coordinator.
+func (l *Lease) fix(s share, now time.Time) {
+	l.fill(now)
+	if l.refill == 0 {
+		l.tokens = max(l.tokens, min(1, now.Sub(l.deliveredAt).Seconds()*l.limit.Rate))
+	}
+	l.fixed, l.slots, l.refill, l.reported = true, s.slots, s.rate, report{}
+}
+
+// unfix makes a fixed share a lease, which the coordinator will confirm or take away.
+func (l *Lease) unfix(now time.Time) {
+	l.fill(now)
+	l.fixed, l.expires, l.refill = false, now.Add(leaseTime), math.Floor(l.refill) // a coordinator knows no fractions
+}
+
+// apply takes what a grant gives or leaves. A grant that is repeated only renews the lease.
+func (l *Lease) apply(g grant, now time.Time) {
+	l.expires = l.keeper.began.Add(min(g.Answers, now.Sub(l.keeper.began)) + leaseTime)
+	if g.Term == l.term && g.Seq <= l.seq {
+		return
+	}
+	l.fill(now)
+	l.served = l.served && l.slots > 0
+	l.term, l.seq, l.slots, l.refill = g.Term, g.Seq, g.Slots, 1
+	l.tokens += g.Tokens
+	if !g.Sole {
+		l.refill = 0
+		l.keepTokens(g.Keep)
+	}
+}
+
+// keepTokens gives back the tokens beyond n, and any fraction.
+func (l *Lease) keepTokens(n int) {
+	kept := math.Floor(min(l.tokens, float64(n)))
+	l.returned, l.tokens = l.returned+l.tokens-kept, kept
+}
+
+// release gives everything back.
+func (l *Lease) release(now time.Time) {
+	l.fill(now)
+	l.slots, l.refill = 0, 0
+	l.keepTokens(0)
+}
+
+// describe returns what the coordinator has to know now. A lease that has expired or is idle is released first.
+func (l *Lease) describe(u Use, now time.Time) report {
+	if !now.Before(l.expires) {
+		l.tokens, l.refill = 0, 0 // the coordinator may have replaced them
+		l.release(now)
+	}
+	switch {
+	case u.Waiting == 0 || l.allowance(u.InFlight, now).Count == 0:
+		l.offeredAt = time.Time{}
+	case l.offeredAt.IsZero():
+		l.offeredAt = now
+	}
+	stalled := !l.offeredAt.IsZero() && now.Sub(l.offeredAt) >= offerTime
+	r := report{
+		Limit: l.limit, Term: l.term, Seq: l.seq, InFlight: u.InFlight, Wanted: l.wanted(u, stalled),
+		Strays: u.Strays, Adopted: u.Adopted, Recovering: u.Recovering,
+	}
+	if !r.isEmpty() {
+		l.busyAt = now
+	}
+	if now.Sub(l.busyAt) >= idleTime {
+		l.release(now)
+	}
+	l.fill(now)
+	r.Slots, r.Tokens, r.Sole, r.Served, r.Stalled = l.slots, l.tokens, l.refill > 0, l.served || stalled, stalled
+	return r
+}
+
+// wanted returns how many more messages the channel would deliver without limits. It cannot know how much room
+// consumers on other nodes have. So it counts on them until they leave a message unused, and then asks for only one.
+func (l *Lease) wanted(u Use, stalled bool) int {
+	room := u.Room
+	switch {
+	case u.Relayed && stalled:
+		room++
+	case u.Relayed:
+		room = u.Waiting
+	}
+	enough := max(l.limit.InFlight, int(min(burst(l.limit.Rate, time.Second), maxCount))) // so that a long backlog is no news
+	return min(u.Waiting, room, enough, maxCount)
+}
+
+// isNews reports whether a report must go to the coordinator.
+func (l *Lease) isNews(r report, now time.Time) bool {
+	last := l.reported
+	switch {
+	case l.returned > 0:
+		return true
+	case r.isEmpty():
+		return !last.isEmpty()
+	case r.Sole:
+		last.Tokens = r.Tokens // they accrue all the time
+	}
+	return r != last || now.Sub(l.reportedAt) >= renewPeriod
+}
+
+// send reports to the coordinator.
+func (l *Lease) send(r report, to string, now time.Time) {
+	l.reported, l.reportedAt = r, now
+	r.Returned, l.returned = l.returned, 0
+	r.At, r.Rested = now.Sub(l.keeper.began), now.Sub(l.deliveredAt)
+	l.keeper.mail.post(to, letter{Name: l.name, Report: &r})
+}
+
+// follow brings the lease up to date with the channel's use, the members and a letter from another node, which may be
+// nil. It reports to the coordinator if necessary.
+func (l *Lease) follow(u Use, in *letter, now time.Time) {
+	k := l.keeper
+	if s, fixed := k.fixedShare(l.name.Topic, l.limit); fixed {
+		s.slots = max(s.slots-max(u.Strays-u.Adopted, 0), 0)
+		if !l.isDormant() || u.Waiting+u.InFlight+u.Strays > 0 { // a node that is joining only seems alone
+			l.fix(s, now)
+		}
+		return
+	}
+	if l.fixed {
+		l.unfix(now)
+	}
+	coordinator := k.mesh.coordinator(l.name.Topic, k.mail.isUnreachable)
+	if coordinator != l.coordinator {
+		l.coordinator, l.reportedAt = coordinator, time.Time{}
+	}
+	r := l.describe(u, now)
+	switch {
+	case in == nil:
+	case in.from == coordinator:
+		if in.Grant != nil {
+			l.apply(*in.Grant, now)
+			r = l.describe(u, now)
+		}
+		l.send(r, coordinator, now)
+	case in.Grant == nil && r.isEmpty() && l.reported.isEmpty():
+		l.send(r, in.from, now) // a node that holds or wants something answers only its own coordinator
+	}
+	if l.isNews(r, now) {
+		l.send(r, coordinator, now)
+	}
+	if !r.isEmpty() {
+		l.alarm.set(now, l.reportedAt.Add(renewPeriod), func() { k.enqueue(func() { k.visit(l, nil) }) })
+	}
+}

@@ -1,0 +1,202 @@
+package limits
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+const (
+	askPeriod  = 100 * time.Millisecond // between two questions to a node that has not said what it holds
+	ledgerLife = 10 * time.Minute       // without holders; the next request then has to wait for all nodes of the topic
+)
+
+// ledger is the coordinator's account of one channel's limits. Only the keeper's loop uses it.
+type ledger struct {
+	keeper      *Keeper
+	name        Name
+	term        uint64 // tells its grants from those of other ledgers
+	seq         uint64 // of the last grant
+	coordinator string // that ranked first when the ledger began; another node if some cannot reach that one
+	limit       Limit  // the strictest that a holder reports
+	holders     []*holder
+	usedAt      time.Time
+	bucket      bucket
+	stale       bool // it is in Keeper.stale
+	alarm       alarm
+
+	// The census, during which nothing more is granted.
+	unheard   []string // the nodes that have yet to say what they hold
+	askedAt   time.Time
+	censusEnd time.Time // when it gives up on them
+	holdUntil time.Time // a node that has just died may have held slots
+}
+
+// holder is a node that holds or wants a part of the limits. The first in ledger.holders has waited longest for a turn.
+type holder struct {
+	id      string
+	report  report // the latest
+	heardAt time.Time
+
+	grant   grant // the latest
+	pending bool  // the node has not confirmed it, and gets no other before it does
+	sentAt  time.Time
+	next    grant // what plan is working out
+
+	turnSeq uint64 // of the grant with which its turn began
+	turnAt  time.Time
+	fedSeq  uint64 // of the last grant with tokens
+}
+
+func newLedger(k *Keeper, name Name, now time.Time) *ledger {
+	l := &ledger{
+		keeper: k, name: name, term: rand.Uint64() | 1, coordinator: k.mesh.coordinator(name.Topic, nil),
+		bucket: bucket{tokens: 1, filledAt: now},
+	}
+	l.beginCensus(now)
+	return l
+}
+
+// beginCensus asks the topic's nodes what they hold from other coordinators.
+func (l *ledger) beginCensus(now time.Time) {
+	k := l.keeper
+	l.unheard, l.askedAt = slices.Clone(k.o.Holders(l.name.Topic)), time.Time{}
+	l.censusEnd, l.holdUntil = now.Add(patience), k.mesh.settledAt()
+}
+
+// receive records a node's report.
+func (l *ledger) receive(from string, r report, now time.Time) {
+	l.fill(now)
+	i := slices.IndexFunc(l.holders, func(h *holder) bool { return h.id == from })
+	if i < 0 {
+		i, l.holders = len(l.holders), append(l.holders, &holder{id: from})
+		if foreign := r.Term != l.term && (r.Slots > 0 || r.Sole || r.Tokens > 0); foreign && len(l.unheard) == 0 {
+			l.beginCensus(now) // there has been another coordinator, as during a split
+		}
+	}
+	h := l.holders[i]
+	h.report, h.heardAt = r, now
+	h.pending = h.pending && (r.Term != l.term || r.Seq < h.grant.Seq)
+	if len(l.unheard) > 0 {
+		l.bucket.learn(r)
+		l.unheard = slices.DeleteFunc(l.unheard, func(id string) bool { return id == from })
+	}
+	l.bucket.tokens += r.Returned
+}
+
+// plan divides the limits by the latest reports, and sends the grants that this takes. It returns false if the ledger
+// is no longer needed.
+func (l *ledger) plan(now time.Time) bool {
+	l.fill(now)
+	l.holders = slices.DeleteFunc(l.holders, func(h *holder) bool { return l.isGone(h, now) })
+	if len(l.holders) == 0 {
+		end := l.usedAt.Add(max(ledgerLife, l.timeFor(1)))
+		l.planAt(now, end)
+		return now.Before(end)
+	}
+	l.usedAt, l.limit = now, Limit{}
+	for _, h := range l.holders {
+		l.limit = Limit{InFlight: stricter(l.limit.InFlight, h.report.Limit.InFlight), Rate: stricter(l.limit.Rate, h.report.Limit.Rate)}
+		h.next = grant{Slots: h.slots(), Sole: h.isSole(), Keep: int(h.tokens())}
+	}
+	if l.continueCensus(now) {
+		l.planSlots(now)
+		l.planTokens(now)
+	}
+	for _, h := range l.holders {
+		l.send(h, now)
+	}
+	l.planAt(now, now.Add(renewPeriod)) // to notice silence
+	return true
+}
+
+func stricter[T int | float64](a, b T) T { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
+func (l *ledger) planAt(now, at time.Time) {
+	k := l.keeper
+	l.alarm.set(now, at, func() { k.enqueue(func() { k.replan(l) }) })
+}
+
+// isGone reports whether a node holds and wants nothing, or has lost its lease.
+func (l *ledger) isGone(h *holder, now time.Time) bool {
+	if (h.report.isEmpty() && !h.pending) || now.Sub(h.heardAt) >= silenceTime {
+		return true
+	}
+	end, ended := l.keeper.mesh.end(h.id)
+	if !ended || end.Clean {
+		return ended
+	}
+	freeAt := end.At.Add(strayTime)
+	if now.Before(freeAt) {
+		l.planAt(now, freeAt)
+		return false
+	}
+	return h.heardAt.Before(freeAt) // gossip may be slow to notice that it is back
+}
+
+// continueCensus asks the nodes that have not answered, and reports whether the ledger knows all that is held.
+func (l *ledger) continueCensus(now time.Time) (complete bool) {
+	k := l.keeper
+	l.unheard = slices.DeleteFunc(l.unheard, func(id string) bool {
+		_, ended := k.mesh.end(id)
+		if ended {
+			l.holdUntil = k.mesh.settledAt()
+		}
+		return ended || k.mail.isUnreachable(id) || !now.Before(l.censusEnd)
+	})
+	if len(l.unheard) == 0 {
+		return true
+	}
+	if now.Sub(l.askedAt) >= askPeriod {
+		l.askedAt = now
+		for _, id := range l.unheard {
+			k.mail.post(id, letter{Name: l.name})
+		}
+	}
+	l.planAt(now, l.askedAt.Add(askPeriod))
+	return false
+}
+
+// send gives a node its next grant if that changes something, or if the node has asked for a renewal. It repeats a
+// grant that the node seems to have missed.
+func (l *ledger) send(h *holder, now time.Time) {
+	r, g := h.report, h.next
+	asked := h.heardAt.Sub(h.sentAt) >= renewPeriod/2
+	differs := g.Slots != r.Slots || g.Sole != r.Sole || g.Tokens > 0 || (!g.Sole && float64(g.Keep) < r.Tokens)
+	switch {
+	case !h.pending && (differs || asked):
+		l.seq++
+		g.Term, g.Seq = l.term, l.seq
+		if r.Slots == 0 && g.Slots > 0 {
+			h.turnSeq, h.turnAt = g.Seq, now
+		}
+		if g.Tokens > 0 {
+			h.fedSeq = g.Seq
+		}
+	case asked:
+		g = h.grant
+	default:
+		return
+	}
+	g.Answers = r.At
+	h.grant, h.pending, h.sentAt = g, true, now
+	l.keeper.mail.post(h.id, letter{Name: l.name, Grant: &g})
+}
+
+// slots returns the most slots that the node may have. Like tokens and isSole, it allows for a grant on its way.
+func (h *holder) slots() int {
+	if h.pending {
+		return max(h.report.Slots, h.grant.Slots)
+	}
+	return h.report.Slots
+}
+
+func (h *holder) tokens() float64 {
+	if h.pending {
+		return h.report.Tokens + h.grant.Tokens
+	}
+	return h.report.Tokens
+}
+
+func (h *holder) isSole() bool { return h.report.Sole || (h.pending && h.grant.Sole) }

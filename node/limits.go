@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/internal/limits"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+)
+
+// leaseProtocol is the first version in which nodes lease max-rate and max-in-flight.
+const leaseProtocol = 6
+
+var limitsCall = peers.Call[limits.Letters, peers.None]{
+	Name: "limits", Question: peers.JSON[limits.Letters](limits.MaxBytes), Answer: peers.Nothing,
+}
+
+// newLimits joins package limits to the node's registry and mesh.
+func (n *Node) newLimits() *limits.Keeper {
+	k := limits.New(limits.Options{
+		Self: n.registry.ID(), Mesh: n.meshForLimits, Holders: n.mayDeliver,
+		Alone: func() bool { return n.o.Mesh == nil || n.o.LiveNodes() == 0 },
+		Send: func(ctx context.Context, to string, letters limits.Letters) error {
+			_, err := limitsCall.Ask(ctx, n.peers, to, letters)
+			return err
+		},
+	})
+	limitsCall.Handle(n.peers, func(ctx context.Context, letters limits.Letters) (peers.None, error) {
+		return peers.None{}, k.Receive(peers.Asker(ctx), letters)
+	})
+	return k
+}
+
+func (n *Node) meshForLimits() limits.Mesh {
+	mesh := limits.Mesh{Mixed: n.peers.Protocol() < leaseProtocol}
+	for _, m := range n.peers.WithLeavers() {
+		if m.Alive || m.Self {
+			mesh.Live = append(mesh.Live, limits.Member{ID: m.ID, Sidecar: m.Sidecar})
+		}
+		switch g := m.Met; {
+		case g == nil || m.Self:
+		case m.Alive:
+			mesh.RoundTrip = max(mesh.RoundTrip, g.RoundTrip)
+		default:
+			mesh.Ended = append(mesh.Ended, limits.End{ID: m.ID, At: g.Since, Clean: g.Status == gossip.Left})
+		}
+	}
+	return mesh
+}
+
+// mayDeliver returns the live nodes that have a topic. Before its first sync, a node has to assume that all do.
+func (n *Node) mayDeliver(topic string) (ids []string) {
+	if !n.isSynced() {
+		for _, m := range n.meshForLimits().Live {
+			ids = append(ids, m.ID)
+		}
+	} else if t := n.registry.View().Topic(topic); t != nil {
+		ids = t.Deliverers()
+	}
+	return ids
+}
+
+func (n *Node) isSynced() bool {
+	select {
+	case <-n.o.Queues.synced:
+		return true
+	default:
+		return n.o.Queues.synced == nil
+	}
+}
