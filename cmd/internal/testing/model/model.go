@@ -16,6 +16,7 @@
 //	publish.go   what an answer to a publish means, and when it has to be OK
 //	deliver.go   when a message may be delivered
 //	reports.go   what nodes say that they send and drop, and whether they may
+//	workers.go   which worker gets a job, and that no node's jobs starve
 //	flights.go   deliveries that outlast the end of a node
 //	keys.go      order by key, and the limit of each key
 //	dedupe.go    publishes that are repeated
@@ -91,6 +92,8 @@ type Model struct {
 	byName   map[string]*message
 	open     []*message // whose publish has no answer yet
 	finished []*debt    // that seal has yet to look at, the oldest first
+
+	sharing sharing
 }
 
 // New returns the model of an empty mesh whose nodes are up and know each other.
@@ -312,6 +315,7 @@ func (m *Model) passTime() {
 		m.spreadChannels(t)
 	}
 	m.seal()
+	m.resolveDoubts()
 }
 
 // Outcome is what a caller learns about a call.

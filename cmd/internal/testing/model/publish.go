@@ -68,6 +68,7 @@ type debt struct {
 	attempts   int           // the most that a consumer has seen
 	deliveries int           // that consumers have seen
 	confirmed  time.Duration // when its node had surely processed a FIN; 0 is unknown
+	sender     int           // the node that sent it last
 	turn       turn
 
 	exact     bool // nothing has disturbed it, so the fields below are true of the node

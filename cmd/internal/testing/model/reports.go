@@ -45,9 +45,11 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 func (m *Model) sent(node int, msg *message, channel string) {
 	t, d := msg.topic, msg.debts[channel]
 	msg.sends[channel]++
+	m.sharing.tookTurn(t.channels[channel], node, msg)
 	if d == nil {
 		return
 	}
+	d.sender = node
 	m.checkStart(node, msg, channel)
 	m.checkSender(node, msg, channel)
 	if d.exact && msg.sends[channel] == 1 {

@@ -23,6 +23,10 @@ type consumer struct {
 	every  int           // the answer is for messages whose number is a multiple of this; the others are finished
 	delay  time.Duration // of a requeue
 
+	serial    bool // see workerArgs
+	long      time.Duration
+	longEvery int
+
 	stop     context.CancelFunc
 	ended    chan struct{}
 	politely atomic.Bool
@@ -35,6 +39,7 @@ func (w *world) startConsumer(s Step) *consumer {
 		Consumer: model.Consumer{Node: s.node(), Topic: s.topic(), Channel: s.text("channel", "billing")}, w: w,
 		ready: s.number("ready", 1), work: s.duration("work", 100*time.Millisecond), answer: s.text("answer", "finish"),
 		every: max(1, s.number("every", 1)), delay: s.duration("delay", 0), stop: stop, ended: make(chan struct{}),
+		serial: s.text("serial", "") != "", long: s.duration("long", time.Second), longEvery: s.number("long-every", 0),
 	}
 	c.address.Store("")
 	go func() {
@@ -88,6 +93,12 @@ func (c *consumer) session(ctx context.Context) {
 	if w.tell(func(*model.Model) { created(a.outcome) }); a.outcome != model.OK {
 		return
 	}
+	var serial *shift
+	if c.serial {
+		var end func()
+		serial, end = c.beginShift(ctx)
+		defer end()
+	}
 	conn.send(nil, "RDY", c.ready)
 	if seeded.Sometimes(exceedReady, 1) {
 		conn.send(nil, "RDY", c.ready+1)
@@ -104,7 +115,12 @@ func (c *consumer) session(ctx context.Context) {
 		}
 		id, body := c.receive(data)
 		w.tell(func(m *model.Model) { m.Ready(c.Consumer, c.ready) })
-		handlers.Go(func() { c.handle(connected, conn, id, body) })
+		job := func() bool { return c.handle(connected, conn, id, body) }
+		if serial != nil {
+			handlers.Go(serial.enqueue(body, job))
+		} else {
+			handlers.Go(func() { job() })
+		}
 	}
 }
 
@@ -128,7 +144,7 @@ func (c *consumer) receive(frame []byte) (id, body string) {
 }
 
 // handle works on a message and answers it, unless the connection ends first.
-func (c *consumer) handle(connected context.Context, conn *wire, id, body string) {
+func (c *consumer) handle(connected context.Context, conn *wire, id, body string) (finished bool) {
 	number := numberOf(body)
 	answer := c.answer
 	if number%c.every != 0 {
@@ -137,10 +153,10 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 	if answer == "touch" {
 		c.workLong(connected, conn, id, body)
 	} else {
-		sleep.For(connected, c.work-c.work*time.Duration(number*7%10)/20)
+		sleep.For(connected, c.jobTime(number))
 	}
 	if connected.Err() != nil || answer == "ignore" {
-		return
+		return false
 	}
 	c.w.say("  %v answers %s: %s", c, model.Name(body), answer)
 	if answer == "requeue" {
@@ -153,6 +169,7 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 		c.w.tell(func(m *model.Model) { m.Finished(c.Consumer, body) })
 		conn.send(nil, "FIN", id)
 	}
+	return answer != "requeue"
 }
 
 // workLong takes longer than the timeout, and touches its message.

@@ -40,7 +40,7 @@ var verbs = map[string]verb{
 	"repeat":  {(*world).repeat, "node=N"},
 	"race":    {(*world).race, "node=N also=N topic=S after=D"},
 	"fill":    {(*world).fill, "node=N topic=S bytes=N"},
-	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D"},
+	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D" + workerArgs},
 	"follow":  {(*world).follow, "topic=S channel=S id=N ready=N work=D fail-every=N"},
 	"close":   {(*world).closeConsumer, "id=N how=politely|abruptly|by-operator"},
 

@@ -158,6 +158,7 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	}
 	w.model = model.New(first, msgTimeout, func() time.Duration { return time.Since(w.began) })
 	w.model.ExpectReports()
+	w.layOut()
 	w.model.Skew(script.skew())
 	if script[0].text("mem-queue-size", "") == "0" {
 		w.model.NoMemoryQueues()
