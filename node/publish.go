@@ -214,16 +214,21 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 		return transfer.ResultOf(durable.Of(t).AcceptHistory(b.Messages))
 	case t.Away():
 		return transfer.Decline(queue.ErrAway)
-	case b.Channel == "" && b.HasLetters && !homeOf(t.Policy()).IsZero(): // a home applies max-depth to dead letters
-		return transfer.ResultOf(t.AcceptLetters(b.Messages))
-	case b.Channel == "":
-		return transfer.ResultOf(t.Accept(b.Messages))
 	}
-	c, err := t.Channel(b.Channel)
-	if err != nil {
-		return transfer.Decline(err)
+	accept := t.Accept
+	if b.Channel != "" {
+		c, err := t.Channel(b.Channel)
+		if err != nil {
+			return transfer.Decline(err)
+		}
+		accept = c.Accept
+	} else if b.HasLetters && !homeOf(t.Policy()).IsZero() { // a home applies max-depth to dead letters
+		accept = t.AcceptLetters
 	}
-	return transfer.ResultOf(c.Accept(b.Messages))
+	if b.Drained {
+		return transfer.ResultOf(t.MakeRoom(func() error { return accept(b.Messages) }))
+	}
+	return transfer.ResultOf(accept(b.Messages))
 }
 
 // admitLog returns an error if this node must refuse durable messages that another node wants to move here. If it only

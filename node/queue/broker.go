@@ -135,6 +135,7 @@ func (b *Broker) loadTopic(m metaTopic) {
 	if err != nil {
 		return
 	}
+	t.surplus.restore(m.Surplus)
 	t.Pause(m.Paused)
 	for _, c := range m.Channels {
 		if !names.ValidChannel(c.Name) {

@@ -68,6 +68,8 @@ type contents struct {
 	unlockAndWake func()                                  // unlocks mu after messages were added or removed, and wakes their readers
 	load          func([]message.Message, message.Origin) // of a channel: takes messages of a store, as Deliver does
 
+	surplus *surplus // of a channel's topic
+
 	trimmed atomic.Uint64 // messages that were dropped because the queue was full
 	expired atomic.Uint64 // messages that were older than message-ttl
 	emptied atomic.Uint64 // messages that a user dropped

@@ -9,8 +9,8 @@ import (
 )
 
 // max-depth limits the waiting messages that this node has accepted. Those of a journal that it only delivers, after a
-// failover, were within the limit of another node, so they neither count nor are dropped. Concurrent publishers do
-// not count each other's messages.
+// failover, were within the limit of another node, so they neither count nor are dropped. Those that a drain
+// brings raise the limit of drop-oldest (surplus.go). Concurrent publishers do not count each other's messages.
 
 // acceptedHere returns how many messages of a backlog count for max-depth: those that wait and were accepted by this node.
 func acceptedHere(b Backlog) int64 {
@@ -54,7 +54,8 @@ func (t *Topic) trim(r *route) {
 		return
 	}
 	defer t.queue.trims.leave()
-	t.queue.dropBeyond(max(r.policy.MaxDepth-r.waitingInOwnStreams(), 0))
+	limit := t.surplus.limit("", r.policy.MaxDepth)
+	t.queue.dropBeyond(max(limit-r.waitingInOwnStreams(), 0))
 	reachChannelsSoon := len(r.takers) > 0 && r.pausedBy&paused == 0
 	if r.policy.Retains() && reachChannelsSoon { // a channel can drop messages without removing them from the history
 		return
@@ -62,12 +63,12 @@ func (t *Topic) trim(r *route) {
 	for _, s := range r.streams {
 		var dropped int64
 		if s.Standing().Foreign {
-			if excess := r.waitingInOwnStreams() - r.policy.MaxDepth; excess > 0 {
+			if excess := r.waitingInOwnStreams() - limit; excess > 0 {
 				dropped = asJournal(s).DropAdded(excess)
 			}
 		} else {
 			others := r.waitingInOwnStreams() - s.Count().Waiting
-			dropped = s.Trim(max(r.policy.MaxDepth-others, 0))
+			dropped = s.Trim(max(limit-others, 0))
 		}
 		if dropped > 0 {
 			t.queue.trimmed.Add(uint64(dropped))
@@ -113,10 +114,10 @@ func (q *contents) excessLocked(limit int64) int64 {
 // maxDropped bounds how many messages are dropped under one lock.
 const maxDropped = 4096
 
-// trim drops the oldest messages of the channel beyond a limit. During a move, that is put off until the move ends.
-func (c *Channel) trim(limit int64) {
+// trim drops the oldest messages of the channel beyond max-depth. During a move, that is put off until the move ends.
+func (c *Channel) trim(maxDepth int64) {
 	if c.contents.trims.enter(c) {
-		c.contents.dropBeyond(limit)
+		c.contents.dropBeyond(c.contents.surplus.limit(c.name, maxDepth))
 		c.contents.trims.leave()
 	}
 }

@@ -18,7 +18,8 @@ const (
 	retryMetadata = time.Second
 	// pausePerWriteTime is the pause after a write, as a multiple of its duration.
 	pausePerWriteTime = 4
-	// metadataFormat is that of a stock nsqd, which writes no number. A later release that adds something must write a higher one.
+	// metadataFormat is that of a stock nsqd, which writes no number. A release that adds something which
+	// others must not ignore has to write a higher one.
 	metadataFormat = 1
 )
 
@@ -32,6 +33,7 @@ type (
 		Name     string        `json:"name"`
 		Paused   bool          `json:"paused"`
 		Channels []metaChannel `json:"channels"`
+		Surplus  byQueue       `json:"surplus,omitempty"` // only after a drain; a program that lacks it loses nothing but the room
 	}
 	metaChannel struct {
 		Name   string `json:"name"`

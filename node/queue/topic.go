@@ -35,6 +35,7 @@ type Topic struct {
 	messages, bytes atomic.Uint64
 	refusals        atomic.Uint64 // publishes refused because the topic was full
 	fields          fieldChecks
+	surplus         surplus
 
 	publishing sleep.RWMutex // held for reading while a batch is published; above mu
 	route      atomic.Pointer[route]
@@ -190,6 +191,7 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 			return err
 		}
 	}
+	t.lowerSurplus()
 	deferred := t.fillHeaders(batch, from)
 	if from == client && t.options.tapped.Load() {
 		r.showToTaps(batch)
@@ -311,6 +313,7 @@ func (t *Topic) findOrAdd(name string, limit int) (*Channel, error) {
 func (t *Topic) addChannel(name string) (*Channel, error) {
 	persist := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(name, persist) }, t.removeIdle)
+	c.contents.surplus = &t.surplus
 	c.consumersChanged, c.away = func() { t.changed(name, false) }, t.Away
 	c.setPauseReason(paused, t.options.Paused(t.name, name))
 	var err error
@@ -501,7 +504,7 @@ func (t *Topic) depth() int64 {
 // metadata is the topic's part of nsqd.dat.
 func (t *Topic) metadata() metaTopic {
 	r := t.route.Load()
-	m := metaTopic{Name: t.name, Paused: t.Paused()}
+	m := metaTopic{Name: t.name, Paused: t.Paused(), Surplus: t.surplus.load()}
 	for _, c := range r.channels {
 		if t.inMetadata(c.name) {
 			m.Channels = append(m.Channels, metaChannel{Name: c.name, Paused: c.Paused()})

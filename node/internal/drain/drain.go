@@ -299,6 +299,9 @@ func (d *Drainer) empty(ctx context.Context) error {
 
 // moveRest stops deliveries and moves messages to other nodes, until only ephemeral ones remain or the time is up.
 func (d *Drainer) moveRest(ctx context.Context) error {
+	if err := d.checkRoom(); err != nil {
+		return err
+	}
 	d.mu.Lock()
 	d.status.State = Moving
 	d.mu.Unlock()
@@ -365,8 +368,11 @@ func (l backlog) stuck() bool { return !l.consuming && l.inFlight == 0 }
 func Lasting(broker *queue.Broker, mover *move.Mover) int64 { return measure(broker, mover).lasting }
 
 // measure counts the unfinished messages that are still on this node, including those that are being moved away.
-func measure(broker *queue.Broker, mover *move.Mover) (sum backlog) {
-	for _, t := range broker.Stats("", "") {
+func measure(broker *queue.Broker, mover *move.Mover) backlog { return measureTopic(broker, mover, "") }
+
+// measureTopic is measure for one topic, or for all if topic is empty.
+func measureTopic(broker *queue.Broker, mover *move.Mover, topic string) (sum backlog) {
+	for _, t := range broker.Stats(topic, "") {
 		ephemeral := names.Ephemeral(t.Name)
 		sum.add(backlog{waiting: t.Depth}, ephemeral)
 		if q := broker.FindTopic(t.Name); q != nil {

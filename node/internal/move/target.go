@@ -61,6 +61,10 @@ func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
 	case s.Do == doAppend && arriving:
 		return reply{}, log.Publish(s.Messages)
 	case s.Do == doComplete && arriving && len(s.Outlines) == 1:
+		t := m.o.Broker.FindTopic(name.Topic)
+		if t != nil && targetChoosesJournal { // the log comes from another node, as in a drain
+			return reply{}, t.MakeRoom(func() error { return complete(log, s.Outlines) })
+		}
 		return reply{}, complete(log, s.Outlines)
 	case s.Do == doResolve && arriving:
 		_ = log.Drop() // if this fails, a restart or the next leader drops it

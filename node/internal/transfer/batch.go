@@ -16,13 +16,14 @@ import (
 // Batch holds messages for another node. It has a version, the names, the number of messages, and each with id, time of
 // publishing, attempts, nanoseconds until it is due, and body. Numbers are big endian, or varints where most are small.
 // Deferred messages carry the remaining time, because clocks differ. The second version has two more bytes after the
-// version: the safety, and whether the messages are history.
+// version: the safety, and whether the messages are history or come from a drain.
 type Batch struct {
 	Topic, Channel string // without a channel the messages are of the topic itself
 	Messages       []message.Message
 
 	Safety  policy.Safety // with which the other node must store them
 	History bool          // they are finished, and only to be retained
+	Drained bool          // they wait on a node that drains; only a node of protocol 6 can read this
 
 	HasLetters bool // origins of dead letters came with it; the receiver sets this
 }
@@ -31,6 +32,13 @@ type Batch struct {
 const (
 	batchVersion1 = 1
 	batchVersion2 = 2
+)
+
+// What the messages of a batch of the second version are.
+const (
+	ordinaryMessages = iota
+	historyMessages
+	drainedMessages
 )
 
 var errMalformedBatch = errors.New("malformed batch of messages")
@@ -45,9 +53,11 @@ func (b Batch) appendTo(out []byte, clock *message.Clock) []byte {
 	out = slices.Grow(out, size)
 	switch {
 	case b.History:
-		out = append(out, batchVersion2, byte(b.Safety), 1)
+		out = append(out, batchVersion2, byte(b.Safety), historyMessages)
+	case b.Drained:
+		out = append(out, batchVersion2, byte(b.Safety), drainedMessages)
 	case b.Safety > 0:
-		out = append(out, batchVersion2, byte(b.Safety), 0)
+		out = append(out, batchVersion2, byte(b.Safety), ordinaryMessages)
 	default:
 		out = append(out, batchVersion1)
 	}
@@ -70,7 +80,9 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 	r := message.Reader{Rest: encoded}
 	version := r.Uint()
 	if version == batchVersion2 {
-		b.Safety, b.History = policy.Safety(r.Uint()), r.Uint() != 0
+		b.Safety = policy.Safety(r.Uint())
+		what := r.Uint()
+		b.History, b.Drained = what == historyMessages, what == drainedMessages
 	}
 	b.Topic, b.Channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // they outlive the batch
 	n := r.Uint()

@@ -20,6 +20,7 @@ func TestBatchesKeepTheirFormat(t *testing.T) {
 	for head, b := range map[string]Batch{
 		"01":       {},
 		"02 01 01": {Safety: policy.Safety(policy.OnDisk), History: true},
+		"02 00 02": {Drained: true},
 		"02 02 00": {Safety: policy.Safety(policy.Synced)},
 		"02 03 00": {Safety: policy.Limits{Replicas: 3}.Safety()},
 	} {

@@ -169,3 +169,59 @@ func TestEveryNodeOfAWideTopicGetsItsTurns(t *testing.T) {
 		})
 	})
 }
+
+// waitingJobs counts the messages of orders that the channel jobs has or will get.
+func (w *world) waitingJobs() (sum int64) {
+	for _, n := range w.running() {
+		stats, _ := w.stats(n.number)
+		for _, topic := range stats.Topics {
+			if topic.Name != "orders" {
+				continue
+			}
+			sum += topic.Depth
+			for _, c := range topic.Channels {
+				if c.Name == "jobs" {
+					sum += c.Depth
+				}
+			}
+		}
+	}
+	return sum
+}
+
+func TestDrainDropsNothingWithDropOldest(t *testing.T) {
+	const channels = "create topic=orders channel=jobs\ncreate topic=orders channel=audit"
+	for name, c := range map[string]struct{ storage, before, after string }{
+		"memory":                {"", channels, "wait"},
+		"memory, restarted":     {"", channels, "stop node=1\nstart node=1\nstop node=2\nstart node=2\nwait"},
+		"before any channel":    {"", "wait", "create topic=orders channel=jobs\nwait"},
+		"durable, killed":       {"durability=fsync", channels, "stop node=1 how=kill\nstart node=1\nstop node=2 how=kill\nstart node=2\nwait"},
+		"durable, paused":       {"durability=disk", channels + "\npause topic=orders", "unpause topic=orders\nwait"},
+		"replicated":            {"replicas=3", channels, "wait"},
+		"drained a second time": {"durability=disk", channels, "drain node=2 wait=0s\nawait-drain"},
+	} {
+		first := fmt.Sprintf("mesh nodes=4\npolicy topic=orders max-depth=20 when-full=drop-oldest %s\n%s\nwait for=12s", c.storage, c.before)
+		byHand(t, first, func(w *world, take func(string)) {
+			publish := func(each int) (sum int64) {
+				for _, n := range w.running() {
+					w.call(n.number, nsqdPort, "POST /mpub", strings.Repeat("job\n", each), "topic", "orders")
+					sum += int64(each)
+				}
+				return sum
+			}
+			want := publish(18)
+			take("wait\ndrain node=4 wait=0s\nawait-drain\nwait\n" + c.after)
+			want += publish(1)
+			take("wait")
+			if got := w.waitingJobs(); got != want {
+				t.Errorf("%s: %d of %d messages are left", name, got, want)
+			}
+			w.withJobs(0, nil, []int{1}, 0, func(*jobLog) { take("wait") })
+			take("wait")
+			publish(30)
+			if got := w.waitingJobs(); got != int64(20*len(w.running())) {
+				t.Errorf("%s: after the consumer has caught up, %d nodes keep %d messages", name, len(w.running()), got)
+			}
+		})
+	}
+}

@@ -1,0 +1,120 @@
+package queue
+
+import (
+	"maps"
+	"math"
+	"sync/atomic"
+)
+
+// surplus raises the max-depth at which drop-oldest begins, by the messages that a drain has brought. They were within the limit of their
+// node, so neither they nor any others may be dropped because they are here now. A queue's surplus is never more than what the queue holds,
+// and so ends when its consumers have caught up.
+type surplus struct {
+	arriving atomic.Int32 // calls of MakeRoom; nothing is dropped meanwhile
+	counts   atomic.Pointer[byQueue]
+}
+
+// byQueue has a number for each channel of a topic, and for the topic itself under "". It is replaced, never changed.
+type byQueue map[string]int64
+
+// of returns the number of a queue. A new channel has that of the topic, whose messages it gets.
+func (b byQueue) of(name string) int64 {
+	if n, known := b[name]; known {
+		return n
+	}
+	return b[""]
+}
+
+// load returns the surplus of each queue. It is nil if none has any.
+func (s *surplus) load() byQueue {
+	if counts := s.counts.Load(); counts != nil {
+		return *counts
+	}
+	return nil
+}
+
+// restore takes the numbers of nsqd.dat.
+func (s *surplus) restore(saved byQueue) {
+	if len(saved) > 0 {
+		s.counts.Store(&saved)
+	}
+}
+
+// limit returns the depth beyond which drop-oldest drops the messages of a queue. s may be nil.
+func (s *surplus) limit(name string, maxDepth int64) int64 {
+	if s == nil {
+		return maxDepth
+	}
+	if s.arriving.Load() > 0 {
+		return math.MaxInt64
+	}
+	return maxDepth + min(max(s.load().of(name), 0), math.MaxInt64-maxDepth)
+}
+
+// MakeRoom calls store, which adds the messages of a draining node to the topic or its channels. If the topic has
+// drop-oldest, each queue may then exceed max-depth by as many as it has got.
+func (t *Topic) MakeRoom(store func() error) error {
+	if !dropsOldest(t.Policy()) {
+		return store()
+	}
+	s := &t.surplus
+	s.arriving.Add(1)
+	defer s.arriving.Add(-1)
+	t.awaitTrims()
+
+	before := t.unfinished()
+	err := store()              // some may be stored even if it fails
+	for done := false; !done; { // another node may be draining too
+		old := s.counts.Load()
+		raised := t.unfinished()
+		for name, n := range raised {
+			raised[name] = min(s.load().of(name), before.of(name)) + max(n-before.of(name), 0)
+		}
+		done = s.counts.CompareAndSwap(old, &raised)
+	}
+	t.changed("", true)
+	return err
+}
+
+// awaitTrims returns when drop-oldest has ended wherever it began with an earlier limit.
+func (t *Topic) awaitTrims() {
+	t.queue.trims.shut()
+	t.queue.trims.open()
+	for _, c := range t.route.Load().takers {
+		c.contents.trims.shut()
+		c.contents.trims.open()
+	}
+}
+
+// lowerSurplus follows the consumers' progress. It precedes each publish, when the queues are at their shortest.
+func (t *Topic) lowerSurplus() {
+	s := &t.surplus
+	old := s.counts.Load()
+	if old == nil || s.arriving.Load() > 0 {
+		return
+	}
+	lowered, remains := t.unfinished(), false
+	for name, n := range lowered {
+		lowered[name] = min(old.of(name), n)
+		remains = remains || lowered[name] > 0
+	}
+	switch {
+	case !remains && s.counts.CompareAndSwap(old, nil):
+		t.changed("", true)
+	case remains && !maps.Equal(lowered, *old):
+		s.counts.CompareAndSwap(old, &lowered) // it fails if MakeRoom has counted since
+	}
+}
+
+// unfinished counts the messages of the topic, and those that each channel has or will get from the topic.
+func (t *Topic) unfinished() byQueue {
+	r := t.route.Load()
+	inTopic := t.queue.depth() + r.waitingInOwnStreams()
+	all := byQueue{"": inTopic}
+	for _, c := range r.takers {
+		c.mu.Lock()
+		all[c.name] = inTopic + c.contents.count(everything)
+		c.mu.Unlock()
+	}
+	return all
+}
