@@ -17,8 +17,8 @@ type sweep struct {
 	check     func(*world)
 }
 
-// run cuts the power of node 1, which gives, and of node 2, which takes. It goes on until the node has nothing left to
-// write or, with -short, until its journal takes a snapshot after the operation.
+// run cuts the power of node 1, which gives, and of node 2, which takes. It goes on until the operation has succeeded,
+// and the node has nothing left to write but a snapshot. Those would double the runs, and package journal tests them.
 func (s sweep) run(t *testing.T) {
 	for victim := 1; victim <= 2; victim++ {
 		t.Run(nodeName(victim), func(t *testing.T) {
@@ -45,7 +45,7 @@ func (s sweep) crashAtEachWrite(t *testing.T, victim int) {
 		moment, _, _ := strings.Cut(rest, "\n")
 		succeeded := strings.Contains(untilCrash, s.logs)
 		tidiesUp := succeeded && strings.Contains(moment, "/snapshots/")
-		if moment == untrapped || (tidiesUp && testing.Short()) {
+		if moment == untrapped || tidiesUp {
 			if skip == 0 || !succeeded {
 				t.Fatalf("%d crashes have not covered the operation, which logs %q; the last trace is in %s", skip, s.logs, r.save(t))
 			}
@@ -70,7 +70,7 @@ publish node=1 topic=orders count=%d by=tcp-batch`, nodes, count)
 	eachOnce := func(w *world) { // the model allows duplicates after a crash
 		for _, when := range []string{"move", "replay"} {
 			if depth, lessSafe := w.depthAndLessSafe(); depth != 2*count || lessSafe > 0 {
-				w.broken("duplicate", "after the %s the channels have %d messages, want %d; %d are less safe", when, depth, 2*count, lessSafe)
+				w.broken("depth", "after the %s the channels have %d messages, want %d; %d are less safe", when, depth, 2*count, lessSafe)
 			}
 			if a := w.call(2, nsqdPort, "POST /channel/replay", "", "topic", "orders", "channel", "billing", "from", "start"); !a.into(new(api.Replay)) {
 				w.broken("progress", "replay: %s", a.text)
