@@ -17,8 +17,8 @@ type sweep struct {
 	check     func(*world)
 }
 
-// run cuts the power of node 1, which gives, and of node 2, which takes. It goes on until the operation has succeeded,
-// and the node has nothing left to write but a snapshot. Those would double the runs, and package journal tests them.
+// run cuts the power of node 1, which gives, and of node 2, which takes or has a replica. It goes on until the operation
+// has succeeded, and the node begins a snapshot or has nothing left to write. Snapshots would double the runs.
 func (s sweep) run(t *testing.T) {
 	for victim := 1; victim <= 2; victim++ {
 		t.Run(nodeName(victim), func(t *testing.T) {
@@ -104,11 +104,12 @@ func (w *world) depthAndLessSafe() (depth, lessSafe int64) {
 }
 
 // The channels differ, so the copy needs their cursors: one has finished some messages, and has others in flight or deferred.
+// A publisher goes on meanwhile.
 func TestHandoverSurvivesACrashAtEachWrite(t *testing.T) {
 	handover := func(nodes int, storage string) sweep {
 		policy := "policy node=1 topic=orders key=/key dedupe=/id " + storage
 		return sweep{
-			before: fmt.Sprintf(`mesh nodes=%d keys=3 delay=2ms sync=5ms
+			before: fmt.Sprintf(`mesh nodes=%d keys=3 retries=2 delay=2ms sync=5ms
 %s home=node1
 create topic=orders channel=billing
 create topic=orders channel=audit
@@ -119,7 +120,8 @@ wait for=6s
 consume id=1 node=1 topic=orders channel=billing ready=2 work=4s
 publish topic=orders defer=8s
 publish topic=orders count=3 by=tcp-batch
-wait for=500ms`, nodes, policy),
+wait for=500ms
+traffic node=2 topic=orders count=3 every=50ms`, nodes, policy),
 			operation: policy + " home=node2 down=2s", after: "recover\nrepeat node=2", logs: "home handed over",
 			check: func(w *world) {
 				if home := w.homesOn(2)["orders"]; home.Handover != "" {
