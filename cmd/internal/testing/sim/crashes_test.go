@@ -17,21 +17,30 @@ type sweep struct {
 	check     func(*world)
 }
 
+// stride returns the distance from one crash to the next. Replicated journals have twice the moments at three
+// times the cost, so one run takes every third, and -runs=3 takes all.
+func (s sweep) stride() int {
+	if strings.Contains(s.operation, "replicas=") {
+		return 3
+	}
+	return 1
+}
+
 // run cuts the power of node 1, which gives, and of node 2, which takes or has a replica. It goes on until the operation
 // has succeeded, and the node begins a snapshot or has nothing left to write. Snapshots would double the runs.
 func (s sweep) run(t *testing.T) {
 	for victim := 1; victim <= 2; victim++ {
 		t.Run(nodeName(victim), func(t *testing.T) {
-			for range *runs {
-				s.crashAtEachWrite(t, victim)
+			for run := range *runs {
+				s.crashInTurn(t, victim, run%s.stride())
 			}
 		})
 	}
 }
 
-func (s sweep) crashAtEachWrite(t *testing.T, victim int) {
-	const most = 200 // a node that never stops writing must not keep the test going
-	for skip := range most {
+func (s sweep) crashInTurn(t *testing.T, victim, first int) {
+	const most = 400 // a node that never stops writing must not keep the test going
+	for skip := first; skip < most; skip += s.stride() {
 		script, err := Parse(fmt.Sprintf("%s\n%s crash=%d how=power-cut skip=%d\n%s", s.before, s.operation, victim, skip, s.after))
 		if err != nil {
 			t.Fatal(err)
@@ -46,14 +55,14 @@ func (s sweep) crashAtEachWrite(t *testing.T, victim int) {
 		succeeded := strings.Contains(untilCrash, s.logs)
 		tidiesUp := succeeded && strings.Contains(moment, "/snapshots/")
 		if moment == untrapped || tidiesUp {
-			if skip == 0 || !succeeded {
-				t.Fatalf("%d crashes have not covered the operation, which logs %q; the last trace is in %s", skip, s.logs, r.save(t))
+			if skip == first || !succeeded {
+				t.Fatalf("%d moments have not covered the operation, which logs %q; the last trace is in %s", skip, s.logs, r.save(t))
 			}
-			t.Logf("%d crashes", skip)
+			t.Logf("the operation has %d moments", skip)
 			return
 		}
 	}
-	t.Fatalf("node %d still writes after %d crashes", victim, most)
+	t.Fatalf("node %d still writes after %d moments", victim, most)
 }
 
 // A crash at any moment of a move leaves each message once: in each channel, and in the history.
