@@ -86,7 +86,7 @@ CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/
 # Two parts run at a time, because tests with real nodes often wait.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out (about 20 minutes with empty caches)
-	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls lint long sim-fixed fuzz conformance platforms FUZZTIME=1s CONCURRENT='$(MESSAGING)'
+	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls upgrade lint long sim-fixed fuzz conformance platforms FUZZTIME=1s CONCURRENT='$(MESSAGING)'
 
 # Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
 .PHONY: platforms
@@ -124,6 +124,11 @@ browser: ## test the admin pages in Chromium
 controls: ## see that the torture suite and the simulation find the nodes that break a promise
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
 	go test -tags=seeded -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/testing/sim
+
+.PHONY: upgrade
+upgrade: build ## upgrade a mesh of the last release under traffic, and run released clients and commands against today's nodes; needs the git history
+	.ci/build-releases bin/releases
+	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
 
 .PHONY: conformance
 conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)

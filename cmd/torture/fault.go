@@ -2,14 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -160,48 +156,21 @@ func strikeMove(t *torture, ctx context.Context, n *node, d time.Duration, _ *ra
 
 // strikeRolling restarts all nodes, one after the other.
 func strikeRolling(t *torture, ctx context.Context, _ *node, _ time.Duration, _ *rand.Rand) error {
-	return t.restartAll(ctx, func(*node) {})
-}
-
-// strikeUpgrade restarts all nodes, one after the other, with another version of the program, and later back with their own.
-func strikeUpgrade(t *torture, ctx context.Context, _ *node, d time.Duration, _ *rand.Rand) error {
-	err := t.restartAll(ctx, func(n *node) { n.other = t.cfg.other })
-	if err == nil {
-		t.cfg.logf("all nodes run the other version")
-		sleep.For(ctx, d)
-	}
-	return errors.Join(err, t.restartAll(ctx, func(n *node) { n.other = "" }))
-}
-
-// otherKnowsPolicy reports whether the other version supports the policy of the run. A version that does not keeps the messages of such
-// topics in memory, and ignores those that are in a journal.
-func (t *torture) otherKnowsPolicy() bool {
-	policy := settings[t.cfg.setting].policy
-	if policy == nil {
-		return true
-	}
-	var file strings.Builder
-	file.WriteString("[policy.x]\n")
-	for name, value := range policy {
-		fmt.Fprintf(&file, "%s = %q\n", name, value)
-	}
-	path := filepath.Join(t.cfg.dir, "policy.toml")
-	return os.WriteFile(path, []byte(file.String()), 0o600) == nil && exec.Command(t.cfg.other, "config", "check", path).Run() == nil
-}
-
-// restartAll restarts all nodes, one after the other. It calls change on each before its restart.
-func (t *torture) restartAll(ctx context.Context, change func(n *node)) error {
 	for _, n := range t.members() {
-		n.fault.Lock()
-		t.revive(n) // with the old version: an earlier one can read the data only after a clean stop
-		change(n)
-		err := t.restart(ctx, n, 0)
-		n.fault.Unlock()
-		if err != nil {
+		if err := t.restartWith(ctx, n, func() {}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// restartWith restarts a node as soon as no other fault has it. It calls change before the restart.
+func (t *torture) restartWith(ctx context.Context, n *node, change func()) error {
+	n.fault.Lock()
+	defer n.fault.Unlock()
+	t.revive(n) // with the old version: an earlier one can read the data only after a clean stop
+	change()
+	return t.restart(ctx, n, 0)
 }
 
 // strikeLeave stops a node cleanly for longer than the others wait for it.

@@ -69,7 +69,7 @@ func parse(args []string) (config, error) {
 	flags := flag.NewFlagSet("torture", flag.ContinueOnError)
 	flags.StringVar(&c.bin, "bin", "bin/nsqmesh", "the `program` whose nodes are tortured")
 	flags.StringVar(&c.seeded, "seeded", "", "the same `program` built with -tags=seeded, which the nodes run for the fault clock")
-	flags.StringVar(&c.other, "other", "", "another version of the `program`, which all nodes run for a while (fault upgrade)")
+	flags.StringVar(&c.other, "other", "", "another version of the `program`, which all nodes run for a while (fault upgrade); with no other fault they begin with it")
 	flags.IntVar(&c.nodes, "nodes", 3, "how many nodes, 2 to 9")
 	seconds := flags.Int("seconds", 60, "how long faults strike")
 	flags.DurationVar(&c.gap, "gap", 600*time.Millisecond, "time between faults, on average")

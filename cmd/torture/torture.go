@@ -167,6 +167,9 @@ func (t *torture) add() (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if t.onlyUpgrades() {
+		n.other = t.cfg.other
+	}
 	if err := errors.Join(n.writeMeshID(ourMesh), n.launch()); err != nil {
 		return nil, err
 	}

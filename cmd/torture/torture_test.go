@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -52,7 +53,8 @@ func program(t *testing.T, name string) string {
 
 func runTorture(t *testing.T, cfg config) *verdict {
 	t.Helper()
-	cfg.nodes, cfg.rate, cfg.gap, cfg.quiet, cfg.dir = 3, 500, 600*time.Millisecond, true, t.TempDir()
+	cfg.nodes, cfg.quiet, cfg.dir = 3, true, t.TempDir()
+	cfg.rate, cfg.gap = cmp.Or(cfg.rate, 500), cmp.Or(cfg.gap, 600*time.Millisecond)
 	if cfg.equal == 0 {
 		cfg.equal = 30 * time.Second
 	}

@@ -12,7 +12,18 @@ import (
 
 var saveDisks = flag.Bool("save-disks", false, "TestSaveDisks replaces the data in testdata/release with that of this version")
 
-// TestSaveDisks is run at a release, so that the plans of the next one start on its data.
+func TestStoredDisksAreOfTheLastRelease(t *testing.T) {
+	all, err := os.ReadFile("../../../../.ci/releases")
+	must(err)
+	madeBy, err := releases.ReadFile("testdata/release/made-by")
+	must(err)
+	lines := strings.Split(strings.TrimSpace(string(all)), "\n")
+	if last, maker := lines[len(lines)-1], strings.TrimSpace(string(madeBy)); maker != last {
+		t.Errorf("the disks in testdata/release are of %s, and the last release is %s: run .ci/renew-disks", maker, last)
+	}
+}
+
+// .ci/renew-disks runs TestSaveDisks in the source of the last release, so that today's plans start on its data.
 func TestSaveDisks(t *testing.T) {
 	if !*saveDisks {
 		t.Skip("needs -save-disks")
