@@ -93,6 +93,13 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 		"an earlier Go client learns of each publish in doubt": {
 			"IDENTIFY\n" + sized(`{"report_duplicates":true}`) + pub("d1", "!") + pub("d1", "a"), []string{ok, failed, failed}, 1, stored{},
 		},
+		"nothing passes for the Go client of 0.3.0": {
+			"IDENTIFY\n" + sized(`{"user_agent":"go-nsq/1.1.0","deflate_level":6}`) + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"},
+		},
+		"go-nsq reads on": {
+			"IDENTIFY\n" + sized(`{"user_agent":"go-nsq/1.1.0","deflate_level":6,"short_id":""}`) + pastAFailure,
+			[]string{ok, ok, failed, ok, failed}, 1, stored{"d1": "ab"},
+		},
 		"our Go client reads on": {
 			"IDENTIFY\n" + sized(`{"report_duplicates":true,"reads_after_error":true}`) + pastAFailure,
 			[]string{ok, ok, failed, ok, failed}, 1, stored{"d1": "ab"},

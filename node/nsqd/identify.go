@@ -37,6 +37,8 @@ type identity struct {
 	ReportDuplicates    bool   `json:"report_duplicates"` // and this
 	ReportLimits        bool   `json:"report_limits"`     // and this
 	ReadsAfterError     bool   `json:"reads_after_error"` // and this
+
+	ShortID json.RawMessage `json:"short_id"` // obsolete, but go-nsq sends it
 }
 
 // agreement holds the settings that server and client have agreed on.
@@ -116,10 +118,14 @@ func stopsAtError(userAgent string) bool {
 	return library == "pynsq" || library == "gnsq" || library == "nsqjs" || strings.Contains(userAgent, "stop-at-error")
 }
 
-// isEarlierGoClient reports whether the client may be package client of 0.4.0, which stops reading at an error and sends
-// the remaining publishes again. That of 0.5.0 identifies itself in the same way, and needs an answer to each publish. So
-// both get all answers, but no shared writes.
-func (id *identity) isEarlierGoClient() bool { return id.ReportDuplicates && !id.ReadsAfterError }
+// isEarlierGoClient reports whether the client may be package client of 0.4.0 or before, which stops reading at an error
+// and sends the remaining publishes again. That of 0.5.0 identifies itself as that of 0.4.0 does, and needs an answer to
+// each publish. So all of them get all answers, but no shared writes.
+func (id *identity) isEarlierGoClient() bool {
+	// Up to 0.3.0 it used no extension, and sent go-nsq's user agent and settings without its obsolete fields.
+	likeGoNSQ := strings.HasPrefix(id.UserAgent, "go-nsq/") && id.DeflateLevel != 0
+	return !id.ReadsAfterError && (id.ReportDuplicates || (likeGoNSQ && id.ShortID == nil))
+}
 
 // readBody reads the body of IDENTIFY or AUTH. It is valid until more is read.
 func (c *conn) readBody(verb string) ([]byte, error) {
