@@ -21,6 +21,9 @@ var allowedImports = map[string][]string{
 	"cmd/server":      {"httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/testing/model", "httpapi/api", "node/client", "node/seeded"},
+
+	"cmd/torture/testdata/client": {"node/client"}, // built in the source of earlier releases
+
 	"cmd/tools":       {"cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
