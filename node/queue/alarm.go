@@ -48,7 +48,7 @@ func (c *Channel) onAlarm() {
 	}
 	q.alarm.at = never
 	_, now := q.clock()
-	c.expireWakeups()
+	c.dealer.Check(time.Duration(now))
 	var requeue []message.Message
 	for n := 0; n < maxExpired && q.deferred.earliest() <= now; n++ {
 		m := q.deferred.pop()

@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -32,8 +32,11 @@ type Channel struct {
 	durable          Durable        // of the topic
 	flightCopies     flightCopies
 
-	consumers []*Subscription
-	ready     ready
+	consumers    []*Subscription
+	noRelay      int // consumers with Terms.NoRelay
+	dealer       dispatch.Dealer
+	backlogSince int64 // when messages began to wait, on the monotonic clock; never while none does
+
 	wanting   bool           // its stores were last asked for some messages
 	shared    atomic.Bool    // see Shared
 	view      *view          // nil unless the channel is ephemeral
@@ -93,7 +96,7 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 	q.load, q.alarm = c.load, alarm{at: never, fire: c.onAlarm}
 	c.common, c.durable = &q.common, noJournals{}
 	c.recovery = recovery{channel: c, witness: delivery.Witness{Mu: &q.mu}}
-	c.ready.init()
+	c.backlogSince = never
 	if !names.Ephemeral(name) {
 		q.openDisk(QueueName(topic, name), h, func(batch []message.Message) { c.Deliver(q.disk, batch) })
 		if err := c.restoreFlights(); err != nil {
@@ -158,79 +161,13 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 	if c.outlet != nil || (len(c.consumers) == 0 && c.options.Relayed(c.topic)) { // a relay serves the channel, or soon will
 		rest = q.keepForRelay(rest)
 	}
-	room := c.ready.capacity(len(rest)+q.memory.count) - q.memory.count // consumers take the messages in memory first
+	room := c.dealer.Demand() - q.memory.count // consumers take the messages in memory first
 	n := min(len(rest), max(room, 0))
 	q.memory.push(rest[:n], nil)
 	if n < len(rest) {
 		q.trimmed.Add(uint64(len(rest) - n))
 		c.health.Wrote() // dropping counts as a successful write of an ephemeral queue
 	}
-}
-
-// maxWanted bounds how many messages leave the disk before they are delivered.
-const maxWanted = 256
-
-// unlockAndDispatch ends every critical section that may change the supply of messages or the demand for them. It sends the answers to the
-// stores. Then it wakes the next consumer, or asks a store for as many messages as consumers have room for: messages leave the disk only
-// when memory is empty and a consumer is ready.
-func (c *Channel) unlockAndDispatch() { c.unlockAfterTake(0) }
-
-// unlockAfterTake sends pending answers and unlocks the channel. On the way it keeps messages flowing: it wakes a
-// consumer, asks a store for more, or has the relay offer them. takerCapacity is how many more the calling consumer can
-// take.
-func (c *Channel) unlockAfterTake(takerCapacity int) {
-	q := &c.contents
-	q.order.Advance()
-	if q.quarantine != nil {
-		q.quarantine.advance(c)
-	}
-	if len(q.answers) > 0 {
-		q.sendAnswers()
-	}
-	c.checkInvariants()
-	if c.view != nil && q.memory.count == 0 {
-		c.refill()
-	}
-	allowed := c.allowance()
-	waiting := min(q.memory.count, allowed)
-	if c.inlet != nil {
-		waiting += c.inlet.arrived.count
-	}
-	var toWake *Subscription
-	want := 0
-	switch {
-	case c.pausedBy != 0:
-	case waiting > 0:
-		toWake = c.nextToWake(waiting)
-	case !c.exiting && q.available() > 0:
-		want = min(takerCapacity, maxWanted)
-		want = c.readSize(min(want+c.ready.capacity(maxWanted-want), allowed))
-	}
-	if q.hasKeys() && q.available() > 0 {
-		want = q.order.Wanted()
-	}
-	if want > 0 || c.wanting {
-		c.wanting = want > 0
-		q.want(invariants.Batch(want))
-	}
-	awaitsStore := want != 0 && waiting <= 0
-	if c.outlet != nil && toWake == nil && !awaitsStore && c.deliverable() { // no local consumer is ready
-		c.outlet.Unserved()
-	}
-	if c.inlet != nil {
-		c.inlet.unlock(toWake)
-		return
-	}
-	c.mu.Unlock()
-	if toWake != nil {
-		toWake.consumer.Wake()
-	}
-}
-
-// dispatch makes the channel look for messages, after a change outside it.
-func (c *Channel) dispatch() {
-	c.mu.Lock()
-	c.unlockAndDispatch()
 }
 
 // Empty drops all messages: waiting, in flight and deferred.

@@ -132,10 +132,10 @@ func TestTakeRespectsItsLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			channel := testChannel(t, testOptions(t))
+			s, _ := subscribe(t, channel, c.ready, Terms{})
 			for range c.others {
 				subscribe(t, channel, 10, Terms{})
 			}
-			s, _ := subscribe(t, channel, c.ready, Terms{})
 			put(t, channel, c.batch)
 			if got := s.Take(make([]message.Message, 0, c.space)); len(got) != c.want {
 				t.Errorf("took %d, want %d", len(got), c.want)

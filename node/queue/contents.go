@@ -419,6 +419,9 @@ func (q *contents) clock() (wall, now int64) {
 	return wall, now
 }
 
+// monotonic returns the second result of clock, at half the cost.
+func (q *contents) monotonic() int64 { return int64(time.Since(q.start)) }
+
 // onWallClock changes the due times of deferred messages to the wall clock, and returns the batch. q.mu is held.
 func (q *contents) onWallClock(batch []message.Message) []message.Message {
 	q.clock() // updates q.clockDiff

@@ -14,8 +14,8 @@
 // A message in memory carries its origin, so each answer goes to the one source that needs it. The first two are Stores: their messages
 // count here. Everything that counts, reads, moves or drops messages goes through contents, which alone knows their places.
 //
-// A Channel dispatches to its consumers, and leaves the rest to parts with their own state, under its one lock:
-// keyed.Order, throttle, quarantine, deadLetters and recovery.
+// A Channel delivers to its consumers, and leaves the rest to parts with their own state, under its one lock:
+// dispatch.Dealer, keyed.Order, throttle, quarantine, deadLetters and recovery.
 //
 // No lock named mu is held while waiting for a disk or another node; the others may be. So a slow disk holds up publishers, and the
 // deletes, drains, stops and new durable channels that wait for them. Everything else continues: consumers that take from memory, pauses,

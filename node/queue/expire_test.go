@@ -174,7 +174,7 @@ func burst(t *testing.T, c *Channel, s *Subscription, n int) {
 
 func TestIdleChannelIsSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const n, limit = 1000, 2048
+		const n, limit = 1000, 3072
 		o := testOptions(t)
 		var channels [n]*Channel
 		for range n { // the timers fire together, and the runtime never frees what it allocates for their goroutines

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -31,6 +32,7 @@ type flight struct {
 	deadline      int64
 	before, after uint32 // neighbours in the consumer's deadlines
 	next          uint32 // in the chain
+	position      uint16 // the consumer's messages in flight when this one was sent, itself included
 	abandoned     bool
 	diedAfter     Outcome // of a dead letter: how its last delivery ended
 }
@@ -103,7 +105,7 @@ func (f *inFlight) add(id message.ID, m *message.Message, consumer *Subscription
 	}
 	s := &f.slots[n]
 	s.id, s.message, s.consumer, s.delivered, s.deadline = id, *m, consumer, delivered, deadline
-	s.before, s.after, s.next = before, *link, *chain
+	s.before, s.after, s.next, s.position = before, *link, *chain, uint16(min(d.count, math.MaxUint16))
 	*link, *chain = n, n
 	if s.after != 0 {
 		f.slots[s.after].before = n

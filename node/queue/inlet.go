@@ -5,17 +5,29 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 )
 
-// Inlet connects a channel to the Source of a relay. The channel asks for its messages when consumers are ready and it can deliver no message
-// of its own. It does not store, count or expire them: every answer goes back to the node that has lent them.
+// Load says how soon the consumers of a channel on one node would start more messages.
+type Load = dispatch.Load
+
+// LoadWatcher is a Source that tells other nodes the Load, so that they can share their messages with this one.
+type LoadWatcher interface {
+	// SetLoad precedes Want, under the same rules. A load without room means that the channel has a backlog of its own, or is full.
+	SetLoad(Load)
+}
+
+// Inlet connects a channel to the Source of a relay. The channel asks for its messages when consumers have room that its own messages do
+// not need, or when it is their turn. It does not store, count or expire them: every answer goes back to the node that has lent them.
 type Inlet struct {
 	channel *Channel
 	source  Source
+	watcher LoadWatcher // the source, or nil
 
 	// Guarded by Channel.mu.
 	arrived        memoryQueue // messages that no consumer has yet
-	wanted         int         // the last value passed to Want
+	turns          dispatch.Turns
+	wanted         int // the last value passed to Want
 	mustRepeatWant bool
 	answers        []Answer // to be sent after unlocking
 }
@@ -31,6 +43,7 @@ func (c *Channel) Attach(s Source) (*Inlet, error) {
 		return nil, ErrHasSource
 	}
 	c.inlet = &Inlet{channel: c, source: s}
+	c.inlet.watcher, _ = s.(LoadWatcher)
 	return c.inlet, nil
 }
 
@@ -61,6 +74,7 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 			batch[i].Origin, batch[i].Due = message.FromRelay, 0
 		}
 		in.arrived.push(batch[:taken], nil)
+		in.turns.Arrived(taken)
 		in.mustRepeatWant = true
 	}
 	c.unlockAndDispatch()
@@ -74,51 +88,74 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
 
 // WantsRelayed reports whether the channel would ask a relay for messages now.
-func (c *Channel) WantsRelayed() bool {
+func (c *Channel) WantsRelayed() bool { return c.Load().Room > 0 }
+
+// Load returns how soon the consumers here would start messages of other nodes.
+func (c *Channel) Load() Load {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.relayCapacity() > 0 && !c.deliverable()
+	defer c.unlockAndDispatch()
+	c.deal(c.contents.monotonic())
+	return c.loadForRelay()
+}
+
+// loadForRelay is Load, after a deal with c.mu held.
+func (c *Channel) loadForRelay() Load {
+	l := c.dealer.Load()
+	if c.relayCapacity() == 0 || c.hasLeftOver() {
+		return Load{Healthy: l.Healthy}
+	}
+	return l
 }
 
 // relayCapacity returns how many messages of other nodes the consumers have room for. c.mu is held.
-func (c *Channel) relayCapacity() (sum int) {
-	if c.pausedOrExiting() {
+func (c *Channel) relayCapacity() int {
+	if c.pausedOrExiting() || c.noRelay > 0 { // a forwarder such as nsq_to_nsq could get back what it has published to another node
 		return 0
 	}
-	for _, s := range c.consumers {
-		if s.noRelay { // a forwarder such as nsq_to_nsq could get back what it has published to another node
-			return 0
-		}
-		if s.zone != remote { // a message is relayed once
-			sum += s.capacity()
-		}
-	}
-	return sum
+	return c.dealer.AllRoom()
 }
 
-// unlock ends Channel.unlockAndDispatch for a channel with a relay. It gives back the relayed messages that no consumer
-// can take, and asks for more if the channel has none of its own to deliver. toWake may be nil.
-func (in *Inlet) unlock(toWake *Subscription) {
+// Waited returns for how long the oldest message of the channel's own backlog has been due, or 0.
+func (in *Inlet) Waited() time.Duration {
+	in.channel.mu.Lock()
+	defer in.channel.mu.Unlock()
+	return in.channel.waited()
+}
+
+// Outranks reports whether another node, whose Channel.Need is need, gets turns beside messages that have waited for the given time.
+func Outranks(need, waited time.Duration) bool { return dispatch.Outranks(need, waited) }
+
+// GiveTurns sets whether relayed messages take turns with the channel's own. Otherwise they only get the room that is left.
+func (in *Inlet) GiveTurns(on bool) {
+	in.channel.mu.Lock()
+	in.turns.Set(on)
+	in.channel.unlockAndDispatch()
+}
+
+// reserve returns how much room stays empty because it is the turn of relayed messages. c.mu is held.
+func (in *Inlet) reserve(now int64) int {
 	c := in.channel
-	free := c.relayCapacity()
-	in.returnArrived(in.arrived.count-free, Returned)
-	want := 0
-	if !c.deliverable() {
-		want = free - in.arrived.count
+	room := max(min(c.relayCapacity()-in.arrived.count, c.dealer.Room()), 0)
+	n, until := in.turns.Reserve(room, time.Duration(now))
+	c.contents.alarm.set(now, int64(until))
+	return n
+}
+
+// balance follows each deal. It gives back the relayed messages that no consumer can take, and asks for as many as the consumers have room
+// for. It returns the answers that the caller must send after unlocking. c.mu is held.
+func (in *Inlet) balance(reserved int) (answers []Answer) {
+	c := in.channel
+	in.returnArrived(in.arrived.count-c.relayCapacity(), Returned)
+	load := c.loadForRelay()
+	if in.watcher != nil {
+		in.watcher.SetLoad(load)
 	}
-	if want != in.wanted || in.mustRepeatWant {
+	if want := max(load.Room, reserved); want != in.wanted || in.mustRepeatWant {
 		in.wanted, in.mustRepeatWant = want, false
 		in.source.Want(want)
 	}
-	answers := in.answers
-	in.answers = nil
-	c.mu.Unlock()
-	if toWake != nil {
-		toWake.consumer.Wake()
-	}
-	if len(answers) > 0 {
-		in.source.Answer(answers)
-	}
+	answers, in.answers = in.answers, nil
+	return answers
 }
 
 // returnArrived removes up to n relayed messages that no consumer has taken, and queues the outcome for their owners.

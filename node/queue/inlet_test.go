@@ -72,11 +72,11 @@ func TestSourceDemandFollowsConsumerRoom(t *testing.T) {
 		c, f := withSource(t, testOptions(t))
 		f.wantWanted(0)
 		a, wa := subscribe(t, c, 3, Terms{})
-		_, _ = subscribe(t, c, 2, Terms{})
+		b, _ := subscribe(t, c, 2, Terms{})
 		f.wantWanted(5)
 
 		put(t, c, numbered(1, 1))
-		f.wantWanted(0)
+		f.wantWanted(4) // the room that the channel's own message does not need
 		wantIDs(t, take(a), 1)
 		f.wantWanted(4)
 
@@ -88,12 +88,12 @@ func TestSourceDemandFollowsConsumerRoom(t *testing.T) {
 		if st := c.stats(); st.Depth != 0 || st.MessageCount != 1 {
 			t.Errorf("messages of the source are counted: %+v, want Depth 0, MessageCount 1", st)
 		}
-		time.Sleep(time.Second) // the others are called when the first does not take
 		wantIDs(t, take(a), 100, 101)
 		a.Finish([]message.ID{1, 100}, noFailure(t))
 		f.wantAnswers(Answer{ID: 100, Outcome: Finished})
 		f.wantWanted(2) // besides the two that are here
-		wantIDs(t, take(a), 102, 103)
+		got := append(take(a), take(b)...)
+		wantIDs(t, got, 102, 103)
 		f.wantWanted(2)
 	})
 }

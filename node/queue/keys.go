@@ -157,7 +157,7 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 		return err != nil
 	})
 	if len(batch) == 0 {
-		s.setWakeState(asleep)
+		c.dealer.Sleep(&s.taker)
 	}
 	return batch
 }

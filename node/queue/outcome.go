@@ -68,10 +68,13 @@ func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, r
 
 // timeOut is endFlight for a message that its consumer has not answered in time.
 func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Message {
-	m := &c.contents.inFlight.slots[slot].message
-	c.counts.timeouts += uint64(countIfOwn(m))
-	c.contents.quarantine.timedOut(&c.contents.inFlight.slots[slot])
-	return c.endFlight(slot, TimedOut, c.retryDelay(m, 0), requeue)
+	f := &c.contents.inFlight.slots[slot]
+	c.counts.timeouts += uint64(countIfOwn(&f.message))
+	c.contents.quarantine.timedOut(f)
+	if !f.abandoned { // otherwise it says nothing about the other consumers of that node
+		c.dealer.TimedOut(&f.consumer.taker, time.Duration(f.delivered), time.Duration(c.contents.monotonic()))
+	}
+	return c.endFlight(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
 }
 
 // supersede ends the earlier delivery of a message that a relay has brought again, and reports whether id is free now.

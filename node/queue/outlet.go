@@ -1,9 +1,11 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 )
 
 // Outlet is notified when a channel has waiting messages and no local consumer is ready for them, so that consumers on other nodes can get
@@ -25,19 +27,64 @@ func (c *Channel) SetOutlet(o Outlet) {
 func (c *Channel) Unserved() (unserved, busy bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pausedBy != 0 || !c.deliverable() {
+	if !c.unserved() {
 		return false, false
 	}
-	for _, s := range c.consumers {
-		if s.zone == remote {
-			continue
-		}
-		if s.capacity() > 0 && !c.contents.quarantine.needsRelay(c) { // a poison suspect may find no taker despite room
-			return false, false
-		}
-		busy = busy || s.readyCount > 0
+	return true, slices.ContainsFunc(c.consumers, func(s *Subscription) bool { return s.zone != remote && s.readyCount > 0 })
+}
+
+// Need returns how much the channel's backlog needs the consumers of other nodes, for Outranks there.
+func (c *Channel) Need() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	hasWorkers := slices.ContainsFunc(c.consumers, func(s *Subscription) bool { return s.zone != remote && s.taker.Works() })
+	return dispatch.Need(c.waited(), hasWorkers)
+}
+
+// SetCrowd says whether nodes that have not subscribed may have consumers too, and would come if they were called.
+func (c *Channel) SetCrowd(exists bool) {
+	c.mu.Lock()
+	c.dealer.SetCrowd(exists)
+	c.unlockAndDispatch()
+}
+
+// Queues reports whether messages have had to queue at busy consumers since its last call. It is false without SetCrowd.
+func (c *Channel) Queues() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.dealer.Queues()
+}
+
+// Report records the load of the node that has this subscription. That node then competes with the consumers here, and is woken when it
+// is dealt messages. Without a report it only gets those for which no consumer here has room.
+func (s *Subscription) Report(l Load) {
+	c := s.channel
+	c.mu.Lock()
+	c.dealer.Report(&s.taker, l, time.Duration(c.contents.monotonic()))
+	c.unlockAndDispatch()
+}
+
+// Ask records that the node asks for up to n messages, with its load if that is not nil. The caller must call Take next, and SetReady(0)
+// when it has answered the node.
+func (s *Subscription) Ask(n int, l *Load) {
+	c := s.channel
+	c.mu.Lock()
+	now := time.Duration(c.contents.monotonic())
+	if l != nil {
+		c.dealer.Report(&s.taker, *l, now)
 	}
-	return true, busy
+	c.dealer.Fetching(&s.taker, now)
+	s.readyCount = s.deadlines.count + n
+	s.capacityChanged()
+	c.unlockAndDispatch()
+}
+
+// ShouldAsk reports whether the channel has messages for the node.
+func (s *Subscription) ShouldAsk() bool {
+	c := s.channel
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return s.taker.Granted() > 0 || (c.unserved() && c.dealer.MayAsk(&s.taker))
 }
 
 // LocalConsumers describes the consumers of a channel that are connected to this node.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -24,8 +25,9 @@ type Terms struct {
 	SampleRate  int           // 0 is all; otherwise a message is kept with (SampleRate+1) percent
 	ZoneLocal   bool
 	RegionLocal bool
-	Remote      bool // another node takes messages for its consumers: it is served last, and is no client of the channel
+	Remote      bool // another node takes messages for its consumers; it is no client of the channel
 	NoRelay     bool // the channel gets no messages of other nodes while this consumer is there
+	Distance    int  // of that other node: 0 in the same zone, 1 in the same region, otherwise 2
 }
 
 // Subscription is one consumer's membership of a channel. Its methods may be called from several goroutines.
@@ -46,10 +48,8 @@ type Subscription struct {
 	closed      bool
 	reserved    bool // for suspects, see quarantine
 	listed      bool // in inFlight.holders
-	wakeState   wakeState
-	overdue     uint8     // alarms since it was called
-	entry       lineEntry // in line; zero if it is in none
-	readyCount  int       // set by RDY
+	taker       dispatch.Taker
+	readyCount  int // set by RDY
 	deadlines   deadlines
 	uncommitted []message.Message // in flight, but not sent before commit returns
 
@@ -85,6 +85,14 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 		return nil, ErrTooManyConsumers
 	}
 	c.consumers = append(c.consumers, s)
+	if terms.Remote {
+		c.dealer.JoinNode(&s.taker, consumer, terms.Distance)
+	} else {
+		c.dealer.Join(&s.taker, consumer, int(s.zone), time.Duration(s.timeout))
+	}
+	if s.noRelay {
+		c.noRelay++
+	}
 	c.uses.Add(1)
 	if !c.Shared() && c.localConsumers().Relayed > 0 {
 		c.shared.Store(true) // makes the topic's other nodes create the channel too
@@ -96,23 +104,13 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 	return s, nil
 }
 
-// capacity returns how many more messages may be in flight to the consumer.
-func (s *Subscription) capacity() int {
-	if s.closed || s.reserved { // a reserved consumer gets only messages from the quarantine
-		return 0
-	}
-	inFlight := s.deadlines.count
-	return max(s.readyCount-inFlight, 0)
-}
-
 // SetReady sets how many messages may be in flight to the consumer at once, as RDY does.
 func (s *Subscription) SetReady(n int) {
 	s.channel.mu.Lock()
 	s.readyCount = n
-	if s.capacity() == 0 {
-		s.setWakeState(asleep) // it can take nothing, so the channel must stop expecting a call of Take
-	} else {
-		s.capacityChanged()
+	s.capacityChanged()
+	if n <= s.deadlines.count {
+		s.channel.dealer.Sleep(&s.taker) // it can take nothing, so the channel must stop expecting a call of Take
 	}
 	s.channel.unlockAndDispatch()
 }
@@ -120,52 +118,54 @@ func (s *Subscription) SetReady(n int) {
 // takeBytes bounds the bodies of one Take: enough to fill a socket's buffer, too little to hold a consumer up for long.
 const takeBytes = 128 << 10
 
-// Take appends the consumer's next messages to into: at most its room, its fair share, cap(into)-len(into) messages and a bounded number
+// Take appends the consumer's next messages to into: at most those that it has been dealt, cap(into)-len(into) messages and a bounded number
 // of bytes. The messages are in flight to this consumer, with Attempts incremented. If there are none, or the consumer has no room left,
 // Consumer.Wake is called once it can take more; otherwise the consumer must call Take again by itself. On a channel with keys it waits
 // for the journal.
 func (s *Subscription) Take(into []message.Message) []message.Message {
 	c, q := s.channel, &s.channel.contents
 	c.mu.Lock()
-	s.setWakeState(awake)
+	now := q.monotonic()
+	c.dealer.Fetching(&s.taker, time.Duration(now))
 	before := len(into)
 	if q.quarantine != nil {
 		into = q.quarantine.try(s, into)
+		s.capacityChanged()
 	}
 	// One round is enough, unless a filter or sampling drops all of it, or keys allow only one message each per round.
-	for size := 0; c.pausedBy == 0 && size < takeBytes && (len(into) == before || q.hasKeys()); {
-		own := min(q.memory.count, c.allowance()) // messages of this node, which go before relayed ones
-		waiting := own
-		if c.inlet != nil {
-			waiting += c.inlet.arrived.count
-		}
-		roundStart := len(into)
-		n := min(s.capacity(), cap(into)-roundStart, c.ready.quota(waiting, s.zone))
-		if n <= 0 {
+	for size := 0; size < takeBytes && (len(into) == before || q.hasKeys()); {
+		supply, roundStart := c.deal(now), len(into)
+		n := min(s.taker.Granted(), cap(into)-roundStart)
+		if n == 0 {
 			break
 		}
-		if own > 0 {
+		if supply.Relayed > 0 && s.zone != remote { // relayed messages go first, because their timeout is running
+			s.borrow()
+			into = c.inlet.arrived.take(into, n, takeBytes)
+			c.dealer.Fetched(&s.taker, len(into)-roundStart)
+			into = s.markInFlight(into, roundStart)
+		} else {
 			bytesBefore := q.memory.bytes
-			into = q.memory.take(into, min(n, own), takeBytes)
+			into = q.memory.take(into, min(n, supply.Own), takeBytes)
 			size += int(bytesBefore - q.memory.bytes)
+			c.dealer.Fetched(&s.taker, len(into)-roundStart)
 			into = s.markInFlight(into, roundStart)
 			c.throttle.spend(len(into) - roundStart)
-		} else {
-			s.borrow()
-			into = s.markInFlight(c.inlet.arrived.take(into, n, takeBytes), roundStart)
+			if c.inlet != nil && s.zone != remote {
+				c.inlet.turns.Delivered(len(into) - roundStart)
+			}
 		}
+		s.capacityChanged()
 		q.order.Advance()
 	}
-	free := s.capacity()
-	if len(into) == before || free == 0 {
-		free = 0 // the channel cannot count on the room of a consumer that sleeps
-		s.setWakeState(asleep)
+	if len(into) == before || s.capacity() == 0 {
+		c.dealer.Sleep(&s.taker)
 	}
 	mustCommit, stores := q.hasKeys() && len(into) > before, q.stores
 	if mustCommit {
 		s.uncommitted = into[before:] // with keys, the journal must record a delivery before it is sent
 	}
-	c.unlockAfterTake(free)
+	c.unlockAndDispatch()
 	if mustCommit {
 		return into[:before+len(s.commit(into[before:], stores))]
 	}
@@ -288,8 +288,11 @@ func (s *Subscription) delivery(id message.ID) (*flight, uint32, error) {
 func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (inFlight int) {
 	c := s.channel
 	refused := 0
-	var wall int64
+	var delivered int64 // of the last message
+	var position uint16
 	c.mu.Lock()
+	now := c.contents.monotonic()
+	var wall int64
 	if c.latency != nil {
 		wall, _ = c.contents.clock()
 	}
@@ -300,9 +303,11 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		f, slot, err := s.delivery(id)
 		if err != nil {
 			refused++
+			c.dealer.AnsweredLate(&s.taker, time.Duration(now))
 			failed(i, err)
 			continue
 		}
+		delivered, position = f.delivered, f.position
 		if c.latency != nil {
 			c.latency.add(wall - f.message.Timestamp)
 		}
@@ -314,7 +319,10 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 			c.contents.inFlight.remove(slot)
 		}
 	}
-	s.finishes += uint64(len(ids) - refused)
+	if n := len(ids) - refused; n > 0 {
+		s.finishes += uint64(n)
+		c.dealer.Finished(&s.taker, n, time.Duration(now-delivered), int(position), time.Duration(now))
+	}
 	s.capacityChanged()
 	inFlight = s.deadlines.count
 	c.unlockAndDispatch()
@@ -324,8 +332,14 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 // Requeue returns messages in flight to the channel, after their delays (clamped to 0..the limit) or the policy's retry-delay.
 func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed func(i int, err error)) {
 	c := s.channel
-	s.answer(ids, failed, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
+	now := time.Duration(c.contents.monotonic())
+	late := func(i int, err error) {
+		c.dealer.AnsweredLate(&s.taker, now)
+		failed(i, err)
+	}
+	s.answer(ids, late, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
 		s.requeues++
+		c.dealer.Requeued(&s.taker, now)
 		s.remember(&f.message, Requeued, delays[i])
 		c.counts.requeues += uint64(countIfOwn(&f.message))
 		return c.endFlight(slot, Requeued, c.retryDelay(&f.message, delays[i]), requeue)
@@ -380,7 +394,10 @@ func (s *Subscription) Close() {
 		return
 	}
 	s.closed = true
-	s.setWakeState(asleep)
+	c.dealer.Leave(&s.taker)
+	if s.noRelay {
+		c.noRelay--
+	}
 	c.consumers = slices.DeleteFunc(c.consumers, func(other *Subscription) bool { return other == s })
 	if s.zone != remote && (s.noRelay || c.localConsumers().Count == 0) && c.consumersChanged != nil {
 		c.consumersChanged()

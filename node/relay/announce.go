@@ -20,9 +20,10 @@ type announcer struct {
 // announced is the state of one channel's marks.
 type announced struct {
 	hash     uint32
-	gap      time.Duration
-	behind   bool // at the last poll
-	waiting  bool
+	others   int   // nodes that have the topic
+	hasCrowd bool  // the last argument of Channel.SetCrowd
+	behind   bool  // at the last poll
+	call     marks // for help: waiting, queueing or none
 	consumed bool
 	markedAt time.Time
 }
@@ -36,29 +37,37 @@ func (a *announcer) set(c *queue.Channel, otherOwners int, consumed bool) {
 		a.channels[c] = state
 	}
 	a.upToDate = a.upToDate && state.consumed == consumed
-	state.gap, state.consumed = markGap*time.Duration(otherOwners), consumed
+	state.others, state.consumed = otherOwners, consumed
 }
 
 // remove stops announcing a channel. That changes the announcement only if the channel had a flag set.
 func (a *announcer) remove(c *queue.Channel) {
 	if state := a.channels[c]; state != nil {
-		a.upToDate = a.upToDate && !state.consumed && !state.waiting
+		a.upToDate = a.upToDate && !state.consumed && state.call == 0
+		c.SetCrowd(false)
 		delete(a.channels, c)
 	}
 }
 
-// poll asks other nodes for help with each channel that was behind at two polls in a row, by announcing it as waiting.
+// poll asks other nodes for help with each channel that was behind at two polls in a row, by marking it.
 // It withdraws that as soon as the channel has caught up, because ever more nodes subscribe while it lasts.
 func (a *announcer) poll() {
 	for c, state := range a.channels {
-		behind := a.relay.isBehind(c)
+		call, subscribers := a.relay.needOfHelp(c)
+		mayMark := state.behind && time.Since(state.markedAt) >= markGap*time.Duration(state.others)
 		switch {
-		case state.waiting && !behind:
-			state.waiting, a.upToDate = false, false
-		case !state.waiting && behind && state.behind && time.Since(state.markedAt) >= state.gap:
-			state.waiting, state.markedAt, a.upToDate = true, time.Now(), false
+		case state.call != 0 && call == 0:
+			state.call, a.upToDate = 0, false
+		case state.call != call && mayMark:
+			state.call, state.markedAt, a.upToDate = call, time.Now(), false
 		}
-		state.behind = behind
+		state.behind = call != 0
+		// With fewer subscribers than an owner's keepers and no consumer of its own, no further node can have any.
+		hasCrowd := subscribers < state.others && (subscribers >= keepers || (subscribers > 0 && state.consumed))
+		if hasCrowd != state.hasCrowd {
+			state.hasCrowd = hasCrowd
+			c.SetCrowd(hasCrowd)
+		}
 	}
 	a.announce()
 }
@@ -73,8 +82,8 @@ func (a *announcer) announce() {
 		if state.consumed {
 			all[state.hash] |= consumed
 		}
-		if state.waiting {
-			all[state.hash] |= waiting
+		if state.call != 0 {
+			all[state.hash] |= state.call
 		}
 	}
 	a.relay.o.Board.Announce(encodeNote(all))

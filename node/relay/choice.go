@@ -4,6 +4,8 @@ import (
 	"math/bits"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // A node with consumers subscribes at every owner of a topic, unless the topic is wide: streams between all pairs would grow by the square.
@@ -12,8 +14,8 @@ import (
 // Its keepers, or permanent subscribers, are two nodes with consumers that stay subscribed. They get its messages without a delay, and keep its ephemeral channels and
 // idle topics alive. Every node works out from the notes whose keeper it is.
 //
-// Helpers come when the owner marks the channel as waiting (announce.go) and their consumers have room: a few at first, and four times as many
-// with each step for as long as the mark stays. They leave when they have got nothing for a while.
+// Helpers come when the owner marks the channel (announce.go): as waiting, if their consumers have room, or as queueing, if one is free. A
+// few come at first, and four times as many with each step for as long as the mark stays. They leave when they have got nothing for a while.
 
 const (
 	eagerNodes = 16 // a topic on more nodes is wide
@@ -49,6 +51,7 @@ type lease struct {
 type helpRequest struct {
 	since time.Time // the consumers here have had room since then
 	delay time.Duration
+	call  marks
 }
 
 // choose returns the nodes from which the channel pulls now. Without notes, as for a topic on few nodes, that is all
@@ -74,12 +77,12 @@ func (c *choice) choose(owners []string, notes map[string]Note, distances map[st
 			if !l.permanent && (c.recheck.IsZero() || l.until.Before(c.recheck)) {
 				c.recheck = l.until
 			}
-		} else if marked&waiting != 0 {
+		} else if marked&(waiting|queueing) != 0 {
 			// Farther nodes help later, and each step brings in four times as many nodes of the ring.
 			nodesAhead := consumers[area{}].between(owner, c.self) // on the ring of the whole mesh
 			log4 := (bits.Len(uint(nodesAhead)) - 1) / 2
 			steps := distances[owner] + log4
-			helpRequests[owner] = helpRequest{since: c.helpRequests[owner].since, delay: time.Duration(steps) * helpStep}
+			helpRequests[owner] = helpRequest{since: c.helpRequests[owner].since, delay: time.Duration(steps) * helpStep, call: marked}
 		}
 	}
 	c.leases, c.helpRequests = leases, helpRequests
@@ -102,9 +105,13 @@ func (c *choice) extend(owner string, now time.Time) (_ lease, stays bool) {
 
 // poll grants a lease, a temporary subscription, for each owner whose messages have waited long enough while local
 // consumers had room. It reports whether choose may return other owners now.
-func (c *choice) poll(hasCapacity func() bool) (changed bool) {
-	now, ready := time.Now(), len(c.helpRequests) > 0 && hasCapacity()
+func (c *choice) poll(loadNow func() queue.Load) (changed bool) {
+	now, load := time.Now(), queue.Load{}
+	if len(c.helpRequests) > 0 {
+		load = loadNow()
+	}
 	for owner, request := range c.helpRequests {
+		ready := load.Free > 0 || (load.Room > 0 && request.call&waiting != 0)
 		if !ready {
 			request.since = time.Time{}
 		} else if request.since.IsZero() {

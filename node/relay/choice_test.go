@@ -89,8 +89,7 @@ func TestOnlyReadyNodeHelpsAllAndLeavesAfterItsAnswers(t *testing.T) {
 		for name := range m.nodes {
 			m.publish(name, name)
 		}
-		time.Sleep(3 * time.Second)
-		ids := message.IDs(c.take())
+		ids := message.IDs(append(c.take(), c.take()...)) // the farthest owners wait longest for help
 		if len(ids) != wide {
 			t.Fatalf("got %d messages, want %d", len(ids), wide)
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -180,23 +181,29 @@ func (s *session) abandon() {
 
 // streamLost ends the session unless the node comes back. It leaves ephemeral channels at once, as a consumer does whose connection breaks.
 func (s *session) streamLost(stream *stream) {
-	for _, rc := range s.detach(stream) {
+	ephemeral, others := s.detach(stream)
+	for _, rc := range ephemeral {
 		rc.leave()
+	}
+	for _, rc := range others {
+		rc.forgetLoad()
 	}
 }
 
 // detach forgets a broken stream, and ends the session unless its node reconnects within sessionLife. It removes and
-// returns the subscriptions to ephemeral channels, which do not wait for that.
-func (s *session) detach(stream *stream) (ephemeral []*remoteConsumer) {
+// returns the subscriptions to ephemeral channels, which do not wait for that, and returns the others too.
+func (s *session) detach(stream *stream) (ephemeral, others []*remoteConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stream != stream {
-		return nil
+		return nil, nil
 	}
 	for number, rc := range s.consumers {
 		if rc.channel.Ephemeral() {
 			ephemeral = append(ephemeral, rc)
 			delete(s.consumers, number)
+		} else {
+			others = append(others, rc)
 		}
 	}
 	s.stream = nil
@@ -213,7 +220,7 @@ func (s *session) detach(stream *stream) (ephemeral []*remoteConsumer) {
 			s.end()
 		}
 	})
-	return ephemeral
+	return ephemeral, others
 }
 
 // end leaves all channels. Messages stay in flight until their timeout, but a durable channel goes on polling for
@@ -275,14 +282,22 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 		if rc := s.consumer(number); rc != nil {
 			rc.leave()
 		}
+	case frameLoad:
+		if rc, load := s.consumer(number), readLoad(in); rc != nil && !in.Bad {
+			rc.reports.Store(true)
+			rc.subscription.Report(load)
+		}
 	case framePull:
-		n := int(min(in.Uint(), pullMessages))
+		n, load := int(min(in.Uint(), pullMessages)), (*queue.Load)(nil)
+		if len(in.Rest) > 0 { // a node of protocol 5 sends none
+			load = new(readLoad(in))
+		}
 		switch rc := s.consumer(number); {
-		case rc == nil:
+		case rc == nil || in.Bad:
 		case rc.channel.Keyed(): // its deliveries wait for the journal, which the other channels must not
-			go rc.pull(n, (*stream).send)
+			go rc.pull(n, load, (*stream).send)
 		default:
-			rc.pull(n, (*stream).add) // serveStream flushes
+			rc.pull(n, load, (*stream).add) // serveStream flushes
 		}
 	case frameAnswers:
 		rc := s.consumer(in.Uint())
@@ -324,7 +339,7 @@ func (s *session) subscribe(number uint64, topic, channel string, timeout time.D
 func (s *session) addConsumer(rc *remoteConsumer, timeout time.Duration) (err error) {
 	rc.mu.Lock() // the channel may be closed at any time, and then rc leaves it
 	defer rc.mu.Unlock()
-	if rc.subscription, err = rc.channel.Subscribe(rc, queue.Terms{MsgTimeout: timeout, Remote: true}); err != nil {
+	if rc.subscription, err = rc.channel.Subscribe(rc, queue.Terms{MsgTimeout: timeout, Remote: true, Distance: s.distance}); err != nil {
 		return err
 	}
 	s.relay.joinOutlet(rc)
@@ -341,6 +356,7 @@ type remoteConsumer struct {
 	channel      *queue.Channel
 	subscription *queue.Subscription
 	outlet       *outlet
+	reports      atomic.Bool // the node has sent a load, and so understands a need
 
 	mu      sleep.Mutex       // above the locks of queues
 	pulled  int               // messages that the node waits for
@@ -353,8 +369,18 @@ type remoteConsumer struct {
 // String returns the consumer name shown in lists of messages in flight.
 func (rc *remoteConsumer) String() string { return "another node" }
 
-// Wake implements queue.Consumer. Messages have come from disk, so it continues the pending pull.
-func (rc *remoteConsumer) Wake() { go rc.pull(0, (*stream).send) }
+// Wake implements queue.Consumer: the channel has dealt the node messages. They answer its pending pull, or else it gets an offer.
+func (rc *remoteConsumer) Wake() {
+	go func() {
+		rc.mu.Lock()
+		defer rc.mu.Unlock()
+		if rc.pulled > 0 {
+			rc.answerPull((*stream).send)
+		} else if !rc.left {
+			rc.outlet.offerTo(rc)
+		}
+	}()
+}
 
 // Close implements queue.Consumer: the channel is gone.
 func (rc *remoteConsumer) Close() {
@@ -387,32 +413,44 @@ func (rc *remoteConsumer) reset() {
 	rc.outlet.clearOffer(rc)
 }
 
-// pull answers another node's request for up to n messages; with n = 0 it resumes the pending request. It sends none
-// while a local consumer is ready, and waits briefly for messages that are on disk.
-func (rc *remoteConsumer) pull(n int, how sendMethod) {
+// forgetLoad keeps the channel from dealing messages to a node that cannot be reached.
+func (rc *remoteConsumer) forgetLoad() {
+	if rc.reports.Load() {
+		rc.subscription.Report(queue.Load{})
+	}
+}
+
+// pull takes another node's request for up to n messages. load may be nil.
+func (rc *remoteConsumer) pull(n int, load *queue.Load, how sendMethod) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	if n > 0 {
 		rc.pulled, rc.since = n, time.Now()
+		rc.subscription.Ask(n, load)
+		rc.answerPull(how)
 	}
-	if rc.pulled == 0 {
+}
+
+// retryPull answers the pending pull, if there still is one.
+func (rc *remoteConsumer) retryPull() {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	if rc.pulled > 0 {
+		rc.answerPull((*stream).send)
+	}
+}
+
+// answerPull sends the node the messages that the channel deals it, which may be none. It waits briefly for messages that are on disk.
+// rc.mu is held.
+func (rc *remoteConsumer) answerPull(how sendMethod) {
+	batch := rc.take()
+	if len(batch) == 0 && time.Since(rc.since) < diskWait && rc.subscription.ShouldAsk() {
+		time.AfterFunc(diskWait, rc.retryPull)
 		return
 	}
-	var batch []message.Message
-	more, _ := rc.channel.Unserved()
-	if more {
-		rc.subscription.SetReady(rc.subscription.Stats().InFlight + rc.pulled)
-		batch = rc.take()
-		if len(batch) == 0 && rc.channel.Depth() > 0 && time.Since(rc.since) < diskWait {
-			time.AfterFunc(diskWait, rc.Wake)
-			return
-		}
-	}
 	rc.pulled = 0
-	rc.subscription.SetReady(0) // also if an earlier call raised it, so that the channel does not count on it
-	if more {
-		more, _ = rc.channel.Unserved()
-	}
+	rc.subscription.SetReady(0)
+	more := rc.subscription.ShouldAsk()
 	if rc.sendBatch(batch, more, how) {
 		rc.session.relay.traffic.add(channelName{rc.channel.Topic(), rc.channel.Name()}, rc.session.node, 0, len(batch))
 	} else {

@@ -18,9 +18,10 @@ const (
 	frameHello       = 'h' // id of the upstream, numbers of its channels
 	frameSubscribe   = 's' // number for the channel, topic, channel, timeout in ms
 	frameUnsubscribe = 'u' // number
-	framePull        = 'p' // number, messages
+	frameLoad        = 'l' // number, load of the channel's consumers
+	framePull        = 'p' // number, messages; since protocol 6 a load
 	frameAnswers     = 'a' // number of the frame, number for the channel, answers
-	frameOffer       = 'o' // number
+	frameOffer       = 'o' // number; to a node that has sent a load, the owner's need in ns
 	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameSuspect     = 'i' // number, id of one of the next messages: its consumer must get it alone
 	frameMessages    = 'm' // number, whether there are more, records
@@ -63,6 +64,25 @@ func recycle(memory *[]byte) {
 		invariants.Poison(*memory)
 		pools[bits.Len(uint(len(*memory)-1))].Put(memory)
 	}
+}
+
+// appendLoad encodes a load.
+func appendLoad(b []byte, l queue.Load) []byte {
+	healthy := 0
+	if l.Healthy {
+		healthy = 1
+	}
+	for _, n := range [...]int64{int64(l.Room), int64(l.Consumers), int64(l.Free), int64(l.Ahead), int64(l.Pace), int64(l.Delay), int64(healthy)} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+// readLoad decodes a load. It caps the numbers, so that no wait that is computed from them overflows.
+func readLoad(r *message.Reader) queue.Load {
+	count := func() int { return int(min(r.Uint(), 1<<20)) }
+	duration := func() time.Duration { return time.Duration(min(r.Uint(), uint64(15*time.Minute))) }
+	return queue.Load{Room: count(), Consumers: count(), Free: count(), Ahead: count(), Pace: duration(), Delay: duration(), Healthy: r.Uint() != 0}
 }
 
 // An answer is an id, an outcome and a delay. Most differ from the one before only in the lowest bits of the id, which are their

@@ -64,6 +64,9 @@ func FuzzFrames(f *testing.F) {
 				t.Errorf("messages %v are not read as they were written", batch)
 			}
 		}
+		if load := readLoad(&message.Reader{Rest: b}); readLoad(&message.Reader{Rest: appendLoad(nil, load)}) != load || load.Pace < 0 {
+			t.Errorf("load %v is not read as it was written", load)
+		}
 		a := &message.Reader{Rest: b}
 		if answers := readAnswers(a); !a.Bad {
 			again := &message.Reader{Rest: appendAnswers(nil, answers)}

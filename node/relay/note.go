@@ -29,6 +29,7 @@ type marks byte
 const (
 	consumed marks = 1 << iota // it has consumers that take relayed messages
 	waiting                    // neither those nor the subscribed nodes keep up with its messages
+	queueing                   // they have room, but its messages queue there
 )
 
 // hash returns the short name under which nodes announce a channel.

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"encoding/binary"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,20 +16,36 @@ type outlet struct {
 	unoffered atomic.Int64 // consumers without an offer
 	asked     atomic.Bool  // Unserved was called since run last checked
 	running   atomic.Bool
-	caughtUp  atomic.Bool // a pull has left no messages since isBehind last checked
+	repeating atomic.Bool // repeat is scheduled
+	caughtUp  atomic.Bool // a pull has left no messages since needOfHelp last checked
 
 	mu        sync.Mutex // above the locks of queues
 	consumers []*remoteConsumer
+	wasNeedy  bool // at the last repeat
 }
 
-// isBehind reports whether messages of a channel wait for consumers, and other nodes have not taken all of them since the last call.
-func (r *Relay) isBehind(c *queue.Channel) bool {
+// An offer stands until the other node has room. It is repeated at these intervals, which grow with the backlog's age.
+const (
+	minRepeat = 250 * time.Millisecond
+	maxRepeat = 5 * time.Second
+)
+
+// needOfHelp returns the mark that a channel of a wide topic deserves since the last call, and how many nodes have subscribed to it.
+func (r *Relay) needOfHelp(c *queue.Channel) (_ marks, subscribers int) {
 	r.ownerMu.Lock()
 	o := r.outlets[c]
+	if o != nil {
+		subscribers = len(o.consumers) // which changes only with ownerMu held
+	}
 	r.ownerMu.Unlock()
-	caughtUp := o != nil && o.caughtUp.Swap(false)
-	unserved, _ := c.Unserved()
-	return unserved && !caughtUp
+	caughtUp, queues := o != nil && o.caughtUp.Swap(false), c.Queues()
+	switch unserved, _ := c.Unserved(); {
+	case unserved && !caughtUp:
+		return waiting, subscribers
+	case queues:
+		return queueing, subscribers
+	}
+	return 0, subscribers
 }
 
 // joinOutlet makes a channel offer its waiting messages to another node. The first such node creates the outlet.
@@ -73,12 +90,19 @@ func (o *outlet) clearOffer(rc *remoteConsumer) {
 		o.unoffered.Add(1)
 	}
 	o.mu.Unlock()
-	o.Unserved()
+	o.offerSoon()
 }
 
 // Unserved implements queue.Outlet: messages wait, and no local consumer is ready. It offers them in the background,
 // unless all subscribed nodes have an offer already.
 func (o *outlet) Unserved() {
+	if !o.repeating.Load() && o.repeating.CompareAndSwap(false, true) {
+		time.AfterFunc(minRepeat, o.repeat)
+	}
+	o.offerSoon()
+}
+
+func (o *outlet) offerSoon() {
 	if o.unoffered.Load() == 0 || o.asked.Swap(true) {
 		return
 	}
@@ -114,11 +138,11 @@ func (o *outlet) offer() (offered bool) {
 			return offered
 		}
 		offeredToGroup := false
+		need := o.channel.Need()
 		o.mu.Lock()
 		for _, rc := range o.consumers {
-			if !rc.offered && rc.session.distance == distance && rc.session.send((*stream).send, frameOffer, appendNumber(rc.number)) {
-				rc.offered, offeredToGroup = true, true
-				o.unoffered.Add(-1)
+			if !rc.offered && rc.session.distance == distance && rc.subscription.ShouldAsk() {
+				offeredToGroup = o.send(rc, need) || offeredToGroup
 			}
 		}
 		o.mu.Unlock()
@@ -128,4 +152,48 @@ func (o *outlet) offer() (offered bool) {
 		}
 	}
 	return offered
+}
+
+// offerTo tells a node that the channel has dealt it messages, unless it has an offer already.
+func (o *outlet) offerTo(rc *remoteConsumer) {
+	need := o.channel.Need()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !rc.offered {
+		o.send(rc, need)
+	}
+}
+
+// send sends a node an offer, and reports whether it has a stream. o.mu is held.
+func (o *outlet) send(rc *remoteConsumer, need time.Duration) bool {
+	sent := rc.session.send((*stream).send, frameOffer, func(b []byte) []byte {
+		if b = binary.AppendUvarint(b, rc.number); rc.reports.Load() {
+			b = binary.AppendUvarint(b, uint64(need))
+		}
+		return b
+	})
+	if sent && !rc.offered {
+		rc.offered = true
+		o.unoffered.Add(-1)
+	}
+	return sent
+}
+
+// repeat tells the nodes with an offer how long the backlog has waited by now, so that they can give it turns. It schedules itself for as
+// long as there is one.
+func (o *outlet) repeat() {
+	o.repeating.Store(false) // before it looks, so that a backlog that begins meanwhile starts it again
+	need := o.channel.Need()
+	isNeedy := queue.Outranks(need, 0)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, rc := range o.consumers {
+		if rc.offered && rc.reports.Load() && (isNeedy || o.wasNeedy) {
+			o.send(rc, need)
+		}
+	}
+	o.wasNeedy = isNeedy
+	if need > 0 && len(o.consumers) > 0 && o.repeating.CompareAndSwap(false, true) {
+		time.AfterFunc(min(max(need/4, minRepeat), maxRepeat), o.repeat)
+	}
 }

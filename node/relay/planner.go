@@ -90,7 +90,7 @@ func (p *planner) poll() {
 		p.readNotes()
 	}
 	for c := range p.pending {
-		if c.choice.poll(c.channel.WantsRelayed) {
+		if c.choice.poll(c.channel.Load) {
 			p.due.Add(c.name.topic, c.name.channel)
 		}
 	}
@@ -194,13 +194,13 @@ func (p *planner) updateChannel(t *topicPlan, name channelName, channel *queue.C
 		p.announcer.set(channel, len(t.owners), consumed)
 	}
 	if consumed {
-		p.subscribe(c, t.owners, consumers.Timeout+answerTime)
+		p.subscribe(c, t.owners, consumers)
 	}
 }
 
 // subscribe chooses from which owners, the other nodes with the topic, a channel gets messages for its consumers. It
 // subscribes there, and unsubscribes elsewhere. A choice that can change with time is kept for polling.
-func (p *planner) subscribe(c *channelPlan, owners []string, timeout time.Duration) {
+func (p *planner) subscribe(c *channelPlan, owners []string, consumers queue.LocalConsumers) {
 	r := p.relay
 	if c.choice == nil {
 		c.source = r.sourceOf(c.name, c.channel)
@@ -222,7 +222,7 @@ func (p *planner) subscribe(c *channelPlan, owners []string, timeout time.Durati
 		if u == nil {
 			u = p.start(node, p.peers[node])
 		}
-		u.subscribe(subscription{c.name, c.source, timeout})
+		u.subscribe(subscription{c.name, c.source, consumers.Timeout + answerTime, consumers.Count})
 	}
 	if c.choice.pending() {
 		p.pending[c] = true

@@ -1,20 +1,23 @@
 // Package relay gives messages that wait on one node to consumers on another. The node that has them stays their owner: it
 // counts attempts, runs timeouts, and gets every FIN, REQ and TOUCH.
 //
-// A node with consumers of a channel opens a stream to each owner of the topic and subscribes to the channel, once. From then on an owner
-// sends an offer only when messages are waiting and none of its own consumers is ready. The other node then pulls as many messages as its
-// consumers have room for, whenever they have room, until the owner has no more. So with consumers ready everywhere nothing is sent, and a
-// consumer never gets more than it asked for.
+// A node with consumers of a channel opens a stream to each owner of the topic and subscribes to the channel, once. An owner sends an offer
+// when its channel has dealt that node messages, because they would start sooner there, or when none of its own consumers has room. The
+// other node then pulls as many messages as its consumers have room for, whenever they have room, until the owner has no more for it. So
+// with free consumers everywhere nothing is sent, and a consumer never gets more than it asked for.
 //
 //	consumer's node                owner
 //	    subscribe  ───────────────▶
-//	               ◀───────────────  offer       messages wait, nobody here is ready
-//	    pull n     ───────────────▶
+//	               ◀───────────────  offer       there are messages for you; repeated while they wait, with how long they have
+//	    pull n     ───────────────▶              with the load of the consumers
 //	               ◀───────────────  messages    up to n, and whether there are more
 //	    answers    ───────────────▶              FIN, REQ, TOUCH
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
+//	    load       ───────────────▶              in place of a pull if there is no room, and when the load has fallen much
 //
-// planner.go, upstream.go and source.go are the consumer's side, downstream.go and outlet.go are the owner's.
+// An owner that underrates a load finds out at its next offer, so a rising load is never sent by itself.
+//
+// planner.go, upstream.go, source.go and lenders.go are the consumer's side, downstream.go and outlet.go are the owner's.
 // On a topic with many nodes only a few subscribe at each owner: see choice.go.
 //
 // This package is a part of the program and may change.

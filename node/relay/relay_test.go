@@ -539,14 +539,14 @@ func TestRandomMesh(t *testing.T) {
 	}
 }
 
-// worker is a consumer with a goroutine that handles its messages, not always well.
-type worker struct {
+// randomConsumer is a consumer with a goroutine that handles its messages, not always well.
+type randomConsumer struct {
 	*consumer
 	rnd  *rand.Rand
 	quit chan struct{}
 }
 
-func (w *worker) run(handled *sync.Map) {
+func (w *randomConsumer) run(handled *sync.Map) {
 	for {
 		batch := w.subscription.Take(make([]message.Message, 0, 50))
 		if len(batch) == 0 {
@@ -587,7 +587,7 @@ func randomMesh(t *testing.T, seed uint64) {
 		m.channel(name, "t", "c")
 	}
 	var handled sync.Map
-	var workers []*worker
+	var workers []*randomConsumer
 	sent := 0
 	for range 200 {
 		node := names[rnd.IntN(3)]
@@ -600,7 +600,7 @@ func randomMesh(t *testing.T, seed uint64) {
 			}
 			m.publish(node, some...)
 		case r < 50 && len(workers) < 4:
-			w := &worker{m.consume(node, 1+rnd.IntN(20)), rand.New(rand.NewPCG(seed, rnd.Uint64())), make(chan struct{})}
+			w := &randomConsumer{m.consume(node, 1+rnd.IntN(20)), rand.New(rand.NewPCG(seed, rnd.Uint64())), make(chan struct{})}
 			workers = append(workers, w)
 			go w.run(&handled)
 		case r < 55 && len(workers) > 0:

@@ -24,11 +24,13 @@ type source struct {
 
 	attaching sync.Mutex // held while inlet changes; above the locks of queues
 	inlet     *queue.Inlet
+	hasTurns  bool // the last argument of Inlet.GiveTurns
 	retired   bool // another source may follow for the channel
 
 	mu          sync.Mutex // guards what follows; below the channel's lock
 	wanted      int
-	offers      []offer // nodes that have messages
+	load        queue.Load
+	lenders     lenders
 	pulling     *upstream
 	pulledAt    time.Time
 	overdue     []*upstream // did not answer a pull in time, and get no other before they do
@@ -60,11 +62,28 @@ func (s *source) Want(n int) {
 	s.pull()
 }
 
+// SetLoad records the load of the consumers, and passes it to the owners that must know. It implements queue.LoadWatcher.
+func (s *source) SetLoad(load queue.Load) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.load = load
+	s.lenders.tell(load, s.isPulling)
+	s.detachLater()
+}
+
+// isPulling reports whether a node has yet to answer a pull. s.mu is held.
+func (s *source) isPulling(node *upstream) bool {
+	return s.pulling == node || slices.Contains(s.overdue, node)
+}
+
+// nextLender returns the node to pull from, or nil. A channel without room of its own only wants messages whose turn it is. s.mu is held.
+func (s *source) nextLender() *lender { return s.lenders.next(s.load.Room == 0, s.overdue) }
+
 // pull asks for messages. While consumers hold more messages than they have room left, it waits a moment: one large batch costs a fraction
 // of many small ones. s.mu is held.
 func (s *source) pull() {
 	switch {
-	case s.wanted == 0 || s.pulling != nil || len(s.offers) == 0 || s.pullDelayed:
+	case s.wanted == 0 || s.pulling != nil || s.pullDelayed || s.nextLender() == nil:
 	case s.wanted >= s.unanswered:
 		s.pullNow()
 	default:
@@ -78,26 +97,20 @@ func (s *source) pull() {
 	}
 }
 
-// pullNow asks the nearest node that has messages, one node at a time, so that no more come than are wanted. s.mu is held.
+// pullNow asks the next node that has messages, one node at a time, so that no more come than are wanted. s.mu is held.
 func (s *source) pullNow() {
 	s.recycle()
-	for s.wanted > 0 && s.pulling == nil && len(s.offers) > 0 {
-		best := -1
-		for i, o := range s.offers {
-			if !slices.Contains(s.overdue, o.from) && (best < 0 || o.from.distance < s.offers[best].from.distance) {
-				best = i
-			}
-		}
-		if best < 0 {
+	for s.wanted > 0 && s.pulling == nil {
+		l := s.nextLender()
+		switch {
+		case l == nil:
 			return
-		}
-		o := s.offers[best]
-		if o.from.pull(o.number, s.wanted) {
-			s.pulling, s.pulledAt = o.from, time.Now()
+		case l.from.pull(l.number, s.wanted, s.load):
+			s.pulling, s.pulledAt, l.told = l.from, time.Now(), s.load
 			s.watchPull()
-			return
+		default:
+			s.lenders.remove(l.from)
 		}
-		s.offers = slices.Delete(s.offers, best, best+1)
 	}
 }
 
@@ -129,12 +142,13 @@ func (s *source) endPull(node *upstream) {
 	}
 	s.overdue = slices.DeleteFunc(s.overdue, func(u *upstream) bool { return u == node })
 	s.pull()
+	s.lenders.tell(s.load, s.isPulling)
 	s.detachLater()
 }
 
 // offer records that another node has messages for this channel, and pulls them if consumers have room. The source
 // attaches to the channel only now, because that slows the channel down.
-func (s *source) offer(from *upstream, number uint64) {
+func (s *source) offer(o offer, need time.Duration) {
 	s.attaching.Lock()
 	defer s.attaching.Unlock()
 	if s.retired {
@@ -148,14 +162,23 @@ func (s *source) offer(from *upstream, number uint64) {
 		s.inlet = inlet
 	}
 	s.mu.Lock()
+	s.lenders.add(o, need)
+	s.mu.Unlock()
+	s.rank() // which also brings the load up to date
+	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.offers = append(s.offersWithout(from), offer{from, number})
 	s.pull()
 }
 
-// offersWithout returns the offers without those of a node. s.mu is held.
-func (s *source) offersWithout(node *upstream) []offer {
-	return slices.DeleteFunc(s.offers, func(o offer) bool { return o.from == node })
+// rank decides which owners get turns beside the channel's own backlog, and tells the channel whether any does. s.attaching is held.
+func (s *source) rank() {
+	waited := s.inlet.Waited()
+	s.mu.Lock()
+	s.lenders.rank(waited)
+	const onlyUrgent = true
+	s.hasTurns = s.lenders.next(onlyUrgent, s.overdue) != nil
+	s.mu.Unlock()
+	s.inlet.GiveTurns(s.hasTurns)
 }
 
 // receive passes pulled messages to the channel, and gives back those for which no consumer has room. more says that
@@ -182,13 +205,23 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	if taken < len(batch) {
 		s.Answer(returned(batch[taken:]))
 	}
+	s.afterPull(from, func() { s.lenders.received(from, len(batch), more) })
+}
+
+// afterPull applies a change of the lenders, ranks them again, and ends the pull from a node.
+func (s *source) afterPull(node *upstream, change func()) {
+	s.attaching.Lock()
+	defer s.attaching.Unlock()
+	s.mu.Lock()
+	change()
+	mayHaveTurns := s.hasTurns || s.lenders.anyNeedy()
+	s.mu.Unlock()
+	if mayHaveTurns && s.inlet != nil {
+		s.rank()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.offers = s.offersWithout(from)
-	if more {
-		s.offers = append(s.offers, o) // at the end, so that nodes take turns
-	}
-	s.endPull(from)
+	s.endPull(node)
 }
 
 // relayTag returns the tag that a relayed message and its answers carry. The low bits are an index of source.lots. The
@@ -248,7 +281,8 @@ func (s *source) Answer(answers []queue.Answer) {
 			}
 			fromLot.memory = nil
 		}
-		pullFollows := s.unanswered > 0 && s.wanted > 0 && slices.Contains(s.offers, fromLot.offer)
+		l := s.lenders.find(fromLot.from)
+		pullFollows := s.unanswered > 0 && s.wanted > 0 && l != nil && l.hasMessages
 		run := answers[:n:n]
 		if !allFinished {
 			run = slices.DeleteFunc(run, func(a queue.Answer) bool { return a.Outcome == queue.Superseded })
@@ -264,10 +298,7 @@ func (s *source) Answer(answers []queue.Answer) {
 // upstreamLost removes the offers of a node, and pulls from another one if a pull to it was outstanding.
 func (s *source) upstreamLost(node *upstream) {
 	s.channel.LenderLost(relayTag(0, node.node))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.offers = s.offersWithout(node)
-	s.endPull(node)
+	s.afterPull(node, func() { s.lenders.remove(node) })
 }
 
 // has reports whether the channel still holds messages that a node has relayed here, and so owes that node answers.
@@ -277,8 +308,8 @@ func (s *source) has(node *upstream) bool {
 	return slices.ContainsFunc(s.lots, func(l lot) bool { return l.from == node && l.unanswered > 0 })
 }
 
-// idle reports whether no relayed message is held, offered or being pulled. s.mu is held.
-func (s *source) idle() bool { return len(s.offers) == 0 && s.unanswered == 0 && s.pulling == nil }
+// idle reports whether no relayed message is held, offered or being pulled, and no owner waits for the load to fall. s.mu is held.
+func (s *source) idle() bool { return len(s.lenders) == 0 && s.unanswered == 0 && s.pulling == nil }
 
 // retire reports whether the source is detached, and if so prevents it from attaching again.
 func (s *source) retire() bool {
@@ -309,7 +340,7 @@ func (s *source) detach() {
 		return
 	}
 	s.inlet.Close()
-	s.inlet = nil
+	s.inlet, s.hasTurns = nil, false
 	s.mu.Lock()
 	s.wanted = 0
 	s.mu.Unlock()

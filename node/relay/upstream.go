@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -47,6 +48,8 @@ type subscription struct {
 	name    channelName
 	source  *source
 	timeout time.Duration
+
+	consumers int // when it began
 }
 
 type answerFrame struct {
@@ -120,13 +123,19 @@ func (u *upstream) runStream(ctx context.Context) error {
 // more. It allows for a message of at least 32 MiB, because the owner may accept larger ones than this node does.
 func (r *Relay) maxFrameSize() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 32<<20) }
 
-// send asks the owner of messages for the subscription. Later frames refer to it by number.
+// send asks the owner of messages for the subscription. Later frames refer to it by number. It reports all consumers as free, which the
+// owner's first offer corrects.
 func (sub *subscription) send(s *stream, number uint64) {
 	s.send(frameSubscribe, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, number)
 		b = message.AppendText(message.AppendText(b, sub.name.topic), sub.name.channel)
 		return binary.AppendUvarint(b, uint64(sub.timeout.Milliseconds()))
 	})
+	sendLoad(s, number, queue.Load{Room: pullMessages, Consumers: sub.consumers, Free: sub.consumers, Ahead: 1})
+}
+
+func sendLoad(s *stream, number uint64, load queue.Load) {
+	s.send(frameLoad, func(b []byte) []byte { return appendLoad(binary.AppendUvarint(b, number), load) })
 }
 
 func (f *answerFrame) append(b []byte) []byte {
@@ -200,7 +209,9 @@ func (u *upstream) expectReply() {
 func (u *upstream) receive(kind byte, r *frame) error {
 	number := r.Uint()
 	u.mu.Lock()
-	u.askedAt = time.Time{}
+	if kind != frameOffer { // which also comes from an owner that hears nothing
+		u.askedAt = time.Time{}
+	}
 	if kind == frameReceived {
 		u.answers = slices.DeleteFunc(u.answers, func(f answerFrame) bool { return f.number <= number })
 	}
@@ -219,7 +230,11 @@ func (u *upstream) receive(kind byte, r *frame) error {
 	}
 	switch kind {
 	case frameOffer:
-		sub.source.offer(u, number)
+		need := uint64(0) // an owner of protocol 5 sends none
+		if len(r.Rest) > 0 {
+			need = min(r.Uint(), math.MaxInt64)
+		}
+		sub.source.offer(offer{u, number}, time.Duration(need))
 	case frameDurable:
 		sub.source.channel.RememberRelayed()
 	case frameSuspect:
@@ -246,15 +261,26 @@ func returned(batch []message.Message) []queue.Answer {
 }
 
 // pull asks for messages. It reports whether there is a stream.
-func (u *upstream) pull(number uint64, n int) bool {
+func (u *upstream) pull(number uint64, n int, load queue.Load) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stream == nil {
 		return false
 	}
 	u.expectReply()
-	u.stream.send(framePull, func(b []byte) []byte { return binary.AppendUvarint(binary.AppendUvarint(b, number), uint64(n)) })
+	u.stream.send(framePull, func(b []byte) []byte {
+		return appendLoad(binary.AppendUvarint(binary.AppendUvarint(b, number), uint64(n)), load)
+	})
 	return true
+}
+
+// report sends the load of a channel's consumers, if there is a stream.
+func (u *upstream) report(number uint64, load queue.Load) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.stream != nil {
+		sendLoad(u.stream, number, load)
+	}
 }
 
 // answer sends consumers' answers, such as FINs, to the owner of the messages, and keeps them until it confirms them.

@@ -1,0 +1,132 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
+)
+
+// zone says how near a consumer is. Nearer ones are served first.
+type zone uint8
+
+const (
+	zoneLocal zone = iota
+	regionLocal
+	global
+	remote // consumers on other nodes
+	zones
+)
+
+// maxWanted bounds how many messages leave the disk before they are delivered.
+const maxWanted = 256
+
+// unlockAndDispatch ends every critical section that may change the supply of messages or the demand for them. It sends the answers to the
+// stores, and keeps messages flowing: it wakes the consumers whose turn it is, asks a store for more, or has the relay offer them. Messages
+// leave the disk only when memory is empty and a consumer is ready.
+func (c *Channel) unlockAndDispatch() {
+	q := &c.contents
+	q.order.Advance()
+	if q.quarantine != nil {
+		q.quarantine.advance(c)
+	}
+	if len(q.answers) > 0 {
+		q.sendAnswers()
+	}
+	c.checkInvariants()
+	if c.view != nil && q.memory.count == 0 {
+		c.refill()
+	}
+	supply := c.deal(q.monotonic())
+	want := 0
+	switch {
+	case q.available() == 0:
+	case q.hasKeys():
+		want = q.order.Wanted()
+	case !c.pausedOrExiting() && supply.Own+supply.Relayed == 0:
+		want = c.readSize(min(c.dealer.Demand(), maxWanted, c.allowance()))
+	}
+	if want > 0 || c.wanting {
+		c.wanting = want > 0
+		q.want(invariants.Batch(want))
+	}
+	awaitsStore := want > 0 && supply.Own == 0
+	if c.outlet != nil && !awaitsStore && c.unserved() {
+		c.outlet.Unserved()
+	}
+	var answers []Answer
+	inlet := c.inlet
+	if inlet != nil {
+		answers = inlet.balance(supply.Reserved)
+	}
+	var few [4]dispatch.Waker
+	wakers := c.dealer.Wakers(few[:0])
+	c.mu.Unlock()
+	for _, w := range wakers {
+		w.Wake()
+	}
+	if len(answers) > 0 {
+		inlet.source.Answer(answers)
+	}
+}
+
+// dispatch makes the channel look for messages, after a change outside it.
+func (c *Channel) dispatch() {
+	c.mu.Lock()
+	c.unlockAndDispatch()
+}
+
+// deal grants the messages that can be delivered now to consumers and other nodes, and returns how many those are. c.mu is held.
+func (c *Channel) deal(now int64) (s dispatch.Supply) {
+	q := &c.contents
+	if c.pausedBy != 0 || (q.memory.count == 0 && q.available() == 0) {
+		c.backlogSince = never
+	} else if c.backlogSince == never {
+		c.backlogSince = now
+	}
+	if c.pausedBy == 0 {
+		s.Own = min(q.memory.count, c.allowance())
+		if c.inlet != nil {
+			s.Relayed, s.Reserved = c.inlet.arrived.count, c.inlet.reserve(now)
+		}
+	}
+	c.dealer.Deal(s, time.Duration(now))
+	q.alarm.set(now, int64(c.dealer.CheckAt()))
+	return s
+}
+
+// hasLeftOver reports whether the channel could deliver messages of its own that nobody has been granted. c.mu is held.
+func (c *Channel) hasLeftOver() bool {
+	q := &c.contents
+	isStored := !q.hasKeys() && q.available() > 0 // with keys, stored messages may be blocked
+	return c.pausedBy == 0 && (isStored || c.dealer.Left() > 0) && c.deliverable()
+}
+
+// unserved reports whether messages are left over that no consumer here can take. A suspected poison message may find no taker although
+// there is room. c.mu is held.
+func (c *Channel) unserved() bool {
+	return (c.dealer.AllRoom() == 0 && c.hasLeftOver()) || c.contents.quarantine.needsRelay(c)
+}
+
+// waited returns for how long the oldest waiting message has been due. Its timestamp alone would overstate that for a message that was
+// deferred, paused or requeued. c.mu is held.
+func (c *Channel) waited() time.Duration {
+	wall, now := c.contents.clock()
+	waited := max(now-c.backlogSince, 0)
+	if published := c.contents.oldestWaiting(); published != 0 {
+		waited = min(waited, max(wall-published, 0))
+	}
+	return time.Duration(waited)
+}
+
+// capacity returns how many more messages may be in flight to the consumer.
+func (s *Subscription) capacity() int { return s.taker.Room() }
+
+// capacityChanged tells the dealer that the consumer's RDY or its messages in flight have changed. c.mu is held.
+func (s *Subscription) capacityChanged() {
+	ready := s.readyCount
+	if s.reserved { // it gets only messages from the quarantine
+		ready = 0
+	}
+	s.channel.dealer.Set(&s.taker, ready, s.deadlines.count)
+}

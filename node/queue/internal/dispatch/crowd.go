@@ -1,0 +1,69 @@
+package dispatch
+
+import "time"
+
+// crowd is for a topic on so many nodes that only a few of them are takers. The others come when they are called, which takes a second or
+// two. So the dealer notes when messages queue at busy takers, and keeps a part of a large burst for the nodes that may come.
+type crowd struct {
+	exists     bool
+	queued     bool          // a message was dealt to a busy taker since the last call of Queues
+	holding    bool          // the last Deal has held messages back
+	holdsUntil time.Duration // the end of the latest hold
+	heldAt     time.Duration // when it last held messages back, or would have
+	took       time.Duration // how long messages have been in flight lately
+}
+
+const (
+	callAbove = 100 * time.Millisecond // a message that is expected to wait this long is worth calling other nodes for
+	holdAbove = time.Second
+	minBurst  = 4
+	maxHold   = 3 * time.Second
+)
+
+// SetCrowd says whether nodes that are no takers may have consumers.
+func (d *Dealer) SetCrowd(exists bool) { d.crowd.exists = exists }
+
+// Queues reports whether messages have had to queue at busy takers since its last call.
+func (d *Dealer) Queues() bool {
+	queued := d.crowd.queued || d.crowd.holding
+	d.crowd.queued = false
+	return queued
+}
+
+func (c *crowd) finished(took time.Duration) {
+	if c.took == 0 {
+		c.took = took
+	}
+	c.took += (took - c.took) / 8
+}
+
+// holdsBack reports whether the messages that are left stay in the channel, if the first would wait this long at the best taker. If no help
+// has come after maxHold, none is held back until the takers have caught up.
+func (c *crowd) holdsBack(left int, wait, now time.Duration) bool {
+	if !c.exists || wait == Never {
+		return false
+	}
+	c.queued = c.queued || wait > callAbove
+	if left < minBurst || wait <= c.limit() {
+		return false
+	}
+	if c.holdsUntil == 0 || now-c.heldAt > maxHold+c.took {
+		c.holdsUntil = now + maxHold
+	}
+	c.heldAt, c.holding = now, now < c.holdsUntil
+	return c.holding
+}
+
+// limit returns the wait above which messages are held back.
+func (c *crowd) limit() time.Duration { return max(holdAbove, 2*c.took) }
+
+// portion lowers the number of messages for a taker with a load, so that they do not go far beyond the limit in one step.
+func (c *crowd) portion(n int, l Load, usualPace time.Duration) int {
+	if !c.exists {
+		return n
+	}
+	if l.Pace > 0 {
+		usualPace = l.Pace
+	}
+	return min(n, max(int(c.limit()/usualPace/4), 1))
+}

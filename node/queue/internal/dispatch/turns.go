@@ -1,0 +1,72 @@
+package dispatch
+
+import "time"
+
+// A node with a backlog of its own would never have room for the messages of another. So it takes turns with a node whose messages have
+// waited clearly longer, or have nobody to take them there. It does not go strictly by age, because then one node's backlog would delay the
+// fresh messages of all others.
+
+// clearlyLonger is the least difference between two waits that counts.
+const clearlyLonger = 500 * time.Millisecond
+
+// Need returns what a node tells others about its backlog: how long its oldest message has waited. If no consumer works on it there, that
+// is Never as soon as it counts at all.
+func Need(waited time.Duration, hasWorkers bool) time.Duration {
+	if !hasWorkers && waited > clearlyLonger {
+		return Never
+	}
+	return waited
+}
+
+// Outranks reports whether a node with a need gets turns beside messages that have waited for the given time.
+func Outranks(need, waited time.Duration) bool {
+	return need == Never || (waited != Never && need > waited+waited/2+clearlyLonger)
+}
+
+// Turns alternates between a channel's own messages and relayed ones. Its owner guards it, and the zero value gives no turns.
+//
+// Each own message that is delivered earns the other nodes one. The room for it stays empty until it arrives. If it were fetched
+// earlier instead, its timeout would run while it waits here.
+type Turns struct {
+	active   bool
+	owed     int
+	reserved time.Duration // since when room has been kept empty; 0 if none is
+}
+
+const (
+	maxOwed     = 128
+	turnTimeout = time.Second // for a node to use its turn
+)
+
+// Set says whether another node's messages get turns.
+func (t *Turns) Set(active bool) {
+	if t.active = active; !active {
+		*t = Turns{}
+	}
+}
+
+// Delivered counts own messages that went to consumers here.
+func (t *Turns) Delivered(n int) {
+	if t.active {
+		t.owed = min(t.owed+n, maxOwed)
+	}
+}
+
+// Arrived counts relayed messages.
+func (t *Turns) Arrived(n int) { t.owed, t.reserved = max(t.owed-n, 0), 0 }
+
+// Reserve returns how much of the consumers' room stays empty for relayed messages, and until when. A node that misses its turn gets no
+// further one before the next call of Set.
+func (t *Turns) Reserve(room int, now time.Duration) (n int, until time.Duration) {
+	if t.reserved != 0 && now-t.reserved >= turnTimeout {
+		t.Set(false)
+	}
+	if n = min(t.owed, room); n == 0 {
+		t.reserved = 0
+		return 0, Never
+	}
+	if t.reserved == 0 {
+		t.reserved = now
+	}
+	return n, t.reserved + turnTimeout
+}

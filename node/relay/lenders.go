@@ -1,0 +1,114 @@
+package relay
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// lenders holds what a source knows about the owners that have offered it messages, and what they know about its load. The order is that
+// of their turns. source.mu guards it.
+type lenders []lender
+
+// lender is an owner that has messages, or that takes this node to be busy.
+type lender struct {
+	offer
+	hasMessages bool
+	need        time.Duration // see queue.Channel.Need
+	urgent      bool          // its messages take turns with those of this node and of nearer ones
+	told        queue.Load    // the load of this node, as the owner knows it
+}
+
+func (all lenders) find(node *upstream) *lender {
+	for i := range all {
+		if all[i].from == node {
+			return &all[i]
+		}
+	}
+	return nil
+}
+
+func (all *lenders) remove(node *upstream) {
+	*all = slices.DeleteFunc(*all, func(l lender) bool { return l.from == node })
+}
+
+// add records an offer. An owner repeats one to update its need.
+func (all *lenders) add(o offer, need time.Duration) {
+	l := all.find(o.from)
+	if l == nil {
+		*all = append(*all, lender{})
+		l = &(*all)[len(*all)-1]
+	}
+	if !l.hasMessages {
+		l.told.Room = max(l.told.Room, 1) // the owner may be keeping messages for this node until it hears otherwise
+	}
+	l.offer, l.hasMessages, l.need = o, true, need
+}
+
+// received records an owner's answer to a pull, and puts that owner last.
+func (all *lenders) received(node *upstream, messages int, more bool) {
+	found := all.find(node)
+	if found == nil {
+		return
+	}
+	l := *found
+	l.hasMessages, l.told = more, l.told.After(messages)
+	l.urgent = l.urgent && more
+	all.remove(node)
+	*all = append(*all, l)
+}
+
+// next returns the owner to pull from, or nil: the first that is urgent or among the nearest. It skips the overdue ones.
+func (all lenders) next(onlyUrgent bool, overdue []*upstream) *lender {
+	canAsk := func(l *lender) bool { return l.hasMessages && !slices.Contains(overdue, l.from) }
+	nearest := distances
+	for i := range all {
+		if canAsk(&all[i]) {
+			nearest = min(nearest, all[i].from.distance)
+		}
+	}
+	for i := range all {
+		if l := &all[i]; canAsk(l) && (l.urgent || (!onlyUrgent && l.from.distance == nearest)) {
+			return l
+		}
+	}
+	return nil
+}
+
+// anyNeedy reports whether an owner's messages have waited long enough that it may be urgent.
+func (all lenders) anyNeedy() bool {
+	return slices.ContainsFunc(all, func(l lender) bool { return l.hasMessages && queue.Outranks(l.need, 0) })
+}
+
+// rank decides which owners are urgent, beside a backlog of this node that has waited for the given time.
+func (all lenders) rank(waited time.Duration) {
+	for distance := range distances {
+		longest := waited
+		for i := range all {
+			if l := &all[i]; l.from.distance == distance {
+				if l.urgent = l.hasMessages && queue.Outranks(l.need, waited); l.hasMessages {
+					longest = max(longest, l.need)
+				}
+			}
+		}
+		waited = longest
+	}
+}
+
+// tell sends the load to the owners whose idea of it would mislead them, and forgets those that have nothing more to learn. An owner with
+// messages learns it from the next pull, so it is only told that none will come for now.
+func (all *lenders) tell(load queue.Load, isPulling func(*upstream) bool) {
+	for i := range *all {
+		l := &(*all)[i]
+		misleads := load.Improves(l.told)
+		if l.hasMessages {
+			misleads = load.Room == 0 && (l.told.Room > 0 || load.Healthy != l.told.Healthy)
+		}
+		if misleads && !isPulling(l.from) {
+			l.told = load
+			l.from.report(l.number, load)
+		}
+	}
+	*all = slices.DeleteFunc(*all, func(l lender) bool { return !l.hasMessages && l.told.IsIdle() })
+}
