@@ -86,6 +86,7 @@ func TestJobsWaitLittleLongerThanInOneQueue(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		c.wantRuns("jobs", func(r run) bool { ours += r.waited; return true }, jobs, jobs)
+		c.wantRuns("jobs behind a long one", func(r run) bool { return r.waited > 250*ms }, 0, jobs/100)
 		t.Logf("mean wait %v, ideal %v", ours/jobs, ideal/jobs)
 		if ours/jobs > ideal/jobs+10*ms { // dealing in turn adds over 150 ms
 			t.Errorf("the mean wait is %v, and %v in an ideal queue", ours/jobs, ideal/jobs)

@@ -199,9 +199,11 @@ func TestTheGrantOfANodeComesBack(t *testing.T) {
 func TestAConsumerThatCollectsBatchesCountsAsFree(t *testing.T) {
 	var tb table
 	collector := tb.seat(200)
-	tb.put(100)
-	tb.pass(time.Second)
-	tb.finish(collector, 100)
+	for range 2 {
+		tb.put(100)
+		tb.pass(time.Second)
+		tb.finish(collector, 100)
+	}
 	node := tb.link(Load{Room: 100, Consumers: 1, Free: 1})
 	for range 100 {
 		tb.put(1)
@@ -211,6 +213,19 @@ func TestAConsumerThatCollectsBatchesCountsAsFree(t *testing.T) {
 	tb.pass(2 * time.Second) // its batch is overdue
 	tb.put(1)
 	wantHeld(t, []*player{collector, node}, 100, 1)
+}
+
+func TestAConsumerThatCatchesUpAfterALongJobCollectsNoBatches(t *testing.T) {
+	var tb table
+	serial := tb.seat(20)
+	tb.put(10)
+	tb.pass(time.Second)
+	tb.finish(serial, 10)
+	tb.put(1) // another long one
+	node := tb.link(Load{Room: 100, Consumers: 1, Free: 1})
+	tb.pass(10 * ms)
+	tb.put(1)
+	wantHeld(t, []*player{serial, node}, 1, 1)
 }
 
 // TestTheCountsAddUp applies events in any order, and checks that no message is left while a healthy consumer has room.

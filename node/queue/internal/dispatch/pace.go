@@ -11,7 +11,8 @@ type pace struct {
 	outliers        int           // answers in a row that came after a silence far beyond the pace
 	heardAt         time.Duration // of its last answer, or when it stopped being idle
 
-	// A consumer that is silent and then answers all its messages at once collects batches. It is not busy while it does so.
+	// A consumer that is silent and then answers all its messages at once, twice in a row, collects batches. It is not busy while it does
+	// so. Once proves nothing: a serial consumer does the same after a long job.
 	burst    burst
 	batch    int           // the size of its last batch; 0 if its last answers were none
 	interval time.Duration // the silence before that
@@ -21,6 +22,7 @@ type pace struct {
 type burst struct {
 	began, silence time.Duration
 	held, answered int
+	followsBatch   bool
 }
 
 const (
@@ -32,7 +34,7 @@ const (
 
 	minBatch     = 4
 	minInterval  = 50 * time.Millisecond // below it, a burst is only how a fast consumer's answers arrive
-	burstDivisor = 8                     // a burst lasts for up to this fraction of the silence before it
+	burstDivisor = 16                    // a burst lasts for up to this fraction of the silence before it
 )
 
 // perMessage returns the time by which each unanswered message delays a new one, or 0 if that is not known.
@@ -64,13 +66,13 @@ func (p *pace) finished(took time.Duration, position int, now time.Duration) {
 func (p *pace) answered(n, held int, now time.Duration) {
 	b := &p.burst
 	if now-b.began >= b.silence/burstDivisor {
-		if !b.isBatch() {
+		*b = burst{began: now, silence: now - p.heardAt, held: held, followsBatch: b.isBatch()}
+		if !b.followsBatch || b.silence < minInterval || held < minBatch {
 			p.batch, p.interval = 0, 0
 		}
-		*b = burst{began: now, silence: now - p.heardAt, held: held}
 	}
 	b.answered += n
-	if b.isBatch() {
+	if b.followsBatch && b.isBatch() {
 		p.batch, p.interval = b.answered, b.silence
 	}
 	p.heardAt = now
