@@ -142,7 +142,8 @@ func (h *Homes) count(members peers.Members) census {
 		for _, topic := range topics {
 			c.moving = c.moving || (h.policyOf(topic).Homed() && !h.recordOf(topic).to.isZero())
 			ownerUnavailable := owned && !h.canTake(owner) // it is down, leaving or a sidecar
-			if !ownerUnavailable && h.isMovable(topic, at, members) {
+			worthMoving := !owned || h.movesForFree(topic, at)
+			if !ownerUnavailable && worthMoving && h.isMovable(topic, at, members) {
 				c.movable[owner.ID] = append(c.movable[owner.ID], topic)
 			}
 		}
@@ -162,6 +163,12 @@ func (h *Homes) ownerOf(home location, members peers.Members) (owner peers.Membe
 		}
 	}
 	return owner, owned
+}
+
+// movesForFree reports whether a home may move although nobody has asked for it. An only copy would make its topic depend
+// on another node, which may just be passing. With dedupe, publishes would wait while the new home reads all recent ids.
+func (h *Homes) movesForFree(topic string, at location) bool {
+	return at.safety.Replicated() && h.policyOf(topic).Dedupe.IsZero()
 }
 
 // isMovable reports whether a home may move for balance or space: it meets its policy, which neither pins it to a place

@@ -75,16 +75,13 @@ func byHand(t *testing.T, first string, test func(w *world, take func(steps stri
 	}
 }
 
-func TestNodesAgreeOnTheHomesOfAConfigFileAndSpreadThem(t *testing.T) {
+func TestNodesAgreeOnTheHomesOfAConfigFile(t *testing.T) {
 	byHand(t, "mesh nodes=3 delay=2ms\nconfigure node=0 topic=t* dedupe=body", func(w *world, take func(string)) {
 		const topics = 60
 		for i := range 3 * topics {
 			go w.call(1+i%3, nsqdPort, "POST /pub", "same", "topic", fmt.Sprint("t", i/3))
 		}
-		take("wait for=45s") // the first node to see the topics may get them all, until they spread
-		if got := w.loads(1); len(got) != 3 {
-			t.Errorf("the nodes have %v homes, want some on each", got)
-		}
+		take("wait for=15s")
 		if sum := w.depthOfAllTopics(); sum != topics {
 			t.Errorf("%d messages are stored, want one in each of %d topics", sum, topics)
 		}

@@ -57,36 +57,37 @@ func (w *world) depthOfAllTopics() (sum int64) {
 
 func TestHomesSpreadToNewNodesAndStayThere(t *testing.T) {
 	long(t)
-	for _, storage := range []string{"durability=fsync", "replicas=3"} {
-		byHand(t, "mesh nodes=3\npolicy topic=t* key=topic "+storage+"\nwait", func(w *world, take func(string)) {
-			w.publishToEach(t, 1, 12)
-			take("join\njoin\njoin")
-			for topic, moves := range w.watchHomes(1, 80*time.Second) {
-				if moves > 1 {
-					t.Errorf("%s: %s has moved %d times", storage, topic, moves)
-				}
+	byHand(t, "mesh nodes=3\npolicy topic=t* key=topic replicas=3\nwait", func(w *world, take func(string)) {
+		w.publishToEach(t, 1, 12)
+		take("join\njoin\njoin")
+		for topic, moves := range w.watchHomes(1, 80*time.Second) {
+			if moves > 1 {
+				t.Errorf("%s has moved %d times", topic, moves)
 			}
-			if got := w.loads(1); !slices.Equal(got, []int{2, 2, 2, 2, 2, 2}) || w.depthOfAllTopics() != 12 {
-				t.Errorf("%s: the nodes have %v homes with %d messages", storage, got, w.depthOfAllTopics())
+		}
+		if got := w.loads(1); !slices.Equal(got, []int{2, 2, 2, 2, 2, 2}) || w.depthOfAllTopics() != 12 {
+			t.Errorf("the nodes have %v homes with %d messages", got, w.depthOfAllTopics())
+		}
+		for _, steps := range []string{"stop node=4 how=kill", "start node=4\nwait\nstop node=2\nstart node=2"} {
+			take(steps)
+			if moves := w.watchHomes(1, 45*time.Second); len(moves) > 0 {
+				t.Errorf("after %q homes have moved: %v", steps, moves)
 			}
-			for _, steps := range []string{"stop node=4 how=kill", "start node=4\nwait\nstop node=2\nstart node=2"} {
-				take(steps)
-				if moves := w.watchHomes(1, 45*time.Second); len(moves) > 0 {
-					t.Errorf("%s: after %q homes have moved: %v", storage, steps, moves)
-				}
-			}
-		})
-	}
+		}
+	})
 }
 
 func TestHomesDoNotSpread(t *testing.T) {
 	long(t)
 	const keyed = "policy topic=t* key=topic"
+	const fromNode1 = " home=node1\nwait\ncreate topic=t0\ncreate topic=t1\ncreate topic=t2\ncreate topic=t3\nwait\n"
 	for name, c := range map[string]struct{ first, then string }{
-		"against a policy":      {keyed + " home=node1", "wait"},
+		"against a policy":      {keyed + " replicas=3 home=node1", "wait"},
 		"against a config file": {"configure node=0 topic=t* key=topic replicas=3 home=node1", "wait"},
-		"to another policy":     {"configure node=1 topic=t* key=topic", "wait"},
-		"to short disks":        {keyed, "disk node=2 fault=short\ndisk node=3 fault=short"},
+		"to another policy":     {"configure node=1 topic=t* key=topic replicas=3", "wait"},
+		"without replicas":      {keyed + " durability=fsync" + fromNode1, keyed + " durability=fsync"},
+		"with dedupe":           {keyed + " replicas=3 dedupe=body" + fromNode1, keyed + " replicas=3 dedupe=body"},
+		"to short disks":        {keyed + " replicas=3" + fromNode1, "disk node=2 fault=short\ndisk node=3 fault=short\n" + keyed + " replicas=3"},
 	} {
 		byHand(t, "mesh nodes=3\n"+c.first+"\nwait", func(w *world, take func(string)) {
 			w.publishToEach(t, 1, 4)
@@ -150,21 +151,19 @@ func TestPublishWaitsForASlowHomeButNotForASilentOne(t *testing.T) {
 	})
 }
 
-func TestSpreadingKeepsOrderAndIDs(t *testing.T) {
+func TestSpreadingKeepsOrder(t *testing.T) {
 	long(t)
-	for _, storage := range []string{"durability=fsync", "replicas=3"} {
-		var before, during string
-		for id, topic := range []string{"orders", "refunds", "invoices"} {
-			policy := fmt.Sprintf("policy topic=%s key=/key dedupe=/id %s", topic, storage)
-			before += fmt.Sprintf("%s home=node1\ncreate topic=%s channel=billing\nwait for=1s\n%[1]s\n", policy, topic)
-			during += fmt.Sprintf("traffic node=2 topic=%s count=200 every=100ms\n", topic)
-			during += fmt.Sprintf("consume id=%d node=%[1]d topic=%s ready=3 work=400ms\n", 1+id, topic)
-		}
-		script, err := Parse("mesh nodes=3 keys=3 delay=2ms sync=5ms\n" + before + "wait for=20s\n" + during + "wait for=25s")
-		must(err)
-		var trace locked.Buffer
-		if breach, _ := Run(t, script, &trace); breach != nil || !strings.Contains(trace.String(), "home handed over") {
-			t.Errorf("got %v, want a handover and no breach; the trace is in %s", breach, result{script: script, trace: &trace}.save(t))
-		}
+	var before, during string
+	for id, topic := range []string{"orders", "refunds", "invoices"} {
+		policy := fmt.Sprintf("policy topic=%s key=/key replicas=3", topic)
+		before += fmt.Sprintf("%s home=node1\ncreate topic=%s channel=billing\nwait for=1s\n%[1]s\n", policy, topic)
+		during += fmt.Sprintf("traffic node=2 topic=%s count=200 every=100ms\n", topic)
+		during += fmt.Sprintf("consume id=%d node=%[1]d topic=%s ready=3 work=400ms\n", 1+id, topic)
+	}
+	script, err := Parse("mesh nodes=3 keys=3 delay=2ms sync=5ms\n" + before + "wait for=20s\n" + during + "wait for=25s")
+	must(err)
+	var trace locked.Buffer
+	if breach, _ := Run(t, script, &trace); breach != nil || !strings.Contains(trace.String(), "home handed over") {
+		t.Errorf("got %v, want a handover and no breach; the trace is in %s", breach, result{script: script, trace: &trace}.save(t))
 	}
 }
