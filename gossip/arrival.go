@@ -24,7 +24,8 @@ type arrival struct {
 	isSeed   atomic.Bool   // this node is one of its seeds, and no other one runs
 	invited  atomic.Uint64 // the final id of the mesh that a seed belongs to
 
-	joinErr atomic.Pointer[error] // why the state of this node keeps it out of the mesh that it has found
+	joinErr  atomic.Pointer[error] // why the state of this node keeps it out of the mesh that it has found
+	ranAlone bool                  // what it would impose on a mesh (Config.Imposes) dates from an earlier run
 
 	mu       sync.Mutex
 	attempts map[netip.AddrPort]attempt // the last one at each address, until done
@@ -55,8 +56,10 @@ func failedAttempt(t target, err error) attempt {
 	switch {
 	case hungUp && t.id != "":
 		return attempt{unanswered, "it hung up: the address may belong to another node now"}
-	case hungUp:
-		return attempt{turnedAway, "it hung up: its cluster name may be another one"}
+	case hungUp: // a node says why it refuses
+		return attempt{unanswered, "it hung up: it may be a proxy without backends"}
+	case strings.Contains(why, errOtherCluster.Error()):
+		return attempt{turnedAway, "it has another --cluster-name"}
 	case strings.Contains(why, errNotForUs.Error()), strings.HasSuffix(why, "connection refused"):
 		return attempt{vacant, why}
 	case strings.Contains(why, errOtherMesh.Error()), strings.Contains(why, "crypt"): // "encrypt" or "decrypt"

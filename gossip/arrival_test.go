@@ -3,6 +3,7 @@ package gossip
 import (
 	"bytes"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -98,7 +99,7 @@ func TestSimHarmfulPastKeepsANodeOutButLetsItFoundAMesh(t *testing.T) {
 }
 
 func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
-	const self, vacant, silent, keyed, named = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"
+	const self, vacant, silent, keyed, named, proxy = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6"
 	tests := map[string]struct {
 		seeds         []string
 		soon, finally bool
@@ -108,6 +109,7 @@ func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
 		"a seed's host is silent":     {[]string{self, silent}, false, true},
 		"a seed does not resolve":     {[]string{self, filePrefix + filepath.Join(t.TempDir(), "none")}, false, true},
 		"it is no seed":               {[]string{vacant}, false, true},
+		"a proxy has no backends":     {[]string{proxy}, false, true},
 		"a seed has another key":      {[]string{self, keyed}, false, false},
 		"a seed has another cluster ": {[]string{self, named}, false, false},
 	}
@@ -116,6 +118,15 @@ func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
 			simulate(t, 3, func(s *sim) {
 				s.net.Host(vacant)
 				s.net.Host(silent).PowerOff()
+				balancer, err := s.net.Host(proxy).Listen(proxy + ":4155")
+				if err != nil {
+					s.t.Fatal(err)
+				}
+				defer balancer.Close()
+				go acceptAll(balancer, func(c net.Conn) {
+					time.Sleep(50 * time.Millisecond)
+					_ = c.Close()
+				})
 				s.start("keyed", keyed, func(c *Config) { c.Seeds, c.Keys = nil, [][]byte{bytes.Repeat([]byte{1}, 16)} })
 				s.start("named", named, func(c *Config) { c.Seeds, c.Cluster = nil, "other" })
 				n := s.start("n", self, seededBy(test.seeds...))
@@ -124,11 +135,26 @@ func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
 					s.t.Errorf("after 3 s Arrived returns %v", err)
 				}
 				time.Sleep(aloneAfter + 5*time.Second)
-				err := n.Arrived()
-				if (err == nil) != test.finally || (err != nil && !strings.Contains(err.Error(), test.seeds[1])) {
+				err = n.Arrived()
+				if (err == nil) != test.finally || (err != nil && !strings.Contains(err.Error(), test.seeds[len(test.seeds)-1])) {
 					s.t.Errorf("in the end Arrived returns %v", err)
 				}
 			})
 		})
+	}
+}
+
+func TestSimRefusalNamesTheClusterName(t *testing.T) {
+	for _, keys := range [][][]byte{nil, {bytes.Repeat([]byte{1}, 16)}} {
+		for _, other := range []string{"x", "nsqmess", "a-much-longer-name"} {
+			simulate(t, 3, func(s *sim) {
+				seed := s.start("seed", "10.0.0.1", func(c *Config) { c.Seeds, c.Keys, c.Cluster = nil, keys, other })
+				n := s.start("n", "10.0.0.2", func(c *Config) { c.Seeds, c.Keys = []string{seed.ip}, keys })
+				time.Sleep(time.Second)
+				if err := n.Arrived(); err == nil || !strings.Contains(err.Error(), "another --cluster-name") {
+					s.t.Errorf("with %d keys and the cluster %s, Arrived returns %v", len(keys), other, err)
+				}
+			})
+		}
 	}
 }

@@ -85,8 +85,20 @@ var errStreamRefused = errors.New("gossip stream refused")
 type streamGuard struct {
 	self    string
 	plain   bool
+	cluster string    // the label that an accepted stream must have; empty for a dialled one, as answers have none
 	content io.Reader // nil before the first read
 }
+
+// errOtherCluster begins like errOtherMesh, so that earlier releases take it for a refusal too.
+var errOtherCluster = fmt.Errorf("%w: the cluster names differ", errOtherMesh)
+
+// otherClusterAnswer is errOtherCluster as one of memberlist's error messages. memberlist itself would just hang up, as
+// does a proxy without backends.
+var otherClusterAnswer = func() []byte {
+	answer := bytes.NewBuffer([]byte{mlError})
+	codec.NewEncoder(answer, &codec.MsgpackHandle{}).MustEncode(struct{ Error string }{errOtherCluster.Error()})
+	return answer.Bytes()
+}()
 
 type listHeader struct {
 	Nodes, UserStateLen int
@@ -115,11 +127,14 @@ func (g *streamGuard) read(conn io.Reader, b []byte) (n int, err error) {
 // open checks that a stream is meant for this node, and returns its content with a size limit. It validates an
 // unencrypted stream first, because malformed input can crash memberlist.
 func (g *streamGuard) open(conn io.Reader) (io.Reader, error) {
-	content, err := openStream(bufio.NewReader(conn), g.self) // the decoder reads each field by itself, some thirty for a member
+	opened, err := openStream(conn, g.self)
 	if err != nil {
 		return nil, err
 	}
-	content = io.LimitReader(content, maxStreamBytes)
+	content := bufio.NewReader(io.LimitReader(opened, maxStreamBytes)) // the decoder reads each field by itself, some thirty for a member
+	if g.showsOtherCluster(content) {
+		return nil, errOtherCluster
+	}
 	if !g.plain {
 		return content, nil
 	}
@@ -128,6 +143,25 @@ func (g *streamGuard) open(conn io.Reader) (io.Reader, error) {
 		return nil, err
 	}
 	return io.MultiReader(&head, content), nil
+}
+
+// showsOtherCluster reports whether an accepted stream begins with another label, or a dialled one with
+// otherClusterAnswer. It consumes nothing, and leaves errors to the next read.
+func (g *streamGuard) showsOtherCluster(r *bufio.Reader) bool {
+	switch first, err := r.Peek(1); {
+	case err != nil:
+	case first[0] == mlError && g.cluster == "":
+		answer, _ := r.Peek(len(otherClusterAnswer)) // the peer hangs up after any error, so a shorter one does not block
+		return bytes.Equal(answer, otherClusterAnswer)
+	case first[0] == mlLabel && g.cluster != "":
+		want := appendText([]byte{mlLabel}, g.cluster)
+		if size, err := r.Peek(2); err != nil || size[1] != want[1] {
+			return err == nil
+		}
+		label, err := r.Peek(len(want))
+		return err == nil && !bytes.Equal(label, want)
+	}
+	return false
 }
 
 // checkStream reads and validates the part of a stream that is unsafe to pass to memberlist unchecked.

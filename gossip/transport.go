@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"strconv"
@@ -97,6 +98,7 @@ func (t *transport) acceptStream(conn net.Conn) {
 		return
 	}
 	c := t.track(conn)
+	c.guard.cluster = t.cfg.Cluster
 	select {
 	case t.streamCh <- c:
 	case <-ms.ctx.Done():
@@ -205,7 +207,17 @@ func (t *transport) track(conn net.Conn) *stream {
 func (c *stream) Read(b []byte) (int, error) {
 	n, err := c.guard.read(c.Conn, b)
 	c.transport.stats.streamIn.Add(uint64(n))
+	if c.guard.cluster != "" && errors.Is(err, errOtherCluster) {
+		c.turnAway()
+	}
 	return n, err
+}
+
+// turnAway tells a node of another cluster why it is refused. It then reads until that node hangs up or memberlist's
+// deadline passes, because closing with unread data would reset the connection, and could destroy the answer.
+func (c *stream) turnAway() {
+	_, _ = c.Write(otherClusterAnswer)
+	_, _ = io.CopyN(io.Discard, c.Conn, maxStreamBytes)
 }
 
 func (c *stream) Write(b []byte) (int, error) {
