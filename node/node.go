@@ -54,6 +54,9 @@ type Options struct {
 	Mesh    Mesh // nil is a node without others
 	Sidecar bool // the node gets no replica, home or vote, and forwards what needs those
 
+	// Arrived is closed when a new node may take publishes. Until then they wait. Nil is from the start.
+	Arrived <-chan struct{}
+
 	// Catalog decides on creates, deletes and pauses while there is one. Nil is gossip alone.
 	Catalog Catalog
 

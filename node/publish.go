@@ -30,9 +30,16 @@ import (
 var ErrDeleted = errors.New("topic was deleted a moment ago")
 
 // Topic returns a topic for a publisher, and creates it if it is missing. It waits for the first sync: until then the topic's policy may
-// be outdated, or the topic deleted.
+// be outdated, or the topic deleted. A new node also waits for Options.Arrived.
 func (n *Node) Topic(name string) (*queue.Topic, error) {
 	n.broker.AwaitSync()
+	if n.o.Arrived != nil {
+		select {
+		case <-n.o.Arrived: // unlike a receive that may wait, this takes no lock
+		default:
+			<-n.o.Arrived
+		}
+	}
 	return n.findOrCreate(name)
 }
 
@@ -95,6 +102,7 @@ func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
 	case !transfer.OthersMayTake(err):
 		return err
 	case !homeOf(p).IsZero():
+		awaitBacklog(t)
 		return n.sender.PublishAtHome(t, p, batch, err, func() error { return n.storeOrForward(t, batch) })
 	case !homeOf(t.Policy()).IsZero(): // the topic has just got a home
 		return n.storeOrForward(t, batch)
@@ -106,6 +114,14 @@ func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
 		return nil
 	}
 	return err
+}
+
+// awaitBacklog gives the older messages of a sidecar a moment to reach the topic's home first, for the order of their keys.
+func awaitBacklog(t *queue.Topic) {
+	const patience, pause = 2 * time.Second, 10 * time.Millisecond
+	for waited := time.Duration(0); waited < patience && t.SendsBacklog(); waited += pause {
+		time.Sleep(pause)
+	}
 }
 
 // republish publishes dead letters or messages that a user moves: at the topic's home if it has one, and otherwise

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -72,10 +73,24 @@ func (t *Topic) raise() (moved int, err error) {
 	return moved, nil
 }
 
-// raisesElsewhere reports whether the backlog must go to another node, because this one never has a replicated journal. The
-// backlog of a topic with a home stays, because its keys could not keep their order on the way.
+// raisesElsewhere reports whether the backlog must go to another node, because this one never has a replicated journal.
 func (t *Topic) raisesElsewhere(r *route) bool {
-	return t.options.ReplicatesElsewhere && r.unavailable && r.policy.Replicas > 1 && !r.policy.Homed()
+	return t.options.ReplicatesElsewhere && r.unavailable && r.policy.Replicas > 1
+}
+
+// SendsBacklog reports whether older messages wait to go to another node, so that one which is forwarded now would
+// overtake them.
+func (t *Topic) SendsBacklog() bool {
+	r := t.route.Load()
+	if !t.raisesElsewhere(r) {
+		return false
+	}
+	return t.queue.depth() > 0 || slices.ContainsFunc(r.takers, func(c *Channel) bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		inTransit := c.pausedBy&frozen != 0
+		return !c.Ephemeral() && (inTransit || c.contents.count(selection{states: notInFlight, from: outsideJournals}) > 0)
+	})
 }
 
 // raiseBatch moves one batch from the topic queue to the journal. Newer messages that are there already overtake it.
@@ -127,10 +142,10 @@ func (c *Channel) raiseBatch() (n int, err error) {
 var errNotDurable = errors.New("the topic is no longer durable")
 
 // storeSafer copies messages of the channel to the journal that its policy asks for. A node without replicated journals
-// sends them to another node, unless they must keep the order of their keys.
+// sends them to another node.
 func (c *Channel) storeSafer(batch []message.Message) error {
 	stored, err := c.durable.PublishFor(c, withoutOrigins(batch))
-	if errors.Is(err, ErrNoQuorum) && c.options.ReplicatesElsewhere && !c.Keyed() {
+	if errors.Is(err, ErrNoQuorum) && c.options.ReplicatesElsewhere {
 		return c.countingMoved(c.sendSafer)(batch)
 	}
 	if !stored {
