@@ -47,6 +47,8 @@ var meshProblems = []problem{
 		next: "Remove the cause, and run `nsqmesh node drain {node}` again."},
 	{kind: "replicas", ofMesh: lacksReplicas, failsCheck: true,
 		next: "Stop no further node; `nsqmesh journal status` says which replicas do not count."},
+	{kind: "safety", label: "less safe", ofMesh: hasLessSafeMessages,
+		next: "Stop no node until they have moved; `nsqmesh topic info {topic}` shows what holds them up."},
 	// Scripts wait for the check while they secure one node after another, so this must not fail it.
 	{kind: "security", ofNode: isExposed, ofMesh: hasWeakerNodes,
 		next: "Run `nsqmesh config check` with the options of that node."},
@@ -205,6 +207,16 @@ func lacksReplicas(s *MeshState) []Alert {
 		return list
 	}
 	return slices.Concat(list, JournalAlerts(s.safeties.journals))
+}
+
+// hasLessSafeMessages returns an alert for each topic with messages that were stored before their node had its policy.
+func hasLessSafeMessages(s *MeshState) (list []Alert) {
+	for i := range s.Topics {
+		if t := &s.Topics[i]; t.Safety.LessSafe > 0 {
+			list = append(list, Alert{Topic: t.Name, Text: t.Safety.lessSafeText()})
+		}
+	}
+	return list
 }
 
 // JournalAlerts returns an alert for each replicated journal whose replicas are not all in sync. It shows only the last

@@ -121,3 +121,20 @@ func TestDeadSidecarIsGraveOnlyWithMessages(t *testing.T) {
 		})
 	}
 }
+
+func TestOverviewShowsLessSafeMessagesAndMembersWithoutSeeds(t *testing.T) {
+	for nodes, wantNotes := range map[int]int{1: 0, 2: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeFleet(nodes, encodeTopics(api.Topic{Name: "orders", LessSafe: 3}))
+			f.answers = map[string]any{"/vitals": api.Vitals{Links: &api.Links{NoSeeds: true}}}
+			o := laterState(t, f.admin()).Overview()
+			if len(o.Notes) != wantNotes || (wantNotes > 0 && !strings.Contains(o.Notes[0], "no --gossip-seed on n1 and n2")) {
+				t.Errorf("with %d nodes the notes are %q", nodes, o.Notes)
+			}
+			want := fmt.Sprintf("topic orders: %d older messages not yet stored as safely", 3*nodes)
+			if _, err := o.Check(); err != nil || len(o.Alerts) != 1 || o.Alerts[0].Grave || !strings.HasPrefix(o.Alerts[0].String(), want) {
+				t.Errorf("got the alerts %v, and the check returns %v", o.Alerts, err)
+			}
+		})
+	}
+}

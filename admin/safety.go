@@ -106,7 +106,7 @@ func (s Safety) Warnings() (all []string) {
 		all = append(all, s.CopiesText()+" replicas are in step: a journal has no quorum, so its messages wait and are in no depth")
 	}
 	if s.LessSafe > 0 {
-		all = append(all, Plural(s.LessSafe, "older message")+" not yet stored as safely as the policy asks")
+		all = append(all, s.lessSafeText())
 	}
 	if s.Move != nil && s.Move.Obstacle != "" {
 		all = append(all, "its messages cannot move yet: "+s.Move.Obstacle)
@@ -115,6 +115,10 @@ func (s Safety) Warnings() (all []string) {
 		all = append(all, "its policy does not hold on "+JoinNames(s.WeakerOn)+": messages that are published there are less safe")
 	}
 	return all
+}
+
+func (s Safety) lessSafeText() string {
+	return Plural(s.LessSafe, "older message") + " not yet stored as safely as the policy asks"
 }
 
 // Safeties holds all that decides how safe topics are: the policies of each node, and the replicated journals.

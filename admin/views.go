@@ -17,6 +17,21 @@ import (
 // overviewRows is the number of channels and topics on the overview.
 const overviewRows = 10
 
+// seedNotes returns a note if members have no seeds. A node that is alone needs none.
+func (s *MeshState) seedNotes() []string {
+	var names []string
+	for _, m := range s.members {
+		if m.Vitals != nil && m.Vitals.Links != nil && m.Vitals.Links.NoSeeds {
+			names = append(names, m.Name)
+		}
+	}
+	if len(names) == 0 || len(s.members.withoutStock()) < 2 {
+		return nil
+	}
+	return []string{"no --gossip-seed on " + JoinNames(names) +
+		": after losing its disk, such a node takes messages without the mesh's channels and policies"}
+}
+
 // Overview returns the state at a glance.
 func (s *MeshState) Overview() *Overview {
 	var nodes []NodeRisk
@@ -25,7 +40,8 @@ func (s *MeshState) Overview() *Overview {
 		nodes = append(nodes, NodeRisk{Node: m.Name, Down: !m.Answers, HomeOf: homes[m.Name]})
 	}
 	return &Overview{
-		Coverage: s.Coverage, Totals: s.Totals, NodeRows: s.Nodes, Alerts: s.Alerts(), Notes: unreplicatedHomeNotes(nodes),
+		Coverage: s.Coverage, Totals: s.Totals, NodeRows: s.Nodes, Alerts: s.Alerts(),
+		Notes:   append(unreplicatedHomeNotes(nodes), s.seedNotes()...),
 		Deepest: topRows(s.Channels, func(c *ChannelRow) float64 { return float64(c.Depth) }),
 		Busiest: topRows(s.Topics, func(t *TopicRow) float64 { return float64(t.Rates.In) }),
 	}

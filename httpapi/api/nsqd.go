@@ -255,7 +255,8 @@ type Vitals struct {
 
 // Links describes the connections of a node to other members.
 type Links struct {
-	Failing []string `json:"failing,omitempty"` // ids of the live members that it fails to connect to
+	Failing []string `json:"failing,omitempty"`  // ids of the live members that it fails to connect to
+	NoSeeds bool     `json:"no_seeds,omitempty"` // it could not find its mesh after losing its disk
 }
 
 // Refusing says which publishes a node refuses. Vitals points to it, so that programs can go on comparing those with ==.
