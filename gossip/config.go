@@ -67,6 +67,11 @@ type Config struct {
 	Retired   func() bool     // reports whether this node leaves for good, so that all others forget it; nil means false
 	Log       *slog.Logger
 
+	// Imposes returns an error if this node has something that would harm the topics of a mesh, such as a policy. It then
+	// makes no first join to a mesh that is in use. InUse reports whether this node knows of a topic. Both are optional.
+	Imposes func() error
+	InUse   func() bool
+
 	Network  Network      // the real one if nil
 	Disk     files.System // for MeshFile and MembersFile; the real one if nil
 	Resolver Resolver     // the system's if nil
@@ -106,6 +111,12 @@ func (c *Config) setDefaults() {
 	}
 	if c.Retired == nil {
 		c.Retired = func() bool { return false }
+	}
+	if c.Imposes == nil {
+		c.Imposes = func() error { return nil }
+	}
+	if c.InUse == nil {
+		c.InUse = func() bool { return true }
 	}
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Network == nil {

@@ -48,7 +48,7 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 		k.services.listenerFor(peer.purpose).deliver(&Stream{Conn: conn, Peer: peer.id})
 		return
 	}
-	if _, err := k.adopt(membership, conn, peer, asListener); err != nil && !errors.Is(err, errMeshChanged) {
+	if _, err := k.adopt(membership, conn, peer, asListener); err != nil && !errors.Is(err, errTryAgain) {
 		k.warnOnce("failed to accept link", peer.name, raw.RemoteAddr().String(), err)
 	}
 }
@@ -92,7 +92,7 @@ func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
 	return handshake{keys: keys, admit: k.admit, mine: hello{
 		meta: self, cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
 		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to, counter: k.history().Counter(),
-		encrypts: len(keys) > 0 && k.cfg.TLS == nil,
+		encrypts: len(keys) > 0 && k.cfg.TLS == nil, unused: !self.mesh.final && !k.cfg.InUse(),
 	}}
 }
 

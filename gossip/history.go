@@ -3,6 +3,7 @@ package gossip
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // A state may order its changes by a counter, which means nothing in another mesh. So a link connects only nodes with
@@ -38,7 +39,11 @@ func (n *node) history() history {
 	return noHistory{}
 }
 
-var errMeshChanged = errors.New("this node joined another mesh during the handshake")
+var (
+	errTryAgain    = errors.New("try again") // no fault of the link, so it is not logged
+	errMeshChanged = fmt.Errorf("this node joined another mesh during the handshake: %w", errTryAgain)
+	errSeedsFirst  = fmt.Errorf("this node first waits for its seeds: %w", errTryAgain)
+)
 
 // agreeOnMesh gives this node the mesh id that wins between two hellos; the peer computes the same id. If the id changes,
 // the state is prepared for the new mesh and all links are reconnected. The caller holds identity.changing.
@@ -75,20 +80,38 @@ func (k *linker) agreeOnMesh(ms *membership, peer greeting) error {
 	return nil
 }
 
-// checkFirstJoin keeps a node that has always been alone from joining its seeds if its state would harm their mesh, as
-// an old delete of one of their topics would.
+// checkFirstJoin keeps a node that has always been alone out of a mesh that its state would harm, as an old delete or a
+// message-ttl would. It remembers the refusal for Arrived.
 func (k *linker) checkFirstJoin(peer greeting) error {
-	if k.identity.hasMesh() || len(k.cfg.Seeds) == 0 {
+	if k.identity.hasMesh() || k.identity.formerPeers[peer.id] { // with a former peer it returns to its own mesh
 		return nil
 	}
-	if peer.isNewcomer() || k.identity.formerPeers[peer.id] {
-		return nil // the peer joins this node, or this node returns to its own mesh
+	// A newcomer joins this node, and may then carry its state to a mesh that both have as a seed. So that mesh gets
+	// the time to answer, and a node that it has kept out admits no newcomer either.
+	keptOut := k.arrival.joinErr.Load() != nil
+	if peer.isNewcomer() && !keptOut {
+		if k.arrival.ranAlone && len(k.cfg.Seeds) > 0 && time.Since(k.started) < firstAfter {
+			return errSeedsFirst
+		}
+		return nil
 	}
 	err := k.history().CheckJoin()
-	if err != nil && k.arrival.joinErr.CompareAndSwap(nil, &err) {
+	if err == nil && (keptOut || !k.foundsMeshWith(peer)) {
+		err = k.cfg.Imposes()
+	}
+	if err == nil {
+		k.arrival.joinErr.Store(nil)
+	} else if k.arrival.joinErr.Swap(&err) == nil {
 		k.log.Error("this node cannot join the mesh", "node", peer.name, "err", err)
 	}
 	return err
+}
+
+// foundsMeshWith reports whether the peer's mesh is still forming, so that this node may bring its policies and its
+// catalog group: that mesh has no topic yet, or both nodes started together and this one has got them since.
+func (k *linker) foundsMeshWith(peer greeting) bool {
+	startedTogether := !k.arrival.ranAlone && peer.uptime < peer.ours.uptime+uint64(finalAfter.Milliseconds())
+	return !peer.mesh.final && (peer.unused || startedTogether)
 }
 
 // isNewcomer reports whether the peer is joining this node rather than the reverse: its state has never changed, or

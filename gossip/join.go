@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	resolveEvery   = lookupTimeout   // while a member is missing
-	nonMemberRetry = time.Minute     // pause before retrying an address that answers but is no member's (our own, a load balancer's)
-	hurryFor       = 5 * time.Second // after a start; DNS often fails just after a machine was made
+	resolveEvery   = lookupTimeout    // while a member is missing
+	nonMemberRetry = time.Minute      // pause before retrying an address that answers but is no member's (our own, a load balancer's)
+	hurryFor       = 15 * time.Second // after a start; DNS often fails just after a machine was made
 	hurriedRetry   = 250 * time.Millisecond
 	joinCheckDelay = 250 * time.Millisecond
 )

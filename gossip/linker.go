@@ -179,7 +179,7 @@ func (k *linker) tryLink(ms *membership, member Member) {
 		k.prober.confirmDead(member.meta, member.LinkAddr)
 		return
 	}
-	if member.Status.Alive() && !errors.Is(err, errMeshChanged) {
+	if member.Status.Alive() && !errors.Is(err, errTryAgain) {
 		k.table.updateProcess(member.ID, member.Instance, func(p *process) { p.dialFailed = p.link == nil }) // it may have dialled us
 		k.warnOnce("failed to link to member", member.Name, member.LinkAddr, err)
 	}

@@ -193,6 +193,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 	if m.transport == nil {
 		return fmt.Errorf("%w: not listening", ErrNotRunning)
 	}
+	m.arrival.ranAlone = m.cfg.Imposes() != nil
 	sockets.Go(m.transport.readPackets)
 	sockets.Go(func() { acceptAll(m.transport.listener, m.transport.acceptStream) })
 	if m.linkListener != nil {

@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+	"sync"
 	"syscall"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -18,6 +23,7 @@ const meshFile = "nsqmesh.mesh"
 
 const (
 	defaultSeedTimeout = 3 * time.Second  // after this a node that finds none of its seeds advertises its topics anyway
+	newNodeTimeout     = 15 * time.Second // after this a new node takes publishes, although it does not know the mesh's policies
 	firstSyncTimeout   = 30 * time.Second // limit for the first sync of a node that has links to others
 )
 
@@ -73,16 +79,45 @@ func (s *Server) openMesh() error {
 	c := s.meshConfig()
 	c.MembersFile, c.MeshFile, c.Disk = s.file(membersFile), s.file(meshFile), s.volume
 	c.State, c.OnChange, c.OnRefused, c.Retired = s.registry, s.membersChanged, s.onRefused, s.retired
+	c.Imposes, c.InUse = s.checkImposed, func() bool { return len(s.registry.View().Topics()) > 0 }
 	if err := s.bindMesh(gossip.New(c)); err != nil || s.mesh == nil {
 		return err
 	}
 	s.life.onStop("last word", s.announceIfEmpty)
 	s.registry.Connect(s.mesh)
-	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // the first node of a mesh often has no seed
+	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // a member need not have seeds
+	if isEmpty := len(s.mesh.Names()) == 0 && len(s.broker.Topics()) == 0 && s.registry.Counter() == 0; isEmpty && s.hasSeeds() {
+		s.arrived = make(chan struct{})
+		s.markArrived = sync.OnceFunc(func() { close(s.arrived) })
+	}
 	if s.hasOthers {
 		s.broker.SetJoining(true)
 	}
 	return nil
+}
+
+// checkImposed returns an error, with the remedy, if this node would bring a mesh a policy that can remove its messages,
+// or a catalog group on which all its changes would depend.
+func (s *Server) checkImposed() error {
+	var removing, problems []string
+	for pattern, text := range s.registry.Policies() {
+		p, _ := policy.Decode(text) // one that cannot be read has no effect
+		if settings := p.Removing(); len(settings) > 0 {
+			removing = append(removing, fmt.Sprintf("%s (%s)", pattern, strings.Join(settings, ", ")))
+		}
+	}
+	if s.raft.Active() {
+		problems = append(problems, "the mesh would depend on this node's own catalog group: stop the node, "+
+			"run nsqmesh raft discard --data-path=DIR catalog, and start it without --raft-bootstrap-expect")
+	}
+	if slices.Sort(removing); len(removing) > 0 {
+		problems = append(problems, "this node's policies for "+admin.JoinNames(removing)+" could remove messages of the mesh: "+
+			"run nsqmesh policy delete PATTERN on this node, and set them after the join if the mesh should have them")
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(problems, "; "))
 }
 
 // join starts gossip. A node that expects others first receives the deletes, pauses and policies that it missed, and only then delivers
@@ -127,7 +162,25 @@ func (s *Server) firstSync(ctx context.Context) error {
 	s.broker.SetJoining(false)
 	s.markSynced()
 	s.ready.joined.Store(true)
+	if s.arrived != nil {
+		s.awaitArrival(ctx, began.Add(newNodeTimeout))
+	}
 	return nil
+}
+
+// awaitArrival lets a new node take publishes once it has the policies and channels of its mesh, or is the first node.
+// At the deadline it takes them anyway, because a sidecar must buffer messages while the mesh is away.
+func (s *Server) awaitArrival(ctx context.Context, deadline time.Time) {
+	defer s.markArrived()
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for s.mesh.Arrived() != nil || !s.raft.Current() {
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return
+		}
+	}
+	s.node.ApplyRegistry()
+	s.node.MatchChannels() // for the topics that consumers have created meanwhile
 }
 
 // liveNodes counts the other nodes that are up.

@@ -57,6 +57,9 @@ func (s *Server) startNsqd() {
 	}
 	s.serveHTTP("nsqd HTTP", s.listeners.http, handler, nil)
 	s.life.onStop("first sync", s.markSynced) // runs before the servers stop, to free the requests that wait for the sync
+	if s.arrived != nil {
+		s.life.onStop("arrival", s.markArrived)
+	}
 }
 
 // queues is the broker with the node's fuller statistics.
@@ -109,7 +112,7 @@ func (s *Server) vitals() api.Vitals {
 	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
 	v.ReloadFails = s.policyReloads.failing.Load()
 	if s.mesh != nil {
-		v.Links = &api.Links{Failing: s.mesh.FailingLinks()}
+		v.Links = &api.Links{Failing: s.mesh.FailingLinks(), NoSeeds: !s.hasSeeds()}
 	}
 	return v
 }

@@ -83,6 +83,8 @@ type Server struct {
 	seedTimeout  time.Duration // how long to look for seeds at startup
 	hasOthers    bool          // it has seeds, or remembers other members
 	markSynced   func()        // called after the first sync with the mesh, or its timeout
+	arrived      chan struct{} // a new node holds publishes until this is closed; nil on any other
+	markArrived  func()        // closes arrived
 	tcp          *nsqd.Server
 	drainer      *node.Drainer
 
