@@ -17,13 +17,13 @@ services:
   node1:
     <<: *node
     hostname: node1
-    command: [serve, --data-path=/data, --node-name=node1, --broadcast-address=node1, --gossip-seed=node2:4155, --gossip-seed=node3:4155]
+    command: [serve, --data-path=/data, --node-name=node1, --broadcast-address=node1, --gossip-seed=node1:4155, --gossip-seed=node2:4155]
     volumes: ["node1:/data"]
     ports: ["127.0.0.1:4150:4150", "127.0.0.1:4151:4151", "127.0.0.1:4161:4161", "127.0.0.1:4171:4171"]
   node2:
     <<: *node
     hostname: node2
-    command: [serve, --data-path=/data, --node-name=node2, --broadcast-address=node2, --gossip-seed=node1:4155, --gossip-seed=node3:4155]
+    command: [serve, --data-path=/data, --node-name=node2, --broadcast-address=node2, --gossip-seed=node1:4155, --gossip-seed=node2:4155]
     volumes: ["node2:/data"]
   node3:
     <<: *node

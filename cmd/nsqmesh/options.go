@@ -142,7 +142,7 @@ func (o *Options) sections() []section {
 		{"Mesh", []option{
 			{name: "gossip-seed", field: &o.GossipSeeds, key: "gossip_seeds", kind: "seed", defaultText: "a mesh of one",
 				check: checkSeeds, nsqmeshOnly: true,
-				help: "node to join through; repeatable: host:port, a DNS name, srv+NAME for SRV records, or file:PATH with one seed per line"},
+				help: "node to find the mesh through, needed on every member; repeatable: host:port, a DNS name, srv+NAME for SRV records, or file:PATH with one seed per line"},
 			{name: "gossip-address", field: &o.GossipAddress, kind: "host:port", check: checkHostPort, nsqmeshOnly: true,
 				help: "UDP and TCP address for gossip between nodes; empty runs the node without a mesh"},
 			{name: "gossip-advertise", field: &o.GossipAdvertise, kind: "host[:port]", defaultText: "detected",

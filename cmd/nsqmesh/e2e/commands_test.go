@@ -123,6 +123,7 @@ type pageShell struct {
 	node         *process // that of "this host"
 	served       []*process
 	usesContext  bool
+	hasOwnMesh   bool
 	transcript   string // the page, if it shows the messages that tail prints
 }
 
@@ -297,11 +298,21 @@ func (s *pageShell) substitute(line string) string {
 	return strings.NewReplacer(places...).Replace(line)
 }
 
-// serve starts a node as a page says, but for its folder and ports. From then on it is the one on this host, unless it joins another.
+// serve starts a node as a page says, but for its folder, ports and seeds. From then on it is the one on this host, unless
+// it joins another. Where a page starts a mesh with config files, all nodes have seeds, and the first joins nobody.
 func (s *pageShell) serve(flags []string) {
 	s.t.Helper()
-	joins := slices.ContainsFunc(flags, func(f string) bool { return strings.HasPrefix(f, "--gossip-seed") })
-	flags = slices.DeleteFunc(flags, func(f string) bool { return strings.HasPrefix(f, "--data-path") })
+	has := func(prefix string) func(string) bool {
+		return func(flag string) bool { return strings.HasPrefix(flag, prefix) }
+	}
+	joins := slices.ContainsFunc(flags, has("--gossip-seed"))
+	if slices.ContainsFunc(flags, has("--config")) {
+		joins, s.hasOwnMesh = joins && s.hasOwnMesh, true
+	}
+	flags = slices.DeleteFunc(slices.DeleteFunc(flags, has("--data-path")), has("--gossip-seed"))
+	if joins {
+		flags = append(flags, "--gossip-seed="+s.node.addr.Gossip)
+	}
 	if !joins {
 		for _, p := range s.served {
 			p.end()
