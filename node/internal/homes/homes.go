@@ -29,8 +29,8 @@
 //
 // These invariants hold throughout:
 //
-//   - At most one of the two journals has the topic in use. Only an active one does, and a stopped one goes on only if it
-//     has not committed.
+//   - From hide on, at most one of the two journals has the topic in use. Only an active one does, and a stopped one goes
+//     on only if it has not committed.
 //   - The commit follows only a complete that has succeeded, so the copy then has all messages and cursors on disk.
 //   - The records that begin, call off and commit a handover are in the old journal before they are gossiped.
 //   - Between offer and open, the new journal takes only steps of the present record that fit its note.
