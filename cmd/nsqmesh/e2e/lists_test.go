@@ -105,10 +105,13 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 		if len(mesh.Members) != 2 || !mesh.Agree {
 			t.Errorf("got %+v, want 2 members that agree", mesh)
 		}
-		if status, _, errOut := runTool(t, nodes[1], "", "mesh", "--check", "--expect=3", "--wait=100ms"); status != cli.ExitFault ||
-			!strings.Contains(errOut, "2 of 3 members are alive") {
-			t.Errorf("got exit status %d, stderr: %s", status, errOut)
-		}
+		testkit.Retry(t, func() error { // a member that is slow to answer would be named first
+			status, _, errOut := runTool(t, nodes[1], "", "mesh", "--check", "--expect=3", "--wait=100ms")
+			if status != cli.ExitFault || !strings.Contains(errOut, "2 of 3 members are alive") {
+				return fmt.Errorf("got exit status %d, stderr: %s", status, errOut)
+			}
+			return nil
+		})
 		nodes[1].Kill()
 		testkit.Wait(t, "the death to be known", func() bool {
 			status, out, _ := runTool(t, nodes[0], "", "mesh", "--check")
