@@ -221,7 +221,7 @@ var settings = []Setting{
 	{"requeue-on-disconnect", onDeliveries, forChannels, "true or false",
 		"whether messages in flight come again at once when their consumer's connection ends; false if unset",
 		onOff(func(l *Limits, on bool) { l.RequeueOnDisconnect = on })},
-	{maxDepth, onLimits, 0, "number", "messages that may wait in one channel, or in a topic without channels",
+	{maxDepth, onLimits, 0, "number", "messages that may wait on each node in one channel, or in a topic without channels",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.MaxDepth = n })},
 	{whenFull, onLimits, 0, "refuse or drop-oldest", "what a publish to a full queue does; refuse if unset",
 		choice(func(l *Limits, i int) { l.DropOldest = i == 1 }, "refuse", "drop-oldest")},

@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// Every node has a backlog, and the consumers are connected to the first one only, so that the others' shares come through relays.
+// Every node has a backlog, and the consumers are connected to the first one only, so that the others' messages come through relays.
 func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 3)
@@ -22,7 +22,7 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 	for _, n := range nodes {
 		post(t, n.nsqd("/topic/create?topic=t"), "")
 	}
-	for _, n := range nodes { // before there are channels, whose shares would follow the lookups only a moment later
+	for _, n := range nodes {
 		testkit.Wait(t, "the topic on all nodes", func() bool { return n.listsProducers("t", nodes...) })
 	}
 	for _, n := range nodes {
@@ -38,10 +38,15 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 	}
 
 	var held atomic.Int64
+	firstJobs, finishFirstJobs := context.WithCancel(t.Context())
+	defer finishFirstJobs()
 	consume("few", func(m *nsq.Message) error {
 		m.DisableAutoResponse()
-		held.Add(1)
-		context.AfterFunc(t.Context(), m.Finish)
+		if held.Add(1) <= 7 {
+			context.AfterFunc(firstJobs, m.Finish)
+		} else {
+			context.AfterFunc(t.Context(), m.Finish)
+		}
 		return nil
 	})
 	var paid atomic.Int64
@@ -53,7 +58,7 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 		return nil
 	})
 	testkit.Wait(t, "the paid messages of all nodes", func() bool { return paid.Load() == 45 })
-	testkit.Wait(t, "the shares of all nodes", func() bool { return held.Load() >= 7 })
+	testkit.Wait(t, "the whole limit", func() bool { return held.Load() >= 7 })
 	if held.Load() != 7 {
 		t.Errorf("%d messages are in flight, want 7", held.Load())
 	}
@@ -64,7 +69,12 @@ func TestLimitsOfChannelsHoldForTheWholeMesh(t *testing.T) {
 	}
 
 	nodes[2].Kill()
-	testkit.Wait(t, "the share of the dead node to go to the others", func() bool {
-		return nodes[0].topic("t").channel("few").InFlight+nodes[1].topic("t").channel("few").InFlight == 7
+	testkit.Wait(t, "the node to count as dead", func() bool { return nodes[0].listsProducers("t", nodes[:2]...) })
+	if held.Load() != 7 {
+		t.Errorf("the consumer has got %d messages, although it still holds seven", held.Load())
+	}
+	finishFirstJobs()
+	testkit.Wait(t, "the part of the dead node to go to the others", func() bool {
+		return held.Load() == 14 && nodes[0].topic("t").channel("few").InFlight+nodes[1].topic("t").channel("few").InFlight == 7
 	})
 }
