@@ -28,7 +28,7 @@ var withoutControl = map[string][]string{
 		"At most 64 MB", "An id is forgotten early", "Ids are also forgotten", "a key has no order"},
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
 		"until its last known timeout", "this was its last attempt"},
-	"the model does not know where homes are; spread_test.go checks it":   {"The homes of several topics"},
+	"the model does not know where homes are; spread_test.go checks it":   {"their homes on different nodes"},
 	"the step await-due checks it in scripts, and no fault is seeded yet": {"A delayed message blocks only"},
 	"the model allows either way; the tests of node/internal/durable compare the storages": {"Settings, actions and counters", "`backend_depth`",
 		"a deferred publish that becomes due", "messages of a drained node", "letters that are sent back",
