@@ -171,12 +171,26 @@ func TestTheModelHoldsChannelsToTheirPolicies(t *testing.T) {
 				s.wait(either(wrong, time.Second/20, time.Second/10))
 			}
 		}},
+		{"a backlog gets most of max-rate", "limit", nil, func(s *story, wrong bool) {
+			set(s, "max-rate", "10/s")
+			s.ExpectReports()
+			var backlog []string
+			for range 400 {
+				backlog = append(backlog, s.publish(0, OK))
+			}
+			for _, body := range backlog[:350] {
+				s.Reported(1, invariants.Queue{Topic: "orders", Channel: "billing"}, invariants.Sent, body)
+				s.handle(body, 1)
+				s.Ready(billing, 30)
+				s.wait(either(wrong, time.Second/3, time.Second/10))
+			}
+		}},
 		{"a channel has its own limit for each key", "key-order", keyed, func(s *story, wrong bool) {
 			set(s, "key-in-flight", either(wrong, "1", "2"))
 			s.send("a", "", OK)
 			s.Delivered(billing, s.send("a", "", OK), 1)
 		}},
-		{"with a home max-in-flight is exact", "limit", keyed, func(s *story, wrong bool) {
+		{"max-in-flight is exact", "limit", nil, func(s *story, wrong bool) {
 			set(s, "max-in-flight", either(wrong, "1", "2"))
 			s.Delivered(billing, s.send("a", "", OK), 1)
 			s.Delivered(billing, s.send("b", "", OK), 1)
