@@ -56,7 +56,7 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 	}
 	_, now := q.clock()
 	if q.quarantine != nil { // hold suspects back until the other connections of a crashed consumer have ended too
-		q.quarantine.notBefore = now + crashTime
+		q.quarantine.notBefore, q.quarantine.remoteRound = now+crashTime, 0
 	}
 	switch {
 	case !f.isOwn():

@@ -70,3 +70,13 @@ func (b *Broker) Reshare() {}
 //
 // Deprecated: nodes lease the limits by demand.
 func (t *Topic) Reshare() {}
+
+// Suspect returns the first of Suspects, if there is one.
+//
+// Deprecated: use Suspects.
+func (s *Subscription) Suspect() (message.ID, bool) {
+	if all := s.Suspects(); len(all) > 0 {
+		return all[0], true
+	}
+	return 0, false
+}

@@ -29,7 +29,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	wall, now := q.clock()
 	if outcome == Returned {
 		m.Attempts--
-		if z := q.quarantine; z != nil && (m.ID == z.localTrial.id || m.ID == z.remoteTrial.id) {
+		if q.quarantine.isOnTrial(m.ID) {
 			q.suspect(m.ID) // it was to be delivered alone, to see if it crashes a worker, and that is still untested
 		}
 	} else if c.policy != nil && c.applyPolicy(m, wall, outcome) {

@@ -53,7 +53,7 @@ type Subscription struct {
 	deadlines   deadlines
 	uncommitted []message.Message // in flight, but not sent before commit returns
 
-	noTrialUntil int64 // see quarantine.timedOut
+	record trialRecord
 
 	messages, finishes, requeues uint64
 }

@@ -1,11 +1,13 @@
 package relay
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 func TestAbandonedMessageKeepsItsTimeout(t *testing.T) {
@@ -48,4 +50,45 @@ func TestSuspectDoesNotTimeOutWhileItWaitsForABusyConsumer(t *testing.T) {
 			t.Errorf("got %+v, want the first attempt of the suspect", got)
 		}
 	})
+}
+
+// crashWith returns when a worker has left n jobs of a node with one attempt.
+func (c *crew) crashWith(node string, n int, takes time.Duration) {
+	c.policy.Store(&policy.Limits{MaxAttempts: 2, RequeueOnDisconnect: true})
+	c.topic(node, "t").Enforce()
+	c.submit(node, n, takes, "suspect")
+	crashed := c.consume(node, n)
+	crashed.take()
+	crashed.subscription.Close()
+}
+
+func TestIsolationDoesNotStallAWorkerThatAnswersInBatches(t *testing.T) {
+	for _, workerAt := range []string{"a", "b"} {
+		for _, n := range []struct{ suspects, others int }{{200, 0}, {200, 600}, {8, 1500}} {
+			t.Run(fmt.Sprintf("at %s with %+v", workerAt, n), func(t *testing.T) {
+				withCrew(t, three, func(_ *testing.T, c *crew) {
+					c.crashWith("a", n.suspects, 0)
+					if n.others > 0 {
+						c.submit("a", n.others, 0, "job")
+					}
+					c.hire(worker{node: workerAt, ready: 200, flush: 30 * time.Second})
+					time.Sleep(12 * 30 * time.Second)
+					c.wantRuns("jobs after twelve batches", anyRun, n.suspects+n.others, n.suspects+n.others)
+				})
+			})
+		}
+	}
+}
+
+func TestSlowWorkersKeepGettingSuspectsAlone(t *testing.T) {
+	for _, workerAt := range []string{"a", "b"} {
+		t.Run("at "+workerAt, func(t *testing.T) {
+			withCrew(t, three, func(_ *testing.T, c *crew) {
+				c.crashWith("a", 100, 2*time.Second)
+				c.hire(worker{node: workerAt, ready: 100, handlers: 100})
+				time.Sleep(100 * time.Second)
+				c.wantRuns("jobs after the time for 50, of which three may have had company", anyRun, 45, 54)
+			})
+		})
+	}
 }

@@ -469,15 +469,17 @@ func (rc *remoteConsumer) answerPull(how sendMethod) {
 }
 
 // sendBatch sends pulled messages, and reports whether there is a stream. It first tells the node if it must remember
-// their answers for a failover, and if one must be delivered alone because it may crash consumers. rc.mu is held.
+// their answers for a failover, and which must be delivered alone because they may crash consumers. rc.mu is held.
 func (rc *remoteConsumer) sendBatch(batch []message.Message, more bool, how sendMethod) bool {
 	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Durable() }) {
 		rc.session.send((*stream).add, frameDurable, appendNumber(rc.number))
 	}
-	if id, has := rc.subscription.Suspect(); has && slices.Contains(message.IDs(batch), id) {
-		rc.session.send((*stream).add, frameSuspect, func(b []byte) []byte {
-			return binary.AppendUvarint(binary.AppendUvarint(b, rc.number), uint64(id))
-		})
+	for _, id := range rc.subscription.Suspects() {
+		if slices.ContainsFunc(batch, func(m message.Message) bool { return m.ID == id }) {
+			rc.session.send((*stream).add, frameSuspect, func(b []byte) []byte {
+				return binary.AppendUvarint(binary.AppendUvarint(b, rc.number), uint64(id))
+			})
+		}
 	}
 	return rc.session.send(how, frameMessages, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, rc.number)

@@ -20,6 +20,7 @@ import (
 	"unsafe"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -31,9 +32,10 @@ type mesh struct {
 	nodes  map[string]*node
 	closer map[string]int // 2 for nodes in the zone of the others, 1 in their region
 
-	version   atomic.Uint64 // of notes
-	forbidden atomic.Bool   // by policy
-	dead      sync.Map      // names of the nodes that the others have given up
+	policy    atomic.Pointer[policy.Limits] // of all topics
+	version   atomic.Uint64                 // of notes
+	forbidden atomic.Bool                   // by policy
+	dead      sync.Map                      // names of the nodes that the others have given up
 
 	mu    sync.Mutex
 	conns []*pipe
@@ -187,6 +189,7 @@ func (n *node) start() {
 	broker := queue.New(queue.Options{
 		DataPath: n.dir, NodeID: int64(n.name[0]), MemQueueSize: int64(n.mesh.memory), MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
 		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log,
+		Policy: func(string) *policy.Limits { return n.mesh.policy.Load() },
 	})
 	if err := broker.Load(); err != nil {
 		n.mesh.t.Fatal(err)

@@ -2,6 +2,7 @@ package model
 
 import (
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
@@ -64,10 +65,24 @@ func (m *Model) checkAlone(c Consumer, msg *message, d *debt) {
 	if d.turn.abandoned <= max(m.troubled, t.shaken, m.operated) || !m.calm() || len(ch.consumers) != 1 || ephemeral(c.Channel) {
 		return
 	}
+	if m.isolationIsSlow(t, c.Channel) {
+		return
+	}
 	invariants.Sometimes("check: the last attempt after a crash is made alone")
 	for _, other := range t.messages {
 		if o := other.debts[c.Channel]; o != nil && o.turn.seen > ch.served && m.holds(other, o, o.turn) {
 			m.Broken("flight", "%s/%s delivered %s for the last time to a consumer that has %s", c.Topic, c.Channel, msg, other)
 		}
 	}
+}
+
+// isolationIsSlow notes that a channel's sole consumer gets a suspect. It reports whether that consumer has taken a tenth of a second or
+// more between two of them. The node then tries whether it answers in batches, and no longer promises to deliver each alone.
+func (m *Model) isolationIsSlow(t *topic, channel string) bool {
+	ch := t.channel(channel)
+	if ch.lastTrial > ch.served && m.now()-ch.lastTrial >= 100*time.Millisecond {
+		ch.slowTrial = m.now()
+	}
+	ch.lastTrial = m.now()
+	return ch.slowTrial > ch.served
 }

@@ -42,6 +42,9 @@ type node struct {
 // Room returns how many more messages the taker may have.
 func (t *Taker) Room() int { return t.room }
 
+// Reports reports whether the taker is a node that has sent its load.
+func (t *Taker) Reports() bool { return t.node != nil && t.node.reports }
+
 // Granted returns how many messages the taker may fetch now.
 func (t *Taker) Granted() int { return t.granted }
 
