@@ -65,6 +65,8 @@ var queueProblems = []problem{
 		next: "Remove what holds it up; `nsqmesh topic info {topic}` shows how far it is."},
 	{kind: NotReady, label: "not ready",
 		next: "Look at the logs of its consumers, which `nsqmesh topic info {topic}` names."},
+	{kind: Failing,
+		next: "Fix the cause, which `nsqmesh channel lag {topic}` or the consumers' logs show; then `nsqmesh channel retry {queue}`."},
 	{kind: Unfinished, label: "not finishing",
 		next: "Look at the logs of its consumers, and at `nsqmesh message list {queue}`."},
 	{kind: BusyKeys, label: "busy keys",

@@ -29,6 +29,7 @@ const (
 	Refusing    = "refusing"     // it refuses publishes for another reason, or has lately
 	Handover    = "handover"     // the topic cannot move to its new home
 	NotReady    = "ready"        // consumers are connected, but none is ready
+	Failing     = "failing"      // many deliveries end in a requeue or a timeout
 	Unfinished  = "unfinished"   // consumers take messages and finish none
 	BusyKeys    = "keys"         // consumers have room, and messages wait behind others of their keys
 	Behind      = "behind"       // more comes in than consumers finish
@@ -45,14 +46,15 @@ const (
 
 const (
 	alertTimeouts = 1                // messages of a channel that time out per second
+	alertFailures = 10               // fewer failed deliveries are ordinary retries
+	alertShare    = 0.25             // of the deliveries that have ended lately
 	alertIdle     = time.Minute      // without a finished message, while some time out or are requeued
 	alertSilence  = 5 * time.Minute  // the same while none time out or are requeued
 	notReadyTime  = 15 * time.Second // go-nsq moves its RDY between nodes within this time
 	trendsTTL     = 10 * time.Second // nodes sample their queues this often
 )
 
-// fetchTrends returns the recent activity of the channels that have messages, summed over all nodes. Stock
-// nsqds report none.
+// fetchTrends returns the recent activity of the channels, summed over all nodes. Stock nsqds report none.
 func (a *Admin) fetchTrends(ctx context.Context, members memberList) map[channelName]api.Trend {
 	all := map[channelName]api.Trend{}
 	for _, answer := range askAll[api.Trends](ctx, a, members.withoutStock(), "/history/trends").answered() {
@@ -62,6 +64,8 @@ func (a *Admin) fetchTrends(ctx context.Context, members memberList) map[channel
 				one.SpanMs, one.IdleMs = max(one.SpanMs, sum.SpanMs), min(one.IdleMs, sum.IdleMs)
 				one.In, one.Out, one.Lost, one.Grown = one.In+sum.In, one.Out+sum.Out, one.Lost+sum.Lost, one.Grown+sum.Grown
 				one.Requeues, one.Timeouts = one.Requeues+sum.Requeues, one.Timeouts+sum.Timeouts
+				one.FailedLately, one.FinishedLately = one.FailedLately+sum.FailedLately, one.FinishedLately+sum.FinishedLately
+				one.FailedInARow += sum.FailedInARow
 			}
 			all[name] = one
 		}
@@ -116,11 +120,14 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	if known && seconds > 0 {
 		c.Growth = Rate(float64(trend.Grown) / seconds)
 	}
-	if c.Depth+c.InFlight == 0 && trend.Lost == 0 {
+	hasWork := c.Depth+c.InFlight > 0
+	if !hasWork {
 		c.Growth = 0
-		return
 	}
 	if len(c.Nodes) == 0 { // the node's own alert covers this
+		return
+	}
+	if !hasWork && trend.Lost+trend.FailedLately+trend.FailedInARow == 0 {
 		return
 	}
 	d.describeThrottle(c)
@@ -133,10 +140,11 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		removed = max(removed, trend.In-trend.Grown)
 	}
 	noneReady := c.Clients > 0 && c.Ready == 0 && !c.rdyUnknown && c.InFlight == 0 && idle >= notReadyTime
-	noneFinished := trend.Out == 0 && ((retried > 0 && idle >= alertIdle) || (c.InFlight > 0 && idle >= alertSilence))
+	noneFinished := hasWork && trend.Out == 0 && ((retried > 0 && idle >= alertIdle) || (c.InFlight > 0 && idle >= alertSilence))
 	growing := trend.Grown > 0 && trend.In > trend.Out && seconds >= alertIdle.Seconds()
 	// At the recent rate, clearing the backlog would take longer than limits.Behind.
 	behind := growing && limits.Behind > 0 && float64(c.Depth) > limits.Behind.Seconds()*float64(removed)/seconds
+	timingOut, failures := c.Rates.Timeouts >= alertTimeouts, describeFailures(c, trend, limits)
 	switch {
 	case c.Paused > 0 && c.Depth >= minDepth:
 		say(Paused, "paused with %s waiting", waiting)
@@ -147,6 +155,11 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		}
 	case noneReady && c.Depth > 0 && c.Paused == 0:
 		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
+	case failures != "" && !timingOut:
+		say(Failing, "%s; %s waiting, %s deferred", failures, waiting, Grouped(c.Deferred))
+		if trend.Lost > 0 {
+			c.Why += "; " + describeLosses(c, trend)
+		}
 	case known && c.Clients > 0 && noneFinished:
 		say(Unfinished, "%s waiting; %s finished nothing for %s", waiting, consumers, FormatDuration(idle))
 		if trend.Timeouts > 0 {
@@ -159,10 +172,10 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		say(Behind, "%s waiting; %.3g/s come in, consumers finish %.3g/s", waiting, float64(trend.In)/seconds, float64(trend.Out)/seconds)
 	case limits.Depth > 0 && c.Depth >= limits.Depth:
 		say(Deep, "%s waiting", waiting)
-	case c.Rates.Timeouts >= alertTimeouts:
+	case timingOut:
 		say(TimingOut, "%.3g messages time out per second", float64(c.Rates.Timeouts))
 	case trend.Lost > 0:
-		say(Losing, "%s lost within %s: %s", Plural(trend.Lost, "message"), FormatDuration(time.Duration(trend.SpanMs)*time.Millisecond), lossReasons(c.Lost))
+		say(Losing, "%s", describeLosses(c, trend))
 	}
 	if c.Throttled != "" && (c.Stuck == Behind || c.Stuck == Deep) {
 		say(Throttled, "%s waiting, %s", waiting, c.HeldBack())
@@ -173,6 +186,26 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 			say(BusyKeys, "%s", keys)
 		}
 	}
+}
+
+// describeFailures says how many of a channel's deliveries have ended in a requeue or a timeout. It returns "" if those
+// are ordinary retries, or if their messages have been finished since.
+func describeFailures(c *ChannelRow, t api.Trend, limits Thresholds) string {
+	givesUp, ended := c.Lost.DeadLettered+c.Lost.Discarded > 0, t.FailedLately+t.FinishedLately
+	// Some consumers requeue as a way to wait. alert-behind=0 allows that, as long as they finish anything.
+	tooMany := t.FinishedLately == 0 || (limits.Behind > 0 && float64(t.FailedLately) >= alertShare*float64(ended))
+	switch {
+	case t.FailedLately >= alertFailures && tooMany && (c.Held() > 0 || givesUp):
+		return fmt.Sprintf("%s of %s deliveries failed in the last %s", Grouped(t.FailedLately), Grouped(ended), FormatDuration(api.LatelySpan))
+	case t.FailedInARow >= alertFailures && t.FinishedLately == 0 && c.Held() > 0: // their retries may be far apart
+		return fmt.Sprintf("the last %s deliveries failed", Grouped(t.FailedInARow))
+	}
+	return ""
+}
+
+func describeLosses(c *ChannelRow, t api.Trend) string {
+	span := FormatDuration(time.Duration(t.SpanMs) * time.Millisecond)
+	return fmt.Sprintf("%s lost within %s: %s", Plural(t.Lost, "message"), span, lossReasons(c.Lost))
 }
 
 func lossReasons(l Lost) string {
@@ -206,8 +239,8 @@ func (d *stuckDetector) diagnoseTopic(t *TopicRow) {
 		say(SharedIDs, "dedupe has left out %s with the id of a different one: its field may not be unique", Plural(t.OtherBodies, "message"))
 	case t.forgottenIDsLately:
 		say(ShortWindow, "dedupe has forgotten %s early: raise dedupe-max-ids, or shorten dedupe-window", Plural(t.ForgottenIDs, "id"))
-	case from != nil && t.Depth >= minDepth:
-		say(DeadLetters, "%s of %s", Plural(t.Depth, "dead letter"), from[0])
+	case from != nil && t.Backlog >= minDepth: // a letter that waits in several channels counts once
+		say(DeadLetters, "%s of %s", Plural(t.Backlog, "dead letter"), from[0])
 	case t.Paused > 0 && t.TopicDepth >= minDepth:
 		say(Paused, "the topic is paused with %s waiting", waiting)
 	case limits.Depth > 0 && t.TopicDepth >= limits.Depth:

@@ -20,39 +20,56 @@ func TestStuckChannels(t *testing.T) {
 		return c
 	}
 	behindKeys := func(c *ChannelRow) { c.InFlight, c.Keys = 2, &api.Keys{Keys: 2, Behind: 500} }
+	deferred := waiting(func(c *ChannelRow) { c.Depth, c.Deferred = 0, 200 })
+	empty := func(lost Lost) ChannelRow { return waiting(func(c *ChannelRow) { c.Depth, c.Lost = 0, lost }) }
+	failed := func(lately, finished, inARow int64) api.Trend {
+		return api.Trend{SpanMs: 5 * minute, Out: 9000, Requeues: max(lately, inARow), FailedLately: lately, FinishedLately: finished, FailedInARow: inARow}
+	}
 	for name, tc := range map[string]struct {
 		row   ChannelRow
 		trend api.Trend
 		want  string // kind and part of the text
 	}{
-		"consumers that keep up":          {waiting(func(*ChannelRow) {}), working, ""},
-		"nothing waits":                   {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
-		"all consumers back off":          {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
-		"a consumer moves its RDY":        {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
-		"a node that reports no RDY":      {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
-		"taken and timed out":             {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},
-		"a long job":                      {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
-		"a very long job":                 {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
-		"more published than finished":    {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
-		"a limit that keeps up":           {waiting(func(c *ChannelRow) { c.Throttled = "max-rate" }), working, ""},
-		"a limit that falls behind":       {waiting(func(c *ChannelRow) { c.Throttled, c.Nodes = "max-rate", []string{"n1", "n2"} }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "throttled: held back by max-rate=6/s"},
-		"a filter takes most":             {waiting(func(c *ChannelRow) { c.Lost.Filtered = 33800 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
-		"nobody consumes a spare channel": {waiting(func(c *ChannelRow) { c.Name, c.Clients = "spare", 0 }), api.Trend{}, ""},
-		"a short burst":                   {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 35000, Grown: 400}, ""},
-		"a policy allows falling behind":  {waiting(func(c *ChannelRow) { c.Topic = "slow" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
-		"paused":                          {waiting(func(c *ChannelRow) { c.Paused = 1 }), working, "paused: 500 messages"},
-		"nobody consumes":                 {waiting(func(c *ChannelRow) { c.Clients = 0 }), working, "consumers: 500 messages waiting and no consumer"},
-		"nobody consumes an archive":      {waiting(func(c *ChannelRow) { c.Topic, c.Clients = "archive", 0 }), working, ""},
-		"many messages":                   {waiting(func(c *ChannelRow) { c.Depth = 1000 }), working, "depth: 1,000 messages"},
-		"timeouts":                        {waiting(func(c *ChannelRow) { c.Rates.Timeouts = 1.5 }), working, "timeouts: 1.5 messages"},
-		"messages expire":                 {waiting(func(c *ChannelRow) { c.Depth, c.Lost.Expired = 0, 7 }), api.Trend{SpanMs: minute, Lost: 7, Out: 1}, "lost: 7 messages lost within 1 min: older than message-ttl"},
-		"falling behind because of keys":  {waiting(behindKeys), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "keys: 500 messages waiting behind 2 busy keys; more consumers would not help"},
-		"keys, and no room for them":      {waiting(func(c *ChannelRow) { behindKeys(c); c.InFlight = 3 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: "},
-		"keys that take their turns":      {waiting(behindKeys), working, ""},
-		"a key that is blocked for long":  {waiting(func(c *ChannelRow) { behindKeys(c); c.OldestMs = 2 * minute }), working, "keys: "},
-		"behind delays":                   {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Delayed, c.OldestMs = 2, 1e9 }), working, "keys: 2 keys held by a message that is not due"},
-		"no room to look ahead":           {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Full = true }), working, "keys: newer keys wait too"},
-		"only on an unreachable node":     {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
+		"consumers that keep up":           {waiting(func(*ChannelRow) {}), working, ""},
+		"nothing waits":                    {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
+		"all consumers back off":           {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
+		"a consumer moves its RDY":         {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
+		"a node that reports no RDY":       {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
+		"taken and timed out":              {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},
+		"all fail after a busy time":       {deferred, failed(200, 0, 200), "failing: 200 of 200 deliveries failed in the last 30 s; 0 messages waiting, 200 deferred"},
+		"half of them fail":                {deferred, failed(200, 200, 0), "failing: 200 of 400"},
+		"a policy allows many retries":     {waiting(func(c *ChannelRow) { c.Topic = "slow" }), failed(200, 200, 0), ""},
+		"but not that all fail":            {waiting(func(c *ChannelRow) { c.Topic = "slow" }), failed(200, 0, 0), "failing: "},
+		"all wait for a distant retry":     {deferred, failed(0, 0, 200), "failing: the last 200 deliveries failed"},
+		"another node finishes messages":   {deferred, failed(0, 50, 200), ""},
+		"one in ten is retried":            {deferred, failed(100, 900, 0), ""},
+		"a few retries in a quiet channel": {deferred, api.Trend{SpanMs: 5 * minute, IdleMs: 9 * minute, Requeues: 3, FailedLately: 3, FailedInARow: 3}, ""},
+		"the retries have succeeded":       {empty(Lost{}), failed(200, 200, 0), ""},
+		"all become dead letters at once":  {empty(Lost{DeadLettered: 90}), failed(180, 0, 180), "failing: "},
+		"all are dropped at once":          {empty(Lost{Discarded: 90}), api.Trend{SpanMs: minute, Lost: 90, FailedLately: 180}, "failing: 90 messages lost within 1 min: delivered max-attempts"},
+		"one is dropped":                   {empty(Lost{Discarded: 1}), api.Trend{SpanMs: minute, Lost: 1, FailedLately: 2}, "lost: 1 message lost"},
+		"a long job":                       {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
+		"a very long job":                  {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
+		"more published than finished":     {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
+		"a limit that keeps up":            {waiting(func(c *ChannelRow) { c.Throttled = "max-rate" }), working, ""},
+		"a limit that falls behind":        {waiting(func(c *ChannelRow) { c.Throttled, c.Nodes = "max-rate", []string{"n1", "n2"} }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "throttled: held back by max-rate=6/s"},
+		"a filter takes most":              {waiting(func(c *ChannelRow) { c.Lost.Filtered = 33800 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
+		"nobody consumes a spare channel":  {waiting(func(c *ChannelRow) { c.Name, c.Clients = "spare", 0 }), api.Trend{}, ""},
+		"a short burst":                    {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 35000, Grown: 400}, ""},
+		"a policy allows falling behind":   {waiting(func(c *ChannelRow) { c.Topic = "slow" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
+		"paused":                           {waiting(func(c *ChannelRow) { c.Paused = 1 }), working, "paused: 500 messages"},
+		"nobody consumes":                  {waiting(func(c *ChannelRow) { c.Clients = 0 }), working, "consumers: 500 messages waiting and no consumer"},
+		"nobody consumes an archive":       {waiting(func(c *ChannelRow) { c.Topic, c.Clients = "archive", 0 }), working, ""},
+		"many messages":                    {waiting(func(c *ChannelRow) { c.Depth = 1000 }), working, "depth: 1,000 messages"},
+		"timeouts":                         {waiting(func(c *ChannelRow) { c.Rates.Timeouts = 1.5 }), working, "timeouts: 1.5 messages"},
+		"messages expire":                  {waiting(func(c *ChannelRow) { c.Depth, c.Lost.Expired = 0, 7 }), api.Trend{SpanMs: minute, Lost: 7, Out: 1}, "lost: 7 messages lost within 1 min: older than message-ttl"},
+		"falling behind because of keys":   {waiting(behindKeys), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "keys: 500 messages waiting behind 2 busy keys; more consumers would not help"},
+		"keys, and no room for them":       {waiting(func(c *ChannelRow) { behindKeys(c); c.InFlight = 3 }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: "},
+		"keys that take their turns":       {waiting(behindKeys), working, ""},
+		"a key that is blocked for long":   {waiting(func(c *ChannelRow) { behindKeys(c); c.OldestMs = 2 * minute }), working, "keys: "},
+		"behind delays":                    {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Delayed, c.OldestMs = 2, 1e9 }), working, "keys: 2 keys held by a message that is not due"},
+		"no room to look ahead":            {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Full = true }), working, "keys: newer keys wait too"},
+		"only on an unreachable node":      {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := &stuckDetector{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: map[channelName]api.Trend{}, alertRules: policy.NewRules([]policy.Rule{

@@ -137,7 +137,7 @@ func (p *Pages) remedy(v *visit, a admin.Alert) *link {
 	case !v.MayConsume(a.Topic, a.Channel): // the remaining buttons show messages
 	case a.Kind == admin.DeadLetters:
 		return page("View and send back", "/messages", "state", "dead", "topic", a.Topic)
-	case a.Kind == admin.Unfinished, a.Kind == admin.BusyKeys, a.Kind == admin.NoConsumer:
+	case a.Kind == admin.Failing, a.Kind == admin.Unfinished, a.Kind == admin.BusyKeys, a.Kind == admin.NoConsumer:
 		return page("View messages", "/messages", "topic", a.Topic, "channel", a.Channel)
 	}
 	return nil

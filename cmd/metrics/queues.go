@@ -92,6 +92,7 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	gauge(s, "channel_oldest_message_age_seconds", "Time since the first waiting message was published, delays and earlier attempts included; 0 if none waits.",
 		age(c.Oldest).Seconds(), labels...)
 	counter(s, "channel_messages_total", "Messages that the channel received.", c.MessageCount, labels...)
+	counter(s, "channel_finished_messages_total", "Messages that consumers finished. One that was relayed counts on the node that stored it.", c.FinishCount, labels...)
 	counter(s, "channel_requeues_total", "Messages that consumers requeued.", c.RequeueCount, labels...)
 	counter(s, "channel_timeouts_total", "Messages that timed out in flight.", c.TimeoutCount, labels...)
 	s.lost("channel_lost_messages_total", "Messages that left the channel without being finished: expired (message-ttl), "+

@@ -286,6 +286,7 @@ groups:
         expr: |
           max by (job, namespace, topic, channel) (nsqmesh_channel_oldest_message_age_seconds) > 900
           unless max by (job, namespace, topic, channel) (nsqmesh_channel_paused) == 1
+          unless on (job, namespace, topic) nsqmesh_dead_letter_topic
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -297,6 +298,7 @@ groups:
           sum by (job, namespace, topic, channel) (nsqmesh_channel_depth_messages) > 0
           and sum by (job, namespace, topic, channel) (nsqmesh_channel_consumers) == 0
           unless max by (job, namespace, topic, channel) (nsqmesh_channel_paused) == 1
+          unless on (job, namespace, topic) nsqmesh_dead_letter_topic
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -321,19 +323,7 @@ groups:
           summary: "Consumers of {{ $labels.topic }}/{{ $labels.channel }} do not finish in time"
           description: "These messages are redelivered."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-time-out
-      # The counter is absent while it is 0, so its first value counts as an increase too.
-      - alert: NsqmeshMessagesLost
-        expr: |
-          sum by (job, namespace, topic, channel, reason) (
-            increase(nsqmesh_channel_lost_messages_total{reason=~"expired|overflowed|discarded"}[10m]) > 0
-            or nsqmesh_channel_lost_messages_total{reason=~"expired|overflowed|discarded"}
-              unless last_over_time(nsqmesh_channel_lost_messages_total[5m] offset 10m)
-          )
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.topic }}/{{ $labels.channel }} dropped {{ $value | humanize }} messages: {{ $labels.reason }}"
-          description: "They were too old, the queue was full, or they reached max-attempts without a dead-letter topic."
-          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-are-dropped
+      # These counters may be absent while they are 0, so a first value counts as an increase too.
       - alert: NsqmeshSameIDOtherBody
         expr: |
           sum by (job, namespace, topic) (
@@ -370,10 +360,44 @@ groups:
           summary: "{{ $labels.topic }} refused {{ $value | humanize }} publishes without their key or id"
           description: "The policy has require-fields."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#publishes-lack-a-field
-      # A dead-letter topic that has a channel is watched like any other channel.
+  # These fire within a minute, if the nodes are scraped every 15 s.
+  - name: nsqmesh-jobs
+    interval: 15s
+    rules:
+      # At least ten deliveries fail, and a quarter of all. The short range soon forgets a busy time before the failures, and
+      # the long one bridges the delays between retries.
+      - alert: NsqmeshJobsFail
+        expr: |
+          sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_requeues_total[45s]) + increase(nsqmesh_channel_timeouts_total[45s])) >= 10
+          >= sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_finished_messages_total[45s])) / 3
+          or sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_requeues_total[5m]) + increase(nsqmesh_channel_timeouts_total[5m])) >= 10
+          >= sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_finished_messages_total[5m])) / 3
+        labels: {severity: warning}
+        annotations:
+          summary: "Many jobs of {{ $labels.topic }}/{{ $labels.channel }} fail"
+          description: "Consumers requeue them or let them time out. nsqmesh channel lag and the consumers' logs say why."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#jobs-fail
+      # The counter is absent while it is 0, so its first value counts as an increase too.
+      - alert: NsqmeshMessagesLost
+        expr: |
+          sum by (job, namespace, topic, channel, reason) (
+            increase(nsqmesh_channel_lost_messages_total{reason=~"expired|overflowed|discarded"}[10m]) > 0
+            or nsqmesh_channel_lost_messages_total{reason=~"expired|overflowed|discarded"}
+              unless last_over_time(nsqmesh_channel_lost_messages_total[5m] offset 10m)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }}/{{ $labels.channel }} dropped {{ $value | humanize }} messages: {{ $labels.reason }}"
+          description: "They were too old, the queue was full, or they reached max-attempts without a dead-letter topic."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-are-dropped
+      # Letters wait in the topic itself or in its channels. Each channel has all of them, so only the deepest counts.
       - alert: NsqmeshDeadLetters
-        expr: sum by (job, namespace, topic) (nsqmesh_topic_depth_messages and on (job, instance, topic) nsqmesh_dead_letter_topic) > 0
-        for: 5m
+        expr: |
+          sum by (job, namespace, topic) (
+            (nsqmesh_topic_depth_messages or topk by (job, instance, topic) (1, nsqmesh_channel_depth_messages))
+            and on (job, instance, topic) nsqmesh_dead_letter_topic
+          ) > 0
+        for: 30s
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} dead letters wait in {{ $labels.topic }}"

@@ -269,6 +269,64 @@ tests:
         exp_samples:
           - {labels: '{alertname="NsqmeshDeadLetters"}', value: 1}
       - {expr: *firing, eval_time: 25m, exp_samples: []}
+  - name: dead letters wait in two channels that nobody consumes
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_dead_letter_topic{job="mq",instance="a",topic="dead"}', values: 1x30}
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="dead"}', values: 0x30}
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="dead",channel="again"}', values: 38x30}
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="dead",channel="audit"}', values: 20x30}
+      - {series: 'nsqmesh_channel_consumers{job="mq",instance="a",topic="dead",channel="again"}', values: 0x30}
+      - {series: 'nsqmesh_channel_oldest_message_age_seconds{job="mq",instance="a",topic="dead",channel="again"}', values: 1000+60x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshDeadLetters"}', value: 1}
+    alert_rule_test:
+      - alertname: NsqmeshDeadLetters
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {job: mq, topic: dead, severity: warning}
+            exp_annotations:
+              summary: 38 dead letters wait in dead
+              description: Consumers failed on them max-attempts times. Fix the cause and send them back.
+              runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#dead-letters-wait
+  - name: all jobs of a busy channel fail from 5m15s to 7m, beside ordinary retries
+    interval: 15s
+    input_series:
+      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x21 30+30x6 210x40}
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x60}
+      - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0+1000x21 21000x6 22000+1000x40}
+      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="a",topic="orders",channel="tenth"}', values: 0+10x60}
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="tenth"}', values: 0x60}
+      - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="a",topic="orders",channel="tenth"}', values: 0x60}
+      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="b",topic="orders",channel="tenth"}', values: 0x60}
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="b",topic="orders",channel="tenth"}', values: 0x60}
+      - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="b",topic="orders",channel="tenth"}', values: 0+90x60}
+      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="a",topic="orders",channel="few"}', values: 0x8 3x51}
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="few"}', values: 0x60}
+      - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="a",topic="orders",channel="few"}', values: 0x60}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshJobsFail"}', value: 1}
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+  - name: jobs fail once and wait for their retry, with a scrape every minute
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x5 200x54}
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x60}
+      - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="a",topic="orders",channel="billing"}', values: 0x60}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshJobsFail"}', value: 1}
   - name: the catalog group loses one voter, and then another
     interval: 1m
     input_series:

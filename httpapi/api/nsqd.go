@@ -107,6 +107,7 @@ type Channel struct {
 	ZoneLocalCount   int64     `json:"zone_local_msg_count,omitempty"`
 	RegionLocalCount int64     `json:"region_local_msg_count,omitempty"`
 	GlobalCount      int64     `json:"global_msg_count,omitempty"`
+	FinishCount      int64     `json:"finish_count,omitempty"` // messages of this node that consumers have finished, here or through the relay
 	RequeueCount     int64     `json:"requeue_count"`
 	TimeoutCount     int64     `json:"timeout_count"`
 	Lost             Lost      `json:"lost,omitzero"`
@@ -318,7 +319,7 @@ type Series struct {
 	TakenOver  []int64 `json:"taken_over,omitempty"` // replicated messages that came from another node
 }
 
-// Trends is the answer of /history/trends: the recent activity of the channels that hold messages.
+// Trends is the answer of /history/trends: the recent activity of the channels that hold messages or have had any lately.
 type Trends struct {
 	AgeMs    int64   `json:"age_ms"`
 	Channels []Trend `json:"channels"`
@@ -336,7 +337,14 @@ type Trend struct {
 	Timeouts int64  `json:"timeouts"`
 	Lost     int64  `json:"lost"`
 	Grown    int64  `json:"grown"` // by how much the depth rose
+
+	FailedLately   int64 `json:"failed_lately,omitempty"`   // requeues and timeouts in the last 30 s
+	FinishedLately int64 `json:"finished_lately,omitempty"` // in the same time
+	FailedInARow   int64 `json:"failed_in_a_row,omitempty"` // requeues and timeouts during idle_ms
 }
+
+// LatelySpan is the time that FailedLately and FinishedLately of a Trend cover.
+const LatelySpan = 30 * time.Second
 
 // HistoryBase is the answer of /history/base: all counters as of the last sample.
 type HistoryBase struct {

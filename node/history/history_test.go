@@ -327,13 +327,47 @@ func TestTrendsReportGrowthAndIdleTime(t *testing.T) {
 			q.publish(10, q.topics[0].Channels[0].Depth+8)
 			time.Sleep(step)
 		}
-		want := api.Trend{Topic: "t", Channel: "c", SpanMs: trendSpan.Milliseconds(), In: 300, Out: 60, Grown: 29 * 8}
+		want := api.Trend{Topic: "t", Channel: "c", SpanMs: trendSpan.Milliseconds(), In: 300, Out: 60, Grown: 29 * 8, FinishedLately: 6}
 		if all := k.Trends(); len(all.Channels) != 1 || all.Channels[0] != want || all.AgeMs > step.Milliseconds() {
 			t.Errorf("while it grows: got %+v, want %+v", all, want)
 		}
 		time.Sleep(time.Minute)
 		if list := k.Trends().Channels; list[0].IdleMs != time.Minute.Milliseconds() || list[0].In != 240 {
 			t.Errorf("after a minute without change: %+v", list)
+		}
+	})
+}
+
+func TestTrendsCountTheFailuresOfAChannelInWhichNothingWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := oneTopic()
+		k := New(Options{Queues: q})
+		run(t, k)
+		time.Sleep(step / 2) // between two samples
+		for _, c := range []struct {
+			finished, failed int64
+			after            time.Duration
+			want             [3]int64 // FinishedLately, FailedLately, FailedInARow
+		}{
+			{1000, 1, step, [3]int64{1000, 1, 0}},
+			{0, 20, step, [3]int64{1000, 21, 20}},
+			{0, 5, 2 * step, [3]int64{0, 25, 25}},
+			{0, 0, 2 * trendSpan, [3]int64{0, 0, 25}},
+			{1, 0, step, [3]int64{1, 0, 0}},
+		} {
+			q.publish(c.finished+c.failed, 0)
+			q.mu.Lock()
+			q.topics[0].Channels[0].Deferred += c.failed
+			q.topics[0].Channels[0].RequeueCount += c.failed
+			q.mu.Unlock()
+			time.Sleep(c.after)
+			if list := k.Trends().Channels; len(list) != 1 || [3]int64{list[0].FinishedLately, list[0].FailedLately, list[0].FailedInARow} != c.want {
+				t.Errorf("%+v: got %+v", c, list)
+			}
+		}
+		time.Sleep(trendSpan)
+		if list := k.Trends().Channels; len(list) != 0 {
+			t.Errorf("a channel at rest has %+v", list)
 		}
 	})
 }

@@ -107,7 +107,8 @@ func (t *tracked) last() values {
 // trendSpan is the period that a trend covers.
 const trendSpan = 5 * time.Minute
 
-// Trends returns the recent trend of each channel that has messages waiting or in flight.
+// Trends returns the recent trend of each channel that is not at rest. An empty channel counts too, because its
+// messages may all be deferred or dropped, and because its finished ones offset the failures on other nodes.
 func (k *Keeper) Trends() api.Trends {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -115,11 +116,15 @@ func (k *Keeper) Trends() api.Trends {
 	for name, t := range k.topics {
 		for i := range t.channels {
 			c := &t.channels[i]
-			if c.series == nil || c.series.hour.last[depth]+c.series.hour.last[inFlight] == 0 {
+			if c.series == nil {
 				continue
 			}
 			c.series.repeatLast(k.now)
 			trend := c.series.trend(k.now)
+			activity := trend.In + trend.Out + trend.Requeues + trend.Timeouts + trend.Lost + trend.FailedInARow
+			if last := &c.series.hour.last; activity+last[depth]+last[inFlight] == 0 {
+				continue
+			}
 			trend.Topic, trend.Channel = name, c.name
 			list = append(list, trend)
 		}
@@ -134,6 +139,14 @@ func (s *series) trend(now int64) (t api.Trend) {
 	s.hour.each(now+1-hourSteps, func(moment int64, v *values) {
 		if lastFinish < 0 || v[out] > 0 { // if nothing was finished, the idle time counts from the first sample
 			lastFinish = moment
+		}
+		failed := v[requeues] + v[timeouts]
+		t.FailedInARow += failed
+		if v[out] > 0 {
+			t.FailedInARow = 0
+		}
+		if moment > now-int64(api.LatelySpan/step) {
+			t.FailedLately, t.FinishedLately = t.FailedLately+failed, t.FinishedLately+v[out]
 		}
 		if moment < from {
 			return

@@ -270,7 +270,7 @@ var settings = []Setting{
 	{AlertDepth, onAlerts, forChannels, "number", "depth at which the web UI reports a channel; 0 is never, --admin-alert-depth if unset",
 		number(math.MaxInt64, func(l *Limits, n int64) { l.AlertDepth = cmp.Or(n, -1) })},
 	{AlertBehind, onAlerts, forChannels, "duration",
-		"how far consumers may fall behind before the web UI reports the channel; 0 is never, --admin-alert-behind if unset",
+		"how far consumers may fall behind before the web UI reports the channel; 0 is never, and also allows many retries; --admin-alert-behind if unset",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.AlertBehind = cmp.Or(d, -1) }))},
 }
 

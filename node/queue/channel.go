@@ -79,6 +79,7 @@ func (h *pauseReasons) set(why pauseReasons, on bool) {
 // counts only rise.
 type counts struct {
 	requeues, timeouts uint64
+	finishes           uint64        // of own messages, on whichever node their consumer is
 	lost               api.Lost      // without those that contents counts
 	deliveries         [zones]uint64 // of messages that never left memory, by zone of the consumer
 	unfiltered         uint64        // passed the filter because they lack its field

@@ -104,6 +104,7 @@ func (c *Channel) stats() api.Channel {
 		ZoneLocalCount:   int64(c.counts.deliveries[zoneLocal]),
 		RegionLocalCount: int64(c.counts.deliveries[regionLocal]),
 		GlobalCount:      int64(c.counts.deliveries[global]),
+		FinishCount:      int64(c.counts.finishes),
 		RequeueCount:     int64(c.counts.requeues),
 		TimeoutCount:     int64(c.counts.timeouts),
 		Lost:             lost,

@@ -308,6 +308,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 			continue
 		}
 		delivered, position = f.delivered, f.position
+		c.counts.finishes += uint64(countIfOwn(&f.message))
 		if c.latency != nil {
 			c.latency.add(wall - f.message.Timestamp)
 		}
