@@ -289,27 +289,6 @@ func (a *Admin) onLookupd(ctx context.Context, mesh memberList, act Action, done
 	})
 }
 
-// create registers the name with lookups and creates the topic on the named nodes. If none are named, a channel is created on the
-// nodes that have its topic.
-func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
-	inLookups := a.onLookupd(ctx, mesh, act, "known to lookups")
-	topicIsOnNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.hasTopic(act.Topic) && !m.lacksHTTPPort() })
-	callsNodes := len(act.Nodes) > 0 || (act.Kind == CreateChannel && topicIsOnNode)
-	if a.lacksLookupd() && hasStatus(inLookups[0].err, http.StatusNotFound) { // a new name has no place to be stored
-		inLookups[0].err = errNoLookupd
-	}
-	if !inLookups[0].OK || !callsNodes {
-		return inLookups, nil
-	}
-	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
-		topic := Action{Kind: CreateTopic, Topic: act.Topic}
-		if err := a.nsqd(m).post(ctx, topic.requestURI(), nil, nil); err != nil || act.Kind == CreateTopic {
-			return err
-		}
-		return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
-	})
-}
-
 // deleteQueue deletes a topic or channel from lookups, which makes all members delete it. It also calls each node
 // directly, to get a result per node.
 func (a *Admin) deleteQueue(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
@@ -432,7 +411,7 @@ func (r *Result) summarize() {
 		r.Summary, r.Policy = r.Nodes[0].Text, r.Nodes[0].policy
 	case r.OK && all == 1:
 		r.Summary = r.Nodes[0].Text + " on " + r.Nodes[0].Node
-	case r.OK && messages > 0:
+	case r.OK && (messages > 0 || r.Action.Kind == Retry):
 		r.Summary = spec.done + " " + Plural(messages, "message")
 	case r.OK:
 		r.Summary = fmt.Sprintf("%s on %d nodes", spec.done, all)

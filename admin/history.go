@@ -48,11 +48,19 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 	target := func(m *member) string { return historyTarget(span, points, names[m]...) }
 	asked := filter(s.members, func(m *member) bool { return indexes[m] != nil })
 	replies := ask(asked, func(m *member) (*api.History, error) { return fetch[api.History](ctx, a, m, a.nsqd(m), target(m)) })
+	var events []AuditEntry
+	if log, err := a.Audit(ctx); err == nil { // without it, no crash is known
+		events = log.Events
+	}
 	for _, r := range replies {
 		past := a.lastKnown.storeHistory(r, target(r.member))
+		crashed := crashedRuns(events, r.member.Name)
 		for i, index := range indexes[r.member] {
-			h.Series[index].add(past, i, r.member.Name)
+			h.Series[index].add(past, i, r.member.Name, crashed...)
 		}
+	}
+	for i := range h.Series {
+		h.Series[i].hideIncompleteRates()
 	}
 	h.Coverage = replies.coverage("keeps no history because its web UI is off")
 	return h, nil
@@ -97,8 +105,8 @@ func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHis
 }
 
 // add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one
-// step apart.
-func (s *Series) add(stored *storedHistory, i int, node string) {
+// step apart. crashed lists the runs of the node that ended in a crash.
+func (s *Series) add(stored *storedHistory, i int, node string, crashed ...period) {
 	if stored == nil || i >= len(stored.Series) {
 		return
 	}
@@ -111,6 +119,7 @@ func (s *Series) add(stored *storedHistory, i int, node string) {
 	if ageInSteps > 1 { // an old answer of an unreachable node
 		past = shiftSeries(past, ageInSteps)
 	}
+	s.findLostSamples(past.In, crashed)
 	waiting, inFlight := slices.Clone(past.Depth), slices.Clone(past.InFlight) // answers are shared
 	for _, gap := range s.fillGaps(waiting, node, past) {
 		if !slices.Contains(s.Gaps, gap) { // the topics of a sum have the same gaps

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -72,4 +73,35 @@ func TestGraphsLeaveReplicatedMessagesToTheNodeThatTookThemOver(t *testing.T) {
 	if !slices.Equal(s.Depth, Values{80, 8, 98}) || !slices.Equal(s.InFlight, Values{20, 2, 2}) {
 		t.Errorf("got %v waiting and %v in flight", s.Depth, s.InFlight)
 	}
+}
+
+func TestGraphsShowNoDipBeforeACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		event := func(kind Kind, minutesAgo time.Duration) AuditEntry {
+			return AuditEntry{When: time.Now().Add(time.Second - minutesAgo*time.Minute), Action: Action{Kind: kind, Nodes: []string{"n2"}}}
+		}
+		gap := []int64{420, -1, -1, -1, -1, 420}
+		for name, c := range map[string]struct {
+			in     []int64
+			events []AuditEntry
+			want   string
+		}{
+			"it dies and returns":       {gap, []AuditEntry{event(Crashed, 1), event(Died, 3)}, "[11 NaN NaN 4 4 11]"},
+			"it restarts at once":       {gap, []AuditEntry{event(Crashed, 1)}, "[11 NaN NaN NaN NaN 11]"},
+			"it is stopped":             {gap, []AuditEntry{event(Started, 1), event(Stopped, 5)}, "[11 4 4 4 4 11]"},
+			"it had not saved yet":      {[]int64{-1, -1, -1, -1, -1, 420}, []AuditEntry{event(Joined, 4), event(Died, 2)}, "[4 4 NaN NaN 4 11]"},
+			"it did not have the topic": {[]int64{-1, -1, -1, -1, -1, -1}, []AuditEntry{event(Died, 2)}, "[4 4 4 4 4 4]"},
+		} {
+			past := func(in []int64) *storedHistory {
+				return &storedHistory{&api.History{StepMs: 60_000, Series: []api.Series{{In: in}}}, time.Now()}
+			}
+			var s Series
+			s.add(past(c.in), 0, "n2", crashedRuns(c.events, "n2")...)
+			s.add(past(slices.Repeat([]int64{240}, 6)), 0, "n1", crashedRuns(c.events, "n1")...)
+			s.hideIncompleteRates()
+			if got := fmt.Sprint(s.In); got != c.want {
+				t.Errorf("%s: the rates are %s, want %s", name, got, c.want)
+			}
+		}
+	})
 }

@@ -83,6 +83,8 @@ func init() {
 			run: (*Admin).takeMessages},
 		ReleaseMessage: {path: "/channel/release", done: "released", about: ofChannel, rights: access.Requeue,
 			run: (*Admin).takeMessages},
+		Retry: {path: "/channel/retry", done: "retried", about: ofChannel, rights: access.Requeue,
+			run: (*Admin).retry, plan: (*planner).planRetry},
 		Move: {path: "/channel/move", done: "moved", about: ofChannel, rights: access.Move | access.Consume,
 			run: (*Admin).takeMessages, plan: (*planner).planMove, unreported: true},
 		MoveWaiting: {path: "/waiting/move", done: "moved", about: ofQueue, rights: access.Move | access.Consume,

@@ -397,7 +397,7 @@ type Kind string
 // The kinds of actions. Deletes and pauses propagate to the whole mesh from any node; each node that has the topic or channel is
 // still called, to get its result.
 const (
-	CreateTopic    Kind = "create-topic"   // registers the name with lookups; with Nodes, creates the topic there
+	CreateTopic    Kind = "create-topic"   // registers the name with lookups, and creates the topic on Nodes or else on one permanent node
 	CreateChannel  Kind = "create-channel" // the same for a channel
 	DeleteTopic    Kind = "delete-topic"   // everywhere, with its messages and channels; Nodes must be empty
 	DeleteChannel  Kind = "delete-channel"
@@ -416,6 +416,7 @@ const (
 	DropWaiting    Kind = "drop-waiting"    // the same, but they are deleted; IDs may be in any state
 	SendBack       Kind = "send-back"       // the same, but dead letters return to their original channels
 	ReleaseMessage Kind = "release-message" // makes the messages IDs of a channel wait for a consumer, if they are deferred or in flight
+	Retry          Kind = "retry"           // ends the delays of all messages of a channel that wait for a retry; those never delivered keep theirs
 	Replay         Kind = "replay"          // moves a channel to position From in its topic's history, on all nodes
 	SetPolicy      Kind = "set-policy"      // Policy replaces the mesh's policy for Pattern; durability, replicas and retention stay unless named
 	ChangePolicy   Kind = "change-policy"   // changes the settings in Policy, removes those in Unset, and leaves the others
@@ -446,6 +447,8 @@ type Action struct {
 	Name    string        `json:"name,omitempty"`    // in an event: a subject of another kind, such as a user or an option
 
 	Drain DrainOptions `json:"-"`
+
+	asNsqadmin bool // a create puts a new topic on no node
 }
 
 // DrainOptions holds what only the command can choose for a drain.
@@ -477,11 +480,12 @@ type NodeResult struct {
 
 	Away     bool  `json:"away,omitempty"`     // the node is down, and was not called
 	Lookups  bool  `json:"lookups,omitempty"`  // the call went to its lookups, which stand for the whole mesh
-	Messages int64 `json:"messages,omitempty"` // that were requeued, released, moved, dropped or replayed there
+	Messages int64 `json:"messages,omitempty"` // that were requeued, released, retried, moved, dropped or replayed there
 
 	stock   bool // the node is a stock nsqd
 	err     error
-	skipped int64 // by a replay
+	note    string // for the plan
+	skipped int64  // by a replay
 	dropped api.Dropped
 	policy  *api.PolicyChange
 	answer  string // of its route, for Answer
@@ -584,13 +588,15 @@ type Series struct {
 	End      time.Time       `json:"end"`  // of the last one, by the clock of the node that answers
 	Depth    Values          `json:"depth"`
 	InFlight Values          `json:"in_flight"`
-	In       Values          `json:"in"` // per second, as are the next four
+	In       Values          `json:"in"` // per second, as are the next four; unknown where a crash has lost the samples of a node
 	Out      Values          `json:"out"`
 	Requeues Values          `json:"requeues"`
 	Timeouts Values          `json:"timeouts"`
 	Lost     Values          `json:"lost"`    // expired, overflowed or discarded
 	Gaps     []Gap           `json:"gaps"`    // periods in which a node was down or did not answer; its last depth is used for them
 	Latency  []LatencySeries `json:"latency"` // of each quantile that is measured; empty for all topics together
+
+	incomplete []int // the values for which a crash has lost the samples of a node, in steps before End
 }
 
 // Gap is a period without data from a node.

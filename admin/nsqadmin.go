@@ -366,7 +366,9 @@ func (a *Admin) stockCreate(req *http.Request) (any, error) {
 	if err := stockBody(req, &body); err != nil {
 		return nil, err
 	}
-	return a.stockDo(req.Context(), actionOn("create", api.QueueName(body)))
+	act := actionOn("create", api.QueueName(body))
+	act.asNsqadmin = true
+	return a.stockDo(req.Context(), act)
 }
 
 // stockAct serves nsqadmin's call to pause, unpause or empty a topic or channel.

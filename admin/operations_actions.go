@@ -4,8 +4,8 @@ import "github.com/nsqmesh/nsqmesh/httpapi/openapi"
 
 // anyAction describes each kind of action, with the fields that it requires and those that it may have.
 var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.Variant{
-	variant(CreateTopic, "topic", "nodes", "Make a topic known to lookups, and create it on `nodes`"),
-	variant(CreateChannel, "topic channel", "nodes", "Create a channel where its topic is, or on `nodes`"),
+	variant(CreateTopic, "topic", "nodes", "Make a topic known to lookups, and create it on `nodes`, or else on one permanent node"),
+	variant(CreateChannel, "topic channel", "nodes", "Create a channel on `nodes`, or else where its topic is, including a permanent node"),
 	variant(DeleteTopic, "topic", "", "Delete a topic everywhere, with its channels and messages"),
 	variant(DeleteChannel, "topic channel", "", "Delete a channel everywhere, with its messages"),
 	variant(PauseTopic, "topic", "", "Let messages wait in a topic, and reach no channel"),
@@ -19,6 +19,7 @@ var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.V
 	variant(Publish, "topic body", "base64 defer nodes", "Publish a message, on this node or the one in `nodes`"),
 	variant(Requeue, "topic channel", "ids client nodes", "Requeue messages in flight: `ids`, those of `client`, or all"),
 	variant(ReleaseMessage, "topic channel ids", "nodes", "Make deferred messages, or those in flight, wait for a consumer now"),
+	variant(Retry, "topic channel", "nodes", "End the delays of all messages that wait for a retry"),
 	variant(Move, "topic channel to", "ids client nodes", "Move messages in flight to another topic"),
 	variant(MoveWaiting, "topic to", "channel ids nodes", "Move waiting messages to another topic: `ids`, or all"),
 	variant(DropWaiting, "topic", "channel ids nodes", "Drop waiting messages: `ids`, or all"),

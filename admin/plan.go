@@ -36,7 +36,7 @@ func (a *Admin) Preview(ctx context.Context, act Action) (*Result, error) {
 	if p.refused != nil {
 		return nil, asAPIError(p.refused)
 	}
-	r := &Result{Action: act, OK: true, Nodes: []NodeResult{}, Plan: p.plan, Policy: p.changed}
+	r := &Result{Action: act, OK: true, Nodes: append([]NodeResult{}, p.results...), Plan: p.plan, Policy: p.changed}
 	r.Summary = cmp.Or(strings.Join(r.Plan.Warnings(), "; "), "nothing is lost")
 	return r, nil
 }
@@ -63,7 +63,8 @@ type planner struct {
 	counted   api.Dropped // beforehand, on the nodes that give no report
 	consumers int64       // that a delete disconnects
 	changed   *api.PolicyChange
-	refused   error // a node's reason why the action would fail
+	results   []NodeResult // what each node would do, if the preview asks them
+	refused   error        // a node's reason why the action would fail
 }
 
 // newPlanner returns a planner, which works out what an action takes away. It looks at the nodes that the action names
@@ -104,6 +105,9 @@ func (p *planner) conclude(ctx context.Context, nodes ...NodeResult) api.Plan {
 		mayBeDone = mayBeDone || n.err == nil || errors.Is(n.err, errTimeout) || n.dropped.Topics != nil
 		messages, skipped = messages+n.Messages, skipped+n.skipped
 		p.counted.Add(n.dropped)
+		if n.note != "" {
+			p.plan.Notes = append(p.plan.Notes, n.note)
+		}
 		n.dropped = api.Dropped{} // the counters are too large for the audit log
 	}
 	switch {

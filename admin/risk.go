@@ -41,6 +41,8 @@ type NodeRisk struct {
 
 	IdleSidecar bool `json:"idle_sidecar,omitempty"` // a dead sidecar that held nothing when it was last seen
 
+	WithoutQuorum int64 `json:"without_quorum,omitempty"` // further messages of a node that is down, whose journal has no quorum
+
 	replaced bool // by a stock nsqd
 }
 
@@ -87,7 +89,7 @@ func (s *MeshState) riskOf(m *member) NodeRisk {
 	for i := range topics {
 		stakes := stats.now.stakesOf(m, &topics[i])
 		if stalled {
-			stakes.Replicated = 0
+			n.WithoutQuorum, stakes.Replicated = n.WithoutQuorum+stakes.Replicated, 0
 		}
 		if stakes.Total() > 0 {
 			n.Topics = append(n.Topics, TopicStakes{topics[i].Name, stakes})
@@ -217,16 +219,20 @@ func (n NodeRisk) Summary() string {
 		return "no node remembers how many messages it had"
 	}
 	when := "when it was last seen, " + FormatDuration(time.Duration(n.SeenMs)*time.Millisecond) + " ago"
-	if n.Total() == 0 {
+	total := n.Total() + n.WithoutQuorum
+	if total == 0 {
 		return "it had no messages of its own " + when
 	}
 	var parts []string
+	if n.WithoutQuorum > 0 {
+		parts = append(parts, Grouped(n.WithoutQuorum)+" waiting for a quorum of their replicas")
+	}
 	for i, count := range []int64{n.Replicated, n.OnDisk, n.InMemory} {
 		if count > 0 {
 			parts = append(parts, Grouped(count)+" "+n.Fates()[i])
 		}
 	}
-	return fmt.Sprintf("it had %s %s, each counted once for all channels: %s", Plural(n.Total(), "message"), when, strings.Join(parts, ", "))
+	return fmt.Sprintf("it had %s %s, each counted once for all channels: %s", Plural(total, "message"), when, strings.Join(parts, ", "))
 }
 
 // Fates names what has become of the replicated messages of a node that is down, of those on its disk, and of those in its memory. A

@@ -123,6 +123,9 @@ func TestMessagesWithoutQuorumAreNotCalledSafe(t *testing.T) {
 		if fmt.Sprint(r.Stopped) != "[{orders 300}]" || r.Nodes[0].Replicated+r.Nodes[1].Replicated > 0 {
 			t.Errorf("got %+v, want 300 orders that wait for a quorum, and none that are safe", r)
 		}
+		if text := r.Nodes[0].Summary(); !strings.Contains(text, "100 waiting for a quorum") {
+			t.Errorf("the node is described as: %s", text)
+		}
 	})
 }
 

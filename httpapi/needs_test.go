@@ -64,7 +64,7 @@ var rules = map[rule]string{
 		"POST /policy/change, POST /policy/preview, POST /definition/compare, " +
 		"POST /raft/transfer, POST /raft/remove, POST /raft/snapshot, POST /raft/on, POST /raft/off",
 
-	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /channel/release, POST /topic/waiting/return, POST /channel/waiting/return",
+	{topicOperator, byUsersFile}: "POST /channel/requeue, POST /channel/release, POST /channel/retry, POST /topic/waiting/return, POST /channel/waiting/return",
 	{topicAdmins, byUsersFile}:   "POST /topic/waiting/drop, POST /channel/waiting/drop",
 	{operators, byUsersFile}:     "GET /audit, POST /client/disconnect",
 

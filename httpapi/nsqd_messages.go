@@ -39,6 +39,7 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api(opLocateMessage, ofMesh(access.Consume), a.findMessage)
 	r.change(opRequeueInFlight, admin.Requeue, a.requeueInFlight)
 	r.change(opReleaseMessages, admin.ReleaseMessage, a.releaseMessages)
+	r.change(opRetryMessages, admin.Retry, a.retryMessages)
 	r.change(opMoveInFlight, admin.Move, a.moveInFlight)
 	r.change(opMoveFromTopic, admin.MoveWaiting, a.withdraw)
 	r.change(opDropFromTopic, admin.DropWaiting, a.withdraw)
@@ -132,6 +133,20 @@ func (a *Nsqd) releaseMessages(_ *http.Request, q *params, _ admin.Action) (any,
 		return nil, q.err
 	}
 	n, err := channel.Release(ids)
+	return api.Affected{Messages: n}, err
+}
+
+// retryMessages ends the delays of the messages that wait for a retry or, with preview=true, counts them.
+func (a *Nsqd) retryMessages(_ *http.Request, q *params, _ admin.Action) (any, error) {
+	channel, preview := a.findChannel(q), q.isOn("preview")
+	if q.err != nil {
+		return nil, q.err
+	}
+	retry := channel.Retry
+	if preview {
+		retry = channel.CountRetries
+	}
+	n, err := retry()
 	return api.Affected{Messages: n}, err
 }
 

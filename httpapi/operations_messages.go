@@ -99,6 +99,14 @@ var (
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 	}
+	opRetryMessages = openapi.Operation{
+		ID: "retryMessages", Route: "POST /channel/retry", Tag: openapi.Messages,
+		Summary: "End the delays of all messages on this node that wait for a retry",
+		Details: "Deferred messages that were never delivered keep their delays.",
+		Args:    []openapi.Arg{topicArg, channelArg, openapi.Switch("preview", "only count the messages")},
+		Answer:  api.Affected{},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
+	}
 	opMoveInFlight = openapi.Operation{
 		ID: "moveInFlight", Route: "POST /channel/move", Tag: openapi.Messages,
 		Summary: "Move messages in flight on this node to another topic",

@@ -114,7 +114,7 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 // Warnings returns what the action takes away. Sentences are capitalized unless they begin with a name, whose case matters.
 func (q confirmation) Warnings() []string {
 	return mapSlice(q.Plan.Warnings(), func(w string) string {
-		if first, _, _ := strings.Cut(w, " "); slices.Contains([]string{"this", "only", "messages", "ephemeral"}, first) {
+		if first, _, _ := strings.Cut(w, " "); slices.Contains([]string{"this", "only", "messages", "ephemeral", "node"}, first) {
 			return capital(w)
 		}
 		return w
@@ -312,6 +312,9 @@ func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar 
 	}
 	if q.InFlight > 0 {
 		add("", admin.Requeue, "Requeue in flight", false)
+	}
+	if q.Deferred > 0 && v.HasNode {
+		add("", admin.Retry, "Retry all now", false)
 	}
 	add(admin.Publish, "", "Publish", false)
 	if q.Safety.Retention() != "" {

@@ -45,6 +45,7 @@ func commands() grammar.Table {
 			{Name: "channel pause", Summary: "stop delivering messages", Runs: tools.Channel()},
 			{Name: "channel unpause", Summary: "resume delivering", Runs: tools.Channel()},
 			{Name: "channel empty", Summary: "drop all messages of channels", Runs: tools.Channel()},
+			{Name: "channel retry", Summary: "retry all failed messages now", Runs: tools.Retry(), Guesses: "release requeue"},
 			{Name: "channel replay", Summary: "redeliver the messages that the topic retains", Runs: tools.Replay(),
 				Alias: "replay", Guesses: "seek rewind"},
 

@@ -59,6 +59,7 @@ type lagRow struct {
 	Clients  int64      `json:"clients"`
 	Stuck    string     `json:"stuck"` // kind of alert, as in the admin API; empty if there is none
 	Why      string     `json:"why"`
+	Deferred int64      `json:"deferred"`
 
 	LongestKeys []admin.Key `json:"longest_keys,omitempty"`
 }
@@ -106,7 +107,7 @@ func lagRows(list *admin.Listing) (rows []lagRow) {
 	}
 	for _, r := range list.Channels {
 		all[name{r.Topic, r.Name}] = lagRow{Topic: r.Topic, Channel: r.Name, Waiting: r.Depth, Growth: r.Growth, OldestMs: r.OldestMs, Clients: r.Clients,
-			Why: cmp.Or(r.HeldBack(), r.WaitsForKeys()), LongestKeys: list.Keys[r.Topic+"/"+r.Name]}
+			Deferred: r.Deferred, Why: cmp.Or(r.HeldBack(), r.WaitsForKeys()), LongestKeys: list.Keys[r.Topic+"/"+r.Name]}
 	}
 	rows = []lagRow{}
 	for _, a := range list.Stuck {
@@ -134,7 +135,7 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 		return
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
-	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " DEPTH", " GROWTH/S", " OLDEST", " CONSUMERS", "WHY"}}
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " DEPTH", " GROWTH/S", " OLDEST", " CONSUMERS", "WHY", " DEFERRED"}}
 	left := 0
 	if t.top > 0 && len(rows) > t.top {
 		rows, left = rows[:t.top], len(rows)-t.top
@@ -147,7 +148,7 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 		if r.OldestMs > 0 {
 			oldest = cli.Brief(time.Duration(r.OldestMs) * time.Millisecond)
 		}
-		table.Add(r.Topic, r.Channel, r.Waiting, growth, oldest, r.Clients, p.Warn(r.Why))
+		table.Add(r.Topic, r.Channel, r.Waiting, growth, oldest, r.Clients, p.Warn(r.Why), r.Deferred)
 	}
 	table.Print(std.Out, p)
 	if left > 0 {

@@ -18,7 +18,7 @@ import (
 const topicManual = `nsqmesh topic shows, creates, deletes, pauses and empties topics, on all nodes.
 
 usage: nsqmesh topic info TOPIC          safety, channels, consumers and policy
-       nsqmesh topic create TOPIC...     each node creates it on first use
+       nsqmesh topic create TOPIC...     on one node; others do so on first use
        nsqmesh topic delete TOPIC...     with its channels and messages
        nsqmesh topic pause TOPIC...      stop passing messages to its channels
        nsqmesh topic unpause TOPIC...    resume passing them
@@ -47,6 +47,7 @@ usage: nsqmesh channel create TOPIC CHANNEL...     it gets messages from now on
     nsqmesh channel pause orders/billing
 
 nsqmesh channel list shows them. nsqmesh message drop takes single messages out.
+After create, a lookup names a node, so that consumers connect at once.
 ` + reviewHelp
 
 const reviewHelp = `

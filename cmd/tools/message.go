@@ -24,7 +24,8 @@ usage: nsqmesh message drop TOPIC CHANNEL ID...       in any state
 
     nsqmesh message move orders/billing aside 18cb93d71ce69000
 
-nsqmesh message list and nsqmesh channel lag show the ids.
+nsqmesh message list and nsqmesh channel lag show the ids. nsqmesh channel retry
+releases all messages that wait for a retry.
 ` + reviewHelp
 
 // Message returns the command that changes single messages.

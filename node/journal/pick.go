@@ -86,10 +86,10 @@ func (c *Cursor) dropPicked(numbers []uint64) {
 	c.dropReturned(lastOfEach(gone))
 }
 
-// Release makes up to n wanted messages due now, among those that wait in the cursor, and returns how many. The caller
+// Release makes up to n wanted messages due now, among those that are deferred in the cursor, and returns how many. The caller
 // ensures that nothing is delivered meanwhile.
 func (c *Cursor) Release(wants func(*message.Message) bool, n int) (released int, _ error) {
-	p := picker{topic: c.topic, deliveryOrder: c.deliveryOrder(), wants: wants}
+	p := picker{topic: c.topic, deliveryOrder: c.deferredOrder(), wants: wants}
 	for released < n {
 		batch, numbers, err := p.next(n-released, readBytes)
 		if len(batch) == 0 || c.halted.Load() {
@@ -99,31 +99,38 @@ func (c *Cursor) Release(wants func(*message.Message) bool, n int) (released int
 		if err := c.passOver(slices.Max(numbers)+1, c.keepTurns); err != nil {
 			return released, err
 		}
+		due := make([]change, len(numbers))
 		for i, number := range numbers {
-			c.makeDue(pending{number: number, attempts: batch[i].Attempts, due: dueAtOnce})
+			due[i].pending = pending{number: number, attempts: batch[i].Attempts, due: dueAtOnce}
 		}
+		c.makeDue(due)
 		released += len(batch)
 	}
 	return released, nil
 }
 
-// makeDue replaces the state of a deferred message with p, which is due. The message must not be lent.
-func (c *Cursor) makeDue(p pending) {
+// makeDue replaces the states of deferred messages with ones that are due. due is sorted. The messages must not be lent.
+func (c *Cursor) makeDue(due []change) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	if _, isAside := c.aside.get(p.number); isAside {
+	isIn := func(set *pendingSet, one change) bool {
+		_, found := set.get(one.number)
+		return found
+	}
+	if slices.ContainsFunc(due, func(one change) bool { return isIn(&c.aside, one) }) {
 		c.rewind() // moves all set-aside messages to c.redeliver, from which the channel reads them again
 	}
-	for i := range c.front {
-		if c.front[i].number == p.number {
-			c.front[i] = p
-			c.recordChange(change{pending: p})
+	for i, p := range c.front {
+		if at, found := slices.BinarySearchFunc(due, p.number, changeByNumber); found {
+			c.front[i] = due[at].pending
+			c.recordChange(due[at])
 		}
 	}
 	for _, set := range []*pendingSet{&c.redeliver, &c.parked} {
-		if _, found := set.get(p.number); found {
-			set.update([]change{{pending: p}})
-			c.recordChange(change{pending: p})
+		here := slices.DeleteFunc(slices.Clone(due), func(one change) bool { return !isIn(set, one) })
+		set.update(here)
+		for _, one := range here {
+			c.recordChange(one)
 		}
 	}
 	c.earliest = 0 // so that the parked messages are searched again
@@ -143,9 +150,11 @@ func (c *Cursor) dropReturned(gone []change) {
 	c.requeued.remove(gone)
 }
 
+func changeByNumber(c change, number uint64) int { return byNumber(c.pending, number) }
+
 // changesAny reports whether sorted changes have a number in a range, both ends included.
 func changesAny(changes []change, from, to uint64) bool {
-	i, _ := slices.BinarySearchFunc(changes, from, func(c change, number uint64) int { return byNumber(c.pending, number) })
+	i, _ := slices.BinarySearchFunc(changes, from, changeByNumber)
 	return i < len(changes) && changes[i].number <= to
 }
 

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -71,21 +72,41 @@ func (t *Topic) scan(listed *deliveryOrder) func() ([]message.Message, error) {
 	}
 }
 
-// ScanDeferred is like Scan for the n deferred messages that are due first. It reads no others.
+// ScanDeferred is like Scan for the n deferred messages that are due first. It reads no others. With math.MaxInt it
+// reads all in the order of the log, which is much faster.
 func (c *Cursor) ScanDeferred(n int) func() ([]message.Message, error) {
+	if n == math.MaxInt {
+		return c.topic.scan(c.deferredOrder())
+	}
+	var soonest []pending
+	for p := range c.eachDeferred {
+		if at, _ := slices.BinarySearchFunc(soonest, p, byDue); at < n {
+			soonest = slices.Insert(soonest[:min(len(soonest), n-1)], at, p)
+		}
+	}
+	return c.topic.scan(&deliveryOrder{front: soonest})
+}
+
+// deferredOrder returns a snapshot of the deferred messages, by sequence number.
+func (c *Cursor) deferredOrder() *deliveryOrder {
+	var set pendingSet
+	set.add(slices.Collect(c.eachDeferred))
+	return &deliveryOrder{redeliver: set}
+}
+
+// eachDeferred yields the messages that are deferred in the cursor now.
+func (c *Cursor) eachDeferred(yield func(pending) bool) {
 	t := c.topic
 	t.mu.Lock()
 	aside, front, redeliver, parked := c.aside.clone(), slices.Clone(c.front), c.redeliver.clone(), c.parked.clone()
 	unread := t.runTable.deferredIn(t.clock(), t.header, c.next, t.released+1)
 	t.mu.Unlock()
-	var soonest []pending
-	now := c.topic.clock().Now()
+	now := t.clock().Now()
 	for _, some := range []iter.Seq[pending]{aside.all(), slices.Values(front), redeliver.all(), parked.all(), unread} {
 		for p := range some {
-			if at, _ := slices.BinarySearchFunc(soonest, p, byDue); at < n && p.due > now {
-				soonest = slices.Insert(soonest[:min(len(soonest), n-1)], at, p)
+			if p.due > now && !yield(p) {
+				return
 			}
 		}
 	}
-	return t.scan(&deliveryOrder{front: soonest})
 }

@@ -92,7 +92,7 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 	if l.MaxAttempts > 0 && l.DeadLetter == "" && c.Set[maxAttempts] != "" {
 		all = append(all, fmt.Sprintf("without a %s, a message is dropped after its last attempt", DeadLetter))
 	}
-	if note := ClientLimitNote(c.Set); note != "" {
+	if note := ClientLimitNote(maxAttempts, c.Set[maxAttempts]); note != "" {
 		all = append(all, note)
 	}
 	if !l.Filter.IsZero() && c.Set[filter] != "" {
@@ -116,11 +116,11 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 // clientAttempts is how often go-nsq and pynsq pass a message to its handler, unless they are configured otherwise.
 const clientAttempts = 5
 
-// ClientLimitNote returns a warning if a policy allows more attempts than common client libraries do, and otherwise "".
-func ClientLimitNote(p Policy) string {
-	if n, _ := strconv.Atoi(p[maxAttempts]); n <= clientAttempts {
+// ClientLimitNote returns a warning if a setting allows more attempts than common client libraries do, and otherwise "".
+func ClientLimitNote(setting, value string) string {
+	if n, _ := strconv.Atoi(value); setting != maxAttempts || n <= clientAttempts {
 		return ""
 	}
 	return fmt.Sprintf("go-nsq and pynsq discard a message after %d attempts, before %s=%s applies, so it is lost and becomes no dead letter: "+
-		"set MaxAttempts (go-nsq) or max_tries (pynsq) to 0 in the consumers", clientAttempts, maxAttempts, p[maxAttempts])
+		"set MaxAttempts (go-nsq) or max_tries (pynsq) to 0 in the consumers", clientAttempts, setting, value)
 }

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"container/heap"
+	"math"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -10,12 +11,56 @@ import (
 // Release makes the deferred and in-flight messages among ids ready for delivery now, and returns how many. They keep
 // their ids, their attempts and their turn within a key.
 func (c *Channel) Release(ids []message.ID) (n int, err error) {
-	q := &c.contents
 	if len(ids) == 0 {
 		return 0, nil
 	}
 	named := idSet(ids)
-	sel := selection{states: isDeferred, wants: func(m *message.Message) bool { return named[m.ID] }}
+	return c.release(selection{states: isDeferred, wants: func(m *message.Message) bool { return named[m.ID] }, limit: len(named)}, ids)
+}
+
+// Retry is like Release for all messages that wait for a retry. Those that were never delivered keep their delays.
+func (c *Channel) Retry() (n int, err error) { return c.release(c.contents.retries(), nil) }
+
+// CountRetries returns how many messages Retry would release now.
+func (c *Channel) CountRetries() (n int, err error) {
+	q := &c.contents
+	sel := q.retries()
+	q.releaseLoaded(func(m *message.Message) bool { // it releases none, but sees each as Retry does
+		if sel.wants(m) {
+			n++
+		}
+		return false
+	})
+	for _, b := range q.backlogs(sel) {
+		if b.count(isDeferred) == 0 {
+			continue
+		}
+		more, err := countWanted(b.store.ScanDeferred(math.MaxInt), q.backlogFilter(sel), math.MaxInt)
+		n += more
+		if err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+// retries selects the deferred messages that a consumer has had. After a failover, a channel with keys also defers the
+// messages that consumers may still have. Those stay, or two consumers could work on one key.
+func (q *contents) retries() selection {
+	q.mu.Lock()
+	hasKeys := q.hasKeys()
+	q.mu.Unlock()
+	return selection{states: isDeferred, wants: func(m *message.Message) bool {
+		if hasKeys && message.MayBeInFlight(m.Attempts, m.Due) {
+			return false
+		}
+		return m.Attempts > 0
+	}}
+}
+
+// release ends the selected delays, takes the messages inFlight back from their consumers, and returns how many those were.
+func (c *Channel) release(sel selection, inFlight []message.ID) (n int, err error) {
+	q := &c.contents
 	err = c.WhileFrozen(func() error {
 		q.trims.shut() // max-depth and message-ttl must drop nothing meanwhile
 		defer q.trims.open()
@@ -23,14 +68,16 @@ func (c *Channel) Release(ids []message.ID) (n int, err error) {
 		for _, b := range backlogs {
 			b.awaitDelivery()
 		}
-		n = c.Reclaim(Reclaim{IDs: ids}) // first, because a consumer may requeue one with a delay meanwhile
+		if len(inFlight) > 0 { // first, because a consumer may requeue one with a delay meanwhile
+			n = c.Reclaim(Reclaim{IDs: inFlight})
+		}
 		n += q.releaseLoaded(sel.wants)
 		c.onAlarm() // queues the messages that have just become due
 		for _, b := range backlogs {
-			if n >= len(named) || b.count(isDeferred) == 0 {
+			if n >= sel.maxMessages() || b.count(isDeferred) == 0 {
 				continue
 			}
-			more, err := c.releaseStored(b, q.backlogFilter(sel), len(named)-n)
+			more, err := c.releaseStored(b, q.backlogFilter(sel), sel.maxMessages()-n)
 			n += more
 			if err != nil {
 				return err
@@ -41,15 +88,19 @@ func (c *Channel) Release(ids []message.ID) (n int, err error) {
 	return n, err
 }
 
-// releaseLoaded makes the wanted deferred messages in memory due now, and returns how many those are.
+// releaseLoaded makes the wanted deferred messages in memory due now, and returns how many those are. wants gets their
+// due times on the wall clock.
 func (q *contents) releaseLoaded(wants filter) (n int) {
 	q.mu.Lock()
 	defer q.unlockAndWake()
 	_, now := q.clock()
+	var m message.Message
 	for i := range q.deferred.heap {
-		if m := &q.deferred.heap[i]; wants(m) {
-			q.recordRelease(*m)
-			m.Due = now
+		m = q.deferred.heap[i]
+		m.Due += q.clockDiff
+		if wants(&m) {
+			q.recordRelease(m)
+			q.deferred.heap[i].Due = now
 			n++
 		}
 	}

@@ -324,6 +324,28 @@ func TestReleasedMessagesComeAtOnceAndInOrder(t *testing.T) {
 	}
 }
 
+func TestRetryReleasesOnlyMessagesThatWereTried(t *testing.T) {
+	for storage, s := range filledStorages {
+		t.Run(storage, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := fill(t, s.settings, s.memory)
+				if s.restart {
+					f.restart()
+				}
+				for i, call := range []func() (int, error){f.c.CountRetries, f.c.Retry, f.c.CountRetries, f.c.Retry} {
+					if n, err := call(); n != 1-i/2 || err != nil {
+						t.Errorf("call %d: got %d: %v", i, n, err)
+					}
+				}
+				f.want("deferred", without(peekedBodies(f.c.Peek(queue.Deferred, 10)), "a0"), []string{"a2", "d1"})
+				got := f.consume()
+				f.want("delivered", got, filledAll)
+				f.wantOrder(got)
+			})
+		})
+	}
+}
+
 func TestDropOldestGoesByAgeAcrossKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &filled{T: t, ids: map[string]message.ID{}}

@@ -22,7 +22,7 @@ var leftOut = map[string]string{
 	"it is about the process, which all nodes share here": "GET /debug*, POST /debug*, PUT /debug*, GET /config/:opt, PUT /config/:opt",
 	"it tells clients where to connect, and consumers here are told by their script": "GET /watch, POST /topic/tombstone, " +
 		"POST /topic/untombstone",
-	"it breaks a delay on purpose; package durable tries it in every place": "POST /channel/release",
+	"it breaks a delay on purpose; package durable tries it in every place": "POST /channel/release, POST /channel/retry",
 	"it is a repair by hand, which the tests of raftstore make":             "POST /raft/remove, POST /raft/off, POST /raft/on",
 }
 

@@ -1,0 +1,64 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// create registers the name with lookups and creates the topic on the named nodes. If none are named, a channel is created on the
+// nodes that have its topic, and a topic that no permanent node has is created on one.
+func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+	all := a.onLookupd(ctx, mesh, act, "known to lookups")
+	if a.lacksLookupd() && hasStatus(all[0].err, http.StatusNotFound) { // a new name has no place to be stored
+		all[0].err = errNoLookupd
+	}
+	if !all[0].OK {
+		return all, nil
+	}
+	createOn := func(ctx context.Context, m *member, _ *NodeResult) error {
+		topic := Action{Kind: CreateTopic, Topic: act.Topic}
+		if err := a.nsqd(m).post(ctx, topic.requestURI(), nil, nil); err != nil || act.Kind == CreateTopic {
+			return err
+		}
+		return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
+	}
+	topicIsOnNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.hasTopic(act.Topic) && !m.lacksHTTPPort() })
+	if len(act.Nodes) > 0 || (act.Kind == CreateChannel && topicIsOnNode) {
+		var err error
+		if all, err = a.onTopicNodes(ctx, mesh, act, createOn); err != nil {
+			return nil, err
+		}
+	}
+	if first := a.firstNode(ctx, mesh, act); first != nil {
+		if err := createOn(ctx, first, nil); err != nil { // the name exists all the same
+			all[0].note = fmt.Sprintf("lookups may name no node for %s until it is used, because %s failed to create it: %v", act.Topic, first.Name, err)
+		}
+	}
+	return all, nil
+}
+
+// firstNode returns the permanent node on which a create puts its topic, or nil if it needs none. A consumer whose
+// lookup names no node waits for its next lookup, by default for a minute. One node is enough, because the relay brings
+// it the messages of the others.
+func (a *Admin) firstNode(ctx context.Context, mesh memberList, act Action) *member {
+	ephemeral := names.Ephemeral(act.Topic) || names.Ephemeral(act.Channel) // without a consumer, nothing would remove it
+	mayCreateOnNodes := a.Allow(ctx, act.Needs(false)...) == nil            // lookups may be open to more users than nodes are
+	if len(act.Nodes) > 0 || act.asNsqadmin || ephemeral || !mayCreateOnNodes {
+		return nil
+	}
+	permanent := filter(mesh.withoutStock(), func(m *member) bool {
+		return m.producer != nil && m.reachable() && !m.Sidecar && !m.Draining && !m.isTombstoned(act.Topic)
+	})
+	if slices.ContainsFunc(permanent, func(m *member) bool { return m.hasTopic(act.Topic) }) {
+		return nil
+	}
+	permanent = slices.DeleteFunc(permanent, (*member).lacksHTTPPort)
+	if len(permanent) == 0 {
+		return nil
+	}
+	return permanent[max(slices.Index(permanent, mesh.self()), 0)]
+}
