@@ -120,3 +120,6 @@ func describeChange(kind Kind, r api.PolicyChange) string {
 	values := fmt.Sprintf("before: %s; after: %s", cmp.Or(policy.Policy(r.Before).String(), "none"), cmp.Or(policy.Policy(r.After).String(), "none"))
 	return strings.Join(slices.Concat([]string{actions[kind].done, values}, r.Warnings(), r.Notes), "; ")
 }
+
+// SettingNote returns what users must know as long as a setting has a value, or "".
+func SettingNote(setting, value string) string { return policy.ClientLimitNote(setting, value) }

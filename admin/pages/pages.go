@@ -28,7 +28,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/chart"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // Pages serves the admin UI.
@@ -313,7 +312,7 @@ func (p *Pages) functions() template.FuncMap {
 
 		"topicLink": p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "patternLink": p.patternLink, "actionLink": p.actionLink,
 
-		"count": formatCount, "plural": plural, "names": joinNames, "policySource": policySource, "settingNote": policy.ClientLimitNote,
+		"count": formatCount, "plural": plural, "names": joinNames, "policySource": policySource, "settingNote": admin.SettingNote,
 		"rises":        func(v admin.Rate) bool { return v > 0 }, // not gt, which treats NaN as greater
 		"rate":         func(v admin.Rate) string { return chart.Rate.Text(float64(v)) },
 		"bytes":        func(n any) string { return chart.Bytes.Text(number(n)) },
