@@ -205,7 +205,7 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 		}
 	}
 	do("created topic orders\n", "topic", "create", "orders")
-	do("created channel billing of orders\n", "channel", "create", "orders", "billing")
+	do("created channel billing of orders on "+nodes[1].addr.HTTP, "channel", "create", "orders", "billing")
 	testkit.Wait(t, "the channel on the other node", func() bool {
 		return strings.Contains(get(t, nodes[0].lookupd("/channels?topic=orders")), "billing")
 	})
