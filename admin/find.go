@@ -130,6 +130,12 @@ func DescribeLetterAs(l *api.Letter, format func(time.Time) string) string {
 	if text += "; first published " + format(time.Unix(0, l.Published)); l.OriginalID != "" {
 		text += " as " + l.OriginalID
 	}
+	if l.Worker != "" {
+		text += "; last worker: " + OneLine(l.Worker)
+	}
+	if l.Error != "" {
+		text += "; error: " + OneLine(l.Error)
+	}
 	return text
 }
 

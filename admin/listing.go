@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
@@ -24,6 +25,8 @@ type Listing struct {
 	Consumers  []ClientRow      `json:"consumers,omitempty"`   // with=consumers
 	Keys       map[string][]Key `json:"keys,omitempty"`        // with=keys: the longest, by topic/channel
 	KeysHidden bool             `json:"keys_hidden,omitempty"` // some are left out, because the user may not consume their channel
+
+	Errors map[string][]api.Failure `json:"errors,omitempty"` // with=errors: the latest, by topic/channel, of up to 20 that the user may consume
 }
 
 var errInvalidThreshold = &apiError{http.StatusBadRequest, "INVALID_THRESHOLD"}
@@ -50,6 +53,9 @@ func (a *Admin) showListing(req *http.Request) (any, error) {
 	l.Limited = l.Limited && len(topics) == 0 // the user may view all topics that were named, so none is hidden
 	if slices.Contains(q["with"], "keys") {
 		a.addLongestKeys(ctx, l)
+	}
+	if slices.Contains(q["with"], "errors") {
+		a.addErrors(ctx, s, l)
 	}
 	if slices.Contains(q["with"], "consumers") {
 		replies := askAll[statsAnswer](ctx, a, s.members.answering(), "/stats?format=json")

@@ -221,7 +221,8 @@ type ChannelDetail struct {
 	OnNodes    []OnNode      `json:"on_nodes"`
 	ClientRows []ClientRow   `json:"client_rows"`
 
-	LongestKeys []Key `json:"longest_keys"` // behind which most messages wait; empty unless the user may consume the channel
+	LongestKeys []Key         `json:"longest_keys"` // behind which most messages wait; empty unless the user may consume the channel
+	Errors      []api.Failure `json:"errors"`       // the latest on all nodes, the newest first; empty unless the user may consume the channel
 }
 
 // Totals holds the sums for the whole mesh.

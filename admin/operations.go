@@ -51,7 +51,7 @@ func (a *Admin) routes() []route {
 			Summary: "Nodes, topics and channels of one moment, without pages",
 			Args: []openapi.Arg{
 				openapi.Text("topic", "all by default").Repeated(),
-				openapi.Text("with", "further parts", "details", "consumers", "keys").Repeated(),
+				openapi.Text("with", "further parts", "details", "consumers", "keys", "errors").Repeated(),
 				openapi.Number("depth", "instead of --admin-alert-depth"),
 				openapi.Text("behind", "instead of --admin-alert-behind"),
 			},

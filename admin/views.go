@@ -182,6 +182,7 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	replies := askAll[statsAnswer](ctx, a, s.members.withQueue(&d.Queue), "/stats"+Query("format", "json", "topic", topic, "channel", name))
 	d.Coverage = s.And(replies.coverage(""))
 	d.ClientRows, d.LongestKeys = visibleClients(ctx, consumersOf(replies)), a.LongestKeys(ctx, &d.ChannelRow)
+	d.Errors = a.latestErrors(ctx, s, &d.ChannelRow)
 	return d, nil
 }
 

@@ -69,7 +69,7 @@ var rules = map[rule]string{
 	{operators, byUsersFile}:     "GET /audit, POST /client/disconnect",
 
 	{topicReaders, byAuthServer}:  "GET /messages, GET /topic/peek",
-	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys",
+	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys, GET /channel/errors",
 	{operators, byAuthServer}:     "GET /message/peek",
 	{topicAdmins, byAuthServer}: "POST /channel/replay, POST /channel/create from=start, " +
 		"POST /channel/move to=orders2, POST /topic/waiting/move to=orders2, POST /channel/waiting/move to=orders2",

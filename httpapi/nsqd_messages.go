@@ -36,6 +36,7 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api(opPeekTopic, ofTopic(access.Consume), a.peekTopic)
 	r.api(opPeekChannel, ofChannel(access.Consume), a.peekChannel)
 	r.api(opListKeys, ofChannel(access.Consume), a.longestKeys)
+	r.api(opListErrors, ofChannel(access.Consume), a.latestErrors)
 	r.api(opLocateMessage, ofMesh(access.Consume), a.findMessage)
 	r.change(opRequeueInFlight, admin.Requeue, a.requeueInFlight)
 	r.change(opReleaseMessages, admin.ReleaseMessage, a.releaseMessages)
@@ -100,6 +101,14 @@ func (a *Nsqd) longestKeys(_ *http.Request, q *params) (any, error) {
 		return nil, q.err
 	}
 	return api.LongestKeys{Keys: channel.LongestKeys(n)}, nil
+}
+
+func (a *Nsqd) latestErrors(_ *http.Request, q *params) (any, error) {
+	channel := a.findChannel(q)
+	if q.err != nil {
+		return nil, q.err
+	}
+	return api.Failures{Errors: channel.Errors()}, nil
 }
 
 // reclaimArg reads which messages in flight a request selects: those given by id=, or all, restricted to client= if it is given.

@@ -40,6 +40,13 @@ var (
 		Answer:  api.LongestKeys{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 	}
+	opListErrors = openapi.Operation{
+		ID: "listErrors", Route: "GET /channel/errors", Tag: openapi.Messages,
+		Summary: "List the ten latest different failures of this node's messages in a channel",
+		Args:    []openapi.Arg{topicArg, channelArg},
+		Answer:  api.Failures{},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
+	}
 	opLocateMessage = openapi.Operation{
 		ID: "locateMessage", Route: "GET /message/peek", Tag: openapi.Messages,
 		Summary: "List the queues of this node that have a message, as far as it can read them in a second",

@@ -229,7 +229,7 @@ func TestDeadLettersAreListedSentBackAndDropped(t *testing.T) {
 			o, dead := operator{t, mesh.nodes, mesh.dirs}, topic+"_dead"
 			o.setPolicy(topic, settings+" max-attempts=2 dead-letter-topic="+dead)
 			o.kill(1, topic, 12)
-			o.await(0, dead+" +"+topic+`/billing +2 +requeued .* order 07\n`, "dead-letters", "list")
+			o.await(0, dead+" +"+topic+`/billing +2 +requeued .* order 07 +[0-9a-f]{16} +\S.*127\.0\.0\.1:\d+\)? *\n`, "dead-letters", "list")
 			letter := o.found("find", topic, "order 09")[0]
 			if byID := o.found("find", topic, "--id="+letter.Letter.OriginalID); len(byID) != 1 || byID[0].ID != letter.ID {
 				t.Errorf("the id of the original finds %+v, want its letter", byID)

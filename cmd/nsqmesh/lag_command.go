@@ -13,11 +13,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 const lagManual = `nsqmesh channel lag shows which channels are behind and why, on all nodes
 together, the worst first. Where messages wait behind others of their key, it
-names the longest keys, if you may consume the channel.
+names the longest keys, and where messages fail, the latest errors. Both need
+the right to consume the channel.
 
 usage: nsqmesh channel lag [options] [TOPIC...]
 
@@ -61,7 +63,8 @@ type lagRow struct {
 	Why      string     `json:"why"`
 	Deferred int64      `json:"deferred"`
 
-	LongestKeys []admin.Key `json:"longest_keys,omitempty"`
+	LongestKeys []admin.Key   `json:"longest_keys,omitempty"`
+	Errors      []api.Failure `json:"errors,omitempty"` // the newest first
 }
 
 // run lists the channels that are behind, and why. It fails if a named topic or channel is unknown, or a node is
@@ -72,12 +75,12 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, s
 		return err
 	}
 	list, err := c.List(ctx, url.Values{
-		"topic": names.topics(), "with": {"keys"}, "depth": {fmt.Sprint(max(t.limits.Depth, 0))}, "behind": {t.limits.Behind.String()},
+		"topic": names.topics(), "with": {"keys", "errors"}, "depth": {fmt.Sprint(max(t.limits.Depth, 0))}, "behind": {t.limits.Behind.String()},
 	}, std)
 	if err != nil {
 		return err
 	}
-	rows := slices.DeleteFunc(lagRows(list), names.excludes)
+	rows := slices.DeleteFunc(withErrors(lagRows(list), list), names.excludes)
 	unknown := names.check(ctx, c)
 	// Monitors that use the alias lag may start before the first publish has created their topic.
 	if t.flags.Name() == "lag" && cli.IsNotFound(unknown) {
@@ -154,6 +157,7 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 	if left > 0 {
 		fmt.Fprintf(std.Out, "... and %s (--top=0 shows all)\n", cli.Plural(int64(left), "row"))
 	}
+	printErrors(rows, std, p)
 	printKeys(rows, std, p)
 }
 

@@ -21,7 +21,7 @@ import (
 const deadLettersManual = `nsqmesh dead-letter lists the messages that reached max-attempts, sends them
 back to their channels, or drops them.
 
-usage: nsqmesh dead-letter list [TOPIC]       with origin and reason
+usage: nsqmesh dead-letter list [TOPIC]       with origin, worker and error
        nsqmesh dead-letter send-back TOPIC    each to the channel it came from
        nsqmesh dead-letter drop TOPIC         for good
 
@@ -36,6 +36,7 @@ usage: nsqmesh dead-letter list [TOPIC]       with origin and reason
 
 TOPIC is a dead-letter topic, or the topic whose channels gave the messages up.
 send-back and drop need --all, or a choice by --id, --text, --from or --until.
+ORIGINAL ID is the id that the worker saw, and so the one to find in its log.
 A letter's time is when it was given up. It returns as a new message without
 attempts, and the other channels of its topic do not get it again.
 `
@@ -107,16 +108,17 @@ func (t *lettersTool) eachLetter(ctx context.Context, c *cluster.Cluster, std cl
 }
 
 func (t *lettersTool) list(ctx context.Context, c *cluster.Cluster, std cli.Stdio) error {
-	table := &cli.Table{Head: []string{"ID", "IN", "FROM", " ATTEMPTS", "REASON", "GIVEN UP", "BODY"}}
+	table := &cli.Table{Head: []string{"ID", "IN", "FROM", " ATTEMPTS", "REASON", "GIVEN UP", "BODY", "ORIGINAL ID", "WORKER", "ERROR"}}
 	err := t.eachLetter(ctx, c, std, func(m *api.FoundMessage) error {
 		if std.JSON {
 			return std.Show(m, nil)
 		}
-		from, attempts, reason := "unknown", "", ""
-		if l := m.Letter; l != nil {
-			from, attempts, reason = l.Topic+"/"+l.Channel, cli.Grouped(int64(l.Attempts)), l.Reason
+		from, attempts, l := "unknown", "", cmp.Or(m.Letter, &api.Letter{})
+		if m.Letter != nil {
+			from, attempts = l.Topic+"/"+l.Channel, cli.Grouped(int64(l.Attempts))
 		}
-		table.Add(m.ID, m.Topic, from, attempts, reason, m.Timestamp.Local().Format(time.DateTime), excerpt(m.Bytes()))
+		table.Add(m.ID, m.Topic, from, attempts, l.Reason, m.Timestamp.Local().Format(time.DateTime), excerpt(m.Bytes()),
+			l.OriginalID, admin.OneLine(l.Worker), admin.OneLine(l.Error))
 		return nil
 	})
 	if err == nil && !std.JSON {

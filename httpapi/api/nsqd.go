@@ -413,7 +413,9 @@ type Letter struct {
 	Published int64  `json:"published"` // the original, in Unix nanoseconds
 	Died      int64  `json:"died"`
 
-	OriginalID string `json:"original_id,omitempty"` // the id that it had in that channel
+	OriginalID string `json:"original_id,omitempty"` // the id that it had in that channel, as its last worker saw it
+	Worker     string `json:"worker,omitempty"`      // that had it last: its client id, host name and address
+	Error      string `json:"error,omitempty"`       // as that worker reported it, cut at 256 bytes, with escapes for control characters
 }
 
 // Affected is the answer of /channel/requeue and /channel/move.

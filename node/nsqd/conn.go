@@ -190,7 +190,7 @@ func (c *conn) handleCommand(line []byte) error {
 		}
 		return nil
 	case fin, req, unhandled, touch:
-		return c.gatherResponse(k, first, second)
+		return c.gatherResponse(k, first, second, rest)
 	}
 	switch string(verb) {
 	case "NOP":

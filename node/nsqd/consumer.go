@@ -1,6 +1,7 @@
 package nsqd
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -26,6 +27,9 @@ type consumer struct {
 	out    *writer
 	socket *waiter                // may be nil
 	refuse func(i int, err error) // appends the error frame for the ith gathered id
+
+	reportRetries bool          // set before SUB
+	retries       queue.Retries // as last reported; guarded by the lock of out
 
 	responding, wakePending atomic.Bool
 	lastRun                 time.Time // when the second goroutine last began; only that uses it
@@ -152,6 +156,9 @@ func (s *consumer) deliverBatch(d *deliveryBuffer) (delivered bool) {
 		return false
 	}
 	b := d.frames[:0]
+	if s.reportRetries {
+		b = s.appendRetries(b)
+	}
 	for i := range d.messages {
 		m := &d.messages[i]
 		direct := len(m.Body) >= directBody // a large body is written without being copied to b
@@ -183,7 +190,7 @@ func (s *consumer) deliverBatch(d *deliveryBuffer) (delivered bool) {
 const idLength = 16
 
 // gatherResponse checks a FIN, REQ or TOUCH and gathers it.
-func (c *conn) gatherResponse(k kind, text, delay []byte) error {
+func (c *conn) gatherResponse(k kind, text, delay, rest []byte) error {
 	verb := kinds[k].verb
 	if c.state.Load() == stateInit {
 		return fail(invalid, "cannot %s in current state", verb)
@@ -213,6 +220,9 @@ func (c *conn) gatherResponse(k kind, text, delay []byte) error {
 		limit := max(c.server.o.MaxReqTimeout, policy.LongestDefer) // the channel applies the exact limit
 		ms = min(max(ms, 0), limit.Milliseconds())                  // in milliseconds, because a large number overflows a Duration
 		w.delays = append(w.delays, time.Duration(ms)*time.Millisecond)
+		if reported, ok := bytes.CutPrefix(rest, []byte("error ")); ok && c.agreed.reportRetries {
+			c.consumer.sub.Explain(id, queue.Failure{Error: immutable(reported)}) // which keeps a copy of its beginning
+		}
 	}
 	return nil
 }
@@ -284,7 +294,8 @@ func (c *conn) subscribe(first, second []byte) error {
 	if err := c.flush(); err != nil { // creating a topic may take long
 		return err
 	}
-	c.consumer.refuse = c.refuseResponse
+	c.consumer.refuse, c.consumer.reportRetries = c.refuseResponse, c.agreed.reportRetries
+	c.agreed.terms.Worker = c.workerName()
 	sub, err := c.join(topic, channel)
 	if err != nil {
 		return err

@@ -37,6 +37,7 @@ type identity struct {
 	ReportDuplicates    bool   `json:"report_duplicates"` // and this
 	ReportLimits        bool   `json:"report_limits"`     // and this
 	ReadsAfterError     bool   `json:"reads_after_error"` // and this
+	ReportRetries       bool   `json:"report_retries"`    // and this
 
 	ShortID json.RawMessage `json:"short_id"` // obsolete, but go-nsq sends it
 }
@@ -49,6 +50,7 @@ type agreement struct {
 	terms               queue.Terms // of SUB
 	sourceTopic         string      // from which the client has the messages that it publishes
 	reportDuplicates    bool        // an OK says which messages dedupe has left out
+	reportRetries       bool        // see retries.go
 	stopsAtError        bool        // the client reads no answer behind an error
 	sharesWrites        bool        // publishes to different topics may be stored at the same time
 }
@@ -142,7 +144,7 @@ func (c *conn) readBody(verb string) ([]byte, error) {
 
 // apply checks and adopts the settings that a client asks for. The order decides which of several mistakes is reported.
 func (a *agreement) apply(id *identity, o *Options) error {
-	a.reportDuplicates = id.ReportDuplicates
+	a.reportDuplicates, a.reportRetries = id.ReportDuplicates, id.ReportRetries
 	if names.ValidTopic(id.SourceTopic) {
 		a.sourceTopic = id.SourceTopic
 	}
@@ -206,7 +208,8 @@ type features struct {
 	OutputBufferTimeout int64  `json:"output_buffer_timeout"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
-	MaxMsgSize          int64  `json:"max_msg_size,omitempty"` // only with report_limits
+	MaxMsgSize          int64  `json:"max_msg_size,omitempty"`   // only with report_limits
+	RequeueErrors       bool   `json:"requeue_errors,omitempty"` // only with report_retries
 }
 
 const defaultDeflateLevel = 6
@@ -232,6 +235,7 @@ func (c *conn) negotiate(id *identity) error {
 		OutputBufferTimeout: c.agreed.outputBufferTimeout.Milliseconds(),
 		TopologyRegion:      o.TopologyRegion,
 		TopologyZone:        o.TopologyZone,
+		RequeueErrors:       id.ReportRetries,
 	}
 	if id.ReportLimits {
 		f.MaxMsgSize = c.server.o.MaxMsgSize

@@ -51,3 +51,18 @@ func isInvisible(r, before rune) bool {
 	}
 	return unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point)
 }
+
+// Brief is OneLine in at most limit bytes, of which the last three are "..." if text was cut. Its cost does not grow with the length of
+// text, and a second call changes nothing.
+func Brief(text string, limit int) string {
+	const mark = "..."
+	line := OneLine(text[:min(len(text), limit+utf8.UTFMax)])
+	if len(line) <= limit {
+		return line
+	}
+	end := limit - len(mark)
+	for end > 0 && !utf8.RuneStart(line[end]) {
+		end--
+	}
+	return line[:end] + mark
+}

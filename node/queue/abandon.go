@@ -64,7 +64,7 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 		return c.endFlight(slot, Abandoned, time.Duration(max(f.deadline-now, 0)), requeue)
 	case policyApplies && c.policy.RequeueOnDisconnect:
 		c.counts.requeues++
-		return c.endFlight(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
+		return c.fail(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
 	}
 	return requeue
 }

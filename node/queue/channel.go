@@ -53,6 +53,8 @@ type Channel struct {
 	borrowers atomic.Int32        // subscriptions that may be reading bodies of a relay
 	tap       atomic.Pointer[tap] // see SetTap
 	counts    counts
+	failures  delivery.Latest
+	retries   atomic.Uint32 // see Retries
 	moved     atomic.Uint64 // messages that were sent to another node or topic
 }
 

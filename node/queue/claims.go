@@ -56,7 +56,11 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 		redelivered[delivery.Of(&f.message)] = true
 		ownWhileDraining := c.pausedBy&suspended != 0 && f.message.Origin != message.FromRelay
 		if staying && !ownWhileDraining && f.consumer.isConnected() {
-			all = append(all, Claim{Delivery: delivery.Of(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)})
+			claim := Claim{Delivery: delivery.Of(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)}
+			if c.isLastAttempt(&f.message) {
+				claim.Failure = c.contents.inFlight.failure(f, TimedOut)
+			}
+			all = append(all, claim)
 		}
 	}
 	return append(all, withoutObsolete(c.recovery.witness.Claims(isAsked, now), redelivered)...)
@@ -146,6 +150,14 @@ func (r *recovery) mayChangeLeader(m *message.Message) bool {
 func (s *Subscription) remember(m *message.Message, outcome Outcome, delay time.Duration) {
 	if s.zone != remote {
 		s.channel.recovery.remember(m, outcome, delay)
+	}
+}
+
+// rememberFailure notes who has requeued a last attempt, for the dead letter that the message's next leader would make. c.mu is held.
+func (s *Subscription) rememberFailure(f *flight) {
+	c, m := s.channel, &f.message
+	if s.zone != remote && c.isLastAttempt(m) && m.StoredElsewhere() && c.recovery.mayChangeLeader(m) {
+		c.recovery.witness.RememberFailure(delivery.Of(m), c.contents.inFlight.failure(f, Requeued))
 	}
 }
 

@@ -24,8 +24,8 @@ type deadLetters struct {
 }
 
 // add keeps a dead letter in flight, to no consumer, until its dead-letter topic has it. If another copy is in flight,
-// the letter is deferred until that one times out.
-func (d *deadLetters) add(m *message.Message, lastDelivery Outcome) {
+// the letter is deferred until that one times out. last is nil if the message had used up its attempts before.
+func (d *deadLetters) add(m *message.Message, last *Failure) {
 	c, q := d.channel, &d.channel.contents
 	_, now := q.clock()
 	m.Due = 0
@@ -36,7 +36,7 @@ func (d *deadLetters) add(m *message.Message, lastDelivery Outcome) {
 		return
 	}
 	f, _ := q.inFlight.get(id)
-	f.diedAfter = lastDelivery
+	q.inFlight.explain(f, *cmp.Or(last, &Failure{Outcome: Returned, ID: m.ID}))
 	if !d.publishing {
 		d.publishing = true
 		go d.publish(nil)
@@ -79,10 +79,11 @@ func (d *deadLetters) next() (ids []message.ID, batch Again) {
 		if c.exiting || len(dead) == deadBatch {
 			break
 		}
-		m := f.message
+		m, last := f.message, c.contents.inFlight.explanations[f.id]
 		dead, ids = append(dead, m), append(ids, f.id)
 		letters = append(letters, Letter{
-			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, After: f.diedAfter, Published: m.Timestamp, Original: m.ID,
+			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, Published: m.Timestamp,
+			After: last.Outcome, Original: last.ID, Worker: last.Worker, Error: last.Error,
 		})
 	}
 	dead = message.Front(dead, deadBatch, MoveBytes)

@@ -59,9 +59,9 @@ func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Durat
 	return max(min(asked, limit), least)
 }
 
-// applyPolicy removes a message that must not be delivered (any more), and reports whether it did. after is how its last delivery
-// ended. c.policy is not nil, and c.mu is held.
-func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) bool {
+// applyPolicy removes a message that must not be delivered (any more), and reports whether it did. last is the failure that has just
+// ended its delivery, or nil. c.policy is not nil, and c.mu is held.
+func (c *Channel) applyPolicy(m *message.Message, wall int64, last *Failure) bool {
 	q := &c.contents
 	p := c.policy
 	switch {
@@ -69,7 +69,7 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 		c.contents.expired.Add(1)
 		q.trace().Report(invariants.Expired, m.Body)
 		q.answerJournal(m, Finished)
-	case p.MaxAttempts == 0 || m.Attempts < p.MaxAttempts:
+	case !c.isLastAttempt(m):
 		return false
 	case p.DeadLetter == "":
 		c.counts.lost.Discarded++
@@ -80,7 +80,7 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, after Outcome) boo
 		if c.dead == nil {
 			c.dead = &deadLetters{Subscription: Subscription{channel: c, closed: true, forDeadLetters: true}}
 		}
-		c.dead.add(m, after)
+		c.dead.add(m, last)
 	}
 	return true
 }

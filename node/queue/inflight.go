@@ -21,6 +21,8 @@ type inFlight struct {
 	used    int64 // time of the latest delivery
 
 	holders []*Subscription // all that have flights, connected or not, and those that had some since the last prune
+
+	explanations map[message.ID]Failure // by flight.id; see explain
 }
 
 // flight is one delivery.
@@ -34,7 +36,7 @@ type flight struct {
 	next          uint32 // in the chain
 	position      uint16 // the consumer's messages in flight when this one was sent, itself included
 	abandoned     bool
-	diedAfter     Outcome // of a dead letter: how its last delivery ended
+	explained     bool // it has an entry in explanations
 }
 
 // isOwn reports whether this node stores the message, and has not got it through a relay.
@@ -163,6 +165,9 @@ func (f *inFlight) remove(n uint32) {
 	}
 	if s.message.Origin == message.FromRelay {
 		f.relayed--
+	}
+	if s.explained {
+		delete(f.explanations, s.id)
 	}
 	*s = flight{}
 	f.count--

@@ -176,6 +176,16 @@ func (c *Channel) answerRelay(m *message.Message, outcome Outcome, delay time.Du
 	return true
 }
 
+// explainToRelay tells the relay who has failed m, if m came through one. c.mu is held.
+func (c *Channel) explainToRelay(m *message.Message, why Failure) {
+	if m.Origin != message.FromRelay || c.inlet == nil || m.RelayTag() == noLender {
+		return
+	}
+	if w, ok := c.inlet.source.(FailureWatcher); ok {
+		w.Failed(m.RelayTag(), m.ID, why)
+	}
+}
+
 // answerAllRelayed gives up all relayed messages. Those that no consumer has seen are returned, unless the outcome is Finished.
 // c.mu is held.
 func (c *Channel) answerAllRelayed(outcome Outcome) {

@@ -13,9 +13,12 @@ import (
 // is written once, for consumers, timeouts, relays and users' actions alike.
 
 // endDelivery applies the outcome and the policy to a message that has left the in-flight table, and answers its source. It
-// reports whether the caller must pass the message to requeueAndUnlock. c.mu is held.
-func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration) (requeue bool) {
+// reports whether the caller must pass the message to requeueAndUnlock. why is nil unless the delivery has failed. c.mu is held.
+func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration, why *Failure) (requeue bool) {
 	q := &c.contents
+	if why != nil {
+		c.explainToRelay(m, *why)
+	}
 	if c.answerRelay(m, outcome, delay) {
 		return false
 	}
@@ -32,7 +35,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 		if q.quarantine.isOnTrial(m.ID) {
 			q.suspect(m.ID) // it was to be delivered alone, to see if it crashes a worker, and that is still untested
 		}
-	} else if c.policy != nil && c.applyPolicy(m, wall, outcome) {
+	} else if c.policy != nil && c.applyPolicy(m, wall, why) {
 		return false
 	}
 	m.Due = 0
@@ -58,9 +61,13 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 
 // endFlight ends the delivery of the message in a slot, and appends it to requeue if it must be queued again. c.mu is held.
 func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, requeue []message.Message) []message.Message {
-	m := c.contents.inFlight.slots[slot].message
+	f := &c.contents.inFlight.slots[slot]
+	m, why := f.message, (*Failure)(nil)
+	if outcome == Requeued || outcome == TimedOut || outcome == Abandoned {
+		why = new(c.contents.inFlight.failure(f, outcome))
+	}
 	c.contents.inFlight.remove(slot)
-	if c.endDelivery(&m, outcome, delay) {
+	if c.endDelivery(&m, outcome, delay, why) {
 		requeue = append(requeue, m)
 	}
 	return requeue
@@ -74,7 +81,7 @@ func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Mess
 	if !f.abandoned { // otherwise it says nothing about the other consumers of that node
 		c.dealer.TimedOut(&f.consumer.taker, time.Duration(f.delivered), time.Duration(c.contents.monotonic()))
 	}
-	return c.endFlight(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
+	return c.fail(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
 }
 
 // supersede ends the earlier delivery of a message that a relay has brought again, and reports whether id is free now.

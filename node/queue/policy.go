@@ -55,6 +55,7 @@ func (t *Topic) Enforce() {
 func (c *Channel) setPolicy(p *policy.Limits) {
 	if !names.Tail(c.name) { // a tail has only copies, which must not become dead letters
 		c.policy = p
+		c.setRetries()
 		c.setThrottle()
 		c.setKeys(p)
 	}

@@ -23,7 +23,7 @@ type proxy struct {
 func newProxy(c *Channel) *proxy {
 	takesNoMessages := &Subscription{channel: c, zone: remote, closed: true}
 	p := &proxy{Subscription: takesNoMessages, unclaimed: map[message.ID]bool{}}
-	p.consumer = p
+	p.consumer, p.worker = p, p.String()
 	time.AfterFunc(claimPause, p.follow)
 	return p
 }
@@ -91,7 +91,11 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		return requeue
 	}
 	_, now := c.contents.clock()
-	switch claim := claims[delivery.Of(&f.message)]; {
+	claim := claims[delivery.Of(&f.message)]
+	if claim != nil && claim.Failure.Worker != "" {
+		c.contents.inFlight.explain(f, claim.Failure.Cleaned())
+	}
+	switch {
 	case claim == nil || claim.Outcome == Kept: // none of the nodes that have answered claims it
 		if hadConsumer := !p.unclaimed[id]; hadConsumer {
 			if claim == nil || claim.Left == 0 { // no node that is worth waiting for has it any more
@@ -116,7 +120,7 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		}
 		delete(p.unclaimed, id)
 	case claim.Outcome == Requeued:
-		return c.endFlight(slot, Requeued, max(c.retryDelay(&f.message, claim.Delay)-claim.Ago, 0), requeue)
+		return c.fail(slot, Requeued, max(c.retryDelay(&f.message, claim.Delay)-claim.Ago, 0), requeue)
 	default:
 		return c.endFlight(slot, claim.Outcome, 0, requeue)
 	}
@@ -130,7 +134,7 @@ func (r *recovery) claimDeadline(m *message.Message, ofMissingNodes *Claim, sinc
 	var wait time.Duration
 	if ofMissingNodes != nil {
 		wait = ofMissingNodes.Left
-		if p := c.policy; p != nil && p.MaxAttempts > 0 && m.Attempts >= p.MaxAttempts { // a dead letter cannot be taken back
+		if c.isLastAttempt(m) { // a dead letter cannot be taken back
 			wait = max(wait, c.options.MsgTimeout)
 		}
 	}

@@ -28,6 +28,8 @@ type Terms struct {
 	Remote      bool // another node takes messages for its consumers; it is no client of the channel
 	NoRelay     bool // the channel gets no messages of other nodes while this consumer is there
 	Distance    int  // of that other node: 0 in the same zone, 1 in the same region, otherwise 2
+
+	Worker string // names the consumer in errors and dead letters
 }
 
 // Subscription is one consumer's membership of a channel. Its methods may be called from several goroutines.
@@ -39,6 +41,7 @@ type Subscription struct {
 	borrows atomic.Bool // it has taken messages of a relay since the last Release
 
 	// Set once.
+	worker         string
 	sampleRate     int16
 	zone           zone
 	noRelay        bool
@@ -62,7 +65,7 @@ type Subscription struct {
 func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, error) {
 	s := &Subscription{
 		channel: c, consumer: consumer, timeout: int64(terms.MsgTimeout),
-		sampleRate: int16(terms.SampleRate), noRelay: terms.NoRelay, zone: global,
+		sampleRate: int16(terms.SampleRate), noRelay: terms.NoRelay, zone: global, worker: Failure{Worker: terms.Worker}.Cleaned().Worker,
 	}
 	if s.timeout == 0 {
 		s.timeout = int64(c.options.MsgTimeout)
@@ -210,7 +213,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			q.answerJournal(m, Returned)
 			continue
 		}
-		if own && c.policy != nil && (c.filterOut(m) || c.applyPolicy(m, wall, Returned)) {
+		if own && c.policy != nil && (c.filterOut(m) || c.applyPolicy(m, wall, nil)) {
 			continue
 		}
 		if q.quarantine != nil && q.quarantine.admit(m) {
@@ -220,7 +223,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			c.counts.deliveries[s.zone]++
 		}
 		if s.sampleRate > 0 && rand.IntN(100) > int(s.sampleRate) { // gone for good, neither in flight nor counted
-			c.endDelivery(m, Finished, 0)
+			c.endDelivery(m, Finished, 0, nil)
 			continue
 		}
 		if own {
@@ -314,7 +317,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		}
 		if f.message.StoredElsewhere() { // its journal or its owner needs the answer
 			s.remember(&f.message, Finished, 0)
-			c.endDelivery(&f.message, Finished, 0)
+			c.endDelivery(&f.message, Finished, 0, nil)
 		}
 		if !seeded.Sometimes(seeded.ForgetFinish, 100) {
 			c.contents.inFlight.remove(slot)
@@ -342,8 +345,9 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 		s.requeues++
 		c.dealer.Requeued(&s.taker, now)
 		s.remember(&f.message, Requeued, delays[i])
+		s.rememberFailure(f)
 		c.counts.requeues += uint64(countIfOwn(&f.message))
-		return c.endFlight(slot, Requeued, c.retryDelay(&f.message, delays[i]), requeue)
+		return c.fail(slot, Requeued, c.retryDelay(&f.message, delays[i]), requeue)
 	})
 }
 
@@ -381,8 +385,13 @@ func (s *Subscription) extend(slot uint32, deadline int64) {
 func (s *Subscription) setDeadline(slot uint32, deadline int64) {
 	c := s.channel
 	f := c.contents.inFlight.slots[slot]
+	why := c.contents.inFlight.explanations[f.id]
 	c.contents.inFlight.remove(slot)
 	c.contents.inFlight.add(f.id, &f.message, s, f.delivered, deadline)
+	if f.explained {
+		moved, _ := c.contents.inFlight.get(f.id)
+		c.contents.inFlight.explain(moved, why)
+	}
 }
 
 // Close leaves the channel. A client's messages in flight count as abandoned. Those relayed to another node do not,

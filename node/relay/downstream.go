@@ -299,6 +299,11 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 		default:
 			rc.pull(n, load, (*stream).add) // serveStream flushes
 		}
+	case frameFailure:
+		id, why := readFailure(in)
+		if rc := s.consumer(number); rc != nil && !in.Bad {
+			rc.subscription.Explain(id, why)
+		}
 	case frameAnswers:
 		rc := s.consumer(in.Uint())
 		s.mu.Lock()
@@ -339,7 +344,8 @@ func (s *session) subscribe(number uint64, topic, channel string, timeout time.D
 func (s *session) addConsumer(rc *remoteConsumer, timeout time.Duration) (err error) {
 	rc.mu.Lock() // the channel may be closed at any time, and then rc leaves it
 	defer rc.mu.Unlock()
-	if rc.subscription, err = rc.channel.Subscribe(rc, queue.Terms{MsgTimeout: timeout, Remote: true, Distance: s.distance}); err != nil {
+	terms := queue.Terms{MsgTimeout: timeout, Remote: true, Distance: s.distance, Worker: "a consumer on another node"} // unless that node names it
+	if rc.subscription, err = rc.channel.Subscribe(rc, terms); err != nil {
 		return err
 	}
 	s.relay.joinOutlet(rc)

@@ -21,6 +21,7 @@ const (
 	frameLoad        = 'l' // number, load of the channel's consumers
 	framePull        = 'p' // number, messages; since protocol 6 a load
 	frameAnswers     = 'a' // number of the frame, number for the channel, answers
+	frameFailure     = 'f' // number, id of one of the next answers, id that its worker saw, worker, error; protocol 5 skips it
 	frameOffer       = 'o' // number; to a node that has sent a load, the owner's need in ns
 	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameSuspect     = 'i' // number, id of one of the next messages: its consumer must get it alone
@@ -83,6 +84,23 @@ func readLoad(r *message.Reader) queue.Load {
 	count := func() int { return int(min(r.Uint(), 1<<20)) }
 	duration := func() time.Duration { return time.Duration(min(r.Uint(), uint64(15*time.Minute))) }
 	return queue.Load{Room: count(), Consumers: count(), Free: count(), Ahead: count(), Pace: duration(), Delay: duration(), Healthy: r.Uint() != 0}
+}
+
+// failure says who has failed a relayed message, and why.
+type failure struct {
+	channel uint64
+	id      message.ID
+	why     queue.Failure
+}
+
+func (f *failure) append(b []byte) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, f.channel), uint64(f.id)), uint64(f.why.ID))
+	return message.AppendText(message.AppendText(b, f.why.Worker), f.why.Error)
+}
+
+// readFailure decodes what follows the number in a frameFailure. The texts share the frame's memory.
+func readFailure(r *message.Reader) (message.ID, queue.Failure) {
+	return message.ID(r.Uint()), queue.Failure{ID: message.ID(r.Uint()), Worker: r.Text(), Error: r.Text()}
 }
 
 // An answer is an id, an outcome and a delay. Most differ from the one before only in the lowest bits of the id, which are their

@@ -11,7 +11,7 @@
 //	               ◀───────────────  offer       there are messages for you; repeated while they wait, with how long they have
 //	    pull n     ───────────────▶              with the load of the consumers
 //	               ◀───────────────  messages    up to n, and whether there are more
-//	    answers    ───────────────▶              FIN, REQ, TOUCH
+//	    answers    ───────────────▶              FIN, REQ, TOUCH; before those of failed messages, who has failed them and why
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //	    load       ───────────────▶              in place of a pull if there is no room, and when the load has fallen much
 //

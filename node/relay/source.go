@@ -259,6 +259,14 @@ func (s *source) recycle() {
 	s.spent = nil
 }
 
+// Failed tells the owner of a message who has failed it, and why. It implements queue.FailureWatcher.
+func (s *source) Failed(tag uint32, id message.ID, why queue.Failure) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fromLot := &s.lots[lotIndexOf(tag)]
+	fromLot.from.explain(failure{fromLot.number, id, why})
+}
+
 // Answer sends consumers' answers to the owners of their messages, and frees the frames whose messages are all answered.
 func (s *source) Answer(answers []queue.Answer) {
 	s.mu.Lock()

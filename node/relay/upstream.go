@@ -36,6 +36,7 @@ type upstream struct {
 	numbers     map[channelName]uint64 // the keys of channels
 	lastChannel uint64                 // the last number given to a channel
 	answers     []answerFrame          // not yet confirmed by the owner
+	failures    []failure              // go with the next frame of answers
 	answered    uint64                 // number of the last frame of answers
 	lostAt      time.Time              // when the stream was lost
 	askedAt     time.Time              // since when a reply is outstanding; zero if none is
@@ -55,6 +56,7 @@ type subscription struct {
 type answerFrame struct {
 	number, channel uint64
 	answers         []queue.Answer
+	failures        []failure // precede the frame
 }
 
 func newUpstream(r *Relay, node string, distance int, cancel context.CancelFunc) *upstream {
@@ -101,6 +103,7 @@ func (u *upstream) runStream(ctx context.Context) error {
 		sub.send(s, number)
 	}
 	for _, f := range u.answers {
+		f.addFailures(s)
 		s.send(frameAnswers, f.append)
 	}
 	u.stream = s
@@ -140,6 +143,12 @@ func sendLoad(s *stream, number uint64, load queue.Load) {
 
 func (f *answerFrame) append(b []byte) []byte {
 	return appendAnswers(binary.AppendUvarint(binary.AppendUvarint(b, f.number), f.channel), f.answers)
+}
+
+func (f *answerFrame) addFailures(s *stream) {
+	for i := range f.failures {
+		s.add(frameFailure, f.failures[i].append)
+	}
 }
 
 func appendNumber(number uint64) func([]byte) []byte {
@@ -283,6 +292,13 @@ func (u *upstream) report(number uint64, load queue.Load) {
 	}
 }
 
+// explain keeps a failure for the next answers, so that it is sent again with them if the stream breaks.
+func (u *upstream) explain(f failure) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.failures = append(u.failures, f)
+}
+
 // answer sends consumers' answers, such as FINs, to the owner of the messages, and keeps them until it confirms them.
 // Unless urgent, they may wait for the next pull. Without a stream they wait for the reconnect.
 func (u *upstream) answer(number uint64, answers []queue.Answer, urgent bool) {
@@ -292,12 +308,13 @@ func (u *upstream) answer(number uint64, answers []queue.Answer, urgent bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.answered++
-	f := answerFrame{u.answered, number, answers}
-	u.answers = append(u.answers, f)
+	f := answerFrame{u.answered, number, answers, u.failures}
+	u.answers, u.failures = append(u.answers, f), nil
 	if u.stream == nil {
 		return
 	}
 	u.expectReply()
+	f.addFailures(u.stream)
 	if urgent {
 		u.stream.send(frameAnswers, f.append)
 	} else {

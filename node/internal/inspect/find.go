@@ -201,12 +201,7 @@ func DescribeLetter(l queue.Letter, known bool) *api.Letter {
 		return nil
 	}
 	shown := &api.Letter{Topic: l.Topic, Channel: l.Channel, Attempts: int(l.Attempts), Published: l.Published, Died: l.Died}
-	switch l.After {
-	case queue.Requeued:
-		shown.Reason = "requeued"
-	case queue.TimedOut:
-		shown.Reason = "timed out"
-	}
+	shown.Reason, shown.Worker, shown.Error = l.After.Reason(), l.Worker, l.Error
 	if l.Original != 0 {
 		shown.OriginalID = l.Original.String()
 	}

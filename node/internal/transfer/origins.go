@@ -32,8 +32,8 @@ const (
 	// MaxLearntOrigins limits the origins that are worth asking for at once. Other nodes keep no more.
 	MaxLearntOrigins = 250_000
 
-	maxAskedOrigins = 10_000 // in one question
-	maxOriginsBytes = maxAskedOrigins << 9
+	maxAskedOrigins = 1000 // in one question; protocol 5 asks for ten times as many
+	maxOriginsBytes = 10_000 << 9
 )
 
 var originsCall = peers.Call[[]message.ID, string]{
@@ -49,7 +49,13 @@ func newOrigins(o Options, s *streams) *Origins {
 		return nil
 	})
 	originsCall.Handle(o.Peers, func(_ context.Context, ids []message.ID) (string, error) {
-		return string(queue.FormatLetters(or.known(ids))), nil
+		letters := or.known(ids)
+		if len(ids) > maxAskedOrigins { // with their texts so many might not fit, and whoever asks for them reads none
+			for i := range letters {
+				letters[i].Worker, letters[i].Error = "", ""
+			}
+		}
+		return string(queue.FormatLetters(letters)), nil
 	})
 	return or
 }

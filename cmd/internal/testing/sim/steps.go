@@ -357,6 +357,7 @@ func (w *world) look(s Step) {
 			for _, channel := range channels[topic] {
 				w.call(n.number, nsqdPort, "GET /channel/peek", "", "topic", topic, "channel", channel)
 				w.call(n.number, nsqdPort, "GET /channel/keys", "", "topic", topic, "channel", channel)
+				w.call(n.number, nsqdPort, "GET /channel/errors", "", "topic", topic, "channel", channel)
 			}
 		}
 	}

@@ -28,13 +28,19 @@ type Letter struct {
 	After          delivery.Outcome // of the last delivery: Requeued or TimedOut
 	Published      int64            // of the original, in Unix nanoseconds
 	Died           int64            // also the timestamp of the copy, unless that was refused at first
-	Original       message.ID       // 0 if the letter's record lacks it
+	Original       message.ID       // as its last worker saw it; 0 if the letter's record lacks it
+	Worker, Error  string           // of the last delivery, as in a cleaned delivery.Failure; empty if not known
 }
 
-// Format returns a line for each letter, for the file and for other nodes. Later releases may add fields at the end.
+// Format returns a line for each letter, for the file and for other nodes. Texts with spaces follow the other fields, each
+// after a tab. Later releases may add more at the end.
 func Format(all []Letter) (text []byte) {
 	for _, l := range all {
-		text = fmt.Appendf(text, "%s %s %s %d %d %d %d %s\n", l.ID, l.Topic, l.Channel, l.Attempts, l.Published, l.Died, l.After, l.Original)
+		text = fmt.Appendf(text, "%s %s %s %d %d %d %d %s", l.ID, l.Topic, l.Channel, l.Attempts, l.Published, l.Died, l.After, l.Original)
+		if l.Worker != "" || l.Error != "" {
+			text = fmt.Appendf(text, "\t%s\t%s", l.Worker, l.Error)
+		}
+		text = append(text, '\n')
 	}
 	return text
 }
@@ -42,11 +48,21 @@ func Format(all []Letter) (text []byte) {
 // Parse reverses Format. It leaves out lines that are damaged, such as one that a crash cut off.
 func Parse(text []byte) (all []Letter) {
 	for line := range strings.Lines(string(text)) {
-		if l, ok := parseLetter(strings.Fields(line)); ok && strings.HasSuffix(line, "\n") {
+		line, whole := strings.CutSuffix(line, "\n")
+		fields, texts, _ := strings.Cut(line, "\t")
+		if l, ok := parseLetter(strings.Fields(fields)); ok && whole {
+			l.Worker, l.Error = parseTexts(texts)
 			all = append(all, l)
 		}
 	}
 	return all
+}
+
+func parseTexts(texts string) (worker, reported string) {
+	worker, texts, _ = strings.Cut(texts, "\t")
+	reported, _, _ = strings.Cut(texts, "\t")
+	f := delivery.Failure{Worker: worker, Error: reported}.Cleaned()
+	return unique.Make(f.Worker).Value(), unique.Make(f.Error).Value() // most letters repeat them
 }
 
 func parseLetter(fields []string) (l Letter, ok bool) {

@@ -22,6 +22,17 @@ const (
 	Abandoned          // its consumer is gone, so the node that has lent it runs the rest of its timeout
 )
 
+// Reason returns the words by which users are told how a delivery has failed, or "" for any other outcome.
+func (o Outcome) Reason() string {
+	switch o {
+	case Requeued:
+		return "requeued"
+	case TimedOut:
+		return "timed out"
+	}
+	return ""
+}
+
 // Delivery names one attempt to deliver a message. It travels between nodes.
 type Delivery struct {
 	ID        message.ID `json:"id"`
@@ -41,6 +52,8 @@ type Claim struct {
 	Left    time.Duration `json:"left,omitempty"`  // until its timeout
 	Delay   time.Duration `json:"delay,omitempty"` // of its REQ
 	Ago     time.Duration `json:"ago,omitempty"`   // since that REQ
+
+	Failure Failure `json:"failure,omitzero"` // of a last attempt, for its dead letter
 }
 
 // Claims holds the claim that takes precedence for each delivery.

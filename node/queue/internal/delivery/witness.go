@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
@@ -13,6 +14,8 @@ import (
 type Witness struct {
 	Mu   *sync.Mutex           // of the channel; held for all calls
 	logs map[Lender]*answerLog // nil unless expire is scheduled
+
+	olderFailures, newerFailures map[Delivery]Failure // apart from the logs, so that a FIN does not pay for them
 }
 
 // Lender is a store, or a node that relays.
@@ -36,13 +39,26 @@ func (w *Witness) Remember(from Lender, d Delivery, outcome Outcome, delay time.
 	log.add(pastAnswer{d.ID, d.Published, now, delay, d.Attempt, outcome}, inFlight)
 }
 
+// failuresKept is how many failures a witness remembers at least, and half of how many at most.
+const failuresKept = 4096
+
+// RememberFailure keeps who failed a delivery whose answer it remembers.
+func (w *Witness) RememberFailure(d Delivery, f Failure) {
+	if w.newerFailures == nil || len(w.newerFailures) >= failuresKept {
+		w.olderFailures, w.newerFailures = w.newerFailures, map[Delivery]Failure{}
+	}
+	w.newerFailures[d] = f
+}
+
 // Claims returns how consumers have answered the asked deliveries, for a new leader that may have missed that.
 func (w *Witness) Claims(asked map[Delivery]bool, now int64) (all []Claim) {
 	for _, log := range w.logs {
 		for _, answers := range [][]pastAnswer{log.older, log.newer} {
 			for _, a := range answers {
 				if asked[a.delivery()] {
-					all = append(all, a.claim(now))
+					claim := a.claim(now)
+					claim.Failure = cmp.Or(w.newerFailures[claim.Delivery], w.olderFailures[claim.Delivery])
+					all = append(all, claim)
 				}
 			}
 		}
@@ -51,7 +67,10 @@ func (w *Witness) Claims(asked map[Delivery]bool, now int64) (all []Claim) {
 }
 
 // Forget drops all answers.
-func (w *Witness) Forget() { clear(w.logs) }
+func (w *Witness) Forget() {
+	clear(w.logs)
+	w.olderFailures, w.newerFailures = nil, nil
+}
 
 // expire drops the logs that have had no answer since its last call.
 func (w *Witness) expire() {
@@ -64,7 +83,7 @@ func (w *Witness) expire() {
 	if len(w.logs) > 0 {
 		time.AfterFunc(answerLife, w.expire)
 	} else {
-		w.logs = nil
+		w.logs, w.olderFailures, w.newerFailures = nil, nil, nil
 	}
 }
 

@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
+)
+
+const (
+	shownErrors        = 10 // of one channel
+	channelsWithErrors = 20 // of one listing, because each costs a request to each of its nodes
+)
+
+// latestErrors returns the latest failures of a channel's messages on all nodes, the newest first. An error may quote a body, so it returns
+// none to a user who may not consume the channel. A command has no user here: the nodes check its token.
+func (a *Admin) latestErrors(ctx context.Context, s *MeshState, c *ChannelRow) []api.Failure {
+	v, hasUser := ctx.Value(visitorKey{}).(visitor)
+	forbidden := hasUser && !v.user.May(access.Need{Rights: access.Consume, Topic: c.Topic, Channel: c.Name})
+	if forbidden || !c.hasFailed() {
+		return []api.Failure{}
+	}
+	var all []api.Failure
+	holders := s.members.withQueue(&c.Queue).withoutStock()
+	for _, answer := range askAll[api.Failures](ctx, a, holders, "/channel/errors"+Query("topic", c.Topic, "channel", c.Name)).answered() {
+		all = append(all, answer.Errors...)
+	}
+	return mergeFailures(all)
+}
+
+func (c *ChannelRow) hasFailed() bool { return c.Requeues+c.Timeouts > 0 }
+
+// mergeFailures returns the newest failures, and sums up those that several nodes report about one worker.
+func mergeFailures(all []api.Failure) []api.Failure {
+	slices.SortStableFunc(all, func(x, y api.Failure) int { return cmp.Compare(x.AgoMs, y.AgoMs) })
+	merged := []api.Failure{}
+	for _, f := range all {
+		f.Worker, f.Error = plaintext.OneLine(f.Worker), plaintext.OneLine(f.Error) // anybody may register with a lookup as a node
+		f.Reason, f.ID = plaintext.OneLine(f.Reason), plaintext.OneLine(f.ID)
+		same := func(g api.Failure) bool { return g.Worker == f.Worker && g.Reason == f.Reason && g.Error == f.Error }
+		if i := slices.IndexFunc(merged, same); i >= 0 {
+			merged[i].Count += f.Count
+		} else if len(merged) < shownErrors {
+			merged = append(merged, f)
+		}
+	}
+	return merged
+}
+
+// addErrors adds the latest errors of the channels that are worst off: the stuck ones, and then those with most unfinished messages.
+func (a *Admin) addErrors(ctx context.Context, s *MeshState, l *Listing) {
+	failed := slices.DeleteFunc(slices.Clone(l.Channels), func(c ChannelRow) bool { return !c.hasFailed() })
+	slices.SortStableFunc(failed, func(x, y ChannelRow) int {
+		if (x.Stuck == "") != (y.Stuck == "") {
+			return cmp.Compare(y.Stuck, x.Stuck)
+		}
+		return cmp.Compare(y.Depth+y.Deferred, x.Depth+x.Deferred)
+	})
+	l.Errors = map[string][]api.Failure{}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, c := range failed[:min(len(failed), channelsWithErrors)] {
+		asking.Go(func() {
+			if latest := a.latestErrors(ctx, s, &c); len(latest) > 0 {
+				mu.Lock()
+				defer mu.Unlock()
+				l.Errors[c.Topic+"/"+c.Name] = latest
+			}
+		})
+	}
+	asking.Wait()
+}

@@ -1,0 +1,53 @@
+package nsqd
+
+import (
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// A client that sends report_retries in IDENTIFY is offered requeue_errors, and gets two extensions of the protocol:
+//
+//   - "REQ id delay error TEXT" says why a message has failed.
+//   - The response "_retries_", followed by those of "max-attempts" and "retry-delay" that the channel's policy has, precedes the first
+//     message after each change of them.
+
+// maxNamePart limits the client id and the host name in a worker's name, which leaves room for its address.
+const maxNamePart = 53
+
+// workerName returns the name by which errors and dead letters refer to the connection.
+func (c *conn) workerName() string {
+	id, host := c.info.ClientID, c.info.Hostname
+	var name string
+	switch {
+	case id == "" || id == host || strings.HasPrefix(host, id+"."): // libraries default to the short host name
+		name = plaintext.Brief(host, 2*maxNamePart)
+	case host == "":
+		name = plaintext.Brief(id, 2*maxNamePart)
+	default:
+		host = plaintext.Brief(host, max(2*maxNamePart-len(id), maxNamePart))
+		name = plaintext.Brief(id, 2*maxNamePart-len(host)) + " on " + host
+	}
+	if name == "" || strings.HasPrefix(c.info.RemoteAddress, name+":") { // without IDENTIFY the name is the IP address
+		return c.info.RemoteAddress
+	}
+	return name + " (" + c.info.RemoteAddress + ")"
+}
+
+// appendRetries appends the response that announces the channel's retry settings, if they have changed. s.out is locked.
+func (s *consumer) appendRetries(b []byte) []byte {
+	now := s.sub.Retries()
+	if now == s.retries {
+		return b
+	}
+	s.retries = now
+	text := "_retries_"
+	if now&queue.LimitsAttempts != 0 {
+		text += " max-attempts"
+	}
+	if now&queue.DelaysRetries != 0 {
+		text += " retry-delay"
+	}
+	return appendFrame(b, frameResponse, text)
+}

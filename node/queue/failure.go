@@ -1,0 +1,105 @@
+package queue
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
+)
+
+// A failed delivery is blamed on the consumer that has it in flight. Whoever knows more attaches that to the flight before it ends: a
+// client its error, a relay or a proxy the real worker. Deliveries that succeed pay nothing for this.
+
+// Failure says who failed a delivery, and why.
+type Failure = delivery.Failure
+
+// FailureWatcher is a Source that tells the owners of messages who has failed them.
+type FailureWatcher interface {
+	// Failed precedes the answer for a message, under the rules of Want. tag is the message's RelayTag.
+	Failed(tag uint32, id message.ID, f Failure)
+}
+
+// disconnected is the error of an abandoned message.
+const disconnected = "the consumer disconnected"
+
+// Explain says who is about to fail a message in flight to this consumer, and why. An empty ID or Worker stands for this consumer's.
+func (s *Subscription) Explain(id message.ID, why Failure) {
+	why = why.Cleaned()
+	s.channel.mu.Lock()
+	defer s.channel.mu.Unlock()
+	if f, _, err := s.delivery(id); err == nil {
+		s.channel.contents.inFlight.explain(f, why)
+	}
+}
+
+// explain attaches a failure to a flight, until that ends.
+func (f *inFlight) explain(s *flight, why Failure) {
+	if f.explanations == nil {
+		f.explanations = map[message.ID]Failure{}
+	}
+	s.explained, f.explanations[s.id] = true, why
+}
+
+// failure returns who is to blame if a flight ends with an outcome.
+func (f *inFlight) failure(s *flight, outcome Outcome) Failure {
+	why := f.explanations[s.id]
+	why.Outcome, why.ID, why.Worker = outcome, cmp.Or(why.ID, s.id), cmp.Or(why.Worker, s.consumer.worker)
+	if s.abandoned {
+		why.Error = cmp.Or(why.Error, disconnected)
+	}
+	return why
+}
+
+// fail is endFlight for a delivery that its consumer has failed. The node that owns the message lists it among the channel's errors.
+func (c *Channel) fail(slot uint32, outcome Outcome, delay time.Duration, requeue []message.Message) []message.Message {
+	q := &c.contents
+	if f := &q.inFlight.slots[slot]; f.isOwn() {
+		c.failures.Add(q.inFlight.failure(f, outcome), f.message.Attempts, c.options.Clock.Now())
+	}
+	return c.endFlight(slot, outcome, delay, requeue)
+}
+
+// Errors returns the latest different failures of this node's messages, the newest first.
+func (c *Channel) Errors() []api.Failure {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all, now := make([]api.Failure, len(c.failures)), c.options.Clock.Now()
+	for i, f := range c.failures {
+		all[i] = api.Failure{
+			Worker: f.Worker, Reason: f.Outcome.Reason(), Error: f.Error, Count: f.Count,
+			ID: f.ID.String(), Attempt: int(f.Attempt), AgoMs: time.Duration(max(now-f.At, 0)).Milliseconds(),
+		}
+	}
+	return all
+}
+
+// isLastAttempt reports whether the policy gives a message up if its present delivery fails. c.mu is held.
+func (c *Channel) isLastAttempt(m *message.Message) bool {
+	return c.policy != nil && c.policy.MaxAttempts > 0 && m.Attempts >= c.policy.MaxAttempts
+}
+
+// Retries says which settings of its policy decide about a channel's failed messages.
+type Retries uint32
+
+// The bits of Retries.
+const (
+	LimitsAttempts Retries = 1 << iota // max-attempts
+	DelaysRetries                      // retry-delay
+)
+
+// Retries returns what the channel's policy does with failed messages. It takes no lock.
+func (s *Subscription) Retries() Retries { return Retries(s.channel.retries.Load()) }
+
+// setRetries derives Retries from the policy. c.mu is held.
+func (c *Channel) setRetries() {
+	var r Retries
+	if c.policy != nil && c.policy.MaxAttempts > 0 {
+		r |= LimitsAttempts
+	}
+	if c.policy != nil && c.policy.RetryDelay.First > 0 {
+		r |= DelaysRetries
+	}
+	c.retries.Store(uint32(r))
+}
