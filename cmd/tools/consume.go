@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -34,6 +35,7 @@ type source struct {
 	cluster     *cluster.Flags
 	maxInFlight int
 	opts        *nsq.Config
+	givenOpts   []string // names of the options that the user has set
 	verbose     bool
 	consent     *cli.Consent // to create a channel; nil if the tool only says so
 
@@ -57,9 +59,21 @@ func newSource(f *cli.Flags, tool, channel string, timeout time.Duration) *sourc
 	f.Add(&s.create, "create", createUsage)
 	s.cluster.AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to read from, instead of all that have the topic; repeat for more")
 	f.Add(&s.maxInFlight, "max-in-flight", "hold at most this `number` of messages of each topic", cli.Positive)
-	f.Add(&nsq.ConfigFlag{Config: s.opts}, "consumer-opt", "`name,value` of an option of go-nsq, such as max_attempts,5; repeat for more")
+	f.Add(&consumerOpts{nsq.ConfigFlag{Config: s.opts}, &s.givenOpts}, "consumer-opt", "`name,value` of an option of go-nsq, such as max_attempts,5; repeat for more")
 	f.Add(&s.verbose, "verbose", "log connections and lookups, too")
 	return s
+}
+
+// consumerOpts is the flag --consumer-opt. It notes which options are given, because those hold even if they equal go-nsq's defaults.
+type consumerOpts struct {
+	nsq.ConfigFlag
+	given *[]string
+}
+
+func (o *consumerOpts) Set(option string) error {
+	name, _, _ := strings.Cut(option, ",")
+	*o.given = append(*o.given, name)
+	return o.ConfigFlag.Set(option)
 }
 
 var isTopic = cli.Texts(names.ValidTopic, "is invalid: %q")
@@ -158,6 +172,7 @@ func (s *source) consumer(ctx context.Context, topic string, handlers int, handl
 	if err != nil {
 		return nil, err
 	}
+	c.KeepOptions(s.givenOpts...)
 	level := nsq.LogLevelWarning
 	if s.verbose {
 		level = nsq.LogLevelInfo

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/node/client"
 )
 
 // reportEvery is the minimum time between error reports about one destination.
@@ -28,6 +29,7 @@ type delivery struct {
 	started      time.Time
 
 	delivered, dropped, requeued atomic.Int64
+	crashes                      atomic.Int64 // of first attempts, since the last delivery
 
 	mu        sync.Mutex
 	latencies []time.Duration // latencies since the last report
@@ -54,8 +56,26 @@ func (d *delivery) run(ctx context.Context, std cli.Stdio, from *source, handler
 	return std.Show(d.summary(), func(cli.Stdio) { d.console.Say("%s", d.status()) })
 }
 
+var errNoDestination = errors.New("no destination is known")
+
 // rejected wraps an error that is caused by the message, not by the destination.
 type rejected struct{ error }
+
+// crashed wraps an error for which the message or the destination may be to blame.
+type crashed struct{ error }
+
+// crashesOfOutage is how many new messages in a row must crash before the destinations count as down. Retries do not count: they are
+// all that is left at the end of a backlog.
+const crashesOfOutage = 20
+
+// blamesMessage reports whether the message is the likely cause of an error, and not an outage of the destination.
+func (d *delivery) blamesMessage(err error) bool {
+	if _, ok := errors.AsType[crashed](err); ok {
+		return d.crashes.Load() < crashesOfOutage
+	}
+	_, ok := errors.AsType[rejected](err)
+	return ok
+}
 
 // drop finishes a message without delivering it.
 func (d *delivery) drop(m *nsq.Message) {
@@ -63,8 +83,11 @@ func (d *delivery) drop(m *nsq.Message) {
 	m.Finish()
 }
 
-// deliver tries the destinations in turn until one accepts body, and finishes the message. If none does, it requeues it.
+// deliver tries the destinations in turn until one accepts body, and finishes the message. If none does, it requeues it,
+// and reports an outage unless one of them blames the message.
 func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination string, body []byte) error) {
+	why := client.Outage(errNoDestination)
+	blamed := false
 	for _, dest := range d.destinations.order(time.Now()) {
 		begin := time.Now()
 		err := send(dest.name, body)
@@ -72,17 +95,26 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 		if err == nil {
 			d.destinations.recordSuccess(dest, now.Sub(begin))
 			d.delivered.Add(1)
+			d.crashes.Store(0)
 			m.Finish()
 			d.recordLatency(now.Sub(begin))
 			return
+		}
+		if d.blamesMessage(err) {
+			why, blamed = err, true
+		} else if !blamed {
+			why = client.Outage(err)
 		}
 		_, refused := errors.AsType[rejected](err)
 		if d.destinations.recordFailure(dest, now, now.Sub(begin), !refused) {
 			d.console.Say("%s: %v (attempt %d of message %s)", dest.name, err, m.Attempts, m.ID[:])
 		}
 	}
+	if _, ok := errors.AsType[crashed](why); ok && m.Attempts == 1 {
+		d.crashes.Add(1)
+	}
 	d.requeued.Add(1)
-	m.Requeue(-1)
+	client.Fail(m, why)
 }
 
 // recordLatency collects the duration of a delivery, and prints statistics after every --status-every deliveries.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 const toHTTPManual = `nsqmesh to-http sends the messages of a topic to HTTP servers and finishes each
@@ -40,8 +42,12 @@ usage: nsqmesh to-http [options] --topic=TOPIC --post=URL
     nsqmesh to-http --topic=orders --post=https://example.com/orders \
         --header='Authorization: Bearer SECRET'
 
-A message that no server accepts is requeued and retried without limit.
---consumer-opt=max_attempts,5 drops it after five attempts.
+A message that no server accepts is requeued, and its channel shows the status.
+If the channel's policy has max-attempts or retry-delay, that decides about
+retries, and only servers that are down slow the other messages. Otherwise it
+is retried without limit; --consumer-opt=max_attempts,5 drops it after five
+attempts. A redirect that would lose the message, such as 302 after a POST, is
+a failure.
 `
 
 func ToHTTP() cli.Command {
@@ -131,6 +137,7 @@ func (t *toHTTPTool) run(ctx context.Context, words []string, std cli.Stdio) (er
 		return err
 	}
 	t.client.HTTP.Transport.(*http.Transport).MaxIdleConnsPerHost = t.handlers
+	t.client.HTTP.CheckRedirect = keepsMessage
 	if err := t.source.open(ctx, std); err != nil {
 		return err
 	}
@@ -144,6 +151,30 @@ func (t *toHTTPTool) run(ctx context.Context, words []string, std cli.Stdio) (er
 	})
 }
 
+const maxRedirects = 10
+
+// keepsMessage allows only the redirects that take the message along. After any other, such as to a login page, a 200 would finish a
+// message that nobody has received.
+func keepsMessage(next *http.Request, earlier []*http.Request) error {
+	first := earlier[0]
+	keeps := next.Method == first.Method // 307 and 308 repeat a POST with its body
+	if first.Method == http.MethodGet {  // the message is in the path or the query
+		keeps = next.URL.RawQuery == first.URL.RawQuery && strings.TrimSuffix(next.URL.Path, "/") == strings.TrimSuffix(first.URL.Path, "/")
+	}
+	if !keeps || len(earlier) >= maxRedirects {
+		return http.ErrUseLastResponse
+	}
+	return nil
+}
+
+// withoutURL removes the URL from the error of a request. The error goes to the nodes, and the URL may hold a secret.
+func withoutURL(err error) error {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		return fmt.Errorf("%s: %w", strings.ToUpper(failed.Op), failed.Err)
+	}
+	return err
+}
+
 // send sends a message in one request. It takes no context, so a stop waits for it to finish or time out.
 func (t *toHTTPTool) send(address string, body []byte) error {
 	method, content := http.MethodPost, io.Reader(bytes.NewReader(body))
@@ -153,26 +184,39 @@ func (t *toHTTPTool) send(address string, body []byte) error {
 	}
 	req, err := http.NewRequest(method, address, content)
 	if err != nil {
-		return rejected{err}
+		return rejected{withoutURL(err)}
 	}
 	req.Header = t.header.Clone()
 	req.Host = cmp.Or(req.Header.Get("Host"), req.Host)
 	resp, err := t.client.HTTP.Do(req)
 	if err != nil {
-		return err
+		return withoutURL(err)
 	}
 	defer resp.Body.Close()
 	_, err = io.Copy(io.Discard, resp.Body) // so that the connection can be used again
 	status := resp.StatusCode
-	temporary := status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
 	switch {
 	case status == http.StatusOK, method == http.MethodPost && status/100 == 2:
 		return nil // errors in reading the body do not matter
 	case err != nil:
 		return err
-	case status/100 == 4 && !temporary: // the message is at fault, not the server
-		return rejected{fmt.Errorf("%s answers %s", method, resp.Status)}
-	default:
-		return fmt.Errorf("%s answers %s", method, resp.Status)
 	}
+	return statusError(method, resp)
+}
+
+// statusError returns the error of an answer that is no delivery. Its type says who is at fault.
+func statusError(method string, resp *http.Response) error {
+	err := fmt.Errorf("%s answers %s", method, plaintext.Brief(resp.Status, 100))
+	switch status := resp.StatusCode; {
+	case status/100 == 3:
+		to, _, _ := strings.Cut(resp.Header.Get("Location"), "?")
+		return fmt.Errorf("%w: the redirect to %s is not followed", err, plaintext.Brief(to, 100))
+	case status == http.StatusRequestTimeout || status == http.StatusTooManyRequests:
+		return err
+	case status/100 == 4:
+		return rejected{err}
+	case status == http.StatusInternalServerError: // as for an exception in the application
+		return crashed{err}
+	}
+	return err
 }

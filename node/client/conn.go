@@ -41,6 +41,8 @@ type conn struct {
 type identity struct {
 	nsq.IdentifyResponse
 	MsgTimeout int64 `json:"msg_timeout"` // in ms; 0 if the server does not say
+
+	RequeueErrors bool `json:"requeue_errors"` // a REQ may say why its message has failed
 }
 
 // dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil,
@@ -116,7 +118,7 @@ func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) 
 		"tls_v1": config.TlsV1, "deflate": config.Deflate, "deflate_level": config.DeflateLevel, "snappy": config.Snappy,
 		"heartbeat_interval": milliseconds(config.HeartbeatInterval), "sample_rate": config.SampleRate,
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
-		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true, "reads_after_error": true,
+		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true, "reads_after_error": true, "report_retries": true,
 	}
 	if sourceTopic != "" {
 		fields["source_topic"] = sourceTopic

@@ -26,6 +26,7 @@ type Consumer struct {
 
 	topic, channel  string
 	config          nsq.Config
+	chosen          atomic.Uint32 // the retrySettings that no policy overrides
 	handlers        handlers
 	shortestTimeout atomic.Int64 // of messages, on any node
 	ctx             context.Context
@@ -57,6 +58,7 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	}
 	c := &Consumer{topic: topic, channel: channel, config: *config, links: map[string]*link{}, StopChan: make(chan int)}
 	c.maxInFlight, c.window = config.MaxInFlight, firstWindow
+	c.chosen.Store(uint32(changedSettings(config)))
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logs.start(" topic=" + topic + " channel=" + channel)
 	return c, nil

@@ -182,7 +182,7 @@ func (c *Consumer) work(w *worker) {
 		if b.from.ended.Load() && c.canSpareAttempt(m) {
 			continue // m's connection has closed, so its node delivers it again anyway
 		}
-		c.handle(w, m)
+		c.handle(w, b.from, m)
 	}
 	c.growIfStarved()
 }
@@ -194,8 +194,8 @@ func (c *Consumer) canSpareAttempt(m *nsq.Message) bool {
 	return maxAttempts == 0 || (maxAttempts > 1 && m.Attempts == 1)
 }
 
-func (c *Consumer) handle(w *worker, m *nsq.Message) {
-	if maxAttempts := c.config.MaxAttempts; maxAttempts > 0 && m.Attempts > maxAttempts {
+func (c *Consumer) handle(w *worker, from *subscription, m *nsq.Message) {
+	if maxAttempts := c.config.MaxAttempts; maxAttempts > 0 && m.Attempts > maxAttempts && !from.overrides(attemptLimit) {
 		c.log().Warn("message dropped after max attempts", "id", string(m.ID[:]), "attempts", m.Attempts)
 		if l, ok := w.Handler.(nsq.FailedMessageLogger); ok {
 			l.LogFailedMessage(m)
@@ -211,7 +211,7 @@ func (c *Consumer) handle(w *worker, m *nsq.Message) {
 	switch {
 	case m.IsAutoResponseDisabled():
 	case err != nil:
-		m.Requeue(-1)
+		Fail(m, err)
 	default:
 		m.Finish()
 	}

@@ -46,7 +46,7 @@ func (c *Consumer) watchSlowHandlers() {
 		c.log().Warn("returned messages that waited too long for a handler", "count", len(returned))
 	}
 	for _, m := range returned {
-		m.Delegate.(*subscription).requeue(m, unhandled)
+		m.Delegate.(*subscription).requeue(m, unhandled, nil)
 	}
 }
 

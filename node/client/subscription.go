@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 const (
@@ -31,6 +34,9 @@ type subscription struct {
 	ended    atomic.Bool // the node takes no more answers
 	reported bool        // the result of SUB; only read uses it
 	unwatch  func() bool // stops the connection from ending with its link
+
+	retries  atomic.Uint32 // the retryPolicy of the channel, as the node has last reported it
+	failures sync.Map      // the error of each *nsq.Message that Fail is requeueing
 
 	// Guarded by the consumer's lock.
 	ready     int       // the last RDY
@@ -145,6 +151,10 @@ func (s *subscription) handleResponse(answer string) {
 		s.draining = true
 		s.flush()
 		s.mu.Unlock()
+	default:
+		if settings, ok := strings.CutPrefix(answer, "_retries_"); ok {
+			s.setRetries(strings.Fields(settings))
+		}
 	}
 }
 
@@ -207,12 +217,18 @@ func (s *subscription) OnFinish(m *nsq.Message) {
 
 // OnRequeue implements nsq.MessageDelegate.
 func (s *subscription) OnRequeue(m *nsq.Message, delay time.Duration, backoff bool) {
-	config := &s.consumer.config
+	failure, _ := s.failures.Load(m)
+	err, _ := failure.(error)
+	_, isOutage := errors.AsType[outage](err)
 	if delay == -1 {
-		delay = min(config.DefaultRequeueDelay*time.Duration(m.Attempts), config.MaxRequeueDelay)
+		delay = s.defaultDelay(m, isOutage)
 	}
-	s.consumer.recordFailure(s, backoff)
-	s.requeue(m, delay)
+	if backoff && !isOutage && s.overrides(backingOff) {
+		s.consumer.recordSuccess() // the message is at fault, and the consumer works
+	} else {
+		s.consumer.recordFailure(s, backoff)
+	}
+	s.requeue(m, delay, err)
 }
 
 // unhandled is the delay of a requeue that does not count as an attempt.
@@ -222,11 +238,13 @@ const unhandled = time.Duration(math.MinInt64)
 // use up an attempt, so it cannot make the message a dead letter. A stock nsqd counts it as a requeue.
 func Return(m *nsq.Message) { m.RequeueWithoutBackoff(unhandled) }
 
-// requeue sends REQ. The special delay unhandled asks the node not to count the delivery as an attempt.
-func (s *subscription) requeue(m *nsq.Message, delay time.Duration) {
+// requeue sends REQ. The special delay unhandled asks the node not to count the delivery as an attempt. err may be nil.
+func (s *subscription) requeue(m *nsq.Message, delay time.Duration, err error) {
 	suffix := ""
 	if delay == unhandled {
 		suffix = " unhandled"
+	} else if err != nil && s.conn.server.RequeueErrors {
+		suffix = " error " + plaintext.Brief(fmt.Sprint(err), maxErrorText) // Sprint survives a nil pointer in err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
