@@ -91,7 +91,7 @@ var allowedImports = map[string][]string{
 	"node/internal/dedupe":        {"node/message", "node/seeded"},
 	"node/internal/durable":       {"node/internal/dedupe", "node/files", "httpapi/api", "node/internal/search", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/seeded", "node/backup"},
 	"admin/pages/browser":         {},
-	"deploy/examples/worker":      {},
+	"deploy/examples/worker":      {"node/client"},
 	"deploy/examples/ordered":     {},
 	"cmd/drills":                  {},
 	"cmd/conformance":             {},

@@ -36,7 +36,7 @@ func TestExamplesWork(t *testing.T) {
 	worker := start("worker")
 	testkit.Wait(t, "a second attempt, and a dead letter", func() bool {
 		_, letters, _ := runTool(t, node, "", "dead-letter", "list", "jobs_dead")
-		return strings.Contains(letters, "broken") && strings.Contains(worker.out.String(), `"flaky", attempt 2: done`)
+		return strings.Contains(letters, `"broken", attempt 3: the printer is out of paper`) && strings.Contains(worker.out.String(), `"flaky", attempt 2: done`)
 	})
 
 	nsqmesh("", "apply", examples+"ordered/mesh.toml")

@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/client"
 )
 
 func main() {
@@ -26,9 +28,7 @@ func run(node string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	config := nsq.NewConfig()
-	config.MaxAttempts = 0 // or go-nsq itself drops a job after five attempts
-	consumer, err := nsq.NewConsumer("jobs", "workers", config)
+	consumer, err := client.NewConsumer("jobs", "workers", nsq.NewConfig())
 	if err != nil {
 		return err
 	}
@@ -45,9 +45,7 @@ func run(node string) error {
 
 func handle(m *nsq.Message) error {
 	if err := work(string(m.Body), m.Attempts); err != nil {
-		fmt.Printf("%q, attempt %d: %v\n", m.Body, m.Attempts, err)
-		m.RequeueWithoutBackoff(0) // one bad job need not slow down the others
-		return nil
+		return fmt.Errorf("%q, attempt %d: %w", m.Body, m.Attempts, err) // which is logged here, and shown by the mesh
 	}
 	fmt.Printf("%q, attempt %d: done\n", m.Body, m.Attempts)
 	return nil
@@ -56,7 +54,7 @@ func handle(m *nsq.Message) error {
 // work stands for your own code.
 func work(job string, attempt uint16) error {
 	if job == "broken" || (job == "flaky" && attempt == 1) {
-		return errors.New("failed")
+		return errors.New("the printer is out of paper")
 	}
 	return nil
 }

@@ -48,7 +48,11 @@ func FuzzLettersKeepTheirFormat(f *testing.F) {
 	if got := Parse([]byte(stored)); len(got) != 1 || got[0].After != delivery.TimedOut || string(Format(got)) != stored {
 		f.Fatalf("got %+v", got)
 	}
-	f.Add(stored + "x y\n")
+	withTexts := stored[:len(stored)-1] + "\tpod-7 (10.0.0.7:5)\tno such account\n"
+	if got := Parse([]byte(withTexts)); len(got) != 1 || got[0].Error != "no such account" || string(Format(got)) != withTexts {
+		f.Fatalf("got %+v", got)
+	}
+	f.Add(stored + "x y\n" + withTexts)
 	f.Fuzz(func(t *testing.T, text string) {
 		all := Parse([]byte(text))
 		if again := Parse(Format(all)); !slices.Equal(again, all) {
