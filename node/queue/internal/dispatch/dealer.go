@@ -307,6 +307,7 @@ func (d *Dealer) Check(now time.Duration) {
 	}
 	d.resting = slices.DeleteFunc(d.resting, func(t *Taker) bool {
 		t.window.forgetOverdue(now)
+		t.trouble.onProbation = t.trouble.onProbation && t.waker != nil && d.othersSucceed(t)
 		d.update(t)
 		next := t.nextChange(now)
 		if t.resting = next != Never; t.resting {

@@ -228,6 +228,47 @@ func TestAConsumerThatCatchesUpAfterALongJobCollectsNoBatches(t *testing.T) {
 	wantHeld(t, []*player{serial, node}, 1, 1)
 }
 
+// failForLong makes a player requeue the newest of its messages until it is on probation for the longest time.
+func (tb *table) failForLong(p *player) {
+	for range probationAfter {
+		tb.now += maxRest / 2
+		tb.Requeued(&p.Taker, tb.now)
+		p.held = p.held[:len(p.held)-1]
+		tb.Set(&p.Taker, p.ready, len(p.held))
+	}
+}
+
+// troubled returns a player on probation that still holds some messages, and a healthy one that is full.
+func (tb *table) troubled(holds int) (failing, healthy *player) {
+	healthy = tb.seat(1)
+	tb.teach(ms, healthy)
+	tb.put(1)
+	failing = tb.seat(10)
+	tb.put(probationAfter + holds)
+	tb.failForLong(failing)
+	return failing, healthy
+}
+
+func TestALongJobDoesNotKeepAProbeAway(t *testing.T) {
+	var tb table
+	failing, _ := tb.troubled(2)
+	tb.put(20)
+	wantHeld(t, []*player{failing}, 2)
+	tb.pass(maxRest)
+	wantHeld(t, []*player{failing}, 3)
+}
+
+func TestProbationEndsWhenNobodyElseSucceeds(t *testing.T) {
+	var tb table
+	failing, healthy := tb.troubled(0)
+	tb.put(20)
+	tb.pass(reviewGap)
+	wantHeld(t, []*player{failing}, 0)
+	tb.Leave(&healthy.Taker)
+	tb.pass(reviewGap)
+	wantHeld(t, []*player{failing}, 10)
+}
+
 // TestTheCountsAddUp applies events in any order, and checks that no message is left while a healthy consumer has room.
 func TestTheCountsAddUp(t *testing.T) {
 	for seed := range uint64(100) {

@@ -79,7 +79,7 @@ func (d *Dealer) Set(t *Taker, ready, unanswered int) {
 		t.pace.heardAt = d.now // an idle consumer was not silent
 	}
 	d.anyoneBetter = d.anyoneBetter || ready > t.ready || unanswered < t.unanswered
-	t.ready, t.unanswered = ready, unanswered
+	t.ready, t.unanswered, t.trouble.older = ready, unanswered, min(t.trouble.older, unanswered)
 	d.update(t)
 }
 
@@ -95,7 +95,7 @@ func (d *Dealer) update(t *Taker) {
 		room = min(room, t.window.size-t.window.overdue-t.unanswered)
 	}
 	if t.trouble.onProbation {
-		room = min(room, t.trouble.probes(d.now, t.pace.batch)-t.unanswered)
+		room = min(room, t.trouble.allowed(d.now, t.pace.batch)-t.unanswered)
 	}
 	room = max(room, 0)
 	if t.node == nil {
@@ -171,6 +171,7 @@ func (d *Dealer) Finished(t *Taker, n int, took time.Duration, position int, now
 func (d *Dealer) Requeued(t *Taker, now time.Duration) {
 	t.pace.answered(1, t.unanswered, now)
 	d.failed(t, now, now)
+	t.trouble.older = t.unanswered // not after a timeout, because then the others will probably time out too
 }
 
 // TimedOut records that a message has timed out at a taker, which had it since the given time.
@@ -202,11 +203,14 @@ func (d *Dealer) failed(t *Taker, since, now time.Duration) {
 	}
 }
 
-// nextChange returns when the taker's load changes next without an answer, or Never.
+// nextChange returns when the taker's load may change next without an answer, or Never.
 func (t *Taker) nextChange(now time.Duration) time.Duration {
 	next := Never
 	if t.trouble.until > now {
 		next = t.trouble.until
+	}
+	if t.trouble.onProbation {
+		next = min(next, now+reviewGap)
 	}
 	if t.window.overdue > 0 {
 		next = min(next, t.window.forgetAt)
@@ -216,6 +220,6 @@ func (t *Taker) nextChange(now time.Duration) time.Duration {
 
 // MayAsk reports whether a node should ask for messages that are left over. It should not while they are held back from it.
 func (d *Dealer) MayAsk(t *Taker) bool {
-	isResting := t.trouble.onProbation && t.trouble.probes(d.now, 0) <= t.unanswered
+	isResting := t.trouble.onProbation && t.trouble.allowed(d.now, 0) <= t.unanswered
 	return !isResting && !d.crowd.holding
 }

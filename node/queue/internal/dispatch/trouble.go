@@ -6,11 +6,12 @@ import "time"
 //
 // After a failure it counts as busy for as long as it has been failing, which doubles with each probe. That only lets others go first. If
 // it keeps failing while others succeed, the fault is its own and not that of the messages: it then gets nothing during that time, and one
-// message afterwards. A success ends both.
+// message afterwards. A success ends both, and that probation also ends when no other taker succeeds any more.
 type trouble struct {
 	failures     int           // in a row
 	since, until time.Duration // when they began, and until when it counts as busy
 	onProbation  bool
+	older        int     // messages that it has held since before its last requeue; they may be long jobs, and are no probes
 	failing      float32 // the share of failures among its latest answers
 }
 
@@ -18,8 +19,9 @@ const (
 	minRest = 10 * time.Millisecond
 	maxRest = 10 * time.Second
 
-	probationAfter = 5    // failures in a row
-	healthyShare   = 0.25 // of failures
+	probationAfter = 5           // failures in a row
+	reviewGap      = time.Second // between two checks whether others still succeed
+	healthyShare   = 0.25        // of failures
 	failingFade    = 7.0 / 8
 
 	witnessLife = time.Minute
@@ -32,6 +34,7 @@ func (t *trouble) failed(since, now time.Duration, othersSucceed bool) {
 	if t.failures++; t.failures == 1 {
 		t.since = since
 	}
+	t.older = 0
 	t.failing = t.failing*failingFade + (1 - failingFade)
 	t.until = now + min(max(now-t.since, minRest), maxRest)
 	t.onProbation = othersSucceed && t.failures >= probationAfter && now-t.since >= minRest
@@ -39,12 +42,12 @@ func (t *trouble) failed(since, now time.Duration, othersSucceed bool) {
 
 func (t *trouble) isHealthy() bool { return t.failing < healthyShare }
 
-// probes returns how many messages a taker on probation may have. One that collects batches needs a whole one.
-func (t *trouble) probes(now time.Duration, batch int) int {
+// allowed returns how many messages a taker on probation may have. One that collects batches needs a whole one as a probe.
+func (t *trouble) allowed(now time.Duration, batch int) int {
 	if now < t.until {
 		return 0
 	}
-	return max(batch, 1)
+	return t.older + max(batch, 1)
 }
 
 // witness is the healthy consumer that has finished a message last. It shows that the channel's messages can be handled.
