@@ -56,14 +56,3 @@ func (c *crowd) holdsBack(left int, wait, now time.Duration) bool {
 
 // limit returns the wait above which messages are held back.
 func (c *crowd) limit() time.Duration { return max(holdAbove, 2*c.took) }
-
-// portion lowers the number of messages for a taker with a load, so that they do not go far beyond the limit in one step.
-func (c *crowd) portion(n int, l Load, usualPace time.Duration) int {
-	if !c.exists {
-		return n
-	}
-	if l.Pace > 0 {
-		usualPace = l.Pace
-	}
-	return min(n, max(int(c.limit()/usualPace/4), 1))
-}

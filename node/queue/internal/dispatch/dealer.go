@@ -14,6 +14,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -32,6 +33,10 @@ const (
 	// Consumers with a pace below quickPace work off a queue sooner than another node could help, unless they stall for quickMargin.
 	quickPace   = time.Millisecond
 	quickMargin = 20 * time.Millisecond
+
+	// A portion adds this fraction to the wait at a busy taker, or minPortion, so that quick consumers get large ones.
+	portionDivisor = 4
+	minPortion     = 20 * time.Millisecond
 
 	nodeMargin = time.Millisecond // by which another node must win, and as much again for each step of distance
 
@@ -94,7 +99,7 @@ func (d *Dealer) Deal(s Supply, now time.Duration) {
 		if t == nil || (onlyOwnLeft && d.crowd.holdsBack(d.Left(), wait, now)) {
 			break
 		}
-		n := d.portion(t, d.Left())
+		n := d.portion(t, wait, d.Left())
 		if t.node != nil {
 			n = min(n, s.Own-d.grantedAway)
 		} else {
@@ -206,8 +211,8 @@ func (d *Dealer) usualPace() time.Duration {
 }
 
 // portion returns how many of the remaining messages the chosen taker gets before all are compared again. The portions shrink with the
-// rest, so a large batch is dealt evenly in few steps.
-func (d *Dealer) portion(t *Taker, left int) int {
+// rest, so a large batch is dealt evenly in few steps. One adds little to the wait at its taker, which may be much slower than the others.
+func (d *Dealer) portion(t *Taker, wait time.Duration, left int) int {
 	n, takers := t.room-t.granted, d.takers()
 	if takers == 1 || (len(d.nodes) == 0 && left >= d.Room()) { // there is nothing to share
 		return min(n, left)
@@ -216,7 +221,8 @@ func (d *Dealer) portion(t *Taker, left int) int {
 	if l.Free > t.granted {
 		n = min(n, l.Free-t.granted)
 	} else {
-		n = d.crowd.portion(n, l, d.usualPace())
+		each := int64(max(wait/portionDivisor, minPortion) / cmp.Or(l.Pace, d.usualPace()))
+		n = min(n, int(min(max(each, 1), int64(n)))*max(l.Consumers, 1))
 	}
 	return min(n, max(left/(2*takers), 1))
 }

@@ -120,6 +120,30 @@ func TestABatchIsSharedWithinTheReadyCounts(t *testing.T) {
 	wantHeld(t, all, 20, 20, 2, 0, 20)
 }
 
+func TestASlowConsumerGetsLittleOfABatch(t *testing.T) {
+	var tb table
+	quick, slow := tb.seat(1000), tb.seat(1000)
+	tb.put(2)
+	tb.pass(10 * ms)
+	tb.finish(quick, 1)
+	tb.pass(990 * ms)
+	tb.finish(slow, 1)
+	tb.put(404)
+	if n := len(slow.held); n < 3 || n > 6 {
+		t.Errorf("a consumer that is 100 times slower got %d of 404 messages", n)
+	}
+}
+
+func TestANodeGetsAShareOfABatchForEachOfItsConsumers(t *testing.T) {
+	var tb table
+	here := tb.seat(1000)
+	tb.link(Load{Room: 10_000, Consumers: 99, Free: 99, Ahead: 1})
+	tb.put(1000)
+	if n := len(here.held); n < 8 || n > 15 {
+		t.Errorf("one of 100 consumers got %d of 1000 messages", n)
+	}
+}
+
 func TestTheOnlyConsumerWithRoomGetsEverything(t *testing.T) {
 	var tb table
 	slow, full := tb.seat(100), tb.seat(1)
