@@ -100,7 +100,8 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 	if !c.Shared() && c.localConsumers().Relayed > 0 {
 		c.shared.Store(true) // makes the topic's other nodes create the channel too
 	}
-	mattersToRelay := others.Count == 0 || s.noRelay || s.timeout > int64(others.Timeout)
+	hasDoubled := others.Count&(others.Count+1) == 0 // this is the first, second, fourth, eighth... consumer
+	mattersToRelay := hasDoubled || s.noRelay || s.timeout > int64(others.Timeout)
 	if !terms.Remote && mattersToRelay && c.consumersChanged != nil {
 		c.consumersChanged()
 	}

@@ -96,8 +96,8 @@ func (all lenders) rank(waited time.Duration) {
 	}
 }
 
-// tell sends the load to the owners whose idea of it would mislead them, and forgets those that have nothing more to learn. An owner with
-// messages learns it from the next pull, so it is only told that none will come for now.
+// tell sends the load to the owners whose idea of it would mislead them. An owner with messages learns it from the next pull, so it is
+// only told that none will come for now.
 func (all *lenders) tell(load queue.Load, isPulling func(*upstream) bool) {
 	for i := range *all {
 		l := &(*all)[i]
@@ -110,5 +110,9 @@ func (all *lenders) tell(load queue.Load, isPulling func(*upstream) bool) {
 			l.from.report(l.number, load)
 		}
 	}
+}
+
+// forgetInformed removes the owners that have no messages, and nothing more to learn.
+func (all *lenders) forgetInformed() {
 	*all = slices.DeleteFunc(*all, func(l lender) bool { return !l.hasMessages && l.told.IsIdle() })
 }

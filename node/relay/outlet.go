@@ -17,11 +17,13 @@ type outlet struct {
 	asked     atomic.Bool  // Unserved was called since run last checked
 	running   atomic.Bool
 	repeating atomic.Bool // repeat is scheduled
+	repeater  *time.Timer // calls repeat
 	caughtUp  atomic.Bool // a pull has left no messages since needOfHelp last checked
 
 	mu        sync.Mutex // above the locks of queues
 	consumers []*remoteConsumer
 	wasNeedy  bool // at the last repeat
+	isSlowed  bool // the next repeat is further away than minRepeat
 }
 
 // An offer stands until the other node has room. It is repeated at these intervals, which grow with the backlog's age.
@@ -55,6 +57,8 @@ func (r *Relay) joinOutlet(rc *remoteConsumer) {
 	o := r.outlets[rc.channel]
 	if o == nil {
 		o = &outlet{channel: rc.channel}
+		o.repeater = time.AfterFunc(maxRepeat, o.repeat)
+		o.repeater.Stop()
 		r.outlets[rc.channel] = o
 	}
 	rc.outlet = o
@@ -89,6 +93,10 @@ func (o *outlet) clearOffer(rc *remoteConsumer) {
 		rc.offered = false
 		o.unoffered.Add(1)
 	}
+	if o.isSlowed { // that backlog has ended, and the next one must not wait for its interval
+		o.isSlowed = false
+		o.repeater.Reset(minRepeat)
+	}
 	o.mu.Unlock()
 	o.offerSoon()
 }
@@ -97,7 +105,7 @@ func (o *outlet) clearOffer(rc *remoteConsumer) {
 // unless all subscribed nodes have an offer already.
 func (o *outlet) Unserved() {
 	if !o.repeating.Load() && o.repeating.CompareAndSwap(false, true) {
-		time.AfterFunc(minRepeat, o.repeat)
+		o.repeater.Reset(minRepeat)
 	}
 	o.offerSoon()
 }
@@ -192,8 +200,10 @@ func (o *outlet) repeat() {
 			o.send(rc, need)
 		}
 	}
-	o.wasNeedy = isNeedy
+	o.wasNeedy, o.isSlowed = isNeedy, false
 	if need > 0 && len(o.consumers) > 0 && o.repeating.CompareAndSwap(false, true) {
-		time.AfterFunc(min(max(need/4, minRepeat), maxRepeat), o.repeat)
+		interval := min(max(need/4, minRepeat), maxRepeat)
+		o.isSlowed = interval > minRepeat
+		o.repeater.Reset(interval)
 	}
 }

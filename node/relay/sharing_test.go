@@ -44,6 +44,32 @@ func TestWorkersOnAllNodesShareTheJobsOfOne(t *testing.T) {
 	}
 }
 
+func TestWorkersThatJoinAnIdleNodeGetTheirShareOfTheNextBatch(t *testing.T) {
+	withCrew(t, three, func(_ *testing.T, c *crew) {
+		local := c.hire(worker{node: "a", ready: 100, handlers: 100})
+		for range 9 {
+			c.hire(worker{node: "b", ready: 100})
+			time.Sleep(time.Second)
+		}
+		c.muteStreams() // the batch is dealt before another node can answer
+		c.submit("a", 30, time.Second, "job")
+		time.Sleep(10 * ms)
+		c.wantRuns("jobs of the worker at their node", by(local), 2, 5)
+	})
+}
+
+func TestAWorkerWithManyHandlersIsKnownToHaveRoomAgain(t *testing.T) {
+	withCrew(t, three, func(_ *testing.T, c *crew) {
+		serial := c.hire(worker{node: "a", ready: 50})
+		c.hire(worker{node: "b", ready: 50, handlers: 50})
+		for _, label := range []string{"early", "early", "early", "job", "job", "job"} {
+			c.submit("a", 30, time.Second, label)
+			time.Sleep(20 * time.Second)
+		}
+		c.wantRuns("jobs of the serial worker", func(r run) bool { return r.worker == serial && r.label == "job" }, 0, 6)
+	})
+}
+
 func TestNoJobWaitsBehindALongOneWhileAWorkerIsIdle(t *testing.T) {
 	for _, other := range []string{"a", "b", "far"} {
 		t.Run("the other worker is at "+other, func(t *testing.T) {
@@ -168,6 +194,19 @@ func TestJobsOfANodeWithoutWorkersTakeTurns(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestOccasionalJobsOfANodeWithoutWorkersGetTheirTurnsSoon(t *testing.T) {
+	withCrew(t, three, func(_ *testing.T, c *crew) {
+		c.submit("a", 1000, 20*ms, "backlog")
+		c.hire(worker{node: "a", ready: 1})
+		for range 40 {
+			c.submit("b", 1, 20*ms, "fresh")
+			time.Sleep(300 * ms)
+		}
+		time.Sleep(2 * time.Second)
+		c.wantRuns("fresh jobs that waited for a second at most", func(r run) bool { return r.label == "fresh" && r.waited <= time.Second }, 40, 40)
+	})
 }
 
 func TestABusyNodeHelpsOneThatIsFarBehind(t *testing.T) {

@@ -329,6 +329,9 @@ func (s *source) retire() bool {
 
 // detachLater disconnects the source if nothing is relayed in a while. s.mu is held.
 func (s *source) detachLater() {
+	if s.unanswered == 0 { // a consumer that is free while it holds messages has more room after it has answered them
+		s.lenders.forgetInformed()
+	}
 	if s.idle() && !s.detaching {
 		s.detaching = true
 		time.AfterFunc(idleDelay, s.detach)

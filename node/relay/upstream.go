@@ -50,7 +50,7 @@ type subscription struct {
 	source  *source
 	timeout time.Duration
 
-	consumers int // when it began
+	consumers int // as last reported
 }
 
 type answerFrame struct {
@@ -126,14 +126,18 @@ func (u *upstream) runStream(ctx context.Context) error {
 // more. It allows for a message of at least 32 MiB, because the owner may accept larger ones than this node does.
 func (r *Relay) maxFrameSize() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 32<<20) }
 
-// send asks the owner of messages for the subscription. Later frames refer to it by number. It reports all consumers as free, which the
-// owner's first offer corrects.
+// send asks the owner of messages for the subscription. Later frames refer to it by number.
 func (sub *subscription) send(s *stream, number uint64) {
 	s.send(frameSubscribe, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, number)
 		b = message.AppendText(message.AppendText(b, sub.name.topic), sub.name.channel)
 		return binary.AppendUvarint(b, uint64(sub.timeout.Milliseconds()))
 	})
+	sub.sendConsumers(s, number)
+}
+
+// sendConsumers reports all consumers as free, which the owner's next offer corrects.
+func (sub *subscription) sendConsumers(s *stream, number uint64) {
 	sendLoad(s, number, queue.Load{Room: pullMessages, Consumers: sub.consumers, Free: sub.consumers, Ahead: 1})
 }
 
@@ -155,7 +159,8 @@ func appendNumber(number uint64) func([]byte) []byte {
 	return func(b []byte) []byte { return binary.AppendUvarint(b, number) }
 }
 
-// subscribe makes a channel want messages from this owner. If it does already, only its timeout can rise.
+// subscribe makes a channel want messages from this owner. If it does already, its timeout can rise, and the number of its consumers
+// can change.
 func (u *upstream) subscribe(wanted subscription) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -164,8 +169,12 @@ func (u *upstream) subscribe(wanted subscription) {
 		u.lastChannel++
 		u.numbers[wanted.name], u.channels[u.lastChannel] = u.lastChannel, new(wanted)
 	case wanted.timeout > sub.timeout:
-		sub.timeout = wanted.timeout
+		sub.timeout, sub.consumers = wanted.timeout, wanted.consumers
 	default:
+		if wanted.consumers != sub.consumers && u.stream != nil {
+			wanted.sendConsumers(u.stream, u.numbers[wanted.name])
+		}
+		sub.consumers = wanted.consumers
 		return
 	}
 	if u.stream != nil {
