@@ -120,7 +120,7 @@ func (t *throttle) Visit(f func(limits.Use) (raised bool)) {
 func (t *throttle) use() limits.Use {
 	c, q := t.channel, &t.channel.contents
 	u := limits.Use{
-		InFlight: t.inFlight(), Relayed: c.outlet != nil, Strays: t.countStrays(),
+		InFlight: t.inFlight(), Relayed: c.outlet != nil || c.inlet != nil, Strays: t.countStrays(),
 		Recovering: slices.ContainsFunc(q.stores, func(s store) bool { return s.inheriting }),
 	}
 	for _, s := range q.inFlight.holders {

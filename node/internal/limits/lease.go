@@ -217,7 +217,7 @@ func (l *Lease) describe(u Use, now time.Time) report {
 }
 
 // wanted returns how many more messages the channel would deliver without limits. It cannot know how much room
-// consumers on other nodes have. So it counts on them until they leave a message unused, and then asks for only one.
+// consumers have with a relay. So it counts on them until they leave a message unused, and then asks for only one.
 func (l *Lease) wanted(u Use, stalled bool) int {
 	room := u.Room
 	switch {

@@ -42,7 +42,7 @@ type Use struct {
 	InFlight int  // deliveries of this node that have no answer yet, wherever their consumers are
 	Waiting  int  // messages that only the limits or a lack of consumers hold back
 	Room     int  // how many of those the consumers on this node would take
-	Relayed  bool // consumers on other nodes may take them too
+	Relayed  bool // Room may be too low: other nodes have consumers too, or their messages fill those here
 
 	// A delivery can outlive the node that has made it, or that node's leadership. A node that knows of it then counts
 	// it as a stray. If a new leader adopts it, it is part of that node's InFlight too, and must not count twice.

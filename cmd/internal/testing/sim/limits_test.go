@@ -18,6 +18,7 @@ type jobLog struct {
 	began         int
 	byOrigin      map[string]int
 	work          time.Duration
+	ready         int // of each worker
 	workers       sync.WaitGroup
 }
 
@@ -27,7 +28,7 @@ func (w *world) startWorker(ctx context.Context, node int, log *jobLog) {
 	must(err)
 	c.ask([]byte(`{"heartbeat_interval":5000,"output_buffer_size":-1}`), "IDENTIFY")
 	c.ask(nil, "SUB", "orders", "jobs")
-	c.send(nil, "RDY", 50)
+	c.send(nil, "RDY", log.ready)
 	context.AfterFunc(ctx, func() { c.Close() })
 	log.workers.Go(func() {
 		for {
@@ -79,7 +80,7 @@ func (w *world) withJobs(each int, owners, workers []int, work time.Duration, te
 		w.call(node, nsqdPort, "POST /mpub", strings.Repeat(fmt.Sprintln(node), each), "topic", "orders")
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	log := &jobLog{work: work, byOrigin: map[string]int{}}
+	log := &jobLog{work: work, ready: 50, byOrigin: map[string]int{}}
 	defer log.workers.Wait()
 	defer stop()
 	for _, node := range workers {
@@ -165,6 +166,25 @@ func TestEveryNodeOfAWideTopicGetsItsTurns(t *testing.T) {
 			defer log.mu.Unlock()
 			if most != 1 || began < 33 || len(log.byOrigin) != len(all) {
 				t.Errorf("%d jobs in 8s and %d at once, by node: %v", began, most, log.byOrigin)
+			}
+		})
+	})
+}
+
+func TestRelayedJobsLeaveTheWorkersNodeItsPartOfALimit(t *testing.T) {
+	byHand(t, limitedMesh("nodes=4 delay=1ms", "", "max-in-flight=3"), func(w *world, take func(string)) {
+		w.withJobs(200, []int{2, 3, 4}, nil, 50*time.Millisecond, func(log *jobLog) {
+			ctx, stop := context.WithCancel(context.Background())
+			defer stop()
+			log.ready = 1
+			w.startWorker(ctx, 1, log)
+			take("wait for=2s")
+			w.call(1, nsqdPort, "POST /mpub", strings.Repeat("1\n", 200), "topic", "orders")
+			began, _ := log.during(8 * time.Second)
+			log.mu.Lock()
+			defer log.mu.Unlock()
+			if log.byOrigin["1"] < max(began/5, 20) {
+				t.Errorf("%d jobs in 8s, by node: %v", began, log.byOrigin)
 			}
 		})
 	})
