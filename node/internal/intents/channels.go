@@ -104,9 +104,21 @@ func (k *ChannelKeeper) topicNames() (all []string) {
 // Join gives the topics that were loaded from disk their missing channels. It is called at the end of the first sync.
 func (k *ChannelKeeper) Join() {
 	k.joined.Store(true)
-	for _, topic := range k.topicNames() {
-		k.match(topic)
+	for _, t := range k.broker.Topics() {
+		if awaitsFirstChannel(t) { // it may have been created offline before the restart
+			k.retryLater(&k.createdOffline, t.Name())
+		}
+		k.match(t.Name())
 	}
+}
+
+// awaitsFirstChannel reports whether a topic has messages and no channel.
+func awaitsFirstChannel(t *queue.Topic) bool {
+	if len(t.Channels()) > 0 {
+		return false
+	}
+	_, waiting, _ := t.Peek(0)
+	return waiting > 0
 }
 
 // applyCreate creates a topic's missing channels after an explicit create of one of them. Such a create also undoes an
@@ -174,10 +186,7 @@ func (k *ChannelKeeper) retryLater(topics *sync.Map, topic string) {
 // catchUpBeforeFirstChannel syncs the registry with the linked nodes if a topic has messages and no channel. Its first
 // channels take all those messages, so they must be created together, and gossip would bring them one by one.
 func (k *ChannelKeeper) catchUpBeforeFirstChannel(t *queue.Topic) {
-	if len(t.Channels()) > 0 {
-		return
-	}
-	if _, waiting, _ := t.Peek(0); waiting > 0 {
+	if awaitsFirstChannel(t) {
 		k.neighbours.catchUp(k.neighbours.peers.Near(), t.Name()) // a silent node must not block delivery, so failures are ignored
 	}
 }

@@ -81,6 +81,24 @@ func TestWhatANewNodeHasBufferedMovesToSafety(t *testing.T) {
 	}
 }
 
+func TestWhatANodeHasBufferedBeforeARestartReachesEveryChannel(t *testing.T) {
+	meet(t, func(m meeting) {
+		first := m.group(2, 0, nil)
+		m.do(first, "orders", "/topic/create", "/channel/create")
+		n := m.startApart(true)
+		time.Sleep(16 * time.Second)
+		m.do(n.number, "orders", "/pub")
+		m.halt(n)
+		m.boot(n)
+		time.Sleep(5 * time.Second)
+		m.heal(Step{})
+		time.Sleep(2 * model.Settle)
+		if stats, _ := m.stats(n.number); len(stats.Topics) != 1 || len(stats.Topics[0].Channels) != 1 {
+			t.Errorf("the node has %+v, want the topic with the mesh's channel", stats.Topics)
+		}
+	})
+}
+
 func TestNodeThatRanAloneImposesNothingOnAMesh(t *testing.T) {
 	const dropping = `{"message-ttl":"5s"}`
 	tests := map[string]struct {
