@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -52,6 +53,7 @@ func (a *announcer) remove(c *queue.Channel) {
 // poll asks other nodes for help with each channel that was behind at two polls in a row, by marking it.
 // It withdraws that as soon as the channel has caught up, because ever more nodes subscribe while it lasts.
 func (a *announcer) poll() {
+	notes := sync.OnceValue(a.relay.o.Board.Notes)
 	for c, state := range a.channels {
 		call, subscribers := a.relay.needOfHelp(c)
 		mayMark := state.behind && time.Since(state.markedAt) >= markGap*time.Duration(state.others)
@@ -64,12 +66,25 @@ func (a *announcer) poll() {
 		state.behind = call != 0
 		// With fewer subscribers than an owner's keepers and no consumer of its own, no further node can have any.
 		hasCrowd := subscribers < state.others && (subscribers >= keepers || (subscribers > 0 && state.consumed))
+		if hasCrowd && call != 0 { // only now is it worth reading all notes
+			hasCrowd = subscribers < a.consumingNodes(notes(), state.hash)
+		}
 		if hasCrowd != state.hasCrowd {
 			state.hasCrowd = hasCrowd
 			c.SetCrowd(hasCrowd)
 		}
 	}
 	a.announce()
+}
+
+// consumingNodes counts the other nodes that announce consumers of a channel.
+func (a *announcer) consumingNodes(notes map[string]Note, hash uint32) (count int) {
+	for node, note := range notes {
+		if has, _ := note.marksOf(hash); has&consumed != 0 && node != a.relay.o.Node {
+			count++
+		}
+	}
+	return count
 }
 
 // announce tells all nodes which channels have consumers here, and which have waiting messages, if that has changed.

@@ -330,6 +330,20 @@ func TestWorkersOfAWideTopicShareTheJobsOfOneNode(t *testing.T) {
 	}
 }
 
+func TestABurstOnAWideTopicWaitsOnlyForNodesThatHaveWorkers(t *testing.T) {
+	for workers, patience := range map[int]time.Duration{keepers: 2 * pollPeriod, keepers + 1: 2 * time.Second} {
+		withCrew(t, differentBodies(wide), func(_ *testing.T, c *crew) {
+			for _, node := range []string{"1", "2", "3"}[:workers] {
+				c.hire(worker{node: node, ready: 100, handlers: 100})
+			}
+			time.Sleep(2 * warmUp)
+			c.submit("7", 150, 5*time.Second, "job")
+			time.Sleep(patience)
+			c.wantRuns("jobs that have begun", anyRun, 150, 150)
+		})
+	}
+}
+
 func TestAnEvenLoadOnAWideTopicOpensNoStreams(t *testing.T) {
 	withCrew(t, differentBodies(wide), func(_ *testing.T, c *crew) {
 		for node := range c.nodes {
