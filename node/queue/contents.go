@@ -411,6 +411,7 @@ func (q *contents) clock() (wall, now int64) {
 	t := time.Now()
 	wall, now = q.options.Clock.At(t), int64(t.Sub(q.start))
 	if jump := wall - now - q.clockDiff; jump > alarmPrecision || jump < -alarmPrecision {
+		jump = message.DelayUntil(jump) // rounded, so that due times keep the low bits that tell a delay from a timeout
 		q.clockDiff += jump
 		if seeded.Sometimes(seeded.DeferByWall, 1) {
 			q.deferred.shift(-jump)

@@ -346,6 +346,31 @@ func TestRetryReleasesOnlyMessagesThatWereTried(t *testing.T) {
 	}
 }
 
+func TestRetryFindsMessagesWithKeysAfterTheClockIsSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := new(message.Clock)
+		b := durableBroker(t, t.TempDir(), limitsOf(t, byLetter), func(o *queue.Options) { o.Clock = clock })
+		tp, c := durableChannel(t, b, "orders", "billing")
+		s := subscribe(t, c, 1)
+		putBodies(t, tp, "a0")
+		s.Requeue(message.IDs(wantNow(t, s, "a0")), []time.Duration{time.Hour}, noFailure(t))
+		clock.Set(time.Second + 1)
+		if n, err := c.Retry(); n != 1 || err != nil {
+			t.Errorf("retried %d: %v", n, err)
+		}
+	})
+}
+
+func TestRetryLeavesAKeyToTheConsumerThatMayStillHaveIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fill(t, byLetter, 100)
+		f.restart()
+		_, err := f.c.Retry()
+		must(t, err)
+		f.want("deferred", peekedBodies(f.c.Peek(queue.Deferred, 10)), []string{"a0", "a2", "d1"})
+	})
+}
+
 func TestDropOldestGoesByAgeAcrossKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &filled{T: t, ids: map[string]message.ID{}}
