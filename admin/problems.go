@@ -75,7 +75,7 @@ var queueProblems = []problem{
 	{kind: Throttled, next: "Raise the limit if the consumers can take more; `nsqmesh policy list` shows it."},
 	{kind: Paused, next: "Run `nsqmesh {noun} unpause {queue}` when the pause may end."},
 	{kind: Losing, label: "losing messages",
-		next: "Add consumers, or change the limit that `nsqmesh topic info {topic}` shows."},
+		next: "Add or fix consumers, or change the limit that `nsqmesh topic info {topic}` shows."},
 	{kind: SharedIDs, label: "same id, other body",
 		next: "Make publishers give each message an id of its own, or name another field in dedupe."},
 	{kind: ShortWindow, label: "short window", next: "Change its policy, which `nsqmesh topic info {topic}` shows."},

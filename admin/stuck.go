@@ -156,7 +156,10 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	case noneReady && c.Depth > 0 && c.Paused == 0:
 		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
 	case failures != "" && !timingOut:
-		say(Failing, "%s; %s waiting, %s deferred", failures, waiting, Grouped(c.Deferred))
+		say(Failing, "%s", failures)
+		if c.Held() > 0 {
+			c.Why += fmt.Sprintf("; %s waiting, %s deferred", waiting, Grouped(c.Deferred))
+		}
 		if trend.Lost > 0 {
 			c.Why += "; " + describeLosses(c, trend)
 		}

@@ -135,9 +135,11 @@ func (p *Pages) remedy(v *visit, a admin.Alert) *link {
 			return page("View policies", "/policies")
 		}
 	case !v.MayConsume(a.Topic, a.Channel): // the remaining buttons show messages
+	case a.Kind == admin.Failing:
+		return &link{Label: "View errors", Of: of, Path: p.channelLink(a.Topic, a.Channel) + "#errors"}
 	case a.Kind == admin.DeadLetters:
 		return page("View and send back", "/messages", "state", "dead", "topic", a.Topic)
-	case a.Kind == admin.Failing, a.Kind == admin.Unfinished, a.Kind == admin.BusyKeys, a.Kind == admin.NoConsumer:
+	case a.Kind == admin.Unfinished, a.Kind == admin.BusyKeys, a.Kind == admin.NoConsumer:
 		return page("View messages", "/messages", "topic", a.Topic, "channel", a.Channel)
 	}
 	return nil

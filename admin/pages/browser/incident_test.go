@@ -44,8 +44,8 @@ func TestOperatorFollowsFailingJobsFromTheWarningToTheRetry(t *testing.T) {
 	post(t, node.nsqd("/mpub?topic=jobs"), strings.Repeat("invoice\n", 20))
 	testkit.Wait(t, "all jobs to fail", func() bool { return node.channel("jobs", "workers").Deferred == 20 })
 	page.says("/", "failing", "jobs / workers", "deliveries failed", "20 deferred")
-	page.press("jobs / workers")
-	page.says(page.path(), "Needs attention", failure, "go-nsq and pynsq discard")
+	page.press("View errors")
+	page.says(channel, "Needs attention", failure, "go-nsq and pynsq discard")
 
 	stop()
 	testkit.Wait(t, "the bad worker to leave", func() bool { return node.channel("jobs", "workers").ClientCount == 0 })
