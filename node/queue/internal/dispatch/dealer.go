@@ -175,7 +175,10 @@ func (d *Dealer) choose(ofConsumers, ofNodes bool) (best *Taker, wait time.Durat
 
 // margin returns by how much a node must beat the consumers here. It pays for the way there and back, and for loads that only seem to differ.
 func (d *Dealer) margin(t *Taker, isQuick bool) time.Duration {
-	margin := nodeMargin*time.Duration(1+t.zone) + t.node.roundTrip*3/2 + t.node.load.wait(0, d.usualPace())/2
+	margin := nodeMargin*time.Duration(1+t.zone) + t.node.load.wait(0, d.usualPace())/2
+	if t.ready == 0 { // a node that is asking has come most of the way, and must not lose to an equal one that has yet to be asked
+		margin += nodeMargin + t.node.roundTrip*3/2
+	}
 	if isQuick {
 		margin += quickMargin
 	}
