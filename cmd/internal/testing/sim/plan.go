@@ -33,6 +33,9 @@ func Plan(seed uint64) Script {
 	if p.nodes > 1 && p.nodes <= 5 && p.IntN(2) == 0 {
 		p.relayCalmly()
 	}
+	if p.IntN(4) == 0 {
+		p.employWorkers()
+	}
 	p.take(pick(p, publishing...))
 	if p.keying != "" && p.IntN(3) > 0 {
 		p.keepKeysBusy()

@@ -57,3 +57,44 @@ func (s *shift) enqueue(body string, job func() (finished bool)) func() {
 		s.w.tell(func(*model.Model) { s.worker.Answered(finished) })
 	}
 }
+
+// firstWorker is the id of the first worker of a plan.
+const firstWorker = 30
+
+// employWorkers gives a channel slow workers while the mesh is calm.
+func (p *planner) employWorkers() {
+	topic, nodes := "topic="+pick(p, p.topics...), some(p, p.members(), min(2, p.nodes))
+	consume := "consume id=%d node=%d serial=yes " + topic + " channel=" + pick(p, p.channels...)
+	if len(nodes) == 2 && p.IntN(3) == 0 {
+		p.distractWorker(consume, topic, nodes[0], nodes[1])
+	} else {
+		p.shareJobs(consume, topic, nodes[:1+p.IntN(len(nodes))])
+	}
+}
+
+// distractWorker keeps a worker busy with the jobs of its own node, while older ones wait at another.
+func (p *planner) distractWorker(consume, topic string, near, far int) {
+	p.add("publish node=%d %s count={5,30} by=tcp-batch", far, topic)
+	p.add("wait for={1s,10s}")
+	p.add("publish node=%d %s count=10 by=tcp-batch", near, topic)
+	p.add(consume+" ready={1,4} work=200ms", firstWorker, near)
+	p.add("traffic node=%d %s count=40 every=150ms", near, topic)
+	p.add("wait for=7s")
+	p.add("close id=%d how=politely", firstWorker)
+}
+
+// shareJobs publishes uneven jobs for several workers, singly and in batches. Sometimes the workers stay for the faults.
+func (p *planner) shareJobs(consume, topic string, publishers []int) {
+	workers, times := 2+p.IntN(3), p.choose(" work={2ms,30ms,100ms,100ms} {,long-every=13} long={1s,3s}")
+	for i := range workers {
+		p.add(consume+times+" ready={1,5,20,20} {,,,,,answer=requeue every=9 delay=1s}", firstWorker+i, p.node())
+	}
+	p.add("wait for=6s")
+	for _, node := range publishers {
+		p.add("traffic node=%d %s {count=20 every=40ms,count=20 every=150ms,count=24 by=tcp-batch}", node, topic)
+	}
+	p.add("wait for=4s")
+	for i := range pick(p, workers, workers, workers, 1) {
+		p.add("close id=%d how=politely", firstWorker+i)
+	}
+}
