@@ -61,6 +61,9 @@ type Subscription struct {
 	messages, finishes, requeues uint64
 }
 
+// reportedConsumers is up to how many consumers other nodes hear of each new one. They learn of more when they next offer messages.
+const reportedConsumers = 16
+
 // Subscribe adds a consumer. It fails with ErrTooManyConsumers or ErrExiting.
 func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, error) {
 	s := &Subscription{
@@ -100,8 +103,7 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 	if !c.Shared() && c.localConsumers().Relayed > 0 {
 		c.shared.Store(true) // makes the topic's other nodes create the channel too
 	}
-	hasDoubled := others.Count&(others.Count+1) == 0 // this is the first, second, fourth, eighth... consumer
-	mattersToRelay := hasDoubled || s.noRelay || s.timeout > int64(others.Timeout)
+	mattersToRelay := others.Count < reportedConsumers || s.noRelay || s.timeout > int64(others.Timeout)
 	if !terms.Remote && mattersToRelay && c.consumersChanged != nil {
 		c.consumersChanged()
 	}
