@@ -80,7 +80,8 @@ func usedByPlans(t *testing.T) map[string]bool {
 				used[name] = true
 			}
 			kind := s.Verb + s.text("by", "") + s.text("how", "") + s.text("answer", "") + s.text("which", "") +
-				map[bool]string{true: " channel"}[s.channel() != ""] + map[bool]string{true: " defer"}[s.text("defer", "") != ""]
+				map[bool]string{true: " channel"}[s.channel() != ""] + map[bool]string{true: " defer"}[s.text("defer", "") != ""] +
+				map[bool]string{true: " crash"}[s.text("crash", "") != ""] + s.text("then", "")
 			if kinds[kind] || s.node() > 3 {
 				continue
 			}
