@@ -39,6 +39,9 @@ type node struct {
 	roundTrip time.Duration
 }
 
+// guessedRoom is the room of a node that reports no load.
+const guessedRoom = 2500
+
 // Room returns how many more messages the taker may have.
 func (t *Taker) Room() int { return t.room }
 
@@ -56,8 +59,9 @@ func (d *Dealer) Join(t *Taker, w Waker, zone int, timeout time.Duration) {
 
 // JoinNode adds another node at a distance.
 func (d *Dealer) JoinNode(t *Taker, w Waker, distance int) {
-	*t = Taker{waker: w, zone: distance, node: &node{}, asHolder: entry{taker: t}}
+	*t = Taker{waker: w, zone: distance, node: &node{load: Load{Room: guessedRoom}}, asHolder: entry{taker: t}}
 	d.nodes = append(d.nodes, t)
+	d.update(t)
 }
 
 // Leave removes a taker that has joined.
@@ -116,7 +120,7 @@ func (d *Dealer) Fetching(t *Taker, now time.Duration) {
 
 // Fetched records that a taker has used n messages of its grant.
 func (d *Dealer) Fetched(t *Taker, n int) {
-	if t.node != nil {
+	if t.node != nil && t.node.reports {
 		t.node.load = t.node.load.After(n)
 	}
 	d.addGrant(t, -min(n, t.granted))
