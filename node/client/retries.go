@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,8 +13,16 @@ import (
 // dead letter, delay its retry by minutes, and pause all other messages. So a node reports whether the channel has such a policy, and the
 // consumer then drops those settings that its program has left alone.
 
-// maxErrorText is the length in bytes at which nodes cut an error.
-const maxErrorText = 256
+// maxErrorText is a little more than the 256 bytes at which nodes cut an error, so that they see and mark the cut.
+const maxErrorText = 264
+
+var lineEnds = strings.NewReplacer("\n", `\n`, "\r", `\r`)
+
+// errorLine returns the text of an error as the end of a command. The node escapes the other control characters.
+func errorLine(err error) string {
+	text := fmt.Sprint(err) // which survives a nil pointer in err
+	return lineEnds.Replace(text[:min(len(text), maxErrorText)])
+}
 
 // Fail requeues a message as if its handler had returned err, for programs that answer messages themselves. An nsqmesh node shows the
 // first 256 bytes of err among the channel's latest errors, and with the dead letter.

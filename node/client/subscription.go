@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
-
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 const (
@@ -244,7 +242,7 @@ func (s *subscription) requeue(m *nsq.Message, delay time.Duration, err error) {
 	if delay == unhandled {
 		suffix = " unhandled"
 	} else if err != nil && s.conn.server.RequeueErrors {
-		suffix = " error " + plaintext.Brief(fmt.Sprint(err), maxErrorText) // Sprint survives a nil pointer in err
+		suffix = " error " + errorLine(err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
