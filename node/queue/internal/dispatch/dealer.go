@@ -83,7 +83,10 @@ type Supply struct {
 // Deal grants the messages that nobody has been granted yet. The caller must then wake the takers that Wakers returns, and call Check at
 // the time that CheckAt returns.
 func (d *Dealer) Deal(s Supply, now time.Duration) {
-	d.now, d.supply = now, s
+	d.now, d.supply, d.crowd.holding = now, s, false
+	if s.Own+s.Relayed+d.granted == 0 { // as after most fetches and answers
+		return
+	}
 	switch {
 	case d.Left() < 0 || d.grantedAway > s.Own:
 		d.revoke(d.holders.count)
@@ -91,7 +94,6 @@ func (d *Dealer) Deal(s Supply, now time.Duration) {
 		d.revoke(compared)
 	}
 	d.anyoneBetter = false
-	d.crowd.holding = false
 	for d.Left() > 0 {
 		room := d.Room() - s.Reserved
 		t, wait := d.choose(room > 0, d.grantedAway < s.Own)
@@ -151,7 +153,7 @@ func (d *Dealer) choose(ofConsumers, ofNodes bool) (best *Taker, wait time.Durat
 	}
 	pace := d.pace
 	if best != nil {
-		pace = best.pace.perMessage()
+		pace = best.pace.perMessage
 	}
 	isQuick, isFull, lowest := d.consumers > 0 && pace > 0 && pace < quickPace, best == nil, wait
 	hasUnreported := false
@@ -208,7 +210,7 @@ func (d *Dealer) margin(t *Taker, isQuick bool) time.Duration {
 // bestOf returns the consumer of a zone at which the next message would start soonest, and the wait there.
 func (d *Dealer) bestOf(zone int) (best *Taker, wait time.Duration) {
 	for t := d.free[zone].first(); t != nil; t = d.free[zone].first() {
-		if t.load(d.now).Free > t.granted {
+		if t.free(d.now) > t.granted {
 			return t, 0
 		}
 		d.place(t) // its silence has ended its freedom
@@ -287,7 +289,7 @@ func (d *Dealer) place(t *Taker) {
 	var want *line
 	switch {
 	case t.node != nil || t.room <= t.granted:
-	case t.load(d.now).Free > t.granted:
+	case t.free(d.now) > t.granted:
 		want = &d.free[t.zone]
 	default:
 		want = &d.busy[t.zone]

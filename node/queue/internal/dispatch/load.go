@@ -58,18 +58,29 @@ func (t *Taker) load(now time.Duration) Load {
 	if t.node != nil {
 		return t.node.load
 	}
-	held := t.unanswered + t.window.overdue
-	l := Load{Room: t.room, Consumers: 1, Pace: t.pace.perMessage(), Delay: max(t.trouble.until-now, 0)}
-	silence := time.Duration(0)
-	if held > 0 {
-		silence = now - t.pace.heardAt
-	}
-	if l.Delay == 0 {
-		l.Free = min(max(t.pace.atOnce(silence)-held, 0), t.room)
-	}
-	l.Ahead = held + l.Free
-	l.Delay += stallWeight * max(silence-t.pace.usualSilence(), 0)
+	l := Load{Room: t.room, Consumers: 1, Free: t.free(now), Pace: t.pace.perMessage}
+	l.Ahead = t.held() + l.Free
+	l.Delay = max(t.trouble.until-now, 0) + stallWeight*max(t.silence(now)-t.pace.usualSilence(), 0)
 	return l
+}
+
+// free returns how many more messages a consumer would start at once.
+func (t *Taker) free(now time.Duration) int {
+	if now < t.trouble.until {
+		return 0
+	}
+	return min(max(t.pace.atOnce(t.silence(now))-t.held(), 0), t.room)
+}
+
+// held returns how many messages a consumer probably has.
+func (t *Taker) held() int { return t.unanswered + t.window.overdue }
+
+// silence returns for how long a consumer has owed an answer.
+func (t *Taker) silence(now time.Duration) time.Duration {
+	if t.held() == 0 {
+		return 0
+	}
+	return now - t.pace.heardAt
 }
 
 // Load returns the load of all consumers together. If they are many, it looks at a sample.

@@ -7,6 +7,7 @@ import "time"
 // The protocol does not say how many messages a consumer handles at once. It need not: a message that had p-1 others before it and took t
 // shows a pace of t/p. That is the time of a job for a serial consumer, and a hundredth of it for one that keeps 100 handlers busy.
 type pace struct {
+	perMessage      time.Duration // by which each unanswered message delays a new one; 0 if that is not known
 	took, positions float64       // sums over the latest answers, in which older ones fade
 	outliers        int           // answers in a row that came after a silence far beyond the pace
 	heardAt         time.Duration // of its last answer, or when it stopped being idle
@@ -37,17 +38,9 @@ const (
 	burstDivisor = 16                    // a burst lasts for up to this fraction of the silence before it
 )
 
-// perMessage returns the time by which each unanswered message delays a new one, or 0 if that is not known.
-func (p *pace) perMessage() time.Duration {
-	if p.positions == 0 {
-		return 0
-	}
-	return max(time.Duration(p.took/p.positions), 1)
-}
-
 // finished learns from a message that was finished. It precedes answered.
 func (p *pace) finished(took time.Duration, position int, now time.Duration) {
-	if limit := outlierFactor * p.perMessage(); limit > 0 {
+	if limit := outlierFactor * p.perMessage; limit > 0 {
 		if took > limit*time.Duration(position) && now-p.heardAt > limit {
 			p.outliers++
 		} else {
@@ -60,6 +53,7 @@ func (p *pace) finished(took time.Duration, position int, now time.Duration) {
 		}
 	}
 	p.took, p.positions = p.took*fade+float64(took), p.positions*fade+float64(position)
+	p.perMessage = max(time.Duration(p.took/p.positions), 1)
 }
 
 // answered learns from n answers of a consumer that held some messages, these included.
@@ -93,8 +87,8 @@ func (p *pace) atOnce(silence time.Duration) int {
 
 // usualSilence returns for how long the consumer may be silent without being late.
 func (p *pace) usualSilence() time.Duration {
-	if p.positions == 0 {
+	if p.perMessage == 0 {
 		return unknownPace
 	}
-	return max(p.perMessage(), 2*p.interval)
+	return max(p.perMessage, 2*p.interval)
 }

@@ -165,7 +165,7 @@ func (d *Dealer) Finished(t *Taker, n int, took time.Duration, position int, now
 	t.pace.finished(took, position, now)
 	t.pace.answered(n, t.unanswered, now)
 	t.window.finished(n, took, position, t.ready, now)
-	d.pace = t.pace.perMessage()
+	d.pace = t.pace.perMessage
 	if t.trouble.isHealthy() {
 		d.witness = witness{t, now}
 	}
@@ -181,7 +181,7 @@ func (d *Dealer) Requeued(t *Taker, now time.Duration) {
 // TimedOut records that a message has timed out at a taker, which had it since the given time.
 func (d *Dealer) TimedOut(t *Taker, since, now time.Duration) {
 	if t.node == nil { // the other node limits its own consumers
-		t.window.timedOut(t.unanswered, t.pace.perMessage(), now)
+		t.window.timedOut(t.unanswered, t.pace.perMessage, now)
 	}
 	d.failed(t, since, now)
 }
@@ -191,7 +191,7 @@ func (d *Dealer) AnsweredLate(t *Taker, now time.Duration) {
 	d.now = now
 	if t.window.timeouts+t.window.overdue > 0 {
 		t.pace.heardAt = now
-		t.window.answeredLate(t.unanswered, t.pace.perMessage(), now)
+		t.window.answeredLate(t.unanswered, t.pace.perMessage, now)
 	}
 }
 
