@@ -14,7 +14,6 @@ require (
 require (
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
 	github.com/golang/snappy v1.0.0 // indirect
-	golang.org/x/text v0.45.0 // indirect
 )
 
 replace github.com/nsqmesh/nsqmesh => ../../..
