@@ -97,6 +97,11 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, s
 	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std), unknown)
 }
 
+// channelLag returns a row with the numbers of a channel.
+func channelLag(c *admin.ChannelRow) lagRow {
+	return lagRow{Topic: c.Topic, Channel: c.Name, Waiting: c.Depth, Growth: c.Growth, OldestMs: c.OldestMs, Clients: c.Clients, Deferred: c.Deferred}
+}
+
 // lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first.
 func lagRows(list *admin.Listing) (rows []lagRow) {
 	type name struct{ topic, channel string }
@@ -109,8 +114,9 @@ func lagRows(list *admin.Listing) (rows []lagRow) {
 		all[name{r.Name, ""}] = row
 	}
 	for _, r := range list.Channels {
-		all[name{r.Topic, r.Name}] = lagRow{Topic: r.Topic, Channel: r.Name, Waiting: r.Depth, Growth: r.Growth, OldestMs: r.OldestMs, Clients: r.Clients,
-			Deferred: r.Deferred, Why: cmp.Or(r.HeldBack(), r.WaitsForKeys()), LongestKeys: list.Keys[r.Topic+"/"+r.Name]}
+		row := channelLag(&r)
+		row.Why, row.LongestKeys = cmp.Or(r.HeldBack(), r.WaitsForKeys()), list.Keys[r.Topic+"/"+r.Name]
+		all[name{r.Topic, r.Name}] = row
 	}
 	rows = []lagRow{}
 	for _, a := range list.Stuck {

@@ -24,7 +24,9 @@ func withErrors(rows []lagRow, list *admin.Listing) []lagRow {
 		if i := slices.IndexFunc(rows, func(r lagRow) bool { return r.Topic == c.Topic && r.Channel == c.Name }); i >= 0 {
 			rows[i].Errors = latest
 		} else if latest[0].AgoMs < recentError.Milliseconds() {
-			rows = append(rows, lagRow{Topic: c.Topic, Channel: c.Name, Growth: c.Growth, Clients: c.Clients, Why: "messages have failed lately", Errors: latest})
+			row := channelLag(&c)
+			row.Why, row.Errors = "messages have failed lately", latest
+			rows = append(rows, row)
 		}
 	}
 	return rows
