@@ -35,6 +35,7 @@ type dueFile struct {
 	loaded    bool
 	byID      map[message.ID]int64
 	copies    map[message.ID]int // beyond the first: a message is put at the end of its queue before it is removed from the front
+	peak      int                // of len(byID), which a map keeps the memory for
 	notDue    dueCount
 	file      files.Handle // open while appending
 	count     int          // entries in the file
@@ -133,7 +134,26 @@ func (d *dueFile) add(batch []message.Message, now int64) error {
 			d.remember(m, now)
 		}
 	}
+	d.forgetPassed(now)
 	return nil
+}
+
+// forgetPassed frees the memory of the due times that have passed or were taken, once those are the majority. A retry may be long due
+// before the backlog ahead of it is read.
+func (d *dueFile) forgetPassed(now int64) {
+	d.peak = max(d.peak, len(d.byID))
+	if d.peak <= dueObsolete || d.peak <= 2*int(d.notDue.after(now))+dueObsolete {
+		return
+	}
+	toCome := map[message.ID]int64{}
+	for id, at := range d.byID {
+		if at > now {
+			toCome[id] = at
+		} else {
+			delete(d.copies, id)
+		}
+	}
+	d.byID, d.peak = toCome, len(toCome)
 }
 
 // remember notes the due time of a message in memory. An id can be there several times, because a message that moves to

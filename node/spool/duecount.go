@@ -2,6 +2,7 @@ package spool
 
 import (
 	"container/heap"
+	"slices"
 	"sync"
 )
 
@@ -39,6 +40,16 @@ func (c *dueCount) after(now int64) int64 {
 	return int64(max(len(c.added)-len(c.removed), 0))
 }
 
+// next returns the earliest due time after now, or 0.
+func (c *dueCount) next(now int64) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.dropPassed(now); len(c.added) == 0 {
+		return 0
+	}
+	return c.added[0]
+}
+
 // dropPassed drops the times that have passed, and those at the front that cancel each other.
 func (c *dueCount) dropPassed(now int64) {
 	for _, h := range []*times{&c.added, &c.removed} {
@@ -49,6 +60,11 @@ func (c *dueCount) dropPassed(now int64) {
 	for len(c.added) > 0 && len(c.removed) > 0 && c.added[0] == c.removed[0] {
 		heap.Pop(&c.added)
 		heap.Pop(&c.removed)
+	}
+	for _, h := range []*times{&c.added, &c.removed} {
+		if cap(*h) > 4*len(*h)+dueObsolete {
+			*h = slices.Clone(*h)
+		}
 	}
 }
 

@@ -18,20 +18,27 @@ import (
 // next file and writes them to the meta file. stopEngine undoes that, and nothing that the engine did after the error is trusted.
 type engine struct {
 	queue  diskqueue.Interface
-	left   int64    // unread records
-	end    position // end of the records, where the next one is written
+	plain  *plainReader // reads in place of queue, if some records are large
+	left   int64        // unread records
+	end    position     // end of the records, where the next one is written
 	failed chan struct{}
 }
 
 // startEngine starts go-diskqueue to read the records p of the current file. The library takes its positions only from
 // the meta file, and reports read errors only to its log function.
-func (q *Queue) startEngine(p part) error {
+func (q *Queue) startEngine(p part) (err error) {
 	if !p.damaged && q.files.size(q.read.file) > p.end { // a partial record, which was never acknowledged
 		if err := q.files.disk.Truncate(q.files.dataPath(q.read.file), p.end); err != nil {
 			return err
 		}
 	}
 	e := &engine{left: p.records, end: position{q.read.file, p.end}, failed: make(chan struct{})}
+	if p.hasLarge {
+		if e.plain, err = q.files.openPlain(q.read, p.end); err == nil {
+			q.engine = e
+		}
+		return err
+	}
 	if err := q.files.overwriteMeta(state{p.records, q.read, e.end}); err != nil {
 		return err
 	}
@@ -58,15 +65,24 @@ func (q *Queue) startEngine(p part) error {
 	return nil
 }
 
-// next returns the next record, or nil if go-diskqueue cannot read it.
-func (e *engine) next() []byte {
+// next returns the next message, or false if it cannot be read.
+func (e *engine) next() (message.Message, bool) {
+	e.left--
+	if e.plain != nil {
+		return e.plain.next()
+	}
 	select {
 	case record := <-e.queue.ReadChan():
-		e.left--
-		return record
+		m, _ := message.ParseRecord(record) // cannot fail: scan has checked the length
+		return m, true
 	case <-e.failed:
-		return nil
+		return message.Message{}, false
 	}
+}
+
+// takes reports whether put may append n records at a position, the first of the given size. e may be nil.
+func (e *engine) takes(at position, n int, size int64) bool {
+	return e != nil && e.plain == nil && e.end == at && e.left+int64(n) < shortPut && size <= largeRecord
 }
 
 func (e *engine) hasFailed() bool {
@@ -113,6 +129,10 @@ func (q *Queue) stopEngine() {
 		return
 	}
 	q.engine = nil
+	if e.plain != nil {
+		e.plain.file.Close()
+		return
+	}
 	_ = e.queue.Delete() // which deletes nothing; Close would write the meta file
 	if !e.hasFailed() {
 		return

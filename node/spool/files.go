@@ -186,10 +186,11 @@ func (f *queueFiles) firstFile() int64 {
 
 // part is a run of records in one data file.
 type part struct {
-	records int64
-	end     int64 // offset after the last one
-	damaged bool  // the bytes that follow are not a record or the beginning of one
-	resume  int64 // if they are a bad sector, the offset of the first record behind it; 0 is none
+	hasLarge bool // some record is larger than largeRecord
+	records  int64
+	end      int64 // offset after the last one
+	damaged  bool  // the bytes that follow are not a record or the beginning of one
+	resume   int64 // if they are a bad sector, the offset of the first record behind it; 0 is none
 }
 
 // after returns where reading continues after a scan from p: behind the bad sector that ended it, or else in the next
@@ -250,6 +251,7 @@ func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(mess
 		}
 		p.records++
 		p.end += size
+		p.hasLarge = p.hasLarge || size > largeRecord
 	}
 	return p, nil
 }

@@ -323,7 +323,7 @@ func failReadAhead(t *testing.T, d *Queue) {
 	t.Helper()
 	batch := numbered(1, 3)
 	for i := range batch {
-		batch[i].Body = strings.Repeat("x", 20000) // more than go-diskqueue buffers
+		batch[i].Body = strings.Repeat("x", largeRecord-100) // more than go-diskqueue buffers
 	}
 	putOrFail(t, d, batch)
 	closeAsIdle(t, d)

@@ -21,12 +21,13 @@ import (
 )
 
 const (
-	pullBatch = 256             // messages that leave the disk under one lock
-	pullBytes = 1 << 20         // bodies of such a batch, about
-	pullRetry = time.Second     // pause after files could not be read
-	idleAfter = 5 * time.Second // an unused queue is closed after this or SyncTimeout, twice at most
-	shortPut  = 32              // messages that are put one by one, see append
-	noFile    = -1              // for savedFile
+	pullBatch  = 256             // messages that leave the disk under one lock
+	pullBytes  = 1 << 20         // bodies of such a batch, about
+	writeBytes = 64 << 10        // of records in one write; a thousand queues may write at once
+	pullRetry  = time.Second     // pause after files could not be read
+	idleAfter  = 5 * time.Second // an unused queue is closed after this or SyncTimeout, twice at most
+	shortPut   = 32              // messages that are put one by one, see append
+	noFile     = -1              // for savedFile
 )
 
 // Queue is a queue of messages on disk.
@@ -65,7 +66,6 @@ type Queue struct {
 	used        bool        // since the timer was set
 	loaded      bool        // the positions are known
 	closed      bool
-	buf         []byte
 	batch       []message.Message
 }
 
@@ -125,6 +125,9 @@ func (q *Queue) Deferred() int64 {
 	unread, beingRead := q.due.notDue.after(q.o.Clock.Now()), q.notDue.Load()
 	return min(unread+beingRead, q.Depth())
 }
+
+// NextDue returns when the next deferred message on disk becomes due, in Unix nanoseconds, or 0. It does not wait for the disk.
+func (q *Queue) NextDue() int64 { return q.due.notDue.next(q.o.Clock.Now()) }
 
 // setUnread changes the number of messages on disk. q.mu is held.
 func (q *Queue) setUnread(n int64) {
@@ -247,6 +250,8 @@ func (q *Queue) report(deed invariants.Deed, batch []message.Message) {
 // one, and can hand them out at once. Otherwise many go to the file in one write, and the engine is restarted when
 // reading reaches them. In a large batch a small message then takes 0.25 us of CPU instead of 5 us (BenchmarkPut).
 func (q *Queue) append(batch []message.Message) (done int, err error) {
+	buf := buffers.Get().(*[]byte)
+	defer buffers.Put(buf)
 	for done < len(batch) {
 		next := batch[done:]
 		size := recordHead + int64(len(next[0].Body))
@@ -259,16 +264,18 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 			}
 		}
 		n := 1
-		if e := q.engine; e != nil && e.end == q.write && e.left+int64(len(next)) < shortPut {
-			q.buf = message.AppendRecord(q.buf[:0], &next[0])
-			if err = e.put(q.buf); errors.Is(err, errUnreadable) {
+		if q.engine.takes(q.write, len(next), size) {
+			*buf = message.AppendRecord((*buf)[:0], &next[0])
+			if err = q.engine.put(*buf); errors.Is(err, errUnreadable) {
 				q.stopEngine()
 				continue
 			}
+		} else if size > writeBytes {
+			err = q.writeLarge(&next[0])
 		} else {
-			n = q.encode(next, min(pullBytes, q.o.MaxBytesPerFile-q.write.offset))
-			size = int64(len(q.buf))
-			err = q.writeBuf()
+			*buf, n = q.encode((*buf)[:0], next, min(writeBytes, q.o.MaxBytesPerFile-q.write.offset))
+			size = int64(len(*buf))
+			err = q.writeRecords(*buf)
 		}
 		if err != nil {
 			break
@@ -278,34 +285,33 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 		q.unsynced += int64(n)
 		done += n
 	}
-	if cap(q.buf) > pullBytes {
-		q.buf = nil
-	}
 	if err != nil && q.files.size(q.write.file) > q.write.offset { // half a record
 		err = errors.Join(err, q.files.disk.Truncate(q.files.dataPath(q.write.file), q.write.offset))
 	}
 	return done, err
 }
 
+// buffers are for encoding records. Queues share them, so that the many that are open hold none.
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // encode fills buf with the records of as many messages as fit, but at least one, and returns how many.
-func (q *Queue) encode(batch []message.Message, maxBytes int64) (n int) {
-	q.buf = q.buf[:0]
+func (q *Queue) encode(buf []byte, batch []message.Message, maxBytes int64) (_ []byte, n int) {
 	for ; n < len(batch); n++ {
 		size := int64(message.HeaderSize + len(batch[n].Body))
-		if n > 0 && (int64(len(q.buf))+lengthSize+size > maxBytes || size > q.files.maxRecord) {
+		if n > 0 && (int64(len(buf))+lengthSize+size > maxBytes || size > q.files.maxRecord) {
 			break
 		}
-		q.buf = binary.BigEndian.AppendUint32(q.buf, uint32(size))
-		q.buf = message.AppendRecord(q.buf, &batch[n])
+		buf = binary.BigEndian.AppendUint32(buf, uint32(size))
+		buf = message.AppendRecord(buf, &batch[n])
 	}
-	return n
+	return buf, n
 }
 
-func (q *Queue) writeBuf() error {
+func (q *Queue) writeRecords(records []byte) error {
 	if err := q.openFile(); err != nil {
 		return err
 	}
-	_, err := q.file.WriteAt(q.buf, q.write.offset)
+	_, err := q.file.WriteAt(records, q.write.offset)
 	return err
 }
 
@@ -484,7 +490,7 @@ func (q *Queue) closeAll() {
 	q.stopEngine()
 	q.closeFile()
 	q.due.closeFile()
-	q.buf, q.batch = nil, nil
+	q.batch = nil
 }
 
 // Empty drops all messages.

@@ -395,3 +395,21 @@ func TestSyncEveryOneSyncsBeforePutReturns(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeMessagesAreNotReadAhead(t *testing.T) {
+	d := openQueue(t, testOptions(t), nil)
+	batch := numbered(1, 6)
+	batch[1].Body, batch[4].Body = strings.Repeat("a", largeRecord), strings.Repeat("b", 3*writeBytes)
+	putOrFail(t, d, batch[:5])
+	for i, want := range batch {
+		if got := takeFrom(t, d, 1); len(got) != 1 || got[0].ID != want.ID || got[0].Body != want.Body {
+			t.Fatalf("message %d came back changed", i)
+		}
+		if i == 0 {
+			if d.engine.plain == nil {
+				t.Error("go-diskqueue reads a file with large messages")
+			}
+			putOrFail(t, d, batch[5:])
+		}
+	}
+}

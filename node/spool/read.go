@@ -110,14 +110,13 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 	}
 	before := len(into)
 	for size := 0; len(into)-before < n && size < pullBytes; {
-		record, err := q.next()
-		if record == nil {
+		m, ok, err := q.next()
+		if !ok {
 			if len(into) == before {
 				return into, 0, err
 			}
 			break // an error will recur on the next call
 		}
-		m, _ := message.ParseRecord(record) // cannot fail: scan has checked the length
 		if q.due.byID[m.ID] > now {
 			deferred++
 			q.notDue.Add(1)
@@ -125,7 +124,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 		m.Due = q.due.take(m.ID, now)
 		into = append(into, m)
 		q.report(invariants.Unspooled, into[len(into)-1:])
-		size += len(record)
+		size += message.HeaderSize + len(m.Body)
 	}
 	read := int64(len(into) - before)
 	if read > 0 {
@@ -135,6 +134,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 		q.logFailure("failed to sync disk queue", q.sync())
 	}
 	q.logFailure("failed to compact due times of disk queue", q.due.compact())
+	q.due.forgetPassed(now)
 	if q.engine != nil && q.engine.left == 0 && q.read.file != q.write.file { // the file is fully read
 		_, err := q.advance()
 		q.logFailure("failed to read disk queue", err)
@@ -157,19 +157,18 @@ func (q *Queue) logFailure(what string, err error) {
 	}
 }
 
-// next returns the next record, or nil if there is none or it cannot be read now.
-func (q *Queue) next() ([]byte, error) {
+// next returns the next message, or false if there is none or it cannot be read now.
+func (q *Queue) next() (m message.Message, ok bool, err error) {
 	if _, err := q.advance(); q.engine == nil { // go-diskqueue has nothing to read, or could not start
-		return nil, err
+		return m, false, err
 	}
-	record := q.engine.next()
-	if record == nil {
+	if m, ok = q.engine.next(); !ok {
 		q.stopEngine() // the next engine starts with a scan of the file
-		return nil, errUnreadable
+		return m, false, errUnreadable
 	}
-	q.read.offset += lengthSize + int64(len(record))
+	q.read.offset += recordHead + int64(len(m.Body))
 	q.unread--
-	return record, nil
+	return m, true, nil
 }
 
 // advance restarts go-diskqueue if it has run out of records, because it only reads those that were there at its start.
