@@ -160,6 +160,7 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 	r, err := journal.OpenReplica(journal.ReplicaOptions{
 		Options: journal.Options{
 			Dir: o.Dir, Disk: o.Disk, Clock: rn.o.Queues.Clock(), Overruled: o.Overruled, Space: rn.o.Disk.ForJournal(o.Others), Log: rn.o.Log,
+			MemoryLimit: rn.o.Queues.MemoryLimit(),
 		},
 		Salvage: o.Recovered, Counters: o.Counters, Suspects: o.Suspects,
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {

@@ -116,7 +116,7 @@ type Channel struct {
 	ReadyCount       int64     `json:"ready_count,omitempty"` // the sum of the consumers' RDY
 	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
 	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
-	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate or max-in-flight
+	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate or max-in-flight; or memory
 	Unfiltered       int64     `json:"unfiltered,omitempty"`  // messages that passed the filter because their field is missing or cannot be compared
 	Keys             *Keys     `json:"keys,omitempty"`        // if its policy names a key
 	Relayed          []Relayed `json:"relayed,omitempty"`
@@ -252,6 +252,20 @@ type Vitals struct {
 
 	ReloadFails bool   `json:"reload_fails,omitempty"` // the node follows its config file, and cannot read it now
 	Links       *Links `json:"links,omitempty"`        // absent without a mesh
+
+	MemoryBudget *MemoryBudget `json:"memory_budget,omitempty"` // absent if the node knows no limit of its memory
+}
+
+// MemoryBudget describes the memory that all queues of a node share. Sizes are in bytes.
+type MemoryBudget struct {
+	Limit  int64 `json:"limit"`  // of the whole node
+	Budget int64 `json:"budget"` // beyond it, messages overflow to disk
+	Used   int64 `json:"used"`   // may exceed the budget by a reserve for channels that keep up
+
+	// What the lack of memory has caused within the last minute.
+	Slows   bool `json:"slows,omitempty"`   // consumers had to wait for messages
+	Refuses bool `json:"refuses,omitempty"` // deferred publishes were refused
+	Drops   bool `json:"drops,omitempty"`   // an ephemeral topic or channel overflowed
 }
 
 // Links describes the connections of a node to other members.

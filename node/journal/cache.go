@@ -9,6 +9,7 @@ import (
 
 const (
 	cacheBytes = 32 << 20
+	cacheShare = 32          // a cache takes no more than this fraction of the node's memory, since a node may have several journals
 	cacheTime  = time.Second // a run stays for up to twice as long
 
 	messageOverhead = 64 // bytes of a message in memory, without its body

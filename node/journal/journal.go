@@ -69,6 +69,9 @@ type Options struct {
 	Clock *message.Clock // nil is the machine's
 	Lazy  bool           // Publish returns when the operating system has the messages, which survive a kill and not a power cut
 
+	// MemoryLimit is that of the whole node, in bytes, and makes the journal's cache smaller. 0 is no limit.
+	MemoryLimit int64
+
 	// Space is the keeper of the disk. With one, the journal also has a spare file.
 	Space Space
 

@@ -131,6 +131,9 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	o.Counters = cmp.Or(o.Counters, &Counters{})
 	r := &Replica{o: o, replicated: how.Member && !how.ReadOnly, wake: make(chan struct{}, 1), stop: func() {}}
 	r.cache.limit = o.cacheBytes
+	if o.MemoryLimit > 0 {
+		r.cache.limit = min(o.cacheBytes, o.MemoryLimit/cacheShare)
+	}
 	r.keeper.Replica, r.keeper.repairPoints = r, map[*runTable]repairPoint{}
 	r.spare = openSpare(files.On(o.Disk), o.Dir, r.wake)
 	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, r.spare

@@ -38,10 +38,13 @@ func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
 			return err
 		}
 	}
-	if from == client {
-		return t.checkSpace(r, batch)
+	if from != client {
+		return nil
 	}
-	return nil
+	if err := t.checkMemory(r, batch); err != nil {
+		return err
+	}
+	return t.checkSpace(r, batch)
 }
 
 // noteRefusal counts the error of a batch, and returns it.

@@ -46,7 +46,7 @@ func (c *Channel) onAlarm() {
 		c.mu.Unlock()
 		return
 	}
-	q.alarm.at = never
+	q.alarm.at, c.intake.waits = never, false
 	_, now := q.clock()
 	c.dealer.Check(time.Duration(now))
 	var requeue []message.Message
@@ -58,7 +58,7 @@ func (c *Channel) onAlarm() {
 		}
 	}
 	q.alarm.set(now, q.deferred.earliest())
-	q.requeueAndUnlock(c.takeTimedOut(requeue, now))
+	q.requeueAndUnlock(c.intake.repay(c.takeTimedOut(requeue, now), now))
 }
 
 // takeTimedOut ends the deliveries whose deadlines have passed, and appends their messages to requeue. It sets the alarm

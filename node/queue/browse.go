@@ -15,7 +15,7 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 	h, r := search.Holdings{Scope: scope}, t.route.Load()
 	add := func(q *contents) {
 		channel := q.name
-		if q.disk.Available() > 0 && scope.Wants(api.Waiting, api.Deferred) {
+		if q.disk.stored() > 0 && scope.Wants(api.Waiting, api.Deferred) {
 			h.Stores = append(h.Stores, search.Store{
 				Name: QueueName(t.name, channel), Browse: q.disk.Browse,
 				Places: func(_ uint64, m *message.Message) []api.Location { return []api.Location{search.Stored(channel, m)} },

@@ -46,6 +46,7 @@ type Channel struct {
 	throttle  *throttle      // nil without max-rate and max-in-flight
 	dead      *deadLetters   // nil before the first
 	recovery  recovery
+	intake    intake
 	pausedBy  pauseReasons
 	exiting   bool                // accepts nothing new
 	ended     bool                // closed or removed
@@ -99,13 +100,14 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 	q.load, q.alarm = c.load, alarm{at: never, fire: c.onAlarm}
 	c.common, c.durable = &q.common, noJournals{}
 	c.recovery = recovery{channel: c, witness: delivery.Witness{Mu: &q.mu}}
-	c.backlogSince = never
+	c.backlogSince, c.intake.channel, q.intake = never, c, &c.intake
 	if !names.Ephemeral(name) {
 		q.openDisk(QueueName(topic, name), h, func(batch []message.Message) { c.Deliver(q.disk, batch) })
 		if err := c.restoreFlights(); err != nil {
 			o.Log.Error("failed to restore the messages that were in flight at the last stop", "topic", topic, "channel", name, "err", err)
 		}
 	}
+	c.intake.reset()
 	return c
 }
 
@@ -121,8 +123,8 @@ func (c *Channel) Topic() string { return c.topic }
 func (c *Channel) Ephemeral() bool { return c.contents.disk == nil }
 
 // put is add followed by drop-oldest. It does not modify the batch, which other channels get too.
-func (c *Channel) put(batch []message.Message, shared *block, whole bool) error {
-	p, err := c.add(batch, shared, whole)
+func (c *Channel) put(batch []message.Message, from *fanOut, whole bool) error {
+	p, err := c.add(batch, from, whole)
 	if dropsOldest(p) {
 		c.trim(p.MaxDepth)
 	}
@@ -130,21 +132,22 @@ func (c *Channel) put(batch []message.Message, shared *block, whole bool) error 
 }
 
 // add stores a batch in memory, and the rest on disk. It returns the policy, so that the caller can enforce max-depth.
-// shared is nil, or holds the batch once for all channels. whole forbids splitting it between memory and disk.
-func (c *Channel) add(batch []message.Message, shared *block, whole bool) (*policy.Limits, error) {
+// from is nil if no other channel gets the batch. whole forbids splitting it between memory and disk.
+func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*policy.Limits, error) {
 	q := &c.contents
 	c.mu.Lock()
 	if c.exiting {
 		c.mu.Unlock()
-		shared.releaseAll()
+		from.sharedBlocks().releaseAll()
 		return nil, ErrExiting
 	}
+	var delayed []message.Message
 	if hasDueTimes(batch) && !q.bypassesMemory() {
-		due := q.takeDeferred(batch)
-		q.stored += uint64(len(batch) - len(due))
-		batch = due
+		batch, delayed = c.deferNew(batch, from, whole)
+		from = nil
 	}
-	rest := q.put(batch, shared, whole)
+	rest := q.withDelayed(q.put(batch, from, whole), delayed)
+	c.intake.expect(rest)
 	if len(rest) > 0 && q.disk == nil {
 		c.deliverOrDrop(rest)
 		rest = nil
@@ -157,6 +160,30 @@ func (c *Channel) add(batch []message.Message, shared *block, whole bool) (*poli
 	return p, nil
 }
 
+// deferNew defers the messages of a published batch that are not due, and returns the others. While memory is short, it returns
+// those too, for the disk queue. c.mu is held.
+func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (due, toDisk []message.Message) {
+	q := &c.contents
+	switch {
+	case !c.options.budget.Full() || from.wasInMemory():
+	case q.disk == nil:
+		kept := q.affordableOrDropped(batch)
+		q.stored += uint64(len(batch) - len(kept))
+		q.trimmed.Add(uint64(len(batch) - len(kept)))
+		batch = kept
+	case whole:
+		return nil, batch
+	default:
+		toDisk, due = split(batch, func(m *message.Message) bool { return m.Due != 0 })
+		return due, toDisk
+	}
+	before := q.deferred.bytes
+	due = q.takeDeferred(batch)
+	q.accept(&q.footprint.delayed, from, before, q.deferred.bytes)
+	q.stored += uint64(len(batch) - len(due))
+	return due, nil
+}
+
 // deliverOrDrop gives the overflow of an ephemeral channel to the consumers that wait for it, and drops the rest.
 func (c *Channel) deliverOrDrop(rest []message.Message) {
 	q := &c.contents
@@ -165,7 +192,7 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 		rest = q.keepForRelay(rest)
 	}
 	room := c.dealer.Demand() - q.memory.count // consumers take the messages in memory first
-	n := min(len(rest), max(room, 0))
+	n := min(len(q.affordableOrDropped(rest)), max(room, 0))
 	q.memory.push(rest[:n], nil)
 	if n < len(rest) {
 		q.trimmed.Add(uint64(len(rest) - n))

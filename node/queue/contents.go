@@ -48,7 +48,8 @@ import (
 //	close              any loaded place     its store                                     Returned
 //
 // A requeued message stays loaded if it blocks its key. Without a delay it also does so in any channel with keys, if
-// the disk refuses it, and during a move or a stop.
+// the disk refuses it, and during a move or a stop. While the node's memory is short, delayed messages wait in their stores
+// too (footprint.go).
 //
 // After a crash a journal delivers its unfinished messages again. Other loaded messages are lost, unless a stop has
 // saved them (stop.go). A relayed message is only ever in flight or in quarantine here, and its own node gets the answers.
@@ -58,7 +59,7 @@ import (
 //   - A message is in one place, or on its way to or from a store, which writes, saving or the store's Available shows.
 //   - The loaded messages of a journal are those that it has lent, but for a batch on its way. None goes to the disk queue.
 //   - An id is in flight at most once, and in the list of one consumer, which is sorted by deadline.
-//   - put adds nothing to memory while a store has messages available, so that new ones do not overtake them.
+//   - put adds nothing to memory while a store has messages available, so that new ones do not overtake them; but see mayOvertake.
 //   - Due is on the monotonic clock in deferred, and on the wall clock everywhere else.
 type contents struct {
 	common
@@ -87,6 +88,8 @@ type contents struct {
 	disk       *diskQueue   // nil for an ephemeral queue
 	stores     []store      // the disk queue first
 	ofTopic    *topicPlaces // nil in a channel
+	intake     *intake      // nil in a topic
+	footprint  footprint
 
 	// Messages between two places, which nothing may remove.
 	writes sync.WaitGroup // on their way to disk; rises under mu
@@ -95,6 +98,7 @@ type contents struct {
 	movingOut  int16          // calls of moveLoaded, during which no loaded message goes to disk
 	lastOrigin message.Origin // of the store that was added last
 	yielding   message.Origin // of the store that lets the others go first once; FromTopic is none
+	released   bool           // the queue has ended, and has left the memory budget
 	clockDiff  int64          // wall clock minus monotonic clock, as last seen
 	answers    []Answer       // for the stores, not sent yet
 	stored     uint64         // messages that were ever put here, without those that came back
@@ -109,7 +113,7 @@ type common struct {
 
 func (q *contents) init(topic, channel string, o *Options, unlockAndWake func()) {
 	q.topic, q.name, q.options, q.unlockAndWake = topic, channel, o, unlockAndWake
-	q.start, q.order = time.Now(), keyed.FIFO{}
+	q.start, q.order, q.footprint.account = time.Now(), keyed.FIFO{}, o.budget.Account()
 	q.clockDiff = o.Clock.At(q.start)
 }
 
@@ -386,6 +390,7 @@ func (q *contents) close() error {
 	waiting := q.take(allWaiting)
 	rest := q.returnDurable(append(waiting, q.take(everything)...), Returned)
 	q.sendAnswers()
+	q.releaseMemory()
 	q.mu.Unlock()
 	if q.disk == nil {
 		return nil
@@ -402,6 +407,7 @@ func (q *contents) remove() (err error) {
 	defer q.mu.Unlock()
 	q.memory.drop(math.MaxInt) // cheaper than take, which would copy these messages
 	q.take(everything)
+	q.releaseMemory()
 	return err
 }
 

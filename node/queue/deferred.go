@@ -12,7 +12,8 @@ import (
 // the order of their publishing. Due times are on the channel's monotonic clock here, so nothing changes when the wall clock is set. Its
 // owner guards it.
 type deferred struct {
-	heap dueHeap
+	heap  dueHeap
+	bytes int64 // of bodies
 }
 
 func (d *deferred) earliest() int64 {
@@ -22,11 +23,15 @@ func (d *deferred) earliest() int64 {
 	return d.heap[0].Due
 }
 
-func (d *deferred) push(m message.Message) { heap.Push(&d.heap, m) }
+func (d *deferred) push(m message.Message) {
+	heap.Push(&d.heap, m)
+	d.bytes += int64(len(m.Body))
+}
 
 // pop removes the message that is due first. There must be one.
 func (d *deferred) pop() message.Message {
 	m := heap.Pop(&d.heap).(message.Message)
+	d.bytes -= int64(len(m.Body))
 	d.shrink()
 	return m
 }
@@ -44,6 +49,7 @@ func (d *deferred) extract(n int, wants filter) (taken []message.Message) {
 	for i := range d.heap {
 		if len(taken) < n && wants.passes(&d.heap[i]) {
 			taken = append(taken, d.heap[i])
+			d.bytes -= int64(len(d.heap[i].Body))
 		} else {
 			kept = append(kept, d.heap[i])
 		}
@@ -161,10 +167,14 @@ func (q *contents) takeDeferred(batch []message.Message) []message.Message {
 	return others
 }
 
-// pushDeferred keeps a message in memory until it is due. A channel with keys may instead return a message with a long
-// delay to the journal. m.Due is on the wall clock, and now is on the monotonic clock. q.mu is held.
+// pushDeferred keeps a message in memory until it is due. A durable one may instead wait in its journal, if the delay
+// is long or memory is short. m.Due is on the wall clock, and now is on the monotonic clock. q.mu is held.
 func (q *contents) pushDeferred(m message.Message, now int64) {
-	if m, kept := q.order.Delay(m, now+q.clockDiff); kept {
+	wall := now + q.clockDiff
+	unload := q.mustUnload(m.Due - wall)
+	if unload && m.Durable() && !q.hasKeys() {
+		q.answerJournal(&m, Requeued)
+	} else if m, kept := q.order.Delay(m, wall, unload); kept {
 		m.Due -= q.clockDiff
 		q.deferred.push(m)
 		q.alarm.set(now, m.Due)

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -12,21 +13,35 @@ import (
 type diskQueue struct {
 	*spool.Queue
 	ofChannel bool // in a topic, deferred messages wait like all others
+
+	// tookDelays is set once deferred messages have had to wait here for lack of memory. From then on they are not read before they
+	// are due, unless they are ahead of one that is.
+	tookDelays atomic.Bool
 }
 
+func (d *diskQueue) hidesDeferred() bool { return d != nil && d.tookDelays.Load() }
+
 func (d *diskQueue) Available() int64 {
+	if d.hidesDeferred() {
+		return d.Count().Waiting
+	}
+	return d.stored()
+}
+
+// stored counts the messages, due or not.
+func (d *diskQueue) stored() int64 {
 	if d == nil {
 		return 0
 	}
 	return d.Depth()
 }
 
-// Count counts deferred messages apart. A channel has such messages on disk after a restart.
+// Count counts deferred messages apart. A channel has such messages on disk after a restart, and while memory is short.
 func (d *diskQueue) Count() (n Counts) {
 	if d != nil && d.ofChannel {
 		n.Deferred = d.Deferred()
 	}
-	n.Waiting = max(d.Available()-n.Deferred, 0)
+	n.Waiting = max(d.stored()-n.Deferred, 0)
 	return n
 }
 

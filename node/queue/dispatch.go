@@ -25,7 +25,11 @@ const maxWanted = 256
 // stores, and keeps messages flowing: it wakes the consumers whose turn it is, asks a store for more, or has the relay offer them. Messages
 // leave the disk only when memory is empty and a consumer is ready.
 func (c *Channel) unlockAndDispatch() {
-	q := &c.contents
+	q, now := &c.contents, c.contents.monotonic()
+	if c.options.budget.Full() { // what the channel may take depends on what it holds
+		c.intake.account(now)
+	}
+	q.awaitStoredDelays(now)
 	q.order.Advance()
 	if q.quarantine != nil {
 		q.quarantine.advance(c)
@@ -37,7 +41,7 @@ func (c *Channel) unlockAndDispatch() {
 	if c.view != nil && q.memory.count == 0 {
 		c.refill()
 	}
-	supply := c.deal(q.monotonic())
+	supply := c.deal(now)
 	want := 0
 	switch {
 	case q.available() == 0:
@@ -47,6 +51,7 @@ func (c *Channel) unlockAndDispatch() {
 		want = c.readSize(min(c.dealer.Demand(), maxWanted, c.allowance()))
 	}
 	if want > 0 || c.wanting {
+		want = c.intake.read(want, now)
 		c.wanting = want > 0
 		q.want(invariants.Batch(want))
 	}
@@ -59,6 +64,7 @@ func (c *Channel) unlockAndDispatch() {
 	if inlet != nil {
 		answers = inlet.balance(supply.Reserved)
 	}
+	c.intake.account(now)
 	var few [4]dispatch.Waker
 	wakers := c.dealer.Wakers(few[:0])
 	c.mu.Unlock()

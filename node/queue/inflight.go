@@ -18,6 +18,7 @@ type inFlight struct {
 	last    uint32   // the slot of the latest delivery
 	relayed uint32   // how many of count came from a relay; they are counted where they are stored
 	count   int
+	bytes   int64 // of bodies
 	used    int64 // time of the latest delivery
 
 	holders []*Subscription // all that have flights, connected or not, and those that had some since the last prune
@@ -86,6 +87,7 @@ func (f *inFlight) add(id message.ID, m *message.Message, consumer *Subscription
 	}
 	n := f.nextFree()
 	f.count++
+	f.bytes += int64(len(m.Body))
 	if m.Origin == message.FromRelay {
 		f.relayed++
 	}
@@ -169,6 +171,7 @@ func (f *inFlight) remove(n uint32) {
 	if s.explained {
 		delete(f.explanations, s.id)
 	}
+	f.bytes -= int64(len(s.message.Body))
 	*s = flight{}
 	f.count--
 }

@@ -69,6 +69,7 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	c := in.channel
 	c.mu.Lock()
 	if c.inlet == in {
+		c.intake.expect(batch)
 		taken = min(len(batch), max(c.relayCapacity()-in.arrived.count, 0))
 		for i := range batch[:taken] {
 			batch[i].Origin, batch[i].Due = message.FromRelay, 0
@@ -101,9 +102,11 @@ func (c *Channel) Load() Load {
 // loadForRelay is Load, after a deal with c.mu held.
 func (c *Channel) loadForRelay() Load {
 	l := c.dealer.Load()
-	if c.relayCapacity() == 0 || c.hasLeftOver() {
+	capacity := c.relayCapacity()
+	if capacity == 0 || c.hasLeftOver() {
 		return Load{Healthy: l.Healthy}
 	}
+	l.Room = min(l.Room, capacity)
 	return l
 }
 
@@ -112,7 +115,14 @@ func (c *Channel) relayCapacity() int {
 	if c.pausedOrExiting() || c.noRelay > 0 { // a forwarder such as nsq_to_nsq could get back what it has published to another node
 		return 0
 	}
-	return c.dealer.AllRoom()
+	room, arrived := c.dealer.AllRoom(), 0
+	if c.inlet != nil {
+		arrived = c.inlet.arrived.count
+	}
+	if room <= arrived {
+		return room
+	}
+	return arrived + min(room-arrived, c.intake.roomForNew())
 }
 
 // Waited returns for how long the oldest message of the channel's own backlog has been due, or 0.

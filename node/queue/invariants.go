@@ -16,6 +16,7 @@ func (c *Channel) checkInvariants() {
 	if invariants.On && q.inFlight.count+q.memory.count+len(q.deferred.heap)+int(q.order.Parked()) <= maxChecked {
 		q.checkMemory()
 		q.checkInFlight()
+		q.checkBytes()
 		c.checkCopies()
 	}
 }
@@ -29,6 +30,18 @@ func (q *contents) checkMemory() {
 	if count != q.memory.count || bytes != q.memory.bytes {
 		invariants.Broken("channel %s of %s has %d messages of %d bytes in memory, and counts %d of %d", q.name, q.topic, count, bytes,
 			q.memory.count, q.memory.bytes)
+	}
+}
+
+// checkBytes checks the bytes that the budget is told of messages in flight and deferred.
+func (q *contents) checkBytes() {
+	var inFlight int64
+	for i := range q.inFlight.slots {
+		inFlight += int64(len(q.inFlight.slots[i].message.Body))
+	}
+	if deferred := int64(bodyBytes(q.deferred.heap)); inFlight != q.inFlight.bytes || deferred != q.deferred.bytes {
+		invariants.Broken("channel %s of %s has %d bytes in flight and %d deferred, and counts %d and %d", q.name, q.topic, inFlight, deferred,
+			q.inFlight.bytes, q.deferred.bytes)
 	}
 }
 

@@ -102,8 +102,14 @@ func (h keyHost) Rewind()                                   { h.q.rewindStores()
 func (h keyHost) State() keyed.State {
 	return keyed.State{
 		Paused: h.c.pausedBy != 0, Exiting: h.c.exiting, Consumers: len(h.c.consumers), Deferred: len(h.q.deferred.heap),
-		Ready: h.q.memory.count, ReadyBytes: h.q.memory.bytes, Oldest: h.q.memory.oldest(),
+		Ready: h.q.memory.count, ReadyBytes: h.q.memory.bytes, Oldest: h.q.memory.oldest(), MemoryShort: h.c.options.budget.Full(),
 	}
+}
+
+// Room returns the bytes of bodies that the order may read back. A channel that has nothing to deliver may always try one.
+func (h keyHost) Room() int {
+	n := h.c.intake.room(h.q.memory.count+h.q.inFlight.count == 0)
+	return int(min(int64(min(n, math.MaxInt32))*h.c.intake.cost(), math.MaxInt32))
 }
 
 // Clock returns the channel's monotonic time, and how far the wall clock is ahead of it.

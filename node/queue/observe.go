@@ -68,17 +68,17 @@ func (t *Topic) addEphemeral(c *Channel) error {
 
 // observe copies a published batch to a channel that only watches its topic, such as a tail. If it cannot be delivered
 // yet, it is buffered or, when that buffer is full, dropped.
-func (c *Channel) observe(batch []message.Message) {
+func (c *Channel) observe(batch []message.Message, from *fanOut) {
 	c.mu.Lock()
 	v := c.view
 	// put would drop what exceeds the memory queue. For a tail such a burst is buffered instead.
 	overflows := names.Tail(c.name) && int64(c.contents.memory.count+len(batch)) > c.options.MemQueueSize
 	if v.backlog == nil && v.later.count == 0 && !v.paused() && !overflows {
 		c.mu.Unlock()
-		_ = c.put(batch, nil, maySplit) // fails only if the channel has ended
+		_ = c.put(batch, from, maySplit) // fails only if the channel has ended
 		return
 	}
-	if v.later.count < laterMessages && v.later.bytes < laterBytes {
+	if v.later.count < laterMessages && v.later.bytes < laterBytes && len(c.contents.affordableOrDropped(batch)) == len(batch) {
 		v.later.push(batch, nil)
 	} else {
 		c.contents.trimmed.Add(uint64(len(batch)))

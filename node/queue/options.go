@@ -11,6 +11,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/limits"
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -26,6 +27,7 @@ type Options struct {
 
 	MemQueueSize    int64 // messages that one topic or channel keeps in memory before the disk takes over
 	MemQueueBytes   int64 // the same in bytes of bodies; whichever is reached first; 0 is no bound
+	MemoryLimit     int64 // of the whole node, of which all queues share a part; 0 is no limit
 	MaxBytesPerFile int64 // a disk queue file is closed before it grows beyond this
 	MaxMsgSize      int64 // largest body that may be read back from disk
 
@@ -102,6 +104,9 @@ type Options struct {
 
 	stopping *atomic.Bool // set by Broker.Save, for all queues at once
 	tapped   *atomic.Bool // set by Channel.SetTap
+	budget   *membudget.Budget
+	shortage *shortage
+	copying  chan struct{} // has an element for each topic that is copying its queue to its channels
 }
 
 const (
@@ -169,6 +174,7 @@ func (o Options) withDefaults() Options {
 		o.DataPath = "."
 	}
 	o.stopping, o.tapped = new(atomic.Bool), new(atomic.Bool)
+	o.budget, o.shortage, o.copying = membudget.New(o.MemoryLimit), new(shortage), make(chan struct{}, maxCopying)
 	o.MemQueueSize = max(o.MemQueueSize, 0)
 	return o
 }

@@ -17,6 +17,7 @@ import (
 func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration, why *Failure) (requeue bool) {
 	q := &c.contents
 	if why != nil {
+		c.intake.failed(outcome, int64(delay))
 		c.explainToRelay(m, *why)
 	}
 	if c.answerRelay(m, outcome, delay) {
@@ -53,10 +54,14 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 		m.ID++
 	}
 	q.answerJournal(m, Kept)
-	if delay > 0 {
-		q.pushDeferred(*m, now)
+	if why != nil {
+		q.detach(m)
 	}
-	return delay == 0
+	if delay == 0 || (q.mustUnload(int64(delay)) && !m.Durable()) {
+		return true
+	}
+	q.pushDeferred(*m, now)
+	return false
 }
 
 // endFlight ends the delivery of the message in a slot, and appends it to requeue if it must be queued again. c.mu is held.

@@ -1,6 +1,9 @@
 package queue
 
 import (
+	"slices"
+	"time"
+
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -28,11 +31,11 @@ const (
 )
 
 // put appends the messages that fit into memory, unless older ones wait in a store, and returns the rest. If there is a
-// disk queue, the caller must pass a non-empty rest to overflow, and whole keeps the batch from being split. shared is
-// nil, or has the same messages in blocks for several channels. q.mu is held.
-func (q *contents) put(batch []message.Message, shared *block, whole bool) (rest []message.Message) {
+// disk queue, the caller must pass a non-empty rest to overflow, and whole keeps the batch from being split. from is
+// nil for messages that come back. q.mu is held.
+func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest []message.Message) {
 	n := 0
-	if q.available() == 0 && !q.bypassesMemory() {
+	if (q.available() == 0 || q.mayOvertake()) && !q.bypassesMemory() {
 		n = int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
 		if limit := q.options.MemQueueBytes; limit > 0 {
 			size := q.memory.bytes
@@ -43,6 +46,9 @@ func (q *contents) put(batch []message.Message, shared *block, whole bool) (rest
 				}
 			}
 		}
+		if !from.wasInMemory() {
+			n = q.affordable(batch[:n])
+		}
 	}
 	if n < len(batch) && q.disk != nil {
 		q.writes.Add(1) // overflow calls Done
@@ -50,9 +56,32 @@ func (q *contents) put(batch []message.Message, shared *block, whole bool) (rest
 			n = 0
 		}
 	}
-	q.memory.push(batch[:n], shared)
+	before := q.flowingBytes()
+	q.memory.push(batch[:n], from.sharedBlocks())
+	q.accept(&q.footprint.flowing, from, before, q.flowingBytes())
 	q.stored += uint64(n)
 	return batch[n:]
+}
+
+// mayOvertake reports whether a new message may pass the due ones on disk. It may if most messages there are delayed, because it
+// would wait until all of those have been moved. Memory must still empty now and then, or the disk would not be read.
+func (q *contents) mayOvertake() bool {
+	if !q.disk.hidesDeferred() || q.hasJournal() {
+		return false
+	}
+	n := q.disk.Count()
+	return n.Deferred > n.Waiting && (q.memory.count == 0 || q.options.Clock.Now()-q.memory.oldest() < memoryRetry)
+}
+
+// awaitStoredDelays sets the alarm for the next message that becomes due in the disk queue. q.mu is held.
+func (q *contents) awaitStoredDelays(now int64) {
+	if !q.disk.hidesDeferred() {
+		return
+	}
+	if due := q.disk.NextDue(); due != 0 {
+		wall := q.options.Clock.Now()
+		q.alarm.set(now, now+min(due-wall, int64(time.Second))) // the wall clock may be set meanwhile
+	}
 }
 
 // A consumer at another node has room only after a round trip, so an ephemeral queue keeps this much for it, however
@@ -69,6 +98,7 @@ func (q *contents) keepForRelay(excess []message.Message) (rest []message.Messag
 		return excess
 	}
 	kept := message.Front(excess, relayMessages-q.memory.count, int(relayBytes-q.memory.bytes))
+	kept = q.affordableOrDropped(kept)
 	q.memory.push(kept, nil)
 	return excess[len(kept):]
 }
@@ -86,16 +116,21 @@ func (q *contents) overflow(rest []message.Message) error {
 }
 
 // requeueAndUnlock appends messages that were here before, and unlocks. It loses none: if the disk refuses them, or the queue is ephemeral,
-// they stay in memory beyond its limits.
+// they stay in memory beyond its limits. Those with a due time go to the disk queue, to wait there.
 func (q *contents) requeueAndUnlock(requeue []message.Message) {
+	var rest, delayed []message.Message
+	if hasDueTimes(requeue) {
+		delayed, requeue = split(requeue, isDelayed)
+	}
 	if len(requeue) > 0 && seeded.Sometimes(seeded.RequeueToFront, 1) {
 		q.memory.pushFront(requeue)
 		requeue = nil
 	}
-	var rest []message.Message
 	// Nothing goes to disk if keys must keep their order, a running move must find the messages, or a stop is saving them.
 	if q.disk == nil || q.hasKeys() || q.movingOut > 0 || q.options.stopping.Load() {
 		q.memory.push(requeue, nil)
+		q.pushLoaded(delayed)
+		delayed = nil
 	} else if len(requeue) > 0 {
 		rest = q.put(requeue, nil, maySplit)
 		q.stored -= uint64(len(requeue) - len(rest)) // put has counted them as new
@@ -106,6 +141,9 @@ func (q *contents) requeueAndUnlock(requeue []message.Message) {
 			q.writes.Done() // put has announced a write to disk
 		}
 	}
+	rest = q.withDelayed(rest, delayed)
+	bytes := int64(bodyBytes(rest))
+	q.footprint.writing += bytes
 	q.unlockAndWake()
 	if len(rest) == 0 {
 		return
@@ -113,10 +151,26 @@ func (q *contents) requeueAndUnlock(requeue []message.Message) {
 	err := q.disk.Put(rest)
 	q.mu.Lock()
 	q.writes.Done()
+	q.footprint.writing -= bytes
 	if err != nil {
-		q.memory.push(rest, nil)
+		q.pushLoaded(rest)
 	}
 	q.unlockAndWake()
+}
+
+// isDelayed reports whether a message has a due time and no journal.
+func isDelayed(m *message.Message) bool { return m.Due != 0 && !m.Durable() }
+
+// withDelayed adds messages that must wait on disk for their due times to the rest that put has returned. q.mu is held.
+func (q *contents) withDelayed(rest, delayed []message.Message) []message.Message {
+	if len(delayed) == 0 {
+		return rest
+	}
+	if len(rest) == 0 {
+		q.writes.Add(1) // as put does
+	}
+	q.disk.tookDelays.Store(true)
+	return slices.Concat(rest, delayed)
 }
 
 // depth returns the number of messages in memory and in the stores, where some may be deferred. mu is held.

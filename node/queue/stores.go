@@ -117,16 +117,18 @@ func (c *Channel) Stores() (all []Store) {
 // Deliver appends messages of one of the channel's stores to its memory. It modifies the batch.
 func (c *Channel) Deliver(from Store, batch []message.Message) {
 	c.mu.Lock()
-	defer c.unlockAndDispatch()
 	from.Arrived()
 	q := &c.contents
+	var notDue []message.Message
 	switch i := q.indexOf(from); {
 	case i < 0: // the store was removed meanwhile
 	case q.order.InTurn(q.stores[i].origin):
+		batch, notDue = c.intake.arrived(batch, q.stores[i].origin)
 		c.load(batch, q.stores[i].origin)
 	default: // the batch may predate a rewind of the journal, and would then break the order of its keys
 		returnUnused(from, batch)
 	}
+	q.requeueAndUnlock(notDue)
 }
 
 // load appends a store's messages to memory, regardless of its limits. If all are retries, the other stores are read

@@ -217,13 +217,16 @@ func (q *contents) hasWaiting() bool { return q.memory.count > 0 || q.count(allW
 func (c *Channel) deliverable() bool {
 	q := &c.contents
 	// With keys, only memory counts: such a channel reads ahead by itself, and stored messages may be blocked.
-	waits := q.memory.count > 0 || (!q.hasKeys() && q.available() > 0)
+	waits := q.memory.count > 0 || (!q.hasKeys() && q.available() > 0 && !c.intake.waits)
 	return (waits && c.allowance() > 0) || q.quarantine.needsRelay(c)
 }
 
-// throttledBy returns the setting that holds waiting messages back, or has done so within the last second. Otherwise it
-// returns "". c.mu is held.
+// throttledBy returns the setting that holds waiting messages back, or has done so within the last second. That is "memory"
+// if the node's budget does. Otherwise it returns "". c.mu is held.
 func (c *Channel) throttledBy() string {
+	if c.pausedBy == 0 && c.intake.isHeldBack() {
+		return "memory"
+	}
 	t := c.throttle
 	if t == nil || c.pausedBy != 0 || !c.contents.hasWaiting() {
 		return ""

@@ -36,6 +36,7 @@ type Topic struct {
 	refusals        atomic.Uint64 // publishes refused because the topic was full
 	fields          fieldChecks
 	surplus         surplus
+	bodies          bodyPools
 
 	publishing sleep.RWMutex // held for reading while a batch is published; above mu
 	route      atomic.Pointer[route]
@@ -198,31 +199,35 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	}
 
 	var failed error
+	bytes := bodyBytes(batch)
+	out := t.bodies.fanOut(bytes, len(r.channels), deferred)
+	defer out.bodies.Close()
 	if r.sink != nil {
 		batch, failed = t.storeDurably(r, batch, from, replaced)
+		bytes = bodyBytes(batch) // without the duplicates
 	} else if r.open && t.queue.isEmpty() {
-		var shared *block
 		if len(r.takers) > 1 && !deferred { // deferred messages go to each channel's own heap
-			shared = share(batch, len(r.takers))
+			out.blocks = share(batch, len(r.takers))
 		}
 		for _, c := range r.takers {
 			if seeded.Sometimes(seeded.SkipChannel, 2) {
 				continue
 			}
-			if err := c.put(batch, shared, maySplit); err != nil && !errors.Is(err, ErrExiting) {
+			if err := c.put(batch, &out, maySplit); err != nil && !errors.Is(err, ErrExiting) {
 				failed = errors.Join(failed, err)
 			}
 		}
 	} else {
-		failed = t.enqueue(batch)
+		failed = t.enqueue(batch, &out)
 	}
 	if failed != nil {
 		return t.noteRefusal(failed)
 	}
 	t.messages.Add(uint64(len(batch)))
-	t.bytes.Add(uint64(bodyBytes(batch)))
+	t.bytes.Add(uint64(bytes))
+	out.blocks = nil // they were for the takers
 	for _, c := range r.observers {
-		c.observe(batch)
+		c.observe(batch, &out)
 	}
 	return nil
 }

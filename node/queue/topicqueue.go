@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	copyBatch = 256         // messages that are copied to the channels together
-	copyRetry = time.Second // pause after a channel's disk refused a batch
+	copyBatch  = 256         // messages that are copied to the channels together
+	copyRetry  = time.Second // pause after a channel's disk refused a batch
+	maxCopying = 16          // topics at once, because the budget does not count the batch of each
 )
 
 // topicQueue keeps a topic's messages while its channels cannot take them. Afterwards they are copied to the channels, in
@@ -30,9 +31,10 @@ type topicQueue struct {
 	reading  atomic.Bool  // a batch is being read from disk
 	inMemory atomic.Int64 // messages in memory and in batch
 
-	copying sleep.Mutex // held while copying, also while waiting for a channel's disk; above mu
-	missing []*Channel  // the channels that still need the batch
-	reached bool        // some channel has it
+	copying     sleep.Mutex // held while copying, also while waiting for a channel's disk; above mu
+	missing     []*Channel  // the channels that still need the batch
+	wasInMemory bool        // it has not come from the disk
+	reached     bool        // some channel has it
 }
 
 func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
@@ -47,6 +49,7 @@ func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
 // unlocks.
 func (q *topicQueue) storeCountAndUnlock() {
 	q.inMemory.Store(int64(q.memory.count + len(q.batch) + int(q.saving)))
+	q.charge()
 	q.mu.Unlock()
 }
 
@@ -61,12 +64,14 @@ func (q *topicQueue) depth() int64 { return q.disk.Available() + q.inMemory.Load
 
 // enqueue appends a batch to the topic queue. If the channels can take messages, the publisher copies twice as many to them:
 // the queue shrinks however fast the topic is published to.
-func (t *Topic) enqueue(batch []message.Message) error {
+func (t *Topic) enqueue(batch []message.Message, from *fanOut) error {
 	q := &t.queue
 	q.mu.Lock()
-	rest := q.put(batch, nil, maySplit)
+	rest := q.put(batch, from, maySplit)
 	if len(rest) > 0 && q.disk == nil && t.options.Relayed(t.name) {
 		rest = q.keepForRelay(rest)
+	} else if q.disk == nil {
+		q.affordableOrDropped(rest) // notes if the budget is the cause
 	}
 	q.unlockAndWake()
 	if len(rest) > 0 && q.disk != nil {
@@ -102,6 +107,8 @@ func (t *Topic) copyQueued(n int) (more bool) {
 	q := &t.queue
 	q.copying.Lock()
 	defer q.copying.Unlock()
+	t.options.copying <- struct{}{}
+	defer func() { <-t.options.copying }()
 	for n > 0 {
 		r := t.route.Load()
 		if !r.open {
@@ -116,7 +123,7 @@ func (t *Topic) copyQueued(n int) (more bool) {
 		}
 		n -= len(q.batch)
 		if err == nil {
-			err = q.copyBatch()
+			err = q.copyBatch(&t.bodies)
 		}
 		if err != nil {
 			t.options.Log.Error("failed to copy the topic queue to the channels", "topic", t.name, "err", err)
@@ -139,6 +146,7 @@ func (q *topicQueue) next(n int) (err error) {
 	}
 	q.mu.Lock()
 	q.batch, q.reached = q.memory.take(q.batch, n, math.MaxInt), false
+	q.wasInMemory = len(q.batch) > 0
 	q.unlockAndWake()
 	if len(q.batch) > 0 || q.disk.Available() == 0 {
 		return nil
@@ -154,9 +162,12 @@ func (q *topicQueue) next(n int) (err error) {
 
 // copyBatch gives the batch to the channels that still need it. An error means that a channel's disk is full or broken; the batch stays
 // here for that channel, so that nothing acknowledged is lost.
-func (q *topicQueue) copyBatch() error {
+func (q *topicQueue) copyBatch(pools *bodyPools) error {
+	out := pools.fanOut(bodyBytes(q.batch), len(q.missing), hasDueTimes(q.batch))
+	out.bodies.Moved = q.wasInMemory
+	defer out.bodies.Close()
 	for last := len(q.missing) - 1; last >= 0; last-- {
-		switch err := q.missing[last].put(q.batch, nil, keepWhole); {
+		switch err := q.missing[last].put(q.batch, &out, keepWhole); {
 		case err == nil:
 			q.reached = true
 		case !errors.Is(err, ErrExiting):

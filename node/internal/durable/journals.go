@@ -217,7 +217,7 @@ func (js *Journals) get(name string) (*openJournal, error) {
 	}
 	j, err := journal.Open(journal.Options{
 		Dir: localDir(js.dir, name), Lazy: name == diskJournal || seeded.Sometimes(seeded.SkipSync, 1),
-		Disk: js.disk, Clock: js.broker.Clock(), Space: space, Room: js.Room, Log: js.log,
+		Disk: js.disk, Clock: js.broker.Clock(), Space: space, Room: js.Room, MemoryLimit: js.broker.MemoryLimit(), Log: js.log,
 	})
 	if err != nil {
 		return nil, err

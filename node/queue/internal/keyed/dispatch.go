@@ -93,8 +93,8 @@ func (ls *lanes) keepsPermitUntilDue(m message.Message, wall int64) bool {
 
 // Delay returns what the channel keeps in memory of a deferred message. During a long delay a message that blocks its
 // key stays without its body, and any other waits in its journal alone.
-func (ls *lanes) Delay(m message.Message, wall int64) (_ message.Message, kept bool) {
-	long := m.Due-wall > int64(LongDelay)
+func (ls *lanes) Delay(m message.Message, wall int64, unload bool) (_ message.Message, kept bool) {
+	long := unload || m.Due-wall > int64(LongDelay)
 	switch blocksKey := !ls.lacksPermit(&m) && ls.keepsPermitUntilDue(m, wall); {
 	case !m.Durable():
 	case !blocksKey && long:
@@ -142,7 +142,7 @@ func (ls *lanes) Advance() {
 	}
 	c.Push(ls.advance(ls.ready[:0]))
 	clear(ls.ready[:])
-	if len(ls.bodiless) > 0 && !ls.loading && !c.State().hasEnoughReady() {
+	if len(ls.bodiless) > 0 && !ls.loading && !c.State().hasEnoughReady() && c.Room() > 0 {
 		ls.loading = true
 		go ls.loadBodies()
 	}
@@ -163,7 +163,7 @@ const (
 func (ls *lanes) loadBodies() {
 	c := ls.channel
 	c.Lock()
-	waiting, wanted := ls.nextBodiless()
+	waiting, wanted := ls.nextBodiless(ls.loadLimit())
 	c.Unlock()
 
 	loaded, err := c.WithBodies(wanted)
@@ -183,7 +183,7 @@ func (ls *lanes) loadBodies() {
 
 	c.Lock()
 	defer c.Unlock()
-	ls.loading, ls.bodiless = false, ls.bodiless[len(waiting):]
+	ls.loading, ls.loadingBytes, ls.bodiless = false, 0, ls.bodiless[len(waiting):]
 	for _, l := range waiting {
 		for i := range l.parked[:min(keptBodies, len(l.parked))] {
 			if body, found := bodies[idOf(&l.parked[i])]; found && l.parked[i].LacksBody() {
@@ -198,22 +198,26 @@ func (ls *lanes) loadBodies() {
 	}
 }
 
+// loadLimit returns the bytes after which a read of bodies ends. It allows at least one message.
+func (ls *lanes) loadLimit() int { return min(max(ls.channel.Room(), 1), loadBytes) }
+
 // nextBodiless plans one read of the bodies that waiting messages have left in the journal to save memory. It returns
 // the first keys that need a body, and the messages to read. The fewer keys wait, the further it reads ahead for each.
-func (ls *lanes) nextBodiless() (waiting []*lane, wanted []message.Message) {
+func (ls *lanes) nextBodiless(maxBytes int) (waiting []*lane, wanted []message.Message) {
 	perLane, size := min(max(loadMessages/len(ls.bodiless), 1), keptBodies), 0
 	for _, l := range ls.bodiless {
-		if len(wanted) >= loadMessages || size >= loadBytes {
+		if len(wanted) >= loadMessages || size >= maxBytes {
 			break
 		}
 		waiting = append(waiting, l)
 		for i, m := range l.parked[:min(perLane, len(l.parked))] {
 			// Bodies that were never dropped may already take keptBodyBytes, so reading ahead has a higher limit.
-			mayReadAhead := size < loadBytes && ls.bodyBytes+size < 2*keptBodyBytes
+			mayReadAhead := size < maxBytes && ls.bodyBytes+size < 2*keptBodyBytes
 			if m.LacksBody() && (i == 0 || mayReadAhead) {
 				wanted, size = append(wanted, m), size+m.BodySize()
 			}
 		}
 	}
+	ls.loadingBytes = size
 	return waiting, wanted
 }

@@ -33,9 +33,10 @@ type lanes struct {
 	byKey     map[uint64]*lane // by hash; a collision only makes two keys wait for each other
 	permitted map[copyID]*lane // the messages that have a permit
 
-	parked    int
-	bodyBytes int      // of the parked messages that have their bodies
-	notDue    dueTimes // of the parked messages
+	parked       int
+	bodyBytes    int      // of the parked messages that have their bodies
+	loadingBytes int      // of the bodies that loadBodies is reading
+	notDue       dueTimes // of the parked messages
 
 	changed  []*lane             // may be able to give a message a permit
 	bodiless []*lane             // would, if they had its body
@@ -94,6 +95,12 @@ func (ls *lanes) Permits() int { return ls.permits }
 
 // Parked counts the messages in memory that wait behind others of their key.
 func (ls *lanes) Parked() int64 { return int64(ls.parked) }
+
+// Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
+func (ls *lanes) Bytes() int64 {
+	const laneCost = 200 // with its entries in both maps
+	return int64(ls.bodyBytes + ls.loadingBytes + len(ls.byKey)*laneCost)
+}
 
 // NotDue counts the deferred messages that wait behind their keys.
 func (ls *lanes) NotDue() int64 { return ls.notDue.count(ls.clock) }
@@ -193,7 +200,7 @@ func (ls *lanes) EnterInFlight(m message.Message) {
 func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body
 	m.DropBody()
-	if len(l.parked) < invariants.Batch(keptBodies) && ls.bodyBytes+len(body) <= keptBodyBytes {
+	if len(l.parked) < invariants.Batch(keptBodies) && ls.bodyBytes+len(body) <= keptBodyBytes && !ls.channel.State().MemoryShort {
 		ls.setBody(&m, body)
 	}
 	l.parked = append(l.parked, m)

@@ -27,8 +27,8 @@ type Order interface {
 	Enter(batch []message.Message) (ready []message.Message, withoutKey uint64)
 	// EnterInFlight gives a permit to a message that a consumer has already, even if its key has none left.
 	EnterInFlight(message.Message)
-	// Delay returns what the channel keeps of a message until it is due, by the wall clock.
-	Delay(m message.Message, wall int64) (_ message.Message, kept bool)
+	// Delay returns what the channel keeps of a message until it is due, by the wall clock. unload makes any delay a long one.
+	Delay(m message.Message, wall int64, unload bool) (_ message.Message, kept bool)
 	// Due reports whether such a message may be delivered at once. Otherwise the order takes it.
 	Due(message.Message) bool
 	// Answered follows each answer to a journal.
@@ -43,6 +43,9 @@ type Order interface {
 	First(n int, wants Filter) []message.Message
 	Extract(n int, wants Filter) []message.Message
 	Release(wants Filter) []message.Message
+
+	// Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
+	Bytes() int64
 
 	// Rests reports whether messages are set aside. TakeResting removes the oldest of them, and reads the disk.
 	Rests() bool
@@ -62,6 +65,7 @@ type Channel interface {
 	State() State
 	Clock() (now, toWall int64) // its monotonic clock, and how far the wall clock is ahead
 	WakeAt(now, at int64)       // makes the channel call Advance by then
+	Room() int                  // bytes of bodies that may be read back; after 0, the channel calls Advance again by itself
 
 	Push([]message.Message) // to memory or, if they are not due, to the deferred messages
 	Defer([]message.Message) (due []message.Message)
@@ -79,6 +83,7 @@ type Channel interface {
 // State describes a Channel at one moment.
 type State struct {
 	Paused, Exiting     bool
+	MemoryShort         bool // the node's budget is full
 	Consumers, Deferred int
 	Ready               int   // messages in memory
 	ReadyBytes, Oldest  int64 // of those
@@ -87,24 +92,25 @@ type State struct {
 // FIFO is the Order of a queue without keys. It holds nothing back.
 type FIFO struct{}
 
-func (FIFO) Permits() int                                             { return 0 }
-func (FIFO) Follow(p *policy.Limits) bool                             { return p == nil } // p is nil without keys
-func (FIFO) Wanted() int                                              { return 0 }
-func (FIFO) Rewound(message.Origin)                                   {}
-func (FIFO) InTurn(message.Origin) bool                               { return true }
-func (FIFO) Enter(b []message.Message) ([]message.Message, uint64)    { return b, 0 }
-func (FIFO) EnterInFlight(message.Message)                            {}
-func (FIFO) Delay(m message.Message, _ int64) (message.Message, bool) { return m, true }
-func (FIFO) Due(message.Message) bool                                 { return true }
-func (FIFO) Answered(message.ID, message.Origin, delivery.Outcome)    {}
-func (FIFO) Advance()                                                 {}
-func (FIFO) Parked() int64                                            { return 0 }
-func (FIFO) NotDue() int64                                            { return 0 }
-func (FIFO) Oldest() int64                                            { return 0 }
-func (FIFO) First(int, Filter) []message.Message                      { return nil }
-func (FIFO) Extract(int, Filter) []message.Message                    { return nil }
-func (FIFO) Release(Filter) []message.Message                         { return nil }
-func (FIFO) Rests() bool                                              { return false }
-func (FIFO) TakeResting(message.Origin, int) []message.Message        { return nil }
-func (FIFO) Stats(uint64) *api.Keys                                   { return nil }
-func (FIFO) Longest(int) []api.Key                                    { return []api.Key{} }
+func (FIFO) Permits() int                                                     { return 0 }
+func (FIFO) Follow(p *policy.Limits) bool                                     { return p == nil } // p is nil without keys
+func (FIFO) Wanted() int                                                      { return 0 }
+func (FIFO) Rewound(message.Origin)                                           {}
+func (FIFO) InTurn(message.Origin) bool                                       { return true }
+func (FIFO) Enter(b []message.Message) ([]message.Message, uint64)            { return b, 0 }
+func (FIFO) EnterInFlight(message.Message)                                    {}
+func (FIFO) Delay(m message.Message, _ int64, _ bool) (message.Message, bool) { return m, true }
+func (FIFO) Due(message.Message) bool                                         { return true }
+func (FIFO) Answered(message.ID, message.Origin, delivery.Outcome)            {}
+func (FIFO) Advance()                                                         {}
+func (FIFO) Parked() int64                                                    { return 0 }
+func (FIFO) NotDue() int64                                                    { return 0 }
+func (FIFO) Oldest() int64                                                    { return 0 }
+func (FIFO) First(int, Filter) []message.Message                              { return nil }
+func (FIFO) Extract(int, Filter) []message.Message                            { return nil }
+func (FIFO) Release(Filter) []message.Message                                 { return nil }
+func (FIFO) Bytes() int64                                                     { return 0 }
+func (FIFO) Rests() bool                                                      { return false }
+func (FIFO) TakeResting(message.Origin, int) []message.Message                { return nil }
+func (FIFO) Stats(uint64) *api.Keys                                           { return nil }
+func (FIFO) Longest(int) []api.Key                                            { return []api.Key{} }

@@ -63,7 +63,7 @@ func (ls *lanes) restDelayed() {
 	state := c.State()
 	ls.cannotRest = min(ls.cannotRest, state.Deferred)
 	delayed := state.Deferred - ls.cannotRest
-	needed := delayed >= invariants.Batch(maxDelayedLanes) || (delayed > 0 && ls.full())
+	needed := delayed >= invariants.Batch(maxDelayedLanes) || (delayed > 0 && (ls.full() || (state.MemoryShort && delayed+ls.parked >= readBatch)))
 	fetching := ls.resting != nil && ls.resting.fetching
 	if !needed || !ls.strict() || state.Paused || fetching {
 		return
@@ -166,7 +166,7 @@ func (r *resting) advance() {
 	if len(r.asleep) > 0 {
 		c.WakeAt(now, r.asleep[0].due)
 	}
-	if len(r.awake) > 0 && !r.fetching && r.lanes.needsReadyKeys() {
+	if len(r.awake) > 0 && !r.fetching && r.lanes.needsReadyKeys() && c.Room() > 0 {
 		r.fetching = true
 		go r.fetch()
 	}
@@ -198,13 +198,13 @@ func (r *resting) fetch() {
 	c := r.channel
 	c.Lock()
 	e := r.nextTickets()
-	from := c.Shelf(e.origin)
+	from, maxBytes := c.Shelf(e.origin), r.lanes.loadLimit()
 	c.Unlock()
 
 	var batch []message.Message
 	var err error
 	if from != nil {
-		batch, err = from.ReadAside(e.numbers, loadBytes)
+		batch, err = from.ReadAside(e.numbers, maxBytes)
 	}
 	if err != nil {
 		r.lanes.log.Error("failed to read messages that wait for their keys, retrying", "err", err)

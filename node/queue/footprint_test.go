@@ -1,0 +1,304 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+const (
+	smallLimit = 8 << 20 // a budget of 2 MB, and a reserve of 1 MB
+	largeBody  = 20_000
+)
+
+// smallNode is a broker with little memory, in a synctest bubble.
+type smallNode struct {
+	*Broker
+	t *testing.T
+}
+
+func onSmallNode(t *testing.T, test func(*testing.T, smallNode)) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.MemoryLimit = smallLimit
+		n := smallNode{loadBroker(t, o), t}
+		test(t, n)
+		for _, topic := range n.Topics() {
+			if err := n.DeleteTopic(topic.name); err != nil && !errors.Is(err, ErrTopicNotFound) { // an ephemeral one may be gone
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		if used := n.Memory().Used; used != 0 {
+			t.Errorf("%d bytes are counted without a topic", used)
+		}
+	})
+}
+
+func (n smallNode) channel(topic, name string) *Channel {
+	return channelOf(n.t, topicOf(n.t, n.Broker, topic), name)
+}
+
+// publish publishes count messages of largeBody bytes, one by one, and checks the node's memory.
+func (n smallNode) publish(topic string, count int, delay time.Duration) {
+	n.t.Helper()
+	for range count {
+		m := message.Message{Body: strings.Repeat("x", largeBody)}
+		if delay > 0 {
+			m.Due = time.Now().Add(delay).UnixNano()
+		}
+		if err := topicOf(n.t, n.Broker, topic).Put([]message.Message{m}); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	n.checkMemory()
+}
+
+// checkMemory counts the bodies in memory, independently of the budget.
+func (n smallNode) checkMemory() {
+	n.t.Helper()
+	held := map[message.ID]int{}
+	for _, topic := range n.Topics() {
+		queues := []*contents{&topic.queue.contents}
+		for _, c := range topic.Channels() {
+			queues = append(queues, &c.contents)
+		}
+		for _, q := range queues {
+			q.mu.Lock()
+			for _, m := range q.list(everything) {
+				held[m.ID] = len(m.Body)
+			}
+			q.mu.Unlock()
+		}
+	}
+	sum := 0
+	for _, size := range held {
+		sum += size
+	}
+	if sum > smallLimit*2/5 {
+		n.t.Fatalf("%d bytes of bodies are in memory, with a limit of %d", sum, smallLimit)
+	}
+}
+
+// work passes a consumer's messages to answer for a while, and returns how many they were.
+func (n smallNode) work(s *Subscription, d time.Duration, answer func([]message.ID)) (count int) {
+	n.t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		synctest.Wait()
+		if got := take(s); len(got) > 0 {
+			count += len(got)
+			answer(message.IDs(got))
+			continue
+		}
+		n.checkMemory()
+		time.Sleep(d / 50)
+	}
+	return count
+}
+
+func (n smallNode) finish(s *Subscription, d time.Duration) int {
+	return n.work(s, d, func(ids []message.ID) { s.Finish(ids, noFailure(n.t)) })
+}
+
+// prove lets a consumer show that it finishes messages.
+func (n smallNode) prove(s *Subscription) {
+	n.publish(s.channel.topic, 1, 0)
+	n.finish(s, time.Millisecond)
+}
+
+func requeueAfter(t *testing.T, s *Subscription, delay time.Duration) func([]message.ID) {
+	return func(ids []message.ID) { s.Requeue(ids, slices.Repeat([]time.Duration{delay}, len(ids)), noFailure(t)) }
+}
+
+func TestBacklogsShareOneBudget(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		n.channel("away", "c")
+		n.channel("paused", "c").Pause(true)
+		topics := []string{"away", "paused", "without-channel"}
+		for _, topic := range topics {
+			n.publish(topic, 150, 0)
+		}
+		if m := n.Memory(); m.Used < m.Budget || m.Slows || m.Drops {
+			t.Errorf("got %+v, want a full budget that holds nobody back", m)
+		}
+		for _, topic := range slices.Backward(topics) {
+			n.channel(topic, "c").Pause(false)
+			if got := len(drain(t, n.channel(topic, "c"))); got != 150 {
+				t.Errorf("got %d messages of %s, want 150", got, topic)
+			}
+		}
+	})
+}
+
+func TestChannelsShareBodiesInTheBudget(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		var channels []*Channel
+		for i := range 10 {
+			channels = append(channels, n.channel("t", fmt.Sprint("c", i)))
+		}
+		n.publish("t", 30, 0)
+		n.publish("t", 30, time.Hour)
+		for _, c := range channels {
+			if used := n.Memory().Used; used < 60*largeBody || used > 70*largeBody || c.contents.disk.Depth() > 0 {
+				t.Fatalf("%d bytes are counted for bodies of %d", used, 60*largeBody)
+			}
+			if err := c.Empty(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
+func TestChannelsThatKeepUpIgnoreFullBudget(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		n.publish("backlog", 150, 0)
+		for i := range 10 { // their consumers hang
+			s, _ := subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 2500, Terms{})
+			n.publish(fmt.Sprint("t", i), 20, 0)
+			n.work(s, time.Second, func([]message.ID) {})
+		}
+		for i, name := range []string{"c", "c#ephemeral"} {
+			c := n.channel(fmt.Sprint("quick", i), name)
+			s, _ := subscribe(t, c, 1, Terms{})
+			if !c.Ephemeral() {
+				n.prove(s)
+			}
+			for range 20 {
+				n.publish(c.topic, 3, 0)
+				if onDisk, got := c.contents.disk.stored(), n.finish(s, time.Millisecond); onDisk > 0 || got != 3 {
+					t.Fatalf("channel %s delivered %d of 3 messages, and had %d on disk", name, got, onDisk)
+				}
+			}
+		}
+	})
+}
+
+func TestHangingConsumerSlowsItsChannel(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		c := n.channel("t", "c")
+		n.publish("t", 400, 0)
+		s, _ := subscribe(t, c, 2500, Terms{})
+		var held []message.ID
+		n.work(s, 10*time.Second, func(ids []message.ID) { held = append(held, ids...) })
+		if !n.Memory().Slows || c.stats().Throttled != "memory" {
+			t.Errorf("got %+v and %q, which do not show that the channel is held back", n.Memory(), c.stats().Throttled)
+		}
+		s.Finish(held, noFailure(t))
+		if got := len(held) + n.finish(s, time.Second); got != 400 {
+			t.Errorf("got %d messages, want 400", got)
+		}
+	})
+}
+
+func TestRetriesWaitOnDisk(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		c := n.channel("t", "c")
+		n.publish("t", 400, 0)
+		s, _ := subscribe(t, c, 10, Terms{})
+		if got := n.work(s, 50*time.Second, requeueAfter(t, s, time.Minute)); got != 400 {
+			t.Fatalf("got %d deliveries before the first retry is due, want 400", got)
+		}
+		if got := c.stats(); got.Deferred != 400 || got.Depth != 0 {
+			t.Errorf("got %d deferred and %d waiting, want all deferred", got.Deferred, got.Depth)
+		}
+		if got := n.finish(s, 20*time.Second); got != 400 {
+			t.Errorf("got %d retries, want 400", got)
+		}
+	})
+}
+
+func TestLongDelaysOnDiskBlockNothing(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		s, _ := subscribe(t, n.channel("t", "c"), 1, Terms{})
+		n.prove(s)
+		n.publish("t", 300, time.Hour)
+		n.publish("t", 5, time.Minute)
+		n.publish("t", 3, 0)
+		for _, step := range []struct {
+			time time.Duration
+			want int
+		}{{time.Millisecond, 3}, {59 * time.Second, 0}, {5 * time.Second, 5}, {58 * time.Minute, 0}, {2 * time.Minute, 300}} {
+			if got := n.finish(s, step.time); got != step.want {
+				t.Fatalf("got %d messages in the next %v, want %d", got, step.time, step.want)
+			}
+		}
+	})
+}
+
+func TestTooManyDelaysAreRefused(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		c, topic := n.channel("t", "c"), topicOf(t, n.Broker, "t")
+		var err error
+		accepted := -100
+		for ; err == nil && accepted < 100_000; accepted += 100 {
+			err = topic.Put(slices.Repeat([]message.Message{{Body: "x", Due: time.Now().Add(time.Minute).UnixNano()}}, 100))
+		}
+		if !errors.Is(err, ErrFull) || !n.Memory().Refuses {
+			t.Fatalf("got %v after %d deferred messages, want a refusal", err, accepted)
+		}
+		publish(t, topic, "not deferred")
+		time.Sleep(2 * time.Minute)
+		n.publish("t", 1, time.Millisecond)
+		if got := len(drain(t, c)); got != accepted+2 {
+			t.Errorf("got %d messages, want %d", got, accepted+2)
+		}
+	})
+}
+
+func TestEphemeralChannelKeepsItsRetries(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		c := n.channel("t", "c#ephemeral")
+		s, _ := subscribe(t, c, 10, Terms{})
+		failed := 0
+		for range 30 {
+			n.publish("t", 10, 0)
+			failed += n.work(s, time.Millisecond, requeueAfter(t, s, time.Minute))
+		}
+		lost, shown := int(c.stats().Lost.Overflowed), n.Memory().Drops
+		if got := n.finish(s, 2*time.Minute); got != failed || got+lost != 300 || !shown {
+			t.Errorf("got %d of %d retries, and %d of 300 messages overflowed", got, failed, lost)
+		}
+	})
+}
+
+func TestChannelThatStopsRepaysReserve(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		var consumers [10]*Subscription
+		for i := range consumers {
+			consumers[i], _ = subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 1, Terms{})
+			n.prove(consumers[i])
+		}
+		n.publish("backlog", 150, 0)
+		before := n.Memory().Used
+		for _, s := range consumers {
+			n.publish(s.channel.topic, 20, 0)
+			s.Close()
+		}
+		borrowed := n.Memory().Used - before
+		time.Sleep(time.Minute)
+		if left := n.Memory().Used - before; borrowed < smallLimit/16 || left > smallLimit/32 {
+			t.Errorf("%d of %d borrowed bytes are still in memory", left, borrowed)
+		}
+		for i := range 10 {
+			if got := len(drain(t, n.channel(fmt.Sprint("t", i), "c"))); got != 20 {
+				t.Errorf("got %d messages, want 20", got)
+			}
+		}
+	})
+}
+
+func TestEphemeralBacklogReachesItsChannel(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		n.publish("t#ephemeral", 90, 0)
+		n.publish("backlog", 150, 0)
+		if got := len(drain(t, n.channel("t#ephemeral", "c#ephemeral"))); got != 90 {
+			t.Errorf("got %d messages, want 90", got)
+		}
+	})
+}
