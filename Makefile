@@ -173,8 +173,9 @@ bench-mesh: ## measure how fast news, deaths and partitions are known, and what 
 		-mesh-real=$(MESH_REAL) -mesh-large=$(MESH_LARGE) -mesh-rollouts=$(MESH_ROLLOUTS)
 
 .PHONY: limits
-limits: build ## measure what a node takes at its limits, and see it refuse more (ten minutes; needs curl and jq)
+limits: build ## measure what a node takes at its limits, and see it refuse more (half an hour; needs curl and jq, and root for a cgroup)
 	@deploy/limits $(BIN)
+	go test -count=1 -v -timeout 2h ./cmd/nsqmesh/e2e -run TestMemoryFigures -memory-figures=256
 
 .PHONY: peers
 peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (slow; SHAPES=1kB,tls TURN=1s ROUNDS=1 SYSTEMS=redis LEVELS=fsync; docs/performance.md)

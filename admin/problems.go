@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
@@ -43,6 +44,8 @@ var meshProblems = []problem{
 		next: "Free or replace its disk; its log names the file and the error."},
 	{kind: "disk", ofNode: lacksDiskSpace,
 		next: "Consume or empty its largest topics, which `nsqmesh node disk` names, or enlarge the disk."},
+	{kind: "memory", ofNode: lacksMemory,
+		next: "Repair the consumers that hang or requeue, which `nsqmesh channel lag` shows, or give the node more memory."},
 	{kind: "drain", ofNode: failedToDrain,
 		next: "Remove the cause, and run `nsqmesh node drain {node}` again."},
 	{kind: "replicas", ofMesh: lacksReplicas, failsCheck: true,
@@ -72,7 +75,7 @@ var queueProblems = []problem{
 	{kind: BusyKeys, label: "busy keys",
 		next: "`nsqmesh channel lag {topic}` names the messages that hold their keys up."},
 	{kind: Behind, label: "falling behind", next: "Add consumers, or raise their max-in-flight."},
-	{kind: Throttled, next: "Raise the limit if the consumers can take more; `nsqmesh policy list` shows it."},
+	{kind: Throttled, next: "Raise the limit if the consumers can take more; `nsqmesh policy list` shows those of policies."},
 	{kind: Paused, next: "Run `nsqmesh {noun} unpause {queue}` when the pause may end."},
 	{kind: Losing, label: "losing messages",
 		next: "Add or fix consumers, or change the limit that `nsqmesh topic info {topic}` shows."},
@@ -187,6 +190,28 @@ func lacksDiskSpace(_ *MeshState, m *member) Alert {
 		}
 	}
 	return Alert{}
+}
+
+// lacksMemory raises an alert if a member's memory budget holds somebody back. Overflow to disk alone is no problem.
+func lacksMemory(_ *MeshState, m *member) Alert {
+	if m.Vitals == nil || m.Vitals.MemoryBudget == nil {
+		return Alert{}
+	}
+	b := m.Vitals.MemoryBudget
+	var effects []string
+	if b.Slows {
+		effects = append(effects, "slows channels down")
+	}
+	if b.Refuses {
+		effects = append(effects, "refuses deferred publishes")
+	}
+	if b.Drops {
+		effects = append(effects, "drops ephemeral messages")
+	}
+	if len(effects) == 0 {
+		return Alert{}
+	}
+	return Alert{Grave: b.Refuses, Text: "its memory for messages has run out, so it " + strings.Join(effects, " and ")}
 }
 
 func failedToDrain(_ *MeshState, m *member) Alert {

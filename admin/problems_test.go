@@ -138,3 +138,16 @@ func TestOverviewShowsLessSafeMessagesAndMembersWithoutSeeds(t *testing.T) {
 		})
 	}
 }
+
+func TestMemoryIsAProblemOnlyIfItHoldsSomebodyBack(t *testing.T) {
+	for want, budget := range map[string]api.MemoryBudget{
+		"":                              {Budget: 100, Used: 120},
+		"slows channels down":           {Slows: true},
+		"publishes and drops ephemeral": {Refuses: true, Drops: true},
+	} {
+		got := lacksMemory(nil, &member{NodeRow: NodeRow{Vitals: &api.Vitals{MemoryBudget: &budget}}})
+		if !strings.Contains(got.Text, want) || (got.Text == "") != (want == "") || got.Grave != budget.Refuses {
+			t.Errorf("%+v: got %+v, want %q", budget, got, want)
+		}
+	}
+}

@@ -33,7 +33,7 @@ const (
 	Unfinished  = "unfinished"   // consumers take messages and finish none
 	BusyKeys    = "keys"         // consumers have room, and messages wait behind others of their keys
 	Behind      = "behind"       // more comes in than consumers finish
-	Throttled   = "throttled"    // behind or deep, because of max-rate or max-in-flight
+	Throttled   = "throttled"    // behind or deep, because of max-rate, max-in-flight or a node's memory
 	Paused      = "paused"       // with messages waiting
 	Losing      = "lost"         // messages expire, overflow or are discarded
 	SharedIDs   = "shared-ids"   // dedupe leaves out messages that differ from the stored one
@@ -275,7 +275,7 @@ func (s *MeshState) stuckAlerts() (list []Alert) {
 	return list
 }
 
-// HeldBack says which limit of its policy holds the channel's waiting messages back. It is empty if none does.
+// HeldBack says which limit holds the channel's waiting messages back. It is empty if none does.
 func (c *ChannelRow) HeldBack() string {
 	if c.Throttled == "" {
 		return ""

@@ -42,6 +42,7 @@ func busy() Source {
 		},
 		Node: func() Node {
 			return Node{Healthy: true, Ready: true, Connections: 2, DiskFree: 5, DiskTotal: 10, DeadLetterTopics: []string{"letters"},
+				Memory:    &api.MemoryBudget{Budget: 40, Used: 41, Slows: true},
 				BackupAge: time.Hour, DiskRefusals: 3, RemovedEarly: 4, Budgets: map[policy.Budget]int64{{Pattern: "logs*", Bytes: 9}: 7},
 				Refusals: map[access.Refused]uint64{{Door: access.TCP, Right: "publish"}: 1},
 				Journals: map[string]journal.Stats{"fsync": {Bytes: 6, Retained: 5, Damaged: 7, Failures: 8}}}
@@ -156,6 +157,7 @@ func TestMetrics(t *testing.T) {
 			[]string{`nsqmesh_metrics_left_out{kind="channel"} 1`, "nsqmesh_channels 2", "nsqmesh_depth_messages 11"}, []string{"tail"}},
 		"the node": {nil, []string{"nsqmesh_healthy 1", "nsqmesh_ready 1", "nsqmesh_draining 0", "nsqmesh_connections 2",
 			"nsqmesh_disk_refused_publishes_total 3", "nsqmesh_disk_removed_messages_total 4", `nsqmesh_pattern_used_bytes{pattern="logs*"} 7`,
+			"nsqmesh_memory_budget_bytes 40", `nsqmesh_memory_holds_back{effect="slowed"} 1`, `nsqmesh_memory_holds_back{effect="dropped"} 0`,
 			"nsqmesh_disk_free_bytes 5", "nsqmesh_disk_size_bytes 10", `nsqmesh_dead_letter_topic{topic="letters"} 1`,
 			`nsqmesh_journal_size_bytes{durability="fsync"} 6`, `nsqmesh_journal_retained_messages{durability="fsync"} 5`, `nsqmesh_journal_damaged_total{durability="fsync"} 7`, `nsqmesh_journal_failures_total{durability="fsync"} 8`,
 			`nsqmesh_node_info{cluster="shop",node="node1",region="eu",zone="a"} 1`, `nsqd_version="1.3.0",version="1.2.3"`}, nil},

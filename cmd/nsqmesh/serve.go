@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
+	"math"
 	_ "net/http/pprof" // the profiles that the HTTP APIs serve
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -40,10 +43,7 @@ func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error
 		return reportServeError(std, err)
 	}
 	settings := opts.forServer(std.Err)
-	// Sets Go's memory limit to 90% of the container's, unless GOMEMLIMIT is set.
-	if _, err := memlimit.Set(); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) {
-		settings.Log.Warn("failed to read the memory limit of the container", "err", err)
-	}
+	settings.MemoryLimit = limitMemory(settings.Log)
 	settings.TuneGC, settings.ProcessMetrics = true, process.WriteMetrics
 	settings.OnState = notifySystemd(std.Environ, settings.Log)
 	node := server.New(settings)
@@ -52,6 +52,25 @@ func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error
 	defer close(ended)
 	go handleSignals(signals, ended, node, stop, std.Err)
 	return reportServeError(std, explainDataError(node.Run(ctx), settings.DataPath))
+}
+
+// limitMemory sets Go's memory limit to 90% of the container's, unless GOMEMLIMIT is set. It returns the bytes that the node may use:
+// the lowest of Go's limit, and of 90% of the container's and the machine's memory.
+func limitMemory(log *slog.Logger) int64 {
+	if _, err := memlimit.Set(); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) {
+		log.Warn("failed to read the memory limit of the container", "err", err)
+	}
+	limit := debug.SetMemoryLimit(-1) // only reads it
+	for _, measure := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
+		if bytes, err := measure(); err == nil && bytes > 0 {
+			limit = min(limit, int64(min(bytes, math.MaxInt64)/10*9))
+		}
+	}
+	if limit == math.MaxInt64 {
+		return 0
+	}
+	const smallest = 32 << 20 // a lower GOMEMLIMIT can only be meant to make the collector eager
+	return max(limit, smallest)
 }
 
 // explainDataError adds what to do to the error of a node that cannot use its data directory. A node does not create it,

@@ -57,18 +57,18 @@ func (g *gcTuner) onOverflow(begins bool) {
 // run adjusts GOGC until ctx ends, unless the user has configured the collector.
 func (g *gcTuner) run(ctx context.Context) error {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
-		g.signalCollections(ctx)
+		afterCollections(ctx, g.signal)
 		g.tune(ctx)
 	}
 	return nil
 }
 
-// signalCollections wakes the tuner now, and after each garbage collection until ctx ends. To notice the next
+// afterCollections calls f now, and after each garbage collection until ctx ends. To notice the next
 // collection, it registers itself as the cleanup of an unreachable object.
-func (g *gcTuner) signalCollections(ctx context.Context) {
+func afterCollections(ctx context.Context, f func()) {
 	if ctx.Err() == nil {
-		runtime.AddCleanup(new(*byte), g.signalCollections, ctx) // a tiny object without a pointer may never be freed
-		g.signal()
+		runtime.AddCleanup(new(*byte), func(f func()) { afterCollections(ctx, f) }, f) // a tiny object without a pointer may never be freed
+		f()
 	}
 }
 

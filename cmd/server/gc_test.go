@@ -62,7 +62,7 @@ func TestGCFollowsLoadAndOverflow(t *testing.T) {
 
 func TestEveryCollectionWakesTheTuner(t *testing.T) {
 	g := newGCTuner()
-	g.signalCollections(t.Context())
+	afterCollections(t.Context(), g.signal)
 	for range 2 {
 		<-g.wake
 		testkit.Wait(t, "a signal", func() bool {

@@ -18,7 +18,7 @@ func (s *Server) queueOptions() queue.Options {
 	o := s.opts
 	return queue.Options{
 		DataPath: o.DataPath, Disk: s.volume, Clock: s.clock, NodeID: o.NodeID, Version: cli.StockVersion,
-		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MaxBytesPerFile: o.MaxBytesPerFile,
+		MemQueueSize: o.MemQueueSize, MemQueueBytes: o.MemQueueBytes, MemoryLimit: o.MemoryLimit, MaxBytesPerFile: o.MaxBytesPerFile,
 		SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout, MaxMsgSize: o.MaxMsgSize,
 		MsgTimeout: o.MsgTimeout, MaxMsgTimeout: o.MaxMsgTimeout, MaxReqTimeout: o.MaxReqTimeout,
 		MaxChannelConsumers: o.MaxChannelConsumers, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels,
@@ -38,6 +38,13 @@ func (s *Server) openQueues() error {
 	s.broker = node.NewQueuesOn(s.disk, queues)
 	if o.TuneGC {
 		s.life.run("gc tuner", gc.run)
+		s.life.run("heap observer", func(ctx context.Context) error {
+			afterCollections(ctx, func() { s.broker.ObserveHeap(int64(readHeap().live)) })
+			return nil
+		})
+	}
+	if m := s.broker.Memory(); m != nil {
+		s.log.Info("messages share a memory budget, and overflow to disk beyond it", "budget", cli.ByteSize(m.Budget), "limit", cli.ByteSize(m.Limit))
 	}
 	if err := s.broker.Load(); err != nil {
 		return err

@@ -110,6 +110,7 @@ func (s *Server) vitals() api.Vitals {
 	const topicsToName = 5
 	v.Refusing = &api.Refusing{ByDisk: s.disk.Largest(topicsToName)}
 	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
+	v.MemoryBudget = s.broker.Memory()
 	v.ReloadFails = s.policyReloads.failing.Load()
 	if s.mesh != nil {
 		v.Links = &api.Links{Failing: s.mesh.FailingLinks(), NoSeeds: !s.hasSeeds()}
@@ -157,7 +158,7 @@ func (s *Server) nodeMetrics() metrics.Node {
 		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),
 		DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(), BackupAge: s.node.LastBackup.Age(),
-		PolicyReloadFails: s.policyReloads.failing.Load(),
+		PolicyReloadFails: s.policyReloads.failing.Load(), Memory: s.broker.Memory(),
 	}
 }
 

@@ -25,6 +25,10 @@ type Options struct {
 	// TuneGC lets the node adjust the garbage collector. Set it only if the node has the process to itself.
 	TuneGC bool
 
+	// MemoryLimit is the bytes that the node may use. Its queues share a part of them, and overflow to disk beyond that. With TuneGC,
+	// the rest of the process's heap counts too. 0 is no limit.
+	MemoryLimit int64
+
 	// ProcessMetrics writes metrics in Prometheus's text format, which /metrics shows before the node's own. It may be nil.
 	ProcessMetrics func(io.Writer) error
 

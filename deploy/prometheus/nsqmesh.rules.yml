@@ -202,6 +202,14 @@ groups:
           summary: "{{ $labels.instance }} refuses its largest topics"
           description: "A disk is nearly full. The log names the topics."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+      - alert: NsqmeshMemoryHoldsBack
+        expr: nsqmesh_memory_holds_back == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks memory, so messages are {{ $labels.effect }}"
+          description: "Look for consumers that hang or requeue everything."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#memory-runs-short
       - alert: NsqmeshBackupOld
         expr: min by (job, namespace) (nsqmesh_backup_age_seconds) > 26 * 3600
         for: 10m

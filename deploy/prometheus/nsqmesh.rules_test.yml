@@ -411,6 +411,14 @@ tests:
       - {expr: *firing, eval_time: 1m, exp_samples: []}
       - {expr: *firing, eval_time: 4m, exp_samples: [{labels: '{alertname="NsqmeshPolicyReloadFails"}', value: 1}]}
 
+  - name: memory slows a channel for a moment, and later for long
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_memory_holds_back{job="mq",instance="a",effect="slowed"}', values: 0 1 1 0 0 1x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 7m, exp_samples: []}
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="NsqmeshMemoryHoldsBack"}', value: 1}]}
+
   - name: one node has missed a backup, and then none is taken
     interval: 1m
     input_series:

@@ -144,9 +144,8 @@ func TestLogShowsPortsLikeStockNsqd(t *testing.T) {
 	}
 }
 
-// Go collects garbage in time only if it knows how much memory its container has.
-func TestMemoryLimitFollowsCgroup(t *testing.T) {
-	const limit = 512 << 20
+// inMemoryCgroup makes a control group with a limit in bytes, and returns what runs a command in it. It skips the test where it cannot.
+func inMemoryCgroup(t *testing.T, limit int) (within []string) {
 	group, file := "/sys/fs/cgroup/memory/nsqmesh-test-"+strconv.Itoa(os.Getpid()), "memory.limit_in_bytes"
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err == nil {
 		group, file = "/sys/fs/cgroup/nsqmesh-test-"+strconv.Itoa(os.Getpid()), "memory.max"
@@ -158,12 +157,21 @@ func TestMemoryLimitFollowsCgroup(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(group, file), []byte(strconv.Itoa(limit)), 0o600); err != nil {
 		t.Skip("no memory limits here: ", err)
 	}
+	return []string{"sh", "-c", `echo $$ > "$0"/cgroup.procs && exec "$@"`, group}
+}
+
+// The garbage collector and the queues stay within the memory of a container only if they know how much that is.
+func TestMemoryLimitFollowsCgroup(t *testing.T) {
+	const limit = 512 << 20
+	within := inMemoryCgroup(t, limit)
 	p := newNode(t, t.TempDir())
-	p.within = []string{"sh", "-c", `echo $$ > "$0"/cgroup.procs && exec "$@"`, group}
+	p.within = within
 	p.start()
-	metric := regexp.MustCompile(`(?m)^go_gc_gomemlimit_bytes (\S+)$`).FindStringSubmatch(get(t, p.nsqd("/metrics")))
-	if n, err := strconv.ParseFloat(metric[1], 64); err != nil || n < limit/2 || n >= limit {
-		t.Errorf("got a Go memory limit of %s bytes, want at least half of %d and less than all", metric[1], limit)
+	for name, least := range map[string]float64{"go_gc_gomemlimit_bytes": limit / 2, "nsqmesh_memory_budget_bytes": limit / 8} {
+		metric := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindStringSubmatch(get(t, p.nsqd("/metrics")))
+		if n, err := strconv.ParseFloat(metric[1], 64); err != nil || n < least || n >= 2*least {
+			t.Errorf("got %s %s in a container of %d bytes, want at least %.0f and less than twice that", name, metric[1], limit, least)
+		}
 	}
 	p.stop()
 }

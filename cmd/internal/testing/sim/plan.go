@@ -243,7 +243,8 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 		group += " " + p.addKeys()
 	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} {,,,lag=2ms,lag=30ms} "+
-		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} {,finish=relayed} seed=%d %s", p.nodes, p.IntN(1000), group)
+		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} {,finish=relayed} {,,,,memory-limit=30000,memory-limit=150000} "+
+		"seed=%d %s", p.nodes, p.IntN(1000), group)
 	if upgraded { // the release had no config file
 		p.add("upgrade")
 		verbs = verbs[1:]

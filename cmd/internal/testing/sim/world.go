@@ -254,6 +254,7 @@ func (w *world) options(n *node) server.Options {
 	o.AuthFile, o.AuthClients = w.users.file, w.users.file != ""
 	o.MsgTimeout, o.MaxBytesPerFile = msgTimeout, 4<<10
 	o.MemQueueSize = int64(mesh.number("mem-queue-size", int(o.MemQueueSize)))
+	o.MemoryLimit = int64(mesh.number("memory-limit", 0))
 	o.ReplicaGrace = mesh.duration("replica-grace", o.ReplicaGrace)
 	o.RaftExpect = mesh.number("raft-bootstrap-expect", 0)
 	o.Sidecar = n.sidecar
