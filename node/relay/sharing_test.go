@@ -66,7 +66,8 @@ func TestAWorkerWithManyHandlersIsKnownToHaveRoomAgain(t *testing.T) {
 			c.submit("a", 30, time.Second, label)
 			time.Sleep(20 * time.Second)
 		}
-		c.wantRuns("jobs of the serial worker", func(r run) bool { return r.worker == serial && r.label == "job" }, 0, 6)
+		// A load is reported when it has halved, so by the order of the answers the owner may know of only half the free handlers.
+		c.wantRuns("jobs of the serial worker", func(r run) bool { return r.worker == serial && r.label == "job" }, 0, 12)
 	})
 }
 
