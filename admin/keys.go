@@ -33,6 +33,9 @@ func (k Key) Holder() string {
 	if k.InFlight > 0 {
 		all = append(all, Grouped(int64(k.InFlight))+" in flight")
 	}
+	if k.Paced {
+		all = append(all, "held back by key-rate")
+	}
 	if k.DelayedMs > 0 {
 		how := "deferred"
 		if k.Attempts > 0 {
@@ -77,7 +80,7 @@ func (c *ChannelRow) addKeys(k *api.Keys) {
 	sum := cmp.Or(c.Keys, &api.Keys{})
 	c.Keys = &api.Keys{
 		Keys: sum.Keys + k.Keys, Behind: sum.Behind + k.Behind, Full: sum.Full || k.Full, WithoutKey: sum.WithoutKey + k.WithoutKey,
-		Delayed: sum.Delayed + k.Delayed,
+		Delayed: sum.Delayed + k.Delayed, Paced: sum.Paced + k.Paced,
 	}
 }
 
@@ -86,7 +89,7 @@ func (c *ChannelRow) WaitsForKeys() string {
 	if c.Keys == nil || c.Paused > 0 || c.Throttled != "" || c.Ready <= c.InFlight {
 		return ""
 	}
-	switch mostWaitForKey := 2*c.Keys.Behind > c.Depth; {
+	switch mostWaitForKey := 2*(c.Keys.Behind-c.Keys.Paced) > c.Depth; {
 	case c.Keys.Full:
 		return fmt.Sprintf("%s wait behind %s, which is all that the channel can hold: newer keys wait too", Grouped(c.Keys.Behind), Plural(c.Keys.Keys, "busy key"))
 	case mostWaitForKey && c.Keys.Delayed > 0:

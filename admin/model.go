@@ -178,7 +178,7 @@ type OnNode struct {
 	OldestMs   int64         `json:"oldest_ms"`         // channels only: approximate age of the first waiting message; 0 if unknown
 	Relayed    []api.Relayed `json:"relayed,omitempty"` // channels only: messages from and to consumers of other nodes
 	Paused     bool          `json:"paused"`
-	Throttled  string        `json:"throttled"`  // channels only: max-rate, max-in-flight or memory, if it holds this node's messages back
+	Throttled  string        `json:"throttled"`  // channels only: max-rate, max-in-flight, key-rate or memory, if it holds this node's messages back
 	Tombstoned bool          `json:"tombstoned"` // topics only
 	Away       bool          `json:"away"`       // the node does not answer
 	SeenMs     int64         `json:"seen_ms"`    // age of the numbers of a node that is away; -1 if there are none

@@ -33,7 +33,7 @@ const (
 	Unfinished  = "unfinished"   // consumers take messages and finish none
 	BusyKeys    = "keys"         // consumers have room, and messages wait behind others of their keys
 	Behind      = "behind"       // more comes in than consumers finish
-	Throttled   = "throttled"    // behind or deep, because of max-rate, max-in-flight or a node's memory
+	Throttled   = "throttled"    // behind or deep, because of max-rate, max-in-flight, key-rate or a node's memory
 	Paused      = "paused"       // with messages waiting
 	Losing      = "lost"         // messages expire, overflow or are discarded
 	SharedIDs   = "shared-ids"   // dedupe leaves out messages that differ from the stored one
@@ -140,7 +140,8 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		removed = max(removed, trend.In-trend.Grown)
 	}
 	noneReady := c.Clients > 0 && c.Ready == 0 && !c.rdyUnknown && c.InFlight == 0 && idle >= notReadyTime
-	noneFinished := hasWork && trend.Out == 0 && ((retried > 0 && idle >= alertIdle) || (c.InFlight > 0 && idle >= alertSilence))
+	paced := strings.HasPrefix(c.Throttled, policy.KeyRate) // which is there to make a busy key wait, however long
+	noneFinished := hasWork && trend.Out == 0 && ((retried > 0 && idle >= alertIdle) || (c.InFlight > 0 && idle >= alertSilence && !paced))
 	growing := trend.Grown > 0 && trend.In > trend.Out && seconds >= alertIdle.Seconds()
 	// At the recent rate, clearing the backlog would take longer than limits.Behind.
 	behind := growing && limits.Behind > 0 && float64(c.Depth) > limits.Behind.Seconds()*float64(removed)/seconds
@@ -171,7 +172,7 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		if trend.Requeues > 0 {
 			c.Why += ", " + Plural(trend.Requeues, "message") + " requeued"
 		}
-	case behind:
+	case behind && !paced:
 		say(Behind, "%s waiting; %.3g/s come in, consumers finish %.3g/s", waiting, float64(trend.In)/seconds, float64(trend.Out)/seconds)
 	case limits.Depth > 0 && c.Depth >= limits.Depth:
 		say(Deep, "%s waiting", waiting)

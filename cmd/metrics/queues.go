@@ -102,7 +102,8 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 		counter(s, "channel_unfiltered_messages_total", "Messages that passed the filter because their field is missing or cannot be compared. Absent while 0.", c.Unfiltered, labels...)
 	}
 	if c.Throttled != "" {
-		gauge(s, "channel_throttled", "1 while max-rate, max-in-flight or the memory budget holds messages back that wait on this node. Absent otherwise.", 1, with("limit", c.Throttled)...)
+		gauge(s, "channel_throttled", "1 while max-rate, max-in-flight, key-rate or the memory budget holds messages back that wait on this node. Absent otherwise.",
+			1, with("limit", c.Throttled)...)
 	}
 	gauge(s, "channel_ready_messages", "Sum of the consumers' RDY counts.", c.ReadyCount, labels...)
 	gauge(s, "channel_consumers", "Consumers subscribed to the channel.", c.ClientCount, labels...)

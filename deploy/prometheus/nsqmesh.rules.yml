@@ -293,6 +293,7 @@ groups:
       - alert: NsqmeshOldMessage
         expr: |
           max by (job, namespace, topic, channel) (nsqmesh_channel_oldest_message_age_seconds) > 900
+          unless max by (job, namespace, topic, channel) (nsqmesh_channel_throttled{limit="key-rate"}) == 1
           unless max by (job, namespace, topic, channel) (nsqmesh_channel_paused) == 1
           unless on (job, namespace, topic) nsqmesh_dead_letter_topic
         for: 5m
@@ -314,7 +315,9 @@ groups:
           description: "Start its consumers, or delete the channel if it is no longer needed."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
       - alert: NsqmeshChannelGrows
-        expr: sum by (job, namespace, topic, channel) (delta(nsqmesh_channel_depth_messages[30m])) > 1000
+        expr: |
+          sum by (job, namespace, topic, channel) (delta(nsqmesh_channel_depth_messages[30m])) > 1000
+          unless max by (job, namespace, topic, channel) (nsqmesh_channel_throttled{limit="key-rate"}) == 1
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -207,6 +207,15 @@ tests:
         exp_samples:
           - {labels: '{alertname="NsqmeshChannelWithoutConsumers"}', value: 1}
           - {labels: '{alertname="NsqmeshOldMessage"}', value: 1}
+  - name: a key waits for its rate
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_channel_depth_messages{job="mq",instance="a",topic="jobs",channel="run"}', values: 0+100x70}
+      - {series: 'nsqmesh_channel_oldest_message_age_seconds{job="mq",instance="a",topic="jobs",channel="run"}', values: 0+50x70}
+      - {series: 'nsqmesh_channel_consumers{job="mq",instance="a",topic="jobs",channel="run"}', values: 1x70}
+      - {series: 'nsqmesh_channel_throttled{job="mq",instance="a",topic="jobs",channel="run",limit="key-rate"}', values: 1x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 70m, exp_samples: []}
   - name: a consumer on another node is a consumer
     interval: 1m
     input_series:

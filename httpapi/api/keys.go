@@ -7,6 +7,7 @@ type Keys struct {
 	Full       bool  `json:"full,omitempty"`        // the channel cannot look further ahead, so newer keys wait
 	WithoutKey int64 `json:"without_key,omitempty"` // bodies without the field, since the node started; they share one key
 	Delayed    int64 `json:"delayed,omitempty"`     // the keys that wait for a deferred or requeued message to become due
+	Paced      int64 `json:"paced,omitempty"`       // the part of Behind that key-rate holds back
 }
 
 // LongestKeys is the answer of /channel/keys: the keys behind which most messages wait on this node.
@@ -22,4 +23,5 @@ type Key struct {
 	DelayedMs int64  `json:"delayed_ms,omitempty"` // until a deferred or requeued message of it is due
 	Attempts  int    `json:"attempts,omitempty"`   // the most of a message that is in flight or delayed
 	ID        string `json:"id,omitempty"`         // of that message
+	Paced     bool   `json:"paced,omitempty"`      // key-rate holds it back
 }

@@ -116,7 +116,7 @@ type Channel struct {
 	ReadyCount       int64     `json:"ready_count,omitempty"` // the sum of the consumers' RDY
 	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
 	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
-	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate or max-in-flight; or memory
+	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate, max-in-flight or key-rate; or memory
 	Unfiltered       int64     `json:"unfiltered,omitempty"`  // messages that passed the filter because their field is missing or cannot be compared
 	Keys             *Keys     `json:"keys,omitempty"`        // if its policy names a key
 	Relayed          []Relayed `json:"relayed,omitempty"`

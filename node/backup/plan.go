@@ -37,13 +37,20 @@ func (p *plan) set(pattern string, settings policy.Policy) {
 // the mesh would refuse are left out.
 func newPlan(c *Catalog, s *survey) *plan {
 	p, original := &plan{}, withoutMarks(c.Policies)
-	for _, rule := range slices.Backward(p.fitRules(original, s)) { // the most specific first, as in setPolicies
+	fitted, forKeys := p.fitRules(original, s), map[string]policy.Policy{}
+	for _, rule := range slices.Backward(fitted) { // the most specific first, as in setPolicies
+		if forKeys[rule.Pattern] = takeKeySettings(rule.Policy); len(rule.Policy) == 0 {
+			continue
+		}
 		change := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}
 		if _, err := p.rules.Judge(change); cmp.Or(change.Check(), err) != nil {
 			p.note("the policy for %s (%v) is left out: %v", rule.Pattern, rule.Policy, cmp.Or(change.Check(), err))
 			continue
 		}
 		p.rules = p.rules.With(rule.Pattern, rule.Policy)
+	}
+	for _, rule := range fitted {
+		p.addKeySettings(rule.Pattern, forKeys[rule.Pattern], s)
 	}
 	inForce := p.inForce(s)
 	for _, t := range c.Topics { // a topic that was durable only through its replicas may have lost them above
@@ -53,6 +60,26 @@ func newPlan(c *Catalog, s *survey) *plan {
 		}
 	}
 	return p
+}
+
+// takeKeySettings removes the settings that need a key from a policy, and returns them. Another pattern may bring that key later.
+func takeKeySettings(from policy.Policy) policy.Policy {
+	taken := maps.Clone(from)
+	maps.DeleteFunc(taken, func(name, _ string) bool { return !policy.NeedsKey(name) })
+	maps.DeleteFunc(from, func(name, _ string) bool { return policy.NeedsKey(name) })
+	return taken
+}
+
+// addKeySettings adds settings that need a key to the plan, once that has all keys. Those without one had no effect, and are left out.
+func (p *plan) addKeySettings(pattern string, settings policy.Policy, s *survey) {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		c := policy.Change{Verb: policy.Merge, Pattern: pattern, Set: policy.Policy{name: settings[name]}}
+		if _, err := p.inForce(s).Judge(c); err != nil {
+			p.note("%v of %s is left out: %v", c.Set, pattern, err)
+		} else {
+			p.set(pattern, c.Set)
+		}
+	}
 }
 
 // fitRules adapts the rules of a backup to the new nodes. Rules from config files that those lack become policies of

@@ -245,14 +245,17 @@ func (r *Restorer) unsetLeftovers(ctx context.Context) error {
 }
 
 // setPolicies applies the planned settings that the mesh lacks. Specific patterns come first, because they may lift the
-// limits of general ones. Settings for homes come last, because a home must fit the replicas of all policies.
+// limits of general ones. Settings for homes come later, because a home must fit the replicas of all policies, and those
+// that need a key come last.
 func (r *Restorer) setPolicies(ctx context.Context) error {
 	present := r.before.policies()
-	for _, ofHome := range []bool{false, true} {
+	ofHome := func(name string) bool { return slices.Contains(homeSettings, name) }
+	ordinary := func(name string) bool { return !ofHome(name) && !policy.NeedsKey(name) }
+	for _, isDue := range []func(string) bool{ordinary, ofHome, policy.NeedsKey} {
 		for _, rule := range slices.Backward(r.ownRules()) {
 			c := policy.Change{Verb: policy.Merge, Pattern: rule.Pattern, Set: maps.Clone(rule.Policy)}
 			maps.DeleteFunc(c.Set, func(name, value string) bool {
-				return slices.Contains(homeSettings, name) != ofHome || present.Of(rule.Pattern)[name] == value
+				return !isDue(name) || present.Of(rule.Pattern)[name] == value
 			})
 			if len(c.Set) == 0 {
 				continue

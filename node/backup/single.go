@@ -100,14 +100,15 @@ func (p *plan) addMissingSettings(pattern string, saved policy.Policy, s *survey
 			}
 		}
 	}
-	if len(c.Set) == 0 {
-		return nil
+	forKeys := takeKeySettings(c.Set)
+	if len(c.Set) > 0 {
+		if _, err := p.inForce(s).Judge(c); cmp.Or(c.Check(), err) != nil {
+			return fmt.Errorf("the policies of the mesh do not allow %v: %w", c.Set, cmp.Or(c.Check(), err))
+		}
+		p.set(pattern, c.Set)
+		p.note("%s gets the policy %v", pattern, c.Set)
 	}
-	if _, err := p.inForce(s).Judge(c); cmp.Or(c.Check(), err) != nil {
-		return fmt.Errorf("the policies of the mesh do not allow %v: %w", c.Set, cmp.Or(c.Check(), err))
-	}
-	p.set(pattern, c.Set)
-	p.note("%s gets the policy %v", pattern, c.Set)
+	p.addKeySettings(pattern, forKeys, s)
 	return nil
 }
 

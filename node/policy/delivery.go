@@ -56,7 +56,7 @@ func setRetryDelay(l *Limits, text string) (string, error) {
 	return typed.FormatDuration(b.First) + ".." + typed.FormatDuration(b.Longest), nil
 }
 
-// Rate is the value of max-rate. The zero value is no limit.
+// Rate is the value of max-rate or key-rate. The zero value is no limit.
 type Rate struct {
 	Count int64
 	Per   time.Duration
@@ -82,7 +82,19 @@ func (r Rate) String() string {
 	return fmt.Sprintf("%d/%s", r.Count, per)
 }
 
-func setMaxRate(l *Limits, text string) (string, error) {
+// rate returns the parser of a setting such as 50/s. 0 means no limit.
+func rate(store func(*Limits, Rate)) setter {
+	return orNoLimit(func(l *Limits, text string) (string, error) {
+		r, err := parseRate(text)
+		if err != nil {
+			return "", err
+		}
+		store(l, r)
+		return r.String(), nil
+	})
+}
+
+func parseRate(text string) (Rate, error) {
 	count, per, _ := strings.Cut(text, "/")
 	if per = strings.TrimSpace(per); per != "" && (per[0] < '0' || per[0] > '9') {
 		per = "1" + per
@@ -94,12 +106,11 @@ func setMaxRate(l *Limits, text string) (string, error) {
 	}
 	switch {
 	case errors.Is(err, typed.ErrAmbiguous):
-		return "", err
+		return Rate{}, err
 	case err != nil, r.Count < 0, r.Count > 0 && (r.Per < time.Millisecond || r.Per > 24*time.Hour):
-		return "", errors.New("must be a whole number for a time of up to a day, such as 50/s, 30/m or 1/10s")
+		return Rate{}, errors.New("must be a whole number for a time of up to a day, such as 50/s, 30/m or 1/10s")
 	}
-	l.MaxRate = r
-	return r.String(), nil
+	return r, nil
 }
 
 // Filter is the value of filter. Filters are comparable, and the zero value lets all messages pass.
@@ -133,6 +144,8 @@ func (f Filter) Passes(body string) (passes, compared bool) {
 const (
 	filterSigns = `\\,"'*|=~[`
 	filterValue = `(\\[` + filterSigns + `]|[^\n` + filterSigns + `])+`
+
+	escapeAdvice = `inside a value, put \ before each of \ , " ' * | = ~ [`
 )
 
 var (
@@ -166,7 +179,7 @@ func setFilter(l *Limits, text string) (string, error) {
 	case part.Several() && !strings.HasPrefix(name, "/"): // /a,/b passes, as a single JSON pointer with a comma
 		return "", errors.New("must name one field")
 	case !valueList.MatchString(list) || slices.Contains(values, ""):
-		return "", errors.New(`must list whole values with commas, such as /type=paid,refunded; inside a value, put \ before each of \ , " ' * | = ~ [`)
+		return "", errors.New("must list whole values with commas, such as /type=paid,refunded; " + escapeAdvice)
 	}
 	l.Filter = Filter{part, escapedSign.ReplaceAllString(strings.Join(values, "\n"), "$1"), excludes}
 	if excludes {

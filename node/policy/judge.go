@@ -36,12 +36,15 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 			return refuse("%s", home)
 		}
 	}
+	if err := after.checkTurns(c); err != nil {
+		return refuse("%v", err)
+	}
 	now, next := r.For(topics), after.For(topics)
 	// A home that comes from another pattern counts only if this change sets relay.
 	if next.NoRelay && (own.hasKeyOrDedupe() || own.setsHome() || (next.Homed() && c.Set["relay"] != "")) {
 		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
 	}
-	return slices.Concat(after.notes(c, own), after.letterNotes(c), homeNotes(now, next), sizeNotes(now, next)), nil
+	return slices.Concat(after.notes(c, own), after.letterNotes(c), after.weightNotes(c), homeNotes(now, next), sizeNotes(now, next)), nil
 }
 
 // sizeNotes warns the user if adding replicas may push a topic over retain-bytes.
@@ -60,6 +63,8 @@ func noEffectNotes(own Policy, l Limits) (all []string) {
 	}{
 		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts},
 		{l.Key.IsZero(), keyInFlight, Key},
+		{l.Key.IsZero() && l.hasWeights(), keyWeight, Key},
+		{l.Key.IsZero() && l.KeyRate.Count > 0, KeyRate, Key},
 		{l.Dedupe.IsZero(), dedupeWindow, Dedupe},
 		{l.Dedupe.IsZero(), dedupeMaxIDs, Dedupe},
 		{l.RequireFields && l.Key.IsZero() && l.Dedupe.IsZero(), RequireFields, "key or dedupe"},

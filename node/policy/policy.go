@@ -1,4 +1,4 @@
-// Package policy defines the policies of topics and channels: their settings (setting.go, value.go, delivery.go), which of them apply
+// Package policy defines the policies of topics and channels: their settings (setting.go, value.go, delivery.go, turns.go), which of them apply
 // (pattern.go, rules.go, deadletter.go), and how users change them (change.go, judge.go, promise.go), also from a file
 // (portable.go, steps.go). It only reads and combines them; node/queue and node enforce the result.
 //

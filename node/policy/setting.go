@@ -43,6 +43,8 @@ type Limits struct {
 
 	Key           field.Field // messages with the same value are delivered one after another
 	KeyInFlight   int         // see Places
+	KeyWeights    Weights
+	KeyRate       Rate        // deliveries of each key on a channel
 	Dedupe        field.Field // a publish is left out if one with the same value was stored within DedupeWindow
 	DedupeWindow  time.Duration
 	DedupeMaxIDs  int64 // see MaxIDs
@@ -212,7 +214,8 @@ var settings = []Setting{
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.MessageTTL = d }))},
 	{retryDelay, onDeliveries, forChannels, "duration or range, such as 1s..10m", "wait after a requeue or timeout; in a range it doubles with each attempt",
 		orNoLimit(setRetryDelay)},
-	{MaxRate, onDeliveries, forChannels, "rate, such as 50/s", "deliveries of a channel in the whole mesh, retries included", orNoLimit(setMaxRate)},
+	{MaxRate, onDeliveries, forChannels, "rate, such as 50/s", "deliveries of a channel in the whole mesh, retries included",
+		rate(func(l *Limits, r Rate) { l.MaxRate = r })},
 	{MaxInFlight, onDeliveries, forChannels, "number", "messages of a channel that consumers may have at once in the whole mesh",
 		number(math.MaxInt32, func(l *Limits, n int64) { l.MaxInFlight = int(n) })},
 	{filter, onDeliveries, forChannels, "FIELD=VALUES, such as /type=paid,refunded",
@@ -253,6 +256,10 @@ var settings = []Setting{
 	{keyInFlight, onOrder, forChannels | kept, "number",
 		"messages of one key that consumers may have at once, up to 10000; 1 if unset, which keeps their order",
 		setKeyInFlight},
+	{keyWeight, onOrder, forChannels | protocol6, "VALUE:WEIGHT list, such as urgent:10,normal:3",
+		"turns that these keys get for each turn of another key, up to 10000", orNoLimit(setKeyWeight)},
+	{KeyRate, onOrder, forChannels | protocol6, "rate, such as 10/s", "deliveries of each key on a channel, retries included, evenly spread",
+		rate(func(l *Limits, r Rate) { l.KeyRate = r })},
 	{Dedupe, onOrder, kept, "field",
 		"part of the body, such as /event_id or /source,/id; a publish is left out if one with the same was stored within dedupe-window",
 		setDedupe},

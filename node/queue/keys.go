@@ -29,9 +29,10 @@ func (c *Channel) setKeys(p *policy.Limits) {
 		return
 	}
 	q.unload(readAhead, Returned)
+	replaced := q.order
 	q.order = keyed.FIFO{}
 	if p != nil {
-		q.order = keyed.New(keyHost{c, q}, p, c.options.Clock, c.options.Log.With("topic", c.topic, "channel", c.name))
+		q.order = keyed.New(keyHost{c, q}, p, replaced, c.options.Clock, c.options.Log.With("topic", c.topic, "channel", c.name))
 	}
 	for _, m := range q.list(selection{states: isInFlight, wants: (*message.Message).Durable}) {
 		q.order.EnterInFlight(m)
@@ -77,6 +78,7 @@ func (h keyHost) Lock()                        { h.c.mu.Lock() }
 func (h keyHost) Unlock()                      { h.c.unlockAndDispatch() }
 func (h keyHost) WakeAt(now, at int64)         { h.q.alarm.set(now, at) }
 func (h keyHost) Push(batch []message.Message) { h.q.pushLoaded(batch) }
+func (h keyHost) PushFront(m message.Message)  { h.q.memory.pushFront([]message.Message{m}) }
 
 // Defer defers the messages that are not due yet, and returns the others.
 func (h keyHost) Defer(batch []message.Message) []message.Message { return h.q.takeDeferred(batch) }
@@ -162,6 +164,7 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 		_, _, err := s.delivery(m.ID)
 		return err != nil
 	})
+	c.contents.order.Recorded(batch)
 	if len(batch) == 0 {
 		c.dealer.Sleep(&s.taker)
 	}
@@ -190,6 +193,15 @@ func (c *Channel) Keyed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.contents.hasKeys()
+}
+
+// heldByKeyRate returns the name of that setting if it is what most of the waiting messages wait for, and otherwise "". It is not
+// if they fill the channel, because other keys then wait too.
+func heldByKeyRate(k *api.Keys, waiting int64) string {
+	if k == nil || k.Full || 2*k.Paced <= waiting {
+		return ""
+	}
+	return policy.KeyRate
 }
 
 // LongestKeys returns up to n keys behind which most messages wait, and what blocks each of them. It may wait for the disk.

@@ -174,13 +174,15 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 		n = min(n, c.allowance())
 	}
 	into = from.take(into, n, takeBytes)
-	for i := range into[before:] {
-		delete(z.suspects, into[before+i].ID)
+	taken := message.IDs(into[before:])
+	for _, id := range taken {
+		delete(z.suspects, id)
 	}
 	into = s.markInFlight(into, before)
 	ids := message.IDs(into[before:])
 	if from == &z.own { // a relayed message counts against its owner's rate limit
 		c.throttle.spend(len(ids))
+		z.keepSuspecting(c, taken, ids)
 	}
 	switch t := &z.localTrial; {
 	case len(ids) == 0 || s.record.answersInBatches():
@@ -192,6 +194,18 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 		*t = beginTrial(s, ids[0], c.contents.monotonic())
 	}
 	return into
+}
+
+// keepSuspecting marks the messages again that were taken for a trial and not sent, if key-rate may have held them back.
+func (z *quarantine) keepSuspecting(c *Channel, taken, sent []message.ID) {
+	if c.policy == nil || c.policy.KeyRate.Count == 0 {
+		return
+	}
+	for _, id := range taken {
+		if !slices.Contains(sent, id) {
+			z.suspects[id] = true
+		}
+	}
 }
 
 // advance reserves a consumer that will get the next suspected poison message alone, and wakes it once it is idle. It

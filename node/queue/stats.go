@@ -118,6 +118,9 @@ func (c *Channel) stats() api.Channel {
 		Paused:           c.pausedBy&paused != 0,
 		Keys:             q.order.Stats(c.counts.withoutKey),
 	}
+	if s.Throttled == "" && c.pausedBy == 0 {
+		s.Throttled = heldByKeyRate(s.Keys, depth)
+	}
 	s.Replicated = min(replicated, s.Depth+s.InFlight+s.Deferred) // c.mu does not freeze the stores' counts
 	return s
 }
@@ -244,7 +247,7 @@ func (c *Channel) statsHash(hash uint64) uint64 {
 		c.counts.requeues, c.counts.timeouts, q.expired.Load(), q.trimmed.Load(), q.emptied.Load(), c.moved.Load(),
 		uint64(c.pausedBy), uint64(q.depth()), uint64(q.inFlight.count), c.counts.relayed, uint64(len(c.consumers)),
 		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())),
-		uint64(q.order.Parked()),
+		uint64(q.order.Parked()), uint64(q.order.Paced()),
 		uint64(q.oldestWaiting()), // may change by itself, once a journal has read that message from disk
 	})
 	for _, s := range c.consumers {

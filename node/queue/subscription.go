@@ -145,6 +145,9 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		if n == 0 {
 			break
 		}
+		if q.order.Weighted() {
+			n = 1
+		}
 		if supply.Relayed > 0 && s.zone != remote { // relayed messages go first, because their timeout is running
 			s.borrow()
 			into = c.inlet.arrived.take(into, n, takeBytes)
@@ -194,8 +197,8 @@ func (s *Subscription) Release() {
 }
 
 // markInFlight puts the messages of into[from:] in flight, and returns into without those that must not be sent now:
-// filtered, expired, dead, quarantined, left out by sampling, in flight already, or of a journal that may have another
-// leader.
+// filtered, expired, dead, quarantined, too early for key-rate, left out by sampling, in flight already, or of a journal
+// that may have another leader.
 func (s *Subscription) markInFlight(into []message.Message, from int) []message.Message {
 	c, q := s.channel, &s.channel.contents
 	wall, now := q.clock()
@@ -220,6 +223,9 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			continue
 		}
 		if q.quarantine != nil && q.quarantine.admit(m) {
+			continue
+		}
+		if hasKeys && !q.order.Deliver(m) {
 			continue
 		}
 		if own && !fromDisk {

@@ -35,12 +35,14 @@ type fakeReplica struct {
 	replica *journal.Replica
 	files   *wal.Store
 	applied int
-	doubts  atomic.Bool // no majority has answered lately
+	doubts  atomic.Bool  // no majority has answered lately
+	stall   atomic.Int64 // how long its next write takes
 }
 
 var errNotLeader = errors.New("not the leader")
 
 func (a *fakeReplica) Append(entry []byte) (uint64, error) {
+	time.Sleep(time.Duration(a.stall.Swap(0)))
 	a.all.mu.Lock()
 	defer a.all.mu.Unlock()
 	if a.all.leader != a {

@@ -13,16 +13,18 @@ import (
 type channelPolicy struct {
 	filter                   string // /key=A,B or /key!=A,B
 	keyInFlight, maxInFlight int
-	maxRate                  float64       // in a second
+	keyWeights               string        // A:10,B:3
+	maxRate, keyRate         float64       // in a second
 	firstDelay, longestDelay time.Duration // of retry-delay
 }
 
 // SetChannelPolicy says that a call begins which replaces the policy of a channel. It returns the function to call with the outcome.
 func (m *Model) SetChannelPolicy(node int, topic, channel string, s Settings) func(Outcome) {
-	p := channelPolicy{filter: s["filter"]}
+	p := channelPolicy{filter: s["filter"], keyWeights: s["key-weight"]}
 	p.keyInFlight, _ = strconv.Atoi(s["key-in-flight"])
 	p.maxInFlight, _ = strconv.Atoi(s["max-in-flight"])
 	p.maxRate, _ = strconv.ParseFloat(strings.TrimSuffix(s["max-rate"], "/s"), 64)
+	p.keyRate, _ = strconv.ParseFloat(strings.TrimSuffix(s["key-rate"], "/s"), 64)
 	first, longest, _ := strings.Cut(s["retry-delay"], "..")
 	p.firstDelay, _ = time.ParseDuration(first)
 	p.longestDelay, _ = time.ParseDuration(longest)
@@ -69,6 +71,7 @@ func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
 		return
 	}
 	m.checkLimits(c, msg, p)
+	m.checkKeyTurns(c, msg, p)
 	if p.filter == "" || !m.calm() || !m.steadyFor(2*m.timeout) {
 		return
 	}

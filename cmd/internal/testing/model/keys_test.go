@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -183,6 +184,31 @@ func TestTheModelHoldsChannelsToTheirPolicies(t *testing.T) {
 				s.handle(body, 1)
 				s.Ready(billing, 30)
 				s.wait(either(wrong, time.Second/3, time.Second/10))
+			}
+		}},
+		{"each key keeps to key-rate", "limit", keyed, func(s *story, wrong bool) {
+			set(s, "key-rate", "10/s")
+			for i := range 50 {
+				s.handle(s.send(either(wrong, "a", fmt.Sprint(i%2)), "", OK), 1)
+				s.wait(time.Second / 20)
+			}
+		}},
+		{"keys get turns by their weights", "weight", keyed, func(s *story, wrong bool) {
+			set(s, "key-weight", "a:3")
+			s.ExpectReports()
+			backlog := map[rune][]string{}
+			for _, key := range strings.Repeat("ab", 40) {
+				backlog[key] = append(backlog[key], s.send(string(key), "", OK))
+			}
+			s.Connect(billing)
+			s.wait(Settle)
+			for _, key := range strings.Repeat(either(wrong, "ab", "aaab"), 10) {
+				body := backlog[key][0]
+				backlog[key] = backlog[key][1:]
+				s.Reported(1, invariants.Queue{Topic: "orders", Channel: "billing"}, invariants.Sent, body)
+				s.handle(body, 1)
+				s.Ready(billing, 1)
+				s.wait(time.Second / 10)
 			}
 		}},
 		{"a channel has its own limit for each key", "key-order", keyed, func(s *story, wrong bool) {

@@ -19,6 +19,7 @@
 //	workers.go   which worker gets a job, and that no node's jobs starve
 //	flights.go   deliveries that outlast the end of a node
 //	keys.go      order by key, and the limit of each key
+//	turns.go     the rate and the weight of each key
 //	dedupe.go    publishes that are repeated
 //	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay

@@ -45,6 +45,7 @@ type channel struct {
 	left                 map[int]time.Duration // the same, by node
 	policy               setting[channelPolicy]
 	usage                usage
+	keyUsage             keyUsage
 	evicting             []int // the node of each consumer that an operator is disconnecting
 	replaying            int   // calls that may move it back at any moment
 }

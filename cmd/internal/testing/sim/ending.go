@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // ending follows every script, so a script need not say what it expects.
@@ -143,8 +144,10 @@ func (w *world) timeAtLimits() (longest time.Duration) {
 	var messages int
 	w.tell(func(*model.Model) { messages = w.published })
 	for _, s := range w.script {
-		if rate, err := strconv.Atoi(strings.TrimSuffix(s.text("max-rate", ""), "/s")); err == nil && rate > 0 {
-			longest = max(longest, time.Duration(messages)*time.Second/time.Duration(rate))
+		for _, setting := range []string{policy.MaxRate, policy.KeyRate} {
+			if rate, err := strconv.Atoi(strings.TrimSuffix(s.text(setting, ""), "/s")); err == nil && rate > 0 {
+				longest = max(longest, time.Duration(messages)*time.Second/time.Duration(rate))
+			}
 		}
 		if s.text("key", "") == "topic" || s.text("max-in-flight", "") == "1" {
 			longest = max(longest, time.Duration(messages)*8*w.script[0].duration("delay", 0))

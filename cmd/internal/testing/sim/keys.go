@@ -136,6 +136,18 @@ func (p *planner) keepKeysBusy() {
 	p.add("consume id=12 node=NODE %s CHANNEL ready=4 work={10ms,300ms,300ms,3s}", topic)
 }
 
+// drawTurns returns a rate or weights for the keys of a channel, if it has keys. Weights come with the kind of consumer that shows them.
+func (p *planner) drawTurns() string {
+	if !strings.Contains(p.keying, "key=/key") {
+		return ""
+	}
+	turns := p.choose("{,key-rate=5/s,key-rate=20/s,key-weight=k0:3,key-weight=k1:2,key-weight=k0:4 key-rate=10/s}")
+	if strings.Contains(turns, "key-weight") {
+		p.moves = append(p.moves, one(consumeLine+"ready=1 work=100ms"))
+	}
+	return turns
+}
+
 // addKeys gives the topics a home, and returns the arguments of the step "mesh" that go with it.
 func (p *planner) addKeys() string {
 	p.keying = p.choose(keyed.settings)

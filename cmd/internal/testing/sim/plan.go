@@ -269,7 +269,8 @@ func (p *planner) setUp(keys, channelPolicies bool) {
 				p.add("create node=NODE topic=%s channel=%s {,,port=lookupd}", topic, channel)
 			}
 			if channelPolicies {
-				p.add("channel-policy node=NODE topic=%s channel=%s %s %s", topic, channel, pick(p, channelSettings...), pick(p, channelSettings...))
+				p.add("channel-policy node=NODE topic=%s channel=%s %s %s %s", topic, channel,
+					pick(p, channelSettings...), pick(p, channelSettings...), p.drawTurns())
 			}
 		}
 	}

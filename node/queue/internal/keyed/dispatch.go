@@ -16,12 +16,15 @@ const LongDelay = time.Minute
 // readRetry is the pause after a journal could not be read.
 const readRetry = time.Second
 
-func (s State) hasEnoughReady() bool { return s.Ready >= readyKeys || s.ReadyBytes >= readyBytes }
+// hasEnoughReady reports whether more keys that can go on would be of no use. With weights, the next one may have to go first.
+func (ls *lanes) hasEnoughReady(s State) bool {
+	return (s.Ready >= readyKeys && ls.weights == nil) || s.ReadyBytes >= readyBytes
+}
 
 // needsReadyKeys reports whether the channel is delivering, and should read ahead to find more keys that are not blocked.
 func (ls *lanes) needsReadyKeys() bool {
 	s := ls.channel.State()
-	return !s.Paused && !s.Exiting && s.Consumers > 0 && !s.hasEnoughReady() && len(ls.bodiless) < readyKeys
+	return !s.Paused && !s.Exiting && s.Consumers > 0 && !ls.hasEnoughReady(s) && len(ls.bodiless) < readyKeys
 }
 
 // Wanted returns how many messages to read ahead of the consumers, to find keys that are not blocked.
@@ -124,6 +127,26 @@ func (ls *lanes) Due(m message.Message) bool {
 	return false
 }
 
+// Deliver reports whether a consumer may get a message now, and counts that as a turn of its key. If key-rate forbids it, the
+// message goes back to the front of its lane.
+func (ls *lanes) Deliver(m *message.Message) bool {
+	if ls.pacer == nil && ls.weights == nil {
+		return true
+	}
+	l := ls.permitted[idOf(m)]
+	if l == nil { // it is not durable, or belongs to another node
+		return true
+	}
+	if ls.pacer != nil && !ls.spendRate(l, m.ID) {
+		ls.parkFirst(*m)
+		return false
+	}
+	if ls.weights != nil {
+		ls.weights.delivered(l, m.ID)
+	}
+	return true
+}
+
 // Answered lets the next message of a key proceed when a delivery has ended. If the message goes back to its journal
 // undelivered, evicted keys must be read again from there.
 func (ls *lanes) Answered(id message.ID, origin message.Origin, outcome delivery.Outcome) {
@@ -140,9 +163,15 @@ func (ls *lanes) Advance() {
 	if c.State().Exiting {
 		return
 	}
+	if ls.pacer != nil {
+		ls.wakePaced()
+	}
 	c.Push(ls.advance(ls.ready[:0]))
 	clear(ls.ready[:])
-	if len(ls.bodiless) > 0 && !ls.loading && !c.State().hasEnoughReady() && c.Room() > 0 {
+	if ls.pacer != nil {
+		ls.pacer.setAlarm(c)
+	}
+	if len(ls.bodiless) > 0 && !ls.loading && !ls.hasEnoughReady(c.State()) && c.Room() > 0 {
 		ls.loading = true
 		go ls.loadBodies()
 	}
@@ -185,7 +214,7 @@ func (ls *lanes) loadBodies() {
 	defer c.Unlock()
 	ls.loading, ls.loadingBytes, ls.bodiless = false, 0, ls.bodiless[len(waiting):]
 	for _, l := range waiting {
-		for i := range l.parked[:min(keptBodies, len(l.parked))] {
+		for i := range l.parked[:min(l.keptBodies(), len(l.parked))] {
 			if body, found := bodies[idOf(&l.parked[i])]; found && l.parked[i].LacksBody() {
 				ls.setBody(&l.parked[i], body)
 			}
@@ -204,13 +233,13 @@ func (ls *lanes) loadLimit() int { return min(max(ls.channel.Room(), 1), loadByt
 // nextBodiless plans one read of the bodies that waiting messages have left in the journal to save memory. It returns
 // the first keys that need a body, and the messages to read. The fewer keys wait, the further it reads ahead for each.
 func (ls *lanes) nextBodiless(maxBytes int) (waiting []*lane, wanted []message.Message) {
-	perLane, size := min(max(loadMessages/len(ls.bodiless), 1), keptBodies), 0
+	perLane, size := max(loadMessages/len(ls.bodiless), 1), 0
 	for _, l := range ls.bodiless {
 		if len(wanted) >= loadMessages || size >= maxBytes {
 			break
 		}
 		waiting = append(waiting, l)
-		for i, m := range l.parked[:min(perLane, len(l.parked))] {
+		for i, m := range l.parked[:min(perLane, l.keptBodies(), len(l.parked))] {
 			// Bodies that were never dropped may already take keptBodyBytes, so reading ahead has a higher limit.
 			mayReadAhead := size < maxBytes && ls.bodyBytes+size < 2*keptBodyBytes
 			if m.LacksBody() && (i == 0 || mayReadAhead) {

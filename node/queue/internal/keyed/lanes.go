@@ -29,6 +29,8 @@ type lanes struct {
 	permits int           // of each lane
 	filter  policy.Filter // that the messages have passed
 	seed    maphash.Seed
+	pacer   *pacer   // nil without key-rate
+	weights *weights // nil without key-weight
 
 	byKey     map[uint64]*lane // by hash; a collision only makes two keys wait for each other
 	permitted map[copyID]*lane // the messages that have a permit
@@ -60,8 +62,12 @@ type lane struct {
 	hash        uint64
 	name        string            // the beginning of the key
 	parked      []message.Message // most lack their bodies
+	array       []message.Message // nil, or the whole array of parked, so that there is room at its front
 	taken       int               // permits
 	undelivered message.ID        // that has a permit and no consumer has seen yet; 0 is none
+
+	pacing
+	turn
 
 	isChanged, isBodiless bool // it is in that list
 }
@@ -77,17 +83,31 @@ const (
 
 // Only the first messages of a lane keep their bodies. The others are read again when their turn is near.
 const (
-	keptBodies    = 64
-	keptBodyBytes = 16 << 20 // of all lanes
-	maxKeyName    = 64
+	keptBodies     = 64
+	keptIfWeighted = 1024
+	keptBodyBytes  = 16 << 20 // of all lanes
+	maxKeyName     = 64
 )
 
-// New returns the Order for a policy that names a key.
-func New(c Channel, p *policy.Limits, clock *message.Clock, log *slog.Logger) Order {
-	return &lanes{
+// keptBodies returns how many messages of the lane keep their bodies. A key with a weight uses them up faster.
+func (l *lane) keptBodies() int {
+	if l.share != nil {
+		return keptIfWeighted
+	}
+	return keptBodies
+}
+
+// New returns the Order for a policy that names a key. If the order that it replaces had the same key, key-rate goes on from there.
+func New(c Channel, p *policy.Limits, replaced Order, clock *message.Clock, log *slog.Logger) Order {
+	ls := &lanes{
 		channel: c, clock: clock, log: log, key: p.Key, permits: p.Places(), filter: p.Filter, seed: maphash.MakeSeed(),
 		byKey: map[uint64]*lane{}, permitted: map[copyID]*lane{}, rewound: map[message.Origin]bool{},
 	}
+	if old, ok := replaced.(*lanes); ok && old.key == p.Key {
+		ls.seed, ls.pacer = old.seed, old.pacer
+	}
+	ls.Follow(p)
+	return ls
 }
 
 // Permits returns how many messages of one key may be in flight.
@@ -99,7 +119,7 @@ func (ls *lanes) Parked() int64 { return int64(ls.parked) }
 // Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
 func (ls *lanes) Bytes() int64 {
 	const laneCost = 200 // with its entries in both maps
-	return int64(ls.bodyBytes + ls.loadingBytes + len(ls.byKey)*laneCost)
+	return int64(ls.bodyBytes + ls.loadingBytes + len(ls.byKey)*laneCost + ls.pacer.bytes())
 }
 
 // NotDue counts the deferred messages that wait behind their keys.
@@ -111,13 +131,15 @@ func (ls *lanes) full() bool { return ls.parked >= MaxParked || len(ls.byKey) >=
 // strict reports whether each key has one message in flight at most, and so keeps its order.
 func (ls *lanes) strict() bool { return ls.permits == 1 }
 
-// Follow applies a new policy's limit on deliveries per key. It returns false if the per-key queues must be rebuilt, as
+// Follow applies a new policy's limits and weights. It returns false if the per-key queues must be rebuilt, as
 // for another key or filter.
 func (ls *lanes) Follow(p *policy.Limits) bool {
 	if p == nil || ls.key != p.Key || ls.strict() != (p.Places() == 1) || ls.filter != p.Filter {
 		ls.resting = nil // so that a read of evicted messages that is under way discards its result
 		return false
 	}
+	ls.setRate(p.KeyRate)
+	ls.setWeights(p.KeyWeights)
 	if ls.permits != p.Places() {
 		ls.permits = p.Places()
 		for _, l := range ls.byKey {
@@ -155,8 +177,8 @@ func (ls *lanes) laneOf(key bodyKey) *lane {
 	return l
 }
 
-// admit reports whether a message may be delivered now, and then counts it against its key's limit. Otherwise it queues
-// the message behind the others of that key.
+// admit reports whether the caller must push a message to the channel, and then counts it against its key's limit. Otherwise it
+// queues the message behind the others of that key or, for an extra turn, pushes it itself.
 func (ls *lanes) admit(key bodyKey, m *message.Message) bool {
 	l := ls.laneOf(key)
 	if len(l.parked) > 0 || !ls.hasFreePermit(l) {
@@ -164,7 +186,7 @@ func (ls *lanes) admit(key bodyKey, m *message.Message) bool {
 		return false
 	}
 	ls.grantPermit(l, m)
-	return true
+	return !ls.pushAhead(l, m)
 }
 
 // lacksPermit reports whether a message has yet to get its turn within its key. Only durable messages are ordered.
@@ -172,8 +194,11 @@ func (ls *lanes) lacksPermit(m *message.Message) bool {
 	return m.Durable() && ls.permitted[idOf(m)] == nil
 }
 
-// hasFreePermit reports whether a key is below its limit of deliveries, and a consumer has taken its last message.
-func (ls *lanes) hasFreePermit(l *lane) bool { return l.taken < ls.permits && l.undelivered == 0 }
+// hasFreePermit reports whether a key is below its limit of deliveries, a consumer has taken its last message, and its rate
+// allows the next.
+func (ls *lanes) hasFreePermit(l *lane) bool {
+	return l.taken < ls.permits && l.undelivered == 0 && !ls.awaitsRate(l)
+}
 
 // grantPermit gives a message one of its key's permits, which limit concurrent deliveries. Unless the message is
 // deferred, the key gets no further one until a consumer has taken it, so that keys take turns.
@@ -200,8 +225,11 @@ func (ls *lanes) EnterInFlight(m message.Message) {
 func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body
 	m.DropBody()
-	if len(l.parked) < invariants.Batch(keptBodies) && ls.bodyBytes+len(body) <= keptBodyBytes && !ls.channel.State().MemoryShort {
+	if len(l.parked) < invariants.Batch(l.keptBodies()) && ls.bodyBytes+len(body) <= keptBodyBytes && !ls.channel.State().MemoryShort {
 		ls.setBody(&m, body)
+	}
+	if len(l.parked) == cap(l.parked) { // append makes a new array
+		l.array = nil
 	}
 	l.parked = append(l.parked, m)
 	ls.parked++
@@ -214,24 +242,37 @@ func (ls *lanes) setBody(m *message.Message, body string) {
 	ls.bodyBytes += len(body)
 }
 
-// parkFirst puts a message back at the head of its key's queue, where it waits for its body to be read. It returns
+// parkFirst puts a message back at the head of its key's queue, where it waits for its body or for key-rate. It returns
 // false, and does nothing, unless it was that message's turn.
 func (ls *lanes) parkFirst(m message.Message) bool {
 	l := ls.permitted[idOf(&m)]
 	if l != nil {
 		ls.noteAnswer(&m, delivery.Returned)
-		l.parked = slices.Insert(l.parked, 0, m)
+		l.pushFront(m)
+		ls.bodyBytes += len(m.Body)
 		ls.parked++
 		ls.notDue.add(m.Due)
 	}
 	return l != nil
 }
 
+// pushFront makes m the first parked message. Under key-rate each retry comes here, so it must not move a long line each time.
+func (l *lane) pushFront(m message.Message) {
+	n, room := len(l.parked), cap(l.array)-cap(l.parked)
+	if room <= 0 {
+		room = n/8 + 1
+		l.array = make([]message.Message, room+n, room+n+room)
+		copy(l.array[room:], l.parked)
+	}
+	l.parked = l.array[room-1 : room+n]
+	l.parked[0] = m
+}
+
 func (ls *lanes) unpark(l *lane) message.Message {
 	m := l.parked[0]
 	l.parked[0] = message.Message{}
 	if l.parked = l.parked[1:]; len(l.parked) == 0 {
-		l.parked = nil
+		l.parked, l.array = nil, nil
 	}
 	ls.uncount(&m)
 	return m
@@ -242,6 +283,14 @@ func (ls *lanes) markChanged(l *lane) {
 	if !l.isChanged {
 		l.isChanged = true
 		ls.changed = append(ls.changed, l)
+	}
+}
+
+// markBodiless has loadBodies read the next bodies of a lane.
+func (ls *lanes) markBodiless(l *lane) {
+	if !l.isBodiless {
+		l.isBodiless = true
+		ls.bodiless = append(ls.bodiless, l)
 	}
 }
 
@@ -267,14 +316,20 @@ func (ls *lanes) noteAnswer(m *message.Message, outcome delivery.Outcome) {
 func (ls *lanes) advance(ready []message.Message) []message.Message {
 	for _, l := range ls.changed {
 		l.isChanged = false
-		for len(l.parked) > 0 && ls.hasFreePermit(l) && !l.isBodiless {
-			if l.isBodiless = l.parked[0].LacksBody(); l.isBodiless {
-				ls.bodiless = append(ls.bodiless, l)
+		for len(l.parked) > 0 && ls.hasFreePermit(l) {
+			if l.parked[0].LacksBody() {
+				ls.markBodiless(l)
 				break
 			}
 			m := ls.unpark(l)
 			ls.grantPermit(l, &m)
-			ready = append(ready, m)
+			if !ls.pushAhead(l, &m) {
+				ready = append(ready, m)
+			}
+			// A key with a weight asks early, or other keys would get its turns during the read.
+			if l.share != nil && len(l.parked) > 0 && l.parked[min(keptIfWeighted/2, len(l.parked)-1)].LacksBody() {
+				ls.markBodiless(l)
+			}
 		}
 		if l.taken == 0 && len(l.parked) == 0 && ls.byKey[l.hash] == l {
 			delete(ls.byKey, l.hash)

@@ -31,6 +31,14 @@ type Order interface {
 	Delay(m message.Message, wall int64, unload bool) (_ message.Message, kept bool)
 	// Due reports whether such a message may be delivered at once. Otherwise the order takes it.
 	Due(message.Message) bool
+	// Deliver reports whether a consumer may get a message of the channel's memory now. Otherwise the order takes it.
+	Deliver(*message.Message) bool
+	// Recorded says that the journal has such deliveries, so they are sent now.
+	Recorded([]message.Message)
+	// Undelivered says that such a message has reached no consumer after all.
+	Undelivered(message.ID, message.Origin)
+	// Weighted reports whether the next message is known only after an Advance, so that consumers must take them one by one.
+	Weighted() bool
 	// Answered follows each answer to a journal.
 	Answered(message.ID, message.Origin, delivery.Outcome)
 	// Advance pushes the messages whose turn has come.
@@ -39,6 +47,7 @@ type Order interface {
 	// These count, list and remove the parked messages, or end their delays.
 	Parked() int64
 	NotDue() int64
+	Paced() int64
 	Oldest() int64
 	First(n int, wants Filter) []message.Message
 	Extract(n int, wants Filter) []message.Message
@@ -67,7 +76,8 @@ type Channel interface {
 	WakeAt(now, at int64)       // makes the channel call Advance by then
 	Room() int                  // bytes of bodies that may be read back; after 0, the channel calls Advance again by itself
 
-	Push([]message.Message) // to memory or, if they are not due, to the deferred messages
+	Push([]message.Message)    // to memory or, if they are not due, to the deferred messages
+	PushFront(message.Message) // to the front of memory
 	Defer([]message.Message) (due []message.Message)
 	TakeDeferred(Filter) []message.Message
 	Busy() (inFlight, deferred []message.Message)
@@ -102,6 +112,11 @@ func (FIFO) EnterInFlight(message.Message)                                    {}
 func (FIFO) Delay(m message.Message, _ int64, _ bool) (message.Message, bool) { return m, true }
 func (FIFO) Due(message.Message) bool                                         { return true }
 func (FIFO) Answered(message.ID, message.Origin, delivery.Outcome)            {}
+func (FIFO) Deliver(*message.Message) bool                                    { return true }
+func (FIFO) Recorded([]message.Message)                                       {}
+func (FIFO) Undelivered(message.ID, message.Origin)                           {}
+func (FIFO) Weighted() bool                                                   { return false }
+func (FIFO) Paced() int64                                                     { return 0 }
 func (FIFO) Advance()                                                         {}
 func (FIFO) Parked() int64                                                    { return 0 }
 func (FIFO) NotDue() int64                                                    { return 0 }

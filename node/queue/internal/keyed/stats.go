@@ -14,6 +14,7 @@ import (
 // Stats counts the keys and the messages that wait behind them, including keys that were evicted from memory (resting).
 func (ls *lanes) Stats(withoutKey uint64) *api.Keys {
 	k := &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.Parked() - ls.NotDue(), Full: ls.full(), WithoutKey: int64(withoutKey)}
+	k.Paced = ls.Paced()
 	if ls.strict() { // each key delivers one message at a time, so each deferred message holds up one key
 		k.Delayed = min(int64(ls.channel.State().Deferred), k.Keys)
 	}
@@ -95,8 +96,9 @@ func (r *resting) longest(n int) (some []lineHead) {
 func (ls *lanes) longestLanes(n int) []api.Key {
 	longest := ls.longest(n)
 	keys := make([]api.Key, len(longest))
+	now, _ := ls.channel.Clock()
 	for i, l := range longest {
-		keys[i] = api.Key{Key: keyText(l.name), Waiting: int64(ls.behind(l))}
+		keys[i] = api.Key{Key: keyText(l.name), Waiting: int64(ls.behind(l)), Paced: ls.pacer.holdsBack(l, now)}
 	}
 	rowOf := func(m *message.Message) *api.Key {
 		i := slices.Index(longest, ls.permitted[idOf(m)])
