@@ -255,7 +255,7 @@ func TestSimWrongClusterOrKeyIsRefusedAndLogged(t *testing.T) {
 		ours, theirs func(*Config)
 		why          string // in the stranger's log
 	}{
-		"another cluster":     {func(*Config) {}, func(c *Config) { c.Cluster = "other" }, "its cluster name may be another one"},
+		"another cluster":     {func(*Config) {}, func(c *Config) { c.Cluster = "other" }, "it has another --cluster-name"},
 		"another key":         {with(key(1)), with(key(2)), "no installed keys could decrypt the message"},
 		"no key where one is": {with(key(1)), func(*Config) {}, "encryption is not configured"},
 		"a key where none is": {func(*Config) {}, with(key(1)), "not encrypted"},
