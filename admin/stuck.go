@@ -47,6 +47,8 @@ const (
 const (
 	alertTimeouts = 1                // messages of a channel that time out per second
 	alertFailures = 10               // fewer failed deliveries are ordinary retries
+	alertStreak   = 3                // unless a channel has finished nothing for streakIdle
+	streakIdle    = 50 * time.Second // a minute, less the time between two samples
 	alertShare    = 0.25             // of the deliveries that have ended lately
 	alertIdle     = time.Minute      // without a finished message, while some time out or are requeued
 	alertSilence  = 5 * time.Minute  // the same while none time out or are requeued
@@ -198,10 +200,12 @@ func describeFailures(c *ChannelRow, t api.Trend, limits Thresholds) string {
 	givesUp, ended := c.Lost.DeadLettered+c.Lost.Discarded > 0, t.FailedLately+t.FinishedLately
 	// Some consumers requeue as a way to wait. alert-behind=0 allows that, as long as they finish anything.
 	tooMany := t.FinishedLately == 0 || (limits.Behind > 0 && float64(t.FailedLately) >= alertShare*float64(ended))
+	// A slow channel takes long to reach alertFailures. Fewer count once the first of them is no longer recent.
+	lasting := t.FailedInARow >= alertStreak && t.FailedInARow > t.FailedLately && t.IdleMs >= streakIdle.Milliseconds()
 	switch {
 	case t.FailedLately >= alertFailures && tooMany && (c.Held() > 0 || givesUp):
 		return fmt.Sprintf("%s of %s deliveries failed in the last %s", Grouped(t.FailedLately), Grouped(ended), FormatDuration(api.LatelySpan))
-	case t.FailedInARow >= alertFailures && t.FinishedLately == 0 && c.Held() > 0: // their retries may be far apart
+	case (t.FailedInARow >= alertFailures || lasting) && t.FinishedLately == 0 && c.Held() > 0: // their retries may be far apart
 		return fmt.Sprintf("the last %s deliveries failed", Grouped(t.FailedInARow))
 	}
 	return ""
@@ -244,7 +248,10 @@ func (d *stuckDetector) diagnoseTopic(t *TopicRow) {
 	case t.forgottenIDsLately:
 		say(ShortWindow, "dedupe has forgotten %s early: raise dedupe-max-ids, or shorten dedupe-window", Plural(t.ForgottenIDs, "id"))
 	case from != nil && t.Backlog >= minDepth: // a letter that waits in several channels counts once
-		say(DeadLetters, "%s of %s", Plural(t.Backlog, "dead letter"), from[0])
+		say(DeadLetters, "%s", Plural(t.Backlog, "dead letter"))
+		if len(from) == 1 { // of several sources, any may have sent them
+			t.Why += " of " + from[0]
+		}
 	case t.Paused > 0 && t.TopicDepth >= minDepth:
 		say(Paused, "the topic is paused with %s waiting", waiting)
 	case limits.Depth > 0 && t.TopicDepth >= limits.Depth:

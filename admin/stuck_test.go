@@ -44,6 +44,9 @@ func TestStuckChannels(t *testing.T) {
 		"another node finishes messages":     {deferred, failed(0, 50, 200), ""},
 		"one in ten is retried":              {deferred, failed(100, 900, 0), ""},
 		"a few retries in a quiet channel":   {deferred, api.Trend{SpanMs: 5 * minute, IdleMs: 9 * minute, Requeues: 3, FailedLately: 3, FailedInARow: 3}, ""},
+		"every job of a slow one fails":      {deferred, api.Trend{SpanMs: minute, IdleMs: minute, Requeues: 4, FailedLately: 2, FailedInARow: 4}, "failing: the last 4 deliveries failed"},
+		"a slow one has finished a job":      {deferred, api.Trend{SpanMs: minute, IdleMs: 40_000, Out: 1, Requeues: 4, FailedLately: 2, FailedInARow: 4}, ""},
+		"a single job waits for a retry":     {deferred, api.Trend{SpanMs: 5 * minute, IdleMs: 9 * minute, Requeues: 2, FailedInARow: 2}, ""},
 		"the retries have succeeded":         {empty(Lost{}), failed(200, 200, 0), ""},
 		"all become dead letters at once":    {empty(Lost{DeadLettered: 90}), failed(180, 0, 180), "failing: "},
 		"all are dropped at once":            {empty(Lost{Discarded: 90}), api.Trend{SpanMs: minute, Lost: 90, FailedLately: 180}, "failing: 90 messages lost within 1 min: delivered max-attempts"},
@@ -121,4 +124,14 @@ func TestUnreachableNodeKeepsItsNumbers(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestDeadLettersNameOnlyACertainSource(t *testing.T) {
+	for want, sources := range map[string][]string{"2 dead letters of a": {"a"}, "2 dead letters": {"a", "b"}} {
+		d, row := stuckDetector{deadLetterSources: map[string][]string{"dead": sources}}, TopicRow{Name: "dead"}
+		row.Backlog = 2
+		if d.diagnoseTopic(&row); row.Why != want {
+			t.Errorf("got %q, want %q", row.Why, want)
+		}
+	}
 }

@@ -383,6 +383,9 @@ groups:
           >= sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_finished_messages_total[45s])) / 3
           or sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_requeues_total[5m]) + increase(nsqmesh_channel_timeouts_total[5m])) >= 10
           >= sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_finished_messages_total[5m])) / 3
+          or sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_requeues_total[2m]) + increase(nsqmesh_channel_timeouts_total[2m])) >= 3
+          and sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_requeues_total[2m] offset 30s) + increase(nsqmesh_channel_timeouts_total[2m] offset 30s)) > 0
+          and sum by (job, namespace, topic, channel) (increase(nsqmesh_channel_finished_messages_total[2m])) == 0
         labels: {severity: warning}
         annotations:
           summary: "Many jobs of {{ $labels.topic }}/{{ $labels.channel }} fail"

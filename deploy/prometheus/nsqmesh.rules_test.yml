@@ -313,7 +313,7 @@ tests:
       - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="b",topic="orders",channel="tenth"}', values: 0x60}
       - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="b",topic="orders",channel="tenth"}', values: 0x60}
       - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="b",topic="orders",channel="tenth"}', values: 0+90x60}
-      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="a",topic="orders",channel="few"}', values: 0x8 3x51}
+      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="a",topic="orders",channel="few"}', values: 0x8 2x51}
       - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="few"}', values: 0x60}
       - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="a",topic="orders",channel="few"}', values: 0x60}
     promql_expr_test:
@@ -324,6 +324,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="NsqmeshJobsFail"}', value: 1}
       - {expr: *firing, eval_time: 8m, exp_samples: []}
+  - name: every job of a slow channel fails from 5m15s to 6m
+    interval: 15s
+    input_series:
+      - {series: 'nsqmesh_channel_requeues_total{job="mq",instance="a",topic="orders",channel="slow"}', values: 0x20 1+1x3 4x20}
+      - {series: 'nsqmesh_channel_timeouts_total{job="mq",instance="a",topic="orders",channel="slow"}', values: 0x45}
+      - {series: 'nsqmesh_channel_finished_messages_total{job="mq",instance="a",topic="orders",channel="slow"}', values: 0x24 1+1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshJobsFail"}', value: 1}
+      - {expr: *firing, eval_time: 7m, exp_samples: []}
   - name: jobs fail once and wait for their retry, with a scrape every minute
     interval: 1m
     input_series:
