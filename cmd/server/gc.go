@@ -20,11 +20,13 @@ import (
 //   - A quiet node, like most sidecars, collects so seldom that it can do with less.
 //   - While any queue overflows to disk, the node is at a limit that the user chose, so garbage is cut to a fifth of the
 //     live heap. A node at a limit of 80 MB peaked at 115 MB instead of 156 to 181, at the same cost per message.
+//     The same holds while the memory budget is full.
 //
 // It runs only with Options.TuneGC. Setting GOGC or GOMEMLIMIT turns it off.
 type gcTuner struct {
 	overflowing atomic.Int64  // queues that overflow to disk
 	wake        chan struct{} // after a collection, and when the first queue overflows
+	isFull      func() bool   // the memory budget is about used up
 	read        func() heapReading
 	setPercent  func(int)
 }
@@ -40,7 +42,8 @@ const (
 )
 
 func newGCTuner() *gcTuner {
-	return &gcTuner{wake: make(chan struct{}, 1), read: readHeap, setPercent: func(n int) { debug.SetGCPercent(n) }}
+	return &gcTuner{wake: make(chan struct{}, 1), isFull: func() bool { return false },
+		read: readHeap, setPercent: func(n int) { debug.SetGCPercent(n) }}
 }
 
 func (g *gcTuner) signal() { sleep.Signal(g.wake) }
@@ -90,7 +93,7 @@ func (g *gcTuner) tune(ctx context.Context) {
 		}
 		heap, elapsed := g.read(), max(time.Since(lastAt), time.Millisecond)
 		allocatedPerPeriod := float64(heap.allocated-last.allocated) * gcPeriod.Seconds() / elapsed.Seconds()
-		if want := gcPercent(heap.live, uint64(allocatedPerPeriod), g.overflowing.Load() > 0); want != current {
+		if want := gcPercent(heap.live, uint64(allocatedPerPeriod), g.overflowing.Load() > 0 || g.isFull()); want != current {
 			g.setPercent(want)
 			current = want
 		}

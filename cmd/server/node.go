@@ -36,6 +36,10 @@ func (s *Server) openQueues() error {
 	queues := s.queueOptions()
 	queues.Synced, queues.OnOverflow = synced, gc.onOverflow
 	s.broker = node.NewQueuesOn(s.disk, queues)
+	gc.isFull = func() bool {
+		m := s.broker.Memory()
+		return m != nil && m.Used >= m.Budget/10*9 // a full budget hovers around its size
+	}
 	if o.TuneGC {
 		s.life.run("gc tuner", gc.run)
 		s.life.run("heap observer", func(ctx context.Context) error {

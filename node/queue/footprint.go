@@ -111,7 +111,11 @@ func (q *contents) use() membudget.Use {
 		bytes += (waiting + int64(q.inFlight.count)) * loanCost
 	}
 	shared := f.flowing.Shared(flowing) + f.delayed.Shared(q.deferred.bytes)
-	return membudget.Use{Own: bytes - shared, Shared: shared, Index: q.delayIndex()}
+	use := membudget.Use{Own: bytes - shared, Shared: shared, Index: q.delayIndex()}
+	if !q.released { // the table stays as large as it has been, until the channel is idle
+		use.Index += int64(max(len(q.inFlight.slots)/2-q.inFlight.count, 0)) * flightCost
+	}
+	return use
 }
 
 // delayIndex returns the bytes with which the stores keep track of their deferred messages. q.mu is held.

@@ -76,6 +76,7 @@ type keyHost struct {
 
 func (h keyHost) Lock()                        { h.c.mu.Lock() }
 func (h keyHost) Unlock()                      { h.c.unlockAndDispatch() }
+func (h keyHost) Charge()                      { h.q.charge() }
 func (h keyHost) WakeAt(now, at int64)         { h.q.alarm.set(now, at) }
 func (h keyHost) Push(batch []message.Message) { h.q.pushLoaded(batch) }
 func (h keyHost) PushFront(m message.Message)  { h.q.memory.pushFront([]message.Message{m}) }

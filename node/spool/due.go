@@ -141,8 +141,9 @@ func (d *dueFile) add(batch []message.Message, now int64) error {
 // forgetPassed frees the memory of the due times that have passed or were taken, once those are the majority. A retry may be long due
 // before the backlog ahead of it is read.
 func (d *dueFile) forgetPassed(now int64) {
+	const few = 32 // a node may have thousands of queues
 	d.peak = max(d.peak, len(d.byID))
-	if d.peak <= dueObsolete || d.peak <= 2*int(d.notDue.after(now))+dueObsolete {
+	if d.peak <= few || d.peak <= 2*int(d.notDue.after(now))+few {
 		return
 	}
 	toCome := map[message.ID]int64{}

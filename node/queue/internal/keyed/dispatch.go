@@ -192,7 +192,13 @@ const (
 func (ls *lanes) loadBodies() {
 	c := ls.channel
 	c.Lock()
-	waiting, wanted := ls.nextBodiless(ls.loadLimit())
+	room := ls.reserve(&ls.loadingBytes)
+	if room == 0 { // other channels have taken it since Advance
+		ls.loading = false
+		c.Unlock()
+		return
+	}
+	waiting, wanted := ls.nextBodiless(room)
 	c.Unlock()
 
 	loaded, err := c.WithBodies(wanted)
@@ -227,8 +233,12 @@ func (ls *lanes) loadBodies() {
 	}
 }
 
-// loadLimit returns the bytes after which a read of bodies ends. It allows at least one message.
-func (ls *lanes) loadLimit() int { return min(max(ls.channel.Room(), 1), loadBytes) }
+// reserve returns the bytes after which a read of bodies must end, and records them in counted, which is a part of Bytes.
+func (ls *lanes) reserve(counted *int) int {
+	*counted = min(ls.channel.Room(), loadBytes)
+	ls.channel.Charge()
+	return *counted
+}
 
 // nextBodiless plans one read of the bodies that waiting messages have left in the journal to save memory. It returns
 // the first keys that need a body, and the messages to read. The fewer keys wait, the further it reads ahead for each.

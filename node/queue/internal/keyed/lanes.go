@@ -35,10 +35,11 @@ type lanes struct {
 	byKey     map[uint64]*lane // by hash; a collision only makes two keys wait for each other
 	permitted map[copyID]*lane // the messages that have a permit
 
-	parked       int
-	bodyBytes    int      // of the parked messages that have their bodies
-	loadingBytes int      // of the bodies that loadBodies is reading
-	notDue       dueTimes // of the parked messages
+	parked        int
+	bodyBytes     int      // of the parked messages that have their bodies
+	loadingBytes  int      // of the bodies that loadBodies is reading
+	fetchingBytes int      // the same for resting.fetch
+	notDue        dueTimes // of the parked messages
 
 	changed  []*lane             // may be able to give a message a permit
 	bodiless []*lane             // would, if they had its body
@@ -119,7 +120,7 @@ func (ls *lanes) Parked() int64 { return int64(ls.parked) }
 // Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
 func (ls *lanes) Bytes() int64 {
 	const laneCost = 200 // with its entries in both maps
-	return int64(ls.bodyBytes + ls.loadingBytes + len(ls.byKey)*laneCost + ls.pacer.bytes())
+	return int64(ls.bodyBytes + ls.loadingBytes + ls.fetchingBytes + len(ls.byKey)*laneCost + ls.pacer.bytes())
 }
 
 // NotDue counts the deferred messages that wait behind their keys.

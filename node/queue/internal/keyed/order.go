@@ -75,6 +75,7 @@ type Channel interface {
 	Clock() (now, toWall int64) // its monotonic clock, and how far the wall clock is ahead
 	WakeAt(now, at int64)       // makes the channel call Advance by then
 	Room() int                  // bytes of bodies that may be read back; after 0, the channel calls Advance again by itself
+	Charge()                    // makes Order.Bytes count at once
 
 	Push([]message.Message)    // to memory or, if they are not due, to the deferred messages
 	PushFront(message.Message) // to the front of memory

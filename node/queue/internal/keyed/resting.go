@@ -198,12 +198,12 @@ func (r *resting) fetch() {
 	c := r.channel
 	c.Lock()
 	e := r.nextTickets()
-	from, maxBytes := c.Shelf(e.origin), r.lanes.loadLimit()
+	from, maxBytes := c.Shelf(e.origin), r.lanes.reserve(&r.lanes.fetchingBytes)
 	c.Unlock()
 
 	var batch []message.Message
 	var err error
-	if from != nil {
+	if from != nil && maxBytes > 0 {
 		batch, err = from.ReadAside(e.numbers, maxBytes)
 	}
 	if err != nil {
@@ -213,7 +213,7 @@ func (r *resting) fetch() {
 
 	c.Lock()
 	defer c.Unlock()
-	r.fetching = false
+	r.fetching, r.lanes.fetchingBytes = false, 0
 	if !r.isCurrent() || c.State().Paused {
 		return
 	}
