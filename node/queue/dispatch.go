@@ -24,8 +24,11 @@ const maxWanted = 256
 // unlockAndDispatch ends every critical section that may change the supply of messages or the demand for them. It sends the answers to the
 // stores, and keeps messages flowing: it wakes the consumers whose turn it is, asks a store for more, or has the relay offer them. Messages
 // leave the disk only when memory is empty and a consumer is ready.
-func (c *Channel) unlockAndDispatch() {
-	q, now := &c.contents, c.contents.monotonic()
+func (c *Channel) unlockAndDispatch() { c.unlockAndDispatchAt(c.contents.monotonic()) }
+
+// unlockAndDispatchAt is unlockAndDispatch for a caller that has read the monotonic clock since it took the lock.
+func (c *Channel) unlockAndDispatchAt(now int64) {
+	q := &c.contents
 	if c.options.budget.Full() { // what the channel may take depends on what it holds
 		c.intake.account(now)
 	}

@@ -174,7 +174,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	if mustCommit {
 		s.uncommitted = into[before:] // with keys, the journal must record a delivery before it is sent
 	}
-	c.unlockAndDispatch()
+	c.unlockAndDispatchAt(now)
 	if mustCommit {
 		return into[:before+len(s.commit(into[before:], stores))]
 	}
@@ -339,7 +339,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	}
 	s.capacityChanged()
 	inFlight = s.deadlines.count
-	c.unlockAndDispatch()
+	c.unlockAndDispatchAt(now)
 	return inFlight
 }
 
