@@ -227,6 +227,20 @@ func TestAConfigFileIsCheckedAgainTogetherWithTheFlags(t *testing.T) {
 	}
 }
 
+func TestConfigCheckWantsAKeyForWeightsAndRates(t *testing.T) {
+	for text, want := range map[string]string{
+		"[policy.jobs]\nkey-rate = '1/s'":                                   "key-rate needs a key",
+		"[policy.jobs]\nkey-weight = 'a:2'\n[policy.other]\nkey = '/k'":     "key-weight needs a key",
+		"[policy.jobs]\nkey-weight = 'a:2'\nkey = 'topic'":                  "cannot go with key=topic",
+		"[policy.'jobs:mail']\nkey-rate = '1/s'\n[policy.'j*']\nkey = '/k'": "",
+	} {
+		status, _, got := nsqmesh("config", "check", tempFile(t, text))
+		if (status == 0) != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%q: got status %d and %q, want %q", text, status, got, want)
+		}
+	}
+}
+
 func TestApplyNotesANewPatternThatMatchesNoTopic(t *testing.T) {
 	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t)}}
 	o.run("topic", "create", "logs")

@@ -212,6 +212,8 @@ func (s *settings) readTOML(text string) error {
 		if usual == tomlfile.PolicyKey {
 			rules, bad := tomlfile.Policies(keys[key])
 			s.opts.Policies = rules
+			// The node still starts, because a policy of the mesh may name the key.
+			s.warnings = append(s.warnings, policy.NewRules(rules).MissingKeys()...)
 			wrong = append(wrong, cli.Map(bad, func(p api.Problem) string { return p.Text })...)
 			continue
 		}

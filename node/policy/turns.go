@@ -107,6 +107,16 @@ func (r Rules) checkTurns(c Change) error {
 	return fmt.Errorf("%s needs a key: name that field of the body for %s, such as key=%s", setting, topics, example)
 }
 
+// MissingKeys describes each rule that sets key-weight or key-rate although the rules give none of its queues a key that fits.
+func (r Rules) MissingKeys() (all []string) {
+	for _, rule := range r {
+		if err := r.checkTurns(Change{Pattern: rule.Pattern, Set: rule.Policy}); err != nil {
+			all = append(all, fmt.Sprintf("policy %s: %v", rule.Pattern, err))
+		}
+	}
+	return all
+}
+
 // weightNotes warns the user if key-in-flight keeps a key from using its weight. r holds the rules after the change.
 func (r Rules) weightNotes(c Change) []string {
 	if c.Set[keyWeight]+c.Set[keyInFlight]+c.Set[Key] == "" && !slices.Contains(c.Unset, keyInFlight) {
