@@ -142,6 +142,9 @@ func (in *intake) limit(n int, now int64) int {
 		return 0
 	case in.asked > 0: // the read may be under way
 		return min(n, int(in.asked))
+	case q.order.Parked() > 0 && q.footprint.account.IsNearlySpent(in.trust): // the rest is for delivering what it has read ahead
+		in.holdBack(now, now+memoryRetry)
+		return 0
 	case now < in.slowUntil:
 		n = 1
 	}

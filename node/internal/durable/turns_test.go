@@ -306,3 +306,23 @@ func TestUrgentMessageOvertakesALargeBacklog(t *testing.T) {
 		putBodies(t, tp, "u")
 	}
 }
+
+func TestReadingAheadLeavesMemoryForDeliveries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const workers = 20
+		b := durableBroker(t, t.TempDir(), limitsOf(t, byLetter+"key-in-flight=100"), func(o *queue.Options) { o.MemoryLimit = 4 << 20 })
+		tp, c := durableChannel(t, b, "orders", "c")
+		putLetters(t, tp, "a", 15_000)
+		s := subscribe(t, c, workers)
+		for round := range 20 {
+			got := takeNow(s)
+			if round > 0 && len(got) != workers { // a channel gets little memory until a message is finished
+				t.Fatalf("%d of %d workers are busy in round %d", len(got), workers, round)
+			}
+			finishAll(t, s, got)
+		}
+		if m := b.Memory(); m.Used < m.Budget {
+			t.Errorf("got %+v, want a full budget", m)
+		}
+	})
+}

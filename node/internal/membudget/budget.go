@@ -167,6 +167,9 @@ func (a *Account) Room(t Trust) int64 {
 	return max((a.budget.left(t)+a.borrowed)/fraction-has, 0)
 }
 
+// IsNearlySpent reports whether the account has taken more than two thirds of what it may have of the reserve.
+func (a *Account) IsNearlySpent(t Trust) bool { return a.Room(t) < (a.held-a.base)/2 }
+
 // MayTry reports whether an account that would otherwise have no work may take one piece, although Room is too small for it. So no account
 // waits forever, whatever the others hold. Set must follow before the owner unlocks the account, if the piece is taken.
 func (a *Account) MayTry(t Trust, size int64) bool {
