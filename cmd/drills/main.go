@@ -67,7 +67,7 @@ func main() {
 	os.Exit(status)
 }
 
-// advisedConfig returns the settings that docs/kubernetes.md advises.
+// advisedConfig returns the settings that docs/clients.md advises.
 func advisedConfig() *nsq.Config {
 	config := nsq.NewConfig()
 	config.LookupdPollInterval = time.Second
