@@ -1,8 +1,10 @@
 package relay
 
 import (
+	"iter"
 	"math/bits"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -58,16 +60,15 @@ type helpRequest struct {
 // owners. Otherwise it is those that this node serves permanently or under a running lease. For other owners whose
 // messages wait, it records when to help.
 func (c *choice) choose(owners []string, notes map[string]Note, distances map[string]int) (chosen []string) {
-	now, consumers := time.Now(), c.findConsumers(owners, notes)
+	now := time.Now()
 	leases, helpRequests := map[string]lease{}, map[string]helpRequest{}
 	warmedUp := notes == nil || now.Sub(c.began) >= warmUp
 	c.recheck = time.Time{}
 	if !warmedUp {
 		c.recheck = c.began.Add(warmUp)
 	}
-	for _, owner := range owners {
-		marked, hasNote := notes[owner].marksOf(c.hash)
-		permanent := !hasNote || (warmedUp && consumers.nearest(owner, notes[owner]).hasKeeper(c.self, owner))
+	for owner, at := range c.ring(owners, notes) {
+		permanent := !at.hasNote || (warmedUp && at.isKeeper)
 		l, stays := lease{permanent: true}, true
 		if !permanent {
 			l, stays = c.extend(owner, now)
@@ -77,15 +78,15 @@ func (c *choice) choose(owners []string, notes map[string]Note, distances map[st
 			if !l.permanent && (c.recheck.IsZero() || l.until.Before(c.recheck)) {
 				c.recheck = l.until
 			}
-		} else if marked&(waiting|queueing) != 0 {
+		} else if at.marks&(waiting|queueing) != 0 {
 			// Farther nodes help later, and each step brings in four times as many nodes of the ring.
-			nodesAhead := consumers[area{}].between(owner, c.self) // on the ring of the whole mesh
-			log4 := (bits.Len(uint(nodesAhead)) - 1) / 2
+			log4 := (bits.Len(uint(at.nodesAhead)) - 1) / 2
 			steps := distances[owner] + log4
-			helpRequests[owner] = helpRequest{since: c.helpRequests[owner].since, delay: time.Duration(steps) * helpStep, call: marked}
+			helpRequests[owner] = helpRequest{since: c.helpRequests[owner].since, delay: time.Duration(steps) * helpStep, call: at.marks}
 		}
 	}
 	c.leases, c.helpRequests = leases, helpRequests
+	slices.Sort(chosen)
 	return chosen
 }
 
@@ -140,58 +141,67 @@ func (n Note) areas() [distances]area {
 	return [...]area{{2, n.Region, n.Zone}, {1, n.Region, ""}, {}}
 }
 
-// ring holds sorted ids of nodes. After the last one comes the first.
-type ring []string
-
-// rings holds the nodes with consumers of a channel in each area.
-type rings map[area]ring
-
-// findConsumers returns the nodes that have consumers of the channel, including this one, by zone, by region and for
-// the whole mesh. notes are the nodes' announcements.
-func (c *choice) findConsumers(owners []string, notes map[string]Note) rings {
-	if notes == nil {
-		return nil
+// distanceTo returns the index of the smallest area that two nodes share.
+func (n Note) distanceTo(other Note) int {
+	switch {
+	case n.Region != other.Region:
+		return 2
+	case n.Zone != other.Zone:
+		return 1
 	}
-	nodes := []string{c.self}
-	for _, node := range owners {
-		if has, _ := notes[node].marksOf(c.hash); has&consumed != 0 {
-			nodes = append(nodes, node)
-		}
-	}
-	slices.Sort(nodes)
-	all := rings{}
-	for _, node := range nodes {
-		for _, p := range notes[node].areas() {
-			all[p] = append(all[p], node)
-		}
-	}
-	return all
+	return 0
 }
 
-// nearest returns the nodes with consumers in the smallest area around an owner that has some besides the owner: its
-// zone, its region or the mesh.
-func (all rings) nearest(owner string, at Note) ring {
-	for _, p := range at.areas() {
-		if r := all[p]; len(r) > 1 || (len(r) == 1 && r[0] != owner) {
-			return r
+// place says where an owner is on the ring, as seen from this node.
+type place struct {
+	marks      marks
+	hasNote    bool
+	nodesAhead int  // those with consumers that follow the owner sooner than this node does
+	isKeeper   bool // this node must stay subscribed there
+}
+
+// ring yields each of the sorted owners with its place. After the last id comes the first. An owner's keepers are the
+// first nodes with consumers that follow it, in the smallest area around it that has any: its zone, its region or the
+// mesh. Every channel does this after each change of the members, so it is one pass, backwards from this node.
+func (c *choice) ring(owners []string, notes map[string]Note) iter.Seq2[string, place] {
+	return func(yield func(string, place) bool) {
+		var passed [distances]int // nodes with consumers, in each area of this node
+		consumers := sync.OnceValue(func() map[area]int { return c.countConsumers(owners, notes) })
+		self, _ := slices.BinarySearch(owners, c.self)
+		here := notes[c.self]
+		for i := range owners {
+			owner := owners[(self-1-i+len(owners))%len(owners)]
+			note := notes[owner]
+			distance := here.distanceTo(note)
+			at := place{nodesAhead: passed[distances-1], isKeeper: passed[distance] < keepers}
+			at.marks, at.hasNote = note.marksOf(c.hash)
+			itself := 0
+			if at.marks&consumed != 0 {
+				itself = 1
+			}
+			for nearer := 0; nearer < distance && at.isKeeper; nearer++ {
+				at.isKeeper = consumers()[note.areas()[nearer]] == itself
+			}
+			for shared := distance; shared < distances; shared++ {
+				passed[shared] += itself
+			}
+			if !yield(owner, at) {
+				return
+			}
 		}
 	}
-	return nil
 }
 
-// hasKeeper reports whether node must stay subscribed at owner. That duty falls to the first nodes that follow the
-// owner on the ring, the sorted ids of the nodes with consumers.
-func (r ring) hasKeeper(node, owner string) bool {
-	_, found := slices.BinarySearch(r, node)
-	return found && r.between(owner, node) < keepers
-}
-
-// between counts the nodes on the ring strictly between id, which need not be on it, and node.
-func (r ring) between(id, node string) int {
-	first, found := slices.BinarySearch(r, id)
-	if found {
-		first++
+// countConsumers returns how many owners in each area have consumers of the channel.
+func (c *choice) countConsumers(owners []string, notes map[string]Note) map[area]int {
+	counts := map[area]int{}
+	for _, owner := range owners {
+		note := notes[owner]
+		if has, _ := note.marksOf(c.hash); has&consumed != 0 {
+			for _, a := range note.areas() {
+				counts[a]++
+			}
+		}
 	}
-	at, _ := slices.BinarySearch(r, node)
-	return (at - first + len(r)) % len(r)
+	return counts
 }
