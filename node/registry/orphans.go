@@ -201,8 +201,12 @@ func (s topicState) onLiveNode(n nameIndex, shared bool) bool {
 // valueToInherit merges a departed node's entries about a topic or channel into one, which this node publishes so that
 // the name stays listed. It has the latest creation time, and the flag that means inherited.
 func (s topicState) valueToInherit(from *source, n nameIndex) (v stamped, has bool) {
-	for stmt := range s.listing(n) {
-		if stmt.from == from {
+	for _, kind := range []byte{kindTopic, kindChannel, kindName} {
+		at, found := n.find(kind, from.number) // a walk over all nodes for each that leaves would grow by the square
+		if !found {
+			continue
+		}
+		for stmt := range s.listing(nameIndex{n.channel, n.statements[at : at+1]}) {
 			v, has = stamped{flag: true, stamp: later(v.stamp, stmt.stamp), shared: v.shared || stmt.shared}, true
 		}
 	}
