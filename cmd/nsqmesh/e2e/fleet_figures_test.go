@@ -21,14 +21,11 @@ import (
 // Figures of large meshes as docs/limits.md has them: make bench-mesh prints them.
 
 var (
-	meshReal     = flag.String("mesh-real", "", "measure fleets of these `numbers` of processes, with commas between them")
-	meshLarge    = flag.String("mesh-large", "", "the same for simulated fleets")
+	meshLarge    = flag.String("mesh-large", "", "measure simulated fleets of these `numbers` of nodes, with commas between them")
 	meshRollouts = flag.Int("mesh-rollouts", 12, "replace all sidecars of the smallest fleet this many `times` before measuring")
 )
 
-// measureFleets lets a fleet age, and measures it at each size as it grows. with is withProcesses or withSimulation.
-func measureFleets(t *testing.T, table *figureTable, kind, list string, with func(*testing.T, func(*fleet))) {
-	var sizes []int
+func fleetSizes(t *testing.T, list string) (sizes []int) {
 	for word := range strings.SplitSeq(list, ",") {
 		if word == "" || word == "0" {
 			continue
@@ -39,12 +36,18 @@ func measureFleets(t *testing.T, table *figureTable, kind, list string, with fun
 		}
 		sizes = append(sizes, size)
 	}
+	slices.Sort(sizes)
+	return sizes
+}
+
+// measureFleets lets a simulated fleet age, and measures it at each size as it grows.
+func measureFleets(t *testing.T, table *figureTable) {
+	sizes := fleetSizes(t, *meshLarge)
 	if sizes == nil {
 		return
 	}
-	slices.Sort(sizes)
-	with(t, func(f *fleet) {
-		add := func(what, aim, got string) { table.add(f.t, what, fmt.Sprint(len(f.nodes), " ", kind), aim, got) }
+	withSimulation(t, func(f *fleet) {
+		add := func(what, aim, got string) { table.add(f.t, what, fmt.Sprint(len(f.nodes), " simulated"), aim, got) }
 		f.grow(sizes[0]) // in a large fleet each departure would cost this one machine the work of all nodes
 		for range *meshRollouts {
 			f.replaceSidecars()
@@ -54,11 +57,7 @@ func measureFleets(t *testing.T, table *figureTable, kind, list string, with fun
 		f.awaitForgotten()
 		for _, size := range sizes {
 			f.grow(size)
-			sidecar, overview := f.measureUse()
-			add("a sidecar in use", "", sidecar)
-			if overview != "" {
-				add("the node with the overview", "", overview)
-			}
+			add("a sidecar in use", "", f.measureUse())
 			add("a sidecar at rest", "grows by less than half from 20 to 160", f.measureRest())
 			traffic, used := f.measureEphemeral()
 			add("an ephemeral channel, for each node", "flat", fmt.Sprintf("%.0f bytes of gossip, %s of CPU", traffic, formatDuration(used)))
@@ -100,10 +99,10 @@ func TestEphemeralChannelCostsEachNodeTheSameInALargerFleet(t *testing.T) {
 // measureSidecars returns the mean cost of a sidecar while some work is done.
 func (f *fleet) measureSidecars(work func()) string {
 	sidecars := f.nodes[lasting:]
-	begin, before := time.Now(), f.platform.cpu(sidecars)
+	begin, before := time.Now(), f.simulated().cpu(sidecars)
 	work()
-	share := (f.platform.cpu(sidecars) - before).Seconds() / time.Since(begin).Seconds() / float64(len(sidecars))
-	return fmt.Sprintf("%s, %.2f %% of a core", f.platform.size(sidecars), 100*share)
+	share := (f.simulated().cpu(sidecars) - before).Seconds() / time.Since(begin).Seconds() / float64(len(sidecars))
+	return fmt.Sprintf("%s, %.2f %% of a core", f.simulated().size(), 100*share)
 }
 
 func (f *fleet) measureRest() string {
@@ -112,23 +111,15 @@ func (f *fleet) measureRest() string {
 	return f.measureSidecars(func() { time.Sleep(15 * time.Second) })
 }
 
-// measureUse scrapes every node once in 15 s. Every 2 s it loads the overview, if nodes have pages, and uses ephemeral names.
-func (f *fleet) measureUse() (sidecars, overview string) {
+// measureUse scrapes every node once in 15 s, and uses ephemeral names every 2 s.
+func (f *fleet) measureUse() string {
 	const span, refresh = 15 * time.Second, 2 * time.Second
-	pages := f.nodes[0].addr.AdminHTTP
-	sidecars = f.measureSidecars(func() {
+	return f.measureSidecars(func() {
 		eachSidecar(f.nodes, func(n *sidecar) { f.gossipBytes(n) })
 		for end := time.Now().Add(span); time.Now().Before(end); {
-			if pages != "" {
-				f.must("GET", pages+"/", "")
-			}
 			f.useEphemeralNames(refresh)
 		}
 	})
-	if pages != "" {
-		overview = f.platform.size(f.nodes[:1])
-	}
-	return sidecars, overview
 }
 
 // ephemeralName returns a new name, and the node whose turn it is to use one.
@@ -149,12 +140,12 @@ func (f *fleet) useEphemeralNames(span time.Duration) {
 func (f *fleet) measureEphemeral() (gossipBytes float64, cpu time.Duration) {
 	const count, span = 5, 2 * time.Second
 	cost := func(work func()) (bytes float64, used time.Duration) {
-		bytes, used = -f.allGossipBytes(), -f.platform.cpu(f.nodes)
+		bytes, used = -f.allGossipBytes(), -f.simulated().cpu(f.nodes)
 		for range count {
 			work()
 		}
 		time.Sleep(time.Second)
-		used += f.platform.cpu(f.nodes)
+		used += f.simulated().cpu(f.nodes)
 		return bytes + f.allGossipBytes(), used
 	}
 	idleBytes, idleCPU := cost(func() { time.Sleep(span) })
@@ -201,11 +192,11 @@ func (f *fleet) timeNewTopic(i int) time.Duration {
 // measurePause pauses a channel as stock nsqadmin does: at one producer after another.
 func (f *fleet) measurePause() string {
 	const channel = "?topic=events&channel=archive"
-	begin, before := time.Now(), f.platform.cpu(f.nodes)
+	begin, before := time.Now(), f.simulated().cpu(f.nodes)
 	for _, n := range f.nodes {
 		f.must("POST", n.addr.HTTP+"/channel/pause"+channel, "")
 	}
-	took, used := time.Since(begin), f.platform.cpu(f.nodes)-before
+	took, used := time.Since(begin), f.simulated().cpu(f.nodes)-before
 	eachSidecar(f.nodes, func(n *sidecar) {
 		if stats, _ := f.call("GET", n.addr.HTTP+"/stats"+channel+"&format=json&include_mem=false", ""); !bytes.Contains(stats, []byte(`"paused":true`)) {
 			f.t.Errorf("%s is not paused: %s", n.name, stats)

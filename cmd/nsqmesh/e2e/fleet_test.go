@@ -34,6 +34,8 @@ const (
 	fleetTopics = 20
 )
 
+var fleetChannels = []string{"archive", "billing", "search"}
+
 // fleet is a mesh of a few lasting nodes and of sidecars. Each has consumers of "events" and of some other topics.
 type fleet struct {
 	t        *testing.T
@@ -53,7 +55,8 @@ type sidecar struct {
 	name, dir string
 	process   *process // nil if it is simulated
 	addr      server.Addresses
-	stop      func() // in order; it returns when the node has ended
+	readyAt   time.Time // of a process
+	stop      func()    // in order; it returns when the node has ended
 }
 
 // platform runs whole nodes: as processes, or on a simulated network in virtual time.
@@ -63,9 +66,6 @@ type platform interface {
 	dial(ctx context.Context, address string) (net.Conn, error)
 	// workload says how many topics a node has, and which channels of each it consumes.
 	workload() (topics int, channels []string)
-	// cpu returns the sum over some running nodes, and size their mean.
-	cpu(nodes []*sidecar) time.Duration
-	size(nodes []*sidecar) string
 }
 
 func withProcesses(t *testing.T, use func(*fleet)) {
@@ -253,38 +253,30 @@ func (m *realPlatform) start(n *sidecar, seeds []string) func() {
 	n.process = p
 	return func() {
 		p.awaitReady()
-		n.addr, n.stop = p.addr, func() { p.stop() }
+		testkit.Wait(m.t, "the node to be ready", func() bool {
+			status, _ := request("GET", p.nsqd("/health/ready"), nil)
+			return status == http.StatusOK
+		})
+		n.addr, n.stop, n.readyAt = p.addr, func() { p.stop() }, time.Now()
 	}
 }
 
 func (m *realPlatform) workload() (int, []string) {
-	return fleetTopics, []string{"archive", "billing", "search"}
+	return fleetTopics, fleetChannels
 }
 
 func (m *realPlatform) dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-func (m *realPlatform) cpu(nodes []*sidecar) (sum time.Duration) {
-	for _, n := range nodes {
-		sum += cpuOf(m.t, []*process{n.process})
-	}
-	return sum
-}
-
-// size tells a node's own memory from the pages of the program, which all nodes of a machine share.
-func (m *realPlatform) size(nodes []*sidecar) string {
-	var descriptors, resident, own int
-	for _, n := range nodes {
-		dir := fmt.Sprint("/proc/", n.process.Cmd.Process.Pid)
-		open, _ := os.ReadDir(dir + "/fd")
-		text, _ := os.ReadFile(dir + "/statm")
-		var virtual, pages, shared int
-		fmt.Sscan(string(text), &virtual, &pages, &shared)
-		descriptors, resident, own = descriptors+len(open), resident+pages, own+pages-shared
-	}
-	mean := func(pages int) float64 { return float64(pages) * float64(os.Getpagesize()) / 1e6 / float64(len(nodes)) }
-	return fmt.Sprintf("%d descriptors, %.1f MB resident, %.1f MB its own", descriptors/len(nodes), mean(resident), mean(own))
+// sizeOf describes the size of a process. It leaves out the pages of the program, which all nodes of a machine share.
+func sizeOf(p *process) string {
+	dir := fmt.Sprint("/proc/", p.Cmd.Process.Pid)
+	open, _ := os.ReadDir(dir + "/fd")
+	text, _ := os.ReadFile(dir + "/statm")
+	var virtual, resident, shared int
+	fmt.Sscan(string(text), &virtual, &resident, &shared)
+	return fmt.Sprintf("%d descriptors, %d MB", len(open), (resident-shared)*os.Getpagesize()/1e6)
 }
 
 // simulatedPlatform runs nodes in this process. They have no admin pages, whose client would use the real network.
@@ -295,6 +287,8 @@ type simulatedPlatform struct {
 	hosts   int
 	running atomic.Int64
 }
+
+func (f *fleet) simulated() *simulatedPlatform { return f.platform.(*simulatedPlatform) }
 
 // ip returns the address of the latest host, in a range that is reserved for benchmarks. Only the simulated network knows it.
 func (m *simulatedPlatform) ip() string { return fmt.Sprintf("198.18.%d.%d", m.hosts>>8, m.hosts&255) }
@@ -351,7 +345,7 @@ func (m *simulatedPlatform) cpu(nodes []*sidecar) time.Duration {
 }
 
 // size returns connections without listeners and files, and live memory without garbage and the program.
-func (m *simulatedPlatform) size([]*sidecar) string {
+func (m *simulatedPlatform) size() string {
 	connections, nodes := 0, float64(m.running.Load())
 	runtime.GC()
 	var memory runtime.MemStats

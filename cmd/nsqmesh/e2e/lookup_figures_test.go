@@ -52,7 +52,7 @@ func playNsqds(t *testing.T, lookup string) time.Duration {
 		playing.Go(func() {
 			time.Sleep(nsqdHeartbeat * time.Duration(i) / time.Duration(len(slowest)))
 			var err error
-			if slowest[i], err = playNsqd(t, lookup, i); err != nil {
+			if slowest[i], err = playNsqd(t, lookup, i, 5); err != nil {
 				t.Error(err)
 			}
 		})
@@ -61,8 +61,8 @@ func playNsqds(t *testing.T, lookup string) time.Duration {
 	return slices.Max(slowest)
 }
 
-// playNsqd registers five topics of three channels, name after name, and stays connected until the test ends.
-func playNsqd(t *testing.T, lookup string, number int) (slowest time.Duration, err error) {
+// playNsqd registers some topics of three channels, name after name, and stays connected until the test ends.
+func playNsqd(t *testing.T, lookup string, number, topics int) (slowest time.Duration, err error) {
 	conn, err := net.Dial("tcp", lookup)
 	if err != nil {
 		return 0, err
@@ -71,7 +71,7 @@ func playNsqd(t *testing.T, lookup string, number int) (slowest time.Duration, e
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	self := fmt.Sprintf(`{"broadcast_address":"127.2.%d.%d","tcp_port":4150,"http_port":4151,"version":"1.3.0"}`, number/250, number%250+1)
 	commands := []string{"  V1IDENTIFY\n" + string(binary.BigEndian.AppendUint32(nil, uint32(len(self)))) + self}
-	for i := range 15 {
+	for i := range 3 * topics {
 		commands = append(commands, fmt.Sprintf("REGISTER t%d c%d\n", i/3, i%3))
 	}
 	for _, command := range append(commands, "PING\n") {

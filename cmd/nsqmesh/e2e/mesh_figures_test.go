@@ -73,8 +73,9 @@ func TestMeshFigures(t *testing.T) {
 	for _, nodes := range []int{5, 50} {
 		t.Run(fmt.Sprint("simulated ", nodes), func(t *testing.T) { measureSimulated(t, table, nodes) })
 	}
-	t.Run("fleet-real", func(t *testing.T) { measureFleets(t, table, "processes", *meshReal, withProcesses) })
-	t.Run("fleet-large", func(t *testing.T) { measureFleets(t, table, "simulated", *meshLarge, withSimulation) })
+	t.Run("fleet-hollow", func(t *testing.T) { measureCrowds(t, table, "hollow members", *meshHollow, newHollowCrowd) })
+	t.Run("fleet-real", func(t *testing.T) { measureCrowds(t, table, "real members", *meshReal, newRealCrowd) })
+	t.Run("fleet-large", func(t *testing.T) { measureFleets(t, table) })
 	fmt.Printf("\n%s\n\n", table)
 }
 
