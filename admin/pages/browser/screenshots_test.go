@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"flag"
+	"fmt"
 	"image"
 	"image/color"
 	"image/png"
@@ -16,26 +17,24 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/nsqio/go-nsq"
 )
 
 var (
-	screenshots     = flag.String("screenshots", "", "take pictures of all admin pages into this `folder`")
+	screenshots     = flag.String("screenshots", "", "take the pictures of the manual into this `folder`")
 	screenshotsWait = flag.Duration("screenshots-after", 4*time.Minute, "how long to trade before, so that graphs have something to show")
 )
 
-// pictures are the pages of the shop that pictures are taken of, by the name of the file.
-var pictures = map[string]string{
-	"overview": "/", "channels": "/channels", "topics": "/topics", "topic": "/topics/orders", "channel": "/topics/orders/shipping", "nodes": "/nodes",
-	"node": "/nodes/anna", "consumers": "/consumers", "mesh": "/mesh", "lookup": "/lookup?topic=orders", "counter": "/counter", "events": "/events",
-	"messages": "/messages?topic=reports&channel=archive", "confirm": "/actions/delete-topic?topic=orders", "drain": "/nodes/bert/drain",
-	"disk": "/disk", "risk": "/risk",
-}
-
-// TestScreenshots takes the pictures of docs/screenshots, light, dark and one as on a phone.
+// TestScreenshots takes the pictures of docs/screenshots.
 func TestScreenshots(t *testing.T) {
 	if *screenshots == "" {
 		t.Skip("make screenshots takes them")
 	}
+	t.Run("shop", photographShop)
+	t.Run("tutorial", photographTutorial)
+}
+
+func photographShop(t *testing.T) {
 	b := startBrowser(t)
 	s := startShop(t)
 	page := b.open("http://"+s.nodes[0].addr.AdminHTTP, 1280, 860)
@@ -43,19 +42,31 @@ func TestScreenshots(t *testing.T) {
 	page.press("Pause")
 	page.press("Pause the topic")
 	time.Sleep(*screenshotsWait)
-	for _, theme := range []string{"light", "dark"} {
-		if theme == "dark" {
-			page.visit("/")
-			page.click(`button[name=theme]`)
-		}
-		for _, name := range slices.Sorted(maps.Keys(pictures)) {
-			page.visit(pictures[name])
-			page.screenshot(name + "-" + theme)
-		}
-	}
-	page.resize(390, 844)
+	page.visit("/messages?topic=reports&channel=archive")
+	page.screenshot("messages-light")
 	page.visit("/")
-	page.screenshot("phone-dark")
+	page.screenshot("overview-light")
+}
+
+// photographTutorial shows the channel of docs/tutorial.md while the printer is jammed.
+func photographTutorial(t *testing.T) {
+	const channel = "/topics/jobs/workers"
+	b, node := startBrowser(t), startNode(t, "--node-name=node1")
+	page := b.open("http://"+node.addr.AdminHTTP, 1280, 392)
+	page.visit("/actions/change-policy")
+	page.fill("pattern", "jobs", "set.retry-delay", "10m..1h", "set.max-attempts", "5", "set.dead-letter-topic", "jobs_dead")
+	page.press("Set the policy")
+	post(t, node.nsqd("/topic/create?topic=jobs"), "")
+	post(t, node.nsqd("/channel/create?topic=jobs&channel=workers"), "")
+	for range 2 {
+		startWorker(t, node, func(m *nsq.Message) error {
+			return fmt.Errorf("%q, attempt %d: the printer is jammed", m.Body, m.Attempts)
+		})
+	}
+	post(t, node.nsqd("/pub?topic=jobs"), "invoice 8")
+	page.awaitOffer(channel, "Retry all now")
+	page.says(channel, "Deferred 1 ", "the printer is jammed")
+	page.screenshot("failed-job-light")
 }
 
 // screenshot saves the window as a PNG with a palette, which is enough for these pages.
