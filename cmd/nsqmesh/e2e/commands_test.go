@@ -51,6 +51,10 @@ func TestCommandsInDocsWork(t *testing.T) {
 				s.transcript = string(text)
 			}
 			defer deletePolicies(t, mesh.nodes[0])
+			if filepath.Base(page) == "tutorial.md" {
+				followTutorial(s, string(text))
+				return
+			}
 			for _, command := range commands {
 				if s.run(command); t.Failed() {
 					return // the later ones may need what it did

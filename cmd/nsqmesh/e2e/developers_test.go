@@ -35,19 +35,48 @@ func saveListings(t *testing.T, page, dir string) {
 	}
 }
 
-// The programs of docs/developers.md print what the page shows, on the secured mesh of the tutorial.
-func TestProgramsForDevelopersWork(t *testing.T) {
-	long(t)
-	for _, tool := range []string{"curl", "openssl", "python3"} {
+// splitOffPynsq separates the section of docs/developers.md that needs pynsq from the rest of the page.
+func splitOffPynsq(page string) (section, rest string) {
+	before, section, _ := strings.Cut(page, "### A Python worker")
+	section, after, _ := strings.Cut(section, "\n## ")
+	return section, before + after
+}
+
+func needTools(t *testing.T, tools ...string) {
+	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skip("the programs need " + tool)
 		}
 	}
+}
+
+// The programs of docs/developers.md print what the page shows, on the secured mesh of the tutorial.
+func TestProgramsForDevelopersWork(t *testing.T) {
+	long(t)
+	needTools(t, "curl", "openssl", "python3")
 	page, dir := readManual(t, "developers.md"), installNSQJS(t)
 	saveListings(t, page, dir)
 	// Built from here, the program uses this module's dependencies and needs no download.
 	mustRun(t, exec.Command("go", "build", "-o", dir, filepath.Join(dir, "orders.go")))
+	_, rest := splitOffPynsq(page)
+	runOnSecuredMesh(t, dir, rest, 4)
+}
 
+func TestPythonWorkerForDevelopersWorks(t *testing.T) {
+	long(t)
+	needTools(t, "curl", "openssl", "python3")
+	page, dir := readManual(t, "developers.md"), t.TempDir()
+	saveListings(t, page, dir)
+	mustRun(t, exec.Command("python3", "-m", "py_compile", filepath.Join(dir, "worker.py")))
+	if out, err := exec.Command("python3", "-c", "from nsq import Reader").CombinedOutput(); err != nil {
+		t.Skipf("the worker compiles, but pynsq is not installed to run it: %s", out)
+	}
+	section, _ := splitOffPynsq(page)
+	runOnSecuredMesh(t, dir, section, 2)
+}
+
+// runOnSecuredMesh sets up the tutorial's secured mesh in dir. Then it runs the commands of page, and waits for the output that it shows.
+func runOnSecuredMesh(t *testing.T, dir, page string, minCommands int) {
 	s := &pageShell{t: t, dir: dir, node: new(process), replacements: []string{"go run orders.go", "./orders"}}
 	_, setup, _ := strings.Cut(readManual(t, "tutorial.md"), "## Secure the mesh")
 	setup, _, _ = strings.Cut(setup, "## Clean up")
@@ -57,8 +86,8 @@ func TestProgramsForDevelopersWork(t *testing.T) {
 		}
 	}
 	commands := prompt.FindAllStringSubmatch(page, -1)
-	if len(commands) < 4 {
-		t.Fatalf("found %d commands, want at least 4", len(commands))
+	if len(commands) < minCommands {
+		t.Fatalf("found %d commands, want at least %d", len(commands), minCommands)
 	}
 	for _, m := range commands {
 		line := strings.Replace(s.substitute(m[1]), "nsqmesh tail", program+" tail --context=tutorial", 1)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -51,8 +52,12 @@ func handle(m *nsq.Message) error {
 	return nil
 }
 
-// work stands for your own code.
+// work stands for your own code. The file printer.jam plays an outage, in which every job fails.
 func work(job string, attempt uint16) error {
+	time.Sleep(200 * time.Millisecond)
+	if _, err := os.Stat("printer.jam"); err == nil {
+		return errors.New("the printer is jammed")
+	}
 	if job == "broken" || (job == "flaky" && attempt == 1) {
 		return errors.New("the printer is out of paper")
 	}
