@@ -26,6 +26,7 @@ var directFileUsers = map[string][]string{
 	"the free space of a real disk":       {"cmd/server/system_"},
 	"the file that bbolt opens itself":    {"raftstore/pages.go"},
 	"DirSize, kept for other programs":    {"node/journal/compat.go"},
+	"example clients, which run no node":  {"deploy/examples/"},
 }
 
 // checkFileUse keeps the data directory behind files.System, where the simulation can make it fail.
