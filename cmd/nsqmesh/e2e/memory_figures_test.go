@@ -49,17 +49,18 @@ func overload(t *testing.T, limit, topics, size int, trouble string) {
 		post(t, node.nsqd(fmt.Sprint("/channel/create?channel=c&topic=t", i)), "")
 	}
 	stop := func() {}
-	if trouble != "away" {
-		stop = startWorkers(t, node, topics, func(answers io.Writer, id, _ []byte) {
-			if trouble == "requeue" {
-				fmt.Fprintf(answers, "REQ %s 15000\n", id)
-			}
-		})
+	if trouble == "hang" {
+		stop = startWorkers(t, node, topics, func(io.Writer, []byte, []byte) {})
 	}
 	begin := time.Now()
 	seen := make([]atomic.Bool, publishNumbered(t, node, topics, size, 10*limit))
 	filled := time.Since(begin)
-	time.Sleep(25 * time.Second) // for timeouts and retries
+	if trouble == "requeue" { // only now, because beside the retries of all earlier messages, publishing would take hours
+		stop = startWorkers(t, node, topics, func(answers io.Writer, id, _ []byte) { fmt.Fprintf(answers, "REQ %s 15000\n", id) })
+	}
+	if trouble != "away" {
+		time.Sleep(25 * time.Second) // for timeouts and retries
+	}
 	stop()
 
 	var missing atomic.Int64
