@@ -33,12 +33,13 @@ func ping(f *cli.Flags) cli.Run {
 	})
 }
 
-// login prints whether a tool asks every TCP port for TLS.
+// login prints whether a tool verifies TCP ports with the authorities that it has for HTTP.
 func login(f *cli.Flags) cli.Run {
 	return cluster.NewFlags().Add(f).With(func(_ context.Context, c *cluster.Cluster, _ []string, std cli.Stdio) error {
 		config := nsq.NewConfig()
+		config.AuthSecret = "its own" // so that LogIn only shares the trust
 		c.API.LogIn(config)
-		fmt.Fprintf(std.Out, "TLS=%v", config.TlsV1)
+		fmt.Fprintf(std.Out, "verifies=%v", config.TlsConfig != nil && config.TlsConfig.RootCAs != nil)
 		return nil
 	})
 }
@@ -116,8 +117,8 @@ func TestAnotherAddressIsVerifiedByTheAuthoritiesOfAContext(t *testing.T) {
 	h.want("context use own", 0, "own")
 	h.want("ping --lookupd-http-address="+node.URL, 0, "")
 	h.want("NSQMESH_ADDRESS="+node.URL+" ping", 0, "")
-	h.want("login --token=t", 0, "TLS=true")
-	h.want("login --token=t --address=a", 0, "TLS=false")
+	h.want("login --token=t", 0, "verifies=true")
+	h.want("login --token=t --address=a", 0, "verifies=false")
 	os.Remove("ca.pem")
 	h.want("ping --address="+node.URL, 1, "certificate")
 }
