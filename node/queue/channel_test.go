@@ -131,15 +131,17 @@ func TestTakeRespectsItsLimits(t *testing.T) {
 		"bytes but for a first large message": {batch: bodies(1, large+"more"), ready: 10, space: 10, want: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			channel := testChannel(t, testOptions(t))
-			s, _ := subscribe(t, channel, c.ready, Terms{})
-			for range c.others {
-				subscribe(t, channel, 10, Terms{})
-			}
-			put(t, channel, c.batch)
-			if got := s.Take(make([]message.Message, 0, c.space)); len(got) != c.want {
-				t.Errorf("took %d, want %d", len(got), c.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				channel := testChannel(t, testOptions(t))
+				s, _ := subscribe(t, channel, c.ready, Terms{})
+				for range c.others {
+					subscribe(t, channel, 10, Terms{})
+				}
+				put(t, channel, c.batch)
+				if got := s.Take(make([]message.Message, 0, c.space)); len(got) != c.want {
+					t.Errorf("took %d, want %d", len(got), c.want)
+				}
+			})
 		})
 	}
 }
@@ -365,16 +367,18 @@ func TestSampledTakeContinuesUntilItKeepsAMessage(t *testing.T) {
 }
 
 func TestDeliveriesAreCountedByZone(t *testing.T) {
-	c := testChannel(t, testOptions(t))
-	for i, terms := range []Terms{{ZoneLocal: true, RegionLocal: true}, {RegionLocal: true}, {}} {
-		s, _ := subscribe(t, c, 100, terms)
-		put(t, c, numbered(message.ID(100*i+1), i+1))
-		take(s)
-		s.SetReady(0)
-	}
-	if st := c.stats(); st.ZoneLocalCount != 1 || st.RegionLocalCount != 2 || st.GlobalCount != 3 {
-		t.Errorf("counts are %d, %d, %d", st.ZoneLocalCount, st.RegionLocalCount, st.GlobalCount)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		for i, terms := range []Terms{{ZoneLocal: true, RegionLocal: true}, {RegionLocal: true}, {}} {
+			s, _ := subscribe(t, c, 100, terms)
+			put(t, c, numbered(message.ID(100*i+1), i+1))
+			take(s)
+			s.SetReady(0)
+		}
+		if st := c.stats(); st.ZoneLocalCount != 1 || st.RegionLocalCount != 2 || st.GlobalCount != 3 {
+			t.Errorf("counts are %d, %d, %d", st.ZoneLocalCount, st.RegionLocalCount, st.GlobalCount)
+		}
+	})
 }
 
 func TestEphemeralChannelDropsOverflow(t *testing.T) {

@@ -79,41 +79,47 @@ func TestConsumerIsWokenForNewMessages(t *testing.T) {
 			wake(t, wb, b)
 		},
 	} {
-		t.Run(name, func(t *testing.T) { f(t, testChannel(t, testOptions(t))) })
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { f(t, testChannel(t, testOptions(t))) })
+		})
 	}
 }
 
 func TestConsumersAreServedInOrder(t *testing.T) {
-	c := testChannel(t, testOptions(t))
-	var all []*Subscription
-	var wakers []*waker
-	for range 3 {
-		s, w := subscribe(t, c, 100, Terms{})
-		all, wakers = append(all, s), append(wakers, w)
-	}
-	for round := range 9 {
-		put(t, c, numbered(message.ID(round+1), 1))
-		for i, w := range wakers {
-			if woken := w.wasWoken(); woken != (i == round%3) {
-				t.Fatalf("round %d: consumer %d woken %v", round, i, woken)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		var all []*Subscription
+		var wakers []*waker
+		for range 3 {
+			s, w := subscribe(t, c, 100, Terms{})
+			all, wakers = append(all, s), append(wakers, w)
 		}
-		take(all[round%3])
-		take(all[round%3])
-	}
+		for round := range 9 {
+			put(t, c, numbered(message.ID(round+1), 1))
+			for i, w := range wakers {
+				if woken := w.wasWoken(); woken != (i == round%3) {
+					t.Fatalf("round %d: consumer %d woken %v", round, i, woken)
+				}
+			}
+			take(all[round%3])
+			take(all[round%3])
+		}
+	})
 }
 
 func TestNearConsumersAreServedFirst(t *testing.T) {
-	c := testChannel(t, testOptions(t))
-	_, far := subscribe(t, c, 1, Terms{})
-	_, region := subscribe(t, c, 1, Terms{RegionLocal: true})
-	_, near := subscribe(t, c, 1, Terms{ZoneLocal: true, RegionLocal: true})
-	for i, w := range []*waker{near, region, far} {
-		put(t, c, numbered(message.ID(i+1), 1))
-		if !w.wasWoken() {
-			t.Errorf("message %d went to another consumer", i)
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		_, far := subscribe(t, c, 1, Terms{})
+		_, region := subscribe(t, c, 1, Terms{RegionLocal: true})
+		_, near := subscribe(t, c, 1, Terms{ZoneLocal: true, RegionLocal: true})
+		for i, w := range []*waker{near, region, far} {
+			put(t, c, numbered(message.ID(i+1), 1))
+			if !w.wasWoken() {
+				t.Errorf("message %d went to another consumer", i)
+			}
 		}
-	}
+	})
 }
 
 func TestStuckConsumerDelaysNoOther(t *testing.T) {
@@ -159,66 +165,68 @@ func TestAFartherZoneWaitsLongerForAConsumerThatIsLate(t *testing.T) {
 // TestNoWakeUpIsLost lets consumers act in any order, each only when woken as the contract says, and expects the channel to
 // run dry.
 func TestNoWakeUpIsLost(t *testing.T) {
-	for seed := range uint64(200) {
-		r := rand.New(rand.NewPCG(seed, 7))
-		c := testChannel(t, testOptions(t))
-		const n = 5
-		var subs [n]*Subscription
-		var wakers [n]*waker
-		var held [n][]message.ID
-		for i := range subs {
-			subs[i], wakers[i] = subscribe(t, c, 1+r.IntN(4), Terms{ZoneLocal: r.IntN(3) == 0})
-		}
-		serve := func(i int) {
-			room := subs[i].capacity() > 0
-			for room && !subs[i].closed {
-				got := subs[i].Take(make([]message.Message, 0, 1+r.IntN(5)))
-				held[i] = append(held[i], message.IDs(got)...)
-				room = len(got) > 0 && subs[i].capacity() > 0
-			}
-		}
-		finish := func(i int) {
-			k := r.IntN(len(held[i]) + 1)
-			subs[i].Finish(held[i][:k], noFailure(t))
-			held[i] = held[i][k:]
-		}
-		id := message.ID(1)
-		for range 300 {
-			i := r.IntN(n)
-			switch r.IntN(6) {
-			case 0, 1:
-				k := 1 + r.IntN(4)
-				put(t, c, numbered(id, k))
-				id += message.ID(k)
-			case 2:
-				finish(i)
-			case 3:
-				subs[i].SetReady(r.IntN(5))
-			default:
-				if wakers[i].wasWoken() {
-					serve(i)
-				}
-			}
-		}
-		for i := range subs {
-			subs[i].SetReady(10)
-		}
-		for progress := true; progress; {
-			progress = false
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range uint64(200) {
+			r := rand.New(rand.NewPCG(seed, 7))
+			c := testChannel(t, testOptions(t))
+			const n = 5
+			var subs [n]*Subscription
+			var wakers [n]*waker
+			var held [n][]message.ID
 			for i := range subs {
-				if wakers[i].wasWoken() {
-					progress = true
-					serve(i)
+				subs[i], wakers[i] = subscribe(t, c, 1+r.IntN(4), Terms{ZoneLocal: r.IntN(3) == 0})
+			}
+			serve := func(i int) {
+				room := subs[i].capacity() > 0
+				for room && !subs[i].closed {
+					got := subs[i].Take(make([]message.Message, 0, 1+r.IntN(5)))
+					held[i] = append(held[i], message.IDs(got)...)
+					room = len(got) > 0 && subs[i].capacity() > 0
 				}
-				finish(i)
-				subs[i].Finish(held[i], noFailure(t))
-				held[i] = nil
+			}
+			finish := func(i int) {
+				k := r.IntN(len(held[i]) + 1)
+				subs[i].Finish(held[i][:k], noFailure(t))
+				held[i] = held[i][k:]
+			}
+			id := message.ID(1)
+			for range 300 {
+				i := r.IntN(n)
+				switch r.IntN(6) {
+				case 0, 1:
+					k := 1 + r.IntN(4)
+					put(t, c, numbered(id, k))
+					id += message.ID(k)
+				case 2:
+					finish(i)
+				case 3:
+					subs[i].SetReady(r.IntN(5))
+				default:
+					if wakers[i].wasWoken() {
+						serve(i)
+					}
+				}
+			}
+			for i := range subs {
+				subs[i].SetReady(10)
+			}
+			for progress := true; progress; {
+				progress = false
+				for i := range subs {
+					if wakers[i].wasWoken() {
+						progress = true
+						serve(i)
+					}
+					finish(i)
+					subs[i].Finish(held[i], noFailure(t))
+					held[i] = nil
+				}
+			}
+			if st := c.stats(); st.Depth != 0 || st.InFlight != 0 {
+				t.Fatalf("seed %d: nobody is woken, but %d wait and %d are in flight", seed, st.Depth, st.InFlight)
 			}
 		}
-		if st := c.stats(); st.Depth != 0 || st.InFlight != 0 {
-			t.Fatalf("seed %d: nobody is woken, but %d wait and %d are in flight", seed, st.Depth, st.InFlight)
-		}
-	}
+	})
 }
 
 // TestSlowConsumerDelaysNoOther: while one consumer takes 100 ms per message, the others finish the remaining ones as fast
@@ -345,20 +353,22 @@ func TestAnswersNeedAMessageInFlightToTheConsumer(t *testing.T) {
 	}
 	for name, answer := range answers {
 		t.Run(name, func(t *testing.T) {
-			c := testChannel(t, testOptions(t))
-			s, _ := subscribe(t, c, 2, Terms{})
-			other, _ := subscribe(t, c, 10, Terms{})
-			put(t, c, numbered(1, 4))
-			wantIDs(t, take(s), 1, 2)
-			wantIDs(t, take(other), 3, 4)
-			got := failures{}
-			answer(s, []message.ID{1, 99, 3, 0}, got.record)
-			if len(got) != 3 || got[1] != ErrNotInFlight || got[2] != ErrNotOwner || got[3] != ErrNotInFlight {
-				t.Errorf("failures are %v", got)
-			}
-			if st := s.Stats(); name != "touch" && st.InFlight != 1 {
-				t.Errorf("%d in flight, want 1", st.InFlight)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c := testChannel(t, testOptions(t))
+				s, _ := subscribe(t, c, 2, Terms{})
+				other, _ := subscribe(t, c, 10, Terms{})
+				put(t, c, numbered(1, 4))
+				wantIDs(t, take(s), 1, 2)
+				wantIDs(t, take(other), 3, 4)
+				got := failures{}
+				answer(s, []message.ID{1, 99, 3, 0}, got.record)
+				if len(got) != 3 || got[1] != ErrNotInFlight || got[2] != ErrNotOwner || got[3] != ErrNotInFlight {
+					t.Errorf("failures are %v", got)
+				}
+				if st := s.Stats(); name != "touch" && st.InFlight != 1 {
+					t.Errorf("%d in flight, want 1", st.InFlight)
+				}
+			})
 		})
 	}
 }
