@@ -90,14 +90,29 @@ func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 	return err
 }
 
-// storeOrForward stores a batch on this node. If that fails for a reason that another node may not have, it sends the
-// batch to the topic's home or, without one, to any node that takes it.
+// StartPublish is like Publish for a batch that can share a write with others of a group. See queue.PutGroup.Start.
+func (n *Node) StartPublish(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool {
+	p, latencies, began := t.Policy(), n.Intake.Times.For(t.Safety()), time.Now()
+	return g.Start(t, batch, func(err error) {
+		if err = n.forwardIfFailed(t, p, batch, err); err == nil && latencies != nil {
+			latencies.Add(time.Since(began))
+		}
+		done(err)
+	})
+}
+
+// storeOrForward stores a batch on this node, or else on another.
 func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
 	if err := n.homes.Await(t); err != nil {
 		return err
 	}
 	p := t.Policy() // before the put, so that a change in between is noticed
-	err := t.Put(batch)
+	return n.forwardIfFailed(t, p, batch, t.Put(batch))
+}
+
+// forwardIfFailed takes the result of a put under the policy p. If it has failed for a reason that another node may not have, it sends the
+// batch to the topic's home or, without one, to any node that takes it.
+func (n *Node) forwardIfFailed(t *queue.Topic, p *policy.Limits, batch []message.Message, err error) error {
 	switch {
 	case !transfer.OthersMayTake(err):
 		return err

@@ -26,6 +26,7 @@ func (s *Server) startNsqd() {
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
 	s.tcp.Refused = s.node.Intake.Refused
 	s.tcp.Find = s.broker.FindTopic
+	s.tcp.StartPublish = s.node.StartPublish
 	o := httpapi.NsqdOptions{
 		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},

@@ -19,8 +19,7 @@ var errRemovedMeanwhile = errors.New("the topic was removed while it was copied"
 
 // Seal sets whether publishes are refused. It returns when those that began earlier have ended.
 func (t *Topic) Seal(on bool) {
-	t.publishing.Lock()
-	defer t.publishing.Unlock()
+	defer t.excludePublishers()()
 	t.sealed = on
 }
 

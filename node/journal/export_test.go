@@ -52,6 +52,16 @@ func TestCopyHasWhatItsChannelNeedsAtTheEnd(t *testing.T) {
 	}
 }
 
+func TestSealWaitsForABatchThatHasOnlyStarted(t *testing.T) {
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
+	w, err := topic.Start(batch("early"))
+	must(t, err)
+	if topic.Seal(true); topic.Unfinished() != 1 {
+		t.Errorf("a sealed topic has %d messages, want the one that was under way", topic.Unfinished())
+	}
+	must(t, w.Wait())
+}
+
 func TestNoteOutlivesItsTopicAndIsNone(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})

@@ -168,9 +168,10 @@ func (j *Journal) endLostCursorGrace() {
 // newJournal makes the replica a leader, with topics and cursors as the state has them.
 func (r *Replica) newJournal() *Journal {
 	j := &Journal{
-		replica: r, o: &r.o.Options, entries: []*entry{newEntry()}, topics: map[string]map[Name]*Topic{}, notes: map[string]*Topic{},
+		replica: r, o: &r.o.Options, topics: map[string]map[Name]*Topic{}, notes: map[string]*Topic{},
 		wake: make(chan struct{}, 1), flushSoon: make(chan struct{}, 1), done: make(chan struct{}),
 	}
+	j.entries = []*entry{j.newEntry()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, committed := range r.state.topics {

@@ -42,8 +42,7 @@ type jump struct {
 // Load publishes a batch of a backup, even if the topic is paused. Each channel gets only the messages that owed lists
 // for it, by rising index. The messages and the channels' positions are stored together, or not at all.
 func (t *Topic) Load(batch []message.Message, owed func(channel string) []Owed) error {
-	t.publishing.Lock() // so that the numbers of the messages are known
-	defer t.publishing.Unlock()
+	defer t.excludePublishers()() // so that the numbers of the messages are known
 	size, err := t.admit(batch)
 	if err != nil || len(batch) == 0 {
 		return err

@@ -17,8 +17,9 @@ type Topic struct {
 	journal *Journal
 	name    string // as records have it
 
-	publishing sleep.RWMutex // held for reading during a publish; guards sealed; above all other locks
+	publishing sleep.RWMutex // held for reading while a batch joins an entry; guards sealed; above all other locks
 	sealed     bool
+	lastWrite  <-chan struct{} // Write.done of its latest batch; written with Journal.mu held as well
 
 	// Only the run loop uses these.
 	gathered   int       // see byTopic
@@ -43,13 +44,26 @@ func (t *Topic) Publish(batch []message.Message) error { return t.Move(batch, ni
 // Move is like Publish, and also finishes the messages with these ids in the given cursors: both are stored, or neither. Cursors of other
 // journals are ignored.
 func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
+	w, err := t.start(batch, ids, from)
+	if err != nil {
+		return err
+	}
+	return w.Wait()
+}
+
+// Start is like Publish, but returns once the batch has joined a write, for which the caller must then wait. So one goroutine can
+// publish to many topics with one write. After an error nothing was stored.
+func (t *Topic) Start(batch []message.Message) (Write, error) { return t.start(batch, nil, nil) }
+
+func (t *Topic) start(batch []message.Message, ids []message.ID, from []*Cursor) (Write, error) {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
 	size, err := t.admit(batch)
 	if err != nil {
-		return err
+		return Write{}, err
 	}
-	return t.journal.submit(func(e *entry) {
+	return t.journal.join(func(e *entry) {
+		t.lastWrite = e.done
 		e.batches, e.bytes = append(e.batches, published{t, batch}), e.bytes+size
 		e.group.Messages += len(batch)
 		for _, c := range from {
@@ -58,6 +72,15 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 			}
 		}
 	})
+}
+
+// excludePublishers keeps new batches out until unlock is called, and waits for the writes of earlier ones.
+func (t *Topic) excludePublishers() (unlock func()) {
+	t.publishing.Lock()
+	if t.lastWrite != nil { // entries are written in order
+		t.journal.await(t.lastWrite)
+	}
+	return t.publishing.Unlock
 }
 
 // Obstacle returns why the disk would refuse any publish now, or nil.

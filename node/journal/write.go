@@ -25,6 +25,7 @@ const (
 // entry holds the publishes for one write to the log. If the write fails, their publishers get the error. Other records have already taken
 // effect in the Journal, so they are written again until they are stored.
 type entry struct {
+	journal *Journal
 	batches []published
 	bytes   int
 	group   groupcommit.Group
@@ -34,7 +35,7 @@ type entry struct {
 	err     error
 }
 
-func newEntry() *entry { return &entry{done: make(chan struct{})} }
+func (j *Journal) newEntry() *entry { return &entry{journal: j, done: make(chan struct{})} }
 
 func (e *entry) isFull() bool { return e.bytes >= invariants.BatchBytes(entryBytes) }
 
@@ -60,24 +61,45 @@ type writer struct {
 	scratch     []byte   // allocating a buffer for each entry was a fifth of the cost of a durable message
 }
 
-// submit calls add on the last entry, and returns when that entry is durable and applied, and with it all that was proposed before.
-func (j *Journal) submit(add func(*entry)) error {
+// Write is a write to the log that a batch has joined. Two are equal if they are the same write.
+type Write struct{ entry *entry }
+
+// Wait returns when the write is durable and applied, and with it all that was proposed before.
+func (w Write) Wait() error {
+	w.entry.journal.await(w.entry.done)
+	return w.entry.err
+}
+
+// join calls add on the last entry. It does not wake the run loop yet, because the caller may have more batches for the same write.
+func (j *Journal) join(add func(*entry)) (Write, error) {
 	j.mu.Lock()
+	defer j.mu.Unlock()
 	if j.ended != nil {
-		defer j.mu.Unlock()
-		return j.ended
+		return Write{}, j.ended
 	}
 	e := j.entries[len(j.entries)-1]
 	if e.isFull() {
-		e = newEntry()
+		e = j.newEntry()
 		j.entries = append(j.entries, e)
 	}
 	add(e)
 	e.group.Waiters++
-	j.mu.Unlock()
+	return Write{e}, nil
+}
+
+// await has the run loop write the entries up to the one with this done channel, and waits for that.
+func (j *Journal) await(done <-chan struct{}) {
 	sleep.Signal(j.wake)
-	<-e.done
-	return e.err
+	<-done
+}
+
+// submit calls add on the last entry, and waits for its write.
+func (j *Journal) submit(add func(*entry)) error {
+	w, err := j.join(add)
+	if err != nil {
+		return err
+	}
+	return w.Wait()
 }
 
 // Flush returns when the log has all changes of topics and cursors.
@@ -172,7 +194,7 @@ func (j *Journal) takeEntry() (e *entry, last bool) {
 	e = j.entries[0]
 	j.entries = slices.Delete(j.entries, 0, 1)
 	if len(j.entries) == 0 {
-		j.entries = append(j.entries, newEntry())
+		j.entries = append(j.entries, j.newEntry())
 	} else {
 		sleep.Signal(j.wake)
 	}
@@ -244,7 +266,6 @@ func (j *Journal) store(e *entry) error {
 		b = append(b, j.unwritten[0]...)
 	}
 	topics := byTopic(e.batches)
-	j.commit.Topics = len(topics)
 	for _, p := range topics {
 		b = p.append(b)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/internal/groupcommit"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 const magicV2 = "  V2"
@@ -222,7 +223,8 @@ type work struct {
 	commands []command
 	batches  []*batch
 	inUse    int // of the batches; the others are kept for their buffers
-	puts     sync.WaitGroup
+	started  queue.PutGroup
+	puts     sync.WaitGroup // of the batches that could not join started
 	borrowed []borrowed
 	pieces   []message.Message // of an MPUB that is being read
 

@@ -92,27 +92,45 @@ func (f *forwarding) addNext(b *batch) {
 	}
 }
 
-// putTogether stores the pending publishes of several topics concurrently, so that they share disk writes and round
-// trips. The first batch needs no goroutine of its own.
+// putTogether stores the planned publishes of several topics at once, so that they share disk writes and round trips. A batch needs a
+// goroutine of its own unless it goes straight to a journal of this node.
 func (c *conn) putTogether(all []*batch) {
-	for _, b := range all[1:] {
-		if b.planned > b.stored {
+	if len(all) == 1 {
+		c.putBatch(all[0])
+		return
+	}
+	for _, b := range all {
+		if b.planned > b.stored && !c.startBatch(b) {
 			c.work.puts.Go(func() {
 				stack.Grow()
 				c.putBatch(b)
 			})
 		}
 	}
-	if b := all[0]; b.planned > b.stored {
-		c.putBatch(b)
-	}
+	c.work.started.Wait()
 	c.work.puts.Wait()
+}
+
+// startBatch adds the planned commands of a batch to the next write of their journal, and reports whether it could.
+func (c *conn) startBatch(b *batch) bool {
+	start := c.server.StartPublish
+	return start != nil && start(&c.work.started, b.to.topic, b.between(b.stored, b.planned), func(err error) {
+		if b.err = err; err == nil {
+			b.storedUpTo(b.planned)
+		}
+		c.retryBatch(b)
+	})
 }
 
 // putBatch stores the planned commands of a batch. It changes only the batch and its destination, so several may run at
 // once.
 func (c *conn) putBatch(b *batch) {
 	b.err = c.putUpTo(b, b.planned)
+	c.retryBatch(b)
+}
+
+// retryBatch stores what it can of a batch whose first attempt has ended with b.err. It does nothing if that is nil.
+func (c *conn) retryBatch(b *batch) {
 	if errors.Is(b.err, queue.ErrExiting) {
 		b.err = c.putInNewTopic(b, b.err)
 	}
@@ -128,13 +146,17 @@ func (c *conn) putBatch(b *batch) {
 
 // putUpTo stores the commands of a batch in [b.stored, end).
 func (c *conn) putUpTo(b *batch, end int) error {
-	messages := b.between(b.stored, end)
-	if err := c.store(b.to.topic, messages); err != nil {
+	if err := c.store(b.to.topic, b.between(b.stored, end)); err != nil {
 		return err
 	}
-	b.stored = end
-	b.to.count.Add(uint64(len(messages)))
+	b.storedUpTo(end)
 	return nil
+}
+
+// storedUpTo records that the commands of a batch before end are stored.
+func (b *batch) storedUpTo(end int) {
+	b.to.count.Add(uint64(len(b.between(b.stored, end))))
+	b.stored = end
 }
 
 // putInNewTopic retries a batch whose topic was deleted, in a new topic of that name. If the broker still has the old

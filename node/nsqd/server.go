@@ -109,6 +109,10 @@ type Server struct {
 	// before Serve.
 	Find func(topic string) *queue.Topic
 
+	// StartPublish is to Broker.Publish what queue.PutGroup.Start is to queue.Topic.Put. Without it each topic of a shared write needs a
+	// goroutine. It may be set before Serve.
+	StartPublish func(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool
+
 	lingering atomic.Int64 // bytes; see linger.go
 	o         Options
 	broker    Broker

@@ -172,7 +172,7 @@ func (t *Topic) wantsJournal(p *policy.Limits) bool {
 // storeDurably publishes a batch to the route's sink and wakes the channels. It returns the batch without the duplicates.
 func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, replaced Replaced) ([]message.Message, error) {
 	var err error
-	if from == client && r.policy != nil && !r.policy.Dedupe.IsZero() { // republished messages would look like duplicates
+	if from == client && r.dedupes() { // republished messages would look like duplicates
 		batch, err = t.fields.publishOnce(r.sink, batch)
 	} else {
 		err = r.sink.Publish(batch, replaced)
@@ -180,10 +180,17 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, 
 	if err != nil {
 		return nil, err
 	}
-	r = t.route.Load() // a channel that was created during the write has the batch too
+	t.deliverStored()
+	return batch, nil
+}
+
+func (r *route) dedupes() bool { return r.policy != nil && !r.policy.Dedupe.IsZero() }
+
+// deliverStored follows a write to one of the topic's streams.
+func (t *Topic) deliverStored() {
+	r := t.route.Load() // a channel that was created during the write has the batch too
 	t.trim(r)
 	r.dispatchReleased()
-	return batch, nil
 }
 
 // dispatchReleased tells the channels that their stores have new messages, and enforces max-depth on them if

@@ -58,10 +58,7 @@ func (b *Broker) countingMoves(republish func(Again) error) func(Again) error {
 }
 
 // Dedupes reports whether Put leaves out duplicates.
-func (t *Topic) Dedupes() bool {
-	p := t.Policy()
-	return p != nil && !p.Dedupe.IsZero()
-}
+func (t *Topic) Dedupes() bool { return t.route.Load().dedupes() }
 
 // Republish stores a client's batch without de-duplication, as for moved messages. It refuses what Put would.
 func (t *Topic) Republish(batch []message.Message) error {

@@ -129,8 +129,7 @@ func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
 	r := *t.route.Load()
-	dedupes := r.policy != nil && !r.policy.Dedupe.IsZero() // only the route's own sink knows the recent ids
-	if dedupes || !slices.Contains(r.streams, sink) {
+	if r.dedupes() || !slices.Contains(r.streams, sink) { // only the route's own sink knows the recent ids
 		return ErrNotLeader
 	}
 	r.sink, r.unavailable = sink, false
@@ -199,12 +198,10 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	}
 
 	var failed error
-	bytes := bodyBytes(batch)
-	out := t.bodies.fanOut(bytes, len(r.channels), deferred)
+	out := t.bodies.fanOut(bodyBytes(batch), len(r.channels), deferred)
 	defer out.bodies.Close()
 	if r.sink != nil {
 		batch, failed = t.storeDurably(r, batch, from, replaced)
-		bytes = bodyBytes(batch) // without the duplicates
 	} else if r.open && t.queue.isEmpty() {
 		if len(r.takers) > 1 && !deferred { // deferred messages go to each channel's own heap
 			out.blocks = share(batch, len(r.takers))
@@ -223,13 +220,18 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	if failed != nil {
 		return t.noteRefusal(failed)
 	}
+	t.published(r, batch, &out)
+	return nil
+}
+
+// published counts a batch that is stored, and gives copies to the channels that only observe the topic.
+func (t *Topic) published(r *route, batch []message.Message, out *fanOut) {
 	t.messages.Add(uint64(len(batch)))
-	t.bytes.Add(uint64(bytes))
+	t.bytes.Add(uint64(bodyBytes(batch)))
 	out.blocks = nil // they were for the takers
 	for _, c := range r.observers {
-		c.observe(batch, &out)
+		c.observe(batch, out)
 	}
-	return nil
 }
 
 // fillHeaders sets the ids, timestamps and attempts of new messages, and reports whether any message is deferred.

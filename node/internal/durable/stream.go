@@ -91,6 +91,9 @@ func (s *stream) Publish(batch []message.Message, replaced queue.Replaced) error
 	return s.stored.Move(batch, replaced.IDs, from...)
 }
 
+// Start implements queue.Starter.
+func (s *stream) Start(batch []message.Message) (queue.Write, error) { return s.stored.Start(batch) }
+
 func (s *stream) IsAway() bool           { return s.topic.js.isAway(s.topic.state.Load().policy, s.journal) }
 func (s *stream) SetOpen(open bool) bool { return s.stored.SetOpen(open) }
 func (s *stream) Trim(limit int64) int64 { return s.stored.Trim(limit) }

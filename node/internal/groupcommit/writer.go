@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// burstTurns is how many yields without a new publisher end a burst to many topics.
-const burstTurns = 100
-
 // Group counts who waits for one write.
 type Group struct {
 	Waiters  int // publishers and others
@@ -24,7 +21,6 @@ func (g Group) isAsLargeAs(other Group) bool {
 type Writer struct {
 	Next   func() (g Group, full bool) // returns the group of the next write
 	Joined <-chan struct{}             // signals that it has grown
-	Topics int                         // in the last write
 
 	expected Group
 	pacer    pacer
@@ -69,23 +65,15 @@ func (w *Writer) awaitExpected(limit time.Duration) {
 	}
 }
 
-// awaitBurst yields the processor while that brings more publishers into the next write. A connection starts a
-// goroutine for each topic, and the first wakes the writer before the others have run. Those may wait on another core,
-// so a journal with many busy topics is more patient.
+// awaitBurst yields the processor while that brings more publishers into the next write. The first goroutine of a burst wakes
+// the writer before the others have run.
 func (w *Writer) awaitBurst() {
-	patience := 1
-	if w.Topics > 2 {
-		patience = burstTurns
-	}
 	var seen Group
-	for begin, quiet := time.Now(), 0; time.Since(begin) < minWait; runtime.Gosched() {
+	for begin := time.Now(); time.Since(begin) < minWait; runtime.Gosched() {
 		now, full := w.Next()
-		quiet++
-		if now != seen {
-			seen, quiet = now, 0
-		}
-		if full || quiet == patience {
+		if full || now == seen {
 			return
 		}
+		seen = now
 	}
 }

@@ -1,0 +1,114 @@
+package queue
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// Write is a write of a journal that batches have joined. Two are equal if they are the same write.
+type Write interface {
+	// Wait returns when the batches are stored, or with the error of them all.
+	Wait() error
+}
+
+// Starter is a Stream to which one goroutine can publish while it has batches under way in other streams.
+type Starter interface {
+	// Start is like Publish, but returns once the batch has joined a write. After an error nothing was stored.
+	Start(batch []message.Message) (Write, error)
+}
+
+// PutGroup publishes the batches of several durable topics together, with one goroutine for each write that they join, and not one for each
+// topic. The zero value is ready, and so is a group after Wait. One goroutine uses it.
+type PutGroup struct {
+	writes []sharedWrite
+	others sync.WaitGroup
+}
+
+// sharedWrite is a write with the batches of a group that have joined it.
+type sharedWrite struct {
+	Write
+	puts []startedPut
+}
+
+// startedPut is a batch that waits for its write. It holds topic.publishing for reading.
+type startedPut struct {
+	topic    *Topic
+	route    *route
+	batch    []message.Message
+	deferred bool
+	done     func(error)
+}
+
+// Start begins a Topic.Put whose result Wait will pass to done. It reports false, and has stored nothing, unless the batch has
+// joined a write of a journal. The caller then needs Topic.Put, which also knows what to do about a refusal.
+//
+// done must not block if its error is nil, because other batches wait for it.
+func (g *PutGroup) Start(t *Topic, batch []message.Message, done func(error)) bool {
+	if !t.publishing.TryRLock() { // waiting for it, with the locks of other topics held, could deadlock
+		return false
+	}
+	p := startedPut{topic: t, route: t.route.Load(), batch: batch, done: done}
+	w := p.start()
+	if w == nil {
+		t.publishing.RUnlock()
+		return false
+	}
+	i := slices.IndexFunc(g.writes, func(known sharedWrite) bool { return known.Write == w })
+	if i < 0 {
+		i, g.writes = len(g.writes), append(g.writes, sharedWrite{Write: w})
+	}
+	g.writes[i].puts = append(g.writes[i].puts, p)
+	return true
+}
+
+// start adds the batch to the next write of its journal, or returns nil.
+func (p *startedPut) start() Write {
+	t, r := p.topic, p.route
+	sink, ok := r.sink.(Starter)
+	if !ok || r.dedupes() || t.options.tapped.Load() { // a batch may have to wait for another one with the same ids
+		return nil
+	}
+	if t.admit(r, p.batch, client) != nil || requireFields(r.policy, p.batch) != nil {
+		return nil
+	}
+	t.lowerSurplus()
+	p.deferred = t.fillHeaders(p.batch, client)
+	w, err := sink.Start(p.batch)
+	if err != nil {
+		return nil
+	}
+	return w
+}
+
+// Wait ends the puts that have been started. Each write has its own goroutine, so that a slow journal delays no deliveries of another.
+func (g *PutGroup) Wait() {
+	if len(g.writes) == 0 {
+		return
+	}
+	for _, w := range g.writes[1:] {
+		g.others.Go(func() { g.finish(w) })
+	}
+	g.finish(g.writes[0])
+	g.others.Wait()
+	g.writes = nil
+}
+
+func (g *PutGroup) finish(w sharedWrite) {
+	err := w.Wait()
+	for _, p := range w.puts {
+		if err != nil {
+			_ = p.topic.noteRefusal(err)
+			p.topic.publishing.RUnlock()
+			g.others.Go(func() { p.done(err) }) // it may try other nodes
+			continue
+		}
+		p.topic.deliverStored()
+		out := p.topic.bodies.fanOut(bodyBytes(p.batch), len(p.route.channels), p.deferred)
+		p.topic.published(p.route, p.batch, &out)
+		out.bodies.Close()
+		p.topic.publishing.RUnlock()
+		p.done(nil)
+	}
+}
