@@ -1,7 +1,6 @@
 package nsqd
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -156,9 +155,9 @@ func (c *conn) handleCommand(line []byte) error {
 			return nil
 		}
 	}
-	verb, rest, _ := bytes.Cut(line, space)
-	first, rest, _ := bytes.Cut(rest, space)
-	second, rest, _ := bytes.Cut(rest, space)
+	verb, rest := cutWord(line)
+	first, rest := cutWord(rest)
+	second, rest := cutWord(rest)
 	if c.server.o.TLSRequired && c.tls == nil && string(verb) != "IDENTIFY" {
 		return demandTLS(string(verb), string(first))
 	}
@@ -210,7 +209,15 @@ func (c *conn) handleCommand(line []byte) error {
 	return fail(invalid, "invalid command %s", verb)
 }
 
-var space = []byte{' '}
+// cutWord is bytes.Cut at a space, whose search for a separator of any length was a tenth of the instructions for a PUB.
+func cutWord(line []byte) (word, rest []byte) {
+	for i, b := range line {
+		if b == ' ' {
+			return line[:i], line[i+1:]
+		}
+	}
+	return line, nil
+}
 
 // work holds the state of a connection while it has input: the gathered commands, which are publishes or of one kind, and unsent answers. Nothing stays
 // gathered while the reader waits.

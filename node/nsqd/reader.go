@@ -100,7 +100,10 @@ func (r *reader) line() ([]byte, error) {
 			r.unread = r.unread[i+1:]
 			r.heard = true
 			r.pace.commands++
-			return bytes.TrimSuffix(line, []byte{'\r'}), nil
+			if i > 0 && line[i-1] == '\r' {
+				line = line[:i-1]
+			}
+			return line, nil
 		}
 		if err := r.fill(); err != nil {
 			return nil, err
