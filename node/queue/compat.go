@@ -80,3 +80,8 @@ func (s *Subscription) Suspect() (message.ID, bool) {
 	}
 	return 0, false
 }
+
+// WantsRelayed reports whether the channel would ask a relay for messages now.
+//
+// Deprecated: Use Load.
+func (c *Channel) WantsRelayed() bool { return c.Load().Room > 0 }

@@ -88,9 +88,6 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 // is not enough: a delivery can time out while it is still being written to a slow consumer.
 func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
 
-// WantsRelayed reports whether the channel would ask a relay for messages now.
-func (c *Channel) WantsRelayed() bool { return c.Load().Room > 0 }
-
 // Load returns how soon the consumers here would start messages of other nodes.
 func (c *Channel) Load() Load {
 	c.mu.Lock()
