@@ -23,7 +23,7 @@ import (
 var (
 	meshHollow   = flag.String("mesh-hollow", "", "measure real nodes among these `numbers` of hollow members, with commas between them")
 	meshReal     = flag.String("mesh-real", "", "the same among real members")
-	meshProfiles = flag.String("mesh-profiles", "", "write profiles of the measured sidecar to this `directory`")
+	meshProfiles = flag.String("mesh-profiles", "", "write profiles of the measured sidecar and of a lasting node to this `directory`")
 )
 
 // crowd stands for the members around the measured nodes.
@@ -158,18 +158,22 @@ func (m *crowded) cost(name string, work func()) string {
 	if *meshProfiles != "" {
 		var profiling sync.WaitGroup
 		defer profiling.Wait()
-		profiling.Go(func() {
-			for _, kind := range []string{"profile?seconds=12", "heap"} {
-				profile, _ := m.call("GET", n.addr.HTTP+"/debug/pprof/"+kind, "")
-				os.WriteFile(filepath.Join(*meshProfiles, fmt.Sprintf("%s-%d.%.4s", name, len(m.crowd.ports()), kind)), profile, 0o600)
-			}
-		})
+		profiling.Go(func() { m.profile(n, name+"-sidecar") })
+		profiling.Go(func() { m.profile(node, name+"-lasting") })
 	}
 	begin, before, nodeBefore := time.Now(), runTime(n.process), runTime(node.process)
 	work()
 	took, used := time.Since(begin), runTime(n.process)-before
 	return fmt.Sprintf("%s of CPU in %s, %.2f %% of a core, %s (a lasting node: %s of CPU, %s)", formatDuration(used), formatDuration(took),
 		100*used.Seconds()/took.Seconds(), sizeOf(n.process), formatDuration(runTime(node.process)-nodeBefore), sizeOf(node.process))
+}
+
+// profile saves a node's profile of the CPU for the next 14 s, and that of its heap afterwards.
+func (m *crowded) profile(n *sidecar, name string) {
+	for _, kind := range []string{"profile?seconds=14", "heap"} {
+		profile, _ := m.call("GET", n.addr.HTTP+"/debug/pprof/"+kind, "")
+		os.WriteFile(filepath.Join(*meshProfiles, fmt.Sprintf("%s-%d.%.4s", name, len(m.crowd.ports()), kind)), profile, 0o600)
+	}
 }
 
 func (m *crowded) measureIdle(name string) string {
