@@ -1,8 +1,6 @@
 package relay
 
 import (
-	"maps"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,24 +8,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
-
-func (n *node) Announce(text string) {
-	m := n.mesh
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if n.name != "old" {
-		m.notes[n.name] = Note{Text: text, Zone: strconv.Itoa(m.closer[n.name])}
-		m.version.Add(1)
-	}
-}
-
-func (n *node) Notes() map[string]Note {
-	n.mesh.mu.Lock()
-	defer n.mesh.mu.Unlock()
-	return maps.Clone(n.mesh.notes)
-}
-
-func (n *node) Version() uint64 { return n.mesh.version.Load() }
 
 const wide = 24
 
