@@ -80,7 +80,7 @@ func (a *announcer) poll() {
 // consumingNodes counts the other nodes that announce consumers of a channel.
 func (a *announcer) consumingNodes(notes map[string]Note, hash uint32) (count int) {
 	for node, note := range notes {
-		if has, _ := note.marksOf(hash); has&consumed != 0 && node != a.relay.o.Node {
+		if note.marksOf(hash)&consumed != 0 && node != a.relay.o.Node {
 			count++
 		}
 	}

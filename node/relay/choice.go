@@ -1,10 +1,9 @@
 package relay
 
 import (
-	"iter"
+	"maps"
 	"math/bits"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -56,46 +55,50 @@ type helpRequest struct {
 	call  marks
 }
 
-// choose returns the nodes from which the channel pulls now. Without notes, as for a topic on few nodes, that is all
-// owners. Otherwise it is those that this node serves permanently or under a running lease. For other owners whose
-// messages wait, it records when to help.
-func (c *choice) choose(owners []string, notes map[string]Note, distances map[string]int) (chosen []string) {
+// choose returns the nodes from which the channel pulls now, sorted: the owners without a note, those that this node
+// keeps, and those with a running lease. For other owners whose messages wait, it records when to help.
+func (c *choice) choose(r ring, distances map[string]int) []string {
 	now := time.Now()
 	leases, helpRequests := map[string]lease{}, map[string]helpRequest{}
-	warmedUp := notes == nil || now.Sub(c.began) >= warmUp
+	warmedUp := r.notes == nil || now.Sub(c.began) >= warmUp
 	c.recheck = time.Time{}
 	if !warmedUp {
 		c.recheck = c.began.Add(warmUp)
 	}
-	for owner, at := range c.ring(owners, notes) {
-		permanent := !at.hasNote || (warmedUp && at.isKeeper)
-		l, stays := lease{permanent: true}, true
-		if !permanent {
-			l, stays = c.extend(owner, now)
-		}
-		if stays {
-			leases[owner], chosen = l, append(chosen, owner)
-			if !l.permanent && (c.recheck.IsZero() || l.until.Before(c.recheck)) {
-				c.recheck = l.until
-			}
-		} else if at.marks&(waiting|queueing) != 0 {
+	for _, owner := range r.withoutNote {
+		leases[owner] = lease{permanent: true}
+	}
+	for owner, at := range r.walk(c.self, c.hash) {
+		if warmedUp && at.isKeeper {
+			leases[owner] = lease{permanent: true}
+		} else if at.marks&calls != 0 {
 			// Farther nodes help later, and each step brings in four times as many nodes of the ring.
 			log4 := (bits.Len(uint(at.nodesAhead)) - 1) / 2
 			steps := distances[owner] + log4
 			helpRequests[owner] = helpRequest{since: c.helpRequests[owner].since, delay: time.Duration(steps) * helpStep, call: at.marks}
 		}
 	}
+	for owner, old := range c.leases {
+		if leases[owner].permanent || !r.has(owner) {
+			continue
+		}
+		if l, stays := c.extend(owner, old, now); stays {
+			leases[owner] = l
+			delete(helpRequests, owner)
+			if c.recheck.IsZero() || l.until.Before(c.recheck) {
+				c.recheck = l.until
+			}
+		}
+	}
 	c.leases, c.helpRequests = leases, helpRequests
-	slices.Sort(chosen)
-	return chosen
+	return slices.Sorted(maps.Keys(leases))
 }
 
 // extend decides whether a temporary subscription at an owner goes on: its lease is renewed while it brings messages. A
 // lease that was permanent gets a grace period, in which the next node subscribes.
-func (c *choice) extend(owner string, now time.Time) (_ lease, stays bool) {
-	l, exists := c.leases[owner]
-	if !exists || now.Before(l.until) {
-		return l, exists
+func (c *choice) extend(owner string, l lease, now time.Time) (_ lease, stays bool) {
+	if now.Before(l.until) {
+		return l, true
 	}
 	received, anyUnanswered := c.usage(owner)
 	if l.permanent {
@@ -129,79 +132,3 @@ func (c *choice) poll(loadNow func() queue.Load) (changed bool) {
 
 // pending reports whether time alone can change from which nodes the channel pulls, so that the choice needs polling.
 func (c *choice) pending() bool { return len(c.helpRequests) > 0 || !c.recheck.IsZero() }
-
-// area is a zone, a region or, as the zero value, the whole mesh.
-type area struct {
-	depth        int
-	region, zone string
-}
-
-// areas returns the zone of a node, its region and the whole mesh. The depths tell them apart where names are empty.
-func (n Note) areas() [distances]area {
-	return [...]area{{2, n.Region, n.Zone}, {1, n.Region, ""}, {}}
-}
-
-// distanceTo returns the index of the smallest area that two nodes share.
-func (n Note) distanceTo(other Note) int {
-	switch {
-	case n.Region != other.Region:
-		return 2
-	case n.Zone != other.Zone:
-		return 1
-	}
-	return 0
-}
-
-// place says where an owner is on the ring, as seen from this node.
-type place struct {
-	marks      marks
-	hasNote    bool
-	nodesAhead int  // those with consumers that follow the owner sooner than this node does
-	isKeeper   bool // this node must stay subscribed there
-}
-
-// ring yields each of the sorted owners with its place. After the last id comes the first. An owner's keepers are the
-// first nodes with consumers that follow it, in the smallest area around it that has any: its zone, its region or the
-// mesh. Every channel does this after each change of the members, so it is one pass, backwards from this node.
-func (c *choice) ring(owners []string, notes map[string]Note) iter.Seq2[string, place] {
-	return func(yield func(string, place) bool) {
-		var passed [distances]int // nodes with consumers, in each area of this node
-		consumers := sync.OnceValue(func() map[area]int { return c.countConsumers(owners, notes) })
-		self, _ := slices.BinarySearch(owners, c.self)
-		here := notes[c.self]
-		for i := range owners {
-			owner := owners[(self-1-i+len(owners))%len(owners)]
-			note := notes[owner]
-			distance := here.distanceTo(note)
-			at := place{nodesAhead: passed[distances-1], isKeeper: passed[distance] < keepers}
-			at.marks, at.hasNote = note.marksOf(c.hash)
-			itself := 0
-			if at.marks&consumed != 0 {
-				itself = 1
-			}
-			for nearer := 0; nearer < distance && at.isKeeper; nearer++ {
-				at.isKeeper = consumers()[note.areas()[nearer]] == itself
-			}
-			for shared := distance; shared < distances; shared++ {
-				passed[shared] += itself
-			}
-			if !yield(owner, at) {
-				return
-			}
-		}
-	}
-}
-
-// countConsumers returns how many owners in each area have consumers of the channel.
-func (c *choice) countConsumers(owners []string, notes map[string]Note) map[area]int {
-	counts := map[area]int{}
-	for _, owner := range owners {
-		note := notes[owner]
-		if has, _ := note.marksOf(c.hash); has&consumed != 0 {
-			for _, a := range note.areas() {
-				counts[a]++
-			}
-		}
-	}
-	return counts
-}

@@ -151,11 +151,13 @@ func FuzzNote(f *testing.F) {
 	f.Add("", uint32(0), uint16(maxNote/entrySize+1))
 	f.Fuzz(func(t *testing.T, text string, hash uint32, channels uint16) {
 		Note{Text: text}.marksOf(hash)
+		calledChannels(map[string]Note{"a": {Text: text}})
 		all := map[uint32]marks{}
 		for i := range uint32(channels % 1000) {
 			all[hash+i*0x9e3779b9] = marks(i + 1)
 		}
-		got, ok := Note{Text: encodeNote(all)}.marksOf(hash)
+		note := Note{Text: encodeNote(all)}
+		got, ok := note.marksOf(hash), note.isValid()
 		if ok != (len(all) <= maxNote/entrySize) || (ok && got != all[hash]) {
 			t.Errorf("%d channels: got marks %d, %v", len(all), got, ok)
 		}

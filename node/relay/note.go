@@ -30,6 +30,8 @@ const (
 	consumed marks = 1 << iota // it has consumers that take relayed messages
 	waiting                    // neither those nor the subscribed nodes keep up with its messages
 	queueing                   // they have room, but its messages queue there
+
+	calls = waiting | queueing // for help
 )
 
 // hash returns the short name under which nodes announce a channel.
@@ -49,10 +51,10 @@ func encodeNote(byHash map[uint32]marks) string {
 }
 
 // marksOf returns the flags that a node announces for a channel, given the hash of its name: whether it has consumers,
-// and whether messages wait. ok is false if the node has no valid note.
-func (n Note) marksOf(hash uint32) (m marks, ok bool) {
+// and whether messages wait. A note that is not valid has none.
+func (n Note) marksOf(hash uint32) (m marks) {
 	if !n.isValid() {
-		return 0, false
+		return 0
 	}
 	i, found := sort.Find(len(n.Text)/entrySize, func(i int) int {
 		other, _ := n.entry(i)
@@ -61,7 +63,7 @@ func (n Note) marksOf(hash uint32) (m marks, ok bool) {
 	if found {
 		_, m = n.entry(i)
 	}
-	return m, true
+	return m
 }
 
 // isValid reports whether the text is a known format byte followed by whole entries.
@@ -71,6 +73,22 @@ func (n Note) isValid() bool { return len(n.Text)%entrySize == 1 && n.Text[0] ==
 func (n Note) entry(i int) (hash uint32, m marks) {
 	e := n.Text[1+i*entrySize:][:entrySize]
 	return binary.BigEndian.Uint32([]byte(e)), marks(e[entrySize-1])
+}
+
+// calledChannels returns the hashes of the channels for which some node calls for help.
+func calledChannels(notes map[string]Note) map[uint32]bool {
+	called := map[uint32]bool{}
+	for _, n := range notes {
+		if !n.isValid() {
+			continue
+		}
+		for i := range len(n.Text) / entrySize {
+			if hash, m := n.entry(i); m&calls != 0 {
+				called[hash] = true
+			}
+		}
+	}
+	return called
 }
 
 // changedMarks compares two versions of what all nodes announce, and returns the hashes of the channels whose flags
@@ -95,7 +113,7 @@ func changedMarks(before, after map[string]Note) (hashes map[uint32]bool, all bo
 func (n Note) addDifferences(other Note, hashes map[uint32]bool) {
 	for i := range len(n.Text) / entrySize {
 		hash, mine := n.entry(i)
-		if theirs, _ := other.marksOf(hash); theirs != mine {
+		if other.marksOf(hash) != mine {
 			hashes[hash] = true
 		}
 	}

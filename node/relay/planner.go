@@ -3,6 +3,7 @@ package relay
 import (
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
@@ -21,6 +22,7 @@ type planner struct {
 	pending map[*channelPlan]bool // their choices change with time
 	peers   map[string]int
 	notes   map[string]Note // nil until a wide topic needs them
+	called  map[uint32]bool // see calledChannels
 	version uint64          // of the notes
 }
 
@@ -48,24 +50,30 @@ func (p *planner) follow(c Changes) {
 		p.relay.noteDeaths()
 	}
 	if c.All {
+		for name, t := range p.topics {
+			t.owners = p.ownersOf(name)
+		}
 		for _, t := range p.relay.o.Broker.Topics() {
 			p.due.Add(t.Name(), "")
 		}
 	}
 	for _, topic := range c.Topics {
-		if p.ownersChanged(topic) {
+		if p.updateOwners(topic) {
 			p.due.Add(topic, "")
 		}
 	}
 }
 
-// ownersChanged reports whether the set of nodes with a topic differs from the one in its plan. A topic without a plan
+// updateOwners stores the nodes with a topic in its plan, and reports whether they have changed. A topic without a plan
 // counts only if it is now on so many nodes that this one must announce its channels.
-func (p *planner) ownersChanged(topic string) bool {
-	if t := p.topics[topic]; t != nil {
-		return !slices.Equal(t.owners, p.ownersOf(topic))
+func (p *planner) updateOwners(topic string) (changed bool) {
+	t := p.topics[topic]
+	if t == nil {
+		return p.relay.o.Broker.FindTopic(topic) != nil && isWide(p.ownersOf(topic))
 	}
-	return p.relay.o.Broker.FindTopic(topic) != nil && isWide(p.ownersOf(topic))
+	old := t.owners
+	t.owners = p.ownersOf(topic)
+	return !slices.Equal(old, t.owners)
 }
 
 // ownersOf returns the other nodes that have a topic and relay it, sorted.
@@ -73,7 +81,9 @@ func (p *planner) ownersOf(topic string) (owners []string) {
 	if !p.relay.o.Allowed(topic) {
 		return nil
 	}
-	for _, node := range p.relay.o.Owners(topic) {
+	all := p.relay.o.Owners(topic)
+	owners = make([]string, 0, len(all))
+	for _, node := range all {
 		if _, relays := p.peers[node]; relays {
 			owners = append(owners, node)
 		}
@@ -104,6 +114,7 @@ func (p *planner) readNotes() {
 		return
 	}
 	p.version, p.notes = version, board.Notes()
+	p.called = calledChannels(p.notes)
 	hashes, all := changedMarks(old, p.notes)
 	for c, one := range p.announcer.channels {
 		if one.consumed && (all || hashes[one.hash]) {
@@ -123,7 +134,7 @@ func (p *planner) update() {
 	}
 }
 
-// updateTopic updates the subscriptions of a topic's changed channels. With nil it updates all of them, and the owners.
+// updateTopic updates the subscriptions of a topic's changed channels. With nil it updates all of them.
 func (p *planner) updateTopic(name string, changed dirty.Channels) {
 	t, local := p.topics[name], p.relay.o.Broker.FindTopic(name)
 	switch {
@@ -135,18 +146,17 @@ func (p *planner) updateTopic(name string, changed dirty.Channels) {
 		if isWide(t.owners) { // on a topic with many nodes, all channels are announced
 			changed = nil
 		}
-	case changed == nil:
-		t.owners = p.ownersOf(name)
 	}
 	if changed == nil {
 		changed = t.allNames(local)
 	}
+	ring := sync.OnceValue(func() ring { return p.ringOf(t.owners) }) // only channels with consumers need it
 	for _, channel := range slices.Sorted(maps.Keys(changed)) {
 		var c *queue.Channel
 		if local != nil {
 			c = local.FindChannel(channel)
 		}
-		p.updateChannel(t, channelName{name, channel}, c)
+		p.updateChannel(t, channelName{name, channel}, c, ring)
 	}
 	if len(t.channels) == 0 {
 		delete(p.topics, name)
@@ -169,7 +179,7 @@ func (t *topicPlan) allNames(local *queue.Topic) dirty.Channels {
 
 // updateChannel subscribes a channel at other nodes while it has consumers. It announces the channel while its topic is
 // wide: on so many nodes that each subscribes only at some. channel is nil if it was deleted.
-func (p *planner) updateChannel(t *topicPlan, name channelName, channel *queue.Channel) {
+func (p *planner) updateChannel(t *topicPlan, name channelName, channel *queue.Channel, ring func() ring) {
 	var consumers queue.LocalConsumers
 	if channel != nil {
 		consumers = channel.LocalConsumers()
@@ -194,13 +204,13 @@ func (p *planner) updateChannel(t *topicPlan, name channelName, channel *queue.C
 		p.announcer.set(channel, len(t.owners), consumed)
 	}
 	if consumed {
-		p.subscribe(c, t.owners, consumers)
+		p.subscribe(c, ring(), consumers)
 	}
 }
 
 // subscribe chooses from which owners, the other nodes with the topic, a channel gets messages for its consumers. It
 // subscribes there, and unsubscribes elsewhere. A choice that can change with time is kept for polling.
-func (p *planner) subscribe(c *channelPlan, owners []string, consumers queue.LocalConsumers) {
+func (p *planner) subscribe(c *channelPlan, owners ring, consumers queue.LocalConsumers) {
 	r := p.relay
 	if c.choice == nil {
 		c.source = r.sourceOf(c.name, c.channel)
@@ -208,15 +218,7 @@ func (p *planner) subscribe(c *channelPlan, owners []string, consumers queue.Loc
 			return r.traffic.received(c.name, owner), c.source.has(r.upstreams[owner]) // only Run changes upstreams
 		}}
 	}
-	var notes map[string]Note
-	if isWide(owners) {
-		// choose always picks an owner whose announcement (note) is missing, so check first whether it has arrived.
-		if p.notes == nil || slices.ContainsFunc(owners, p.lacksNote) {
-			p.readNotes()
-		}
-		notes = p.notes
-	}
-	p.leaveAllBut(c, c.choice.choose(owners, notes, p.peers))
+	p.leaveAllBut(c, c.choice.choose(owners, p.peers))
 	for _, node := range c.owners {
 		u := r.upstreams[node]
 		if u == nil {
@@ -231,7 +233,17 @@ func (p *planner) subscribe(c *channelPlan, owners []string, consumers queue.Loc
 	}
 }
 
-func (p *planner) lacksNote(node string) bool { return p.notes[node].Text == "" }
+// ringOf returns the owners of a topic with their notes, which only a wide topic needs.
+func (p *planner) ringOf(owners []string) ring {
+	if !isWide(owners) {
+		return narrowRing(owners)
+	}
+	if r := wideRing(owners, p.notes, p.called); len(r.withoutNote) == 0 {
+		return r
+	}
+	p.readNotes() // choose picks every owner without a note, so check first whether those have arrived
+	return wideRing(owners, p.notes, p.called)
+}
 
 func (p *planner) unsubscribe(c *channelPlan) {
 	p.leaveAllBut(c, nil)

@@ -18,7 +18,7 @@
 // An owner that underrates a load finds out at its next offer, so a rising load is never sent by itself.
 //
 // planner.go, upstream.go, source.go and lenders.go are the consumer's side, downstream.go and outlet.go are the owner's.
-// On a topic with many nodes only a few subscribe at each owner: see choice.go.
+// On a topic with many nodes only a few subscribe at each owner: see choice.go and ring.go.
 //
 // This package is a part of the program and may change.
 package relay
@@ -143,8 +143,8 @@ const (
 
 	maxRest = 100 * time.Millisecond // of Run after an update, in a small mesh
 
-	// A new owner makes each channel of its topics visit every node, and
-	// in a large mesh some node changes all the time. So Run rests longer for each beyond manyPeers.
+	// A new owner makes each of its topics list all owners again, and in a large
+	// mesh some node changes all the time. So Run rests longer for each beyond manyPeers.
 	manyPeers   = 30
 	restPerPeer = 500 * time.Microsecond
 )

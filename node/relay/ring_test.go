@@ -2,9 +2,11 @@ package relay
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 )
 
 // All nodes, also those of other releases, must agree on who keeps whom. This is the rule, from the owner's side.
@@ -18,31 +20,67 @@ func followers(owner string, consumers []string, notes map[string]Note) (nearest
 }
 
 func TestKeepersAreTheNearestFollowersOfAnOwner(t *testing.T) {
+	const hash = 7
 	rng := rand.New(rand.NewPCG(1, 2))
-	for range 1000 {
+	for range 2000 {
 		var owners, consumers []string
-		notes, size, share := map[string]Note{}, 2+rng.IntN(20), rng.Float64()
-		c := &choice{self: fmt.Sprintf("%02d", rng.IntN(size)), hash: 7}
+		notes, size, share := map[string]Note{}, 2+rng.IntN(30), rng.Float64()
+		self, regions, zones := fmt.Sprintf("%02d", rng.IntN(size)), 1+rng.IntN(3), 1+rng.IntN(2)
 		for i := range size {
 			id, has := fmt.Sprintf("%02d", i), marks(0)
-			if id == c.self || rng.Float64() < share {
+			if id == self || rng.Float64() < share {
 				consumers, has = append(consumers, id), consumed
 			}
-			if id != c.self {
+			if rng.IntN(2*size) == 0 {
+				has |= []marks{waiting, queueing}[i%2]
+			}
+			if id != self {
 				owners = append(owners, id)
 			}
-			notes[id] = Note{Text: encodeNote(map[uint32]marks{c.hash: has}), Region: fmt.Sprint(rng.IntN(3)), Zone: fmt.Sprint(rng.IntN(2))}
+			notes[id] = Note{Text: encodeNote(map[uint32]marks{hash: has}), Region: fmt.Sprint(rng.IntN(regions)), Zone: fmt.Sprint(rng.IntN(zones))}
 		}
-		var visited []string
-		for owner, at := range c.ring(owners, notes) {
-			visited = append(visited, owner)
+		places := maps.Collect(wideRing(owners, notes, calledChannels(notes)).walk(self, hash))
+		for _, owner := range owners {
 			nearest, all := followers(owner, consumers, notes)
-			if at.isKeeper != slices.Contains(nearest[:min(keepers, len(nearest))], c.self) || at.nodesAhead != slices.Index(all, c.self) {
-				t.Fatalf("%s sees %s at %+v, but its followers are %v, and the nearest %v", c.self, owner, at, all, nearest)
+			want := place{notes[owner].marksOf(hash), slices.Index(all, self), slices.Contains(nearest[:min(keepers, len(nearest))], self)}
+			at, visited := places[owner]
+			if matters := want.isKeeper || want.marks&calls != 0; (visited || matters) && at != want {
+				t.Fatalf("%s sees %s at %+v, want %+v: its followers are %v, and the nearest %v", self, owner, at, want, all, nearest)
 			}
 		}
-		if slices.Sort(visited); !slices.Equal(visited, owners) {
-			t.Fatalf("the ring has %v of %v", visited, owners)
+	}
+}
+
+// crowdedRing returns the ring of node 0500 among 1,000 in three zones, which all consume the channel with hash 7.
+func crowdedRing(change func(notes map[string]Note)) ring {
+	var owners []string
+	notes := map[string]Note{}
+	for i := range 1000 {
+		id := fmt.Sprintf("%04d", i)
+		notes[id] = Note{Text: encodeNote(map[uint32]marks{7: consumed}), Zone: fmt.Sprint(i % 3)}
+		if id != "0500" {
+			owners = append(owners, id)
 		}
+	}
+	change(notes)
+	return wideRing(owners, notes, calledChannels(notes))
+}
+
+func TestChannelVisitsFewOfManyOwners(t *testing.T) {
+	r := crowdedRing(func(notes map[string]Note) {
+		notes["0001"] = Note{Text: encodeNote(map[uint32]marks{8: waiting})} // another channel
+	})
+	if visited := maps.Collect(r.walk("0500", 7)); len(visited) != 3*keepers {
+		t.Errorf("visited %d owners, want those up to the second in the same zone", len(visited))
+	}
+}
+
+func TestOwnersBeyondTheWalkKeepTheirSubscriptions(t *testing.T) {
+	r := crowdedRing(func(notes map[string]Note) { delete(notes, "0900") })
+	running, ended := lease{until: time.Now().Add(time.Hour)}, lease{until: time.Now().Add(-time.Hour)}
+	c := &choice{self: "0500", hash: 7, usage: func(string) (uint64, bool) { return 0, false },
+		leases: map[string]lease{"0100": running, "0101": ended, "0102": {permanent: true}, "gone": running}}
+	if got, want := c.choose(r, nil), []string{"0100", "0102", "0494", "0497", "0900"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v: a running lease, a former keeper, two keepers and an owner without a note", got, want)
 	}
 }
