@@ -201,6 +201,16 @@ func (r *record) member() Member {
 	return m
 }
 
+// reported returns the member as other packages see it, unless its status is unknown.
+func (r *record) reported() (m Member, known bool) {
+	if !r.statusKnown() {
+		return Member{}, false
+	}
+	m = r.member()
+	m.Outdated = m.meta.isOutdated()
+	return m, true
+}
+
 // linkAddr takes the host from the gossip address if the member announced only a port.
 func (m meta) linkAddr(gossip netip.AddrPort) string {
 	switch ip := m.link.Addr(); {

@@ -228,24 +228,39 @@ func (m *Mesh) Close() {
 
 // Members returns all members that were met since the start or are known to have left, this node among them.
 func (m *Mesh) Members() []Member {
-	self := Member{ID: m.cfg.ID, Name: m.cfg.Name, Addr: m.Addr(), LinkAddr: m.LinkAddr(), Status: Alive, Since: m.started, Self: true}
-	if ms := m.membership.Load(); ms != nil {
-		self.Instance = ms.instance
-	}
-	list := append(make([]Member, 0, 1+m.table.countLive()), self)
+	list := append(make([]Member, 0, 1+m.table.count()), m.self())
 	m.table.each(func(r *record) {
-		if r.statusKnown() {
-			one := r.member()
-			one.Outdated = one.meta.isOutdated()
+		if one, known := r.reported(); known {
 			list = append(list, one)
 		}
 	})
 	return list
 }
 
+// Member returns the one of Members that has an id.
+func (m *Mesh) Member(id string) (_ Member, found bool) {
+	if id == m.cfg.ID {
+		return m.self(), true
+	}
+	m.table.mu.Lock()
+	defer m.table.mu.Unlock()
+	if r := m.table.byID[id]; r != nil {
+		return r.reported()
+	}
+	return Member{}, false
+}
+
+func (m *Mesh) self() Member {
+	self := Member{ID: m.cfg.ID, Name: m.cfg.Name, Addr: m.Addr(), LinkAddr: m.LinkAddr(), Status: Alive, Since: m.started, Self: true}
+	if ms := m.membership.Load(); ms != nil {
+		self.Instance = ms.instance
+	}
+	return self
+}
+
 // Names returns the name of each other member by its id, also of those that only an earlier run of this node has met.
 func (m *Mesh) Names() map[string]string {
-	names := map[string]string{}
+	names := make(map[string]string, m.table.count())
 	m.table.each(func(r *record) { names[r.id] = cmp.Or(r.shown.name, r.id) })
 	return names
 }

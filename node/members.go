@@ -10,9 +10,11 @@ import (
 )
 
 // Members returns the members for GET /mesh, with what gossip knows of each. One that it has not met since the start has the status unknown.
-func (n *Node) Members() (all []api.Member) {
-	for _, m := range n.peers.WithLeavers() {
-		all = append(all, n.describeMember(m))
+func (n *Node) Members() []api.Member {
+	members := n.peers.WithLeavers()
+	all := make([]api.Member, len(members))
+	for i, m := range members {
+		all[i] = n.describeMember(m)
 	}
 	return all
 }

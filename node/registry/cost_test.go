@@ -3,6 +3,7 @@ package registry
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
 )
 
@@ -68,4 +69,36 @@ func TestCopyOfADocumentDoesNotGrowWithNamesThatComeAndGo(t *testing.T) {
 	if !late.Known("t", "299#ephemeral") {
 		t.Error("a node that is far behind has not caught up from the copy")
 	}
+}
+
+func TestNotesFollowTheirDocuments(t *testing.T) {
+	r, other := newTest(0), newTest(1)
+	want := func(when string, texts ...string) {
+		t.Helper()
+		var got []string
+		for _, n := range r.Notes(CatalogNote) {
+			got = append(got, n.Text)
+		}
+		if !slices.Equal(got, texts) {
+			t.Errorf("%s: got the notes %q, want %q", when, got, texts)
+		}
+	}
+	set := func(text string) {
+		other.SetNote(CatalogNote, []byte(text))
+		pull(t, r, other)
+	}
+	set("one")
+	set("two")
+	want("after a change", "two")
+	set("")
+	want("after a removal")
+	set("three")
+	other = New(Options{ID: other.ID(), Generation: 2}, nil)
+	other.SetNote(GuardNote, []byte("of another kind"))
+	pull(t, r, other)
+	want("after a restart")
+	set("four")
+	want("in the next generation", "four")
+	forgetNode(other, r)
+	want("after its node is forgotten")
 }

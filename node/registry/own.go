@@ -1,6 +1,8 @@
 package registry
 
 import (
+	"slices"
+
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
@@ -202,12 +204,24 @@ type Note struct {
 func (r *Registry) Notes(kind NoteKind) (all []Note) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for owner, d := range r.docs.all {
-		if e, ok := d.entries[string(kind)]; ok && !e.deleted {
-			all = append(all, Note{owner, d.node, e.value})
-		}
+	all = slices.Grow(all, len(r.noteOwners[kind]))
+	for d := range r.noteOwners[kind] {
+		all = append(all, Note{d.owner, d.node, d.entries[string(kind)].value})
 	}
 	return all
+}
+
+// noteChanged records that a document has got, changed or lost its note of a kind. r.mu is held.
+func (r *Registry) noteChanged(d *document, kind NoteKind, e entry) {
+	r.noteVersions[kind]++
+	if e.deleted {
+		delete(r.noteOwners[kind], d)
+		return
+	}
+	if r.noteOwners[kind] == nil {
+		r.noteOwners[kind] = map[*document]struct{}{}
+	}
+	r.noteOwners[kind][d] = struct{}{}
 }
 
 // NoteVersion returns a number that rises whenever a note of a kind changes, on any node.

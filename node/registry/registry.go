@@ -103,6 +103,7 @@ type Registry struct {
 	store         store
 	nodesVersion  uint64
 	noteVersions  map[NoteKind]uint64
+	noteOwners    map[NoteKind]map[*document]struct{} // the documents that have a note of each kind
 }
 
 // New returns the registry of a node that has published nothing yet. Members may be nil, for good or until Connect.
@@ -128,7 +129,7 @@ func New(o Options, members Membership) *Registry {
 		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
 	}
 	r.nodeID.warned = map[string]bool{}
-	r.noteVersions = map[NoteKind]uint64{}
+	r.noteVersions, r.noteOwners = map[NoteKind]uint64{}, map[NoteKind]map[*document]struct{}{}
 	r.own = newDocument(o.ID)
 	r.own.recentLimit = maxRecent
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
@@ -252,7 +253,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 			sleep.Signal(r.notes)
 		}
 		if len(k) == 1 { // the key of a note is one letter
-			r.noteVersions[NoteKind(k)]++
+			r.noteChanged(d, NoteKind(k), e)
 		}
 	case s.kind == kindDeparture:
 		r.departedUntil = max(r.departedUntil, e.expires)

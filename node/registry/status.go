@@ -3,6 +3,7 @@ package registry
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -41,6 +42,25 @@ func (r *Registry) Members() []DocumentStatus {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append(r.documents(func(d *document) bool { return !d.leftEmpty() }), r.remembered()...)
+}
+
+// MembersAmong returns those of Members that have one of the ids. It visits no others, unless a document is missing.
+func (r *Registry) MembersAmong(ids []string) []DocumentStatus {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var docs []*document
+	complete := true
+	for _, id := range ids {
+		if d := r.docs.all[id]; d == nil {
+			complete = false
+		} else if !d.leftEmpty() {
+			docs = append(docs, d)
+		}
+	}
+	if complete {
+		return statusesOf(docs)
+	}
+	return append(statusesOf(docs), slices.DeleteFunc(r.remembered(), func(d DocumentStatus) bool { return !slices.Contains(ids, d.Owner) })...)
 }
 
 // Holders returns the members, up or down, that may have a topic. That includes dead ones whose topics are unknown.
@@ -97,18 +117,26 @@ func (r *Registry) Lacks(owner, topic string, channels []string) (missing []stri
 
 // documents returns the state of some documents, sorted by owner. r.mu is held.
 func (r *Registry) documents(which func(*document) bool) []DocumentStatus {
-	list := make([]DocumentStatus, 0, len(r.docs.all))
-	for _, owner := range slices.Sorted(maps.Keys(r.docs.all)) {
-		d := r.docs.all[owner]
-		if !which(d) {
-			continue
+	chosen := make([]*document, 0, len(r.docs.all))
+	for _, d := range r.docs.all {
+		if which(d) {
+			chosen = append(chosen, d)
 		}
+	}
+	return statusesOf(chosen)
+}
+
+// statusesOf sorts documents by owner, and returns their states.
+func statusesOf(docs []*document) []DocumentStatus {
+	slices.SortFunc(docs, func(a, b *document) int { return strings.Compare(a.owner, b.owner) })
+	list := make([]DocumentStatus, len(docs))
+	for i, d := range docs {
 		left, empty := d.left()
-		list = append(list, DocumentStatus{
-			Owner: owner, Node: d.node,
+		list[i] = DocumentStatus{
+			Owner: d.owner, Node: d.node,
 			Generation: d.generation, Version: d.version,
 			Entries: d.live, Alive: d.alive, Left: left, Empty: empty,
-		})
+		}
 	}
 	return list
 }

@@ -151,24 +151,30 @@ func (t *TopicView) Producers() []Producer {
 	return list
 }
 
-// Nodes returns the ids of the nodes that have the topic and are up, without stock nsqds.
-func (t *TopicView) Nodes() []string { return nodesAmong(t.listed()) }
-
-// Deliverers returns the ids of the live nodes with the topic, including tombstoned ones, which still deliver.
-func (t *TopicView) Deliverers() []string { return nodesAmong(t.sorted()) }
-
-// HasRegisteredNsqd reports whether a stock nsqd has the topic.
-func (t *TopicView) HasRegisteredNsqd() bool {
-	return slices.ContainsFunc(t.sorted(), func(p *producer) bool { return !p.isNode() })
+// Nodes returns the ids of the nodes that have the topic, are up and are not tombstoned, without stock nsqds, in any order.
+func (t *TopicView) Nodes() []string {
+	ids := make([]string, 0, len(t.holders))
+	for _, p := range t.holders {
+		if p.isNode() && !t.tombstoned[p] {
+			ids = append(ids, p.owner)
+		}
+	}
+	return ids
 }
 
-func nodesAmong(all []*producer) (ids []string) {
-	for _, p := range all {
+// Deliverers returns the ids of the live nodes with the topic, including tombstoned ones, which still deliver.
+func (t *TopicView) Deliverers() (ids []string) {
+	for _, p := range t.sorted() {
 		if p.isNode() {
 			ids = append(ids, p.owner)
 		}
 	}
 	return ids
+}
+
+// HasRegisteredNsqd reports whether a stock nsqd has the topic.
+func (t *TopicView) HasRegisteredNsqd() bool {
+	return slices.ContainsFunc(t.sorted(), func(p *producer) bool { return !p.isNode() })
 }
 
 // LookupJSON returns the answer to /lookup.
@@ -201,7 +207,11 @@ func appendNames(b []byte, names []string) []byte {
 }
 
 func appendProducers(b []byte, list []*producer) []byte {
-	return appendList(b, list, func(b []byte, p *producer) []byte { return append(b, p.json...) })
+	size := len("[]}")
+	for _, p := range list {
+		size += len(p.json) + len(",")
+	}
+	return appendList(slices.Grow(b, size), list, func(b []byte, p *producer) []byte { return append(b, p.json...) })
 }
 
 func appendList[T any](b []byte, list []T, encode func([]byte, T) []byte) []byte {

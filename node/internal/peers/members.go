@@ -78,13 +78,13 @@ func (p *Peers) WithLeavers() Members {
 	if p.mesh == nil {
 		return all
 	}
-	listed := map[string]bool{}
+	listed := make(map[string]bool, len(all))
 	for _, m := range all {
 		listed[m.ID] = true
 	}
 	for _, g := range p.mesh.Members() {
 		if !listed[g.ID] {
-			all = append(all, Member{Node: registry.Node{Name: g.Name}, ID: g.ID, Alive: g.Status.Alive(), Met: &g})
+			all = append(all, Member{Node: registry.Node{Name: g.Name}, ID: g.ID, Alive: g.Status.Alive(), Met: new(g)})
 		}
 	}
 	order := func(m Member) string {
@@ -110,8 +110,7 @@ func (p *Peers) Near() Members {
 	if p.mesh == nil {
 		return nil
 	}
-	ids := p.mesh.Neighbours()
-	return p.describe(slices.DeleteFunc(p.registry.Members(), func(d registry.DocumentStatus) bool { return !slices.Contains(ids, d.Owner) }))
+	return p.describe(p.registry.MembersAmong(p.mesh.Neighbours()))
 }
 
 // NearIDs returns the sorted ids of the members to which this node keeps a connection. It is cheaper than Near.
@@ -125,13 +124,7 @@ func (p *Peers) NearIDs() []string {
 // describe converts the registry's list to Members. It takes their liveness from gossip, which learns of a change
 // first.
 func (p *Peers) describe(docs []registry.DocumentStatus) Members {
-	met := map[string]*gossip.Member{}
-	if p.mesh != nil {
-		list := p.mesh.Members()
-		for i := range list {
-			met[list[i].ID] = &list[i]
-		}
-	}
+	met := p.memberFinder()
 	all := make(Members, 0, len(docs))
 	for _, d := range docs {
 		m := Member{
@@ -139,7 +132,7 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 			Alive: d.Alive, Left: d.Left, Remembered: d.Remembered,
 		}
 		m.NoReplicas = m.Sidecar && !p.HasReplicas(m)
-		m.Met = met[m.ID]
+		m.Met = met(m.ID)
 		switch g := m.Met; {
 		case m.Self:
 		case p.mesh == nil:
@@ -151,4 +144,26 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 		all = append(all, m)
 	}
 	return all
+}
+
+// memberFinder returns a function that finds a member in gossip, or returns nil.
+func (p *Peers) memberFinder() func(id string) *gossip.Member {
+	type finder interface { // Mesh is exported by package node, and cannot grow
+		Member(id string) (gossip.Member, bool)
+	}
+	if mesh, finds := p.mesh.(finder); finds {
+		return func(id string) *gossip.Member {
+			if m, found := mesh.Member(id); found {
+				return &m
+			}
+			return nil
+		}
+	}
+	met := map[string]*gossip.Member{}
+	if p.mesh != nil {
+		for _, m := range p.mesh.Members() {
+			met[m.ID] = &m
+		}
+	}
+	return func(id string) *gossip.Member { return met[id] }
 }

@@ -195,3 +195,38 @@ func TestQuestionOnAStreamEndsWhenItsMemberDies(t *testing.T) {
 		}
 	})
 }
+
+// findingMesh finds single members, as gossip.Mesh does.
+type findingMesh struct {
+	*fakeMesh
+	near []string
+}
+
+func (m findingMesh) Neighbours() []string { return m.near }
+
+func (m findingMesh) Member(id string) (gossip.Member, bool) {
+	if i := slices.IndexFunc(m.members, func(g gossip.Member) bool { return g.ID == id }); i >= 0 {
+		return m.members[i], true
+	}
+	return gossip.Member{}, false
+}
+
+func TestNearCostsTheSameInALargerMesh(t *testing.T) {
+	m := newMesh(t)
+	m.add("a", gossip.Alive)
+	m.add("b", gossip.Suspect)
+	m.remember("joining", gossip.Alive)
+	p := New(findingMesh{m, []string{idOf(3), idOf(2)}}, m.p.registry)
+	if near := p.Near(); !slices.Equal(near.Names(), []string{"b", "joining"}) || !near[0].suspect || !near[1].Remembered {
+		t.Errorf("got %+v, want a suspect and a member without a document", near)
+	}
+	p = New(findingMesh{m, []string{idOf(1), idOf(2)}}, m.p.registry)
+	cost := func() float64 { return testing.AllocsPerRun(10, func() { p.Near() }) }
+	few := cost()
+	for i := range 100 {
+		m.add(fmt.Sprint(i), gossip.Alive)
+	}
+	if many := cost(); many > few {
+		t.Errorf("%v allocations among 3 members, and %v among 103", few, many)
+	}
+}
