@@ -46,6 +46,9 @@ type Options struct {
 	// MeshVersion returns a number that changes whenever the members in /mesh do. With nil, or 0, Run reads them each time.
 	MeshVersion func() uint64
 
+	// MeshMembers returns the members in /mesh, which spares Run the JSON of a large mesh. With nil, Run asks Lookupd.
+	MeshMembers func() []api.Member
+
 	// Weaknesses compares the guards of all nodes. It may be nil.
 	Weaknesses func() []api.Weakness
 

@@ -69,7 +69,9 @@ func (w *watcher) checkMembers(ctx context.Context) {
 		return
 	}
 	var view api.Mesh
-	if w.a.own.lookupd.get(ctx, "/mesh?compare=false", &view) != nil {
+	if w.a.MeshMembers != nil {
+		view.Members = w.a.MeshMembers()
+	} else if w.a.own.lookupd.get(ctx, "/mesh?compare=false", &view) != nil {
 		return
 	}
 	w.version = version
@@ -81,7 +83,7 @@ func (w *watcher) checkMembers(ctx context.Context) {
 func (w *watcher) chooseNeighbours(view *api.Mesh) {
 	all := membersOf(view)
 	slices.SortFunc(all, func(x, y *member) int { return cmp.Compare(x.ID, y.ID) }) // by id, because nodes with similar names tend to fail together
-	followed, known := all.neighbours(), map[string]memberState{}
+	followed, known := all.neighbours(), make(map[string]memberState, len(all))
 	for _, m := range all {
 		state, has := w.known[m.ID]
 		if m.reachable() { // a failed member keeps its flag, which crashText needs when the member returns

@@ -221,3 +221,17 @@ func TestNeighbourWithThousandsOfChannelsIsAskedLessOften(t *testing.T) {
 		}
 	})
 }
+
+func TestWatcherTakesMembersWithoutARequest(t *testing.T) {
+	a := newFakeFleet(1, fakeStats(1)).admin()
+	a.own.lookupd = inProcess(http.NotFoundHandler())
+	all := []api.Member{{ID: "1", Name: "n1", Self: true, Status: "alive", HTTPPort: 1}}
+	a.MeshMembers = func() []api.Member { return all }
+	w := watcher{a: a, known: map[string]memberState{}}
+	w.checkMembers(t.Context())
+	all = append(all, api.Member{ID: "2", Name: "n2", Status: "alive", HTTPPort: 1})
+	w.checkMembers(t.Context())
+	if e := a.events.latest(1); len(e) != 1 || e[0].Action.Kind != Joined {
+		t.Errorf("got %+v, want the join of n2", e)
+	}
+}

@@ -62,6 +62,13 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	return answer, nil
 }
 
+// MeshMembers returns the members as /mesh?compare=false lists them.
+func MeshMembers(m Mesh) []api.Member {
+	_, documents := m.Registry()
+	members, _ := m.Members()
+	return mergeMembers(members, documents)
+}
+
 // compareRegistries fetches the registry hashes of all present members concurrently. An isolated node skips that, since it would get no
 // answer.
 func (a *lookupdAPI) compareRegistries(ctx context.Context, members []api.Member, own uint64, isolated bool) {
@@ -92,7 +99,7 @@ func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }
 // unknown, unless it is known to have left.
 func mergeMembers(members []api.Member, documents []registry.DocumentStatus) []api.Member {
 	list := append([]api.Member{}, members...)
-	index := map[string]int{}
+	index := make(map[string]int, len(members))
 	for i, m := range members {
 		index[m.ID] = i
 	}
@@ -119,7 +126,7 @@ func addDocument(m *api.Member, d registry.DocumentStatus) {
 	m.Zone, m.Region, m.Sidecar = n.Zone, n.Region, n.Sidecar
 	m.Draining = n.Draining && !d.Empty // the drain is over once the node has left and holds nothing
 	if n.NodeIDOrigin != registry.NoNodeID {
-		m.NodeID = &n.NodeID
+		m.NodeID = new(n.NodeID)
 	}
 	m.Generation, m.RegistryVersion, m.RegistryEntries = d.Generation, d.Version, d.Entries
 }

@@ -53,6 +53,7 @@ func (s *Server) newAdmin() error {
 		Version: cli.ProductVersion(), Cluster: s.opts.ClusterName,
 		Nsqd: lateBoundHandler{&s.nsqdAPI}, Lookupd: lateBoundHandler{&s.lookupdAPI}, Doors: new(admin.Doors),
 		MeshVersion:  func() uint64 { return s.registry.NodesVersion() + s.memberChanges.Load() },
+		MeshMembers:  s.meshMembers,
 		Weaknesses:   s.securityMonitor.weaknesses,
 		RemovedEarly: s.disk.TakeRemoved,
 		TLS:          s.tls.peers, Secure: s.tls.secure, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,

@@ -49,6 +49,14 @@ func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 	return httpapi.NewLookupd(o)
 }
 
+// meshMembers returns the members in GET /mesh, of which there are none without gossip.
+func (s *Server) meshMembers() []api.Member {
+	if s.mesh == nil {
+		return nil
+	}
+	return httpapi.MeshMembers(members{s.mesh, s.registry, s.node})
+}
+
 // members adapts gossip and the registry for GET /mesh.
 type members struct {
 	mesh     *gossip.Mesh
