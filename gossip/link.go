@@ -173,6 +173,9 @@ func (k *linker) readFrames(l *link) {
 	r := bufio.NewReaderSize(l, 8<<10)
 	for {
 		t, payload, err := readFrame(r, maxFrame)
+		if err == nil && k.replicator.dropsRepeat(t, payload) {
+			continue
+		}
 		if err == nil {
 			t, payload, err = k.framer.open(t, payload)
 		}

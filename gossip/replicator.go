@@ -62,9 +62,6 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 		return errMalformed
 	}
 	rp.stats.hints.Add(1)
-	if rp.isRepeat(r.rest) && rp.isLarge() {
-		return nil
-	}
 	if len(r.rest) <= maxPush {
 		select {
 		case rp.pushed <- push{l, r.rest}:
@@ -77,10 +74,18 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 	return nil
 }
 
-// isRepeat records a pushed change, and reports whether it was seen lately. A large mesh delivers each a dozen times.
-func (rp *replicator) isRepeat(chunk []byte) bool {
-	sum := maphash.Bytes(chunkSeed, chunk)
-	return rp.recentPushes[sum%uint64(len(rp.recentPushes))].Swap(sum) == sum
+// dropsRepeat records a frame with a pushed change, and reports whether to drop it because it was seen lately. A large
+// mesh delivers each a dozen times, so this comes before the payload is unpacked.
+func (rp *replicator) dropsRepeat(t frameType, payload []byte) bool {
+	if t&^frameCompressed != framePush {
+		return false
+	}
+	sum := maphash.Bytes(chunkSeed, payload)
+	if rp.recentPushes[sum%uint64(len(rp.recentPushes))].Swap(sum) != sum || !rp.isLarge() {
+		return false
+	}
+	rp.stats.hints.Add(1)
+	return true
 }
 
 var chunkSeed = maphash.MakeSeed()
