@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -36,14 +37,17 @@ func (k *linker) maintainLoop(ms *membership) {
 	ms.beatAt = time.Now()
 	tried := make(map[string]*dialBackoff)
 	for {
-		tick := ticker.C
-		if k.table.count() == 0 && ms.list.NumMembers() <= 1 {
+		tick, wake := ticker.C, k.wakeLinker
+		switch {
+		case k.table.count() == 0 && ms.list.NumMembers() <= 1:
 			tick = nil // this node is alone; wakeLinker announces the first other one
+		case len(tried) > manyDials:
+			wake = nil // many have died at once, and to visit them all after each death would cost the square
 		}
 		select {
 		case <-ms.ctx.Done():
 			return
-		case <-k.wakeLinker:
+		case <-wake:
 			if tick == nil {
 				ms.beatAt = time.Now() // no beat was due, so the next is not late
 			}
@@ -129,6 +133,7 @@ const (
 	maxHandshakes    = 64
 	handshakeTimeout = 3 * time.Second
 	maxBackoff       = 2 * time.Second
+	manyDials        = 2 * fullMesh // while more members lack a link, they are dialled only at beats
 )
 
 // dialBackoff remembers when a link to a member may be tried again.
@@ -136,6 +141,7 @@ type dialBackoff struct {
 	instance uint64 // a new process resets the backoff
 	next     time.Time
 	backoff  time.Duration
+	dialling atomic.Bool // a member that hangs makes an attempt outlast several backoffs
 }
 
 // dialWanted dials the members that should have a link and lack one, each with its own backoff. In a small mesh both
@@ -145,8 +151,9 @@ func (k *linker) dialWanted(ms *membership, tried map[string]*dialBackoff) {
 		return
 	}
 	now := time.Now()
-	unlinked := make(map[string]bool)
-	for _, member := range k.table.toDial(k.profile.fullMesh) {
+	members := k.table.toDial(k.profile.fullMesh)
+	unlinked := make(map[string]bool, len(members))
+	for _, member := range members {
 		unlinked[member.ID] = true
 		retry := tried[member.ID]
 		if retry == nil || retry.instance != member.Instance {
@@ -161,7 +168,12 @@ func (k *linker) dialWanted(ms *membership, tried map[string]*dialBackoff) {
 		}
 		retry.backoff = min(2*retry.backoff, maxBackoff)
 		retry.next = now.Add(jitter(retry.backoff + k.patience.slack()))
-		ms.group.start(func() { k.tryLink(ms, member) })
+		if retry.dialling.CompareAndSwap(false, true) {
+			ms.group.start(func() {
+				defer retry.dialling.Store(false)
+				k.tryLink(ms, member)
+			})
+		}
 	}
 	maps.DeleteFunc(tried, func(id string, _ *dialBackoff) bool { return !unlinked[id] })
 }
