@@ -11,6 +11,7 @@ MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
 MESH_HOLLOW ?= 36,100,300,1000
 MESH_REAL ?= 36
+MESH_WHOLE ?= 40
 MESH_LARGE ?= 10,100
 MESH_ROLLOUTS ?= 12
 MESH_PART ?=
@@ -171,7 +172,7 @@ bench-guard: ## fail if a node needs too much CPU per message, beside a bare bro
 .PHONY: bench-mesh
 bench-mesh: ## measure how fast news, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)
 	go test -count=1 -run '^TestMeshFigures$$/$(MESH_PART)' -v -timeout 4h ./cmd/nsqmesh/e2e -mesh-figures \
-		-mesh-hollow=$(MESH_HOLLOW) -mesh-real=$(MESH_REAL) -mesh-large=$(MESH_LARGE) -mesh-rollouts=$(MESH_ROLLOUTS)
+		-mesh-hollow=$(MESH_HOLLOW) -mesh-real=$(MESH_REAL) -mesh-whole=$(MESH_WHOLE) -mesh-large=$(MESH_LARGE) -mesh-rollouts=$(MESH_ROLLOUTS)
 
 .PHONY: limits
 limits: build ## measure what a node takes at its limits, and see it refuse more (half an hour; needs curl and jq, and root for a cgroup)

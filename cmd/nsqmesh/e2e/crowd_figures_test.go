@@ -23,6 +23,7 @@ import (
 var (
 	meshHollow   = flag.String("mesh-hollow", "", "measure real nodes among these `numbers` of hollow members, with commas between them")
 	meshReal     = flag.String("mesh-real", "", "the same among real members")
+	meshWhole    = flag.String("mesh-whole", "", "measure what these `numbers` of real nodes need together, and starve them")
 	meshProfiles = flag.String("mesh-profiles", "", "write profiles of the measured sidecar and of a lasting node to this `directory`")
 )
 
@@ -69,7 +70,7 @@ func measureCrowds[C crowd](t *testing.T, table *figureTable, kind, list string,
 				add := func(what, aim, got string) { table.add(t, what, fmt.Sprint("among ", size, " ", kind), aim, got) }
 				add("a new sidecar", "ready in 5 s", m.measureStart())
 				time.Sleep(15 * time.Second) // the news of all the joins dies down
-				add("a sidecar at rest", "100 MB, 3 %", m.measureIdle("rest"))
+				add("a sidecar at rest", "100 MB, 3 %", m.measureIdle())
 				add("CPU of a lookup", "that of nsqlookupd", m.measureLookups())
 				add("a quarter is replaced in 10 s", "none missing", m.measureChange("rollout", size/4, func() {
 					begin := time.Now()
@@ -78,17 +79,58 @@ func measureCrowds[C crowd](t *testing.T, table *figureTable, kind, list string,
 						m.crowd.replace(1)
 					}
 				}))
-				if processes, is := m.crowd.(*realCrowd); is {
-					processes.starve(20 * time.Second)
-					begin := time.Now()
-					m.awaitListed(m.nodes...)
-					add("after 20 s without enough CPU, all lookups are whole in", "", formatDuration(time.Since(begin)))
-					add("a sidecar just after that", "", m.measureIdle("starved"))
-				}
 				add("a third falls silent", "none missing", m.measureChange("silence", size/3, func() { m.crowd.silence(size / 3) }))
 			})
 		})
 	}
+}
+
+// measureWholeMeshes shows how much of one machine a mesh of real nodes needs, and that it recovers from a lack of CPU.
+func measureWholeMeshes(t *testing.T, table *figureTable) {
+	for _, size := range fleetSizes(t, *meshWhole) {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			begin := time.Now()
+			withCrowd(t, newRealCrowd, size-lasting-1, func(m *crowded) {
+				add := func(what, got string) { table.add(t, what, fmt.Sprint(size, " real nodes together"), "", got) }
+				add("start", fmt.Sprintf("%s of CPU in %s", formatDuration(m.totalRunTime()), formatDuration(time.Since(begin))))
+				time.Sleep(10 * time.Second) // the news of all the joins dies down
+				add("rest", m.totalCost(func() { time.Sleep(5 * time.Second) }))
+				add("one is replaced", m.totalCost(func() {
+					m.cost("replacement", func() {
+						m.crowd.replace(1)
+						m.awaitListed(m.measured...)
+						time.Sleep(2 * time.Second)
+					})
+				}))
+				m.crowd.(*realCrowd).starve(20 * time.Second)
+				add("after 20 s without enough CPU, until all lookups are whole", m.totalCost(func() { m.awaitListed(m.nodes...) }))
+				time.Sleep(10 * time.Second)
+				add("rest, 10 s later", m.totalCost(func() { time.Sleep(5 * time.Second) }))
+			})
+		})
+	}
+}
+
+func (m *crowded) totalRunTime() (sum time.Duration) {
+	for _, n := range m.nodes {
+		sum += runTime(n.process)
+	}
+	return sum
+}
+
+// totalCost returns what all nodes spend during some work, except those that stop.
+func (m *crowded) totalCost(work func()) string {
+	before := map[*sidecar]time.Duration{}
+	for _, n := range m.nodes {
+		before[n] = runTime(n.process)
+	}
+	begin := time.Now()
+	work()
+	took, used := time.Since(begin), m.totalRunTime()
+	for _, n := range m.nodes {
+		used -= before[n]
+	}
+	return fmt.Sprintf("%s of CPU in %s, %.2f cores", formatDuration(used), formatDuration(took), used.Seconds()/took.Seconds())
 }
 
 func tcpPort(n *sidecar) int { return int(netip.MustParseAddrPort(n.addr.TCP).Port()) }
@@ -176,13 +218,13 @@ func (m *crowded) profile(n *sidecar, name string) {
 	}
 }
 
-func (m *crowded) measureIdle(name string) string {
-	return m.cost(name, func() { time.Sleep(15 * time.Second) })
+func (m *crowded) measureIdle() string {
+	return m.cost("rest", func() { time.Sleep(15 * time.Second) })
 }
 
 // measureLookups compares the sidecar with a stock nsqlookupd that has as many producers, topics and channels.
 func (m *crowded) measureLookups() string {
-	const lookups = 300
+	const lookups = 2000 // so that the idle work of the node hardly counts
 	each := func(p *process, topic string) time.Duration {
 		before := runTime(p)
 		for range lookups {

@@ -75,6 +75,7 @@ func TestMeshFigures(t *testing.T) {
 	}
 	t.Run("fleet-hollow", func(t *testing.T) { measureCrowds(t, table, "hollow members", *meshHollow, newHollowCrowd) })
 	t.Run("fleet-real", func(t *testing.T) { measureCrowds(t, table, "real members", *meshReal, newRealCrowd) })
+	t.Run("fleet-whole", func(t *testing.T) { measureWholeMeshes(t, table) })
 	t.Run("fleet-large", func(t *testing.T) { measureFleets(t, table) })
 	fmt.Printf("\n%s\n\n", table)
 }
