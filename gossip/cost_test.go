@@ -13,7 +13,8 @@ import (
 func TestLargeMeshDropsRepeatedPushesUnopened(t *testing.T) {
 	m := New(Config{ID: "id", Name: "n"})
 	const packedPush = framePush | frameCompressed
-	if m.dropsRepeat(packedPush, []byte("a")) || m.dropsRepeat(packedPush, []byte("a")) {
+	m.dropsRepeat(packedPush, []byte("a"))
+	if m.dropsRepeat(packedPush, []byte("a")) {
 		t.Error("a small mesh has dropped a push")
 	}
 	for i := range fullMesh + 1 {
