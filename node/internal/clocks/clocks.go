@@ -5,6 +5,7 @@ package clocks
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,7 @@ type Watch struct {
 	wake  chan struct{}
 
 	ahead    atomic.Pointer[map[string]time.Duration] // by the id of each member whose clock differs
+	compared atomic.Pointer[[]string]                 // the ids of the members that have answered in the last round
 	answered atomic.Bool                              // by any member since the start
 }
 
@@ -49,6 +51,7 @@ type Watch struct {
 func New(clock *message.Clock, p *peers.Peers, file *File, log *slog.Logger) *Watch {
 	w := &Watch{clock: clock, peers: p, file: file, log: log, began: time.Now(), wake: make(chan struct{}, 1)}
 	w.ahead.Store(&map[string]time.Duration{})
+	w.compared.Store(new([]string))
 	clock.AddSkew(message.Skew{}) // takes the first reading, against which later steps of the clock are detected
 	clock.SetUnchecked(true)
 	call.Handle(p, w.answer)
@@ -135,10 +138,17 @@ func (w *Watch) waitForRound(ctx context.Context, changed <-chan struct{}, offse
 			return
 		case <-time.After(stepCheckInterval):
 		}
-		if (w.wallOffset() - offset).Abs() > message.Tolerance {
+		if (w.wallOffset()-offset).Abs() > message.Tolerance || w.mayMissSkew() {
 			return
 		}
 	}
+}
+
+// mayMissSkew reports whether clocks have differed, and a neighbour was not compared in the last round. After a partition this node may
+// soon get messages that the neighbour has stamped meanwhile, while its skew looks too old to count.
+func (w *Watch) mayMissSkew() bool {
+	isNew := func(id string) bool { return !slices.Contains(*w.compared.Load(), id) }
+	return len(w.clock.State().Doubts) > 0 && slices.ContainsFunc(w.peers.NearIDs(), isNew)
 }
 
 // Compare reads the neighbours' clocks once. It tells this node's clock of each difference, a skew, so that no message
@@ -148,7 +158,9 @@ func (w *Watch) Compare(ctx context.Context) {
 	answers, _ := call.AskAll(ctx, w.peers, w.peers.Near(), reading{Now: sent})
 	received := w.clock.Now()
 	all := map[string]time.Duration{}
+	var compared []string
 	for _, a := range answers {
+		compared = append(compared, a.From.ID)
 		// The neighbour's messages may move here, so its skews apply here too. The round trip is subtracted, so that
 		// a skew neither grows nor lasts longer by being passed back and forth.
 		for _, skew := range a.Value.Skews {
@@ -166,6 +178,7 @@ func (w *Watch) Compare(ctx context.Context) {
 		}
 	}
 	w.ahead.Store(&all)
+	w.compared.Store(&compared)
 	if len(answers) > 0 {
 		w.answered.Store(true)
 		w.clock.Confirm()
