@@ -59,6 +59,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		return
 	}
 	m.checkPauses(c, msg)
+	m.sharing.noteDelivery(t.channel(c.Channel), c.Node, m.now())
 	if msg.topic != t {
 		return
 	}

@@ -57,9 +57,10 @@ type sharing struct {
 
 // crew holds the workers of a channel.
 type crew struct {
-	workers  []*Worker
-	shortest time.Duration      // of the jobs that they have run
-	passed   map[int]overtaking // by node, since it last sent a job
+	workers   []*Worker
+	shortest  time.Duration           // of the jobs that they have run
+	passed    map[int]overtaking      // by node, since it last sent a job
+	delivered map[int][]time.Duration // by node, when any of its consumers got a job
 }
 
 // overtaking counts the clearly younger jobs that workers have got while those of a node waited.
@@ -87,7 +88,7 @@ func (m *Model) Employ(c Consumer, prefetch int) *Worker {
 	m.passTime()
 	ch, crews := m.topic(c.Topic).channel(c.Channel), m.sharing.crews
 	if crews[ch] == nil {
-		crews[ch] = &crew{shortest: forever, passed: map[int]overtaking{}}
+		crews[ch] = &crew{shortest: forever, passed: map[int]overtaking{}, delivered: map[int][]time.Duration{}}
 	}
 	w := &Worker{Consumer: c, m: m, crew: crews[ch], prefetch: prefetch, joined: m.now(), moved: m.now()}
 	w.crew.workers = append(w.crew.workers, w)
@@ -207,6 +208,25 @@ func (w *Worker) nodeGotFromOthers(sender int, after time.Duration) bool {
 	})
 }
 
+// noteDelivery records that a consumer has got a job, whether it is a worker or not.
+func (s *sharing) noteDelivery(ch *channel, node int, now time.Duration) {
+	if c := s.crews[ch]; c != nil {
+		c.delivered[node] = append(c.delivered[node], now)
+	}
+}
+
+// gotByOutsiders counts the jobs that have arrived after a time at those consumers of a node that are no workers.
+func (c *crew) gotByOutsiders(node int, after time.Duration) int {
+	earlier, _ := slices.BinarySearch(c.delivered[node], after+1)
+	n := len(c.delivered[node]) - earlier
+	for _, w := range c.workers {
+		if w.Node == node {
+			n -= len(w.since(after))
+		}
+	}
+	return n
+}
+
 // resolveDoubts judges the doubts for which all jobs of that moment have arrived.
 func (m *Model) resolveDoubts() {
 	for s := &m.sharing; len(s.doubts) > 0 && m.now() > s.doubts[0].at+s.news; s.doubts = s.doubts[1:] {
@@ -215,7 +235,11 @@ func (m *Model) resolveDoubts() {
 			continue
 		}
 		invariants.Sometimes("check: an idle worker gets its share")
-		if got := len(d.idle.since(d.at - s.news)); got < d.idle.prefetch && got*uneven < d.ahead {
+		got, room := len(d.idle.since(d.at-s.news)), d.idle.prefetch
+		if d.idle.Node != d.busy.Node { // the sender fills the room of a node, and that node chooses among all its consumers
+			room -= d.idle.crew.gotByOutsiders(d.idle.Node, d.at-s.news)
+		}
+		if got < room && got*uneven < d.ahead {
 			m.Broken("idle", "%s/%s sent %s at %v to a worker on node %d that had %d jobs, while an idle one on node %d got %d",
 				d.busy.Topic, d.busy.Channel, d.job, d.at, d.busy.Node, d.ahead, d.idle.Node, got)
 		}
