@@ -251,3 +251,54 @@ func TestMessageThatIsMovedToTheEndKeepsItsDelay(t *testing.T) {
 		t.Errorf("got %+v, want %+v: %v", got, batch[0], err)
 	}
 }
+
+// moveToEnd takes up to n messages and appends them again, as a channel does with those that are not due.
+func moveToEnd(t *testing.T, d *Queue, n int) {
+	t.Helper()
+	batch, err := d.Take(nil, n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	putOrFail(t, d, batch)
+}
+
+func TestCirclingMessagesTakeNoMoreMemory(t *testing.T) {
+	d := openQueue(t, testOptions(t), nil)
+	batch, first := numbered(1, 200), time.Now().Add(time.Hour).UnixNano()
+	for i := range batch {
+		batch[i].Due = first + int64(i)
+	}
+	putOrFail(t, d, batch)
+	for range 40 {
+		moveToEnd(t, d, 70)
+		if n, next := d.Deferred(), d.NextDue(); n != 200 || next != first {
+			t.Fatalf("%d are deferred until %d, want 200 until %d", n, next, first)
+		}
+	}
+	if n := len(d.due.notDue.added) + len(d.due.notDue.removed); n > 3*len(batch) {
+		t.Errorf("%d times are kept for %d messages", n, len(batch))
+	}
+}
+
+func TestCirclingMessagesTakeNoMoreDisk(t *testing.T) {
+	o := testOptions(t)
+	d := openQueue(t, o, nil)
+	batch := numbered(1, 4)
+	for i := range batch {
+		batch[i].Body = strings.Repeat("x", staleBytes/4)
+	}
+	putOrFail(t, d, batch)
+	for range 8 {
+		moveToEnd(t, d, 3)
+		d.syncOrCloseIdle()
+	}
+	var bytes int64
+	for n := range d.write.file + 1 {
+		bytes += max(d.files.size(n), 0)
+	}
+	if bytes > 3*staleBytes {
+		t.Errorf("the files have %d bytes, for bodies of %d", bytes, staleBytes)
+	}
+	d.Close(nil)
+	wantIDs(t, takeFrom(t, openQueue(t, o, nil), 10), 1, 2, 3, 4)
+}

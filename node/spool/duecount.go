@@ -24,6 +24,30 @@ func (c *dueCount) remove(due int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	heap.Push(&c.removed, due)
+	if len(c.removed) > dueSurplus && 3*len(c.removed) > len(c.added) {
+		c.subtractRemoved()
+	}
+}
+
+// dueSurplus is the number of removed times that are not worth sorting.
+const dueSurplus = 32
+
+// subtractRemoved drops all times that cancel each other. A message that moves to the end of its queue leaves such a pair each time.
+func (c *dueCount) subtractRemoved() {
+	slices.Sort(c.added) // a sorted list is a heap too
+	slices.Sort(c.removed)
+	kept, removed := c.added[:0], c.removed
+	for _, due := range c.added {
+		for len(removed) > 0 && removed[0] < due { // it has passed, and has left added
+			removed = removed[1:]
+		}
+		if len(removed) > 0 && removed[0] == due {
+			removed = removed[1:]
+		} else {
+			kept = append(kept, due)
+		}
+	}
+	c.added, c.removed = kept, nil
 }
 
 func (c *dueCount) reset() {

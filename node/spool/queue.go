@@ -26,6 +26,7 @@ const (
 	writeBytes = 64 << 10        // of records in one write; a thousand queues may write at once
 	pullRetry  = time.Second     // pause after files could not be read
 	idleAfter  = 5 * time.Second // an unused queue is closed after this or SyncTimeout, twice at most
+	staleBytes = 1 << 20         // of records that were read, from which a file takes no more; see rollIfStale
 	shortPut   = 32              // messages that are put one by one, see append
 	noFile     = -1              // for savedFile
 )
@@ -369,6 +370,15 @@ func (q *Queue) roll() error {
 	return nil
 }
 
+// rollIfStale ends the current file early if it begins with many records that were read, so that it can soon be removed. Otherwise each
+// of a thousand queues in which a few retries circle would keep a file of MaxBytesPerFile.
+func (q *Queue) rollIfStale() error {
+	if q.read.file != q.write.file || q.read.offset < staleBytes {
+		return nil
+	}
+	return q.roll()
+}
+
 // Flush syncs the queue, so that the messages that were read stay removed if the process crashes.
 func (q *Queue) Flush() error {
 	q.mu.Lock()
@@ -454,12 +464,12 @@ func (q *Queue) syncOrCloseIdle() {
 	if !q.inUse() {
 		return
 	}
-	var err error
+	err := q.rollIfStale()
 	switch {
 	case !q.used:
-		err = q.closeIdle()
+		err = errors.Join(err, q.closeIdle())
 	case q.o.SyncTimeout > 0 && q.unsynced > 0:
-		err = errors.Join(q.sync(), q.files.disk.Sync(q.files.metaPath()))
+		err = errors.Join(err, q.sync(), q.files.disk.Sync(q.files.metaPath()))
 	}
 	q.used = false
 	if q.inUse() {
