@@ -18,6 +18,7 @@ const (
 	alarmPrecision = int64(time.Millisecond) // alarm times are rounded up to a multiple of this
 	maxExpired     = 1024                    // messages that one alarm handles under the lock; the next fires at once
 	idleTime       = 10 * time.Second        // without deliveries, after which a channel frees the memory for messages in flight
+	shortIdleTime  = 20 * time.Millisecond   // the same for a large table, while the node's budget is full
 )
 
 // set sets the alarm for at, unless it already fires earlier.
@@ -80,14 +81,24 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 		s.capacityChanged()
 	}
 	q.inFlight.prune()
-	if q.inFlight.slots != nil && q.inFlight.count == 0 {
-		lastDelivery := q.inFlight.used
-		if next = lastDelivery + int64(idleTime); next <= now {
-			q.inFlight, next = inFlight{}, never
-			q.sendAnswers()
-			q.answers = nil
-		}
+	if q.idleAt() <= now {
+		q.inFlight = inFlight{used: q.inFlight.used}
+		q.sendAnswers()
+		q.answers = nil
 	}
-	q.alarm.set(now, next)
+	q.alarm.set(now, min(next, q.idleAt()))
 	return requeue
+}
+
+// idleAt returns when to free the in-flight table, or never. Each of a thousand channels may have had a burst, and their empty tables
+// would take more than the whole budget. q.mu is held.
+func (q *contents) idleAt() int64 {
+	switch f := &q.inFlight; {
+	case f.slots == nil || f.count > 0:
+		return never
+	case len(f.slots) > smallestTable && q.options.budget.Full():
+		return f.used + int64(shortIdleTime)
+	default:
+		return f.used + int64(idleTime)
+	}
 }

@@ -31,6 +31,7 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 	q := &c.contents
 	if c.options.budget.Full() { // what the channel may take depends on what it holds
 		c.intake.account(now)
+		q.alarm.set(now, q.idleAt())
 	}
 	q.awaitStoredDelays(now)
 	q.order.Advance()

@@ -213,6 +213,72 @@ func TestRetriesWaitOnDisk(t *testing.T) {
 	})
 }
 
+// burst publishes count tiny messages at once, and passes those that the consumer then gets to answer.
+func (n smallNode) burst(s *Subscription, count int, answer func([]message.ID)) {
+	n.t.Helper()
+	if err := topicOf(n.t, n.Broker, s.channel.topic).Put(slices.Repeat([]message.Message{{Body: "x"}}, count)); err != nil {
+		n.t.Fatal(err)
+	}
+	var ids []message.ID
+	for before := -1; before < len(ids); {
+		synctest.Wait()
+		before, ids = len(ids), append(ids, message.IDs(take(s))...)
+	}
+	answer(ids)
+}
+
+func TestBurstsLeaveNoMemoryBehind(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		n.publish("backlog", 150, 0)
+		before := n.Memory().Used
+		for i := range 30 {
+			s, _ := subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 2500, Terms{})
+			n.prove(s)
+			n.burst(s, 500, func(ids []message.ID) { s.Finish(ids, noFailure(t)) })
+			time.Sleep(100 * time.Millisecond)
+		}
+		if left := n.Memory().Used - before; left > smallLimit/32 {
+			t.Errorf("channels without messages take %d bytes", left)
+		}
+	})
+}
+
+func TestRetriesOfManyChannelsStopGrowing(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		var failing [20]*Subscription
+		for i := range failing {
+			failing[i], _ = subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 2500, Terms{})
+			n.prove(failing[i])
+		}
+		sound, _ := subscribe(t, n.channel("sound", "c"), 2500, Terms{})
+		n.prove(sound)
+		round := func(count int) {
+			for _, s := range failing {
+				n.burst(s, count, requeueAfter(t, s, time.Hour))
+			}
+			time.Sleep(2 * time.Second)
+		}
+		for range 5 {
+			round(500)
+		}
+		for range 80 { // slowed channels still take a few
+			round(1)
+		}
+		if m := n.Memory(); m.Used > smallLimit*3/8 || !m.Slows {
+			t.Errorf("got %+v, want channels that are slowed within the budget and the reserve", m)
+		}
+		n.burst(sound, 500, func(ids []message.ID) {
+			if len(ids) != 500 {
+				t.Errorf("a channel that keeps up got %d of 500 messages at once", len(ids))
+			}
+		})
+		waiting := int(failing[0].channel.stats().Depth)
+		if got := n.finish(failing[0], 5*time.Minute); got != waiting || got == 0 {
+			t.Errorf("a repaired consumer got %d of the %d messages that are due", got, waiting)
+		}
+	})
+}
+
 func TestLongDelaysOnDiskBlockNothing(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
 		s, _ := subscribe(t, n.channel("t", "c"), 1, Terms{})

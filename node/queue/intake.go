@@ -16,12 +16,12 @@ type intake struct {
 	trust    membudget.Trust // follows from how the last delivery ended
 	waits    bool            // for memory, until the alarm or the next FIN
 	seeking  bool            // the disk queue has just returned messages that are not due, and a due one is behind them
+	doubts   int8            // FINs that must come before the channel is no longer slowed
 	bodySize int32           // to expect; 0 before the first message
 	asked    int32           // messages that footprint.reading stands for
 
 	// On the channel's monotonic clock.
 	restUntil   int64 // no store is read before
-	slowUntil   int64 // until then, messages are read one at a time
 	heldUntil   int64 // until then, the channel is shown as held back
 	nextRecount int64 // of the journals' deferred messages
 }
@@ -31,13 +31,19 @@ const (
 	stuckAfter   = int64(2 * time.Second)        // without a delivery, a channel does not keep up
 	storeBatch   = 1 << 20                       // bytes of bodies after which a store ends a batch
 	seekByteTime = 20                            // ns, so that a search for due messages writes at most 50 MB/s
+	slowBatch    = 10                            // messages that a slowed channel takes in after each rest
+	slowRest     = int64(time.Second)            // long, so that a thousand slowed channels leave the CPU to the others
 )
 
 // keepsUp reports whether a new message is likely to leave the channel soon.
 func (in *intake) keepsUp() bool {
 	c := in.channel
-	return c.pausedBy == 0 && len(c.consumers) > 0 && in.trust != membudget.Doubted && c.contents.monotonic() >= in.slowUntil
+	return c.pausedBy == 0 && len(c.consumers) > 0 && in.trust != membudget.Doubted && !in.isSlowed()
 }
+
+// isSlowed reports whether the channel has added retries when memory had no room for more due times. Only FINs or free memory end that:
+// after a mere pause, the next burst would fail as well.
+func (in *intake) isSlowed() bool { return in.doubts > 0 && in.channel.options.budget.Full() }
 
 // reset forgets how the channel's deliveries have ended.
 func (in *intake) reset() {
@@ -46,8 +52,10 @@ func (in *intake) reset() {
 	}
 }
 
-// finished records that a consumer has finished messages.
-func (in *intake) finished() { in.trust, in.waits = membudget.Trusted, false }
+// finished records that a consumer has finished n messages.
+func (in *intake) finished(n int) {
+	in.trust, in.waits, in.doubts = membudget.Trusted, false, int8(max(int(in.doubts)-n, 0))
+}
 
 // failed records a delivery that has not succeeded, and whose message comes back after a delay, which may be 0.
 func (in *intake) failed(outcome Outcome, delay int64) {
@@ -58,7 +66,7 @@ func (in *intake) failed(outcome Outcome, delay int64) {
 		in.reset()
 	}
 	if q.mustUnload(delay) && q.options.budget.Crowds(q.delayIndex()) {
-		in.slowUntil = q.monotonic() + int64(time.Second)
+		in.trust, in.doubts = membudget.Doubted, slowBatch
 	}
 }
 
@@ -145,8 +153,8 @@ func (in *intake) limit(n int, now int64) int {
 	case q.order.Parked() > 0 && q.footprint.account.IsNearlySpent(in.trust): // the rest is for delivering what it has read ahead
 		in.holdBack(now, now+memoryRetry)
 		return 0
-	case now < in.slowUntil:
-		n = 1
+	case !in.seeking && in.isSlowed():
+		n = min(n, slowBatch)
 	}
 	return min(n, in.roomForNew())
 }
@@ -161,16 +169,12 @@ func (in *intake) arrived(batch []message.Message, origin message.Origin) (load,
 		return batch, nil
 	}
 	wall, now := q.clock()
-	if now < in.slowUntil {
-		in.restUntil = now + memoryRetry
+	if origin == message.FromDisk && !c.exiting && hasDueTimes(batch) {
+		notDue, batch = split(batch, func(m *message.Message) bool { return m.Due-m.DueAhead(wall)-wall > shortDelay })
 	}
-	if origin != message.FromDisk || c.exiting || !hasDueTimes(batch) {
-		return batch, nil
-	}
-	notDue, batch = split(batch, func(m *message.Message) bool { return m.Due-m.DueAhead(wall)-wall > shortDelay })
-	if len(notDue) > 0 {
-		in.seeking = true
-		in.restUntil = max(in.restUntil, now+int64(bodyBytes(notDue)+len(notDue)*waitingCost)*seekByteTime)
+	in.seeking, in.restUntil = len(notDue) > 0, now+int64(bodyBytes(notDue)+len(notDue)*waitingCost)*seekByteTime
+	if len(batch) > 0 && in.isSlowed() {
+		in.seeking, in.restUntil = false, now+slowRest
 	}
 	return batch, notDue
 }

@@ -334,7 +334,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	}
 	if n := len(ids) - refused; n > 0 {
 		s.finishes += uint64(n)
-		c.intake.finished()
+		c.intake.finished(n)
 		c.dealer.Finished(&s.taker, n, time.Duration(now-delivered), int(position), time.Duration(now))
 	}
 	s.capacityChanged()

@@ -40,7 +40,6 @@ type dueFile struct {
 	file      files.Handle // open while appending
 	count     int          // entries in the file
 	compactAt int          // entries at which to try again after a rewrite failed
-	buf       []byte
 }
 
 func (f *queueFiles) duePath() string { return filepath.Join(f.dir, f.name+".due.dat") }
@@ -114,19 +113,19 @@ func parseDue(content []byte, now, latest int64) map[message.ID]int64 {
 
 // add records the due times of the messages in a batch that are due after now.
 func (d *dueFile) add(batch []message.Message, now int64) error {
-	d.buf = d.buf[:0]
+	var entries []byte
 	for i := range batch {
 		if m := &batch[i]; m.Due > now {
-			d.buf = appendDue(d.buf, m.ID, m.Due)
+			entries = appendDue(entries, m.ID, m.Due)
 		}
 	}
-	if len(d.buf) == 0 {
+	if len(entries) == 0 {
 		return nil
 	}
 	if err := d.load(now); err != nil {
 		return err
 	}
-	if err := d.append(); err != nil {
+	if err := d.append(entries); err != nil {
 		return fmt.Errorf("write due times: %w", err)
 	}
 	for i := range batch {
@@ -178,20 +177,20 @@ func appendDue(b []byte, id message.ID, at int64) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(at))
 }
 
-// append writes what buf holds, all or nothing: half an entry would garble those that follow.
-func (d *dueFile) append() (err error) {
+// append writes entries, all or nothing: half an entry would garble those that follow.
+func (d *dueFile) append(entries []byte) (err error) {
 	if d.file == nil {
 		if d.file, err = d.queue.disk.Open(d.queue.duePath(), os.O_RDWR|os.O_CREATE); err != nil {
 			return err
 		}
 	}
 	if d.count == 0 {
-		d.buf = append(appendFormatEntry(nil), d.buf...)
+		entries = append(appendFormatEntry(nil), entries...)
 	}
-	if _, err := d.file.WriteAt(d.buf, int64(d.count)*dueSize); err != nil {
+	if _, err := d.file.WriteAt(entries, int64(d.count)*dueSize); err != nil {
 		return errors.Join(err, d.file.Truncate(int64(d.count)*dueSize))
 	}
-	d.count += len(d.buf) / dueSize
+	d.count += len(entries) / dueSize
 	return nil
 }
 
@@ -223,15 +222,15 @@ func (d *dueFile) compact() error {
 		return nil
 	}
 	d.closeFile()
-	d.buf = appendFormatEntry(d.buf[:0])
+	entries := appendFormatEntry(make([]byte, 0, (len(d.byID)+1)*dueSize))
 	for id, at := range d.byID {
-		d.buf = appendDue(d.buf, id, at)
+		entries = appendDue(entries, id, at)
 	}
-	if err := d.queue.disk.Replace(d.queue.duePath(), d.buf); err != nil {
+	if err := d.queue.disk.Replace(d.queue.duePath(), entries); err != nil {
 		d.compactAt = 2 * d.count // do not try again before the file has doubled
 		return fmt.Errorf("rewrite due times: %w", err)
 	}
-	d.count, d.compactAt, d.buf = len(d.byID)+1, 0, nil
+	d.count, d.compactAt = len(d.byID)+1, 0
 	return nil
 }
 
@@ -247,7 +246,6 @@ func (d *dueFile) closeFile() {
 		d.file.Close()
 		d.file = nil
 	}
-	d.buf = nil
 }
 
 func (d *dueFile) remove() error {

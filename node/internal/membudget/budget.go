@@ -104,10 +104,15 @@ func (t Trust) terms() (eighths, fraction int64) {
 	}
 }
 
-// left returns the bytes of the reserve that are open to an account.
+// left returns the bytes of the reserve that are open to an account. What one without trust borrows may end up in an index and stay
+// there, so for it everything beyond the budget counts as taken.
 func (b *Budget) left(t Trust) int64 {
+	taken := b.borrowed.Load()
+	if t <= Unknown {
+		taken = max(taken, b.used.Load()-b.size)
+	}
 	eighths, _ := t.terms()
-	return b.reserve/8*eighths - b.borrowed.Load()
+	return b.reserve/8*eighths - taken
 }
 
 // Account is one holder's part of a budget. Its owner guards it. The zero value has no limit.
@@ -128,7 +133,7 @@ func (b *Budget) Account() Account { return Account{budget: b} }
 type Use struct {
 	Own    int64
 	Shared int64 // counted by a Pool, and so only against this account's part of the reserve
-	Index  int64 // never counts against the reserve, because it may stay for months
+	Index  int64 // takes nothing of the reserve from accounts with trust, because it may stay for months
 	Moved  bool  // the latest bytes have come from another account, and so are not from the reserve
 }
 
