@@ -45,7 +45,8 @@ var meshProblems = []problem{
 	{kind: "disk", ofNode: lacksDiskSpace,
 		next: "Consume or empty its largest topics, which `nsqmesh node disk` names, or enlarge the disk."},
 	{kind: "memory", ofNode: lacksMemory,
-		next: "Repair the consumers that hang or requeue, which `nsqmesh channel lag` shows, or give the node more memory."},
+		next: "Find the channels that fill it with `nsqmesh channel lag`: consume or empty their backlogs, and repair their consumers if those fail. " +
+			"Or give the node more memory."},
 	{kind: "drain", ofNode: failedToDrain,
 		next: "Remove the cause, and run `nsqmesh node drain {node}` again."},
 	{kind: "replicas", ofMesh: lacksReplicas, failsCheck: true,

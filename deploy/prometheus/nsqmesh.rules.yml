@@ -208,7 +208,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lacks memory, so messages are {{ $labels.effect }}"
-          description: "Look for consumers that hang or requeue everything."
+          description: "Look for large backlogs, and for consumers that hang or requeue everything."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#memory-runs-short
       - alert: NsqmeshBackupOld
         expr: min by (job, namespace) (nsqmesh_backup_age_seconds) > 26 * 3600
