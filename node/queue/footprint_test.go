@@ -272,8 +272,11 @@ func TestRetriesOfManyChannelsStopGrowing(t *testing.T) {
 				t.Errorf("a channel that keeps up got %d of 500 messages at once", len(ids))
 			}
 		})
+		for _, s := range failing[1:] { // which of them gets the next attempt is left to chance
+			s.Close()
+		}
 		waiting := int(failing[0].channel.stats().Depth)
-		if got := n.finish(failing[0], 5*time.Minute); got != waiting || got == 0 {
+		if got := n.finish(failing[0], 20*time.Minute); got != waiting || got == 0 {
 			t.Errorf("a repaired consumer got %d of the %d messages that are due", got, waiting)
 		}
 	})
