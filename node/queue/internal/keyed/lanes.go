@@ -227,7 +227,7 @@ func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body
 	m.DropBody()
 	if len(l.parked) < invariants.Batch(l.keptBodies()) && ls.bodyBytes+len(body) <= keptBodyBytes && !ls.channel.State().MemoryShort {
-		ls.setBody(&m, body)
+		ls.setBody(&m, strings.Clone(body)) // the original would keep its whole read buffer alive
 	}
 	if len(l.parked) == cap(l.parked) { // append makes a new array
 		l.array = nil
@@ -237,9 +237,9 @@ func (ls *lanes) park(l *lane, m message.Message) {
 	ls.notDue.add(m.Due)
 }
 
-// setBody gives m a copy of body, because the original would keep its whole read buffer alive.
+// setBody gives m a body that shares its memory with no other.
 func (ls *lanes) setBody(m *message.Message, body string) {
-	m.SetBody(strings.Clone(body))
+	m.SetBody(body)
 	ls.bodyBytes += len(body)
 }
 
