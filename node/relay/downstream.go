@@ -267,6 +267,16 @@ func (s *session) send(how sendMethod, kind byte, write func([]byte) []byte) boo
 	return true
 }
 
+// makeRoom calls that of the stream, if there is one. It may wait for the network.
+func (s *session) makeRoom() {
+	s.mu.Lock()
+	stream := s.stream
+	s.mu.Unlock()
+	if stream != nil {
+		stream.makeRoom()
+	}
+}
+
 // receive handles a frame from a node that pulls messages. Its first number names a subscription, except in
 // frameAnswers: those are numbered, because they are sent again after a reconnect and must count only once.
 func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
@@ -477,6 +487,7 @@ func (rc *remoteConsumer) answerPull(how sendMethod) {
 // sendBatch sends pulled messages, and reports whether there is a stream. It first tells the node if it must remember
 // their answers for a failover, and which must be delivered alone because they may crash consumers. rc.mu is held.
 func (rc *remoteConsumer) sendBatch(batch []message.Message, more bool, how sendMethod) bool {
+	rc.session.makeRoom()
 	if slices.ContainsFunc(batch, func(m message.Message) bool { return m.Durable() }) {
 		rc.session.send((*stream).add, frameDurable, appendNumber(rc.number))
 	}

@@ -102,6 +102,19 @@ func (s *stream) flush() bool {
 	return open
 }
 
+// makeRoom writes the waiting frames if they are large. A sender of messages calls it first. Otherwise the buffer would hold a second copy
+// of all that a thousand channels send at once, which no memory budget counts.
+func (s *stream) makeRoom() {
+	for {
+		s.mu.Lock()
+		isFull := len(s.buf) > keptBuffer/2
+		s.mu.Unlock()
+		if !isFull || !s.flush() {
+			return
+		}
+	}
+}
+
 func (s *stream) close() {
 	_ = s.conn.Close()
 	s.mu.Lock()
