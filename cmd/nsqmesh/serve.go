@@ -55,14 +55,14 @@ func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error
 }
 
 // limitMemory sets Go's memory limit to 90% of the container's, unless GOMEMLIMIT is set. It returns the bytes that the node may use:
-// the lowest of Go's limit, and of 90% of the container's and the machine's memory.
+// the lowest of Go's limit, and of 90% of the container's and the machine's memory. The program's code is subtracted first.
 func limitMemory(log *slog.Logger) int64 {
-	if _, err := memlimit.Set(); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) {
+	if _, err := memlimit.Set(memlimit.WithProvider(withoutCode(memlimit.FromCgroup))); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) {
 		log.Warn("failed to read the memory limit of the container", "err", err)
 	}
 	limit := debug.SetMemoryLimit(-1) // only reads it
 	for _, measure := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
-		if bytes, err := measure(); err == nil && bytes > 0 {
+		if bytes, err := withoutCode(measure)(); err == nil && bytes > 0 {
 			limit = min(limit, int64(min(bytes, math.MaxInt64)/10*9))
 		}
 	}
@@ -71,6 +71,15 @@ func limitMemory(log *slog.Logger) int64 {
 	}
 	const smallest = 32 << 20 // a lower GOMEMLIMIT can only be meant to make the collector eager
 	return max(limit, smallest)
+}
+
+// withoutCode subtracts the resident part of the program's file, which Go's limit does not cover. In a small container that is more than 10%.
+func withoutCode(measure memlimit.Provider) memlimit.Provider {
+	return func() (uint64, error) {
+		const code = 32 << 20
+		bytes, err := measure()
+		return bytes - min(code, bytes/8), err
+	}
 }
 
 // explainDataError adds what to do to the error of a node that cannot use its data directory. A node does not create it,
