@@ -6,17 +6,23 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 var (
 	memoryFigures = flag.Int("memory-figures", 0, "give the node of TestMemoryFigures this many MB, and ten times as much in messages")
 	memoryPolicy  = flag.String("memory-policy", "", "the policy of the topics of TestMemoryFigures, in JSON")
+	memoryNodes   = flag.Int("memory-nodes", 1, "the nodes of TestMemoryFigures; it publishes to the first, and its workers use the last")
+	memoryRetry   = flag.Duration("memory-retry", 30*time.Second, "the delay with which the workers of TestMemoryFigures requeue")
 )
 
 // TestMemoryFigures measures what docs/limits.md has about a node in a small container.
@@ -37,27 +43,27 @@ func TestMemoryFigures(t *testing.T) {
 
 // overload publishes ten times a node's memory while its workers are in trouble, and then lets sound ones take all.
 func overload(t *testing.T, limit, topics, size int, trouble string) {
-	within := inMemoryCgroup(t, limit)
-	node := newNode(t, t.TempDir(), "--log-level=warn", "--msg-timeout=20s")
-	node.within = within
-	node.start()
+	nodes := startSmallNodes(t, limit)
+	first, last := nodes[0], nodes[len(nodes)-1]
+	mostOnDisk := watchDiskUse(t, first.dir)
 	if *memoryPolicy != "" {
-		post(t, node.lookupd("/policy/change?pattern=t*"), *memoryPolicy)
+		post(t, first.lookupd("/policy/change?pattern=t*"), *memoryPolicy)
 	}
 	for i := range topics {
-		post(t, node.nsqd(fmt.Sprint("/topic/create?topic=t", i)), "")
-		post(t, node.nsqd(fmt.Sprint("/channel/create?channel=c&topic=t", i)), "")
+		post(t, first.nsqd(fmt.Sprint("/topic/create?topic=t", i)), "")
+		post(t, first.nsqd(fmt.Sprint("/channel/create?channel=c&topic=t", i)), "")
 	}
 	stop := func() {}
-	if trouble == "hang" {
-		stop = startWorkers(t, node, topics, func(io.Writer, []byte, []byte) {})
+	if trouble != "away" {
+		stop = startWorkers(t, last, topics, func(answers io.Writer, id, _ []byte) {
+			if trouble == "requeue" {
+				fmt.Fprintf(answers, "REQ %s %d\n", id, memoryRetry.Milliseconds())
+			}
+		})
 	}
 	begin := time.Now()
-	seen := make([]atomic.Bool, publishNumbered(t, node, topics, size, 10*limit))
-	filled := time.Since(begin)
-	if trouble == "requeue" { // only now, because beside the retries of all earlier messages, publishing would take hours
-		stop = startWorkers(t, node, topics, func(answers io.Writer, id, _ []byte) { fmt.Fprintf(answers, "REQ %s 15000\n", id) })
-	}
+	seen := make([]atomic.Bool, publishNumbered(t, first, topics, size, 10*limit))
+	t.Logf("%d messages published in %v", len(seen), time.Since(begin).Round(time.Second))
 	if trouble != "away" {
 		time.Sleep(25 * time.Second) // for timeouts and retries
 	}
@@ -65,26 +71,63 @@ func overload(t *testing.T, limit, topics, size int, trouble string) {
 
 	var missing atomic.Int64
 	missing.Store(int64(len(seen)))
-	defer startWorkers(t, node, topics, func(answers io.Writer, id, body []byte) {
+	defer startWorkers(t, last, topics, func(answers io.Writer, id, body []byte) {
 		if !seen[numberOf(body)].Swap(true) {
 			missing.Add(-1)
 		}
 		fmt.Fprintf(answers, "FIN %s\n", id)
 	})()
 	begin = time.Now()
-	for last, lastAt := int64(0), begin; missing.Load() > 0; time.Sleep(100 * time.Millisecond) {
-		if n := missing.Load(); n != last {
-			last, lastAt = n, time.Now()
-		} else if time.Since(lastAt) > time.Minute {
+	for before, changedAt := int64(0), begin; missing.Load() > 0; time.Sleep(100 * time.Millisecond) {
+		if n := missing.Load(); n != before {
+			before, changedAt = n, time.Now()
+		} else if time.Since(changedAt) > time.Minute+*memoryRetry {
 			t.Fatalf("%d of %d messages were not delivered", n, len(seen))
 		}
 	}
-	peak := node.procValue("status", "VmHWM") << 10
-	t.Logf("%d MB resident at most; %d messages published in %v, and all delivered in %v",
-		peak>>20, len(seen), filled.Round(time.Second), time.Since(begin).Round(time.Second))
-	if peak >= limit {
-		t.Errorf("the node exceeded its limit of %d MB", limit>>20)
+	peak := 0
+	for _, node := range nodes {
+		peak = max(peak, node.procValue("status", "VmHWM")<<10)
 	}
+	t.Logf("all delivered in %v; at most %d MB resident and %d MB on disk", time.Since(begin).Round(time.Second), peak>>20, mostOnDisk.Load()>>20)
+	if peak >= limit {
+		t.Errorf("a node exceeded its limit of %d MB", limit>>20)
+	}
+	if published := int64(len(seen) * size); mostOnDisk.Load() > 4*published {
+		t.Errorf("the files exceeded four times the %d MB that were published", published>>20)
+	}
+}
+
+// startSmallNodes starts a mesh whose nodes have a cgroup each.
+func startSmallNodes(t *testing.T, limit int) (nodes []*process) {
+	flags := []string{"--log-level=warn", "--msg-timeout=20s"}
+	for range *memoryNodes {
+		within := inMemoryCgroup(t, limit)
+		node := newNode(t, t.TempDir(), flags...)
+		node.within = within
+		node.start()
+		nodes, flags = append(nodes, node), append(flags, "--gossip-seed="+node.addr.Gossip)
+	}
+	waitForNodes(t, len(nodes), nodes...)
+	return nodes
+}
+
+// watchDiskUse returns the most bytes that the files below a directory have had so far.
+func watchDiskUse(t *testing.T, dir string) *atomic.Int64 {
+	most := new(atomic.Int64)
+	go func() {
+		for sleep.For(t.Context(), 2*time.Second) {
+			var bytes int64
+			_ = filepath.Walk(dir, func(_ string, file fs.FileInfo, err error) error {
+				if err == nil { // files come and go
+					bytes += file.Size()
+				}
+				return nil
+			})
+			most.Store(max(most.Load(), bytes))
+		}
+	}()
+	return most
 }
 
 // The bodies of publishNumbered begin like this.

@@ -146,11 +146,12 @@ func TestLogShowsPortsLikeStockNsqd(t *testing.T) {
 
 // inMemoryCgroup makes a control group with a limit in bytes, and returns what runs a command in it. It skips the test where it cannot.
 func inMemoryCgroup(t *testing.T, limit int) (within []string) {
-	group, file := "/sys/fs/cgroup/memory/nsqmesh-test-"+strconv.Itoa(os.Getpid()), "memory.limit_in_bytes"
+	parent, file := "/sys/fs/cgroup/memory", "memory.limit_in_bytes"
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err == nil {
-		group, file = "/sys/fs/cgroup/nsqmesh-test-"+strconv.Itoa(os.Getpid()), "memory.max"
+		parent, file = "/sys/fs/cgroup", "memory.max"
 	}
-	if err := os.Mkdir(group, 0o755); err != nil {
+	group, err := os.MkdirTemp(parent, "nsqmesh-test-")
+	if err != nil {
 		t.Skip("no control groups here: ", err)
 	}
 	t.Cleanup(func() { _ = os.Remove(group) })
