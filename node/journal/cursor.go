@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -80,6 +81,7 @@ type Cursor struct {
 	changesProposed uint64   // how many changes were proposed before; with it, a change's serial number gives its index
 	proposedNext    uint64   // the value of next that was proposed last
 	dirty           bool     // listed in Journal.dirty
+	freesLoans      bool     // the timer of freeLoansSoon is set
 }
 
 // OpenCursor returns a channel's cursor, which calls deliver on another goroutine with as many messages as Want allows,
@@ -395,8 +397,26 @@ func (c *Cursor) takeChanges() []change {
 	if cap(changes) > maxChanges || c.lent.count == 0 { // the buffer is not worth keeping
 		c.changes = nil
 	}
+	c.freeLoansSoon()
 	voided := func(one change) bool { return one.number == 0 } // by recordLoan
 	return lastOfEach(slices.DeleteFunc(changes, voided))
+}
+
+// freeLoansSoon frees a large table of loans if it is empty, now and a moment later. Each of a thousand channels may have had a burst.
+// Topic.mu is held.
+func (c *Cursor) freeLoansSoon() {
+	const small, moment = 16, 100 * time.Millisecond // a busy channel then makes few new tables
+	if c.freesLoans || c.lent.count > 0 || len(c.lent.slots) <= small {
+		return
+	}
+	c.freesLoans = true
+	time.AfterFunc(moment, func() {
+		c.topic.mu.Lock()
+		defer c.topic.mu.Unlock()
+		if c.freesLoans = false; c.lent.count == 0 {
+			c.lent = loans{}
+		}
+	})
 }
 
 // proposeChanges queues the cursor's position and changes for the log, in several records if there are many. A crash

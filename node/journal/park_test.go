@@ -105,3 +105,17 @@ func TestDeferredMessagesTakeLittleMemory(t *testing.T) {
 		}
 	})
 }
+
+func TestBurstLeavesNoTableOfLoans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		topic, c := orders(t, openOn(t, newDisk(1), Options{}))
+		must(t, topic.Publish(batch(numbered(0, 500)...)))
+		c.finish(c.take(t, 500)...)
+		time.Sleep(time.Minute)
+		topic.mu.Lock()
+		defer topic.mu.Unlock()
+		if n := len(c.cursor.lent.slots); n > 0 {
+			t.Errorf("%d slots are kept without a message", n)
+		}
+	})
+}
