@@ -273,8 +273,21 @@ func (q *contents) answerJournal(m *message.Message, outcome Outcome) {
 	if !m.Durable() {
 		return
 	}
+	if outcome == Requeued {
+		q.dropKept(m)
+	}
 	q.answers = append(q.answers, Answer{ID: m.ID, Outcome: outcome, Due: m.Due, Attempts: m.Attempts, origin: m.Origin})
 	q.order.Answered(m.ID, m.Origin, outcome)
+}
+
+// dropKept removes the latest answer if it is a Kept for m, which is now given back after all. A journal takes equal outcomes together, and
+// alternating ones would make it rewrite a block of its retries for each message.
+func (q *contents) dropKept(m *message.Message) {
+	if n := len(q.answers); n > 0 {
+		if last := &q.answers[n-1]; last.Outcome == Kept && last.ID == m.ID && last.origin == m.Origin {
+			q.answers = q.answers[:n-1]
+		}
+	}
 }
 
 // answerJournals queues an outcome, such as Finished, for the journal of each durable message in a batch.
