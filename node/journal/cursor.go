@@ -182,6 +182,14 @@ func (c *Cursor) Lent() int64 {
 	return int64(c.lent.count)
 }
 
+// RetryBytes estimates the memory for the messages that are due for another delivery. They may wait behind a backlog of any size.
+func (c *Cursor) RetryBytes() int64 {
+	const perMessage, perTurn = 16, 48 // a message is in the cursor and in the committed state
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	return int64(c.requeued.count+c.redeliver.count)*perMessage + int64(len(c.requeued.turns))*perTurn
+}
+
 // Unfinished returns the ids of the messages that were delivered, and neither finished nor returned.
 func (c *Cursor) Unfinished() map[message.ID]bool {
 	c.topic.mu.Lock()

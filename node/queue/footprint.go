@@ -19,8 +19,8 @@ import (
 //	in a store, or relayed      is fetched within the reserve                 waits there; see intake
 //	in flight                   always
 //
-// A delayed message in a store still takes an entry in an index. When those become too many, the channel slows down if it causes
-// them, and deferred publishes are refused.
+// A delayed message in a store, and any retry in a journal, still takes an entry in an index. When those become too many, the channel
+// slows down if it causes them, and deferred publishes are refused.
 
 // What a message costs in bytes, without its body.
 const (
@@ -37,10 +37,10 @@ type footprint struct {
 	account          membudget.Account
 	flowing, delayed membudget.Holding // bodies that wait or are in flight, and those of deferred messages
 
-	beside        int64 // in the channel's inlet and view
-	reading       int64 // expected from a store that was asked for messages
-	writing       int64 // on their way back to the disk queue
-	journalDelays int64 // as last counted
+	beside       int64 // in the channel's inlet and view
+	reading      int64 // expected from a store that was asked for messages
+	writing      int64 // on their way back to the disk queue
+	journalIndex int64 // of deferred messages and retries, as last counted
 }
 
 // fanOut is a batch on its way to the queues of one topic.
@@ -118,12 +118,12 @@ func (q *contents) use() membudget.Use {
 	return use
 }
 
-// delayIndex returns the bytes with which the stores keep track of their deferred messages. q.mu is held.
+// delayIndex returns the bytes with which the stores keep track of their deferred messages and retries. q.mu is held.
 func (q *contents) delayIndex() int64 {
 	if q.disk == nil || q.released {
 		return 0
 	}
-	return q.disk.Deferred()*diskDelayCost + q.footprint.journalDelays*journalDelayCost
+	return q.disk.Deferred()*diskDelayCost + q.footprint.journalIndex
 }
 
 // releaseMemory ends the queue's part of the budget, once it has no loaded messages left. q.mu is held.

@@ -23,7 +23,7 @@ type intake struct {
 	// On the channel's monotonic clock.
 	restUntil   int64 // no store is read before
 	heldUntil   int64 // until then, the channel is shown as held back
-	nextRecount int64 // of the journals' deferred messages
+	nextRecount int64 // of the journals' index
 }
 
 const (
@@ -65,7 +65,8 @@ func (in *intake) failed(outcome Outcome, delay int64) {
 	} else if q.disk == nil || outcome == Abandoned { // otherwise a requeue frees the memory, as a FIN does
 		in.reset()
 	}
-	if q.mustUnload(delay) && q.options.budget.Crowds(q.delayIndex()) {
+	entersIndex := q.mustUnload(delay) || (q.hasJournal() && q.options.budget.Full())
+	if entersIndex && q.options.budget.Crowds(q.delayIndex()) {
 		in.trust, in.doubts = membudget.Doubted, slowBatch
 	}
 }
@@ -193,15 +194,18 @@ func (in *intake) account(now int64) {
 	if c.view != nil {
 		f.beside += c.view.later.bytes + int64(c.view.later.count)*waitingCost
 	}
-	const fewDelays = 4096
+	const smallIndex = 64 << 10
 	if now >= in.nextRecount { // counting takes too long to do it each time
-		f.journalDelays, in.nextRecount = 0, now+int64(time.Second)
+		f.journalIndex, in.nextRecount = 0, now+int64(time.Second)
 		for _, s := range q.stores {
 			if s.origin != message.FromDisk {
-				f.journalDelays += s.Count().Deferred
+				f.journalIndex += s.Count().Deferred * journalDelayCost
+			}
+			if r, ok := s.Store.(Retrier); ok {
+				f.journalIndex += r.RetryBytes()
 			}
 		}
-	} else if f.journalDelays > fewDelays {
+	} else if f.journalIndex > smallIndex {
 		q.alarm.set(now, in.nextRecount)
 	}
 	q.charge()

@@ -13,6 +13,12 @@ type JournalStore interface {
 	JournalBacklog
 }
 
+// Retrier is a Store that needs memory for each message that waits for another delivery.
+type Retrier interface {
+	// RetryBytes returns that memory, without the part of deferred messages. It is called with the channel locked.
+	RetryBytes() int64
+}
+
 // JournalBacklog is a Stream or a Store in a journal, which reaches each of its messages.
 type JournalBacklog interface {
 	Backlog

@@ -123,5 +123,6 @@ func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) erro
 // A channel asks for these at run time.
 var (
 	_ queue.JournalStore   = (*cursor)(nil)
+	_ queue.Retrier        = (*cursor)(nil)
 	_ queue.JournalBacklog = (*stream)(nil)
 )

@@ -307,6 +307,36 @@ func TestUrgentMessageOvertakesALargeBacklog(t *testing.T) {
 	}
 }
 
+func TestRetriesBehindABacklogCountForMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const backlog = 30_000
+		b := durableBroker(t, t.TempDir(), limitsOf(t, "durability=disk"), func(o *queue.Options) { o.MemoryLimit = 2 << 20 })
+		tp, c := durableChannel(t, b, "orders", "c")
+		putLetters(t, tp, "a", backlog)
+		s := subscribe(t, c, 100)
+		failed := 0
+		for range backlog / 100 {
+			got := message.IDs(takeNow(s))
+			s.Requeue(got, make([]time.Duration, len(got)), func(_ int, err error) { t.Error(err) })
+			failed += len(got)
+			time.Sleep(50 * time.Millisecond)
+		}
+		if m := b.Memory(); failed > backlog/2 || !m.Slows {
+			t.Errorf("got %d retries and %+v, want a channel that is slowed", failed, m)
+		}
+		finished := 0
+		for range 2 * backlog / 100 {
+			got := takeNow(s)
+			finishAll(t, s, got)
+			finished += len(got)
+			time.Sleep(50 * time.Millisecond)
+		}
+		if finished != backlog {
+			t.Errorf("a repaired consumer got %d of %d messages", finished, backlog)
+		}
+	})
+}
+
 func TestReadingAheadLeavesMemoryForDeliveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const workers = 20
