@@ -73,9 +73,10 @@ func (b *Budget) ObserveHeap(live int64) {
 }
 
 // Crowds reports whether an index of this size, which cannot leave memory, must stop growing. The larger ones stop first, and
-// all do before they have exceeded the budget by half the reserve.
+// all do before they have exceeded the budget by half the reserve. What others have borrowed does not count, or their messages in flight
+// would stop the smallest index.
 func (b *Budget) Crowds(index int64) bool {
-	return index > 0 && b.Full() && index > b.size+b.reserve/2-b.used.Load()
+	return index > 0 && b.Full() && index > b.size+b.reserve/2-(b.used.Load()-b.borrowed.Load())
 }
 
 // Trust says how likely an account is to give back soon what it borrows from the reserve.

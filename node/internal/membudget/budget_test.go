@@ -87,6 +87,15 @@ func TestIndexesAndMovedBytesDoNotBorrow(t *testing.T) {
 	}
 }
 
+func TestBorrowedBytesStopNoIndex(t *testing.T) {
+	b, _ := full()
+	hog := b.Account()
+	hog.Set(Use{Own: 15 * mb})
+	if !hog.Borrows() || b.Crowds(9*mb) || !b.Crowds(11*mb) {
+		t.Error("with most of the reserve lent, an index must still stop at half its size")
+	}
+}
+
 func TestUnexplainedHeapCounts(t *testing.T) {
 	b := New(160 * mb)
 	a := b.Account()
