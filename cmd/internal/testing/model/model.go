@@ -58,13 +58,14 @@ func (b Breach) String() string { return fmt.Sprintf("%s: %s (at %v)", b.Promise
 
 // Model is what can be known of a mesh from outside. Nodes have numbers.
 type Model struct {
-	now      func() time.Duration
-	timeout  time.Duration // --msg-timeout
-	breach   *Breach
-	shares   Shares
-	reports  bool          // see ExpectReports
-	noMemory bool          // see NoMemoryQueues
-	skew     time.Duration // see Skew
+	now         func() time.Duration
+	timeout     time.Duration // --msg-timeout
+	breach      *Breach
+	shares      Shares
+	reports     bool          // see ExpectReports
+	smallMemory bool          // see SmallMemory
+	noMemory    bool          // see NoMemoryQueues
+	skew        time.Duration // see Skew
 
 	up       map[int]bool // has all members
 	faults   map[string]bool

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -368,6 +369,9 @@ func (m *Model) mostWaitingWith(b *batch) (most int) {
 	return most
 }
 
+// SmallMemory says that the nodes have memory for only a few due times, and so may refuse deferred messages for that reason.
+func (m *Model) SmallMemory() { m.smallMemory = true }
+
 func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	p, one := m.onlyPolicy(b.topic)
 	if due {
@@ -394,6 +398,7 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	case o == Full && one && m.steadyFor(0) && m.mostWaitingWith(b)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too
 		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
 	case o == OK || o == Full || !due:
+	case m.smallMemory && b.delay > 0 && strings.Contains(answer, "as many deferred messages as"):
 	case m.shrunk > 0:
 		m.Broken("progress", "node %d refuses a publish although only history fills the disks: %s", b.node, answer)
 	case m.spared:

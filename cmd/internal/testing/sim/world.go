@@ -160,6 +160,9 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	w.model.ExpectReports()
 	w.layOut()
 	w.model.Skew(script.skew())
+	if script[0].number("memory-limit", 0) > 0 {
+		w.model.SmallMemory()
+	}
 	if script[0].text("mem-queue-size", "") == "0" {
 		w.model.NoMemoryQueues()
 	}
