@@ -129,6 +129,8 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 			w.record(Crashed, name, w.crashText(before))
 		case first && w.a.events.lacksCleanStop(m.Name): // m is this node, which has just started
 			w.record(Crashed, name, crashSummary)
+		case cameBack && !restarted && before.status == "dead": // it has hung, or was cut off
+			w.record(Started, name, "answers again")
 		case cameBack, first:
 			w.record(Started, name, "started")
 		case before.status == "alive" && now.status == "left":
@@ -199,7 +201,7 @@ const crashSummary = "crashed and started again"
 func (w *watcher) crashText(m memberState) string {
 	text := crashSummary
 	if n := w.a.lastKnown.lostInCrash(m.address); n > 0 && m.followed {
-		text += "; about " + Plural(n, "message") + " that it had only in memory are lost"
+		text += "; it has lost about " + Plural(n, "message") + " that it had only in memory"
 	}
 	return text
 }

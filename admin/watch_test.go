@@ -31,10 +31,12 @@ func TestNodeEventsAreRecorded(t *testing.T) {
 			{"alive", 1, ""},
 			{"suspect", 1, ""},
 			{"dead", 1, "died n2 stopped answering other nodes"},
-			{"alive", 2, "crashed n2 crashed and started again; about 7 messages that it had only in memory are lost"},
+			{"alive", 2, "crashed n2 crashed and started again; it has lost about 7 messages that it had only in memory"},
 			{"left", 2, "stopped n2 stopped"},
 			{"alive", 3, "started n2 started"},
 			{"alive", 4, "crashed n2"}, // faster than gossip noticed
+			{"dead", 4, "died n2"},
+			{"alive", 4, "started n2 answers again"},
 		} {
 			f.set(1, func(n *fakeNode) { n.status, n.generation = c.status, c.generation })
 			before := len(a.events.latest(maxAuditEntries))
