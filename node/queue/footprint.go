@@ -112,6 +112,9 @@ func (q *contents) use() membudget.Use {
 	}
 	shared := f.flowing.Shared(flowing) + f.delayed.Shared(q.deferred.bytes)
 	use := membudget.Use{Own: bytes - shared, Shared: shared, Index: q.delayIndex()}
+	if q.intake != nil {
+		use.Trust = q.intake.trust
+	}
 	if !q.released { // the table stays as large as it has been, until the channel is idle
 		use.Index += int64(max(len(q.inFlight.slots)/2-q.inFlight.count, 0)) * flightCost
 	}

@@ -24,6 +24,7 @@ type Budget struct {
 	used      atomic.Int64 // the sum of all accounts
 	untracked atomic.Int64 // see ObserveHeap
 	borrowed  atomic.Int64 // the part of used that is in the reserve
+	entrusted atomic.Int64 // the part of borrowed whose accounts have trust
 	nextTrial atomic.Int64 // in Unix nanoseconds; see Account.MayTry
 }
 
@@ -90,18 +91,17 @@ const (
 	Trusted
 )
 
-// terms returns how many eighths of the reserve are open to an account, and which fraction of what is left of those it may take.
-// Most accounts need little to prove themselves, and the last eighths stay for those that have.
-func (t Trust) terms() (eighths, fraction int64) {
+// eighths returns how much of the reserve is open to an account. The last eighths stay for those that have proved themselves.
+func (t Trust) eighths() int64 {
 	switch t {
 	case Doubted:
-		return 4, 32
+		return 4
 	case Unknown:
-		return 6, 32
+		return 6
 	case Needy:
-		return 7, 3
+		return 7
 	default:
-		return 8, 3
+		return 8
 	}
 }
 
@@ -112,19 +112,19 @@ func (b *Budget) left(t Trust) int64 {
 	if t <= Unknown {
 		taken = max(taken, b.used.Load()-b.size)
 	}
-	eighths, _ := t.terms()
-	return b.reserve/8*eighths - taken
+	return b.reserve/8*t.eighths() - taken
 }
 
 // Account is one holder's part of a budget. Its owner guards it. The zero value has no limit.
 type Account struct {
 	budget *Budget
 
-	used     int64 // its part of Budget.used
-	borrowed int64 // its part of Budget.borrowed
-	held     int64 // Use.Own and Use.Shared, as last set
-	base     int64 // the lowest value of held since the budget became full; the rest is from the reserve
-	trying   bool  // MayTry has allowed more than the reserve has
+	used      int64 // its part of Budget.used
+	borrowed  int64 // its part of Budget.borrowed
+	entrusted int64 // its part of Budget.entrusted
+	held      int64 // Use.Own and Use.Shared, as last set
+	base      int64 // the lowest value of held since the budget became full; the rest is from the reserve
+	trying    bool  // MayTry has allowed more than the reserve has
 }
 
 // Account returns a new, empty account.
@@ -136,6 +136,7 @@ type Use struct {
 	Shared int64 // counted by a Pool, and so only against this account's part of the reserve
 	Index  int64 // takes nothing of the reserve from accounts with trust, because it may stay for months
 	Moved  bool  // the latest bytes have come from another account, and so are not from the reserve
+	Trust  Trust
 }
 
 // Set states what the account holds now. Below the budget it writes no shared memory unless the change is large.
@@ -156,6 +157,14 @@ func (a *Account) Set(u Use) {
 		b.borrowed.Add(borrowed - a.borrowed)
 		a.borrowed = borrowed
 	}
+	var entrusted int64
+	if u.Trust > Unknown {
+		entrusted = a.borrowed
+	}
+	if entrusted != a.entrusted {
+		b.entrusted.Add(entrusted - a.entrusted)
+		a.entrusted = entrusted
+	}
 	change := u.Own + u.Index - a.used
 	if emptied := u.Own+u.Index == 0 && a.used > 0; emptied || change > b.slack || change < -b.slack {
 		b.used.Add(change)
@@ -168,9 +177,20 @@ func (a *Account) Room(t Trust) int64 {
 	if !a.budget.Full() {
 		return math.MaxInt64
 	}
-	_, fraction := t.terms()
-	has := a.held - a.base
-	return max((a.budget.left(t)+a.borrowed)/fraction-has, 0)
+	return max(a.part(t)-(a.held-a.base), 0)
+}
+
+// part returns how much of the reserve the account may have. Most need only a small part to prove themselves. The large parts of all
+// accounts stay within two thirds of the reserve, or a few channels whose consumers hang after a good start would leave nothing.
+func (a *Account) part(t Trust) int64 {
+	b := a.budget
+	open := b.left(t) + a.borrowed
+	small := open / 32
+	if t <= Unknown {
+		return small
+	}
+	ofOthers := b.entrusted.Load() - a.entrusted
+	return max(small, min(open/3, b.reserve/3-ofOthers/2))
 }
 
 // IsNearlySpent reports whether the account has taken more than two thirds of what it may have of the reserve.

@@ -48,11 +48,23 @@ func TestAccountsThatNeverRepayLeaveRoomForBetterOnes(t *testing.T) {
 		}
 		for range 1000 {
 			a := b.Account()
-			a.Set(Use{Own: a.Room(trust)})
+			a.Set(Use{Own: a.Room(trust), Trust: trust})
 		}
 	}
 	if b.Used() > 60*mb {
 		t.Errorf("%d bytes are used, more than the budget and the reserve", b.Used())
+	}
+}
+
+func TestTrustedAccountsThatHangLeaveRoomForNewOnes(t *testing.T) {
+	b, _ := full()
+	for range 12 {
+		a := b.Account()
+		a.Set(Use{Own: a.Room(Trusted), Trust: Trusted})
+	}
+	a := b.Account()
+	if a.Room(Trusted) < mb/10 || a.Room(Needy) < mb/20 {
+		t.Errorf("a trusted account has room for %d bytes, and a needy one for %d", a.Room(Trusted), a.Room(Needy))
 	}
 }
 
