@@ -108,3 +108,28 @@ func (s *runTable) streakBefore(number uint64) int {
 	}
 	return p.streak
 }
+
+// maxReads bounds the calls of readIntoCache that read at once. Each needs a large buffer and a thread, and a thousand channels may
+// want to read together.
+const maxReads = 16
+
+// readIntoCache reads the wanted messages of a run from the disk, and all those of the runs ahead.
+func (r *Replica) readIntoCache(table *runTable, target *run, w readHint, ahead []*run) (*piece, error) {
+	r.reads <- struct{}{}
+	defer func() { <-r.reads }()
+	files := r.files.NewReader()
+	defer files.Close()
+	streak := table.streakBefore(w.from) // messages read in a row so far; read ahead by as many again
+	p, err := target.readToKeep(files, readHint{from: w.from, count: max(w.count, streak)})
+	if err != nil {
+		return nil, err
+	}
+	p.streak = min(streak+len(p.messages), runBytes/messageOverhead) // no run has more messages than this
+	r.cache.add(target, p)
+	for _, next := range ahead {
+		if p, err := next.readToKeep(files, readHint{count: allMessages}); err == nil { // an error comes again when the run is needed
+			r.cache.add(next, p)
+		}
+	}
+	return p, nil
+}

@@ -19,6 +19,7 @@ import (
 type meteredDisk struct {
 	files.System
 	reads, bytes atomic.Int64
+	delay        atomic.Int64 // of each read
 }
 
 type meteredFile struct {
@@ -37,6 +38,7 @@ func (d *meteredDisk) Open(path string, flags int) (files.Handle, error) {
 func (f meteredFile) ReadAt(b []byte, offset int64) (int, error) {
 	f.disk.reads.Add(1)
 	f.disk.bytes.Add(int64(len(b)))
+	time.Sleep(time.Duration(f.disk.delay.Load()))
 	return f.Handle.ReadAt(b, offset)
 }
 
@@ -115,6 +117,31 @@ func TestSmallMessageCostsAFewKilobytes(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestManyChannelsReadFromTheDiskInTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &meteredDisk{System: newDisk(1)}
+		j := open(t, "journal", Options{Disk: disk})
+		var all []*consumer
+		for _, name := range numbered(0, 4*maxReads) {
+			all = append(all, subscribe(t, j.topic(name), "c"))
+			j.topic(name).SetOpen(true)
+			publish(t, j.topic(name), name)
+		}
+		forgetCache(j.replica)
+		disk.reads.Store(0)
+		disk.delay.Store(int64(time.Millisecond))
+		for _, c := range all {
+			c.cursor.Want(1)
+		}
+		if synctest.Wait(); disk.reads.Load() != maxReads {
+			t.Errorf("%d reads are under way, want %d", disk.reads.Load(), maxReads)
+		}
+		for _, c := range all {
+			c.take(t, 1)
+		}
+	})
 }
 
 func TestQuickConsumerReadsEachByteOnceInFewReads(t *testing.T) {

@@ -31,18 +31,8 @@ func (r *Replica) load(table *runTable, target *run, w readHint, ahead ...*run) 
 	if p := target.cachedAt(w.from); p != nil {
 		return p, nil
 	}
-	files := r.files.NewReader()
-	defer files.Close()
-	streak := table.streakBefore(w.from) // messages read in a row so far; read ahead by as many again
-	p, err := target.readToKeep(files, readHint{from: w.from, count: max(w.count, streak)})
+	p, err := r.readIntoCache(table, target, w, ahead)
 	if err == nil {
-		p.streak = min(streak+len(p.messages), runBytes/messageOverhead) // no run has more messages than this
-		r.cache.add(target, p)
-		for _, next := range ahead {
-			if p, err := next.readToKeep(files, readHint{count: allMessages}); err == nil { // an error comes again when the run is needed
-				r.cache.add(next, p)
-			}
-		}
 		return p, nil
 	}
 	if r.handleReadError(topicRun{target, table}, err); !table.has(target) || target.health.Load() == unrecoverable {

@@ -24,6 +24,7 @@ type Replica struct {
 	member     Member
 	replicated bool // other nodes have replicas
 	cache      cache
+	reads      chan struct{} // has a token for each readIntoCache under way
 	keeper     keeper
 
 	stop           context.CancelFunc // ends the keeper and the scrubber
@@ -130,7 +131,7 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	o.maxChanges = cmp.Or(o.maxChanges, maxChanges)
 	o.Counters = cmp.Or(o.Counters, &Counters{})
 	r := &Replica{o: o, replicated: how.Member && !how.ReadOnly, wake: make(chan struct{}, 1), stop: func() {}}
-	r.cache.limit = o.cacheBytes
+	r.reads, r.cache.limit = make(chan struct{}, maxReads), o.cacheBytes
 	if o.MemoryLimit > 0 {
 		r.cache.limit = min(o.cacheBytes, o.MemoryLimit/cacheShare)
 	}
