@@ -89,7 +89,10 @@ func (q *contents) accept(h *membudget.Holding, f *fanOut, before, after int64) 
 	}
 }
 
-func (q *contents) flowingBytes() int64 { return q.memory.bytes + q.inFlight.bytes }
+// flowingBytes includes the bodies on their way back to the disk queue, so that those which channels share still count once.
+func (q *contents) flowingBytes() int64 {
+	return q.memory.bytes + q.inFlight.bytes + q.footprint.writing
+}
 
 // charge states to the budget what the queue holds. q.mu is held.
 func (q *contents) charge() {
@@ -102,7 +105,7 @@ func (q *contents) use() membudget.Use {
 	f := &q.footprint
 	flowing, suspects := q.flowingBytes(), q.quarantined().memory
 	waiting := int64(q.memory.count+len(q.deferred.heap)+suspects.count) + q.order.Parked()
-	bytes := flowing + q.deferred.bytes + suspects.bytes + q.order.Bytes() + f.beside + f.reading + f.writing
+	bytes := flowing + q.deferred.bytes + suspects.bytes + q.order.Bytes() + f.beside + f.reading
 	bytes += waiting*waitingCost + int64(q.inFlight.count)*flightCost
 	if q.memory.count > 0 {
 		bytes += blockCost

@@ -155,6 +155,26 @@ func TestChannelsShareBodiesInTheBudget(t *testing.T) {
 	})
 }
 
+func TestSharedBodiesCountOnceOnTheirWayToDisk(t *testing.T) {
+	onSmallNode(t, func(t *testing.T, n smallNode) {
+		var queues []*contents
+		for i := range 10 {
+			queues = append(queues, &n.channel("t", fmt.Sprint("c", i)).contents)
+		}
+		n.publish("t", 30, 0)
+		for _, q := range queues { // as in requeueAndUnlock, while the disk is slow
+			q.mu.Lock()
+			q.footprint.writing = int64(bodyBytes(q.memory.extract(q.memory.count, nil)))
+			q.charge()
+			q.footprint.writing = 0
+			q.mu.Unlock()
+		}
+		if used := n.Memory().Used; used < 30*largeBody || used > 40*largeBody {
+			t.Errorf("%d bytes are counted for bodies of %d", used, 30*largeBody)
+		}
+	})
+}
+
 func TestChannelsThatKeepUpIgnoreFullBudget(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
 		n.publish("backlog", 150, 0)
