@@ -111,6 +111,8 @@ func (b *Budget) left(t Trust) int64 {
 	taken := b.borrowed.Load()
 	if t <= Unknown {
 		taken = max(taken, b.used.Load()-b.size)
+	} else { // borrowed bytes fit into the budget as far as others have given that back
+		taken = min(taken, max(b.Used()-b.size, 0))
 	}
 	return b.reserve/8*t.eighths() - taken
 }

@@ -68,6 +68,16 @@ func TestTrustedAccountsThatHangLeaveRoomForNewOnes(t *testing.T) {
 	}
 }
 
+func TestBudgetThatIsGivenBackFreesReserve(t *testing.T) {
+	b, backlog := full()
+	hog, a := b.Account(), b.Account()
+	hog.Set(Use{Own: 20 * mb})
+	backlog.Set(Use{Own: b.Size() - 18*mb})
+	if room := a.Room(Trusted); room != 6*mb {
+		t.Errorf("got room for %d bytes, want a third of the 18 MB that are free", room)
+	}
+}
+
 func TestTrialsBeyondReserveAreRare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := full()
