@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sort"
+	"sync"
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -103,7 +104,7 @@ func (b *block) countAfter(now int64) int {
 	c := b.counted.Load()
 	if c == nil || now < c.from || now >= c.to { // a cached count holds until the next message falls due
 		c = &dueCount{from: now, to: b.latest}
-		for _, p := range decodeBlock(nil, b.bytes) {
+		for _, p := range b.appendTo(nil) {
 			if p.due > now {
 				c.n, c.to = c.n+1, min(c.to, p.due)
 			}
@@ -124,6 +125,11 @@ func newBlock(list []pending) *block {
 	}
 	b.bytes = slices.Clone(bytes)
 	return b
+}
+
+// appendTo appends the block's messages to a list.
+func (b *block) appendTo(list []pending) []pending {
+	return decodeBlock(slices.Grow(list, b.count), b.bytes)
 }
 
 // decodeBlock appends the messages in the bytes of a block.
@@ -168,7 +174,7 @@ func (s *pendingSet) firstDue(n int, now int64) (numbers []uint64) {
 		if s.blocks[i].earliest > now {
 			continue
 		}
-		for _, p := range decodeBlock(nil, s.blocks[i].bytes) {
+		for _, p := range s.blocks[i].appendTo(nil) {
 			if p.due <= now && len(numbers) < n {
 				numbers = append(numbers, p.number)
 			}
@@ -187,9 +193,16 @@ func (s *pendingSet) search(number uint64) int {
 	return sort.Search(len(s.blocks), func(i int) bool { return s.blocks[i].last >= number })
 }
 
+// mergeSpace holds the lists of one update. A few changes rewrite a whole block, so new lists were most of the garbage of retries.
+type mergeSpace struct{ old, merged [2 * blockLength]pending }
+
+var mergeSpaces = sync.Pool{New: func() any { return new(mergeSpace) }}
+
 // update applies changes, which are sorted by sequence number without duplicates. It rewrites only affected blocks.
 func (s *pendingSet) update(changes []change) {
-	var old, merged []pending
+	space := mergeSpaces.Get().(*mergeSpace)
+	defer mergeSpaces.Put(space)
+	old, merged := space.old[:0], space.merged[:0]
 	for len(changes) > 0 {
 		// Each round applies changes[:n] to blocks[from:to]. The last block also takes all changes beyond its end.
 		from := max(0, min(s.search(changes[0].number), len(s.blocks)-1))
@@ -202,7 +215,7 @@ func (s *pendingSet) update(changes []change) {
 		}
 		old = old[:0]
 		for _, b := range s.blocks[from:to] {
-			old = decodeBlock(old, b.bytes)
+			old = b.appendTo(old)
 		}
 		merged, changes = merge(merged[:0], old, changes[:n]), changes[n:]
 		s.blocks, s.count = slices.Replace(s.blocks, from, to, newBlocks(merged)...), s.count+len(merged)-len(old)
@@ -246,7 +259,7 @@ func (s *pendingSet) addAll(other pendingSet) {
 		if n := len(s.blocks); n == 0 || (s.blocks[n-1].last < b.first && b.count >= blockLength/2) {
 			s.push(b) // the block goes at the end, so it is shared without decoding
 		} else {
-			list = decodeBlock(list[:0], b.bytes)
+			list = b.appendTo(list[:0])
 			s.add(list)
 		}
 	}
@@ -257,7 +270,7 @@ func (s *pendingSet) between(from, to uint64) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
 		var list []pending
 		for i := s.search(from); i < len(s.blocks) && s.blocks[i].first < to; i++ {
-			list = decodeBlock(list[:0], s.blocks[i].bytes)
+			list = s.blocks[i].appendTo(list[:0])
 			for _, p := range list {
 				if from <= p.number && p.number < to && !yield(p) {
 					return
@@ -296,7 +309,7 @@ func countIn(blocks []*block) (n int) {
 func (s *pendingSet) countBelow(i int, number uint64) (n int) {
 	if i < len(s.blocks) && s.blocks[i].first < number {
 		var list [blockLength]pending
-		n, _ = slices.BinarySearchFunc(decodeBlock(list[:0], s.blocks[i].bytes), number, byNumber)
+		n, _ = slices.BinarySearchFunc(s.blocks[i].appendTo(list[:0]), number, byNumber)
 	}
 	return n
 }
@@ -305,7 +318,7 @@ func byNumber(p pending, number uint64) int { return cmp.Compare(p.number, numbe
 
 // takeFirst removes and returns some of the first messages of a set that is not empty.
 func (s *pendingSet) takeFirst() []pending {
-	list := decodeBlock(nil, s.blocks[0].bytes)
+	list := s.blocks[0].appendTo(nil)
 	s.dropBlocks(1)
 	return list
 }
@@ -328,7 +341,7 @@ func (s *pendingSet) takeDue(now int64) (due pendingSet, next int64) {
 			continue
 		}
 		if b.earliest <= now {
-			list := decodeBlock(nil, b.bytes)
+			list := b.appendTo(nil)
 			due.push(newBlock(slices.DeleteFunc(slices.Clone(list), func(p pending) bool { return p.due > now })))
 			b = newBlock(slices.DeleteFunc(list, func(p pending) bool { return p.due <= now }))
 		}

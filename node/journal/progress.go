@@ -64,7 +64,7 @@ func (r *setReader) firstFrom(number uint64) pending {
 	}
 	b, list := r.set.blocks[i], r.decoded.Load()
 	if list == nil || (*list)[0].number != b.first {
-		list = new(decodeBlock(make([]pending, 0, b.count), b.bytes))
+		list = new(b.appendTo(nil))
 		r.decoded.Store(list)
 	}
 	at, _ := slices.BinarySearchFunc(*list, number, byNumber)

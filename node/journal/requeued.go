@@ -24,7 +24,7 @@ func (t *turn) appendTo(list []pending) []pending {
 	if t.many == nil {
 		return append(list, t.one)
 	}
-	list = decodeBlock(list, t.many.bytes)
+	list = t.many.appendTo(list)
 	slices.SortFunc(list[len(list)-t.many.count:], byDue)
 	return list
 }
@@ -42,7 +42,7 @@ func (q *requeued) push(p pending, behind uint64) {
 func (q *requeued) pushAll(s pendingSet, behind uint64) {
 	for _, b := range s.blocks {
 		if b.count == 1 { // a block would take three times the memory
-			q.push(decodeBlock(nil, b.bytes)[0], behind)
+			q.push(b.appendTo(nil)[0], behind)
 		} else {
 			q.turns, q.count = append(q.turns, turn{many: b, behind: behind}), q.count+b.count
 		}
@@ -100,7 +100,7 @@ func (q *requeued) remove(gone []change) {
 	for _, t := range all {
 		switch {
 		case t.many != nil && changesAny(gone, t.many.first, t.many.last):
-			q.pushList(slices.DeleteFunc(decodeBlock(nil, t.many.bytes), isGone), t.behind)
+			q.pushList(slices.DeleteFunc(t.many.appendTo(nil), isGone), t.behind)
 		case t.many != nil || !isGone(t.one):
 			q.pushTurn(t)
 		}
