@@ -105,8 +105,9 @@ func (g *PutGroup) finish(w sharedWrite) {
 			continue
 		}
 		p.topic.deliverStored()
-		out := p.topic.bodies.fanOut(bodyBytes(p.batch), len(p.route.channels), p.deferred)
-		p.topic.published(p.route, p.batch, &out)
+		bytes := bodyBytes(p.batch)
+		out := p.topic.bodies.fanOut(bytes, len(p.route.channels), p.deferred)
+		p.topic.published(p.route, p.batch, bytes, &out)
 		out.bodies.Close()
 		p.topic.publishing.RUnlock()
 		p.done(nil)

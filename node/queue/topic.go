@@ -198,10 +198,12 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	}
 
 	var failed error
-	out := t.bodies.fanOut(bodyBytes(batch), len(r.channels), deferred)
+	bytes := bodyBytes(batch)
+	out := t.bodies.fanOut(bytes, len(r.channels), deferred)
 	defer out.bodies.Close()
 	if r.sink != nil {
 		batch, failed = t.storeDurably(r, batch, from, replaced)
+		bytes = bodyBytes(batch) // without the duplicates
 	} else if r.open && t.queue.isEmpty() {
 		if len(r.takers) > 1 && !deferred { // deferred messages go to each channel's own heap
 			out.blocks = share(batch, len(r.takers))
@@ -220,14 +222,14 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	if failed != nil {
 		return t.noteRefusal(failed)
 	}
-	t.published(r, batch, &out)
+	t.published(r, batch, bytes, &out)
 	return nil
 }
 
 // published counts a batch that is stored, and gives copies to the channels that only observe the topic.
-func (t *Topic) published(r *route, batch []message.Message, out *fanOut) {
+func (t *Topic) published(r *route, batch []message.Message, bytes int, out *fanOut) {
 	t.messages.Add(uint64(len(batch)))
-	t.bytes.Add(uint64(bodyBytes(batch)))
+	t.bytes.Add(uint64(bytes))
 	out.blocks = nil // they were for the takers
 	for _, c := range r.observers {
 		c.observe(batch, out)
