@@ -57,7 +57,7 @@ type pipe struct {
 	net.Conn
 	mesh *mesh
 	peer string
-	mute atomic.Bool // what is written gets lost
+	mute atomic.Bool // the connection discards all writes
 }
 
 func (p *pipe) Write(b []byte) (int, error) {
