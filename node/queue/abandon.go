@@ -52,11 +52,12 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 	f.abandoned = true
 	policyApplies := f.isOwn() && c.policy != nil && c.pausedBy&stopping == 0 // a stop is no fault of the message
 	if policyApplies && int(f.message.Attempts)+1 == int(c.policy.MaxAttempts) {
-		q.suspect(f.message.ID)
+		q.suspect(f.message.ID, maxGroup)
 	}
 	_, now := q.clock()
-	if q.quarantine != nil { // hold suspects back until the other connections of a crashed consumer have ended too
-		q.quarantine.notBefore, q.quarantine.remoteRound = now+crashTime, 0
+	if z := q.quarantine; z != nil {
+		z.unanswered(f)
+		z.notBefore = now + crashTime // until the other connections of a crashed consumer have ended too
 	}
 	switch {
 	case !f.isOwn():

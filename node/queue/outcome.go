@@ -34,9 +34,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	if outcome == Returned {
 		m.Attempts--
 		q.order.Undelivered(m.ID, m.Origin)
-		if q.quarantine.isOnTrial(m.ID) {
-			q.suspect(m.ID) // it was to be delivered alone, to see if it crashes a worker, and that is still untested
-		}
+		q.quarantine.returned(m.ID)
 	} else if c.policy != nil && c.applyPolicy(m, wall, why) {
 		return false
 	}

@@ -92,7 +92,7 @@ type memoryPlace struct{ memory *memoryQueue }
 
 var noMessages memoryQueue
 
-// quarantined returns this node's suspected poison messages that wait to be delivered alone.
+// quarantined returns this node's suspected poison messages that wait for their trials.
 func (q *contents) quarantined() memoryPlace {
 	if q.quarantine == nil {
 		return memoryPlace{&noMessages}

@@ -11,39 +11,61 @@ import (
 )
 
 // A message that crashes its worker costs all others in that worker's hands an attempt too, and they come back together.
-// So a message that was abandoned on its last attempt but one is a suspect, and makes its last attempt alone: one
-// consumer is reserved, finishes what it has, and gets the suspects one by one. The other consumers go on, and so
-// does one that answers in batches (trial.go).
+// So a message that was abandoned on its last attempt but one is a suspect. One consumer is reserved, finishes what it
+// has, and gets the suspects in groups, one trial at a time. The other consumers go on.
 //
-// The node that has a message knows whether it is a suspect. If it relays one, the consumer's node isolates it.
+//   - A suspect that is not answered loses its last attempt only if it was alone. Otherwise it joins a smaller group.
+//   - Groups double while all goes well, so that a worker that answers in batches gets through. After a failure they
+//     start at one again.
+//
+// The node that has a message decides all this. If it relays a group of one, the consumer's node isolates it. Nothing
+// is stored but the attempts, so a node that has forgotten a suspect counts its last attempt like any other.
 
 // quarantine holds the suspects of a channel. A channel has one only while there are some. Channel.mu guards it.
 type quarantine struct {
-	suspects                map[message.ID]bool // until their trials begin
-	own, relayed            memoryQueue         // those whose turn has come
-	reserved                *Subscription       // gets no other messages
-	localTrial, remoteTrial trial               // with the reserved consumer, and with another node
-	remoteRound             int                 // suspects in the last remote trial; doubles for as long as nothing goes wrong there
-	notBefore               int64               // no trial begins before this time, on the channel's clock
-	touchAt                 int64               // when the owners of the relayed ones need a sign of life
+	suspects                map[message.ID]int // the largest group for each, until its trial begins
+	own, relayed            memoryQueue        // those whose turn has come
+	reserved                *Subscription      // gets no other messages
+	localTrial, remoteTrial trial              // with the reserved consumer, and with another node
+	lastGroup               int                // own suspects in the last trial, or 0 after a failure
+	notBefore               int64              // no trial begins before this time, on the channel's clock
+	touchAt                 int64              // when the owners of the relayed ones need a sign of life
 }
 
 const (
-	maxRemoteRound = 128
-	maxSuspects    = 100_000                       // bounds the ids that stay behind when their messages are dropped
-	crashTime      = int64(100 * time.Millisecond) // for all connections of a crashed worker to end
-	touchPeriod    = int64(time.Second)            // an owner waits two seconds longer than the consumer's timeout
+	maxSuspects = 100_000                       // bounds the ids that stay behind when their messages are dropped
+	crashTime   = int64(100 * time.Millisecond) // for all connections of a crashed worker to end
+	touchPeriod = int64(time.Second)            // an owner waits two seconds longer than the consumer's timeout
 )
+
+// trialOf returns the latest trial with a consumer of the same kind as s: one on this node, or another node.
+func (z *quarantine) trialOf(s *Subscription) *trial {
+	if s.zone == remote {
+		return &z.remoteTrial
+	}
+	return &z.localTrial
+}
+
+// unanswered notes that a delivery was abandoned or has timed out. A suspect that was not alone gets its attempt back.
+func (z *quarantine) unanswered(f *flight) {
+	z.lastGroup = 0
+	c, m := f.consumer.channel, &f.message
+	if t := z.trialOf(f.consumer); t.size > 1 && t.has(f) && f.isOwn() && c.isLastAttempt(m) {
+		m.Attempts--
+		c.contents.answerJournal(m, Kept) // now, because the node may restart before an abandoned message times out
+		c.contents.suspect(m.ID, t.fail())
+	}
+}
 
 // timedOut bars a consumer from suspected poison messages for one timeout, if it has just let one time out. The
 // consumer may hang, and would use up the last attempts of them all. z may be nil.
 func (z *quarantine) timedOut(f *flight) {
-	if z == nil || f.abandoned || (!z.localTrial.has(f) && !z.remoteTrial.has(f)) {
+	if z == nil || f.abandoned || !z.trialOf(f.consumer).has(f) {
 		return
 	}
 	c := f.consumer.channel
-	f.consumer.record.barredTo = c.contents.monotonic() + f.consumer.timeout
-	z.remoteRound = 0
+	f.consumer.barredTo = c.contents.monotonic() + f.consumer.timeout
+	z.unanswered(f)
 	if !f.isOwn() { // their owners may find a better node
 		z.giveUpRelayed(c, Returned, everyMessage)
 	}
@@ -52,25 +74,32 @@ func (z *quarantine) timedOut(f *flight) {
 // mayTry reports whether the consumer may get a suspected poison message. It may not for a while after it has let one
 // time out, and then the alarm is set for the end of that time.
 func (s *Subscription) mayTry() bool {
-	if s.record.barredTo == 0 {
+	if s.barredTo == 0 {
 		return true
 	}
 	now := s.channel.contents.monotonic()
-	if now < s.record.barredTo {
-		s.channel.contents.alarm.set(now, s.record.barredTo)
+	if now < s.barredTo {
+		s.channel.contents.alarm.set(now, s.barredTo)
 	}
-	return now >= s.record.barredTo
+	return now >= s.barredTo
 }
 
-// isOnTrial reports whether a message was last sent as a suspect. z may be nil.
-func (z *quarantine) isOnTrial(id message.ID) bool {
-	return z != nil && (slices.Contains(z.localTrial.ids, id) || slices.Contains(z.remoteTrial.ids, id))
+// returned marks a message again if it was last sent as a suspect, because its consumer has not tried it. z may be nil.
+func (z *quarantine) returned(id message.ID) {
+	if z == nil {
+		return
+	}
+	for _, t := range []*trial{&z.localTrial, &z.remoteTrial} {
+		if slices.Contains(t.ids, id) {
+			z.suspects[id] = min(t.size, cmp.Or(z.suspects[id], maxGroup))
+		}
+	}
 }
 
-// suspect marks a message that may have crashed its worker, so that it is delivered alone next time. q.mu is held.
-func (q *contents) suspect(id message.ID) {
+// suspect marks a message that may have crashed its worker, for a trial in a group of at most limit. q.mu is held.
+func (q *contents) suspect(id message.ID, limit int) {
 	if q.quarantine == nil {
-		q.quarantine = &quarantine{suspects: map[message.ID]bool{}}
+		q.quarantine = &quarantine{suspects: map[message.ID]int{}}
 	}
 	all := q.quarantine.suspects
 	if len(all) >= maxSuspects {
@@ -78,15 +107,15 @@ func (q *contents) suspect(id message.ID) {
 			delete(all, old)
 		}
 	}
-	all[id] = true
+	all[id] = limit
 }
 
-// Suspects returns the suspected poison messages that were last sent on this relay to another node. That node must
-// deliver each of them alone.
+// Suspects returns the suspected poison messages that the node at the other end of this relay must deliver alone. Those
+// in a larger group need nothing of that node.
 func (s *Subscription) Suspects() []message.ID {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
-	if z := s.channel.contents.quarantine; z != nil && z.remoteTrial.consumer == s && z.remoteTrial.isRunning() {
+	if z := s.channel.contents.quarantine; z != nil && z.remoteTrial.consumer == s && z.remoteTrial.size == 1 {
 		return z.remoteTrial.ids
 	}
 	return nil
@@ -96,7 +125,7 @@ func (s *Subscription) Suspects() []message.ID {
 func (c *Channel) Isolate(id message.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.contents.suspect(id)
+	c.contents.suspect(id, 1)
 }
 
 // waiting counts the quarantined messages that are not relayed. z may be nil.
@@ -107,11 +136,10 @@ func (z *quarantine) waiting() int {
 	return z.own.count
 }
 
-// admit holds a message back if it is suspected of crashing consumers, to deliver it alone later. It reports whether it
-// did.
+// admit holds a message back if it is suspected of crashing consumers, until its trial. It reports whether it did.
 func (z *quarantine) admit(m *message.Message) bool {
 	switch {
-	case !z.suspects[m.ID]:
+	case z.suspects[m.ID] == 0:
 		return false
 	case m.Origin == message.FromRelay:
 		delete(z.suspects, m.ID) // the node that owns the message marks it as a suspect each time it relays it
@@ -126,12 +154,12 @@ func (z *quarantine) admit(m *message.Message) bool {
 // delivered by one node at a time, because a worker may have a connection to each.
 func (z *quarantine) next(c *Channel) *memoryQueue {
 	switch _, now := c.contents.clock(); {
-	case c.pausedOrExiting() || (z.localTrial.isRunning() && !z.localTrial.mayPair):
+	case c.pausedOrExiting() || z.localTrial.isFull():
 	case now < z.notBefore: // a worker may just have crashed, and its other connections have yet to end
 		c.contents.alarm.set(now, z.notBefore)
-	case z.relayed.count > 0:
+	case z.relayed.count > 0 && !z.localTrial.isRunning():
 		return &z.relayed
-	case z.own.count > 0 && !z.remoteTrial.isRunning() && c.allowance() > 0:
+	case z.own.count > 0 && !z.remoteTrial.isFull() && c.allowance() > 0:
 		return &z.own
 	}
 	return nil
@@ -139,35 +167,53 @@ func (z *quarantine) next(c *Channel) *memoryQueue {
 
 // needsRelay reports whether a suspected poison message must go to another node, because no consumer here will take it.
 func (z *quarantine) needsRelay(c *Channel) bool {
-	return z.waiting() > 0 && z.reserved == nil && z.next(c) == &z.own
+	return z.waiting() > 0 && z.reserved == nil && z.next(c) == &z.own && !z.remoteTrial.isRunning()
 }
 
-// quota returns how many suspects s may take now, if some are due.
-func (z *quarantine) quota(s *Subscription) int {
-	free := s.readyCount - s.deadlines.count
+// mayTake reports whether it is the turn of s to take suspects from a queue, which is the result of next.
+func (z *quarantine) mayTake(s *Subscription, from *memoryQueue) bool {
 	switch {
-	case s.zone == remote && z.needsRelay(s.channel) && s.mayTry():
-		if !s.taker.Reports() { // a node of protocol 5 would give them all to a consumer that hangs
-			return min(s.capacity(), 1)
-		}
-		return min(s.capacity(), max(2*z.remoteRound, 1), maxRemoteRound)
-	case s != z.reserved:
-		return 0
-	case s.record.answersInBatches():
-		return free
-	case s.deadlines.count == 0 || z.localTrial.mayPair:
-		return min(free, 1)
+	case from == nil || s.readyCount <= s.deadlines.count:
+		return false
+	case z.localTrial.isRunning():
+		return s == z.localTrial.consumer
+	case from == &z.own && z.remoteTrial.isRunning():
+		return s == z.remoteTrial.consumer
+	case s.zone == remote:
+		return z.needsRelay(s.channel) && s.capacity() > 0 && s.mayTry()
 	}
-	return 0
+	return s == z.reserved && s.deadlines.count == 0
+}
+
+// groupSize returns how many of the first suspects in a queue may be tried together by s.
+func (z *quarantine) groupSize(s *Subscription, from *memoryQueue) (n int) {
+	if from == &z.relayed {
+		return 1
+	}
+	limit := 2 * z.lastGroup
+	if s.zone != remote { // another node may ask for a group in parts
+		limit = min(limit, s.readyCount)
+	}
+	for m := range from.all {
+		if limit = min(limit, z.suspects[m.ID]); n >= limit {
+			break
+		}
+		n++
+	}
+	return max(n, 1)
 }
 
 // try appends to into the suspects that s may take now.
 func (z *quarantine) try(s *Subscription, into []message.Message) []message.Message {
 	c, before := s.channel, len(into)
-	n, from := min(z.quota(s), cap(into)-before), z.next(c)
-	if n <= 0 || from == nil {
+	t, from := z.trialOf(s), z.next(c)
+	if before == cap(into) || !z.mayTake(s, from) {
 		return into
 	}
+	if !t.isRunning() {
+		*t = trial{consumer: s, size: z.groupSize(s, from)}
+	}
+	n := min(t.size-len(t.ids), s.readyCount-s.deadlines.count, cap(into)-before)
 	if from == &z.relayed {
 		s.borrow() // the bodies may still lie in the relay's buffer
 	} else {
@@ -179,39 +225,30 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 		delete(z.suspects, id)
 	}
 	into = s.markInFlight(into, before)
-	ids := message.IDs(into[before:])
+	t.ids = append(t.ids, message.IDs(into[before:])...)
 	if from == &z.own { // a relayed message counts against its owner's rate limit
-		c.throttle.spend(len(ids))
-		z.keepSuspecting(c, taken, ids)
-	}
-	switch t := &z.localTrial; {
-	case len(ids) == 0 || s.record.answersInBatches():
-	case s.zone == remote:
-		z.remoteTrial, z.remoteRound = trial{consumer: s, ids: ids}, len(ids)
-	case t.mayPair:
-		t.ids, t.mayPair = append(t.ids, ids...), false
-	default:
-		*t = beginTrial(s, ids[0], c.contents.monotonic())
+		c.throttle.spend(len(into) - before)
+		z.keepSuspecting(t, taken)
+		z.lastGroup = len(t.ids)
 	}
 	return into
 }
 
 // keepSuspecting marks the messages again that were taken for a trial and not sent, if key-rate may have held them back.
-func (z *quarantine) keepSuspecting(c *Channel, taken, sent []message.ID) {
-	if c.policy == nil || c.policy.KeyRate.Count == 0 {
+func (z *quarantine) keepSuspecting(t *trial, taken []message.ID) {
+	if p := t.consumer.channel.policy; p == nil || p.KeyRate.Count == 0 {
 		return
 	}
 	for _, id := range taken {
-		if !slices.Contains(sent, id) {
-			z.suspects[id] = true
+		if !slices.Contains(t.ids, id) {
+			z.suspects[id] = t.size
 		}
 	}
 }
 
-// advance reserves a consumer that will get the next suspected poison message alone, and wakes it once it is idle. It
+// advance reserves a consumer that will get the next suspected poison messages, and wakes it once it is idle. It
 // ends a quarantine that is empty.
 func (z *quarantine) advance(c *Channel) {
-	z.localTrial.follow(z, c.contents.monotonic())
 	if z.localTrial.isRunning() {
 		z.reserve(z.localTrial.consumer)
 	} else {
@@ -220,7 +257,7 @@ func (z *quarantine) advance(c *Channel) {
 	if z.relayed.count > 0 {
 		z.touchOrReturnRelayed(c)
 	}
-	if s := z.reserved; s != nil && z.quota(s) > 0 && z.next(c) != nil {
+	if s := z.reserved; s != nil && z.mayTake(s, z.next(c)) {
 		s.consumer.Wake()
 	}
 	if len(z.suspects)+z.own.count == 0 && z.reserved == nil && !z.remoteTrial.isRunning() {
@@ -230,7 +267,7 @@ func (z *quarantine) advance(c *Channel) {
 
 // leastBusy picks the consumer for the next suspected poison message, if one waits: the ready local one with the fewest
 // messages in flight. Consumers that have let such a message time out come last, and while mayTry bars them they are
-// picked only if a relayed message waits. Those that answer in batches come just before them.
+// picked only if a relayed message waits.
 func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 	if z.own.count+z.relayed.count == 0 || c.pausedOrExiting() {
 		return nil
@@ -239,10 +276,7 @@ func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 		return s.isConnected() && s.readyCount > 0 && (z.relayed.count > 0 || s.mayTry())
 	}
 	isBetter := func(s *Subscription) bool {
-		return best == nil || cmp.Or(
-			cmp.Compare(s.record.barredTo, best.record.barredTo),
-			s.record.signs/signsOfBatches-best.record.signs/signsOfBatches,
-			s.deadlines.count-best.deadlines.count) < 0
+		return best == nil || cmp.Or(cmp.Compare(s.barredTo, best.barredTo), s.deadlines.count-best.deadlines.count) < 0
 	}
 	if isReady(z.reserved) { // the last choice wins ties, so that one consumer gets the time to become idle
 		best = z.reserved
@@ -256,11 +290,10 @@ func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 }
 
 // reserve makes next, which may be nil, the consumer that gets suspected poison messages, and frees the previous one.
-// It gets no others, except during a probe or if it answers in batches.
 func (z *quarantine) reserve(next *Subscription) {
 	for _, s := range []*Subscription{z.reserved, next} {
 		if s != nil {
-			s.reserved = s == next && !z.localTrial.opened && !s.record.answersInBatches()
+			s.reserved = s == next
 			s.capacityChanged()
 		}
 	}

@@ -120,3 +120,34 @@ func TestRelayedSuspectThatWaitsGoesToTheNextLeader(t *testing.T) {
 	s.Finish([]message.ID{1}, noFailure(t))
 	wantIDs(t, take(s))
 }
+
+func TestSuspectLosesItsLastAttemptOnlyAlone(t *testing.T) {
+	for name, fail := range map[string]func(*Subscription){
+		"crash":   (*Subscription).Close,
+		"timeout": func(s *Subscription) { s.SetReady(0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := testChannel(t, testOptions(t))
+				c.policy = &policy.Limits{MaxAttempts: 2}
+				put(t, c, numbered(1, 7))
+				// work starts a consumer that expects the groups, and finishes all but the last.
+				work := func(groups ...[]message.ID) *Subscription {
+					time.Sleep(2 * time.Minute)
+					s, _ := subscribe(t, c, 10, Terms{MsgTimeout: time.Minute})
+					var held []message.ID
+					for _, group := range groups {
+						s.Finish(held, noFailure(t))
+						wantIDs(t, append(take(s), take(s)...), group...)
+						held = group
+					}
+					return s
+				}
+				work([]message.ID{1, 2, 3, 4, 5, 6, 7}).Close()
+				fail(work([]message.ID{1}, []message.ID{2, 3}, []message.ID{4, 5, 6, 7}))
+				fail(work([]message.ID{4}, []message.ID{5}))
+				work([]message.ID{6}, []message.ID{7}, nil)
+			})
+		})
+	}
+}

@@ -56,7 +56,7 @@ type Subscription struct {
 	deadlines   deadlines
 	uncommitted []message.Message // in flight, but not sent before commit returns
 
-	record trialRecord
+	barredTo int64 // it has let a suspect time out, and gets no other before this time
 
 	messages, finishes, requeues uint64
 }

@@ -79,16 +79,3 @@ func TestIsolationDoesNotStallAWorkerThatAnswersInBatches(t *testing.T) {
 		}
 	}
 }
-
-func TestSlowWorkersKeepGettingSuspectsAlone(t *testing.T) {
-	for _, workerAt := range []string{"a", "b"} {
-		t.Run("at "+workerAt, func(t *testing.T) {
-			withCrew(t, three, func(_ *testing.T, c *crew) {
-				c.crashWith("a", 100, 2*time.Second)
-				c.hire(worker{node: workerAt, ready: 100, handlers: 100})
-				time.Sleep(100 * time.Second)
-				c.wantRuns("jobs after the time for 50, of which three may have had company", anyRun, 45, 54)
-			})
-		})
-	}
-}

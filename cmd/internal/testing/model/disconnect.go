@@ -58,31 +58,32 @@ func (m *Model) noteSuspects(c Consumer) {
 	}
 }
 
-// checkAlone checks that a sole consumer has no other message when it gets such a one.
-func (m *Model) checkAlone(c Consumer, msg *message, d *debt) {
+// noteCompany records whether a sole consumer has another message when it gets such a suspect.
+func (m *Model) noteCompany(c Consumer, msg *message, d *debt) {
+	d.inCompany = 0
 	t := msg.topic
 	ch := t.channel(c.Channel)
-	if d.turn.abandoned <= max(m.troubled, t.shaken, m.operated) || !m.calm() || len(ch.consumers) != 1 || ephemeral(c.Channel) {
+	if !m.undisturbedSince(t, d.turn.abandoned) || len(ch.consumers) != 1 || ephemeral(c.Channel) {
 		return
 	}
-	if m.isolationIsSlow(t, c.Channel) {
-		return
-	}
-	invariants.Sometimes("check: the last attempt after a crash is made alone")
 	for _, other := range t.messages {
 		if o := other.debts[c.Channel]; o != nil && o.turn.seen > ch.served && m.holds(other, o, o.turn) {
-			m.Broken("flight", "%s/%s delivered %s for the last time to a consumer that has %s", c.Topic, c.Channel, msg, other)
+			invariants.Sometimes("check: a suspect that is not alone keeps its last attempt")
+			d.inCompany = msg.sends[c.Channel]
 		}
 	}
 }
 
-// isolationIsSlow notes that a channel's sole consumer gets a suspect. It reports whether that consumer has taken a tenth of a second or
-// more between two of them. The node then tries whether it answers in batches, and no longer promises to deliver each alone.
-func (m *Model) isolationIsSlow(t *topic, channel string) bool {
-	ch := t.channel(channel)
-	if ch.lastTrial > ch.served && m.now()-ch.lastTrial >= 100*time.Millisecond {
-		ch.slowTrial = m.now()
+// keepsLastAttempt reports whether a message was last sent as a suspect that was not alone, and has had no answer.
+func (m *Model) keepsLastAttempt(msg *message, channel string) bool {
+	d := msg.debts[channel]
+	if d == nil || d.inCompany != msg.sends[channel] || !d.turn.held {
+		return false
 	}
-	ch.lastTrial = m.now()
-	return ch.slowTrial > ch.served
+	return m.undisturbedSince(msg.topic, d.turn.seen) && msg.topic.policy.age(m) > m.now()-msg.began
+}
+
+// undisturbedSince reports whether nothing has happened since a time that makes a node forget a topic's suspects.
+func (m *Model) undisturbedSince(t *topic, since time.Duration) bool {
+	return since > max(m.troubled, t.shaken, m.operated) && m.calm() && len(m.operating) == 0
 }

@@ -1,6 +1,10 @@
 package model
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
 
 func TestModelKnowsWhatFollowsADisconnect(t *testing.T) {
 	abandonTwo := func(s *story) (first, second string) {
@@ -18,7 +22,7 @@ func TestModelKnowsWhatFollowsADisconnect(t *testing.T) {
 			abandonTwo(s)
 			s.checkRequeued(s.topic("orders"), "orders", "billing", either(wrong, Counts{InFlight: 2}, Counts{Waiting: 2}))
 		}},
-		{"the last attempt is made alone", "flight", Settings{"max-attempts": "2"}, func(s *story, wrong bool) {
+		{"a suspect is given up only alone", "dropped", Settings{"max-attempts": "2"}, func(s *story, wrong bool) {
 			first, second := abandonTwo(s)
 			s.Connect(billing)
 			s.wait(s.timeout)
@@ -26,7 +30,11 @@ func TestModelKnowsWhatFollowsADisconnect(t *testing.T) {
 			if !wrong {
 				s.Finished(billing, first)
 			}
+			s.report(invariants.Sent, second)
+			s.report(invariants.Sent, second)
 			s.Delivered(billing, second, 2)
+			s.wait(s.timeout)
+			s.report(invariants.Discarded, second)
 		}},
 	})
 }

@@ -36,18 +36,17 @@ type topic struct {
 
 type channel struct {
 	name
-	on                   map[int]time.Duration // the nodes that surely have it, and since when
-	wanted               *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
-	offeredBy            []int                 // the nodes that had it, if it spreads only to those that create the topic later
-	consumers            []int                 // the node of each consumer that is connected, or connects
-	served               time.Duration         // when the last one left
-	lastTrial, slowTrial time.Duration         // see isolationIsSlow
-	left                 map[int]time.Duration // the same, by node
-	policy               setting[channelPolicy]
-	usage                usage
-	keyUsage             keyUsage
-	evicting             []int // the node of each consumer that an operator is disconnecting
-	replaying            int   // calls that may move it back at any moment
+	on        map[int]time.Duration // the nodes that surely have it, and since when
+	wanted    *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
+	offeredBy []int                 // the nodes that had it, if it spreads only to those that create the topic later
+	consumers []int                 // the node of each consumer that is connected, or connects
+	served    time.Duration         // when the last one left
+	left      map[int]time.Duration // the same, by node
+	policy    setting[channelPolicy]
+	usage     usage
+	keyUsage  keyUsage
+	evicting  []int // the node of each consumer that an operator is disconnecting
+	replaying int   // calls that may move it back at any moment
 }
 
 func (m *Model) topic(name string) *topic {

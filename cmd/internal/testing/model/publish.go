@@ -67,6 +67,7 @@ type debt struct {
 	away    bool    // it may be in another topic instead
 
 	attempts   int           // the most that a consumer has seen
+	inCompany  int           // which of its sends was that of a suspect that was not alone; 0 if the last was not
 	deliveries int           // that consumers have seen
 	confirmed  time.Duration // when its node had surely processed a FIN; 0 is unknown
 	sender     int           // the node that sent it last

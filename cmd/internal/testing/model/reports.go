@@ -143,7 +143,7 @@ func (m *Model) dropByPolicy(msg *message, channel string) {
 
 // allows reports whether a policy lets a node give a message up for that reason.
 func (m *Model) allows(p policy, node int, msg *message, channel string, deed invariants.Deed) bool {
-	usedUp := p.maxAttempts > 0 && msg.sends[channel] >= p.maxAttempts
+	usedUp := p.maxAttempts > 0 && msg.sends[channel] >= p.maxAttempts && !m.keepsLastAttempt(msg, channel)
 	if d := msg.debts[channel]; d != nil && d.exact {
 		usedUp = usedUp && d.attempts >= p.maxAttempts
 	}

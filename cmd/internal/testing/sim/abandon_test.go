@@ -47,7 +47,9 @@ func (w *world) workUntilCrash(nodes []int, topic string, done map[string]bool) 
 func TestPoisonTakesNoOtherMessagesWithIt(t *testing.T) {
 	long(t)
 	const good = 12
-	settings := []string{``, `,"retry-delay":"1s"`, `,"durability":"disk","max-in-flight":30`, `,"key":"/k","home":"node1"`}
+	settings := []string{
+		``, `,"retry-delay":"1s"`, `,"durability":"disk","max-in-flight":30`, `,"key":"/k","home":"node1"`, `,"replicas":3`,
+	}
 	byHand(t, "mesh nodes=3\nwait for=6s", func(w *world, _ func(string)) {
 		var all sync.WaitGroup
 		for i := range 4 * len(settings) {
@@ -60,14 +62,20 @@ func TestPoisonTakesNoOtherMessagesWithIt(t *testing.T) {
 				all.Go(func() {
 					time.Sleep(6 * time.Second)
 					topic, done, crashes := fmt.Sprint("t", i, ".", k), map[string]bool{}, 0
-					w.call(1, nsqdPort, "POST /pub", `{"k":"poison"}`, "topic", topic)
+					position, most := 0, attempts
+					if i%3 > 0 { // the poison is tried in a group first
+						position, most = 4, attempts+1
+					}
 					for n := range good {
+						if n == position {
+							w.call(1, nsqdPort, "POST /pub", `{"k":"poison"}`, "topic", topic)
+						}
 						w.call(at.owners[n%len(at.owners)], nsqdPort, "POST /pub", fmt.Sprintf(`{"k":%d}`, n), "topic", topic)
 					}
-					for crashes <= attempts && w.workUntilCrash(at.worker, topic, done) {
+					for crashes <= most && w.workUntilCrash(at.worker, topic, done) {
 						crashes++
 					}
-					if len(done) != good || crashes == 0 || crashes > attempts {
+					if len(done) != good || crashes == 0 || crashes > most {
 						t.Errorf("%s, %+v: %d of %d good messages were handled, with %d crashes", policy, at, len(done), good, crashes)
 					}
 				})
