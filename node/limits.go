@@ -8,11 +8,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 )
 
-// leaseProtocol is the first version in which nodes lease max-rate and max-in-flight.
-const leaseProtocol = 6
-
-var limitsCall = peers.Call[limits.Letters, peers.None]{
-	Name: "limits", Question: peers.JSON[limits.Letters](limits.MaxBytes), Answer: peers.Nothing,
+var limitsCall = peers.Call[limits.Updates, peers.None]{
+	Name: "limits", Question: peers.JSON[limits.Updates](limits.MaxBytes), Answer: peers.Nothing,
 }
 
 // newLimits joins package limits to the node's registry and mesh.
@@ -20,19 +17,19 @@ func (n *Node) newLimits() *limits.Keeper {
 	k := limits.New(limits.Options{
 		Self: n.registry.ID(), Mesh: n.meshForLimits, Holders: n.mayDeliver,
 		Alone: func() bool { return n.o.Mesh == nil || n.o.LiveNodes() == 0 },
-		Send: func(ctx context.Context, to string, letters limits.Letters) error {
-			_, err := limitsCall.Ask(ctx, n.peers, to, letters)
+		Send: func(ctx context.Context, to string, updates limits.Updates) error {
+			_, err := limitsCall.Ask(ctx, n.peers, to, updates)
 			return err
 		},
 	})
-	limitsCall.Handle(n.peers, func(ctx context.Context, letters limits.Letters) (peers.None, error) {
-		return peers.None{}, k.Receive(peers.Asker(ctx), letters)
+	limitsCall.Handle(n.peers, func(ctx context.Context, updates limits.Updates) (peers.None, error) {
+		return peers.None{}, k.Receive(peers.Asker(ctx), updates)
 	})
 	return k
 }
 
 func (n *Node) meshForLimits() limits.Mesh {
-	mesh := limits.Mesh{Mixed: n.peers.Protocol() < leaseProtocol}
+	var mesh limits.Mesh
 	for _, m := range n.peers.WithLeavers() {
 		if m.Alive || m.Self {
 			mesh.Live = append(mesh.Live, limits.Member{ID: m.ID, Sidecar: m.Sidecar})

@@ -1,6 +1,10 @@
 package policy
 
-import "github.com/nsqmesh/nsqmesh/node/field"
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+)
 
 // ChannelPatterns is the ability to read a pattern TOPIC:CHANNEL. The other abilities are the names of settings.
 const ChannelPatterns = "channel-patterns"
@@ -32,6 +36,13 @@ func Needs(pattern string, p Policy) (all []string) {
 		all = append(all, SeveralFields)
 	}
 	return all
+}
+
+// Throttle reports whether any rule sets max-rate or max-in-flight.
+//
+// Deprecated: use Limits.Throttles, which answers for one channel.
+func (r Rules) Throttle() bool {
+	return slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[MaxRate] != "" || one.Policy[MaxInFlight] != "" })
 }
 
 // AwaitsSaferHome reports whether the present home is less safe than the policy asks.

@@ -94,11 +94,6 @@ func (r Rules) SinglesOut(topic, channel string) bool {
 	return slices.ContainsFunc(r, func(one Rule) bool { return isChannelPattern(one.Pattern) && Applies(one.Pattern, topic, channel) })
 }
 
-// Throttle reports whether any rule sets max-rate or max-in-flight.
-func (r Rules) Throttle() bool {
-	return slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[MaxRate] != "" || one.Policy[MaxInFlight] != "" })
-}
-
 // Shortest returns the shortest duration that any rule has for a setting, or 0.
 func (r Rules) Shortest(setting string) (shortest time.Duration) {
 	for _, rule := range r {

@@ -28,7 +28,6 @@ type Channel struct {
 	changed          func()         // the channel was paused or resumed
 	consumersChanged func()         // LocalConsumers has changed in a way that matters to a relay; may be nil
 	onIdle           func(*Channel) // the last consumer left an ephemeral channel
-	away             func() bool    // the topic has a home elsewhere
 	durable          Durable        // of the topic
 	flightCopies     flightCopies
 

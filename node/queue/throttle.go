@@ -42,7 +42,7 @@ func (c *Channel) setThrottle() {
 		c.throttle = nil
 		return
 	}
-	limit := limits.Limit{InFlight: p.MaxInFlight, Rate: p.MaxRate.PerSecond(), IsHome: !p.Home.IsZero() && !c.away()}
+	limit := limits.Limit{InFlight: p.MaxInFlight, Rate: p.MaxRate.PerSecond()}
 	if c.throttle != nil {
 		c.throttle.lease.SetLimit(limit)
 		return

@@ -323,7 +323,7 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 	persist := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(name, persist) }, t.removeIdle)
 	c.contents.surplus = &t.surplus
-	c.consumersChanged, c.away = func() { t.changed(name, false) }, t.Away
+	c.consumersChanged = func() { t.changed(name, false) }
 	c.setPauseReason(paused, t.options.Paused(t.name, name))
 	var err error
 	if names.Ephemeral(name) {

@@ -23,17 +23,17 @@ type Options struct {
 	Alone   func() bool                 // no other member is up; it is called with a channel locked
 	Holders func(topic string) []string // the live nodes that may have a topic
 
-	// Send passes letters to Keeper.Receive on another node.
-	Send func(ctx context.Context, to string, letters Letters) error
+	// Send passes updates to Keeper.Receive on another node.
+	Send func(ctx context.Context, to string, updates Updates) error
 }
 
 // Keeper keeps the leases of a node's channels, and the ledgers of the topics that the node coordinates.
 type Keeper struct {
-	o       Options
-	began   time.Time
-	mail    mail
-	wake    chan struct{}
-	changed atomic.Bool // see MeshChanged
+	o         Options
+	began     time.Time
+	transport transport
+	wake      chan struct{}
+	changed   atomic.Bool // see MeshChanged
 
 	mu     sync.Mutex // guards the next two; below the locks of channels
 	tasks  []func()
@@ -44,7 +44,7 @@ type Keeper struct {
 	polledAt time.Time
 	ledgers  map[Name]*ledger
 	stale    []*ledger // to be planned at the end of the round
-	local    []letter  // from this node to itself
+	local    []update  // from this node to itself
 }
 
 // New returns a Keeper. It grants nothing before Run, unless the node is alone.
@@ -52,7 +52,7 @@ func New(o Options) *Keeper {
 	k := &Keeper{
 		o: o, began: time.Now(), wake: make(chan struct{}, 1), leases: map[Name]*Lease{}, ledgers: map[Name]*ledger{},
 	}
-	k.mail = mail{keeper: k, boxes: map[string]*mailbox{}}
+	k.transport = transport{keeper: k, boxes: map[string]*outbox{}}
 	return k
 }
 
@@ -60,7 +60,7 @@ func New(o Options) *Keeper {
 func (k *Keeper) Open(name Name, c Channel, limit Limit) *Lease {
 	l := &Lease{keeper: k, name: name, channel: c, limit: limit.bounded()}
 	if k == nil {
-		l.fix(wholeShare(l.limit), time.Now())
+		l.fix(time.Now())
 		return l
 	}
 	k.mu.Lock()
@@ -69,24 +69,24 @@ func (k *Keeper) Open(name Name, c Channel, limit Limit) *Lease {
 	return l
 }
 
-// Receive takes the letters of another node. It does not block.
-func (k *Keeper) Receive(from string, letters Letters) error {
-	for _, l := range letters {
-		if err := l.check(); err != nil {
+// Receive takes the updates of another node. It does not block.
+func (k *Keeper) Receive(from string, updates Updates) error {
+	for _, in := range updates {
+		if err := in.check(); err != nil {
 			return err
 		}
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, l := range letters[:min(len(letters), max(maxLetters-len(k.tasks), 0))] {
-		l.from = from
-		k.tasks = append(k.tasks, func() { k.read(l) })
+	for _, in := range updates[:min(len(updates), max(maxUpdates-len(k.tasks), 0))] {
+		in.from = from
+		k.tasks = append(k.tasks, func() { k.read(in) })
 	}
 	sleep.Signal(k.wake)
 	return nil
 }
 
-// MeshChanged says that members may have come or gone, or have got or lost topics.
+// MeshChanged says that members may have come or gone.
 func (k *Keeper) MeshChanged() {
 	if k.hasLeases() {
 		k.changed.Store(true)
@@ -110,8 +110,8 @@ func (k *Keeper) enqueue(task func()) {
 
 // Run renews leases and answers other nodes until ctx is done. While no channel has a limit, it sleeps.
 func (k *Keeper) Run(ctx context.Context) {
-	k.mail.ctx = ctx
-	defer k.mail.senders.Wait()
+	k.transport.ctx = ctx
+	defer k.transport.senders.Wait()
 	for {
 		var poll <-chan time.Time
 		if len(k.ledgers) > 0 || k.hasLeases() {
@@ -139,10 +139,10 @@ func (k *Keeper) round() {
 		task()
 	}
 	for len(k.local)+len(k.stale) > 0 {
-		letters := k.local
+		updates := k.local
 		k.local = nil
-		for _, l := range letters {
-			k.read(l)
+		for _, in := range updates {
+			k.read(in)
 		}
 		stale := k.stale
 		k.stale = nil
@@ -163,12 +163,11 @@ func (k *Keeper) followMesh() {
 	}
 	before := k.mesh
 	k.mesh, k.polledAt = k.o.Mesh(), now
-	changed := k.mesh.Mixed != before.Mixed || !slices.Equal(k.mesh.Live, before.Live)
-	if !changed && (!signalled || !k.mesh.Mixed) { // equal shares also depend on who has a topic
+	if slices.Equal(k.mesh.Live, before.Live) {
 		return
 	}
 	for _, l := range k.ledgers {
-		if k.isFixed() || k.mesh.coordinator(l.name.Topic, nil) != l.coordinator {
+		if k.isAlone() || k.mesh.coordinator(l.name.Topic, nil) != l.coordinator {
 			k.discard(l)
 		}
 		k.replan(l)
@@ -181,18 +180,10 @@ func (k *Keeper) followMesh() {
 	}
 }
 
-func (k *Keeper) isFixed() bool { return k.mesh.Mixed || len(k.mesh.Live) <= 1 }
+func (k *Keeper) isAlone() bool { return len(k.mesh.Live) <= 1 }
 
-// fixedShare returns this node's part of a limit if it has no coordinator to ask.
-func (k *Keeper) fixedShare(topic string, limit Limit) (_ share, fixed bool) {
-	if k.mesh.Mixed {
-		return equalShare(limit, k.o.Self, k.o.Holders(topic)), true
-	}
-	return wholeShare(limit), k.isFixed()
-}
-
-// read handles a letter.
-func (k *Keeper) read(in letter) {
+// read handles an update.
+func (k *Keeper) read(in update) {
 	if in.Report != nil {
 		k.record(in)
 		return
@@ -208,14 +199,14 @@ func (k *Keeper) read(in letter) {
 	if in.Grant != nil {
 		nothing.Term, nothing.Seq = in.Grant.Term, in.Grant.Seq
 	}
-	k.mail.post(in.from, letter{Name: in.Name, Report: &nothing})
+	k.transport.send(in.from, update{Name: in.Name, Report: &nothing})
 }
 
 // record enters a report in its ledger. A node keeps one for whoever asks, even if it does not rank first itself,
 // because the asker may be unable to reach the one that does.
-func (k *Keeper) record(in letter) {
+func (k *Keeper) record(in update) {
 	l, now := k.ledgers[in.Name], time.Now()
-	if l == nil && (k.isFixed() || in.Report.isEmpty()) {
+	if l == nil && (k.isAlone() || in.Report.isEmpty()) {
 		return
 	}
 	if l == nil {
@@ -238,7 +229,7 @@ func (k *Keeper) discard(l *ledger) {
 }
 
 // visit locks a lease's channel, and brings the lease up to date. in may be nil.
-func (k *Keeper) visit(l *Lease, in *letter) {
+func (k *Keeper) visit(l *Lease, in *update) {
 	l.channel.Visit(func(u Use) bool {
 		now := time.Now()
 		if in == nil {

@@ -17,9 +17,9 @@ type Lease struct {
 	// What the node holds.
 	slots    int
 	tokens   float64
-	refill   float64   // the fraction of the rate at which tokens accrue here; 0 if they come from the coordinator
+	sole     bool      // tokens accrue here, and do not come from the coordinator
 	filledAt time.Time // when tokens was computed
-	fixed    bool      // no coordinator has a say, because the node is alone or the mesh has equal shares
+	fixed    bool      // no coordinator has a say, because the node is alone
 	expires  time.Time // unless it is fixed
 
 	// How the node uses it.
@@ -52,12 +52,12 @@ func (l *Lease) SetLimit(limit Limit) {
 		return
 	}
 	l.fill(time.Now())
-	if l.limit.Rate == 0 && l.refill > 0 { // a new rate limit allows one delivery at once
+	if l.limit.Rate == 0 && l.sole { // a new rate limit allows one delivery at once
 		l.tokens = 1
 	}
 	l.limit = limit
 	if l.keeper == nil {
-		l.fix(wholeShare(limit), time.Now())
+		l.fix(time.Now())
 	}
 	l.Changed()
 }
@@ -72,7 +72,7 @@ func (l *Lease) Allow(inFlight int, waiting bool) Allowance {
 	switch dormant := l.isDormant(); {
 	case dormant && !waiting && inFlight == 0:
 	case dormant && waiting && !l.queued && l.keeper.o.Alone():
-		l.fix(wholeShare(l.limit), now)
+		l.fix(now)
 		l.Changed()
 	case !l.fixed && !l.hasAll(now):
 		l.Changed()
@@ -85,7 +85,7 @@ func (l *Lease) isDormant() bool { return !l.fixed && l.reported.isEmpty() }
 
 // hasAll reports whether the node holds the whole limit, so that the coordinator need not hear how it is used.
 func (l *Lease) hasAll(now time.Time) bool {
-	return l.refill > 0 && l.slots >= l.limit.InFlight && now.Before(l.expires)
+	return l.sole && l.slots >= l.limit.InFlight && now.Before(l.expires)
 }
 
 func (l *Lease) allowance(inFlight int, now time.Time) Allowance {
@@ -96,8 +96,8 @@ func (l *Lease) allowance(inFlight int, now time.Time) Allowance {
 	if l.limit.Rate > 0 && a.Count > 0 {
 		l.fill(now)
 		a.Count, a.ByRate = int(min(max(l.tokens, 0), float64(a.Count))), true
-		if a.Count == 0 && l.refill > 0 {
-			a.Wait = time.Duration((1-l.tokens)/(l.limit.Rate*l.refill)*float64(time.Second)) + 1 // rounded up
+		if a.Count == 0 && l.sole {
+			a.Wait = time.Duration((1-l.tokens)/l.limit.Rate*float64(time.Second)) + 1 // rounded up
 		}
 	}
 	if !l.fixed && !now.Before(l.expires) {
@@ -108,7 +108,7 @@ func (l *Lease) allowance(inFlight int, now time.Time) Allowance {
 
 // fill adds the tokens that have accrued since its last call.
 func (l *Lease) fill(now time.Time) {
-	if rate := l.limit.Rate * l.refill; rate > 0 {
+	if rate := l.limit.Rate; l.sole && rate > 0 {
 		l.tokens = min(l.tokens+now.Sub(l.filledAt).Seconds()*rate, burst(rate, burstTime))
 	}
 	l.filledAt = now
@@ -144,19 +144,13 @@ func (l *Lease) Close() {
 	l.Changed()
 }
 
-// fix makes the node hold a share without a coordinator.
-func (l *Lease) fix(s share, now time.Time) {
+// fix makes the node hold the whole limit without a coordinator.
+func (l *Lease) fix(now time.Time) {
 	l.fill(now)
-	if l.refill == 0 {
+	if !l.sole {
 		l.tokens = max(l.tokens, min(1, now.Sub(l.deliveredAt).Seconds()*l.limit.Rate))
 	}
-	l.fixed, l.slots, l.refill, l.reported = true, s.slots, s.rate, report{}
-}
-
-// unfix makes a fixed share a lease, which the coordinator will confirm or take away.
-func (l *Lease) unfix(now time.Time) {
-	l.fill(now)
-	l.fixed, l.expires, l.refill = false, now.Add(leaseTime), math.Floor(l.refill) // a coordinator knows no fractions
+	l.fixed, l.slots, l.sole, l.reported = true, l.limit.InFlight, true, report{}
 }
 
 // apply takes what a grant gives or leaves. A grant that is repeated only renews the lease.
@@ -167,10 +161,9 @@ func (l *Lease) apply(g grant, now time.Time) {
 	}
 	l.fill(now)
 	l.served = l.served && l.slots > 0
-	l.term, l.seq, l.slots, l.refill = g.Term, g.Seq, g.Slots, 1
+	l.term, l.seq, l.slots, l.sole = g.Term, g.Seq, g.Slots, g.Sole
 	l.tokens += g.Tokens
 	if !g.Sole {
-		l.refill = 0
 		l.keepTokens(g.Keep)
 	}
 }
@@ -184,14 +177,14 @@ func (l *Lease) keepTokens(n int) {
 // release gives everything back.
 func (l *Lease) release(now time.Time) {
 	l.fill(now)
-	l.slots, l.refill = 0, 0
+	l.slots, l.sole = 0, false
 	l.keepTokens(0)
 }
 
 // describe returns what the coordinator has to know now. A lease that has expired or is idle is released first.
 func (l *Lease) describe(u Use, now time.Time) report {
 	if !now.Before(l.expires) {
-		l.tokens, l.refill = 0, 0 // the coordinator may have replaced them
+		l.tokens, l.sole = 0, false // the coordinator may have replaced them
 		l.release(now)
 	}
 	switch {
@@ -212,7 +205,7 @@ func (l *Lease) describe(u Use, now time.Time) report {
 		l.release(now)
 	}
 	l.fill(now)
-	r.Slots, r.Tokens, r.Sole, r.Served, r.Stalled = l.slots, l.tokens, l.refill > 0, l.served || stalled, stalled
+	r.Slots, r.Tokens, r.Sole, r.Served, r.Stalled = l.slots, l.tokens, l.sole, l.served || stalled, stalled
 	return r
 }
 
@@ -249,24 +242,24 @@ func (l *Lease) send(r report, to string, now time.Time) {
 	l.reported, l.reportedAt = r, now
 	r.Returned, l.returned = l.returned, 0
 	r.At, r.Rested = now.Sub(l.keeper.began), now.Sub(l.deliveredAt)
-	l.keeper.mail.post(to, letter{Name: l.name, Report: &r})
+	l.keeper.transport.send(to, update{Name: l.name, Report: &r})
 }
 
-// follow brings the lease up to date with the channel's use, the members and a letter from another node, which may be
+// follow brings the lease up to date with the channel's use, the members and an update from another node, which may be
 // nil. It reports to the coordinator if necessary.
-func (l *Lease) follow(u Use, in *letter, now time.Time) {
+func (l *Lease) follow(u Use, in *update, now time.Time) {
 	k := l.keeper
-	if s, fixed := k.fixedShare(l.name.Topic, l.limit); fixed {
-		s.slots = max(s.slots-max(u.Strays-u.Adopted, 0), 0)
+	if k.isAlone() {
 		if !l.isDormant() || u.Waiting+u.InFlight+u.Strays > 0 { // a node that is joining only seems alone
-			l.fix(s, now)
+			l.fix(now)
+			l.slots = max(l.slots-max(u.Strays-u.Adopted, 0), 0)
 		}
 		return
 	}
-	if l.fixed {
-		l.unfix(now)
+	if l.fixed { // the coordinator will confirm what the node holds, or take it away
+		l.fixed, l.expires = false, now.Add(leaseTime)
 	}
-	coordinator := k.mesh.coordinator(l.name.Topic, k.mail.isUnreachable)
+	coordinator := k.mesh.coordinator(l.name.Topic, k.transport.isUnreachable)
 	if coordinator != l.coordinator {
 		l.coordinator, l.reportedAt = coordinator, time.Time{}
 	}

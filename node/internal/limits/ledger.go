@@ -143,7 +143,7 @@ func (l *ledger) continueCensus(now time.Time) (complete bool) {
 		if ended {
 			l.holdUntil = k.mesh.settledAt()
 		}
-		return ended || k.mail.isUnreachable(id) || !now.Before(l.censusEnd)
+		return ended || k.transport.isUnreachable(id) || !now.Before(l.censusEnd)
 	})
 	if len(l.unheard) == 0 {
 		return true
@@ -151,7 +151,7 @@ func (l *ledger) continueCensus(now time.Time) (complete bool) {
 	if now.Sub(l.askedAt) >= askPeriod {
 		l.askedAt = now
 		for _, id := range l.unheard {
-			k.mail.post(id, letter{Name: l.name})
+			k.transport.send(id, update{Name: l.name})
 		}
 	}
 	l.planAt(now, l.askedAt.Add(askPeriod))
@@ -181,7 +181,7 @@ func (l *ledger) send(h *holder, now time.Time) {
 	}
 	g.Answers = r.At
 	h.grant, h.pending, h.sentAt = g, true, now
-	l.keeper.mail.post(h.id, letter{Name: l.name, Grant: &g})
+	l.keeper.transport.send(h.id, update{Name: l.name, Grant: &g})
 }
 
 // slots returns the most slots that the node may have. Like tokens and isSole, it allows for a grant on its way.

@@ -6,12 +6,11 @@
 // again. A token allows one delivery. The coordinator passes either on only after its holder has reported it free, so
 // the sum stays within the limit. A node that is the only one to report gets the whole limit, and only renews it.
 //
-//	lease.go   what a node holds of one channel's limits
-//	ledger.go  what the coordinator knows of all holders; slots.go and tokens.go divide the two limits
-//	keeper.go  runs the leases and ledgers of a node
-//	mesh.go    the members, and which of them is the coordinator
-//	mail.go    what nodes say to each other
-//	compat.go  the equal shares of a mesh that has nodes of protocol 5
+//	lease.go      what a node holds of one channel's limits
+//	ledger.go     what the coordinator knows of all holders; slots.go and tokens.go divide the two limits
+//	keeper.go     runs the leases and ledgers of a node
+//	mesh.go       the members, and which of them is the coordinator
+//	transport.go  the updates that nodes send each other
 //
 // Nothing is stored. A new coordinator asks the topic's nodes what they hold before it grants more.
 package limits
@@ -28,10 +27,9 @@ type Name struct {
 type Limit struct {
 	InFlight int     `json:"in_flight,omitempty"`
 	Rate     float64 `json:"rate,omitempty"` // deliveries in a second
-	IsHome   bool    `json:"-"`              // this node stores all new messages of the topic; see equalShare
 }
 
-// bounded returns the limit with numbers that letters can carry. No channel reaches larger ones.
+// bounded returns the limit with numbers that updates can carry. No channel reaches larger ones.
 func (l Limit) bounded() Limit {
 	l.InFlight, l.Rate = min(l.InFlight, maxCount), min(l.Rate, maxCount)
 	return l

@@ -23,7 +23,6 @@ type testMesh struct {
 	mu            sync.Mutex // guards what follows, and is the lock of all channels
 	delay         time.Duration
 	loss          float64
-	mixed         bool
 	cut           func(from, to string) bool
 	ended         []End
 	calls         int
@@ -79,7 +78,7 @@ func (m *testMesh) locked(f func()) {
 func (m *testMesh) view() Mesh {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	view := Mesh{Ended: slices.Clone(m.ended), RoundTrip: 2 * m.delay, Mixed: m.mixed}
+	view := Mesh{Ended: slices.Clone(m.ended), RoundTrip: 2 * m.delay}
 	for _, n := range m.nodes {
 		if _, ended := view.end(n.id); !ended {
 			view.Live = append(view.Live, Member{ID: n.id})
@@ -123,7 +122,7 @@ func (n *testNode) kill() {
 	})
 }
 
-func (n *testNode) send(ctx context.Context, to string, letters Letters) error {
+func (n *testNode) send(ctx context.Context, to string, updates Updates) error {
 	m, target := n.mesh, n.mesh.node(to)
 	var delay time.Duration
 	var cut, lost bool
@@ -135,8 +134,8 @@ func (n *testNode) send(ctx context.Context, to string, letters Letters) error {
 	if !sleep.For(ctx, delay) || lost {
 		return errors.New("lost")
 	}
-	var received Letters
-	encoded, err := json.Marshal(letters)
+	var received Updates
+	encoded, err := json.Marshal(updates)
 	if err = errors.Join(err, json.Unmarshal(encoded, &received), target.keeper.Receive(n.id, received)); err != nil {
 		panic(err)
 	}
@@ -319,7 +318,7 @@ func TestStraysCountOnce(t *testing.T) {
 	})
 }
 
-func TestLostLettersNeverAddToALimit(t *testing.T) {
+func TestLostUpdatesNeverAddToALimit(t *testing.T) {
 	inMesh(t, 5, Limit{InFlight: 3, Rate: 20}, func(m *testMesh) {
 		m.locked(func() { m.loss, m.delay = 0.1, 5*time.Millisecond })
 		for _, n := range m.nodes {
@@ -351,31 +350,6 @@ func TestNodesThatCannotReachTheCoordinatorFindAnother(t *testing.T) {
 	})
 }
 
-func TestMixedMeshKeepsEqualSharesUntilAllCanLease(t *testing.T) {
-	inMesh(t, 3, Limit{InFlight: 6}, func(m *testMesh) {
-		m.locked(func() { m.mixed = true })
-		m.nodes[0].publish(1000)
-		_, before := m.during(time.Second)
-		m.locked(func() {
-			if m.mixed = false; m.calls > 0 {
-				t.Errorf("nodes of a mixed mesh have made %d calls", m.calls)
-			}
-		})
-		if _, after := m.during(time.Second); before != 2 || after != 6 {
-			t.Errorf("%d jobs ran at once, and then %d", before, after)
-		}
-	})
-	for limit := 1; limit < 9; limit++ {
-		sum, ids := 0, []string{"a", "b", "c"}
-		for _, id := range ids {
-			sum += equalShare(Limit{InFlight: limit}, id, ids).slots
-		}
-		if home := equalShare(Limit{InFlight: limit, IsHome: true}, "a", ids); sum != max(limit, 3) || home.slots != limit {
-			t.Errorf("three nodes share %d as %d, and a home has %+v", limit, sum, home)
-		}
-	}
-}
-
 func TestSidecarsCoordinateOnlyAmongThemselves(t *testing.T) {
 	mesh := Mesh{Live: []Member{{"a", false}, {"b", true}, {"c", false}, {"d", true}}}
 	var got string
@@ -387,18 +361,18 @@ func TestSidecarsCoordinateOnlyAmongThemselves(t *testing.T) {
 	}
 }
 
-func FuzzLetters(f *testing.F) {
+func FuzzUpdates(f *testing.F) {
 	f.Add(`[{"topic":"t","channel":"c","report":{"limit":{"in_flight":2,"rate":1e300},"wanted":9223372036854775807,"in_flight":1,"tokens":1e300}}]`)
 	f.Add(`[{"topic":"t","channel":"c","grant":{"term":1,"seq":1,"slots":-1}},{"topic":"t","channel":"c"}]`)
 	f.Fuzz(func(t *testing.T, text string) {
-		var letters Letters
-		if json.Unmarshal([]byte(text), &letters) != nil {
+		var updates Updates
+		if json.Unmarshal([]byte(text), &updates) != nil {
 			return
 		}
 		inMesh(t, 2, Limit{InFlight: 2, Rate: 5}, func(m *testMesh) {
 			for i, n := range m.nodes {
 				n.publish(5)
-				_ = n.keeper.Receive(m.nodes[1-i].id, letters) // it may refuse them, but must neither panic nor spin
+				_ = n.keeper.Receive(m.nodes[1-i].id, updates) // it may refuse them, but must neither panic nor spin
 			}
 			time.Sleep(time.Second)
 		})

@@ -11,7 +11,6 @@ type Mesh struct {
 	Live      []Member // this node too
 	Ended     []End
 	RoundTrip time.Duration // the longest to a live member
-	Mixed     bool          // some member cannot lease limits
 }
 
 // Member is a node that is up.

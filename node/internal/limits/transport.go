@@ -11,12 +11,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// Letters is what one node sends to another, as JSON. Any of them may be lost: nodes repeat their reports, and
+// Updates is what one node sends to another, as JSON. Any of them may be lost: nodes repeat their reports, and
 // coordinators their questions and grants.
-type Letters []letter
+type Updates []update
 
-// letter is about one channel. Without a report or a grant it asks what the node holds.
-type letter struct {
+// update is about one channel. Without a report or a grant it asks what the node holds.
+type update struct {
 	Name
 	Report *report `json:"report,omitempty"`
 	Grant  *grant  `json:"grant,omitempty"`
@@ -64,19 +64,19 @@ type grant struct {
 	Sole   bool    `json:"sole,omitempty"`   // no other node has work, so tokens accrue at this one
 }
 
-// maxCount bounds the numbers in letters, so that their sums cannot overflow.
+// maxCount bounds the numbers in updates, so that their sums cannot overflow.
 const maxCount = math.MaxInt32
 
-var errMalformed = errors.New("malformed letter about limits")
+var errMalformed = errors.New("malformed update about limits")
 
-// check returns an error if a letter has a number that is negative, which would add to the limits, or absurdly large.
-func (l letter) check() error {
+// check returns an error if an update has a number that is negative, which would add to the limits, or absurdly large.
+func (u update) check() error {
 	var numbers []float64
-	if r := l.Report; r != nil {
+	if r := u.Report; r != nil {
 		numbers = append(numbers, r.Limit.Rate, r.Tokens, r.Returned, float64(r.Limit.InFlight), float64(r.Slots),
 			float64(r.InFlight), float64(r.Wanted), float64(r.Strays), float64(r.Adopted))
 	}
-	if g := l.Grant; g != nil {
+	if g := u.Grant; g != nil {
 		numbers = append(numbers, g.Tokens, float64(g.Slots), float64(g.Keep))
 	}
 	if slices.ContainsFunc(numbers, func(n float64) bool { return n < 0 || n > maxCount }) {
@@ -87,68 +87,69 @@ func (l letter) check() error {
 
 const (
 	sendTimeout   = 2 * time.Second
-	lettersAtOnce = 1000    // fit into MaxBytes
-	maxLetters    = 100_000 // that wait for one node, or for the keeper; further ones are lost
+	updatesAtOnce = 1000    // fit into MaxBytes
+	maxUpdates    = 100_000 // that wait for one node, or for the keeper; further ones are lost
 
-	// MaxBytes bounds the JSON of the Letters of one call of Options.Send.
+	// MaxBytes bounds the JSON of the Updates of one call of Options.Send.
 	MaxBytes = 1 << 20
 )
 
-// mail sends letters in order. All that wait for a node go in one call.
-type mail struct {
+// transport sends updates in order. All that wait for a node go in one call.
+type transport struct {
 	keeper  *Keeper
 	ctx     context.Context // of Run
 	senders sync.WaitGroup
 
 	mu    sync.Mutex
-	boxes map[string]*mailbox // each has a sender
+	boxes map[string]*outbox // each has a sender
 }
 
-type mailbox struct {
-	letters      Letters
+type outbox struct {
+	updates      Updates
 	failingSince time.Time // zero if the last call succeeded
 }
 
-func (m *mail) post(to string, l letter) {
-	if k := m.keeper; to == k.o.Self {
-		l.from = to
-		k.local = append(k.local, l)
+func (t *transport) send(to string, u update) {
+	if k := t.keeper; to == k.o.Self {
+		u.from = to
+		k.local = append(k.local, u)
 		return
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	box := m.boxes[to]
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	box := t.boxes[to]
 	if box == nil {
-		box = &mailbox{}
-		m.boxes[to] = box
-		m.senders.Go(func() { m.send(to, box) })
+		box = &outbox{}
+		t.boxes[to] = box
+		t.senders.Go(func() { t.flush(to, box) })
 	}
-	if len(box.letters) < maxLetters {
-		box.letters = append(box.letters, l)
+	if len(box.updates) < maxUpdates {
+		box.updates = append(box.updates, u)
 	}
 }
 
-// send empties a mailbox. After a failure it goes on calling while the node is up, to notice when it is reachable again.
-func (m *mail) send(to string, box *mailbox) {
-	for m.ctx.Err() == nil {
-		m.mu.Lock()
-		n := min(len(box.letters), lettersAtOnce)
-		letters := box.letters[:n:n]
-		box.letters = box.letters[n:]
+// flush empties an outbox. After a failure it goes on calling while the node is up, to notice when it is
+// reachable again.
+func (t *transport) flush(to string, box *outbox) {
+	for t.ctx.Err() == nil {
+		t.mu.Lock()
+		n := min(len(box.updates), updatesAtOnce)
+		updates := box.updates[:n:n]
+		box.updates = box.updates[n:]
 		if n == 0 && box.failingSince.IsZero() {
-			delete(m.boxes, to)
-			m.mu.Unlock()
+			delete(t.boxes, to)
+			t.mu.Unlock()
 			return
 		}
-		m.mu.Unlock()
+		t.mu.Unlock()
 
 		began := time.Now()
-		ctx, cancel := context.WithTimeout(m.ctx, sendTimeout)
-		err := m.keeper.o.Send(ctx, to, letters)
+		ctx, cancel := context.WithTimeout(t.ctx, sendTimeout)
+		err := t.keeper.o.Send(ctx, to, updates)
 		cancel()
-		failing := err != nil && slices.ContainsFunc(m.keeper.o.Mesh().Live, func(live Member) bool { return live.ID == to })
+		failing := err != nil && slices.ContainsFunc(t.keeper.o.Mesh().Live, func(m Member) bool { return m.ID == to })
 
-		m.mu.Lock()
+		t.mu.Lock()
 		switch {
 		case !failing:
 			box.failingSince = time.Time{}
@@ -156,19 +157,19 @@ func (m *mail) send(to string, box *mailbox) {
 			box.failingSince = began
 		}
 		if err != nil {
-			box.letters = nil // they are outdated by now
+			box.updates = nil // they are outdated by now
 		}
-		m.mu.Unlock()
+		t.mu.Unlock()
 		if err != nil {
-			sleep.For(m.ctx, askPeriod)
+			sleep.For(t.ctx, askPeriod)
 		}
 	}
 }
 
 // isUnreachable reports whether calls to a node have long failed, although other nodes may reach it.
-func (m *mail) isUnreachable(id string) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	box := m.boxes[id]
+func (t *transport) isUnreachable(id string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	box := t.boxes[id]
 	return box != nil && !box.failingSince.IsZero() && time.Since(box.failingSince) >= patience
 }
