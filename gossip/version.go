@@ -9,11 +9,11 @@ import "fmt"
 // The versions of the protocol between nodes.
 const (
 	Protocol       = 6 // of this release
-	OldestProtocol = 5 // of 0.5.0
+	OldestProtocol = 6 // of 0.6.0
 )
 
 // ErrOutdated says why a node that speaks less than OldestProtocol is refused, and what to do.
-var ErrOutdated = fmt.Errorf("%w, from before release 0.5.0: take all nodes to 0.5.0 first, "+
+var ErrOutdated = fmt.Errorf("%w, from before release 0.6.0: take all nodes to 0.6.0 first, "+
 	"or stop all and upgrade them together", errRefused{refusedVersion})
 
 // isOutdated reports whether a node is too old for this mesh. All releases up to 0.4.0 send the version 1. A member that

@@ -18,7 +18,7 @@ func (s *sim) addOld(protocol uint8) *simNode {
 
 func TestSimOutdatedNodeIsRefusedUntilItsUpgrade(t *testing.T) {
 	simulate(t, 1, func(s *sim) {
-		old := s.addOld(1) // as all releases up to 0.4.0 do
+		old := s.addOld(OldestProtocol - 1)
 		old.publish()
 		a := s.add("a")
 		a.publish()
@@ -44,13 +44,16 @@ func TestSimOutdatedNodeIsRefusedUntilItsUpgrade(t *testing.T) {
 }
 
 func TestSimLowestProtocolIncludesMembersThatAreDown(t *testing.T) {
-	for _, want := range []int{OldestProtocol, Protocol} {
+	const next = OldestProtocol + 1
+	for _, want := range []int{OldestProtocol, next} {
 		simulate(t, 1, func(s *sim) {
 			file := filepath.Join(s.t.TempDir(), "members")
 			withFile := func(c *Config) { c.MembersFile = file }
-			other, a := s.addOld(OldestProtocol), s.start("a", "10.0.2.1", withFile)
+			other := s.addOld(OldestProtocol)
+			s.protocol = next
+			a := s.start("a", "10.0.2.1", withFile)
 			s.waitConverged(10*time.Second, a, other)
-			if want == Protocol { // an upgrade
+			if want == next { // an upgrade
 				s.crash(other)
 				other = s.start("old", "10.0.1.2", nil)
 			}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -162,18 +161,6 @@ func TestDrainTransfersMessages(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func TestDrainRefusesIfAnOlderNodeMightDropMessages(t *testing.T) {
-	a, b := newNode(t, 1), newNode(t, 2)
-	a.registry.SetPolicy("t", policy.Policy{"max-depth": "5", "when-full": "drop-oldest"}.Encode())
-	a.ApplyRegistry()
-	a.put(t, "t", "x")
-	d, _ := startDrainer(t, a, b)
-	must(t, d.Drain(quickDrain))
-	if s := waitForState(t, d, Failed); !strings.Contains(s.Error, "drop-oldest (t)") || len(b.contents()) > 0 {
-		t.Errorf("the drain failed with %q, and the other node has %q", s.Error, b.contents())
 	}
 }
 

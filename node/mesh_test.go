@@ -16,7 +16,7 @@ import (
 
 // testMesh is the mesh of a testNode. Its calls reach only the neighbour; other nodes acknowledge them and do nothing.
 type testMesh struct {
-	protocol atomic.Int32 // of its oldest member, if that is above the oldest possible one
+	protocol atomic.Int32 // of its oldest member, unless it is 0
 
 	t         *testing.T
 	of        *testNode
@@ -39,7 +39,7 @@ func (m *testMesh) Expect(string, time.Time)           {}
 func (m *testMesh) SilentSince(string, time.Time) bool { return false }
 func (m *testMesh) Members() []gossip.Member           { return m.crowd }
 
-func (m *testMesh) LowestProtocol() int { return max(int(m.protocol.Load()), gossip.OldestProtocol) }
+func (m *testMesh) LowestProtocol() int { return cmp.Or(int(m.protocol.Load()), gossip.Protocol) }
 
 func (m *testMesh) Names() map[string]string {
 	all := map[string]string{}

@@ -27,7 +27,7 @@ func (t *Topic) Destination() string {
 }
 
 // SetStage records how far the log's move between journals has come, and where a Leaving log goes. It does not wait for
-// the disk, but precedes later publishes. Only members of protocol 5 can read it.
+// the disk, but precedes later publishes.
 func (t *Topic) SetStage(stage Stage, destination string) {
 	defer t.lockToPropose()()
 	next := t.header

@@ -56,7 +56,7 @@ func (c *Channel) Queues() bool {
 }
 
 // Report records the load of the node that has this subscription. That node then competes with the consumers here, and is woken when it
-// is dealt messages. Without a report it only gets those that leave this node anyway.
+// is dealt messages.
 func (s *Subscription) Report(l Load) {
 	c := s.channel
 	c.mu.Lock()

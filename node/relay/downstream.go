@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -186,7 +185,7 @@ func (s *session) streamLost(stream *stream) {
 		rc.leave()
 	}
 	for _, rc := range others {
-		rc.forgetLoad()
+		rc.subscription.Report(queue.Load{}) // so that the channel deals nothing to a node that cannot be reached
 	}
 }
 
@@ -294,14 +293,10 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 		}
 	case frameLoad:
 		if rc, load := s.consumer(number), readLoad(in); rc != nil && !in.Bad {
-			rc.reports.Store(true)
 			rc.subscription.Report(load)
 		}
 	case framePull:
-		n, load := int(min(in.Uint(), pullMessages)), (*queue.Load)(nil)
-		if len(in.Rest) > 0 { // a node of protocol 5 sends none
-			load = new(readLoad(in))
-		}
+		n, load := int(min(in.Uint(), pullMessages)), readLoad(in)
 		switch rc := s.consumer(number); {
 		case rc == nil || in.Bad:
 		case rc.channel.Keyed(): // its deliveries wait for the journal, which the other channels must not
@@ -372,7 +367,6 @@ type remoteConsumer struct {
 	channel      *queue.Channel
 	subscription *queue.Subscription
 	outlet       *outlet
-	reports      atomic.Bool // the node has sent a load, and so understands a need
 
 	mu      sleep.Mutex       // above the locks of queues
 	pulled  int               // messages that the node waits for
@@ -429,20 +423,13 @@ func (rc *remoteConsumer) reset() {
 	rc.outlet.clearOffer(rc)
 }
 
-// forgetLoad keeps the channel from dealing messages to a node that cannot be reached.
-func (rc *remoteConsumer) forgetLoad() {
-	if rc.reports.Load() {
-		rc.subscription.Report(queue.Load{})
-	}
-}
-
-// pull takes another node's request for up to n messages. load may be nil.
-func (rc *remoteConsumer) pull(n int, load *queue.Load, how sendMethod) {
+// pull takes another node's request for up to n messages.
+func (rc *remoteConsumer) pull(n int, load queue.Load, how sendMethod) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	if n > 0 {
 		rc.pulled, rc.since = n, time.Now()
-		rc.subscription.Ask(n, load)
+		rc.subscription.Ask(n, &load)
 		rc.answerPull(how)
 	}
 }

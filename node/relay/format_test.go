@@ -21,11 +21,9 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 	})
 }
 
-type conversation []struct{ from, frame string }
-
 // Nodes of other releases read and write these bytes.
 func TestOwnerKeepsToAStoredConversation(t *testing.T) {
-	checkConversation(t, conversation{
+	turns := []struct{ from, frame string }{
 		{"consumer", "68 01000000 07"}, // hello from upstream 7
 		// subscribe to t:c as 1, with a timeout of a second; load: room for 5 at one consumer, which is free
 		{"consumer", "73 07000000 01 0174 0163 e807" + "6c 08000000 01 05 01 01 01 00 00 00"},
@@ -34,22 +32,7 @@ func TestOwnerKeepsToAStoredConversation(t *testing.T) {
 		{"owner", "6d 1e000000 01 00 1b" + storedRecord},       // one message, and no more
 		{"consumer", "61 05000000 01 01 09 00 00"},             // answers 1: message 9 is finished
 		{"owner", "72 01000000 01"},                            // received
-	})
-}
-
-func TestOwnerKeepsToAStoredConversationOfProtocol5(t *testing.T) {
-	checkConversation(t, conversation{
-		{"consumer", "68 01000000 07"},                   // hello from upstream 7
-		{"consumer", "73 07000000 01 0174 0163 e807"},    // subscribe to t:c as 1, with a timeout of a second
-		{"owner", "6f 01000000 01"},                      // offer
-		{"consumer", "70 02000000 01 05"},                // pull 5
-		{"owner", "6d 1e000000 01 00 1b" + storedRecord}, // one message, and no more
-		{"consumer", "61 05000000 01 01 09 00 00"},       // answers 1: message 9 is finished
-		{"owner", "72 01000000 01"},                      // received
-	})
-}
-
-func checkConversation(t *testing.T, turns conversation) {
+	}
 	synctest.Test(t, func(t *testing.T) {
 		broker := queue.New(queue.Options{DataPath: t.TempDir(), MemQueueSize: 10, MaxMsgSize: 100})
 		topic, _ := broker.Topic("t")

@@ -19,10 +19,10 @@ const (
 	frameSubscribe   = 's' // number for the channel, topic, channel, timeout in ms
 	frameUnsubscribe = 'u' // number
 	frameLoad        = 'l' // number, load of the channel's consumers
-	framePull        = 'p' // number, messages; since protocol 6 a load
+	framePull        = 'p' // number, messages, load
 	frameAnswers     = 'a' // number of the frame, number for the channel, answers
-	frameFailure     = 'f' // number, id of one of the next answers, id that its worker saw, worker, error; protocol 5 skips it
-	frameOffer       = 'o' // number; to a node that has sent a load, the owner's need in ns
+	frameFailure     = 'f' // number, id of one of the next answers, id that its worker saw, worker, error
+	frameOffer       = 'o' // number, the owner's need in ns
 	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameSuspect     = 'i' // number, id of one of the next messages: its consumer must get it alone
 	frameMessages    = 'm' // number, whether there are more, records

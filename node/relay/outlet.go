@@ -175,10 +175,7 @@ func (o *outlet) offerTo(rc *remoteConsumer) {
 // send sends a node an offer, and reports whether it has a stream. o.mu is held.
 func (o *outlet) send(rc *remoteConsumer, need time.Duration) bool {
 	sent := rc.session.send((*stream).send, frameOffer, func(b []byte) []byte {
-		if b = binary.AppendUvarint(b, rc.number); rc.reports.Load() {
-			b = binary.AppendUvarint(b, uint64(need))
-		}
-		return b
+		return binary.AppendUvarint(binary.AppendUvarint(b, rc.number), uint64(need))
 	})
 	if sent && !rc.offered {
 		rc.offered = true
@@ -196,7 +193,7 @@ func (o *outlet) repeat() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, rc := range o.consumers {
-		if rc.offered && rc.reports.Load() && (isNeedy || o.wasNeedy) {
+		if rc.offered && (isNeedy || o.wasNeedy) {
 			o.send(rc, need)
 		}
 	}

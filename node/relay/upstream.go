@@ -248,7 +248,7 @@ func (u *upstream) receive(kind byte, r *frame) error {
 	}
 	switch kind {
 	case frameOffer:
-		need := uint64(0) // an owner of protocol 5 sends none
+		need := uint64(0) // 0.6.0 sends none until it has read the load that follows the subscription
 		if len(r.Rest) > 0 {
 			need = min(r.Uint(), math.MaxInt64)
 		}

@@ -299,9 +299,6 @@ func (d *Drainer) empty(ctx context.Context) error {
 
 // moveRest stops deliveries and moves messages to other nodes, until only ephemeral ones remain or the time is up.
 func (d *Drainer) moveRest(ctx context.Context) error {
-	if err := d.checkRoom(); err != nil {
-		return err
-	}
 	d.mu.Lock()
 	d.status.State = Moving
 	d.mu.Unlock()

@@ -8,7 +8,6 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
-	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -42,24 +41,6 @@ func (d *Drainer) transferAll(ctx context.Context, inFlight bool) error {
 		}
 	}
 	return failed
-}
-
-// checkRoom returns an error if a node of an earlier release might drop messages because this one moves its own there.
-func (d *Drainer) checkRoom() error {
-	if d.node.Sender.TargetsMakeRoom() {
-		return nil
-	}
-	var endangered []string
-	for _, t := range d.topics() {
-		if p := t.Policy(); p != nil && p.DropOldest && p.MaxDepth > 0 && measureTopic(d.node.Broker, d.node.Mover, t.Name()).lasting > 0 {
-			endangered = append(endangered, t.Name())
-		}
-	}
-	if len(endangered) == 0 {
-		return nil
-	}
-	return fmt.Errorf("a node of release 0.5.0 might drop messages of topics with when-full=drop-oldest (%s); "+
-		"upgrade all nodes, or set when-full=refuse during the drain", policies.SomeOf(endangered))
 }
 
 // topics returns the topics that the drain moves. A home is handed over instead.

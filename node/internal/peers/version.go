@@ -19,8 +19,8 @@ func (p *Peers) Protocol() int {
 	return gossip.OldestProtocol
 }
 
-// localJournal is the AbilityNote of a node that has an unreplicated journal. 0.5.0 looks for it with its space, and
-// sends it after other words.
+// localJournal is the AbilityNote of a node that has an unreplicated journal. Other nodes look for it with its space.
+// The last note of a member that is down may have other words before it.
 const localJournal = " local-journal"
 
 // Announce gossips whether this node has an unreplicated journal, so that others know what they lack while it is down.

@@ -23,7 +23,7 @@ type Batch struct {
 
 	Safety  policy.Safety // with which the other node must store them
 	History bool          // they are finished, and only to be retained
-	Drained bool          // they wait on a node that drains; only a node of protocol 6 can read this
+	Drained bool          // they wait on a node that drains
 
 	HasLetters bool // origins of dead letters came with it; the receiver sets this
 }

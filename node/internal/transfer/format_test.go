@@ -29,7 +29,6 @@ func TestBatchesKeepTheirFormat(t *testing.T) {
 		decode := func(encoded []byte) (Batch, error) { return decodeBatch(encoded, nil) }
 		wiretest.Codec(t, b, encode, decode, head+"01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'")
 	}
-	wiretest.Bytes(t, appendFrame(nil, 0, []byte("batch")), "00000005 'batch'")
 	wiretest.Bytes(t, appendFrame(nil, 7, []byte("batch")), "0000000e 04 0000000000000007 'batch'")
 }
 
@@ -83,7 +82,7 @@ func FuzzTransferBatch(f *testing.F) {
 	f.Add(encodeEnvelope(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}, nil))
 	f.Add(appendFrame(nil, 7, []byte("batch")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if number, body, err := readFrame(bytes.NewReader(b), 1<<10); err == nil && number > 0 && !bytes.HasPrefix(b, appendFrame(nil, number, body)) {
+		if number, body, err := readFrame(bytes.NewReader(b), 1<<10); err == nil && !bytes.HasPrefix(b, appendFrame(nil, number, body)) {
 			t.Errorf("as a frame it has the number %d and the body %q", number, body)
 		}
 		if r := decodeResult(b); (r.Fate == Stored) != (r.Err == nil) {

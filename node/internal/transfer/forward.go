@@ -104,7 +104,7 @@ func (s *Sender) Mover(ctx context.Context, b Batch) func([]message.Message) Res
 	return func(messages []message.Message) Result {
 		if targets == nil { // only now, because most queues are empty
 			b.Safety = s.safetyOf(b.Topic)
-			b.Drained = !b.History && s.TargetsMakeRoom()
+			b.Drained = !b.History
 			targets = s.targets(b)
 		}
 		b.Messages = messages
@@ -116,12 +116,6 @@ func (s *Sender) Mover(ctx context.Context, b Batch) func([]message.Message) Res
 		return r
 	}
 }
-
-// roomProtocol is the first version in which a node drops nothing because a drain has brought it messages.
-const roomProtocol = 6
-
-// TargetsMakeRoom reports whether all nodes raise the limit of drop-oldest for the messages of a drain.
-func (s *Sender) TargetsMakeRoom() bool { return s.o.Peers.Protocol() >= roomProtocol }
 
 // safetyOf returns how safely this node would store the messages of a topic.
 func (s *Sender) safetyOf(topic string) policy.Safety {

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,10 +16,9 @@ import (
 )
 
 // A frame has a length, numberMark, a number and a body. Its answer has the same form and number, so answers may come
-// in any order. The number 0 stands for a frame without mark and number, which is answered in the same form. 0.5.0
-// sends those, one at a time, as long as it remembers a member of 0.4.0.
+// in any order.
 const (
-	numberMark = 4 // no body begins with it
+	numberMark = 4
 	numberSize = 1 + 8
 
 	maxFrame   = 256 << 20 // in addition to its largest message: enough for the largest publish of a durable topic
@@ -29,16 +29,13 @@ const (
 // cost returns what a frame counts towards a connection's limit of unanswered bytes. 1 kB is added for its goroutine.
 func cost(body []byte) int64 { return int64(len(body)) + 1<<10 }
 
-// appendFrame appends a length-prefixed frame. number pairs a request with its answer, and is left out if it is 0.
+// appendFrame appends a length-prefixed frame. number pairs a request with its answer.
 func appendFrame(b []byte, number uint64, body []byte) []byte {
-	if number == 0 {
-		return append(binary.BigEndian.AppendUint32(b, uint32(len(body))), body...)
-	}
 	b = append(binary.BigEndian.AppendUint32(b, uint32(numberSize+len(body))), numberMark)
 	return append(binary.BigEndian.AppendUint64(b, number), body...)
 }
 
-// readFrame reads a length-prefixed frame. number pairs a request with its answer, and is 0 if the frame has none.
+// readFrame reads a length-prefixed frame. number pairs a request with its answer.
 func readFrame(r io.Reader, limit int64) (number uint64, body []byte, err error) {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -54,10 +51,13 @@ func readFrame(r io.Reader, limit int64) (number uint64, body []byte, err error)
 		_, err = io.CopyN(all, r, n-window)
 		body = all.Bytes()
 	}
-	if len(body) >= numberSize && body[0] == numberMark {
-		number, body = binary.BigEndian.Uint64(body[1:]), body[numberSize:]
+	if err != nil {
+		return 0, nil, err
 	}
-	return number, body, err
+	if len(body) < numberSize || body[0] != numberMark {
+		return 0, nil, errors.New("frame has no number")
+	}
+	return binary.BigEndian.Uint64(body[1:]), body[numberSize:], nil
 }
 
 // outbox sends the frames of one moment in one write. Senders never wait for the connection.

@@ -32,7 +32,7 @@ const (
 	// MaxLearntOrigins limits the origins that are worth asking for at once. Other nodes keep no more.
 	MaxLearntOrigins = 250_000
 
-	maxAskedOrigins = 1000 // in one question; protocol 5 asks for ten times as many
+	maxAskedOrigins = 1000 // in one question
 	maxOriginsBytes = 10_000 << 9
 )
 
@@ -49,13 +49,7 @@ func newOrigins(o Options, s *streams) *Origins {
 		return nil
 	})
 	originsCall.Handle(o.Peers, func(_ context.Context, ids []message.ID) (string, error) {
-		letters := or.known(ids)
-		if len(ids) > maxAskedOrigins { // with their texts so many might not fit, and whoever asks for them reads none
-			for i := range letters {
-				letters[i].Worker, letters[i].Error = "", ""
-			}
-		}
-		return string(queue.FormatLetters(letters)), nil
+		return string(queue.FormatLetters(or.known(ids))), nil
 	})
 	return or
 }

@@ -156,39 +156,15 @@ func (d *Dealer) choose(ofConsumers, ofNodes bool) (best *Taker, wait time.Durat
 		pace = best.pace.perMessage
 	}
 	isQuick, isFull, lowest := d.consumers > 0 && pace > 0 && pace < quickPace, best == nil, wait
-	hasUnreported := false
 	for _, t := range d.nodes {
 		isAsking := t.ready > 0
 		switch {
 		case t.room <= t.granted || t.zone > zone:
 		case isFull && isQuick && !isAsking: // the consumers here will have room again in a moment
-		case !t.node.reports:
-			hasUnreported = true
 		default:
 			itsWait := t.node.load.wait(t.granted, d.usualPace())
 			if cost := itsWait + d.margin(t, isQuick); cost < lowest {
 				best, wait, lowest = t, itsWait, cost
-			}
-		}
-	}
-	if hasUnreported && (best == nil || best.node != nil) {
-		return d.challenge(best, wait)
-	}
-	return best, wait
-}
-
-// challenge lets the nodes of the last release, which report no load, compete for a message that leaves this node anyway. Each counts as
-// one consumer. Its room is only a guess unless it is asking, so without a rival the message is left over, and offered to all.
-func (d *Dealer) challenge(rival *Taker, wait time.Duration) (best *Taker, _ time.Duration) {
-	best = rival
-	for _, t := range d.nodes {
-		mayWin := t.ready > 0
-		if rival != nil {
-			mayWin = t.zone <= rival.zone
-		}
-		if !t.node.reports && mayWin && t.room > t.granted {
-			if itsWait := d.usualPace() * time.Duration(t.unanswered+t.granted); itsWait < wait {
-				best, wait = t, itsWait
 			}
 		}
 	}

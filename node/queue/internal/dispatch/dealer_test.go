@@ -189,24 +189,6 @@ func TestANodeMustWinClearly(t *testing.T) {
 	}
 }
 
-func TestANodeThatReportsNoLoadSharesWhatLeavesThisNode(t *testing.T) {
-	var tb table
-	silent := &player{stuck: true}
-	tb.JoinNode(&silent.Taker, silent, 0)
-	here := tb.seat(5)
-	tb.put(6)
-	wantHeld(t, []*player{here, silent}, 5, 0) // one is left over for whoever asks
-	reporting := tb.link(Load{Room: 100, Consumers: 1, Free: 1, Ahead: 1})
-	tb.put(19)
-	if n := silent.Granted(); n < 8 || n > 12 {
-		t.Errorf("it is granted %d of 20 messages", n)
-	}
-	tb.pass(nodeTimeout) // it had no room
-	tb.Report(&reporting.Taker, Load{Room: 100, Consumers: 1, Free: 1, Ahead: 1}, tb.now)
-	tb.put(0)
-	wantHeld(t, []*player{silent, reporting}, 0, 20)
-}
-
 func TestANearerZoneComesBeforeAFreeNodeThatIsFarther(t *testing.T) {
 	var tb table
 	near, far := &player{ready: 10}, &player{stuck: true}

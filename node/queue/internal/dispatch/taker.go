@@ -34,19 +34,12 @@ type Taker struct {
 
 // node is what a dealer knows about the consumers of another node.
 type node struct {
-	reports   bool // it has sent a load
-	load      Load // the last one, plus the messages that it has got since
+	load      Load // as last reported, plus the messages that it has got since
 	roundTrip time.Duration
 }
 
-// guessedRoom is the room of a node that reports no load.
-const guessedRoom = 2500
-
 // Room returns how many more messages the taker may have.
 func (t *Taker) Room() int { return t.room }
-
-// Reports reports whether the taker is a node that has sent its load.
-func (t *Taker) Reports() bool { return t.node != nil && t.node.reports }
 
 // Granted returns how many messages the taker may fetch now.
 func (t *Taker) Granted() int { return t.granted }
@@ -57,11 +50,10 @@ func (d *Dealer) Join(t *Taker, w Waker, zone int, timeout time.Duration) {
 	d.consumers++
 }
 
-// JoinNode adds another node at a distance.
+// JoinNode adds another node at a distance. It has no room until it reports its load.
 func (d *Dealer) JoinNode(t *Taker, w Waker, distance int) {
-	*t = Taker{waker: w, zone: distance, node: &node{load: Load{Room: guessedRoom}}, asHolder: entry{taker: t}}
+	*t = Taker{waker: w, zone: distance, node: &node{}, asHolder: entry{taker: t}}
 	d.nodes = append(d.nodes, t)
-	d.update(t)
 }
 
 // Leave removes a taker that has joined.
@@ -120,7 +112,7 @@ func (d *Dealer) Fetching(t *Taker, now time.Duration) {
 
 // Fetched records that a taker has used n messages of its grant.
 func (d *Dealer) Fetched(t *Taker, n int) {
-	if t.node != nil && t.node.reports {
+	if t.node != nil {
 		t.node.load = t.node.load.After(n)
 	}
 	d.addGrant(t, -min(n, t.granted))
@@ -142,7 +134,7 @@ func (d *Dealer) Report(t *Taker, l Load, now time.Duration) {
 	if l.Pace > 0 {
 		d.nodePace = l.Pace
 	}
-	t.node.reports, t.node.load, t.absent = true, l, false
+	t.node.load, t.absent = l, false
 	d.anyoneBetter = true
 	d.update(t)
 	if t.ready == 0 {
