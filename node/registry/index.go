@@ -65,7 +65,8 @@ func (x *index) set(d *document, s subject, e entry) {
 	case kindNode:
 		n := decodeNode(e.value)
 		gone := e.deleted || n.TCPPort == 0 // a node without a TCP port is no producer
-		x.setProducer(x.source(d, nodeItself), &producer{Producer: n.Producer(), draining: n.Draining}, gone)
+		p := &producer{Producer: n.Producer(), draining: n.Draining, relays: n.Relays, sidecar: n.Sidecar}
+		x.setProducer(x.source(d, nodeItself), p, gone)
 	case kindNsqd:
 		nsqd, silent := decodeNsqd(e.value)
 		x.setProducer(x.source(d, s.nsqd), &producer{Producer: nsqd, silent: silent}, e.deleted)

@@ -13,6 +13,8 @@ type producer struct {
 	Producer
 	producerKey
 	draining bool
+	relays   bool
+	sidecar  bool
 	silent   bool   // a registered nsqd that does not ping
 	json     []byte // of Producer
 }
@@ -26,6 +28,13 @@ type address struct {
 func (p *producer) address() address { return address{p.BroadcastAddress, p.TCPPort} }
 
 func (p *producer) isNode() bool { return p.nsqd == nodeItself }
+
+func (p *producer) canRelay() bool { return p.relays }
+
+func (p *producer) isRelayingSidecar() bool { return p.relays && p.sidecar }
+
+// canStandIn reports whether consumers can rely on p for the messages of sidecars.
+func (p *producer) canStandIn() bool { return p.relays && !p.sidecar && !p.draining }
 
 // compareProducers sorts by address. Of those with one address, nodes come first.
 func compareProducers(a, b *producer) int {
@@ -59,6 +68,8 @@ type producerSet struct {
 	all        func() []*producer
 	publishers func() []*producer // those that take messages, the nearest first
 	json       func() []byte      // of the publishers
+	standIns   func() []*producer // those that can stand in for sidecars; none if there is no sidecar
+	self       *producer          // this node; nil if it is not listed
 }
 
 // newProducerSet returns lazily built lists of all live producers, and of those that take publishes, nearest first.
@@ -71,6 +82,12 @@ func newProducerSet(up []*producer, here Node) *producerSet {
 		return list
 	})
 	s.json = sync.OnceValue(func() []byte { return appendProducers(nil, s.publishers()) })
+	s.standIns = sync.OnceValue(func() []*producer {
+		if !slices.ContainsFunc(s.all(), (*producer).isRelayingSidecar) {
+			return nil
+		}
+		return slices.DeleteFunc(slices.Clone(s.all()), func(p *producer) bool { return !p.canStandIn() })
+	})
 	return s
 }
 

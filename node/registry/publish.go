@@ -106,7 +106,7 @@ func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels)
 		return nil
 	}
 	if last != nil && changed != nil {
-		t := &TopicView{holders: last.holders, tombstoned: last.tombstoned}
+		t := &TopicView{holders: last.holders, tombstoned: last.tombstoned, tombstonedNodes: last.tombstonedNodes}
 		t.channels = s.revise(last.channels, changed, s.hasChannel)
 		t.byAddress.made.Store(last.byAddress.made.Load()) // the producers are the same, so their cached list stays valid
 		return t
@@ -116,6 +116,7 @@ func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels)
 	t := &TopicView{channels: s.channels(), holders: make([]*producer, 0, registrations)}
 	if len(s.tombstones) > 0 {
 		t.tombstoned = map[*producer]bool{}
+		t.tombstonedNodes = s.tombstonedNodes()
 	}
 	for stmt := range s.holders("") {
 		if !stmt.from.up() {
@@ -137,7 +138,11 @@ func (x *index) buildProducers() *producerSet {
 			up = append(up, s.producer)
 		}
 	}
-	return newProducerSet(up, x.own.node)
+	set := newProducerSet(up, x.own.node)
+	if s := x.sources[x.own][nodeItself]; s != nil && s.up() {
+		set.self = s.producer
+	}
+	return set
 }
 
 // revision says what one view changed.

@@ -28,8 +28,8 @@ func (r *Registry) UntombstoneProducer(topic, node string) {
 }
 
 // tombstoneTargets returns the producers at the HTTP address node, each with the timestamp of the registration to hide.
-// A node without the topic gets a dummy timestamp: its tombstone hides nothing, but still limits a following delete to
-// that node.
+// A node without the topic gets a dummy timestamp: its tombstone hides no registration. It still keeps the node from
+// standing in for others, and limits a following delete to that node.
 func (r *Registry) tombstoneTargets(topic, node string) map[*source]Stamp {
 	if !names.ValidTopic(topic) {
 		return nil

@@ -150,6 +150,17 @@ func (t *topicIndex) tombstoneOf(stmt statement) (placedTombstone, bool) {
 	return placedTombstone{}, false
 }
 
+// tombstonedNodes returns the sorted ids of the nodes that a tombstone names, whether or not they have the topic.
+func (t *topicIndex) tombstonedNodes() (ids []string) {
+	for of := range t.tombstones {
+		if of.nsqd == nodeItself {
+			ids = append(ids, of.owner)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // find returns the position of a source's statement of a kind, or where it would be inserted, and whether it is there.
 func (n nameIndex) find(kind byte, source uint64) (int, bool) {
 	return slices.BinarySearchFunc(n.statements, source, func(stmt statement, source uint64) int {

@@ -101,18 +101,19 @@ func (v *View) PublishJSON(topic string) []byte {
 	if t == nil {
 		t = &TopicView{}
 	}
-	b := append(appendNames([]byte(`{"channels":`), t.channels), `,"producers":`...)
+	return t.answerWith(v.publishersOf(t))
+}
+
+// publishersOf returns the producers that take messages for a topic. The caller must not change the list.
+func (v *View) publishersOf(t *TopicView) []*producer {
 	if len(t.tombstoned) == 0 {
-		b = append(b, v.PublishersJSON()...)
-	} else {
-		hidden := map[address]bool{} // by address: an nsqd has a *producer for each node that it has registered with
-		for _, p := range t.sorted() {
-			hidden[p.address()] = t.tombstoned[p]
-		}
-		isHidden := func(p *producer) bool { return hidden[p.address()] }
-		b = appendProducers(b, slices.DeleteFunc(slices.Clone(v.producers.publishers()), isHidden))
+		return v.producers.publishers()
 	}
-	return append(b, '}')
+	hidden := map[address]bool{} // by address: an nsqd has a *producer for each node that it has registered with
+	for _, p := range t.sorted() {
+		hidden[p.address()] = t.tombstoned[p]
+	}
+	return slices.DeleteFunc(slices.Clone(v.producers.publishers()), func(p *producer) bool { return hidden[p.address()] })
 }
 
 // TopicView is a topic as lookups see it. It never changes.
@@ -123,6 +124,8 @@ type TopicView struct {
 	byAddress  cached[*producer]
 	lookup     cached[byte]
 	list       cached[byte]
+
+	tombstonedNodes []string // ids, also of nodes without the topic
 }
 
 // sorted returns the holders by address, each once.
@@ -177,12 +180,15 @@ func (t *TopicView) HasRegisteredNsqd() bool {
 	return slices.ContainsFunc(t.sorted(), func(p *producer) bool { return !p.isNode() })
 }
 
-// LookupJSON returns the answer to /lookup.
+// LookupJSON returns the answer to /lookup that lists the producers with the topic.
 func (t *TopicView) LookupJSON() []byte {
-	return t.lookup.get(func() []byte {
-		b := appendNames([]byte(`{"channels":`), t.channels)
-		return append(appendProducers(append(b, `,"producers":`...), t.listed()), '}')
-	})
+	return t.lookup.get(func() []byte { return t.answerWith(t.listed()) })
+}
+
+// answerWith encodes an answer to /lookup that has the topic's channels and the given producers.
+func (t *TopicView) answerWith(producers []*producer) []byte {
+	b := appendNames([]byte(`{"channels":`), t.channels)
+	return append(appendProducers(append(b, `,"producers":`...), producers), '}')
 }
 
 // ChannelsJSON returns the answer to /channels.
@@ -229,5 +235,6 @@ func (t *TopicView) equal(o *TopicView) bool {
 	if t == nil || o == nil {
 		return t == o
 	}
-	return slices.Equal(t.channels, o.channels) && slices.Equal(t.holders, o.holders) && maps.Equal(t.tombstoned, o.tombstoned)
+	return slices.Equal(t.channels, o.channels) && slices.Equal(t.holders, o.holders) &&
+		maps.Equal(t.tombstoned, o.tombstoned) && slices.Equal(t.tombstonedNodes, o.tombstonedNodes)
 }
