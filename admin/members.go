@@ -155,7 +155,8 @@ func (a *Admin) membersFor(ctx context.Context, topic string) (memberList, error
 		return all, err
 	}
 	var found api.Lookup
-	_ = a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(topic), &found) // without an answer, that of /nodes stands
+	// Without an answer, that of /nodes stands.
+	_ = a.own.lookupd.get(ctx, "/lookup?topic="+url.QueryEscape(topic)+"&for=inspect", &found)
 	for i := range found.Producers {
 		p := &found.Producers[i]
 		if m := all.named(joinPort(p.BroadcastAddress, p.HTTPPort)); m != nil && m.producer != nil && !m.hasTopic(topic) {

@@ -47,6 +47,11 @@ type LookupdOptions struct {
 	Log       *slog.Logger
 
 	Weaknesses func() []api.Weakness // of the whole mesh; may be nil
+
+	External    ExternalAddresses
+	Synced      <-chan struct{} // lookups wait until it is closed, after the first sync with the mesh; may be nil
+	NotReady    func() []string // returns why the node should get no clients; nil is always ready
+	TLSRequired bool            // those reasons are shown only over TLS
 }
 
 // lookupdAPI holds the immutable state of the nsqlookupd handlers.
@@ -84,6 +89,7 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	r.change(opCreateChannel, admin.CreateChannel, createFrom(onChannel(m.CreateChannel), a.Node))
 	r.change(opReplayChannel, admin.Replay, replay(a.Node))
 	addFind(r, a.Node)
+	r.route(opCheckReady, nothing, a.readiness)
 	r.raw(opWatch, nothing, a.watch)
 	r.api(opListMembers, nothing, a.mesh)
 	if a.Mesh != nil {
@@ -103,19 +109,33 @@ func (a *lookupdAPI) channels(_ *http.Request, q *params) (any, error) {
 	return json.RawMessage(`{"channels":[]}`), nil
 }
 
-// lookup returns the producers of a topic or, with for=publish, the nodes that accept messages for it.
-func (a *lookupdAPI) lookup(_ *http.Request, q *params) (any, error) {
+func (a *lookupdAPI) readiness(w http.ResponseWriter, req *http.Request) int {
+	var reasons []string
+	if a.NotReady != nil {
+		reasons = a.NotReady()
+	}
+	return writeReadiness(w, reasons, !a.TLSRequired || req.TLS != nil)
+}
+
+// lookup returns where to consume a topic. With for=publish it returns where to publish it, and with for=inspect the
+// producers that have it.
+func (a *lookupdAPI) lookup(req *http.Request, q *params) (any, error) {
 	name := q.required("topic")
 	if q.err != nil {
 		return nil, q.err
 	}
-	if q.Get("for") == "publish" {
+	purpose := q.Get("for")
+	routes := a.routesFor(req, purpose, a.Directory.View())
+	if purpose == "publish" {
 		if !names.ValidTopic(name) {
 			return nil, errInvalidArgTopic
 		}
-		return json.RawMessage(a.Directory.View().PublishJSON(name)), nil
+		return json.RawMessage(routes.PublishJSON(name)), nil
 	}
-	answer := a.Directory.LookupJSON(name)
+	answer := routes.LookupJSON(name)
+	if answer == nil && a.Directory.LookupJSON(name) != nil { // it was deleted at an nsqd, or has only just appeared
+		answer = []byte(`{"channels":[],"producers":[]}`)
+	}
 	if answer == nil {
 		return nil, queue.ErrTopicNotFound
 	}
@@ -165,8 +185,28 @@ var ErrNoAuthority error = &apiError{http.StatusBadRequest, "NO_AUTHORITY: consi
 
 var errInvalidArgConsistent = &apiError{http.StatusBadRequest, "INVALID_ARG_CONSISTENT"}
 
+// awaitSync waits until a starting node knows its mesh, or has given up. Before that its answers would lack nodes, and
+// some clients disconnect from those. It returns false if the request or the node ends first.
+func (a *lookupdAPI) awaitSync(req *http.Request) bool {
+	if a.Synced == nil {
+		return true
+	}
+	select {
+	case <-a.Synced: // checked alone first, so that a node that stops goes on answering
+		return true
+	default:
+	}
+	select {
+	case <-a.Synced:
+		return true
+	case <-a.Done:
+	case <-req.Context().Done():
+	}
+	return false
+}
+
 // withReadBarrier makes a read with consistent=1 wait until this node has applied everything that the catalog held when the request
-// came. Other reads answer at once.
+// came. Other reads wait only for the first sync.
 func (a *lookupdAPI) withReadBarrier(read handler) handler {
 	return func(req *http.Request, q *params) (any, error) {
 		own := *q // a copy, so that a malformed query does not fail a read without parameters
@@ -180,6 +220,9 @@ func (a *lookupdAPI) withReadBarrier(read handler) handler {
 			if err := a.Raft.ReadBarrier(req.Context()); err != nil {
 				return nil, err
 			}
+		}
+		if !a.awaitSync(req) {
+			return nil, queue.ErrExiting
 		}
 		return read(req, q)
 	}

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -35,6 +37,9 @@ type Mesh interface {
 // their registries agree, and where their security settings are weak.
 func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 	answer := api.Mesh{Agree: true, Members: []api.Member{}, Raft: a.raftStatus()}
+	if host, port := a.External.match(req); host != "" {
+		answer.ExternalAddress = net.JoinHostPort(host, strconv.Itoa(port))
+	}
 	compare := q.onOff("compare", true)
 	if compare && a.Weaknesses != nil && a.routes.hiddenTopics(req) == nil { // they would show a stranger where to get in
 		answer.Weaknesses = a.Weaknesses()

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/typed"
@@ -30,8 +31,10 @@ var errInvalidArgWait = &apiError{http.StatusBadRequest, "INVALID_ARG_WAIT"}
 type watcher struct {
 	a             *lookupdAPI
 	req           *http.Request
+	purpose       string   // the argument "for"
 	topics        []string // only these; empty means all
 	revision      uint64   // revision that the client has
+	routesVersion string   // of the routes that the client has
 	needsSnapshot bool     // the client needs a snapshot
 	publishers    []byte   // as last sent
 }
@@ -44,7 +47,11 @@ func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 		writeError(w, errInvalidRequest)
 		return
 	}
-	x := &watcher{a: a, req: req, topics: q.all("topic")}
+	if !a.awaitSync(req) {
+		writeError(w, toAPIError(queue.ErrExiting))
+		return
+	}
+	x := &watcher{a: a, req: req, purpose: q.Get("for"), topics: q.all("topic")}
 	x.resume(cmp.Or(req.Header.Get("Last-Event-Id"), q.Get("since")))
 	ctx, cancel := context.WithCancel(req.Context())
 	defer cancel()
@@ -68,12 +75,15 @@ func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 // another process, the client gets a full snapshot.
 func (x *watcher) resume(token string) {
 	instance, revision, _ := strings.Cut(token, "-")
+	revision, x.routesVersion, _ = strings.Cut(revision, "-")
 	at, err := strconv.ParseUint(revision, 10, 64)
 	x.revision, x.needsSnapshot = at, err != nil || instance != x.a.instance
 }
 
 // token returns the text with which a client resumes its watch. It names this process, to which the revision belongs.
-func (x *watcher) token() string { return x.a.instance + "-" + strconv.FormatUint(x.revision, 10) }
+func (x *watcher) token() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s-%d-%s", x.a.instance, x.revision, x.routesVersion), "-")
+}
 
 // poll answers a long poll of /watch with the next change, or with an empty report if there is none within wait.
 func (x *watcher) poll(ctx context.Context, w http.ResponseWriter, wait time.Duration) {
@@ -134,9 +144,14 @@ func (x *watcher) next() []byte {
 		return x.snapshot()
 	}
 	x.revision = c.View.Revision()
+	routes := x.a.routesFor(x.req, x.purpose, c.View)
+	if version := routes.version(); version != x.routesVersion { // any answer may differ now
+		x.routesVersion, c.Nodes = version, true
+		c.Topics = append(c.Topics, x.knownTopics(c.View)...)
+	}
 	var publishers []byte
-	if c.Nodes && !bytes.Equal(x.publishers, c.View.PublishersJSON()) {
-		x.publishers = c.View.PublishersJSON()
+	if c.Nodes && !bytes.Equal(x.publishers, routes.PublishersJSON()) {
+		x.publishers = routes.PublishersJSON()
 		publishers = x.publishers
 	}
 	changed := c.Topics
@@ -149,32 +164,37 @@ func (x *watcher) next() []byte {
 		return nil
 	}
 	slices.Sort(changed)
-	return x.report(false, topicEntries(c.View, changed, true), publishers)
+	return x.report(false, topicEntries(routes, slices.Compact(changed)), publishers)
 }
 
 // snapshot returns a report with the full state of the watched topics, and makes later changes count from its revision.
 func (x *watcher) snapshot() []byte {
 	v := x.a.Directory.View()
-	x.revision, x.needsSnapshot, x.publishers = v.Revision(), false, v.PublishersJSON()
-	topics := x.topics
-	if len(topics) == 0 {
-		topics = v.Topics()
-		if hidden := x.a.routes.hiddenTopics(x.req); hidden != nil {
-			topics = visibleTopics(v, hidden)
-		}
+	routes := x.a.routesFor(x.req, x.purpose, v)
+	x.revision, x.routesVersion = v.Revision(), routes.version()
+	x.needsSnapshot, x.publishers = false, routes.PublishersJSON()
+	return x.report(true, topicEntries(routes, x.knownTopics(v)), x.publishers)
+}
+
+// knownTopics returns the watched topics that exist. The caller must not change the list.
+func (x *watcher) knownTopics(v *registry.View) []string {
+	if len(x.topics) > 0 {
+		return slices.DeleteFunc(slices.Clone(x.topics), func(name string) bool { return v.Topic(name) == nil })
 	}
-	return x.report(true, topicEntries(v, topics, false), x.publishers)
+	if hidden := x.a.routes.hiddenTopics(x.req); hidden != nil {
+		return visibleTopics(v, hidden)
+	}
+	return v.Topics()
 }
 
 // topicEntries encodes the current state of each topic as its lookup answer with the field "topic" added.
-func topicEntries(v *registry.View, topics []string, withDeleted bool) []json.RawMessage {
+func topicEntries(routes clientRoutes, topics []string) []json.RawMessage {
 	list := make([]json.RawMessage, 0, len(topics))
 	for _, name := range topics {
 		quoted, _ := json.Marshal(name)
-		switch t := v.Topic(name); {
-		case t != nil:
-			list = append(list, fmt.Appendf(nil, `{"topic":%s,%s`, quoted, t.LookupJSON()[len("{"):]))
-		case withDeleted:
+		if answer := routes.LookupJSON(name); answer != nil {
+			list = append(list, fmt.Appendf(nil, `{"topic":%s,%s`, quoted, answer[len("{"):]))
+		} else {
 			list = append(list, fmt.Appendf(nil, `{"topic":%s,"deleted":true}`, quoted))
 		}
 	}

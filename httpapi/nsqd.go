@@ -199,17 +199,21 @@ func (a *Nsqd) health() string {
 // readiness answers /health/ready, with the reasons or without. It is polled every few seconds, so it is not logged.
 func (a *Nsqd) readiness(details bool) answerer {
 	return func(w http.ResponseWriter, _ *http.Request) int {
-		health, status := api.Health{Status: "ready", Reasons: []string{}}, http.StatusOK
-		if reasons := a.NotReady(); len(reasons) > 0 {
-			health.Status, status = "not ready", http.StatusServiceUnavailable
-			if details {
-				health.Reasons = reasons
-			}
-		}
-		body, _ := json.Marshal(health) // strings cannot fail
-		write(w, status, jsonType, body)
-		return status
+		return writeReadiness(w, a.NotReady(), details)
 	}
+}
+
+func writeReadiness(w http.ResponseWriter, reasons []string, details bool) int {
+	health, status := api.Health{Status: "ready", Reasons: []string{}}, http.StatusOK
+	if len(reasons) > 0 {
+		health.Status, status = "not ready", http.StatusServiceUnavailable
+		if details {
+			health.Reasons = reasons
+		}
+	}
+	body, _ := json.Marshal(health) // strings cannot fail
+	write(w, status, jsonType, body)
+	return status
 }
 
 func (a *Nsqd) info(*http.Request, *params) (any, error) {

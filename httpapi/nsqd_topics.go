@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 
@@ -16,12 +17,12 @@ func (a *Nsqd) addTopics(r *router) {
 	emptyTopic := func(ctx context.Context, topic string) error { return m.Empty(ctx, topic, "") }
 	r.change(opCreateTopic, admin.CreateTopic, onTopic(errInvalidTopic, m.CreateTopic))
 	r.change(opDeleteTopic, admin.DeleteTopic, reportingDrops(localForStockTools(onTopic(nil, m.DeleteTopic))))
-	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(onTopic(errInvalidTopic, emptyTopic)))
-	r.change(opCreateChannel, admin.CreateChannel, createFrom(onChannel(m.CreateChannel), a.Node))
+	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(a.asStandIn(onTopic(errInvalidTopic, emptyTopic))))
+	r.change(opCreateChannel, admin.CreateChannel, createFrom(a.asStandIn(onChannel(m.CreateChannel)), a.Node))
 	r.change(opReplayChannel, admin.Replay, replay(a.Node))
 	r.route(opReadMessages, ofTopic(access.Consume), r.logged(a.messages))
 	r.change(opDeleteChannel, admin.DeleteChannel, reportingDrops(onChannel(m.DeleteChannel)))
-	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(onChannel(m.Empty)))
+	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(a.asStandIn(onChannel(m.Empty))))
 	r.change(opPauseTopic, admin.PauseTopic, a.pauseTopic(true))
 	r.change(opUnpauseTopic, admin.UnpauseTopic, a.pauseTopic(false))
 	r.change(opPauseChannel, admin.PauseChannel, a.pauseChannel(true))
@@ -83,10 +84,27 @@ func (p *params) withScope(ctx context.Context) context.Context {
 // each nsqd itself, and expects a delete to affect only that nsqd.
 func localForStockTools(next executor) executor {
 	return func(req *http.Request, q *params, act admin.Action) (any, error) {
-		if strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq") {
+		if isStockTool(req) {
 			req = req.WithContext(node.Alone(req.Context()))
 		}
 		return next(req, q, act)
+	}
+}
+
+func isStockTool(req *http.Request) bool {
+	return strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq")
+}
+
+// asStandIn lets an action of stock nsqadmin succeed on a node that lookups list only for a topic's sidecars. It sends
+// the action to every listed node, and this one has nothing to do.
+func (a *Nsqd) asStandIn(next executor) executor {
+	return func(req *http.Request, q *params, act admin.Action) (any, error) {
+		answer, err := next(req, q, act)
+		lacksTopic := errors.Is(err, queue.ErrTopicNotFound)
+		if lacksTopic && isStockTool(req) && a.Node != nil && a.Node.NeedsStandIn(act.Topic, act.Channel) {
+			return nil, nil
+		}
+		return answer, err
 	}
 }
 

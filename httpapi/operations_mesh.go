@@ -13,10 +13,13 @@ var (
 
 	opLookup = openapi.Operation{
 		ID: "lookup", Route: "GET /lookup", Tag: openapi.Lookups, Stock: true,
-		Summary: "The nodes that have a topic, and its channels",
+		Summary: "The nodes at which to consume a topic, and its channels",
+		Details: "These are the nodes that have the topic, and a permanent node if only sidecars do. A request to the " +
+			"host of an `--external-address` gets that address for all nodes that the relay can serve.",
 		Args: []openapi.Arg{
 			topicArg,
-			openapi.Text("for", "the nodes that take its messages instead, the nearest first, even if nobody has it; not in NSQ", "publish"),
+			openapi.Text("for", "`publish` lists the nodes that take its messages, the nearest first, even if nobody has "+
+				"it, and `inspect` exactly those that have it; not in NSQ", "publish", "inspect"),
 			consistentArg,
 		},
 		Answer: api.Lookup{},
@@ -44,6 +47,7 @@ var (
 			"without a change the node sends a comment, to show that it is alive.",
 		Args: []openapi.Arg{
 			openapi.Text("topic", "only these; an empty one leaves only the publishers").Repeated(),
+			openapi.Text("for", "exactly the nodes that have each topic, under their own addresses", "inspect"),
 			openapi.Text("since", "the token to resume from; one of another node or from long ago gives a snapshot"),
 			openapi.Header("Last-Event-ID", "the same as since"),
 			openapi.Text("wait", "answer once, as JSON, at the first change or after this time; at most 5m"),

@@ -69,6 +69,12 @@ func (n *Node) RunIdle(ctx context.Context) error {
 // Lookup returns the operations that the node offers in its role as an nsqlookupd.
 func (n *Node) Lookup() Lookup { return n.intents.Lookup() }
 
+// NeedsStandIn reports whether a topic or channel exists, and its lookups may add a permanent node to its sidecars.
+func (n *Node) NeedsStandIn(topic, channel string) bool {
+	t := n.registry.View().Topic(topic)
+	return t != nil && t.NeedsStandIn() && n.registry.Known(topic, channel)
+}
+
 // Alone returns a context for a change on this node only, as on a stock nsqd.
 func Alone(ctx context.Context) context.Context { return intents.Alone(ctx) }
 

@@ -103,6 +103,7 @@ type Client struct {
 	mesh      *Cluster // finds the gateway, and who may get the token; nil if the user has named all nodes
 	preferred sync.Map // maps the address of an nsqd to the route to try first
 	fallbacks sync.Map // maps a node's client address to its fallback
+	externals sync.Map // the keys are the external addresses that nodes have named as theirs
 
 	token      string
 	tls        *tls.Config
@@ -125,6 +126,21 @@ func (c *Client) fallback(address string) fallback {
 	stored, _ := c.fallbacks.Load(address)
 	f, _ := stored.(fallback)
 	return f
+}
+
+// addMesh records the addresses in an answer of /mesh.
+func (c *Client) addMesh(mesh *api.Mesh) {
+	c.addMembers(mesh.Members)
+	if mesh.ExternalAddress != "" {
+		c.externals.Store(mesh.ExternalAddress, true)
+		c.members.Store(mesh.ExternalAddress, true)
+	}
+}
+
+// IsExternal reports whether a node has named a TCP address as its --external-address.
+func (c *Client) IsExternal(address string) bool {
+	_, known := c.externals.Load(address)
+	return known
 }
 
 // addMembers records two facts about each client address of the members: the gossip host to fall back to if the address

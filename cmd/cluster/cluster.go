@@ -315,9 +315,9 @@ func (c *Cluster) Channels(ctx context.Context, topic string) ([]string, error) 
 	return all.Channels, err
 }
 
-// Lookup returns the producers of a topic. A topic that is not known has none.
+// Lookup returns the producers that have a topic. A topic that is not known has none.
 func (c *Cluster) Lookup(ctx context.Context, topic string) ([]Producer, error) {
-	all, _, err := c.Ask(ctx, "/lookup", url.Values{"topic": {topic}})
+	all, _, err := c.Ask(ctx, "/lookup", url.Values{"topic": {topic}, "for": {"inspect"}})
 	return all.Producers, err
 }
 

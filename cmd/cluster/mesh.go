@@ -162,7 +162,7 @@ func (c *Cluster) report(ctx context.Context, query url.Values) (*Report, error)
 	if err := json.Unmarshal(report.Raw, report); err != nil {
 		return nil, fmt.Errorf("decode the answer of /mesh: %w", err)
 	}
-	c.API.addMembers(report.Members)
+	c.API.addMesh(&report.Mesh)
 	return report, nil
 }
 

@@ -119,7 +119,7 @@ func (c *Cluster) trustsWithToken(ctx context.Context, address string) bool {
 			c.API.members.Store(self.HTTP, true)
 			c.API.members.Store(self.tcp, true)
 		}
-		c.API.addMembers(mesh.Members)
+		c.API.addMesh(&mesh)
 		if isLiveMember() {
 			return true
 		}

@@ -22,13 +22,19 @@ import (
 const triedMembers = 4
 
 // Reach maps TCP addresses of nodes to ones that Dialer can connect to. An unreachable host is replaced by the node's
-// gossip host. If no member is reachable, all are replaced by the one node whose HTTP port serves as a tunnel.
+// gossip host. If no member or external address is reachable, all are replaced by the one node whose HTTP port serves
+// as a tunnel.
 func (c *Cluster) Reach(ctx context.Context, addresses []string) []string {
 	c.learnFallbacks(ctx, addresses)
+	if len(addresses) > 0 && c.API.IsExternal(addresses[0]) { // a lookup lists it first
+		if _, err := c.API.tryAddress(ctx, addresses[0]); err == nil {
+			return addresses
+		}
+	}
 	if len(addresses) > 0 {
 		c.findTunnel.Do(func() { c.tunnel.Store(c.tunnelledNode(ctx)) })
 	}
-	isMember := func(address string) bool { return c.API.fallback(address).member }
+	isMember := func(address string) bool { return c.API.fallback(address).member || c.API.IsExternal(address) }
 	if node := c.tunnel.Load(); node != nil && slices.ContainsFunc(addresses, isMember) {
 		return append([]string{*node}, slices.DeleteFunc(slices.Clone(addresses), isMember)...)
 	}

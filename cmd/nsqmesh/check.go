@@ -16,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
@@ -153,6 +154,13 @@ func checkOneOf(words ...string) cli.Check {
 func checkVoters(v any) string {
 	if !slices.Contains([]int{0, 1, 3, 5, 7}, v.(int)) {
 		return "must be 1, 3, 5 or 7, or 0 for no candidate"
+	}
+	return ""
+}
+
+func checkExternalAddresses(v any) string {
+	if _, err := httpapi.ParseExternalAddresses(v.([]string)); err != nil {
+		return err.Error()
 	}
 	return ""
 }

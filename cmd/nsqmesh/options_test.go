@@ -71,6 +71,8 @@ var optionSpecs = map[string]optionSpec{
 	"cluster-tls-key":   {key: "cluster_tls_key", def: "", flag: "k", toml: `"k"`, want: "k", alsoOpts: []string{"--cluster-tls-cert=c", "--cluster-tls-ca=a"}},
 	"cluster-tls-ca":    {key: "cluster_tls_ca", def: "", flag: "a", toml: `"a"`, want: "a", alsoOpts: []string{"--cluster-tls-cert=c", "--cluster-tls-key=k"}},
 
+	"external-address": {key: "external_addresses", def: []string{}, flag: "a:1", toml: `["a:1"]`, want: []string{"a:1"}},
+
 	"sidecar": {key: "sidecar", def: false, flag: "true", toml: `true`, want: true},
 
 	"raft-bootstrap-expect": {key: "raft_bootstrap_expect", def: 0, flag: "3", toml: `3`, want: 3},

@@ -48,6 +48,7 @@ type Options struct {
 	BroadcastAddress  string // empty is the host name
 	BroadcastTCPPort  int
 	BroadcastHTTPPort int
+	ExternalAddresses []string // host:port; a lookup that arrives by such a host gets that TCP address
 	Experiments       []string
 
 	// Listeners; an empty address is off

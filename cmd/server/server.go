@@ -32,6 +32,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -65,6 +66,7 @@ type Server struct {
 	keys            [][]byte // of gossip, at the start
 	securityMonitor *securityMonitor
 	listeners       *listeners
+	external        httpapi.ExternalAddresses
 	ready           readiness
 	alone           bool   // nothing suggests that it is meant to be part of a mesh
 	exposure        string // why anybody can read the messages of a node that checks its clients; empty otherwise
@@ -82,7 +84,8 @@ type Server struct {
 	registrar    *lookupd.Registrar
 	seedTimeout  time.Duration // how long to look for seeds at startup
 	hasOthers    bool          // it has seeds, or remembers other members
-	markSynced   func()        // called after the first sync with the mesh, or its timeout
+	synced       chan struct{} // closed after the first sync with the mesh or its timeout, or at a stop
+	markSynced   func()        // closes synced
 	arrived      chan struct{} // a new node holds publishes until this is closed; nil on any other
 	markArrived  func()        // closes arrived
 	tcp          *nsqd.Server
@@ -203,6 +206,9 @@ func (s *Server) prepare() (err error) {
 	o.BroadcastAddress = cmp.Or(o.BroadcastAddress, s.host)
 	if o.TLSClientAuthPolicy != "" && o.TLSRequired == TLSNotRequired {
 		o.TLSRequired = TLSRequiredEverywhere
+	}
+	if s.external, err = httpapi.ParseExternalAddresses(o.ExternalAddresses); err != nil {
+		return fmt.Errorf("--external-address %w", err)
 	}
 	s.tls, err = loadTLS(o)
 	return errors.Join(err, s.readKeys(), s.readUsers())

@@ -76,6 +76,8 @@ type mirrorTool struct {
 	filter   jsonFilter
 	opts     *nsq.Config
 	token    cli.Token
+
+	destinationMesh *cluster.Cluster // nil if the user has named single nodes
 }
 
 func (t *mirrorTool) check() error {
@@ -166,7 +168,7 @@ func (t *mirrorTool) destinations(ctx context.Context, std cli.Stdio, pools map[
 	if len(t.nsqds) > 0 {
 		return t.nsqds, nil
 	}
-	c.Lookupds = c.ExtendedLookupds(ctx)
+	c.Lookupds, t.destinationMesh = c.ExtendedLookupds(ctx), c
 	find := func() ([]string, error) {
 		nodes, err := publisherAddresses(ctx, c, t.destinationOf(t.source.topics[0]))
 		if err == nil {
@@ -197,6 +199,10 @@ func (t *mirrorTool) includesSourceNode(ctx context.Context, destinations []stri
 	if len(nodes) == 0 {
 		found, _ := t.source.mesh.Nodes(ctx) // a source that is not up yet cannot be checked
 		nodes = cli.Map(found, cluster.Producer.TCP)
+	}
+	if t.destinationMesh != nil && slices.ContainsFunc(destinations, t.destinationMesh.API.IsExternal) {
+		behind, _ := t.destinationMesh.Nodes(ctx) // an external address may lead to any of them
+		destinations = append(cli.Map(behind, cluster.Producer.TCP), destinations...)
 	}
 	return slices.ContainsFunc(destinations, func(n string) bool { return slices.Contains(nodes, n) })
 }

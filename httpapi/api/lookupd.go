@@ -46,6 +46,8 @@ type Mesh struct {
 	Raft     *Raft    `json:"raft,omitempty"`
 
 	Weaknesses []Weakness `json:"weaknesses,omitempty"` // shown only to those who may view all topics
+
+	ExternalAddress string `json:"external_address,omitempty"` // the --external-address whose host the request names
 }
 
 // Member is a member of the mesh.

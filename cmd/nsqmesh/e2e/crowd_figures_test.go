@@ -137,7 +137,7 @@ func tcpPort(n *sidecar) int { return int(netip.MustParseAddrPort(n.addr.TCP).Po
 
 // listed returns the ports of the producers in a node's lookup.
 func (m *crowded) listed(n *sidecar) map[int]bool {
-	answer, _ := m.call("GET", n.addr.LookupHTTP+lookupPath("events"), "")
+	answer, _ := m.call("GET", n.addr.LookupHTTP+lookupPath("events")+"&for=inspect", "")
 	ports := map[int]bool{}
 	for _, rest := range bytes.Split(answer, []byte(`"tcp_port":`))[1:] {
 		digits, _, _ := bytes.Cut(rest, []byte(","))

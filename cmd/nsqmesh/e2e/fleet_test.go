@@ -223,7 +223,7 @@ func (f *fleet) must(method, target, body string) []byte {
 
 // producers counts the producers of a topic in a node's lookup.
 func (f *fleet) producers(n *sidecar, topic string) int {
-	answer, _ := f.call("GET", n.addr.LookupHTTP+lookupPath(topic), "")
+	answer, _ := f.call("GET", n.addr.LookupHTTP+lookupPath(topic)+"&for=inspect", "")
 	return bytes.Count(answer, []byte(`"tcp_port"`))
 }
 

@@ -16,10 +16,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// buildStock builds the daemons of stock NSQ beside program. Their version is pinned in the module of the benchmarks.
+// buildStock builds programs of stock NSQ beside program. Their version is pinned in the module of the benchmarks.
 var buildStock = sync.OnceValues(func() ([]byte, error) {
 	const apps = "github.com/nsqio/nsq/apps/"
-	return exec.Command("go", "build", "-C", "../../bench/peers", "-o", stockProgram("")+"/", apps+"nsqd", apps+"nsqlookupd", apps+"nsqadmin").CombinedOutput()
+	return exec.Command("go", "build", "-C", "../../bench/peers", "-o", stockProgram("")+"/",
+		apps+"nsqd", apps+"nsqlookupd", apps+"nsqadmin", apps+"nsq_tail").CombinedOutput()
 })
 
 func stockProgram(name string) string { return filepath.Join(filepath.Dir(program), "stock", name) }

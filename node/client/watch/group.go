@@ -2,10 +2,10 @@ package watch
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -101,7 +101,7 @@ func (w *Watcher) Refresh(ctx context.Context) bool {
 // groupFor returns a group of watchers with the same settings, whose lookup requests w can share. It starts one if none
 // has room. groups is locked.
 func groupFor(w *Watcher) *group {
-	key := groupKey{strings.Join(w.mesh.Lookups, " "), w.mesh.HTTP, w.Secret, w.Poll, w.Timeout, w.Jitter}
+	key := groupKey{fmt.Sprint(w.lookups), w.mesh.HTTP, w.Secret, w.Poll, w.Timeout, w.Jitter}
 	for _, g := range groups.all[key] {
 		if g.topics[w.topic] > 0 || len(g.topics) < groupTopics {
 			return g

@@ -94,11 +94,19 @@ func New(m Mesh, topic string, onReport func(*Report)) (*Watcher, error) {
 	return w, nil
 }
 
-// Configure sets Poll, Jitter, Timeout and Secret as go-nsq would from config. Call it before Run.
+// Configure sets Poll, Jitter, Timeout and Secret as go-nsq would from config. Call it before Run. A consumer with
+// "no-relay" in its user agent gets no relayed messages, so it is told exactly the nodes that have its topic.
 func (w *Watcher) Configure(config *nsq.Config) {
 	w.Poll, w.Jitter, w.Timeout = config.LookupdPollInterval, config.LookupdPollJitter, config.LookupdPollTimeout
 	if config.LookupdAuthorization {
 		w.Secret = config.AuthSecret
+	}
+	if w.topic != "" && strings.Contains(config.UserAgent, "no-relay") {
+		for _, u := range w.lookups {
+			query := u.Query()
+			query.Set("for", "inspect")
+			u.RawQuery = query.Encode()
+		}
 	}
 }
 
