@@ -1,6 +1,6 @@
 # Three nodes, Prometheus and Grafana: docker compose -f deploy/compose.yaml up --build
-# Clients inside this network use node1:4161. From the host use http://127.0.0.1:4151, http://127.0.0.1:4161 and the web UI at
-# http://127.0.0.1:4171; lookups name the nodes as node1, node2, node3, which only containers of this network can resolve.
+# Clients inside this network use node1:4161. Those on the host use 127.0.0.1:4161, whose lookups lead them to
+# 127.0.0.1:4150 for the messages of all nodes. The web UI is at http://127.0.0.1:4171.
 name: nsqmesh
 
 x-node: &node
@@ -17,7 +17,8 @@ services:
   node1:
     <<: *node
     hostname: node1
-    command: [serve, --data-path=/data, --node-name=node1, --broadcast-address=node1, --gossip-seed=node1:4155, --gossip-seed=node2:4155]
+    command: [serve, --data-path=/data, --node-name=node1, --broadcast-address=node1, --gossip-seed=node1:4155, --gossip-seed=node2:4155,
+      --external-address=127.0.0.1:4150, --external-address=localhost:4150]
     volumes: ["node1:/data"]
     ports: ["127.0.0.1:4150:4150", "127.0.0.1:4151:4151", "127.0.0.1:4161:4161", "127.0.0.1:4171:4171"]
   node2:

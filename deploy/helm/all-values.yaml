@@ -13,6 +13,7 @@ login:
     ci: {role: operator}
     billing: {grants: ["publish=invoices*", "consume=orders*:billing"]}
 tls: {existingSecret: nsqmesh-tls, required: true}
+service: {externalAddresses: ["nsq.example.com:4150"]}
 storage: {size: 100Gi, className: fast}
 placement:
   zoneSpread: DoNotSchedule

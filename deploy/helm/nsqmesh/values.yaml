@@ -73,9 +73,10 @@ timing:
   stopSeconds: 180
 
 service:
-  # NodePort and LoadBalancer open all clients' ports beyond the cluster, so set login.clients and tls with them. Lookups name pods, so
-  # clients outside connect to port 4150 directly.
+  # NodePort and LoadBalancer open all clients' ports beyond the cluster, so set login.clients and tls with them.
   type: ClusterIP
+  # Each HOST:PORT by which clients outside reach port 4150. A lookup at that host names this address instead of pods.
+  externalAddresses: []
   annotations: {}
 
 # Each replaces the chart's own, which meets the "restricted" standard with user 65532. Where the cluster chooses users, as OpenShift

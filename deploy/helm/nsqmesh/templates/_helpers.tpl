@@ -67,6 +67,9 @@ admin: 4171
 {{- else if .Values.tls.required }}
 {{- fail "tls.required needs tls.existingSecret" }}
 {{- end }}
+{{- with (.Values.service).externalAddresses }}
+{{- $_ := set $config "external_addresses" . }}
+{{- end }}
 {{- if hasKey .Values.config "drain_timeout" }}
 {{- fail "set timing.drainSeconds instead of config.drain_timeout: the pod's grace period depends on it" }}
 {{- end }}
