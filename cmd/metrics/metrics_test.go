@@ -281,6 +281,7 @@ var sections = []struct {
 		now.queues(nil, nil, 0, false)
 		now.node(s.Node())
 		now.build(s.Build)
+		now.log(0)
 	}},
 	{"Durable topics", func(now *scrape, s Source) { now.journals(s.Node()) }},
 	{"The data directory", func(now *scrape, s Source) {

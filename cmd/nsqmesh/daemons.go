@@ -78,6 +78,9 @@ func (o *Options) daemonOptions(names ...string) []option {
 
 // serve runs the daemon until ctx is done, and returns the exit status.
 func (d daemon) serve(ctx context.Context, args []string, std cli.Stdio) int {
+	stderr := bufferLog(std.Err)
+	defer stderr.Flush()
+	std.Err = stderr
 	err := d.configure(args, std)
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintf(std.Out, "As %s, nsqmesh %s.\n\nusage: %[1]s [options]\n\n", d.name, d.purpose)
@@ -85,6 +88,7 @@ func (d daemon) serve(ctx context.Context, args []string, std cli.Stdio) int {
 		return cli.ExitOK
 	}
 	if err == nil {
+		stderr.ReportTo(d.opts.Log)
 		err = d.run(ctx, &d.opts.Options)
 	}
 	return reportExit(std, d.name, d.name, err)

@@ -4,11 +4,26 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
+	"os"
+	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/logbuffer"
 )
+
+// bufferLog returns the writer that a daemon uses in place of stderr, so that a reader that stalls cannot block it, and
+// one that is gone cannot end it. The caller flushes it before it exits.
+func bufferLog(stderr io.Writer) *logbuffer.Writer {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	w := logbuffer.New(stderr)
+	log.SetOutput(w) // libraries write there, and so does slog's default logger
+	return w
+}
 
 // newLogger returns a logger to w with the format and level of opts, and a variable for changing the level later.
 func newLogger(opts *Options, w io.Writer) (*slog.Logger, *slog.LevelVar) {

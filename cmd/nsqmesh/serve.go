@@ -18,6 +18,8 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/logbuffer"
+	"github.com/nsqmesh/nsqmesh/cmd/metrics"
 	"github.com/nsqmesh/nsqmesh/cmd/metrics/process"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi"
@@ -28,29 +30,36 @@ func runServe(args []string, std cli.Stdio) int { return serve(parseServe, args,
 // serve runs a node until it gets a stop signal, is drained or fails.
 func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error), args []string, std cli.Stdio) int {
 	// From here on only a stop signal ends the process, since a killed node loses its messages in memory. A closed terminal also
-	// sends SIGHUP, and a closed log pipe causes SIGPIPE.
+	// sends SIGHUP.
 	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	if drainSignal != nil {
 		signal.Notify(signals, drainSignal)
 	}
 	defer signal.Stop(signals)
 	// This keeps SIGHUP harmless after serve returns. A SIGHUP during a switch to signal.Ignore would end the process.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	stderr := bufferLog(std.Err)
+	defer stderr.Flush()
+	std.Err = stderr
 
 	opts, err := parse(args, std.Environ, std.Err)
 	if err != nil {
 		return reportServeError(std, err)
 	}
 	settings := opts.forServer(std.Err)
+	stderr.ReportTo(settings.Log)
 	settings.MemoryLimit = limitMemory(settings.Log)
-	settings.TuneGC, settings.ProcessMetrics = true, process.WriteMetrics
+	settings.TuneGC = true
+	settings.ProcessMetrics = func(w io.Writer) error {
+		return errors.Join(process.WriteMetrics(w), metrics.WriteLog(w, stderr.Dropped()))
+	}
 	settings.OnState = notifySystemd(std.Environ, settings.Log)
 	node := server.New(settings)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	defer close(ended)
-	go handleSignals(signals, ended, node, stop, std.Err)
+	go handleSignals(signals, ended, node, stop, stderr)
 	return reportServeError(std, explainDataError(node.Run(ctx), settings.DataPath))
 }
 
@@ -121,9 +130,10 @@ func (o *Options) forServer(stderr io.Writer) server.Options {
 
 // handleSignals forwards signals to the node until it has stopped. The first SIGINT or SIGTERM stops it, and the second skips the
 // wait for consumers. The third is for a node that hangs: it exits at once, and messages in memory are lost.
-func handleSignals(signals <-chan os.Signal, ended <-chan struct{}, node *server.Server, stop func(), stderr io.Writer) {
+func handleSignals(signals <-chan os.Signal, ended <-chan struct{}, node *server.Server, stop func(), stderr *logbuffer.Writer) {
 	stops := []func(){stop, node.Hurry, func() {
 		fmt.Fprintln(stderr, "nsqmesh: third signal, exiting at once: messages in memory are lost")
+		stderr.Flush()
 		os.Exit(cli.ExitFault)
 	}}
 	for {
