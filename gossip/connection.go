@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"syscall"
 	"time"
 )
 
@@ -30,7 +31,9 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	conn, peer, err := k.authenticate(context.Background(), membership, raw, asListener, anyNode, purposeLink)
 	stop()
 	if err != nil {
-		if !errors.Is(err, errRefused{refusedPurpose}) { // normal for a new replica that does not listen yet
+		tooEarly := errors.Is(err, errRefused{refusedPurpose})                        // normal for a new replica that does not listen yet
+		hungUp := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) // as a load balancer's probe does
+		if !tooEarly && !hungUp {
 			k.warnOnce("failed to accept link", "", raw.RemoteAddr().String(), err)
 		}
 		return

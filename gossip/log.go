@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"regexp"
 	"strings"
+	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
@@ -42,6 +43,9 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	level, text := parseLine(line)
 	if strings.Contains(text, errOtherMesh.Error()) || strings.Contains(text, errNotForUs.Error()) {
 		level = slog.LevelDebug // the first is logged elsewhere in more detail; the second is not this node's fault
+	}
+	if strings.Contains(text, "stream label header") && strings.Contains(text, syscall.ECONNRESET.Error()) {
+		level = slog.LevelDebug // a load balancer's probe
 	}
 	if w.slow != nil && w.slow() && strings.Contains(text, "but UDP probes failed") {
 		level = slog.LevelDebug // it blames the network's configuration, but the answer was only late

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -195,9 +196,9 @@ func (m *Mesh) Run(ctx context.Context) error {
 	}
 	m.arrival.ranAlone = m.cfg.Imposes() != nil
 	sockets.Go(m.transport.readPackets)
-	sockets.Go(func() { acceptAll(m.transport.listener, m.transport.acceptStream) })
+	sockets.Go(func() { acceptAll(proxyheader.Watch(m.transport.listener, m.log), m.transport.acceptStream) })
 	if m.linkListener != nil {
-		sockets.Go(func() { acceptAll(m.linkListener, m.acceptLink) })
+		sockets.Go(func() { acceptAll(proxyheader.Watch(m.linkListener, m.log), m.acceptLink) })
 	}
 	for {
 		err := m.runMembership(ctx)

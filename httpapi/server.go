@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	stdlog "log"
 	"log/slog"
 	"net/http"
 	"time"
@@ -49,7 +50,7 @@ func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 		IdleTimeout:       -1,
 		MaxHeaderBytes:    maxHeaderBytes,
 		Protocols:         protocols,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		ErrorLog:          stdlog.New(&errorLog{log: log}, "", 0),
 	}
 }
 

@@ -125,3 +125,14 @@ func TestCommandsSeeAllNodesWhereTLSIsRequired(t *testing.T) {
 		}
 	}
 }
+
+func TestProxyThatDropsUpgradeIsNamed(t *testing.T) {
+	m := newSharedMesh(t)
+	b := m.b.Addresses()
+	for _, port := range []string{b.HTTP, b.LookupHTTP, b.AdminHTTP} {
+		text := wantAnswer(t, m.admin, "GET", port+"/api/v1/via/tcp", http.StatusUpgradeRequired)
+		if !strings.Contains(text, "proxy") {
+			t.Errorf("%s answers %s", port, text)
+		}
+	}
+}

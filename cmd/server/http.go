@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 )
 
 // httpGrace is how long active requests may take to finish when the node stops.
@@ -23,6 +24,7 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 	api, config = s.securePort(l, s.limited(l, api), config)
 	server := httpapi.NewServer(api, s.log)
 	s.listeners.connections.limitHTTP(server)
+	l = proxyheader.Watch(l, s.log)
 	serve := func() error { return server.Serve(l) }
 	if config != nil {
 		server.TLSConfig = config.Clone()

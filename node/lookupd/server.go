@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/tcpserver"
 )
@@ -45,7 +46,8 @@ type Server = tcpserver.Server[*session]
 
 // New returns a Server without connections.
 func New(o Options, r *registry.Registry) *Server {
-	return tcpserver.New(o.Log, func(conn net.Conn) *session { return newSession(o, r, conn) })
+	proxies := new(proxyheader.Detector)
+	return tcpserver.New(o.Log, func(conn net.Conn) *session { return newSession(o, r, proxies, conn) })
 }
 
 // fatal is an error that is sent to the client before its connection is closed. V1 knows no other kind.
@@ -61,10 +63,13 @@ type session struct {
 	r        *bufio.Reader
 	w        *bufio.Writer
 	nsqd     *registry.RegisteredNsqd // nil before IDENTIFY
+
+	proxies *proxyheader.Detector
+	proxied bool // it began with a PROXY header, which proxies has logged
 }
 
-func newSession(o Options, r *registry.Registry, conn net.Conn) *session {
-	s := &session{o: o, registry: r, conn: conn, w: bufio.NewWriterSize(conn, bufferSize)}
+func newSession(o Options, r *registry.Registry, proxies *proxyheader.Detector, conn net.Conn) *session {
+	s := &session{o: o, registry: r, proxies: proxies, conn: conn, w: bufio.NewWriterSize(conn, bufferSize)}
 	s.r = bufio.NewReaderSize(flushingReader{s}, bufferSize)
 	return s
 }
@@ -96,7 +101,9 @@ func (s *session) Serve() {
 	}
 	log := s.o.Log.With("remote", s.conn.RemoteAddr().String())
 	if f, ok := errors.AsType[fatal](err); ok {
-		log.Warn("nsqd sent an invalid command", "err", f)
+		if !s.proxied {
+			log.Warn("nsqd sent an invalid command", "err", f)
+		}
 		_ = s.writeAnswer([]byte(f))
 		s.flushAndDiscard()
 	} else if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
@@ -127,6 +134,8 @@ func (s *session) readMagic() error {
 		return io.EOF // such as a port scan, which gets no answer
 	}
 	if string(got[:]) != magic {
+		rest, _ := s.r.Peek(s.r.Buffered())
+		s.proxied = s.proxies.Check(s.o.Log, s.conn, string(got[:])+string(rest))
 		return fatal("E_BAD_PROTOCOL")
 	}
 	return s.conn.SetReadDeadline(time.Time{})

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -208,7 +209,7 @@ func FuzzSession(f *testing.F) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			newSession(o, r, there).Serve()
+			newSession(o, r, new(proxyheader.Detector), there).Serve()
 			_ = there.Close()
 		}()
 		go func() { _, _ = io.Copy(io.Discard, here) }()

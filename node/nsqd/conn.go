@@ -105,7 +105,8 @@ func (c *conn) endedByStop(err error) bool {
 
 func (c *conn) logEnd(err error) {
 	log := c.server.o.Log.With("client", c.raw.RemoteAddr())
-	if f, refused := errors.AsType[*failure](err); refused && !f.ofAccess() { // the Authorizer logs access failures
+	f, refused := errors.AsType[*failure](err)
+	if refused && !f.ofAccess() && !errors.Is(f, errProxyHeader) { // those two are logged already, with a rate limit
 		log.Info("client refused", "err", f, "cause", f.err)
 	}
 	log.Debug("client disconnected", "err", err)
@@ -119,6 +120,9 @@ func (c *conn) commandLoop() error {
 		return err
 	}
 	if string(magic) != magicV2 {
+		if c.server.proxies.Check(c.server.o.Log, c.raw, string(magic)+string(c.in.unread)) {
+			return fail(badProtocol, "").because(errProxyHeader)
+		}
 		return fail(badProtocol, "")
 	}
 	c.setHeartbeat()

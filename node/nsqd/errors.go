@@ -69,6 +69,7 @@ func (f *failure) because(err error) *failure {
 
 var (
 	errLineTooLong = errors.New("command line too long")
+	errProxyHeader = errors.New("PROXY protocol header")
 	errClosed      = errors.New("connection is closed")
 )
 

@@ -26,6 +26,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/tcpserver"
 )
@@ -117,6 +118,7 @@ type Server struct {
 	o         Options
 	broker    Broker
 	tcp       *tcpserver.Server[*conn]
+	proxies   proxyheader.Detector
 }
 
 // New returns a Server without connections.

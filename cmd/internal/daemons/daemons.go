@@ -11,6 +11,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 )
 
 // listen opens a port, and logs it in stock's words: programs that start a daemon on port 0 read the port there.
@@ -28,7 +29,7 @@ func serveHTTP(ctx context.Context, o *server.Options, l net.Listener, h http.Ha
 	s := httpapi.NewServer(h, o.Log)
 	defer func() { _ = s.Close() }()
 	failed := make(chan error, 1)
-	go func() { failed <- s.Serve(l) }()
+	go func() { failed <- s.Serve(proxyheader.Watch(l, o.Log)) }()
 	o.OnState(server.Serving)
 	defer o.OnState(server.Stopping)
 	select {

@@ -1,0 +1,75 @@
+// Package proxyheader recognizes the header of the PROXY protocol, which a load balancer can send before its client's
+// bytes. No port accepts it, so every connection fails, and the log must say why.
+//
+// This package is a part of the program and may change.
+package proxyheader
+
+import (
+	"log/slog"
+	"net"
+	"syscall"
+
+	"github.com/nsqmesh/nsqmesh/node/loglimit"
+)
+
+// How the headers of both versions begin.
+const (
+	version1 = "PROXY"
+	version2 = "\r\n\r\n\x00"
+	length   = len(version1)
+)
+
+// Detector serves one port. Its zero value is ready for use by many goroutines.
+type Detector struct{ lines loglimit.Limiter }
+
+// Check reports whether the first bytes of a connection are those of a header. If so, it warns once a minute.
+func (d *Detector) Check(log *slog.Logger, conn net.Conn, first string) bool {
+	if first = first[:min(len(first), length)]; first != version1 && first != version2 {
+		return false
+	}
+	if repeated, ok := d.lines.Allow(""); ok {
+		log.Warn("connection refused for its PROXY protocol header: turn that protocol off in the load balancer",
+			"address", conn.LocalAddr().String(), "client", conn.RemoteAddr().String(), "repeated", repeated)
+	}
+	return true
+}
+
+// Watch returns a listener that checks its connections as they are read, for protocols that a library parses.
+func Watch(l net.Listener, log *slog.Logger) net.Listener { return &listener{Listener: l, log: log} }
+
+type listener struct {
+	net.Listener
+	log      *slog.Logger
+	detector Detector
+}
+
+// socket has the methods of TCP and Unix connections that servers look for, and that a wrapper must not hide.
+type socket interface {
+	net.Conn
+	syscall.Conn
+	CloseRead() error
+	CloseWrite() error
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if s, ok := conn.(socket); ok {
+		return &watched{socket: s, listener: l}, err
+	}
+	return conn, err
+}
+
+type watched struct {
+	socket
+	listener *listener
+	first    string // up to length bytes
+}
+
+func (c *watched) Read(b []byte) (int, error) {
+	n, err := c.socket.Read(b)
+	if missing := length - len(c.first); missing > 0 {
+		c.first += string(b[:min(n, missing)])
+		c.listener.detector.Check(c.listener.log, c, c.first)
+	}
+	return n, err
+}
