@@ -33,6 +33,7 @@ type mesh struct {
 
 	mu    sync.Mutex
 	conns []*pipe
+	pings int // which do not count as sent
 	sent  int // bytes
 	cut   bool
 	notes map[string]Note
@@ -62,7 +63,13 @@ type pipe struct {
 
 func (p *pipe) Write(b []byte) (int, error) {
 	p.mesh.mu.Lock()
-	p.mesh.sent += len(b)
+	switch string(b) {
+	case string(rune(frameAnswers)) + "\x02\x00\x00\x00\x00\x00":
+		p.mesh.pings++
+	case string(rune(frameReceived)) + "\x01\x00\x00\x00\x00": // the reply to a ping
+	default:
+		p.mesh.sent += len(b)
+	}
 	p.mesh.mu.Unlock()
 	if p.mute.Load() {
 		return len(b), nil

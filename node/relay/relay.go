@@ -138,7 +138,7 @@ func New(o Options) *Relay {
 }
 
 const (
-	checkPeriod  = 5 * time.Second // how often streams are checked for silence, and closed if they are of no more use
+	checkPeriod  = 5 * time.Second // how often streams are closed if they are of no more use
 	refusedDelay = time.Second     // before subscribing again after the owner ended a subscription, maybe permanently
 
 	maxRest = 100 * time.Millisecond // of Run after an update, in a small mesh
@@ -226,13 +226,12 @@ func (r *Relay) takeRefused() dirty.Set {
 	return r.refused.Take()
 }
 
-// check ends streams that do not answer, and the sources and upstreams that nobody needs.
+// check ends the sources and upstreams that nobody needs.
 func (r *Relay) check() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.sources, func(name channelName, s *source) bool { return !r.planner.consumes(name) && s.retire() })
 	for node, u := range r.upstreams {
-		u.closeIfSilent()
 		if u.unneeded() && !r.holdsMessagesOf(u) {
 			u.cancel()
 			delete(r.upstreams, node)

@@ -18,6 +18,7 @@ const (
 	minRetry     = 50 * time.Millisecond
 	maxRetry     = 5 * time.Second
 	replyTimeout = 10 * time.Second     // an owner that owes a reply this long is disconnected, even if the connection looks fine
+	pingPeriod   = 4 * time.Second      // with replyTimeout, it bounds how long a dropped connection stays in use
 	answerLife   = time.Minute          // how long answers are kept for an owner that is away
 	finishDelay  = 5 * time.Millisecond // how long a FIN waits for the next pull, while the owner has more messages
 	answerTime   = time.Second          // for a timeout here to reach the owner, before the message times out there as well
@@ -90,7 +91,9 @@ func (u *upstream) runStream(ctx context.Context) error {
 	s := newStream(conn, finishDelay)
 	go s.writeLoop()
 	defer s.close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go u.closeWhenSilent(ctx, s)
 	u.mu.Lock()
 	s.send(frameHello, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, u.id)
@@ -206,13 +209,27 @@ func (u *upstream) unneeded() bool {
 	return len(u.channels) == 0 && (len(u.answers) == 0 || (u.stream == nil && time.Since(u.lostAt) > answerLife))
 }
 
-// closeIfSilent closes a stream whose owner does not reply, such as after a network cut that this connection has not detected.
-func (u *upstream) closeIfSilent() {
+// closeWhenSilent closes a stream once its owner has owed a reply for replyTimeout, or when ctx is done. A connection
+// that a firewall has dropped reports no error for minutes.
+func (u *upstream) closeWhenSilent(ctx context.Context, s *stream) {
+	defer s.close()
+	for left := replyTimeout; left > 0 && sleep.For(ctx, min(left, pingPeriod)); {
+		left = replyTimeout - u.ping(s)
+	}
+}
+
+// ping asks the owner for a reply unless it owes one, and returns for how long it has owed it.
+func (u *upstream) ping(s *stream) time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.stream != nil && !u.askedAt.IsZero() && time.Since(u.askedAt) > replyTimeout {
-		u.stream.close()
+	if u.stream != s {
+		return 0
 	}
+	if u.askedAt.IsZero() {
+		s.send(frameAnswers, new(answerFrame).append) // an owner confirms frame 0 as a duplicate, which has no effect
+		u.expectReply()
+	}
+	return time.Since(u.askedAt)
 }
 
 // expectReply records that a reply from the owner is outstanding. u.mu is held.
