@@ -106,10 +106,13 @@ func (k *linker) adaptPatience(links []*link, sinceBeat time.Duration) {
 	k.table.setSilence(k.profile.silence + k.pingPause() + k.patience.slack())
 }
 
+// maxSilence lets even the slowest profile replace a dropped link within 15 seconds.
+const maxSilence = 11 * time.Second
+
 // maintainLink closes a link that is dead or unused, checks the peer of a silent one, and sends a ping if one is due.
 func (k *linker) maintainLink(ms *membership, link *link, isNeighbour bool) {
 	switch {
-	case link.silentFor(3*k.profile.silence + 2*k.patience.slack()):
+	case link.silentFor(min(3*k.profile.silence, maxSilence) + 2*k.patience.slack()):
 		link.close()
 		return
 	case link.dialled && !isNeighbour && k.table.isAlive(link.peer.id) && link.unusedFor(k.profile.idle):

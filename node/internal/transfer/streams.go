@@ -47,6 +47,9 @@ type stream struct {
 const (
 	trustFor = 50 * time.Millisecond // after a longer silence a stream is tried before a frame that must not be repeated
 	keepIdle = time.Minute           // at least, and at most twice that
+
+	quietAfter  = time.Second       // after a longer silence it is tried before any frame
+	pingTimeout = targetTimeout / 2 // leaves a publisher the time to use a new stream
 )
 
 // send sends a frame to a node and returns the answer. If a reused connection turns out to be broken, it tries another,
@@ -55,22 +58,42 @@ const (
 func (s *streams) send(ctx context.Context, to route, frame []byte, repeatable bool) (answer []byte, lost bool, err error) {
 	for ctx.Err() == nil {
 		st, lastAnswer := s.acquire(to, cost(frame))
+		reused := !lastAnswer.IsZero()
 		_, err = await(ctx, st, st.dialed)
-		if err == nil && !repeatable && time.Since(lastAnswer) > trustFor {
-			_, err = s.exchange(ctx, st, nil) // an empty frame tests the stream, and stores nothing
+		if err == nil && needsPing(lastAnswer, repeatable) {
+			err = s.ping(ctx, st, reused)
 		}
 		if err == nil {
 			answer, err = s.exchange(ctx, st, frame)
 			lost = lost || err != nil
 		}
 		s.release(st, cost(frame), err != nil)
-		reused := !lastAnswer.IsZero()
 		mayRetry := reused && (repeatable || !lost) && ctx.Err() == nil
 		if err == nil || !mayRetry {
 			return answer, lost, err
 		}
 	}
 	return nil, lost, ctx.Err()
+}
+
+// needsPing reports whether a stream must be tested before it carries a frame. lastAnswer is zero for a new stream.
+func needsPing(lastAnswer time.Time, repeatable bool) bool {
+	if repeatable {
+		return !lastAnswer.IsZero() && time.Since(lastAnswer) > quietAfter
+	}
+	return time.Since(lastAnswer) > trustFor
+}
+
+// ping tests a stream with an empty frame, which stores nothing. A reused stream gets little time, because a firewall
+// may have dropped it silently, and another is quickly opened.
+func (s *streams) ping(ctx context.Context, st *stream, reused bool) error {
+	if reused {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, pingTimeout)
+		defer cancel()
+	}
+	_, err := s.exchange(ctx, st, nil)
+	return err
 }
 
 // acquire returns a connection to a node with room for size more unanswered bytes, and reserves them. It opens another

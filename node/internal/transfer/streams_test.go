@@ -17,19 +17,33 @@ import (
 type echoNode struct {
 	serve              func(context.Context, net.Conn)
 	dials, open, began atomic.Int32
+	dropped            atomic.Int32 // the connections up to this number discard what is sent
 }
 
 func (n *echoNode) HandleStreams(_ string, serve func(context.Context, net.Conn)) { n.serve = serve }
 
 func (n *echoNode) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	near, far := net.Pipe()
-	n.dials.Add(1)
+	number := n.dials.Add(1)
 	n.open.Add(1)
 	go func() {
 		defer n.open.Add(-1)
 		n.serve(ctx, far)
 	}()
-	return near, nil
+	return droppable{near, n, number}, nil
+}
+
+type droppable struct {
+	net.Conn
+	node   *echoNode
+	number int32
+}
+
+func (c droppable) Write(b []byte) (int, error) {
+	if c.number <= c.node.dropped.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
 }
 
 // withEchoNode also checks that idle streams are closed.
@@ -110,6 +124,24 @@ func TestReceiverStopsReadingBeyondTheWindow(t *testing.T) {
 		time.Sleep(time.Second)
 		if got := n.began.Load(); got != 4 {
 			t.Errorf("it holds %d frames, want 4", got)
+		}
+	})
+}
+
+func TestQuietStreamThatWasDroppedFailsNoFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &echoNode{}
+		s := &streams{mesh: n, open: map[route][]*stream{}}
+		defer s.close()
+		s.receive("", func(frame []byte) []byte { return frame })
+		for _, repeatable := range []bool{false, false, true} {
+			ctx, cancel := context.WithTimeout(t.Context(), targetTimeout)
+			if _, lost, err := s.send(ctx, route{}, []byte("x"), repeatable); lost || err != nil {
+				t.Errorf("repeatable %t: lost %t, %v", repeatable, lost, err)
+			}
+			cancel()
+			n.dropped.Store(n.dials.Load())
+			time.Sleep(2 * quietAfter)
 		}
 	})
 }
