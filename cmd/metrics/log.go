@@ -10,5 +10,6 @@ func WriteLog(w io.Writer, dropped uint64) error {
 }
 
 func (s *scrape) log(dropped uint64) {
-	counter(s, "log_lines_dropped_total", "Log lines that were lost, because the log's reader was behind or gone.", dropped)
+	counter(s, "log_lines_dropped_total", "Log lines that were lost, because the log's reader was behind or gone.",
+		dropped)
 }
