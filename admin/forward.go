@@ -150,8 +150,9 @@ func writeFailure(w http.ResponseWriter, message string, why error) {
 	writeJSON(w, http.StatusBadGateway, nodehttp.StatusError{Message: message, Reason: why.Error()})
 }
 
-var errNoUpgrade = &apiError{http.StatusUpgradeRequired, "UPGRADE_REQUIRED: the header Upgrade did not reach the node: " +
-	"make the proxy in front of it pass on Upgrade and Connection, as for WebSockets"}
+var errNoUpgrade = &apiError{http.StatusUpgradeRequired,
+	"UPGRADE_REQUIRED: the header Upgrade did not reach the node: " +
+		"make the proxy in front of it pass on Upgrade and Connection, as for WebSockets"}
 
 // toTCP hands the connection to this node's TCP protocol, for pub and tail. It checks the rights to publish and consume
 // here if that protocol has no login, or if the pages are read-only, which that protocol would not enforce.

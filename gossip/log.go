@@ -44,8 +44,8 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	if strings.Contains(text, errOtherMesh.Error()) || strings.Contains(text, errNotForUs.Error()) {
 		level = slog.LevelDebug // the first is logged elsewhere in more detail; the second is not this node's fault
 	}
-	if strings.Contains(text, "stream label header") && strings.Contains(text, syscall.ECONNRESET.Error()) {
-		level = slog.LevelDebug // a load balancer's probe
+	if isAboutProbe(text) {
+		level = slog.LevelDebug
 	}
 	if w.slow != nil && w.slow() && strings.Contains(text, "but UDP probes failed") {
 		level = slog.LevelDebug // it blames the network's configuration, but the answer was only late
@@ -63,6 +63,12 @@ func (w *logWriter) Write(line []byte) (int, error) {
 		w.log.Log(context.Background(), level, text)
 	}
 	return len(line), nil
+}
+
+// isAboutProbe reports whether a line is about a connection that named no cluster, such as a load balancer's probe.
+func isAboutProbe(text string) bool {
+	wasReset := strings.Contains(text, "stream label header") && strings.Contains(text, syscall.ECONNRESET.Error())
+	return wasReset || strings.Contains(text, `stream with unacceptable label ""`)
 }
 
 func parseLine(line []byte) (slog.Level, string) {

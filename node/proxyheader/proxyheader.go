@@ -63,13 +63,32 @@ type watched struct {
 	socket
 	listener *listener
 	first    string // up to length bytes
+	unread   []byte // read ahead of the caller
 }
 
 func (c *watched) Read(b []byte) (int, error) {
-	n, err := c.socket.Read(b)
-	if missing := length - len(c.first); missing > 0 {
-		c.first += string(b[:min(n, missing)])
-		c.listener.detector.Check(c.listener.log, c, c.first)
+	if len(c.first) < length && len(c.unread) == 0 {
+		if len(b) >= length {
+			return c.readAndCheck(b)
+		}
+		ahead := make([]byte, length) // because a caller may give up after one wrong byte
+		n, err := c.readAndCheck(ahead)
+		if n == 0 {
+			return 0, err
+		}
+		c.unread = ahead[:n]
 	}
+	if len(c.unread) > 0 {
+		n := copy(b, c.unread)
+		c.unread = c.unread[n:]
+		return n, nil
+	}
+	return c.socket.Read(b)
+}
+
+func (c *watched) readAndCheck(b []byte) (int, error) {
+	n, err := c.socket.Read(b)
+	c.first += string(b[:min(n, length-len(c.first))])
+	c.listener.detector.Check(c.listener.log, c, c.first)
 	return n, err
 }

@@ -116,7 +116,7 @@ func TestEveryPortIgnoresProbesAndNamesAProxyHeader(t *testing.T) {
 					t.Errorf("%d warnings name the header at %s, want 1", n, address)
 				}
 			}
-			if noise := regexp.MustCompile(`.*(: EOF|reset by peer|E_BAD_PROTOCOL).*`).FindString(log); noise != "" {
+			if noise := regexp.MustCompile(`.*(: EOF|reset by peer|label|E_BAD_PROTOCOL).*`).FindString(log); noise != "" {
 				t.Errorf("the log has %q", noise)
 			}
 			if n := strings.Count(log, "TLS handshake error"); n != 3 {
