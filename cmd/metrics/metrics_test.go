@@ -28,6 +28,7 @@ var write = flag.Bool("write", false, "write the tables of docs/reference/metric
 // busy returns a Source that produces every metric.
 func busy() Source {
 	return Source{
+		Process: func(w io.Writer) error { return WriteLog(w, 2) },
 		Queues: func() []api.Topic {
 			return []api.Topic{
 				{Name: "orders", Depth: 3, BackendDepth: 1, MessageCount: 10, MessageBytes: 200, Duplicates: 21, WithoutID: 22, OtherBodies: 31, RememberedIDs: 32, ForgottenIDs: 33, RefusedWithoutField: 34, Restoring: true, Lost: api.Lost{Emptied: 16}, Paused: true, Channels: []api.Channel{
