@@ -90,6 +90,10 @@ CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/
 check: needs build ## run the linter and all tests that make test leaves out (about 20 minutes with empty caches)
 	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls upgrade lint long sim-fixed fuzz conformance platforms FUZZTIME=1s CONCURRENT='$(MESSAGING)'
 
+.PHONY: test-rest
+test-rest: ## run make test without the packages that make check tests whole
+	@$(MAKE) --no-print-directory test PKG="$$(go list ./... | grep -vxF "$$(go list $(LONG) ./cmd/internal/testing/sim)" | xargs)"
+
 # Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
 .PHONY: platforms
 platforms: ## compile and link the program for the other platforms of a release
@@ -108,9 +112,11 @@ needs: ## install what make check needs, or name it
 race: ## run the quick tests of concurrent packages with the race detector; needs a C compiler
 	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -cpu=1 -short -timeout $(PATIENCE) $(CONCURRENT)
 
+LONG := ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
+
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
-	go test -timeout $(PATIENCE) ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
+	go test -timeout $(PATIENCE) $(LONG)
 	go test -timeout $(PATIENCE) -run 'DamagedSmall|OutlivesATakeover' ./cmd/server ./node/backup
 	go test -C cmd/bench/peers
 
@@ -128,7 +134,7 @@ controls: ## see that the torture suite and the simulation find the nodes that b
 	go test -tags=seeded -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/testing/sim
 
 .PHONY: upgrade
-upgrade: build ## upgrade a mesh of the last release under traffic, and run released clients and commands against today's nodes; needs the git history
+upgrade: build ## upgrade a mesh of the last release and roll it back, and run released clients and commands against today's nodes; needs the git history
 	.ci/build-releases bin/releases
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
 
@@ -224,6 +230,10 @@ sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEA
 .PHONY: sim-fixed
 sim-fixed: ## run the simulation's tests, scripts and stored plans, with invariants
 	go test -tags=invariants -timeout $(PATIENCE) ./cmd/internal/testing/sim
+
+.PHONY: sim-sweeps
+sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third
+	go test -tags=invariants -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
 
 .PHONY: sim-gossip
 sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)

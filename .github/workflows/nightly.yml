@@ -5,7 +5,10 @@ on:
   workflow_dispatch:
 permissions: {contents: read}
 jobs:
-  seeds:
+  simulation:
+    strategy:
+      fail-fast: false
+      matrix: {target: [sim, sim-sweeps]} # new seeds, and a crash at every moment
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
@@ -13,15 +16,15 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", check-latest: true}
-      - name: Search with new seeds
-        run: mkdir -p "$TMPDIR" && make sim SEARCH=45m
+      - name: Simulate
+        run: mkdir -p "$TMPDIR" && make ${{ matrix.target }} SEARCH=45m
         env:
           TMPDIR: ${{ runner.temp }}/sim
       - name: Keep the traces of failures
         if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: traces
+          name: traces-${{ matrix.target }}
           path: ${{ runner.temp }}/sim
   govulncheck:
     runs-on: ubuntu-latest

@@ -17,9 +17,12 @@ type sweep struct {
 	check     func(*world)
 }
 
-// stride returns the distance from one crash to the next. Replicated journals have twice the moments at three
-// times the cost, so one run takes every third, and -runs=3 takes all.
+// stride returns the distance from one crash to the next. With -short a sweep is a sample. Replicated journals have
+// twice the moments at three times the cost, so one run takes every third, and make sim-sweeps takes all.
 func (s sweep) stride() int {
+	if testing.Short() {
+		return 11
+	}
 	if strings.Contains(s.operation, "replicas=") {
 		return 3
 	}
