@@ -157,20 +157,19 @@ func strikeMove(t *torture, ctx context.Context, n *node, d time.Duration, _ *ra
 // strikeRolling restarts all nodes, one after the other.
 func strikeRolling(t *torture, ctx context.Context, _ *node, _ time.Duration, _ *rand.Rand) error {
 	for _, n := range t.members() {
-		if err := t.restartWith(ctx, n, func() {}); err != nil {
+		if err := t.withNode(n, func() error { return t.restart(ctx, n, 0) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// restartWith restarts a node as soon as no other fault has it. It calls change before the restart.
-func (t *torture) restartWith(ctx context.Context, n *node, change func()) error {
+// withNode calls do as soon as no other fault has a node, and the node runs.
+func (t *torture) withNode(n *node, do func() error) error {
 	n.fault.Lock()
 	defer n.fault.Unlock()
-	t.revive(n) // with the old version: an earlier one can read the data only after a clean stop
-	change()
-	return t.restart(ctx, n, 0)
+	t.revive(n)
+	return do()
 }
 
 // strikeLeave stops a node cleanly for longer than the others wait for it.

@@ -31,7 +31,7 @@ func lastRelease(t *testing.T) string {
 	return filepath.Join(*releases, "nsqmesh")
 }
 
-func TestReleaseIsUpgradedUnderTraffic(t *testing.T) {
+func TestReleaseIsUpgradedAndRolledBackUnderTraffic(t *testing.T) {
 	last := lastRelease(t)
 	t.Parallel()
 	for _, setting := range []string{"raft", "relay", "keys"} { // memory, fsync and replicas
@@ -54,9 +54,9 @@ func TestReleaseIsUpgradedUnderTraffic(t *testing.T) {
 }
 
 // startMesh starts today's nodes, without any load.
-func startMesh(t *testing.T, nodes int) []*node {
+func startMesh(t *testing.T, nodes int, env ...string) []*node {
 	t.Helper()
-	run := &torture{cfg: &config{bin: *current, nodes: nodes, setting: "memory", dir: t.TempDir(), quiet: true}}
+	run := &torture{cfg: &config{bin: *current, nodes: nodes, env: env, setting: "memory", dir: t.TempDir(), quiet: true}}
 	t.Cleanup(run.end)
 	if err := run.build(t.Context()); err != nil {
 		t.Fatal(err)
@@ -201,12 +201,18 @@ func TestReleasedCommandsWorkWithTodaysNodes(t *testing.T) {
 		}
 	}
 	for _, c := range operatorSession {
-		run := func() error { return c.run(t.Context(), last, dir, asked) }
-		if c.reads {
-			testkit.Retry(t, run)
-		} else if err := run(); err != nil {
-			t.Fatal(err)
-		}
+		c.mustRun(t, last, dir, asked)
+	}
+}
+
+// mustRun fails the test unless the command ends as it should.
+func (c invocation) mustRun(t *testing.T, program, dir string, asked *address) {
+	t.Helper()
+	run := func() error { return c.run(t.Context(), program, dir, asked) }
+	if c.reads {
+		testkit.Retry(t, run)
+	} else if err := run(); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -22,22 +22,33 @@ func (t *torture) onlyUpgrades() bool {
 	return t.cfg.other != "" && slices.Equal(t.cfg.faults, []string{"upgrade"})
 }
 
-// strikeUpgrade takes all nodes to the other version of the program, unless they run it, and later back to their own.
-func strikeUpgrade(t *torture, ctx context.Context, _ *node, d time.Duration, _ *rand.Rand) (err error) {
-	if t.members()[0].other == "" {
-		err = t.changeVersion(ctx, t.cfg.other)
+// strikeUpgrade takes all nodes back to the other version of the program, one of them after a kill, and later forward
+// again. A mesh that has begun with the other version is upgraded first.
+func strikeUpgrade(t *torture, ctx context.Context, victim *node, d time.Duration, _ *rand.Rand) error {
+	if t.members()[0].other != "" {
+		if err := t.changeVersion(ctx, "", nil); err != nil {
+			return err
+		}
 	}
+	err := t.changeVersion(ctx, t.cfg.other, victim)
 	if err == nil {
 		t.cfg.logf("all nodes run the other version")
 		sleep.For(ctx, d)
 	}
-	return errors.Join(err, t.changeVersion(ctx, ""))
+	return errors.Join(err, t.changeVersion(ctx, "", nil))
 }
 
 // changeVersion restarts all nodes, one after the other, with another program, or with their own if that is empty.
-func (t *torture) changeVersion(ctx context.Context, program string) error {
+// It kills the victim, which may be nil, and stops the others cleanly.
+func (t *torture) changeVersion(ctx context.Context, program string, victim *node) error {
 	for _, n := range t.members() {
-		err := t.restartWith(ctx, n, func() { n.other = program })
+		err := t.withNode(n, func() error {
+			n.other = program
+			if n == victim {
+				return strikeKill(t, ctx, n, 0, nil)
+			}
+			return t.restart(ctx, n, 0)
+		})
 		if err == nil && t.onlyUpgrades() {
 			err = t.checkMesh(ctx, n)
 		}
