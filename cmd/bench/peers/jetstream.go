@@ -21,9 +21,9 @@ type natsServer struct {
 	setup setup
 }
 
-// jetStream is one of two settings. By default it syncs every two minutes, so that three replicas survive a lost node, but not a power
-// cut of all. With synced it syncs each write.
-type jetStream struct{ synced bool }
+// jetStream is a setting of JetStream. By default it syncs every two minutes, so that three replicas survive a lost node, but not a power
+// cut of all. With synced it syncs each write. With transient a cluster has the stream in the memory of one node.
+type jetStream struct{ synced, transient bool }
 
 func (s jetStream) start(v *server, l level) (broker, error) {
 	var listeners, routes []string
@@ -58,8 +58,8 @@ func (s jetStream) start(v *server, l level) (broker, error) {
 	stream := jetstream.StreamConfig{
 		Name: "bench", Subjects: v.setup.topicNames(), Retention: jetstream.WorkQueuePolicy, Replicas: len(nodes), AllowBatchPublish: true,
 	}
-	if l == memory {
-		stream.Storage = jetstream.MemoryStorage
+	if l == memory || s.transient {
+		stream.Storage, stream.Replicas = jetstream.MemoryStorage, 1
 	}
 	if v.setup.groups > 1 {
 		stream.Retention = jetstream.InterestPolicy // a work queue allows one consumer for a subject
@@ -91,8 +91,8 @@ func (n natsServer) create(config jetstream.StreamConfig) (leader int, err error
 	if err != nil {
 		return 0, err
 	}
-	if config.Replicas > 1 {
-		if _, err := fmt.Sscanf(stream.CachedInfo().Cluster.Leader, "n%d", &leader); err != nil {
+	if cluster := stream.CachedInfo().Cluster; cluster != nil && cluster.Name != "" {
+		if _, err := fmt.Sscanf(cluster.Leader, "n%d", &leader); err != nil {
 			return 0, fmt.Errorf("find the leader: %w", err)
 		}
 	}
@@ -200,11 +200,11 @@ func (n natsServer) consume(j *job, s subscription) (stop func(), err error) {
 	if !j.untuned {
 		options = append(options, jetstream.PullMaxMessages(prefetch))
 	}
-	return n.pull(s, func(body []byte) { j.recordArrival(s, body) }, options...)
+	return n.pull(s, func(m jetstream.Msg) { j.recordArrival(s, m.Data()); _ = m.Ack() }, options...)
 }
 
-// pull passes one message after the other to handle, and acknowledges each.
-func (n natsServer) pull(s subscription, handle func([]byte), options ...jetstream.PullConsumeOpt) (stop func(), err error) {
+// pull passes one message after the other to handle.
+func (n natsServer) pull(s subscription, handle func(jetstream.Msg), options ...jetstream.PullConsumeOpt) (stop func(), err error) {
 	c, js, err := n.dial(0)
 	if err != nil {
 		return nil, err
@@ -215,7 +215,7 @@ func (n natsServer) pull(s subscription, handle func([]byte), options ...jetstre
 	if err != nil {
 		return nil, err
 	}
-	sub, err := consumer.Consume(func(m jetstream.Msg) { handle(m.Data()); _ = m.Ack() }, options...)
+	sub, err := consumer.Consume(handle, options...)
 	return func() { sub.Drain(); <-sub.Closed(); _ = c.Flush(); c.Close() }, err
 }
 
@@ -230,6 +230,34 @@ func (n natsServer) dialPublisher(count int) (publish func([]byte) error, stop f
 	}, c.Close, nil
 }
 
-func (n natsServer) work(handle func([]byte)) (stop func(), err error) {
-	return n.pull(firstSubscription, handle, jetstream.PullMaxMessages(workerPrefetch))
+func (n natsServer) work(w worker, handle func([]byte)) (stop func(), err error) {
+	run := func(m jetstream.Msg) { handle(m.Data()); _ = m.Ack() }
+	if w.handlers > 1 && w.prefetch > 1 {
+		return n.pullShared(w, run)
+	}
+	// The client pulls again when its callback returns. So only a pull for each handler keeps to a prefetch of 1.
+	var stops []func()
+	stop = func() {
+		for _, stopOne := range stops {
+			stopOne()
+		}
+	}
+	for range w.handlers {
+		stopOne, err := n.pull(firstSubscription, run, jetstream.PullMaxMessages(w.prefetch))
+		if err != nil {
+			stop()
+			return nil, err
+		}
+		stops = append(stops, stopOne)
+	}
+	return stop, nil
+}
+
+// pullShared feeds all handlers of a worker from one buffer.
+func (n natsServer) pullShared(w worker, run func(jetstream.Msg)) (stop func(), err error) {
+	busy := make(chan struct{}, w.handlers)
+	return n.pull(firstSubscription, func(m jetstream.Msg) {
+		busy <- struct{}{}
+		go func() { run(m); <-busy }()
+	}, jetstream.PullMaxMessages(w.maxInFlight()-w.handlers)) // the client no longer counts those that are running
 }

@@ -83,7 +83,7 @@ func main() {
 	only := flag.String("systems", "", "regular expression that selects systems")
 	where := flag.String("levels", "replicas", "where confirmed messages are: memory, files, fsync or replicas, with commas")
 	named := flag.String("shapes", "", "shapes to run, with commas (default all): "+strings.Join(shapeNames(), ", "))
-	length := flag.Duration("turn", 0, "length of a turn with a shape (default 5s to 2m, by shape)")
+	length := flag.Duration("turn", 0, "length of a turn with a shape (default 4s to 2m, by shape)")
 	what := flag.String("jobs", "", "instead of shapes, run the jobs that this regular expression selects: load, replay, crash")
 	past := flag.Int64("history", 0, "instead of shapes, consume this number of messages again while others are published")
 	distance := flag.Bool("distance", false, "instead of shapes, publish to three replicas that are 1, 10 and 40 ms apart")
@@ -144,10 +144,8 @@ func main() {
 		for _, l := range run {
 			contest{selected, *rounds, *length}.run(os.Stdout, here, l)
 		}
-		if len(loads) > 0 {
-			clusters := installed(workerSystems, chosen)
-			measureWaits(os.Stdout, clusters, loads, *length)
-			here = append(here, clusters...)
+		for _, load := range loads {
+			here = append(here, load.measure(os.Stdout, chosen, *length)...)
 		}
 	}
 	if err != nil {

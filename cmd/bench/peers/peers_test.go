@@ -52,7 +52,7 @@ func TestTasksAreTheSameEachTimeAndKeepWorkersBusy(t *testing.T) {
 			long++
 		}
 	}
-	if busy := work.Minutes() / workers; busy < 0.69 || busy > 0.7 || len(tasks) != 50*long {
+	if busy := work.Minutes() / handlers; busy < 0.69 || busy > 0.7 || len(tasks) != 50*long {
 		t.Fatalf("%d tasks, of which %d are long, keep workers busy for %.3f of the time", len(tasks), long, busy)
 	}
 }

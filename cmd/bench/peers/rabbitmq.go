@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -21,10 +22,20 @@ type rabbitServer struct {
 	tls  *tls.Config
 }
 
-func startRabbitClassic(v *server, l level) (broker, error) { return startRabbit(v, l, "classic") }
-func startRabbitQuorum(v *server, l level) (broker, error)  { return startRabbit(v, l, "quorum") }
+func startRabbitClassic(v *server, l level) (broker, error) {
+	return startRabbit(v, l, "classic", amqp.Persistent)
+}
 
-func startRabbit(v *server, l level, queue string) (broker, error) {
+func startRabbitQuorum(v *server, l level) (broker, error) {
+	return startRabbit(v, l, "quorum", amqp.Persistent)
+}
+
+// startRabbitTransient starts a classic queue whose messages are not persistent, also in a cluster.
+func startRabbitTransient(v *server, l level) (broker, error) {
+	return startRabbit(v, l, "classic", amqp.Transient)
+}
+
+func startRabbit(v *server, l level, queue string, mode uint8) (broker, error) {
 	names, namesPort := freeAddress()
 	env := []string{"HOME=" + v.dir, "ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + namesPort,
 		"RUNNING_UNDER_SYSTEMD=true", // the script becomes the server, instead of waiting for it
@@ -62,7 +73,7 @@ func startRabbit(v *server, l level, queue string) (broker, error) {
 		if err := v.run(address, append(own, env...), "rabbitmq-server"); err != nil {
 			return nil, err
 		}
-		nodes = append(nodes, rabbitServer{scheme + "://guest:guest@" + address, amqp.Persistent, v.cert.client})
+		nodes = append(nodes, rabbitServer{scheme + "://guest:guest@" + address, mode, v.cert.client})
 	}
 	r := nodes[len(nodes)-1] // the node on which a queue is declared leads it
 	if l == memory {
@@ -173,11 +184,17 @@ func (r rabbitServer) dialPublisher(int) (publish func([]byte) error, stop func(
 	}, func() { c.Close() }, ch.Confirm(false)
 }
 
-func (r rabbitServer) work(handle func([]byte)) (stop func(), err error) {
-	return r.subscribe(firstSubscription, workerPrefetch, func(messages <-chan amqp.Delivery) {
-		for m := range messages {
-			handle(m.Body)
-			_ = m.Ack(false)
+func (r rabbitServer) work(w worker, handle func([]byte)) (stop func(), err error) {
+	return r.subscribe(firstSubscription, w.maxInFlight(), func(messages <-chan amqp.Delivery) {
+		var running sync.WaitGroup
+		for range w.handlers {
+			running.Go(func() {
+				for m := range messages {
+					handle(m.Body)
+					_ = m.Ack(false)
+				}
+			})
 		}
+		running.Wait()
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -15,14 +16,13 @@ import (
 )
 
 const (
-	workers        = 12 // each runs one task at a time
-	workerPrefetch = 20
-	workersBusy    = 0.7 // of the time
-	shortTask      = 10 * time.Millisecond
-	longTask       = 50 * shortTask
-	longEvery      = 50 // one task in this many is long
-	taskWarmUp     = time.Second
-	taskTurn       = 15 * time.Second // after the warm-up, unless -turn is given
+	handlers    = 12  // of all workers together; each runs one task at a time
+	workersBusy = 0.7 // of the time
+	shortTask   = 10 * time.Millisecond
+	longTask    = 50 * shortTask
+	longEvery   = 50 // one task in this many is long
+	taskWarmUp  = time.Second / 2
+	taskTurn    = 4 * time.Second // after the warm-up, unless -turn is given
 )
 
 // A workload gives slow tasks to workers at all nodes of a cluster, and measures how long each waits before it starts.
@@ -33,22 +33,54 @@ type workload struct {
 
 var workloads = []workload{{"jobs", clusterNodes}, {"jobs-one-publisher", 1}}
 
-// workerSystems lists the systems that get the workloads. Each starts a cluster, whatever the levels are.
-var workerSystems = []system{
-	{name: "nsqmesh", program: "nsqmesh", version: []string{"nsqmesh", "version"}, start: startMeshWithoutPolicy},
-	{name: "nsqmesh, 3 replicas", program: "nsqmesh", version: []string{"nsqmesh", "version"}, start: startNsqmesh},
-	{name: "nsqd with nsqlookupd", program: "nsqd", version: []string{"nsqd", "-version"}, start: startNsqdWithLookup},
-	{name: "NATS JetStream", program: "nats-server", version: []string{"nats-server", "-v"}, start: jetStream{}.start},
-	{name: "RabbitMQ, classic queue", program: "rabbitmq-server", start: startRabbitClassic},
-	{name: "RabbitMQ, quorum queue", program: "rabbitmq-server", start: startRabbitQuorum},
+// A worker is a consumer whose handlers share the messages that it holds.
+type worker struct {
+	handlers int
+	prefetch int // unacknowledged messages for each handler
+}
+
+// workerKinds are the columns of the table. All workers of a run are of one kind.
+var workerKinds = []worker{{1, 1}, {1, 20}, {4, 1}, {4, 20}}
+
+func (w worker) maxInFlight() int { return w.handlers * w.prefetch }
+
+func (w worker) String() string {
+	return fmt.Sprintf("%d × %d, prefetch %d", handlers/w.handlers, w.handlers, w.prefetch)
+}
+
+// workerSystems lists the systems that get the workloads, by where they have a job once it is confirmed. Each starts a
+// cluster, whatever the levels are.
+var workerSystems = []struct {
+	durability string
+	systems    []system
+}{
+	{"memory of one node", []system{
+		variant("nsqmesh", "nsqmesh", startMeshWithoutPolicy),
+		variant("nsqd", "nsqd with nsqlookupd", startNsqdWithLookup),
+		variant("nats-server", "NATS JetStream", jetStream{transient: true}.start),
+		variant("rabbitmq-server", "RabbitMQ, classic queue", startRabbitTransient),
+	}},
+	{"3 replicas, no fsync", []system{variant("nats-server", "NATS JetStream", jetStream{}.start)}},
+	{"3 replicas, fsync", []system{
+		variant("nsqmesh", "nsqmesh", startNsqmesh),
+		variant("nats-server", "NATS JetStream", jetStream{synced: true}.start),
+		variant("rabbitmq-server", "RabbitMQ, quorum queue", startRabbitQuorum),
+	}},
+}
+
+// variant returns the system of a program with another name and start.
+func variant(program, name string, start func(*server, level) (broker, error)) system {
+	s := systems[slices.IndexFunc(systems, func(s system) bool { return s.program == program })]
+	s.name, s.start = name, start
+	return s
 }
 
 // A workNode is a node of a cluster, to which workers and their publishers connect.
 type workNode interface {
 	// dialPublisher returns a function that publishes without waiting for the confirmation. It is called at most count times.
 	dialPublisher(count int) (publish func(body []byte) error, stop func(), err error)
-	// work passes one message after the other to handle and then acknowledges it, with up to workerPrefetch unacknowledged.
-	work(handle func(body []byte)) (stop func(), err error)
+	// work starts a worker. Each of its handlers passes one message after the other to handle, and acknowledges it.
+	work(w worker, handle func(body []byte)) (stop func(), err error)
 }
 
 // workNodes returns the nodes of a cluster, beginning with its leader.
@@ -69,7 +101,7 @@ type task struct {
 func drawTasks(length time.Duration) []task {
 	const perGroup = longTask + (longEvery-1)*shortTask
 	random := rand.New(rand.NewPCG(1, 2))
-	tasks := make([]task, int(workersBusy*workers*float64(length)/float64(perGroup))*longEvery)
+	tasks := make([]task, int(workersBusy*handlers*float64(length)/float64(perGroup))*longEvery)
 	for i := range tasks {
 		tasks[i] = task{time.Duration(random.Int64N(int64(length))), shortTask, random.IntN(clusterNodes)}
 		if i%longEvery == 0 {
@@ -91,61 +123,74 @@ func idealWaits(tasks []task, workers int) []time.Duration {
 	return waits
 }
 
-// waitCells returns the mean, the median and the 99th percentile of the waits after the warm-up, in milliseconds.
-func waitCells(tasks []task, waits []time.Duration) string {
+// waitCell returns the mean and the 99th percentile of the waits after the warm-up, in milliseconds.
+func waitCell(tasks []task, waits []time.Duration) string {
 	counted, _ := slices.BinarySearchFunc(tasks, taskWarmUp, func(t task, at time.Duration) int { return cmp.Compare(t.due, at) })
 	waits = slices.Sorted(slices.Values(waits[counted:]))
 	var sum time.Duration
 	for _, w := range waits {
 		sum += w
 	}
-	var cells []string
-	for _, d := range []time.Duration{sum / time.Duration(len(waits)), waits[len(waits)/2], waits[len(waits)*99/100]} {
-		cells = append(cells, formatNumber(d.Seconds()*1000))
-	}
-	return strings.Join(cells, " | ")
+	mean, high := sum/time.Duration(len(waits)), waits[len(waits)*99/100]
+	return fmt.Sprintf("%s (%s)", formatNumber(mean.Seconds()*1000), formatNumber(high.Seconds()*1000))
 }
 
-// measureWaits prints the Markdown table of the workloads, each row as soon as it is known.
-func measureWaits(w io.Writer, systems []system, chosen []workload, turn time.Duration) {
+// measure prints the Markdown table of the workload, each row as soon as it is known. It returns the systems in it.
+func (l workload) measure(w io.Writer, chosen *regexp.Regexp, turn time.Duration) (measured []system) {
 	length := taskWarmUp + max(cmp.Or(turn, taskTurn), time.Second)
 	tasks := drawTasks(length)
-	fmt.Fprintf(w, "\nMilliseconds that %d jobs waited for one of %d workers:\n\n", len(tasks), workers)
-	fmt.Fprintln(w, "| shape | queue | mean | median | 99 % | workers were busy |\n|---|---|---|---|---|---|")
-	row := func(shape, queue string, waits []time.Duration, worked time.Duration) {
-		fmt.Fprintf(w, "| %s | %s | %s | %.0f %% |\n", shape, queue, waitCells(tasks, waits), 100*worked.Seconds()/length.Seconds()/workers)
+	fmt.Fprintf(w, "\n`%s`: milliseconds that %d jobs waited, as mean (99th percentile).\n", l.name, len(tasks))
+	fmt.Fprint(w, "The columns are workers × handlers, and the prefetch for each handler.\n\n| durability | queue |")
+	for _, kind := range workerKinds {
+		fmt.Fprintf(w, " %v |", kind)
+	}
+	fmt.Fprintf(w, " handlers were busy |\n|%s\n", strings.Repeat("---|", len(workerKinds)+3))
+	row := func(durability, queue string, cells []string, worked time.Duration) {
+		busy := 100 * worked.Seconds() / length.Seconds() / handlers
+		fmt.Fprintf(w, "| %s | %s | %s | %.0f %% |\n", durability, queue, strings.Join(cells, " | "), busy)
 	}
 	var work time.Duration
 	for _, t := range tasks {
 		work += t.takes
 	}
-	row("all", "an ideal single queue", idealWaits(tasks, workers), work)
-	for _, s := range systems {
-		err := withServer(s, copies, false, func(_ *server, b broker) error {
-			for _, load := range chosen {
-				waits, worked, err := load.run(b.(cluster).nodes, tasks)
-				if err != nil {
-					return fmt.Errorf("%s: %w", load.name, err)
-				}
-				row(load.name, s.name, waits, worked)
+	ideal := waitCell(tasks, idealWaits(tasks, handlers))
+	row("", "an ideal single queue", slices.Repeat([]string{ideal}, len(workerKinds)), work)
+	for _, group := range workerSystems {
+		for _, s := range installed(group.systems, chosen) {
+			cells, worked, err := l.runAllKinds(s, tasks)
+			if err != nil {
+				log.Printf("%s, %s: %v", s.name, group.durability, err)
 			}
-			return nil
-		})
-		if err != nil {
-			log.Printf("%s: %v", s.name, err)
-			line, _, _ := strings.Cut(err.Error(), "\n")
-			fmt.Fprintf(w, "| | %s | | | | failed: %s |\n", s.name, line)
+			row(group.durability, s.name, cells, worked)
+			measured = append(measured, s)
 		}
 	}
+	return measured
+}
+
+// runAllKinds starts a system, and returns a cell for each kind of worker, and the most time that a run's tasks took.
+func (l workload) runAllKinds(s system, tasks []task) (cells []string, mostWorked time.Duration, err error) {
+	cells = slices.Repeat([]string{"failed"}, len(workerKinds))
+	err = withServer(s, copies, false, func(_ *server, b broker) error {
+		for i, kind := range workerKinds {
+			waits, worked, err := l.run(b.(cluster).nodes, kind, tasks)
+			if err != nil {
+				return fmt.Errorf("%v: %w", kind, err)
+			}
+			cells[i], mostWorked = waitCell(tasks, waits), max(mostWorked, worked)
+		}
+		return nil
+	})
+	return cells, mostWorked, err
 }
 
 // run returns how long each task waited, and the time that the workers spent on all. That is more than planned, because sleeps end late.
-func (l workload) run(nodes []workNode, tasks []task) (waits []time.Duration, worked time.Duration, err error) {
+func (l workload) run(nodes []workNode, w worker, tasks []task) (waits []time.Duration, worked time.Duration, _ error) {
 	r := &taskRun{id: jobs.Add(1), tasks: tasks, sent: make([]time.Time, len(tasks)), started: make([]atomic.Pointer[time.Time], len(tasks))}
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
-	for i := range workers {
-		stop, err := nodes[i%len(nodes)].work(r.handle)
+	for i := range handlers / w.handlers {
+		stop, err := nodes[i%len(nodes)].work(w, r.handle)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -160,7 +205,7 @@ func (l workload) run(nodes []workNode, tasks []task) (waits []time.Duration, wo
 		defer stopping.Go(stop)
 		publishers = append(publishers, publish)
 	}
-	time.Sleep(time.Second) // for the nodes to learn of each other's workers
+	time.Sleep(time.Second / 4) // for the nodes to learn of each other's workers
 	if err := r.publish(publishers); err != nil {
 		return nil, 0, err
 	}

@@ -76,7 +76,7 @@ func (n nsqd) dialPublisher(int) (publish func([]byte) error, stop func(), err e
 	return func(body []byte) error { return p.PublishAsync(firstSubscription.topic, body, nil) }, p.Stop, p.Ping()
 }
 
-func (n nsqd) work(handle func([]byte)) (stop func(), err error) {
+func (n nsqd) work(w worker, handle func([]byte)) (stop func(), err error) {
 	config := n.config()
 	config.MaxInFlight = 0       // until all connections are there; otherwise go-nsq may leave one without its share for 5 s
 	config.OutputBufferSize = -1 // nsqd holds messages back otherwise, for up to 250 ms
@@ -85,12 +85,14 @@ func (n nsqd) work(handle func([]byte)) (stop func(), err error) {
 		return nil, err
 	}
 	c.SetLogger(nil, nsq.LogLevelError)
-	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error { handle(m.Body); return nil }))
+	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error { handle(m.Body); return nil }), w.handlers)
 	if n.lookup == "" {
 		err = c.ConnectToNSQD(n.address)
 	} else if err = c.ConnectToNSQLookupd(n.lookup); err == nil && c.Stats().Connections != clusterNodes {
 		err = fmt.Errorf("a worker has connected to %d of %d nodes", c.Stats().Connections, clusterNodes)
 	}
-	c.ChangeMaxInFlight(workerPrefetch)
+	// go-nsq rounds each connection's share down, which would leave handlers idle, or nodes unserved for seconds.
+	connections := max(c.Stats().Connections, 1)
+	c.ChangeMaxInFlight((w.maxInFlight() + connections - 1) / connections * connections)
 	return func() { c.Stop(); <-c.StopChan }, err
 }
