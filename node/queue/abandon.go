@@ -51,7 +51,7 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 	}
 	f.abandoned = true
 	policyApplies := f.isOwn() && c.policy != nil && c.pausedBy&stopping == 0 // a stop is no fault of the message
-	if policyApplies && int(f.message.Attempts)+1 == int(c.policy.MaxAttempts) {
+	if policyApplies && c.hasOneAttemptLeft(&f.message) {
 		q.suspect(f.message.ID, maxGroup)
 	}
 	_, now := q.clock()
@@ -68,6 +68,11 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 		return c.fail(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
 	}
 	return requeue
+}
+
+// hasOneAttemptLeft reports whether a message's next delivery is its last. c.mu is held.
+func (c *Channel) hasOneAttemptLeft(m *message.Message) bool {
+	return c.policy != nil && int(m.Attempts)+1 == int(c.policy.MaxAttempts)
 }
 
 func requeuesOnDisconnect(p *policy.Limits) bool { return p != nil && p.RequeueOnDisconnect }

@@ -59,15 +59,21 @@ func (q *contents) setInheriting(s Store, on bool) {
 // requeued messages looks as if it were in flight.
 const maxUnconfirmedBytes = 64 << 20
 
+const (
+	flightBytes              = 256     // the memory of a message in flight, besides its body
+	maxInheritedSuspectBytes = 4 << 20 // suspects wait in memory too
+)
+
 // collect asks all nodes which of a journal's unfinished messages their consumers have, and puts those in flight again.
 // Afterwards the channel may read the journal.
 func (r *recovery) collect(s store) {
 	c := r.channel
-	const flightBytes = 256       // the memory of a message in flight, besides its body
 	budget := maxUnconfirmedBytes // limits the memory for messages that no node says it has
+	roomForSuspects := maxInheritedSuspectBytes
 	// After an error the rest is delivered again. The channel reports a journal that it cannot read.
 	_ = s.journal().EachTried(func(batch []message.Message, lend Lend) error {
 		claims, unclaimedToo := r.askAbout(batch), r.adoptsUnclaimed()
+		roomForSuspects = r.suspectUnclaimed(batch, claims, roomForSuspects)
 		shouldAdopt := func(m *message.Message) bool {
 			claim := claims[delivery.Of(m)]
 			switch {
@@ -87,6 +93,24 @@ func (r *recovery) collect(s store) {
 	c.mu.Lock()
 	c.contents.setInheriting(s.Store, false)
 	c.unlockAndDispatch()
+}
+
+// suspectUnclaimed marks the messages that may have been abandoned with one attempt left, because the previous leader's
+// suspects are not stored. It marks up to room bytes, and returns the room that is left.
+func (r *recovery) suspectUnclaimed(batch []message.Message, claims delivery.Claims, room int) int {
+	c := r.channel
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := 0; i < len(batch) && room > 0; i++ {
+		m := &batch[i]
+		claim := claims[delivery.Of(m)]
+		isUnclaimed := claim == nil || claim.Outcome == Kept
+		if isUnclaimed && c.hasOneAttemptLeft(m) && message.MayBeInFlight(m.Attempts, m.Due) {
+			c.contents.suspect(m.ID, maxGroup)
+			room -= len(m.Body) + flightBytes
+		}
+	}
+	return room
 }
 
 // adoptsUnclaimed reports whether a previous leader's deliveries go in flight here even if no node says that it has

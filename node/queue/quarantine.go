@@ -19,7 +19,7 @@ import (
 //     start at one again.
 //
 // The node that has a message decides all this. If it relays a group of one, the consumer's node isolates it. Nothing
-// is stored but the attempts, so a node that has forgotten a suspect counts its last attempt like any other.
+// is stored but the attempts, from which a journal's next leader finds its suspects again (inherit.go).
 
 // quarantine holds the suspects of a channel. A channel has one only while there are some. Channel.mu guards it.
 type quarantine struct {

@@ -85,6 +85,28 @@ func TestPoisonTakesNoOtherMessagesWithIt(t *testing.T) {
 	})
 }
 
+func TestDurableSuspectsOutliveTheirNode(t *testing.T) {
+	long(t)
+	const good = 12
+	for _, settings := range []string{`"durability":"disk"`, `"replicas":3,"requeue-on-disconnect":true`} {
+		byHand(t, "mesh nodes=3\nwait for=6s", func(w *world, take func(string)) {
+			w.call(1, nsqdPort, "POST /policy/set", `{"max-attempts":2,`+settings+`}`, "pattern", "t")
+			time.Sleep(6 * time.Second)
+			w.call(1, nsqdPort, "POST /pub", `{"k":"poison"}`, "topic", "t")
+			for n := range good {
+				w.call(1, nsqdPort, "POST /pub", fmt.Sprint(n), "topic", "t")
+			}
+			done, crashes := map[string]bool{}, 0
+			for ; crashes <= 2 && w.workUntilCrash([]int{2}, "t", done); crashes++ {
+				take("wait for=2s\nstop node=1 how=kill\nstart node=1\nwait for=20s")
+			}
+			if len(done) != good || crashes != 2 {
+				t.Errorf("%s: %d of %d good messages were handled, with %d crashes", settings, len(done), good, crashes)
+			}
+		})
+	}
+}
+
 func TestAbandonedMessagesComeAgainOnlyByPolicy(t *testing.T) {
 	long(t)
 	for name, c := range map[string]struct {
