@@ -33,11 +33,13 @@ func TestReleaseReadsTodaysBacklogs(t *testing.T) {
 			t.Parallel()
 			nodes := startMesh(t, 3, smallMemory)
 			todays := storeBacklogs(t, nodes, "new", killed)
+			t.Log("going back")
 			restartAll(t, nodes, last, killed)
 			for _, b := range todays {
 				b.check()
 			}
 			released := storeBacklogs(t, nodes, "old", killed)
+			t.Log("going forward")
 			restartAll(t, nodes, "", killed)
 			for i, b := range released {
 				b.check()
