@@ -61,7 +61,7 @@ func (s sweep) crashInTurn(t *testing.T, victim, first int) {
 			if skip == first || !succeeded {
 				t.Fatalf("%d moments have not covered the operation, which logs %q; the last trace is in %s", skip, s.logs, r.save(t))
 			}
-			t.Logf("the operation has %d moments", skip)
+			t.Logf("the operation has at most %d moments", skip)
 			return
 		}
 	}

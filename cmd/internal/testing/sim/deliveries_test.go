@@ -84,6 +84,9 @@ func TestDeliveryOutlivesItsLeader(t *testing.T) {
 		"alone":     {3, "stop node=2 how=kill\nstop node=3 how=kill", "start node=2", []int{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "power cut" {
+				long(t)
+			}
 			script, err := Parse("mesh nodes=3\nwait for=6s\n" + c.fault + "\nwait for=8s\n" + c.after + "\nwait for=20s")
 			if err != nil {
 				t.Fatal(err)
