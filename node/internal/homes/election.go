@@ -162,7 +162,7 @@ func (h *Homes) elect(ctx context.Context, topic string, after record) error {
 			present = append(present, voter)
 		}
 	}
-	at, err := h.chooseFirst(ctx, limits, opinions, members)
+	at, err := h.chooseFirst(ctx, topic, limits, opinions, members)
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,9 @@ func (h *Homes) poll(ctx context.Context, topic string, e electorate) []peers.An
 
 // chooseFirst proposes a home among the nodes that have the same policy. It prefers the node with most messages of the
 // topic, because they then keep their order and their ids. Of the others, those that lack disk space come last.
-func (h *Homes) chooseFirst(ctx context.Context, limits policy.Limits, opinions []peers.Answer[opinion], members peers.Members) (location, error) {
+// Among equals, a replicated home goes to the node with the fewest homes.
+func (h *Homes) chooseFirst(ctx context.Context, topic string, limits policy.Limits, opinions []peers.Answer[opinion],
+	members peers.Members) (location, error) {
 	if pinned := h.pinned(limits, members); !pinned.isZero() {
 		return pinned, nil
 	}
@@ -209,19 +211,30 @@ func (h *Homes) chooseFirst(ctx context.Context, limits policy.Limits, opinions 
 		// No node knows of a home, so assume that gossip has yet to bring the journal that the policy names.
 		return location{limits.Safety(), limits.Home.ID}, nil
 	}
-	slices.SortStableFunc(opinions, func(a, b peers.Answer[opinion]) int {
+	byMerit := func(a, b peers.Answer[opinion]) int {
 		byShortage := cmp.Compare(min(b.Value.Room, 0), min(a.Value.Room, 0)) // all nodes with enough room are equal
 		return cmp.Or(cmp.Compare(b.Value.Messages, a.Value.Messages), byShortage)
+	}
+	opinions = slices.DeleteFunc(opinions, func(o peers.Answer[opinion]) bool {
+		samePolicy := o.Value.Safety == limits.Safety() || o.From.Self
+		return !samePolicy || !h.canTake(o.From)
 	})
-	var samePolicy peers.Members
+	slices.SortStableFunc(opinions, byMerit)
+	var able, best peers.Members
 	for _, o := range opinions {
-		if o.Value.Safety == limits.Safety() || o.From.Self {
-			samePolicy = append(samePolicy, o.From)
+		able = append(able, o.From)
+		if byMerit(o, opinions[0]) == 0 && !o.From.NoReplicas {
+			best = append(best, o.From)
+		}
+	}
+	if limits.Safety().Replicated() {
+		if node, found := h.placer.choose(topic, best, h.owners(members)); found {
+			able = peers.Members{node}
 		}
 	}
 	// locationOn takes a node that the policy names, even one that was not polled, and otherwise the first in the list.
 	named := members.Where(func(m peers.Member) bool { return limits.NamesNode(m.Name) })
-	return h.locationOn(ctx, append(samePolicy, named...).Where(h.canTake), limits)
+	return h.locationOn(ctx, append(able, named.Where(h.canTake)...), limits)
 }
 
 // hasRecord reports whether the answering node knows of a home for the topic.
@@ -275,7 +288,7 @@ func (h *Homes) GiveUp(ctx context.Context, topic string) error {
 	if !limits.Homed() || !h.isDown(current.at, members) {
 		return nil
 	}
-	at, err := h.chooseFirst(ctx, limits, opinions, members)
+	at, err := h.chooseFirst(ctx, topic, limits, opinions, members)
 	if err == nil && at.id != current.at.id { // a more specific policy may still name the old home
 		h.announceElected(ctx, topic, current.replaced(at, h.o.Broker.Clock().Now()), e.voters)
 	}

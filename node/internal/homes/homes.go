@@ -91,6 +91,7 @@ type Homes struct {
 	turns   chan struct{} // has an element for each handover that runs
 	leaving atomic.Bool   // this node drains
 	topics  sync.Map      // maps each name to its *state
+	placer  placer
 
 	leavingFullDisk sleep.Mutex // held while a home leaves a full disk, so that no two count on the same space
 }
@@ -120,6 +121,7 @@ var unknown = location{policy.Safety(policy.OnDisk), "unknown"}
 // New returns the Homes of a node, which answer other nodes from now on.
 func New(o Options) *Homes {
 	h := &Homes{o: o, wake: make(chan struct{}, 1), turns: make(chan struct{}, maxHandovers)}
+	h.placer.recent = map[string]placement{}
 	voteCall.Handle(o.Peers, h.answerBallot)
 	stepCall.Handle(o.Peers, h.answerStep)
 	return h
