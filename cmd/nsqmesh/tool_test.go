@@ -33,7 +33,7 @@ func TestToolCommandLines(t *testing.T) {
 		"tail of a bad address":            {[]string{"tail", "--lookupd-http-address=localhost:port", "t"}, 2, "", "invalid port"},
 		"tail of less than nothing":        {[]string{"tail", "-n", "-1", "t"}, 2, "", "-n should not be negative"},
 		"pub to nothing":                   {[]string{"pub"}, 2, "", "nsqmesh pub TOPIC"},
-		"pub a file without a topic":       {[]string{"pub", "tool_test.go"}, 2, "", "tool_test.go is a file: name the topic"},
+		"pub to a topic named as a file":   {[]string{"pub", "tool_test.go", "/no/such/file"}, 1, "", "tool_test.go is taken as the topic"},
 		"pub a missing file by its name":   {[]string{"pub", "t", "/no/such/file"}, 1, "", "no such file"},
 		"pub to no topic":                  {[]string{"pub", "--topic=*"}, 2, "", "--topic is invalid"},
 		"pub a folder":                     {[]string{"pub", "--topic=t", "."}, 2, "", "is a directory"},

@@ -191,8 +191,8 @@ func (t *pubTool) isText() bool {
 // file, its error says where to resume.
 func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error {
 	if t.topic == "" && len(files) > 0 {
-		if info, err := os.Stat(files[0]); err == nil && info.Mode().IsRegular() {
-			return cli.WrongUsage("%s is a file: name the topic before it, or with --topic", files[0])
+		if info, err := os.Stat(files[0]); err == nil && info.Mode().IsRegular() && t.message == "" && !t.quiet {
+			fmt.Fprintf(std.Err, "note: %s is taken as the topic; to publish that file, name a topic first\n", files[0])
 		}
 		t.topic, files = files[0], files[1:]
 	}
