@@ -426,5 +426,6 @@ var alwaysEnds = map[Kind][]string{
 	DiscardRaft:    {"this node forgets its votes and its log, so the catalog group needs a majority without it"},
 	DiscardCatalog: {"this node forgets the catalog group and all that it has decided"},
 	RecoverJournal: {"messages that only the other replicas had are lost, and finished ones may be delivered again"},
-	LeaveMesh:      {"this node forgets its mesh and what that has decided"},
+	LeaveMesh: {"this node forgets its mesh and what that has decided",
+		"the policies of its next mesh replace its own for the same patterns, so set retain there first"},
 }

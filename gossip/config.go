@@ -72,6 +72,11 @@ type Config struct {
 	Imposes func() error
 	InUse   func() bool
 
+	// PolicyDigest stands for the policies of this node's mesh, or is 0. Fits reports whether this node harms no mesh
+	// with that digest, whatever Imposes says. Both are optional.
+	PolicyDigest func() uint64
+	Fits         func(digest uint64) bool
+
 	Network  Network      // the real one if nil
 	Disk     files.System // for MeshFile and MembersFile; the real one if nil
 	Resolver Resolver     // the system's if nil
@@ -117,6 +122,12 @@ func (c *Config) setDefaults() {
 	}
 	if c.InUse == nil {
 		c.InUse = func() bool { return true }
+	}
+	if c.PolicyDigest == nil {
+		c.PolicyDigest = func() uint64 { return 0 }
+	}
+	if c.Fits == nil {
+		c.Fits = func(uint64) bool { return false }
 	}
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Network == nil {

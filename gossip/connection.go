@@ -96,6 +96,7 @@ func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
 		meta: self, cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
 		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to, counter: k.history().Counter(),
 		encrypts: len(keys) > 0 && k.cfg.TLS == nil, unused: !self.mesh.final && !k.cfg.InUse(),
+		policies: k.cfg.PolicyDigest(),
 	}}
 }
 

@@ -40,6 +40,7 @@ type hello struct {
 	encrypts bool   // the node offers to go on in TLS without certificates (encrypt.go)
 	counter  uint64 // of its state (history.go); 0 if the hello has none
 	unused   bool   // its mesh is still forming, and has no topic; sent only with a counter
+	policies uint64 // Config.PolicyDigest; 0 if the hello has none; sent only with a counter
 }
 
 func (h hello) encode() []byte {
@@ -59,8 +60,11 @@ func (h hello) encode() []byte {
 	b = append(appendText(b, h.to), bit(h.encrypts, 1))
 	if h.counter != 0 {
 		b = binary.BigEndian.AppendUint64(b, h.counter)
-		if h.unused {
-			b = append(b, 1)
+		if h.unused || h.policies != 0 {
+			b = append(b, bit(h.unused, 1))
+		}
+		if h.policies != 0 {
+			b = binary.BigEndian.AppendUint64(b, h.policies)
 		}
 	}
 	return b
@@ -90,6 +94,9 @@ func decodeHello(b []byte) (hello, error) {
 	if len(r.rest) >= 8 {
 		h.counter = r.uint64()
 		h.unused = h.counter != 0 && len(r.rest) > 0 && r.uint8() == 1
+	}
+	if h.counter != 0 && len(r.rest) >= 8 {
+		h.policies = r.uint64()
 	}
 	return h, r.err()
 }

@@ -96,7 +96,8 @@ func (k *linker) checkFirstJoin(peer greeting) error {
 		return nil
 	}
 	err := k.history().CheckJoin()
-	if err == nil && (keptOut || !k.foundsMeshWith(peer)) {
+	fits := !peer.isNewcomer() && k.cfg.Fits(peer.policies)
+	if err == nil && !fits && (keptOut || !k.foundsMeshWith(peer)) {
 		err = k.cfg.Imposes()
 	}
 	if err == nil {

@@ -4,17 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -80,6 +76,7 @@ func (s *Server) openMesh() error {
 	c.MembersFile, c.MeshFile, c.Disk = s.file(membersFile), s.file(meshFile), s.volume
 	c.State, c.OnChange, c.OnRefused, c.Retired = s.registry, s.membersChanged, s.onRefused, s.retired
 	c.Imposes, c.InUse = s.checkImposed, func() bool { return len(s.registry.View().Topics()) > 0 }
+	c.PolicyDigest, c.Fits = s.policyDigest, s.fitsMesh
 	if err := s.bindMesh(gossip.New(c)); err != nil || s.mesh == nil {
 		return err
 	}
@@ -94,30 +91,6 @@ func (s *Server) openMesh() error {
 		s.broker.SetJoining(true)
 	}
 	return nil
-}
-
-// checkImposed returns an error, with the remedy, if this node would bring a mesh a policy that can remove its messages,
-// or a catalog group on which all its changes would depend.
-func (s *Server) checkImposed() error {
-	var removing, problems []string
-	for pattern, text := range s.registry.Policies() {
-		p, _ := policy.Decode(text) // one that cannot be read has no effect
-		if settings := p.Removing(); len(settings) > 0 {
-			removing = append(removing, fmt.Sprintf("%s (%s)", pattern, strings.Join(settings, ", ")))
-		}
-	}
-	if s.raft.Active() {
-		problems = append(problems, "the mesh would depend on this node's own catalog group: stop the node, "+
-			"run nsqmesh raft discard --data-path=DIR catalog, and start it without --raft-bootstrap-expect")
-	}
-	if slices.Sort(removing); len(removing) > 0 {
-		problems = append(problems, "this node's policies for "+admin.JoinNames(removing)+" could remove messages of the mesh: "+
-			"run nsqmesh policy delete PATTERN on this node, and set them after the join if the mesh should have them")
-	}
-	if len(problems) == 0 {
-		return nil
-	}
-	return errors.New(strings.Join(problems, "; "))
 }
 
 // join starts gossip. A node that expects others first receives the deletes, pauses and policies that it missed, and only then delivers

@@ -312,7 +312,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Nobody consumes {{ $labels.topic }}/{{ $labels.channel }}, and messages wait"
-          description: "Start its consumers, or delete the channel if it is no longer needed."
+          description: "Start its consumers, or delete the channel if nobody needs its messages."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
       - alert: NsqmeshChannelGrows
         expr: |

@@ -86,7 +86,8 @@ func (r *Restorer) checkTarget(ctx context.Context, all *survey, startOver bool)
 		case isMarker(rule) && rule.Pattern != r.marks.marker:
 			return occupiedf("another restore has not finished, as the policy %s says", rule.Pattern)
 		case mark != "" && !r.marks.isOurs(mark) && (r.backup.whole || slices.ContainsFunc(r.backup.Topics, isMarked)):
-			return occupiedf("another restore of %s has not finished. Repeat that command, or delete its topics and run nsqmesh policy unset '%[1]s' %s",
+			return occupiedf("another restore of %s has not finished. Repeat that command. "+
+				"To give it up, delete only the topics that it has created, and run nsqmesh policy unset '%[1]s' %s",
 				rule.Pattern, policy.Restoring)
 		}
 	}
@@ -132,7 +133,7 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 				return err
 			}
 			if stored || t.InMemory > 0 {
-				return occupiedf("the topic %s has messages. Restore it under another name with --as, or delete it first", t.Name)
+				return occupiedf("the topic %s has messages. Restore it under another name with --as", t.Name)
 			}
 		}
 	}

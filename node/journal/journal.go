@@ -123,7 +123,8 @@ type Journal struct {
 func Open(o Options) (*Journal, error) {
 	r, err := openFiles(ReplicaOptions{Options: o, Salvage: true}, wal.Options{})
 	if errors.Is(err, wal.ErrDamaged) {
-		return nil, fmt.Errorf("%w; to start without its messages: nsqmesh journal discard %s", err, filepath.Base(o.Dir))
+		return nil, fmt.Errorf("%w; to start without its messages, keep a copy of the directory and run "+
+			"nsqmesh journal discard %s", err, filepath.Base(o.Dir))
 	} else if err != nil {
 		return nil, err
 	}

@@ -17,3 +17,15 @@ var harmless = []string{
 func (p Policy) Removing() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p)), func(name string) bool { return slices.Contains(harmless, name) })
 }
+
+// Keeping returns those of Removing that keep messages or their ids too, so that unsetting them can lose some.
+func (p Policy) Keeping() []string {
+	keeping := []string{retain, retainBytes, Dedupe, dedupeWindow, dedupeMaxIDs, DeadLetter}
+	return slices.DeleteFunc(keeping, func(name string) bool { return p[name] == "" })
+}
+
+// RemovesOnlyHistory reports whether the rules can at most shorten the retention that other policies ask for.
+func (r Rules) RemovesOnlyHistory() bool {
+	removesMore := func(name string) bool { return name != retain && name != retainBytes }
+	return !slices.ContainsFunc(r, func(one Rule) bool { return slices.ContainsFunc(one.Policy.Removing(), removesMore) })
+}

@@ -100,9 +100,10 @@ func TestWhatANodeHasBufferedBeforeARestartReachesEveryChannel(t *testing.T) {
 }
 
 func TestNodeThatRanAloneImposesNothingOnAMesh(t *testing.T) {
-	const dropping = `{"message-ttl":"5s"}`
+	const dropping, retaining = `{"message-ttl":"5s"}`, `{"retain":"1h"}`
 	tests := map[string]struct {
 		policy       string
+		meshPolicy   string // for the same pattern
 		voters       int
 		meshIsUnused bool
 		restarts     bool
@@ -113,6 +114,9 @@ func TestNodeThatRanAloneImposesNothingOnAMesh(t *testing.T) {
 		"a policy, into an older mesh":  {policy: dropping, meshAge: 2 * time.Minute, refusal: "* (message-ttl)"},
 		"a catalog group":               {voters: 1, restarts: true, refusal: "raft discard"},
 		"a policy that removes nothing": {policy: fsynced, restarts: true},
+		"retention":                     {policy: retaining, restarts: true},
+		"a shorter retention":           {policy: retaining, meshPolicy: `{"retain":"2h"}`, restarts: true, refusal: "depend on retain"},
+		"the policy of the mesh":        {policy: `{"max-depth":"9"}`, meshPolicy: `{"max-depth":"9"}`, restarts: true},
 		"a mesh without topics":         {policy: dropping, voters: 1, restarts: true, meshIsUnused: true},
 		"nodes that start together":     {policy: `{"message-ttl":"1h"}`, voters: 1},
 	}
@@ -120,6 +124,9 @@ func TestNodeThatRanAloneImposesNothingOnAMesh(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			meet(t, func(m meeting) {
 				first, messages := m.group(2, 0, nil), 0
+				if test.meshPolicy != "" {
+					m.setPolicy(first, "*", test.meshPolicy)
+				}
 				if !test.meshIsUnused {
 					m.do(first, "orders", "/topic/create", "/channel/create", "/pub")
 					messages++
@@ -142,7 +149,7 @@ func TestNodeThatRanAloneImposesNothingOnAMesh(t *testing.T) {
 				if test.refusal == "" || test.voters > 0 {
 					return
 				}
-				m.call(n.number, nsqdPort, "POST /policy/delete", "", "pattern", "*")
+				m.call(n.number, nsqdPort, "POST /policy/change", `{"message-ttl":null,"retain":null}`, "pattern", "*")
 				m.want("without the policy", messages, 0)
 				if a := m.readiness(n); a.outcome != model.OK {
 					t.Errorf("without the policy, the node's readiness is %q", a.text)

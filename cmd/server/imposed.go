@@ -1,0 +1,90 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// checkImposed returns an error, with the remedy, if this node would bring a mesh a policy that can remove its messages,
+// or a catalog group on which all its changes would depend.
+func (s *Server) checkImposed() error {
+	var problems []string
+	if s.raft.Active() {
+		problems = append(problems, "the mesh would depend on this node's own catalog group: stop the node, "+
+			"run nsqmesh raft discard --data-path=DIR catalog, and start it without --raft-bootstrap-expect")
+	}
+	if advice := adviceToJoin(s.storedRules()); advice != "" {
+		problems = append(problems, advice)
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(problems, "; "))
+}
+
+// storedRules returns the policies that this node would bring into a mesh.
+func (s *Server) storedRules() policy.Rules {
+	var all []policy.Rule
+	for pattern, text := range s.registry.Policies() {
+		p, _ := policy.Decode(text) // one that cannot be read has no effect
+		all = append(all, policy.Rule{Pattern: pattern, Policy: p, Source: policy.Mesh})
+	}
+	return policy.NewRules(all)
+}
+
+// adviceToJoin says how a node gets rid of the settings that keep it out of a mesh without losing messages of its own.
+// It is "" if there are none. General patterns come first, because a specific one may exempt topics from their limits.
+func adviceToJoin(rules policy.Rules) string {
+	var removing, keeping []string
+	for _, rule := range rules {
+		if names := rule.Policy.Removing(); len(names) > 0 {
+			removing = append(removing, fmt.Sprintf("%s (%s)", rule.Pattern, strings.Join(names, ", ")))
+		}
+		keeping = append(keeping, rule.Policy.Keeping()...)
+	}
+	if len(removing) == 0 {
+		return ""
+	}
+	advice := "this node's policies for " + admin.JoinNames(removing) + " could remove messages of the mesh: "
+	if slices.Sort(keeping); len(keeping) > 0 {
+		advice += "its own messages depend on " + strings.Join(slices.Compact(keeping), ", ") +
+			", so first copy that into its config file for its own topics, and restart it; only then "
+	}
+	return advice + "run nsqmesh policy unset PATTERN SETTING... on this node, in that order, " +
+		"and set them after the join if the mesh should have them"
+}
+
+// policyDigest stands for the policies of this node's mesh. It is 0 unless a joining node can rely on it.
+func (s *Server) policyDigest() uint64 {
+	if s.hasOthers && !s.ready.joined.Load() {
+		return 0
+	}
+	policies := s.registry.Policies()
+	// A deleted policy would override that of a joining node, which in turn would override a config file.
+	keeps := func(r policy.Rule) bool { return len(r.Policy.Keeping()) > 0 }
+	if len(policies) == 0 && (len(s.registry.PolicyCounters()) > 0 || slices.ContainsFunc(s.node.Policies(), keeps)) {
+		return 0
+	}
+	return digestOf(policies)
+}
+
+func digestOf(policies map[string]string) uint64 {
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%q", policies) // sorted by pattern
+	return h.Sum64()
+}
+
+// fitsMesh reports whether this node's policies remove nothing in a mesh with that policyDigest: the mesh has the same
+// ones, or it has none and they merely retain messages.
+func (s *Server) fitsMesh(digest uint64) bool {
+	if s.raft.Active() {
+		return false
+	}
+	return digest == digestOf(s.registry.Policies()) || (digest == digestOf(nil) && s.storedRules().RemovesOnlyHistory())
+}
