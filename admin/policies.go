@@ -14,8 +14,18 @@ import (
 )
 
 type policyAnswer struct {
-	Rules policy.Rules        `json:"rules"`
-	Homes map[string]api.Home `json:"homes"`
+	Rules   policy.Rules        `json:"rules"`
+	Homes   map[string]api.Home `json:"homes"`
+	Ignored map[string][]string `json:"ignored"`
+}
+
+// ignoredOf returns the settings of a rule of the mesh that have no effect on the node that has answered.
+func (a *policyAnswer) ignoredOf(rule policy.Rule) []string {
+	if a.Ignored == nil {
+		const protocol = 6 // of 0.6.0, which does not report them
+		return rule.IgnoredAt(protocol)
+	}
+	return a.Ignored[rule.Pattern]
 }
 
 // Policies lists the policies of all nodes.

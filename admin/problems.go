@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // problem is one kind of alert. The overview, status, mesh --check and risk all go by these rows.
@@ -38,14 +39,16 @@ var meshProblems = []problem{
 		next: "Look at the load and the log of that node."},
 	{kind: "config", ofNode: hasBrokenConfig, grave: true, failsCheck: true,
 		next: "Correct the file before any restart; its log and `nsqmesh config check` name the mistake."},
+	{kind: "setting", label: "unknown setting", ofNode: ignoresSettings, grave: true, failsCheck: true,
+		next: "Upgrade that node. To do without the setting instead, run `nsqmesh policy unset PATTERN SETTING`."},
 	{kind: "clock", ofNode: hasClockSkew, failsCheck: true,
 		next: "Correct the wrong clock, and check that NTP runs there."},
 	{kind: "health", ofNode: failsToWrite, grave: true,
 		next: "Free or replace its disk; its log names the file and the error."},
 	{kind: "disk", ofNode: lacksDiskSpace,
-		next: "Consume or empty its largest topics, which `nsqmesh node disk` names, or enlarge the disk."},
+		next: "Consume its largest topics, which `nsqmesh node disk` names, or enlarge the disk."},
 	{kind: "memory", ofNode: lacksMemory,
-		next: "Find the channels that fill it with `nsqmesh channel lag`: consume or empty their backlogs, and repair their consumers if those fail. " +
+		next: "Find the channels that fill it with `nsqmesh channel lag`: consume their backlogs, and repair their consumers if those fail. " +
 			"Or give the node more memory."},
 	{kind: "drain", ofNode: failedToDrain,
 		next: "Remove the cause, and run `nsqmesh node drain {node}` again."},
@@ -88,19 +91,19 @@ var queueProblems = []problem{
 		next: "Read them with `nsqmesh message list {topic}`, fix the cause, and send them back."},
 	{kind: Deep, label: "deep", next: "Add consumers, or raise alert-depth in its policy if that depth is normal."},
 	{kind: NoConsumer, label: "no consumer",
-		next: "Start its consumers. If nobody needs the channel any more, its owner can delete it."},
+		next: "Start its consumers. If nobody needs the channel any more, its owner can delete it with its messages."},
 }
 
 // afterRefusal has the next step for each reason to refuse a publish.
 var afterRefusal = map[api.Reason]string{
 	api.RefusedFull:          "Add consumers, or raise the limit; `nsqmesh topic info {topic}` shows both.",
-	api.RefusedDiskFull:      "Consume or empty the largest topics, which `nsqmesh node disk` names, or enlarge the disk.",
+	api.RefusedDiskFull:      "Consume the largest topics, which `nsqmesh node disk` names, or enlarge the disk.",
 	api.RefusedDiskFailed:    "Check the disk; the node's log names the file and the error.",
 	api.RefusedNoQuorum:      "Start the nodes that are down, or add as many as its replicas need; see `nsqmesh journal status`.",
 	api.RefusedNoHome:        "Check the node that `nsqmesh topic info {topic}` names as its home.",
 	api.RefusedDraining:      "Add a node that can take the messages, or cancel the drain.",
 	api.RefusedUnknownTopic:  "Correct the name in the publisher, or create the topic.",
-	api.RefusedTooManyTopics: "Delete topics that nobody needs, or raise max-topics.",
+	api.RefusedTooManyTopics: "Raise max-topics, or delete topics whose messages nobody needs.",
 	api.RefusedMissingField:  "Make the publisher send the fields that `nsqmesh topic info {topic}` shows for key and dedupe.",
 	api.RefusedInvalid:       "Look at the publisher's log, which has the exact error.",
 	api.RefusedDenied:        "Check the publisher's token, its rights and its TLS settings.",
@@ -143,7 +146,8 @@ func isDown(s *MeshState, m *member) Alert {
 
 // afterReplacement returns the advice for a member that is down while a stock nsqd runs at its address.
 func afterReplacement(node string) string {
-	return "Run nsqmesh on " + node + " again, or make the mesh forget that node. A stock nsqd reads no journals."
+	return "Run nsqmesh on " + node + " again, because a stock nsqd reads no journals. " +
+		"Only if those are empty, make the mesh forget that node."
 }
 
 // failsToLink raises an alert if a member cannot connect to other members. Those that are down have their own alert.
@@ -165,6 +169,28 @@ func answersInPart(_ *MeshState, m *member) Alert { return Alert{Text: m.whyUnch
 
 func hasBrokenConfig(_ *MeshState, m *member) Alert {
 	return alertIf(m.Vitals != nil && m.Vitals.ReloadFails, "it fails to reload its config file, and may not start again")
+}
+
+// ignoresSettings raises an alert if a policy of the mesh has settings that a member's release does not know.
+func ignoresSettings(s *MeshState, m *member) Alert {
+	var found []string
+	for from, answer := range s.safeties.policies.answered() {
+		if from.Name != m.Name {
+			continue
+		}
+		for _, rule := range answer.Rules {
+			if names := answer.ignoredOf(rule); rule.Source == policy.Mesh && len(names) > 0 {
+				found = append(found, strings.Join(names, ", ")+" of the policy for "+rule.Pattern)
+			}
+		}
+	}
+	if len(found) == 0 {
+		return Alert{}
+	}
+	if s.Limited { // a pattern may name a topic that the user must not see
+		found = []string{"a setting of a policy"}
+	}
+	return Alert{Text: "it ignores " + JoinNames(found) + ", which its release does not know"}
 }
 
 func hasClockSkew(s *MeshState, m *member) Alert {

@@ -28,13 +28,16 @@ func addPolicies(r *router, n *node.Node) {
 
 // list returns all policies, or those of a topic and its channels, or those of one channel, the most general first.
 func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
-	answer := api.Policies{Rules: []api.PolicyRule{}, Abilities: policy.Abilities()}
+	answer := api.Policies{Rules: []api.PolicyRule{}, Abilities: policy.Abilities(), Ignored: map[string][]string{}}
 	topic, hasTopic := q.lookup("topic")
 	channel := q.Get("channel")
 	answer.Homes = a.Homes(topic)
 	for _, rule := range a.Policies() {
 		if !hasTopic || (policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel))) {
 			answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: rule.Pattern, Policy: rule.Policy, Source: rule.Source})
+			if ignored := rule.Ignored(); len(ignored) > 0 {
+				answer.Ignored[rule.Pattern] = ignored
+			}
 		}
 	}
 	return answer, nil

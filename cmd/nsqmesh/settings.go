@@ -192,6 +192,17 @@ func (s *settings) readFile(path string) error {
 	return s.readTOML(string(data))
 }
 
+// warnOfPolicies notes the settings that may not work as intended. The node still starts: a policy of the mesh may
+// supply what they lack.
+func (s *settings) warnOfPolicies(rules policy.Rules) {
+	s.warnings = append(s.warnings, rules.MissingKeys()...)
+	for _, rule := range rules {
+		for _, doubt := range rules.Doubts(rule) {
+			s.notices = append(s.notices, "policy "+rule.Pattern+": "+doubt)
+		}
+	}
+}
+
 // readTOML applies the text of a config file. An unknown key that resembles a known one is rejected as a typo. Other unknown keys
 // only cause a warning, because stock nsqd accepts them.
 func (s *settings) readTOML(text string) error {
@@ -212,8 +223,7 @@ func (s *settings) readTOML(text string) error {
 		if usual == tomlfile.PolicyKey {
 			rules, bad := tomlfile.Policies(keys[key])
 			s.opts.Policies = rules
-			// The node still starts, because a policy of the mesh may name the key.
-			s.warnings = append(s.warnings, policy.NewRules(rules).MissingKeys()...)
+			s.warnOfPolicies(policy.NewRules(rules))
 			wrong = append(wrong, cli.Map(bad, func(p api.Problem) string { return p.Text })...)
 			continue
 		}

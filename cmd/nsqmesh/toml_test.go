@@ -185,6 +185,8 @@ func TestInvalidPolicyTableIsRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"policy = 1":                          "table of tables",
 		"[policy]\nmax-depth = 1":             "policy.max-depth is not a table",
+		"[policy.t]\nkey-weight = {a = 2}":    "must be one string",
+		"[policy.t]\nkey = ['/a', '/b']":      "must be one string",
 		"[policy.t]\nmax-dept = 1":            "unknown setting max-dept",
 		"[policy.t]\nmessage-ttl = 60":        "with its unit",
 		"[policy.\"a b\"]\nmax-depth = 1":     "neither a topic's name nor a pattern",

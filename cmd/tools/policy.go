@@ -87,7 +87,7 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 	verb, settings := words[0], t.queues.ReadTopic(words[1:])
 	takesSettings := verb == "set" || verb == "change" || verb == "unset"
 	hasSpareWord := len(settings) > 1 || (len(settings) == 1 && !takesSettings)
-	if hasSpareWord && !resemblesSetting(settings[0]) {
+	if hasSpareWord && !resemblesSetting(settings[0]) && !(verb == "unset" && t.isStored(ctx, c, settings[0])) {
 		settings = t.queues.ReadChannel(settings)
 	}
 	pattern, channel, err := t.queues.One()
@@ -105,6 +105,25 @@ func (t *policyTool) run(ctx context.Context, c *cluster.Cluster, words []string
 		return listPolicies(ctx, c, pattern, std)
 	}
 	return t.change(ctx, c, verb, pattern, settings, std)
+}
+
+// isStored reports whether the pattern's policy has a setting of that name, which may be one of a later release.
+func (t *policyTool) isStored(ctx context.Context, c *cluster.Cluster, name string) bool {
+	pattern, channel, _ := t.queues.One()
+	topic, _ := policy.SplitPattern(pattern)
+	if channel != "" {
+		pattern += ":" + channel
+	}
+	var answer struct{ Rules policy.Rules }
+	_ = c.Get(ctx, "/policy", admin.Params("topic", topic), &answer) // the change reports what is wrong
+	_, stored := answer.Rules.Of(pattern)[typed.Name(name)]
+	return stored
+}
+
+// splitsList reports whether only a space stands between a setting's list and the next argument.
+func splitsList(name, value, next string) bool {
+	continues := value == "" || strings.TrimRight(value, ",:=") != value || strings.TrimLeft(next, ",:") != next
+	return policy.TakesList(typed.Name(name)) && !continues
 }
 
 // resemblesSetting reports whether a word looks like a setting, even a mistyped one, and so is no channel name.
@@ -185,15 +204,21 @@ func policyAction(verb, pattern string, settings []string) (admin.Action, error)
 	lastName := ""
 	for _, word := range settings {
 		name, value, hasValue := strings.Cut(word, "=")
+		earlier, repeated := act.Policy[name]
 		switch {
 		case verb == "unset" && hasValue:
 			return act, cli.WrongUsage("name the setting without a value: %s", name)
 		case verb == "unset":
 			act.Kind, act.Unset = admin.ChangePolicy, append(act.Unset, name)
+		case !hasValue && splitsList(lastName, act.Policy[lastName], word):
+			return act, cli.WrongUsage("%s follows %s=%s after a space: separate the items of a list with commas, "+
+				"and quote a value that has a space", word, lastName, act.Policy[lastName])
 		case !hasValue && lastName != "": // the shell has split a value such as 50 GB
 			act.Policy[lastName] += " " + word
 		case !hasValue:
 			return act, cli.WrongUsage("%s is not of the form SETTING=VALUE", word)
+		case repeated && value != earlier:
+			return act, cli.WrongUsage("%s is given twice: give it once, with commas between the items of a list", name)
 		default:
 			act.Policy[name], lastName = value, name
 		}

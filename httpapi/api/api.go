@@ -30,6 +30,8 @@ type Policies struct {
 	Rules     []PolicyRule    `json:"rules"`
 	Abilities []string        `json:"abilities,omitempty"` // a fixed list of parts of policies, which every member knows
 	Homes     map[string]Home `json:"homes,omitempty"`     // by topic
+
+	Ignored map[string][]string `json:"ignored"` // by pattern, the settings that this node's release does not know
 }
 
 // Home says where all publishes of a topic are stored now.

@@ -85,11 +85,6 @@ func (c Change) Check() error {
 			return err
 		}
 	}
-	for _, name := range c.Unset {
-		if _, err := findSetting(name); err != nil {
-			return fmt.Errorf("%w: %s: %w", ErrInvalid, c.Pattern, err)
-		}
-	}
 	return nil
 }
 

@@ -18,6 +18,12 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	refuse := func(format string, args ...any) ([]string, error) {
 		return nil, fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, fmt.Sprintf(format, args...))
 	}
+	for _, name := range c.Unset {
+		_, stored := r.Of(c.Pattern)[name] // perhaps by a later release
+		if _, err := findSetting(name); err != nil && !stored {
+			return refuse("%v", err)
+		}
+	}
 	topics, _ := SplitPattern(c.Pattern)
 	switch {
 	case len(own.Encode()) > maxSize:
@@ -90,7 +96,7 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		}
 	}
 	l := r.ForPattern(c.Pattern)
-	all = append(all, noEffectNotes(own, l)...)
+	all = slices.Concat(all, noEffectNotes(own, l), c.Set.spaceNotes())
 	if n, err := strconv.Atoi(c.Set[retainBytes]); err == nil && n > 0 && n < 1e6 {
 		all = append(all, fmt.Sprintf("%s=%d has no unit, so it means bytes; write %[2]dMB or %[2]dGB for more", retainBytes, n))
 	}

@@ -187,7 +187,7 @@ func (r Rules) matching(topic, channel string) inForce {
 			continue
 		}
 		for name, text := range rule.Policy {
-			if checkSetting(rule.Pattern, name, text) == nil { // ignores settings that only a later release accepts
+			if rule.follows(name) {
 				found[name] = Effective{name, text, rule.Pattern, rule.Source}
 			}
 		}

@@ -140,7 +140,7 @@ type marks uint8
 const (
 	forChannels marks = 1 << iota // a pattern for channels may have it
 	kept                          // clients rely on it, so it goes only when a user names it (promise.go)
-	protocol6                     // a node with an older protocol would ignore it
+	protocol7                     // a node with an older protocol would ignore it
 )
 
 // The groups of settings.
@@ -155,8 +155,8 @@ const (
 
 // Protocol returns the version of the protocol that all nodes must speak before the mesh may have the setting, or 0.
 func (s Setting) Protocol() int {
-	if s.marks&protocol6 != 0 {
-		return 6
+	if s.marks&protocol7 != 0 {
+		return 7
 	}
 	return 0
 }
@@ -256,9 +256,9 @@ var settings = []Setting{
 	{keyInFlight, onOrder, forChannels | kept, "number",
 		"messages of one key that consumers may have at once, up to 10000; 1 if unset, which keeps their order",
 		setKeyInFlight},
-	{keyWeight, onOrder, forChannels | protocol6, "VALUE:WEIGHT list, such as urgent:10,normal:3",
+	{keyWeight, onOrder, forChannels, "VALUE:WEIGHT list, such as urgent:10,normal:3",
 		"turns that these keys get for each turn of another key, up to 10000", orNoLimit(setKeyWeight)},
-	{KeyRate, onOrder, forChannels | protocol6, "rate, such as 10/s", "deliveries of each key on a channel, retries included, evenly spread",
+	{KeyRate, onOrder, forChannels, "rate, such as 10/s", "deliveries of each key on a channel, retries included, evenly spread",
 		rate(func(l *Limits, r Rate) { l.KeyRate = r })},
 	{Dedupe, onOrder, kept, "field",
 		"part of the body, such as /event_id or /source,/id; a publish is left out if one with the same was stored within dedupe-window",

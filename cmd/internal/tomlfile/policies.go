@@ -5,6 +5,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // PolicyKey names the table of policies, which are keyed by pattern.
@@ -43,9 +44,15 @@ func readPolicy(pattern string, value any) (p policy.Policy, wrong problems) {
 	}
 	p = policy.Policy{}
 	for _, name := range sortedKeys(settings) {
-		if _, nested := settings[name].(map[string]any); nested {
+		_, nested := settings[name].(map[string]any)
+		_, isArray := settings[name].([]any)
+		switch {
+		case (nested || isArray) && policy.TakesList(typed.Name(name)):
+			wrong.add(api.PolicyKey(pattern, name), "%s: %s must be one string with commas between its items, "+
+				`as in key-weight = "urgent:10,normal:3"`, pattern, name)
+		case nested:
 			wrong.add(api.PolicyKey(pattern, name), `a pattern with a dot needs quotes, as in [policy."%s.%s"]`, pattern, name)
-		} else {
+		default:
 			p[name] = fmt.Sprint(settings[name])
 		}
 	}

@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 	if before == nil && len(c.Set) == 0 {
 		return report, fmt.Errorf("%w: %s", ErrNoPolicy, c.Pattern)
 	}
-	if err := pc.checkMembers(c); err != nil {
+	if err := cmp.Or(rules.CheckLists(c), pc.checkMembers(c)); err != nil {
 		return report, err
 	}
 	asked := c

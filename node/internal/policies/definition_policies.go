@@ -41,7 +41,7 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 		}
 		before, after := asExported.Of(change.Pattern), goal.Of(change.Pattern)
 		c.Policies = append(c.Policies, api.PolicyChange{Pattern: change.Pattern, Before: before, After: after})
-		c.Problems = append(c.Problems, pc.checkEachSetting(change)...)
+		c.Problems = append(c.Problems, pc.checkEachSetting(rules, change)...)
 		notes, err := goal.With(change.Pattern, before).Judge(change) // as if it came last
 		if err != nil {
 			c.Problems = append(c.Problems, api.Problem{Key: api.PolicyKey(change.Pattern), Text: err.Error()})
@@ -73,11 +73,11 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 	return c
 }
 
-// checkEachSetting runs checkMembers for one setting at a time, so that each problem names its setting.
-func (pc *Changer) checkEachSetting(c policy.Change) (problems []api.Problem) {
+// checkEachSetting checks one setting at a time, so that each problem names its setting.
+func (pc *Changer) checkEachSetting(rules policy.Rules, c policy.Change) (problems []api.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
 		one := policy.Change{Pattern: c.Pattern, Set: policy.Policy{name: c.Set[name]}}
-		if err := pc.checkMembers(one); err != nil {
+		if err := cmp.Or(rules.CheckLists(one), pc.checkMembers(one)); err != nil {
 			problems = append(problems, api.Problem{Key: api.PolicyKey(c.Pattern, name), Text: err.Error()})
 		}
 	}

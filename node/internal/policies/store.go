@@ -101,6 +101,20 @@ func (p *Store) SetFile(rules []policy.Rule) {
 	p.file = rules
 	counters := p.o.Registry.PolicyCounters()
 	p.enforce(p.o.Registry.Policies(), counters)
+	for _, rule := range rules {
+		p.warnOf(p.Rules(), rule)
+	}
+}
+
+// warnOf logs the settings of a rule that do nothing on this node, or not what they seem to.
+func (p *Store) warnOf(rules policy.Rules, rule policy.Rule) {
+	if ignored := rule.Ignored(); len(ignored) > 0 {
+		p.o.Log.Warn("policy has settings that this release ignores: upgrade the node, or unset them",
+			"pattern", rule.Pattern, "settings", ignored)
+	}
+	for _, doubt := range rules.Doubts(rule) {
+		p.o.Log.Warn("policy has a doubtful setting", "pattern", rule.Pattern, "effect", doubt)
+	}
 }
 
 // enforce puts the policies of the file and of the mesh into force. The caller holds p.mu.
@@ -122,8 +136,13 @@ func (p *Store) enforce(mesh map[string]string, counters map[string]uint64) {
 			p.o.Log.Info("policy of the mesh removed", "pattern", pattern)
 		}
 	}
-	p.applied = mesh
 	rules := policy.NewRules(all)
+	for _, rule := range rules {
+		if rule.Source == policy.Mesh && p.applied[rule.Pattern] != mesh[rule.Pattern] {
+			p.warnOf(rules, rule)
+		}
+	}
+	p.applied = mesh
 	p.rules.Store(&rules)
 	p.counters.Store(&counters)
 	p.o.Broker.Enforce()

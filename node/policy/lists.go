@@ -1,0 +1,86 @@
+package policy
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+)
+
+// Only commas separate the items of a list, so a list with other separators parses as one strange item. A change with
+// such a list is refused. The parsers accept it, because stored policies and config files must keep their meaning.
+
+var (
+	joinedWeights = regexp.MustCompile(`:\s*\d+[\s;&+]+[^\s,]`)             // urgent:10 normal:3
+	joinedFields  = regexp.MustCompile(`([^,\s]\s+|[&|]|\w\+)(/|bytes:)|;`) // /shop /order
+	strayComma    = regexp.MustCompile(`,\s*([^\s/:,][^:,]*)?(,|$)`)        // /shop,order
+	joinedValues  = regexp.MustCompile(`(^|,)[\pL\w.-]+ *;[^\\,]*(,|$)`)    // paid;refunded
+	bracketedList = regexp.MustCompile(`^[({][^(){}]*[^\\)}],[^({]*[)}]$`)  // (paid,refunded)
+)
+
+// listMistake returns why the normal form of a value does not mean what it looks like, or "".
+func listMistake(name, text string) string {
+	switch name {
+	case keyWeight:
+		if joinedWeights.MatchString(text) {
+			return "reads several weights as one: separate them with commas, as in urgent:10,normal:3"
+		}
+	case Key, Dedupe:
+		f, _ := field.Parse(text)
+		unsplit := strings.Contains(text, ",") && !f.Several()
+		if unsplit || joinedFields.MatchString(text) || strayComma.MatchString(text) {
+			return "reads several fields as one: list up to eight with commas, each with its /, as in /shop,/order"
+		}
+	case filter:
+		fields, values, _ := strings.Cut(text, "=")
+		if strings.Contains(fields, ",") || joinedFields.MatchString(fields) {
+			return "reads several fields as one: a filter compares a single field"
+		}
+		if joinedValues.MatchString(values) || bracketedList.MatchString(values) {
+			return "reads semicolons and brackets as parts of a value: use only commas, as in /type=paid,refunded"
+		}
+	}
+	return ""
+}
+
+// listMistakes describes each mistyped list in p.
+func (p Policy) listMistakes() (all []string) {
+	for _, name := range slices.Sorted(maps.Keys(p)) {
+		if mistake := listMistake(name, p[name]); mistake != "" {
+			all = append(all, fmt.Sprintf("%s: %q %s", name, p[name], mistake))
+		}
+	}
+	return all
+}
+
+// CheckLists returns an error if a change brings a mistyped list. It may repeat a stored one, and so may a restore.
+func (r Rules) CheckLists(c Change) error {
+	added, stored := maps.Clone(c.Set), r.Of(c.Pattern)
+	maps.DeleteFunc(added, func(name, value string) bool { return stored[name] == value })
+	if mistakes := added.listMistakes(); len(mistakes) > 0 && len(r.Restoring()) == 0 {
+		return fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, mistakes[0])
+	}
+	return nil
+}
+
+// spaceNotes points out a filter whose only value has a space. That is right for New York, so it cannot be refused.
+func (p Policy) spaceNotes() []string {
+	if _, values, _ := strings.Cut(p[filter], "="); strings.Contains(values, " ") && !strings.Contains(values, ",") {
+		return []string{fmt.Sprintf("the filter takes %q as one value; separate several with commas", values)}
+	}
+	return nil
+}
+
+// Doubts describes the settings of one of the rules that may not do what their author expects.
+func (r Rules) Doubts(rule Rule) []string {
+	weights := r.weightNotes(Change{Pattern: rule.Pattern, Set: Policy{keyWeight: rule.Policy[keyWeight]}})
+	return slices.Concat(rule.Policy.listMistakes(), rule.Policy.spaceNotes(), weights)
+}
+
+// TakesList reports whether the value of a setting may list several items.
+func TakesList(setting string) bool {
+	return setting == keyWeight || setting == Key || setting == Dedupe || setting == filter
+}

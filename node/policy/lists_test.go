@@ -1,0 +1,46 @@
+package policy
+
+import (
+	"strings"
+	"testing"
+)
+
+func changeOf(setting string) Change {
+	name, value, _ := strings.Cut(setting, "=")
+	return Change{Verb: Merge, Pattern: "jobs", Set: Policy{name: value}}.Normal()
+}
+
+func TestMistypedListIsRefusedUnlessItWasStored(t *testing.T) {
+	for _, setting := range []string{
+		"key-weight=a:10 b:3", "key-weight=a:10;b:3", "key-weight=a:10,b: 3 ; c:2",
+		"key=/a /b", "key=/a;/b", "key=/a+/b", "key=/a,b", "key=/a,/b,c", "key=/a,/b,", "dedupe=/a bytes:0-4",
+		"dedupe=/1,/2,/3,/4,/5,/6,/7,/8,/9", "filter=/t=a;b", "filter=/t!=a,b; c", "filter=/t=(a,b)", "filter=/a,/b=c",
+	} {
+		c := changeOf(setting)
+		if rulesOf().CheckLists(c) == nil {
+			t.Errorf("%s is accepted", setting)
+		}
+		stored := rulesOf().With(c.Pattern, c.Set)
+		if len(stored.Effective(c.Pattern)) != 1 || len(stored.Doubts(stored[0])) != 1 {
+			t.Errorf("a stored %s is not in force with a warning", setting)
+		}
+		if stored.CheckLists(c) != nil || rulesOf("* restoring=r").CheckLists(c) != nil {
+			t.Errorf("%s cannot be repeated or restored", setting)
+		}
+	}
+}
+
+func TestItemsOfAListMayHaveSpacesAndColons(t *testing.T) {
+	for _, setting := range []string{
+		"key-weight=very urgent : 10 , shop:7:3", "key=/first name, /b", "key=/a,bytes:0-4", "key=off",
+		"filter=/city=New York", `filter=/t=text/html; charset\=utf-8`, "filter=/t=(a),(b)",
+	} {
+		if err := rulesOf().CheckLists(changeOf(setting)); err != nil {
+			t.Error(err)
+		}
+	}
+	notes, _ := rulesOf().Judge(changeOf("filter=/type=paid refunded"))
+	if !strings.Contains(strings.Join(notes, " "), `"paid refunded" as one value`) {
+		t.Errorf("got the notes %q", notes)
+	}
+}
