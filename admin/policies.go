@@ -23,7 +23,7 @@ type policyAnswer struct {
 func (a *policyAnswer) ignoredOf(rule policy.Rule) []string {
 	if a.Ignored == nil {
 		const protocol = 6 // of 0.6.0, which does not report them
-		return rule.IgnoredAt(protocol)
+		return policy.IgnoredAt(rule, protocol)
 	}
 	return a.Ignored[rule.Pattern]
 }

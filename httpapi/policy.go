@@ -35,7 +35,7 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	for _, rule := range a.Policies() {
 		if !hasTopic || (policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel))) {
 			answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: rule.Pattern, Policy: rule.Policy, Source: rule.Source})
-			if ignored := rule.Ignored(); len(ignored) > 0 {
+			if ignored := policy.Ignored(rule); len(ignored) > 0 {
 				answer.Ignored[rule.Pattern] = ignored
 			}
 		}

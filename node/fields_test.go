@@ -107,7 +107,7 @@ func TestNewFieldIsTriedOnTheMessagesOfAllNodes(t *testing.T) {
 			{policy.Policy{"dedupe": "/id"}, "t: 9 of 20", "the id of a different message"},
 			{policy.Policy{"dedupe": "/id", "dedupe-window": "30s"}, "", ""},
 			{policy.Policy{"dedupe": "/source,/id", "key": "/source", "require-fields": "true"}, "", ""},
-			{policy.Policy{"dedupe": "/source,id"}, "t: 20 of 20", "no value for dedupe"},
+			{policy.Policy{"dedupe": "/source.id"}, "t: 20 of 20", "no value for dedupe"},
 			{policy.Policy{"dedupe": "/unset"}, "t: 20 of 20", "looks unset"},
 			{policy.Policy{"key": "/Source"}, "t: 20 of 20", "no value for key"},
 			{policy.Policy{"key": "/Source", "require-fields": "true"}, "t: 20 of 20", "will refuse"},

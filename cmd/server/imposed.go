@@ -46,7 +46,7 @@ func adviceToJoin(rules policy.Rules) string {
 		if names := rule.Policy.Removing(); len(names) > 0 {
 			removing = append(removing, fmt.Sprintf("%s (%s)", rule.Pattern, strings.Join(names, ", ")))
 		}
-		keeping = append(keeping, rule.Policy.Keeping()...)
+		keeping = append(keeping, policy.Keeping(rule.Policy)...)
 	}
 	if len(removing) == 0 {
 		return ""
@@ -67,7 +67,7 @@ func (s *Server) policyDigest() uint64 {
 	}
 	policies := s.registry.Policies()
 	// A deleted policy would override that of a joining node, which in turn would override a config file.
-	keeps := func(r policy.Rule) bool { return len(r.Policy.Keeping()) > 0 }
+	keeps := func(r policy.Rule) bool { return len(policy.Keeping(r.Policy)) > 0 }
 	if len(policies) == 0 && (len(s.registry.PolicyCounters()) > 0 || slices.ContainsFunc(s.node.Policies(), keeps)) {
 		return 0
 	}

@@ -7,12 +7,12 @@ import (
 
 // Ignored returns the names of the settings that have no effect in this release, because only a later one knows them
 // or their values.
-func (r Rule) Ignored() []string {
+func Ignored(r Rule) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), r.follows)
 }
 
 // IgnoredAt is like Ignored for the earlier release that speaks a protocol.
-func (r Rule) IgnoredAt(protocol int) []string {
+func IgnoredAt(r Rule, protocol int) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), func(name string) bool {
 		s, _ := findSetting(name)
 		return r.follows(name) && s.Protocol() <= protocol

@@ -8,7 +8,7 @@ import (
 
 func TestSettingsOfALaterReleaseAreNamedAndCanBeUnset(t *testing.T) {
 	rules := rulesOf("jobs future=1 max-depth=5 when-full=block")
-	if got := rules[0].Ignored(); !slices.Equal(got, []string{"future", "when-full"}) {
+	if got := Ignored(rules[0]); !slices.Equal(got, []string{"future", "when-full"}) {
 		t.Errorf("got %q", got)
 	}
 	for name, accepted := range map[string]bool{"future": true, "retain": true, "futur": false} {
@@ -27,7 +27,7 @@ func TestNewSettingIsIgnoredByTheEarlierRelease(t *testing.T) {
 	defer func(before []Setting) { settings = before }(settings)
 	settings = append(Settings(), Setting{Name: "new", marks: protocol7, set: onOff(func(*Limits, bool) {})})
 	rule := rulesOf("jobs new=true key-rate=1/s")[0]
-	if got := rule.IgnoredAt(6); !slices.Equal(got, []string{"new"}) || len(rule.Ignored()) > 0 {
-		t.Errorf("0.6.0 ignores %q, and this release %q", got, rule.Ignored())
+	if got := IgnoredAt(rule, 6); !slices.Equal(got, []string{"new"}) || len(Ignored(rule)) > 0 {
+		t.Errorf("0.6.0 ignores %q, and this release %q", got, Ignored(rule))
 	}
 }

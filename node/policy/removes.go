@@ -19,7 +19,7 @@ func (p Policy) Removing() []string {
 }
 
 // Keeping returns those of Removing that keep messages or their ids too, so that unsetting them can lose some.
-func (p Policy) Keeping() []string {
+func Keeping(p Policy) []string {
 	keeping := []string{retain, retainBytes, Dedupe, dedupeWindow, dedupeMaxIDs, DeadLetter}
 	return slices.DeleteFunc(keeping, func(name string) bool { return p[name] == "" })
 }

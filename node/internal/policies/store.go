@@ -108,7 +108,7 @@ func (p *Store) SetFile(rules []policy.Rule) {
 
 // warnOf logs the settings of a rule that do nothing on this node, or not what they seem to.
 func (p *Store) warnOf(rules policy.Rules, rule policy.Rule) {
-	if ignored := rule.Ignored(); len(ignored) > 0 {
+	if ignored := policy.Ignored(rule); len(ignored) > 0 {
 		p.o.Log.Warn("policy has settings that this release ignores: upgrade the node, or unset them",
 			"pattern", rule.Pattern, "settings", ignored)
 	}
