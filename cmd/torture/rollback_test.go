@@ -118,7 +118,7 @@ func (b *backlog) store() {
 	b.awaitDeferred("scheduled")
 
 	b.publish("retried", 0, b.padding, 0)
-	b.consume("retried", backlogSize, fmt.Sprint("REQ %s ", longDelay.Milliseconds()))
+	b.consume("retried", backlogSize, fmt.Sprintf("REQ %%s %d", longDelay.Milliseconds()))
 	b.awaitDeferred("retried")
 	b.publish("retried", backlogSize, 0, 0)
 
