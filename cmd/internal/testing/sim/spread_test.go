@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -57,15 +56,11 @@ func (w *world) depthOfAllTopics() (sum int64) {
 }
 
 func TestReplicatedTopicsGetTheirFirstHomesEvenly(t *testing.T) {
-	byHand(t, "mesh nodes=3 delay=2ms\npolicy topic=t* dedupe=body replicas=3", func(w *world, _ func(string)) {
-		w.publishToEach(t, 1, 6)
-		time.Sleep(time.Second)
-		var together sync.WaitGroup
-		for i := 6; i < 12; i++ {
-			together.Go(func() { w.call(2, nsqdPort, "POST /pub", "x", "topic", fmt.Sprint("t", i)) })
+	byHand(t, "mesh nodes=3\npolicy topic=t* dedupe=body replicas=3\nwait", func(w *world, take func(string)) {
+		for i := range 12 {
+			w.call(1, nsqdPort, "POST /pub", "x", "topic", fmt.Sprint("t", i))
+			take("wait for=1s") // any node may hold the next election, so all must know of this one
 		}
-		together.Wait()
-		time.Sleep(time.Second)
 		if got := w.loads(1); !slices.Equal(got, []int{4, 4, 4}) || w.depthOfAllTopics() != 12 {
 			t.Errorf("the nodes have %v homes with %d messages", got, w.depthOfAllTopics())
 		}
