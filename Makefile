@@ -90,10 +90,6 @@ CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/
 check: needs build ## run the linter and all tests that make test leaves out (about 20 minutes with empty caches)
 	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls upgrade lint long sim-fixed fuzz conformance platforms FUZZTIME=1s CONCURRENT='$(MESSAGING)'
 
-.PHONY: test-rest
-test-rest: ## run make test without the packages that make check tests whole
-	@$(MAKE) --no-print-directory test PKG="$$(go list ./... | grep -vxF "$$(go list $(LONG) ./cmd/internal/testing/sim)" | xargs)"
-
 # Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
 .PHONY: platforms
 platforms: ## compile and link the program for the other platforms of a release
