@@ -217,7 +217,7 @@ func policyAction(verb, pattern string, settings []string) (admin.Action, error)
 			act.Policy[lastName] += " " + word
 		case !hasValue:
 			return act, cli.WrongUsage("%s is not of the form SETTING=VALUE", word)
-		case repeated && value != earlier:
+		case repeated && value != earlier && policy.TakesList(typed.Name(name)): // otherwise the last one wins
 			return act, cli.WrongUsage("%s is given twice: give it once, with commas between the items of a list", name)
 		default:
 			act.Policy[name], lastName = value, name

@@ -7,6 +7,7 @@ import (
 
 func TestPolicyArgumentsMeanWhatTheyLookLike(t *testing.T) {
 	for line, accepted := range map[string]bool{
+		"max-depth=1 max-depth=2":        true,
 		"max-bytes=50 GB":                true,
 		"key-weight=a: 10, b:3":          true,
 		"key-weight=a:10 b:3":            false,
