@@ -96,7 +96,7 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		}
 	}
 	l := r.ForPattern(c.Pattern)
-	all = slices.Concat(all, noEffectNotes(own, l), c.Set.spaceNotes())
+	all = slices.Concat(all, noEffectNotes(own, l), c.Set.separatorNotes())
 	if n, err := strconv.Atoi(c.Set[retainBytes]); err == nil && n > 0 && n < 1e6 {
 		all = append(all, fmt.Sprintf("%s=%d has no unit, so it means bytes; write %[2]dMB or %[2]dGB for more", retainBytes, n))
 	}

@@ -21,17 +21,20 @@ var (
 	bracketedList = regexp.MustCompile(`^[({][^(){}]*[^\\)}],[^({]*[)}]$`)  // (paid,refunded)
 )
 
+// lookalikes maps the separators of other keyboards and of pasted text to those that the checks know.
+var lookalikes = strings.NewReplacer("，", ";", "、", ";", "；", ";", "\u00a0", " ", "\u3000", " ", "\t", " ")
+
 // listMistake returns why the normal form of a value does not mean what it looks like, or "".
 func listMistake(name, text string) string {
 	switch name {
 	case keyWeight:
-		if joinedWeights.MatchString(text) {
+		if joinedWeights.MatchString(lookalikes.Replace(text)) {
 			return "reads several weights as one: separate them with commas, as in urgent:10,normal:3"
 		}
 	case Key, Dedupe:
 		f, _ := field.Parse(text)
 		unsplit := strings.Contains(text, ",") && !f.Several()
-		if unsplit || joinedFields.MatchString(text) || strayComma.MatchString(text) {
+		if unsplit || joinedFields.MatchString(lookalikes.Replace(text)) || strayComma.MatchString(text) {
 			return "reads several fields as one: list up to eight with commas, each with its /, as in /shop,/order"
 		}
 	case filter:
@@ -39,11 +42,23 @@ func listMistake(name, text string) string {
 		if strings.Contains(fields, ",") || joinedFields.MatchString(fields) {
 			return "reads several fields as one: a filter compares a single field"
 		}
+		values = withoutRepeated(values)
 		if joinedValues.MatchString(values) || bracketedList.MatchString(values) {
-			return "reads semicolons and brackets as parts of a value: use only commas, as in /type=paid,refunded"
+			return "reads semicolons and brackets as parts of a value: use only commas, as in /type=paid,refunded, " +
+				"or list such a value twice to confirm it"
 		}
 	}
 	return ""
+}
+
+// withoutRepeated leaves out the values that a filter lists twice, by which a user confirms them. A new escape would
+// not do, because 0.6.0 ignores a filter that it cannot parse.
+func withoutRepeated(list string) string {
+	values, times := oneValue.FindAllString(list, -1), map[string]int{}
+	for _, value := range values {
+		times[value]++
+	}
+	return strings.Join(slices.DeleteFunc(values, func(value string) bool { return times[value] > 1 }), ",")
 }
 
 // listMistakes describes each mistyped list in p.
@@ -61,14 +76,16 @@ func (r Rules) CheckLists(c Change) error {
 	added, stored := maps.Clone(c.Set), r.Of(c.Pattern)
 	maps.DeleteFunc(added, func(name, value string) bool { return stored[name] == value })
 	if mistakes := added.listMistakes(); len(mistakes) > 0 && len(r.Restoring()) == 0 {
-		return fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, mistakes[0])
+		return fmt.Errorf("%w: %s: %s; only a config file takes it as written", ErrInvalid, c.Pattern, mistakes[0])
 	}
 	return nil
 }
 
-// spaceNotes points out a filter whose only value has a space. That is right for New York, so it cannot be refused.
-func (p Policy) spaceNotes() []string {
-	if _, values, _ := strings.Cut(p[filter], "="); strings.Contains(values, " ") && !strings.Contains(values, ",") {
+// separatorNotes points out a filter whose only value looks like several. New York does too, so it is not refused.
+func (p Policy) separatorNotes() []string {
+	_, values, _ := strings.Cut(p[filter], "=")
+	looksJoined := strings.ContainsAny(lookalikes.Replace(values), " ;") && !strings.Contains(values, ",")
+	if looksJoined && listMistake(filter, p[filter]) == "" {
 		return []string{fmt.Sprintf("the filter takes %q as one value; separate several with commas", values)}
 	}
 	return nil
@@ -77,7 +94,7 @@ func (p Policy) spaceNotes() []string {
 // Doubts describes the settings of one of the rules that may not do what their author expects.
 func (r Rules) Doubts(rule Rule) []string {
 	weights := r.weightNotes(Change{Pattern: rule.Pattern, Set: Policy{keyWeight: rule.Policy[keyWeight]}})
-	return slices.Concat(rule.Policy.listMistakes(), rule.Policy.spaceNotes(), weights)
+	return slices.Concat(rule.Policy.listMistakes(), rule.Policy.separatorNotes(), weights)
 }
 
 // TakesList reports whether the value of a setting may list several items.

@@ -15,6 +15,7 @@ func TestMistypedListIsRefusedUnlessItWasStored(t *testing.T) {
 		"key-weight=a:10 b:3", "key-weight=a:10;b:3", "key-weight=a:10,b: 3 ; c:2",
 		"key=/a /b", "key=/a;/b", "key=/a+/b", "key=/a,b", "key=/a,/b,c", "key=/a,/b,", "dedupe=/a bytes:0-4",
 		"dedupe=/1,/2,/3,/4,/5,/6,/7,/8,/9", "filter=/t=a;b", "filter=/t!=a,b; c", "filter=/t=(a,b)", "filter=/a,/b=c",
+		"key-weight=a:10，b:3", "key-weight=a:10\u00a0b:3", "key=/a，/b", "key=/a\u00a0/b", "filter=/t=a;b,a;b,c;d",
 	} {
 		c := changeOf(setting)
 		if rulesOf().CheckLists(c) == nil {
@@ -33,14 +34,16 @@ func TestMistypedListIsRefusedUnlessItWasStored(t *testing.T) {
 func TestItemsOfAListMayHaveSpacesAndColons(t *testing.T) {
 	for _, setting := range []string{
 		"key-weight=very urgent : 10 , shop:7:3", "key=/first name, /b", "key=/a,bytes:0-4", "key=off",
-		"filter=/city=New York", `filter=/t=text/html; charset\=utf-8`, "filter=/t=(a),(b)",
+		"filter=/city=New York", `filter=/t=text/html; charset\=utf-8`, "filter=/t=(a),(b)", "filter=/t=a;b,c,a;b",
 	} {
 		if err := rulesOf().CheckLists(changeOf(setting)); err != nil {
 			t.Error(err)
 		}
 	}
-	notes, _ := rulesOf().Judge(changeOf("filter=/type=paid refunded"))
-	if !strings.Contains(strings.Join(notes, " "), `"paid refunded" as one value`) {
-		t.Errorf("got the notes %q", notes)
+	for _, value := range []string{"paid refunded", "a/b;c/d", "a，b", "(a;b)"} {
+		notes, _ := rulesOf().Judge(changeOf("filter=/type=" + value))
+		if !strings.Contains(strings.Join(notes, " "), value+`" as one value`) {
+			t.Errorf("got the notes %q", notes)
+		}
 	}
 }
