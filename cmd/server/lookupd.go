@@ -41,7 +41,7 @@ func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 	o := httpapi.LookupdOptions{
 		Directory: s.registry, Metadata: s.node.Lookup(), Weaknesses: s.securityMonitor.weaknesses, Events: s.events(),
 		Node: s.node, Version: cli.StockVersion, HTTPSPort: portOf(s.listeners.lookupHTTPS), Done: done, Gate: s.gate, Log: s.log,
-		External: s.external, Synced: s.synced,
+		External: s.external, Synced: s.lookupsOpen,
 		NotReady: s.notReady, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
 	}
 	if s.mesh != nil {

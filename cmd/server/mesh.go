@@ -105,6 +105,7 @@ func (s *Server) join() {
 	} else {
 		s.broker.SetJoining(false) // also makes the channels recover what was in flight before the restart
 		s.markSynced()
+		close(s.lookupsOpen)
 	}
 }
 
@@ -134,6 +135,9 @@ func (s *Server) firstSync(ctx context.Context) error {
 	s.node.MatchChannels()
 	s.broker.SetJoining(false)
 	s.markSynced()
+	if stopped := errors.Is(ctx.Err(), context.Canceled); !stopped { // else its lookups might omit nodes
+		close(s.lookupsOpen)
+	}
 	s.ready.joined.Store(true)
 	if s.arrived != nil {
 		s.awaitArrival(ctx, began.Add(newNodeTimeout))

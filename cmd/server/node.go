@@ -30,11 +30,11 @@ func (s *Server) queueOptions() queue.Options {
 func (s *Server) openQueues() error {
 	o := s.opts
 	gc := newGCTuner()
-	s.synced = make(chan struct{})
-	s.markSynced = sync.OnceFunc(func() { close(s.synced) })
+	synced := make(chan struct{}) // closed once the node knows the mesh's channels and policies, or stops
+	s.markSynced = sync.OnceFunc(func() { close(synced) })
 	s.disk = node.KeepDisk(s.diskSpace, s.log)
 	queues := s.queueOptions()
-	queues.Synced, queues.OnOverflow = s.synced, gc.onOverflow
+	queues.Synced, queues.OnOverflow = synced, gc.onOverflow
 	s.broker = node.NewQueuesOn(s.disk, queues)
 	gc.isFull = func() bool {
 		m := s.broker.Memory()

@@ -84,8 +84,8 @@ type Server struct {
 	registrar    *lookupd.Registrar
 	seedTimeout  time.Duration // how long to look for seeds at startup
 	hasOthers    bool          // it has seeds, or remembers other members
-	synced       chan struct{} // closed after the first sync with the mesh or its timeout, or at a stop
-	markSynced   func()        // closes synced
+	markSynced   func()        // called after the first sync with the mesh or its timeout, or at a stop
+	lookupsOpen  chan struct{} // closed after that sync or timeout, but not by a stop
 	arrived      chan struct{} // a new node holds publishes until this is closed; nil on any other
 	markArrived  func()        // closes arrived
 	tcp          *nsqd.Server
@@ -110,7 +110,7 @@ func New(opts Options) *Server {
 	}
 	s := &Server{opts: &opts, log: opts.Log, life: newLifecycle(opts.Log), announced: make(chan struct{}),
 		reload: make(chan struct{}, 1), drain: make(chan struct{}, 1), checkConfig: make(chan struct{}, 1),
-		seedTimeout: defaultSeedTimeout}
+		seedTimeout: defaultSeedTimeout, lookupsOpen: make(chan struct{})}
 	s.hurry, s.cancelHurry = context.WithCancel(context.Background())
 	return s
 }
