@@ -17,6 +17,10 @@ const (
 	maxBytes     = 1 << 20
 	writeTimeout = 50 * time.Millisecond // a reader that takes longer for a line has fallen behind
 	flushTimeout = 2 * time.Second
+
+	// A reader that needs longer than flushTimeout skips to the last lines, and gets some more time for those.
+	tailBytes   = 2 << 10
+	tailTimeout = time.Second
 )
 
 // Writer passes lines on in their order, each in one write. It is safe for concurrent use.
@@ -45,13 +49,9 @@ func (w *Writer) Dropped() uint64 { return w.dropped.Load() }
 // Write takes one line. It never fails, and waits at most writeTimeout.
 func (w *Writer) Write(line []byte) (int, error) {
 	w.mu.Lock()
-	for len(w.lines) > 0 && w.size+len(line) > maxBytes {
-		w.takeOldest()
-		w.unreported++
-		w.dropped.Add(1)
-	}
 	w.lines = append(w.lines, bytes.Clone(line))
 	w.size += len(line)
+	w.trim(maxBytes)
 	if w.drained == nil {
 		w.drained, w.behindAt = make(chan struct{}), time.Now().Add(writeTimeout)
 		go w.drain()
@@ -62,20 +62,37 @@ func (w *Writer) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Flush waits until all lines are written, but at most flushTimeout. Call it before the program exits.
+// Flush waits a bounded time until all lines are written. If the reader is too slow for all, it gets the last ones,
+// which say how the program ended. Call it before the program exits.
 func (w *Writer) Flush() {
 	w.mu.Lock()
 	drained := w.drained
 	w.mu.Unlock()
-	if drained != nil {
-		await(drained, flushTimeout)
+	if drained == nil || await(drained, flushTimeout) {
+		return
+	}
+	w.mu.Lock()
+	w.trim(tailBytes)
+	w.mu.Unlock()
+	await(drained, tailTimeout)
+}
+
+// await reports whether done is closed within timeout.
+func await(done <-chan struct{}, timeout time.Duration) bool {
+	select {
+	case <-done:
+		return true
+	case <-time.After(timeout):
+		return false
 	}
 }
 
-func await(done <-chan struct{}, timeout time.Duration) {
-	select {
-	case <-done:
-	case <-time.After(timeout):
+// trim drops the oldest lines until at most limit bytes are left, or only the newest line. w.mu is held.
+func (w *Writer) trim(limit int) {
+	for len(w.lines) > 1 && w.size > limit {
+		w.takeOldest()
+		w.unreported++
+		w.dropped.Add(1)
 	}
 }
 

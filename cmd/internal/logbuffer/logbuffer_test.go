@@ -44,15 +44,14 @@ func TestStalledReaderGetsTheNewestLinesAndACount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const kept, dropped = maxBytes / lineBytes, 500
 		began := time.Now()
-		r := &reader{awayUntil: began.Add(flushTimeout * 3 / 2)}
+		r := &reader{awayUntil: began.Add(flushTimeout / 2)}
 		w := New(r)
 		w.ReportTo(slog.New(slog.NewTextHandler(w, nil)))
 		for i := range 1 + dropped + kept { // the first one is being written
 			io.WriteString(w, line(i))
 		}
-		w.Flush()
-		if waited := time.Since(began); waited != writeTimeout+flushTimeout {
-			t.Errorf("the writes and a flush took %v", waited)
+		if waited := time.Since(began); waited != writeTimeout {
+			t.Errorf("the writes took %v", waited)
 		}
 		w.Flush() // the reader returns meanwhile
 		if len(r.lines) != kept+2 || w.Dropped() != dropped {
@@ -69,6 +68,34 @@ func TestStalledReaderGetsTheNewestLinesAndACount(t *testing.T) {
 		r.awayUntil = time.Now().Add(writeTimeout / 2)
 		if io.WriteString(w, "again"); len(r.lines) != kept+3 {
 			t.Error("Write does not wait for a reader that has caught up")
+		}
+	})
+}
+
+func TestReaderThatIsLateAtTheExitGetsTheLastLinesAndACount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &reader{awayUntil: time.Now().Add(flushTimeout + tailTimeout/2)}
+		w := New(r)
+		w.ReportTo(slog.New(slog.NewTextHandler(w, nil)))
+		for i := range 100 {
+			io.WriteString(w, line(i))
+		}
+		w.Flush()
+		if len(r.lines) != 4 || r.lines[2] != line(99) || !strings.HasSuffix(r.lines[3], " lines=97\n") {
+			t.Errorf("the log has %v", strings.Fields(strings.Join(r.lines, " ")))
+		}
+	})
+}
+
+func TestFlushGivesUpOnAStalledReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, out := io.Pipe()
+		defer r.Close()
+		w := New(out)
+		io.WriteString(w, "x")
+		began := time.Now()
+		if w.Flush(); time.Since(began) != flushTimeout+tailTimeout {
+			t.Errorf("the flush took %v", time.Since(began))
 		}
 	})
 }
