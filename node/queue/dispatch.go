@@ -66,7 +66,7 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 	var answers []Answer
 	inlet := c.inlet
 	if inlet != nil {
-		answers = inlet.balance(supply.Reserved)
+		answers = inlet.balance(supply.Reserved, now)
 	}
 	c.intake.account(now)
 	var few [4]dispatch.Waker

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"iter"
 	"math"
 	"slices"
@@ -191,6 +192,20 @@ func (f *inFlight) of(s *Subscription) iter.Seq2[uint32, *flight] {
 			n = f.slots[n].after
 		}
 	}
+}
+
+// olderThan counts the messages that a flight's consumer got before it and still has. It may miss some: it stops at a
+// bound, and where a TOUCH has changed the order.
+func (f *inFlight) olderThan(younger *flight) (count int) {
+	const bound = 128
+	for n := younger.before; n != 0 && count < bound; n = f.slots[n].before {
+		older := &f.slots[n]
+		if cmp.Or(cmp.Compare(older.delivered, younger.delivered), cmp.Compare(older.position, younger.position)) > 0 {
+			break
+		}
+		count++
+	}
+	return count
 }
 
 // prune removes the subscriptions without messages in flight from the list of holders.

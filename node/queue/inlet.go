@@ -27,7 +27,8 @@ type Inlet struct {
 	// Guarded by Channel.mu.
 	arrived        memoryQueue // messages that no consumer has yet
 	turns          dispatch.Turns
-	wanted         int // the last value passed to Want
+	standbyUntil   int64 // until then, arrived messages may wait for a place, because it is their turn
+	wanted         int   // the last value passed to Want
 	mustRepeatWant bool
 	answers        []Answer // to be sent after unlocking
 }
@@ -71,6 +72,9 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	if c.inlet == in {
 		c.intake.expect(batch)
 		taken = min(len(batch), max(c.relayCapacity()-in.arrived.count, 0))
+		if ahead := min(len(batch), in.ahead()); ahead > taken {
+			taken, in.standbyUntil = ahead, c.contents.monotonic()+int64(dispatch.MaxStandby)
+		}
 		for i := range batch[:taken] {
 			batch[i].Origin, batch[i].Due = message.FromRelay, 0
 		}
@@ -107,9 +111,13 @@ func (c *Channel) loadForRelay() Load {
 	return l
 }
 
+// takesRelayed reports whether the channel delivers messages of other nodes. With a forwarder such as nsq_to_nsq it does
+// not, because that could get back what it has published to another node. c.mu is held.
+func (c *Channel) takesRelayed() bool { return !c.pausedOrExiting() && c.noRelay == 0 }
+
 // relayCapacity returns how many messages of other nodes the consumers have room for. c.mu is held.
 func (c *Channel) relayCapacity() int {
-	if c.pausedOrExiting() || c.noRelay > 0 { // a forwarder such as nsq_to_nsq could get back what it has published to another node
+	if !c.takesRelayed() {
 		return 0
 	}
 	room, arrived := c.dealer.AllRoom(), 0
@@ -139,10 +147,23 @@ func (in *Inlet) GiveTurns(on bool) {
 	in.channel.unlockAndDispatch()
 }
 
+// ahead returns how many messages the inlet takes because it is their turn, whether or not a consumer has room. c.mu is held.
+func (in *Inlet) ahead() int {
+	c := in.channel
+	n := in.turns.Ahead(&c.dealer)
+	if n == 0 || in.arrived.count > 0 || !c.takesRelayed() {
+		return 0
+	}
+	return min(n, c.intake.roomForNew())
+}
+
 // reserve returns how much room stays empty because it is the turn of relayed messages. c.mu is held.
 func (in *Inlet) reserve(now int64) int {
 	c := in.channel
 	room := max(min(c.relayCapacity()-in.arrived.count, c.dealer.Room()), 0)
+	if in.turns.Ahead(&c.dealer) > 0 {
+		room = 0
+	}
 	n, until := in.turns.Reserve(room, time.Duration(now))
 	c.contents.alarm.set(now, int64(until))
 	return n
@@ -150,14 +171,19 @@ func (in *Inlet) reserve(now int64) int {
 
 // balance follows each deal. It gives back the relayed messages that no consumer can take, and asks for as many as the consumers have room
 // for. It returns the answers that the caller must send after unlocking. c.mu is held.
-func (in *Inlet) balance(reserved int) (answers []Answer) {
+func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 	c := in.channel
-	in.returnArrived(in.arrived.count-c.relayCapacity(), Returned)
+	if in.arrived.count > 0 && now < in.standbyUntil && c.takesRelayed() {
+		c.contents.alarm.set(now, in.standbyUntil)
+	} else {
+		in.standbyUntil = 0
+		in.returnArrived(in.arrived.count-c.relayCapacity(), Returned)
+	}
 	load := c.loadForRelay()
 	if in.watcher != nil {
 		in.watcher.SetLoad(load)
 	}
-	if want := max(load.Room, reserved); want != in.wanted || in.mustRepeatWant {
+	if want := max(load.Room, reserved, in.ahead()); want != in.wanted || in.mustRepeatWant {
 		in.wanted, in.mustRepeatWant = want, false
 		in.source.Want(want)
 	}

@@ -300,8 +300,7 @@ func (s *Subscription) delivery(id message.ID) (*flight, uint32, error) {
 func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (inFlight int) {
 	c := s.channel
 	refused := 0
-	var delivered int64 // of the last message
-	var position uint16
+	var answer dispatch.Answer
 	c.mu.Lock()
 	now := c.contents.monotonic()
 	var wall int64
@@ -319,7 +318,10 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 			failed(i, err)
 			continue
 		}
-		delivered, position = f.delivered, f.position
+		answer.Took, answer.Position, answer.IsRetry = time.Duration(now-f.delivered), int(f.position), f.message.Attempts > 1
+		if i == len(ids)-1 {
+			answer.Overtook = c.contents.inFlight.olderThan(f)
+		}
 		c.counts.finishes += uint64(countIfOwn(&f.message))
 		if c.latency != nil {
 			c.latency.add(wall - f.message.Timestamp)
@@ -335,7 +337,8 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	if n := len(ids) - refused; n > 0 {
 		s.finishes += uint64(n)
 		c.intake.finished(n)
-		c.dealer.Finished(&s.taker, n, time.Duration(now-delivered), int(position), time.Duration(now))
+		answer.Count = n
+		c.dealer.Finished(&s.taker, answer, time.Duration(now))
 	}
 	s.capacityChanged()
 	inFlight = s.deadlines.count
@@ -353,7 +356,8 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	}
 	s.answer(ids, late, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
 		s.requeues++
-		c.dealer.Requeued(&s.taker, now)
+		isAtRisk := f.message.Attempts > 1 && c.policy != nil && c.policy.MaxAttempts > 0
+		c.dealer.Requeued(&s.taker, isAtRisk, now)
 		s.remember(&f.message, Requeued, delays[i])
 		s.rememberFailure(f)
 		c.counts.requeues += uint64(countIfOwn(&f.message))
@@ -398,8 +402,8 @@ func (s *Subscription) setDeadline(slot uint32, deadline int64) {
 	why := c.contents.inFlight.explanations[f.id]
 	c.contents.inFlight.remove(slot)
 	c.contents.inFlight.add(f.id, &f.message, s, f.delivered, deadline)
-	if f.explained {
-		moved, _ := c.contents.inFlight.get(f.id)
+	moved, _ := c.contents.inFlight.get(f.id)
+	if moved.position = f.position; f.explained {
 		c.contents.inFlight.explain(moved, why)
 	}
 }

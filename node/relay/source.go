@@ -79,12 +79,12 @@ func (s *source) isPulling(node *upstream) bool {
 // nextLender returns the node to pull from, or nil. A channel without room of its own only wants messages whose turn it is. s.mu is held.
 func (s *source) nextLender() *lender { return s.lenders.next(s.load.Room == 0, s.overdue) }
 
-// pull asks for messages. While consumers hold more messages than they have room left, it waits a moment: one large batch costs a fraction
+// pull asks for messages. While quick consumers hold more messages than they have room left, it waits a moment: one large batch costs a fraction
 // of many small ones. s.mu is held.
 func (s *source) pull() {
 	switch {
 	case s.wanted == 0 || s.pulling != nil || s.pullDelayed || s.nextLender() == nil:
-	case s.wanted >= s.unanswered:
+	case s.wanted >= s.unanswered || s.load.Pace > pullDelay/20:
 		s.pullNow()
 	default:
 		s.pullDelayed = true

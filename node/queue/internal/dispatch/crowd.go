@@ -10,7 +10,6 @@ type crowd struct {
 	holding    bool          // the last Deal has held messages back
 	holdsUntil time.Duration // the end of the latest hold
 	heldAt     time.Duration // when it last held messages back, or would have
-	took       time.Duration // how long messages have been in flight lately
 }
 
 const (
@@ -30,29 +29,19 @@ func (d *Dealer) Queues() bool {
 	return queued
 }
 
-func (c *crowd) finished(took time.Duration) {
-	if c.took == 0 {
-		c.took = took
-	}
-	c.took += (took - c.took) / 8
-}
-
 // holdsBack reports whether the messages that are left stay in the channel, if the first would wait this long at the best taker. If no help
 // has come after maxHold, none is held back until the takers have caught up.
-func (c *crowd) holdsBack(left int, wait, now time.Duration) bool {
+func (c *crowd) holdsBack(left int, wait, usual, now time.Duration) bool {
 	if !c.exists || wait == Never {
 		return false
 	}
 	c.queued = c.queued || wait > callAbove
-	if left < minBurst || wait <= c.limit() {
+	if left < minBurst || wait <= max(holdAbove, 2*usual) {
 		return false
 	}
-	if c.holdsUntil == 0 || now-c.heldAt > maxHold+c.took {
+	if c.holdsUntil == 0 || now-c.heldAt > maxHold+usual {
 		c.holdsUntil = now + maxHold
 	}
 	c.heldAt, c.holding = now, now < c.holdsUntil
 	return c.holding
 }
-
-// limit returns the wait above which messages are held back.
-func (c *crowd) limit() time.Duration { return max(holdAbove, 2*c.took) }

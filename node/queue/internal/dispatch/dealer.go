@@ -1,20 +1,26 @@
 // Package dispatch decides which consumer gets a channel's next message, and from which node. It knows neither messages nor networks, and
 // reads no clock: times are durations since the start of the channel.
 //
-// A message goes where it is expected to start soonest:
+// Three rules choose between takers (choose.go). A wrong guess here costs a little order:
 //
-//   - A consumer that is free comes first. Several take turns.
-//   - Among busy consumers, the wait is estimated from their unanswered messages, their pace, and their silence (load.go, pace.go).
-//   - Another node competes with the load that it last reported, and must win by a margin. So an even load stays local.
-//   - A consumer that fails its messages counts as busy (trouble.go), and one that answers too late gets fewer at once (window.go).
+//   - An idle consumer comes first, and then the one with the fewest unanswered messages. Equal ones take turns, and so
+//     do consumers that collect batches.
+//   - A consumer counts as busier while it is slower than usual, or fails (judge.go, usual.go).
+//   - A message stays on its node while a consumer there has a free handler (handlers.go). Otherwise another node
+//     competes with the load that it last reported, and must win by a margin.
 //
-// Nothing is held back from a healthy consumer with room, except for a moment while another one fetches its share.
+// Three rules withhold messages from a taker with room. Each ends by itself, and Dealer.Withheld names it:
+//
+//   - One that keeps failing while another succeeds is on probation (trouble.go).
+//   - One that holds more than it can answer in time gets fewer at once (window.go).
+//   - On a topic with very many nodes, a large burst waits a moment for those that are no takers yet (crowd.go).
+//
+// Package relay has a test that compares all this with plain NSQ.
 //
 // turns.go has the other half: when a node with a backlog of its own takes messages of another.
 package dispatch
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -30,16 +36,6 @@ const (
 	// compared bounds the busy consumers that compete for one message. They compete in rotation, so thousands cost no more than these.
 	compared = 16
 
-	// Consumers with a pace below quickPace work off a queue sooner than another node could help, unless they stall for quickMargin.
-	quickPace   = time.Millisecond
-	quickMargin = 20 * time.Millisecond
-
-	// A portion adds this fraction to the wait at a busy taker, or minPortion, so that quick consumers get large ones.
-	portionDivisor = 4
-	minPortion     = 20 * time.Millisecond
-
-	nodeMargin = time.Millisecond // by which another node must win, and as much again for each step of distance
-
 	// A taker that has not fetched its share after these times is passed over until it shows up. It may be stuck in a write to a dead peer.
 	consumerTimeout = 50 * time.Millisecond
 	nearTimeout     = time.Second // if only consumers in a farther zone could take its place
@@ -53,7 +49,7 @@ const (
 //
 // No wake-up is lost: a taker with a grant is always expected, which means that it was woken or will come again by itself.
 type Dealer struct {
-	free, busy [Zones]line // the consumers with room beyond their grants
+	idle, busy [Zones]line // the consumers with room beyond their grants
 	holders    line        // the takers with grants, the oldest first
 	consumers  int
 	nodes      []*Taker
@@ -61,14 +57,13 @@ type Dealer struct {
 	toWake     []*Taker
 
 	supply       Supply // at the last Deal
-	room         int    // of all consumers
+	ready, room  int    // of all consumers
 	granted      int    // to all takers
 	grantedAway  int    // to nodes
 	anyoneBetter bool   // a load has fallen or was reported since the last Deal, so the grants may be with the wrong takers
 
 	now, checkAt time.Duration // checkAt is 0 if no check is due
-	pace         time.Duration // of the consumer that answered last; 0 before the first
-	nodePace     time.Duration // the last that a node has reported
+	usual        usual
 	witness      witness
 	crowd        crowd
 }
@@ -98,7 +93,8 @@ func (d *Dealer) Deal(s Supply, now time.Duration) {
 		room := d.Room() - s.Reserved
 		t, wait := d.choose(room > 0, d.grantedAway < s.Own)
 		onlyOwnLeft := d.granted-d.grantedAway >= s.Relayed
-		if t == nil || (onlyOwnLeft && d.crowd.holdsBack(d.Left(), wait, now)) {
+		mayQueue := t != nil && !t.handlers.mayHaveMore()
+		if t == nil || (onlyOwnLeft && mayQueue && d.crowd.holdsBack(d.Left(), wait, d.usual.took, now)) {
 			break
 		}
 		n := d.portion(t, wait, d.Left())
@@ -139,95 +135,6 @@ func (d *Dealer) Demand() int {
 	return sum
 }
 
-// choose returns the taker at which the next message would start soonest, and how long it would wait there.
-func (d *Dealer) choose(ofConsumers, ofNodes bool) (best *Taker, wait time.Duration) {
-	wait, zone := Never, Zones-1
-	if ofConsumers {
-		for z := 0; z < Zones && best == nil; z++ { // a nearer zone comes first as long as it has room, as with a stock nsqd
-			best, wait = d.bestOf(z)
-			zone = z
-		}
-	}
-	if wait == 0 || !ofNodes {
-		return best, wait
-	}
-	pace := d.pace
-	if best != nil {
-		pace = best.pace.perMessage
-	}
-	isQuick, isFull, lowest := d.consumers > 0 && pace > 0 && pace < quickPace, best == nil, wait
-	for _, t := range d.nodes {
-		isAsking := t.ready > 0
-		switch {
-		case t.room <= t.granted || t.zone > zone:
-		case isFull && isQuick && !isAsking: // the consumers here will have room again in a moment
-		default:
-			itsWait := t.node.load.wait(t.granted, d.usualPace())
-			if cost := itsWait + d.margin(t, isQuick); cost < lowest {
-				best, wait, lowest = t, itsWait, cost
-			}
-		}
-	}
-	return best, wait
-}
-
-// margin returns by how much a node must beat the consumers here. It pays for the way there and back, and for loads that only seem to differ.
-func (d *Dealer) margin(t *Taker, isQuick bool) time.Duration {
-	margin := nodeMargin*time.Duration(1+t.zone) + t.node.load.wait(0, d.usualPace())/2
-	if t.ready == 0 { // a node that is asking has come most of the way, and must not lose to an equal one that has yet to be asked
-		margin += nodeMargin + t.node.roundTrip*3/2
-	}
-	if isQuick {
-		margin += quickMargin
-	}
-	return margin
-}
-
-// bestOf returns the consumer of a zone at which the next message would start soonest, and the wait there.
-func (d *Dealer) bestOf(zone int) (best *Taker, wait time.Duration) {
-	for t := d.free[zone].first(); t != nil; t = d.free[zone].first() {
-		if t.free(d.now) > t.granted {
-			return t, 0
-		}
-		d.place(t) // its silence has ended its freedom
-	}
-	wait = Never
-	for t := range d.busy[zone].upTo(compared) {
-		if w := t.load(d.now).wait(t.granted, d.usualPace()); w < wait {
-			best, wait = t, w
-		}
-	}
-	return best, wait
-}
-
-// usualPace returns the pace to assume for a consumer that has not answered yet.
-func (d *Dealer) usualPace() time.Duration {
-	switch {
-	case d.pace > 0:
-		return d.pace
-	case d.nodePace > 0:
-		return d.nodePace
-	}
-	return unknownPace
-}
-
-// portion returns how many of the remaining messages the chosen taker gets before all are compared again. The portions shrink with the
-// rest, so a large batch is dealt evenly in few steps. One adds little to the wait at its taker, which may be much slower than the others.
-func (d *Dealer) portion(t *Taker, wait time.Duration, left int) int {
-	n, takers := t.room-t.granted, d.takers()
-	if takers == 1 || (len(d.nodes) == 0 && left >= d.Room()) { // there is nothing to share
-		return min(n, left)
-	}
-	l := t.load(d.now)
-	if l.Free > t.granted {
-		n = min(n, l.Free-t.granted)
-	} else {
-		each := int64(max(wait/portionDivisor, minPortion) / cmp.Or(l.Pace, d.usualPace()))
-		n = min(n, int(min(max(each, 1), int64(n)))*max(l.Consumers, 1))
-	}
-	return min(n, max(left/(2*takers), 1))
-}
-
 func (d *Dealer) grant(t *Taker, n int) {
 	if t.granted == 0 {
 		d.holders.append(&t.asHolder)
@@ -265,8 +172,8 @@ func (d *Dealer) place(t *Taker) {
 	var want *line
 	switch {
 	case t.node != nil || t.room <= t.granted:
-	case t.free(d.now) > t.granted:
-		want = &d.free[t.zone]
+	case t.isIdle(d.now):
+		want = &d.idle[t.zone]
 	default:
 		want = &d.busy[t.zone]
 	}
@@ -313,8 +220,7 @@ func (d *Dealer) Check(now time.Duration) {
 		}
 	}
 	d.resting = slices.DeleteFunc(d.resting, func(t *Taker) bool {
-		t.window.forgetOverdue(now)
-		t.trouble.onProbation = t.trouble.onProbation && t.waker != nil && d.othersSucceed(t)
+		t.review(now)
 		d.update(t)
 		next := t.nextChange(now)
 		if t.resting = next != Never; t.resting {
@@ -333,8 +239,8 @@ func (d *Dealer) hasSubstitute(t *Taker) bool {
 func (d *Dealer) fetchTimeout(t *Taker) time.Duration {
 	switch {
 	case t.node != nil:
-		return nodeTimeout + 2*t.node.roundTrip
-	case t.zone < Zones-1 && d.free[t.zone].count+d.busy[t.zone].count <= 1: // it may only be waiting for the CPU
+		return nodeTimeout
+	case t.zone < Zones-1 && d.idle[t.zone].count+d.busy[t.zone].count <= 1: // it may only be waiting for the CPU
 		return nearTimeout
 	}
 	return consumerTimeout

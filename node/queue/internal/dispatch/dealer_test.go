@@ -83,7 +83,7 @@ func (tb *table) pass(d time.Duration) {
 // finish finishes the n oldest messages of a player.
 func (tb *table) finish(p *player, n int) {
 	last := p.held[n-1]
-	tb.Finished(&p.Taker, n, tb.now-last.at, last.position, tb.now)
+	tb.Finished(&p.Taker, Answer{Count: n, Took: tb.now - last.at, Position: last.position}, tb.now)
 	tb.drop(p, n)
 }
 
@@ -173,7 +173,6 @@ func TestANodeMustWinClearly(t *testing.T) {
 		"it is free":                     {10 * ms, Load{Room: 5, Consumers: 1, Free: 1}, true},
 		"it is much less busy":           {10 * ms, Load{Room: 5, Consumers: 1, Ahead: 3}, true},
 		"it is a little less busy":       {10 * ms, Load{Room: 5, Consumers: 1, Ahead: 8}, false},
-		"it is less busy but slower":     {10 * ms, Load{Room: 5, Consumers: 1, Ahead: 3, Pace: 50 * ms}, false},
 		"it has no room":                 {10 * ms, Load{Consumers: 1, Free: 1}, false},
 		"the consumer here is very fast": {ms / 10, Load{Room: 5, Consumers: 1, Free: 1}, false},
 	} {
@@ -187,6 +186,16 @@ func TestANodeMustWinClearly(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestANodeThatIsLessBusyButSlowerDoesNotWin(t *testing.T) {
+	var tb table
+	tb.teach(10*ms, tb.seat(100))
+	tb.put(10)
+	node := tb.link(Load{Room: 5, Consumers: 1, Ahead: 3})
+	tb.Finished(&node.Taker, Answer{Count: 1, Took: 50 * ms, Position: 1}, tb.now)
+	tb.put(1)
+	wantHeld(t, []*player{node}, 0)
 }
 
 func TestANearerZoneComesBeforeAFreeNodeThatIsFarther(t *testing.T) {
@@ -234,9 +243,8 @@ func TestAConsumerThatCollectsBatchesCountsAsFree(t *testing.T) {
 		tb.pass(10 * ms)
 	}
 	wantHeld(t, []*player{collector, node}, 100, 0)
-	tb.pass(2 * time.Second) // its batch is overdue
-	tb.put(1)
-	wantHeld(t, []*player{collector, node}, 100, 1)
+	tb.put(2) // one more shows whether its batches can be larger
+	wantHeld(t, []*player{collector, node}, 101, 1)
 }
 
 func TestAConsumerThatCatchesUpAfterALongJobCollectsNoBatches(t *testing.T) {
@@ -256,7 +264,7 @@ func TestAConsumerThatCatchesUpAfterALongJobCollectsNoBatches(t *testing.T) {
 func (tb *table) failForLong(p *player) {
 	for range probationAfter {
 		tb.now += maxRest / 2
-		tb.Requeued(&p.Taker, tb.now)
+		tb.Requeued(&p.Taker, true, tb.now)
 		p.held = p.held[:len(p.held)-1]
 		tb.Set(&p.Taker, p.ready, len(p.held))
 	}
@@ -278,7 +286,7 @@ func TestALongJobDoesNotKeepAProbeAway(t *testing.T) {
 	failing, _ := tb.troubled(2)
 	tb.put(20)
 	wantHeld(t, []*player{failing}, 2)
-	tb.pass(maxRest)
+	tb.pass(probationStep)
 	wantHeld(t, []*player{failing}, 3)
 }
 
@@ -286,10 +294,10 @@ func TestProbationEndsWhenNobodyElseSucceeds(t *testing.T) {
 	var tb table
 	failing, healthy := tb.troubled(0)
 	tb.put(20)
-	tb.pass(reviewGap)
+	tb.pass(probationStep / 2)
 	wantHeld(t, []*player{failing}, 0)
 	tb.Leave(&healthy.Taker)
-	tb.pass(reviewGap)
+	tb.pass(maxRest)
 	wantHeld(t, []*player{failing}, 10)
 }
 
@@ -321,7 +329,7 @@ func TestTheCountsAddUp(t *testing.T) {
 				tb.TimedOut(&p.Taker, p.held[0].at, tb.now)
 				tb.drop(p, 1)
 			case event == 5:
-				tb.Requeued(&p.Taker, tb.now)
+				tb.Requeued(&p.Taker, r.IntN(2) == 0, tb.now)
 				tb.drop(p, 1)
 			default:
 				tb.finish(p, 1+r.IntN(len(p.held)))

@@ -1,6 +1,9 @@
 package dispatch
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Load says how soon a consumer, or the consumers of a node together, would start more messages. It travels between nodes.
 type Load struct {
@@ -16,18 +19,12 @@ type Load struct {
 	Healthy bool // a consumer has been finishing its messages lately
 }
 
-// stallWeight multiplies a silence that lasts longer than a message usually takes. A job that is overdue is probably a long one.
-const stallWeight = 3
-
 // wait returns how long a message is expected to wait, if the given number of others are sent before it.
-func (l Load) wait(others int, usualPace time.Duration) time.Duration {
+func (l Load) wait(others int) time.Duration {
 	if others < l.Free {
 		return 0
 	}
-	if l.Pace > 0 {
-		usualPace = l.Pace
-	}
-	return l.Delay + usualPace*time.Duration(l.Ahead+(others-l.Free)/max(l.Consumers, 1))
+	return l.Delay + cmp.Or(l.Pace, unknownJob)*time.Duration(l.Ahead+(others-l.Free)/max(l.Consumers, 1))
 }
 
 // After returns the load that n more messages would cause.
@@ -47,62 +44,32 @@ func (l Load) Improves(old Load) bool {
 	case l.Room == 0:
 		return false
 	}
-	return l.Room > 2*old.Room || l.Free > 2*old.Free || l.wait(0, unknownPace) < old.wait(0, unknownPace)/2
+	return l.Room > 2*old.Room || l.Free > 2*old.Free || l.wait(0) < old.wait(0)/2
 }
 
 // IsIdle reports whether all consumers with room are free, so that the load cannot improve much.
 func (l Load) IsIdle() bool { return l.Room > 0 && l.Free >= l.Consumers }
 
-// load returns the load of a consumer, without its grant. For a node it returns the report.
-func (t *Taker) load(now time.Duration) Load {
-	if t.node != nil {
-		return t.node.load
-	}
-	l := Load{Room: t.room, Consumers: 1, Free: t.free(now), Pace: t.pace.perMessage}
-	l.Ahead = t.held() + l.Free
-	l.Delay = max(t.trouble.until-now, 0) + stallWeight*max(t.silence(now)-t.pace.usualSilence(), 0)
-	return l
-}
-
-// free returns how many more messages a consumer would start at once.
-func (t *Taker) free(now time.Duration) int {
-	if now < t.trouble.until {
-		return 0
-	}
-	return min(max(t.pace.atOnce(t.silence(now))-t.held(), 0), t.room)
-}
-
-// held returns how many messages a consumer probably has.
-func (t *Taker) held() int { return t.unanswered + t.window.overdue }
-
-// silence returns for how long a consumer has owed an answer.
-func (t *Taker) silence(now time.Duration) time.Duration {
-	if t.held() == 0 {
-		return 0
-	}
-	return now - t.pace.heardAt
-}
-
 // Load returns the load of all consumers together. If they are many, it looks at a sample.
 func (d *Dealer) Load() Load {
-	all := Load{Room: d.Room(), Healthy: d.witness.holds(d.now)}
+	all := Load{Room: d.Room(), Healthy: d.witness.succeededSince(d.now-maxRest) && d.witness.taker.node == nil}
 	lowest := Never
 	for zone := range Zones {
-		free, busy := &d.free[zone], &d.busy[zone]
-		all.Consumers += free.count + busy.count
-		all.Free += max(free.count-compared, 0)
-		for _, from := range [...]*line{free, busy} {
+		idle, busy := &d.idle[zone], &d.busy[zone]
+		all.Consumers += idle.count + busy.count
+		all.Free += max(idle.count-compared, 0)
+		for _, from := range [...]*line{idle, busy} {
 			for t := range from.upTo(compared) {
-				l := t.load(d.now).After(t.granted)
+				l := d.load(t).After(t.granted)
 				all.Free += l.Free
-				if wait := l.wait(l.Free, d.usualPace()); wait < lowest {
+				if wait := l.wait(l.Free); wait < lowest {
 					all.Ahead, all.Pace, all.Delay, lowest = l.Ahead, l.Pace, l.Delay, wait
 				}
 			}
 		}
 	}
-	if all.Pace == 0 {
-		all.Pace = d.pace
+	if d.usual.took == 0 {
+		all.Pace = 0
 	}
 	return all
 }

@@ -2,76 +2,81 @@ package dispatch
 
 import "time"
 
-// trouble keeps a taker that fails its messages from attracting them all. It answers at once, and so would always look idle.
+// trouble keeps a taker that fails its messages from attracting them all. It answers at once, and so would always look
+// idle.
 //
-// After a failure it counts as busy for as long as it has been failing, which doubles with each probe. That only lets others go first. If
-// it keeps failing while others succeed, the fault is its own and not that of the messages: it then gets nothing during that time, and one
-// message afterwards. A success ends both, and that probation also ends when no other taker succeeds any more.
+// After a failure it rests for as long as it has been failing, or as the messages would have occupied a healthy
+// consumer. That only lets others go first. If it keeps failing while another taker succeeds, it is on probation: it
+// gets one message after a short step, and eight times as many after each further step without a failure. So it has its
+// whole RDY three seconds after its last failure, however long its jobs take. A success ends both at once.
 type trouble struct {
-	failures     int           // in a row
-	since, until time.Duration // when they began, and until when it counts as busy
-	onProbation  bool
-	older        int     // messages that it has held since before its last requeue; they may be long jobs, and are no probes
-	failing      float32 // the share of failures among its latest answers
+	failures    int           // in a row
+	since, last time.Duration // when they began, and the latest
+	restsUntil  time.Duration
+	onProbation bool
+	older       int     // messages that it has held since before its last failure; they may be long jobs
+	failing     float32 // the share of failures among its latest answers
 }
 
 const (
 	minRest = 10 * time.Millisecond
-	maxRest = 10 * time.Second
+	maxRest = 3 * time.Second
 
-	probationAfter = 5           // failures in a row
-	reviewGap      = time.Second // between two checks whether others still succeed
-	healthyShare   = 0.25        // of failures
-	failingFade    = 7.0 / 8
-
-	witnessLife = time.Minute
+	probationAfter = 5 // failures in a row
+	probationSteps = 4
+	probationStep  = maxRest / probationSteps // at most
 )
 
-func (t *trouble) succeeded() { *t = trouble{failing: t.failing * failingFade} }
+func (t *trouble) succeeded() { *t = trouble{failing: t.failing * 7 / 8} }
 
 // failed records a failure of a message that the taker has had since the given time.
-func (t *trouble) failed(since, now time.Duration, othersSucceed bool) {
+func (t *trouble) failed(u *usual, held int, since, now time.Duration) {
 	if t.failures++; t.failures == 1 {
 		t.since = since
 	}
-	t.older = 0
-	t.failing = t.failing*failingFade + (1 - failingFade)
-	t.until = now + min(max(now-t.since, minRest), maxRest)
-	t.onProbation = othersSucceed && t.failures >= probationAfter && now-t.since >= minRest
+	t.older, t.last, t.failing = held, now, (7*t.failing+1)/8
+	asIfHandled := min(t.rest(now)+u.pace(), 2*u.took)
+	t.restsUntil = now + max(t.duration(maxRest), asIfHandled)
 }
 
-func (t *trouble) isHealthy() bool { return t.failing < healthyShare }
+func (t *trouble) isHealthy() bool { return t.failing < 0.25 }
 
-// allowed returns how many messages a taker on probation may have. One that collects batches needs a whole one as a probe.
-func (t *trouble) allowed(now time.Duration, batch int) int {
-	if now < t.until {
-		return 0
-	}
-	return t.older + max(batch, 1)
+func (t *trouble) keepsFailing() bool {
+	return t.failures >= probationAfter && t.last-t.since >= minRest
 }
 
-// witness is the healthy consumer that has finished a message last. It shows that the channel's messages can be handled.
+// rest returns how much of its rest is left.
+func (t *trouble) rest(now time.Duration) time.Duration {
+	return max(t.restsUntil-now, 0)
+}
+
+// duration returns for how long it has been failing, up to a limit.
+func (t *trouble) duration(limit time.Duration) time.Duration {
+	return min(max(t.last-t.since, minRest), limit)
+}
+
+// steps returns how many steps of its probation have passed, and when the next one will have.
+func (t *trouble) steps(now time.Duration) (n int, next time.Duration) {
+	step := t.duration(probationStep)
+	passed := max(now-t.last, 0) / step
+	return int(min(passed, probationSteps)), t.last + (passed+1)*step
+}
+
+// allowed returns how many messages a taker on probation may have.
+func (t *trouble) allowed(now time.Duration) int {
+	n, _ := t.steps(now)
+	return t.older + (1<<(3*n))/8
+}
+
+// witness is the healthy taker that has finished a message last. It shows that the channel's messages can be handled.
 type witness struct {
 	taker *Taker
 	at    time.Duration
 }
 
-func (w witness) holds(now time.Duration) bool {
-	return w.taker != nil && w.taker.waker != nil && w.taker.trouble.isHealthy() && now-w.at < witnessLife
-}
+const witnessLife = time.Minute
 
-// othersSucceed reports whether another taker than t, here or on another node, is finishing its messages.
-func (d *Dealer) othersSucceed(t *Taker) bool {
-	if d.witness.taker != t && d.witness.holds(d.now) {
-		return true
-	}
-	for _, other := range d.nodes {
-		if other != t && other.node.load.Healthy && other.trouble.isHealthy() {
-			return true
-		}
-	}
-	return false
+// succeededSince reports whether the witness has finished a message after a time, and is still healthy.
+func (w witness) succeededSince(since time.Duration) bool {
+	return w.taker != nil && w.taker.waker != nil && w.taker.trouble.isHealthy() && w.at > since
 }
-
-// Works reports whether the taker is ready for messages, and neither on probation nor letting them time out.
-func (t *Taker) Works() bool { return t.ready > 0 && !t.trouble.onProbation && t.window.timeouts == 0 }

@@ -25,8 +25,8 @@ func Outranks(need, waited time.Duration) bool {
 
 // Turns alternates between a channel's own messages and relayed ones. Its owner guards it, and the zero value gives no turns.
 //
-// Each own message that is delivered earns the other nodes one. The room for it stays empty until it arrives. If it were fetched
-// earlier instead, its timeout would run while it waits here.
+// Each own message that is delivered earns the other nodes one. If jobs are short, that message takes the next free
+// place after its arrival. Otherwise a place stays empty for it, because its timeout would run while it waits here.
 type Turns struct {
 	active   bool
 	owed     int
@@ -36,6 +36,9 @@ type Turns struct {
 const (
 	maxOwed     = 128
 	turnTimeout = time.Second // for a node to use its turn
+
+	// MaxStandby is how long a relayed message may wait for a place. Its owner allows for that in its timeout.
+	MaxStandby = time.Second
 )
 
 // Set says whether another node's messages get turns.
@@ -54,6 +57,14 @@ func (t *Turns) Delivered(n int) {
 
 // Arrived counts relayed messages.
 func (t *Turns) Arrived(n int) { t.owed, t.reserved = max(t.owed-n, 0), 0 }
+
+// Ahead returns how many relayed messages may be fetched before the consumers of a dealer have room for them.
+func (t *Turns) Ahead(d *Dealer) int {
+	if d.usual.took == 0 || d.usual.took > MaxStandby/2 {
+		return 0
+	}
+	return min(t.owed, d.ready)
+}
 
 // Reserve returns how much of the consumers' room stays empty for relayed messages, and until when. A node that misses its turn gets no
 // further one before the next call of Set.

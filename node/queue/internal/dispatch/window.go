@@ -2,82 +2,101 @@ package dispatch
 
 import "time"
 
-// window limits a consumer whose RDY is more than it can work off within the timeout. Its messages time out while they wait in its own
-// queue. If each timeout made room for another message, all would, and each job would run again and again.
+// window limits a consumer whose RDY is more than it can work off within the timeout. Its messages time out while they
+// wait in its own queue. If each timeout made room for another message, all would, and each job would run again and
+// again.
 //
-// The window closes by half when messages time out in a row and the consumer is working nevertheless. It opens by one for each message that
-// shows that one more would be finished in time. A consumer that never answers keeps its RDY, as with a stock nsqd.
+//	event                                                     the size becomes
+//	messages time out in a row, and the consumer holds more   half of those answers, or its handlers if those are more
+//	than it has answered during a timeout
+//	an answer shows that more would be in time                one more
+//	a while passes without a sign that messages queue         twice as much, as a trial
+//	no message within the window has been in time             its RDY, because the jobs themselves are too long
+//
+// A consumer that never answers keeps its RDY, as with a stock nsqd.
 type window struct {
-	timeout   time.Duration
-	size      int           // 0 is no limit
-	changedAt time.Duration // when it was closed, or was last found to fit
-	closedAt  time.Duration
+	timeout time.Duration
+	size    int // 0 is no limit
 
-	timeouts int  // in a row
-	wasSlow  bool // its last answer took over half the timeout
+	closedAt time.Duration // messages that were sent before then say nothing about the size
+	quickest time.Duration // of the answers since; 0 if none has been in time
+	trialAt  time.Duration // when the size may double
+	relapses int           // how often it was too large; each time quadruples the wait for a trial
 
+	timeouts int // in a row
+	answers  tally
 	overdue  int           // messages that have timed out, and that it probably still holds
-	forgetAt time.Duration // if it has not answered any by then, it has dropped them
+	lateAt   time.Duration // the last timeout or late answer
 }
 
 const (
-	closeAfter = 4   // timeouts in a row
-	fillShare  = 0.7 // of the timeout, that the messages in a window may take
-	reopenIn   = 10  // timeouts
+	closeAfter  = 4   // timeouts in a row
+	fillShare   = 0.7 // of the timeout, that the messages in a window may take
+	maxRelapses = 3
+	giveUpFor   = 16 // timeouts, after a window has not helped
 )
 
-func (w *window) timedOut(unanswered int, pace, now time.Duration) {
-	w.timeouts++
-	w.overdue++
-	w.expectLateAnswer(pace, now)
-	if w.wasSlow {
-		w.close(unanswered, now)
+// tally counts events in periods.
+type tally struct {
+	began             time.Duration
+	current, previous int
+}
+
+// add counts n events, and returns about how many there were in the last period.
+func (t *tally) add(n int, period, now time.Duration) int {
+	if age := now - t.began; age >= 2*period {
+		*t = tally{began: now}
+	} else if age >= period {
+		*t = tally{began: t.began + period, previous: t.current}
+	}
+	t.current += n
+	return max(t.current, t.previous)
+}
+
+// timedOut learns from the timeout of a message that was sent at the given time.
+func (w *window) timedOut(t *Taker, sent, now time.Duration) {
+	answers := w.answers.add(0, w.timeout, now)
+	hasQueue := t.answeredAt > sent && t.held() > answers
+	w.timeouts, w.overdue, w.lateAt = w.timeouts+1, w.overdue+1, now
+	switch isLimited := w.size > 0 && w.size < t.ready; {
+	case sent <= w.closedAt && w.size > 0:
+	case isLimited && (w.quickest == 0 || t.answeredAt <= sent):
+		w.size, w.closedAt = t.ready, now+giveUpFor*w.timeout
+	case hasQueue && (isLimited || w.timeouts >= closeAfter):
+		w.size, w.closedAt, w.quickest = max(answers/2, t.handlers.certain()), now, 0
+		w.trialAt, w.relapses = now+w.timeout<<(2*w.relapses), min(w.relapses+1, maxRelapses)
 	}
 }
 
-func (w *window) answeredLate(unanswered int, pace, now time.Duration) {
-	w.close(unanswered+w.overdue, now)
-	w.overdue = max(w.overdue-1, 0)
-	w.expectLateAnswer(pace, now)
+func (w *window) answeredLate(now time.Duration) {
+	w.overdue, w.lateAt = max(w.overdue-1, 0), now
 }
 
-func (w *window) expectLateAnswer(pace, now time.Duration) {
-	w.forgetAt = now + w.timeout
-	if pace > 0 {
-		w.forgetAt = min(w.forgetAt, now+max(8*pace, time.Second))
-	}
+// forgetAt returns when the consumer is taken to have dropped its overdue messages, unless it answers one.
+func (w *window) forgetAt() time.Duration {
+	gap := w.timeout / time.Duration(max(w.answers.current, w.answers.previous, 1))
+	return w.lateAt + min(max(8*gap, time.Second), w.timeout)
 }
 
-func (w *window) forgetOverdue(now time.Duration) {
-	if now >= w.forgetAt {
-		w.overdue = 0
-	}
-}
-
-// close halves the window of a consumer that holds some messages. It takes one timeout to see whether that was enough.
-func (w *window) close(held int, now time.Duration) {
-	if w.timeouts < closeAfter || (w.size > 0 && now-w.closedAt < w.timeout) {
-		return
-	}
-	if w.size > 0 {
-		held = w.size
-	}
-	w.size, w.closedAt, w.changedAt = max(held/2, 1), now, now
-}
-
-// finished learns from n messages that were finished in time, as Dealer.Finished describes them.
-func (w *window) finished(n int, took time.Duration, position, ready int, now time.Duration) {
-	w.timeouts, w.wasSlow = 0, took > w.timeout/2
+// finished learns from an answer that was in time.
+func (w *window) finished(a Answer, ready int, now time.Duration) {
+	w.timeouts = 0
 	if w.size == 0 {
+		if now > w.trialAt+4*w.timeout {
+			w.relapses = 0
+		}
 		return
 	}
-	budget := fillShare * float64(w.timeout)
-	fits := int(budget * float64(position) / float64(max(took, 1)))
+	if w.quickest == 0 || a.Took < w.quickest {
+		w.quickest = a.Took
+	}
+	fits := int(fillShare * float64(w.timeout) * float64(a.Position) / float64(a.Took))
+	hasQueued := a.Took > w.quickest+w.quickest/4
 	switch {
-	case float64(took) <= budget:
-		w.size, w.changedAt = max(w.size, min(w.size+n, fits)), now
-	case now-w.changedAt > reopenIn*w.timeout: // its jobs take this long however few it has, so only a try shows whether it has more handlers
-		w.size, w.changedAt = 2*w.size, now
+	case fits > w.size:
+		w.size, w.trialAt = min(w.size+a.Count, fits), max(w.trialAt, now+w.timeout)
+	case now >= w.trialAt && !hasQueued:
+		w.size, w.trialAt = 2*w.size, now+w.timeout
 	}
 	if ready > 0 && w.size >= ready {
 		w.size = 0

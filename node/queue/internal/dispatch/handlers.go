@@ -1,0 +1,64 @@
+package dispatch
+
+import "time"
+
+// handlers records how many messages a consumer has been seen to work on at once, which the protocol does not say.
+// Uneven jobs show that by overtaking each other, even ones by taking no longer behind others than alone, and a batch
+// by being answered all at once.
+type handlers struct {
+	byOrder, byTime, byBatch int
+
+	basis  time.Duration // the time of a job on which byTime rests
+	last   time.Duration // when the latest answer came
+	batch  int           // the messages that were finished together with that answer
+	misses int           // answers to messages beyond the count, since it last changed; a long queue multiplies them
+}
+
+// finished learns from an answer that came gap after the one before, while the consumer held some messages.
+func (h *handlers) finished(a Answer, held int, u *usual, gap, now time.Duration) {
+	before := h.count()
+	h.byOrder = max(h.byOrder, a.Overtook+1)
+
+	shortest := min(u.shortest, a.Took)
+	if 3*shortest < 2*h.basis { // jobs can be shorter than it seemed, so that one may have queued
+		h.byTime, h.basis = 0, 0
+	}
+	hasOverlapped := gap <= shortest/2 && a.Took <= shortest+shortest/8
+	if hasOverlapped && a.Position > h.byTime {
+		h.byTime, h.basis = a.Position, shortest
+	}
+
+	if !u.isBatched(a, now-h.last) {
+		h.batch = 0
+	}
+	h.batch, h.last = h.batch+a.Count, now
+	if h.byBatch = max(h.byBatch, h.batch); !u.inBatches() {
+		h.byBatch = 0
+	}
+
+	if h.count() != before {
+		h.misses = 0
+	} else if a.Position > before && !h.areAll() {
+		h.misses += a.Count * ((max(a.Position, held) - 1) / before)
+	}
+}
+
+func (h *handlers) count() int { return max(h.certain(), h.byTime) }
+
+// certain is count without the evidence of time, which a very short wait escapes.
+func (h *handlers) certain() int { return max(h.byOrder, h.byBatch, 1) }
+
+// areAll reports whether the consumer has had many chances to show a further handler.
+func (h *handlers) areAll() bool { return h.misses > 8+2*h.count() }
+
+// mayHaveMore reports whether the consumer has several handlers, and has not yet shown where they end.
+func (h *handlers) mayHaveMore() bool { return h.count() > 1 && !h.areAll() }
+
+// atOnce returns how many messages the consumer is expected to work on at once. That is a little more than it has shown
+// while it may have more handlers, or the count could never rise.
+func (h *handlers) atOnce() int {
+	if h.mayHaveMore() {
+		return h.count() + 1 + max(h.byOrder/8, h.byBatch/4) // a job rarely overtakes all others, and batches vary
+	}
+	return h.count()
+}
