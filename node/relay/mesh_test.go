@@ -26,6 +26,8 @@ type mesh struct {
 	nodes  map[string]*node
 	closer map[string]int // 2 for nodes in the zone of the others, 1 in their region
 
+	latency time.Duration // of a stream, in each direction
+
 	policy    atomic.Pointer[policy.Limits] // of all topics
 	version   atomic.Uint64                 // of notes
 	forbidden atomic.Bool                   // by policy
@@ -109,6 +111,9 @@ func (m *mesh) dial(from, to string) (net.Conn, error) {
 	a, b := net.Pipe()
 	if m.tcp {
 		a, b = connect(m.t)
+	}
+	if m.latency > 0 {
+		a, b = &distant{Conn: a, latency: m.latency}, &distant{Conn: b, latency: m.latency}
 	}
 	near, far := &pipe{Conn: a, mesh: m, peer: to}, &pipe{Conn: b, mesh: m, peer: from}
 	m.conns = append(m.conns, near, far)
