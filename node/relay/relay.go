@@ -15,6 +15,32 @@
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //	    load       ───────────────▶              in place of a pull if there is no room, and when the load has fallen much
 //
+// For each channel, the two nodes go through these states. The owner keeps its state in a remoteConsumer:
+//
+//	state    fields          event                                   sends              next state
+//	quiet    !offered        the node is dealt messages, or          offer              offered
+//	                         messages find no consumer here
+//	offered  offered         the backlog grows older                 offer              offered
+//	                         a pull comes                                               pulled
+//	pulled   pulled > 0      messages are in memory, and more wait   messages, more     offered
+//	                         no more wait                            messages           quiet
+//	                         they are still on disk after diskWait   none, more         offered
+//	any                      the node opens a new stream                                quiet
+//
+// The consumer's node keeps one state for each owner in its source, and pulls from one owner at a time:
+//
+//	state    fields          event                                   sends              next state
+//	quiet    no lender       an offer comes                                             offered
+//	offered  hasMessages     consumers have room, or it is its turn  pull               pulling
+//	                         they have none                          load, once         offered
+//	pulling  pulling         messages come, and more wait                               offered, last in line
+//	                         messages come, and no more wait                            drained
+//	                         nothing comes within pullTimeout                           overdue
+//	overdue  in overdue      messages come                                              as from pulling
+//	drained  !hasMessages    the load falls much                     load               drained, or quiet if idle
+//	                         an offer comes                                             offered
+//	any                      the stream or the subscription ends                        quiet
+//
 // An owner that underrates a load finds out at its next offer, so a rising load is never sent by itself.
 //
 // planner.go, upstream.go, source.go and lenders.go are the consumer's side, downstream.go and outlet.go are the owner's.
