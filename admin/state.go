@@ -295,6 +295,7 @@ func (sums *aggregator) addChannel(m *member, topic string, c *api.Channel, coun
 	row.Unfiltered += c.Unfiltered
 	if m.Answers {
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)
+		row.Withheld = cmp.Or(row.Withheld, c.Withheld)
 		row.ThrottledOn += oneIf(c.Throttled != "")
 		row.addKeys(c.Keys)
 	}

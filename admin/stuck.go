@@ -192,6 +192,9 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 			say(BusyKeys, "%s", keys)
 		}
 	}
+	if c.Why != "" && c.Withheld != "" && c.Depth > 0 {
+		c.Why += "; " + c.Withheld
+	}
 }
 
 // describeFailures says how many of a channel's deliveries have ended in a requeue or a timeout. It returns "" if those

@@ -54,6 +54,7 @@ func TestStuckChannels(t *testing.T) {
 		"a long job":                         {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
 		"a very long job":                    {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
 		"more published than finished":       {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
+		"a consumer that gets less":          {waiting(func(c *ChannelRow) { c.Withheld = "a consumer is slowed" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: ; a consumer is slowed"},
 		"a limit that keeps up":              {waiting(func(c *ChannelRow) { c.Throttled = "max-rate" }), working, ""},
 		"a key that exceeds its rate":        {waiting(func(c *ChannelRow) { c.Throttled = "key-rate" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},
 		"the first job of a key for an hour": {waiting(func(c *ChannelRow) { c.Throttled, c.InFlight = "key-rate", 1 }), api.Trend{SpanMs: 5 * minute, IdleMs: 60 * minute}, ""},

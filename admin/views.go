@@ -220,18 +220,40 @@ func publishersOf(replies replies[statsAnswer]) (rows []ClientRow) {
 
 // consumersOf returns all consumers, sorted by topic, channel, node and how near they are.
 func consumersOf(replies replies[statsAnswer]) []ClientRow {
-	rows := []ClientRow{}
+	rows, reasons := []ClientRow{}, map[Of]string{}
 	for m, answer := range replies.answered() {
 		for i := range answer.Topics {
 			for k := range answer.Topics[i].Channels {
-				rows = append(rows, m.consumers(answer.Topics[i].Name, &answer.Topics[i].Channels[k])...)
+				topic, c := answer.Topics[i].Name, &answer.Topics[i].Channels[k]
+				rows = append(rows, m.consumers(topic, c)...)
+				if why := withheldFromAll(c); why != "" { // also from the consumers of other nodes
+					reasons[Of{Topic: topic, Channel: c.Name}] = why
+				}
 			}
+		}
+	}
+	for i := range rows {
+		if r := &rows[i]; r.Withheld == "" && r.InFlight < r.ReadyCount {
+			r.Withheld = reasons[Of{Topic: r.Topic, Channel: r.Channel}]
 		}
 	}
 	slices.SortStableFunc(rows, func(x, y ClientRow) int {
 		return cmp.Or(strings.Compare(x.Topic, y.Topic), strings.Compare(x.Channel, y.Channel), strings.Compare(x.Node, y.Node))
 	})
 	return rows
+}
+
+// withheldFromAll says why a node sends its waiting messages to no consumer, or is empty.
+func withheldFromAll(c *api.Channel) string {
+	switch {
+	case c.Paused:
+		return "the channel is paused"
+	case c.Throttled != "":
+		return "held back by " + c.Throttled
+	case c.Keys != nil && c.Keys.Behind > 0:
+		return "messages wait behind others of their key"
+	}
+	return ""
 }
 
 // consumers returns the consumers of a channel on this member, nearest first.

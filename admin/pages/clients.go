@@ -21,12 +21,15 @@ func (c client) ShowID() bool {
 	return c.Hostname != "" && c.ClientID != c.Hostname && c.ClientID != short
 }
 
-// clientTags lists the negotiated features of a connection and its distance from the node.
+// clientTags says why a consumer gets less, and lists its negotiated features and its distance from the node.
 func clientTags(c *admin.ClientRow) (tags []tag) {
 	add := func(ok bool, label, title string) {
 		if ok {
 			tags = append(tags, tag{Label: label, Title: title})
 		}
+	}
+	if c.Withheld != "" {
+		tags = append(tags, tag{c.Withheld, "note", "why it gets fewer messages than it is ready for"})
 	}
 	add(c.SampleRate > 0, fmt.Sprintf("sampled %d%%", c.SampleRate), "receives this share of the messages")
 	add(c.TLS, "TLS", strings.TrimSpace(c.TLSVersion+" "+c.CipherSuite+" "+c.ALPN))

@@ -115,7 +115,7 @@ func lagRows(list *admin.Listing) (rows []lagRow) {
 	}
 	for _, r := range list.Channels {
 		row := channelLag(&r)
-		row.Why, row.LongestKeys = cmp.Or(r.HeldBack(), r.WaitsForKeys()), list.Keys[r.Topic+"/"+r.Name]
+		row.Why, row.LongestKeys = cmp.Or(r.HeldBack(), r.Withheld, r.WaitsForKeys()), list.Keys[r.Topic+"/"+r.Name]
 		all[name{r.Topic, r.Name}] = row
 	}
 	rows = []lagRow{}

@@ -51,10 +51,10 @@ func (t consumersTool) run(ctx context.Context, c *cluster.Cluster, words []stri
 	rows := slices.DeleteFunc(append([]admin.ClientRow{}, list.Consumers...), func(r admin.ClientRow) bool {
 		return channel != "" && r.Channel != channel
 	})
-	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "NODE", "HOST", "ADDRESS", " IN FLIGHT", " READY", " FINISHED", " REQUEUED", " CONNECTED", "USER AGENT"}}
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "NODE", "HOST", "ADDRESS", " IN FLIGHT", " READY", " FINISHED", " REQUEUED", " CONNECTED", "USER AGENT", "WITHHELD"}}
 	for _, r := range rows {
 		table.Add(r.Topic, r.Channel, r.Node, admin.OneLine(r.Hostname), r.RemoteAddress, r.InFlight, r.ReadyCount, r.FinishCount, r.RequeueCount,
-			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent))
+			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent), admin.OneLine(r.Withheld))
 	}
 	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
 	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std))

@@ -132,7 +132,7 @@ func oldest(ms int64) string {
 func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 	table := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
 	for _, c := range t.ChannelRows {
-		state := cmp.Or(c.Why, c.HeldBack(), c.WaitsForKeys())
+		state := cmp.Or(c.Why, c.HeldBack(), c.Withheld, c.WaitsForKeys())
 		if state == "" && c.Paused > 0 {
 			state = "paused"
 		}

@@ -117,6 +117,7 @@ type Channel struct {
 	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
 	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
 	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate, max-in-flight or key-rate; or memory
+	Withheld         string    `json:"withheld,omitempty"`    // why some consumer gets fewer messages than its RDY allows, in words
 	Unfiltered       int64     `json:"unfiltered,omitempty"`  // messages that passed the filter because their field is missing or cannot be compared
 	Keys             *Keys     `json:"keys,omitempty"`        // if its policy names a key
 	Relayed          []Relayed `json:"relayed,omitempty"`
@@ -205,6 +206,8 @@ type Client struct {
 	TLSVersion      string     `json:"tls_version"`
 	ALPN            string     `json:"tls_negotiated_protocol"`
 	ALPNIsMutual    bool       `json:"tls_negotiated_protocol_is_mutual"`
+
+	Withheld string `json:"withheld,omitempty"` // why it gets fewer messages than its RDY allows, in words; not in NSQ
 }
 
 // PubCount is the number of messages that a connection has published to a topic.

@@ -25,7 +25,7 @@ func (c *conn) stats() ClientStats {
 	s.State = int(c.state.Load())
 	if sub != nil {
 		n := sub.Stats()
-		s.ReadyCount, s.InFlight = int64(n.Ready), int64(n.InFlight)
+		s.ReadyCount, s.InFlight, s.Withheld = int64(n.Ready), int64(n.InFlight), n.Withheld
 		s.MessageCount, s.FinishCount, s.RequeueCount = int64(n.MessageCount), int64(n.FinishCount), int64(n.RequeueCount)
 	}
 	return s

@@ -16,6 +16,7 @@ type SubscriptionStats struct {
 	MessageCount uint64
 	FinishCount  uint64
 	RequeueCount uint64
+	Withheld     string // why it gets fewer messages than its RDY allows
 }
 
 // Stats returns the counters of one topic (all for ""), with only the channels of one name (all for ""); with such a name,
@@ -114,6 +115,7 @@ func (c *Channel) stats() api.Channel {
 		ReadyCount:       int64(local.Ready),
 		Oldest:           q.oldestWaiting(),
 		Throttled:        c.throttledBy(),
+		Withheld:         c.withheld(),
 		Unfiltered:       int64(c.counts.unfiltered),
 		Paused:           c.pausedBy&paused != 0,
 		Keys:             q.order.Stats(c.counts.withoutKey),
@@ -182,6 +184,7 @@ func (s *Subscription) Stats() SubscriptionStats {
 		MessageCount: s.messages,
 		FinishCount:  s.finishes,
 		RequeueCount: s.requeues,
+		Withheld:     s.withheld(),
 	}
 }
 
@@ -246,7 +249,7 @@ func (c *Channel) statsHash(hash uint64) uint64 {
 		uint64(q.start.UnixNano()), // distinguishes it from a deleted one of the same name
 		c.counts.requeues, c.counts.timeouts, q.expired.Load(), q.trimmed.Load(), q.emptied.Load(), c.moved.Load(),
 		uint64(c.pausedBy), uint64(q.depth()), uint64(q.inFlight.count), c.counts.relayed, uint64(len(c.consumers)),
-		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())),
+		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())), uint64(len(c.withheld())),
 		uint64(q.order.Parked()), uint64(q.order.Paced()),
 		uint64(q.oldestWaiting()), // may change by itself, once a journal has read that message from disk
 	})
