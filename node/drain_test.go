@@ -350,7 +350,7 @@ func TestDrainingNodeRejectsTransfers(t *testing.T) {
 
 func draining(n registry.NodeTopics) bool { return n.Draining }
 
-func TestFramesWithoutANumberAreAnsweredAlike(t *testing.T) {
+func TestRefusedBatchesLeaveTheirStreamUsable(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	a.reach(b)
 	conn, err := a.mesh.DialStream(t.Context(), b.registry.ID(), "hand-over")
@@ -363,13 +363,14 @@ func TestFramesWithoutANumberAreAnsweredAlike(t *testing.T) {
 		size, _ := conn.Read(answer)
 		wiretest.Bytes(t, answer[:size], want)
 	}
-	const batch = "0000001d 03 00 01 01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'"
-	exchange(batch, "00000002 01 00")
-	exchange("00000001 '?'", "0000001d 03 00 'malformed batch of messages'")
+	const number = " 04 0000000000000007 "
+	const batch = "00000026" + number + "03 00 01 01't' 01'c' 01 0000000000000001 0000000000000002 0003 00 01'x'"
+	exchange(batch, "0000000b"+number+"01 00")
+	exchange("0000000a"+number+"'?'", "00000026"+number+"03 00 'malformed batch of messages'")
 	b.refuse(queue.ErrDraining)
-	exchange(batch, "0000000a 03 00 'draining'")
+	exchange(batch, "00000013"+number+"03 00 'draining'")
 	b.refuse(nil)
-	exchange(batch, "00000002 01 00")
+	exchange(batch, "0000000b"+number+"01 00")
 	exchange("ffffffff", "") // too large, so the stream ends
 	if got := b.contents(); !slices.Equal(got, []string{"t:c 2+0"}) {
 		t.Errorf("got %q, want two messages", got)

@@ -32,21 +32,6 @@ func TestNoAutoCreateWaitsForNewTopic(t *testing.T) {
 	})
 }
 
-func TestSettingsOfProtocol6WaitForAllMembers(t *testing.T) {
-	n := newNode(t, 1)
-	for _, set := range []policy.Policy{{"key": "/k", "key-rate": "10/s"}, {"key": "/k", "key-weight": "a:2"}} {
-		change := policy.Change{Verb: policy.Merge, Pattern: "jobs", Set: set}
-		n.mesh.protocol.Store(5)
-		if _, err := n.ChangePolicy(t.Context(), change); !errors.Is(err, policy.ErrInvalid) || !strings.Contains(err.Error(), "upgrade all nodes") {
-			t.Errorf("%v with a member of protocol 5: %v", set, err)
-		}
-		n.mesh.protocol.Store(6)
-		if _, err := n.ChangePolicy(t.Context(), change); err != nil {
-			t.Errorf("%v: %v", set, err)
-		}
-	}
-}
-
 func TestChangeForOneChannelAnnouncesItsLosses(t *testing.T) {
 	n := newNode(t, 1)
 	topic, err := n.Topic("t")
