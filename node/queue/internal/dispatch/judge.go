@@ -69,7 +69,7 @@ func (d *Dealer) Requeued(t *Taker, isAtRisk bool, now time.Duration) {
 // TimedOut records that a message has timed out at a taker, which had it since the given time.
 func (d *Dealer) TimedOut(t *Taker, since, now time.Duration) {
 	if t.node == nil { // the other node limits its own consumers
-		t.window.timedOut(t, since, now)
+		t.window.timedOut(t, d.usual.shortest, since, now)
 	}
 	d.now = now
 	t.trouble.failed(&d.usual, t.unanswered, since, now)

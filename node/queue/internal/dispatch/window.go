@@ -53,10 +53,15 @@ func (t *tally) add(n int, period, now time.Duration) int {
 	return max(t.current, t.previous)
 }
 
-// timedOut learns from the timeout of a message that was sent at the given time.
-func (w *window) timedOut(t *Taker, sent, now time.Duration) {
+// timedOut learns from the timeout of a message that was sent at the given time. No job is known to take less than
+// shortest.
+func (w *window) timedOut(t *Taker, shortest, sent, now time.Duration) {
 	answers := w.answers.add(0, w.timeout, now)
-	hasQueue := t.answeredAt > sent && t.held() > answers
+	fits := max(answers, t.handlers.certain())
+	if shortest == 0 || shortest > w.timeout/2 { // such jobs can be late without any queue
+		fits += fits / 2
+	}
+	hasQueue := t.answeredAt > sent && min(t.held(), t.ready) > fits
 	w.timeouts, w.overdue, w.lateAt = w.timeouts+1, w.overdue+1, now
 	switch isLimited := w.size > 0 && w.size < t.ready; {
 	case sent <= w.closedAt && w.size > 0:
