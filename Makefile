@@ -17,6 +17,7 @@ MESH_ROLLOUTS ?= 12
 MESH_PART ?=
 SEARCH ?= 5m
 SEEDS ?= 1000
+WORKLOADS ?= 5000
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
 
 # The tests of a package may take this long. It is for machines that do much else: what hangs ends by itself within a minute.
@@ -230,6 +231,10 @@ sim-fixed: ## run the simulation's tests, scripts and stored plans, with invaria
 .PHONY: sim-sweeps
 sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third
 	go test -tags=invariants -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
+
+.PHONY: workloads
+workloads: ## compare WORKLOADS (5000) drawn workloads with plain NSQ, on virtual time (three minutes)
+	go test -count=1 -timeout 100m -v -run NoWorkloadIsWorseOff ./node/relay -workloads=$(WORKLOADS)
 
 .PHONY: sim-gossip
 sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)

@@ -8,7 +8,7 @@ jobs:
   simulation:
     strategy:
       fail-fast: false
-      matrix: {target: [sim, sim-sweeps]} # new seeds, and a crash at every moment
+      matrix: {target: [sim, sim-sweeps, workloads]} # new seeds, a crash at every moment, and plain NSQ
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:

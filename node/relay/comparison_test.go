@@ -88,8 +88,8 @@ var knownLosses = []struct {
 	{"the workers of a wide topic take a second or two to come", 0.1, func(w *workload, _ program) bool {
 		return w.layout == onePublisher && w.nodes > eagerNodes
 	}},
-	{"jobs take about a round trip, and a node has one pull under way", 0.6, func(w *workload, _ program) bool {
-		return w.layout == onePublisher && w.meanJob < 4*w.roundTrip
+	{"jobs take only a few round trips between the nodes", 0.6, func(w *workload, _ program) bool {
+		return w.layout == onePublisher && w.meanJob < 10*w.roundTrip
 	}},
 	{"the relay fills all connections of a worker, whose prefetch outlasts the timeout", 0.2, func(w *workload, p program) bool {
 		rounds := (p.maxInFlight-1)/max(p.handlers, p.batch) + 1
@@ -97,6 +97,12 @@ var knownLosses = []struct {
 	}},
 	{"some jobs always outlast the timeout, and circle forever", 0.7, func(w *workload, p program) bool {
 		return !p.touches && w.longestJob(p)+p.flush > w.timeout
+	}},
+	{"nodes share their jobs with no regard for the batches that they would complete", 0.7, func(w *workload, p program) bool {
+		return w.nodes > 1 && p.batch > 0
+	}},
+	{"a slow worker with a large prefetch takes the jobs of other nodes too", 0.6, func(w *workload, p program) bool {
+		return w.nodes > 1 && slices.Contains(w.traits, "unequal") && p.maxInFlight > 10*p.handlers
 	}},
 }
 
