@@ -13,9 +13,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// stopTimeout is how long Stop waits for handlers.
-const stopTimeout = 30 * time.Second
-
 // Consumer gets the messages of a channel from several nodes and gives them to handlers. It has the methods of nsq.Consumer.
 type Consumer struct {
 	logs
@@ -32,6 +29,7 @@ type Consumer struct {
 	ctx             context.Context
 	cancel          context.CancelFunc // begins the stop
 	running         sync.WaitGroup
+	stop            stopping
 
 	mu            sync.Mutex
 	dialer        Dialer
@@ -58,6 +56,8 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	}
 	c := &Consumer{topic: topic, channel: channel, config: *config, links: map[string]*link{}, StopChan: make(chan int)}
 	c.maxInFlight, c.window = config.MaxInFlight, firstWindow
+	c.stop.timeout, c.stop.workOff = stopTimeout, workOffTime
+	c.handlers.epoch = time.Now()
 	c.chosen.Store(uint32(changedSettings(config)))
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logs.start(" topic=" + topic + " channel=" + channel)
@@ -200,33 +200,5 @@ func (c *Consumer) IsStarved() bool {
 
 // ChangeMaxInFlight sets how many messages may be in flight. 0 pauses the consumer.
 func (c *Consumer) ChangeMaxInFlight(n int) {
-	c.update(func() { c.maxInFlight = n })
-}
-
-// Stop begins to end the consumer: no more messages come, and those that have come are handled. Receive from StopChan to wait for
-// the end, which comes after 30 seconds at the latest.
-func (c *Consumer) Stop() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ctx.Err() != nil {
-		return
-	}
-	c.cancel()
-	go func() {
-		defer close(c.StopChan)
-		ended := make(chan struct{})
-		go func() {
-			c.running.Wait()
-			close(ended)
-		}()
-		select {
-		case <-ended:
-		case <-time.After(stopTimeout):
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			for _, s := range c.subscriptions {
-				_ = s.conn.socket.Close()
-			}
-		}
-	}()
+	c.update(func() { c.maxInFlight, c.perNode = n, 0 })
 }

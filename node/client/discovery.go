@@ -167,7 +167,7 @@ func (c *Consumer) onReport(r *watch.Report) {
 	}
 	for _, address := range listed {
 		if c.links[address] == nil {
-			c.discover(address)
+			c.startLink(address).discovered = true
 		}
 	}
 	for _, l := range c.links {
@@ -195,20 +195,6 @@ func stopTimer(t **time.Timer) {
 		(*t).Stop()
 		*t = nil
 	}
-}
-
-// discover connects to a node that a lookup has listed. c.mu is held.
-func (c *Consumer) discover(address string) {
-	l := c.addLink(address)
-	l.discovered = true
-	c.running.Go(func() {
-		s, err := c.subscribe(l)
-		close(l.tried)
-		if err != nil && l.ctx.Err() == nil {
-			c.log().Error("failed to connect", "node", l.address, "err", err)
-		}
-		c.running.Go(func() { c.stayConnected(l, s) }) // a new goroutine, so that the stack is small again
-	})
 }
 
 // unlist ends a link unless its node is listed again soon: a lookup that has just started may not know all nodes yet. c.mu is held.

@@ -1,11 +1,10 @@
 // Package client publishes to nsqmesh and to stock nsqd, and consumes from them. It takes the place of go-nsq, whose Message, Handler
 // and Config it uses, and is several times as fast.
 //
-//	consumer, err := client.NewConsumer("orders", "billing", nsq.NewConfig())
-//	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-//		return bill(m.Body) // nil finishes the message, an error requeues it
-//	}))
-//	err = consumer.ConnectToNSQLookupd("10.0.0.1:4161") // any node of the mesh
+//	worker := client.Worker{Topic: "orders", Channel: "billing", Nodes: []string{"10.0.0.1:4150"}}
+//	err := worker.Run(ctx, 10, func(ctx context.Context, m *nsq.Message) error {
+//		return bill(ctx, m.Body) // nil finishes the message, an error requeues it
+//	})
 //
 //	producer, err := client.NewProducer("10.0.0.1:4150,10.0.0.2:4150", nsq.NewConfig())
 //	err = producer.Publish("orders", []byte("two coffees"))
@@ -13,10 +12,12 @@
 // A [Producer] moves to the next node when one fails. Publishes are at least once: see [ErrUnconfirmed] and [Producer.Repeated]. It
 // batches by itself, so publish from many goroutines or with [Producer.PublishAsync].
 //
+// A [Worker] does jobs until its context ends. It is built on a Consumer, which has the methods of go-nsq's.
+//
 // A [Consumer] connects to a node as soon as it has the topic, and serves every node that has messages. Set Config.MaxInFlight to at
 // least twice the number of handlers. No more messages than that wait for handlers, and they do not time out while they wait.
 //
-// Both may be used from several goroutines. docs/appendix/go-client.md lists the differences from go-nsq. For tests, package
+// All may be used from several goroutines. docs/appendix/go-client.md lists the differences from go-nsq. For tests, package
 // cmd/server/servertest starts a node or a mesh in one line.
 //
 // The exported API of this package is stable: programs that use it keep working with later releases.

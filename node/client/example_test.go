@@ -1,9 +1,14 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -37,6 +42,36 @@ func Example() {
 	}
 	<-consumer.StopChan
 	// Output: two coffees
+}
+
+func ExampleWorker() {
+	address, stopNode := client.NodeForExamples("two coffees") // "10.0.0.1:4150"
+	defer stopNode()
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	worker := client.Worker{Topic: "orders", Channel: "kitchen", Nodes: []string{address}, StopTimeout: time.Minute}
+	err := worker.Run(ctx, 10, func(ctx context.Context, m *nsq.Message) error {
+		stop() // as in a deploy; this job has another minute
+		fmt.Println(string(m.Body))
+		return ctx.Err()
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: two coffees
+}
+
+// A handler answers by its result, so its test needs no node.
+func ExampleWorker_testing() {
+	cook := func(_ context.Context, m *nsq.Message) error {
+		if string(m.Body) != "tea" {
+			return fmt.Errorf("%s is not on the menu", m.Body)
+		}
+		return nil
+	}
+	fmt.Println(cook(context.Background(), &nsq.Message{Body: []byte("soup")}))
+	// Output: soup is not on the menu
 }
 
 // Publishes that do not wait for each other are sent in batches.

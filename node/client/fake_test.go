@@ -52,6 +52,8 @@ type fakeNode struct {
 	dials    int
 	stored   []string // bodies that were published
 	finished []string
+	requeues []string // the arguments after the id
+	policy   string   // the retry settings that it reports; without any it is a stock nsqd
 }
 
 type fakeMessage struct {
@@ -266,10 +268,14 @@ func (n *fakeNode) execute(c *fakeConn, x fakeCommand) {
 	}
 	switch x.words[0] {
 	case "IDENTIFY":
-		c.send(nsq.FrameTypeResponse, fmt.Sprintf(`{"max_rdy_count":500,"msg_timeout":%d}`, fakeMsgTimeout.Milliseconds()))
+		c.send(nsq.FrameTypeResponse, fmt.Sprintf(`{"max_rdy_count":500,"msg_timeout":%d,"requeue_errors":%t}`,
+			fakeMsgTimeout.Milliseconds(), n.policy != ""))
 	case "SUB":
 		n.deleted = false
 		c.send(nsq.FrameTypeResponse, "OK")
+		if n.policy != "" {
+			c.send(nsq.FrameTypeResponse, "_retries_ "+n.policy)
+		}
 	case "PUB":
 		store(x.body)
 		c.send(nsq.FrameTypeResponse, "OK")
@@ -285,6 +291,7 @@ func (n *fakeNode) execute(c *fakeConn, x fakeCommand) {
 			n.finished = append(n.finished, m.body)
 		}
 	case "REQ":
+		n.requeues = append(n.requeues, strings.Join(x.words[2:], " "))
 		n.putBack(c, x.words[1])
 	case "TOUCH":
 		if m := c.inFlight[x.words[1]]; m != nil {
@@ -383,13 +390,16 @@ func (m *fakeMesh) producer(t *testing.T) *Producer {
 	return p
 }
 
-// NodeForExamples serves a node on loopback.
-func NodeForExamples() (address string, stop func()) {
+// NodeForExamples serves a node on loopback, with some messages.
+func NodeForExamples(bodies ...string) (address string, stop func()) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
 	}
 	n := newFakeNode("example")
+	for _, body := range bodies {
+		n.put(body)
+	}
 	go func() {
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 			n.serve(c)

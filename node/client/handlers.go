@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,25 +46,63 @@ func (b *batch) at(i int) *nsq.Message { return &b.blocks[i/blockMessages][i%blo
 
 // handlers is a fixed number of handlers and the messages that wait for them. A handler has a goroutine only while it has work.
 type handlers struct {
-	idle atomic.Int32 // len(free)
+	idle  atomic.Int32 // len(free)
+	epoch time.Time    // from which the runners measure time
 
 	mu          sync.Mutex
-	all, free   []*worker
+	all, free   []*runner
 	first, last *batch
 	touching    bool // the timer of watchSlowHandlers is running
 }
 
-type worker struct {
+// runner is one of the handlers that may run at the same time.
+type runner struct {
 	nsq.Handler
 	message atomic.Pointer[nsq.Message] // being handled
 	seen    *nsq.Message                // the message at the timer's last run
+	began   atomic.Int64                // nanoseconds from the epoch until it took the message
+	longest atomic.Int64                // nanoseconds of its longest job that has ended
+}
+
+// lap ends the timing of a job and begins that of the next, so that each costs only one reading of the clock.
+func (w *runner) lap(now time.Duration) {
+	took := int64(now) - w.began.Swap(int64(now))
+	if w.message.Load() != nil && took > w.longest.Load() {
+		w.longest.Store(took)
+	}
+}
+
+// longestJob returns the longest time that a handler has spent on a message, including those that still run.
+func (h *handlers) longestJob() (longest time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now := time.Since(h.epoch)
+	for _, w := range h.all {
+		if w.message.Load() != nil {
+			longest = max(longest, now-time.Duration(w.began.Load()))
+		}
+		longest = max(longest, time.Duration(w.longest.Load()))
+	}
+	return longest
+}
+
+// running returns the messages that are being handled.
+func (h *handlers) running() (all []*nsq.Message) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, w := range h.all {
+		if m := w.message.Load(); m != nil {
+			all = append(all, m)
+		}
+	}
+	return all
 }
 
 func (h *handlers) add(handler nsq.Handler, n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for range n {
-		w := &worker{Handler: handler}
+		w := &runner{Handler: handler}
 		h.all, h.free = append(h.all, w), append(h.free, w)
 	}
 	h.idle.Store(int32(len(h.free)))
@@ -108,6 +147,34 @@ func (h *handlers) dropTaken() {
 	}
 }
 
+// removeWaiting removes and returns the chosen messages among those that no handler has taken.
+func (h *handlers) removeWaiting(choose func(*nsq.Message) bool) (removed []*nsq.Message) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for slot := &h.first; *slot != nil; slot = &(*slot).next {
+		removed = append(removed, h.removeFrom(slot, choose)...)
+	}
+	return removed
+}
+
+// removeFrom is removeWaiting for one batch, which it replaces with a batch of the other messages. h.mu is held.
+func (h *handlers) removeFrom(slot **batch, choose func(*nsq.Message) bool) (removed []*nsq.Message) {
+	old := *slot
+	rest := &batch{from: old.from, arrived: old.arrived, next: old.next}
+	firstUntaken := int(old.taken.Swap(int64(old.count))) // claims them all, because handlers take no lock
+	for i := firstUntaken; i < old.count; i++ {
+		if m := old.at(i); choose(m) {
+			removed = append(removed, m)
+		} else {
+			*rest.add(old.count - i - 1) = *m
+		}
+	}
+	if *slot = rest; h.last == old {
+		h.last = rest
+	}
+	return removed
+}
+
 // enqueue adds messages and wakes one handler, which wakes others if there is enough to do.
 func (c *Consumer) enqueue(b *batch) {
 	h := &c.handlers
@@ -145,11 +212,12 @@ func (c *Consumer) wakeHandler() {
 }
 
 // next returns the oldest batch that still has a message for a handler. If none has, it marks w idle and returns nil.
-func (h *handlers) next(w *worker) *batch {
+func (h *handlers) next(w *runner) *batch {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.dropTaken()
 	if h.first == nil {
+		w.lap(time.Since(h.epoch))
 		w.message.Store(nil)
 		h.free = append(h.free, w)
 		h.idle.Store(int32(len(h.free)))
@@ -159,7 +227,7 @@ func (h *handlers) next(w *worker) *batch {
 
 // work runs one handler until no message waits. It wakes another while its batch has more, and reports how long
 // messages have waited, so that RDY follows the speed of the handlers.
-func (c *Consumer) work(w *worker) {
+func (c *Consumer) work(w *runner) {
 	for b := c.handlers.next(w); b != nil; {
 		i := int(b.taken.Add(1)) - 1
 		if i >= b.count {
@@ -167,6 +235,7 @@ func (c *Consumer) work(w *worker) {
 			continue
 		}
 		waited := time.Since(b.arrived)
+		w.lap(b.arrived.Sub(c.handlers.epoch) + waited)
 		if i == 0 {
 			b.firstWait.Store(int64(waited))
 		}
@@ -182,6 +251,10 @@ func (c *Consumer) work(w *worker) {
 		if b.from.ended.Load() && c.canSpareAttempt(m) {
 			continue // m's connection has closed, so its node delivers it again anyway
 		}
+		if c.stop.began.Load() != nil && c.tooLateFor(m, c.handlers.longestJob()) {
+			c.returnAtStop(m)
+			continue
+		}
 		c.handle(w, b.from, m)
 	}
 	c.growIfStarved()
@@ -194,7 +267,7 @@ func (c *Consumer) canSpareAttempt(m *nsq.Message) bool {
 	return maxAttempts == 0 || (maxAttempts > 1 && m.Attempts == 1)
 }
 
-func (c *Consumer) handle(w *worker, from *subscription, m *nsq.Message) {
+func (c *Consumer) handle(w *runner, from *subscription, m *nsq.Message) {
 	if maxAttempts := c.config.MaxAttempts; maxAttempts > 0 && m.Attempts > maxAttempts && !from.overrides(attemptLimit) {
 		c.log().Warn("message dropped after max attempts", "id", string(m.ID[:]), "attempts", m.Attempts)
 		if l, ok := w.Handler.(nsq.FailedMessageLogger); ok {
@@ -204,12 +277,18 @@ func (c *Consumer) handle(w *worker, from *subscription, m *nsq.Message) {
 		return
 	}
 	w.message.Store(m)
-	err := w.HandleMessage(m)
+	c.answer(m, w.HandleMessage(m))
+}
+
+// answer finishes or requeues a message, by the error that its handler has returned.
+func (c *Consumer) answer(m *nsq.Message, err error) {
 	if err != nil {
 		c.log().Error("handler returned an error", "id", string(m.ID[:]), "err", err)
 	}
 	switch {
 	case m.IsAutoResponseDisabled():
+	case errors.Is(err, errStopped):
+		Return(m)
 	case err != nil:
 		Fail(m, err)
 	default:

@@ -35,6 +35,20 @@ func (c *Consumer) addLink(address string) *link {
 	return l
 }
 
+// startLink creates a link, and connects it in the background, however many attempts that takes. c.mu is held.
+func (c *Consumer) startLink(address string) *link {
+	l := c.addLink(address)
+	c.running.Go(func() {
+		s, err := c.subscribe(l)
+		close(l.tried)
+		if err != nil && l.ctx.Err() == nil {
+			c.log().Error("failed to connect", "node", l.address, "err", err)
+		}
+		c.running.Go(func() { c.stayConnected(l, s) }) // a new goroutine, so that the stack is small again
+	})
+	return l
+}
+
 // removeLink ends a link and its connection. c.mu is held.
 func (c *Consumer) removeLink(l *link) {
 	l.end()

@@ -24,6 +24,7 @@ const (
 type readiness struct {
 	active      []*subscription // those that are not leaving, in the order of their turns
 	maxInFlight int
+	perNode     int // if not 0, maxInFlight is this many for each connection
 	window      int
 	taken       int       // messages that handlers have taken
 	since       time.Time // when taken was last reset
@@ -55,6 +56,9 @@ func (c *Consumer) update(change func()) {
 func (c *Consumer) distribute() (changed []*subscription) {
 	c.steady.Store(false) // first, so that a handler that makes room from now on calls update again
 	c.stalled = c.stalled && c.handlers.waiting()
+	if c.perNode > 0 {
+		c.maxInFlight = c.perNode * len(c.active)
+	}
 	each, served := c.shares()
 	takingTurns := served > 0 && served < len(c.active)
 	if takingTurns {

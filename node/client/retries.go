@@ -70,6 +70,11 @@ func (c *Consumer) KeepOptions(options ...string) {
 	}
 }
 
+// hasChosen reports whether the program has changed a setting, or asked to keep it.
+func (c *Consumer) hasChosen(setting retrySettings) bool {
+	return retrySettings(c.chosen.Load())&setting != 0
+}
+
 // changedSettings returns the settings in which config differs from the defaults.
 func changedSettings(config *nsq.Config) (changed retrySettings) {
 	usual := nsq.NewConfig()
@@ -117,7 +122,7 @@ func (s *subscription) setRetries(settings []string) {
 
 // overrides reports whether the channel's policy takes the place of a setting.
 func (s *subscription) overrides(setting retrySettings) bool {
-	return s.retries.Load() != 0 && retrySettings(s.consumer.chosen.Load())&setting == 0
+	return s.retries.Load() != 0 && !s.consumer.hasChosen(setting)
 }
 
 // defaultDelay returns the delay of a requeue for which the program has named none. In an outage the delay of the Config stays unless the

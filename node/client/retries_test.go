@@ -55,7 +55,7 @@ func TestAPolicyOverridesOnlyDefaults(t *testing.T) {
 				}
 				const id = "0123456789abcdef"
 				m := &nsq.Message{ID: nsq.MessageID([]byte(id)), Attempts: cmp.Or(c.attempts, 1), Delegate: s}
-				consumer.handle(&worker{Handler: nsq.HandlerFunc(func(*nsq.Message) error { return err })}, s, m)
+				consumer.handle(&runner{Handler: nsq.HandlerFunc(func(*nsq.Message) error { return err })}, s, m)
 				answer, backsOff := strings.Replace(string(s.out), id, "ID", 1), consumer.backingOff.Load()
 				if answer != c.answer+"\n" || backsOff != c.backsOff {
 					t.Errorf("got %q and backoff %t, want %q and %t", answer, backsOff, c.answer, c.backsOff)

@@ -58,19 +58,13 @@ func (c *Consumer) splitOverdue() (kept, returned []*nsq.Message) {
 	staying := map[*subscription]int{}
 	for slot := &h.first; *slot != nil && time.Since((*slot).arrived) >= timeout/4; slot = &(*slot).next {
 		if old := *slot; time.Since(old.arrived) >= timeout {
-			rest := &batch{from: old.from, arrived: old.arrived, next: old.next}
-			firstUntaken := int(old.taken.Swap(int64(old.count))) // claims them all, because handlers take no lock
-			for i := firstUntaken; i < old.count; i++ {
-				if m := old.at(i); staying[old.from] >= len(h.all) && c.canSpareAttempt(m) {
-					returned = append(returned, m)
-				} else {
-					staying[old.from]++
-					*rest.add(old.count - i - 1) = *m
+			returned = append(returned, h.removeFrom(slot, func(m *nsq.Message) bool {
+				if staying[old.from] >= len(h.all) && c.canSpareAttempt(m) {
+					return true
 				}
-			}
-			if *slot = rest; h.last == old {
-				h.last = rest
-			}
+				staying[old.from]++
+				return false
+			})...)
 		}
 		for b, i := *slot, int((*slot).taken.Load()); i < b.count; i++ {
 			kept = append(kept, b.at(i))

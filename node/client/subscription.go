@@ -30,6 +30,7 @@ type subscription struct {
 	conn     *conn
 	in       frameReader
 	ended    atomic.Bool // the node takes no more answers
+	leaving  sync.Once
 	reported bool        // the result of SUB; only read uses it
 	unwatch  func() bool // stops the connection from ending with its link
 
@@ -323,14 +324,16 @@ func (s *subscription) delayFlush() {
 // leave sends CLS. Once the node has confirmed that, or closeTimeout has passed, the connection closes as soon as all
 // messages are answered.
 func (s *subscription) leave() {
-	s.command("CLS\n")
-	time.AfterFunc(closeTimeout, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if !s.draining {
-			s.draining, s.clsTimedOut = true, true
-			s.flush()
-		}
+	s.leaving.Do(func() {
+		s.command("CLS\n")
+		time.AfterFunc(closeTimeout, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if !s.draining {
+				s.draining, s.clsTimedOut = true, true
+				s.flush()
+			}
+		})
 	})
 }
 

@@ -29,22 +29,11 @@ func run(node string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	consumer, err := client.NewConsumer("jobs", "workers", nsq.NewConfig())
-	if err != nil {
-		return err
-	}
-	consumer.SetLoggerLevel(nsq.LogLevelWarning)
-	consumer.AddHandler(nsq.HandlerFunc(handle))
-	if err := consumer.ConnectToNSQD(node); err != nil {
-		return err
-	}
-	<-ctx.Done()
-	consumer.Stop()
-	<-consumer.StopChan
-	return nil
+	worker := client.Worker{Topic: "jobs", Channel: "workers", Nodes: []string{node}}
+	return worker.Run(ctx, 1, handle) // one job at a time; after a signal, it lets the running job end
 }
 
-func handle(m *nsq.Message) error {
+func handle(_ context.Context, m *nsq.Message) error {
 	if err := work(string(m.Body), m.Attempts); err != nil {
 		return fmt.Errorf("%q, attempt %d: %w", m.Body, m.Attempts, err) // which is logged here, and shown by the mesh
 	}

@@ -1,0 +1,112 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+const (
+	stopTimeout = 30 * time.Second       // how long Stop waits for handlers
+	workOffTime = 20 * time.Second       // the part of that which Stop plans to spend on prefetched messages
+	returnEvery = 100 * time.Millisecond // how often a stop looks for messages to return while the handlers are busy
+)
+
+// errStopped is the error of a job that a stop has interrupted, which is not the fault of its message.
+var errStopped = errors.New("interrupted by the stop")
+
+// stopping is the plan and the state of a consumer's stop.
+type stopping struct {
+	timeout time.Duration // after which running handlers are abandoned
+	workOff time.Duration // within which a job must be expected to end, or it is not started
+
+	began    atomic.Pointer[time.Time] // nil while the consumer runs
+	returned atomic.Int64              // messages that no handler got
+	err      error                     // says what was abandoned; set before StopChan is closed
+}
+
+// Stop begins to end the consumer. No more messages come. Those that have come are handled if the handlers are quick
+// enough, judging by the longest job so far, and otherwise go back to their nodes as with [Return].
+//
+// Receive from StopChan to wait for the end. After 30 seconds, handlers that still run are logged and abandoned. A
+// [Worker] can wait longer.
+func (c *Consumer) Stop() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := time.Now(); c.stop.began.CompareAndSwap(nil, &now) {
+		c.cancel()
+		go func() {
+			defer close(c.StopChan)
+			c.stop.err = c.awaitHandlers()
+			if n := c.stop.returned.Load(); n > 0 {
+				c.log().Info("returned unhandled messages at the stop", "count", n)
+			}
+		}()
+	}
+}
+
+// awaitHandlers waits for the handlers and connections to end, until the timeout.
+func (c *Consumer) awaitHandlers() error {
+	ended := make(chan struct{})
+	go func() {
+		c.running.Wait()
+		close(ended)
+	}()
+	timeout := time.After(c.stop.timeout)
+	for {
+		select {
+		case <-ended:
+			return nil
+		case <-timeout:
+			return c.abandon()
+		case <-time.After(returnEvery):
+			longest := c.handlers.longestJob()
+			for _, m := range c.handlers.removeWaiting(func(m *nsq.Message) bool { return c.tooLateFor(m, longest) }) {
+				c.returnAtStop(m)
+			}
+		}
+	}
+}
+
+// tooLateFor reports whether a consumer that is stopping should return m instead of handling it. It allows for a job
+// that takes twice as long as the longest so far.
+func (c *Consumer) tooLateFor(m *nsq.Message, longest time.Duration) bool {
+	elapsed := time.Since(*c.stop.began.Load())
+	returnCounts := !m.Delegate.(*subscription).conn.server.RequeueErrors // as an attempt, on a stock nsqd
+	if returnCounts && m.Attempts == c.config.MaxAttempts {
+		return elapsed >= c.stop.timeout // this is its last chance, because the next consumer would drop it
+	}
+	return elapsed+2*longest >= c.stop.workOff
+}
+
+func (c *Consumer) returnAtStop(m *nsq.Message) {
+	s := m.Delegate.(*subscription)
+	s.leave() // first, or the node would send the message here again
+	s.requeue(m, unhandled, nil)
+	c.stop.returned.Add(1)
+}
+
+// abandon closes all connections, and logs the messages that have no answer. It returns an error if handlers still run.
+func (c *Consumer) abandon() error {
+	running := c.handlers.running()
+	unanswered := 0
+	c.mu.Lock()
+	for _, s := range c.subscriptions {
+		_ = s.conn.socket.Close()
+		s.mu.Lock()
+		unanswered += s.inFlight
+		s.mu.Unlock()
+	}
+	c.mu.Unlock()
+	c.log().Warn("stop timed out", "after", c.stop.timeout, "unanswered", unanswered)
+	for _, m := range running {
+		c.log().Error("abandoned a running job", "id", string(m.ID[:]), "node", m.NSQDAddress)
+	}
+	if len(running) > 0 {
+		return fmt.Errorf("stop timed out after %v with jobs still running: %d", c.stop.timeout, len(running))
+	}
+	return nil
+}

@@ -1,0 +1,168 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+const (
+	defaultStopTimeout = 25 * time.Second // a little less than Kubernetes gives a pod
+	cancelGrace        = 5 * time.Second  // for a handler to return once its context has ended
+)
+
+// Worker says where [Worker.Run] gets its jobs. It needs a topic, a channel, and either Nodes or Lookups.
+type Worker struct {
+	Topic, Channel string
+
+	// Nodes are TCP addresses (port 4150). One that works is enough to start, and the others are tried until they do.
+	Nodes []string
+
+	// Lookups are HTTP addresses (port 4161) that list the nodes of the topic. They are tried until one answers.
+	Lookups []string
+
+	// StopTimeout is how long running jobs may go on after the stop, before their contexts end. Zero means 25 seconds.
+	StopTimeout time.Duration
+
+	// Config holds further settings, such as TLS and a token, and may be nil. Two of its defaults do not apply. Instead
+	// of MaxInFlight 1, the worker takes one message for each handler from each node. Instead of MaxAttempts 5, it
+	// leaves giving up to the channel's policy; see [Consumer.KeepOptions].
+	Config *nsq.Config
+
+	// Setup, if not nil, gets the worker's consumer before it connects, for example to set its logger or dialer.
+	// Warnings and errors go to standard error by default.
+	Setup func(*Consumer)
+
+	_ struct{} // requires field names, so that fields can be added
+}
+
+// Run calls handle for each message, with up to the given number of handlers at a time, until ctx ends. If handle
+// returns nil, the message is finished. If it returns an error or panics, the message is retried. Messages are touched
+// while they are handled, so a job may take as long as the node's --max-msg-timeout.
+//
+// When ctx ends, Run returns the messages that wait for a handler to their nodes, waits for the running jobs, and
+// returns nil. A job's context has the values of ctx, but ends only StopTimeout later. A job that then returns an error
+// goes back as with [Return].
+//
+// Run returns an error if a setting is invalid, if none of Nodes accepts the worker at the start, or if it abandons a
+// job that still runs five seconds after its context has ended.
+func (w Worker) Run(ctx context.Context, handlers int, handle func(context.Context, *nsq.Message) error) error {
+	switch {
+	case handlers < 1 || handle == nil:
+		return errors.New("a worker needs at least one handler")
+	case (len(w.Nodes) == 0) == (len(w.Lookups) == 0):
+		return errors.New("a worker needs either Nodes or Lookups")
+	case w.StopTimeout < 0:
+		return errors.New("a worker's StopTimeout must not be negative")
+	}
+	w.StopTimeout = min(cmp.Or(w.StopTimeout, defaultStopTimeout), math.MaxInt64-cancelGrace)
+	c, err := w.newConsumer(handlers)
+	if err != nil || ctx.Err() != nil {
+		return err
+	}
+	jobs, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+	defer interrupt()
+	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error { return c.runJob(jobs, m, handle) }), handlers)
+	defer context.AfterFunc(ctx, c.Stop)()
+
+	if len(w.Nodes) > 0 {
+		err = c.connectToAny(w.Nodes)
+	} else {
+		err = c.Follow(Mesh{Lookups: w.Lookups})
+	}
+	if c.ctx.Err() != nil {
+		err = nil // the stop has ended the attempts to connect
+	} else if err != nil {
+		c.Stop()
+	}
+	<-c.ctx.Done()
+	defer time.AfterFunc(w.StopTimeout, interrupt).Stop()
+	<-c.StopChan
+	return cmp.Or(err, c.stop.err)
+}
+
+// newConsumer returns a consumer with the defaults of a worker.
+func (w Worker) newConsumer(handlers int) (*Consumer, error) {
+	usual := nsq.NewConfig()
+	c, err := NewConsumer(w.Topic, w.Channel, cmp.Or(w.Config, usual))
+	if err != nil {
+		return nil, err
+	}
+	c.SetLoggerLevel(nsq.LogLevelWarning)
+	c.stop.timeout, c.stop.workOff = w.StopTimeout+cancelGrace, 0
+	if c.maxInFlight <= usual.MaxInFlight {
+		c.perNode = handlers
+	}
+	if w.Setup != nil {
+		w.Setup(c)
+	}
+	if !c.hasChosen(attemptLimit) {
+		c.config.MaxAttempts = 0
+	}
+	return c, nil
+}
+
+// runJob calls a worker's handler with a context of its own, and turns a panic into an error.
+func (c *Consumer) runJob(
+	jobs context.Context, m *nsq.Message, handle func(context.Context, *nsq.Message) error,
+) (err error) {
+	ctx, cancel := context.WithCancel(jobs)
+	defer cancel()
+	defer func() {
+		if v := recover(); v != nil {
+			c.log().Error("handler panicked", "id", string(m.ID[:]), "stack", string(debug.Stack()))
+			err = fmt.Errorf("panic: %v", v)
+			Fail(m, err) // even if the handler meant to answer by itself
+		}
+	}()
+	if err = handle(ctx, m); err != nil && jobs.Err() != nil {
+		return fmt.Errorf("%w: %w", errStopped, err)
+	}
+	return err
+}
+
+// connectToAny keeps the consumer connected to some nodes. It returns when one has accepted it, or all have failed.
+func (c *Consumer) connectToAny(addresses []string) error {
+	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
+	results := make(chan error, len(addresses)) // the first of each node
+	var tried sync.Map
+	c.mu.Lock()
+	if err := c.begin(); err != nil {
+		c.mu.Unlock()
+		return err
+	}
+	report := c.onSubscribe
+	c.onSubscribe = func(address string, err error) {
+		if report != nil {
+			report(address, err)
+		}
+		if err != nil {
+			err = fmt.Errorf("subscribe at %s: %w", address, err)
+		}
+		if _, again := tried.LoadOrStore(address, true); !again && slices.Contains(addresses, address) {
+			results <- err
+		}
+	}
+	for _, address := range addresses {
+		c.startLink(address)
+	}
+	c.mu.Unlock()
+
+	var failures []error
+	for range addresses {
+		err := <-results
+		if err == nil || c.Stats().MessagesReceived > 0 { // a node may have accepted a later attempt
+			return nil
+		}
+		failures = append(failures, err)
+	}
+	return errors.Join(failures...)
+}
