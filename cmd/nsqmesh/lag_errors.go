@@ -13,17 +13,19 @@ const (
 	printedErrors = 3               // of each channel; -o json has all
 )
 
-// withErrors adds their latest errors to rows, and a row for each other channel with a recent one: failed messages may be deferred or
-// given up, so that none waits.
+// withErrors adds their latest errors to rows, and a row for each other channel with a recent one: failed messages may
+// be deferred or given up, so that none waits. A channel that has finished everything gets no row, because scripts wait
+// for an empty list.
 func withErrors(rows []lagRow, list *admin.Listing) []lagRow {
 	for _, c := range list.Channels {
 		latest := list.Errors[c.Topic+"/"+c.Name]
 		if len(latest) == 0 {
 			continue
 		}
+		unfinished := c.Held() + c.Lost.DeadLettered + c.Lost.Discarded
 		if i := slices.IndexFunc(rows, func(r lagRow) bool { return r.Topic == c.Topic && r.Channel == c.Name }); i >= 0 {
 			rows[i].Errors = latest
-		} else if latest[0].AgoMs < recentError.Milliseconds() {
+		} else if unfinished > 0 && latest[0].AgoMs < recentError.Milliseconds() {
 			row := channelLag(&c)
 			row.Why, row.Errors = "messages have failed lately", latest
 			rows = append(rows, row)

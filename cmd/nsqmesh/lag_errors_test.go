@@ -16,3 +16,15 @@ func TestLagCountsMessagesThatWaitForARetry(t *testing.T) {
 		t.Errorf("got %+v, want one row with 2 deferred messages and an error", rows)
 	}
 }
+
+func TestLagListsAnEmptyChannelOnlyIfItHasGivenUpMessages(t *testing.T) {
+	for lost, want := range map[api.Lost]int{{}: 0, {Filtered: 1}: 0, {DeadLettered: 1}: 1, {Discarded: 1}: 1} {
+		channel := admin.ChannelRow{Topic: "t", Name: "c"}
+		channel.Lost = lost
+		list := &admin.Listing{Errors: map[string][]api.Failure{"t/c": {{}}}}
+		list.Channels = append(list.Channels, channel)
+		if rows := withErrors(lagRows(list), list); len(rows) != want {
+			t.Errorf("with %+v there are %d rows, want %d", lost, len(rows), want)
+		}
+	}
+}
