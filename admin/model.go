@@ -211,6 +211,7 @@ type TopicDetail struct {
 	Disk        *api.TopicDisk `json:"disk"`         // bytes on the nodes that answer; null if none reports them
 	DiskWithout []string       `json:"disk_without"` // nodes with the topic that Disk does not include
 	Policy      []HeldSetting  `json:"policy"`       // the effective settings
+	RetryNote   string         `json:"retry_note"`   // about how long a failing message is retried, in words; may be empty
 }
 
 // ChannelDetail is one channel with its consumers.
@@ -218,7 +219,8 @@ type ChannelDetail struct {
 	Coverage
 	Known bool `json:"known"` // always true
 	ChannelRow
-	Policy     []HeldSetting `json:"policy"` // the effective settings, of those that a policy for channels can have
+	Policy     []HeldSetting `json:"policy"`     // the effective settings, of those that a policy for channels can have
+	RetryNote  string        `json:"retry_note"` // about how long a failing message is retried, in words; may be empty
 	OnNodes    []OnNode      `json:"on_nodes"`
 	ClientRows []ClientRow   `json:"client_rows"`
 
@@ -644,6 +646,8 @@ type PolicyRule struct {
 	Policy  policy.Policy `json:"policy"` // value by setting
 	Nodes   []string      `json:"nodes"`  // nodes with this policy; empty means all
 	Topics  int           `json:"topics"` // number of topics that match now
+
+	RetryNote string `json:"retry_note"` // about how long a failing message is retried, in words; may be empty
 }
 
 // InheritedSetting is a durability or a number of replicas that a dead-letter topic has because its sources have it.

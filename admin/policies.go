@@ -51,13 +51,17 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 			nodesWith[key(rule)] = append(nodesWith[key(rule)], m.Name)
 		}
 	}
-	list.Inherited = policy.NewRules(all).Inherited()
-	for _, rule := range policy.NewRules(all) {
+	rules := policy.NewRules(all)
+	list.Inherited = rules.Inherited()
+	for _, rule := range rules {
 		topics := 0
 		for i := range s.Topics {
 			topics += oneIf(policy.Concerns(rule.Pattern, s.Topics[i].Name))
 		}
-		list.Rules = append(list.Rules, PolicyRule{rule.Pattern, rule.Source, rule.Policy, unlessAll(nodesWith[key(rule)], covered), topics})
+		list.Rules = append(list.Rules, PolicyRule{
+			Pattern: rule.Pattern, Source: rule.Source, Policy: rule.Policy, Topics: topics,
+			Nodes: unlessAll(nodesWith[key(rule)], covered), RetryNote: rules.ForPattern(rule.Pattern).RetryNote(),
+		})
 	}
 	return list, nil
 }

@@ -95,6 +95,7 @@ func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicD
 		d.setSafety(safeties)
 	}
 	d.Policy = safeties.effectivePolicy(name, "")
+	d.RetryNote = safeties.rules.For(name).RetryNote()
 	a.addDisk(ctx, s.members, d)
 	channels, err := a.channelsInLookups(ctx, name)
 	d.KnownOnly = filter(channels, func(channel string) bool {
@@ -179,6 +180,7 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 		return nil, fmt.Errorf("channel %s of topic %s does not exist: %w", name, topic, errNoChannel)
 	}
 	d.Policy = s.safeties.effectivePolicy(topic, name)
+	d.RetryNote = s.safeties.rules.ForChannel(topic, name).RetryNote()
 	replies := askAll[statsAnswer](ctx, a, s.members.withQueue(&d.Queue), "/stats"+Query("format", "json", "topic", topic, "channel", name))
 	d.Coverage = s.And(replies.coverage(""))
 	d.ClientRows, d.LongestKeys = visibleClients(ctx, consumersOf(replies)), a.LongestKeys(ctx, &d.ChannelRow)

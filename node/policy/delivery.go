@@ -44,9 +44,9 @@ func setRetryDelay(l *Limits, text string) (string, error) {
 	case errors.Is(err, typed.ErrAmbiguous):
 		return "", err
 	case err != nil, b.First < 0:
-		return "", errors.New("must be a duration such as 30s, or a range such as 1s..10m")
+		return "", errors.New("must be a duration such as 30s, or a range such as " + recommendedDelay)
 	case b.First > b.Longest, grows && b.First == 0:
-		return "", errors.New("must go from a short delay above 0 to a longer one, such as 1s..10m")
+		return "", errors.New("must go from a short delay above 0 to a longer one, such as " + recommendedDelay)
 	case b.Longest > maxRetryDelay:
 		return "", errors.New("must not be longer than a year")
 	}

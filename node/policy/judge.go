@@ -103,6 +103,9 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 	if l.MaxAttempts > 0 && l.DeadLetter == "" && c.Set[maxAttempts] != "" {
 		all = append(all, fmt.Sprintf("without a %s, a message is dropped after its last attempt", DeadLetter))
 	}
+	if note := l.RetryNote(); note != "" && c.concernsRetries() {
+		all = append(all, note)
+	}
 	if note := ClientLimitNote(maxAttempts, c.Set[maxAttempts]); note != "" {
 		all = append(all, note)
 	}
@@ -122,16 +125,4 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		all = append(all, fmt.Sprintf("%s gets %v, so that dead letters are as safe as their messages were", to, r.For(to).Safety()))
 	}
 	return all
-}
-
-// clientAttempts is how often go-nsq and pynsq pass a message to its handler, unless they are configured otherwise.
-const clientAttempts = 5
-
-// ClientLimitNote returns a warning if a setting allows more attempts than common client libraries do, and otherwise "".
-func ClientLimitNote(setting, value string) string {
-	if n, _ := strconv.Atoi(value); setting != maxAttempts || n <= clientAttempts {
-		return ""
-	}
-	return fmt.Sprintf("go-nsq and pynsq discard a message after %d attempts, before %s=%s applies, so it is lost and becomes no dead letter: "+
-		"set MaxAttempts (go-nsq) or max_tries (pynsq) to 0 in the consumers", clientAttempts, setting, value)
 }

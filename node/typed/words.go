@@ -11,7 +11,7 @@ func Plural(n int64, one string) string {
 		return "1 " + one
 	}
 	digits := Grouped(n)
-	if stem, ok := strings.CutSuffix(one, "y"); ok && !strings.HasSuffix(stem, "e") {
+	if stem, ok := strings.CutSuffix(one, "y"); ok && strings.TrimRight(stem, "aeou") == stem {
 		return digits + " " + stem + "ies"
 	}
 	return digits + " " + one + "s"

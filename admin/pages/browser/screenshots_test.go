@@ -54,7 +54,7 @@ func photographTutorial(t *testing.T) {
 	b, node := startBrowser(t), startNode(t, "--node-name=node1")
 	page := b.open("http://"+node.addr.AdminHTTP, 1280, 392)
 	page.visit("/actions/change-policy")
-	page.fill("pattern", "jobs", "set.retry-delay", "10m..1h", "set.max-attempts", "5", "set.dead-letter-topic", "jobs_dead")
+	page.fill("pattern", "jobs", "set.retry-delay", "15m..2h", "set.max-attempts", "5", "set.dead-letter-topic", "jobs_dead")
 	page.press("Set the policy")
 	post(t, node.nsqd("/topic/create?topic=jobs"), "")
 	post(t, node.nsqd("/channel/create?topic=jobs&channel=workers"), "")
