@@ -26,7 +26,8 @@ usage: nsqmesh policy list [TOPIC]    all policies, or those of a topic
        nsqmesh policy set PATTERN SETTING=VALUE...
        nsqmesh policy delete PATTERN
 
-    nsqmesh policy change 'orders*' max-attempts=5 dead-letter-topic=failed
+    nsqmesh policy change 'orders*' retry-delay=15m..2h max-attempts=5 \
+        dead-letter-topic=failed
         add or change these settings, and leave the others
 
     nsqmesh policy unset 'orders*' retain --preview

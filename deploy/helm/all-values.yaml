@@ -3,7 +3,7 @@ image: {repository: registry.example.com/nsqmesh, tag: "1", pullSecrets: [{name:
 nodes: 5
 policies:
   "*": {max-depth: 1000000, relay: true}
-  "orders.*": {replicas: 3, retain: 24h, max-attempts: 5, dead-letter-topic: orders_dead}
+  "orders.*": {replicas: 3, retain: 24h, retry-delay: 15m..2h, max-attempts: 5, dead-letter-topic: orders_dead}
 config: {max_msg_size: 4194304, snappy: false, e2e_processing_latency_percentiles: [0.5, 0.99]}
 login:
   clients: true

@@ -32,6 +32,7 @@ func TestExamplesWork(t *testing.T) {
 	}
 
 	nsqmesh("", "apply", examples+"worker/mesh.toml")
+	nsqmesh("", "policy", "change", "jobs", "retry-delay=200ms", "max-attempts=3")
 	nsqmesh("easy\nflaky\nbroken\n", "pub", "jobs")
 	worker := start("worker")
 	testkit.Wait(t, "a second attempt, and a dead letter", func() bool {

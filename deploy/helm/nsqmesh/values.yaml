@@ -12,7 +12,7 @@ nodes: 3
 
 # Policies by topic pattern, with the settings of docs/reference/settings.md. The nodes take up a change without a restart.
 policies: {}
-#  "orders*": {replicas: 3, max-attempts: 5, dead-letter-topic: orders_dead}
+#  "orders*": {replicas: 3, retry-delay: 15m..2h, max-attempts: 5, dead-letter-topic: orders_dead}
 #  "payments*": {replicas: 3, key: /account, dedupe: /id}
 
 # More options, by the config keys of docs/reference/options.md. A change restarts the nodes, one at a time.
