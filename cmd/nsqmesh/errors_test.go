@@ -16,6 +16,7 @@ import (
 func (o operator) work(node int, topic string, handle nsq.HandlerFunc) {
 	config := nsq.NewConfig()
 	config.ClientID, config.Hostname, config.DialTimeout = "pod-7", "rack\x1b", time.Minute
+	config.DefaultRequeueDelay = 0
 	c, _ := client.NewConsumer(topic, "billing", config)
 	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddHandler(handle)

@@ -273,7 +273,7 @@ func (c *Consumer) handle(w *runner, from *subscription, m *nsq.Message) {
 		if l, ok := w.Handler.(nsq.FailedMessageLogger); ok {
 			l.LogFailedMessage(m)
 		}
-		m.Finish()
+		Skip(m)
 		return
 	}
 	w.message.Store(m)

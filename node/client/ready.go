@@ -37,6 +37,8 @@ type readiness struct {
 	// After failures one message at a time is tried, with pauses between.
 	backoffLevel int
 	pausing      bool
+	pauses       int // counts them, so that a timer ends only its own
+	streak       failureStreak
 	backingOff   atomic.Bool // backoffLevel > 0
 }
 
@@ -246,11 +248,34 @@ func (c *Consumer) recordFailure(s *subscription, backoff bool) {
 // backOff stops all messages for the backoff of the current level. c.mu is held.
 func (c *Consumer) backOff() {
 	c.backingOff.Store(c.backoffLevel > 0)
-	if c.backoffLevel == 0 {
-		return
+	if c.backoffLevel > 0 {
+		c.pause(c.backoffLevel)
 	}
-	d := min(c.config.BackoffStrategy.Calculate(c.backoffLevel), c.config.MaxBackoffDuration)
+}
+
+// pauseBriefly stops all messages for the shortest backoff, and leaves the level as it is.
+func (c *Consumer) pauseBriefly() {
+	c.update(func() {
+		if !c.pausing && c.backoffLevel > 0 {
+			c.pause(1)
+		}
+	})
+}
+
+// pause stops all messages for the backoff of a level. c.mu is held.
+func (c *Consumer) pause(level int) {
+	d := min(c.config.BackoffStrategy.Calculate(level), c.config.MaxBackoffDuration)
 	c.pausing = true
+	c.pauses++
+	own := c.pauses
 	c.log().Warn("backing off", "for", d, "level", c.backoffLevel)
-	time.AfterFunc(d, func() { c.update(func() { c.pausing = false }) })
+	time.AfterFunc(d, func() { c.update(func() { c.pausing = c.pausing && c.pauses != own }) })
+}
+
+// endBackoff returns to full speed, even during a pause.
+func (c *Consumer) endBackoff() {
+	c.update(func() {
+		c.backoffLevel, c.pausing = 0, false
+		c.backingOff.Store(false)
+	})
 }

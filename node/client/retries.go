@@ -4,14 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/nsqio/go-nsq"
 )
 
 // go-nsq's defaults for failed messages defeat a channel's max-attempts and retry-delay: they discard a message before it can become a
 // dead letter, delay its retry by minutes, and pause all other messages. So a node reports whether the channel has such a policy, and the
-// consumer then drops those settings that its program has left alone.
+// consumer then drops their counterparts, unless its program has chosen them. The backoff returns in an outage.
 
 // maxErrorText is a little more than the 256 bytes at which nodes cut an error, so that they see and mark the cut.
 const maxErrorText = 264
@@ -26,26 +25,26 @@ func errorLine(err error) string {
 
 // Fail requeues a message as if its handler had returned err, for programs that answer messages themselves. An nsqmesh node shows the
 // first 256 bytes of err among the channel's latest errors, and with the dead letter.
-func Fail(m *nsq.Message, err error) {
+func Fail(m *nsq.Message, err error) { answerWith(m, err, func() { m.Requeue(defaultDelay) }) }
+
+// defaultDelay is go-nsq's delay for a requeue that leaves the choice to the consumer.
+const defaultDelay = -1
+
+// answerWith calls a method of m, and passes a reason past go-nsq to the subscription.
+func answerWith(m *nsq.Message, reason error, answer func()) {
 	if s, ok := m.Delegate.(*subscription); ok {
-		s.failures.Store(m, err)
-		defer s.failures.Delete(m)
+		s.reasons.Store(m, reason)
+		defer s.reasons.Delete(m)
 	}
-	m.Requeue(-1)
+	answer()
 }
 
-// Outage marks a handler's error as one that any message would meet, such as that of a database that is down. The consumer then backs off
-// even under a retry policy, so that the backlog does not use up its attempts. Outage(nil) is nil.
-func Outage(err error) error {
-	if err == nil {
-		return nil
-	}
-	return outage{err}
+// reasonOf returns the reason with which m is being answered, or nil.
+func (s *subscription) reasonOf(m *nsq.Message) error {
+	reason, _ := s.reasons.Load(m)
+	err, _ := reason.(error)
+	return err
 }
-
-type outage struct{ error }
-
-func (o outage) Unwrap() error { return o.error }
 
 // retrySettings is a set of the ways in which a Config treats failed messages.
 type retrySettings uint32
@@ -91,47 +90,25 @@ func changedSettings(config *nsq.Config) (changed retrySettings) {
 	return changed
 }
 
-// retryPolicy is a set of the policy settings that decide about a channel's failed messages.
-type retryPolicy uint32
-
-const (
-	hasMaxAttempts retryPolicy = 1 << iota
-	hasRetryDelay
-)
-
 // setRetries applies the node's report of the policy settings that the channel has.
 func (s *subscription) setRetries(settings []string) {
-	var p retryPolicy
+	var replaced retrySettings
 	if slices.Contains(settings, "max-attempts") {
-		p |= hasMaxAttempts
+		replaced |= attemptLimit | backingOff
 	}
 	if slices.Contains(settings, "retry-delay") {
-		p |= hasRetryDelay
+		replaced |= requeueDelay | backingOff
 	}
-	hadPolicy := s.retries.Swap(uint32(p)) != 0
+	hadPolicy := s.retries.Swap(uint32(replaced)) != 0
 	s.mu.Lock()
 	isNewPolicy := !hadPolicy && s.received > 0
 	s.mu.Unlock()
-	if c := s.consumer; isNewPolicy && s.overrides(backingOff) { // a backoff from before the policy ends
-		c.update(func() {
-			c.backoffLevel = 0
-			c.backOff()
-		})
+	if isNewPolicy && s.overrides(backingOff) {
+		s.consumer.endBackoff()
 	}
 }
 
 // overrides reports whether the channel's policy takes the place of a setting.
 func (s *subscription) overrides(setting retrySettings) bool {
-	return s.retries.Load() != 0 && !s.consumer.hasChosen(setting)
-}
-
-// defaultDelay returns the delay of a requeue for which the program has named none. In an outage the delay of the Config stays unless the
-// policy has one, or the attempts would be gone in moments.
-func (s *subscription) defaultDelay(m *nsq.Message, isOutage bool) time.Duration {
-	policyDelays := retryPolicy(s.retries.Load())&hasRetryDelay != 0
-	if s.overrides(requeueDelay) && (policyDelays || !isOutage) {
-		return 0
-	}
-	config := &s.consumer.config
-	return min(config.DefaultRequeueDelay*time.Duration(m.Attempts), config.MaxRequeueDelay)
+	return retrySettings(s.retries.Load())&setting != 0 && !s.consumer.hasChosen(setting)
 }

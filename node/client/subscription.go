@@ -2,7 +2,6 @@ package client
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -34,8 +33,8 @@ type subscription struct {
 	reported bool        // the result of SUB; only read uses it
 	unwatch  func() bool // stops the connection from ending with its link
 
-	retries  atomic.Uint32 // the retryPolicy of the channel, as the node has last reported it
-	failures sync.Map      // the error of each *nsq.Message that Fail is requeueing
+	retries atomic.Uint32 // the retrySettings that the channel's policy replaces, by the node's last report
+	reasons sync.Map      // the error of each *nsq.Message that answerWith is answering
 
 	// Guarded by the consumer's lock.
 	ready     int       // the last RDY
@@ -205,7 +204,7 @@ func (s *subscription) flushNow() {
 
 // OnFinish implements nsq.MessageDelegate.
 func (s *subscription) OnFinish(m *nsq.Message) {
-	s.consumer.recordSuccess()
+	s.beforeFinish(m)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.append("FIN ")
@@ -216,18 +215,8 @@ func (s *subscription) OnFinish(m *nsq.Message) {
 
 // OnRequeue implements nsq.MessageDelegate.
 func (s *subscription) OnRequeue(m *nsq.Message, delay time.Duration, backoff bool) {
-	failure, _ := s.failures.Load(m)
-	err, _ := failure.(error)
-	_, isOutage := errors.AsType[outage](err)
-	if delay == -1 {
-		delay = s.defaultDelay(m, isOutage)
-	}
-	if backoff && !isOutage && s.overrides(backingOff) {
-		s.consumer.recordSuccess() // the message is at fault, and the consumer works
-	} else {
-		s.consumer.recordFailure(s, backoff)
-	}
-	s.requeue(m, delay, err)
+	err := s.reasonOf(m)
+	s.requeue(m, s.beforeRequeue(m, delay, backoff, err), err)
 }
 
 // unhandled is the delay of a requeue that does not count as an attempt.
