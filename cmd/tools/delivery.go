@@ -29,7 +29,6 @@ type delivery struct {
 	started      time.Time
 
 	delivered, dropped, requeued atomic.Int64
-	crashes                      atomic.Int64 // of first attempts, since the last delivery
 
 	mu        sync.Mutex
 	latencies []time.Duration // latencies since the last report
@@ -64,23 +63,18 @@ type rejected struct{ error }
 // crashed wraps an error for which the message or the destination may be to blame.
 type crashed struct{ error }
 
-// crashesOfOutage is how many new messages in a row must crash before the destinations count as down. Retries do not count: they are
-// all that is left at the end of a backlog.
-const crashesOfOutage = 20
-
-// blamesMessage reports whether the message is the likely cause of an error, and not an outage of the destination.
-func (d *delivery) blamesMessage(err error) bool {
-	if _, ok := errors.AsType[crashed](err); ok {
-		return d.crashes.Load() < crashesOfOutage
-	}
-	_, ok := errors.AsType[rejected](err)
-	return ok
+// mayBlameMessage reports whether the message may be the cause of an error. The client then tells a bad message from an
+// outage by how the other messages fare.
+func mayBlameMessage(err error) bool {
+	_, isRejected := errors.AsType[rejected](err)
+	_, isCrashed := errors.AsType[crashed](err)
+	return isRejected || isCrashed
 }
 
 // drop finishes a message without delivering it.
 func (d *delivery) drop(m *nsq.Message) {
 	d.dropped.Add(1)
-	m.Finish()
+	client.Skip(m)
 }
 
 // deliver tries the destinations in turn until one accepts body, and finishes the message. If none does, it requeues it,
@@ -95,12 +89,11 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 		if err == nil {
 			d.destinations.recordSuccess(dest, now.Sub(begin))
 			d.delivered.Add(1)
-			d.crashes.Store(0)
 			m.Finish()
 			d.recordLatency(now.Sub(begin))
 			return
 		}
-		if d.blamesMessage(err) {
+		if mayBlameMessage(err) {
 			why, blamed = err, true
 		} else if !blamed {
 			why = client.Outage(err)
@@ -109,9 +102,6 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 		if d.destinations.recordFailure(dest, now, now.Sub(begin), !refused) {
 			d.console.Say("%s: %v (attempt %d of message %s)", dest.name, err, m.Attempts, m.ID[:])
 		}
-	}
-	if _, ok := errors.AsType[crashed](why); ok && m.Attempts == 1 {
-		d.crashes.Add(1)
 	}
 	d.requeued.Add(1)
 	client.Fail(m, why)

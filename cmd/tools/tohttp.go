@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -43,11 +44,11 @@ usage: nsqmesh to-http [options] --topic=TOPIC --post=URL
         --header='Authorization: Bearer SECRET'
 
 A message that no server accepts is requeued, and its channel shows the status.
-If the channel's policy has max-attempts or retry-delay, that decides about
-retries, and only servers that are down slow the other messages. Otherwise it
-is retried without limit; --consumer-opt=max_attempts,5 drops it after five
-attempts. A redirect that would lose the message, such as 302 after a POST, is
-a failure.
+The channel's max-attempts and retry-delay decide about retries. With either,
+the other messages slow down only if the servers are down or fail 20 new
+messages in a row. Without max-attempts a message is retried without limit;
+--consumer-opt=max_attempts,5 drops it after five attempts. A redirect that
+would lose the message, such as 302 after a POST, is a failure.
 `
 
 func ToHTTP() cli.Command {
@@ -158,13 +159,58 @@ const maxRedirects = 10
 func keepsMessage(next *http.Request, earlier []*http.Request) error {
 	first := earlier[0]
 	keeps := next.Method == first.Method // 307 and 308 repeat a POST with its body
-	if first.Method == http.MethodGet {  // the message is in the path or the query
-		keeps = next.URL.RawQuery == first.URL.RawQuery && strings.TrimSuffix(next.URL.Path, "/") == strings.TrimSuffix(first.URL.Path, "/")
+	if part, isGet := first.Context().Value(messagePart{}).(string); isGet {
+		// Some servers pass the query on to their login page, to which they redirect with 302 or 303.
+		status := next.Response.StatusCode
+		hasMoved := status != http.StatusFound && status != http.StatusSeeOther
+		isSamePage := path.Base("/"+next.URL.Path) == path.Base("/"+first.URL.Path)
+		keeps = (hasMoved || isSamePage) && hasPart(next.URL.String(), part)
 	}
 	if !keeps || len(earlier) >= maxRedirects {
 		return http.ErrUseLastResponse
 	}
 	return nil
+}
+
+// messagePart is the context key for the path segment or query parameter in which a GET carries its message.
+type messagePart struct{}
+
+// urlParts splits a URL into its path segments and query parameters.
+func urlParts(address string) []string {
+	address, _, _ = strings.Cut(address, "#")
+	location, query, _ := strings.Cut(address, "?")
+	return append(strings.Split(location, "/"), strings.Split(query, "&")...)
+}
+
+// hasPart reports whether a URL has a path segment or query parameter, however that is escaped.
+func hasPart(address, part string) bool {
+	return slices.ContainsFunc(urlParts(address), func(other string) bool { return unescape(other) == unescape(part) })
+}
+
+func unescape(part string) string {
+	if plain, err := url.QueryUnescape(part); err == nil {
+		return plain
+	}
+	return part
+}
+
+// newGet returns a request for a URL in which %s stands for the message.
+func newGet(template string, body []byte) (*http.Request, error) {
+	fill := func(text string) string { return strings.Replace(text, "%s", url.QueryEscape(string(body)), 1) }
+	ctx := context.Background()
+	for _, part := range urlParts(template) {
+		if strings.Contains(part, "%s") {
+			ctx = context.WithValue(ctx, messagePart{}, fill(part))
+		}
+	}
+	return http.NewRequestWithContext(ctx, http.MethodGet, fill(template), nil)
+}
+
+func (t *toHTTPTool) newRequest(address string, body []byte) (*http.Request, error) {
+	if len(t.gets) > 0 {
+		return newGet(address, body)
+	}
+	return http.NewRequest(http.MethodPost, address, bytes.NewReader(body))
 }
 
 // withoutURL removes the URL from the error of a request. The error goes to the nodes, and the URL may hold a secret.
@@ -177,12 +223,7 @@ func withoutURL(err error) error {
 
 // send sends a message in one request. It takes no context, so a stop waits for it to finish or time out.
 func (t *toHTTPTool) send(address string, body []byte) error {
-	method, content := http.MethodPost, io.Reader(bytes.NewReader(body))
-	if len(t.gets) > 0 {
-		method, content = http.MethodGet, nil
-		address = strings.Replace(address, "%s", url.QueryEscape(string(body)), 1)
-	}
-	req, err := http.NewRequest(method, address, content)
+	req, err := t.newRequest(address, body)
 	if err != nil {
 		return rejected{withoutURL(err)}
 	}
@@ -196,12 +237,12 @@ func (t *toHTTPTool) send(address string, body []byte) error {
 	_, err = io.Copy(io.Discard, resp.Body) // so that the connection can be used again
 	status := resp.StatusCode
 	switch {
-	case status == http.StatusOK, method == http.MethodPost && status/100 == 2:
+	case status == http.StatusOK, req.Method == http.MethodPost && status/100 == 2:
 		return nil // errors in reading the body do not matter
 	case err != nil:
 		return err
 	}
-	return statusError(method, resp)
+	return statusError(req.Method, resp)
 }
 
 // statusError returns the error of an answer that is no delivery. Its type says who is at fault.

@@ -2,7 +2,6 @@ package tools
 
 import (
 	"cmp"
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -33,6 +32,8 @@ func TestOnlyRedirectsThatKeepTheMessageAreFollowed(t *testing.T) {
 		{false, "301", "/jobs/", false}, {false, "302", "/login?secret", false}, {false, "303", "/done", false},
 		{false, "307", "/jobs/", true}, {false, "308", "/new", true}, {false, "307", "/jobs", false},
 		{true, "301", "/jobs/?m=job", true}, {true, "302", "/login?next=job", false}, {true, "307", "/jobs/", false},
+		{true, "301", "/new?m=job", true}, {true, "308", "/new?v=2&m=job", true}, {true, "302", "/v2/jobs?m=job", true},
+		{true, "302", "/login?m=job", false}, {true, "307", "/login?next=/jobs?m=job", false},
 	} {
 		tool := &toHTTPTool{header: http.Header{"Status": {c.status}, "To": {c.to}}, client: &cluster.Client{HTTP: *app.Client()}}
 		tool.client.HTTP.CheckRedirect = keepsMessage
@@ -49,15 +50,27 @@ func TestOnlyRedirectsThatKeepTheMessageAreFollowed(t *testing.T) {
 }
 
 func TestAnOutageIsToldFromABadMessage(t *testing.T) {
-	var d delivery
-	blamed := func(status int) bool { return d.blamesMessage(statusError("POST", &http.Response{StatusCode: status})) }
+	blamed := func(status int) bool { return mayBlameMessage(statusError("POST", &http.Response{StatusCode: status})) }
 	for status, want := range map[int]bool{302: false, 400: true, 408: false, 422: true, 429: false, 500: true, 502: false, 503: false} {
 		if blamed(status) != want {
 			t.Errorf("%d blames the message: %t", status, !want)
 		}
 	}
-	d.crashes.Store(crashesOfOutage)
-	if blamed(500) || !blamed(422) || d.blamesMessage(errors.New("connection refused")) {
-		t.Error("a server that fails everything does not count as down")
+}
+
+func TestAMessageIsFoundInARedirect(t *testing.T) {
+	for _, c := range []struct {
+		from, to string
+		kept     bool
+	}{
+		{"/in/%s/add", "/v2/in/a+b%2F/add", true}, {"/in/%s/add", "/in/add", false},
+		{"/?v=1&m=%s", "/?m=a%20b/", true}, {"/?v=1&m=%s", "/?v=1", false},
+	} {
+		first, _ := newGet("http://app.invalid"+c.from, []byte("a b/"))
+		next := httptest.NewRequest(http.MethodGet, c.to, nil)
+		next.Response = &http.Response{StatusCode: http.StatusMovedPermanently}
+		if err := keepsMessage(next, []*http.Request{first}); (err == nil) != c.kept {
+			t.Errorf("%+v: got %v", c, err)
+		}
 	}
 }
