@@ -72,14 +72,14 @@ func (c *Consumer) awaitHandlers() error {
 }
 
 // tooLateFor reports whether a consumer that is stopping should return m instead of handling it. It allows for a job
-// that takes twice as long as the longest so far.
+// that takes twice as long as the longest so far. Before the first job nothing is known, so none is started.
 func (c *Consumer) tooLateFor(m *nsq.Message, longest time.Duration) bool {
 	elapsed := time.Since(*c.stop.began.Load())
 	returnCounts := !m.Delegate.(*subscription).conn.server.RequeueErrors // as an attempt, on a stock nsqd
 	if returnCounts && m.Attempts == c.config.MaxAttempts {
 		return elapsed >= c.stop.timeout // this is its last chance, because the next consumer would drop it
 	}
-	return elapsed+2*longest >= c.stop.workOff
+	return longest == 0 || elapsed+2*longest >= c.stop.workOff
 }
 
 func (c *Consumer) returnAtStop(m *nsq.Message) {
