@@ -263,7 +263,7 @@ type Vitals struct {
 type MemoryBudget struct {
 	Limit  int64 `json:"limit"`  // of the whole node
 	Budget int64 `json:"budget"` // beyond it, messages overflow to disk
-	Used   int64 `json:"used"`   // may exceed the budget by a reserve for channels that keep up
+	Used   int64 `json:"used"`   // may exceed the budget by a reserve for messages in flight
 
 	// What the lack of memory has caused within the last minute.
 	Slows   bool `json:"slows,omitempty"`   // consumers had to wait for messages

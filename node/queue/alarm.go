@@ -59,7 +59,7 @@ func (c *Channel) onAlarm() {
 		}
 	}
 	q.alarm.set(now, q.deferred.earliest())
-	q.requeueAndUnlock(c.intake.repay(c.takeTimedOut(requeue, now), now))
+	q.requeueAndUnlock(c.intake.giveBack(c.takeTimedOut(requeue, now), now))
 }
 
 // takeTimedOut ends the deliveries whose deadlines have passed, and appends their messages to requeue. It sets the alarm

@@ -437,6 +437,7 @@ func (b *Broker) Close() error {
 		b.free.Wait()
 	}
 	b.mu.Unlock()
+	b.checkBudgetIsEmpty()
 	return errors.Join(failed, b.options.Journals.Close(), unlockDir(b.lock))
 }
 

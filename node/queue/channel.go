@@ -106,7 +106,6 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 			o.Log.Error("failed to restore the messages that were in flight at the last stop", "topic", topic, "channel", name, "err", err)
 		}
 	}
-	c.intake.reset()
 	return c
 }
 
@@ -164,7 +163,7 @@ func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*polic
 func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (due, toDisk []message.Message) {
 	q := &c.contents
 	switch {
-	case !c.options.budget.Full() || from.wasInMemory():
+	case q.affordsDelays() || from.wasInMemory():
 	case q.disk == nil:
 		kept := q.affordableOrDropped(batch)
 		q.stored += uint64(len(batch) - len(kept))

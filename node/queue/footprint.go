@@ -11,13 +11,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Each queue states what it holds to the node's memory budget when it unlocks. While the budget is full:
+// Each queue states what it holds to the node's memory budget when it unlocks. Messages that only wait give way first:
 //
-//	message                     stays in memory                               otherwise
-//	published or requeued       if consumers keep up, within the reserve      goes to its store; an ephemeral queue drops a new one
-//	delayed                     if it is due within a second, or has no store waits in its store
-//	in a store, or relayed      is fetched within the reserve                 waits there; see intake
-//	in flight                   always
+//	message                    enters memory freely up to   and within a share up to   otherwise
+//	waiting, no consumer       membudget.Idle                                          goes to its store
+//	waiting, with consumers    membudget.Idle               membudget.Waiting          goes to its store
+//	delayed                    membudget.Idle               membudget.Waiting          waits in its store
+//	read ahead for its key     membudget.Waiting            membudget.Lasting          stays in its store
+//	a consumer is ready for it a full budget                membudget.Working          see intake, for the guarantee
+//	in an ephemeral channel    a full budget                membudget.Ephemeral        is dropped
 //
 // A delayed message in a store, and any retry in a journal, still takes an entry in an index. When those become too many, the channel
 // slows down if it causes them, and deferred publishes are refused.
@@ -48,6 +50,7 @@ type fanOut struct {
 	blocks *block // nil, or the same messages for all channels
 	bodies membudget.Offer
 	shared bool // several channels get it
+	moved  bool // from the memory of the topic queue
 }
 
 // sharedBlocks returns the batch in blocks for all channels, or nil. f may be nil.
@@ -59,7 +62,7 @@ func (f *fanOut) sharedBlocks() *block {
 }
 
 // wasInMemory reports whether the bodies only change their queue, and so take no more memory. f may be nil.
-func (f *fanOut) wasInMemory() bool { return f != nil && f.bodies.Moved }
+func (f *fanOut) wasInMemory() bool { return f != nil && f.moved }
 
 // bodyPools count the bodies of a topic. Deferred ones are apart, because they stay longer.
 type bodyPools struct{ flowing, delayed membudget.Pool }
@@ -82,11 +85,6 @@ func (q *contents) accept(h *membudget.Holding, f *fanOut, before, after int64) 
 	if f.shared || after-before < f.bodies.Bytes {
 		h.Accept(q.options.budget, &f.bodies, before, after)
 	}
-	if f.bodies.Moved {
-		use := q.use()
-		use.Moved = true
-		q.footprint.account.Set(use)
-	}
 }
 
 // flowingBytes includes the bodies on their way back to the disk queue, so that those which channels share still count once.
@@ -96,12 +94,13 @@ func (q *contents) flowingBytes() int64 {
 
 // charge states to the budget what the queue holds. q.mu is held.
 func (q *contents) charge() {
-	if q.options.budget != nil {
-		q.footprint.account.Set(q.use())
+	if q.options.budget != nil && !q.released {
+		q.footprint.account.Set(q.ownBytes(), q.delayIndex())
 	}
 }
 
-func (q *contents) use() membudget.Use {
+// ownBytes returns the memory of the loaded messages, without the bodies that a pool counts.
+func (q *contents) ownBytes() int64 {
 	f := &q.footprint
 	flowing, suspects := q.flowingBytes(), q.quarantined().memory
 	waiting := int64(q.memory.count+len(q.deferred.heap)+suspects.count) + q.order.Parked()
@@ -113,20 +112,25 @@ func (q *contents) use() membudget.Use {
 	if q.hasJournal() {
 		bytes += (waiting + int64(q.inFlight.count)) * loanCost
 	}
-	shared := f.flowing.Shared(flowing) + f.delayed.Shared(q.deferred.bytes)
-	use := membudget.Use{Own: bytes - shared, Shared: shared, Index: q.delayIndex()}
-	if q.intake != nil {
-		use.Trust = q.intake.trust
+	// The table stays as large as it has been, until the channel is idle.
+	bytes += int64(max(len(q.inFlight.slots)/2-q.inFlight.count, 0)) * flightCost
+	return bytes - f.flowing.Shared(flowing) - f.delayed.Shared(q.deferred.bytes)
+}
+
+// workingBytes returns what counts against the queue's share: the messages that consumers have, or can get next.
+func (q *contents) workingBytes() int64 {
+	suspects := q.quarantined().memory
+	bytes := q.flowingBytes() + suspects.bytes + q.footprint.beside + q.footprint.reading
+	count := q.memory.count + q.inFlight.count + suspects.count
+	if q.disk == nil || q.intake.diskFails() { // a retry then frees no memory
+		bytes, count = bytes+q.deferred.bytes, count+len(q.deferred.heap)
 	}
-	if !q.released { // the table stays as large as it has been, until the channel is idle
-		use.Index += int64(max(len(q.inFlight.slots)/2-q.inFlight.count, 0)) * flightCost
-	}
-	return use
+	return bytes + int64(count)*flightCost
 }
 
 // delayIndex returns the bytes with which the stores keep track of their deferred messages and retries. q.mu is held.
 func (q *contents) delayIndex() int64 {
-	if q.disk == nil || q.released {
+	if q.disk == nil {
 		return 0
 	}
 	return q.disk.Deferred()*diskDelayCost + q.footprint.journalIndex
@@ -134,37 +138,52 @@ func (q *contents) delayIndex() int64 {
 
 // releaseMemory ends the queue's part of the budget, once it has no loaded messages left. q.mu is held.
 func (q *contents) releaseMemory() {
-	q.released, q.footprint.beside = true, 0
-	q.charge()
+	q.released = true
+	f := &q.footprint
+	f.flowing.Shared(0)
+	f.delayed.Shared(0)
+	f.account.Set(0, 0)
+	if q.intake != nil {
+		q.intake.endTurn()
+	}
 }
 
-// affordable returns how many messages from the front of a batch the budget allows to wait in memory. q.mu is held.
+// affordable returns how many messages from the front of a batch the budget allows to wait in memory. A queue with a
+// disk takes all or none, because a part would keep the buffer of the whole batch alive. q.mu is held.
 func (q *contents) affordable(batch []message.Message) int {
-	if len(batch) == 0 || !q.options.budget.Full() {
+	switch {
+	case len(batch) == 0 || !q.options.budget.Reached(membudget.Idle):
 		return len(batch)
-	}
-	trust, mayBorrow := membudget.Doubted, q.disk == nil
-	if q.intake != nil {
-		trust, mayBorrow = q.intake.trust, mayBorrow || q.intake.keepsUp()
-	}
-	if !mayBorrow {
+	case q.disk == nil:
+		return q.affordableWithoutDisk(batch)
+	case q.intake != nil && q.intake.admits(batch):
+		return len(batch)
+	default:
 		return 0
 	}
-	q.charge()
-	account := &q.footprint.account
-	room := account.Room(trust) - blockCost
-	for i := range batch {
-		size := int64(len(batch[i].Body)) + flightCost
-		if room -= size; room >= 0 {
-			continue
-		}
-		if i == 0 && q.intake != nil && !account.Borrows() && account.MayTry(trust, size) {
-			return 1
-		}
-		return i
-	}
-	return len(batch)
 }
+
+func (q *contents) affordableWithoutDisk(batch []message.Message) int {
+	budget := q.options.budget
+	if !budget.Full() {
+		return len(batch)
+	}
+	level, held := membudget.Lasting, q.workingBytes()
+	if q.intake != nil {
+		if costOf(batch) <= q.intake.spare() {
+			return len(batch)
+		}
+		level = membudget.Ephemeral
+	}
+	n := 0
+	for share := budget.Share(level); n < len(batch) && held < share; n++ {
+		held += costOf(batch[n : n+1])
+	}
+	return n
+}
+
+// costOf returns the bytes that a batch takes once it is in flight.
+func costOf(batch []message.Message) int64 { return int64(bodyBytes(batch) + len(batch)*flightCost) }
 
 // affordableOrDropped returns the part of a batch that the budget allows an ephemeral queue to keep. The caller drops the rest.
 func (q *contents) affordableOrDropped(batch []message.Message) []message.Message {
@@ -184,11 +203,25 @@ func (q *contents) detach(m *message.Message) {
 	}
 }
 
-// shortDelay is the delay that is not worth a way through a store.
+// shortDelay is the delay that is not worth a way through a store, until the budget is full.
 const shortDelay = int64(time.Second)
 
 // mustUnload reports whether a message with this delay must wait in its store, because memory is short.
-func (q *contents) mustUnload(delay int64) bool { return delay > shortDelay && q.options.budget.Full() }
+func (q *contents) mustUnload(delay int64) bool {
+	if delay > shortDelay {
+		return !q.affordsDelays()
+	}
+	return delay > 0 && q.options.budget.Full()
+}
+
+// affordsDelays reports whether more deferred messages may wait in the queue's memory. q.mu is held.
+func (q *contents) affordsDelays() bool {
+	budget, held := q.options.budget, q.deferred.bytes+int64(len(q.deferred.heap))*waitingCost
+	return !budget.Reached(membudget.Idle) || held < budget.Share(membudget.Waiting)
+}
+
+// isMemoryShort reports whether messages that no consumer is ready for must stay out of memory.
+func (q *contents) isMemoryShort() bool { return q.options.budget.Reached(membudget.Waiting) }
 
 // checkMemory refuses deferred messages while the index of those that the topic has must not grow. That happens earlier than a
 // channel slows down for its index, so publishers alone do not cause that.

@@ -3,6 +3,8 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +15,7 @@ import (
 )
 
 const (
-	smallLimit = 8 << 20 // a budget of 2 MB, and a reserve of 1 MB
+	smallLimit = 8 << 20 // a budget of 2 MB
 	largeBody  = 20_000
 )
 
@@ -29,6 +31,7 @@ func onSmallNode(t *testing.T, test func(*testing.T, smallNode)) {
 		o.MemoryLimit = smallLimit
 		n := smallNode{loadBroker(t, o), t}
 		test(t, n)
+		n.checkEmptied()
 		for _, topic := range n.Topics() {
 			if err := n.DeleteTopic(topic.name); err != nil && !errors.Is(err, ErrTopicNotFound) { // an ephemeral one may be gone
 				t.Fatal(err)
@@ -39,6 +42,22 @@ func onSmallNode(t *testing.T, test func(*testing.T, smallNode)) {
 			t.Errorf("%d bytes are counted without a topic", used)
 		}
 	})
+}
+
+// checkEmptied drops all messages, and checks that the queues then take nothing of the budget.
+func (n smallNode) checkEmptied() {
+	for _, topic := range n.Topics() {
+		topic.Empty()
+		for _, c := range topic.Channels() {
+			for synctest.Wait(); c.contents.lessSafe(math.MaxInt) > 0; synctest.Wait() { // some may be on their way to disk
+				c.Empty()
+			}
+		}
+	}
+	time.Sleep(2 * time.Minute)
+	if !n.options.budget.IsEmpty() {
+		n.t.Errorf("%d bytes are counted without a message", n.Memory().Used)
+	}
 }
 
 func (n smallNode) channel(topic, name string) *Channel {
@@ -106,11 +125,8 @@ func (n smallNode) finish(s *Subscription, d time.Duration) int {
 	return n.work(s, d, func(ids []message.ID) { s.Finish(ids, noFailure(n.t)) })
 }
 
-// prove lets a consumer show that it finishes messages.
-func (n smallNode) prove(s *Subscription) {
-	n.publish(s.channel.topic, 1, 0)
-	n.finish(s, time.Millisecond)
-}
+// fill fills the budget with messages that cannot give way.
+func (n smallNode) fill() { n.publish("filler#ephemeral", 150, 0) }
 
 func requeueAfter(t *testing.T, s *Subscription, delay time.Duration) func([]message.ID) {
 	return func(ids []message.ID) { s.Requeue(ids, slices.Repeat([]time.Duration{delay}, len(ids)), noFailure(t)) }
@@ -124,8 +140,8 @@ func TestBacklogsShareOneBudget(t *testing.T) {
 		for _, topic := range topics {
 			n.publish(topic, 150, 0)
 		}
-		if m := n.Memory(); m.Used < m.Budget || m.Slows || m.Drops {
-			t.Errorf("got %+v, want a full budget that holds nobody back", m)
+		if m := n.Memory(); m.Used < m.Budget/2 || m.Used > m.Budget*5/8 || m.Slows || m.Drops {
+			t.Errorf("got %+v, want half of the budget in use, and nobody held back", m)
 		}
 		for _, topic := range slices.Backward(topics) {
 			n.channel(topic, "c").Pause(false)
@@ -142,11 +158,11 @@ func TestChannelsShareBodiesInTheBudget(t *testing.T) {
 		for i := range 10 {
 			channels = append(channels, n.channel("t", fmt.Sprint("c", i)))
 		}
-		n.publish("t", 30, 0)
-		n.publish("t", 30, time.Hour)
+		n.publish("t", 20, 0)
+		n.publish("t", 20, time.Hour)
 		for _, c := range channels {
-			if used := n.Memory().Used; used < 60*largeBody || used > 70*largeBody || c.contents.disk.Depth() > 0 {
-				t.Fatalf("%d bytes are counted for bodies of %d", used, 60*largeBody)
+			if used := n.Memory().Used; used < 40*largeBody || used > 50*largeBody || c.contents.disk.Depth() > 0 {
+				t.Fatalf("%d bytes are counted for bodies of %d", used, 40*largeBody)
 			}
 			if err := c.Empty(); err != nil {
 				t.Fatal(err)
@@ -177,25 +193,27 @@ func TestSharedBodiesCountOnceOnTheirWayToDisk(t *testing.T) {
 
 func TestChannelsThatKeepUpIgnoreFullBudget(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
+		keepUp := func(topic string, mostOnDisk int64) {
+			for i, name := range []string{"c", "c#ephemeral"} {
+				c := n.channel(fmt.Sprint(topic, i), name)
+				s, _ := subscribe(t, c, 1, Terms{})
+				for range 20 {
+					n.publish(c.topic, 3, 0)
+					onDisk := c.contents.disk.stored()
+					if got := n.finish(s, time.Millisecond); onDisk > mostOnDisk || got != 3 {
+						t.Fatalf("%s/%s delivered %d of 3 messages, and had %d on disk", c.topic, name, got, onDisk)
+					}
+				}
+			}
+		}
 		n.publish("backlog", 150, 0)
+		keepUp("beside-backlog", 0)
 		for i := range 10 { // their consumers hang
 			s, _ := subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 2500, Terms{})
 			n.publish(fmt.Sprint("t", i), 20, 0)
 			n.work(s, time.Second, func([]message.ID) {})
 		}
-		for i, name := range []string{"c", "c#ephemeral"} {
-			c := n.channel(fmt.Sprint("quick", i), name)
-			s, _ := subscribe(t, c, 1, Terms{})
-			if !c.Ephemeral() {
-				n.prove(s)
-			}
-			for range 20 {
-				n.publish(c.topic, 3, 0)
-				if onDisk, got := c.contents.disk.stored(), n.finish(s, time.Millisecond); onDisk > 0 || got != 3 {
-					t.Fatalf("channel %s delivered %d of 3 messages, and had %d on disk", name, got, onDisk)
-				}
-			}
-		}
+		keepUp("beside-hanging", 3)
 	})
 }
 
@@ -249,11 +267,10 @@ func (n smallNode) burst(s *Subscription, count int, answer func([]message.ID)) 
 
 func TestBurstsLeaveNoMemoryBehind(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
-		n.publish("backlog", 150, 0)
+		n.fill()
 		before := n.Memory().Used
 		for i := range 30 {
 			s, _ := subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 2500, Terms{})
-			n.prove(s)
 			n.burst(s, 500, func(ids []message.ID) { s.Finish(ids, noFailure(t)) })
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -268,10 +285,8 @@ func TestRetriesOfManyChannelsStopGrowing(t *testing.T) {
 		var failing [20]*Subscription
 		for i := range failing {
 			failing[i], _ = subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 2500, Terms{})
-			n.prove(failing[i])
 		}
 		sound, _ := subscribe(t, n.channel("sound", "c"), 2500, Terms{})
-		n.prove(sound)
 		round := func(count int) {
 			for _, s := range failing {
 				n.burst(s, count, requeueAfter(t, s, time.Hour))
@@ -285,18 +300,15 @@ func TestRetriesOfManyChannelsStopGrowing(t *testing.T) {
 			round(1)
 		}
 		if m := n.Memory(); m.Used > smallLimit*3/8 || !m.Slows {
-			t.Errorf("got %+v, want channels that are slowed within the budget and the reserve", m)
+			t.Errorf("got %+v, want channels that are slowed before they exceed the budget by half", m)
 		}
 		n.burst(sound, 500, func(ids []message.ID) {
 			if len(ids) != 500 {
 				t.Errorf("a channel that keeps up got %d of 500 messages at once", len(ids))
 			}
 		})
-		for _, s := range failing[1:] { // which of them gets the next attempt is left to chance
-			s.Close()
-		}
 		waiting := int(failing[0].channel.stats().Depth)
-		if got := n.finish(failing[0], 20*time.Minute); got != waiting || got == 0 {
+		if got := n.finish(failing[0], time.Minute); got != waiting || got == 0 {
 			t.Errorf("a repaired consumer got %d of the %d messages that are due", got, waiting)
 		}
 	})
@@ -305,7 +317,6 @@ func TestRetriesOfManyChannelsStopGrowing(t *testing.T) {
 func TestLongDelaysOnDiskBlockNothing(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
 		s, _ := subscribe(t, n.channel("t", "c"), 1, Terms{})
-		n.prove(s)
 		n.publish("t", 300, time.Hour)
 		n.publish("t", 5, time.Minute)
 		n.publish("t", 3, 0)
@@ -356,14 +367,13 @@ func TestEphemeralChannelKeepsItsRetries(t *testing.T) {
 	})
 }
 
-func TestChannelThatStopsRepaysReserve(t *testing.T) {
+func TestChannelThatStopsGivesMemoryBack(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
 		var consumers [10]*Subscription
 		for i := range consumers {
-			consumers[i], _ = subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 1, Terms{})
-			n.prove(consumers[i])
+			consumers[i], _ = subscribe(t, n.channel(fmt.Sprint("t", i), "c"), 20, Terms{})
 		}
-		n.publish("backlog", 150, 0)
+		n.fill()
 		before := n.Memory().Used
 		for _, s := range consumers {
 			n.publish(s.channel.topic, 20, 0)
@@ -385,9 +395,70 @@ func TestChannelThatStopsRepaysReserve(t *testing.T) {
 func TestEphemeralBacklogReachesItsChannel(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
 		n.publish("t#ephemeral", 90, 0)
-		n.publish("backlog", 150, 0)
+		n.fill()
 		if got := len(drain(t, n.channel("t#ephemeral", "c#ephemeral"))); got != 90 {
 			t.Errorf("got %d messages, want 90", got)
 		}
 	})
+}
+
+// addNeighbour adds a topic of a random kind that takes as much memory as it can. It returns what its consumer does.
+func (n smallNode) addNeighbour(r *rand.Rand, topic string) (act func()) {
+	count, delay, channel := 1+r.IntN(60), time.Duration(0), "c"
+	kind := []string{"hangs", "hangs", "hangs", "retries", "ephemeral", "paused", "scheduled"}[r.IntN(7)]
+	switch kind {
+	case "ephemeral":
+		channel = "c#ephemeral"
+	case "scheduled":
+		delay = time.Hour
+	}
+	c := n.channel(topic, channel)
+	c.Pause(kind == "paused")
+	s, _ := subscribe(n.t, c, 2500, Terms{MsgTimeout: neighbourTimeout})
+	n.publish(topic, count, delay)
+	retry := requeueAfter(n.t, s, time.Duration(r.IntN(4))*time.Second)
+	return func() {
+		if got := take(s); kind == "retries" {
+			retry(message.IDs(got))
+		}
+	}
+}
+
+const neighbourTimeout = 5 * time.Second
+
+func TestGuaranteeHoldsBesideAnyNeighbours(t *testing.T) {
+	for seed := range uint64(4) {
+		onSmallNode(t, func(t *testing.T, n smallNode) {
+			r := rand.New(rand.NewPCG(seed, 1))
+			neighbours := make([]func(), 10+r.IntN(15))
+			for i := range neighbours {
+				neighbours[i] = n.addNeighbour(r, fmt.Sprint("t", i))
+			}
+			if seed%2 == 0 {
+				n.ObserveHeap(smallLimit) // no share is left for anybody
+			}
+			defer n.ObserveHeap(0)
+			small, _ := subscribe(t, n.channel("small", "c"), 100, Terms{})
+			listener, _ := subscribe(t, n.channel("news", "c#ephemeral"), 100, Terms{})
+			large, _ := subscribe(t, n.channel("large", "c"), 100, Terms{})
+			n.publish("large", 3, 0)
+			const turns = 3 * 3 // each message waits for at most 24 neighbours, of which 12 have their turn at once
+			began := time.Now()
+			for got := 0; got < 3 || time.Since(began) <= neighbourTimeout; got += n.finish(large, time.Second) {
+				if time.Since(began) > turns*neighbourTimeout {
+					t.Fatalf("seed %d: %d of 3 large messages have had their turn", seed, got)
+				}
+				for _, act := range neighbours {
+					act()
+				}
+				for _, s := range []*Subscription{small, listener} {
+					n.burst(s, 50, func(ids []message.ID) {
+						if s.Finish(ids, noFailure(t)); len(ids) != 50 {
+							t.Fatalf("seed %d: %s got %d of 50 messages at once", seed, s.channel.topic, len(ids))
+						}
+					})
+				}
+			}
+		})
+	}
 }

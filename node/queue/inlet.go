@@ -127,7 +127,7 @@ func (c *Channel) relayCapacity() int {
 	if room <= arrived {
 		return room
 	}
-	return arrived + min(room-arrived, c.intake.roomForNew())
+	return arrived + min(room-arrived, c.intake.roomForRelayed())
 }
 
 // Waited returns for how long the oldest message of the channel's own backlog has been due, or 0.
@@ -154,7 +154,7 @@ func (in *Inlet) ahead() int {
 	if n == 0 || in.arrived.count > 0 || !c.takesRelayed() {
 		return 0
 	}
-	return min(n, c.intake.roomForNew())
+	return min(n, c.intake.roomForRelayed())
 }
 
 // reserve returns how much room stays empty because it is the turn of relayed messages. c.mu is held.

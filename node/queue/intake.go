@@ -9,16 +9,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// intake decides how much a channel takes into memory from its stores and from other nodes. It holds nothing back until the node's
-// budget is full. Messages that are in memory are always delivered, so every wait ends. Channel.mu guards it.
+// intake decides how much a channel takes into memory for its consumers: from publishers, its stores and other nodes.
+// It keeps no consumer waiting until the node's budget is full, and then the channel gets a share.
+//
+// Whatever the others hold, a channel may have guaranteedBytes in flight or, when its turn comes, one larger message.
+// Messages that are in memory are always delivered, so every wait ends. Channel.mu guards it.
 type intake struct {
-	channel  *Channel
-	trust    membudget.Trust // follows from how the last delivery ended
-	waits    bool            // for memory, until the alarm or the next FIN
-	seeking  bool            // the disk queue has just returned messages that are not due, and a due one is behind them
-	doubts   int8            // FINs that must come before the channel is no longer slowed
-	bodySize int32           // to expect; 0 before the first message
-	asked    int32           // messages that footprint.reading stands for
+	channel   *Channel
+	turn      *turn // nil unless the next message is larger than the channel's share
+	waits     bool  // for memory, until the alarm or the next FIN
+	seeking   bool  // the disk queue has just returned messages that are not due, and a due one is behind them
+	onDemand  bool  // the waiting messages are in memory only because consumers were ready
+	slowReads int8  // that must follow the latest retry for which memory had no room
+	bodySize  int32 // to expect; 0 before the first message
+	asked     int32 // messages that footprint.reading stands for
 
 	// On the channel's monotonic clock.
 	restUntil   int64 // no store is read before
@@ -26,50 +30,63 @@ type intake struct {
 	nextRecount int64 // of the journals' index
 }
 
+// turn is a channel's claim to one message beyond its share.
+type turn struct {
+	*membudget.Turn
+	noticed bool  // the channel has seen that it has come
+	used    bool  // the message is in memory, or has been
+	lapses  int64 // unless the message is being read or in flight
+}
+
+// guaranteedBytes is small, because any number of channels may have it.
+const guaranteedBytes = 16 << 10
+
 const (
 	memoryRetry  = int64(100 * time.Millisecond) // between two attempts to get memory; the budget wakes nobody
-	stuckAfter   = int64(2 * time.Second)        // without a delivery, a channel does not keep up
+	stuckAfter   = int64(2 * time.Second)        // without a delivery, a channel gives back what it took for one
 	storeBatch   = 1 << 20                       // bytes of bodies after which a store ends a batch
 	seekByteTime = 20                            // ns, so that a search for due messages writes at most 50 MB/s
 	slowBatch    = 10                            // messages that a slowed channel takes in after each rest
+	slowReads    = 5                             // without a retry, after which a channel is no longer slowed
 	slowRest     = int64(time.Second)            // long, so that a thousand slowed channels leave the CPU to the others
 )
 
-// keepsUp reports whether a new message is likely to leave the channel soon.
-func (in *intake) keepsUp() bool {
-	c := in.channel
-	return c.pausedBy == 0 && len(c.consumers) > 0 && in.trust != membudget.Doubted && !in.isSlowed()
+// hasTakers reports whether the channel's messages are being consumed.
+func (in *intake) hasTakers() bool { return in.channel.pausedBy == 0 && len(in.channel.consumers) > 0 }
+
+func (in *intake) diskFails() bool { return in.channel.health.ErrWithin(10*time.Second) != nil }
+
+// admits reports whether a batch may skip the disk, although idle backlogs may not.
+func (in *intake) admits(batch []message.Message) bool {
+	c, q := in.channel, &in.channel.contents
+	if !in.hasTakers() || in.isSlowed() {
+		return false
+	}
+	cost, waiting := costOf(batch), q.memory.bytes+int64(q.memory.count)*waitingCost
+	if waiting+cost <= q.options.budget.Left(membudget.Waiting) {
+		return true
+	}
+	if q.memory.count+len(batch) > min(c.dealer.Demand(), c.allowance()) || cost > in.spare() {
+		return false
+	}
+	in.onDemand = true
+	return true
 }
 
-// isSlowed reports whether the channel has added retries when memory had no room for more due times. Only FINs or free memory end that:
-// after a mere pause, the next burst would fail as well.
-func (in *intake) isSlowed() bool { return in.doubts > 0 && in.channel.options.budget.Full() }
-
-// reset forgets how the channel's deliveries have ended.
-func (in *intake) reset() {
-	if in.trust = membudget.Unknown; in.channel.Ephemeral() {
-		in.trust = membudget.Needy
+// retried slows the channel if a message that comes back after a delay, which may be 0, makes its index too large.
+// A retry cannot be refused, so only fewer deliveries stop the growth.
+func (in *intake) retried(delay int64) {
+	if (delay > 0 || in.channel.contents.hasJournal()) && in.isCrowded() {
+		in.slowReads = slowReads
 	}
 }
 
-// finished records that a consumer has finished n messages.
-func (in *intake) finished(n int) {
-	in.trust, in.waits, in.doubts = membudget.Trusted, false, int8(max(int(in.doubts)-n, 0))
-}
-
-// failed records a delivery that has not succeeded, and whose message comes back after a delay, which may be 0.
-func (in *intake) failed(outcome Outcome, delay int64) {
+func (in *intake) isCrowded() bool {
 	q := &in.channel.contents
-	if outcome == TimedOut {
-		in.trust = membudget.Doubted
-	} else if q.disk == nil || outcome == Abandoned { // otherwise a requeue frees the memory, as a FIN does
-		in.reset()
-	}
-	entersIndex := q.mustUnload(delay) || (q.hasJournal() && q.options.budget.Full())
-	if entersIndex && q.options.budget.Crowds(q.delayIndex()) {
-		in.trust, in.doubts = membudget.Doubted, slowBatch
-	}
+	return q.options.budget.Full() && q.options.budget.Crowds(q.delayIndex())
 }
+
+func (in *intake) isSlowed() bool { return in.slowReads > 0 && in.isCrowded() }
 
 // expect assumes that the next bodies are as large as the largest of a batch.
 func (in *intake) expect(batch []message.Message) {
@@ -86,27 +103,78 @@ func (in *intake) cost() int64 {
 	return cmp.Or(int64(in.bodySize), min(in.channel.options.MaxMsgSize, storeBatch)) + flightCost + loanCost
 }
 
-// room returns how many more messages the channel may take into memory. If that is none, the alarm asks again. mayTry allows a
-// single one where the channel's share is too small for it.
-func (in *intake) room(mayTry bool) int {
+// spare returns the bytes that are left of the channel's share. It is negative if the channel has more.
+func (in *intake) spare() int64 {
+	q := &in.channel.contents
+	switch budget := q.options.budget; {
+	case !budget.Full():
+		return math.MaxInt64
+	case in.isSlowed(): // what it takes may stay in its index
+		return budget.Share(membudget.Lasting) - q.workingBytes()
+	case q.disk == nil:
+		return max(budget.Share(membudget.Ephemeral), guaranteedBytes) - q.workingBytes()
+	default:
+		return max(budget.Share(membudget.Working), budget.SmallShare(), guaranteedBytes) - q.workingBytes()
+	}
+}
+
+// room returns how many more messages of some cost the channel may take. If that is none, the alarm asks again.
+func (in *intake) room(cost int64) int {
 	q := &in.channel.contents
 	if !q.options.budget.Full() {
 		return math.MaxInt
 	}
-	account := &q.footprint.account
-	if n := account.Room(in.trust) / in.cost(); n > 0 {
+	if n := in.spare() / cost; n > 0 {
 		return int(min(n, math.MaxInt32))
 	}
-	if mayTry && account.MayTry(in.trust, in.cost()) {
+	now := q.monotonic()
+	if q.workingBytes() == 0 && (cost <= guaranteedBytes || in.hasTurn(cost, now)) {
 		return 1
 	}
-	now := q.monotonic()
 	in.holdBack(now, now+memoryRetry)
 	return 0
 }
 
-// roomForNew is room for messages that the channel knows nothing of yet.
-func (in *intake) roomForNew() int { return in.room(!in.channel.contents.footprint.account.Borrows()) }
+// roomForRelayed need not assume the worst of unknown messages, because the inlet sees them before it takes them.
+func (in *intake) roomForRelayed() int { return in.room(int64(in.bodySize) + flightCost + loanCost) }
+
+// hasTurn reports whether the channel may take one message beyond its share, and otherwise keeps it in line for that.
+func (in *intake) hasTurn(cost, now int64) bool {
+	c := in.channel
+	if c.exiting || (c.dealer.Demand() == 0 && c.outlet == nil) { // it only reads ahead
+		return false
+	}
+	if in.turn == nil {
+		in.turn = &turn{Turn: c.options.budget.Enqueue(cost)}
+	}
+	t := in.turn
+	if !t.noticed {
+		t.noticed, t.lapses = t.HasCome(), now+stuckAfter
+	}
+	return t.noticed && !t.used
+}
+
+// checkTurn ends the turn once its message has left or fits into the share, or if the channel makes no use of it.
+func (in *intake) checkTurn(now int64) {
+	q, t := &in.channel.contents, in.turn
+	isLoaded := q.workingBytes() > q.footprint.reading
+	t.used = t.used || isLoaded
+	switch {
+	case t.used && (!isLoaded || in.spare() >= 0):
+		in.endTurn()
+	case now < t.lapses:
+		q.alarm.set(now, t.lapses)
+	case q.inFlight.count == 0 && q.footprint.reading+q.footprint.writing == 0:
+		in.endTurn()
+	}
+}
+
+func (in *intake) endTurn() {
+	if in.turn != nil {
+		in.turn.End()
+		in.turn = nil
+	}
+}
 
 // holdBack makes the channel look for messages again at a given time.
 func (in *intake) holdBack(now, until int64) {
@@ -135,7 +203,7 @@ func (in *intake) read(n int, now int64) int {
 }
 
 func (in *intake) limit(n int, now int64) int {
-	c, q := in.channel, &in.channel.contents
+	q := &in.channel.contents
 	if in.seeking {
 		n = maxWanted
 	} else if q.disk.hidesDeferred() {
@@ -145,19 +213,33 @@ func (in *intake) limit(n int, now int64) int {
 	case now < in.restUntil:
 		in.holdBack(now, in.restUntil)
 		return 0
-	case !q.options.budget.Full():
+	case !q.isMemoryShort():
 		return n
-	case q.memory.count > c.dealer.Demand(): // a channel with keys reads ahead
-		return 0
 	case in.asked > 0: // the read may be under way
 		return min(n, int(in.asked))
-	case q.order.Parked() > 0 && q.footprint.account.IsNearlySpent(in.trust): // the rest is for delivering what it has read ahead
-		in.holdBack(now, now+memoryRetry)
-		return 0
 	case !in.seeking && in.isSlowed():
 		n = min(n, slowBatch)
 	}
-	return min(n, in.roomForNew())
+	if q.hasKeys() {
+		n = min(n, in.lookAhead(now))
+	}
+	if n <= 0 {
+		return 0
+	}
+	return min(n, in.room(in.cost()))
+}
+
+// lookAhead returns how many messages a channel with keys may read while memory is short. It reads further than its
+// consumers need only as far as messages wait for their keys, because other keys may be behind those.
+func (in *intake) lookAhead(now int64) int {
+	c, q := in.channel, &in.channel.contents
+	parked := q.order.Parked()
+	bytes := parked*(waitingCost+loanCost) + q.order.Bytes()
+	if parked >= maxWanted && bytes > q.options.budget.Left(membudget.Lasting) {
+		in.holdBack(now, now+memoryRetry)
+		return 0
+	}
+	return c.dealer.Demand() + q.order.Permits() + int(parked) + 1 - q.memory.count
 }
 
 // arrived takes the batch of a store. While memory is short, it takes out those of the disk queue that are not due, and the caller must
@@ -166,9 +248,10 @@ func (in *intake) arrived(batch []message.Message, origin message.Origin) (load,
 	c, q := in.channel, &in.channel.contents
 	in.expect(batch)
 	in.asked, in.seeking, q.footprint.reading = 0, false, 0
-	if !q.options.budget.Full() || len(batch) == 0 {
+	if q.affordsDelays() || len(batch) == 0 {
 		return batch, nil
 	}
+	in.onDemand = q.isMemoryShort()
 	wall, now := q.clock()
 	if origin == message.FromDisk && !c.exiting && hasDueTimes(batch) {
 		notDue, batch = split(batch, func(m *message.Message) bool { return m.Due-m.DueAhead(wall)-wall > shortDelay })
@@ -176,6 +259,7 @@ func (in *intake) arrived(batch []message.Message, origin message.Origin) (load,
 	in.seeking, in.restUntil = len(notDue) > 0, now+int64(bodyBytes(notDue)+len(notDue)*waitingCost)*seekByteTime
 	if len(batch) > 0 && in.isSlowed() {
 		in.seeking, in.restUntil = false, now+slowRest
+		in.slowReads--
 	}
 	return batch, notDue
 }
@@ -194,7 +278,6 @@ func (in *intake) account(now int64) {
 	if c.view != nil {
 		f.beside += c.view.later.bytes + int64(c.view.later.count)*waitingCost
 	}
-	const smallIndex = 64 << 10
 	if now >= in.nextRecount { // counting takes too long to do it each time
 		f.journalIndex, in.nextRecount = 0, now+int64(time.Second)
 		for _, s := range q.stores {
@@ -205,29 +288,36 @@ func (in *intake) account(now int64) {
 				f.journalIndex += r.RetryBytes()
 			}
 		}
-	} else if f.journalIndex > smallIndex {
+	} else if f.journalIndex > 0 {
 		q.alarm.set(now, in.nextRecount)
 	}
 	q.charge()
-	if f.account.Borrows() && q.disk != nil {
-		q.alarm.set(now, now+stuckAfter) // for repay
+	if in.turn != nil {
+		in.checkTurn(now)
+	}
+	if in.onDemand {
+		in.onDemand = q.memory.count > 0 || q.order.Parked() > 0
+	}
+	if in.onDemand && in.isDeserted() {
+		q.alarm.set(now, now+stuckAfter) // for giveBack
 	}
 }
 
-// repay frees the reserve for others if the channel has borrowed from it and no longer delivers. It appends the waiting messages to
-// requeue, for requeueAndUnlock to store them.
-func (in *intake) repay(requeue []message.Message, now int64) []message.Message {
-	c, q := in.channel, &in.channel.contents
-	isStuck := now-q.inFlight.used >= stuckAfter && c.pausedBy&^paused == 0
-	switch {
-	case q.disk == nil || !isStuck || !q.footprint.account.ShouldRepay():
-	case q.hasKeys():
-		if len(c.consumers) == 0 && q.memory.count+int(q.order.Parked()) > 0 { // with consumers it would read them again at once
-			q.unload(readAhead, Returned)
-			q.rewindStores()
-		}
-	case q.memory.count > 0:
-		in.trust = membudget.Doubted
+// isDeserted reports whether the consumers have left, or a user has paused the channel.
+func (in *intake) isDeserted() bool { return !in.hasTakers() && in.channel.pausedBy&^paused == 0 }
+
+// giveBack frees the memory that the channel has taken for consumers that take nothing any more. It adds the waiting
+// messages to requeue, for requeueAndUnlock to store them.
+func (in *intake) giveBack(requeue []message.Message, now int64) []message.Message {
+	q := &in.channel.contents
+	if !in.onDemand || !in.isDeserted() || now-q.inFlight.used < stuckAfter {
+		return requeue
+	}
+	in.onDemand = false
+	if q.hasKeys() {
+		q.unload(readAhead, Returned)
+		q.rewindStores()
+	} else if q.isMemoryShort() {
 		return append(q.memory.extract(q.memory.count, nil), requeue...)
 	}
 	return requeue

@@ -21,6 +21,13 @@ func (c *Channel) checkInvariants() {
 	}
 }
 
+// checkBudgetIsEmpty follows the end of all queues.
+func (b *Broker) checkBudgetIsEmpty() {
+	if budget := b.options.budget; invariants.On && !budget.IsEmpty() {
+		invariants.Broken("the memory budget of a node without queues is not empty, and counts %d bytes", budget.Used())
+	}
+}
+
 // checkMemory checks that the counts of waiting messages add up.
 func (q *contents) checkMemory() {
 	count, bytes := 0, int64(0)

@@ -105,13 +105,13 @@ func (h keyHost) Rewind()                                   { h.q.rewindStores()
 func (h keyHost) State() keyed.State {
 	return keyed.State{
 		Paused: h.c.pausedBy != 0, Exiting: h.c.exiting, Consumers: len(h.c.consumers), Deferred: len(h.q.deferred.heap),
-		Ready: h.q.memory.count, ReadyBytes: h.q.memory.bytes, Oldest: h.q.memory.oldest(), MemoryShort: h.c.options.budget.Full(),
+		Ready: h.q.memory.count, ReadyBytes: h.q.memory.bytes, Oldest: h.q.memory.oldest(), MemoryShort: h.q.isMemoryShort(),
 	}
 }
 
-// Room returns the bytes of bodies that the order may read back. A channel that has nothing to deliver may always try one.
+// Room returns the bytes of bodies that the order may read back.
 func (h keyHost) Room() int {
-	n := h.c.intake.room(h.q.memory.count+h.q.inFlight.count == 0)
+	n := h.c.intake.room(h.c.intake.cost())
 	return int(min(int64(min(n, math.MaxInt32))*h.c.intake.cost(), math.MaxInt32))
 }
 

@@ -17,7 +17,7 @@ import (
 func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration, why *Failure) (requeue bool) {
 	q := &c.contents
 	if why != nil {
-		c.intake.failed(outcome, int64(delay))
+		c.intake.retried(int64(delay))
 		c.explainToRelay(m, *why)
 	}
 	if c.answerRelay(m, outcome, delay) {

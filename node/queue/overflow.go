@@ -46,7 +46,7 @@ func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest 
 				}
 			}
 		}
-		if !from.wasInMemory() {
+		if q.disk != nil || !from.wasInMemory() {
 			n = q.affordable(batch[:n])
 		}
 	}

@@ -336,7 +336,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	}
 	if n := len(ids) - refused; n > 0 {
 		s.finishes += uint64(n)
-		c.intake.finished(n)
+		c.intake.waits = false
 		answer.Count = n
 		c.dealer.Finished(&s.taker, answer, time.Duration(now))
 	}

@@ -164,7 +164,7 @@ func (q *topicQueue) next(n int) (err error) {
 // here for that channel, so that nothing acknowledged is lost.
 func (q *topicQueue) copyBatch(pools *bodyPools) error {
 	out := pools.fanOut(bodyBytes(q.batch), len(q.missing), hasDueTimes(q.batch))
-	out.bodies.Moved = q.wasInMemory
+	out.moved = q.wasInMemory
 	defer out.bodies.Close()
 	for last := len(q.missing) - 1; last >= 0; last-- {
 		switch err := q.missing[last].put(q.batch, &out, keepWhole); {

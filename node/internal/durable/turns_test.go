@@ -346,13 +346,16 @@ func TestReadingAheadLeavesMemoryForDeliveries(t *testing.T) {
 		s := subscribe(t, c, workers)
 		for round := range 20 {
 			got := takeNow(s)
-			if round > 0 && len(got) != workers { // a channel gets little memory until a message is finished
+			if len(got) != workers {
 				t.Fatalf("%d of %d workers are busy in round %d", len(got), workers, round)
 			}
 			finishAll(t, s, got)
 		}
-		if m := b.Memory(); m.Used < m.Budget {
-			t.Errorf("got %+v, want a full budget", m)
+		if m := b.Memory(); m.Used < m.Budget/2 || m.Used > m.Budget*2/3 {
+			t.Errorf("got %+v, want a channel that reads far ahead, and leaves a third of the budget", m)
+		}
+		if err := b.DeleteTopic("orders"); err != nil || b.Memory().Used != 0 {
+			t.Errorf("got %v and %+v after deleting the only topic", err, b.Memory())
 		}
 	})
 }

@@ -1,127 +1,90 @@
 package membudget
 
 import (
-	"math"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
-	"time"
 )
 
 const mb = 1 << 20
 
-// full returns a budget of 40 MB with a reserve of 20 MB, and the account that has filled it.
-func full() (*Budget, *Account) {
-	b := New(160 * mb)
-	backlog := b.Account()
-	backlog.Set(Use{Own: b.Size()})
-	return b, &backlog
+func hold(b *Budget, bytes, index int64) *Account {
+	a := b.Account()
+	a.Set(bytes, index)
+	return &a
 }
 
 func TestWithoutLimit(t *testing.T) {
 	b := New(0)
-	a := b.Account()
-	a.Set(Use{Own: 1 << 50})
+	hold(b, 1<<50, 0)
 	b.ObserveHeap(1 << 50)
-	if b.Full() || b.Crowds(1<<50) || a.Room(Doubted) != math.MaxInt64 || a.ShouldRepay() {
+	if b.Reached(Idle) || b.Crowds(1<<50) || b.Share(Working) < 1<<50 {
 		t.Error("a node without a limit was held back")
 	}
 }
 
-func TestBacklogLeavesReserve(t *testing.T) {
-	b, backlog := full()
-	a := b.Account()
-	if room := a.Room(Trusted); !b.Full() || backlog.Borrows() || room != 20*mb/3 {
-		t.Errorf("got room for %d bytes, want a third of the reserve", room)
-	}
-	backlog.Set(Use{})
-	if b.Used() != 0 || a.Room(Doubted) != math.MaxInt64 {
-		t.Errorf("%d bytes are used after all was given back", b.Used())
-	}
-}
-
-func TestAccountsThatNeverRepayLeaveRoomForBetterOnes(t *testing.T) {
-	b, _ := full()
-	for _, trust := range []Trust{Doubted, Unknown, Needy, Trusted} {
-		if a := b.Account(); a.Room(trust) < mb/10 {
-			t.Errorf("trust %d has room for %d bytes", trust, a.Room(trust))
+func TestSharesLeaveRoomForHigherLevels(t *testing.T) {
+	b := New(160 * mb)
+	for _, level := range []Level{Idle, Waiting, Lasting, Working, Ephemeral} {
+		if b.Share(level) < mb {
+			t.Errorf("level %d has a share of %d bytes", level, b.Share(level))
 		}
 		for range 1000 {
-			a := b.Account()
-			a.Set(Use{Own: a.Room(trust), Trust: trust})
+			hold(b, b.Share(level), 0)
+		}
+		if level == Waiting && b.Left(full) < b.Size()/3 {
+			t.Errorf("bytes that could be on disk leave only %d", b.Left(full))
 		}
 	}
 	if b.Used() > 60*mb {
-		t.Errorf("%d bytes are used, more than the budget and the reserve", b.Used())
+		t.Errorf("%d bytes are used, which exceeds the budget by more than half", b.Used())
 	}
 }
 
-func TestTrustedAccountsThatHangLeaveRoomForNewOnes(t *testing.T) {
-	b, _ := full()
-	for range 12 {
-		a := b.Account()
-		a.Set(Use{Own: a.Room(Trusted), Trust: Trusted})
+func TestHoldersThatHangLeaveSmallShares(t *testing.T) {
+	b := New(512 * mb)
+	for range 50 {
+		hold(b, max(b.Share(Working), b.SmallShare()), 0)
 	}
-	a := b.Account()
-	if a.Room(Trusted) < mb/10 || a.Room(Needy) < mb/20 {
-		t.Errorf("a trusted account has room for %d bytes, and a needy one for %d", a.Room(Trusted), a.Room(Needy))
+	if b.SmallShare() < 64<<10 {
+		t.Errorf("got a small share of %d bytes", b.SmallShare())
 	}
 }
 
-func TestBudgetThatIsGivenBackFreesReserve(t *testing.T) {
-	b, backlog := full()
-	hog, a := b.Account(), b.Account()
-	hog.Set(Use{Own: 20 * mb})
-	backlog.Set(Use{Own: b.Size() - 18*mb})
-	if room := a.Room(Trusted); room != 6*mb {
-		t.Errorf("got room for %d bytes, want a third of the 18 MB that are free", room)
-	}
-}
-
-func TestTrialsBeyondReserveAreRare(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, _ := full()
-		hog := b.Account()
-		hog.Set(Use{Own: 20 * mb})
-		tried := 0
-		for range 600 {
-			if a := b.Account(); a.MayTry(Doubted, mb) {
-				a.Set(Use{Own: mb})
-				tried++
+func TestTurnsComeInOrder(t *testing.T) {
+	b := New(160 * mb)
+	first, huge, impatient, small := b.Enqueue(mb), b.Enqueue(100*mb), b.Enqueue(5*mb), b.Enqueue(1)
+	impatient.End()
+	turns := []*Turn{first, huge, small}
+	for i, current := range turns {
+		for j, turn := range turns[i:] {
+			if turn.HasCome() != (turn == current) || b.IsEmpty() {
+				t.Fatalf("during turn %d, turn %d has come: %v", i, i+j, turn.HasCome())
 			}
-			time.Sleep(100 * time.Millisecond)
 		}
-		if tried != 3 || !hog.ShouldRepay() {
-			t.Errorf("got %d trials of 1 MB in a minute, want 3", tried)
-		}
-	})
-}
-
-func TestIndexesAndMovedBytesDoNotBorrow(t *testing.T) {
-	b, _ := full()
-	a, other := b.Account(), b.Account()
-	if b.Crowds(9 * mb) {
-		t.Error("an index below half the reserve must stop")
+		current.End()
 	}
-	a.Set(Use{Own: 30 * mb, Index: 30 * mb, Moved: true})
-	if a.Borrows() || other.Room(Trusted) != 20*mb/3 || !b.Crowds(1) || b.Crowds(0) {
-		t.Errorf("another account has room for %d bytes", other.Room(Trusted))
+	if !b.IsEmpty() {
+		t.Error("bytes are lent after the last turn")
 	}
 }
 
-func TestBorrowedBytesStopNoIndex(t *testing.T) {
-	b, _ := full()
-	hog := b.Account()
-	hog.Set(Use{Own: 15 * mb})
-	if !hog.Borrows() || b.Crowds(9*mb) || !b.Crowds(11*mb) {
-		t.Error("with most of the reserve lent, an index must still stop at half its size")
+func TestLargeIndexesStopFirst(t *testing.T) {
+	b := New(160 * mb)
+	a := hold(b, 0, 40*mb)
+	if !b.Crowds(40*mb) || b.Crowds(4*mb) {
+		t.Error("an index that fills the budget must stop, and no small one")
+	}
+	if a.Set(0, 45*mb); !b.Crowds(1) || b.Crowds(0) {
+		t.Error("all indexes must stop at their level")
+	}
+	if a.Set(60*mb, 0); b.Crowds(4*mb) || !b.Crowds(6*mb) {
+		t.Error("other bytes must leave the indexes an eighth of the budget")
 	}
 }
 
 func TestUnexplainedHeapCounts(t *testing.T) {
 	b := New(160 * mb)
-	a := b.Account()
-	a.Set(Use{Own: 10 * mb})
+	hold(b, 10*mb, 0)
 	for live, want := range map[int64]int64{5 * mb: 10 * mb, 50 * mb: 10 * mb, 85 * mb: 45 * mb} {
 		if b.ObserveHeap(live); b.Used() != want {
 			t.Errorf("a heap of %d: got %d used, want %d", live, b.Used(), want)

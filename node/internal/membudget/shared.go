@@ -18,6 +18,7 @@ type Pool struct {
 type lot struct {
 	pool    *Pool
 	account Account
+	bytes   int64
 	holders int
 }
 
@@ -38,7 +39,8 @@ func (l *lot) release() {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
 	if l.holders--; l.holders == 0 {
-		l.account.Set(Use{})
+		l.bytes = 0
+		l.account.Set(0, 0)
 	}
 }
 
@@ -46,7 +48,6 @@ func (l *lot) release() {
 type Offer struct {
 	Pool  *Pool
 	Bytes int64
-	Moved bool // see Use
 
 	lot *lot
 }
@@ -59,12 +60,13 @@ func (o *Offer) count(b *Budget) *lot {
 	p := o.Pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.open == nil || p.open.account.held >= min(lotBytes, b.size/256) {
+	if p.open == nil || p.open.bytes >= min(lotBytes, b.size/256) {
 		p.open = &lot{pool: p, account: b.Account()}
 	}
 	o.lot = p.open
 	o.lot.holders++
-	o.lot.account.Set(Use{Own: o.lot.account.held + o.Bytes, Moved: o.Moved})
+	o.lot.bytes += o.Bytes
+	o.lot.account.Set(o.lot.bytes, 0)
 	return o.lot
 }
 

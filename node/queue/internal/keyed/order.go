@@ -94,7 +94,7 @@ type Channel interface {
 // State describes a Channel at one moment.
 type State struct {
 	Paused, Exiting     bool
-	MemoryShort         bool // the node's budget is full
+	MemoryShort         bool // the node has no memory for bodies that only wait
 	Consumers, Deferred int
 	Ready               int   // messages in memory
 	ReadyBytes, Oldest  int64 // of those
