@@ -137,7 +137,7 @@ func TestNoWorkloadIsWorseOffThanWithPlainNSQ(t *testing.T) {
 
 func playOnMesh(t *testing.T, w *workload, until time.Duration) *stage {
 	s := newStage(w)
-	m := newRealMesh(t, s)
+	m := newRealMesh(t, s, 0)
 	defer m.end()
 	s.play(m, until)
 	return s
@@ -151,8 +151,9 @@ type realMesh struct {
 	channels []*queue.Channel
 }
 
-func newRealMesh(t *testing.T, s *stage) *realMesh {
+func newRealMesh(t *testing.T, s *stage, memoryLimit int64) *realMesh {
 	m := &realMesh{stage: s, mesh: &mesh{t: t, memory: len(s.jobs), nodes: map[string]*node{}, latency: s.roundTrip / 2}}
+	m.limit = memoryLimit
 	names := differentBodies(s.nodes)
 	m.start(names...)
 	for _, name := range names {

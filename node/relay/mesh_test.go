@@ -21,8 +21,9 @@ import (
 // mesh is a set of nodes that reach each other over pipes.
 type mesh struct {
 	t      testing.TB
-	tcp    bool // instead of pipes
-	memory int  // messages in memory
+	tcp    bool  // instead of pipes
+	memory int   // messages in memory
+	limit  int64 // of each node's memory, in bytes
 	nodes  map[string]*node
 	closer map[string]int // 2 for nodes in the zone of the others, 1 in their region
 
@@ -195,7 +196,8 @@ func (n *node) start() {
 	broker := queue.New(queue.Options{
 		DataPath: n.dir, NodeID: int64(n.name[0]), MemQueueSize: int64(n.mesh.memory), MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
 		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log,
-		Policy: func(string) *policy.Limits { return n.mesh.policy.Load() },
+		MemoryLimit: n.mesh.limit,
+		Policy:      func(string) *policy.Limits { return n.mesh.policy.Load() },
 	})
 	if err := broker.Load(); err != nil {
 		n.mesh.t.Fatal(err)
