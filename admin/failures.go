@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	shownErrors        = 10 // of one channel
-	channelsWithErrors = 20 // of one listing, because each costs a request to each of its nodes
+	shownErrors        = 10  // of one channel
+	comparedErrors     = 100 // from which those are chosen
+	channelsWithErrors = 20  // of one listing, because each costs a request to each of its nodes
 )
 
 // latestErrors returns the latest failures of a channel's messages on all nodes, the newest first. An error may quote a body, so it returns
@@ -41,14 +42,24 @@ func mergeFailures(all []api.Failure) []api.Failure {
 	for _, f := range all {
 		f.Worker, f.Error = plaintext.OneLine(f.Worker), plaintext.OneLine(f.Error) // anybody may register with a lookup as a node
 		f.Reason, f.ID = plaintext.OneLine(f.Reason), plaintext.OneLine(f.ID)
-		same := func(g api.Failure) bool { return g.Worker == f.Worker && g.Reason == f.Reason && g.Error == f.Error }
+		same := func(g api.Failure) bool { return g.Worker == f.Worker && areAlike(f, g) }
 		if i := slices.IndexFunc(merged, same); i >= 0 {
 			merged[i].Count += f.Count
-		} else if len(merged) < shownErrors {
+		} else if len(merged) < comparedErrors {
 			merged = append(merged, f)
 		}
 	}
-	return merged
+	// An error that many workers have must not push out a rare one.
+	for i := len(merged) - 1; i > 0 && len(merged) > shownErrors; i-- {
+		if slices.ContainsFunc(merged[:i], func(newer api.Failure) bool { return areAlike(newer, merged[i]) }) {
+			merged = slices.Delete(merged, i, i+1)
+		}
+	}
+	return merged[:min(len(merged), shownErrors)]
+}
+
+func areAlike(f, g api.Failure) bool {
+	return f.Reason == g.Reason && plaintext.WithoutIDs(f.Error) == plaintext.WithoutIDs(g.Error)
 }
 
 // addErrors adds the latest errors of the channels that are worst off: the stuck ones, and then those with most unfinished messages.

@@ -16,7 +16,7 @@ const (
 
 // Failure says who failed a delivery, and why. It travels between nodes.
 type Failure struct {
-	Outcome Outcome    `json:"-"`               // Requeued or TimedOut, once the delivery has ended
+	Outcome Outcome    `json:"-"`               // how the delivery has ended; before that, a verdict or zero
 	ID      message.ID `json:"id"`              // as the worker saw it, which may be an alias
 	Worker  string     `json:"worker"`          // names its connection
 	Error   string     `json:"error,omitempty"` // empty for most libraries
@@ -35,28 +35,40 @@ const latestKept = 10
 // push out a rare one.
 type Latest []Repeated
 
-// Repeated is a failure that one worker has had once or more. Its ID is that of the last time.
+// Repeated is a failure that one worker has had once or more. Its ID and Error are those of the last time.
 type Repeated struct {
 	Failure
 	Count   int64
 	At      int64 // the last time, in Unix nanoseconds
 	Attempt uint16
+
+	kind string // Error without its ids
 }
 
 // Add records the failure of an attempt.
 func (l *Latest) Add(f Failure, attempt uint16, now int64) {
-	r := Repeated{Failure: f, Count: 1, At: now, Attempt: attempt}
-	i := slices.IndexFunc(*l, func(old Repeated) bool {
-		return old.Outcome == f.Outcome && old.Worker == f.Worker && old.Error == f.Error
-	})
-	switch {
-	case i >= 0:
+	r := Repeated{Failure: f, Count: 1, At: now, Attempt: attempt, kind: plaintext.WithoutIDs(f.Error)}
+	i := slices.IndexFunc(*l, func(old Repeated) bool { return old.Worker == f.Worker && r.isLike(old) })
+	if i >= 0 {
 		r.Count += (*l)[i].Count
-	case len(*l) < latestKept:
-		i, *l = len(*l), append(*l, r)
-	default:
-		i = latestKept - 1
+		*l = slices.Delete(*l, i, i+1)
 	}
-	copy((*l)[1:], (*l)[:i])
-	(*l)[0] = r
+	if *l = slices.Insert(*l, 0, r); len(*l) > latestKept {
+		i = l.leastTelling()
+		*l = slices.Delete(*l, i, i+1)
+	}
+}
+
+func (r *Repeated) isLike(other Repeated) bool {
+	return r.Outcome == other.Outcome && r.kind == other.kind
+}
+
+// leastTelling returns the index of the oldest failure that another worker has had since, or else of the oldest.
+func (l Latest) leastTelling() int {
+	for i := len(l) - 1; i > 0; i-- {
+		if slices.ContainsFunc(l[:i], l[i].isLike) {
+			return i
+		}
+	}
+	return len(l) - 1
 }
