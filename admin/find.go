@@ -103,6 +103,9 @@ func DescribePlace(p api.Location) string {
 	if text += " on " + p.Node; p.Client != "" {
 		text += " to " + OneLine(p.Client)
 	}
+	if p.State == api.Retained {
+		text += ", outcome unknown"
+	}
 	if p.Attempts > 0 {
 		text += ", " + Plural(int64(p.Attempts), "attempt")
 	}

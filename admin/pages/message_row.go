@@ -94,7 +94,7 @@ func (m foundMessage) State() tag {
 	case has(api.Deferred):
 		return tag{Label: "deferred", Class: "warn"}
 	case !has(api.Waiting):
-		return tag{Label: "retained", Class: "good"}
+		return tag{Label: "retained"} // not green, because it may have been dropped or given up
 	case m.Letter != nil:
 		return tag{Label: "dead", Class: "bad"}
 	}

@@ -217,7 +217,7 @@ func TestRetainedMessagesAreFoundAndShownSafely(t *testing.T) {
 	for _, body := range []string{`{"order":17}`, "order \x1b[2J", "order \xff"} {
 		o.post(1, "/pub?topic=orders", body)
 	}
-	o.await(0, `(?s)retained on node2\n    {\n      "order": 17\n    }\n.*    order \\x1b\[2J\n.*6f 72 64 65 72 20 ff`, "find", "orders", "order", "--state=retained")
+	o.await(0, `(?s)retained on node2, outcome unknown\n    {\n      "order": 17\n    }\n.*    order \\x1b\[2J\n.*6f 72 64 65 72 20 ff`, "find", "orders", "order", "--state=retained")
 	o.await(0, "^no messages\n$", "peek", "orders")
 }
 

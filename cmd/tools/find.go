@@ -32,7 +32,8 @@ usage: nsqmesh message find [options] TOPIC [TEXT]
         where this message is, in any topic
 
     nsqmesh message find orders --from=09:00 --until=09:05 --state=retained
-        the finished messages of these five minutes
+        those of these five minutes that have left all channels; whether they
+        succeeded, were given up or were dropped is not recorded
 
     nsqmesh message find images --id=18cb93d71ce69000 --raw > a.png
         a copy of its body

@@ -7,7 +7,7 @@ const (
 	Waiting  = "waiting"
 	InFlight = "in_flight"
 	Deferred = "deferred"
-	Retained = "retained" // finished by all channels
+	Retained = "retained" // no channel has it any more; it may have succeeded, or been given up or dropped
 )
 
 // Dead selects dead letters in a search. They wait in their dead-letter topic, so no Location has this state.
