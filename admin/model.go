@@ -151,6 +151,7 @@ type ChannelRow struct {
 
 	Throttled  string `json:"throttled"`  // the limit that holds waiting messages back on some node, such as max-rate=50/s; empty if none does
 	Withheld   string `json:"withheld"`   // why some consumer gets fewer messages than its RDY allows, in words; empty if none does
+	Postponed  int64  `json:"postponed"`  // deliveries that consumers have postponed, since the start
 	Unfiltered int64  `json:"unfiltered"` // messages that passed the filter because their field is missing or cannot be compared, since the start
 
 	ThrottledOn int  `json:"throttled_nodes"` // on how many nodes

@@ -292,6 +292,7 @@ func (sums *aggregator) addChannel(m *member, topic string, c *api.Channel, coun
 	}
 	row.add(m, counts, c.Paused, c.Latency)
 	row.rdyUnknown = row.rdyUnknown || (c.ClientCount > 0 && !m.reportsRDY)
+	row.Postponed += c.PostponeCount
 	row.Unfiltered += c.Unfiltered
 	if m.Answers {
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)

@@ -228,7 +228,7 @@ func lossReasons(l Lost) string {
 		all = append(all, "the queue was full")
 	}
 	if l.Discarded > 0 {
-		all = append(all, "delivered max-attempts times, and no dead-letter topic")
+		all = append(all, "rejected or delivered max-attempts times, and no dead-letter topic")
 	}
 	return strings.Join(all, "; ")
 }

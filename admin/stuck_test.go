@@ -49,7 +49,7 @@ func TestStuckChannels(t *testing.T) {
 		"a single job waits for a retry":     {deferred, api.Trend{SpanMs: 5 * minute, IdleMs: 9 * minute, Requeues: 2, FailedInARow: 2}, ""},
 		"the retries have succeeded":         {empty(Lost{}), failed(200, 200, 0), ""},
 		"all become dead letters at once":    {empty(Lost{DeadLettered: 90}), failed(180, 0, 180), "failing: "},
-		"all are dropped at once":            {empty(Lost{Discarded: 90}), api.Trend{SpanMs: minute, Lost: 90, FailedLately: 180}, "failing: 90 messages lost within 1 min: delivered max-attempts"},
+		"all are dropped at once":            {empty(Lost{Discarded: 90}), api.Trend{SpanMs: minute, Lost: 90, FailedLately: 180}, "failing: 90 messages lost within 1 min: rejected or delivered max-attempts"},
 		"one is dropped":                     {empty(Lost{Discarded: 1}), api.Trend{SpanMs: minute, Lost: 1, FailedLately: 2}, "lost: 1 message lost"},
 		"a long job":                         {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
 		"a very long job":                    {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},

@@ -51,8 +51,11 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 		if p := topic.Policy(); p != nil {
 			limit = max(limit, p.DeferLimit(limit)) // a lower max-defer is enforced by the publish itself
 		}
-		if err != nil || ms < 0 || ms > limit.Milliseconds() {
+		if err != nil || ms < 0 {
 			return nil, errInvalidDefer
+		}
+		if ms > limit.Milliseconds() {
+			return nil, withReason{errInvalidDefer, queue.DelayTooLong(limit)}
 		}
 		if ms > 0 {
 			m.Timestamp = topic.Clock().Now()

@@ -40,5 +40,7 @@ func TestQuestionsKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, claimQuestion{"t", "c", []queue.Delivery{d}}, `{"topic":"t","channel":"c","deliveries":[{"id":1,"published":2,"attempt":3}]}`)
 	wiretest.JSON(t, queue.Claim{Delivery: d, Outcome: queue.Requeued, Left: 4, Delay: 5, Ago: 6},
 		`{"id":1,"published":2,"attempt":3,"outcome":1,"left":4,"delay":5,"ago":6}`)
+	wiretest.JSON(t, queue.Claim{Outcome: queue.Requeued, Verdict: queue.Postponed},
+		`{"id":0,"published":0,"attempt":0,"outcome":1,"verdict":9}`)
 	wiretest.JSON(t, queue.Failure{ID: 1, Worker: "w", Error: "e"}, `{"id":1,"worker":"w","error":"e"}`)
 }

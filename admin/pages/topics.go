@@ -171,6 +171,9 @@ func (p *Pages) channel(v *visit) error {
 	g, series := p.graphs(v, of)
 	body := channel{c, detail{Graphs: g, Tiles: trafficTiles(c.Counts, series).ofQueue(&c.Queue)}, p.keyRows(v, c)}
 	body.Minor = append(minorTiles(v, c.Counts), countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))
+	if c.Postponed > 0 {
+		body.Minor = append(body.Minor, countTile("Postponed", c.Postponed))
+	}
 	body.Tags = append(safetyTags(c.Safety), channelTags(&c.ChannelRow)...)
 	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones, OldestMs: c.OldestMs})
 	body.Clients = table{list: unsorted, Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),

@@ -93,11 +93,15 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 		age(c.Oldest).Seconds(), labels...)
 	counter(s, "channel_messages_total", "Messages that the channel received.", c.MessageCount, labels...)
 	counter(s, "channel_finished_messages_total", "Messages that consumers finished. One that was relayed counts on the node that stored it.", c.FinishCount, labels...)
-	counter(s, "channel_requeues_total", "Messages that consumers requeued.", c.RequeueCount, labels...)
+	counter(s, "channel_requeues_total", "Messages that consumers requeued or rejected.", c.RequeueCount, labels...)
 	counter(s, "channel_timeouts_total", "Messages that timed out in flight.", c.TimeoutCount, labels...)
 	s.lost("channel_lost_messages_total", "Messages that left the channel without being finished: expired (message-ttl), "+
 		"overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (max-attempts), dead-lettered, filtered, or emptied by a user. Absent while 0.",
 		c.Lost, labels...)
+	if c.PostponeCount > 0 {
+		const help = "Deliveries that consumers postponed, which are no failures. Absent while 0."
+		counter(s, "channel_postponed_total", help, c.PostponeCount, labels...)
+	}
 	if c.Unfiltered > 0 {
 		counter(s, "channel_unfiltered_messages_total", "Messages that passed the filter because their field is missing or cannot be compared. Absent while 0.", c.Unfiltered, labels...)
 	}

@@ -8,7 +8,7 @@ type Failures struct {
 // Failure is one way in which a worker has failed messages of a channel. Its texts have escapes in place of control characters.
 type Failure struct {
 	Worker string `json:"worker"`          // its client id, host name and address
-	Reason string `json:"reason"`          // requeued or timed out
+	Reason string `json:"reason"`          // requeued, rejected or timed out
 	Error  string `json:"error,omitempty"` // as the worker reported it, cut at 256 bytes
 	Count  int64  `json:"count"`           // deliveries that have failed this way
 

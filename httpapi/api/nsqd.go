@@ -110,6 +110,7 @@ type Channel struct {
 	FinishCount      int64     `json:"finish_count,omitempty"` // messages of this node that consumers have finished, here or through the relay
 	RequeueCount     int64     `json:"requeue_count"`
 	TimeoutCount     int64     `json:"timeout_count"`
+	PostponeCount    int64     `json:"postpone_count,omitempty"` // deliveries that consumers have postponed; they are no requeues
 	Lost             Lost      `json:"lost,omitzero"`
 	MovedCount       int64     `json:"moved_count,omitempty"` // sent to another node or topic
 	HandedOver       int64     `json:"handed_over,omitempty"` // unfinished messages that left with a journal, minus those that came with one
@@ -136,8 +137,8 @@ func (c *Channel) Finished() int64 {
 type Lost struct {
 	Expired      int64 `json:"expired,omitempty"`       // older than message-ttl
 	Overflowed   int64 `json:"overflowed,omitempty"`    // the queue was full: by max-depth with drop-oldest, or an ephemeral one
-	Discarded    int64 `json:"discarded,omitempty"`     // after max-attempts, without a dead-letter topic
-	DeadLettered int64 `json:"dead_lettered,omitempty"` // after max-attempts, to the dead-letter topic
+	Discarded    int64 `json:"discarded,omitempty"`     // rejected or after max-attempts, without a dead-letter topic
+	DeadLettered int64 `json:"dead_lettered,omitempty"` // rejected or after max-attempts, to the dead-letter topic
 	Emptied      int64 `json:"emptied,omitempty"`       // by a user
 	Filtered     int64 `json:"filtered,omitempty"`      // left out by the channel's filter
 }
@@ -347,7 +348,7 @@ type Trend struct {
 	Topic    string `json:"topic"`
 	Channel  string `json:"channel"`
 	SpanMs   int64  `json:"span_ms"`
-	IdleMs   int64  `json:"idle_ms"` // since a message was finished, an hour at most
+	IdleMs   int64  `json:"idle_ms"` // since a message was finished or postponed, an hour at most
 	In       int64  `json:"in"`
 	Out      int64  `json:"out"` // finished
 	Requeues int64  `json:"requeues"`
@@ -424,9 +425,9 @@ type Place struct {
 // Letter says where a dead letter comes from.
 type Letter struct {
 	Topic     string `json:"topic"`
-	Channel   string `json:"channel"` // where it reached max-attempts
+	Channel   string `json:"channel"` // where it was given up
 	Attempts  int    `json:"attempts"`
-	Reason    string `json:"reason"`    // how the last delivery ended: requeued or timed out
+	Reason    string `json:"reason"`    // how the last delivery ended: requeued, rejected or timed out
 	Published int64  `json:"published"` // the original, in Unix nanoseconds
 	Died      int64  `json:"died"`
 

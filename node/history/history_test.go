@@ -63,6 +63,7 @@ func (q *queues) Moved(marks queue.Marks) (moved []api.Topic, gone []string) {
 		mark := uint64(t.MessageCount<<32 + t.Depth)
 		for _, c := range t.Channels {
 			mark = mark*31 + uint64(c.MessageCount<<32+c.Depth<<16+c.InFlight+c.RequeueCount<<48+c.TimeoutCount<<40)
+			mark += uint64(c.PostponeCount)
 		}
 		if before, known := marks[t.Name]; !known || before != mark {
 			marks[t.Name] = mark
@@ -334,6 +335,13 @@ func TestTrendsReportGrowthAndIdleTime(t *testing.T) {
 		time.Sleep(time.Minute)
 		if list := k.Trends().Channels; list[0].IdleMs != time.Minute.Milliseconds() || list[0].In != 240 {
 			t.Errorf("after a minute without change: %+v", list)
+		}
+		q.mu.Lock()
+		q.topics[0].Channels[0].PostponeCount++
+		q.mu.Unlock()
+		time.Sleep(step)
+		if list := k.Trends().Channels; list[0].IdleMs != 0 || list[0].FailedInARow != 0 {
+			t.Errorf("after a message was postponed: %+v", list)
 		}
 	})
 }

@@ -88,6 +88,8 @@ type topic struct {
 type channel struct {
 	name string
 	tracked
+
+	postponed, postponedAt int64 // its count of postponed deliveries, and the last sample in which that rose
 }
 
 // New returns an empty Keeper.
@@ -215,6 +217,9 @@ func (k *Keeper) recordTopic(s *api.Topic) {
 		sample.setReplicated(c.Replicated, t.channels[i].last())
 		k.setLatency(&sample, c.Latency)
 		k.record(&t.channels[i].tracked, sample)
+		if kept := &t.channels[i]; c.PostponeCount != kept.postponed {
+			kept.postponed, kept.postponedAt = c.PostponeCount, k.now
+		}
 		sample[in] = 0
 		sum.add(sample, 1)
 	}

@@ -121,6 +121,9 @@ func (k *Keeper) Trends() api.Trends {
 			}
 			c.series.repeatLast(k.now)
 			trend := c.series.trend(k.now)
+			if c.postponed > 0 { // consumers that postpone their messages do not hang
+				trend.IdleMs = min(trend.IdleMs, (k.now-c.postponedAt)*step.Milliseconds())
+			}
 			activity := trend.In + trend.Out + trend.Requeues + trend.Timeouts + trend.Lost + trend.FailedInARow
 			if last := &c.series.hour.last; activity+last[depth]+last[inFlight] == 0 {
 				continue

@@ -120,7 +120,7 @@ func (k *Keeper) restore(s storedSeries, first int64) {
 		return
 	}
 	at, _ := findChannel(t.channels, s.Channel)
-	t.channels = slices.Insert(t.channels, at, channel{s.Channel, tracked{first, r}})
+	t.channels = slices.Insert(t.channels, at, channel{name: s.Channel, tracked: tracked{first, r}})
 }
 
 // restoreTrack rebuilds a track from saved chunks. It decodes the newest sample, because the next is stored as a delta

@@ -1,7 +1,6 @@
 package nsqd
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -220,8 +219,8 @@ func (c *conn) gatherResponse(k kind, text, delay, rest []byte) error {
 		limit := max(c.server.o.MaxReqTimeout, policy.LongestDefer) // the channel applies the exact limit
 		ms = min(max(ms, 0), limit.Milliseconds())                  // in milliseconds, because a large number overflows a Duration
 		w.delays = append(w.delays, time.Duration(ms)*time.Millisecond)
-		if reported, ok := bytes.CutPrefix(rest, []byte("error ")); ok && c.agreed.reportRetries {
-			c.consumer.sub.Explain(id, queue.Failure{Error: immutable(reported)}) // which keeps a copy of its beginning
+		if c.agreed.reportRetries {
+			c.consumer.explain(id, rest)
 		}
 	}
 	return nil

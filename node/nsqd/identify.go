@@ -208,8 +208,9 @@ type features struct {
 	OutputBufferTimeout int64  `json:"output_buffer_timeout"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
-	MaxMsgSize          int64  `json:"max_msg_size,omitempty"`   // only with report_limits
-	RequeueErrors       bool   `json:"requeue_errors,omitempty"` // only with report_retries
+	MaxMsgSize          int64  `json:"max_msg_size,omitempty"`     // only with report_limits
+	RequeueErrors       bool   `json:"requeue_errors,omitempty"`   // only with report_retries
+	RequeueVerdicts     bool   `json:"requeue_verdicts,omitempty"` // only with report_retries
 }
 
 const defaultDeflateLevel = 6
@@ -235,6 +236,7 @@ func (c *conn) negotiate(id *identity) error {
 		OutputBufferTimeout: c.agreed.outputBufferTimeout.Milliseconds(),
 		TopologyRegion:      o.TopologyRegion,
 		TopologyZone:        o.TopologyZone,
+		RequeueVerdicts:     id.ReportRetries,
 		RequeueErrors:       id.ReportRetries,
 	}
 	if id.ReportLimits {

@@ -94,12 +94,17 @@ func TestAnswers(t *testing.T) {
 		"CLS comes after SUB":          {"CLS\n", []string{"error E_INVALID cannot CLS in current state"}},
 		"CLS comes once":               {"SUB t c\nCLS\nCLS\n", []string{"response OK", "response CLOSE_WAIT", "error E_INVALID cannot CLS in current state"}},
 		"after CLS any RDY is ignored": {"SUB t c\nCLS\nRDY nonsense\nPUB t\n" + sized("x"), []string{"response OK", "response CLOSE_WAIT", "response OK"}},
-		"IDENTIFY comes before SUB":    {"SUB t c\nIDENTIFY\n", []string{"response OK", "error E_INVALID cannot IDENTIFY in current state"}},
-		"AUTH comes before SUB":        {"SUB t c\nAUTH\n", []string{"response OK", "error E_INVALID cannot AUTH in current state"}},
-		"AUTH has no parameters":       {"AUTH \n", []string{"error E_INVALID AUTH invalid number of parameters"}},
-		"AUTH's body has a limit":      {"AUTH\n" + int32Bytes(1001), []string{"error E_BAD_BODY AUTH body too big 1001 > 1000"}},
-		"AUTH's body has a size":       {"AUTH\n" + int32Bytes(-1), []string{"error E_BAD_BODY AUTH invalid body size -1"}},
-		"AUTH may be disabled":         {"AUTH\n" + sized("secret"), []string{"error E_AUTH_DISABLED AUTH disabled"}},
+		"DPUB names max-defer to a client with extensions": {
+			"IDENTIFY\n" + sized(`{"report_retries":true}`) + "DPUB t 3600001\n",
+			[]string{"response OK", "error E_INVALID DPUB timeout 3600001 out of range 0-3600000: " +
+				"the longest delay is 1h0m0s; the policy setting max-defer raises that on a durable topic"},
+		},
+		"IDENTIFY comes before SUB": {"SUB t c\nIDENTIFY\n", []string{"response OK", "error E_INVALID cannot IDENTIFY in current state"}},
+		"AUTH comes before SUB":     {"SUB t c\nAUTH\n", []string{"response OK", "error E_INVALID cannot AUTH in current state"}},
+		"AUTH has no parameters":    {"AUTH \n", []string{"error E_INVALID AUTH invalid number of parameters"}},
+		"AUTH's body has a limit":   {"AUTH\n" + int32Bytes(1001), []string{"error E_BAD_BODY AUTH body too big 1001 > 1000"}},
+		"AUTH's body has a size":    {"AUTH\n" + int32Bytes(-1), []string{"error E_BAD_BODY AUTH invalid body size -1"}},
+		"AUTH may be disabled":      {"AUTH\n" + sized("secret"), []string{"error E_AUTH_DISABLED AUTH disabled"}},
 
 		"everything before a fatal error is done and answered": {
 			"PUB t\n" + sized("a") + "PUB u\n" + sized("b") + "DPUB u 0\n" + sized("c") + "MPUB u\n" + mpubBody("d", "e") + "BAD\n",

@@ -48,7 +48,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 			limit = max(limit, c.server.broker.Policies().For(c.to.name).DeferLimit(limit))
 		}
 		if ms < 0 || ms > limit.Milliseconds() {
-			return fail(invalid, "%s timeout %d out of range 0-%d", verb, ms, limit.Milliseconds())
+			return c.refuseDelay(ms, limit)
 		}
 	}
 	n, err := c.readSize(verb, "message body", c.server.o.MaxMsgSize)

@@ -2,8 +2,10 @@ package nsqd
 
 import (
 	"errors"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // refusedPublish marks a failure as the answer to a publish.
@@ -44,6 +46,17 @@ func (s *Server) reportRefusal(err error) {
 	if f, ok := errors.AsType[*failure](err); ok && !f.answered && f.publish != nil && s.Refused != nil {
 		s.Refused(f.publish.topic, f.publish.reason, f.err)
 	}
+}
+
+// refuseDelay refuses a DPUB whose delay is beyond the limit. Stock clients get stock's text, so for them only the log
+// names the setting.
+func (c *conn) refuseDelay(ms int64, limit time.Duration) error {
+	f := fail(invalid, "DPUB timeout %d out of range 0-%d", ms, limit.Milliseconds())
+	f.err = queue.DelayTooLong(limit)
+	if c.agreed.reportRetries {
+		f.text += ": " + f.err.Error()
+	}
+	return f.ofPublish(c.to.name, api.RefusedInvalid)
 }
 
 // demandTLS refuses a command on a connection without TLS.

@@ -3,15 +3,31 @@ package nsqd
 import (
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// A client that sends report_retries in IDENTIFY is offered requeue_errors, and gets two extensions of the protocol:
+// A client that sends report_retries in IDENTIFY is offered requeue_errors and requeue_verdicts, and gets these
+// extensions of the protocol:
 //
 //   - "REQ id delay error TEXT" says why a message has failed.
+//   - "REQ id delay reject TEXT" also says that it can never succeed.
+//   - "REQ id delay postpone" delays a message that has not failed.
 //   - The response "_retries_", followed by those of "max-attempts" and "retry-delay" that the channel's policy has, precedes the first
 //     message after each change of them.
+
+var requeueWords = map[string]queue.Outcome{
+	"error": queue.Requeued, "reject": queue.Rejected, "postpone": queue.Postponed,
+}
+
+// explain passes on what follows the delay of a REQ. Like a stock nsqd, it ignores words that it does not know.
+func (s *consumer) explain(id message.ID, rest []byte) {
+	word, text := cutWord(rest)
+	if outcome, known := requeueWords[string(word)]; known {
+		s.sub.Explain(id, queue.Failure{Outcome: outcome, Error: immutable(text)}) // which copies the text
+	}
+}
 
 // maxNamePart limits the client id and the host name in a worker's name, which leaves room for its address.
 const maxNamePart = 53

@@ -15,7 +15,7 @@ import (
 // Limits is the effective policy of a topic or channel, in addition to the node's options. The zero value limits nothing.
 type Limits struct {
 	MaxAttempts    uint16        // deliveries of a message on a channel; 0 is no limit
-	DeadLetter     string        // topic for messages that reached MaxAttempts; "" drops them
+	DeadLetter     string        // topic for messages that were rejected or reached MaxAttempts; "" drops them
 	MessageTTL     time.Duration // from publish to delivery; 0 is no limit
 	MaxDepth       int64         // messages waiting in one channel, or in a topic without channels; 0 is no limit
 	DropOldest     bool          // make room in a full queue instead of rejecting the publish
@@ -99,7 +99,8 @@ func (s Safety) String() string {
 // Queues reports whether l has any setting that package queue enforces, and so must be passed to the topic.
 func (l Limits) Queues() bool {
 	return l.MaxAttempts > 0 || l.MessageTTL > 0 || l.MaxDepth > 0 || l.Budget.Bytes > 0 || l.MaxDefer > 0 || l.Durable() ||
-		l.RetryDelay.First > 0 || l.Throttles() || !l.Filter.IsZero() || l.Restoring || l.RequeueOnDisconnect
+		l.RetryDelay.First > 0 || l.Throttles() || !l.Filter.IsZero() || l.Restoring || l.RequeueOnDisconnect ||
+		l.DeadLetter != ""
 }
 
 // Throttles reports whether l limits the rate of deliveries or the messages in flight.

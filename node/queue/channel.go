@@ -51,10 +51,10 @@ type Channel struct {
 	ended     bool                // closed or removed
 	uses      atomic.Uint32       // subscriptions and pauses so far
 	borrowers atomic.Int32        // subscriptions that may be reading bodies of a relay
+	retries   atomic.Uint32       // see Retries
 	tap       atomic.Pointer[tap] // see SetTap
 	counts    counts
 	failures  delivery.Latest
-	retries   atomic.Uint32 // see Retries
 	moved     atomic.Uint64 // messages that were sent to another node or topic
 }
 
@@ -81,6 +81,7 @@ func (h *pauseReasons) set(why pauseReasons, on bool) {
 // counts only rise.
 type counts struct {
 	requeues, timeouts uint64
+	postponed          uint64
 	finishes           uint64        // of own messages, on whichever node their consumer is
 	lost               api.Lost      // without those that contents counts
 	deliveries         [zones]uint64 // of messages that never left memory, by zone of the consumer

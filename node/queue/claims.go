@@ -66,14 +66,16 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	return append(all, withoutObsolete(c.recovery.witness.Claims(isAsked, now), redelivered)...)
 }
 
-// withoutObsolete removes the Returned answers of attempts that were made again, which a new leader would take for the
-// answer to the repetition. Abandoned is no answer: it only shows that the attempt reached a consumer that has left.
+// withoutObsolete removes the Returned and Postponed answers of attempts that were made again, which a new leader would
+// take for the answer to the repetition. Abandoned is no answer: it only shows that the attempt reached a consumer that
+// has left.
 func withoutObsolete(answers []Claim, redelivered map[Delivery]bool) []Claim {
 	for _, a := range answers {
 		redelivered[a.Delivery] = redelivered[a.Delivery] || a.Outcome == Abandoned
 	}
 	isObsolete := func(a Claim) bool {
-		return a.Outcome == Abandoned || (a.Outcome == Returned && redelivered[a.Delivery])
+		isRepeatable := a.Outcome == Returned || a.Verdict == Postponed
+		return a.Outcome == Abandoned || (isRepeatable && redelivered[a.Delivery])
 	}
 	return slices.DeleteFunc(answers, isObsolete)
 }
@@ -154,10 +156,11 @@ func (s *Subscription) remember(m *message.Message, outcome Outcome, delay time.
 }
 
 // rememberFailure notes who has requeued a last attempt, for the dead letter that the message's next leader would make. c.mu is held.
-func (s *Subscription) rememberFailure(f *flight) {
+func (s *Subscription) rememberFailure(f *flight, outcome Outcome) {
 	c, m := s.channel, &f.message
-	if s.zone != remote && c.isLastAttempt(m) && m.StoredElsewhere() && c.recovery.mayChangeLeader(m) {
-		c.recovery.witness.RememberFailure(delivery.Of(m), c.contents.inFlight.failure(f, Requeued))
+	isLast := outcome == Rejected || c.isLastAttempt(m)
+	if s.zone != remote && isLast && m.StoredElsewhere() && c.recovery.mayChangeLeader(m) {
+		c.recovery.witness.RememberFailure(delivery.Of(m), c.contents.inFlight.failure(f, outcome))
 	}
 }
 
@@ -168,7 +171,7 @@ func (r *recovery) remember(m *message.Message, outcome Outcome, delay time.Dura
 		return
 	}
 	var now int64
-	if outcome == Requeued { // only a delay needs the clock
+	if outcome.WithoutVerdict() == Requeued { // only a delay needs the clock
 		_, now = c.contents.clock()
 	}
 	from := delivery.Lender{Origin: m.Origin, Node: uint16(m.RelayTag() >> LenderShift)}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -45,18 +46,29 @@ func (c *Channel) readSize(n int) int {
 // retryDelay returns the delay after a failed delivery: the one that the REQ has asked for, within the limit for delays,
 // but at least the policy's retry-delay. c.mu is held.
 func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
-	limit, least := c.options.MaxReqTimeout, time.Duration(0)
-	if p := c.policy; p != nil {
-		limit = p.DeferLimit(limit)
-		if !m.StoredElsewhere() { // the policy cannot raise the limit for a message that waits in memory
-			limit = min(limit, c.options.MaxReqTimeout)
-		}
-		if p.RetryDelay.First > 0 && m.Origin != message.FromRelay { // the node that owns a relayed message delays it
-			shortest, longest := p.RetryDelay.After(m.Attempts)
-			least = min(shortest+rand.N(longest-shortest+1), cmp.Or(p.MaxDefer, longest)) // may exceed MaxReqTimeout
-		}
+	var least time.Duration
+	if p := c.policy; p != nil && p.RetryDelay.First > 0 && m.Origin != message.FromRelay { // its owner delays that
+		shortest, longest := p.RetryDelay.After(m.Attempts)
+		least = min(shortest+rand.N(longest-shortest+1), cmp.Or(p.MaxDefer, longest)) // may exceed MaxReqTimeout
 	}
-	return max(min(asked, limit), least)
+	return max(c.allowedDelay(m, asked), least)
+}
+
+// allowedDelay shortens the delay of a REQ to the limit for delays. c.mu is held.
+func (c *Channel) allowedDelay(m *message.Message, asked time.Duration) time.Duration {
+	limit := c.options.MaxReqTimeout
+	if c.policy != nil {
+		limit = c.policy.DeferLimit(limit)
+	}
+	if !m.StoredElsewhere() { // the policy cannot raise the limit for a message that waits in memory
+		limit = min(limit, c.options.MaxReqTimeout)
+	}
+	return min(asked, limit)
+}
+
+// DelayTooLong returns the reason for refusing a publish whose delay is beyond limit.
+func DelayTooLong(limit time.Duration) error {
+	return fmt.Errorf("the longest delay is %v; the policy setting max-defer raises that on a durable topic", limit)
 }
 
 // applyPolicy removes a message that must not be delivered (any more), and reports whether it did. last is the failure that has just
@@ -69,18 +81,26 @@ func (c *Channel) applyPolicy(m *message.Message, wall int64, last *Failure) boo
 		c.contents.expired.Add(1)
 		q.trace().Report(invariants.Expired, m.Body)
 		q.answerJournal(m, Finished)
-	case !c.isLastAttempt(m):
+	case c.isLastAttempt(m):
+		c.giveUp(m, last)
+	default:
 		return false
-	case p.DeadLetter == "":
+	}
+	return true
+}
+
+// giveUp makes a message a dead letter, or drops it if the channel has no dead-letter topic. c.mu is held.
+func (c *Channel) giveUp(m *message.Message, last *Failure) {
+	q := &c.contents
+	if c.policy == nil || c.policy.DeadLetter == "" {
 		c.counts.lost.Discarded++
 		q.trace().Report(invariants.Discarded, m.Body)
 		q.answerJournal(m, Finished)
-	default:
-		q.trace().Report(invariants.Dead, m.Body)
-		if c.dead == nil {
-			c.dead = &deadLetters{Subscription: Subscription{channel: c, closed: true, forDeadLetters: true}}
-		}
-		c.dead.add(m, last)
+		return
 	}
-	return true
+	q.trace().Report(invariants.Dead, m.Body)
+	if c.dead == nil {
+		c.dead = &deadLetters{Subscription: Subscription{channel: c, closed: true, forDeadLetters: true}}
+	}
+	c.dead.add(m, last)
 }

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -25,6 +26,7 @@ type FailureWatcher interface {
 const disconnected = "the consumer disconnected"
 
 // Explain says who is about to fail a message in flight to this consumer, and why. An empty ID or Worker stands for this consumer's.
+// If why.Outcome is a verdict, the Requeue that follows applies it.
 func (s *Subscription) Explain(id message.ID, why Failure) {
 	why = why.Cleaned()
 	s.channel.mu.Lock()
@@ -50,6 +52,17 @@ func (f *inFlight) failure(s *flight, outcome Outcome) Failure {
 		why.Error = cmp.Or(why.Error, disconnected)
 	}
 	return why
+}
+
+// explainTimeout names the limit if a delivery has lasted so long that no TOUCH could extend it. c.mu is held.
+func (c *Channel) explainTimeout(f *flight) {
+	q, limit := &c.contents, c.options.MaxMsgTimeout
+	if f.abandoned || time.Duration(q.monotonic()-f.delivered) < limit {
+		return
+	}
+	why := q.inFlight.explanations[f.id]
+	why.Error = fmt.Sprintf("not finished within the node's --max-msg-timeout of %v, which no touch extends", limit)
+	q.inFlight.explain(f, why)
 }
 
 // fail is endFlight for a delivery that its consumer has failed. The node that owns the message lists it among the channel's errors.

@@ -13,14 +13,15 @@ import (
 // is written once, for consumers, timeouts, relays and users' actions alike.
 
 // endDelivery applies the outcome and the policy to a message that has left the in-flight table, and answers its source. It
-// reports whether the caller must pass the message to requeueAndUnlock. why is nil unless the delivery has failed. c.mu is held.
+// reports whether the caller must pass the message to requeueAndUnlock. why is nil unless the delivery has failed
+// or was postponed. c.mu is held.
 func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration, why *Failure) (requeue bool) {
 	q := &c.contents
 	if why != nil {
 		c.intake.retried(int64(delay))
 		c.explainToRelay(m, *why)
 	}
-	if c.answerRelay(m, outcome, delay) {
+	if c.answerRelay(m, outcome.WithoutVerdict(), delay) {
 		return false
 	}
 	if seeded.Sometimes(seeded.DropTimedOut, 1) && outcome == TimedOut {
@@ -31,11 +32,17 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 		return false
 	}
 	wall, now := q.clock()
-	if outcome == Returned {
+	switch {
+	case outcome == Returned:
 		m.Attempts--
 		q.order.Undelivered(m.ID, m.Origin)
 		q.quarantine.returned(m.ID)
-	} else if c.policy != nil && c.applyPolicy(m, wall, why) {
+	case outcome == Postponed:
+		m.Attempts--
+	case outcome == Rejected:
+		c.giveUp(m, why)
+		return false
+	case c.policy != nil && c.applyPolicy(m, wall, why):
 		return false
 	}
 	m.Due = 0
@@ -67,7 +74,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, requeue []message.Message) []message.Message {
 	f := &c.contents.inFlight.slots[slot]
 	m, why := f.message, (*Failure)(nil)
-	if outcome == Requeued || outcome == TimedOut || outcome == Abandoned {
+	if outcome.WithoutVerdict() == Requeued || outcome == TimedOut || outcome == Abandoned {
 		why = new(c.contents.inFlight.failure(f, outcome))
 	}
 	c.contents.inFlight.remove(slot)
@@ -75,6 +82,19 @@ func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, r
 		requeue = append(requeue, m)
 	}
 	return requeue
+}
+
+// requeueFlight is endFlight for a REQ, with or without a verdict, that asked for a delay some time ago.
+func (c *Channel) requeueFlight(slot uint32, outcome Outcome, asked, ago time.Duration,
+	requeue []message.Message,
+) []message.Message {
+	m := &c.contents.inFlight.slots[slot].message
+	if outcome == Postponed {
+		c.counts.postponed += uint64(countIfOwn(m))
+		return c.endFlight(slot, outcome, max(c.allowedDelay(m, asked)-ago, 0), requeue)
+	}
+	c.counts.requeues += uint64(countIfOwn(m))
+	return c.fail(slot, outcome, max(c.retryDelay(m, asked)-ago, 0), requeue)
 }
 
 // timeOut is endFlight for a message that its consumer has not answered in time.
@@ -85,6 +105,7 @@ func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Mess
 	if !f.abandoned { // otherwise it says nothing about the other consumers of that node
 		c.dealer.TimedOut(&f.consumer.taker, time.Duration(f.delivered), time.Duration(c.contents.monotonic()))
 	}
+	c.explainTimeout(f)
 	return c.fail(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
 }
 

@@ -119,12 +119,24 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 			c.contents.alarm.set(now, deadline)
 		}
 		delete(p.unclaimed, id)
+	case claim.Verdict == Postponed && p.mayBeRepeated(f, claim, now):
+		deadline := c.recovery.claimDeadline(&f.message, nil, f.delivered) + int64(claimGrace)
+		p.setDeadline(slot, deadline) // a poll applies the claim before then, so that it costs no attempt
+		c.contents.alarm.set(now, deadline)
 	case claim.Outcome == Requeued:
-		return c.fail(slot, Requeued, max(c.retryDelay(&f.message, claim.Delay)-claim.Ago, 0), requeue)
+		return c.requeueFlight(slot, Requeued.WithVerdict(claim.Verdict), claim.Delay, claim.Ago, requeue)
 	default:
 		return c.endFlight(slot, claim.Outcome, 0, requeue)
 	}
 	return requeue
+}
+
+// mayBeRepeated reports whether a postponed message must go on holding its key. If its delay ended early enough, the
+// previous leader may have repeated the attempt, to a consumer that cannot be asked. c.mu is held.
+func (p *proxy) mayBeRepeated(f *flight, postponed *Claim, now int64) bool {
+	c := p.channel
+	due := now + int64(c.allowedDelay(&f.message, postponed.Delay)-postponed.Ago)
+	return due < f.delivered && now < c.recovery.claimDeadline(&f.message, nil, f.delivered)
 }
 
 // claimDeadline returns when to repeat a previous leader's delivery that no node says it has. ofMissingNodes says how

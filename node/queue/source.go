@@ -49,6 +49,8 @@ const (
 	Kept       = delivery.Kept
 	Superseded = delivery.Superseded
 	Abandoned  = delivery.Abandoned
+	Rejected   = delivery.Rejected
+	Postponed  = delivery.Postponed
 )
 
 // Store is a Source whose messages belong to this node: the channel counts them and applies its policy to them. The disk queue gives a

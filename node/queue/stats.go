@@ -107,6 +107,7 @@ func (c *Channel) stats() api.Channel {
 		GlobalCount:      int64(c.counts.deliveries[global]),
 		FinishCount:      int64(c.counts.finishes),
 		RequeueCount:     int64(c.counts.requeues),
+		PostponeCount:    int64(c.counts.postponed),
 		TimeoutCount:     int64(c.counts.timeouts),
 		Lost:             lost,
 		MovedCount:       int64(c.moved.Load()),
@@ -249,7 +250,7 @@ func (c *Channel) statsHash(hash uint64) uint64 {
 		uint64(q.start.UnixNano()), // distinguishes it from a deleted one of the same name
 		c.counts.requeues, c.counts.timeouts, q.expired.Load(), q.trimmed.Load(), q.emptied.Load(), c.moved.Load(),
 		uint64(c.pausedBy), uint64(q.depth()), uint64(q.inFlight.count), c.counts.relayed, uint64(len(c.consumers)),
-		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())), uint64(len(c.withheld())),
+		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())), uint64(len(c.withheld())), c.counts.postponed,
 		uint64(q.order.Parked()), uint64(q.order.Paced()),
 		uint64(q.oldestWaiting()), // may change by itself, once a journal has read that message from disk
 	})

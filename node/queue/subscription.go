@@ -347,6 +347,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 }
 
 // Requeue returns messages in flight to the channel, after their delays (clamped to 0..the limit) or the policy's retry-delay.
+// It rejects or postpones those for which Explain has given that verdict.
 func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed func(i int, err error)) {
 	c := s.channel
 	now := time.Duration(c.contents.monotonic())
@@ -355,13 +356,19 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 		failed(i, err)
 	}
 	s.answer(ids, late, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
-		s.requeues++
-		isAtRisk := f.message.Attempts > 1 && c.policy != nil && c.policy.MaxAttempts > 0
-		c.dealer.Requeued(&s.taker, isAtRisk, now)
-		s.remember(&f.message, Requeued, delays[i])
-		s.rememberFailure(f)
-		c.counts.requeues += uint64(countIfOwn(&f.message))
-		return c.fail(slot, Requeued, c.retryDelay(&f.message, delays[i]), requeue)
+		outcome := Requeued.WithVerdict(c.contents.inFlight.explanations[f.id].Outcome)
+		if outcome.IsVerdict() {
+			c.dealer.Declined(&s.taker, now)
+		} else {
+			isAtRisk := f.message.Attempts > 1 && c.policy != nil && c.policy.MaxAttempts > 0
+			c.dealer.Requeued(&s.taker, isAtRisk, now)
+		}
+		s.remember(&f.message, outcome, delays[i])
+		if outcome != Postponed {
+			s.requeues++
+			s.rememberFailure(f, outcome)
+		}
+		return c.requeueFlight(slot, outcome, delays[i], 0, requeue)
 	})
 }
 
@@ -378,6 +385,9 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 		}
 		c.answerRelay(&f.message, Touched, 0)
 		deadline := min(now+s.timeout, f.delivered+int64(c.options.MaxMsgTimeout))
+		if deadline < now+s.timeout { // the owner reaches the limit first, and should blame the worker and not this node
+			c.explainToRelay(&f.message, c.contents.inFlight.failure(f, TimedOut))
+		}
 		if deadline > f.deadline {
 			s.extend(slot, deadline)
 		}

@@ -23,6 +23,15 @@ func TestOwnerLearnsWhoFailedItsMessage(t *testing.T) {
 		"requeue":    {requeue, "requeued", "no such account"},
 		"timeout":    {func(*mesh, *queue.Subscription, message.ID) {}, "timed out", ""},
 		"disconnect": {func(_ *mesh, s *queue.Subscription, _ message.ID) { s.Close() }, "timed out", "the consumer disconnected"},
+		"rejection": {func(_ *mesh, s *queue.Subscription, id message.ID) {
+			s.Explain(id, queue.Failure{Outcome: queue.Rejected, Error: "no such account"})
+			s.Requeue([]message.ID{id}, []time.Duration{0}, func(int, error) {})
+		}, "rejected", "no such account"},
+		"too long a job": {func(_ *mesh, s *queue.Subscription, id message.ID) {
+			for inFlight := true; inFlight; time.Sleep(35 * time.Second) {
+				s.Touch([]message.ID{id}, func(int, error) { inFlight = false })
+			}
+		}, "timed out", "not finished within the node's --max-msg-timeout of 1h0m0s, which no touch extends"},
 		"broken stream": {func(m *mesh, s *queue.Subscription, id message.ID) {
 			m.breakStreams(true)
 			requeue(m, s, id)
@@ -59,5 +68,10 @@ func TestFailureKeepsItsFormat(t *testing.T) {
 	f := failure{channel: 1, id: 9, why: queue.Failure{ID: 8, Worker: "w", Error: "e"}}
 	if got := string(f.append(nil)); got != "\x01\x09\x08\x01w\x01e" {
 		t.Errorf("got %q", got)
+	}
+	for verdict, end := range map[queue.Outcome]string{queue.Rejected: "\x08", queue.Postponed: "\x09"} {
+		if f.why.Outcome = verdict; string(f.append(nil)) != "\x01\x09\x08\x01w\x01e"+end {
+			t.Errorf("got %q", f.append(nil))
+		}
 	}
 }

@@ -21,7 +21,7 @@ const (
 	frameLoad        = 'l' // number, load of the channel's consumers
 	framePull        = 'p' // number, messages, load
 	frameAnswers     = 'a' // number of the frame, number for the channel, answers
-	frameFailure     = 'f' // number, id of one of the next answers, id that its worker saw, worker, error
+	frameFailure     = 'f' // number, id of one of the next answers, id that its worker saw, worker, error, verdict if any
 	frameOffer       = 'o' // number, the owner's need in ns
 	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameSuspect     = 'i' // number, id of one of the next messages: its consumer must get it alone
@@ -95,12 +95,20 @@ type failure struct {
 
 func (f *failure) append(b []byte) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, f.channel), uint64(f.id)), uint64(f.why.ID))
-	return message.AppendText(message.AppendText(b, f.why.Worker), f.why.Error)
+	b = message.AppendText(message.AppendText(b, f.why.Worker), f.why.Error)
+	if f.why.Outcome.IsVerdict() { // 0.6.0 does not read this far
+		b = append(b, byte(f.why.Outcome))
+	}
+	return b
 }
 
 // readFailure decodes what follows the number in a frameFailure. The texts share the frame's memory.
 func readFailure(r *message.Reader) (message.ID, queue.Failure) {
-	return message.ID(r.Uint()), queue.Failure{ID: message.ID(r.Uint()), Worker: r.Text(), Error: r.Text()}
+	id, why := message.ID(r.Uint()), queue.Failure{ID: message.ID(r.Uint()), Worker: r.Text(), Error: r.Text()}
+	if len(r.Rest) > 0 {
+		why.Outcome = queue.Outcome(r.Bytes(1)[0])
+	}
+	return id, why
 }
 
 // An answer is an id, an outcome and a delay. Most differ from the one before only in the lowest bits of the id, which are their

@@ -25,7 +25,7 @@ type Letter struct {
 	ID             message.ID // of the copy in the dead-letter topic
 	Topic, Channel string     // where it reached max-attempts
 	Attempts       uint16
-	After          delivery.Outcome // of the last delivery: Requeued or TimedOut
+	After          delivery.Outcome // of the last delivery: Requeued, Rejected or TimedOut
 	Published      int64            // of the original, in Unix nanoseconds
 	Died           int64            // also the timestamp of the copy, unless that was refused at first
 	Original       message.ID       // as its last worker saw it; 0 if the letter's record lacks it

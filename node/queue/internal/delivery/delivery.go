@@ -20,7 +20,30 @@ const (
 	Kept               // the channel still has its copy, in flight or deferred
 	Superseded         // a later delivery has taken its place, so the node that has lent it needs no answer
 	Abandoned          // its consumer is gone, so the node that has lent it runs the rest of its timeout
+
+	// A verdict is a kind of requeue. It travels beside Requeued, which is all that a node of 0.6.0 sees of it.
+	Rejected  // the message can never succeed, so it is given up at once
+	Postponed // it is too early for the message, so this was neither an attempt nor a failure
 )
+
+// IsVerdict reports whether o is Rejected or Postponed.
+func (o Outcome) IsVerdict() bool { return o == Rejected || o == Postponed }
+
+// WithoutVerdict returns Requeued for a verdict, and otherwise o.
+func (o Outcome) WithoutVerdict() Outcome {
+	if o.IsVerdict() {
+		return Requeued
+	}
+	return o
+}
+
+// WithVerdict reverses WithoutVerdict. It ignores an unknown verdict.
+func (o Outcome) WithVerdict(verdict Outcome) Outcome {
+	if o == Requeued && verdict.IsVerdict() {
+		return verdict
+	}
+	return o
+}
 
 // Reason returns the words by which users are told how a delivery has failed, or "" for any other outcome.
 func (o Outcome) Reason() string {
@@ -29,6 +52,8 @@ func (o Outcome) Reason() string {
 		return "requeued"
 	case TimedOut:
 		return "timed out"
+	case Rejected:
+		return "rejected"
 	}
 	return ""
 }
@@ -53,21 +78,29 @@ type Claim struct {
 	Delay   time.Duration `json:"delay,omitempty"` // of its REQ
 	Ago     time.Duration `json:"ago,omitempty"`   // since that REQ
 
-	Failure Failure `json:"failure,omitzero"` // of a last attempt, for its dead letter
+	Verdict Outcome `json:"verdict,omitempty"` // of its REQ, if it had one
+	Failure Failure `json:"failure,omitzero"`  // of a last attempt, for its dead letter
 }
 
 // Claims holds the claim that takes precedence for each delivery.
 type Claims map[Delivery]*Claim
 
-// weights decide between claims to one attempt, which is made again after it was returned, or if a journal has missed it.
-var weights = map[Outcome]int{Returned: 1, Kept: 2, Requeued: 3, Finished: 4, Touched: 5}
+// weights decide between claims to one attempt, which is made again after it was returned or postponed, or if a journal
+// has missed it.
+var weights = map[Outcome]int{Returned: 1, Kept: 2, Postponed: 3, Requeued: 4, Rejected: 5, Finished: 6, Touched: 7}
+
+func (c *Claim) weight() int { return weights[c.Outcome.WithVerdict(c.Verdict)] }
+
+// outweighs reports whether c takes precedence over other, which may be nil. Of two equal answers the later one does.
+func (c *Claim) outweighs(other *Claim) bool {
+	return other == nil || c.weight() > other.weight() || (c.weight() == other.weight() && c.Ago < other.Ago)
+}
 
 // Weigh picks one claim for each delivery, where nodes report different outcomes for it. It ignores unknown outcomes.
 func Weigh(all []Claim) Claims {
 	best := Claims{}
 	for _, claim := range all {
-		weight := weights[claim.Outcome]
-		if other := best[claim.Delivery]; weight > 0 && (other == nil || weight > weights[other.Outcome]) {
+		if claim.weight() > 0 && claim.outweighs(best[claim.Delivery]) {
 			best[claim.Delivery] = &claim
 		}
 	}

@@ -52,16 +52,24 @@ func (w *Witness) RememberFailure(d Delivery, f Failure) {
 
 // Claims returns how consumers have answered the asked deliveries, for a new leader that may have missed that.
 func (w *Witness) Claims(asked map[Delivery]bool, now int64) (all []Claim) {
+	var postponed []Claim // one attempt can be postponed any number of times, and only the last counts
 	for _, log := range w.logs {
 		for _, answers := range [][]pastAnswer{log.older, log.newer} {
 			for _, a := range answers {
-				if asked[a.delivery()] {
+				switch {
+				case !asked[a.delivery()]:
+				case a.outcome == Postponed:
+					postponed = append(postponed, a.claim(now))
+				default:
 					claim := a.claim(now)
 					claim.Failure = cmp.Or(w.newerFailures[claim.Delivery], w.olderFailures[claim.Delivery])
 					all = append(all, claim)
 				}
 			}
 		}
+	}
+	for _, last := range Weigh(postponed) {
+		all = append(all, *last)
 	}
 	return all
 }
@@ -123,8 +131,11 @@ func (a *pastAnswer) delivery() Delivery { return Delivery{a.id, a.published, a.
 
 // claim converts a remembered answer into the form that a new leader gets. A requeue says how long ago its delay began.
 func (a *pastAnswer) claim(now int64) Claim {
-	c := Claim{Delivery: a.delivery(), Outcome: a.outcome}
-	if a.outcome == Requeued {
+	c := Claim{Delivery: a.delivery(), Outcome: a.outcome.WithoutVerdict()}
+	if a.outcome.IsVerdict() {
+		c.Verdict = a.outcome
+	}
+	if c.Outcome == Requeued {
 		c.Delay, c.Ago = a.delay, time.Duration(now-a.at)
 	}
 	return c

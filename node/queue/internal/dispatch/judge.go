@@ -66,6 +66,12 @@ func (d *Dealer) Requeued(t *Taker, isAtRisk bool, now time.Duration) {
 	d.reviewLater(t)
 }
 
+// Declined records that a taker has rejected or postponed a message. That says nothing about its health or its pace.
+func (d *Dealer) Declined(t *Taker, now time.Duration) {
+	d.now = now
+	t.answered(1, now)
+}
+
 // TimedOut records that a message has timed out at a taker, which had it since the given time.
 func (d *Dealer) TimedOut(t *Taker, since, now time.Duration) {
 	if t.node == nil { // the other node limits its own consumers
