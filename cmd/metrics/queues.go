@@ -96,7 +96,7 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	counter(s, "channel_requeues_total", "Messages that consumers requeued or rejected.", c.RequeueCount, labels...)
 	counter(s, "channel_timeouts_total", "Messages that timed out in flight.", c.TimeoutCount, labels...)
 	s.lost("channel_lost_messages_total", "Messages that left the channel without being finished: expired (message-ttl), "+
-		"overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (max-attempts), dead-lettered, filtered, or emptied by a user. Absent while 0.",
+		"overflowed (max-depth with drop-oldest, or an ephemeral channel), discarded (rejected or max-attempts), dead-lettered, filtered, or emptied by a user. Absent while 0.",
 		c.Lost, labels...)
 	if c.PostponeCount > 0 {
 		const help = "Deliveries that consumers postponed, which are no failures. Absent while 0."

@@ -42,7 +42,8 @@ type identity struct {
 	nsq.IdentifyResponse
 	MsgTimeout int64 `json:"msg_timeout"` // in ms; 0 if the server does not say
 
-	RequeueErrors bool `json:"requeue_errors"` // a REQ may say why its message has failed
+	RequeueErrors   bool `json:"requeue_errors"`   // a REQ may say why its message has failed
+	RequeueVerdicts bool `json:"requeue_verdicts"` // a REQ may reject or postpone its message
 }
 
 // dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil,

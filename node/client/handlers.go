@@ -282,7 +282,7 @@ func (c *Consumer) handle(w *runner, from *subscription, m *nsq.Message) {
 
 // answer finishes or requeues a message, by the error that its handler has returned.
 func (c *Consumer) answer(m *nsq.Message, err error) {
-	if err != nil {
+	if err != nil && !isPostponed(err) {
 		c.log().Error("handler returned an error", "id", string(m.ID[:]), "err", err)
 	}
 	switch {

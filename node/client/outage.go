@@ -65,11 +65,15 @@ func (s *subscription) beforeFinish(m *nsq.Message) {
 // beforeRequeue adjusts the backoff to a message that is requeued, and returns its delay. err may be nil, and the other
 // arguments are those of OnRequeue.
 func (s *subscription) beforeRequeue(m *nsq.Message, delay time.Duration, backoff bool, err error) time.Duration {
-	c := s.consumer
+	if postponed, is := errors.AsType[PostponedError](err); is {
+		return max(postponed.Delay, 0)
+	}
+	c, isRejected := s.consumer, errors.Is(err, ErrRejected)
 	_, isMarked := errors.AsType[outage](err)
 	isFailure := backoff || delay == defaultDelay // otherwise the program postpones or returns the message
-	isAssumed := isFailure && !isMarked && s.retries.Load() != 0 && c.streak.add(m)
+	isAssumed := isFailure && !isRejected && !isMarked && s.retries.Load() != 0 && c.streak.add(m)
 	switch {
+	case isRejected: // it neither shows an outage nor ends one
 	case !backoff || isMarked || !s.overrides(backingOff):
 		c.recordFailure(s, backoff)
 	case !isAssumed:

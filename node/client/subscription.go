@@ -228,11 +228,9 @@ func Return(m *nsq.Message) { m.RequeueWithoutBackoff(unhandled) }
 
 // requeue sends REQ. The special delay unhandled asks the node not to count the delivery as an attempt. err may be nil.
 func (s *subscription) requeue(m *nsq.Message, delay time.Duration, err error) {
-	suffix := ""
+	suffix := s.conn.server.requeueSuffix(err)
 	if delay == unhandled {
 		suffix = " unhandled"
-	} else if err != nil && s.conn.server.RequeueErrors {
-		suffix = " error " + errorLine(err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

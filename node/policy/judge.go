@@ -67,7 +67,7 @@ func noEffectNotes(own Policy, l Limits) (all []string) {
 		unmet           bool
 		setting, needed string
 	}{
-		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts},
+		{l.DeadLetter != "" && l.MaxAttempts == 0, DeadLetter, maxAttempts + ", unless a handler rejects a message"},
 		{l.Key.IsZero(), keyInFlight, Key},
 		{l.Key.IsZero() && l.hasWeights(), keyWeight, Key},
 		{l.Key.IsZero() && l.KeyRate.Count > 0, KeyRate, Key},

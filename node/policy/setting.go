@@ -210,7 +210,7 @@ var settings = []Setting{
 	{maxAttempts, onDeliveries, forChannels, "number",
 		"deliveries of a message on a channel, up to 65535; after the last one it goes to the dead-letter topic, or is dropped",
 		number(math.MaxUint16, func(l *Limits, n int64) { l.MaxAttempts = uint16(n) })},
-	{DeadLetter, onDeliveries, forChannels, "topic", "topic for messages that were delivered max-attempts times", setDeadLetter},
+	{DeadLetter, onDeliveries, forChannels, "topic", "topic for messages that were rejected or reached max-attempts", setDeadLetter},
 	{MessageTTL, onLimits, forChannels, "duration", "age at which a message is dropped, whether or not it has a consumer",
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.MessageTTL = d }))},
 	{retryDelay, onDeliveries, forChannels, "duration or range, such as " + recommendedDelay,

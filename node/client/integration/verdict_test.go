@@ -1,0 +1,49 @@
+package integration
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+func TestVerdictsReachTheOwnerThroughTheRelay(t *testing.T) {
+	const postponements = 8 // more than the client's limit of attempts
+	nodes := servertest.StartMesh(t, 2)
+	var calls atomic.Int32
+	consumer := newConsumer(t, nsq.HandlerFunc(func(*nsq.Message) error {
+		if calls.Add(1) <= postponements {
+			return client.Postpone(time.Millisecond)
+		}
+		return client.Reject(errors.New("no such account"))
+	}), 1)
+	published := newProducer(t, nodes[0].TCP).Publish("t", []byte("x"))
+	if err := errors.Join(published, consumer.ConnectToNSQD(nodes[1].TCP)); err != nil {
+		t.Fatal(err)
+	}
+	var got api.Channel
+	testkit.Wait(t, "a dropped message", func() bool {
+		resp, err := http.Get("http://" + nodes[0].HTTP + "/stats?format=json&topic=t&channel=c")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		var stats struct{ Topics []api.Topic }
+		if json.NewDecoder(resp.Body).Decode(&stats) == nil && len(stats.Topics) == 1 {
+			got = stats.Topics[0].Channels[0]
+		}
+		return got.Lost.Discarded == 1
+	})
+	if got.PostponeCount != postponements || got.RequeueCount != 1 {
+		t.Errorf("got %+v", got)
+	}
+}

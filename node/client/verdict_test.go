@@ -1,0 +1,58 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+func TestVerdictsFitTheNodeAndAreNoOutage(t *testing.T) {
+	stock, older, current := identity{}, identity{RequeueErrors: true}, identity{RequeueErrors: true, RequeueVerdicts: true}
+	rejected, postponed := fmt.Errorf("parse: %w", Reject(io.EOF)), fmt.Errorf("busy: %w", Postpone(time.Second))
+	for _, c := range []struct {
+		node identity
+		err  error
+		want string
+	}{
+		{current, rejected, "90000 reject parse: EOF"},
+		{older, rejected, "90000 error parse: EOF"},
+		{stock, rejected, "90000"},
+		{current, Reject(Outage(io.EOF)), "90000 reject EOF"},
+		{current, postponed, "1000 postpone"},
+		{older, postponed, "1000 error busy: postponed for 1s"},
+		{stock, postponed, "1000"},
+		{current, Postpone(unhandled), "0 postpone"},
+		{current, errors.Join(rejected, postponed), "1000 postpone"},
+	} {
+		for _, policy := range [][]string{nil, {"max-attempts"}} {
+			consumer, _ := NewConsumer("t", "c", nsq.NewConfig())
+			consumer.SetLogger(nil, nsq.LogLevelError)
+			s := &subscription{consumer: consumer, conn: &conn{server: c.node}}
+			s.writing = true // so that its answers stay in the buffer
+			s.setRetries(policy)
+			const id = "0123456789abcdef"
+			consumer.answer(&nsq.Message{ID: nsq.MessageID([]byte(id)), Attempts: 1, Delegate: s}, c.err)
+			if got := strings.TrimPrefix(string(s.out), "REQ "+id+" "); got != c.want+"\n" {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+			if consumer.backingOff.Load() || !consumer.streak.isEmpty() {
+				t.Errorf("%q counts towards an outage", c.err)
+			}
+		}
+	}
+}
+
+func TestAHandlersTestCanTellVerdictsApart(t *testing.T) {
+	if err := Reject(io.EOF); !errors.Is(err, ErrRejected) || !errors.Is(err, io.EOF) || Reject(nil) != nil {
+		t.Errorf("got %#v", err)
+	}
+	err := fmt.Errorf("busy: %w", Postpone(time.Second))
+	if !errors.Is(err, Postpone(time.Second)) || errors.Is(err, Postpone(time.Hour)) || errors.Is(err, ErrRejected) {
+		t.Errorf("got %#v", err)
+	}
+}
