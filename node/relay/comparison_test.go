@@ -79,7 +79,7 @@ func (s *score) String() string {
 }
 
 // knownLosses are the kinds of workloads that can still lose, each with the least share of the jobs that it must do.
-// docs/appendix/mesh.md explains them to users.
+// docs/appendix/testing.md has their figures.
 var knownLosses = []struct {
 	name      string
 	leastDone float64
@@ -95,6 +95,9 @@ var knownLosses = []struct {
 		rounds := (p.maxInFlight-1)/max(p.handlers, p.batch) + 1
 		return w.layout == lookups && rounds > 1 && w.longestJob(p)+time.Duration(rounds-1)*w.meanJob > w.timeout
 	}},
+	{"the relay fills all connections of a worker that has a long job", leastDone, func(w *workload, p program) bool {
+		return w.layout == lookups && p.maxInFlight > p.handlers && w.has("one publisher") && w.has("rare long jobs")
+	}},
 	{"some jobs always outlast the timeout, and circle forever", 0.7, func(w *workload, p program) bool {
 		return !p.touches && w.longestJob(p)+p.flush > w.timeout
 	}},
@@ -102,7 +105,7 @@ var knownLosses = []struct {
 		return w.nodes > 1 && p.batch > 0
 	}},
 	{"a slow worker with a large prefetch takes the jobs of other nodes too", 0.6, func(w *workload, p program) bool {
-		return w.nodes > 1 && slices.Contains(w.traits, "unequal") && p.maxInFlight > 10*p.handlers
+		return w.nodes > 1 && w.has("unequal") && p.maxInFlight > 10*p.handlers
 	}},
 }
 

@@ -130,6 +130,9 @@ func (p *process) start() {
 	}
 	if p.flush > 0 {
 		p.tick()
+	} else if p.batch > 0 && p.present.to < p.length { // it writes its last batch before it leaves
+		p.flush = p.meanJob
+		p.after(p.present.to-p.now(), p.tick)
 	}
 }
 

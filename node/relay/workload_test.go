@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 )
@@ -73,6 +74,8 @@ func (w *workload) longestJob(p program) (longest time.Duration) {
 	}
 	return longest
 }
+
+func (w *workload) has(trait string) bool { return slices.Contains(w.traits, trait) }
 
 func (w *workload) String() string {
 	p := w.programs[0]
