@@ -55,6 +55,8 @@ func MeasureOn(system files.System, dir, topic string, own, replicas []map[strin
 			m.addJournals(treeSize(disk, path+followLink), own, replicas)
 		case file == raftDir:
 			m.rest.Other += treeSize(disk, path+followLink)
+		case isQueue && e.IsDir:
+			queues[name] += treeSize(disk, path)
 		case isQueue:
 			queues[name] += e.Size
 		default:

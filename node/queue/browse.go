@@ -16,10 +16,12 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 	add := func(q *contents) {
 		channel := q.name
 		if q.disk.stored() > 0 && scope.Wants(api.Waiting, api.Deferred) {
-			h.Stores = append(h.Stores, search.Store{
-				Name: QueueName(t.name, channel), Browse: q.disk.Browse,
-				Places: func(_ uint64, m *message.Message) []api.Location { return []api.Location{search.Stored(channel, m)} },
-			})
+			name := QueueName(t.name, channel)
+			places := func(_ uint64, m *message.Message) []api.Location { return []api.Location{search.Stored(channel, m)} }
+			h.Stores = append(h.Stores, search.Store{Name: name, Browse: q.disk.Browse, Places: places})
+			if delays := q.disk.Delays(); delays.Select(everyMessage, 1).Len() > 0 {
+				h.Stores = append(h.Stores, search.Store{Name: name + "+delayed", Browse: delays.Browse, Places: places})
+			}
 		}
 		h.Memories = append(h.Memories, q.browse)
 	}

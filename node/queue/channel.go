@@ -106,6 +106,7 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 		if err := c.restoreFlights(); err != nil {
 			o.Log.Error("failed to restore the messages that were in flight at the last stop", "topic", topic, "channel", name, "err", err)
 		}
+		q.disk.Delays().Start(c.dispatch)
 	}
 	return c
 }
@@ -171,10 +172,10 @@ func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (d
 		q.trimmed.Add(uint64(len(batch) - len(kept)))
 		batch = kept
 	case whole:
-		return nil, batch
+		return nil, onThisClock(batch, c.options.Clock.Now())
 	default:
 		toDisk, due = split(batch, func(m *message.Message) bool { return m.Due != 0 })
-		return due, toDisk
+		return due, onThisClock(toDisk, c.options.Clock.Now())
 	}
 	before := q.deferred.bytes
 	due = q.takeDeferred(batch)

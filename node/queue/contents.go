@@ -32,7 +32,7 @@ import (
 //
 //	event              from                 to                                            answer
 //	put                the topic            memory or, if that is full, the disk queue    (it is not durable)
-//	put with a delay   the topic            deferred                                      (it is not durable)
+//	put with a delay   the topic            deferred or, if memory is short, the disk     (it is not durable)
 //	load               a store              memory, deferred, or parked behind its key    none
 //	its key is free    parked               memory or deferred                            none
 //	Take               memory               in flight                                     Kept, with one more attempt
@@ -59,7 +59,7 @@ import (
 //   - A message is in one place, or on its way to or from a store, which writes, saving or the store's Available shows.
 //   - The loaded messages of a journal are those that it has lent, but for a batch on its way. None goes to the disk queue.
 //   - An id is in flight at most once, and in the list of one consumer, which is sorted by deadline.
-//   - put adds nothing to memory while a store has messages available, so that new ones do not overtake them; but see mayOvertake.
+//   - put adds nothing to memory while a store has messages available, so that new ones do not overtake them.
 //   - Due is on the monotonic clock in deferred, and on the wall clock everywhere else.
 type contents struct {
 	common

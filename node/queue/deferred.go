@@ -5,6 +5,7 @@ import (
 	"container/heap"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -165,6 +166,31 @@ func (q *contents) takeDeferred(batch []message.Message) []message.Message {
 		}
 	}
 	return others
+}
+
+// onThisClock returns a copy of a batch for the disk queue, with the correction of due times that takeDeferred makes.
+func onThisClock(batch []message.Message, wall int64) []message.Message {
+	batch = slices.Clone(batch)
+	for i := range batch {
+		batch[i].Due -= batch[i].DueAhead(wall)
+	}
+	return batch
+}
+
+// splitUnloaded takes the deferred messages for which memory has no room out of a batch from the disk queue, where a
+// stop has left them. The caller puts them there again, to wait beside it. q.mu is held.
+func (q *contents) splitUnloaded(batch []message.Message) (load, toDisk []message.Message) {
+	if q.options.budget == nil || !hasDueTimes(batch) {
+		return batch, nil
+	}
+	wall, _ := q.clock()
+	room := q.options.budget.Left(membudget.Waiting) + q.footprint.reading // which stands for this batch
+	toDisk, load = split(batch, func(m *message.Message) bool {
+		delay := m.Due - m.DueAhead(wall) - wall
+		room -= int64(len(m.Body)) + waitingCost
+		return q.mustUnload(delay) || (delay > shortDelay && room < 0)
+	})
+	return load, onThisClock(toDisk, wall)
 }
 
 // pushDeferred keeps a message in memory until it is due. A durable one may instead wait in its journal, if the delay

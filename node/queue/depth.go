@@ -183,15 +183,15 @@ func (q *contents) dropStored(n int64) (dropped int64, progressed bool) {
 			q.trace().ReportUnread(invariants.Trimmed, dropped)
 			return dropped, dropped > 0
 		default:
-			dropped, progressed, _ = q.dropFrom(s, min(n, waiting), invariants.Trimmed) // a delivery meets the same error, and logs it
-			return dropped, progressed
+			dropped, progressed, err := q.dropFrom(s, min(n, waiting), invariants.Trimmed)
+			return dropped, progressed && err == nil // a delivery or a publish meets the same error, and reports it
 		}
 	}
 	return 0, false
 }
 
-// dropFrom takes up to n of the oldest messages from a store and drops them. A channel loads the deferred ones instead, so
-// there can be progress although nothing was dropped.
+// dropFrom takes up to n of the oldest messages from a store and drops them. A channel keeps the deferred ones,
+// so there can be progress although nothing was dropped.
 func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int64, progressed bool, err error) {
 	batch, err := s.Take(int(min(n, maxDropped)))
 	for i := range batch {
@@ -199,6 +199,9 @@ func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int6
 	}
 	now := q.options.Clock.Now()
 	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && !q.isTopicQueue() })
+	if s.origin == message.FromDisk && len(deferred) > 0 {
+		deferred, err = q.putAside(deferred)
+	}
 	q.mu.Lock()
 	defer q.unlockAndWake()
 	if len(deferred) > 0 && q.indexOf(s.Store) >= 0 { // the store may have been removed during Take
@@ -207,4 +210,18 @@ func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int6
 	q.traceAll(why, waiting)
 	q.answerJournals(waiting, Finished)
 	return int64(len(waiting)), len(batch) > 0, err
+}
+
+// putAside gives the disk queue those deferred messages back for which memory has no room. It returns the others, and
+// all after an error.
+func (q *contents) putAside(deferred []message.Message) ([]message.Message, error) {
+	q.mu.Lock()
+	load, toDisk := q.splitUnloaded(deferred)
+	q.mu.Unlock()
+	if len(toDisk) > 0 {
+		if err := q.disk.Put(toDisk); err != nil {
+			return deferred, err
+		}
+	}
+	return load, nil
 }

@@ -2,7 +2,7 @@ package queue
 
 import (
 	"cmp"
-	"sync/atomic"
+	"math"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -13,35 +13,46 @@ import (
 type diskQueue struct {
 	*spool.Queue
 	ofChannel bool // in a topic, deferred messages wait like all others
-
-	// tookDelays is set once deferred messages have had to wait here for lack of memory. From then on they are not read before they
-	// are due, unless they are ahead of one that is.
-	tookDelays atomic.Bool
 }
 
-func (d *diskQueue) hidesDeferred() bool { return d != nil && d.tookDelays.Load() }
-
+// Available includes the deferred messages that a stop has left in the queue. They leave it when they are read.
 func (d *diskQueue) Available() int64 {
-	if d.hidesDeferred() {
-		return d.Count().Waiting
-	}
-	return d.stored()
-}
-
-// stored counts the messages, due or not.
-func (d *diskQueue) stored() int64 {
 	if d == nil {
 		return 0
 	}
 	return d.Depth()
 }
 
+// stored counts the messages, due or not.
+func (d *diskQueue) stored() int64 {
+	n := d.Count()
+	return n.Waiting + n.Deferred
+}
+
+// Deferred counts the messages that are not due, in the queue and beside it.
+func (d *diskQueue) Deferred() int64 { return d.Delays().Count() + d.Queue.Deferred() }
+
 // Count counts deferred messages apart. A channel has such messages on disk after a restart, and while memory is short.
-func (d *diskQueue) Count() (n Counts) {
-	if d != nil && d.ofChannel {
-		n.Deferred = d.Deferred()
+func (d *diskQueue) Count() Counts {
+	if d == nil {
+		return Counts{}
 	}
-	n.Waiting = max(d.stored()-n.Deferred, 0)
+	beside := d.Delays().Count() // first, because messages move from there to the queue
+	n := withoutDelays{d}.Count()
+	n.Deferred += beside
+	return n
+}
+
+// withoutDelays is a disk queue without the messages that wait beside it, which Oldest does not reach.
+type withoutDelays struct{ *diskQueue }
+
+func (d withoutDelays) Scan() Scanner { return d.Queue.Scan() }
+
+func (d withoutDelays) Count() (n Counts) {
+	if d.ofChannel {
+		n.Deferred = d.Queue.Deferred()
+	}
+	n.Waiting = max(d.Depth()-n.Deferred, 0)
 	return n
 }
 
@@ -52,8 +63,35 @@ func (d *diskQueue) Flush() error {
 	return d.Queue.Flush()
 }
 
-// ScanDeferred scans all messages, because a disk queue does not keep the deferred ones apart.
-func (d *diskQueue) ScanDeferred(int) Scanner { return d.Scan() }
+func (d *diskQueue) Scan() Scanner {
+	return scanInTurn([]Scanner{d.Queue.Scan(), d.Delays().Select(everyMessage, math.MaxInt).Scan})
+}
+
+func (d *diskQueue) ScanDeferred(n int) Scanner {
+	beside := d.Delays().Select(func(m *message.Message) bool { return m.Due != 0 }, math.MaxInt)
+	beside.KeepSoonest(n)
+	if d.Queue.Deferred() == 0 {
+		return beside.Scan
+	}
+	return scanInTurn([]Scanner{beside.Scan, d.Queue.Scan()})
+}
+
+// countDeferred counts the wanted deferred messages. It reads only those that a stop has left in the queue.
+func (d *diskQueue) countDeferred(wants filter) (n int, err error) {
+	if d.Queue.Deferred() > 0 {
+		n, err = countWanted(d.Queue.Scan(), wants, math.MaxInt)
+	}
+	return n + d.Delays().Select(wants, math.MaxInt).Len(), err
+}
+
+// pickDelays is like Picker.Pick for up to limit messages beside the queue.
+func (d *diskQueue) pickDelays(wants filter, limit int) func(int) (Front, error) {
+	picked := d.Delays().Select(wants.passes, limit)
+	return func(n int) (Front, error) {
+		batch, remove, err := picked.Peek(n, MoveBytes)
+		return Front{Messages: batch, Remove: func([]message.Message) error { return remove() }}, err
+	}
+}
 
 // Answer is never called: a message that has left the disk queue belongs to the channel.
 func (d *diskQueue) Answer([]Answer) {}
@@ -63,7 +101,6 @@ func (d *diskQueue) InDoubt() bool { return false }
 
 // Standing is zero: a disk queue is this node's own, and not durable.
 func (d *diskQueue) Standing() Standing { return Standing{} }
-func (d *diskQueue) Scan() Scanner      { return d.Queue.Scan() }
 
 func (d *diskQueue) Take(n int) ([]message.Message, error) { return d.Queue.Take(nil, n) }
 
@@ -80,7 +117,10 @@ func (d *diskQueue) Oldest(n int) (Front, error) {
 				return err
 			}
 		}
-		return remove()
+		if err := remove(); err != nil || !hasDueTimes(keep) {
+			return err
+		}
+		return d.Flush() // or a crash would leave two copies with one due time
 	}}, err
 }
 

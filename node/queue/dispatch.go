@@ -33,7 +33,6 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 		c.intake.account(now)
 		q.alarm.set(now, q.idleAt())
 	}
-	q.awaitStoredDelays(now)
 	q.order.Advance()
 	if q.quarantine != nil {
 		q.quarantine.advance(c)

@@ -188,6 +188,10 @@ func TestSharedBodiesCountOnceOnTheirWayToDisk(t *testing.T) {
 		if used := n.Memory().Used; used < 30*largeBody || used > 40*largeBody {
 			t.Errorf("%d bytes are counted for bodies of %d", used, 30*largeBody)
 		}
+		for _, q := range queues { // the writes end
+			q.mu.Lock()
+			q.unlockAndWake()
+		}
 	})
 }
 
@@ -307,6 +311,7 @@ func TestRetriesOfManyChannelsStopGrowing(t *testing.T) {
 				t.Errorf("a channel that keeps up got %d of 500 messages at once", len(ids))
 			}
 		})
+		round(80) // more than a slowed channel takes meanwhile
 		waiting := int(failing[0].channel.stats().Depth)
 		if got := n.finish(failing[0], time.Minute); got != waiting || got == 0 {
 			t.Errorf("a repaired consumer got %d of the %d messages that are due", got, waiting)

@@ -18,7 +18,6 @@ type intake struct {
 	channel   *Channel
 	turn      *turn // nil unless the next message is larger than the channel's share
 	waits     bool  // for memory, until the alarm or the next FIN
-	seeking   bool  // the disk queue has just returned messages that are not due, and a due one is behind them
 	onDemand  bool  // the waiting messages are in memory only because consumers were ready
 	slowReads int8  // that must follow the latest retry for which memory had no room
 	bodySize  int32 // to expect; 0 before the first message
@@ -42,13 +41,12 @@ type turn struct {
 const guaranteedBytes = 16 << 10
 
 const (
-	memoryRetry  = int64(100 * time.Millisecond) // between two attempts to get memory; the budget wakes nobody
-	stuckAfter   = int64(2 * time.Second)        // without a delivery, a channel gives back what it took for one
-	storeBatch   = 1 << 20                       // bytes of bodies after which a store ends a batch
-	seekByteTime = 20                            // ns, so that a search for due messages writes at most 50 MB/s
-	slowBatch    = 10                            // messages that a slowed channel takes in after each rest
-	slowReads    = 5                             // without a retry, after which a channel is no longer slowed
-	slowRest     = int64(time.Second)            // long, so that a thousand slowed channels leave the CPU to the others
+	memoryRetry = int64(100 * time.Millisecond) // between two attempts to get memory; the budget wakes nobody
+	stuckAfter  = int64(2 * time.Second)        // without a delivery, a channel gives back what it took for one
+	storeBatch  = 1 << 20                       // bytes of bodies after which a store ends a batch
+	slowBatch   = 10                            // messages that a slowed channel takes in after each rest
+	slowReads   = 5                             // without a retry, after which a channel is no longer slowed
+	slowRest    = int64(time.Second)            // long, so that a thousand slowed channels leave the CPU to the others
 )
 
 // hasTakers reports whether the channel's messages are being consumed.
@@ -204,11 +202,6 @@ func (in *intake) read(n int, now int64) int {
 
 func (in *intake) limit(n int, now int64) int {
 	q := &in.channel.contents
-	if in.seeking {
-		n = maxWanted
-	} else if q.disk.hidesDeferred() {
-		n = int(min(int64(n), q.available())) // the next ones may not be due
-	}
 	switch {
 	case now < in.restUntil:
 		in.holdBack(now, in.restUntil)
@@ -217,7 +210,7 @@ func (in *intake) limit(n int, now int64) int {
 		return n
 	case in.asked > 0: // the read may be under way
 		return min(n, int(in.asked))
-	case !in.seeking && in.isSlowed():
+	case in.isSlowed():
 		n = min(n, slowBatch)
 	}
 	if q.hasKeys() {
@@ -242,26 +235,19 @@ func (in *intake) lookAhead(now int64) int {
 	return c.dealer.Demand() + q.order.Permits() + int(parked) + 1 - q.memory.count
 }
 
-// arrived takes the batch of a store. While memory is short, it takes out those of the disk queue that are not due, and the caller must
-// pass them to requeueAndUnlock. So the disk queue rotates until its due messages are at the front, and delays block nothing.
-func (in *intake) arrived(batch []message.Message, origin message.Origin) (load, notDue []message.Message) {
-	c, q := in.channel, &in.channel.contents
+// arrived notes the batch of a store.
+func (in *intake) arrived(batch []message.Message) {
+	q := &in.channel.contents
 	in.expect(batch)
-	in.asked, in.seeking, q.footprint.reading = 0, false, 0
+	in.asked, q.footprint.reading = 0, 0
 	if q.affordsDelays() || len(batch) == 0 {
-		return batch, nil
+		return
 	}
 	in.onDemand = q.isMemoryShort()
-	wall, now := q.clock()
-	if origin == message.FromDisk && !c.exiting && hasDueTimes(batch) {
-		notDue, batch = split(batch, func(m *message.Message) bool { return m.Due-m.DueAhead(wall)-wall > shortDelay })
-	}
-	in.seeking, in.restUntil = len(notDue) > 0, now+int64(bodyBytes(notDue)+len(notDue)*waitingCost)*seekByteTime
-	if len(batch) > 0 && in.isSlowed() {
-		in.seeking, in.restUntil = false, now+slowRest
+	if in.isSlowed() {
+		in.restUntil = q.monotonic() + slowRest
 		in.slowReads--
 	}
-	return batch, notDue
 }
 
 // account states to the budget what the channel holds, with its inlet and its view.

@@ -158,9 +158,27 @@ func (q *contents) takeListed(batch []message.Message, earlier states) (taken []
 	return taken
 }
 
-// moveBacklog moves the wanted messages out of a journal or disk queue, batch by batch. It falls back on rotate if
-// only some are wanted and the backlog cannot remove messages from its middle.
+// moveBacklog moves the wanted messages out of a journal or disk queue, batch by batch.
 func (m *move) moveBacklog(b backlog, wants filter) error {
+	d, isDisk := b.Backlog.(*diskQueue)
+	if !isDisk {
+		return m.moveQueued(b, wants)
+	}
+	defer d.Delays().Hold()()
+	if b.Backlog = (withoutDelays{d}); b.count(m.states) > 0 {
+		if err := m.moveQueued(b, wants); err != nil {
+			return err
+		}
+	}
+	limit := m.maxMessages() - m.done
+	if m.oneBatch {
+		limit = m.nextBatch()
+	}
+	return m.moveBatches(b, d.pickDelays(wants, limit))
+}
+
+// moveQueued falls back on rotate if only some messages are wanted and the backlog cannot remove them from its middle.
+func (m *move) moveQueued(b backlog, wants filter) error {
 	next := b.Oldest
 	if wants != nil {
 		next = asJournal(b.Backlog).Pick(wants)
@@ -168,6 +186,10 @@ func (m *move) moveBacklog(b backlog, wants filter) error {
 	if next == nil {
 		return m.rotate(b, wants)
 	}
+	return m.moveBatches(b, next)
+}
+
+func (m *move) moveBatches(b backlog, next func(int) (Front, error)) error {
 	for m.nextBatch() > 0 {
 		f, err := next(m.nextBatch())
 		if err != nil || len(f.Messages) == 0 {

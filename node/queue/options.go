@@ -183,7 +183,7 @@ func (o *Options) spool(h *spool.Health) *spool.Options {
 	return &spool.Options{
 		Dir: o.DataPath, Disk: o.Disk, Clock: o.Clock,
 		MaxBytesPerFile: o.MaxBytesPerFile, MaxMsgSize: o.MaxMsgSize, SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout,
-		MaxDefer: o.MaxReqTimeout, OnUse: o.OnOverflow, Health: h, Log: o.Log,
+		MaxDefer: o.MaxReqTimeout, OnUse: o.OnOverflow, Health: h, Log: o.Log, Copying: o.copying,
 	}
 }
 

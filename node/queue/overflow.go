@@ -2,7 +2,6 @@ package queue
 
 import (
 	"slices"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -35,7 +34,7 @@ const (
 // nil for messages that come back. q.mu is held.
 func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest []message.Message) {
 	n := 0
-	if (q.available() == 0 || q.mayOvertake()) && !q.bypassesMemory() {
+	if q.available() == 0 && !q.bypassesMemory() {
 		n = int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
 		if limit := q.options.MemQueueBytes; limit > 0 {
 			size := q.memory.bytes
@@ -61,27 +60,6 @@ func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest 
 	q.accept(&q.footprint.flowing, from, before, q.flowingBytes())
 	q.stored += uint64(n)
 	return batch[n:]
-}
-
-// mayOvertake reports whether a new message may pass the due ones on disk. It may if most messages there are delayed, because it
-// would wait until all of those have been moved. Memory must still empty now and then, or the disk would not be read.
-func (q *contents) mayOvertake() bool {
-	if !q.disk.hidesDeferred() || q.hasJournal() {
-		return false
-	}
-	n := q.disk.Count()
-	return n.Deferred > n.Waiting && (q.memory.count == 0 || q.options.Clock.Now()-q.memory.oldest() < memoryRetry)
-}
-
-// awaitStoredDelays sets the alarm for the next message that becomes due in the disk queue. q.mu is held.
-func (q *contents) awaitStoredDelays(now int64) {
-	if !q.disk.hidesDeferred() {
-		return
-	}
-	if due := q.disk.NextDue(); due != 0 {
-		wall := q.options.Clock.Now()
-		q.alarm.set(now, now+min(due-wall, int64(time.Second))) // the wall clock may be set meanwhile
-	}
 }
 
 // A consumer at another node has room only after a round trip, so an ephemeral queue keeps this much for it, however
@@ -169,7 +147,6 @@ func (q *contents) withDelayed(rest, delayed []message.Message) []message.Messag
 	if len(rest) == 0 {
 		q.writes.Add(1) // as put does
 	}
-	q.disk.tookDelays.Store(true)
 	return slices.Concat(rest, delayed)
 }
 

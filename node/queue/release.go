@@ -35,13 +35,20 @@ func (c *Channel) CountRetries() (n int, err error) {
 		if b.count(isDeferred) == 0 {
 			continue
 		}
-		more, err := countWanted(b.store.ScanDeferred(math.MaxInt), q.backlogFilter(sel), math.MaxInt)
+		more, err := b.countDeferred(q.backlogFilter(sel))
 		n += more
 		if err != nil {
 			return n, err
 		}
 	}
 	return n, nil
+}
+
+func (b backlog) countDeferred(wants filter) (int, error) {
+	if d, isDisk := b.Backlog.(*diskQueue); isDisk {
+		return d.countDeferred(wants)
+	}
+	return countWanted(b.store.ScanDeferred(math.MaxInt), wants, math.MaxInt)
 }
 
 // retries selects the deferred messages that a consumer has had. After a failover, a channel with keys also defers the
@@ -64,6 +71,9 @@ func (c *Channel) release(sel selection, inFlight []message.ID) (n int, err erro
 	err = c.WhileFrozen(func() error {
 		q.trims.shut() // max-depth and message-ttl must drop nothing meanwhile
 		defer q.trims.open()
+		if q.disk != nil {
+			defer q.disk.ForgetTaken()
+		}
 		backlogs := q.backlogs(sel)
 		for _, b := range backlogs {
 			b.awaitDelivery()
@@ -119,23 +129,17 @@ func (q *contents) recordRelease(m message.Message) {
 	q.answerJournal(&m, Kept)
 }
 
-// releaseStored ends up to limit delays in a backlog. A journal does that in place; a disk queue's messages move to memory.
+// releaseStored ends up to limit delays in a backlog. A journal does that in place; a disk queue appends them.
 func (c *Channel) releaseStored(b backlog, wants filter, limit int) (int, error) {
 	if j := b.store.journal(); j != nil {
 		return j.Release(wants, limit)
 	}
-	m := move{selection: selection{limit: limit}, send: func(batch []message.Message) error {
+	m := move{selection: selection{states: isDeferred, limit: limit}, send: func(batch []message.Message) error {
 		batch = slices.Clone(batch)
 		for i := range batch {
 			batch[i].Due = 0
 		}
-		c.mu.Lock()
-		defer c.unlockAndDispatch()
-		if c.exiting {
-			return ErrExiting
-		}
-		c.load(batch, b.store.origin)
-		return nil
+		return c.contents.disk.Put(batch)
 	}}
 	err := m.moveBacklog(b, wants)
 	return m.done, err

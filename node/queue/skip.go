@@ -43,14 +43,17 @@ func (q *contents) skip(sel selection, preview bool) int64 {
 	return q.unload(sel, Finished)
 }
 
-// skipDiskQueue drops the waiting messages of the disk queue. Deferred ones lie among them and must survive, so it
-// first reads the queue with dropFrom, which loads them into memory, until none is left on disk.
+// skipDiskQueue drops the waiting messages of the disk queue. Deferred ones must survive, so it reads it if it has any.
 func (q *contents) skipDiskQueue() error {
-	for q.disk.Deferred() > 0 {
-		_, took, err := q.dropFrom(store{Store: q.disk, origin: message.FromDisk}, maxDropped, invariants.Skipped)
+	if q.disk.Deferred() == 0 {
+		return q.disk.Empty()
+	}
+	for left := q.disk.Count().Waiting; left > 0; {
+		dropped, took, err := q.dropFrom(store{Store: q.disk, origin: message.FromDisk}, left, invariants.Skipped)
 		if err != nil || !took {
 			return err
 		}
+		left -= dropped
 	}
-	return q.disk.Empty()
+	return nil
 }

@@ -123,7 +123,11 @@ func (c *Channel) Deliver(from Store, batch []message.Message) {
 	switch i := q.indexOf(from); {
 	case i < 0: // the store was removed meanwhile
 	case q.order.InTurn(q.stores[i].origin):
-		batch, notDue = c.intake.arrived(batch, q.stores[i].origin)
+		if q.stores[i].origin == message.FromDisk && !c.exiting {
+			batch, notDue = q.splitUnloaded(batch)
+			c.intake.expect(notDue)
+		}
+		c.intake.arrived(batch)
 		c.load(batch, q.stores[i].origin)
 	default: // the batch may predate a rewind of the journal, and would then break the order of its keys
 		returnUnused(from, batch)

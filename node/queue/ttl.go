@@ -50,6 +50,9 @@ func (q *contents) dropExpired(ttl time.Duration) (more bool) {
 	for _, b := range q.backlogs(everything) {
 		n += asJournal(b.Backlog).DropExpired(expired)
 	}
+	if q.disk != nil {
+		n += q.disk.Delays().DropExpired(expired, maxDropped)
+	}
 	n += q.dropLoadedExpired(expired)
 	q.trace().ReportUnread(invariants.Expired, n)
 	q.expired.Add(uint64(n))

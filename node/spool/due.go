@@ -27,15 +27,12 @@ const (
 // predates the format number, and is otherwise the same.
 //
 // An entry is written before its message and forgotten when the message is read. The file is only appended to, rewritten when most of
-// it is obsolete, and removed when nothing is left. It is synced only when it is closed: a power failure may cost a delay, but no
-// message. Its owner guards it.
+// it is obsolete, and removed when nothing is left. It is synced before the records. Its owner guards it.
 type dueFile struct {
 	queue     *queueFiles
-	maxDefer  time.Duration
-	loaded    bool
-	byID      map[message.ID]int64
-	copies    map[message.ID]int // beyond the first: a message is put at the end of its queue before it is removed from the front
-	peak      int                // of len(byID), which a map keeps the memory for
+	byID      map[message.ID]int64 // nil until the file is loaded
+	copies    map[message.ID]int   // beyond the first: a message is put at the end of its queue before it is removed from the front
+	peak      int                  // of len(byID), which a map keeps the memory for
 	notDue    dueCount
 	file      files.Handle // open while appending
 	count     int          // entries in the file
@@ -48,7 +45,12 @@ func (f *queueFiles) duePath() string { return filepath.Join(f.dir, f.name+".due
 func CheckOn(disk files.System, dir string) error {
 	all, err := files.On(disk).List(dir)
 	for _, e := range all {
-		if path := filepath.Join(dir, e.Name); strings.HasSuffix(path, ".due.dat") {
+		switch path := filepath.Join(dir, e.Name); {
+		case e.IsDir && strings.HasSuffix(path, delayDirSuffix):
+			if inside := CheckOn(disk, path); errors.Is(inside, files.ErrNewerFormat) {
+				err = errors.Join(err, inside)
+			}
+		case strings.HasSuffix(path, ".due.dat"), strings.HasSuffix(dir, delayDirSuffix) && filepath.Ext(path) == indexSuffix:
 			content, readErr := files.On(disk).ReadFile(path)
 			if files.IOError(readErr) { // its queue tries again, and checks the format then
 				continue
@@ -71,8 +73,8 @@ func checkFormat(path string, content []byte) error {
 
 // load reads the file once, if there is one. Nothing is deferred for longer than maxDefer from now: a later due time means that the
 // clock was or is wrong.
-func (d *dueFile) load(now int64) error {
-	if d.loaded {
+func (d *dueFile) load(now int64, maxDefer time.Duration) error {
+	if d.byID != nil {
 		return nil
 	}
 	content, err := d.queue.reader(d.queue.duePath(), nil).ReadFile()
@@ -91,8 +93,8 @@ func (d *dueFile) load(now int64) error {
 			return fmt.Errorf("truncate due times: %w", err)
 		}
 	}
-	d.byID = parseDue(content, now, now+int64(d.maxDefer))
-	d.copies, d.loaded = map[message.ID]int{}, true
+	d.byID = parseDue(content, now, now+int64(maxDefer))
+	d.copies = map[message.ID]int{}
 	for _, at := range d.byID {
 		d.notDue.add(at, now)
 	}
@@ -112,7 +114,7 @@ func parseDue(content []byte, now, latest int64) map[message.ID]int64 {
 }
 
 // add records the due times of the messages in a batch that are due after now.
-func (d *dueFile) add(batch []message.Message, now int64) error {
+func (d *dueFile) add(batch []message.Message, now int64, maxDefer time.Duration) error {
 	var entries []byte
 	for i := range batch {
 		if m := &batch[i]; m.Due > now {
@@ -122,7 +124,7 @@ func (d *dueFile) add(batch []message.Message, now int64) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if err := d.load(now); err != nil {
+	if err := d.load(now, maxDefer); err != nil {
 		return err
 	}
 	if err := d.append(entries); err != nil {
@@ -213,13 +215,39 @@ func (d *dueFile) take(id message.ID, now int64) int64 {
 	return at
 }
 
-// compact removes the file if it is empty, or rewrites it if most entries are obsolete. It is called after take.
-func (d *dueFile) compact() error {
-	if d.count > 0 && len(d.byID) == 0 {
-		return d.remove()
+// undo forgets the due times of messages that could not be written.
+func (d *dueFile) undo(batch []message.Message, now int64) {
+	for i := range batch {
+		if batch[i].Due > now {
+			d.take(batch[i].ID, now)
+		}
 	}
-	if d.count <= max(2*len(d.byID)+dueObsolete, d.compactAt) {
-		return nil
+}
+
+// keepOnly forgets all due times but those of these records.
+func (d *dueFile) keepOnly(records []message.ID, now int64) {
+	before := d.byID
+	d.byID = make(map[message.ID]int64, len(records))
+	d.notDue.reset()
+	for _, id := range records {
+		d.remember(&message.Message{ID: id, Due: before[id]}, now)
+	}
+}
+
+func (d *dueFile) hasCopies() bool { return len(d.copies) > 0 }
+
+func (d *dueFile) isUnneeded() bool { return d.count > 0 && len(d.byID) == 0 }
+
+func (d *dueFile) hasObsolete() bool { return d.isUnneeded() || d.count > len(d.byID)+1 }
+
+func (d *dueFile) isWasteful() bool {
+	return d.isUnneeded() || d.count > max(2*len(d.byID)+dueObsolete, d.compactAt)
+}
+
+// compact rewrites the file without its obsolete entries, or removes it.
+func (d *dueFile) compact() error {
+	if d.isUnneeded() {
+		return d.remove()
 	}
 	d.closeFile()
 	entries := appendFormatEntry(make([]byte, 0, (len(d.byID)+1)*dueSize))
@@ -250,7 +278,7 @@ func (d *dueFile) closeFile() {
 
 func (d *dueFile) remove() error {
 	d.closeFile()
-	d.byID, d.copies, d.loaded, d.count, d.compactAt = map[message.ID]int64{}, map[message.ID]int{}, true, 0, 0
+	d.byID, d.copies, d.count, d.compactAt = map[message.ID]int64{}, map[message.ID]int{}, 0, 0
 	d.notDue.reset()
 	if err := removeFile(d.queue.disk, d.queue.duePath()); err != nil {
 		return fmt.Errorf("remove due times: %w", err)

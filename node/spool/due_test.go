@@ -59,6 +59,7 @@ func TestDueTimesSurvive(t *testing.T) {
 			if !slices.Equal(duesOf(got), due) {
 				t.Errorf("due %d, want %d", duesOf(got), due)
 			}
+			d.syncOrCloseIdle()
 			if files := filesLike(t, &d.o, "*.due.dat"); files != nil {
 				t.Errorf("%v is left", files)
 			}
@@ -140,6 +141,7 @@ func TestDueFileSizeIsBounded(t *testing.T) {
 				t.Fatalf("due %d, want %d", due, future)
 			}
 		}
+		d.syncOrCloseIdle()
 		info, err := os.Stat(d.files.duePath())
 		if err != nil {
 			t.Fatal(err)
@@ -252,7 +254,7 @@ func TestMessageThatIsMovedToTheEndKeepsItsDelay(t *testing.T) {
 	}
 }
 
-// moveToEnd takes up to n messages and appends them again, as a channel does with those that are not due.
+// moveToEnd takes up to n messages and appends them again, as a move does with those that stay.
 func moveToEnd(t *testing.T, d *Queue, n int) {
 	t.Helper()
 	batch, err := d.Take(nil, n)

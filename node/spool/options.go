@@ -26,6 +26,9 @@ type Options struct {
 
 	MaxDefer time.Duration // no message is due later than this from when its due time is read
 
+	// Copying is a semaphore for the queues that hold a batch of due messages in memory. Nil is no limit.
+	Copying chan struct{}
+
 	OnUse  func(begins bool) // called with true when the queue begins to use its files, with false when it stops; must not block
 	Health *Health           // records the result of every write
 	Log    *slog.Logger

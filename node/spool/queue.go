@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,7 +44,7 @@ type Queue struct {
 	o       Options
 	deliver func([]message.Message)
 
-	depth              atomic.Int64 // unread plus delivering
+	depth              atomic.Int64 // unread, delivering, and overdue in delays
 	delivering         atomic.Int64 // messages that were read for deliver and have not arrived yet
 	notDue             atomic.Int64 // deferred messages that were read, and are still in depth
 	deliveringDeferred atomic.Int64 // those of them that are in delivering
@@ -60,12 +61,13 @@ type Queue struct {
 	engine      *engine      // reads the files; nil until a read needs it
 	file        files.Handle // the one that is written, open on demand
 	unsynced    int64        // reads and writes since the last sync
-	syncFailed  bool         // the last sync of a data file
 	savedFile   int64        // the last file whose entry in the directory was synced
 	due         dueFile
+	delays      Delays
 	timer       *time.Timer // nil while nothing is open
 	used        bool        // since the timer was set
 	loaded      bool        // the positions are known
+	syncFailed  bool        // the last sync of a data file
 	closed      bool
 	batch       []message.Message
 }
@@ -75,7 +77,8 @@ type Queue struct {
 func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	q := &Queue{o: o.withDefaults(), deliver: deliver}
 	q.files = queueFiles{disk: files.On(o.Disk), dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
-	q.due = dueFile{queue: &q.files, maxDefer: o.MaxDefer}
+	q.due = dueFile{queue: &q.files}
+	q.delays = Delays{q: q, store: delayStore{queue: &q.files, log: o.Log}, wakeAt: never}
 	if err := q.load(); err != nil {
 		o.Log.Error("failed to open disk queue, trying again every second", "queue", name, "err", err)
 		time.AfterFunc(pullRetry, q.retryLoad)
@@ -89,6 +92,10 @@ func (q *Queue) load() error {
 	if q.loaded {
 		return nil
 	}
+	exact, err := q.loadDelays()
+	if err != nil {
+		return fmt.Errorf("open deferred messages of disk queue %s: %w", q.files.name, err)
+	}
 	s, recounted, err := q.files.load()
 	if err != nil {
 		return fmt.Errorf("open disk queue %s: %w", q.files.name, err)
@@ -100,9 +107,57 @@ func (q *Queue) load() error {
 	q.setUnread(s.depth)
 	if s.depth > 0 {
 		q.readOldestTime()
-		_ = q.due.load(q.o.Clock.Now()) // for Deferred; the first read tries again, and reports the error
+		_ = q.due.load(q.o.Clock.Now(), q.o.MaxDefer) // for Deferred; the first read tries again, and reports the error
 	}
+	if q.ofChannel() && !exact {
+		q.recountDue()
+	}
+	q.delays.loaded()
 	return nil
+}
+
+// ofChannel reports whether delays end in this queue. A topic only passes them on.
+func (q *Queue) ofChannel() bool { return q.deliver != nil }
+
+// loadDelays loads the delay files, and reports whether the due file is known to be exact.
+func (q *Queue) loadDelays() (exact bool, err error) {
+	if !q.ofChannel() {
+		return false, nil
+	}
+	if exact, err = q.unsealAndSplit(); err != nil {
+		return false, err
+	}
+	now := q.o.Clock.Now()
+	return exact, q.delays.store.load(now, now+int64(q.o.MaxDefer))
+}
+
+// maxRecount is the size of the largest queue that recountDue reads, so that a start stays quick.
+const maxRecount = 1 << 30
+
+// recountDue matches the due times with the records. After a crash or another program, a time may have none or several.
+// Errors are left to the first read.
+func (q *Queue) recountDue() {
+	if _, err := q.files.disk.Stat(q.files.duePath()); err != nil {
+		return
+	}
+	now := q.o.Clock.Now()
+	if q.due.load(now, q.o.MaxDefer) != nil || len(q.due.byID) == 0 || q.files.unreadBytes(q.state()) > maxRecount {
+		return
+	}
+	var found []message.ID
+	for at := q.read; at.before(q.write); {
+		p, err := q.files.scan(at, q.write.limitFor(at.file), func(m message.Message) bool {
+			if q.due.byID[m.ID] != 0 {
+				found = append(found, m.ID)
+			}
+			return true
+		})
+		if err != nil {
+			return
+		}
+		at = at.after(p)
+	}
+	q.due.keepOnly(found, now)
 }
 
 func (q *Queue) retryLoad() {
@@ -114,11 +169,10 @@ func (q *Queue) retryLoad() {
 	q.pullIfWanted()
 }
 
-// Depth returns the number of messages on disk, including those being delivered.
+// Depth returns the number of messages on disk, with those being delivered, and without those that Delays counts.
 func (q *Queue) Depth() int64 { return q.depth.Load() }
 
-// Deferred returns how many messages on disk are not due yet, without waiting for the disk. After a crash it may be too
-// high.
+// Deferred returns how many of the messages in Depth are not due yet, without waiting for the disk.
 func (q *Queue) Deferred() int64 {
 	if q.Depth() == 0 {
 		return 0
@@ -126,9 +180,6 @@ func (q *Queue) Deferred() int64 {
 	unread, beingRead := q.due.notDue.after(q.o.Clock.Now()), q.notDue.Load()
 	return min(unread+beingRead, q.Depth())
 }
-
-// NextDue returns when the next deferred message on disk becomes due, in Unix nanoseconds, or 0. It does not wait for the disk.
-func (q *Queue) NextDue() int64 { return q.due.notDue.next(q.o.Clock.Now()) }
 
 // setUnread changes the number of messages on disk. q.mu is held.
 func (q *Queue) setUnread(n int64) {
@@ -159,12 +210,16 @@ func (q *Queue) readOldestTime() {
 // state returns the current content for the meta file.
 func (q *Queue) state() state { return state{q.unread, q.read, q.write} }
 
-// Put appends a batch. After an error some of it may be stored.
+// Put appends a batch, but for the messages that go to Delays. After an error some of it may be stored.
 func (q *Queue) Put(batch []message.Message) error {
 	q.mu.Lock()
 	err := q.retrySync()
-	if err == nil {
-		_, err = q.store(batch)
+	switch {
+	case err != nil:
+	case q.ofChannel() && hasDueTimes(batch):
+		err = q.delays.put(batch)
+	default:
+		_, err = q.store(batch, uncounted)
 	}
 	q.mu.Unlock()
 	switch {
@@ -175,6 +230,10 @@ func (q *Queue) Put(batch []message.Message) error {
 	}
 	q.pullIfWanted()
 	return err
+}
+
+func hasDueTimes(batch []message.Message) bool {
+	return slices.ContainsFunc(batch, func(m message.Message) bool { return m.Due != 0 })
 }
 
 // retrySync syncs the data file if that has failed last time. While it fails, Put writes nothing, because a sender that
@@ -190,7 +249,8 @@ func (q *Queue) retrySync() error {
 	return nil
 }
 
-// Save appends a batch, which may be empty, and leaves the files as Close would. It returns how many of the messages are stored.
+// Save appends a batch, which may be empty, with its deferred messages, and syncs and closes the files.
+// It returns how many of the messages are stored.
 func (q *Queue) Save(batch []message.Message) (n int, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -199,30 +259,37 @@ func (q *Queue) Save(batch []message.Message) (n int, err error) {
 
 func (q *Queue) saveLocked(batch []message.Message) (n int, err error) {
 	if len(batch) > 0 {
-		n, err = q.store(batch)
+		n, err = q.store(batch, uncounted)
 	}
 	q.stopEngine() // first, because it may write the meta file when it finds damage
 	return n, errors.Join(err, q.closeIdle())
 }
 
+// Values for the argument inDepth of store. A message that counted twice, even briefly, could make max-depth drop one.
+const (
+	uncounted = false
+	counted   = true
+)
+
 // store appends a batch, and returns how many messages are stored. After an error it frees space and tries once more.
 // q.mu is held.
-func (q *Queue) store(batch []message.Message) (n int, err error) {
+func (q *Queue) store(batch []message.Message, inDepth bool) (n int, err error) {
 	if err := q.markUsed(); err != nil {
 		return 0, err
 	}
-	if err := q.due.add(batch, q.o.Clock.Now()); err != nil {
+	if err := q.due.add(batch, q.o.Clock.Now(), q.o.MaxDefer); err != nil {
 		return 0, err
 	}
 	if len(batch) > 0 && q.unread == 0 {
 		q.oldest.Store(batch[0].Timestamp)
 	}
-	n, err = q.append(batch)
+	n, err = q.append(batch, inDepth)
 	if err != nil && q.reclaim() {
 		var more int
-		more, err = q.append(batch[n:])
+		more, err = q.append(batch[n:], inDepth)
 		n += more
 	}
+	q.due.undo(batch[n:], q.o.Clock.Now())
 	if err == nil && q.unsynced >= q.o.SyncEvery {
 		err = q.sync()
 	}
@@ -250,14 +317,14 @@ func (q *Queue) report(deed invariants.Deed, batch []message.Message) {
 // While the queue is short and go-diskqueue (the engine) knows all its records, the engine gets the messages one by
 // one, and can hand them out at once. Otherwise many go to the file in one write, and the engine is restarted when
 // reading reaches them. In a large batch a small message then takes 0.25 us of CPU instead of 5 us (BenchmarkPut).
-func (q *Queue) append(batch []message.Message) (done int, err error) {
+func (q *Queue) append(batch []message.Message, inDepth bool) (done int, err error) {
 	buf := buffers.Get().(*[]byte)
 	defer buffers.Put(buf)
 	for done < len(batch) {
 		next := batch[done:]
 		size := recordHead + int64(len(next[0].Body))
 		if size-lengthSize > q.files.maxRecord {
-			return done, fmt.Errorf("message of %d bytes is too large to be read back", len(next[0].Body))
+			return done, tooLarge(&next[0])
 		}
 		if q.write.offset > 0 && q.write.offset+size > q.o.MaxBytesPerFile {
 			if err = q.roll(); err != nil {
@@ -282,7 +349,10 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 			break
 		}
 		q.write.offset += size
-		q.setUnread(q.unread + int64(n))
+		q.unread += int64(n)
+		if !inDepth {
+			q.depth.Add(int64(n))
+		}
 		q.unsynced += int64(n)
 		done += n
 	}
@@ -290,6 +360,10 @@ func (q *Queue) append(batch []message.Message) (done int, err error) {
 		err = errors.Join(err, q.files.disk.Truncate(q.files.dataPath(q.write.file), q.write.offset))
 	}
 	return done, err
+}
+
+func tooLarge(m *message.Message) error {
+	return fmt.Errorf("message of %d bytes is too large to be read back", len(m.Body))
 }
 
 // buffers are for encoding records. Queues share them, so that the many that are open hold none.
@@ -371,7 +445,7 @@ func (q *Queue) roll() error {
 }
 
 // rollIfStale ends the current file early if it begins with many records that were read, so that it can soon be removed. Otherwise each
-// of a thousand queues in which a few retries circle would keep a file of MaxBytesPerFile.
+// of a thousand queues through which a few messages pass would keep a file of MaxBytesPerFile.
 func (q *Queue) rollIfStale() error {
 	if q.read.file != q.write.file || q.read.offset < staleBytes {
 		return nil
@@ -392,6 +466,9 @@ func (q *Queue) Flush() error {
 // sync makes written messages survive a power failure. Messages that were read may be read again after one, until the timer has synced
 // the meta file too.
 func (q *Queue) sync() error {
+	if err := errors.Join(q.due.sync(), q.delays.store.sync()); err != nil {
+		return err
+	}
 	if q.write.offset > 0 {
 		if err := q.fsyncData(); err != nil {
 			return err
@@ -406,6 +483,32 @@ func (q *Queue) sync() error {
 	}
 	q.savedFile, q.unsynced = q.write.file, 0
 	return nil
+}
+
+// ForgetTaken removes the due times of the messages that were read from the files. After a crash, those would otherwise
+// apply to a message that was put again without its delay.
+func (q *Queue) ForgetTaken() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.due.hasObsolete() && q.markUsed() == nil {
+		q.logFailure("failed to compact due times of disk queue", q.forgetTaken())
+	}
+}
+
+// forgetTaken makes the read position durable first, or a crash would bring messages back without their due times.
+func (q *Queue) forgetTaken() error {
+	if !q.due.hasObsolete() {
+		return nil
+	}
+	if q.unsynced > 0 {
+		if err := q.sync(); err != nil {
+			return err
+		}
+	}
+	if err := q.files.disk.Sync(q.files.metaPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return q.due.compact()
 }
 
 // reclaim frees the disk space of messages that have been read. It reports whether there was any.
@@ -464,6 +567,9 @@ func (q *Queue) syncOrCloseIdle() {
 	if !q.inUse() {
 		return
 	}
+	if q.due.isWasteful() {
+		q.logFailure("failed to compact due times of disk queue", q.forgetTaken())
+	}
 	err := q.rollIfStale()
 	switch {
 	case !q.used:
@@ -485,8 +591,9 @@ func (q *Queue) closeIdle() (err error) {
 		err = errors.Join(q.clear(), q.due.remove())
 	case q.unsynced > 0:
 		q.savedFile = noFile // so that sync makes the meta file durable too
-		err = errors.Join(q.due.sync(), q.sync())
+		err = q.sync()
 	}
+	err = errors.Join(err, q.delays.closeIdle())
 	q.closeAll()
 	return err
 }
@@ -518,19 +625,26 @@ func (q *Queue) DropAll() (int64, error) {
 	if q.closed {
 		return 0, ErrClosed
 	}
-	if err := q.load(); err != nil || (!q.inUse() && q.Depth() == 0) {
+	if err := q.load(); err != nil {
 		return 0, err
 	}
-	n := q.unread
-	return n, errors.Join(q.clear(), q.due.remove())
+	n, err := q.delays.clear()
+	if !q.inUse() && q.Depth() == 0 {
+		return n, err
+	}
+	n += q.unread
+	return n, errors.Join(err, q.clear(), q.due.remove())
 }
 
-// Close appends the remaining messages and closes the files.
+// Close appends the remaining messages and those of Delays, and closes the files.
 func (q *Queue) Close(remaining []message.Message) error {
 	q.Halt()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	_, err := q.saveLocked(remaining)
+	if q.ofChannel() && q.loaded && !q.closed {
+		err = errors.Join(err, q.joinAndSeal())
+	}
 	q.closed = true
 	return err
 }
@@ -540,7 +654,8 @@ func (q *Queue) Remove() error {
 	q.Halt()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	err := errors.Join(q.clear(), q.due.remove())
+	_, err := q.delays.clear()
+	err = errors.Join(err, q.clear(), q.due.remove())
 	q.closeAll()
 	q.closed = true
 	return err

@@ -46,7 +46,12 @@ func (q *Queue) pullSome() bool {
 		return false
 	}
 	q.mu.Lock()
-	batch, deferred, err := q.take(q.batch[:0], n)
+	batch, deferred, err := q.takeNext(q.batch[:0], n)
+	for isShortDeferredRun(batch, deferred) && err == nil && q.unread > 0 {
+		var more int64
+		batch, more, err = q.take(batch, 1)
+		deferred += more
+	}
 	q.mu.Unlock()
 	q.delivering.Store(int64(len(batch)))
 	q.deliveringDeferred.Store(deferred)
@@ -63,6 +68,13 @@ func (q *Queue) pullSome() bool {
 	defer q.mu.Unlock()
 	q.batch = batch[:0]
 	return true
+}
+
+// isShortDeferredRun reports whether a batch is small and has only deferred messages. Those satisfy no demand, and a
+// consumer with room for one message would wait long if its channel put them aside one by one.
+func isShortDeferredRun(batch []message.Message, deferred int64) bool {
+	n := len(batch)
+	return n > 0 && deferred == int64(n) && n < pullBatch && n*len(batch[n-1].Body) < writeBytes/2
 }
 
 // Arrived signals, from within deliver, that its batch no longer counts for Depth. It takes no lock.
@@ -96,9 +108,18 @@ func (q *Queue) Halt() {
 func (q *Queue) Take(into []message.Message, n int) ([]message.Message, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batch, deferred, err := q.take(into, n)
+	batch, deferred, err := q.takeNext(into, n)
 	q.subtract(int64(len(batch)-len(into)), deferred)
 	return batch, err
+}
+
+// takeNext is take, and goes on with the overdue messages of Delays at the end of the queue.
+func (q *Queue) takeNext(into []message.Message, n int) (batch []message.Message, deferred int64, err error) {
+	batch, deferred, err = q.take(into, n)
+	if err == nil && len(batch) == len(into) && len(q.delays.overdue) > 0 {
+		batch, err = q.delays.take(into, n)
+	}
+	return batch, deferred, err
 }
 
 // take appends up to n messages to into, and returns how many of them are deferred. They count for Depth until the caller
@@ -133,7 +154,6 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 	if q.unsynced += read; q.unsynced >= q.o.SyncEvery {
 		q.logFailure("failed to sync disk queue", q.sync())
 	}
-	q.logFailure("failed to compact due times of disk queue", q.due.compact())
 	q.due.forgetPassed(now)
 	if q.engine != nil && q.engine.left == 0 && q.read.file != q.write.file { // the file is fully read
 		_, err := q.advance()
@@ -146,7 +166,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 func (q *Queue) beginRead() (now int64, err error) {
 	now = q.o.Clock.Now()
 	if err = q.markUsed(); err == nil {
-		err = q.due.load(now)
+		err = q.due.load(now, q.o.MaxDefer)
 	}
 	return now, err
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-var dataFileName = regexp.MustCompile(`^(.+)\.diskqueue\.[0-9]+\.dat$`)
+var dataFileName = regexp.MustCompile(`^(.+)\.(?:diskqueue\.[0-9]+\.dat|delayed)$`)
 
-// QueueOf returns the name of the queue whose messages a file holds, if it is such a file.
+// QueueOf returns the name of the queue whose messages a file or directory holds, if it holds any.
 func QueueOf(file string) (name string, ok bool) {
 	if found := dataFileName.FindStringSubmatch(file); found != nil {
 		return found[1], true
@@ -20,6 +20,10 @@ func QueueOf(file string) (name string, ok bool) {
 func UnreadBytesOn(disk files.System, dir, name string) int64 {
 	f := queueFiles{disk: files.On(disk), dir: dir, name: name}
 	s, _, _ := f.loadMeta() // without it, nothing counts as read
+	return f.unreadBytes(s) + f.disk.DirSize(f.delayDir())
+}
+
+func (f *queueFiles) unreadBytes(s state) int64 {
 	bytes := -s.read.offset
 	for n := s.read.file; ; n++ {
 		size := f.size(n)

@@ -1,0 +1,341 @@
+package spool
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"unsafe"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A delay file is a pair. N.dat has records like a data file of the queue, so that a rename makes it one. N.idx begins
+// with a format entry like the due file, and then has an entry for each record, in the same order and big endian:
+//
+//	due time (8), or 0 once the message has left; id (8); timestamp (8); bytes of the record (4); attempts (4)
+//
+// A message exists only if both files have it. So a crash cannot part it from its due time.
+const (
+	dataSuffix  = ".dat"
+	indexSuffix = ".idx"
+	indexHead   = dueSize
+	indexEntry  = 32
+)
+
+// delay is what memory holds of a message in a delay file.
+type delay struct {
+	id             message.ID
+	due, timestamp int64
+
+	file               *delayFile // nil once the message has left
+	slot, offset, size uint32
+	attempts           uint16
+	overdue            bool // it counts as waiting
+}
+
+func delayOf(m *message.Message) *delay {
+	size := recordHead + uint32(len(m.Body))
+	return &delay{id: m.ID, due: m.Due, timestamp: m.Timestamp, attempts: m.Attempts, size: size}
+}
+
+// header returns the message without its body.
+func (e *delay) header() message.Message {
+	m := message.Message{ID: e.id, Timestamp: e.timestamp, Attempts: e.attempts}
+	if !e.overdue {
+		m.Due = e.due
+	}
+	return m
+}
+
+func (e *delay) hasLeft() bool { return e.file == nil }
+func (e *delay) end() int64    { return int64(e.offset) + int64(e.size) }
+
+func soonestFirst(a, b *delay) int { return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.id, b.id)) }
+func soonestLast(a, b *delay) int  { return soonestFirst(b, a) }
+
+func appendIndex(b []byte, entries []*delay) []byte {
+	for _, e := range entries {
+		b = binary.BigEndian.AppendUint64(b, uint64(e.due))
+		b = binary.BigEndian.AppendUint64(b, uint64(e.id))
+		b = binary.BigEndian.AppendUint64(b, uint64(e.timestamp))
+		b = binary.BigEndian.AppendUint32(b, e.size)
+		b = binary.BigEndian.AppendUint32(b, uint32(e.attempts))
+	}
+	return b
+}
+
+// parseIndex returns the entries of an index, up to the first whose record cannot be in a data file of that size.
+func parseIndex(b []byte, dataSize int64) (entries []*delay) {
+	for b = b[min(indexHead, len(b)):]; len(b) >= indexEntry; b = b[indexEntry:] {
+		e := &delay{
+			due:       int64(binary.BigEndian.Uint64(b)),
+			id:        message.ID(binary.BigEndian.Uint64(b[8:])),
+			timestamp: int64(binary.BigEndian.Uint64(b[16:])),
+			size:      binary.BigEndian.Uint32(b[24:]),
+			attempts:  uint16(binary.BigEndian.Uint32(b[28:])),
+		}
+		if dataSize -= int64(e.size); e.size < recordHead || dataSize < 0 {
+			break
+		}
+		entries = append(entries, e)
+	}
+	return entries
+}
+
+// delayFile is open only during a call, so a thousand channels with delays hold no file descriptors.
+type delayFile struct {
+	queue *queueFiles
+	path  string   // without a suffix
+	slots []*delay // nil for a hole: a message that has left from the middle
+
+	size, live int64 // bytes of records, with and without the holes
+	oldest     int64 // no message was published earlier
+	unsorted   bool  // the slots are not in the order of soonestLast
+	unsynced   bool  // records were appended
+	stale      bool  // a change has failed, so the files may hold more than the slots
+}
+
+func indexOffset(slot int) int64 { return indexHead + int64(slot)*indexEntry }
+
+func (f *delayFile) hasHoles() bool { return f.live < f.size || f.stale }
+
+// add notes a record at the end of the file.
+func (f *delayFile) add(e *delay) {
+	if n := len(f.slots); n == 0 {
+		f.oldest = e.timestamp
+	} else if soonestLast(f.slots[n-1], e) > 0 {
+		f.unsorted = true
+	}
+	e.file, e.slot, e.offset = f, uint32(len(f.slots)), uint32(f.size)
+	f.slots, f.oldest = append(f.slots, e), min(f.oldest, e.timestamp)
+	f.size, f.live = e.end(), f.live+int64(e.size)
+}
+
+// forget makes a hole, in memory.
+func (f *delayFile) forget(e *delay) {
+	f.slots[e.slot], e.file = nil, nil
+	f.live -= int64(e.size)
+}
+
+// entries yields the messages from the end of the file on.
+func (f *delayFile) entries(yield func(*delay) bool) {
+	for _, e := range slices.Backward(f.slots) {
+		if e != nil && !yield(e) {
+			return
+		}
+	}
+}
+
+// edit opens or creates one of the files for the time of a call.
+func (f *delayFile) edit(suffix string, do func(files.Handle) error) error {
+	file, err := f.queue.disk.Open(f.path+suffix, os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return do(file)
+}
+
+// append stores all of a batch, or nothing.
+func (f *delayFile) append(batch []message.Message) ([]*delay, error) {
+	entries := make([]*delay, len(batch))
+	for i := range batch {
+		entries[i] = delayOf(&batch[i])
+	}
+	err := f.edit(dataSuffix, func(data files.Handle) error { return writeBatch(io.NewOffsetWriter(data, f.size), batch) })
+	if err == nil {
+		err = f.writeIndex(entries)
+	}
+	if err != nil {
+		_ = f.trim() // a failure leaves the file stale
+		return nil, err
+	}
+	for _, e := range entries {
+		f.add(e)
+	}
+	f.unsynced = true
+	return entries, nil
+}
+
+func writeBatch(to io.Writer, batch []message.Message) error {
+	return buffered(to, func(w io.Writer) error {
+		head := make([]byte, 0, recordHead)
+		for i := range batch {
+			m := &batch[i]
+			length := binary.BigEndian.AppendUint32(head, uint32(message.HeaderSize+len(m.Body)))
+			_, _ = w.Write(message.AppendHeader(length, m)) // the next write repeats the error
+			if _, err := w.Write(unsafe.Slice(unsafe.StringData(m.Body), len(m.Body))); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// writers are shared by all queues.
+var writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, writeBytes) }}
+
+func buffered(to io.Writer, write func(io.Writer) error) error {
+	w := writers.Get().(*bufio.Writer)
+	defer writers.Put(w)
+	w.Reset(to)
+	if err := write(w); err != nil {
+		return err
+	}
+	return w.Flush()
+}
+
+// writeIndex writes entries behind those of the slots.
+func (f *delayFile) writeIndex(entries []*delay) error {
+	var head []byte
+	if len(f.slots) == 0 {
+		head = appendFormatEntry(nil)
+	}
+	return f.edit(indexSuffix, func(index files.Handle) error {
+		_, err := index.WriteAt(appendIndex(head, entries), indexOffset(len(f.slots))-int64(len(head)))
+		return err
+	})
+}
+
+// remove takes messages out of the file. That needs no free space.
+func (f *delayFile) remove(entries []*delay) (err error) {
+	for _, e := range entries {
+		f.forget(e)
+	}
+	if f.slots[len(f.slots)-1] == nil {
+		err = f.trim()
+	}
+	holes := slices.DeleteFunc(entries, func(e *delay) bool { return int(e.slot) >= len(f.slots) })
+	if len(holes) == 0 || err != nil {
+		return err
+	}
+	return f.edit(indexSuffix, func(index files.Handle) error {
+		var noDueTime [8]byte
+		for _, e := range holes {
+			if _, err := index.WriteAt(noDueTime[:], indexOffset(int(e.slot))); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// trim cuts off whatever follows the last message, and deletes the files if there is none.
+func (f *delayFile) trim() error {
+	n := len(f.slots)
+	for n > 0 && f.slots[n-1] == nil {
+		n--
+	}
+	if f.slots = f.slots[:n]; n < cap(f.slots)/4 {
+		f.slots = slices.Clone(f.slots)
+	}
+	if n == 0 {
+		return f.delete()
+	}
+	f.size = f.slots[n-1].end()
+	disk := f.queue.disk
+	err := errors.Join(disk.Truncate(f.path+dataSuffix, f.size), disk.Truncate(f.path+indexSuffix, indexOffset(n)))
+	f.stale = err != nil
+	return err
+}
+
+func (f *delayFile) delete() error {
+	f.slots, f.size, f.live = nil, 0, 0
+	return errors.Join(removeFile(f.queue.disk, f.path+dataSuffix), removeFile(f.queue.disk, f.path+indexSuffix))
+}
+
+func (f *delayFile) sync() error {
+	if !f.unsynced {
+		return nil
+	}
+	err := errors.Join(f.queue.disk.Sync(f.path+dataSuffix), f.queue.disk.Sync(f.path+indexSuffix))
+	f.unsynced = err != nil
+	return err
+}
+
+// fill copies messages of other files to this new one, and takes their entries over. An error changes nothing.
+func (f *delayFile) fill(entries []*delay) error {
+	const unfinished = ".tmp"
+	var from delayReader
+	defer from.close()
+	disk := f.queue.disk
+	err := f.edit(unfinished, func(data files.Handle) error {
+		return buffered(io.NewOffsetWriter(data, 0), func(w io.Writer) error { return from.copy(w, entries) })
+	})
+	if err == nil {
+		err = errors.Join(f.writeIndex(entries), disk.Sync(f.path+unfinished), disk.Sync(f.path+indexSuffix))
+	}
+	if err == nil {
+		err = disk.Rename(f.path+unfinished, f.path+dataSuffix)
+	}
+	if err != nil {
+		return errors.Join(err, removeFile(disk, f.path+unfinished), f.delete())
+	}
+	for _, e := range entries {
+		f.add(e)
+	}
+	return nil
+}
+
+// delayReader reads the records of delay files, with one file open at a time.
+type delayReader struct {
+	of   *delayFile
+	data files.Handle
+}
+
+func (r *delayReader) close() {
+	if r.of != nil {
+		r.data.Close()
+		r.of = nil
+	}
+}
+
+func (r *delayReader) record(e *delay) (_ io.Reader, err error) {
+	queue, path := e.file.queue, e.file.path+dataSuffix
+	if r.of != e.file {
+		r.close()
+		if r.data, err = queue.disk.Open(path, os.O_RDONLY); err != nil {
+			return nil, err
+		}
+		r.of = e.file
+	}
+	return io.NewSectionReader(&dataReader{sectors: queue.reader(path, r.data)}, int64(e.offset), int64(e.size)), nil
+}
+
+func (r *delayReader) copy(w io.Writer, entries []*delay) error {
+	for _, e := range entries {
+		record, err := r.record(e)
+		if err == nil {
+			_, err = io.CopyN(w, record, int64(e.size))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// message returns files.ErrDamaged if another attempt would fail too.
+func (r *delayReader) message(e *delay) (message.Message, error) {
+	b := make([]byte, e.size)
+	record, err := r.record(e)
+	if err == nil {
+		_, err = io.ReadFull(record, b)
+	}
+	m, _ := message.ParseRecord(b[lengthSize:]) // no entry is shorter than a header
+	m.Due = e.header().Due
+	switch {
+	case ignoreEOF(err) != nil && !errors.Is(err, os.ErrNotExist):
+		return m, err
+	case err != nil || m.ID != e.id || binary.BigEndian.Uint32(b) != e.size-lengthSize:
+		return m, fmt.Errorf("read %s at %d: %w", e.file.path+dataSuffix, e.offset, files.ErrDamaged)
+	}
+	return m, nil
+}

@@ -1,0 +1,338 @@
+package spool
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// watchedDisk counts writes and open files, can be full, and skips syncs.
+type watchedDisk struct {
+	files.OS
+	written, open atomic.Int64
+	full          atomic.Bool
+	beforeChange  func()
+}
+
+type watchedFile struct {
+	files.Handle
+	disk *watchedDisk
+	path string
+}
+
+func (d *watchedDisk) Open(path string, flags int) (files.Handle, error) {
+	f, err := d.OS.Open(path, flags)
+	if err != nil {
+		return nil, err
+	}
+	d.open.Add(1)
+	return watchedFile{f, d, path}, nil
+}
+
+func (d *watchedDisk) Rename(from, to string) error {
+	d.beforeChange()
+	return d.OS.Rename(from, to)
+}
+
+func (d *watchedDisk) SyncDir(string) error {
+	d.beforeChange()
+	return nil
+}
+
+func (f watchedFile) Sync() error { return nil }
+
+func (f watchedFile) Close() error {
+	f.disk.open.Add(-1)
+	return f.Handle.Close()
+}
+
+func (f watchedFile) WriteAt(b []byte, offset int64) (int, error) {
+	if f.disk.full.Load() {
+		if info, _ := f.disk.Stat(f.path); offset+int64(len(b)) > info.Size {
+			return 0, syscall.ENOSPC
+		}
+	}
+	f.disk.written.Add(int64(len(b)))
+	return f.Handle.WriteAt(b, offset)
+}
+
+// schedule is a channel's queue, with the due time of each message that it must have.
+type schedule struct {
+	*Queue
+	t    *testing.T
+	disk *watchedDisk
+	want map[message.ID]int64
+	last message.ID
+}
+
+const jobSize = 20_000
+
+func onSchedule(t *testing.T, test func(*testing.T, *schedule)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &schedule{t: t, disk: &watchedDisk{beforeChange: func() {}}, want: map[message.ID]int64{}}
+		o := testOptions(t)
+		o.Disk = s.disk
+		s.open(o)
+		defer func() { s.Remove() }()
+		test(t, s)
+	})
+}
+
+func (s *schedule) open(o *Options) {
+	s.Queue = Open("q", o, func([]message.Message) {})
+	s.Delays().Start(func() {})
+}
+
+func (s *schedule) stop() {
+	s.t.Helper()
+	if err := s.Close(nil); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func jobBody(id message.ID) string { return strings.Repeat(id.String(), jobSize/idDigits) }
+
+// jobs returns n messages that are due at random times within a span, and expects them.
+func (s *schedule) jobs(n int, span time.Duration) (batch []message.Message) {
+	random := rand.New(rand.NewPCG(uint64(s.last), 1))
+	for range n {
+		s.last++
+		m := message.Message{ID: s.last, Body: jobBody(s.last)}
+		if span > 0 {
+			m.Due = time.Now().UnixNano() + 1 + random.Int64N(int64(span))
+		}
+		batch, s.want[m.ID] = append(batch, m), m.Due
+	}
+	return batch
+}
+
+func (s *schedule) put(n int, span time.Duration) {
+	s.t.Helper()
+	putOrFail(s.t, s.Queue, s.jobs(n, span))
+}
+
+// pass lets time pass, and then expects just the messages that are due. Like a channel, it puts deferred ones back.
+func (s *schedule) pass(d time.Duration) {
+	s.t.Helper()
+	time.Sleep(d)
+	synctest.Wait()
+	now := time.Now().UnixNano()
+	for _, m := range takeFrom(s.t, s.Queue, math.MaxInt) {
+		switch due, known := s.want[m.ID]; {
+		case !known || m.Body != jobBody(m.ID) || (due > now && m.Due != due):
+			s.t.Fatalf("message %d is early, changed or repeated", m.ID)
+		case due > now:
+			putOrFail(s.t, s.Queue, []message.Message{m})
+		default:
+			delete(s.want, m.ID)
+		}
+	}
+	for id, due := range s.want {
+		if late := time.Duration(now - due); late > delayTick {
+			s.t.Fatalf("message %d is %v late", id, late)
+		}
+	}
+	if n := s.Delays().Count(); n != int64(len(s.want)) || s.Depth() != 0 {
+		s.t.Fatalf("%d are deferred and %d wait, want %d and 0", n, s.Depth(), len(s.want))
+	}
+}
+
+// killed returns a copy of the files as they are now.
+func (s *schedule) killed() *Options {
+	o := s.o
+	o.Dir, o.Disk = s.t.TempDir(), &watchedDisk{beforeChange: func() {}}
+	if err := os.CopyFS(o.Dir, os.DirFS(s.o.Dir)); err != nil {
+		s.t.Fatal(err)
+	}
+	return &o
+}
+
+// check expects all messages in other files.
+func (s *schedule) check(o *Options) {
+	s.t.Helper()
+	other := &schedule{t: s.t, want: maps.Clone(s.want)}
+	other.open(o)
+	defer other.Remove()
+	other.pass(0)
+}
+
+func TestDelaysComeOnTimeWithBoundedWrites(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(200, 10*time.Minute)
+		if n := s.disk.open.Load(); n > 0 {
+			t.Errorf("%d files are open", n)
+		}
+		for range 60 {
+			s.put(2, 2*time.Second)
+			s.put(1, 0)
+			s.pass(10 * time.Second)
+			if size := s.files.disk.DirSize(s.files.delayDir()); size > int64(len(s.want))*jobSize+2*minDelayFile {
+				t.Fatalf("%d messages take %d bytes", len(s.want), size)
+			}
+		}
+		if n := s.disk.written.Load(); n > 3*int64(s.last)*jobSize {
+			t.Errorf("%d messages have caused writes of %d bytes", s.last, n)
+		}
+		time.Sleep(3 * idleAfter)
+		if left := filesLike(t, &s.o, "*"); left != nil {
+			t.Errorf("%v is left", left)
+		}
+	})
+}
+
+func TestRestartRewritesFewDelays(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(300, 10*time.Minute)
+		for waiting := range 3 {
+			s.pass(time.Minute)
+			s.put(waiting, 0)
+			before := s.disk.written.Load()
+			s.stop()
+			s.open(&s.o)
+			s.pass(0)
+			if n := s.disk.written.Load() - before; n > 2*minDelayFile {
+				t.Errorf("a restart has written %d bytes", n)
+			}
+		}
+		s.pass(10 * time.Minute)
+	})
+}
+
+func TestOtherProgramsFindDelaysAfterAStop(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(90, 10*time.Minute)
+		s.pass(time.Minute)
+		s.stop()
+		times, _ := os.ReadFile(s.files.duePath())
+		other := Open("q", &s.o, nil) // the queue of a topic knows no delay files
+		wantDepth(t, other, int64(len(s.want)))
+		for _, m := range takeFrom(t, other, 10) {
+			if m.Due != s.want[m.ID] {
+				t.Errorf("message %d is due at %d, want %d", m.ID, m.Due, s.want[m.ID])
+			}
+			delete(s.want, m.ID)
+		}
+		putOrFail(t, other, s.jobs(5, 0))
+		other.Close(nil)
+		os.WriteFile(s.files.duePath(), times, 0o600) // as a stock nsqd leaves it
+		s.open(&s.o)
+		if waiting := s.Depth() - s.Deferred(); waiting != 5 {
+			t.Errorf("%d messages wait, want 5", waiting)
+		}
+		s.pass(0)
+		s.pass(10 * time.Minute)
+	})
+}
+
+func TestKillDuringRestartKeepsEachDelayOnce(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(70, 10*time.Minute)
+		s.pass(time.Minute)
+		s.Flush()
+		s.put(2, 0)
+		kills := []*Options{s.killed()}
+		s.disk.beforeChange = func() { kills = append(kills, s.killed()) }
+		s.stop()
+		s.open(&s.o)
+		s.disk.beforeChange = func() {}
+		for _, o := range kills {
+			s.check(o)
+		}
+	})
+}
+
+func TestMessagesThatAreReadAgainKeepTheirDelays(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.Save(s.jobs(3, time.Hour))
+		takeFrom(t, s.Queue, 3)
+		s.check(s.killed())
+	})
+}
+
+func TestDelaysOnAFullDisk(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(60, time.Minute)
+		s.put(3, 0)
+		s.disk.full.Store(true)
+		if err := s.Put([]message.Message{{ID: 1000, Due: time.Now().Add(time.Hour).UnixNano()}}); !files.NoSpace(err) {
+			t.Errorf("got %v, want a refusal", err)
+		}
+		s.pass(20 * time.Second)
+		if err := s.Close(nil); !files.NoSpace(err) {
+			t.Errorf("got %v from a stop after which a stock nsqd would miss messages", err)
+		}
+		s.open(&s.o)
+		s.pass(time.Minute)
+	})
+}
+
+func TestRefusedDelaysDoNotCount(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(3, 0)
+		tooLarge := s.jobs(1, time.Hour)
+		tooLarge[0].Body = strings.Repeat("x", int(s.o.MaxMsgSize)+1)
+		if _, err := s.Save(tooLarge); err == nil || s.Deferred() != 0 {
+			t.Errorf("%d messages are deferred after the error %v", s.Deferred(), err)
+		}
+	})
+}
+
+func TestDamagedDelayBlocksNoOther(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(3, time.Minute)
+		s.files.disk.Truncate(filesLike(t, &s.o, "q.delayed/*.dat")[0], 3*jobSize)
+		delete(s.want, 3)
+		s.check(s.killed())
+		s.pass(time.Minute)
+	})
+}
+
+func TestFewLongDelaysShareFiles(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		for range manyDelayFiles + 20 {
+			s.put(1, time.Minute)
+			s.delays.store.current = nil // as if short delays had filled it, and left
+		}
+		if n := len(filesLike(t, &s.o, "q.delayed/*.dat")); n > manyDelayFiles {
+			t.Errorf("got %d files", n)
+		}
+		s.pass(time.Minute)
+	})
+}
+
+func TestNewerFormatOfDelaysIsRefused(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "q.delayed")
+	os.Mkdir(dir, 0o700)
+	dirContent{"1.idx": appendDue(nil, 0, dueFormat+1)}.write(t, dir)
+	if err := CheckOn(nil, filepath.Dir(dir)); !errors.Is(err, files.ErrNewerFormat) {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+func FuzzParseIndex(f *testing.F) {
+	f.Add(appendIndex(appendFormatEntry(nil), []*delay{{id: 1, due: 2, size: 40}, {id: 3, size: 50}}), uint32(90))
+	f.Fuzz(func(t *testing.T, content []byte, dataSize uint32) {
+		var file delayFile
+		for i, e := range parseIndex(content, int64(dataSize)) {
+			if file.add(e); e.size < recordHead || e.end() > int64(dataSize) {
+				t.Fatalf("entry %+v is no record within %d bytes", e, dataSize)
+			}
+			if upToAttempts := appendIndex(nil, []*delay{e})[:28]; !bytes.HasPrefix(content[indexOffset(i):], upToAttempts) {
+				t.Fatalf("entry %+v is not in the file", e)
+			}
+		}
+	})
+}
