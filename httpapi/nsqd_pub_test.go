@@ -52,8 +52,8 @@ var publishes = map[string]struct {
 	"pub without delay":               {"/pub?topic=t&defer=0", "x", 200, "OK", "t()", []string{"x"}},
 	"pub with the longest delay":      {"/pub?topic=t&defer=3600000", "x", 200, "OK", "t()", nil},
 	"pub with a sign":                 {"/pub?topic=t&defer=%2B5", "x", 200, "OK", "t()", nil},
-	"pub with a longer delay":         {"/pub?topic=t&defer=3600001", "x", 400, "INVALID_DEFER", "t()", nil},
-	"pub with a huge delay":           {"/pub?topic=t&defer=9223372036854775807", "x", 400, "INVALID_DEFER", "t()", nil},
+	"pub with a longer delay":         {"/pub?topic=t&defer=3600001", "x", 400, delayTooLong, "t()", nil},
+	"pub with a huge delay":           {"/pub?topic=t&defer=9223372036854775807", "x", 400, delayTooLong, "t()", nil},
 	"pub with an overflowing delay":   {"/pub?topic=t&defer=9223372036854775808", "x", 400, "INVALID_DEFER", "t()", nil},
 	"pub with a delay in the past":    {"/pub?topic=t&defer=-1", "x", 400, "INVALID_DEFER", "t()", nil},
 	"pub with a word for a delay":     {"/pub?topic=t&defer=soon", "x", 400, "INVALID_DEFER", "t()", nil},
@@ -122,6 +122,10 @@ func (n *testNode) check(t *testing.T, w *httptest.ResponseRecorder, status int,
 		t.Error("something was published in spite of the error")
 	}
 }
+
+// delayTooLong is the message of a stock nsqd, and the field that follows it.
+const delayTooLong = `INVALID_DEFER","reason":"the longest delay is 1h0m0s; ` +
+	`the policy setting max-defer raises that on a durable topic`
 
 func TestPublish(t *testing.T) {
 	for name, test := range publishes {
