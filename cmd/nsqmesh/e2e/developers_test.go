@@ -50,27 +50,37 @@ func needTools(t *testing.T, tools ...string) {
 	}
 }
 
+// needPynsq compiles worker.py in dir, and skips the test if it cannot run.
+func needPynsq(t *testing.T, dir string) {
+	needTools(t, "python3")
+	mustRun(t, exec.Command("python3", "-m", "py_compile", filepath.Join(dir, "worker.py")))
+	if out, err := exec.Command("python3", "-c", "from nsq import Reader").CombinedOutput(); err != nil {
+		t.Skipf("the worker compiles, but pynsq is not installed to run it: %s", out)
+	}
+}
+
+// buildGoListing builds orders.go in dir. It uses this module's dependencies, and so needs no download.
+func buildGoListing(t *testing.T, dir string) {
+	mustRun(t, exec.Command("go", "build", "-o", dir, filepath.Join(dir, "orders.go")))
+}
+
 // The programs of docs/developers.md print what the page shows, on the secured mesh of the tutorial.
 func TestProgramsForDevelopersWork(t *testing.T) {
 	long(t)
 	needTools(t, "curl", "openssl", "python3")
 	page, dir := readManual(t, "developers.md"), installNSQJS(t)
 	saveListings(t, page, dir)
-	// Built from here, the program uses this module's dependencies and needs no download.
-	mustRun(t, exec.Command("go", "build", "-o", dir, filepath.Join(dir, "orders.go")))
+	buildGoListing(t, dir)
 	_, rest := splitOffPynsq(page)
 	runOnSecuredMesh(t, dir, rest, 4)
 }
 
 func TestPythonWorkerForDevelopersWorks(t *testing.T) {
 	long(t)
-	needTools(t, "curl", "openssl", "python3")
+	needTools(t, "curl", "openssl")
 	page, dir := readManual(t, "developers.md"), t.TempDir()
 	saveListings(t, page, dir)
-	mustRun(t, exec.Command("python3", "-m", "py_compile", filepath.Join(dir, "worker.py")))
-	if out, err := exec.Command("python3", "-c", "from nsq import Reader").CombinedOutput(); err != nil {
-		t.Skipf("the worker compiles, but pynsq is not installed to run it: %s", out)
-	}
+	needPynsq(t, dir)
 	section, _ := splitOffPynsq(page)
 	runOnSecuredMesh(t, dir, section, 2)
 }
