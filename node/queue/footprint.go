@@ -17,7 +17,7 @@ import (
 //	waiting, no consumer       membudget.Idle                                          goes to its store
 //	waiting, with consumers    membudget.Idle               membudget.Waiting          goes to its store
 //	delayed                    membudget.Idle               membudget.Waiting          waits in its store
-//	read ahead for its key     membudget.Waiting            membudget.Lasting          stays in its store
+//	read ahead for its key     membudget.Idle               membudget.Lasting          stays in its store
 //	a consumer is ready for it a full budget                membudget.Working          see intake, for the guarantee
 //	in an ephemeral channel    a full budget                membudget.Ephemeral        is dropped
 //
@@ -95,16 +95,16 @@ func (q *contents) flowingBytes() int64 {
 // charge states to the budget what the queue holds. q.mu is held.
 func (q *contents) charge() {
 	if q.options.budget != nil && !q.released {
-		q.footprint.account.Set(q.ownBytes(), q.delayIndex())
+		q.footprint.account.Set(q.ownBytes(), q.delayIndex()+q.keyIndex())
 	}
 }
 
-// ownBytes returns the memory of the loaded messages, without the bodies that a pool counts.
+// ownBytes returns the memory of the loaded messages, without keyIndex and the bodies that a pool counts.
 func (q *contents) ownBytes() int64 {
 	f := &q.footprint
 	flowing, suspects := q.flowingBytes(), q.quarantined().memory
-	waiting := int64(q.memory.count+len(q.deferred.heap)+suspects.count) + q.order.Parked()
-	bytes := flowing + q.deferred.bytes + suspects.bytes + q.order.Bytes() + f.beside + f.reading
+	waiting := int64(q.memory.count + len(q.deferred.heap) + suspects.count)
+	bytes := flowing + q.deferred.bytes + suspects.bytes + f.beside + f.reading
 	bytes += waiting*waitingCost + int64(q.inFlight.count)*flightCost
 	if q.memory.count > 0 {
 		bytes += blockCost
@@ -127,6 +127,9 @@ func (q *contents) workingBytes() int64 {
 	}
 	return bytes + int64(count)*flightCost
 }
+
+// keyIndex returns the bytes of the keys, and of the messages that wait behind them. q.mu is held.
+func (q *contents) keyIndex() int64 { return q.order.Parked()*(waitingCost+loanCost) + q.order.Bytes() }
 
 // delayIndex returns the bytes with which the stores keep track of their deferred messages and retries. q.mu is held.
 func (q *contents) delayIndex() int64 {

@@ -206,6 +206,9 @@ func (in *intake) limit(n int, now int64) int {
 	case now < in.restUntil:
 		in.holdBack(now, in.restUntil)
 		return 0
+	case q.order.Parked() >= maxWanted && !q.options.budget.Spares(q.keyIndex()):
+		in.holdBack(now, now+memoryRetry)
+		return 0
 	case !q.isMemoryShort():
 		return n
 	case in.asked > 0: // the read may be under way
@@ -213,8 +216,8 @@ func (in *intake) limit(n int, now int64) int {
 	case in.isSlowed():
 		n = min(n, slowBatch)
 	}
-	if q.hasKeys() {
-		n = min(n, in.lookAhead(now))
+	if q.hasKeys() { // it reads beyond its consumers' needs only as far as messages wait, as other keys may be behind them
+		n = min(n, in.channel.dealer.Demand()+q.order.Permits()+int(q.order.Parked())+1-q.memory.count)
 	}
 	if n <= 0 {
 		return 0
@@ -222,28 +225,15 @@ func (in *intake) limit(n int, now int64) int {
 	return min(n, in.room(in.cost()))
 }
 
-// lookAhead returns how many messages a channel with keys may read while memory is short. It reads further than its
-// consumers need only as far as messages wait for their keys, because other keys may be behind those.
-func (in *intake) lookAhead(now int64) int {
-	c, q := in.channel, &in.channel.contents
-	parked := q.order.Parked()
-	bytes := parked*(waitingCost+loanCost) + q.order.Bytes()
-	if parked >= maxWanted && bytes > q.options.budget.Left(membudget.Lasting) {
-		in.holdBack(now, now+memoryRetry)
-		return 0
-	}
-	return c.dealer.Demand() + q.order.Permits() + int(parked) + 1 - q.memory.count
-}
-
 // arrived notes the batch of a store.
 func (in *intake) arrived(batch []message.Message) {
 	q := &in.channel.contents
 	in.expect(batch)
 	in.asked, q.footprint.reading = 0, 0
-	if q.affordsDelays() || len(batch) == 0 {
+	if !q.isMemoryShort() || len(batch) == 0 {
 		return
 	}
-	in.onDemand = q.isMemoryShort()
+	in.onDemand = true
 	if in.isSlowed() {
 		in.restUntil = q.monotonic() + slowRest
 		in.slowReads--

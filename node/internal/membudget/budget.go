@@ -107,6 +107,12 @@ func (b *Budget) Crowds(index int64) bool {
 	return index > 0 && b.Full() && index > max(b.Left(Lasting), b.size/8-b.indexes.Load())
 }
 
+// Spares reports whether an index of this size may grow although it need not. The larger ones stop first, and all do
+// before indexes take two thirds of the budget.
+func (b *Budget) Spares(index int64) bool {
+	return !b.Reached(Idle) || index < min(b.Left(Lasting), b.size/3*2-b.indexes.Load())
+}
+
 // Account is one holder's part of a budget. Its owner guards it. The zero value has no limit.
 type Account struct {
 	budget      *Budget

@@ -82,6 +82,19 @@ func TestLargeIndexesStopFirst(t *testing.T) {
 	}
 }
 
+func TestOptionalIndexesLeaveAThird(t *testing.T) {
+	b := New(160 * mb)
+	const step = 20_000
+	for range 100 {
+		for a, index := b.Account(), int64(step); b.Spares(index); index += step {
+			a.Set(0, index)
+		}
+	}
+	if used := b.Used(); used < b.Size()/2 || used > b.Size()*2/3 {
+		t.Errorf("they take %d of %d bytes", used, b.Size())
+	}
+}
+
 func TestUnexplainedHeapCounts(t *testing.T) {
 	b := New(160 * mb)
 	hold(b, 10*mb, 0)
