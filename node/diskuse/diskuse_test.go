@@ -27,8 +27,9 @@ func dataDirectory(t *testing.T) string {
 	}
 	for name, content := range map[string][]byte{
 		"journal/fsync/log/1": noise(4 * mb), "raft/log": noise(mb), "nsqd.dat": []byte("{}"),
-		"clicks:a.diskqueue.000003.dat": noise(mb), "clicks:a.diskqueue.000004.dat": noise(mb),
-		"clicks:a.diskqueue.meta.dat": []byte("9\n3,524288\n4,1048576\n"),
+		"clicks:a.diskqueue.000003.dat": noise(mb), "clicks:a.diskqueue.000004.dat": noise(mb / 2),
+		"clicks:a.delayed/000000000001.dat": noise(mb / 2),
+		"clicks:a.diskqueue.meta.dat":       []byte("9\n3,524288\n4,524288\n"),
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

@@ -17,7 +17,9 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 		channel := q.name
 		if q.disk.stored() > 0 && scope.Wants(api.Waiting, api.Deferred) {
 			name := QueueName(t.name, channel)
-			places := func(_ uint64, m *message.Message) []api.Location { return []api.Location{search.Stored(channel, m)} }
+			places := func(_ uint64, m *message.Message) []api.Location {
+				return []api.Location{search.Stored(channel, m)}
+			}
 			h.Stores = append(h.Stores, search.Store{Name: name, Browse: q.disk.Browse, Places: places})
 			if delays := q.disk.Delays(); delays.Select(everyMessage, 1).Len() > 0 {
 				h.Stores = append(h.Stores, search.Store{Name: name + "+delayed", Browse: delays.Browse, Places: places})

@@ -149,7 +149,9 @@ func (f *delayFile) append(batch []message.Message) ([]*delay, error) {
 	for i := range batch {
 		entries[i] = delayOf(&batch[i])
 	}
-	err := f.edit(dataSuffix, func(data files.Handle) error { return writeBatch(io.NewOffsetWriter(data, f.size), batch) })
+	err := f.edit(dataSuffix, func(data files.Handle) error {
+		return writeBatch(io.NewOffsetWriter(data, f.size), batch)
+	})
 	if err == nil {
 		err = f.writeIndex(entries)
 	}

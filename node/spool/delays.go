@@ -204,7 +204,7 @@ func (d *Delays) read(list []*delay, n, maxBytes int) (batch []message.Message, 
 	defer func() {
 		r.close()
 		if len(damaged) > 0 {
-			d.q.o.Log.Error("deferred messages are damaged, and were skipped", "queue", d.q.files.name, "count", len(damaged))
+			d.q.o.Log.Error("damaged deferred messages were skipped", "queue", d.q.files.name, "count", len(damaged))
 			d.remove(damaged)
 		}
 	}()

@@ -330,7 +330,8 @@ func FuzzParseIndex(f *testing.F) {
 			if file.add(e); e.size < recordHead || e.end() > int64(dataSize) {
 				t.Fatalf("entry %+v is no record within %d bytes", e, dataSize)
 			}
-			if upToAttempts := appendIndex(nil, []*delay{e})[:28]; !bytes.HasPrefix(content[indexOffset(i):], upToAttempts) {
+			upToAttempts := appendIndex(nil, []*delay{e})[:28]
+			if !bytes.HasPrefix(content[indexOffset(i):], upToAttempts) {
 				t.Fatalf("entry %+v is not in the file", e)
 			}
 		}

@@ -107,7 +107,8 @@ func (s *delayStore) load(now, latest int64) error {
 			f.add(e)
 		}
 		if f.size < data.Size {
-			s.log.Warn("deferred messages without due times were dropped", "file", f.path+dataSuffix, "bytes", data.Size-f.size)
+			s.log.Warn("deferred messages without due times were dropped",
+				"file", f.path+dataSuffix, "bytes", data.Size-f.size)
 		}
 		for e := range f.entries {
 			if e.due == 0 {
@@ -188,7 +189,8 @@ func (s *delayStore) makeRoom() {
 		}
 	}
 	if len(s.all) >= manyDelayFiles { // a few long delays among many short ones would keep a file each
-		bySize := slices.SortedFunc(slices.Values(s.all), func(a, b *delayFile) int { return cmp.Compare(a.live, b.live) })
+		bySize := slices.Clone(s.all)
+		slices.SortFunc(bySize, func(a, b *delayFile) int { return cmp.Compare(a.live, b.live) })
 		if a, b := bySize[0], bySize[1]; a.live+b.live < minDelayFile {
 			s.logFailure(s.rewrite(a, b))
 		}
