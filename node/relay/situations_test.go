@@ -99,6 +99,36 @@ func TestAWorkerWithTooLargeAPrefetchRunsFewJobsTwice(t *testing.T) {
 	}
 }
 
+// The late FIN of the long job finishes its retry, which then seems to have overtaken the whole queue.
+func TestALongJobDoesNotHideTooLargeAPrefetch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorkload(oneNode, 1, 4*time.Second, 50*time.Minute)
+		w.addWorker(program{handlers: 4, maxInFlight: 200})
+		w.addJobs(1, job{takes: 70 * time.Second}, 0)
+		w.addJobs(2, job{published: time.Second, takes: w.meanJob}, 0)
+		w.addJobs(160, job{published: 30 * time.Second, takes: w.meanJob}, 0)
+		w.addJobs(1500, job{published: 30 * time.Second, takes: w.meanJob}, 1400*ms)
+		wantBetween(t, "runs", len(playOnMesh(t, w.workload, w.length).attempts), len(w.jobs), len(w.jobs)+400)
+	})
+}
+
+func TestWorkersThatLeaveFailedJobsToTheTimeoutAreNotLimited(t *testing.T) {
+	for _, handlers := range []int{1, 10} {
+		inBubble(t, fmt.Sprint(handlers, " handlers"), func(t *testing.T) {
+			w := newWorkload(oneNode, 1, time.Duration(handlers)*100*ms, 160*time.Second)
+			w.timeout = 5 * time.Second
+			for range 3 {
+				w.addWorker(program{handlers: handlers, maxInFlight: 100 * handlers, dropsEvery: 2})
+			}
+			w.addRandomJobs(2000, "similar jobs", 1)
+			var s score
+			if s.add(t, w.workload); s.loses() {
+				t.Errorf("the mesh does worse than plain NSQ: %v", &s)
+			}
+		})
+	}
+}
+
 func TestGoodJobsComeSoonBehindManyThatAreNotReady(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		inBubble(t, fmt.Sprint(nodes, " nodes"), func(t *testing.T) {

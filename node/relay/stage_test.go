@@ -105,6 +105,7 @@ type process struct {
 	number   int
 	queued   []task
 	busy     int // handlers
+	handled  int // tasks
 	flushDue bool
 }
 
@@ -197,6 +198,9 @@ func (p *process) handle(tasks []task) {
 }
 
 func (p *process) answer(t task, succeeded bool) {
+	if p.handled++; p.dropsEvery > 0 && p.handled%p.dropsEvery == 0 {
+		return
+	}
 	if succeeded {
 		p.done[t.job] = cmp.Or(p.done[t.job], p.now())
 		p.after(t.via.latency, func() { t.via.finish(t.id) })

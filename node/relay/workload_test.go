@@ -43,6 +43,7 @@ type program struct {
 	flush       time.Duration // if not 0, it also runs an incomplete batch at this interval
 	touches     bool
 	slowness    float64 // multiplies the time of each job
+	dropsEvery  int     // if not 0, it never answers one of this many deliveries
 
 	present spell // it connects a moment earlier
 	slow    spell // jobs take longer than the timeout

@@ -23,7 +23,8 @@ type window struct {
 	trialAt  time.Duration // when the size may double
 	relapses int           // how often it was too large; each time quadruples the wait for a trial
 
-	timeouts int // in a row
+	reached  time.Duration // when the newest first attempt that it has finished was sent
+	timeouts int           // in a row
 	answers  tally
 	overdue  int           // messages that have timed out, and that it probably still holds
 	lateAt   time.Duration // the last timeout or late answer
@@ -56,6 +57,9 @@ func (t *tally) add(n int, period, now time.Duration) int {
 // timedOut learns from the timeout of a message that was sent at the given time. No job is known to take less than
 // shortest.
 func (w *window) timedOut(t *Taker, shortest, sent, now time.Duration) {
+	if sent < w.reached { // a later message has overtaken it, so it was dropped or is a long job, and is in no queue
+		return
+	}
 	answers := w.answers.add(0, w.timeout, now)
 	fits := max(answers, t.handlers.certain())
 	if shortest == 0 || shortest > w.timeout/2 { // such jobs can be late without any queue
@@ -86,6 +90,9 @@ func (w *window) forgetAt() time.Duration {
 // finished learns from an answer that was in time.
 func (w *window) finished(a Answer, ready int, now time.Duration) {
 	w.timeouts = 0
+	if !a.IsRetry {
+		w.reached = max(w.reached, now-a.Took)
+	}
 	if w.size == 0 {
 		if now > w.trialAt+4*w.timeout {
 			w.relapses = 0
