@@ -290,6 +290,38 @@ func TestALongJobDoesNotKeepAProbeAway(t *testing.T) {
 	wantHeld(t, []*player{failing}, 3)
 }
 
+func TestProbesThatUseUpAttemptsAreRareBesideLongJobs(t *testing.T) {
+	for isAtRisk, wait := range map[bool]time.Duration{false: probationStep, true: maxFirstStep} {
+		var tb table
+		healthy, failing := tb.seat(1), tb.seat(10)
+		tb.put(11)
+		for i := range 10 {
+			if tb.pass(5 * time.Second); i == 5 {
+				tb.finish(healthy, 1)
+			}
+			tb.Requeued(&failing.Taker, isAtRisk, tb.now)
+			tb.drop(failing, 1)
+		}
+		tb.put(20)
+		tb.pass(wait - checkGap)
+		wantHeld(t, []*player{failing}, 0)
+		tb.pass(checkGap)
+		wantHeld(t, []*player{failing}, 1)
+		tb.pass(maxRest)
+		wantHeld(t, []*player{failing}, 10)
+	}
+}
+
+func TestNothingIsWithheldFromAConsumerThatFailsAlone(t *testing.T) {
+	var tb table
+	failing := tb.seat(10)
+	tb.put(probationAfter)
+	tb.failForLong(failing)
+	if why := tb.Withheld(&failing.Taker); why != "" || failing.Room() != 10 {
+		t.Errorf("it has room for %d, and is said to be %q", failing.Room(), why)
+	}
+}
+
 func TestProbationEndsWhenNobodyElseSucceeds(t *testing.T) {
 	var tb table
 	failing, healthy := tb.troubled(0)

@@ -63,6 +63,9 @@ func (d *Dealer) Requeued(t *Taker, isAtRisk bool, now time.Duration) {
 	d.now = now
 	t.trouble.failed(&d.usual, t.unanswered, now, now)
 	t.trouble.onProbation = t.trouble.keepsFailing() && d.isOwnFault(t, isAtRisk)
+	if isAtRisk && d.witness.succeededSince(t.trouble.since) {
+		t.trouble.firstStep = min(d.usual.took, maxFirstStep)
+	}
 	d.reviewLater(t)
 }
 
@@ -155,8 +158,6 @@ func (t *Taker) limit(now time.Duration) int {
 
 // Withheld says why a taker with room may get no message although some wait, or is empty. The text can follow "it is".
 func (d *Dealer) Withheld(t *Taker) string {
-	// The probation of a whole node is decided where the messages are, so here only the failures are known.
-	keepsFailing := t.trouble.keepsFailing() && t.trouble.rest(d.now) > 0
 	switch w := &t.window; {
 	case t.node == nil && t.unanswered >= t.ready:
 		return ""
@@ -164,7 +165,7 @@ func (d *Dealer) Withheld(t *Taker) string {
 		return fmt.Sprintf("limited to %d after timeouts, and still holds %d that timed out", w.size, w.overdue)
 	case w.size > 0 && w.size < t.ready:
 		return fmt.Sprintf("limited to %d after timeouts", w.size)
-	case t.trouble.onProbation || (keepsFailing && t.window.timeouts == 0):
+	case t.trouble.onProbation:
 		return fmt.Sprintf("slowed after %d failures in a row", t.trouble.failures)
 	case t.absent:
 		return "passed over for not reading the connection"

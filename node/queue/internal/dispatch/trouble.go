@@ -9,13 +9,17 @@ import "time"
 // consumer. That only lets others go first. If it keeps failing while another taker succeeds, it is on probation: it
 // gets one message after a short step, and eight times as many after each further step without a failure. So it has its
 // whole RDY three seconds after its last failure, however long its jobs take. A success ends both at once.
+//
+// Beside long jobs, such probes would make dead letters faster than the others finish jobs. So once they use up limited
+// attempts, the first step may last as long as a job.
 type trouble struct {
 	failures    int           // in a row
 	since, last time.Duration // when they began, and the latest
 	restsUntil  time.Duration
 	onProbation bool
-	older       int     // messages that it has held since before its last failure; they may be long jobs
-	failing     float32 // the share of failures among its latest answers
+	firstStep   time.Duration // the limit of the first step, if that is above probationStep
+	older       int           // messages that it has held since before its last failure; they may be long jobs
+	failing     float32       // the share of failures among its latest answers
 }
 
 const (
@@ -25,6 +29,7 @@ const (
 	probationAfter = 5 // failures in a row
 	probationSteps = 4
 	probationStep  = maxRest / probationSteps // at most
+	maxFirstStep   = 10 * time.Second
 )
 
 func (t *trouble) succeeded() { *t = trouble{failing: t.failing * 7 / 8} }
@@ -58,8 +63,9 @@ func (t *trouble) duration(limit time.Duration) time.Duration {
 // steps returns how many steps of its probation have passed, and when the next one will have.
 func (t *trouble) steps(now time.Duration) (n int, next time.Duration) {
 	step := t.duration(probationStep)
-	passed := max(now-t.last, 0) / step
-	return int(min(passed, probationSteps)), t.last + (passed+1)*step
+	start := t.last + max(t.duration(t.firstStep)-step, 0)
+	passed := max(now-start, 0) / step
+	return int(min(passed, probationSteps)), start + (passed+1)*step
 }
 
 // allowed returns how many messages a taker on probation may have.
