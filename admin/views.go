@@ -247,6 +247,7 @@ func consumersOf(replies replies[statsAnswer]) []ClientRow {
 
 // withheldFromAll says why a node sends its waiting messages to no consumer, or is empty.
 func withheldFromAll(c *api.Channel) string {
+	hasOwnReason := func(client api.Client) bool { return client.Withheld != "" }
 	switch {
 	case c.Paused:
 		return "the channel is paused"
@@ -254,6 +255,8 @@ func withheldFromAll(c *api.Channel) string {
 		return "held back by " + c.Throttled
 	case c.Keys != nil && c.Keys.Behind > 0:
 		return "messages wait behind others of their key"
+	case c.Depth > 0 && !slices.ContainsFunc(c.Clients, hasOwnReason):
+		return c.Withheld // concerns another node, which does not know of it
 	}
 	return ""
 }
