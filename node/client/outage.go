@@ -35,12 +35,12 @@ const failuresOfOutage = 20
 // of bad messages are all that is left at the end of a backlog.
 type failureStreak struct{ length atomic.Int64 }
 
-// add records a failure, and reports whether it is part of an outage.
-func (f *failureStreak) add(m *nsq.Message) bool {
+// add records a failure, and returns the length of the streak.
+func (f *failureStreak) add(m *nsq.Message) int64 {
 	if m.Attempts <= 1 {
-		f.length.Add(1)
+		return f.length.Add(1)
 	}
-	return f.length.Load() >= failuresOfOutage
+	return f.length.Load()
 }
 
 // end records a success, and reports whether that ends an outage.
@@ -71,17 +71,21 @@ func (s *subscription) beforeRequeue(m *nsq.Message, delay time.Duration, backof
 	c, isRejected := s.consumer, errors.Is(err, ErrRejected)
 	_, isMarked := errors.AsType[outage](err)
 	isFailure := backoff || delay == defaultDelay // otherwise the program postpones or returns the message
-	isAssumed := isFailure && !isRejected && !isMarked && s.retries.Load() != 0 && c.streak.add(m)
+	var streak int64
+	if isFailure && !isRejected && !isMarked && s.retries.Load() != 0 {
+		streak = c.streak.add(m)
+	}
+	isAssumed := streak >= failuresOfOutage
 	switch {
 	case isRejected: // it neither shows an outage nor ends one
 	case !backoff || isMarked || !s.overrides(backingOff):
 		c.recordFailure(s, backoff)
 	case !isAssumed:
 		c.recordSuccess() // the message is at fault, and the consumer works
-	case m.Attempts > 1:
-		c.pauseBriefly() // it may be one of a batch of bad messages, whose retries must not hold up good ones for long
-	default:
-		c.recordFailure(s, true)
+	case !c.backingOff.Load(), s.neverRetries.Load(), c.config.MaxAttempts == 1:
+		c.recordFailure(s, true) // the pause grows only where each try costs a message
+	case m.Attempts > 1, streak%failuresOfOutage == 0:
+		c.pauseBriefly() // it may be only a run of bad messages, which must not hold up the good ones behind it
 	}
 
 	if delay != defaultDelay {

@@ -12,9 +12,15 @@ import (
 
 // startBacklog returns a node with a retry policy and some messages, which a consumer passes to h.
 func startBacklog(t *testing.T, count int, h nsq.HandlerFunc, change ...func(*nsq.Config)) *fakeNode {
+	return startBacklogUnder(t, bothSettings, count, h, change...)
+}
+
+func startBacklogUnder(
+	t *testing.T, policy string, count int, h nsq.HandlerFunc, change ...func(*nsq.Config),
+) *fakeNode {
 	m := startFakeMesh(t, 1)
 	n := m.nodes[0]
-	n.policy = bothSettings
+	n.policy = policy
 	n.fill(count)
 	m.consume(t, func(m *nsq.Message) error { time.Sleep(time.Millisecond); return h(m) }, 1, change...)
 	return n
@@ -41,7 +47,8 @@ func TestAnOutageDoesNotUseUpABacklog(t *testing.T) {
 				return fail(m)
 			}, maxInFlight(10))
 			time.Sleep(time.Minute)
-			if failed := read(n, func() int { return len(n.requeues) }); failed > failuresOfOutage+10+5 {
+			const most = 200 + 30 // each first attempt, and a retry every two seconds
+			if failed := read(n, func() int { return len(n.requeues) }); failed > most {
 				t.Errorf("%s: %d attempts have failed", name, failed)
 			}
 			isBack.Store(true)
@@ -89,6 +96,32 @@ func TestRetriesOfABadBatchDoNotLengthenThePause(t *testing.T) {
 		n.do(func() { n.put("good") })
 		if !within(time.Minute, func() bool { return n.countFinished() > 0 }) {
 			t.Error("the good message still waits")
+		}
+	})
+}
+
+func TestARunOfBadMessagesHoldsUpGoodOnesBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var calls atomic.Int64
+		n := startBacklog(t, 200, func(*nsq.Message) error {
+			if calls.Add(1) <= 100 {
+				return errors.New("bad")
+			}
+			return nil
+		})
+		if !within(12*time.Second, func() bool { return n.countFinished() >= 100 }) {
+			t.Errorf("%d of 100 good messages are finished", n.countFinished())
+		}
+	})
+}
+
+func TestAnOutageSparesMessagesWithOneAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startBacklogUnder(t, "max-attempts never", 200, func(*nsq.Message) error { return errors.New("down") },
+			maxInFlight(1))
+		time.Sleep(time.Minute)
+		if failed := read(n, func() int { return len(n.requeues) }); failed > failuresOfOutage+5 {
+			t.Errorf("%d attempts have failed", failed)
 		}
 	})
 }

@@ -99,6 +99,7 @@ func (s *subscription) setRetries(settings []string) {
 	if slices.Contains(settings, "retry-delay") {
 		replaced |= requeueDelay | backingOff
 	}
+	s.neverRetries.Store(slices.Contains(settings, "never"))
 	hadPolicy := s.retries.Swap(uint32(replaced)) != 0
 	s.mu.Lock()
 	isNewPolicy := !hadPolicy && s.received > 0

@@ -33,6 +33,8 @@ type subscription struct {
 	reported bool        // the result of SUB; only read uses it
 	unwatch  func() bool // stops the connection from ending with its link
 
+	neverRetries atomic.Bool // the channel has max-attempts=1
+
 	retries atomic.Uint32 // the retrySettings that the channel's policy replaces, by the node's last report
 	reasons sync.Map      // the error of each *nsq.Message that answerWith is answering
 

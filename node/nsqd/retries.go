@@ -15,7 +15,7 @@ import (
 //   - "REQ id delay reject TEXT" also says that it can never succeed.
 //   - "REQ id delay postpone" delays a message that has not failed.
 //   - The response "_retries_", followed by those of "max-attempts" and "retry-delay" that the channel's policy has, precedes the first
-//     message after each change of them.
+//     message after each change of them. With max-attempts=1 it ends in "never".
 
 var requeueWords = map[string]queue.Outcome{
 	"error": queue.Requeued, "reject": queue.Rejected, "postpone": queue.Postponed,
@@ -64,6 +64,9 @@ func (s *consumer) appendRetries(b []byte) []byte {
 	}
 	if now&queue.DelaysRetries != 0 {
 		text += " retry-delay"
+	}
+	if now&queue.NeverRetries != 0 {
+		text += " never"
 	}
 	return appendFrame(b, frameResponse, text)
 }

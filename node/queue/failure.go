@@ -100,6 +100,7 @@ type Retries uint32
 const (
 	LimitsAttempts Retries = 1 << iota // max-attempts
 	DelaysRetries                      // retry-delay
+	NeverRetries                       // max-attempts=1
 )
 
 // Retries returns what the channel's policy does with failed messages. It takes no lock.
@@ -110,6 +111,9 @@ func (c *Channel) setRetries() {
 	var r Retries
 	if c.policy != nil && c.policy.MaxAttempts > 0 {
 		r |= LimitsAttempts
+	}
+	if c.policy != nil && c.policy.MaxAttempts == 1 {
+		r |= NeverRetries
 	}
 	if c.policy != nil && c.policy.RetryDelay.First > 0 {
 		r |= DelaysRetries
