@@ -93,7 +93,7 @@ func (q *Queue) unsealAndSplit() (exact bool, err error) {
 	if s.read != first {
 		s.write = position{first.file - 1, max(q.files.size(first.file-1), 0)}
 	}
-	if err := q.files.saveMeta(s); err != nil {
+	if err := q.files.overwriteMeta(s); err != nil { // if a power cut undoes this, load counts the records
 		return false, err
 	}
 	for i, f := range slices.Backward(joined) { // backward, so that a crash leaves no gap in the queue
@@ -101,7 +101,7 @@ func (q *Queue) unsealAndSplit() (exact bool, err error) {
 			return false, err
 		}
 	}
-	if err := errors.Join(q.files.disk.SyncDir(q.files.delayDir()), q.files.disk.SyncDir(q.files.dir)); err != nil {
+	if err := q.files.disk.SyncDir(q.files.delayDir()); err != nil { // before their due times go
 		return false, err
 	}
 	return true, q.files.disk.Truncate(q.files.duePath(), dueBytes-records*dueSize)
