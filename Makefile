@@ -68,7 +68,7 @@ build: ## build bin/nsqmesh
 	go build -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/nsqmesh
 
 .PHONY: run
-run: build ## start one node here and show how to see it work
+run: build ## start one node on loopback and show how to see it work
 	@deploy/run-one $(BIN)
 
 .PHONY: cluster
