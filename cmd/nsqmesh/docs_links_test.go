@@ -74,13 +74,13 @@ func TestTablesInDocsHaveHeaders(t *testing.T) {
 	}
 }
 
-// The README leads to every page, and its rates are those of docs/performance.md.
+// The README leads to every guide, and its rates are those of docs/performance.md.
 func TestReadmeMatchesTheDocs(t *testing.T) {
 	readme, figures := readPage(t, "../../README.md"), readPage(t, "../../docs/performance.md")
 	files, _ := filepath.Glob("../../docs/*.md")
 	for _, file := range files {
-		if filepath.Base(file) == "raft.md" {
-			continue // only a signpost for released alerts
+		if name := filepath.Base(file); name == "raft.md" || name == "design.md" {
+			continue // a signpost for released alerts, and a page for contributors
 		}
 		if page := "docs/" + filepath.Base(file); !strings.Contains(readme, "("+page) {
 			t.Errorf("no link to %s", page)
