@@ -221,7 +221,7 @@ func (n NodeRisk) Summary() string {
 	when := "when it was last seen, " + FormatDuration(time.Duration(n.SeenMs)*time.Millisecond) + " ago"
 	total := n.Total() + n.WithoutQuorum
 	if total == 0 {
-		return "it had no messages of its own " + when
+		return "it had no messages of its own " + when + ", but may have taken some after that"
 	}
 	var parts []string
 	if n.WithoutQuorum > 0 {

@@ -62,7 +62,8 @@ func TestAxisTopIsRoundAndAboveAllValues(t *testing.T) {
 		"one message":               {Count, 1, 4},
 		"thousands":                 {Count, 1390, 1600},
 		"exactly round":             {Count, 4000, 4000},
-		"a slow rate":               {Rate, 0.3, 0.3},
+		"a slow rate":               {Rate, 0.6, 0.6},
+		"whole hundredths":          {Rate, 0.06, 0.08},
 		"bytes go by powers of two": {Bytes, 3.5 * (1 << 20), 4 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -73,7 +74,7 @@ func TestAxisTopIsRoundAndAboveAllValues(t *testing.T) {
 		})
 	}
 	for v := 0.001; v < 1e12; v *= 1.7 {
-		if got := axisTop(v, Rate); got < v*0.9999 || got > 2.1*v {
+		if got := axisTop(v, Rate); got < v*0.9999 || got > max(2.1*v, 0.04) {
 			t.Errorf("an axis to %v for %v is too high or too low", got, v)
 		}
 	}

@@ -80,6 +80,9 @@ func roundUp(v float64, u Unit) float64 {
 	if u == Count {
 		return math.Max(1, math.Ceil(step))
 	}
+	if step < 0.1 { // labels have two decimals, and rounding them would make equal steps look unequal
+		return math.Ceil(step*100*0.999999) / 100
+	}
 	return step
 }
 
