@@ -239,8 +239,8 @@ func TestTableAndManualsAgree(t *testing.T) {
 	}
 	_, help, _ := nsqmesh("policy", "-h")
 	for _, s := range policy.Settings() {
-		if !strings.Contains(help, " "+s.Name+"=") {
-			t.Errorf("policy -h leaves out %s", s.Name)
+		if offered := strings.Contains(help, " "+s.Name+"=<"); offered != (s.Name != policy.Restoring) {
+			t.Errorf("policy -h offers %s: %v", s.Name, offered)
 		}
 	}
 }

@@ -63,11 +63,23 @@ func commandsPage() string {
 
 var inCell = strings.NewReplacer("|", `\|`, "*", `\*`, "<", "&lt;").Replace
 
+// settingsAsInHelp returns the settings in the order of policy -h, followed by those that it leaves out.
+func settingsAsInHelp() []policy.Setting {
+	_, help, _ := nsqmesh("policy", "-h")
+	place := func(s policy.Setting) int {
+		before, _, _ := strings.Cut(help, " "+s.Name+"=<")
+		return len(before)
+	}
+	all := policy.Settings()
+	slices.SortStableFunc(all, func(a, b policy.Setting) int { return place(a) - place(b) })
+	return all
+}
+
 func settingsPage() string {
 	page := newPage("Settings", "A [policy](../policies.md) may have these settings. Each is off until you set it, unless its row says otherwise.\n"+
 		"[Values](values.md) says how to type sizes and durations.")
 	fmt.Fprint(page, "\n| setting | value | for | meaning |\n|---|---|---|---|\n")
-	for _, s := range policy.Settings() {
+	for _, s := range settingsAsInHelp() {
 		scope := "topics"
 		if s.ForChannels() {
 			scope = "topics, channels"

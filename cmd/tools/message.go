@@ -24,6 +24,7 @@ usage: nsqmesh message drop TOPIC CHANNEL ID...       in any state
 
     nsqmesh message move orders/billing aside 18cb93d71ce69000
 
+TOPIC CHANNEL may also be written as TOPIC/CHANNEL, as in all commands.
 nsqmesh message list and nsqmesh channel lag show the ids. nsqmesh channel retry
 releases all messages that wait for a retry.
 ` + reviewHelp

@@ -54,17 +54,44 @@ Values may be typed as 7d, 1h 30m, 50 GB, 1.5GiB, 100k or off, in any case. The
 answer shows how they were understood.
 `
 
+// commonSettings are those that most users need, in the order of the help.
+var commonSettings = []string{
+	"durability", "replicas", "retry-delay", "max-attempts", "dead-letter-topic", "message-ttl", "max-depth", "retain",
+	"key", "dedupe",
+}
+
+// settingsHelp lists the common settings, and then the others by group.
 func settingsHelp() string {
-	var ofTopics, ofChannels strings.Builder
+	common := make([]string, len(commonSettings))
+	var groups []string
+	others := map[string]string{}
 	for _, s := range policy.Settings() {
-		list := &ofTopics
-		if s.ForChannels() {
-			list = &ofChannels
+		if i := slices.Index(commonSettings, s.Name); i >= 0 {
+			common[i] = settingHelp(s)
+		} else if s.Name != policy.Restoring { // only a restore sets it
+			if others[s.Group] == "" {
+				groups = append(groups, s.Group)
+			}
+			others[s.Group] += settingHelp(s)
 		}
-		fmt.Fprintf(list, "  %s=<%s>\n", s.Name, s.Form)
-		cli.PrintWrapped(list, "        ", s.Help)
 	}
-	return "\nSettings:\n" + ofTopics.String() + "\nSettings that a channel may have too:\n" + ofChannels.String()
+	var help strings.Builder
+	help.WriteString("\nCommon settings (a channel may have those with a * too):\n" + strings.Join(common, ""))
+	for _, group := range groups {
+		fmt.Fprintf(&help, "\n%s:\n%s", group, others[group])
+	}
+	return help.String()
+}
+
+func settingHelp(s policy.Setting) string {
+	mark := ""
+	if s.ForChannels() {
+		mark = " *"
+	}
+	var help strings.Builder
+	fmt.Fprintf(&help, "  %s=<%s>%s\n", s.Name, s.Form, mark)
+	cli.PrintWrapped(&help, "        ", s.Help)
+	return help.String()
 }
 
 // Policy returns the command that shows and changes policies.
