@@ -102,9 +102,9 @@ func (b *Budget) ObserveHeap(live int64) {
 }
 
 // Crowds reports whether an index of this size, which cannot leave memory, must stop growing. The larger ones stop
-// first. Together they may always have an eighth of the budget, or work that hangs would stop the smallest index.
+// first. Together they may always have a quarter of the budget, or work that hangs would stop the smallest index.
 func (b *Budget) Crowds(index int64) bool {
-	return index > 0 && b.Full() && index > max(b.Left(Lasting), b.size/8-b.indexes.Load())
+	return index > 0 && b.Full() && index > max(b.Left(Lasting), b.size/4-b.indexes.Load())
 }
 
 // Spares reports whether an index of this size may grow although it need not. The larger ones stop first, and all do

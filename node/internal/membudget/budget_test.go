@@ -77,8 +77,8 @@ func TestLargeIndexesStopFirst(t *testing.T) {
 	if a.Set(0, 45*mb); !b.Crowds(1) || b.Crowds(0) {
 		t.Error("all indexes must stop at their level")
 	}
-	if a.Set(60*mb, 0); b.Crowds(4*mb) || !b.Crowds(6*mb) {
-		t.Error("other bytes must leave the indexes an eighth of the budget")
+	if a.Set(60*mb, 0); b.Crowds(9*mb) || !b.Crowds(11*mb) {
+		t.Error("other bytes must leave the indexes a quarter of the budget")
 	}
 }
 
