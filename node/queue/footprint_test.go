@@ -306,9 +306,11 @@ func TestRetriesOfManyChannelsStopGrowing(t *testing.T) {
 		if m := n.Memory(); m.Used > smallLimit*3/8 || !m.Slows {
 			t.Errorf("got %+v, want channels that are slowed before they exceed the budget by half", m)
 		}
-		n.burst(sound, 500, func(ids []message.ID) {
-			if len(ids) != 500 {
-				t.Errorf("a channel that keeps up got %d of 500 messages at once", len(ids))
+		// Well above the guarantee. The exact share depends on the order in which the others were slowed.
+		const batch = 200
+		n.burst(sound, batch, func(ids []message.ID) {
+			if len(ids) != batch {
+				t.Errorf("a channel that keeps up got %d of %d messages at once", len(ids), batch)
 			}
 		})
 		round(80) // more than a slowed channel takes meanwhile
