@@ -64,7 +64,7 @@ func TestPoliciesSayWhichNodesHaveThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := fmt.Sprint(list.Rules)
-	if want := "[{* file max-depth=99 message-ttl=1h [n1] 3} {topic-* mesh max-depth=10 [] 2}]"; got != want {
+	if want := "[{* file max-depth=99 message-ttl=1h [n1] 3 } {topic-* mesh max-depth=10 [] 2 }]"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if len(list.Missing) != 1 || list.Missing[0].Node != "n3" || len(list.Settings) != len(policy.Settings()) {
