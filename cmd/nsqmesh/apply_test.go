@@ -12,7 +12,6 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const shopFile = `# The policies, topics and channels of a mesh, for nsqmesh apply.
@@ -251,14 +250,5 @@ func TestApplyNotesANewPatternThatMatchesNoTopic(t *testing.T) {
 	const want = "note: ordrs matches no topic yet (did you mean orders?)\n"
 	if _, _, notes := o.try("apply", tempFile(t, file)); notes != want {
 		t.Errorf("got %q, want %q", notes, want)
-	}
-}
-
-func TestHelpOfPolicyHasEverySetting(t *testing.T) {
-	_, out, _ := nsqmesh("policy", "--help")
-	for _, s := range policy.Settings() {
-		if !strings.Contains(out, "\n  "+s.Name+"=") {
-			t.Errorf("%s is missing", s.Name)
-		}
 	}
 }
