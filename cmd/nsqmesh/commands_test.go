@@ -95,7 +95,8 @@ func TestDoubtfulChannelIsNotGuessed(t *testing.T) {
 	} {
 		o.await(2, want, strings.Fields(line)...)
 	}
-	o.await(1, "retian", "policy", "unset", "t", "retian", "max-attempts")
+	o.run("policy", "change", "t", "max-attempts=5")
+	o.await(1, "unknown setting retian", "policy", "unset", "t", "retian", "max-attempts")
 	o.await(1, "logs/monday", "pub", "t", "logs/monday")
 	o.await(1, "nsqmesh pub t --message='hello world'", "pub", "t", "hello", "world")
 	o.run("topic", "create", "orders")
