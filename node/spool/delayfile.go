@@ -2,6 +2,7 @@ package spool
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -218,12 +219,21 @@ func (f *delayFile) remove(entries []*delay) (err error) {
 	if len(holes) == 0 || err != nil {
 		return err
 	}
+	slices.SortFunc(holes, func(a, b *delay) int { return cmp.Compare(a.slot, b.slot) })
 	return f.edit(indexSuffix, func(index files.Handle) error {
-		var noDueTime [8]byte
-		for _, e := range holes {
-			if _, err := index.WriteAt(noDueTime[:], indexOffset(int(e.slot))); err != nil {
+		for len(holes) > 0 { // one write for each run of neighbours
+			n := 1
+			for n < len(holes) && holes[n].slot == holes[n-1].slot+1 {
+				n++
+			}
+			b := appendIndex(nil, holes[:n])
+			for entry := range slices.Chunk(b, indexEntry) {
+				clear(entry[:8]) // its due time
+			}
+			if _, err := index.WriteAt(b, indexOffset(int(holes[0].slot))); err != nil {
 				return err
 			}
+			holes = holes[n:]
 		}
 		return nil
 	})
@@ -290,16 +300,21 @@ func (f *delayFile) fill(entries []*delay) error {
 type delayReader struct {
 	of   *delayFile
 	data files.Handle
+
+	ahead   []byte // a part of that file, with several records
+	aheadAt int64
 }
 
 func (r *delayReader) close() {
 	if r.of != nil {
 		r.data.Close()
-		r.of = nil
+		r.of, r.ahead = nil, r.ahead[:0]
 	}
 }
 
-func (r *delayReader) record(e *delay) (_ io.Reader, err error) {
+// record returns a reader for the first record of a list. The others will be asked for next.
+func (r *delayReader) record(list []*delay) (_ io.Reader, err error) {
+	e := list[0]
 	queue, path := e.file.queue, e.file.path+dataSuffix
 	if r.of != e.file {
 		r.close()
@@ -308,12 +323,41 @@ func (r *delayReader) record(e *delay) (_ io.Reader, err error) {
 		}
 		r.of = e.file
 	}
+	if !r.hasRead(e) {
+		r.readAhead(list)
+	}
+	if r.hasRead(e) {
+		return bytes.NewReader(r.ahead[int64(e.offset)-r.aheadAt:][:e.size]), nil
+	}
 	return io.NewSectionReader(&dataReader{sectors: queue.reader(path, r.data)}, int64(e.offset), int64(e.size)), nil
 }
 
+func (r *delayReader) hasRead(e *delay) bool {
+	return int64(e.offset) >= r.aheadAt && e.end() <= r.aheadAt+int64(len(r.ahead))
+}
+
+// readAhead reads the first records of a list with one call, if they lie close together.
+func (r *delayReader) readAhead(list []*delay) {
+	const maxSpan = 64 << 10
+	from, to := int64(list[0].offset), list[0].end()
+	for _, e := range list[1:] {
+		first, last := min(from, int64(e.offset)), max(to, e.end())
+		if e.file != r.of || last-first > maxSpan {
+			break
+		}
+		from, to = first, last
+	}
+	if span := int(to - from); span > int(list[0].size) {
+		r.ahead, r.aheadAt = slices.Grow(r.ahead[:0], span)[:span], from
+		if _, err := r.data.ReadAt(r.ahead, from); err != nil { // single reads then show which record is damaged
+			r.ahead = r.ahead[:0]
+		}
+	}
+}
+
 func (r *delayReader) copy(w io.Writer, entries []*delay) error {
-	for _, e := range entries {
-		record, err := r.record(e)
+	for i, e := range entries {
+		record, err := r.record(entries[i:])
 		if err == nil {
 			_, err = io.CopyN(w, record, int64(e.size))
 		}
@@ -324,10 +368,11 @@ func (r *delayReader) copy(w io.Writer, entries []*delay) error {
 	return nil
 }
 
-// message returns files.ErrDamaged if another attempt would fail too.
-func (r *delayReader) message(e *delay) (message.Message, error) {
+// message reads the first of a list. It returns files.ErrDamaged if another attempt would fail too.
+func (r *delayReader) message(list []*delay) (message.Message, error) {
+	e := list[0]
 	b := make([]byte, e.size)
-	record, err := r.record(e)
+	record, err := r.record(list)
 	if err == nil {
 		_, err = io.ReadFull(record, b)
 	}

@@ -18,6 +18,7 @@ const (
 	delayTick    = 10 * time.Millisecond // between two searches for due messages, at least
 	clockCheck   = time.Second           // and at most, because the wall clock may be set
 	promoteBytes = 256 << 10             // of due messages that are appended to the queue under one lock
+	maxGathering = 10 * time.Second      // of due messages behind a backlog
 )
 
 // Delays are the deferred messages that Put was given for a channel. They wait beside its queue, where they are in
@@ -129,15 +130,29 @@ func (d *Delays) run() {
 		return
 	}
 	d.wakeBy(d.markOverdue())
-	hasOverdue, promotes := len(d.overdue) > 0, !d.promoting
-	d.promoting = d.promoting || hasOverdue
+	hasOverdue, promotes := len(d.overdue) > 0, !d.promoting && d.shouldPromote()
+	d.promoting = d.promoting || promotes
 	q.mu.Unlock()
 	if hasOverdue {
 		d.onDue()
-		if promotes {
-			d.promote()
-		}
 	}
+	if promotes {
+		d.promote()
+	}
+}
+
+// shouldPromote reports whether overdue messages should move to the queue now, and otherwise sets the timer for them.
+// Behind a backlog they wait anyway, so they first gather for a while: a thousand channels that each move a few at a
+// time leave the disk no time for publishers.
+func (d *Delays) shouldPromote() bool {
+	q := d.q
+	if len(d.overdue) == 0 || len(d.overdue) >= pullBatch || q.unread < pullBatch {
+		return len(d.overdue) > 0
+	}
+	now := q.o.Clock.Now()
+	at := d.overdue[0].due + min((now-q.oldest.Load())/4, int64(maxGathering))
+	d.wakeBy(at)
+	return now >= at
 }
 
 // markOverdue lets the messages that have become due count as waiting, and returns when the next one does.
@@ -175,7 +190,7 @@ func (d *Delays) promoteSome() (more bool, err error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(d.overdue) == 0 || d.holds > 0 || q.halted.Load() {
+	if d.holds > 0 || q.halted.Load() || !d.shouldPromote() {
 		d.promoting = false
 		return false, nil
 	}
@@ -213,7 +228,7 @@ func (d *Delays) read(list []*delay, n, maxBytes int) (batch []message.Message, 
 		if e.hasLeft() {
 			continue
 		}
-		switch m, err := r.message(e); {
+		switch m, err := r.message(list[:min(len(list), n-len(batch))]); {
 		case err == nil:
 			batch, entries, maxBytes = append(batch, m), append(entries, e), maxBytes-int(e.size)
 		case errors.Is(err, files.ErrDamaged):

@@ -464,9 +464,9 @@ func (q *Queue) Flush() error {
 }
 
 // sync makes written messages survive a power failure. Messages that were read may be read again after one, until the timer has synced
-// the meta file too.
+// the meta file too. Delays are synced only when their file is full or idle: they stand for messages in memory.
 func (q *Queue) sync() error {
-	if err := errors.Join(q.due.sync(), q.delays.store.sync()); err != nil {
+	if err := q.due.sync(); err != nil {
 		return err
 	}
 	if q.write.offset > 0 {
