@@ -193,6 +193,23 @@ func TestDelaysComeOnTimeWithBoundedWrites(t *testing.T) {
 	})
 }
 
+func TestDueMessagesGatherBehindABacklog(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.put(pullBatch, 0)
+		s.put(5, time.Second)
+		written := s.disk.written.Load()
+		time.Sleep(maxGathering / 2)
+		if moved := s.disk.written.Load() - written; s.Depth() != pullBatch+5 || moved >= jobSize {
+			t.Errorf("%d messages wait, and %d bytes were written for the five due ones", s.Depth(), moved)
+		}
+		time.Sleep(maxGathering)
+		if left := s.Delays().Select(func(*message.Message) bool { return true }, 5).Len(); left > 0 {
+			t.Errorf("%d due messages have not joined the queue", left)
+		}
+		s.pass(0)
+	})
+}
+
 func TestRestartRewritesFewDelays(t *testing.T) {
 	onSchedule(t, func(t *testing.T, s *schedule) {
 		s.put(300, 10*time.Minute)
