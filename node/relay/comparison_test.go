@@ -104,6 +104,9 @@ var knownLosses = []struct {
 	{"nodes share their jobs with no regard for the batches that they would complete", 0.7, func(w *workload, p program) bool {
 		return w.nodes > 1 && p.batch > 0
 	}},
+	{"an idle worker comes before one whose batch is nearly full", leastDone, func(w *workload, p program) bool {
+		return p.batch > 0 && p.flush == 0 && w.has("workers change")
+	}},
 	{"a slow worker with a large prefetch takes the jobs of other nodes too", 0.6, func(w *workload, p program) bool {
 		return w.nodes > 1 && w.has("unequal") && p.maxInFlight > 10*p.handlers
 	}},
