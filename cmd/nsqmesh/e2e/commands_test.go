@@ -24,7 +24,7 @@ import (
 )
 
 // Every command that a page shows for a shell works, in the order of the page, for a user with an empty folder and a mesh of three
-// whose ports are those of make cluster. docs/appendix/raft.md and docs/kubernetes.md have tests of their own.
+// whose ports are those of make cluster. Some pages have tests of their own.
 func TestCommandsInDocsWork(t *testing.T) {
 	long(t)
 	for _, tool := range []string{"curl", "jq", "make", "openssl"} {
@@ -41,7 +41,8 @@ func TestCommandsInDocsWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		commands := shellLines(string(text))
-		if len(commands) == 0 || slices.Contains([]string{"raft.md", "kubernetes.md"}, filepath.Base(page)) {
+		hasOwnTest := slices.Contains([]string{"raft.md", "kubernetes.md", "recipes.md"}, filepath.Base(page))
+		if len(commands) == 0 || hasOwnTest {
 			continue
 		}
 		ran += len(commands)

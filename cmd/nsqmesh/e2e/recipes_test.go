@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+// The recipes of docs/recipes.md have the outcomes that the page promises. They run on one node, because a failover on
+// a busy machine would rightly repeat jobs.
+func TestRecipesWork(t *testing.T) {
+	long(t)
+	page := readManual(t, "recipes.md")
+	s := &pageShell{t: t, dir: t.TempDir(), node: new(process),
+		replacements: []string{"replicas=3", "durability=fsync", "date +%F", "cat today"}}
+	commands := shellLines(page)
+	startsNode := func(command string) bool { return strings.HasPrefix(command, "nsqmesh serve") }
+	s.run(commands[slices.IndexFunc(commands, startsNode)])
+	s.run("nsqmesh policy change 'remind*' message-ttl=1s") // which the recipe must not inherit
+	s.run("nsqmesh policy change shipments retry-delay=10ms max-attempts=2 dead-letter-topic=shipments_dead")
+	for _, command := range slices.DeleteFunc(commands, startsNode) {
+		s.run(command)
+	}
+
+	for _, date := range []string{"2030-01-01", "2030-01-02"} {
+		s.run("echo " + date + " > today; sh nightly.sh; sh nightly.sh")
+	}
+	if got := s.node.topic("nightly").Depth; got != 2 {
+		t.Errorf("two nights have left %d jobs, want 2", got)
+	}
+
+	for _, id := range []string{"1", "2", "2", "3"} {
+		post(t, s.node.nsqd("/pub?topic=events"), `{"event_id": `+id+`}`)
+	}
+	if got := s.node.topic("events").Depth; got != 3 {
+		t.Errorf("an outbox of three rows has left %d events, want 3", got)
+	}
+
+	testGoRecipes(t, page, s.node)
+	search := strings.Fields(regexp.MustCompile(`dead-letter list .*`).FindString(page))
+	testkit.Wait(t, "the dead letter with the trace id", func() bool {
+		_, out, _ := runTool(t, s.node, "", search...)
+		return strings.Contains(out, "no courier")
+	})
+}
+
+// testGoRecipes appends the Go blocks of the page to the tests in testdata/recipes, and runs those against node.
+func testGoRecipes(t *testing.T, page string, node *process) {
+	source, err := os.ReadFile("testdata/recipes/handlers_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, block := range regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(page, -1) {
+		source = append(source, block[1]...)
+	}
+	file := filepath.Join(t.TempDir(), "handlers_test.go")
+	if err := os.WriteFile(file, source, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Log(mustRun(t, exec.Command("go", "test", "-v", "-vet=off", file, "-args", "-node="+node.addr.TCP)))
+}
