@@ -48,8 +48,9 @@ func (h *handlers) count() int { return max(h.certain(), h.byTime) }
 // certain is count without the evidence of time, which a very short wait escapes.
 func (h *handlers) certain() int { return max(h.byOrder, h.byBatch, 1) }
 
-// areAll reports whether the consumer has had many chances to show a further handler.
-func (h *handlers) areAll() bool { return h.misses > 8+2*h.count() }
+// areAll reports whether the consumer has had many chances to show a further handler. Uneven jobs need more of them,
+// because only the newest job can overtake all others.
+func (h *handlers) areAll() bool { return h.misses > 8+2*h.count()+4*(h.byOrder-1) }
 
 // mayHaveMore reports whether the consumer has several handlers, and has not yet shown where they end.
 func (h *handlers) mayHaveMore() bool { return h.count() > 1 && !h.areAll() }

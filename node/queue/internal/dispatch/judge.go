@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// This file is the one place that judges a taker. Answers come in at its top, and verdicts go out at its bottom. Only
-// limit can withhold a message; all other verdicts choose between takers.
+// This file is the one place that judges a taker. Answers come in at its top, and limits and loads go out at its
+// bottom. Only a limit can withhold a message; a load chooses between takers.
 
 // record is what a taker's answers have shown.
 type record struct {
@@ -97,7 +97,7 @@ func (t *Taker) answered(n int, now time.Duration) {
 	t.window.answers.add(n, t.window.timeout, now)
 }
 
-// reviewLater makes Check review a taker when a verdict may change.
+// reviewLater makes Check review a taker when its limit or load may change.
 func (d *Dealer) reviewLater(t *Taker) {
 	if t.waker == nil {
 		return
@@ -128,7 +128,7 @@ func (t *Taker) review(now time.Duration) {
 	}
 }
 
-// nextChange returns when a verdict may change next without an answer, or Never.
+// nextChange returns when its limit or load may change next without an answer, or Never.
 func (t *Taker) nextChange(now time.Duration) time.Duration {
 	next := Never
 	if rest := t.trouble.rest(now); rest > 0 {
@@ -212,15 +212,13 @@ func (d *Dealer) load(t *Taker) Load {
 		return l
 	}
 	l := Load{Room: t.room, Consumers: 1, Pace: pace, Delay: t.trouble.rest(d.now)}
-	silence := t.silence(d.now)
-	if d.usual.inBatches() { // it may be waiting for more messages
-		silence = 0
-	}
-	if hangs := t.held() > 2 && silence > 2*usual; !hangs && l.Delay == 0 {
+	if l.Delay == 0 {
 		l.Free = min(max(t.handlers.atOnce()-t.held(), 0), t.room)
 	}
 	l.Ahead = t.held() + l.Free
-	l.Delay += stallWeight * max(silence-usual, 0)
+	if !d.usual.inBatches() { // otherwise it may be waiting for more messages
+		l.Delay += stallWeight * max(t.silence(d.now)-usual, 0)
+	}
 	return l
 }
 

@@ -68,7 +68,7 @@ func (w *window) timedOut(t *Taker, shortest, sent, now time.Duration) {
 	hasQueue := t.answeredAt > sent && min(t.held(), t.ready) > fits
 	w.timeouts, w.overdue, w.lateAt = w.timeouts+1, w.overdue+1, now
 	switch isLimited := w.size > 0 && w.size < t.ready; {
-	case sent <= w.closedAt && w.size > 0:
+	case sent <= w.closedAt && w.size > 0: // the present size had no part in it
 	case isLimited && (w.quickest == 0 || t.answeredAt <= sent):
 		w.size, w.closedAt = t.ready, now+giveUpFor*w.timeout
 	case hasQueue && (isLimited || w.timeouts >= closeAfter):
