@@ -104,10 +104,10 @@ needs: ## install what make check needs, or name it
 	@.ci/needs
 
 # One thread, because in Go 1.26 all timers of a synctest bubble share a context of the detector, which crashes if two fire at once.
-# It finds races by the order of events, so it needs no second thread.
+# It finds races by the order of events, so it needs no second thread. The comparison with plain NSQ would take a minute.
 .PHONY: race
 race: ## run the quick tests of concurrent packages with the race detector; needs a C compiler
-	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -cpu=1 -short -timeout $(PATIENCE) $(CONCURRENT)
+	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -cpu=1 -short -skip=NoWorkloadIsWorseOff -timeout $(PATIENCE) $(CONCURRENT)
 
 LONG := ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
 
