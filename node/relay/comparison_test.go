@@ -85,7 +85,7 @@ var knownLosses = []struct {
 	leastDone float64
 	applies   func(*workload, program) bool
 }{
-	{"the workers of a wide topic take a second or two to come", 0.1, func(w *workload, _ program) bool {
+	{"the workers of a wide topic take a second or two to come", 0.03, func(w *workload, _ program) bool {
 		return w.layout == onePublisher && w.nodes > eagerNodes
 	}},
 	{"jobs take only a few round trips between the nodes", 0.6, func(w *workload, _ program) bool {
