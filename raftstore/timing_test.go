@@ -68,6 +68,7 @@ func TestFollowerRestsUntilItIsNeeded(t *testing.T) {
 	simulateMembers(t, func(c *memberSim) {
 		const sync = batchDelay / 30
 		all := c.withSyncTimes(sync, sync, 2*sync)
+		time.Sleep(2 * batchDelay) // the quicker follower may be resting after the first entry, and would go on so
 		usual := all[0].timeOf(numbers(1, 101))
 		if syncs := all[2].syncs.Load(); syncs > 50 {
 			t.Errorf("the slower follower has synced %d times for 100 entries", syncs)
