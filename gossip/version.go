@@ -8,7 +8,7 @@ import "fmt"
 
 // The versions of the protocol between nodes.
 const (
-	Protocol       = 6 // of this release
+	Protocol       = 7 // of this release
 	OldestProtocol = 6 // of 0.6.0
 )
 

@@ -145,6 +145,11 @@ func (l Limits) GivesUpSoonerThan(o Limits) bool {
 // FiltersOtherThan reports whether l may drop messages by its filter that o does not.
 func (l Limits) FiltersOtherThan(o Limits) bool { return !l.Filter.IsZero() && l.Filter != o.Filter }
 
+// replacesOtherThan reports whether a publish may remove messages under l that it leaves under o.
+func (l Limits) replacesOtherThan(o Limits) bool {
+	return !l.Replace.IsZero() && l.Replace != o.Replace
+}
+
 // DeletesSoonerThan reports whether l deletes idle channels that o does not.
 func (l Limits) DeletesSoonerThan(o Limits) bool {
 	return isTighter(l.ChannelIdleDelete, o.ChannelIdleDelete)

@@ -25,7 +25,8 @@ func (r Rules) inheritSafety(topic string, own inForce, seen []string) {
 		}
 		if theirs.Durability > ours.Durability {
 			// Each of these settings can make the source durable. The first that is set is shown as the origin.
-			why := cmp.Or(source[durability], source[retain], source[retainBytes], source[Key], source[Dedupe], source[HomeSetting])
+			why := cmp.Or(source[durability], source[retain], source[retainBytes], source[Key], source[Dedupe],
+				source[ReplaceSetting], source[HomeSetting])
 			own[durability] = Effective{durability, theirs.Durability.String(), why.Pattern, why.Source}
 		}
 	}
@@ -59,7 +60,7 @@ func (r Rules) sourcesOf(topic string) (all []string) {
 
 // setsSafety reports whether p has a setting that can make a topic durable.
 func (p Policy) setsSafety() bool {
-	return cmp.Or(p[durability], p[replicas], p[retain], p[retainBytes]) != "" || p.hasKeyOrDedupe()
+	return cmp.Or(p[durability], p[replicas], p[retain], p[retainBytes]) != "" || p.needsHome()
 }
 
 // Dead letters wait until somebody has looked at them. A pattern such as orders* matches orders_dead only by accident, so its limits drop
@@ -67,7 +68,10 @@ func (p Policy) setsSafety() bool {
 
 // droppingLimits returns the limits that drop messages, each with the settings that it consists of.
 func (f inForce) droppingLimits() (all [][]Effective) {
-	l, none := f.limits(), Limits{}
+	l, none := f.asWritten(), Limits{}
+	if l.replacesOtherThan(none) {
+		all = append(all, []Effective{f[ReplaceSetting]})
+	}
 	if l.ExpiresSoonerThan(none) {
 		all = append(all, []Effective{f[MessageTTL]})
 	}

@@ -32,9 +32,9 @@ func setDedupeMaxIDs(l *Limits, text string) (string, error) {
 	return strconv.FormatInt(n, 10), nil
 }
 
-// MissingField returns the field of key or dedupe that a body lacks, if there is one.
+// MissingField returns the field of key, dedupe or replace that a body lacks, if there is one.
 func (l *Limits) MissingField(body string) (f field.Field, missing bool) {
-	for _, f := range [...]field.Field{l.Key, l.Dedupe} {
+	for _, f := range [...]field.Field{l.Key, l.Dedupe, l.Replace} {
 		if _, presence := f.Value(body); !f.IsZero() && !presence.Given() {
 			return f, true
 		}

@@ -14,16 +14,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Order by key and de-duplication need one place that stores all publishes of a topic: its home. The mesh chooses it for each topic, unless a
+// Order by key, de-duplication and replace need one place that stores all publishes of a topic: its home. The mesh chooses it for each topic, unless a
 // policy names one.
 
 // Names of the settings that have to do with a home.
 const (
-	Key          = "key"
-	keyInFlight  = "key-in-flight"
-	Dedupe       = "dedupe"
-	dedupeWindow = "dedupe-window"
-	HomeSetting  = "home"
+	Key            = "key"
+	keyInFlight    = "key-in-flight"
+	Dedupe         = "dedupe"
+	dedupeWindow   = "dedupe-window"
+	ReplaceSetting = "replace"
+	HomeSetting    = "home"
 )
 
 const (
@@ -69,18 +70,26 @@ func (l Limits) Places() int { return max(l.KeyInFlight, 1) }
 // Homed reports whether one journal must store all publishes of the topic.
 func (l Limits) Homed() bool {
 	named, turnedOff := !l.Home.IsZero(), l.homeText == NoHome
-	asksForHome := l.homeText != "" || !l.Key.IsZero() || !l.Dedupe.IsZero()
+	asksForHome := l.homeText != "" || l.NeedsHome()
 	return named || (asksForHome && !turnedOff)
 }
+
+// NeedsHome reports whether a setting other than home asks for one.
+func (l Limits) NeedsHome() bool { return !l.Key.IsZero() || !l.Dedupe.IsZero() || !l.Replace.IsZero() }
+
+// needingHome lists the settings that need all publishes in one journal.
+var needingHome = []string{Key, Dedupe, ReplaceSetting}
 
 // NamesNode reports whether the home is given as the name of this node, as a config file does it.
 func (l Limits) NamesNode(name string) bool {
 	return name != "" && name != AutoHome && l.homeText == name
 }
 
-// Homed reports whether any rule sets key, dedupe or home. If not, no topic has a home.
+// Homed reports whether any rule sets home, or a setting that needs one. If not, no topic has a home.
 func (r Rules) Homed() bool {
-	return slices.ContainsFunc(r, func(one Rule) bool { return cmp.Or(one.Policy[Key], one.Policy[Dedupe], one.Policy[HomeSetting]) != "" })
+	return slices.ContainsFunc(r, func(one Rule) bool {
+		return one.Policy[HomeSetting] != "" || slices.ContainsFunc(needingHome, func(name string) bool { return one.Policy[name] != "" })
+	})
 }
 
 // Homes returns the homes that the rules name.
@@ -93,11 +102,15 @@ func (r Rules) Homes() (all []Home) {
 	return all
 }
 
-// hasKeyOrDedupe reports whether a policy turns on key or dedupe, which need all publishes in one journal.
-func (p Policy) hasKeyOrDedupe() bool {
+// needsHome reports whether a policy turns on a setting that needs all publishes in one journal.
+func (p Policy) needsHome() bool {
 	var l Limits
-	_, _ = l.set(Key, p[Key]), l.set(Dedupe, p[Dedupe]) // a missing one stays none
-	return !l.Key.IsZero() || !l.Dedupe.IsZero()
+	for _, name := range needingHome {
+		if p[name] != "" {
+			_ = l.set(name, p[name]) // an invalid one stays off
+		}
+	}
+	return l.NeedsHome()
 }
 
 // HomeWish returns which home a pattern needs after a change, and with how many replicas. That is the one that the
@@ -111,11 +124,11 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 	if wish := c.Set[HomeSetting]; wish != "" && (wish != before[HomeSetting] || wish == NoHome || ParseHome(wish).Replicas == replicas) {
 		return wish, replicas // the change names a home, and does not merely repeat one with other replicas
 	}
-	if after[HomeSetting] == NoHome && !after.hasKeyOrDedupe() {
+	if after[HomeSetting] == NoHome && !after.needsHome() {
 		return NoHome, replicas // it stays exempt from the home of a wider pattern
 	}
-	if !after.hasKeyOrDedupe() && (after[HomeSetting] == "" || before.hasKeyOrDedupe()) {
-		return "", replicas // it had no home, or had one only for a key or dedupe that now goes
+	if !after.needsHome() && (after[HomeSetting] == "" || before.needsHome()) {
+		return "", replicas // it had no home, or had one only for a setting that now goes
 	}
 	homes := []string{before[HomeSetting]}
 	for _, other := range slices.Backward(others) {
@@ -210,6 +223,9 @@ func homeNotes(before, after Limits) (all []string) {
 // complete fills in implied settings: a home fixes the replicas, and dedupe retains messages for its window, so that
 // their ids survive a restart.
 func (l *Limits) complete() {
+	if l.replaceConflict() != "" {
+		l.Replace = field.Field{}
+	}
 	if !l.Home.IsZero() {
 		l.Replicas = l.Home.Replicas
 	}
@@ -244,6 +260,13 @@ func setDedupe(l *Limits, text string) (string, error) {
 		return "", errors.New("is the same for all messages, so all but the first would be left out")
 	}
 	return fieldSetter(func(l *Limits, f field.Field) { l.Dedupe = f })(l, text)
+}
+
+func setReplace(l *Limits, text string) (string, error) {
+	if typed.Name(text) == "topic" {
+		return "", errors.New("is the same for all messages, so each publish would remove all earlier ones")
+	}
+	return fieldSetter(func(l *Limits, f field.Field) { l.Replace = f })(l, text)
 }
 
 func setKeyInFlight(l *Limits, text string) (string, error) {

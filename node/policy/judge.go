@@ -36,6 +36,9 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	if cycle := after.newCycle(r, c.Pattern); cycle != "" {
 		return refuse("dead letters would go round forever (%s): set max-attempts=0 for one of these topics", cycle)
 	}
+	if conflict := after.newConflict(r, c.Pattern); conflict != "" {
+		return refuse("%s", conflict)
+	}
 	wrong := r.wrongHomes()
 	for _, home := range after.wrongHomes() {
 		if !slices.Contains(wrong, home) {
@@ -47,8 +50,8 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	}
 	now, next := r.For(topics), after.For(topics)
 	// A home that comes from another pattern counts only if this change sets relay.
-	if next.NoRelay && (own.hasKeyOrDedupe() || own.setsHome() || (next.Homed() && c.Set["relay"] != "")) {
-		return refuse("relay=false cannot go with key, dedupe or home: only consumers on one node would get messages")
+	if next.NoRelay && (own.needsHome() || own.setsHome() || (next.Homed() && c.Set["relay"] != "")) {
+		return refuse("relay=false cannot go with key, dedupe, replace or home: only consumers on one node would get messages")
 	}
 	return slices.Concat(after.notes(c, own), after.letterNotes(c), after.weightNotes(c), homeNotes(now, next), sizeNotes(now, next)), nil
 }
@@ -73,7 +76,7 @@ func noEffectNotes(own Policy, l Limits) (all []string) {
 		{l.Key.IsZero() && l.KeyRate.Count > 0, KeyRate, Key},
 		{l.Dedupe.IsZero(), dedupeWindow, Dedupe},
 		{l.Dedupe.IsZero(), dedupeMaxIDs, Dedupe},
-		{l.RequireFields && l.Key.IsZero() && l.Dedupe.IsZero(), RequireFields, "key or dedupe"},
+		{l.RequireFields && l.Key.IsZero() && l.Dedupe.IsZero() && l.Replace.IsZero(), RequireFields, "key, dedupe or replace"},
 		{l.DropOldest && l.MaxDepth == 0, whenFull, maxDepth},
 		{l.NewChannelFrom != "" && l.NewChannelFrom != "end" && !l.Retains(), "new-channel-from", "retain or retain-bytes"},
 	} {

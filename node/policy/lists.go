@@ -31,7 +31,7 @@ func listMistake(name, text string) string {
 		if joinedWeights.MatchString(lookalikes.Replace(text)) {
 			return "reads several weights as one: separate them with commas, as in urgent:10,normal:3"
 		}
-	case Key, Dedupe:
+	case Key, Dedupe, ReplaceSetting:
 		f, _ := field.Parse(text)
 		unsplit := strings.Contains(text, ",") && !f.Several()
 		if unsplit || joinedFields.MatchString(lookalikes.Replace(text)) || strayComma.MatchString(text) {
@@ -94,10 +94,14 @@ func (p Policy) separatorNotes() []string {
 // Doubts describes the settings of one of the rules that may not do what their author expects.
 func (r Rules) Doubts(rule Rule) []string {
 	weights := r.weightNotes(Change{Pattern: rule.Pattern, Set: Policy{keyWeight: rule.Policy[keyWeight]}})
-	return slices.Concat(rule.Policy.listMistakes(), rule.Policy.separatorNotes(), weights)
+	all := slices.Concat(rule.Policy.listMistakes(), rule.Policy.separatorNotes(), weights)
+	if conflict := r.Conflict(rule); conflict != "" {
+		all = append(all, conflict+"; it has no effect there")
+	}
+	return all
 }
 
 // TakesList reports whether the value of a setting may list several items.
 func TakesList(setting string) bool {
-	return setting == keyWeight || setting == Key || setting == Dedupe || setting == filter
+	return setting == keyWeight || setting == Key || setting == Dedupe || setting == ReplaceSetting || setting == filter
 }

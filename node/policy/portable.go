@@ -21,7 +21,7 @@ func CheckPortable(pattern, name, value string) error {
 }
 
 // Portable returns the rules for export, without what holds only in this mesh: a running restore, and the ids of homes.
-// Such a home becomes home=auto, unless key, dedupe or a wider pattern asks for a home anyway.
+// Such a home becomes home=auto, unless another setting or a wider pattern asks for a home anyway.
 func (r Rules) Portable() Rules {
 	all := slices.Clone(r)
 	for i, rule := range r {
@@ -89,8 +89,8 @@ func (r Rules) changeTo(goal Rules, pattern string) Change {
 			c.Unset = append(c.Unset, name)
 		}
 	}
-	// A change that removes key and dedupe also removes the home, unless it sets one.
-	if next.setsHome() && now.hasKeyOrDedupe() && !next.hasKeyOrDedupe() {
+	// A change that removes the last setting that needs a home also removes the home, unless it sets one.
+	if next.setsHome() && now.needsHome() && !next.needsHome() {
 		c.Set[HomeSetting] = AutoHome
 	}
 	return c

@@ -81,7 +81,7 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 	said := map[string]bool{"": true}
 	for _, name := range r.reachOf(pattern) {
 		now, next := r.ForPattern(name), after.ForPattern(name)
-		for _, end := range []string{endOfOrder(now, next), endOfDedupe(now, next), endOfRestore(now, next)} {
+		for _, end := range []string{endOfOrder(now, next), endOfDedupe(now, next), endOfReplace(now, next), endOfRestore(now, next)} {
 			if !said[end] {
 				said[end] = true
 				all = append(all, name+": "+end)
@@ -114,6 +114,14 @@ func endOfDedupe(now, next Limits) string {
 		return "dedupe forgets the ids that are older than " + typed.FormatDuration(next.DedupeWindow)
 	case next.MaxIDs() < now.MaxIDs():
 		return fmt.Sprintf("dedupe forgets all but the last %d ids", next.MaxIDs())
+	}
+	return ""
+}
+
+// endOfReplace returns a warning if a policy change ends replace by a field, or "".
+func endOfReplace(now, next Limits) string {
+	if now.replacesOtherThan(next) {
+		return fmt.Sprintf("replace by %v ends, so messages can no longer be moved or cancelled by that id", now.Replace)
 	}
 	return ""
 }

@@ -199,11 +199,17 @@ func (r Rules) matching(topic, channel string) inForce {
 	return found
 }
 
-// limits parses the effective settings into Limits, and adds those that they imply.
-func (f inForce) limits() (l Limits) {
+// asWritten parses the effective settings into Limits.
+func (f inForce) asWritten() (l Limits) {
 	for _, e := range f {
 		_ = l.set(e.Setting, e.Value) // matching has validated it
 	}
+	return l
+}
+
+// limits is like asWritten, and adds the settings that those imply.
+func (f inForce) limits() Limits {
+	l := f.asWritten()
 	l.RetainFromFile = f[retain].Source == File || f[retainBytes].Source == File
 	l.Budget.Pattern = f[MaxBytes].Pattern
 	l.complete()

@@ -47,8 +47,9 @@ type Limits struct {
 	KeyRate       Rate        // deliveries of each key on a channel
 	Dedupe        field.Field // a publish is left out if one with the same value was stored within DedupeWindow
 	DedupeWindow  time.Duration
-	DedupeMaxIDs  int64 // see MaxIDs
-	RequireFields bool  // refuse a publish whose body lacks Key or Dedupe
+	DedupeMaxIDs  int64       // see MaxIDs
+	Replace       field.Field // a publish finishes the earlier unfinished messages with the same value
+	RequireFields bool        // refuse a publish whose body lacks Key, Dedupe or Replace
 
 	// Home stores all publishes. Rules give only one that a policy names; a node puts in the present one, and its HomeSafety.
 	Home       Home
@@ -268,9 +269,11 @@ var settings = []Setting{
 	{dedupeWindow, onOrder, kept, "duration", "how long dedupe remembers an id, 5m if unset; messages are retained as long", setDedupeWindow},
 	{dedupeMaxIDs, onOrder, kept, "number",
 		"ids that dedupe keeps in memory for a topic, 40,000,000 if unset; beyond that the window is shorter", setDedupeMaxIDs},
-	{RequireFields, onOrder, kept, "true or false", "whether a publish is refused if a body lacks the field of key or dedupe",
+	{ReplaceSetting, onOrder, kept | protocol7, "field",
+		"part of the body, such as /id; a publish replaces the unfinished message with the same one, which can also be cancelled", setReplace},
+	{RequireFields, onOrder, kept, "true or false", "whether a publish is refused if a body lacks the field of key, dedupe or replace",
 		onOff(func(l *Limits, on bool) { l.RequireFields = on })},
-	{HomeSetting, onOrder, kept, "auto or node name", "where all publishes are stored; for key and dedupe the mesh chooses by itself", setHome},
+	{HomeSetting, onOrder, kept, "auto or node name", "where all publishes are stored; the mesh chooses by itself for the settings that need a home", setHome},
 	{"auto-create", onLimits, 0, "true or false", "whether publishing or subscribing creates a topic that does not exist; true if unset",
 		onOff(func(l *Limits, on bool) { l.NoAutoCreate = !on })},
 	{MaxTopics, onLimits, 0, "number", "topics in the mesh that may match the pattern; further ones are refused",

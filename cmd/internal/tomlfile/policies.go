@@ -32,6 +32,12 @@ func Policies(value any) ([]policy.Rule, []api.Problem) {
 		}
 		wrong = append(wrong, bad...)
 	}
+	sorted := policy.NewRules(rules)
+	for _, rule := range rules {
+		if conflict := sorted.Conflict(rule); conflict != "" {
+			wrong.add(api.PolicyKey(rule.Pattern), "%v: %s: %s", policy.ErrInvalid, rule.Pattern, conflict)
+		}
+	}
 	return rules, wrong
 }
 

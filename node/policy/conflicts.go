@@ -1,0 +1,61 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Some settings cannot work together. A change or a file that combines them is refused. They can still meet, from a
+// config file and the mesh, or from two changes at once. Limits.complete then turns the one off that is named first here.
+
+// conflict returns why settings cannot work together, or "". l is not yet completed.
+func (l Limits) conflict() string {
+	return l.replaceConflict()
+}
+
+func (l Limits) replaceConflict() string {
+	switch {
+	case l.Replace.IsZero():
+	case !l.Key.IsZero():
+		return "replace cannot go with key, because it would take messages out of the order of their key"
+	case l.Replace == l.Dedupe:
+		return fmt.Sprintf("replace cannot go with a dedupe of the same field %v, which would leave out each replacement as a duplicate", l.Dedupe)
+	case l.homeText == NoHome:
+		return "replace cannot go with home=off, because one journal must see all publishes"
+	}
+	return ""
+}
+
+// mayConflict reports whether a rule has a setting that excludes others.
+func (r Rule) mayConflict() bool { return r.Policy[ReplaceSetting] != "" }
+
+// conflictAt returns why the settings of a topic cannot work together, or "".
+func (r Rules) conflictAt(topic string) string {
+	return r.withoutInherited(topic, "").asWritten().conflict()
+}
+
+// newConflict describes a conflict that the topics of a pattern have under r and not under before, or returns "".
+func (r Rules) newConflict(before Rules, pattern string) string {
+	if !slices.ContainsFunc(r, Rule.mayConflict) {
+		return ""
+	}
+	for _, name := range slices.Concat(r, before).touchedBy(pattern) {
+		topic, _ := SplitPattern(name)
+		switch why := r.conflictAt(topic); {
+		case why == "" || why == before.conflictAt(topic):
+		case topic == pattern:
+			return why
+		default:
+			return "for " + topic + ", " + why
+		}
+	}
+	return ""
+}
+
+// Conflict says why a setting of one of the rules cannot work beside the others, or returns "".
+func (r Rules) Conflict(rule Rule) string {
+	if !rule.mayConflict() {
+		return ""
+	}
+	return r.newConflict(nil, rule.Pattern)
+}
