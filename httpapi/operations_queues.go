@@ -18,7 +18,7 @@ var (
 		Summary: "Publish the body as one message",
 		Args: []openapi.Arg{
 			topicArg,
-			openapi.Number("defer", "milliseconds until it is delivered, at most --max-req-timeout or the policy's max-defer"),
+			openapi.Number("defer", "milliseconds until it is delivered, at most --max-req-timeout or the policy's max-defer, and less than its message-ttl"),
 		},
 		Body:   openapi.Bytes,
 		Answer: openapi.PlainText,

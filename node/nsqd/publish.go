@@ -20,6 +20,7 @@ type destination struct {
 	topic   *queue.Topic      // nil before the first publish
 	allowed *access.Principal // the last one that was allowed to publish here
 	batch   *batch            // nil while nothing is gathered
+	delays  *delayLimits      // nil before the first DPUB
 	count   atomic.Uint64     // messages published
 }
 
@@ -45,7 +46,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 		}
 		limit := c.server.o.MaxReqTimeout
 		if ms > limit.Milliseconds() {
-			limit = max(limit, c.server.broker.Policies().For(c.to.name).DeferLimit(limit))
+			limit = max(limit, c.delayLimits().maxDefer)
 		}
 		if ms < 0 || ms > limit.Milliseconds() {
 			return c.refuseDelay(ms, limit)
@@ -71,6 +72,10 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	}
 	var m message.Message
 	if ms > 0 {
+		if err := CheckTTL(time.Duration(ms)*time.Millisecond, c.delayLimits().longestTTL); err != nil {
+			// Clients would send the message again after an E_DPUB_FAILED.
+			return fail(invalid, "%s %v", verb, err).because(err).ofPublish(c.to.name, api.RefusedInvalid)
+		}
 		m.Due = c.to.topic.Clock().Now() + ms*int64(time.Millisecond)
 	}
 	b := c.work.batchFor(c.to)

@@ -1,0 +1,48 @@
+package integration
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/client"
+)
+
+func changePolicy(t *testing.T, address, settings string) {
+	t.Helper()
+	resp, err := http.Post("http://"+address+"/policy/change?pattern=t", "application/json", strings.NewReader(settings))
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatal(resp, err)
+	}
+	resp.Body.Close()
+}
+
+func TestDelayBeyondTheTTLFailsNoOtherPublish(t *testing.T) {
+	node := servertest.Start(t)
+	p := newProducer(t, node.TCP)
+	changePolicy(t, node.HTTP, `{"durability":"disk"}`)
+	if err := p.DeferredPublish("t", time.Hour, []byte("before the connection meets the TTL")); err != nil {
+		t.Fatal(err)
+	}
+	changePolicy(t, node.HTTP, `{"message-ttl":"30m"}`)
+	done := make(chan *nsq.ProducerTransaction, 20)
+	for i := range cap(done) {
+		delay := []time.Duration{time.Minute, time.Hour}[i%2]
+		if err := p.DeferredPublishAsync("t", delay, []byte("x"), done, delay); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range cap(done) {
+		if x := <-done; (x.Error != nil) != (x.Args[0] == time.Hour) || errors.Is(x.Error, client.ErrUnconfirmed) {
+			t.Errorf("a delay of %v has ended with %v", x.Args[0], x.Error)
+		}
+	}
+	if p.Repeated() != 0 {
+		t.Errorf("%d messages may be duplicates", p.Repeated())
+	}
+}

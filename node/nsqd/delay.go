@@ -1,0 +1,40 @@
+package nsqd
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+// CheckTTL returns an error if a message with this delay would expire before it is due. longestTTL is the result of
+// policy.Rules.LongestTTL.
+func CheckTTL(delay, longestTTL time.Duration) error {
+	if longestTTL == 0 || delay < longestTTL {
+		return nil
+	}
+	return fmt.Errorf("%w: message-ttl=%s would drop the message before it is due in %s; shorten the delay, or raise message-ttl",
+		queue.ErrTooLate, typed.FormatDuration(longestTTL), typed.FormatDuration(delay))
+}
+
+// delayLimits caches what the policies say about the delays of one topic, because matching them costs more than a DPUB.
+type delayLimits struct {
+	rules      policy.Rules // that the limits come from
+	maxDefer   time.Duration
+	longestTTL time.Duration
+}
+
+// delayLimits returns the present limits of the topic that the connection publishes to. They are zero without policies.
+func (c *conn) delayLimits() delayLimits {
+	to, rules := c.to, c.server.broker.Policies()
+	if len(rules) == 0 {
+		return delayLimits{}
+	}
+	isCurrent := to.delays != nil && &to.delays.rules[0] == &rules[0] // rules are replaced, never changed
+	if !isCurrent {
+		to.delays = &delayLimits{rules, rules.For(to.name).DeferLimit(c.server.o.MaxReqTimeout), rules.LongestTTL(to.name)}
+	}
+	return *to.delays
+}
