@@ -134,7 +134,7 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 			return
 		}
 		t.delivery.deliver(m, body, func(node string, body []byte) error {
-			err := pools[topic].publish(node, t.destinationOf(topic), 0, body)
+			_, err := pools[topic].publish(node, t.destinationOf(topic), 0, body)
 			if messageRejected(err) {
 				return rejected{err}
 			}

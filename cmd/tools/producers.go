@@ -99,31 +99,43 @@ func describeLeftOut(all, otherBodies int64) string {
 
 var errNoToken = errors.New("the node requires AUTH: give a token for it (-h lists the options)")
 
-// publish returns when the node has acknowledged all messages. A deferred publish takes exactly one body.
-func (pool *producerPool) publish(node, topic string, deferred time.Duration, bodies ...[]byte) error {
+// publish returns when the node has acknowledged all messages. If it fails, n counts the first ones that were published
+// nevertheless, as deferred messages can be.
+func (pool *producerPool) publish(node, topic string, deferred time.Duration, bodies ...[]byte) (n int, err error) {
 	p, err := pool.producer(node)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	switch {
 	case deferred > 0:
-		err = p.DeferredPublish(topic, deferred, bodies[0])
+		n, err = p.DeferredMultiPublish(topic, deferred, bodies)
 	case len(bodies) == 1:
 		err = p.Publish(topic, bodies[0])
 	default:
 		err = p.MultiPublish(topic, bodies)
 	}
+	if err == nil {
+		n = len(bodies)
+	}
 	pool.mu.Lock()
 	defer pool.mu.Unlock()
+	if n > 0 {
+		pool.sent[node] += int64(n)
+	}
+	if errors.Is(err, client.ErrUnconfirmed) {
+		pool.unconfirmed += int64(len(bodies) - n)
+	}
+	return n, explainLogin(err)
+}
+
+// explainLogin adds advice to a producer's error, if it has failed to log in.
+func explainLogin(err error) error {
 	switch {
 	case err == nil:
-		pool.sent[node] += int64(len(bodies))
 	case err.Error() == "Auth Required": // go-nsq has only this text for it
 		return errNoToken
 	case strings.Contains(err.Error(), "signed by unknown authority"): // the client has only the text of this error
 		return fmt.Errorf("%w (name its CA with --http-client-tls-root-ca-file or, without a token, --producer-opt=tls_root_ca_file,FILE)", err)
-	case errors.Is(err, client.ErrUnconfirmed):
-		pool.unconfirmed += int64(len(bodies))
 	}
 	return err
 }
@@ -149,14 +161,29 @@ type route struct {
 	find     func(ctx context.Context) ([]string, error) // called again when all nodes have failed; nil if they were named
 }
 
-// publish returns when a node has acknowledged all messages, or fails after r.retryFor. If a node rejects the messages themselves, it
-// does not try another one.
-func (r *route) publish(ctx context.Context, topic string, deferred time.Duration, bodies [][]byte) error {
+// publish returns when nodes have acknowledged all messages. If it fails, it counts those before the first that failed.
+func (r *route) publish(ctx context.Context, topic string, deferred time.Duration, bodies [][]byte) (published int, err error) {
+	for published < len(bodies) && err == nil {
+		err = r.try(ctx, func(node string) error {
+			n, err := r.pool.publish(node, topic, deferred, bodies[published:]...)
+			published += n
+			if n > 0 && !messageRejected(err) {
+				return nil // the rest gets the full time for its retries
+			}
+			return err
+		})
+	}
+	return published, err
+}
+
+// try calls send with one node after another until it succeeds, or fails after r.retryFor. If a node rejects the
+// request itself, it does not try another one.
+func (r *route) try(ctx context.Context, send func(node string) error) error {
 	deadline := time.Now().Add(r.retryFor)
 	for pause := retryPause; ; pause = min(2*pause, maxRetryPause) {
 		var err error
 		for _, node := range r.nodes.order(time.Now()) {
-			if err = r.pool.publish(node.name, topic, deferred, bodies...); err == nil || messageRejected(err) {
+			if err = send(node.name); err == nil || messageRejected(err) {
 				return err
 			}
 			const took, backOff = 0, true // the attempt is not timed, and the node is at fault rather than the messages

@@ -299,9 +299,6 @@ func (t *pubTool) publishAll(ctx context.Context, r *recordReader) error {
 func (t *pubTool) publish(ctx context.Context, b batch) error {
 	for rest := b.bodies; len(rest) > 0; {
 		n := t.pacer.batchSize(len(rest))
-		if t.deferred > 0 {
-			n = 1 // a deferred publish takes only one message
-		}
 		t.pacer.wait(ctx, n)
 		err := t.send(ctx, rest[:n])
 		switch {
@@ -320,15 +317,20 @@ func (t *pubTool) publish(ctx context.Context, b batch) error {
 
 // send publishes messages in one batch. If a node refuses the batch, it publishes them one by one up to the bad one.
 func (t *pubTool) send(ctx context.Context, bodies [][]byte) error {
-	err := errors.Join(cluster.InParallel(len(t.routes), func(i int) error {
-		return t.routes[i].publish(ctx, t.topic, t.deferred, bodies)
+	published := make([]int, len(t.routes))
+	err := errors.Join(cluster.InParallel(len(t.routes), func(i int) (err error) {
+		published[i], err = t.routes[i].publish(ctx, t.topic, t.deferred, bodies)
+		return err
 	})...)
+	n := slices.Min(published)
+	t.count(bodies[:n])
 	if err == nil {
-		t.count(bodies)
 		return nil
 	}
+	bodies = bodies[n:]
+	firstIsBad := len(bodies) == 1 || t.deferred > 0
 	mayRepeat := len(t.routes) <= 1 // with --all, other nodes may have taken the batch, and would get it twice
-	if len(bodies) == 1 || !mayRepeat || !messageRejected(err) {
+	if firstIsBad || !mayRepeat || !messageRejected(err) {
 		return fmt.Errorf("publish message %d (%s): %w", t.done.messages.Load()+1, cli.ByteSize(int64(len(bodies[0]))), err)
 	}
 	for i := range bodies {

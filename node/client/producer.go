@@ -217,25 +217,27 @@ func (p *Producer) new(c command, topic string, delay time.Duration, body []byte
 
 // sendAndWait starts a publish and waits for the result.
 func (p *producer) sendAndWait(m *publish) error {
-	if m.ctx.Done() != nil {
-		m.copyBodies() // if ctx ends first, the caller may reuse its buffers while m is still queued
-	}
-	err := p.begin(m)
-	if err != nil {
+	m.copyBodies()
+	if err := p.begin(m); err != nil {
 		m.free()
 		return err
 	}
-	if m.ctx.Done() == nil {
-		err = <-m.result
+	return m.wait(m.ctx)
+}
+
+// wait returns the result of a publish that has begun. The caller must not use m afterwards.
+func (m *publish) wait(ctx context.Context) error {
+	if ctx.Done() == nil {
+		err := <-m.result
 		m.free()
 		return err
 	}
 	select {
-	case err = <-m.result:
+	case err := <-m.result:
 		m.free()
 		return err
-	case <-m.ctx.Done():
-		return fmt.Errorf("%w; %w", m.ctx.Err(), ErrUnconfirmed)
+	case <-ctx.Done():
+		return fmt.Errorf("%w; %w", ctx.Err(), ErrUnconfirmed)
 	}
 }
 
@@ -438,6 +440,11 @@ func (p *producer) confirm(list []*publish) {
 func (p *producer) fail(list []*publish, err error) {
 	if len(list) == 0 {
 		return
+	}
+	for _, m := range list {
+		if m.stopSeries != nil {
+			m.stopSeries() // at once, because the failover is about to resend the others
+		}
 	}
 	p.running.Go(func() {
 		for _, m := range list {

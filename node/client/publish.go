@@ -37,6 +37,7 @@ type publish struct {
 	args   []any
 
 	onDuplicate func(Duplicate) // may be nil
+	stopSeries  func()          // keeps the later publishes of a DeferredMultiPublish from being sent; nil for others
 
 	timeoutsAtStart int64 // the producer's count of timeouts at the call
 	failures        int
@@ -46,6 +47,9 @@ type publish struct {
 
 // copyBodies copies the bodies, because a caller that returns early when ctx is done may change them.
 func (m *publish) copyBodies() {
+	if m.ctx.Done() == nil {
+		return
+	}
 	m.body = bytes.Clone(m.body)
 	m.bodies = slices.Clone(m.bodies)
 	for i, b := range m.bodies {

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// answers posts a body, and checks the status and a part of the answer.
+func (o operator) answers(url, body string, wantStatus int, want string) {
+	o.Helper()
+	resp, err := http.Post("http://"+url, "application/json", strings.NewReader(body))
+	if err != nil {
+		o.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if got, _ := io.ReadAll(resp.Body); resp.StatusCode != wantStatus || !strings.Contains(string(got), want) {
+		o.Errorf("%.100s: got %d %s, want %d and %s", url, resp.StatusCode, got, wantStatus, want)
+	}
+}
+
+// says runs a command once, and checks its status and a part of its output or errors.
+func (o operator) says(wantStatus int, want string, args ...string) {
+	o.Helper()
+	if status, out, errOut := o.try(args...); status != wantStatus || !strings.Contains(out+errOut, want) {
+		o.Errorf("%.100q: got status %d and\n%s%s\nwant %d and %s", args, status, out, errOut, wantStatus, want)
+	}
+}
+
+// fileOfLines writes n lines to a new file, and returns its name.
+func fileOfLines(t *testing.T, n int, line func(i int) string) string {
+	var text []byte
+	for i := range n {
+		text = fmt.Appendln(text, line(i))
+	}
+	name := filepath.Join(t.TempDir(), "lines")
+	if err := os.WriteFile(name, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
+func TestDelayMustEndWithinTheTTLOfSomeChannel(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("*", "message-ttl=1m")
+	pub := o.nodes[0].HTTP + "/pub?topic=t&defer="
+	o.answers(pub+"59999", "x", 200, "OK")
+	o.answers(pub+"60000", "x", 400, "INVALID_DEFER: deferred too long: message-ttl=1m ")
+	o.says(1, "E_INVALID DPUB deferred too long: message-ttl=1m ", "pub", "t", "--defer=2m", "-m", "x")
+
+	o.setPolicy("t:future*", "message-ttl=10m")
+	o.answers(pub+"120000", "x", 200, "OK")
+	o.answers(pub+"600000", "x", 400, "message-ttl=10m ")
+	o.says(0, "published 1 message", "pub", "t", "--defer=2m", "-m", "x")
+}
+
+func TestDeferredPubStopsAtTheFirstBadMessage(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("t", "dedupe=/id require-fields=true")
+	file := fileOfLines(t, 900, func(i int) string {
+		if i == 600 {
+			return "no id"
+		}
+		return fmt.Sprintf(`{"id":%d}`, i)
+	})
+	o.says(1, "publish message 601 ", "pub", "t", "--defer=30m", file)
+	if got := len(o.found("message", "list", "t", "-n", "0")); got != 600 {
+		t.Errorf("%d messages are stored, want the 600 before the bad one", got)
+	}
+}
