@@ -137,3 +137,8 @@ func describeChange(kind Kind, r api.PolicyChange) string {
 
 // SettingNote returns what users must know as long as a setting has a value, or "".
 func SettingNote(setting, value string) string { return policy.ClientLimitNote(setting, value) }
+
+// Sets reports whether the topic's effective policy has a setting, and does not turn it off.
+func (t *TopicDetail) Sets(setting string) bool {
+	return slices.ContainsFunc(t.Policy, func(s HeldSetting) bool { return s.Setting == setting && s.Value != "off" })
+}

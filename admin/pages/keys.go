@@ -1,8 +1,6 @@
 package pages
 
 import (
-	"slices"
-
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -10,7 +8,7 @@ import (
 
 // duplicateTiles count the publishes that a topic with dedupe has left out.
 func duplicateTiles(t *admin.TopicDetail) []tile {
-	if t.Duplicates == 0 && !slices.ContainsFunc(t.Policy, func(s admin.HeldSetting) bool { return s.Setting == "dedupe" }) {
+	if t.Duplicates == 0 && !t.Sets("dedupe") {
 		return nil
 	}
 	duplicates := tile{Name: "Duplicates", Value: formatCount(t.Duplicates), Note: "left out"}

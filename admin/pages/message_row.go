@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -24,6 +25,7 @@ type foundMessage struct {
 	Cut            bool
 	Copy           string // the exact body as a JSON string, because HTML changes line ends; empty if it is binary or cut
 	Link, Download string
+	Due            time.Time // in the channel where that is soonest; zero unless it is deferred
 	Selectable     bool
 	Where          []location
 	Replays        []link // by channel
@@ -52,6 +54,9 @@ func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) 
 	f.Shown = admin.FormatBody(body, v.param("as"))
 	for _, where := range m.Places {
 		f.Where = append(f.Where, location{where, p.actionsOn(v, m, where)})
+		if due := where.Due(v.now()); !due.IsZero() && (f.Due.IsZero() || due.Before(f.Due)) {
+			f.Due = due
+		}
 	}
 	for _, channel := range replayable {
 		f.Replays = append(f.Replays, link{Label: channel, Path: p.actionLink(admin.Replay, "topic", m.Topic, "channel", channel, "from", m.ID)})

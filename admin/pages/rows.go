@@ -220,9 +220,13 @@ func trafficTiles(c admin.Counts, s admin.Series) traffic {
 	return t
 }
 
-// ofQueue returns the headline figures for the page of a topic or channel: depth, age of the oldest message, and rates.
+// ofQueue returns the headline figures for the page of a topic or channel.
 func (t traffic) ofQueue(q *admin.Queue) []tile {
-	return []tile{t.depth, {Name: "Oldest", Value: formatAge(q.OldestMs)}, t.in, t.out}
+	tiles := []tile{t.depth, {Name: "Oldest", Value: formatAge(q.OldestMs)}, t.in, t.out}
+	if q.Deferred > 0 {
+		tiles = append(tiles, tile{Name: "Scheduled", Value: formatCount(q.Deferred), Note: "due later, retries included"})
+	}
+	return tiles
 }
 
 // minorTiles returns the numbers that the page of a topic or channel shows in small print.

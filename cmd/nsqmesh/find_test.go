@@ -158,7 +158,7 @@ func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
 			o.publish(1, topic, "both", 12)
 			o.post(1, "/pub?defer=600000&topic="+topic, "later")
 			o.await(0, `^\S+ .*\nwaiting in billing on node.\nwaiting in mail on node.\n    both 11\n\n$`, "find", topic, "BOTH 11", "--ignore-case")
-			o.await(0, `^\S+ .*\ndeferred in mail on node., due in \d+ min\n    later\n\n$`, "peek", topic, "mail", "--state=deferred")
+			o.await(0, `^\S+ .*\ndeferred in mail on node., due in \d+ min, at [\d-]{10} [\d:]{8}\n    later\n\n$`, "peek", topic, "mail", "--state=deferred")
 			o.consume(1, topic, "billing", func(*nsq.Message) {})
 			o.await(0, `^(\S+ .*\nin flight in billing on node. to .*, times out in .*\n.*\n\n)+$`, "peek", topic, "--state=in_flight")
 			o.await(0, `(?m)^`+topic+` +billing +node2 `, "consumers", topic, "billing")

@@ -6,8 +6,11 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // answers posts a body, and checks the status and a part of the answer.
@@ -29,6 +32,28 @@ func (o operator) says(wantStatus int, want string, args ...string) {
 	if status, out, errOut := o.try(args...); status != wantStatus || !strings.Contains(out+errOut, want) {
 		o.Errorf("%.100q: got status %d and\n%s%s\nwant %d and %s", args, status, out, errOut, wantStatus, want)
 	}
+}
+
+// shows waits until the HTML of an admin page matches a pattern.
+func (o operator) shows(path, pattern string) {
+	o.Helper()
+	o.serves(o.nodes[0].AdminHTTP+path, pattern)
+}
+
+// serves waits until the answer to a GET matches a pattern.
+func (o operator) serves(url, pattern string) {
+	o.Helper()
+	testkit.Retry(o, func() error {
+		resp, err := http.Get("http://" + url)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if got, _ := io.ReadAll(resp.Body); !regexp.MustCompile(pattern).Match(got) {
+			return fmt.Errorf("%s lacks %s:\n%s", url, pattern, got)
+		}
+		return nil
+	})
 }
 
 // fileOfLines writes n lines to a new file, and returns its name.
@@ -71,4 +96,18 @@ func TestDeferredPubStopsAtTheFirstBadMessage(t *testing.T) {
 	if got := len(o.found("message", "list", "t", "-n", "0")); got != 600 {
 		t.Errorf("%d messages are stored, want the 600 before the bad one", got)
 	}
+}
+
+func TestScheduledWorkIsShownAndAReplayWarns(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("t", "retain=1h")
+	o.run("channel", "create", "t/c")
+	o.post(0, "/pub?topic=t&defer=1800000", "later")
+	o.shows("/topics/t/c", `<dt>Scheduled</dt><dd>1 `)
+	o.shows("/messages?topic=t", `due </span><time`)
+
+	const revives = "brings back messages that were dropped, replaced or cancelled"
+	o.shows("/actions/replay?topic=t&channel=c", revives)
+	o.says(0, "note: a replay also "+revives, "channel", "replay", "t/c", "--from=1h", "--preview")
+	o.says(0, "note: a replay also "+revives, "channel", "replay", "t/c", "--from=1h")
 }

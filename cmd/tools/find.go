@@ -93,9 +93,10 @@ type finder struct {
 	ignoreCase               bool
 	states                   []string
 	from, until              cli.Point
-	limit                    int    // the limit of messages; 0 is none
-	next                     string // continues the search; empty at its start and at its end
-	withheld                 bool   // the note about withheld dead letters has been printed
+	limit                    int       // the limit of messages; 0 is none
+	next                     string    // continues the search; empty at its start and at its end
+	withheld                 bool      // the note about withheld dead letters has been printed
+	answered                 time.Time // when the last page came
 	missing                  []api.Unsearched
 	last                     atomic.Pointer[api.Found]
 }
@@ -176,7 +177,7 @@ func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console,
 	if page.Limited && s.last.Load() == nil {
 		con.Say("note: only the topics that you may consume are searched")
 	}
-	s.next = page.Next
+	s.next, s.answered = page.Next, time.Now()
 	s.last.Store(page)
 	return page, nil
 }
@@ -266,7 +267,7 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
 	fmt.Fprintf(std.Out, "%s  %s  %s  %s\n", p.Title(m.ID), m.Topic, m.Timestamp.Local().Format(time.DateTime+".000"), cli.ByteSize(int64(len(body))))
-	cli.PrintLines(std.Out, "", cli.Map(m.Places, admin.DescribePlace))
+	cli.PrintLines(std.Out, "", cli.Map(m.Places, t.describePlace))
 	if m.Letter != nil {
 		fmt.Fprintln(std.Out, p.Warn(admin.DescribeLetter(m.Letter)))
 	}
@@ -275,4 +276,12 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 		as = admin.AsHex
 	}
 	fmt.Fprintf(std.Out, "    %s\n\n", strings.ReplaceAll(admin.FormatBody(body, as), "\n", "\n    "))
+}
+
+func (t *findTool) describePlace(p api.Location) string {
+	text := admin.DescribePlace(p)
+	if due := p.Due(t.answered); !due.IsZero() {
+		text += ", at " + due.Format(time.DateTime)
+	}
+	return text
 }

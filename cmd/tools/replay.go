@@ -30,8 +30,9 @@ usage: nsqmesh channel replay [options] TOPIC --channel=CHANNEL --from=POINT
         skip all waiting messages
 
 ` + cli.PointHelp + `
+A replay also brings back messages that were dropped, replaced or cancelled.
 Publishing and consuming continue. At a terminal it asks before it creates a
-channel or skips messages.
+channel, skips messages, or redelivers those of a topic with replace.
 `
 
 // Replay returns the command that moves a channel to another place in its topic.
@@ -82,9 +83,10 @@ func (t *replayTool) run(ctx context.Context, c *cluster.Cluster, words []string
 }
 
 // move sets a channel's position in the topic's retained messages. It first asks for confirmation if that would create
-// the channel or skip messages. With --preview it only returns what would happen.
+// the channel, skip messages or revive cancelled jobs. With --preview it only returns what would happen.
 func (t *replayTool) move(ctx context.Context, c *cluster.Cluster, act admin.Action, std cli.Stdio) (r api.Replay, err error) {
 	var warnings []string
+	revivesJobs := false
 	if !t.create {
 		warnings = newChannelWarning(ctx, c, act.Topic, act.Channel)
 	}
@@ -97,6 +99,13 @@ func (t *replayTool) move(ctx context.Context, c *cluster.Cluster, act admin.Act
 		if r, err = adm.PreviewReplay(ctx, act.Topic, act.Channel, act.From); err != nil {
 			return r, err
 		}
+		topic, err := adm.Topic(ctx, act.Topic)
+		revivesJobs = r.Again > 0 && err == nil && topic.Sets("replace")
+	}
+	if revivesJobs {
+		warnings = append(warnings, api.ReplayRevives)
+	} else if act.From != "end" {
+		fmt.Fprintln(std.Err, "note:", api.ReplayRevives)
 	}
 	if t.preview {
 		return r, (*cli.Consent)(nil).Ask(ctx, std, "", warnings) // a nil Consent prints the warnings and asks nobody

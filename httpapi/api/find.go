@@ -55,6 +55,14 @@ type Location struct {
 	LeftMs   int64  `json:"left_ms,omitempty"` // until it times out or is due
 }
 
+// Due returns when a deferred message is due, given the time of the answer. It is zero in the other states.
+func (l Location) Due(answered time.Time) time.Time {
+	if l.State != Deferred {
+		return time.Time{}
+	}
+	return answered.Add(time.Duration(l.LeftMs) * time.Millisecond).Round(time.Second)
+}
+
 // Unsearched is a node whose messages were not searched, or not all.
 type Unsearched struct {
 	Node   string `json:"node"`

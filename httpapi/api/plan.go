@@ -141,9 +141,15 @@ func (c PolicyChange) Plan() Plan {
 	return p
 }
 
+// ReplayRevives is the note in the plan of a replay that redelivers messages.
+const ReplayRevives = "a replay also brings back messages that were dropped, replaced or cancelled"
+
 // Plan returns the messages that a replay loses by skipping ahead. A node that does not answer is not moved, and loses
 // none.
 func (r Replay) Plan(topic, channel string) (p Plan) {
+	if r.Again > 0 {
+		p.Notes = []string{ReplayRevives}
+	}
 	if r.Skipped > 0 {
 		text := fmt.Sprintf("this skips %s that %s/%s has not delivered", typed.Plural(r.Skipped, "message"), topic, channel)
 		p.AddDrop(Drop{Topic: topic, Channel: channel, State: Waiting, Messages: r.Skipped, Text: text})
