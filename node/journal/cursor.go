@@ -30,7 +30,8 @@ import (
 //	                                           Take finds no other     front
 //	finished   is before next, and in no set   Move to it or before    unread
 //
-// Drops, expiry and a Move forward finish messages without lending them. A Move back makes all from its number on unread.
+// Drops, expiry, a revocation and a Move forward finish messages without lending them. A Move back makes all from its
+// number on unread.
 //
 // In an ordered cursor only Requeue parks a message for its delay. The other events that would lead to requeued or parked
 // lead to redeliver, as Return does, except that read lends. rewind puts all unfinished messages there that are not lent.
@@ -56,6 +57,7 @@ type Cursor struct {
 	notDue     atomic.Int64 // the deferred ones among them
 	pulling    atomic.Bool
 	halted     atomic.Bool
+	hasRevoked atomic.Bool
 	delivering sleep.Mutex // held while messages are on their way to deliver; above Topic.mu
 
 	// The rest is guarded by Topic.mu.
@@ -231,6 +233,7 @@ func (c *Cursor) recordChange(one change) uint64 {
 // held.
 func (c *Cursor) recordLoan(l *loan, latest change) {
 	switch {
+	case l.revoked:
 	case l.lastChange < c.changesProposed:
 		l.lastChange, l.unlogged = c.recordChange(latest), false
 	case latest.gone && l.unlogged:
@@ -241,6 +244,9 @@ func (c *Cursor) recordLoan(l *loan, latest change) {
 }
 
 func (c *Cursor) finishLoan(l *loan) {
+	if l.revoked {
+		c.lent.revoked[l.id].ran.Store(true)
+	}
 	c.recordLoan(l, removal(l.pending))
 	c.lent.remove(l)
 }
@@ -321,17 +327,18 @@ func (c *Cursor) takeBack(batch []message.Message, requeue bool) (others []messa
 	return others
 }
 
-// endLoan takes an unfinished message back from the channel, with its attempts and due time. Topic.mu is held.
+// endLoan takes an unfinished message back from the channel, with its attempts and due time. A revoked one ends
+// here, as if it had not been lent. Topic.mu is held.
 func (c *Cursor) endLoan(m *message.Message) (_ pending, wasLent bool) {
 	l := c.lent.get(m.ID)
 	if l == nil {
 		return pending{}, false
 	}
 	l.takeFrom(m)
-	p := l.pending
+	p, revoked := l.pending, l.revoked
 	c.recordLoan(l, change{pending: l.pending})
 	c.lent.remove(l)
-	return p, true
+	return p, !revoked
 }
 
 // Empty drops all messages of the channel, those in flight as well.
@@ -379,6 +386,9 @@ func (c *Cursor) clamp(to uint64) uint64 { return min(max(to, c.topic.oldest()),
 func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	defer c.topic.lockToPropose()()
 	to = c.clamp(to)
+	if to < c.next {
+		c.topic.rewinds.Add(1)
+	}
 	again := map[message.ID]bool{}
 	for l := range c.lent.all() {
 		if l.number >= to {

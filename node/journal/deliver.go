@@ -241,7 +241,7 @@ func (r *reading) read(n int) error {
 			out.Due = published.Due // the channel corrects for clock skew, so it needs the due time as published
 		}
 		if parkFrom == 0 && p.due != 0 {
-			parkFrom = r.topic.clock().Now() + int64(parkAfter)
+			parkFrom = r.topic.clock().Now() + int64(t.parkingDelay())
 		}
 		r.advance(where)
 		r.steps++

@@ -81,14 +81,28 @@ func (h *header) drop(through uint64, later []span, oldest uint64) {
 	if len(all) == 0 {
 		return
 	}
-	all = append(all, h.droppedFrom(oldest)...)
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from, b.from) })
-	joined := all[:0]
-	for _, s := range all {
+	h.addDropped(all, oldest)
+	h.released = max(h.released, through)
+}
+
+// addDropped merges sorted spans into the dropped ones, and forgets those before oldest.
+func (h *header) addDropped(added []span, oldest uint64) {
+	if len(added) == 0 {
+		return
+	}
+	earlier := h.droppedFrom(oldest)
+	joined := make([]span, 0, len(earlier)+len(added))
+	for _, s := range earlier {
+		for ; len(added) > 0 && added[0].from < s.from; added = added[1:] {
+			joined = appendSpan(joined, added[0])
+		}
+		joined = appendSpan(joined, s)
+	}
+	for _, s := range added {
 		joined = appendSpan(joined, s)
 	}
 	h.setDropped(joined)
-	h.released = max(h.released, through)
 }
 
 // setDropped replaces the dropped ranges, and computes the running totals that make counting them quick.

@@ -24,6 +24,7 @@
 //	shortage.go                      which history makes room on a full disk
 //	loans.go                         the messages that a channel has, by id
 //	cursor.go, deliver.go, park.go   a channel's messages; those that are deferred for long wait without their bodies
+//	revoke.go, revoke_cursor.go      a publish finishes the messages that it replaces
 //
 // The lock order is: Cursor.delivering, locks of queues, Journal.mu, Topic.mu, Journal.dirtyMu; and keeper.work, Replica.mu, runTable.mu.
 // Only delivering and work are held while a disk is read.

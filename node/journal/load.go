@@ -61,7 +61,7 @@ func (t *Topic) Load(batch []message.Message, owed func(channel string) []Owed) 
 		}
 	}
 	return t.journal.submit(func(e *entry) {
-		e.batches = append(e.batches, published{t, batch})
+		e.batches = append(e.batches, published{topic: t, batch: batch})
 		e.loads = append(e.loads, l)
 		e.bytes += size + listed*changeBytes
 	})

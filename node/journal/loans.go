@@ -14,6 +14,7 @@ type loan struct {
 	published  int64
 	lastChange uint64 // the serial number of its latest change; see Cursor.recordChange
 	unlogged   bool   // that change is its first, so the log knows nothing of the message until it is proposed
+	revoked    bool   // the log has it as finished
 	next       uint32 // in its chain of loans
 }
 
@@ -25,6 +26,8 @@ type loans struct {
 	chains []uint32 // the first slot of each chain; a power of two of them
 	free   uint32   // the chain of free slots
 	count  int
+
+	revoked map[message.ID]*RevokedCopy
 }
 
 // chain returns the head of the chain that an id belongs to.
@@ -73,6 +76,9 @@ func (t *loans) grow() {
 
 // remove removes a loan that get or all has returned.
 func (t *loans) remove(l *loan) {
+	if l.revoked {
+		delete(t.revoked, l.id)
+	}
 	link := t.chain(l.id)
 	for &t.slots[*link] != l {
 		link = &t.slots[*link].next
@@ -83,10 +89,13 @@ func (t *loans) remove(l *loan) {
 	t.count--
 }
 
+// appendTo appends the loans that are not revoked.
 func (t *loans) appendTo(list []pending) []pending {
 	list = slices.Grow(list, t.count)
 	for l := range t.all() {
-		list = append(list, l.pending)
+		if !l.revoked {
+			list = append(list, l.pending)
+		}
 	}
 	return list
 }

@@ -21,6 +21,14 @@ type parking struct {
 	alarm    *time.Timer
 }
 
+// parkingDelay returns the delay from which the topic's messages are parked.
+func (t *Topic) parkingDelay() time.Duration {
+	if t.revocable.Load() {
+		return revocableDelay
+	}
+	return parkAfter
+}
+
 // park keeps messages until they are due.
 func (c *Cursor) park(list []pending) {
 	if len(list) == 0 {

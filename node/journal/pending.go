@@ -199,7 +199,18 @@ type mergeSpace struct{ old, merged [2 * blockLength]pending }
 var mergeSpaces = sync.Pool{New: func() any { return new(mergeSpace) }}
 
 // update applies changes, which are sorted by sequence number without duplicates. It rewrites only affected blocks.
-func (s *pendingSet) update(changes []change) {
+func (s *pendingSet) update(changes []change) { s.apply(changes, func(pending) {}) }
+
+// take is like update for removals, and returns the messages that the set has had.
+func (s *pendingSet) take(gone []change) (taken []pending) {
+	if s.count > 0 {
+		s.apply(gone, func(p pending) { taken = append(taken, p) })
+	}
+	return taken
+}
+
+// apply is like update, and calls changed with each message that it removes or overwrites.
+func (s *pendingSet) apply(changes []change, changed func(pending)) {
 	space := mergeSpaces.Get().(*mergeSpace)
 	defer mergeSpaces.Put(space)
 	old, merged := space.old[:0], space.merged[:0]
@@ -217,7 +228,7 @@ func (s *pendingSet) update(changes []change) {
 		for _, b := range s.blocks[from:to] {
 			old = b.appendTo(old)
 		}
-		merged, changes = merge(merged[:0], old, changes[:n]), changes[n:]
+		merged, changes = merge(merged[:0], old, changes[:n], changed), changes[n:]
 		s.blocks, s.count = slices.Replace(s.blocks, from, to, newBlocks(merged)...), s.count+len(merged)-len(old)
 	}
 	if s.count == 0 {
@@ -226,11 +237,13 @@ func (s *pendingSet) update(changes []change) {
 }
 
 // merge applies sorted changes to a sorted list, and appends the result to merged.
-func merge(merged, list []pending, changes []change) []pending {
+func merge(merged, list []pending, changes []change, changed func(pending)) []pending {
 	for _, c := range changes {
 		for ; len(list) > 0 && list[0].number <= c.number; list = list[1:] {
 			if list[0].number < c.number {
 				merged = append(merged, list[0])
+			} else {
+				changed(list[0])
 			}
 		}
 		if !c.gone {

@@ -143,11 +143,31 @@ func (c *Cursor) dropReturned(gone []change) {
 	for _, one := range gone {
 		c.recordChange(one)
 	}
-	c.front = slices.DeleteFunc(c.front, func(p pending) bool { return changesAny(gone, p.number, p.number) })
-	c.redeliver.update(gone)
-	c.parked.update(gone)
-	c.aside.update(gone)
-	c.requeued.remove(gone)
+	c.takeReturned(gone)
+}
+
+// takeReturned takes messages out of the cursor's queues, and returns those that were there. The queues that need a
+// search come last. gone is sorted. Topic.mu is held.
+func (c *Cursor) takeReturned(gone []change) []pending {
+	taken := slices.Concat(c.parked.take(gone), c.redeliver.take(gone), c.aside.take(gone))
+	if len(taken) < len(gone) {
+		c.front, taken = cutGone(c.front, gone, taken)
+		taken = c.requeued.take(gone, taken)
+	}
+	return taken
+}
+
+// cutGone moves the messages that are in gone from a list to the end of taken. gone is sorted.
+func cutGone(list []pending, gone []change, taken []pending) (rest, _ []pending) {
+	rest = list[:0]
+	for _, p := range list {
+		if changesAny(gone, p.number, p.number) {
+			taken = append(taken, p)
+		} else {
+			rest = append(rest, p)
+		}
+	}
+	return rest, taken
 }
 
 func changeByNumber(c change, number uint64) int { return byNumber(c.pending, number) }
@@ -175,15 +195,23 @@ func (c *Cursor) passOver(to uint64, keep func([]pending)) error {
 // passSome is one step of passOver. It advances by at most passStep messages, to hold the lock only briefly, and
 // reports whether the cursor has further to go.
 func (c *Cursor) passSome(to uint64, keep func([]pending)) (more bool) {
-	t := c.topic
-	defer t.lockToPropose()()
+	defer c.topic.lockToPropose()()
 	if c.next >= to || c.ended {
 		return false
 	}
-	end := min(to, c.next+passStep)
+	c.pass(min(to, c.next+passStep), keep)
+	c.proposeChanges()
+	return c.next < to
+}
+
+// pass lists the unread messages before a sequence number as unfinished. Topic.mu is held.
+func (c *Cursor) pass(end uint64, keep func([]pending)) {
+	if c.next >= end {
+		return
+	}
 	deferred := c.keepDeferred(end)
 	var passed []pending
-	for spanFrom, spanEnd := range t.undropped(c.next, end) {
+	for spanFrom, spanEnd := range c.topic.undropped(c.next, end) {
 		passed = append(passed, consecutive(spanFrom, spanEnd)...)
 	}
 	passed = slices.DeleteFunc(passed, func(p pending) bool { // keepDeferred has already queued its messages
@@ -195,8 +223,7 @@ func (c *Cursor) passSome(to uint64, keep func([]pending)) (more bool) {
 	}
 	keep(passed)
 	c.next = end
-	c.proposeChanges()
-	return end < to
+	c.markDirty()
 }
 
 // keepTurns queues the unread messages that passOver has skipped, so that they are still delivered in the same order.

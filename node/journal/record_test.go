@@ -13,7 +13,7 @@ import (
 
 func exampleEntry() []byte {
 	b := appendRecord([]byte{entryFormat}, kindOpen, "t", func(b []byte) []byte { return appendBool(b, true) })
-	b = published{&Topic{name: "t"}, batch("one", "two")}.append(b)
+	b = published{topic: &Topic{name: "t"}, batch: batch("one", "two")}.append(b)
 	rec := cursorRecord{channel: "c", whole: true, next: 3, changes: []change{{pending{1, 9, 3}, false}, {pending{number: 2}, true}}}
 	return appendRecord(b, kindCursor, "t", rec.append)
 }

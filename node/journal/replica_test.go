@@ -212,7 +212,7 @@ func TestWaitingPublishersPayOneRoundTrip(t *testing.T) {
 
 func TestContradictingRecordIsDamage(t *testing.T) {
 	publish := func(last uint64) []byte {
-		return published{&Topic{name: "orders", header: header{last: last}}, batch("x")}.append([]byte{entryFormat})
+		return published{topic: &Topic{name: "orders", header: header{last: last}}, batch: batch("x")}.append([]byte{entryFormat})
 	}
 	read := appendRecord([]byte{entryFormat}, kindCursor, "orders", (&cursorRecord{channel: "billing", next: 3}).append)
 	for name, entries := range map[string][][]byte{

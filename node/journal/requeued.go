@@ -3,6 +3,7 @@ package journal
 import (
 	"cmp"
 	"slices"
+	"sort"
 )
 
 // requeued holds the messages that have gone to the end of a cursor's queue, in that order: those that came back, and parked ones that
@@ -92,45 +93,75 @@ func (q *requeued) addTo(s *pendingSet) {
 	s.addAll(shared)
 }
 
-// remove removes messages, which are sorted by sequence number.
-func (q *requeued) remove(gone []change) {
-	isGone := func(p pending) bool { return changesAny(gone, p.number, p.number) }
-	all := q.turns
-	*q = requeued{}
-	for _, t := range all {
-		switch {
-		case t.many != nil && changesAny(gone, t.many.first, t.many.last):
-			q.pushList(slices.DeleteFunc(t.many.appendTo(nil), isGone), t.behind)
-		case t.many != nil || !isGone(t.one):
-			q.pushTurn(t)
+// take removes messages, which are sorted by sequence number, and appends those that it has had to taken.
+func (q *requeued) take(gone []change, taken []pending) []pending {
+	before, kept := len(taken), 0
+	for i := range q.turns {
+		t := &q.turns[i]
+		if first, last := t.numbers(); changesAny(gone, first, last) {
+			var rest []pending
+			if rest, taken = cutGone(t.byNumber(), gone, taken); len(rest) == 0 {
+				continue
+			}
+			t.many = newBlock(rest)
 		}
+		if kept != i {
+			q.turns[kept] = *t
+		}
+		kept++
 	}
+	clear(q.turns[kept:])
+	q.turns, q.count = q.turns[:kept], q.count-(len(taken)-before)
+	return taken
 }
+
+// numbers returns the lowest and the highest sequence number in the turn.
+func (t *turn) numbers() (first, last uint64) {
+	if t.many == nil {
+		return t.one.number, t.one.number
+	}
+	return t.many.first, t.many.last
+}
+
+// byNumber returns the turn's messages by sequence number.
+func (t *turn) byNumber() []pending {
+	if t.many == nil {
+		return []pending{t.one}
+	}
+	return t.many.appendTo(nil)
+}
+
+// behindNone marks the turns of messages that were passed over, and so wait for no unread one.
+const behindNone = 0
 
 // insertUnread merges sorted, unread messages into the queue, each where it would have been delivered anyway.
 func (q *requeued) insertUnread(unread []pending) {
-	const behindNone = 0 // they wait for no unread message
-	all := q.turns
-	*q = requeued{}
-	for _, t := range all {
-		before, _ := slices.BinarySearchFunc(unread, t.behind+1, byNumber)
-		q.pushList(unread[:before], behindNone)
-		q.pushTurn(t)
-		unread = unread[before:]
+	if len(unread) == 0 {
+		return
 	}
-	q.pushList(unread, behindNone)
+	q.count += len(unread)
+	from := sort.Search(len(q.turns), func(i int) bool { return q.turns[i].behind >= unread[0].number })
+	to := from
+	if from > 0 && q.turns[from-1].hasRoomFor(unread[0]) { // or a cursor that passes a few at a time would get a turn for each
+		from--
+		unread = append(q.turns[from].byNumber(), unread...)
+	}
+	var merged requeued
+	for ; to < len(q.turns) && len(unread) > 0; to++ {
+		before, _ := slices.BinarySearchFunc(unread, q.turns[to].behind+1, byNumber)
+		merged.pushUnread(unread[:before])
+		merged.turns, unread = append(merged.turns, q.turns[to]), unread[before:]
+	}
+	merged.pushUnread(unread)
+	q.turns = slices.Replace(q.turns, from, to, merged.turns...)
 }
 
-// pushList is like push for a list that is sorted by sequence number.
-func (q *requeued) pushList(sorted []pending, behind uint64) {
-	q.pushAll(pendingSet{blocks: newBlocks(sorted)}, behind)
+// hasRoomFor reports whether the turn is a short one of passed messages, which an unread one may join.
+func (t *turn) hasRoomFor(unread pending) bool {
+	_, last := t.numbers()
+	return t.behind == behindNone && last < unread.number && (t.many == nil || t.many.count < blockLength/2)
 }
 
-// pushTurn queues a single message or a block of them again, behind the same unread message as before.
-func (q *requeued) pushTurn(t turn) {
-	if t.many == nil {
-		q.push(t.one, t.behind)
-	} else {
-		q.pushAll(pendingSet{blocks: []*block{t.many}}, t.behind)
-	}
+func (q *requeued) pushUnread(sorted []pending) {
+	q.pushAll(pendingSet{blocks: newBlocks(sorted)}, behindNone)
 }

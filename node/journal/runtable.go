@@ -107,6 +107,12 @@ func (s *runTable) countDeferred(clock *message.Clock, h *header, from, to uint6
 		_, s.earliest = s.deferred.takeDue(clock.At(now))
 		s.nextPrune = now.Add(pauseAfterScan(&s.deferred))
 	}
+	if len(h.droppedFrom(from)) > len(s.deferred.blocks) { // counting each range would decode the blocks again and again
+		for range s.deferred.undropped(h, from, to) {
+			n++
+		}
+		return n
+	}
 	for from, to := range h.undropped(from, to) {
 		n += int64(s.deferred.countBetween(from, to))
 	}
@@ -119,11 +125,24 @@ func (s *runTable) deferredIn(clock *message.Clock, h header, from, to uint64) i
 	defer s.mu.Unlock()
 	all, now := s.deferred.clone(), clock.Now()
 	return func(yield func(pending) bool) {
-		for from, to := range h.undropped(from, to) {
-			for p := range all.between(from, to) {
-				if p.due > now && !yield(p) {
-					return
-				}
+		for p := range all.undropped(&h, from, to) {
+			if p.due > now && !yield(p) {
+				return
+			}
+		}
+	}
+}
+
+// undropped returns the messages with sequence numbers in [from, to) that their topic has not dropped.
+func (s *pendingSet) undropped(h *header, from, to uint64) iter.Seq[pending] {
+	return func(yield func(pending) bool) {
+		dropped := h.droppedFrom(from)
+		for p := range s.between(from, to) {
+			for len(dropped) > 0 && dropped[0].to < p.number {
+				dropped = dropped[1:]
+			}
+			if isDropped := len(dropped) > 0 && dropped[0].from <= p.number; !isDropped && !yield(p) {
+				return
 			}
 		}
 	}

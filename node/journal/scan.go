@@ -21,9 +21,14 @@ type deliveryOrder struct {
 
 // deliveryOrder returns a snapshot of the cursor's queues, through which a scan can walk without moving the cursor.
 func (c *Cursor) deliveryOrder() *deliveryOrder {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	return c.queues()
+}
+
+// queues is deliveryOrder with Topic.mu held.
+func (c *Cursor) queues() *deliveryOrder {
 	t := c.topic
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	return &deliveryOrder{
 		header: t.header, aside: c.aside.clone(), front: slices.Clone(c.front), redeliver: c.redeliver.clone(), requeued: c.requeued.clone(),
 		next: c.next, end: t.released + 1, parked: c.parked.clone(),

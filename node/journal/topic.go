@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -20,6 +21,9 @@ type Topic struct {
 	publishing sleep.RWMutex // held for reading while a batch joins an entry; guards sealed; above all other locks
 	sealed     bool
 	lastWrite  <-chan struct{} // Write.done of its latest batch; written with Journal.mu held as well
+
+	revocable atomic.Bool   // see SetRevocable
+	rewinds   atomic.Uint64 // see Rewinds
 
 	// Only the run loop uses these.
 	gathered   int       // see byTopic
@@ -44,7 +48,7 @@ func (t *Topic) Publish(batch []message.Message) error { return t.Move(batch, ni
 // Move is like Publish, and also finishes the messages with these ids in the given cursors: both are stored, or neither. Cursors of other
 // journals are ignored.
 func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
-	w, err := t.start(batch, ids, from)
+	w, err := t.start(published{topic: t, batch: batch}, ids, from)
 	if err != nil {
 		return err
 	}
@@ -53,19 +57,21 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 
 // Start is like Publish, but returns once the batch has joined a write, for which the caller must then wait. So one goroutine can
 // publish to many topics with one write. After an error nothing was stored.
-func (t *Topic) Start(batch []message.Message) (Write, error) { return t.start(batch, nil, nil) }
+func (t *Topic) Start(batch []message.Message) (Write, error) {
+	return t.start(published{topic: t, batch: batch}, nil, nil)
+}
 
-func (t *Topic) start(batch []message.Message, ids []message.ID, from []*Cursor) (Write, error) {
+func (t *Topic) start(p published, ids []message.ID, from []*Cursor) (Write, error) {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
-	size, err := t.admit(batch)
+	size, err := t.admit(p.batch)
 	if err != nil {
 		return Write{}, err
 	}
 	return t.journal.join(func(e *entry) {
 		t.lastWrite = e.done
-		e.batches, e.bytes = append(e.batches, published{t, batch}), e.bytes+size
-		e.group.Messages += len(batch)
+		e.batches, e.bytes = append(e.batches, p), e.bytes+size
+		e.group.Messages += len(p.batch)
 		for _, c := range from {
 			if c.topic.journal == t.journal {
 				e.moves = append(e.moves, move{c, ids})
@@ -99,7 +105,7 @@ func (t *Topic) admit(batch []message.Message) (int, error) {
 	if t.sealed {
 		return 0, ErrSealed
 	}
-	if err := t.journal.replica.admit(t.Name().Topic); err != nil {
+	if err := t.journal.replica.admit(t.Name().Topic); err != nil && len(batch) > 0 {
 		return 0, err
 	}
 	size := encodedSize(batch)
@@ -109,11 +115,12 @@ func (t *Topic) admit(batch []message.Message) (int, error) {
 	return size + 2*len(t.name), nil
 }
 
-// add makes a committed batch visible to the cursors, and wakes the channels. l is nil unless the batch is a restore's.
-func (t *Topic) add(batch []message.Message, l *load) {
+// add makes a committed batch visible to the cursors, and wakes the channels. l is nil unless the batch is a restore's,
+// and revoked unless the entry revokes messages of the topic.
+func (t *Topic) add(batch []message.Message, l *load, revoked *revoking) {
 	r := t.journal.replica
 	table := r.runTableOf(t.name)
-	if l != nil {
+	if l != nil || revoked != nil {
 		defer t.lockToPropose()()
 	} else {
 		t.mu.Lock()
@@ -134,6 +141,9 @@ func (t *Topic) add(batch []message.Message, l *load) {
 	t.extend(uint64(len(batch)))
 	if l != nil {
 		l.apply()
+	}
+	if revoked != nil {
+		revoked.apply()
 	}
 	t.offerReleased(releasedBefore)
 }

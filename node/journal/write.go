@@ -25,14 +25,15 @@ const (
 // entry holds the publishes for one write to the log. If the write fails, their publishers get the error. Other records have already taken
 // effect in the Journal, so they are written again until they are stored.
 type entry struct {
-	journal *Journal
-	batches []published
-	bytes   int
-	group   groupcommit.Group
-	moves   []move
-	loads   []*load
-	done    chan struct{}
-	err     error
+	journal  *Journal
+	batches  []published
+	bytes    int
+	group    groupcommit.Group
+	moves    []move
+	loads    []*load
+	revoking map[*Topic]*revoking
+	done     chan struct{}
+	err      error
 }
 
 func (j *Journal) newEntry() *entry { return &entry{journal: j, done: make(chan struct{})} }
@@ -40,8 +41,9 @@ func (j *Journal) newEntry() *entry { return &entry{journal: j, done: make(chan 
 func (e *entry) isFull() bool { return e.bytes >= invariants.BatchBytes(entryBytes) }
 
 type published struct {
-	topic *Topic
-	batch []message.Message
+	topic   *Topic
+	batch   []message.Message
+	revoker Revoker // may be nil
 }
 
 // move holds messages that are finished in a cursor if, and only if, the entry with their copies is stored.
@@ -212,7 +214,12 @@ func (j *Journal) write(retry *<-chan time.Time) bool {
 		startTimer(retry, wait)
 		return true
 	}
-	switch e.err = j.store(e); {
+	revokers := e.chooseRevoked()
+	e.err = j.store(e)
+	for _, r := range revokers {
+		r.Written(e.err)
+	}
+	switch {
 	case e.err == nil:
 		j.failure.Store(nil)
 	case j.replica.replicated: // another node leads by now
@@ -271,7 +278,7 @@ func (j *Journal) store(e *entry) error {
 	}
 	b = append(b, trailer...)
 	hasRecords, probeDisk := len(b) > 1, j.failure.Load() != nil // after a failure, an empty entry shows whether the disk works again
-	if hasRecords || probeDisk {
+	if hasRecords || probeDisk || e.hasRevokers() {              // only a leader may say that it has found nothing to revoke
 		if err := j.append(b); err != nil {
 			return err
 		}
@@ -280,8 +287,13 @@ func (j *Journal) store(e *entry) error {
 	for _, m := range e.moves {
 		m.from.dropMoved(m.ids)
 	}
+	for log, r := range e.revoking {
+		if r.added == 0 {
+			log.add(nil, nil, r)
+		}
+	}
 	for _, p := range topics {
-		p.topic.add(p.batch, e.loadOf(p.topic))
+		p.topic.add(p.batch, e.loadOf(p.topic), e.revoking[p.topic])
 	}
 	return nil
 }
@@ -316,6 +328,9 @@ func (j *Journal) takeProposed(e *entry) (trailer []byte) {
 	}
 	for _, l := range e.loads {
 		trailer = l.append(trailer)
+	}
+	for _, r := range e.revoking {
+		trailer = r.append(trailer)
 	}
 	e.batches = slices.DeleteFunc(e.batches, func(p published) bool { return p.topic.removed })
 	j.unwritten, j.proposed = j.proposed, nil

@@ -1,0 +1,168 @@
+package journal
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// To revoke a message is to finish it in every channel, in the entry that stores its replacement, while deliveries go on.
+// The entry has only the usual records: cursors finish the message or, if no channel has got it yet, the topic drops it.
+//
+// The leader follows only once the entry is stored, so a failed write revokes nothing. Whatever has happened to the
+// message during the write is undone then (revoke_cursor.go).
+
+// Revoker chooses the messages that a publish replaces. The journal's writer calls it in the order of the log, so
+// concurrent publishers need no lock. Its methods must not block.
+type Revoker interface {
+	// Choose gets the sequence number of the batch's first message. It may name messages of the batch itself, of any log
+	// in the journal, and finished ones, but none that is already chosen for the same write.
+	Choose(first uint64) []Revocation
+
+	// Written follows Choose, before the next write. After an error the batch's numbers will be used again.
+	Written(err error)
+}
+
+// Revocation names a message to revoke. The journal adds where it has found it.
+type Revocation struct {
+	Log    *Topic
+	Number uint64
+	Why    message.Revoked
+
+	WasInTopic bool // no channel had got it
+	Copies     []*RevokedCopy
+}
+
+// RevokedCopy is a revoked message that a channel had not finished.
+type RevokedCopy struct {
+	Channel string
+	Lent    message.ID // if the channel has it in memory or in flight; otherwise 0
+	Again   bool       // it was revoked before, and is still lent
+
+	why message.Revoked
+	ran atomic.Bool
+}
+
+// Ran reports whether a delivery has ended since, or may still run from before a failover.
+func (c *RevokedCopy) Ran() bool { return c.ran.Load() }
+
+// Replace is like Publish, and revokes messages in the same write. An empty batch is accepted even on a full disk.
+func (t *Topic) Replace(batch []message.Message, r Revoker) error {
+	w, err := t.start(published{t, batch, r}, nil, nil)
+	if err != nil {
+		return err
+	}
+	return w.Wait()
+}
+
+// revoking holds the revocations of one entry in one log.
+type revoking struct {
+	log   *Topic
+	all   []*Revocation // by sequence number
+	added uint64        // messages that the entry publishes in the log
+
+	// As the entry has recorded it.
+	dropped  []span
+	finished uint64             // the last one that the cursors finish, or 0
+	proposed map[*Cursor]uint64 // their changesProposed
+}
+
+func (e *entry) hasRevokers() bool {
+	return slices.ContainsFunc(e.batches, func(p published) bool { return p.revoker != nil })
+}
+
+// chooseRevoked asks the entry's publishers what they replace, and returns those that it has asked.
+func (e *entry) chooseRevoked() (asked []Revoker) {
+	if !e.hasRevokers() {
+		return nil
+	}
+	added := map[*Topic]uint64{}
+	e.revoking = map[*Topic]*revoking{}
+	for _, p := range e.batches {
+		if p.revoker != nil {
+			asked = append(asked, p.revoker)
+			e.addRevocations(p.revoker.Choose(p.topic.last + added[p.topic] + 1))
+		}
+		added[p.topic] += uint64(len(p.batch))
+	}
+	for log, r := range e.revoking {
+		r.added = added[log]
+		slices.SortFunc(r.all, func(a, b *Revocation) int { return cmp.Compare(a.Number, b.Number) })
+	}
+	return asked
+}
+
+func (e *entry) addRevocations(chosen []Revocation) {
+	for i := range chosen {
+		log := chosen[i].Log
+		if e.revoking[log] == nil {
+			e.revoking[log] = &revoking{log: log, proposed: map[*Cursor]uint64{}}
+		}
+		e.revoking[log].all = append(e.revoking[log].all, &chosen[i])
+	}
+}
+
+// search returns the index of the first revocation from a sequence number on, and whether it has that number.
+func (r *revoking) search(number uint64) (int, bool) {
+	return slices.BinarySearchFunc(r.all, number, func(one *Revocation, n uint64) int { return cmp.Compare(one.Number, n) })
+}
+
+// removalsBefore returns a removal for each revoked message before a sequence number.
+func (r *revoking) removalsBefore(end uint64) []change {
+	n, _ := r.search(end)
+	gone := make([]change, n)
+	for i := range gone {
+		gone[i] = removal(pending{number: r.all[i].Number})
+	}
+	return gone
+}
+
+// append encodes the records that follow the entry's publishes. Journal.mu is held.
+func (r *revoking) append(b []byte) []byte {
+	t := r.log
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.removed {
+		return b
+	}
+	after := t.header
+	after.extend(r.added)
+	released, _ := r.search(after.released + 1)
+	for _, one := range r.all[released:] {
+		if one.WasInTopic = after.count(one.Number, one.Number+1) > 0; one.WasInTopic {
+			r.dropped = appendSpan(r.dropped, span{one.Number, one.Number})
+		}
+	}
+	if len(r.dropped) > 0 {
+		const noFront = 0 // the record drops only the spans
+		b = appendRecord(b, kindDropWaiting, t.name, func(b []byte) []byte { return appendSpans(appendUints(b, noFront), r.dropped) })
+	}
+	if released == 0 {
+		return b
+	}
+	r.finished = r.all[released-1].Number
+	for _, channel := range slices.Sorted(maps.Keys(t.cursors)) {
+		rec := t.cursors[channel].planRevoking(r)
+		b = appendRecord(b, kindCursor, t.name, rec.append)
+	}
+	return b
+}
+
+// apply revokes the messages in the leader, once the entry is stored and before a cursor can read its publishes. The
+// locks of lockToPropose are held.
+func (r *revoking) apply() {
+	t := r.log
+	if t.removed {
+		return
+	}
+	t.addDropped(r.dropped, t.oldest())
+	if t.released < r.finished { // the topic was paused during the write
+		t.releaseThrough(r.finished)
+	}
+	for _, c := range t.cursors {
+		c.revoke(r)
+	}
+}

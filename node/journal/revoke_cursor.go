@@ -1,0 +1,118 @@
+package journal
+
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A cursor can finish a single message only behind its position, so it first passes the unread ones and lists them as
+// unfinished. A revoked message that is lent stays so until the channel lets go of it, but never returns to a queue or
+// to the log. The channel asks Revoked before it delivers or retries a message.
+
+// revocableDelay takes the place of parkAfter in a log whose messages may be revoked. A parked message is found by its
+// number, whereas the lent ones have to be searched.
+const revocableDelay = 100 * time.Millisecond
+
+// maxUnread is how far a cursor may be behind before PrepareRevoking moves it.
+const maxUnread = 4096
+
+// SetRevocable sets whether the log's messages are likely to be revoked.
+func (t *Topic) SetRevocable(on bool) { t.revocable.Store(on) }
+
+// PrepareRevoking moves the cursors past long backlogs. Replace would do that too, but other topics wait meanwhile.
+func (t *Topic) PrepareRevoking() error {
+	var behind []*Cursor
+	t.mu.Lock()
+	end := t.released + 1
+	for _, c := range t.cursors {
+		if c.next+maxUnread < end {
+			behind = append(behind, c)
+		}
+	}
+	t.mu.Unlock()
+	for _, c := range behind {
+		if err := c.passOver(end, c.keepTurns); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// planRevoking returns the record that finishes revoked messages, and proposes all that must precede it. The locks of
+// lockToPropose are held.
+func (c *Cursor) planRevoking(r *revoking) cursorRecord {
+	end := r.finished + 1
+	c.pass(min(end, c.topic.released+1), c.keepTurns)
+	if len(c.changes) > 0 || c.next != c.proposedNext {
+		c.proposeChanges()
+	}
+	r.proposed[c] = c.changesProposed
+	ofThisEntry := insertions(consecutive(c.next, end))
+	return cursorRecord{channel: c.channel, next: max(c.next, end), changes: lastOfEach(append(ofThisEntry, r.removalsBefore(end)...))}
+}
+
+// revoke takes the messages out of the cursor, and notes which it has had. Topic.mu is held.
+func (c *Cursor) revoke(r *revoking) {
+	c.pass(r.finished+1, c.keepTurns)
+	gone := r.removalsBefore(c.next)
+	c.keepFinished(gone, c.changesProposed != r.proposed[c])
+	found := func(number uint64) *RevokedCopy {
+		i, _ := r.search(number)
+		one := &RevokedCopy{Channel: c.channel, why: r.all[i].Why}
+		r.all[i].Copies = append(r.all[i].Copies, one)
+		return one
+	}
+	returned := c.takeReturned(gone)
+	for _, p := range returned {
+		found(p.number).ran.Store(p.attempts > 0 && p.due == 0) // as ScanTried finds it
+	}
+	if len(returned) == len(gone) || c.lent.count == 0 {
+		return
+	}
+	for l := range c.lent.all() {
+		if changesAny(gone, l.number, l.number) {
+			c.lent.revoke(l, found(l.number))
+			c.hasRevoked.Store(true)
+		}
+	}
+}
+
+// keepFinished makes sure that no change from the time of a write brings back the messages which it has finished.
+// anyProposed says that some of those changes can no longer be overwritten. Topic.mu is held.
+func (c *Cursor) keepFinished(gone []change, anyProposed bool) {
+	for i, one := range c.changes {
+		if changesAny(gone, one.number, one.number) {
+			c.changes[i].gone = true
+		}
+	}
+	if anyProposed {
+		for _, one := range gone {
+			c.recordChange(one)
+		}
+	}
+}
+
+// HasRevoked reports whether any lent message was ever revoked. It takes no lock.
+func (c *Cursor) HasRevoked() bool { return c.hasRevoked.Load() }
+
+// Revoked returns whether a lent message was revoked. If so, Return and Requeue end it too.
+func (c *Cursor) Revoked(id message.ID) message.Revoked {
+	c.topic.mu.Lock()
+	defer c.topic.mu.Unlock()
+	if one := c.lent.revoked[id]; one != nil {
+		return one.why
+	}
+	return message.NotRevoked
+}
+
+// revoke marks a loan, unless that was done before.
+func (t *loans) revoke(l *loan, one *RevokedCopy) {
+	if one.Lent, one.Again = l.id, l.revoked; one.Again {
+		return
+	}
+	if t.revoked == nil {
+		t.revoked = map[message.ID]*RevokedCopy{}
+	}
+	l.revoked, t.revoked[l.id] = true, one
+}
