@@ -50,7 +50,7 @@ type Topic struct {
 	Refused      int64     `json:"refused_publishes,omitempty"` // by max-depth or max-bytes
 	Lost         Lost      `json:"lost,omitzero"`               // messages that no channel got
 	Duplicates   int64     `json:"duplicates,omitempty"`        // publishes that dedupe has left out
-	WithoutID    int64     `json:"without_id,omitempty"`        // publishes whose bodies lack the field of dedupe
+	WithoutID    int64     `json:"without_id,omitempty"`        // publishes whose bodies lack the field of dedupe or replace
 	LessSafe     int64     `json:"less_safe,omitempty"`         // messages here and in channels that are yet to get a raised durability or replicas
 	Volatile     int64     `json:"volatile,omitempty"`          // messages here and in channels that a crash would lose
 	Replicated   int64     `json:"replicated,omitempty"`        // the part of Depth that other nodes have copies of
@@ -64,6 +64,10 @@ type Topic struct {
 	ForgottenIDs        int64 `json:"forgotten_ids,omitempty"`                     // that dedupe-max-ids has pushed out within their window
 	ForgottenIDsLately  bool  `json:"forgotten_ids_lately,omitempty"`              // there was one in the last ten minutes
 	RefusedWithoutField int64 `json:"refused_without_field,omitempty"`             // publishes that require-fields has refused
+
+	ReplacedCount  int64 `json:"replaced_count,omitempty"`  // unfinished messages that a later publish has replaced
+	CancelledCount int64 `json:"cancelled_count,omitempty"` // unfinished messages that were cancelled
+	JobIDs         int64 `json:"job_ids,omitempty"`         // that replace has in memory now
 
 	Restoring bool `json:"restoring,omitempty"` // it is closed to clients until a restore has made it whole
 
@@ -126,11 +130,15 @@ type Channel struct {
 	Clients          []Client  `json:"clients"` // null without include_clients
 	Paused           bool      `json:"paused"`
 	Latency          Latency   `json:"e2e_processing_latency"`
+
+	ReplacedCount  int64 `json:"replaced_count,omitempty"`  // messages that a later publish has replaced before a consumer finished them
+	CancelledCount int64 `json:"cancelled_count,omitempty"` // messages that were cancelled before a consumer finished them
 }
 
-// Finished returns the number of finished messages: those received that are not held, lost, moved or handed over.
+// Finished returns the number of finished messages: those received that are not held, lost, moved, handed over, replaced
+// or cancelled.
 func (c *Channel) Finished() int64 {
-	return c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount - c.HandedOver
+	return c.MessageCount - c.Depth - c.InFlight - c.Deferred - c.Lost.Total() - c.MovedCount - c.HandedOver - c.ReplacedCount - c.CancelledCount
 }
 
 // Lost counts messages that left a queue without being finished, since the node started.

@@ -78,7 +78,7 @@ func (p *plan) fitStorage(topic string, saved policy.Policy, was policy.Limits, 
 	if was.Homed() && !now.Homed() && (was.NoRelay || now.NoRelay) { // a pattern has relay=false, with which a new home would be refused
 		saved["relay"] = "true"
 	}
-	impliesHome := !was.Key.IsZero() || !was.Dedupe.IsZero()
+	impliesHome := was.NeedsHome()
 	meshSetsHome := valuesOf(p.inForce(s).Effective(topic))[policy.HomeSetting] != ""
 	switch {
 	case !was.Homed():

@@ -1,6 +1,8 @@
 package field
 
 import (
+	"encoding/csv"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,6 +52,26 @@ func (f Field) Value(body string) (string, Presence) {
 		least = min(least, presence)
 	}
 	return string(joined[:len(joined)-1]), least
+}
+
+// ParseValue returns the Value that a user means by a text. The parts of a composite field are separated by commas, and
+// may be quoted as in CSV.
+func (f Field) ParseValue(text string) (string, error) {
+	if !f.Several() {
+		return text, nil
+	}
+	all := f.several.Value()
+	r := csv.NewReader(strings.NewReader(text))
+	r.FieldsPerRecord = len(slices.DeleteFunc(all[:], func(p part) bool { return p.kind == none }))
+	lines, err := r.ReadAll()
+	if err != nil || len(lines) != 1 {
+		return "", fmt.Errorf("an id for %v needs %d values, separated by commas and quoted as in CSV", f, r.FieldsPerRecord)
+	}
+	values := lines[0]
+	for i, value := range values {
+		values[i] = strconv.Quote(value)
+	}
+	return strings.Join(values, ","), nil
 }
 
 // value returns one part of a key or id, and whether it looks set. A range of zero bytes counts like the number 0.

@@ -12,6 +12,7 @@ const (
 	Discarded Deed = "discarded" // dropped by max-attempts
 	Dead      Deed = "dead"      // on its way to the dead-letter topic
 	Filtered  Deed = "filtered"  // dropped by a filter
+	Revoked   Deed = "revoked"   // a loaded copy is dropped, because the message was replaced or cancelled
 	Trimmed   Deed = "trimmed"   // dropped by max-depth
 	Skipped   Deed = "skipped"   // dropped by a replay
 	Unused    Deed = "unused"    // the whole channel is about to be deleted by channel-idle-delete

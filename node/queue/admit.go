@@ -18,19 +18,10 @@ func (t *Topic) Obstacle() error {
 // admit returns why the topic cannot take a batch in its present state, or nil. A transfer from another node was
 // accepted there already, so the policy's limits do not apply to it.
 func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
+	if err := t.checkState(r, from); err != nil {
+		return err
+	}
 	switch {
-	case r.exiting, from == client && !r.durable && t.options.stopping.Load(): // a stop closes memory topics first
-		return ErrExiting
-	case restoring(r.policy) && from != otherNode:
-		return CheckOpen(t.name, r.policy)
-	case r.refusal != nil && from == client:
-		return r.refusal
-	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
-		return ErrAway // the topic's home is elsewhere
-	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
-		return ErrNotLeader
-	case r.unavailable:
-		return ErrNoJournal
 	case len(r.owed) > 0: // a channel that should get the batch is missing here
 		return r.owedError()
 	case r.policy != nil && from != otherNode:
@@ -47,10 +38,32 @@ func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
 	return t.checkSpace(r, batch)
 }
 
+// checkState returns why the topic can write nothing on this node now, or nil.
+func (t *Topic) checkState(r *route, from publisher) error {
+	switch {
+	case r.exiting, from == client && !r.durable && t.options.stopping.Load(): // a stop closes memory topics first
+		return ErrExiting
+	case restoring(r.policy) && from != otherNode:
+		return CheckOpen(t.name, r.policy)
+	case r.refusal != nil && from == client:
+		return r.refusal
+	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
+		return ErrAway // the topic's home is elsewhere
+	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
+		return ErrNotLeader
+	case r.unavailable:
+		return ErrNoJournal
+	}
+	return nil
+}
+
 // noteRefusal counts the error of a batch, and returns it.
 func (t *Topic) noteRefusal(err error) error {
 	if errors.Is(err, ErrFull) {
 		t.refusals.Add(1)
+	}
+	if errors.Is(err, errNoRoomForIDs) {
+		t.options.shortage.refused.note()
 	}
 	if t.options.NotStored != nil {
 		t.options.NotStored(t.name, err)

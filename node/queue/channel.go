@@ -89,6 +89,8 @@ type counts struct {
 	handedOver         int64         // see api.Channel
 	withoutKey         uint64        // messages whose bodies lack the key
 	relayed            uint64        // delivered to consumers on other nodes
+
+	revoked [message.ByCancel + 1]int64 // by reason; one that its consumer finishes all the same does not count
 }
 
 // newChannel returns a channel that continues its disk queue. For an ephemeral one onIdle is called, without locks, when the

@@ -44,6 +44,7 @@ import (
 //	its delay ends     deferred             as for a requeue, or parked behind its key    Requeued if it leaves
 //	no attempt left    in flight, memory    gone, or first in flight as a dead letter     Finished, once it is gone
 //	drop, expiry       any place            gone                                          Finished
+//	replace, cancel    any place            gone; if in flight, once that has ended       Returned or Finished
 //	moveOut            any place            gone, after send has stored it elsewhere      Finished
 //	close              any loaded place     its store                                     Returned
 //
@@ -121,6 +122,7 @@ func (q *contents) init(topic, channel string, o *Options, unlockAndWake func())
 type topicPlaces struct {
 	streams func() []Stream
 	batch   []message.Message // not in all channels yet; written with topicQueue.copying and mu held
+	idBytes int64             // see Topic.ChargeIDs; guarded by mu
 }
 
 func (q *contents) isTopicQueue() bool { return q.ofTopic != nil }

@@ -72,7 +72,7 @@ type Stream interface {
 	Publish(batch []message.Message, replaced Replaced) error
 
 	// PublishOnce is like Publish, and leaves out the messages whose ids were stored within the policy's dedupe-window. It sets
-	// the message.Repeat of each.
+	// the message.Repeat of each. The others replace earlier messages, if the policy has replace.
 	PublishOnce(batch []message.Message) (Once, error)
 
 	// IsAway reports whether the topic has a home, and this stream is not in it.
@@ -90,6 +90,7 @@ type Once struct {
 	Stored    []message.Message
 	WithoutID int // of them
 	Forgotten int // ids that were evicted before their window had ended
+	Replaced  int // earlier messages
 }
 
 // Replaced names durable messages of a channel that are published again.
@@ -172,8 +173,9 @@ func (t *Topic) wantsJournal(p *policy.Limits) bool {
 // storeDurably publishes a batch to the route's sink and wakes the channels. It returns the batch without the duplicates.
 func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, replaced Replaced) ([]message.Message, error) {
 	var err error
-	if from == client && r.dedupes() { // republished messages would look like duplicates
+	if from == client && r.comparesIDs() { // republished messages would look like duplicates, or replace newer ones
 		batch, err = t.fields.publishOnce(r.sink, batch)
+		r.replaceInObservers(batch)
 	} else {
 		err = r.sink.Publish(batch, replaced)
 	}
@@ -184,7 +186,10 @@ func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, 
 	return batch, nil
 }
 
-func (r *route) dedupes() bool { return r.policy != nil && !r.policy.Dedupe.IsZero() }
+// comparesIDs reports whether the policy has dedupe or replace.
+func (r *route) comparesIDs() bool {
+	return r.policy != nil && (!r.policy.Dedupe.IsZero() || replaces(r.policy))
+}
 
 // deliverStored follows a write to one of the topic's streams.
 func (t *Topic) deliverStored() {

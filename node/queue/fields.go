@@ -14,9 +14,10 @@ import (
 // ErrNoField refuses a batch in which a body lacks the key or the id that the policy requires.
 var ErrNoField = errors.New("missing field")
 
-// fieldChecks applies require-fields and dedupe to the publishes of a topic's clients, and counts the results. See api.Topic.
+// fieldChecks applies require-fields, dedupe and replace to the publishes of a topic's clients, and counts the results. See api.Topic.
 type fieldChecks struct {
 	refused, duplicates, withoutID atomic.Int64
+	replaced, cancelled            atomic.Int64
 	otherBodies, forgotten         incidents
 }
 
@@ -46,6 +47,7 @@ func (f *fieldChecks) publishOnce(sink Stream, batch []message.Message) ([]messa
 	}
 	f.duplicates.Add(int64(len(batch) - len(once.Stored)))
 	f.withoutID.Add(int64(once.WithoutID))
+	f.replaced.Add(int64(once.Replaced))
 	f.otherBodies.add(otherBodies)
 	f.forgotten.add(once.Forgotten)
 	return once.Stored, nil
@@ -55,6 +57,10 @@ func (f *fieldChecks) addStats(s *api.Topic, sink Stream) {
 	s.RefusedWithoutField, s.Duplicates, s.WithoutID = f.refused.Load(), f.duplicates.Load(), f.withoutID.Load()
 	s.OtherBodies, s.OtherBodiesLately = f.otherBodies.read()
 	s.ForgottenIDs, s.ForgottenIDsLately = f.forgotten.read()
+	s.ReplacedCount, s.CancelledCount = f.replaced.Load(), f.cancelled.Load()
+	if index, ok := sink.(Canceller); ok {
+		s.JobIDs = index.JobIDs()
+	}
 	if window, ok := sink.(interface{ RememberedIDs() int64 }); ok {
 		s.RememberedIDs = window.RememberedIDs()
 	}

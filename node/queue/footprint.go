@@ -95,7 +95,7 @@ func (q *contents) flowingBytes() int64 {
 // charge states to the budget what the queue holds. q.mu is held.
 func (q *contents) charge() {
 	if q.options.budget != nil && !q.released {
-		q.footprint.account.Set(q.ownBytes(), q.delayIndex()+q.keyIndex())
+		q.footprint.account.Set(q.ownBytes(), q.delayIndex()+q.keyIndex()+q.idIndex())
 	}
 }
 
@@ -130,6 +130,14 @@ func (q *contents) workingBytes() int64 {
 
 // keyIndex returns the bytes of the keys, and of the messages that wait behind them. q.mu is held.
 func (q *contents) keyIndex() int64 { return q.order.Parked()*(waitingCost+loanCost) + q.order.Bytes() }
+
+// idIndex returns the bytes of a topic's ids for replace. q.mu is held.
+func (q *contents) idIndex() int64 {
+	if !q.isTopicQueue() {
+		return 0
+	}
+	return q.ofTopic.idBytes
+}
 
 // delayIndex returns the bytes with which the stores keep track of their deferred messages and retries. q.mu is held.
 func (q *contents) delayIndex() int64 {

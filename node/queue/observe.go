@@ -21,6 +21,8 @@ type view struct {
 	later   memoryQueue // published while the backlog is read, the topic is paused, or a tail is behind
 	loading bool        // showBacklog runs
 	paused  func() bool
+
+	outdated outdated
 }
 
 // Limits of view.later. An observer misses new messages beyond them, like any ephemeral channel that is full.

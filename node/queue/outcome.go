@@ -33,6 +33,8 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	}
 	wall, now := q.clock()
 	switch {
+	case c.mayHaveRevoked() && c.dropIfRevoked(m, Finished):
+		return false
 	case outcome == Returned:
 		m.Attempts--
 		q.order.Undelivered(m.ID, m.Origin)
@@ -52,7 +54,7 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	if delay > 0 && q.hasKeys() {
 		m.Due = message.DelayUntil(m.Due) // marks it as deferred, or a new leader would take it to be in flight
 	}
-	if delay > keyed.LongDelay && m.Durable() && !q.hasKeys() { // it waits in its journal, not in memory
+	if delay > c.longestLoadedDelay() && m.Durable() && !q.hasKeys() { // it waits in its journal, not in memory
 		q.answerJournal(m, Requeued)
 		return false
 	}
@@ -68,6 +70,15 @@ func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Du
 	}
 	q.pushDeferred(*m, now)
 	return false
+}
+
+// longestLoadedDelay returns the delay beyond which a durable message waits in its journal. That finds a message to revoke
+// much faster than the channel does.
+func (c *Channel) longestLoadedDelay() time.Duration {
+	if replaces(c.policy) {
+		return time.Duration(shortDelay)
+	}
+	return keyed.LongDelay
 }
 
 // endFlight ends the delivery of the message in a slot, and appends it to requeue if it must be queued again. c.mu is held.

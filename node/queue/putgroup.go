@@ -67,7 +67,7 @@ func (g *PutGroup) Start(t *Topic, batch []message.Message, done func(error)) bo
 func (p *startedPut) start() Write {
 	t, r := p.topic, p.route
 	sink, ok := r.sink.(Starter)
-	if !ok || r.dedupes() || t.options.tapped.Load() { // a batch may have to wait for another one with the same ids
+	if !ok || r.comparesIDs() || t.options.tapped.Load() { // a batch may have to wait for another one with the same ids
 		return nil
 	}
 	if t.admit(r, p.batch, client) != nil || requireFields(r.policy, p.batch) != nil {

@@ -35,6 +35,7 @@ func (t *Topic) startRaising() {
 		moved, err := t.raise()
 		if moved > 0 {
 			t.options.Log.Info("moved messages to a safer journal", "topic", t.name, "messages", moved, "left", t.lessSafe())
+			err = errors.Join(err, t.durable.Settle()) // they may have to go on to the topic's home
 		}
 		if err != nil && !errors.Is(err, ErrExiting) {
 			t.options.Log.Warn("failed to move messages to a safer journal, retrying", "topic", t.name, "err", err)

@@ -57,8 +57,8 @@ func (b *Broker) countingMoves(republish func(Again) error) func(Again) error {
 	}
 }
 
-// Dedupes reports whether Put leaves out duplicates.
-func (t *Topic) Dedupes() bool { return t.route.Load().dedupes() }
+// Dedupes reports whether Put leaves out duplicates or replaces messages, unlike Republish.
+func (t *Topic) Dedupes() bool { return t.route.Load().comparesIDs() }
 
 // Republish stores a client's batch without de-duplication, as for moved messages. It refuses what Put would.
 func (t *Topic) Republish(batch []message.Message) error {

@@ -111,6 +111,8 @@ func (c *Channel) stats() api.Channel {
 		TimeoutCount:     int64(c.counts.timeouts),
 		Lost:             lost,
 		MovedCount:       int64(c.moved.Load()),
+		ReplacedCount:    c.counts.revoked[message.ByReplace],
+		CancelledCount:   c.counts.revoked[message.ByCancel],
 		HandedOver:       c.counts.handedOver,
 		ClientCount:      int64(local.Count),
 		ReadyCount:       int64(local.Ready),
@@ -228,7 +230,7 @@ func (t *Topic) statsHash() uint64 {
 	t.fields.addStats(&s, r.sink)
 	hash := mixHash(1, [...]int64{
 		int64(t.messages.Load()), int64(t.refusals.Load()), t.depth(), t.queue.lost().Total(), t.lessSafe(), t.oldestWaiting(),
-		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, // these also change when no message is stored
+		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, s.JobIDs, s.CancelledCount, // these also change when no message is stored
 	})
 	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately})
 	for _, c := range r.channels {

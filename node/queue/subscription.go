@@ -197,14 +197,14 @@ func (s *Subscription) Release() {
 }
 
 // markInFlight puts the messages of into[from:] in flight, and returns into without those that must not be sent now:
-// filtered, expired, dead, quarantined, too early for key-rate, left out by sampling, in flight already, or of a journal
+// revoked, filtered, expired, dead, quarantined, too early for key-rate, left out by sampling, in flight already, or of a journal
 // that may have another leader.
 func (s *Subscription) markInFlight(into []message.Message, from int) []message.Message {
 	c, q := s.channel, &s.channel.contents
 	wall, now := q.clock()
 	deadline := now + s.timeout
 	kept, unleased := from, []message.Origin(nil)
-	hasKeys := q.hasKeys()
+	hasKeys, anyRevoked := q.hasKeys(), c.mayHaveRevoked()
 	if !hasKeys { // with keys, the commit before the delivery detects a lost leadership
 		unleased = q.originsWithoutLease()
 	}
@@ -217,6 +217,9 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		}
 		if unleased != nil && slices.Contains(unleased, m.Origin) {
 			q.answerJournal(m, Returned)
+			continue
+		}
+		if anyRevoked && c.dropIfRevoked(m, Returned) {
 			continue
 		}
 		if own && c.policy != nil && (c.filterOut(m) || c.applyPolicy(m, wall, nil)) {

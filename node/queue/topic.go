@@ -129,7 +129,7 @@ func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
 	r := *t.route.Load()
-	if r.dedupes() || !slices.Contains(r.streams, sink) { // only the route's own sink knows the recent ids
+	if r.comparesIDs() || !slices.Contains(r.streams, sink) { // only the route's own sink knows the recent ids
 		return ErrNotLeader
 	}
 	r.sink, r.unavailable = sink, false

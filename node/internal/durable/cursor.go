@@ -124,5 +124,7 @@ func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) erro
 var (
 	_ queue.JournalStore   = (*cursor)(nil)
 	_ queue.Retrier        = (*cursor)(nil)
+	_ queue.Revoker        = (*cursor)(nil)
+	_ queue.Canceller      = (*stream)(nil)
 	_ queue.JournalBacklog = (*stream)(nil)
 )

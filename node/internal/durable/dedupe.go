@@ -6,22 +6,31 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/dedupe"
+	"github.com/nsqmesh/nsqmesh/node/internal/replace"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // PublishOnce implements queue.Stream.
-func (s *stream) PublishOnce(batch []message.Message) (queue.Once, error) {
-	w := s.window.Load()
-	if w == nil { // the policy is changing
-		return queue.Once{Stored: batch}, s.stored.Publish(batch)
+func (s *stream) PublishOnce(batch []message.Message) (once queue.Once, err error) {
+	store := func(batch []message.Message) error { return s.publishReplacing(batch, &once) }
+	result := dedupe.Result{Stored: batch}
+	if w := s.window.Load(); w != nil {
+		result, err = w.Publish(batch, store)
+	} else {
+		err = store(batch)
 	}
-	result, err := w.Publish(batch, s.stored.Publish)
-	if errors.Is(err, dedupe.ErrHistory) { // the recent ids cannot be read, for example during a repair
-		err = fmt.Errorf("%w: %w", queue.ErrNoJournal, err) // tells callers that nothing was stored, so a retry is safe
+	once.Stored, once.WithoutID, once.Forgotten = result.Stored, max(once.WithoutID, result.WithoutID), result.Forgotten
+	return once, markUnstored(err)
+}
+
+// markUnstored tells callers that a retry is safe if the ids could not be read, as during a repair.
+func markUnstored(err error) error {
+	if errors.Is(err, dedupe.ErrHistory) || errors.Is(err, replace.ErrUnreadable) {
+		return fmt.Errorf("%w: %w", queue.ErrNoJournal, err)
 	}
-	return queue.Once(result), err
+	return err
 }
 
 // RememberedIDs returns how many ids PublishOnce has in memory.

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/dedupe"
+	"github.com/nsqmesh/nsqmesh/node/internal/replace"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -17,6 +18,7 @@ type stream struct {
 	move    string // see journal.Name; a log that has moved gets no new messages
 	stored  *journal.Topic
 	window  atomic.Pointer[dedupe.Window] // nil unless it takes publishes with dedupe
+	index   atomic.Pointer[replace.Index] // nil unless it takes publishes with replace
 
 	forOthers atomic.Bool // it takes publishes of nodes whose policies ask for more replicas
 }

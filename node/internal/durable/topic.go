@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -81,6 +82,7 @@ func (t *Topic) Open(p *policy.Limits) (sink queue.Stream, failed error) {
 	}
 	t.change(func(state *topicState) { state.policy, state.sinkJournal = p, sinkJournal })
 	t.setWindows() // only the sink has a de-duplication window
+	t.setIndexes()
 	for _, l := range t.Logs() {
 		failed = errors.Join(failed, t.openLog(l))
 	}
@@ -186,6 +188,7 @@ func (t *Topic) leave(which func(*stream) bool) {
 	for _, s := range t.streams() {
 		if which(s) {
 			t.queue.RemoveStream(s)
+			s.setIndex(field.Field{})
 		}
 	}
 	t.change(func(state *topicState) { state.streams = slices.DeleteFunc(state.streams, which) })

@@ -80,13 +80,16 @@ func (m *Mover) reconcile(ctx context.Context, topic string, s *state) {
 
 // taskOf returns which logs of a topic should move now, and where. A request of Evict comes first. Otherwise misplaced
 // logs go to the journal that takes publishes here. A sidecar without such a journal sends them to any other node (the
-// zero Location), if the topic is replicated. If it has a home, only that takes them.
+// zero Location), if the topic is replicated, and so does every node but the home of a topic with replace. If the
+// topic has a home, only that takes them.
 func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, to Location) {
 	sink, _ := durable.Of(t).Sink()
 	switch evict, p := s.eviction.Swap(nil), t.Policy(); {
 	case m.o.Broker.Refusal() != nil: // no task, because the node drains or stops
 	case evict != nil:
 		return func(l durable.Log) bool { return l.JournalName() == evict.journal && l.Movable() }, evict.to
+	case t.Away() && p != nil && !p.Replace.IsZero():
+		return durable.Log.Misplaced, Location{}
 	case sink != "":
 		return durable.Log.Misplaced, Location{m.o.Journals.Mesh.Node(), sink}
 	case m.o.Sidecar && p != nil && p.Replicas > 1:

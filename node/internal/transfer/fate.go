@@ -7,6 +7,7 @@
 //	receive.go  the other end
 //	forward.go  chooses the nodes for forwarded publishes and drains
 //	home.go     finds the one node that takes a topic with a home
+//	cancel.go   sends a cancel there
 //	forecast.go asks the same nodes whether they would take a publish
 //	origins.go  where dead letters come from
 //
@@ -40,7 +41,7 @@ type Result struct {
 	Node  Target // that has stored it, or whose error Err is
 	Tried int    // the number of other nodes that were asked
 
-	Repeats string // of a stored batch of the kind Deduped; see message.Repeats
+	Detail string // of a success: the message.Repeats of the kind Deduped, or the outcome of a cancel
 }
 
 // Target names a node. With a whole peers.Member in each Result, every forwarded batch outgrew its goroutine's stack.
@@ -57,6 +58,7 @@ func Decline(err error) Result {
 // errorsBeforeWrite are the errors that a queue returns before it has written anything, besides those of queue.Refused.
 var errorsBeforeWrite = []error{
 	queue.ErrAway, queue.ErrNotLeader, queue.ErrDraining, queue.ErrExiting, queue.ErrNoJournal, journal.ErrFull, journal.ErrSealed,
+	queue.ErrNoReplace,
 }
 
 // ResultOf classifies a queue's error for a batch. Unless it is known to precede any write, the batch may be stored.
@@ -122,7 +124,7 @@ func (e remoteError) Unwrap() error { return e.cause }
 // encode returns the answer to a batch: a byte for the outcome, a byte for a well-known error, and then the error's
 // text or, after a success, which messages were duplicates.
 func (r Result) encode() []byte {
-	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.Text()+r.Repeats...)
+	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.Text()+r.Detail...)
 }
 
 // decodeResult parses a node's answer to a batch: a byte for the outcome, a byte for a well-known error, and then the
@@ -132,7 +134,7 @@ func decodeResult(b []byte) Result {
 		return Result{Fate: Unknown, Err: fmt.Errorf("unknown answer %q", b)}
 	}
 	if Fate(b[0]) == Stored {
-		return Result{Fate: Stored, Repeats: string(b[2:])}
+		return Result{Fate: Stored, Detail: string(b[2:])}
 	}
 	err := remoteError{text: string(b[2:])}
 	if cause := int(b[1]); cause > 0 && cause <= len(causes) {

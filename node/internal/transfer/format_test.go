@@ -103,7 +103,7 @@ func TestEnvelopesAndFatesKeepTheirFormat(t *testing.T) {
 	}
 	read := func(b []byte) (Result, error) { return decodeResult(b), nil }
 	wiretest.Codec(t, ResultOf(nil), Result.encode, read, "01 00")
-	wiretest.Codec(t, Result{Fate: Stored, Repeats: "012"}, Result.encode, read, "01 00 '012'")
+	wiretest.Codec(t, Result{Fate: Stored, Detail: "012"}, Result.encode, read, "01 00 '012'")
 	for stored, cause := range map[string]error{
 		"00 00": nil, "02 01": queue.ErrFull, "02 02": queue.ErrTooLate, "02 03": queue.ErrTooLarge, "03 04": queue.ErrAway, "00 05": queue.ErrNoQuorum,
 		"02 06": queue.ErrNoField,

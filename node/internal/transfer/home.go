@@ -32,6 +32,7 @@ func (s *Sender) PublishAtHome(t *queue.Topic, p *policy.Limits, batch []message
 		sh.kind, sh.repeatable = Deduped, allHaveIDs(p, batch)
 	}
 	err := s.storeAtHome(t, sh, reason, func() error { return t.Put(batch) })
+	message.SetRepeats(batch, sh.detail)
 	if errors.Is(err, ErrNewHome) {
 		err = startOver()
 	}
@@ -85,7 +86,7 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, store
 		r := s.sendHome(sh)
 		switch {
 		case r.Fate == Stored || queue.Refused(r.Err):
-			message.SetRepeats(sh.Messages, r.Repeats)
+			sh.detail = r.Detail
 			return r.Err
 		case sh.endsSearch(r):
 			return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)

@@ -16,7 +16,7 @@ func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
 			r = store(b)
 		}
 		if kind == Deduped && r.Fate == Stored {
-			r.Repeats = message.Repeats(b.Messages)
+			r.Detail = message.Repeats(b.Messages)
 		}
 		return r.encode()
 	})

@@ -25,6 +25,8 @@ const (
 	Forwarded Kind = "publish"      // like a client's: the messages get new ids, and limits and dedupe apply
 	Deduped   Kind = "publish-once" // like Forwarded, and the answer says which messages were left out
 	Moved     Kind = "hand-over"    // the messages keep their ids, times and attempts, and no limit applies
+
+	cancelling Kind = "cancel" // see cancel.go
 )
 
 // Options configures a Sender.
@@ -75,6 +77,7 @@ type shipment struct {
 	maybeStored bool          // an earlier try may have stored it
 	home        policy.Home   // zero if any node may take it
 	overdue     []string      // ids of the nodes that have got it, and have not answered in time
+	detail      string        // the Result.Detail of its home
 }
 
 // publisherError returns the error for a publisher. A refusal tells it that nothing was stored, so it gets another

@@ -1,0 +1,43 @@
+package node
+
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Cancel removes the unfinished messages with an id from all channels of a topic with the setting replace, wherever its
+// home is. It waits and fails like a publish, so after an error the messages may be cancelled all the same.
+func (n *Node) Cancel(ctx context.Context, topic, id string) (message.Cancellation, error) {
+	if !n.broker.SyncedBefore(ctx.Done()) {
+		return message.NotFound, ctx.Err()
+	}
+	t, err := n.topicForCancel(topic)
+	if err != nil {
+		return message.NotFound, err
+	}
+	return n.sender.Cancel(t, id)
+}
+
+func (n *Node) topicForForwardedCancel(b transfer.Batch) (*queue.Topic, error) {
+	if err := n.checkBatch(b); err != nil {
+		return nil, err
+	}
+	return n.topicForCancel(b.Topic)
+}
+
+// topicForCancel returns a topic with its home. It creates the topic like a publish, because this node may not have heard
+// yet of the first publish at another.
+func (n *Node) topicForCancel(name string) (*queue.Topic, error) {
+	if n.Policies().For(name).Replace.IsZero() || names.Ephemeral(name) {
+		return nil, queue.ErrNoReplace
+	}
+	t, err := n.Topic(name)
+	if err != nil {
+		return nil, err
+	}
+	return t, n.homes.Await(t)
+}

@@ -1,0 +1,121 @@
+package durable
+
+import (
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/internal/replace"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// setIndexes gives the stream that takes the publishes of a topic with replace its index of ids, and the others none.
+// t.opening is held.
+func (t *Topic) setIndexes() {
+	state := t.state.Load()
+	var home *stream
+	for _, s := range state.streams {
+		if state.replaces() && state.isSink(s) && !s.IsAway() {
+			home = s
+		} else {
+			s.setIndex(field.Field{})
+		}
+	}
+	if home != nil { // last, because all indexes of the topic use one account of the budget
+		home.setIndex(state.policy.Replace)
+	}
+}
+
+func (s *topicState) replaces() bool { return s.policy != nil && !s.policy.Replace.IsZero() }
+
+// setIndex indexes the stream by a field, or by none. Topic.opening is held.
+func (s *stream) setIndex(f field.Field) {
+	old := s.index.Load()
+	if old != nil && old.Field == f {
+		return
+	}
+	if old != nil {
+		old.Close()
+	}
+	var index *replace.Index
+	if !f.IsZero() {
+		index = replace.New(f, s.stored, s.topic.queue)
+		index.Start()
+	}
+	s.index.Store(index)
+}
+
+// publishReplacing stores a client's batch, and adds to once what that has replaced.
+func (s *stream) publishReplacing(batch []message.Message, once *queue.Once) error {
+	index := s.index.Load()
+	switch {
+	case index == nil && s.topic.state.Load().replaces(): // the home has left since the publisher chose this stream
+		return queue.ErrAway
+	case index == nil:
+		return s.stored.Publish(batch)
+	}
+	revoked, withoutID, err := index.Publish(batch)
+	if err != nil {
+		return err
+	}
+	once.WithoutID = withoutID
+	once.Replaced, _ = s.topic.tellChannels(revoked)
+	return nil
+}
+
+// Cancel implements queue.Canceller.
+func (s *stream) Cancel(id string) (messages int, _ message.Cancellation, _ error) {
+	index := s.index.Load()
+	if index == nil {
+		return 0, message.NotFound, queue.ErrAway
+	}
+	revoked, err := index.Cancel(id)
+	if err != nil {
+		return 0, message.NotFound, markUnstored(err)
+	}
+	messages, outcome := s.topic.tellChannels(revoked)
+	return messages, outcome, nil
+}
+
+// JobIDs implements queue.Canceller.
+func (s *stream) JobIDs() int64 {
+	if index := s.index.Load(); index != nil {
+		return index.Len()
+	}
+	return 0
+}
+
+// tellChannels makes the channels count the messages that one write has revoked, and drop their copies. It returns how
+// many of those messages were unfinished, and whether it was too late for any.
+func (t *Topic) tellChannels(revoked []journal.Revocation) (messages int, outcome message.Cancellation) {
+	byChannel := map[string][]*journal.RevokedCopy{}
+	for _, r := range revoked {
+		wasUnfinished := r.WasInTopic
+		for _, one := range r.Copies {
+			byChannel[one.Channel] = append(byChannel[one.Channel], one)
+			wasUnfinished = wasUnfinished || !one.Again
+		}
+		if wasUnfinished {
+			messages, outcome = messages+1, message.Cancelled
+		}
+	}
+	for name, copies := range byChannel {
+		if c := t.queue.FindChannel(name); c != nil && dropCopies(c, copies, revoked[0].Why) {
+			outcome = message.Running
+		}
+	}
+	return messages, outcome
+}
+
+func dropCopies(c *queue.Channel, copies []*journal.RevokedCopy, why message.Revoked) (running bool) {
+	var lent []message.ID
+	for _, one := range copies {
+		if one.Lent != 0 {
+			lent = append(lent, one.Lent)
+		}
+	}
+	running = c.DropRevoked(why, len(copies)-len(lent), lent)
+	for _, one := range copies { // only now has the journal got all answers of the channel
+		running = running || one.Ran()
+	}
+	return running
+}

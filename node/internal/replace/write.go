@@ -1,0 +1,142 @@
+package replace
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// messageID is the id in a body. The zero value is none.
+type messageID struct {
+	digest
+	replaces bool // an id of 0 may just be unset, so only a cancel removes such messages
+}
+
+func (id messageID) given() bool { return id.digest != digest{} }
+
+func (x *Index) idOf(m *message.Message) messageID {
+	value, presence := x.Field.Value(m.Body)
+	if !presence.Given() {
+		return messageID{}
+	}
+	return messageID{digestOf(value), presence == field.Set}
+}
+
+// Publish stores a batch, and revokes the earlier unfinished messages with its ids. It returns those, with some that
+// were finished already, and counts the messages of the batch that cannot replace any.
+func (x *Index) Publish(batch []message.Message) (revoked []journal.Revocation, withoutID int, _ error) {
+	w := write{index: x, why: message.ByReplace, ids: make([]messageID, len(batch))}
+	for i := range batch {
+		if w.ids[i] = x.idOf(&batch[i]); !w.ids[i].replaces {
+			withoutID++
+		}
+	}
+	if err := x.catchUp(); err != nil {
+		return nil, 0, err
+	}
+	if err := x.admit(w.ids); err != nil {
+		return nil, 0, err
+	}
+	err := w.store(batch)
+	return w.revoked, withoutID, err
+}
+
+// Cancel revokes the unfinished messages with an id, which has the form of field.Field.Value.
+func (x *Index) Cancel(id string) ([]journal.Revocation, error) {
+	if err := x.catchUp(); err != nil {
+		return nil, err
+	}
+	w := write{index: x, why: message.ByCancel, ids: []messageID{{digestOf(id), true}}}
+	err := w.store(nil)
+	return w.revoked, err
+}
+
+// admit refuses a batch with new ids that do not fit into memory. Known jobs can always be moved.
+func (x *Index) admit(ids []messageID) error {
+	if x.budget.RoomForIDs(int64(len(ids))*idBytes) == nil || x.countNew(ids) == 0 {
+		return nil
+	}
+	x.sweep()
+	return x.budget.RoomForIDs(x.countNew(ids) * idBytes)
+}
+
+func (x *Index) countNew(ids []messageID) (n int64) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, id := range ids {
+		known := id.replaces && slices.ContainsFunc(x.logs, func(l *indexedLog) bool { return l.ids.has(id.digest) })
+		if id.given() && !known {
+			n++
+		}
+	}
+	return n
+}
+
+// write is a publish or a cancel on its way through the journal. It implements journal.Revoker.
+type write struct {
+	index *Index
+	why   message.Revoked
+	ids   []messageID
+
+	revoked    []journal.Revocation
+	revokedIDs []digest
+}
+
+func (w *write) store(batch []message.Message) error {
+	defer w.index.changed()
+	return w.index.sink.Replace(batch, w)
+}
+
+// Choose changes the index at once, so that a later message of the same write replaces an earlier one.
+func (w *write) Choose(first uint64) []journal.Revocation {
+	x := w.index
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	sink := x.logOf(x.sink)
+	for i, id := range w.ids {
+		if id.replaces {
+			w.revoke(id.digest)
+		}
+		if id.given() && w.why == message.ByReplace {
+			sink.ids.add(id.digest, first+uint64(i))
+		}
+	}
+	if w.why == message.ByReplace {
+		sink.skipTo(first)
+		sink.end = first + uint64(len(w.ids))
+	}
+	return w.revoked
+}
+
+func (w *write) revoke(id digest) {
+	for _, l := range w.index.logs {
+		for _, number := range l.ids.take(id) {
+			w.revoked = append(w.revoked, journal.Revocation{Log: l.Topic, Number: number, Why: w.why})
+			w.revokedIDs = append(w.revokedIDs, id)
+		}
+	}
+}
+
+// Written undoes Choose after a failure. Otherwise it keeps only the ids of the revoked messages that a channel still
+// has, so that another cancel learns that they are running.
+func (w *write) Written(err error) {
+	x := w.index
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	isLent := func(c *journal.RevokedCopy) bool { return c.Lent != 0 }
+	for i, r := range w.revoked {
+		if err != nil || slices.ContainsFunc(r.Copies, isLent) {
+			x.logOf(r.Log).ids.add(w.revokedIDs[i], r.Number)
+		}
+	}
+	if err == nil {
+		return
+	}
+	sink, end := x.logOf(x.sink), x.sink.End()
+	sink.end = min(sink.end, end)
+	for _, id := range w.ids {
+		sink.ids.forget(id.digest, func(number uint64) bool { return number >= end })
+	}
+}

@@ -1,0 +1,54 @@
+package transfer
+
+import (
+	"errors"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// A cancel finds the home like a publish, as a batch of one message whose body is the id. It is never sent twice, because
+// the first try might then cancel a later publish.
+
+// Cancel cancels the messages with an id at the topic's home, which may be this node.
+func (s *Sender) Cancel(t *queue.Topic, id string) (outcome message.Cancellation, err error) {
+	cancelHere := func() (err error) {
+		outcome, err = t.Cancel(id)
+		return err
+	}
+	for {
+		p := t.Policy()
+		if err = cancelHere(); p == nil || !OthersMayTake(err) {
+			return outcome, err
+		}
+		sh := &shipment{
+			Batch: Batch{Topic: t.Name(), Messages: []message.Message{{Body: id}}, Safety: p.Safety()},
+			kind:  cancelling, timeout: homeTimeout, home: p.Home,
+		}
+		if err = s.storeAtHome(t, sh, err, cancelHere); errors.Is(err, ErrNewHome) {
+			continue
+		}
+		if sh.detail != "" {
+			outcome = message.Cancellation(sh.detail[0])
+		}
+		return outcome, err
+	}
+}
+
+// ReceiveCancels answers the cancels of other nodes. find returns the topic, or why this node is not its home.
+func (s *Sender) ReceiveCancels(find func(Batch) (*queue.Topic, error)) {
+	s.Receive(cancelling, func(b Batch) Result {
+		if len(b.Messages) != 1 {
+			return Decline(errMalformedBatch)
+		}
+		t, err := find(b)
+		if err != nil {
+			return Decline(err)
+		}
+		outcome, err := t.Cancel(b.Messages[0].Body)
+		if err != nil {
+			return ResultOf(err)
+		}
+		return Result{Fate: Stored, Detail: string([]byte{byte(outcome)})}
+	})
+}

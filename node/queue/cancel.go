@@ -1,0 +1,73 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// ErrNoReplace refuses a cancel in a topic whose messages have no ids.
+var ErrNoReplace = errors.New("the topic's policy lacks the setting replace, which names the id of a message")
+
+// Canceller is a Stream that knows the ids of its unfinished messages, if the policy has replace.
+type Canceller interface {
+	// Cancel durably finishes the messages with an id, which has the form of field.Field.Value, and counts them.
+	Cancel(id string) (messages int, _ message.Cancellation, _ error)
+
+	// JobIDs returns how many ids are in memory.
+	JobIDs() int64
+}
+
+func replaces(p *policy.Limits) bool { return p != nil && !p.Replace.IsZero() }
+
+// Cancel removes the unfinished messages with an id from all channels, if this node leads the topic's home. It fails
+// like Put, except that no limit refuses it.
+func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
+	t.publishing.RLock()
+	defer t.publishing.RUnlock()
+	r := t.route.Load()
+	if err := t.checkState(r, client); err != nil {
+		return message.NotFound, err
+	}
+	sink, isDurable := r.sink.(Canceller)
+	if !replaces(r.policy) || !isDurable {
+		return message.NotFound, ErrNoReplace
+	}
+	id, err := r.policy.Replace.ParseValue(typed)
+	if err != nil {
+		return message.NotFound, fmt.Errorf("%w: %w", ErrNoField, err)
+	}
+	n, outcome, err := sink.Cancel(id)
+	if err != nil {
+		return message.NotFound, err
+	}
+	t.fields.cancelled.Add(int64(n))
+	t.cancelInObservers(r, id)
+	return outcome, nil
+}
+
+// ChargeIDs states to the memory budget how many bytes the ids for replace take.
+func (t *Topic) ChargeIDs(bytes int64) {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+	t.queue.ofTopic.idBytes = bytes
+	t.queue.charge()
+}
+
+// errNoRoomForIDs is the ErrFull of RoomForIDs.
+var errNoRoomForIDs = fmt.Errorf("%w", ErrFull)
+
+// RoomForIDs returns ErrFull unless the ids for replace may take more bytes. They may stay for a year, so they stop
+// growing long before they would hold up the deliveries of other topics.
+func (t *Topic) RoomForIDs(more int64) error {
+	t.queue.mu.Lock()
+	budget, bytes := t.options.budget, t.queue.idIndex()+more
+	t.queue.mu.Unlock()
+	fullOfOthers := budget.Full() && !budget.Crowds(bytes)
+	if budget.Spares(bytes) || fullOfOthers {
+		return nil
+	}
+	return fmt.Errorf("%w: topic %s has as many unfinished ids as this node's memory allows (replace)", errNoRoomForIDs, t.name)
+}

@@ -1,0 +1,79 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A message that is replaced or cancelled is revoked in its journal, which may have lent the channel a copy. The channel
+// asks before each delivery and each retry, so it does not matter where the copy is at that moment.
+
+// Revoker is a Store that can revoke messages which it has lent. Its methods are called with the channel locked.
+type Revoker interface {
+	// HasRevoked is false if Revoked need not be asked.
+	HasRevoked() bool
+
+	// Revoked returns whether a lent message was revoked. Any answer but Kept ends such a message.
+	Revoked(id message.ID) message.Revoked
+}
+
+// mayHaveRevoked reports whether any loaded message may be revoked. c.mu is held.
+func (c *Channel) mayHaveRevoked() bool {
+	if c.view != nil {
+		return len(c.view.outdated.marks) > 0
+	}
+	q := &c.contents
+	return q.hasJournal() && slices.ContainsFunc(q.stores, func(s store) bool {
+		r, ok := s.Store.(Revoker)
+		return ok && r.HasRevoked()
+	})
+}
+
+// revoked returns whether a loaded message was revoked. A relayed one is left to its own node. c.mu is held.
+func (c *Channel) revoked(m *message.Message) message.Revoked {
+	if c.view != nil && m.Origin != message.FromRelay {
+		return c.view.outdated.covers(m)
+	}
+	if r, ok := c.contents.storeOf(m.Origin).Store.(Revoker); ok {
+		return r.Revoked(m.ID)
+	}
+	return message.NotRevoked
+}
+
+func (c *Channel) isRevoked(m *message.Message) bool { return c.revoked(m) != message.NotRevoked }
+
+// dropIfRevoked ends a revoked message that the caller has taken out of its place, and reports whether it did. The answer
+// for its journal is Finished if a consumer has had it until now, and otherwise Returned. c.mu is held.
+func (c *Channel) dropIfRevoked(m *message.Message, answer Outcome) bool {
+	why := c.revoked(m)
+	if why == message.NotRevoked {
+		return false
+	}
+	c.counts.revoked[why]++
+	c.contents.trace().Report(invariants.Revoked, m.Body)
+	c.contents.answerJournal(m, answer)
+	return true
+}
+
+// DropRevoked follows a write in which a journal has revoked some messages that it had stored for the channel, and some
+// that it had lent. It drops the lent ones that are not in flight, and reports whether any is.
+func (c *Channel) DropRevoked(why message.Revoked, stored int, lent []message.ID) (running bool) {
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	c.counts.revoked[why] += int64(stored)
+	if len(lent) == 0 {
+		return false
+	}
+	ids := idSet(lent)
+	wanted := func(m *message.Message) bool { return ids[m.ID] && c.isRevoked(m) }
+	c.dropAllRevoked(c.contents.take(selection{states: notInFlight, wants: wanted}))
+	return c.contents.countLoaded(selection{states: isInFlight, wants: wanted, limit: 1}) > 0
+}
+
+func (c *Channel) dropAllRevoked(taken []message.Message) {
+	for i := range taken {
+		c.dropIfRevoked(&taken[i], Returned)
+	}
+}
