@@ -3,6 +3,8 @@ package journal
 import (
 	"maps"
 	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // A journal keeps one text for a topic, in the order of its other records, so that each later leader finds it. The note outlives the
@@ -10,6 +12,9 @@ import (
 
 // noteMark stands for the channel in the Name of a note. No channel can have this name.
 const noteMark = "#note"
+
+// notePosition is where the cursor of a note stands.
+const notePosition = 1
 
 func (n Name) isNote() bool { return n.Channel == noteMark }
 
@@ -59,8 +64,7 @@ func (j *Journal) SetNote(topic, text string) {
 	t := j.Topic(Name{Topic: topic, Channel: noteMark})
 	defer t.lockToPropose()()
 	_, version := t.latestNote()
-	const firstPosition = 1
-	note := t.newCursor(text, firstPosition)
+	note := t.newCursor(text, notePosition)
 	note.created = version + 1
 	note.propose(cursorRecord{whole: true, next: note.next, created: note.created})
 	for _, c := range t.cursors {
@@ -68,6 +72,29 @@ func (j *Journal) SetNote(topic, text string) {
 			c.remove()
 		}
 	}
+}
+
+// PublishWithNote is like Publish and SetNote in one write: both are stored, or neither. Nobody else may set that note
+// meanwhile.
+func (t *Topic) PublishWithNote(batch []message.Message, name, text string) error {
+	defer t.excludePublishers()()
+	size, err := t.admit(batch)
+	if err != nil {
+		return err
+	}
+	log := t.journal.Topic(Name{Topic: name, Channel: noteMark})
+	log.mu.Lock()
+	_, version := log.latestNote()
+	log.mu.Unlock()
+	note := cursorRecord{channel: text, whole: true, next: notePosition, created: version + 1}
+	err = t.journal.submit(func(e *entry) {
+		e.batches, e.bytes = append(e.batches, published{topic: t, batch: batch}), e.bytes+size
+		e.notes = appendRecord(e.notes, kindCursor, log.name, note.append)
+	})
+	if err == nil {
+		t.journal.SetNote(name, text) // repeats that record, and removes the earlier note
+	}
+	return err
 }
 
 // Sync is like Flush, and waits for the disk even with Options.Lazy.

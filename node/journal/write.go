@@ -32,6 +32,7 @@ type entry struct {
 	moves    []move
 	loads    []*load
 	revoking map[*Topic]*revoking
+	notes    []byte // the records of PublishWithNote
 	done     chan struct{}
 	err      error
 }
@@ -334,7 +335,7 @@ func (j *Journal) takeProposed(e *entry) (trailer []byte) {
 	}
 	e.batches = slices.DeleteFunc(e.batches, func(p published) bool { return p.topic.removed })
 	j.unwritten, j.proposed = j.proposed, nil
-	return trailer
+	return append(trailer, e.notes...)
 }
 
 // buffer begins a log entry with its format byte, and leaves room for the next chunk of records and size more bytes.

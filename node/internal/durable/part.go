@@ -171,6 +171,7 @@ func (p Part) Spare() {
 // Clear drops all messages and cursors of the topic in this journal. The caller has called Hide.
 func (p Part) Clear() error {
 	p.js.moves.Add(1)
+	p.SetTickNote("")
 	return p.host.RemoveTopic(p.topic)
 }
 

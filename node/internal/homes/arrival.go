@@ -124,5 +124,6 @@ func (a arrival) complete() error {
 			return err
 		}
 	}
+	a.part.SetTickNote(a.TickNote)
 	return a.part.Sync()
 }

@@ -180,7 +180,7 @@ func (ho *handover) complete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := ho.ask(ctx, step{Do: doComplete, Outlines: outlines}); err != nil {
+	if _, err := ho.ask(ctx, step{Do: doComplete, Outlines: outlines, TickNote: ho.from.TickNote()}); err != nil {
 		return err
 	}
 	s.noteMu.Lock()

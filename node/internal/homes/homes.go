@@ -264,6 +264,9 @@ func (h *Homes) NodeIsDown(topic string) bool {
 	return !at.safety.Replicated() && h.isDown(at, h.o.Peers.Members())
 }
 
+// IsDown reports whether a topic has no home yet, or one with too few nodes up to have a leader.
+func (h *Homes) IsDown(topic string) bool { return h.isDown(h.recordOf(topic).at, h.o.Peers.Members()) }
+
 func (h *Homes) leads(p location) bool {
 	if p.safety.Replicated() {
 		return h.o.Journals.Leads(p.id)

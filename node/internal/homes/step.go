@@ -34,6 +34,7 @@ type step struct {
 	Stream   string
 	Messages []message.Message
 	Outlines map[string]journal.Outline // by stream
+	TickNote string
 }
 
 type reply struct {
