@@ -16,6 +16,7 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/julienschmidt/httprouter v1.3.0
 	github.com/klauspost/compress v1.21.0
+	github.com/netresearch/go-cron v0.19.0
 	github.com/nsqio/go-diskqueue v1.1.0 // pinned: node/spool writes its files, too
 	github.com/nsqio/go-nsq v1.1.0
 	github.com/prometheus/client_golang v1.25.0

@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -30,6 +31,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
+	"github.com/nsqmesh/nsqmesh/node/internal/schedule"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/internal/users"
 	"github.com/nsqmesh/nsqmesh/node/internal/witnesses"
@@ -123,6 +125,7 @@ type Node struct {
 	relaying    *relaying // nil if the node does not relay
 	sender      *transfer.Sender
 	inspector   *inspect.Inspector
+	scheduler   *schedule.Scheduler
 }
 
 // New builds the parts of a node and wires them together. o.Queues must be loaded, and o.Registry must have its id.
@@ -143,6 +146,7 @@ func New(o Options) *Node {
 	n.policies = policies.NewStore(policies.Options{
 		Broker: n.broker, Journals: o.Queues.Journals, Registry: o.Registry, Catalog: o.Catalog, Copies: n.replicasOf,
 		OwnJournal: n.o.ownJournal, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels, Log: o.Log,
+		Now: func() time.Time { return n.clocks.Agreed() },
 	}, o.Policies)
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
@@ -186,6 +190,10 @@ func New(o Options) *Node {
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins, Journals: o.Queues.Journals,
 		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.replicasOf, Created: n.intents.Local.Register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
+	n.scheduler = schedule.New(schedule.Options{
+		Broker: n.broker, Journals: o.Queues.Journals, Registry: n.registry, Peers: n.peers, Policies: n.policies, Homes: n.homes,
+		Clocks: n.clocks, Sidecar: o.Sidecar, Topic: n.findOrCreate, Log: o.Log,
+	})
 	o.Disk.Watch(diskspace.Users{Measure: n.measureUse, Rules: n.Policies, Refused: n.Replication.Look})
 	o.Queues.hooks.node.Store(n)
 	return n
@@ -224,6 +232,7 @@ func (n *Node) Run(ctx context.Context) error {
 	workers.Go(func() { n.homes.Spread(ctx, n.PolicyChanges()) })
 	workers.Go(func() { n.intents.Channels.Run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
 	workers.Go(func() { n.limits.Run(ctx) })
+	workers.Go(func() { n.scheduler.Run(ctx) })
 	view := n.registry.View()
 	for {
 		select {

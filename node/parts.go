@@ -6,6 +6,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/lastbackup"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
+	"github.com/nsqmesh/nsqmesh/node/internal/schedule"
 	"github.com/nsqmesh/nsqmesh/node/internal/witnesses"
 )
 
@@ -21,6 +22,8 @@ type (
 	Witnesses    = witnesses.Witnesses
 	EventLog     = witnesses.EventLog
 	LastBackup   = lastbackup.LastBackup
+
+	ScheduleStatus = schedule.Status
 )
 
 // The states of a drain.

@@ -33,6 +33,9 @@ func (n *Node) Definitions() Definitions { return n.changer.Definitions() }
 // SetFilePolicies replaces the policies of this node's config file, all at once.
 func (n *Node) SetFilePolicies(rules []policy.Rule) { n.policies.SetFile(rules) }
 
+// Schedules describes the schedule of each topic that has one, or that of one topic.
+func (n *Node) Schedules(topic string) map[string]ScheduleStatus { return n.scheduler.Status(topic) }
+
 // mayCreate returns an error if a topic is being restored, or if no node has it and auto-create or max-topics forbids
 // it. It waits until this node has the policies of the mesh.
 func (n *Node) mayCreate(topic string) error {

@@ -1,16 +1,17 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
 
 // Some settings cannot work together. A change or a file that combines them is refused. They can still meet, from a
-// config file and the mesh, or from two changes at once. Limits.complete then turns the one off that is named first here.
+// config file and the mesh, or from two changes at once. replace is then off, and a tick that fails needs attention.
 
 // conflict returns why settings cannot work together, or "". l is not yet completed.
 func (l Limits) conflict() string {
-	return l.replaceConflict()
+	return cmp.Or(l.replaceConflict(), l.scheduleConflict())
 }
 
 func (l Limits) replaceConflict() string {
@@ -27,7 +28,9 @@ func (l Limits) replaceConflict() string {
 }
 
 // mayConflict reports whether a rule has a setting that excludes others.
-func (r Rule) mayConflict() bool { return r.Policy[ReplaceSetting] != "" }
+func (r Rule) mayConflict() bool {
+	return r.Policy[ReplaceSetting] != "" || r.Policy[ScheduleSetting] != ""
+}
 
 // conflictAt returns why the settings of a topic cannot work together, or "".
 func (r Rules) conflictAt(topic string) string {

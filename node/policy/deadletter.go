@@ -26,7 +26,7 @@ func (r Rules) inheritSafety(topic string, own inForce, seen []string) {
 		if theirs.Durability > ours.Durability {
 			// Each of these settings can make the source durable. The first that is set is shown as the origin.
 			why := cmp.Or(source[durability], source[retain], source[retainBytes], source[Key], source[Dedupe],
-				source[ReplaceSetting], source[HomeSetting])
+				source[ReplaceSetting], source[ScheduleSetting], source[HomeSetting])
 			own[durability] = Effective{durability, theirs.Durability.String(), why.Pattern, why.Source}
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Order by key, de-duplication and replace need one place that stores all publishes of a topic: its home. The mesh chooses it for each topic, unless a
-// policy names one.
+// Order by key, de-duplication, replace and schedules need one place that stores all publishes of a topic: its home. The mesh chooses it
+// for each topic, unless a policy names one.
 
 // Names of the settings that have to do with a home.
 const (
@@ -75,10 +75,12 @@ func (l Limits) Homed() bool {
 }
 
 // NeedsHome reports whether a setting other than home asks for one.
-func (l Limits) NeedsHome() bool { return !l.Key.IsZero() || !l.Dedupe.IsZero() || !l.Replace.IsZero() }
+func (l Limits) NeedsHome() bool {
+	return !l.Key.IsZero() || !l.Dedupe.IsZero() || !l.Replace.IsZero() || l.Schedule != ""
+}
 
 // needingHome lists the settings that need all publishes in one journal.
-var needingHome = []string{Key, Dedupe, ReplaceSetting}
+var needingHome = []string{Key, Dedupe, ReplaceSetting, ScheduleSetting}
 
 // NamesNode reports whether the home is given as the name of this node, as a config file does it.
 func (l Limits) NamesNode(name string) bool {
@@ -225,6 +227,9 @@ func homeNotes(before, after Limits) (all []string) {
 func (l *Limits) complete() {
 	if l.replaceConflict() != "" {
 		l.Replace = field.Field{}
+	}
+	if l.Schedule != "" {
+		l.IdleDelete = 0 // its channels must be there for the next tick
 	}
 	if !l.Home.IsZero() {
 		l.Replicas = l.Home.Replicas

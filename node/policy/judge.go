@@ -51,7 +51,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	now, next := r.For(topics), after.For(topics)
 	// A home that comes from another pattern counts only if this change sets relay.
 	if next.NoRelay && (own.needsHome() || own.setsHome() || (next.Homed() && c.Set["relay"] != "")) {
-		return refuse("relay=false cannot go with key, dedupe, replace or home: only consumers on one node would get messages")
+		return refuse("relay=false cannot go with key, dedupe, replace, schedule or home: only consumers on one node would get messages")
 	}
 	return slices.Concat(after.notes(c, own), after.letterNotes(c), after.weightNotes(c), homeNotes(now, next), sizeNotes(now, next)), nil
 }
@@ -117,6 +117,9 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 	}
 	if l.ChannelIdleDelete > 0 && c.Set[ChannelIdleDelete] != "" {
 		all = append(all, fmt.Sprintf("a channel loses all its messages if its consumers are away for %s", typed.FormatDuration(l.ChannelIdleDelete)))
+	}
+	if l.Schedule != "" && own[IdleDelete] != "" {
+		all = append(all, IdleDelete+" has no effect on a topic with a schedule")
 	}
 	if l.MaxDefer > LongestDefer && c.Set["max-defer"] != "" {
 		all = append(all, "max-defer allows no more than "+typed.FormatDuration(LongestDefer))

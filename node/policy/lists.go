@@ -96,7 +96,7 @@ func (r Rules) Doubts(rule Rule) []string {
 	weights := r.weightNotes(Change{Pattern: rule.Pattern, Set: Policy{keyWeight: rule.Policy[keyWeight]}})
 	all := slices.Concat(rule.Policy.listMistakes(), rule.Policy.separatorNotes(), weights)
 	if conflict := r.Conflict(rule); conflict != "" {
-		all = append(all, conflict+"; it has no effect there")
+		all = append(all, conflict)
 	}
 	return all
 }

@@ -81,8 +81,8 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 	said := map[string]bool{"": true}
 	for _, name := range r.reachOf(pattern) {
 		now, next := r.ForPattern(name), after.ForPattern(name)
-		for _, end := range []string{endOfOrder(now, next), endOfDedupe(now, next), endOfReplace(now, next), endOfRestore(now, next)} {
-			if !said[end] {
+		for _, endOf := range []func(now, next Limits) string{endOfOrder, endOfDedupe, endOfReplace, endOfSchedule, endOfRestore} {
+			if end := endOf(now, next); !said[end] {
 				said[end] = true
 				all = append(all, name+": "+end)
 			}

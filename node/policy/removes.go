@@ -9,7 +9,7 @@ import (
 var harmless = []string{
 	"durability", "replicas", "key", "key-in-flight", "home", "require-fields", "relay", "auto-create", "max-topics",
 	"retry-delay", "max-rate", "max-in-flight", "max-defer", "requeue-on-disconnect", "new-channel-from",
-	keyWeight, KeyRate, AlertDepth, AlertBehind,
+	keyWeight, KeyRate, AlertDepth, AlertBehind, ScheduleSetting,
 }
 
 // Removing returns the names of the settings that can remove messages, alone or with those of other policies. That

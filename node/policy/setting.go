@@ -51,6 +51,8 @@ type Limits struct {
 	Replace       field.Field // a publish finishes the earlier unfinished messages with the same value
 	RequireFields bool        // refuse a publish whose body lacks Key, Dedupe or Replace
 
+	Schedule string // when the mesh publishes a tick; "" is never
+
 	// Home stores all publishes. Rules give only one that a policy names; a node puts in the present one, and its HomeSafety.
 	Home       Home
 	HomeSafety Safety
@@ -240,6 +242,9 @@ var settings = []Setting{
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.ChannelIdleDelete = d }))},
 	{"max-defer", onLimits, 0, "duration", "longest delay of a publish or a requeue; up to 366d on durable topics",
 		duration(func(l *Limits, d time.Duration) { l.MaxDefer = d })},
+	{ScheduleSetting, onDeliveries, kept | protocol7, "cron line or interval, such as @every 10s",
+		`when the mesh publishes {"at":"TIME"} to the topic of this exact name, as in "CRON_TZ=Europe/Berlin 30 2 * * *"; UTC without a zone`,
+		setSchedule},
 	{"relay", onDeliveries, 0, "true or false", "whether messages that wait on one node go to ready consumers on another; true if unset",
 		onOff(func(l *Limits, on bool) { l.NoRelay = !on })},
 	{durability, onStorage, kept, "memory, disk or fsync",
@@ -305,6 +310,11 @@ func checkSetting(pattern, name, text string) error {
 	topic, channel := SplitPattern(pattern)
 	if s, err := findSetting(name); err == nil && channel != "" && !s.ForChannels() {
 		return fmt.Errorf("%s applies to a whole topic, so set it for %s", name, topic)
+	}
+	if name == ScheduleSetting {
+		if err := checkScheduled(topic); err != nil {
+			return err
+		}
 	}
 	return new(Limits).set(name, text)
 }

@@ -42,6 +42,8 @@ type Watch struct {
 	began time.Time
 	wake  chan struct{}
 
+	others others
+
 	ahead    atomic.Pointer[map[string]time.Duration] // by the id of each member whose clock differs
 	compared atomic.Pointer[[]string]                 // the ids of the members that have answered in the last round
 	answered atomic.Bool                              // by any member since the start
@@ -50,6 +52,7 @@ type Watch struct {
 // New returns a Watch, which detects clock skew, and lets other nodes read this clock. Nothing expires until Load.
 func New(clock *message.Clock, p *peers.Peers, file *File, log *slog.Logger) *Watch {
 	w := &Watch{clock: clock, peers: p, file: file, log: log, began: time.Now(), wake: make(chan struct{}, 1)}
+	w.others.last = map[string]sighting{}
 	w.ahead.Store(&map[string]time.Duration{})
 	w.compared.Store(new([]string))
 	clock.AddSkew(message.Skew{}) // takes the first reading, against which later steps of the clock are detected
@@ -161,6 +164,7 @@ func (w *Watch) Compare(ctx context.Context) {
 	var compared []string
 	for _, a := range answers {
 		compared = append(compared, a.From.ID)
+		w.others.saw(a.From.ID, min(max(received, a.Value.Now), a.Value.Now+int64(time.Since(began)))) // equal within the round trip
 		// The neighbour's messages may move here, so its skews apply here too. The round trip is subtracted, so that
 		// a skew neither grows nor lasts longer by being passed back and forth.
 		for _, skew := range a.Value.Skews {
@@ -183,7 +187,11 @@ func (w *Watch) Compare(ctx context.Context) {
 		w.answered.Store(true)
 		w.clock.Confirm()
 	}
-	mayAnswer := func(m peers.Member) bool { return !m.Self && (m.Alive || !m.Sidecar) } // a sidecar need not return
-	awaitsFirstAnswer := !w.answered.Load() && time.Since(w.began) < trustAfter && len(w.peers.Members().Where(mayAnswer)) > 0
+	awaitsFirstAnswer := !w.answered.Load() && time.Since(w.began) < trustAfter && w.expectsOthers()
 	w.clock.SetUnchecked(awaitsFirstAnswer) // nothing expires meanwhile
+}
+
+// expectsOthers reports whether the mesh has another member that may answer. A sidecar that is down need not return.
+func (w *Watch) expectsOthers() bool {
+	return slices.ContainsFunc(w.peers.Members(), func(m peers.Member) bool { return !m.Self && (m.Alive || !m.Sidecar) })
 }

@@ -26,6 +26,9 @@ type Sample struct {
 	ZeroID     int      `json:"zero_id"`
 	Keys       []uint32 `json:"keys"` // checksums of up to two different ones
 	IDs        []Use    `json:"ids"`
+
+	Irreplaceable int      `json:"irreplaceable,omitempty"` // lack the field of replace
+	ReplaceIDs    []uint32 `json:"replace_ids,omitempty"`   // like Keys
 }
 
 // Use is a message with an id.
@@ -35,12 +38,13 @@ type Use struct {
 	Age  int64  `json:"age"` // in nanoseconds
 }
 
-// NeedsSample reports whether a policy change should be tested on stored messages: it sets a new key or dedupe field, or
+// NeedsSample reports whether a policy change should be tested on stored messages: it sets a new key, dedupe or replace field, or
 // turns on require-fields.
 func NeedsSample(now, next policy.Limits) bool {
 	newKey := next.Key != now.Key && !next.Key.IsZero()
 	newDedupe := next.Dedupe != now.Dedupe && !next.Dedupe.IsZero()
-	return newKey || newDedupe || (next.RequireFields && !now.RequireFields)
+	newReplace := next.Replace != now.Replace && !next.Replace.IsZero()
+	return newKey || newDedupe || newReplace || (next.RequireFields && !now.RequireFields)
 }
 
 // Try applies the policy's fields to a message and counts the result. now is by the clock that set m.Timestamp.
@@ -51,9 +55,14 @@ func (s *Sample) Try(p *policy.Limits, m *message.Message, now int64) {
 		return
 	}
 	if key, presence := p.Key.Value(m.Body); presence.Given() {
-		s.addKey(crc32.ChecksumIEEE([]byte(key)))
+		s.Keys = withSums(s.Keys, crc32.ChecksumIEEE([]byte(key)))
 	} else if !p.Key.IsZero() {
 		s.WithoutKey++
+	}
+	if id, presence := p.Replace.Value(m.Body); presence.Given() {
+		s.ReplaceIDs = withSums(s.ReplaceIDs, crc32.ChecksumIEEE([]byte(id)))
+	} else if !p.Replace.IsZero() {
+		s.Irreplaceable++
 	}
 	switch _, presence := p.Dedupe.Value(m.Body); {
 	case p.Dedupe.IsZero():
@@ -67,11 +76,14 @@ func (s *Sample) Try(p *policy.Limits, m *message.Message, now int64) {
 	}
 }
 
-// addKey remembers the checksum of a key. Two different ones are enough to show that not all messages share a key.
-func (s *Sample) addKey(sum uint32) {
-	if len(s.Keys) < 2 && !slices.Contains(s.Keys, sum) {
-		s.Keys = append(s.Keys, sum)
+// withSums adds checksums of values to a list. Two different ones are enough to show that not all messages share a value.
+func withSums(list []uint32, sums ...uint32) []uint32 {
+	for _, sum := range sums {
+		if len(list) < 2 && !slices.Contains(list, sum) {
+			list = append(list, sum)
+		}
 	}
+	return list
 }
 
 // Add adds the sample of another node.
@@ -82,9 +94,9 @@ func (s *Sample) Add(other Sample) {
 	s.WithoutID += other.WithoutID
 	s.ZeroID += other.ZeroID
 	s.IDs = append(s.IDs, other.IDs...)
-	for _, sum := range other.Keys {
-		s.addKey(sum)
-	}
+	s.Irreplaceable += other.Irreplaceable
+	s.Keys = withSums(s.Keys, other.Keys...)
+	s.ReplaceIDs = withSums(s.ReplaceIDs, other.ReplaceIDs...)
 }
 
 // suspiciousCount is how many messages must share a key, or the id 0, before that looks like a mistake.
@@ -97,7 +109,7 @@ func (s *Sample) Warnings(p policy.Limits) (all []string) {
 			all = append(all, fmt.Sprintf("%d of %d stored messages that were tried %s", count, s.Tried, fmt.Sprintf(format, args...)))
 		}
 	}
-	warn(s.Refused, 1, "lack the field of key or dedupe, so %s will refuse new ones like them", policy.RequireFields)
+	warn(s.Refused, 1, "lack the field of key, dedupe or replace, so %s will refuse new ones like them", policy.RequireFields)
 	warn(s.WithoutKey, 1, "have no value for key=%v, so they share one key", p.Key)
 	if len(s.Keys) == 1 && p.Key.String() != "topic" {
 		warn(s.Tried-s.Refused-s.WithoutKey, suspiciousCount, "have the same value for key=%v, so they wait for each other", p.Key)
@@ -106,6 +118,10 @@ func (s *Sample) Warnings(p policy.Limits) (all []string) {
 	warn(s.ZeroID, suspiciousCount, "have 0 or false for dedupe=%v, which looks unset, so only repeats of their whole bodies are left out", p.Dedupe)
 	warn(s.countIDCollisions(int64(p.DedupeWindow)), 1,
 		"have the id of a different message, so dedupe=%v will leave out new ones like them; an id may be several fields, as in /source,/id", p.Dedupe)
+	warn(s.Irreplaceable, 1, "have no value for replace=%v, so they cannot be replaced or cancelled", p.Replace)
+	if len(s.ReplaceIDs) == 1 {
+		warn(s.Tried-s.Refused-s.Irreplaceable, suspiciousCount, "have the same value for replace=%v, so one publish will replace them all", p.Replace)
+	}
 	return all
 }
 

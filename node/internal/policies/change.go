@@ -44,11 +44,7 @@ func (pc *Changer) Change(ctx context.Context, c policy.Change) (api.PolicyChang
 	if err != nil {
 		return report, err
 	}
-	text := ""
-	if len(report.After) > 0 {
-		text = policy.Policy(report.After).Encode()
-	}
-	if err := pc.policies.store(ctx, c.Pattern, text); err != nil {
+	if err := pc.policies.store(ctx, c.Pattern, pc.policies.encode(c.Pattern, report.After)); err != nil {
 		return report, err
 	}
 	if err := pc.giveUpHomes(ctx, c); err != nil {
@@ -110,6 +106,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 		return report, err
 	}
 	changed := rules.With(c.Pattern, report.After)
+	report.Notes = append(pc.scheduleNotes(c, changed), report.Notes...)
 	pc.explainHomes(asked, changed, &report)
 	if maps.Equal(report.Before, report.After) {
 		return report, nil

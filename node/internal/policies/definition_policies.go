@@ -46,7 +46,7 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 		if err != nil {
 			c.Problems = append(c.Problems, api.Problem{Key: api.PolicyKey(change.Pattern), Text: err.Error()})
 		}
-		for _, note := range notes {
+		for _, note := range append(pc.scheduleNotes(change, goal), notes...) {
 			effects.Notes = append(effects.Notes, change.Pattern+": "+note)
 		}
 	}

@@ -35,13 +35,13 @@ type trialQuestion struct {
 	Messages int `json:"messages"` // of all its topics
 }
 
-// tryFields tests changed key, dedupe and require-fields settings on a sample of the messages of all nodes, and adds
+// tryFields tests changed key, dedupe, replace and require-fields settings on a sample of the messages of all nodes, and adds
 // the warnings to a report.
 func (pc *Changer) tryFields(ctx context.Context, rules policy.Rules, q lossQuestion, report *api.PolicyChange) {
 	changed := rules.WithAll(q.policies())
 	changesFields := func(pattern string) bool {
 		differs := func(setting string) bool { return rules.Of(pattern)[setting] != changed.Of(pattern)[setting] }
-		return differs(policy.Key) || differs(policy.Dedupe) || differs(policy.RequireFields)
+		return differs(policy.Key) || differs(policy.Dedupe) || differs(policy.ReplaceSetting) || differs(policy.RequireFields)
 	}
 	if !slices.ContainsFunc(q.patterns(), changesFields) {
 		return
@@ -96,7 +96,7 @@ func (pc *Changer) samplesHere(ctx context.Context, q trialQuestion) (map[string
 	return samples, nil
 }
 
-// sampleOf tests a policy's key and dedupe fields on up to limit messages of a topic: the latest in its journals, also
+// sampleOf tests a policy's fields on up to limit messages of a topic: the latest in its journals, also
 // finished ones, and then those in its queues. A read error or timeout only makes the sample smaller.
 func sampleOf(ctx context.Context, t *queue.Topic, p policy.Limits, limit int) (s fieldcheck.Sample) {
 	now, tried := t.Clock().Now(), map[message.ID]bool{}

@@ -78,11 +78,17 @@ func givesUpHomes(c policy.Change) bool { return c.Set[policy.HomeSetting] == po
 // explainHomes adds to a report what a change does to homes that are down: it gives them up, or their handover has to
 // wait.
 func (pc *Changer) explainHomes(c policy.Change, changed policy.Rules, report *api.PolicyChange) {
-	const lost = "new messages may overtake the stored ones of their key, and dedupe may forget the ids that it has seen"
+	lost := "new messages may overtake the stored ones of their key, and dedupe may forget the ids that it has seen"
 	rules := pc.policies.Rules()
 	now, next := rules.ForPattern(c.Pattern), changed.ForPattern(c.Pattern)
 	if !now.Homed() || !next.Homed() {
 		return
+	}
+	if !next.Replace.IsZero() {
+		lost = "its stored messages cannot be replaced or cancelled until they are back, and may then run beside their replacements"
+	}
+	if next.Schedule != "" {
+		lost += "; the latest tick may come again"
 	}
 	down := pc.homes.Down(c.Pattern)
 	switch {

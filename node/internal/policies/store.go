@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -26,6 +27,7 @@ type Options struct {
 	Catalog    peers.Catalog
 	Copies     func(topic string) []peers.Copy
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
+	Now        func() time.Time // by the clocks of most nodes
 	Log        *slog.Logger
 
 	MaxTopics, MaxTopicChannels int
@@ -35,6 +37,8 @@ type Options struct {
 type Store struct {
 	o     *Options
 	rules atomic.Pointer[policy.Rules]
+
+	schedules atomic.Pointer[map[string]string] // see Schedules
 
 	counters atomic.Pointer[map[string]uint64] // of the latest change of each pattern; never newer than rules
 
@@ -49,6 +53,7 @@ func NewStore(o Options, file []policy.Rule) *Store {
 	p := &Store{o: &o, file: file}
 	p.rules.Store(&policy.Rules{})
 	p.counters.Store(&map[string]uint64{})
+	p.schedules.Store(&map[string]string{})
 	return p
 }
 
@@ -137,6 +142,7 @@ func (p *Store) enforce(mesh map[string]string, counters map[string]uint64) {
 		}
 	}
 	rules := policy.NewRules(all)
+	schedules := takeSchedules(rules)
 	for _, rule := range rules {
 		if rule.Source == policy.Mesh && p.applied[rule.Pattern] != mesh[rule.Pattern] {
 			p.warnOf(rules, rule)
@@ -145,6 +151,7 @@ func (p *Store) enforce(mesh map[string]string, counters map[string]uint64) {
 	p.applied = mesh
 	p.rules.Store(&rules)
 	p.counters.Store(&counters)
+	p.schedules.Store(&schedules)
 	p.o.Broker.Enforce()
 	for _, c := range p.readers {
 		sleep.Signal(c)

@@ -1,0 +1,247 @@
+// Package schedule publishes the ticks of topics with the setting schedule. Package timetable says when they are due.
+//
+// The leader of a topic's home publishes them, under the limits that hold for any client. The home's journal stores each
+// tick together with the schedule's progress, and a handover carries that along. So whoever leads next, however much
+// later, knows which tick came last, and publishes the latest one that was due since.
+//
+//	schedule.go  looks once a second which topics need a visit
+//	visit.go     creates a topic, and publishes its tick
+//	progress.go  what the home remembers
+package schedule
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/clocks"
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/homes"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/policies"
+	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// warnAfter is longer than a failover takes.
+const warnAfter = 10 * time.Second
+
+// Options configures a Scheduler.
+type Options struct {
+	Broker   *queue.Broker
+	Journals *durable.Journals
+	Registry *registry.Registry
+	Peers    *peers.Peers
+	Policies *policies.Store
+	Homes    *homes.Homes
+	Clocks   *clocks.Watch
+	Sidecar  bool
+	Topic    func(name string) (*queue.Topic, error) // finds or creates a topic, as for a publisher
+	Log      *slog.Logger
+}
+
+// Status describes a schedule as one node sees it.
+type Status struct {
+	Next time.Time // in the schedule's zone
+
+	// Err says why a tick that is due cannot be published, and Late for how long that has been so. The leader of the
+	// topic's home reports it, or each lasting node if there can be no leader.
+	Err  error
+	Late time.Duration
+}
+
+// Scheduler publishes the ticks of the topics whose homes this node leads.
+type Scheduler struct {
+	o Options
+
+	mu       sync.Mutex
+	jobs     map[string]*job // by topic
+	visiting map[string]bool // by topic, since a visit may outlast its job
+}
+
+// plan is one schedule of a topic, from when it is set until it is changed.
+type plan struct {
+	topic  string
+	stored string // see policies.Store.Schedules
+	table  *timetable.Table
+	start  time.Time // when it was set or, in a config file, when this node first saw it
+}
+
+// job is a plan with the result of its last visit.
+type job struct {
+	plan
+	visited time.Time    // of the last one that left nothing to do
+	next    time.Time    // the first tick after that, or else after this node first saw the plan
+	home    durable.Part // zero if this node did not lead it
+	tries   int          // visits in a row that left something to do
+	err     error
+	failing time.Time // since when err is set
+	warned  bool
+}
+
+// New returns a Scheduler.
+func New(o Options) *Scheduler {
+	return &Scheduler{o: o, jobs: map[string]*job{}, visiting: map[string]bool{}}
+}
+
+// Run publishes ticks until ctx is done. It begins after the first sync, so that it follows no outdated policy.
+func (s *Scheduler) Run(ctx context.Context) {
+	var visits sync.WaitGroup
+	defer visits.Wait()
+	changes := s.o.Policies.Changes()
+	if !s.o.Broker.SyncedBefore(ctx.Done()) {
+		return
+	}
+	var swept any // the journals that were searched for ended schedules since the policies changed
+	for {
+		checked, now := s.o.Clocks.Checked(), s.o.Clocks.Agreed()
+		if checked {
+			s.follow(s.o.Policies.Schedules(), now)
+			if led := s.o.Journals.Led(); led != swept && s.closeEnded(&visits) {
+				swept = led
+			}
+			s.startVisits(now, &visits)
+		}
+		nextSecond := now.Truncate(time.Second).Add(time.Second)
+		select {
+		case <-ctx.Done():
+			return
+		case <-changes:
+			swept = nil
+		case <-time.After(min(nextSecond.Sub(s.o.Clocks.Agreed()), time.Second)):
+		}
+	}
+}
+
+// follow makes the jobs match the schedules in force.
+func (s *Scheduler) follow(schedules map[string]string, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for topic, j := range s.jobs {
+		if schedules[topic] != j.stored {
+			delete(s.jobs, topic)
+		}
+	}
+	for topic, stored := range schedules {
+		if s.jobs[topic] != nil {
+			continue
+		}
+		text, start := timetable.CutStart(stored)
+		if start.IsZero() || start.After(now) { // a clock that was fast must not hold the schedule back
+			start = now
+		}
+		if table, err := timetable.Parse(text); err == nil {
+			s.jobs[topic] = &job{plan: plan{topic, stored, table, start}, next: table.Next(now)}
+		}
+	}
+}
+
+// closeEnded records in the homes which schedules have ended, so that one which returns to a config file counts as new.
+// It reports whether it has reached all.
+func (s *Scheduler) closeEnded(writes *sync.WaitGroup) (done bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	done = true
+	for topic, home := range s.o.Journals.Ticked {
+		switch p := parseProgress(home.TickNote()); {
+		case p.plan == noPlan || s.jobs[topic] != nil:
+		case s.visiting[topic]:
+			done = false
+		default:
+			home.SetTickNote(progress{noPlan, p.through}.String())
+			writes.Go(func() { _ = home.Sync() }) // after a failure, the journal or its next leader writes it again
+		}
+	}
+	return done
+}
+
+// startVisits starts a visit for each job that may have something to do. They run apart, so that their ticks share
+// writes, and a home without a quorum delays no other.
+func (s *Scheduler) startVisits(now time.Time, visits *sync.WaitGroup) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for topic, j := range s.jobs {
+		t, home := s.ledHere(topic)
+		due := !now.Before(j.next)
+		clockWentBack := now.Before(j.visited)
+		if s.visiting[topic] {
+			if due && j.err == nil && now.Sub(j.next) >= time.Second {
+				s.setFailure(j, errUnanswered)
+			}
+		} else if due || clockWentBack || j.visited.IsZero() || j.tries > 0 || home != j.home {
+			s.visiting[topic] = true
+			v := visit{o: &s.o, plan: j.plan, now: now, due: due, first: j.visited.IsZero(), tries: j.tries, queue: t, home: home}
+			visits.Go(func() {
+				err := v.run()
+				s.record(j, &v, err)
+			})
+		}
+	}
+}
+
+// ledHere returns a topic if this node has it, and its part of the home if this node takes its publishes.
+func (s *Scheduler) ledHere(topic string) (*queue.Topic, durable.Part) {
+	t := s.o.Broker.FindTopic(topic)
+	if t == nil {
+		return nil, durable.Part{}
+	}
+	if p := t.Policy(); p != nil && !p.Home.IsZero() && !t.Away() {
+		if home, err := s.o.Journals.Part(durable.JournalOf(p.Home, p.HomeSafety), topic); err == nil {
+			return t, home
+		}
+	}
+	return t, durable.Part{}
+}
+
+// record ends a visit.
+func (s *Scheduler) record(j *job, v *visit, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.visiting, j.topic)
+	if err == nil {
+		*j = job{plan: j.plan, visited: v.now, next: j.table.Next(v.now), home: v.home}
+		return
+	}
+	j.tries++
+	if v.due {
+		s.setFailure(j, err)
+	}
+}
+
+// setFailure records why a tick is not published, and logs that once if it lasts. s.mu is held.
+func (s *Scheduler) setFailure(j *job, err error) {
+	if j.err == nil {
+		j.failing = time.Now()
+	}
+	j.err = err
+	if !j.warned && time.Since(j.failing) >= warnAfter {
+		j.warned = true
+		s.o.Log.Warn("failed to publish the tick of a schedule, retrying", "topic", j.topic, "err", err)
+	}
+}
+
+// Status describes the schedules of all topics, or that of one.
+func (s *Scheduler) Status(only string) map[string]Status {
+	schedules, now := s.o.Policies.Schedules(), s.o.Clocks.Agreed()
+	if only != "" {
+		schedules = map[string]string{only: schedules[only]}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := map[string]Status{}
+	for topic, stored := range schedules {
+		text, _ := timetable.CutStart(stored)
+		table, err := timetable.Parse(text)
+		if err != nil { // it has none
+			continue
+		}
+		status := Status{Next: table.Next(now)}
+		if j := s.jobs[topic]; j != nil && j.err != nil {
+			status.Err, status.Late = j.err, time.Since(j.failing)
+		}
+		all[topic] = status
+	}
+	return all
+}

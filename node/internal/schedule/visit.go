@@ -1,0 +1,111 @@
+package schedule
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+var (
+	errNoTopic    = errors.New("the topic has yet to be created")
+	errNoHome     = errors.New("the topic's home is down, or has yet to be chosen")
+	errHomeOff    = errors.New("the topic has home=off")
+	errUnanswered = errors.New("the topic's home is slow to store it")
+)
+
+// maxTurn bounds the visits for which a node leaves the creation of a topic to others.
+const maxTurn = 3
+
+// visit is one try to do what a schedule needs of this node.
+type visit struct {
+	o *Options
+	plan
+	now   time.Time
+	due   bool // a tick is owed, so a failure needs attention
+	first bool // no visit of this plan has succeeded yet
+	tries int
+	queue *queue.Topic // nil if this node lacks it
+	home  durable.Part // zero if this node does not lead it
+}
+
+// run returns nil if nothing is left to do until the next tick, or until this node leads the home.
+func (v *visit) run() error {
+	if v.home != (durable.Part{}) {
+		return v.publish()
+	}
+	if v.o.Sidecar || (!v.due && !v.first) { // so a topic that is deleted returns only with its next tick
+		return nil
+	}
+	if v.queue == nil && (!v.o.Registry.Known(v.topic, "") || v.o.Homes.Leads(v.topic)) {
+		return cmp.Or(v.create(), errNoTopic) // the next visit goes on
+	}
+	switch {
+	case !v.due:
+	case !v.o.Policies.Rules().For(v.topic).Homed():
+		return errHomeOff
+	case v.o.Homes.IsDown(v.topic):
+		return errNoHome
+	case v.o.Homes.Leads(v.topic): // a handover has stopped it, or its journal cannot be opened
+		return queue.ErrNoJournal
+	}
+	return nil
+}
+
+// create creates the topic, for which the mesh then chooses a home. One node is enough, so they take turns.
+func (v *visit) create() error {
+	if err := v.o.Broker.Refusal(); err != nil {
+		return err
+	}
+	if v.tries < v.turn() && !v.o.Homes.Leads(v.topic) {
+		return errNoTopic
+	}
+	_, err := v.o.Topic(v.topic)
+	return err
+}
+
+// turn returns how many nodes come before this one in creating the topic.
+func (v *visit) turn() (before int) {
+	rank := func(id string) uint64 {
+		sum := sha256.Sum256([]byte(id + v.topic))
+		return binary.BigEndian.Uint64(sum[:])
+	}
+	own := rank(v.o.Registry.ID())
+	for _, m := range v.o.Peers.Members() {
+		if m.Alive && !m.Sidecar && !m.Draining && rank(m.ID) < own {
+			before++
+		}
+	}
+	return min(before, maxTurn)
+}
+
+// publish stores the latest tick that the home lacks, or else the start of a new schedule.
+func (v *visit) publish() error {
+	note := v.home.TickNote()
+	p := parseProgress(note).under(v.plan, v.now)
+	through := time.Unix(p.through, 0).UTC()
+	if p.isAhead(v.now) && !v.table.Next(v.now).After(through) {
+		v.due = true
+		return fmt.Errorf("the clock was set back, and the ticks until %s count as published; unset the schedule and set it again to repeat them",
+			through.Format(time.RFC3339))
+	}
+	if parseProgress(note) != p {
+		note = p.String()
+		v.home.SetTickNote(note)
+		if err := v.home.Sync(); err != nil {
+			return err
+		}
+	}
+	tick, owed := v.table.Latest(through, v.now)
+	if !owed {
+		return nil
+	}
+	v.due = true
+	return v.home.PutTick(v.queue, timetable.Body(tick), note, progress{p.plan, tick.Unix()}.String())
+}

@@ -1,0 +1,143 @@
+// Package timetable reads the value of the setting schedule, and works out the times of its ticks. They are whole
+// seconds, and depend on the value alone, so all nodes find the same ones.
+package timetable
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	_ "time/tzdata" // containers and Windows have no files of zones
+
+	cron "github.com/netresearch/go-cron"
+
+	"github.com/nsqmesh/nsqmesh/node/typed"
+)
+
+const (
+	maxText      = 256
+	longestEvery = 366 * 24 * time.Hour
+	searchYears  = 41 // a 29 February comes on each weekday within 40 years
+	allHours     = 1<<24 - 1
+)
+
+// parser reads the lines of a crontab. As there, a day counts if either its number or its weekday is named.
+var parser = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
+	cron.DowOrDom | cron.StepWildcard | cron.Extended).WithMaxSearchYears(searchYears)
+
+var errForm = errors.New(`must be five fields (minute, hour, day, month, weekday) such as "30 2 * * *", ` +
+	`which may follow a zone such as CRON_TZ=Europe/Berlin, or else @hourly, @daily, @weekly, @monthly, @yearly or "@every 10s"`)
+
+// Table holds the ticks of a schedule. It never changes.
+type Table struct {
+	every int64              // seconds, counted from 1970; 0 if spec is set
+	spec  *cron.SpecSchedule // with its zone
+	paced bool               // it names no time of day, so it goes on in an hour that is repeated
+}
+
+func parse(text string) (*Table, error) {
+	if len(text) > maxText {
+		return nil, errors.New("is too long for a schedule")
+	}
+	zone, words, err := cutZone(strings.Fields(text))
+	switch {
+	case err != nil:
+		return nil, err
+	case len(words) > 1 && words[0] == "@every":
+		if zone != time.UTC {
+			return nil, errors.New("has a zone, which means nothing to @every; write five fields for a time of day")
+		}
+		return parseEvery(strings.Join(words[1:], " "))
+	}
+	return parseFields(zone, words)
+}
+
+// cutZone returns the zone that the first word names, or UTC, and the other words.
+func cutZone(words []string) (*time.Location, []string, error) {
+	if len(words) == 0 {
+		return nil, nil, errForm
+	}
+	key, name, _ := strings.Cut(words[0], "=")
+	if key != "CRON_TZ" && key != "TZ" {
+		return time.UTC, words, nil
+	}
+	zone, err := time.LoadLocation(name)
+	// The system's files also have names such as localtime and posix/UTC, which differ from node to node.
+	if portable := name != "" && name != "Local" && name[0] >= 'A' && name[0] <= 'Z'; err != nil || !portable {
+		return nil, nil, fmt.Errorf("has the unknown time zone %q; write one such as Europe/Berlin", name)
+	}
+	return zone, words[1:], nil
+}
+
+func parseEvery(text string) (*Table, error) {
+	d, err := typed.Duration(text)
+	if err != nil || d < time.Second || d > longestEvery || d%time.Second != 0 {
+		return nil, errors.New("needs an interval of whole seconds from 1s to 366d, such as 90s or 2h")
+	}
+	return &Table{every: int64(d / time.Second)}, nil
+}
+
+func parseFields(zone *time.Location, words []string) (*Table, error) {
+	line := strings.Join(words, " ")
+	named := strings.HasPrefix(line, "@")
+	if (!named && len(words) != 5) || strings.Contains(line, "=") {
+		return nil, errForm
+	}
+	parsed, err := parser.Parse(line)
+	if err != nil && !named {
+		return nil, fmt.Errorf("has a wrong field: %w", err)
+	}
+	spec, hasTimes := parsed.(*cron.SpecSchedule) // the library also has names such as @manual
+	if !hasTimes {
+		return nil, errForm
+	}
+	if spec.Minute == 0 || spec.Hour == 0 { // from a lone comma; Next would try each minute of searchYears
+		return nil, errors.New("has an empty field")
+	}
+	spec.Location = zone
+	t := &Table{spec: spec, paced: spec.Hour&allHours == allHours || line[0] == '*'}
+	if t.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
+		return nil, errors.New("never fires, because those months have no such day")
+	}
+	return t, nil
+}
+
+// Next returns the first tick after a time, in the schedule's zone. A time of day that a change of the clocks skips comes
+// that much later, and one that it repeats comes only the first time.
+func (t *Table) Next(after time.Time) time.Time {
+	if t.spec == nil {
+		return time.Unix((after.Unix()/t.every+1)*t.every, 0).UTC()
+	}
+	next := t.spec.Next(after.In(t.spec.Location))
+	for !t.paced && isRepeated(next) {
+		next = t.spec.Next(next)
+	}
+	return next
+}
+
+// isRepeated reports whether the clocks of a time's zone show it for the second time.
+func isRepeated(at time.Time) bool {
+	change, _ := at.ZoneBounds()
+	_, before := change.Add(-time.Second).Zone()
+	_, after := at.Zone()
+	return !change.IsZero() && at.Sub(change) < time.Duration(before-after)*time.Second
+}
+
+// Latest returns the last tick that is after one time and not after now, if there is one.
+func (t *Table) Latest(after, now time.Time) (tick time.Time, found bool) {
+	if tick = t.Next(after); tick.IsZero() || tick.After(now) {
+		return time.Time{}, false
+	}
+	for end := now.Unix(); tick.Unix() < end; { // bisects, since an outage may have missed millions
+		middle := (tick.Unix() + end) / 2
+		if next := t.Next(time.Unix(middle, 0)); next.IsZero() || next.After(now) {
+			end = middle
+		} else {
+			tick = next
+		}
+	}
+	return tick, true
+}
+
+// Body returns the message of a tick.
+func Body(tick time.Time) string { return `{"at":"` + tick.Format(time.RFC3339) + `"}` }
