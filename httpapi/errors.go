@@ -66,6 +66,7 @@ var errorResponses = errorTable{
 	{journal.ErrPoint, http.StatusBadRequest, "INVALID_FROM: "},
 	{queue.ErrTooLarge, http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: "},
 	{queue.ErrTooLate, http.StatusBadRequest, "INVALID_DEFER: "},
+	{queue.ErrNoReplace, http.StatusConflict, "NO_REPLACE: "},
 	{queue.ErrNoField, http.StatusBadRequest, "MISSING_FIELD: "},
 	{policy.ErrInvalid, http.StatusBadRequest, "INVALID_POLICY: "},
 	{ErrFixedOption, http.StatusBadRequest, "INVALID_OPTION"},

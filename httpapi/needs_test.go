@@ -53,7 +53,7 @@ var rules = map[rule]string{
 	{meshViewers, byAuthClients}: "GET /definition, GET /drain, GET /journals, GET /remembered, GET /history, GET /history/base, " +
 		"GET /history/trends, GET /metrics, GET /config/:opt, GET /debug, GET /raft",
 
-	{publishers, byGuardAPI}:    "POST /pub, POST /mpub",
+	{publishers, byGuardAPI}:    "POST /pub, POST /mpub, POST /cancel",
 	{topicOperator, byGuardAPI}: "POST /topic/pause, POST /topic/unpause, POST /channel/pause, POST /channel/unpause",
 	{operators, byGuardAPI}: "GET /debug/pprof, GET /debug/pprof/, GET /debug/pprof/cmdline, GET /debug/pprof/profile, GET /debug/pprof/symbol, " +
 		"POST /debug/pprof/symbol, GET /debug/pprof/heap, GET /debug/pprof/goroutine, GET /debug/pprof/block, GET /debug/pprof/threadcreate, " +

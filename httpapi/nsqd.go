@@ -162,6 +162,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.raw(opGetMetrics, viewsAll, func(w http.ResponseWriter, req *http.Request) { a.Metrics.ServeHTTP(w, req) })
 	r.quiet(opPublish, ofTopic(access.Publish), a.countingRefusals(a.pub))
 	r.quiet(opPublishBatch, ofTopic(access.Publish), a.countingRefusals(a.mpub))
+	r.quiet(opCancelJob, ofTopic(access.Publish), a.cancelJob)
 	a.addTopics(r)
 	a.addBackup(r)
 	a.addDefinition(r)

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
@@ -47,6 +48,21 @@ var (
 		Answer:  openapi.PlainText,
 		Headers: opPublish.Headers,
 		Errors:  opPublish.Errors,
+	}
+	opCancelJob = openapi.Operation{
+		ID: "cancelJob", Route: "POST /cancel", Tag: openapi.Publishing,
+		Summary: "Remove the unfinished job with an id from all channels",
+		Details: "The topic's policy must have replace. Any node takes the request. A job in flight runs on, and is not retried.",
+		Args: []openapi.Arg{
+			topicArg,
+			openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; at most 4,096 bytes").Required(),
+		},
+		Answer: api.Cancellation{},
+		Errors: openapi.Errors{
+			400: "INVALID_TOPIC, INVALID_ID",
+			409: "NO_REPLACE, if the topic lacks that setting",
+			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, and it is safe to ask again",
+		},
 	}
 	opCreateTopic = openapi.Operation{
 		ID: "createTopic", Route: "POST /topic/create", Tag: openapi.Queues, Stock: true,

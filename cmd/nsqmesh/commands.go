@@ -56,6 +56,8 @@ func commands() grammar.Table {
 				Lines: true, Alias: "peek", Guesses: "view browse messages"},
 			{Name: "message find", Summary: "find messages by text, id or time", Runs: tools.Find(),
 				Lines: true, Alias: "find", Guesses: "search grep get"},
+			{Name: "message cancel", Summary: "cancel a job, by the id in its body", Runs: tools.Cancel(),
+				Guesses: "unschedule"},
 			{Name: "message drop", Summary: "drop messages of a channel, by id", Runs: tools.Message(),
 				Alias: "channel drop", Guesses: "delete"},
 			{Name: "message move", Summary: "move messages of a channel to another topic, by id", Runs: tools.Message(),
@@ -151,7 +153,7 @@ It logs in with --token-file or --token, else with the token of its context,
 else with $NSQMESH_TOKEN.
 
 A channel is orders/billing, orders:billing, "orders --channel=billing" or two
-words. Only for tail and message find is a second word a topic or a text.
+words. A second word is no channel for tail, message find and message cancel.
 
 -o json prints one object; tail, stat and journal export print one on each line.
 An error is the last line of standard error, {"error":{"code":_,"message":_}},

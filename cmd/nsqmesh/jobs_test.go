@@ -4,25 +4,28 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/nsqio/go-nsq"
+
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // answers posts a body, and checks the status and a part of the answer.
-func (o operator) answers(url, body string, wantStatus int, want string) {
+func (o operator) answers(target, body string, wantStatus int, want string) {
 	o.Helper()
-	resp, err := http.Post("http://"+url, "application/json", strings.NewReader(body))
+	resp, err := http.Post("http://"+target, "application/json", strings.NewReader(body))
 	if err != nil {
 		o.Fatal(err)
 	}
 	defer resp.Body.Close()
 	if got, _ := io.ReadAll(resp.Body); resp.StatusCode != wantStatus || !strings.Contains(string(got), want) {
-		o.Errorf("%.100s: got %d %s, want %d and %s", url, resp.StatusCode, got, wantStatus, want)
+		o.Errorf("%.100s: got %d %s, want %d and %s", target, resp.StatusCode, got, wantStatus, want)
 	}
 }
 
@@ -41,16 +44,16 @@ func (o operator) shows(path, pattern string) {
 }
 
 // serves waits until the answer to a GET matches a pattern.
-func (o operator) serves(url, pattern string) {
+func (o operator) serves(target, pattern string) {
 	o.Helper()
 	testkit.Retry(o, func() error {
-		resp, err := http.Get("http://" + url)
+		resp, err := http.Get("http://" + target)
 		if err != nil {
 			return err
 		}
 		defer resp.Body.Close()
 		if got, _ := io.ReadAll(resp.Body); !regexp.MustCompile(pattern).Match(got) {
-			return fmt.Errorf("%s lacks %s:\n%s", url, pattern, got)
+			return fmt.Errorf("%s lacks %s:\n%s", target, pattern, got)
 		}
 		return nil
 	})
@@ -110,4 +113,39 @@ func TestScheduledWorkIsShownAndAReplayWarns(t *testing.T) {
 	o.shows("/actions/replay?topic=t&channel=c", revives)
 	o.says(0, "note: a replay also "+revives, "channel", "replay", "t/c", "--from=1h", "--preview")
 	o.says(0, "note: a replay also "+revives, "channel", "replay", "t/c", "--from=1h")
+}
+
+func TestJobsAreCancelledAtAnyNode(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("t", "replace=/id")
+	o.run("channel", "create", "t/c")
+	for i, node := range o.nodes {
+		const id = "a b&ü\n"
+		o.post(0, "/pub?topic=t&defer=1800000", fmt.Sprintf(`{"id":%q}`, id))
+		o.answers(node.HTTP+"/cancel?topic=t&id="+url.QueryEscape(id), "", 200, `{"result":"cancelled"}`)
+		o.post(i, "/pub?topic=t&defer=1800000", `{"id":17}`)
+		o.says(0, "cancelled\n", "message", "cancel", "t", "17")
+	}
+	o.says(1, `"not_found"`, "message", "cancel", "t", "17", "-o", "json")
+	o.says(1, "replace", "message", "cancel", "plain", "17")
+	o.says(2, "all channels", "message", "cancel", "t/c", "17")
+	cancel := o.nodes[0].HTTP + "/cancel?topic="
+	o.answers(cancel+"plain&id=17", "", 409, "NO_REPLACE")
+	o.answers(cancel+"t&id=", "", 400, "INVALID_ID")
+	o.answers(cancel+"t&id="+strings.Repeat("%0A", 4096), "", 200, "unknown")
+	o.answers(cancel+"t&id="+strings.Repeat("%0A", 4097), "", 400, "INVALID_ID")
+
+	o.run("pub", "t", "--defer=30m", fileOfLines(t, 700, func(i int) string { return fmt.Sprintf(`{"id":1,"v":%d}`, i) }))
+	if left := o.found("message", "list", "t"); len(left) != 1 || *left[0].Body != `{"id":1,"v":699}` {
+		t.Errorf("got %+v, want only the last line of the file", left)
+	}
+	o.says(0, "1 id in memory; 699 replaced, 6 cancelled", "topic", "info", "t")
+	o.shows("/topics/t/c", `Lost</dt> <dd>0<.*Replaced</dt> <dd>699<.*Cancelled</dt> <dd>6<`)
+
+	held := make(chan *nsq.Message, 1)
+	o.consume(0, "t", "c", func(m *nsq.Message) { held <- m })
+	o.post(0, "/pub?topic=t", `{"id":"now"}`)
+	o.await(0, "in flight", "message", "list", "t")
+	o.says(1, "running\n", "message", "cancel", "t", "now")
+	(<-held).Finish()
 }

@@ -26,7 +26,8 @@ usage: nsqmesh message drop TOPIC CHANNEL ID...       in any state
 
 TOPIC CHANNEL may also be written as TOPIC/CHANNEL, as in all commands.
 nsqmesh message list and nsqmesh channel lag show the ids. nsqmesh channel retry
-releases all messages that wait for a retry.
+releases all messages that wait for a retry. nsqmesh message cancel removes a
+job by the id in its body.
 ` + reviewHelp
 
 // Message returns the command that changes single messages.

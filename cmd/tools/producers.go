@@ -161,6 +161,43 @@ type route struct {
 	find     func(ctx context.Context) ([]string, error) // called again when all nodes have failed; nil if they were named
 }
 
+// routeFlags holds the options that say how a command reaches the nodes as a publisher.
+type routeFlags struct {
+	cluster *cluster.Flags
+	retry   time.Duration
+	opts    *nsq.Config
+}
+
+func newRouteFlags(f *cli.Flags, nodeUsage string) *routeFlags {
+	t := &routeFlags{cluster.NewFlags().AddNodes(f, "nsqd-tcp-address", nodeUsage), defaultRetry, producerOptions()}
+	f.Add(&t.retry, "retry", "`duration` to keep retrying when no node accepts messages")
+	f.Add(&nsq.ConfigFlag{Config: t.opts}, "producer-opt", "`name,value` of an option of go-nsq; repeat for more")
+	return t
+}
+
+// findRoute returns a route over the nodes that take a topic's publishes, and their addresses. It does not connect.
+func (t *routeFlags) findRoute(ctx context.Context, std cli.Stdio, tool, topic string) (*route, []string, error) {
+	pool, err := newProducerPool(t.opts, tool)
+	if err != nil {
+		return nil, nil, err
+	}
+	c, err := t.cluster.Open(std)
+	if err != nil {
+		return nil, nil, err
+	}
+	c.API.LogIn(t.opts)
+	pool.dialer = c.Dialer(t.opts)
+	nodes := unique(t.cluster.Nodes)
+	var find func(context.Context) ([]string, error)
+	if len(nodes) == 0 {
+		find = func(ctx context.Context) ([]string, error) { return publisherAddresses(ctx, c, topic) }
+		if nodes, err = find(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	return &route{pool, newDestinations(inOrder, nodes), cli.NewConsole(std), t.retry, find}, nodes, nil
+}
+
 // publish returns when nodes have acknowledged all messages. If it fails, it counts those before the first that failed.
 func (r *route) publish(ctx context.Context, topic string, deferred time.Duration, bodies [][]byte) (published int, err error) {
 	for published < len(bodies) && err == nil {
@@ -182,14 +219,22 @@ func (r *route) try(ctx context.Context, send func(node string) error) error {
 	deadline := time.Now().Add(r.retryFor)
 	for pause := retryPause; ; pause = min(2*pause, maxRetryPause) {
 		var err error
+		mayRecover := false
 		for _, node := range r.nodes.order(time.Now()) {
 			if err = send(node.name); err == nil || messageRejected(err) {
 				return err
 			}
+			if errors.Is(err, errors.ErrUnsupported) { // a stock nsqd may be among the nodes
+				continue
+			}
+			mayRecover = true
 			const took, backOff = 0, true // the attempt is not timed, and the node is at fault rather than the messages
 			if report := r.nodes.recordFailure(node, time.Now(), took, backOff); report {
 				r.console.Say("%s does not take messages: %v", node.name, err)
 			}
+		}
+		if err != nil && !mayRecover {
+			return err
 		}
 		if !time.Now().Before(deadline) || ctx.Err() != nil {
 			return fmt.Errorf("no node takes messages: %w", err)

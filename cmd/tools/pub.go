@@ -15,8 +15,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/nsqio/go-nsq"
-
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -66,8 +64,7 @@ how many may be duplicates, and how many a topic with dedupe has left out.
 
 func Pub() cli.Command {
 	return cli.ToolCommand("pub", "publish lines of standard input or of files", pubManual, func(f *cli.Flags) cli.Run {
-		t := &pubTool{cluster: cluster.NewFlags().AddNodes(f, "nsqd-tcp-address", "TCP `address` of a node to publish to; repeat for more"),
-			retry: defaultRetry, opts: producerOptions(),
+		t := &pubTool{routeFlags: newRouteFlags(f, "TCP `address` of a node to publish to; repeat for more"),
 			format: cli.Choice{Words: []string{formatLines, formatJSON, formatCSV}}, encoding: cli.OneOf(encodingUnicode, encodingWindows)}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` to publish to")
 		f.Add(&cli.Once{Text: &t.message}, "message", "publish this `text` as one message, instead of the input")
@@ -84,16 +81,14 @@ func Pub() cli.Command {
 		f.Add(&t.whole, "whole", "each file, or all of standard input, is one message")
 		f.Add(&t.rate, "rate", "publish at most this `number` of messages a second", cli.NotNegative)
 		f.Add(&t.deferred, "defer", "deliver messages only after this `duration`", cli.NotNegative)
-		f.Add(&t.retry, "retry", "`duration` to keep retrying when no node accepts messages")
-		f.Add(&nsq.ConfigFlag{Config: t.opts}, "producer-opt", "`name,value` of an option of go-nsq; repeat for more")
 		f.Add(&t.quiet, "quiet", "print no summary")
 		return t.run
 	})
 }
 
 type pubTool struct {
+	*routeFlags
 	topic, message   string
-	cluster          *cluster.Flags
 	all              bool
 	delimiter        string // empty for lines of text
 	whole            bool
@@ -102,8 +97,6 @@ type pubTool struct {
 	skipLines        int
 	rate             int
 	deferred         time.Duration
-	retry            time.Duration
-	opts             *nsq.Config
 	quiet            bool
 
 	console *cli.Console
@@ -206,7 +199,7 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 		return err
 	}
 	delimiter, _ := parseDelimiter(cmp.Or(t.delimiter, "\n"))
-	t.console, t.pacer.perSecond = cli.NewConsole(std), t.rate
+	t.pacer.perSecond = t.rate
 	if err := t.findRoutes(ctx, std); err != nil {
 		return err
 	}
@@ -240,31 +233,21 @@ func (t *pubTool) run(ctx context.Context, files []string, std cli.Stdio) error 
 
 // findRoutes finds the nodes to publish to, without connecting. Each route gets every message and fails over among its
 // nodes. So there is one route with all nodes or, with --all, one for each node.
-func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) (err error) {
-	if t.pool, err = newProducerPool(t.opts, "pub"); err != nil {
-		return err
-	}
-	c, err := t.cluster.Open(std)
+func (t *pubTool) findRoutes(ctx context.Context, std cli.Stdio) error {
+	r, nodes, err := t.findRoute(ctx, std, "pub", t.topic)
 	if err != nil {
 		return err
 	}
-	c.API.LogIn(t.opts)
-	t.pool.dialer = c.Dialer(t.opts)
-	nodes := unique(t.cluster.Nodes)
-	var find func(context.Context) ([]string, error)
-	if len(nodes) == 0 {
-		find = func(ctx context.Context) ([]string, error) { return publisherAddresses(ctx, c, t.topic) }
-		if nodes, err = find(ctx); err != nil {
-			return err
-		}
-	}
+	t.pool, t.console = r.pool, r.console
 	t.limit = sync.OnceValue(func() int { return maxMessageSize(ctx, t.pool.dialer, nodes[0]) })
-	groups := [][]string{nodes}
-	if t.all {
-		groups = slices.Collect(slices.Chunk(nodes, 1))
+	if !t.all {
+		t.routes = []*route{r}
+		return nil
 	}
-	for _, nodes := range groups {
-		t.routes = append(t.routes, &route{t.pool, newDestinations(inOrder, nodes), t.console, t.retry, find})
+	for _, node := range nodes {
+		single := *r
+		single.nodes = newDestinations(inOrder, []string{node})
+		t.routes = append(t.routes, &single)
 	}
 	return nil
 }

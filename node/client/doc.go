@@ -10,7 +10,7 @@
 //	err = producer.Publish("orders", []byte("two coffees"))
 //
 // A [Producer] moves to the next node when one fails. Publishes are at least once: see [ErrUnconfirmed] and [Producer.Repeated]. It
-// batches by itself, so publish from many goroutines or with [Producer.PublishAsync].
+// batches by itself, so publish from many goroutines or with [Producer.PublishAsync]. [Producer.Cancel] takes a job back.
 //
 // A [Worker] does jobs until its context ends. It is built on a Consumer, which has the methods of go-nsq's.
 //

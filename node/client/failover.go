@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -91,7 +92,7 @@ func (x *pipe) takeOver(list []*publish) bool {
 		return false
 	}
 	for _, m := range list {
-		if err := m.ctx.Err(); err != nil {
+		if err := cmp.Or(m.ctx.Err(), x.checkSupport(m)); err != nil {
 			p.fail([]*publish{m}, err)
 			continue
 		}

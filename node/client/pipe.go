@@ -110,6 +110,9 @@ func (x *pipe) add(m *publish) error {
 	case x.err != nil:
 		return errClosed
 	case !x.closing:
+		if err := x.checkSupport(m); err != nil {
+			return err
+		}
 		x.queue(m)
 	case x.node.producer.isStopped():
 		return nsq.ErrStopped
@@ -235,6 +238,10 @@ func (x *pipe) read() {
 		case kind == nsq.FrameTypeResponse && bytes.HasPrefix(data, []byte(okWithDuplicates)):
 			x.confirm(oks, nil)
 			x.confirm(1, data[len(okWithDuplicates):])
+			oks = 0
+		case kind == nsq.FrameTypeResponse && bytes.HasPrefix(data, []byte(cancelResponse)):
+			x.confirm(oks, nil)
+			x.confirmCancel(Cancellation(data[len(cancelResponse):]))
 			oks = 0
 		case kind == nsq.FrameTypeResponse && string(data) == "_heartbeat_":
 			x.ping()
@@ -385,6 +392,8 @@ type fifo[T any] struct {
 }
 
 func (f *fifo[T]) len() int { return len(f.items) - f.head }
+
+func (f *fifo[T]) first() T { return f.items[f.head] }
 
 func (f *fifo[T]) push(x T) {
 	if f.head > 64 && f.head > len(f.items)/2 {

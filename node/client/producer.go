@@ -40,6 +40,7 @@ type producer struct {
 	publishes  sync.Pool            // not global: their channels must not move between the bubbles of testing/synctest
 	current    atomic.Pointer[pipe] // the pipe for new publishes; see failover.go
 	roundRobin atomic.Bool
+	scattered  barrier // the asynchronous publishes of UseAllNodes, which no connection keeps in order
 
 	repeated atomic.Int64
 	timeouts atomic.Int64    // counts the times that a node has not answered; it orders them and the starts of publishes
@@ -135,6 +136,7 @@ func (p *Producer) SetSourceTopic(topic string) {
 }
 
 // UseAllNodes makes every publish go to another node in turn, instead of all to one as long as that works.
+// Asynchronous publishes then lose their order, so under the setting replace an older one can replace a newer one.
 func (p *Producer) UseAllNodes() { p.roundRobin.Store(true) }
 
 // WithContext returns a Producer that shares p's connections and whose publishes use ctx. When ctx is done, synchronous calls return
@@ -237,12 +239,15 @@ func (m *publish) wait(ctx context.Context) error {
 		m.free()
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w; %w", ctx.Err(), ErrUnconfirmed)
+		return m.inDoubt(ctx.Err())
 	}
 }
 
 func (p *producer) sendAsync(m *publish, done chan *nsq.ProducerTransaction, args []any) error {
 	m.async, m.done, m.args = true, done, args
+	if p.roundRobin.Load() {
+		m.group = p.scattered.enter()
+	}
 	err := p.begin(m)
 	if err != nil {
 		m.free()
@@ -456,7 +461,7 @@ func (p *producer) fail(list []*publish, err error) {
 // fail ends a publish with an error. It may block until the program takes the result.
 func (m *publish) fail(err error) {
 	if m.unconfirmed {
-		err = fmt.Errorf("%w; %w", err, ErrUnconfirmed)
+		err = m.inDoubt(err)
 	}
 	if !m.async {
 		m.result <- err

@@ -21,7 +21,7 @@ import (
 // may have been published, so publishing it again can create a duplicate.
 var ErrUnconfirmed = errors.New("the message may have been published")
 
-// publish is one call of a program: a message, or several of a MultiPublish.
+// publish is one call of a program: a message, several of a MultiPublish, or a cancel with its id as the body.
 type publish struct {
 	pool    *sync.Pool
 	ctx     context.Context
@@ -35,6 +35,9 @@ type publish struct {
 	async  bool
 	done   chan *nsq.ProducerTransaction // for an asynchronous caller; may be nil
 	args   []any
+	group  *sync.WaitGroup // of producer.scattered; may be nil
+
+	cancellation *Cancellation // gets the result of a cancel
 
 	onDuplicate func(Duplicate) // may be nil
 	stopSeries  func()          // keeps the later publishes of a DeferredMultiPublish from being sent; nil for others
@@ -63,17 +66,24 @@ const (
 	pub command = iota
 	mpub
 	dpub
+	cancelJob
 )
 
 // free returns a publish to the pool. Nothing else may refer to it.
 func (m *publish) free() {
+	if m.group != nil {
+		m.group.Done()
+	}
 	*m = publish{pool: m.pool, result: m.result}
 	m.pool.Put(m)
 }
 
 func (m *publish) count() int {
-	if m.command == mpub {
+	switch m.command {
+	case mpub:
 		return len(m.bodies)
+	case cancelJob:
+		return 0
 	}
 	return 1
 }
@@ -81,7 +91,7 @@ func (m *publish) count() int {
 // check rejects a publish that a node would reject, with the same error text. A node would also close the connection, which other
 // publishes share.
 func (m *publish) check() error {
-	verb := [...]string{"PUB", "MPUB", "DPUB"}[m.command]
+	verb := [...]string{"PUB", "MPUB", "DPUB", "CANCEL"}[m.command]
 	switch {
 	case !names.ValidTopic(m.topic):
 		return refusal("E_BAD_TOPIC %s topic name %q is not valid", verb, m.topic)
@@ -91,6 +101,8 @@ func (m *publish) check() error {
 		if i := slices.IndexFunc(m.bodies, func(b []byte) bool { return len(b) == 0 }); i >= 0 {
 			return refusal("E_BAD_MESSAGE MPUB invalid message(%d) body size 0", i)
 		}
+	case m.command == cancelJob && (len(m.body) == 0 || len(m.body) > names.MaxJobID):
+		return refusal("E_BAD_BODY CANCEL an id has 1 to %d bytes, not %d", names.MaxJobID, len(m.body))
 	case len(m.body) == 0:
 		return refusal("E_BAD_MESSAGE %s invalid message body size 0", verb)
 	case m.delay < 0:
@@ -106,7 +118,7 @@ func refusal(format string, args ...any) error {
 // retriable reports whether another node, or another connection, may do better.
 func retriable(answer nsq.ErrProtocol) bool {
 	code, _, _ := strings.Cut(answer.Reason, " ")
-	return code == "E_PUB_FAILED" || code == "E_MPUB_FAILED" || code == "E_DPUB_FAILED"
+	return code == "E_PUB_FAILED" || code == "E_MPUB_FAILED" || code == "E_DPUB_FAILED" || code == "E_CANCEL_FAILED"
 }
 
 // refusedUntouched reports whether an E_PUB_FAILED or E_DPUB_FAILED says that the node has not tried to store the message.
@@ -151,6 +163,10 @@ func (c *commands) add(m *publish) {
 			c.joinableTopic = m.topic
 		}
 		c.line("PUB ", m.topic)
+		c.body(m.body)
+	case cancelJob:
+		c.joinableTopic = ""
+		c.line("CANCEL ", m.topic)
 		c.body(m.body)
 	case dpub:
 		c.joinableTopic = ""

@@ -45,3 +45,6 @@ func Tail(channel string) bool {
 	digits, suffixed := strings.CutSuffix(digits, "#ephemeral")
 	return prefixed && suffixed && len(digits) == 6 && strings.Trim(digits, "0123456789") == ""
 }
+
+// MaxJobID is the size in bytes of the longest id that a cancel may name.
+const MaxJobID = 4096

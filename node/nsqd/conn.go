@@ -145,7 +145,7 @@ func (c *conn) setHeartbeat() {
 	c.out.setHeartbeat(c.agreed.heartbeat)
 }
 
-// handleCommand executes one command. Publishes and FIN, REQ, TOUCH are gathered as long as the same command follows.
+// handleCommand executes one command. Publishes, cancels and FIN, REQ, TOUCH are gathered as long as the same command follows.
 //
 // Every single space of a line separates two words, so two spaces in a row have an empty one between them. A missing parameter is nil.
 func (c *conn) handleCommand(line []byte) error {
@@ -181,6 +181,16 @@ func (c *conn) handleCommand(line []byte) error {
 		}
 	case "TOUCH":
 		k = touch
+	case "CANCEL":
+		if c.agreed.cancels {
+			k = cancel
+		}
+	}
+	if c.work.kind == cancel && k != cancel {
+		// Cancels between publishes cost a write each, so their answers must not wait for the end of the input.
+		if err := c.flush(); err != nil {
+			return err
+		}
 	}
 	if k != c.work.kind && !(k.publishes() && c.mayGatherMore()) {
 		if err := c.executeGathered(); err != nil {
@@ -195,6 +205,8 @@ func (c *conn) handleCommand(line []byte) error {
 		return nil
 	case fin, req, unhandled, touch:
 		return c.gatherResponse(k, first, second, rest)
+	case cancel:
+		return c.gatherCancel(string(first))
 	}
 	switch string(verb) {
 	case "NOP":
@@ -235,13 +247,15 @@ type work struct {
 	batches  []*batch
 	inUse    int // of the batches; the others are kept for their buffers
 	started  queue.PutGroup
-	puts     sync.WaitGroup // of the batches that could not join started
+	puts     sync.WaitGroup // of the batches that could not join started, and of cancels
 	borrowed []borrowed
 	pieces   []message.Message // of an MPUB that is being read
 
 	// FINs, REQs or TOUCHes.
 	ids    []message.ID
 	delays []time.Duration // of REQs
+
+	cancels []cancellation
 }
 
 // kind is a command that is gathered, or other.
@@ -256,6 +270,7 @@ const (
 	req
 	unhandled // a REQ that does not count as an attempt
 	touch
+	cancel
 )
 
 func (k kind) publishes() bool { return k == pub || k == dpub || k == mpub }
@@ -308,12 +323,17 @@ func (c *conn) executeGathered() (err error) {
 	if w == nil || w.kind == other {
 		return nil
 	}
-	if w.kind.publishes() {
+	switch {
+	case w.kind.publishes():
 		c.owesAnswers.Store(true)
 		err = c.put()
 		c.owesAnswers.Store(err != nil) // Server.Close then waits until the client has had time to read the error
 		w.dropPublishes()
-	} else {
+	case w.kind == cancel:
+		c.owesAnswers.Store(true)
+		err = c.cancelGathered()
+		c.owesAnswers.Store(err != nil)
+	default:
 		err = c.applyResponses()
 		w.ids, w.delays = w.ids[:0], w.delays[:0]
 	}

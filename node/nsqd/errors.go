@@ -26,6 +26,7 @@ const (
 	pubFailed      code = "E_PUB_FAILED"
 	mpubFailed     code = "E_MPUB_FAILED"
 	dpubFailed     code = "E_DPUB_FAILED"
+	cancelFailed   code = "E_CANCEL_FAILED"
 	finFailed      code = "E_FIN_FAILED"
 	reqFailed      code = "E_REQ_FAILED"
 	touchFailed    code = "E_TOUCH_FAILED"

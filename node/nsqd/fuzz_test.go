@@ -24,6 +24,7 @@ func FuzzCommands(f *testing.F) {
 		"IDENTIFY\n" + sized(`{"sample_rate":99,"msg_timeout":1000}`) + "SUB t#ephemeral c#ephemeral\nRDY 1\nNOP\n",
 		"MPUB t\n" + int32Bytes(5<<20) + int32Bytes(1<<20) + sized("a") + int32Bytes(1<<20),
 		"PUB t\n" + int32Bytes(1<<20) + "x",
+		"IDENTIFY\n" + sized(`{"feature_negotiation":true,"cancel":true}`) + strings.Repeat("CANCEL t\n"+sized("a \n"), 2) + "CANCEL\n",
 		"AUTH\n" + sized("secret") + "\r\n \n",
 		strings.Repeat("NOP \r\n", 100) + strings.Repeat("x", 17000),
 	} {

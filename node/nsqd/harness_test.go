@@ -2,6 +2,7 @@ package nsqd
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -34,6 +35,10 @@ func (b realBroker) Channel(topic, channel string) (*queue.Channel, error) {
 func (realBroker) Policies() policy.Rules { return policy.Rules{} }
 
 func (realBroker) Publish(t *queue.Topic, batch []message.Message) error { return t.Put(batch) }
+
+func (realBroker) Cancel(context.Context, string, string) (message.Cancellation, error) {
+	return message.NotFound, nil
+}
 
 func testOptions() Options {
 	o := Defaults()

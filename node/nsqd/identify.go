@@ -38,6 +38,7 @@ type identity struct {
 	ReportLimits        bool   `json:"report_limits"`     // and this
 	ReadsAfterError     bool   `json:"reads_after_error"` // and this
 	ReportRetries       bool   `json:"report_retries"`    // and this
+	Cancel              bool   `json:"cancel"`            // and this
 
 	ShortID json.RawMessage `json:"short_id"` // obsolete, but go-nsq sends it
 }
@@ -51,6 +52,7 @@ type agreement struct {
 	sourceTopic         string      // from which the client has the messages that it publishes
 	reportDuplicates    bool        // an OK says which messages dedupe has left out
 	reportRetries       bool        // see retries.go
+	cancels             bool        // see cancel.go
 	stopsAtError        bool        // the client reads no answer behind an error
 	sharesWrites        bool        // publishes to different topics may be stored at the same time
 }
@@ -211,6 +213,7 @@ type features struct {
 	MaxMsgSize          int64  `json:"max_msg_size,omitempty"`     // only with report_limits
 	RequeueErrors       bool   `json:"requeue_errors,omitempty"`   // only with report_retries
 	RequeueVerdicts     bool   `json:"requeue_verdicts,omitempty"` // only with report_retries
+	Cancel              bool   `json:"cancel,omitempty"`           // only with cancel
 }
 
 const defaultDeflateLevel = 6
@@ -220,6 +223,7 @@ func (c *conn) negotiate(id *identity) error {
 	o := &c.server.o
 	// Layers that the connection has already are not granted again: the client would start a second one inside the first.
 	compressed := c.info.Deflate || c.info.Snappy
+	c.agreed.cancels = id.Cancel && c.server.canceller != nil
 	f := features{
 		MaxRdyCount:         o.MaxRdyCount,
 		Version:             o.Version,
@@ -237,6 +241,7 @@ func (c *conn) negotiate(id *identity) error {
 		TopologyRegion:      o.TopologyRegion,
 		TopologyZone:        o.TopologyZone,
 		RequeueVerdicts:     id.ReportRetries,
+		Cancel:              c.agreed.cancels,
 		RequeueErrors:       id.ReportRetries,
 	}
 	if id.ReportLimits {

@@ -117,6 +117,7 @@ type Server struct {
 	lingering atomic.Int64 // bytes; see linger.go
 	o         Options
 	broker    Broker
+	canceller canceller // nil if the broker is none
 	tcp       *tcpserver.Server[*conn]
 	proxies   proxyheader.Detector
 }
@@ -124,6 +125,7 @@ type Server struct {
 // New returns a Server without connections.
 func New(o Options, b Broker) *Server {
 	s := &Server{o: o, broker: b}
+	s.canceller, _ = b.(canceller)
 	s.tcp = tcpserver.New(o.Log, func(raw net.Conn) *conn { return newConn(s, raw) })
 	return s
 }

@@ -1,9 +1,12 @@
 package integration
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -45,4 +48,31 @@ func TestDelayBeyondTheTTLFailsNoOtherPublish(t *testing.T) {
 	if p.Repeated() != 0 {
 		t.Errorf("%d messages may be duplicates", p.Repeated())
 	}
+}
+
+func TestCancelsFollowTheirPublishes(t *testing.T) {
+	node := servertest.Start(t)
+	changePolicy(t, node.HTTP, `{"replace":"/id"}`)
+	p := newProducer(t, node.TCP)
+	var callers sync.WaitGroup
+	for i := range 300 {
+		callers.Go(func() {
+			id := fmt.Sprintf("job %d\nNOP \"ü<", i)
+			body, _ := json.Marshal(map[string]string{"id": id})
+			if err := p.DeferredPublishAsync("t", time.Hour, body, nil); err != nil {
+				t.Error(err)
+			}
+			if i%50 == 0 { // which ends the connection that all share
+				if _, err := p.Cancel("plain", id); err == nil || !strings.Contains(err.Error(), "replace") {
+					t.Errorf("a topic without replace has answered %v", err)
+				}
+			}
+			for _, want := range []client.Cancellation{client.Cancelled, client.UnknownJob} {
+				if got, err := p.Cancel("t", id); got != want {
+					t.Errorf("job %d: got %q and %v, want %q", i, got, err, want)
+				}
+			}
+		})
+	}
+	callers.Wait()
 }

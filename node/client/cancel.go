@@ -1,0 +1,112 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+)
+
+// Cancellation says what became of the job that a cancel has named.
+type Cancellation string
+
+// The results of Producer.Cancel.
+const (
+	Cancelled  Cancellation = "cancelled" // it will not be delivered
+	Running    Cancellation = "running"   // a consumer has it; it runs on, and is not retried
+	UnknownJob Cancellation = "unknown"   // it is finished, was cancelled before, or was never published
+)
+
+// cancelResponse precedes the Cancellation in a node's answer.
+const cancelResponse = "CANCEL "
+
+// Cancel removes the unfinished job with an id from all channels of a topic, whose policy must have the setting replace.
+// The id is the value of that field, without JSON's quotes and escapes, and has at most 4,096 bytes.
+//
+// A cancel needs the right to publish, and takes effect after all publishes that p has begun before it. Like them it
+// is sent again if a node fails, and the result is UnknownJob if the first try has removed the job. After an error with
+// [ErrUnconfirmed], the job may be cancelled. With a stock nsqd or an nsqmesh 0.6 the error is [errors.ErrUnsupported].
+func (p *Producer) Cancel(topic, id string) (Cancellation, error) {
+	if err := p.scattered.wait(p.ctx); err != nil {
+		return "", err
+	}
+	var result Cancellation
+	m := p.new(cancelJob, topic, 0, []byte(id))
+	m.cancellation = &result
+	if err := p.sendAndWait(m); err != nil {
+		return "", err
+	}
+	return result, nil
+}
+
+// unconfirmedCancel is ErrUnconfirmed in the words for a cancel.
+type unconfirmedCancel struct{}
+
+func (unconfirmedCancel) Error() string { return "the job may have been cancelled" }
+func (unconfirmedCancel) Unwrap() error { return ErrUnconfirmed }
+
+// inDoubt adds to an error that a node may have executed the command nevertheless.
+func (m *publish) inDoubt(err error) error {
+	if m.command == cancelJob {
+		return fmt.Errorf("%w; %w", err, unconfirmedCancel{})
+	}
+	return fmt.Errorf("%w; %w", err, ErrUnconfirmed)
+}
+
+// checkSupport refuses a command that the node does not know, because it would close the connection.
+func (x *pipe) checkSupport(m *publish) error {
+	if m.command != cancelJob || x.conn.server.Cancel {
+		return nil
+	}
+	return fmt.Errorf("%w: node %s cannot cancel jobs, because it is a stock nsqd or an older nsqmesh", errors.ErrUnsupported, x.node.address)
+}
+
+// confirmCancel gives its result to the oldest unanswered command.
+func (x *pipe) confirmCancel(result Cancellation) {
+	x.mu.Lock()
+	if x.written.len() > 0 && x.pending.first().command == cancelJob {
+		*x.pending.first().cancellation = result
+	}
+	x.mu.Unlock()
+	x.confirm(1, nil)
+}
+
+// barrier lets a cancel wait for the publishes before it, but not for later ones.
+type barrier struct {
+	mu    sync.Mutex
+	group *sync.WaitGroup // the publishes since the last wait, and that wait; nil before the first publish
+}
+
+// enter counts a publish, which calls Done on the result when it has ended.
+func (b *barrier) enter() *sync.WaitGroup {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.group == nil {
+		b.group = new(sync.WaitGroup)
+	}
+	b.group.Add(1)
+	return b.group
+}
+
+// wait blocks until all publishes that have entered so far have ended, or ctx is done.
+func (b *barrier) wait(ctx context.Context) error {
+	b.mu.Lock()
+	earlier := b.group
+	if earlier == nil {
+		b.mu.Unlock()
+		return nil
+	}
+	ended := make(chan struct{})
+	b.group = new(sync.WaitGroup)
+	b.group.Go(func() {
+		earlier.Wait()
+		close(ended)
+	})
+	b.mu.Unlock()
+	select {
+	case <-ended:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,98 @@
+package nsqd
+
+import (
+	"context"
+	"errors"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// A client that sends "cancel" in IDENTIFY gets it back, and may then send "CANCEL topic", followed like a PUB by a size
+// and the id of a job. The response is "CANCEL cancelled", "CANCEL running" or "CANCEL unknown". An error ends the
+// connection, and only E_CANCEL_FAILED is worth another try.
+
+// canceller is a Broker that can cancel jobs.
+type canceller interface {
+	Cancel(ctx context.Context, topic, id string) (message.Cancellation, error)
+}
+
+// maxCancels bounds the goroutines of a connection.
+const maxCancels = 256
+
+// cancellation is a gathered CANCEL.
+type cancellation struct {
+	topic, id string
+	result    message.Cancellation
+	err       error
+}
+
+// gatherCancel reads a CANCEL.
+func (c *conn) gatherCancel(topic string) error {
+	if !names.ValidTopic(topic) {
+		return invalidTopic("CANCEL", topic)
+	}
+	n, err := c.readSize("CANCEL", "body", names.MaxJobID)
+	if err != nil {
+		return err
+	}
+	id, _, err := c.in.next(n)
+	if err != nil {
+		return readFailure(err, badBody, "CANCEL failed to read body")
+	}
+	one := cancellation{topic: topic, id: string(id)}
+	if err := c.mayCancel(topic); err != nil {
+		return err
+	}
+	w := c.work
+	w.kind, w.cancels = cancel, append(w.cancels, one)
+	if len(w.cancels) == maxCancels {
+		return c.flush()
+	}
+	return nil
+}
+
+func (c *conn) mayCancel(topic string) error {
+	if c.server.o.Auth == nil {
+		return nil
+	}
+	p, err := c.principal("CANCEL")
+	if err != nil {
+		return err
+	}
+	return c.check("CANCEL", p, access.Need{Rights: access.Publish, Topic: topic})
+}
+
+// cancelGathered executes the gathered cancels at the same time, so that they share writes. It queues an answer for
+// each, and returns the first failure.
+func (c *conn) cancelGathered() (first error) {
+	w, all := c.work, c.work.cancels
+	w.cancels = nil
+	for i := range all {
+		w.puts.Go(func() {
+			all[i].result, all[i].err = c.server.canceller.Cancel(c.server.tcp.Context(), all[i].topic, all[i].id)
+		})
+	}
+	w.puts.Wait()
+	for _, one := range all {
+		if one.err == nil {
+			w.answers = appendFrame(w.answers, frameResponse, "CANCEL "+one.result.String())
+			continue
+		}
+		f := cancelFailure(one.err)
+		w.answers, f.answered = appendFrame(w.answers, frameError, f.Error()), true
+		if first == nil {
+			first = f
+		}
+	}
+	return first
+}
+
+func cancelFailure(err error) *failure {
+	if errors.Is(err, queue.ErrNoReplace) {
+		return fail(invalid, "CANCEL %v", err)
+	}
+	return fail(cancelFailed, "CANCEL failed %v", err)
+}
