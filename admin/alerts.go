@@ -35,7 +35,7 @@ func (s *MeshState) findAlerts() []Alert {
 	for _, p := range meshProblems {
 		list = append(list, p.find(s)...)
 	}
-	list = withNextSteps(slices.Concat(list, s.stuckAlerts(), s.uncreatedTopicAlerts()))
+	list = withNextSteps(slices.Concat(list, s.stuckAlerts(), s.uncreatedTopicAlerts(), s.uncreatedScheduleAlerts()))
 	slices.SortStableFunc(list, func(a, b Alert) int { return oneIf(b.Grave) - oneIf(a.Grave) })
 	return list
 }

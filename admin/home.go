@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Home is the one journal or node that stores all publishes of a topic with key or dedupe.
+// Home is the one journal or node that stores all publishes of a topic with key, dedupe, replace or schedule.
 type Home struct {
 	Journal string `json:"journal"` // its id; empty if the home is a node
 	Node    string `json:"node"`    // that takes the publishes now or, if it is down, should; empty if there is none

@@ -135,6 +135,8 @@ type TopicRow struct {
 
 	Refusals []PublishRefusal `json:"refusals"` // why publishes are refused, or were in the last minute; empty if none are
 
+	Schedule *api.Schedule `json:"schedule"` // null unless its policy has schedule
+
 	otherBodiesLately, forgottenIDsLately bool
 	restoring                             bool
 	unusedChannels                        []string // its channels, while no node has it
@@ -253,7 +255,7 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, isolated, node, link, unchecked, config, setting, drain, disk, clock, health, replicas, safety, security, release; of channels and topics: restoring, home, refusing, handover, ready, failing, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, isolated, node, link, unchecked, config, setting, drain, disk, clock, health, replicas, safety, security, release; of channels and topics: restoring, home, refusing, handover, tick, ready, failing, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`

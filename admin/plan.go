@@ -388,7 +388,7 @@ func (p *planner) planForget(ctx context.Context) {
 		p.plan.AddDrop(api.Drop{Messages: n, Text: text})
 	}
 	if homes := risk.HomeOf; len(homes) > 0 {
-		p.plan.Ends = []string{fmt.Sprintf("%s is the home of %s: order by key and dedupe no longer cover what it has stored", m.Name, theTopics(homes))}
+		p.plan.Ends = []string{fmt.Sprintf("%s is the home of %s: order by key, dedupe and replace no longer cover what it has stored", m.Name, theTopics(homes))}
 	}
 }
 

@@ -14,9 +14,10 @@ import (
 )
 
 type policyAnswer struct {
-	Rules   policy.Rules        `json:"rules"`
-	Homes   map[string]api.Home `json:"homes"`
-	Ignored map[string][]string `json:"ignored"`
+	Rules     policy.Rules            `json:"rules"`
+	Homes     map[string]api.Home     `json:"homes"`
+	Ignored   map[string][]string     `json:"ignored"`
+	Schedules map[string]api.Schedule `json:"schedules"`
 }
 
 // ignoredOf returns the settings of a rule of the mesh that have no effect on the node that has answered.

@@ -63,6 +63,7 @@ var meshProblems = []problem{
 
 // queueProblems are those of topics and channels, the most urgent first. A queue has at most one, which stuckDetector
 // chooses. It is grave while the topic refuses publishes, and then fails the check unless the topic is merely full.
+// A late tick is grave too.
 var queueProblems = []problem{
 	{kind: Restoring, label: "being restored", next: "Wait for the restore, or run it again if it has stopped."},
 	{kind: NoHome, label: "home is down",
@@ -70,6 +71,7 @@ var queueProblems = []problem{
 	{kind: Refusing, label: "refuses publishes", next: "`nsqmesh topic info {topic}` shows its state and its policy."},
 	{kind: Handover, label: "handover waits",
 		next: "Remove what holds it up; `nsqmesh topic info {topic}` shows how far it is."},
+	{kind: LateTick, label: "late tick", next: "Remove the cause; the latest missed tick is then published."},
 	{kind: NotReady, label: "not ready",
 		next: "Look at the logs of its consumers, which `nsqmesh topic info {topic}` names."},
 	{kind: Failing,
@@ -105,7 +107,7 @@ var afterRefusal = map[api.Reason]string{
 	api.RefusedDraining:      "Add a node that can take the messages, or cancel the drain.",
 	api.RefusedUnknownTopic:  "Correct the name in the publisher, or create the topic.",
 	api.RefusedTooManyTopics: "Raise max-topics, or delete topics whose messages nobody needs.",
-	api.RefusedMissingField:  "Make the publisher send the fields that `nsqmesh topic info {topic}` shows for key and dedupe.",
+	api.RefusedMissingField:  "Make the publisher send the fields that `nsqmesh topic info {topic}` shows for key, dedupe and replace.",
 	api.RefusedInvalid:       "Look at the publisher's log, which has the exact error.",
 	api.RefusedDenied:        "Check the publisher's token, its rights and its TLS settings.",
 }

@@ -91,7 +91,7 @@ func (t *TopicRow) refusesNow() api.Reason {
 // alert returns the alert of a topic that is stuck.
 func (t *TopicRow) alert() Alert {
 	a := Alert{Kind: t.Stuck, Topic: t.Name, Text: t.Why, Refuses: t.refusesNow(), urgency: float64(t.Depth)}
-	a.Grave = a.Refuses != ""
+	a.Grave = a.Refuses != "" || isLate(t.Schedule)
 	if t.Stuck == Refusing {
 		a.Next = afterRefusal[t.Refusals[0].Reason]
 	}

@@ -310,7 +310,7 @@ func (s *MeshState) DrainWarnings(node string) (all []string) {
 		text := fmt.Sprintf("only %d of %d replicas of %s remain, because no other node is there to take one", remaining, replicas, theTopics(topics))
 		switch quorum := replicas/2 + 1; {
 		case remaining < quorum:
-			text += "; that is no quorum, so the drain fails unless they are empty and have neither key nor dedupe"
+			text += "; that is no quorum, so the drain fails unless they are empty and have no home"
 		case remaining == quorum:
 			text += "; until you add a node, one more failure stops them"
 		}

@@ -27,7 +27,7 @@ type Safety struct {
 	RetainBytes int64     `json:"retain_bytes"`   // up to which size on each node; 0 is no such setting
 	LessSafe    int64     `json:"less_safe"`      // messages that are yet to get a raised durability or replicas
 	WeakerOn    []string  `json:"weaker_on"`      // nodes that have the topic and keep it less safely: stock nsqds, or by their config files
-	Home        *Home     `json:"home"`           // null unless the policy has key or dedupe
+	Home        *Home     `json:"home"`           // null unless the policy has key, dedupe, replace, schedule or home
 	Move        *api.Move `json:"move,omitempty"` // of stored messages to another journal
 }
 
@@ -128,8 +128,9 @@ type Safeties struct {
 	replicas   replies[api.Journals]
 	rules      policy.Rules // of the node that answers
 	rulesKnown bool
-	otherRules map[string]policy.Rules // of the nodes that have others, by name; nil for a node that knows no durability
-	journals   []api.Journal           // each as its leader reports it
+	otherRules map[string]policy.Rules  // of the nodes that have others, by name; nil for a node that knows no durability
+	journals   []api.Journal            // each as its leader reports it
+	schedules  map[string]*api.Schedule // by topic
 
 	journalsKnown  bool // some node has answered for its journals
 	rulesForbidden bool // the command that asks has the token of a user who may see only some topics
@@ -170,6 +171,7 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 		s.journals, s.journalsKnown = append(s.journals, answer.Journals...), true
 	}
 	s.journals = api.MergeJournals(s.journals)
+	s.schedules = mergeSchedules(s.policies)
 	return s
 }
 

@@ -338,6 +338,7 @@ func (sums *aggregator) rows(safeties *Safeties, refusals map[string][]PublishRe
 	detector *stuckDetector) ([]TopicRow, []ChannelRow) {
 	for _, t := range sums.topics {
 		t.setSafety(safeties)
+		t.Schedule = safeties.schedules[t.Name]
 		t.Waiting, t.Backlog = t.Depth, t.TopicDepth
 		t.Refusals = append([]PublishRefusal{}, refusals[t.Name]...)
 	}

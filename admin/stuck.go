@@ -28,6 +28,7 @@ const (
 	NoHome      = "home"         // the topic refuses publishes, because its home is down
 	Refusing    = "refusing"     // it refuses publishes for another reason, or has lately
 	Handover    = "handover"     // the topic cannot move to its new home
+	LateTick    = "tick"         // a tick of its schedule cannot be published
 	NotReady    = "ready"        // consumers are connected, but none is ready
 	Failing     = "failing"      // many deliveries end in a requeue or a timeout
 	Unfinished  = "unfinished"   // consumers take messages and finish none
@@ -261,6 +262,7 @@ func (d *stuckDetector) diagnoseTopic(t *TopicRow) {
 		say(Deep, "%s waiting in the topic itself, which has no channel", waiting)
 	}
 	t.explainRefusals()
+	t.explainLateTick()
 }
 
 // stuckAlerts returns the alerts of all stuck topics and channels, grouped by kind. Each group is sorted by the depth expected in an hour.

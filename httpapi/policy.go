@@ -32,6 +32,7 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	topic, hasTopic := q.lookup("topic")
 	channel := q.Get("channel")
 	answer.Homes = a.Homes(topic)
+	answer.Schedules = Schedules(a.Node, topic)
 	for _, rule := range a.Policies() {
 		if !hasTopic || (policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel))) {
 			answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: rule.Pattern, Policy: rule.Policy, Source: rule.Source})
@@ -41,6 +42,19 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 		}
 	}
 	return answer, nil
+}
+
+// Schedules returns the state of a topic's schedule as a node sees it or, for "", that of all.
+func Schedules(n *node.Node, topic string) map[string]api.Schedule {
+	all := map[string]api.Schedule{}
+	for name, status := range n.Schedules(topic) {
+		s := api.Schedule{NextTick: status.Next}
+		if status.Err != nil {
+			s.Obstacle, s.LateMs = status.Err.Error(), status.Late.Milliseconds()
+		}
+		all[name] = s
+	}
+	return all
 }
 
 // change returns the handler that sets, changes or deletes a policy. With preview=true it only reports the effect.

@@ -109,6 +109,7 @@ func (p *Pages) topic(v *visit) error {
 		tiles.depth.Note = formatCount(t.TopicDepth) + " in the topic itself"
 	}
 	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(v, t.Counts), duplicateTiles(t)...)}}
+	body.Tiles = append(body.Tiles, tickTiles(v, t.Schedule)...)
 	body.Tags, body.Channels = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...), p.channelsOf(v, t)
 	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
 	busiest := publishers.Clients[:min(len(publishers.Clients), shownPublishers)]

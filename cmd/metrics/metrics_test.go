@@ -50,9 +50,10 @@ func busy() Source {
 		},
 		Publishes: func() Publishes {
 			return Publishes{
-				Refusals: []api.TopicRefusal{{Topic: "orders", Reason: api.RefusedFull, Now: true}, {Topic: "orders", Reason: api.RefusedDenied, Lately: 1}},
-				Refused:  map[api.Reason]uint64{api.RefusedFull: 4},
-				Times:    map[string]Histogram{"fsync": {AtMost: map[time.Duration]uint64{time.Millisecond: 2}, Count: 3, Sum: time.Second}},
+				Schedules: map[string]api.Schedule{"orders": {NextTick: time.Unix(35, 0), LateMs: 36_000}},
+				Refusals:  []api.TopicRefusal{{Topic: "orders", Reason: api.RefusedFull, Now: true}, {Topic: "orders", Reason: api.RefusedDenied, Lately: 1}},
+				Refused:   map[api.Reason]uint64{api.RefusedFull: 4},
+				Times:     map[string]Histogram{"fsync": {AtMost: map[time.Duration]uint64{time.Millisecond: 2}, Count: 3, Sum: time.Second}},
 			}
 		},
 		Disk: func() (api.Disk, error) {

@@ -64,7 +64,7 @@ recover without a JOURNAL lists the journals of which the node has a replica.
 With one, the node delivers that journal's messages after its next start. Use it
 only if the other replicas are damaged or permanently lost. Messages that only
 they had are missing; others may be redelivered, also if a lost node returns.
-A topic with key or dedupe then needs "nsqmesh policy change TOPIC home=auto".
+A topic with a home then needs "nsqmesh policy change TOPIC home=auto".
 
 discard deletes journals with all their messages, so export those first. JOURNAL
 is an id, "replicas" for all replicated journals, "disk", "fsync" or

@@ -48,7 +48,8 @@ may be duplicated and out of order. If a topic keeps its name,
 would relay to it.
 
 A topic with dedupe leaves out the copies whose ids it has seen, unless they
-come from one of its mesh's dead-letter topics.
+come from one of its mesh's dead-letter topics. In a topic with replace, an
+older copy may replace a newer one. Cancels are not copied.
 `
 
 func Mirror() cli.Command {

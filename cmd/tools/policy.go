@@ -40,6 +40,9 @@ usage: nsqmesh policy list [TOPIC]    all policies, or those of a topic
     nsqmesh policy change 'orders*:mail' max-rate=50/s filter=/type=paid
         only for the channel mail of these topics
 
+    nsqmesh policy change nightly schedule='CRON_TZ=Europe/Berlin 30 2 * * *'
+        publish a message each night; the answer shows the next three times
+
     nsqmesh policy info orders.eu
         most general first; for each setting, the most specific policy wins
 
@@ -57,7 +60,7 @@ answer shows how they were understood.
 // commonSettings are those that most users need, in the order of the help.
 var commonSettings = []string{
 	"durability", "replicas", "retry-delay", "max-attempts", "dead-letter-topic", "message-ttl", "max-depth", "retain",
-	"key", "dedupe",
+	"key", "dedupe", "replace", "schedule",
 }
 
 // settingsHelp lists the common settings, and then the others by group.

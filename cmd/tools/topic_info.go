@@ -82,6 +82,10 @@ func (t topicInfo) printFacts(std cli.Stdio, p cli.Paint) {
 			add("handover", "%s", s.Home.Handover)
 		}
 	}
+	if t.Schedule != nil && !t.Schedule.NextTick.IsZero() {
+		next := t.Schedule.NextTick
+		add("next tick", "%s, in %s", next.Format(time.RFC3339), admin.FormatDuration(max(time.Until(next), time.Second)))
+	}
 	add("retention", "%s", cmp.Or(s.Retention(), "none"))
 	if d := t.Disk; d != nil && d.RetainedMessages > 0 {
 		add("retained", "%s", cli.Plural(d.RetainedMessages, "message")+oldest(admin.AgeMs(d.OldestRetained)))

@@ -334,6 +334,13 @@ groups:
           summary: "Consumers of {{ $labels.topic }}/{{ $labels.channel }} do not finish in time"
           description: "These messages are redelivered."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-time-out
+      - alert: NsqmeshTickLate
+        expr: max by (job, namespace, topic) (nsqmesh_topic_tick_late_seconds) > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "A tick of {{ $labels.topic }} could not be published for {{ $value | humanizeDuration }}"
+          description: "Its job does not run meanwhile. Of several missed ticks, only the latest will come."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-tick-is-late
       # These counters may be absent while they are 0, so a first value counts as an increase too.
       - alert: NsqmeshSameIDOtherBody
         expr: |

@@ -410,6 +410,15 @@ tests:
           - {labels: '{alertname="NsqmeshWeakerNode"}', value: 1}
           - {labels: '{alertname="NsqmeshSecretUnreadable"}', value: 1}
           - {labels: '{alertname="NsqmeshCertificateExpires"}', value: 1}
+  - name: a failover holds a tick up, and then an outage
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_topic_tick_late_seconds{job="mq",instance="a",topic="nightly"}', values: 0 5 0 30 90 0}
+      - {series: 'nsqmesh_topic_tick_late_seconds{job="mq",instance="b",topic="nightly"}', values: 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 4m, exp_samples: [{labels: '{alertname="NsqmeshTickLate"}', value: 1}]}
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
   - name: fields and ids go wrong once
     interval: 1m
     input_series:

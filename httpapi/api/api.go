@@ -32,6 +32,8 @@ type Policies struct {
 	Homes     map[string]Home `json:"homes,omitempty"`     // by topic
 
 	Ignored map[string][]string `json:"ignored"` // by pattern, the settings that this node's release does not know
+
+	Schedules map[string]Schedule `json:"schedules,omitempty"` // by topic
 }
 
 // Home says where all publishes of a topic are stored now.
@@ -57,7 +59,7 @@ type PolicyChange struct {
 	Uncounted []string          `json:"uncounted,omitempty"` // nodes that did not answer, so that their messages are not in Losses
 	Notes     []string          `json:"notes,omitempty"`     // other things that a user may not expect
 	Ends      []string          `json:"ends,omitempty"`      // promises to clients that end, such as the order by key
-	Doubts    []string          `json:"doubts,omitempty"`    // what a new field of key or dedupe finds in stored messages, if it looks wrong
+	Doubts    []string          `json:"doubts,omitempty"`    // what a new field of key, dedupe or replace finds in stored messages, if it looks wrong
 }
 
 // PolicyLoss is one way in which a change of a policy removes stored messages or makes them less safe.

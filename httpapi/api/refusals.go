@@ -9,7 +9,7 @@ const (
 	RefusedDiskFull   Reason = "disk-full"   // and no other node has room
 	RefusedDiskFailed Reason = "disk-failed" // a write has failed
 	RefusedNoQuorum   Reason = "no-quorum"   // too few nodes for a replicated topic
-	RefusedNoHome     Reason = "home"        // of a topic with key or dedupe
+	RefusedNoHome     Reason = "home"        // of a topic with key, dedupe, replace or schedule
 	RefusedRestoring  Reason = "restoring"
 	RefusedDraining   Reason = "draining" // and no other node takes it
 	RefusedExiting    Reason = "exiting"  // the node stops, or the topic is being deleted
