@@ -18,7 +18,7 @@ func TestRecipesWork(t *testing.T) {
 	long(t)
 	page := readManual(t, "recipes.md")
 	s := &pageShell{t: t, dir: t.TempDir(), node: new(process),
-		replacements: []string{"replicas=3", "durability=fsync", "date +%F", "cat today"}}
+		replacements: []string{"replicas=3", "durability=fsync"}}
 	commands := shellLines(page)
 	startsNode := func(command string) bool { return strings.HasPrefix(command, "nsqmesh serve") }
 	s.run(commands[slices.IndexFunc(commands, startsNode)])
@@ -28,12 +28,11 @@ func TestRecipesWork(t *testing.T) {
 		s.run(command)
 	}
 
-	for _, date := range []string{"2030-01-01", "2030-01-02"} {
-		s.run("echo " + date + " > today; sh nightly.sh; sh nightly.sh")
-	}
-	if got := s.node.topic("nightly").Depth; got != 2 {
-		t.Errorf("two nights have left %d jobs, want 2", got)
-	}
+	testkit.Wait(t, "the next night's tick", func() bool {
+		_, out, _ := runTool(t, s.node, "", "topic", "info", "nightly")
+		return regexp.MustCompile(`next tick +\S+T0[23]:[03]0:00\+0[12]:00`).MatchString(out) // one night has no 02:30
+	})
+	s.run("nsqmesh policy change nightly schedule='@every 1s'")
 
 	for _, id := range []string{"1", "2", "2", "3"} {
 		post(t, s.node.nsqd("/pub?topic=events"), `{"event_id": `+id+`}`)

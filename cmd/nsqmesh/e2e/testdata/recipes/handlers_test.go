@@ -29,8 +29,7 @@ import (
 var (
 	node     = flag.String("node", "", "TCP address of a node with the policies of the page")
 	producer *client.Producer
-	db       = database{versions: map[string]int{}, cancelled: map[string]bool{}, batches: make(chan bool)}
-	mails    []string
+	db       = database{batches: make(chan bool)}
 )
 
 func TestMain(m *testing.M) {
@@ -46,19 +45,35 @@ func TestMain(m *testing.M) {
 func TestOnlyCurrentRemindersAreSent(t *testing.T) {
 	now := time.Now()
 	soon, nextWeek := now.Add(1500*time.Millisecond), now.AddDate(0, 0, 7) // both beyond the inherited TTL
-	must(t, setReminder(t.Context(), "earlier", nextWeek))
-	must(t, setReminder(t.Context(), "earlier", soon))
-	must(t, setReminder(t.Context(), "later", now))
-	must(t, setReminder(t.Context(), "later", nextWeek))
-	must(t, setReminder(t.Context(), "cancelled", now))
-	db.cancelled["cancelled"] = true
-
-	jobs, _ := work(t, "reminders", remind)
-	for range 3 {
-		must(t, receive(t, jobs).err)
+	must(t, setReminder("later", now))
+	must(t, setReminder("later", nextWeek))
+	must(t, setReminder("cancelled", now))
+	if inTime, err := cancelReminder("cancelled"); !inTime {
+		t.Errorf("the reminder was not cancelled: %v", err)
 	}
-	if len(mails) != 1 || mails[0] != "earlier" {
-		t.Errorf("sent %q, want only the reminder that was moved to an earlier time", mails)
+	must(t, setReminder("earlier", nextWeek))
+	must(t, setReminder("earlier", soon))
+
+	sent := make(chan string, 5)
+	work(t, "reminders", func(_ context.Context, m *nsq.Message) error {
+		sent <- string(m.Body)
+		return nil
+	})
+	if first := receive(t, sent); first != `{"id":"earlier"}` {
+		t.Errorf("sent %s, want only the reminder that was moved to an earlier time", first)
+	}
+	if inTime, err := cancelReminder("earlier"); inTime || err != nil {
+		t.Errorf("got %v and %v, want it to be too late for a cancel", inTime, err)
+	}
+}
+
+func TestEachTickWritesItsReport(t *testing.T) {
+	jobs, stop := work(t, "nightly", nightly)
+	must(t, receive(t, jobs).err)
+	must(t, receive(t, jobs).err)
+	stop()
+	if db.reports[0].IsZero() || db.reports[0].Equal(db.reports[1]) {
+		t.Errorf("wrote reports for %v, want two different times", db.reports)
 	}
 }
 
@@ -187,21 +202,16 @@ func must(t *testing.T, err error) {
 
 const batchesPerExport = 3
 
-// database needs no lock, because a test changes it only before its worker starts.
+// database needs no lock, because a test uses it only while no worker runs.
 type database struct {
-	versions  map[string]int
-	cancelled map[string]bool
-	batches   chan bool // a batch lasts until the test receives from it
-	exported  int
+	reports  []time.Time
+	batches  chan bool // a batch lasts until the test receives from it
+	exported int
 }
 
-func (d *database) SaveReminder(_ context.Context, id string, _ time.Time) (int, error) {
-	d.versions[id]++
-	return d.versions[id], nil
-}
-
-func (d *database) IsCurrent(_ context.Context, id string, version int) (bool, error) {
-	return d.versions[id] == version && !d.cancelled[id], nil
+func (d *database) WriteReport(_ context.Context, at time.Time) error {
+	d.reports = append(d.reports, at)
+	return nil
 }
 
 func (d *database) ExportNextBatch(ctx context.Context, _ string) (done bool, err error) {
@@ -212,11 +222,6 @@ func (d *database) ExportNextBatch(ctx context.Context, _ string) (done bool, er
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}
-}
-
-func sendMail(_ context.Context, id string) error {
-	mails = append(mails, id)
-	return nil
 }
 
 func bookCourier(_ context.Context, log *slog.Logger, order int) error {
