@@ -115,6 +115,9 @@ type Queue struct {
 
 	OldestMs int64  `json:"oldest_ms"` // approximate age of the first waiting message, for a topic in any of its channels; 0 if unknown
 	Safety   Safety `json:"safety"`    // of the topic
+
+	Replaced  int64 `json:"replaced"`  // messages that a later publish has replaced, since the start; a topic counts each once
+	Cancelled int64 `json:"cancelled"` // messages that were cancelled, since the start; a topic counts each once
 }
 
 // TopicRow is a topic in a list.
@@ -128,10 +131,11 @@ type TopicRow struct {
 	Channels    int      `json:"channels"`
 	Tombstoned  []string `json:"tombstoned"` // nodes that lookups of it leave out
 	Duplicates  int64    `json:"duplicates"` // publishes that dedupe has left out, since the start
-	WithoutID   int64    `json:"without_id"` // publishes whose bodies lack the field of dedupe, since the start
+	WithoutID   int64    `json:"without_id"` // publishes whose bodies lack the field of dedupe or replace, since the start
 
 	OtherBodies  int64 `json:"duplicates_with_other_body"` // duplicates whose bodies differ from the stored one, since the start
 	ForgottenIDs int64 `json:"forgotten_ids"`              // that dedupe-max-ids has pushed out within their window, since the start
+	JobIDs       int64 `json:"job_ids"`                    // that replace has in memory now
 
 	Refusals []PublishRefusal `json:"refusals"` // why publishes are refused, or were in the last minute; empty if none are
 

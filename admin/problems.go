@@ -233,7 +233,7 @@ func lacksMemory(_ *MeshState, m *member) Alert {
 		effects = append(effects, "slows channels down")
 	}
 	if b.Refuses {
-		effects = append(effects, "refuses deferred publishes")
+		effects = append(effects, "refuses new job ids or deferred publishes")
 	}
 	if b.Drops {
 		effects = append(effects, "drops ephemeral messages")

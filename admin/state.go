@@ -256,6 +256,9 @@ func (sums *aggregator) addNode(m *member, stats statsPair) {
 		row.Safety.Move = row.Safety.Move.Plus(t.Move)
 		row.restoring = row.restoring || t.Restoring
 		row.addDuplicates(t)
+		row.Replaced += t.ReplacedCount
+		row.Cancelled += t.CancelledCount
+		row.JobIDs += t.JobIDs
 		row.OldestMs = max(row.OldestMs, AgeMs(t.Oldest))
 		if m.isTombstoned(t.Name) {
 			row.Tombstoned = append(row.Tombstoned, m.Name)
@@ -293,6 +296,8 @@ func (sums *aggregator) addChannel(m *member, topic string, c *api.Channel, coun
 	row.add(m, counts, c.Paused, c.Latency)
 	row.rdyUnknown = row.rdyUnknown || (c.ClientCount > 0 && !m.reportsRDY)
 	row.Postponed += c.PostponeCount
+	row.Replaced += c.ReplacedCount
+	row.Cancelled += c.CancelledCount
 	row.Unfiltered += c.Unfiltered
 	if m.Answers {
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)

@@ -55,11 +55,12 @@ var (
 		Details: "The topic's policy must have replace. Any node takes the request. A job in flight runs on, and is not retried.",
 		Args: []openapi.Arg{
 			topicArg,
-			openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; at most 4,096 bytes").Required(),
+			openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required(),
 		},
 		Answer: api.Cancellation{},
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, INVALID_ID",
+			400: "INVALID_TOPIC, INVALID_ID; MISSING_FIELD, if the id has another number of parts than replace",
+			404: "TOPIC_NOT_FOUND, by auto-create=false",
 			409: "NO_REPLACE, if the topic lacks that setting",
 			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, and it is safe to ask again",
 		},

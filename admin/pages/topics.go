@@ -114,7 +114,7 @@ func (p *Pages) topic(v *visit) error {
 	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
 	busiest := publishers.Clients[:min(len(publishers.Clients), shownPublishers)]
 	body.Clients = table{list: unsorted, Clients: p.clients(v, pointers(busiest)), All: len(publishers.Clients)}
-	body.Minor = slices.Insert(body.Minor, 0, countTile("Backlog", t.Backlog))
+	body.Minor = slices.Concat([]tile{countTile("Backlog", t.Backlog)}, body.Minor, takenBackTiles(&t.Queue), jobIDTiles(t))
 	body.Bar = p.actionBar(v, name, "", &t.Queue)
 	v.Title, v.JSON, v.Body = name, "/api/v1/topics/"+url.PathEscape(name), body
 	return nil
@@ -175,6 +175,7 @@ func (p *Pages) channel(v *visit) error {
 	if c.Postponed > 0 {
 		body.Minor = append(body.Minor, countTile("Postponed", c.Postponed))
 	}
+	body.Minor = append(body.Minor, takenBackTiles(&c.Queue)...)
 	body.Tags = append(safetyTags(c.Safety), channelTags(&c.ChannelRow)...)
 	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones, OldestMs: c.OldestMs})
 	body.Clients = table{list: unsorted, Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),

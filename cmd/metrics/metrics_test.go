@@ -31,9 +31,9 @@ func busy() Source {
 		Process: func(w io.Writer) error { return WriteLog(w, 2) },
 		Queues: func() []api.Topic {
 			return []api.Topic{
-				{Name: "orders", Depth: 3, BackendDepth: 1, MessageCount: 10, MessageBytes: 200, Duplicates: 21, WithoutID: 22, OtherBodies: 31, RememberedIDs: 32, ForgottenIDs: 33, RefusedWithoutField: 34, Restoring: true, Lost: api.Lost{Emptied: 16}, Paused: true, Channels: []api.Channel{
+				{Name: "orders", Depth: 3, BackendDepth: 1, MessageCount: 10, MessageBytes: 200, Duplicates: 21, WithoutID: 22, OtherBodies: 31, RememberedIDs: 32, ForgottenIDs: 33, RefusedWithoutField: 34, JobIDs: 37, ReplacedCount: 38, CancelledCount: 39, Restoring: true, Lost: api.Lost{Emptied: 16}, Paused: true, Channels: []api.Channel{
 					{Name: "billing", Depth: 7, BackendDepth: 2, InFlight: 4, Deferred: 5, MessageCount: 9, RequeueCount: 6, TimeoutCount: 8,
-						Lost: api.Lost{Expired: 13, DeadLettered: 14, Filtered: 17}, ReadyCount: 15, Keys: &api.Keys{Keys: 23, Behind: 24, Full: true, WithoutKey: 25, Delayed: 19}, Unfiltered: 18, PostponeCount: 26, Throttled: "max-rate",
+						Lost: api.Lost{Expired: 13, DeadLettered: 14, Filtered: 17}, ReadyCount: 15, Keys: &api.Keys{Keys: 23, Behind: 24, Full: true, WithoutKey: 25, Delayed: 19}, Unfiltered: 18, PostponeCount: 26, ReplacedCount: 40, CancelledCount: 41, Throttled: "max-rate",
 						ZoneLocalCount: 1, RegionLocalCount: 2, GlobalCount: 6, ClientCount: 3, Relayed: []api.Relayed{{Node: "n2", Received: 11, Sent: 12}},
 						Latency: api.Latency{Count: 1, Percentiles: []api.Percentile{{Quantile: 0.999, Value: 25e6}}}},
 					{Name: "tail#ephemeral", Depth: 1, Paused: true},

@@ -68,10 +68,15 @@ func (s *scrape) topic(t *api.Topic) {
 		t.Refused, labels...)
 	if t.Duplicates+t.WithoutID+t.RememberedIDs+t.ForgottenIDs > 0 {
 		counter(s, "topic_duplicate_messages_total", "Published messages that dedupe has left out. Absent while dedupe has nothing to count.", t.Duplicates, labels...)
-		counter(s, "topic_messages_without_id_total", "Published messages whose bodies lack the field of dedupe. They are never left out.", t.WithoutID, labels...)
+		counter(s, "topic_messages_without_id_total", "Published messages whose bodies lack the field of dedupe or replace, which then ignores them.", t.WithoutID, labels...)
 		counter(s, "topic_other_body_duplicates_total", "Duplicates whose bodies differ from the stored message with their id.", t.OtherBodies, labels...)
 		gauge(s, "topic_remembered_ids", "Ids that dedupe has in memory.", t.RememberedIDs, labels...)
 		counter(s, "topic_forgotten_ids_total", "Ids that dedupe-max-ids has pushed out before the end of their window.", t.ForgottenIDs, labels...)
+	}
+	if t.JobIDs+t.ReplacedCount+t.CancelledCount > 0 {
+		gauge(s, "topic_job_ids", "Ids that replace has in memory. Absent while replace has nothing to count.", t.JobIDs, labels...)
+		counter(s, "topic_replaced_messages_total", "Unfinished messages that a later publish with their id has replaced.", t.ReplacedCount, labels...)
+		counter(s, "topic_cancelled_messages_total", "Unfinished messages that were cancelled by their id.", t.CancelledCount, labels...)
 	}
 	if t.RefusedWithoutField > 0 {
 		counter(s, "topic_missing_field_publishes_total", "Publishes that require-fields has refused. Absent while 0.", t.RefusedWithoutField, labels...)
@@ -101,6 +106,11 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	if c.PostponeCount > 0 {
 		const help = "Deliveries that consumers postponed, which are no failures. Absent while 0."
 		counter(s, "channel_postponed_total", help, c.PostponeCount, labels...)
+	}
+	if c.ReplacedCount+c.CancelledCount > 0 {
+		const noLoss = ", which is no loss. Absent until one is replaced or cancelled."
+		counter(s, "channel_replaced_messages_total", "Messages that left the channel because they were replaced"+noLoss, c.ReplacedCount, labels...)
+		counter(s, "channel_cancelled_messages_total", "Messages that left the channel because they were cancelled"+noLoss, c.CancelledCount, labels...)
 	}
 	if c.Unfiltered > 0 {
 		counter(s, "channel_unfiltered_messages_total", "Messages that passed the filter because their field is missing or cannot be compared. Absent while 0.", c.Unfiltered, labels...)

@@ -166,7 +166,7 @@ func (s *Server) nodeMetrics() metrics.Node {
 func (s *Server) publishMetrics() metrics.Publishes {
 	in := s.node.Intake
 	p := metrics.Publishes{
-		Refusals: in.Refusals(context.Background()), Refused: in.Totals(),
+		Refusals: in.Refusals(context.Background()), Refused: in.Totals(), Schedules: httpapi.Schedules(s.node, ""),
 		Times: map[string]metrics.Histogram{}, Syncs: metrics.Histogram(files.SyncTimes()),
 	}
 	for durability, times := range in.Times.Read() {

@@ -28,8 +28,9 @@ It prints one of these results:
     unknown     it is finished, was cancelled before or never existed (status 1)
 
 ID is the field's value without JSON's quotes and escapes, at most 4,096 bytes.
-Put -- before one that begins with a dash. For the ids of 16 hex digits that
-nsqmesh message list shows, use nsqmesh message drop.
+Several fields are written as in CSV, such as shop,7. Put -- before an id that
+begins with a dash. For the ids of 16 hex digits that nsqmesh message list
+shows, use nsqmesh message drop.
 `
 
 // Cancel returns the command that cancels a job.

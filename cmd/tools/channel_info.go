@@ -57,5 +57,8 @@ func printChannel(d *admin.ChannelDetail, std cli.Stdio) {
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
 	fmt.Fprintln(std.Out, p.Title("channel "+d.Topic+"/"+d.Name))
+	if d.Replaced+d.Cancelled > 0 {
+		fmt.Fprintf(std.Out, "  %s replaced, %s cancelled\n", cli.Plural(d.Replaced, "message"), cli.Grouped(d.Cancelled))
+	}
 	info.printTables(std, p, "no setting for channels applies (nsqmesh topic info "+d.Topic+" shows those of the topic)")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const replayManual = `nsqmesh channel replay redelivers the messages that a topic retains, on all
@@ -100,7 +101,7 @@ func (t *replayTool) move(ctx context.Context, c *cluster.Cluster, act admin.Act
 			return r, err
 		}
 		topic, err := adm.Topic(ctx, act.Topic)
-		revivesJobs = r.Again > 0 && err == nil && topic.Sets("replace")
+		revivesJobs = r.Again > 0 && err == nil && topic.Sets(policy.ReplaceSetting)
 	}
 	if revivesJobs {
 		warnings = append(warnings, api.ReplayRevives)

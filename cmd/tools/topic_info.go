@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // topicInfo is the output of topic info: the topic as the admin API has it, and its consumers.
@@ -106,7 +107,12 @@ func (t topicInfo) printFacts(std cli.Stdio, p cli.Paint) {
 	if lost := t.LostForGood(); lost+t.Lost.DeadLettered > 0 {
 		add("unfinished", "%s lost, %s dead-lettered", cli.Grouped(lost), cli.Grouped(t.Lost.DeadLettered))
 	}
-	if t.Duplicates+t.WithoutID > 0 {
+	replaces := t.Sets(policy.ReplaceSetting)
+	if replaces || t.Replaced+t.Cancelled > 0 {
+		add("jobs", "%s in memory; %s replaced, %s cancelled, %s without an id",
+			cli.Plural(t.JobIDs, "id"), cli.Grouped(t.Replaced), cli.Grouped(t.Cancelled), cli.Grouped(t.WithoutID))
+	}
+	if t.Duplicates > 0 || (t.WithoutID > 0 && !replaces) {
 		add("duplicates", "%s left out, %s without an id", cli.Grouped(t.Duplicates), cli.Plural(t.WithoutID, "message"))
 	}
 	if t.OtherBodies > 0 {

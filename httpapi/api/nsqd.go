@@ -276,7 +276,7 @@ type MemoryBudget struct {
 
 	// What the lack of memory has caused within the last minute.
 	Slows   bool `json:"slows,omitempty"`   // consumers had to wait for messages
-	Refuses bool `json:"refuses,omitempty"` // deferred publishes were refused
+	Refuses bool `json:"refuses,omitempty"` // deferred publishes, or new ids of replace, were refused
 	Drops   bool `json:"drops,omitempty"`   // an ephemeral topic or channel overflowed
 }
 

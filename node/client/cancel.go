@@ -21,7 +21,8 @@ const (
 const cancelResponse = "CANCEL "
 
 // Cancel removes the unfinished job with an id from all channels of a topic, whose policy must have the setting replace.
-// The id is the value of that field, without JSON's quotes and escapes, and has at most 4,096 bytes.
+// The id is the value of that field, without JSON's quotes and escapes, and has at most 4,096 bytes. Several fields
+// are written as in CSV, such as shop,7.
 //
 // A cancel needs the right to publish, and takes effect after all publishes that p has begun before it. Like them it
 // is sent again if a node fails, and the result is UnknownJob if the first try has removed the job. After an error with

@@ -91,7 +91,7 @@ func (c *conn) cancelGathered() (first error) {
 }
 
 func cancelFailure(err error) *failure {
-	if errors.Is(err, queue.ErrNoReplace) {
+	if errors.Is(err, queue.ErrNoReplace) || errors.Is(err, queue.ErrNoField) || errors.Is(err, queue.ErrNoAutoCreate) {
 		return fail(invalid, "CANCEL %v", err)
 	}
 	return fail(cancelFailed, "CANCEL failed %v", err)
