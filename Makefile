@@ -193,6 +193,11 @@ bounds: build ## show the memory for keys and waiting messages, within their lim
 	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -bounds=10 $(FLAGS)
 
+.PHONY: scheduled
+scheduled: build ## move and cancel jobs among a thousand and among a million, with three replicas (two minutes)
+	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -scheduled=1000000
+
 .PHONY: distance
 distance: build ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)
 	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ . github.com/nats-io/nats-server/v2

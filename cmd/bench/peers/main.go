@@ -91,6 +91,7 @@ func main() {
 	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
 	bounds := flag.Float64("bounds", 0, "instead of shapes, show the memory for keys at this multiple of their limits")
 	ids := flag.Int("ids", 0, "instead of shapes, show the memory for this number of ids, and the time to read them again")
+	scheduled := flag.Int("scheduled", 0, "instead of shapes, move and cancel jobs among a thousand and among this number")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
 	if *distance {
@@ -132,6 +133,9 @@ func main() {
 	case *ids > 0:
 		here = systems[:1]
 		err = measureIDs(os.Stdout, *ids)
+	case *scheduled > 0:
+		here = systems[:1]
+		err = measureScheduled(os.Stdout, *scheduled)
 	case *bounds > 0:
 		here = systems[:1]
 		err = measureBounds(os.Stdout, *bounds)

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -175,7 +176,8 @@ func post(url, body string) error {
 	if r.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s", url, r.Status)
 	}
-	return nil
+	_, err = io.Copy(io.Discard, r.Body) // so that the connection is used again
+	return err
 }
 
 func (n nsqd) config() *nsq.Config {
@@ -229,6 +231,7 @@ func (n nsqd) consume(j *job, s subscription) (stop func(), err error) {
 	if !j.untuned {
 		config.MaxInFlight, handlers = prefetch, 4
 		config.OutputBufferTimeout = 25 * time.Millisecond // or nsqd would keep the last messages of a turn for 250 ms
+		config.OutputBufferSize = 64 << 10                 // the most that it allows
 	}
 	if j.took != nil {
 		config.OutputBufferSize = -1 // nsqd holds messages back otherwise, until it has 16 KB of them or for 250 ms
