@@ -10,7 +10,7 @@
 //	dispute.go                       entries of a leader whose state was wrong
 //	run.go, runtable.go, cache.go    where messages lie: in the log's files, where they were first written
 //	index.go                         reads a few messages of a run without the others
-//	pending.go                       sets of unfinished messages, a few bytes for each
+//	pending.go, block.go             sets of unfinished messages, a few bytes for each
 //	snapshot.go, migrate.go          the state on disk, without bodies; and in formats 1 and 2
 //	keeper.go, compact.go            frees space, and compacts files of which little is still needed
 //	space.go, spare.go               what it asks of the disk, and the file that lets it write on a full one

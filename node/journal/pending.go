@@ -2,13 +2,11 @@ package journal
 
 import (
 	"cmp"
-	"encoding/binary"
 	"iter"
 	"math"
 	"slices"
 	"sort"
 	"sync"
-	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -78,81 +76,10 @@ type pendingSet struct {
 	count  int
 }
 
-const blockLength = 512 // most messages in a block
-
-// block holds neighbouring messages of a set. They never change, so copies of a set share it.
-type block struct {
-	first, last      uint64
-	earliest, latest int64 // due times
-	count            int
-	bytes            []byte // of each message the differences to the one before, and its attempts
-
-	counted atomic.Pointer[dueCount] // the last result of countAfter
-}
-
-// dueCount says how many messages of a block are not due yet, at any time in [from, to).
-type dueCount struct {
-	from, to int64
-	n        int
-}
-
-// countAfter counts the messages that are due after now.
-func (b *block) countAfter(now int64) int {
-	if b.latest <= now {
-		return 0
-	}
-	c := b.counted.Load()
-	if c == nil || now < c.from || now >= c.to { // a cached count holds until the next message falls due
-		c = &dueCount{from: now, to: b.latest}
-		for _, p := range b.appendTo(nil) {
-			if p.due > now {
-				c.n, c.to = c.n+1, min(c.to, p.due)
-			}
-		}
-		b.counted.Store(c)
-	}
-	return c.n
-}
-
-// newBlock packs a sorted, non-empty list into a few bytes for each message, as differences from the previous one.
-func newBlock(list []pending) *block {
-	b := &block{first: list[0].number, last: list[len(list)-1].number, earliest: math.MaxInt64, latest: math.MinInt64, count: len(list)}
-	var buffer [blockLength * 8]byte
-	bytes, last := buffer[:0], pending{}
-	for _, p := range list {
-		bytes = binary.AppendUvarint(binary.AppendVarint(binary.AppendUvarint(bytes, p.number-last.number), p.due-last.due), uint64(p.attempts))
-		b.earliest, b.latest, last = min(b.earliest, p.due), max(b.latest, p.due), p
-	}
-	b.bytes = slices.Clone(bytes)
-	return b
-}
-
-// appendTo appends the block's messages to a list.
-func (b *block) appendTo(list []pending) []pending {
-	return decodeBlock(slices.Grow(list, b.count), b.bytes)
-}
-
-// decodeBlock appends the messages in the bytes of a block.
-func decodeBlock(list []pending, bytes []byte) []pending {
-	var p pending
-	for r := (reader{message.Reader{Rest: bytes}}); len(r.Rest) > 0; {
-		p = r.pendingAfter(p)
-		list = append(list, p)
-	}
-	return list
-}
-
-// pendingAfter decodes the message that follows p in a block.
-func (r *reader) pendingAfter(p pending) pending {
-	return pending{p.number + r.Uint(), p.due + r.int(), uint16(r.Uint())}
-}
-
 // get returns the message with a sequence number. If that is missing, the result has only the number.
 func (s *pendingSet) get(number uint64) (p pending, found bool) {
 	if i := s.search(number); i < len(s.blocks) {
-		for r := (reader{message.Reader{Rest: s.blocks[i].bytes}}); p.number < number; {
-			p = r.pendingAfter(p)
-		}
+		p = s.blocks[i].seek(number).pending
 	}
 	if p.number != number || number == 0 { // no message has the number 0, but an unset p would match it
 		return pending{number: number}, false
@@ -224,6 +151,10 @@ func (s *pendingSet) apply(changes []change, changed func(pending)) {
 		if from > 0 && s.blocks[from-1].count+s.blocks[from].count < blockLength/2 { // so that blocks stay large as a set thins out
 			from--
 		}
+		if n <= fewChanges && to == from+1 && s.cut(from, changes[0], changed) {
+			changes = changes[1:]
+			continue
+		}
 		old = old[:0]
 		for _, b := range s.blocks[from:to] {
 			old = b.appendTo(old)
@@ -234,6 +165,27 @@ func (s *pendingSet) apply(changes []change, changed func(pending)) {
 	if s.count == 0 {
 		s.blocks = nil
 	}
+}
+
+// fewChanges is how many removals are cheaper one by one than by rewriting their block.
+const fewChanges = 3
+
+// cut applies a change to the block at an index, if it is a removal that needs no rewrite. It reports whether it did.
+func (s *pendingSet) cut(i int, one change, changed func(pending)) bool {
+	b := s.blocks[i]
+	if !one.gone || one.number > b.last {
+		return one.gone
+	}
+	found := b.seek(one.number)
+	if found.number != one.number {
+		return true
+	}
+	if b = b.without(found); b == nil {
+		return false
+	}
+	s.blocks[i], s.count = b, s.count-1
+	changed(found.pending)
+	return true
 }
 
 // merge applies sorted changes to a sorted list, and appends the result to merged.
@@ -321,8 +273,7 @@ func countIn(blocks []*block) (n int) {
 // countBelow counts the messages of the block at an index that come before a sequence number.
 func (s *pendingSet) countBelow(i int, number uint64) (n int) {
 	if i < len(s.blocks) && s.blocks[i].first < number {
-		var list [blockLength]pending
-		n, _ = slices.BinarySearchFunc(s.blocks[i].appendTo(list[:0]), number, byNumber)
+		n = s.blocks[i].seek(number).index
 	}
 	return n
 }

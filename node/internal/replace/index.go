@@ -198,11 +198,11 @@ func (x *Index) readMissing(l *indexedLog) error {
 	return nil
 }
 
-// The pause between two sweeps grows with the ids, so that sweeps take about a hundredth of a core, or a tenth while new
+// The pause between two sweeps grows with the ids, so that sweeps take about 2 % of a core, or ten times that while new
 // ids are refused.
 const (
 	sweepPause      = time.Second
-	pausePerID      = 5 * time.Microsecond
+	pausePerID      = 10 * time.Microsecond
 	shortPausePerID = pausePerID / 10
 )
 
