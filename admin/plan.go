@@ -234,6 +234,9 @@ func (p *planner) planDelete(ctx context.Context, d api.Dropped) {
 	if p.consumers > 0 {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this disconnects %s of %s", Plural(p.consumers, "consumer"), p.act.queue()))
 	}
+	if p.act.Kind == DeleteTopic && p.rules(ctx, topic).For(topic).Schedule != "" {
+		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("the schedule of %s stays, and may create it again; `nsqmesh policy unset %[1]s schedule` ends it", topic))
+	}
 	if ids > 0 {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("%s forgets %s of dedupe, so repeats of those publishes are stored again", topic, Plural(ids, "id")))
 	}

@@ -258,7 +258,9 @@ func (sums *aggregator) addNode(m *member, stats statsPair) {
 		row.addDuplicates(t)
 		row.Replaced += t.ReplacedCount
 		row.Cancelled += t.CancelledCount
-		row.JobIDs += t.JobIDs
+		if m.Answers { // otherwise a new leader may have the same ids
+			row.JobIDs += t.JobIDs
+		}
 		row.OldestMs = max(row.OldestMs, AgeMs(t.Oldest))
 		if m.isTombstoned(t.Name) {
 			row.Tombstoned = append(row.Tombstoned, m.Name)

@@ -9,4 +9,5 @@ func TestNextTickIsShown(t *testing.T) {
 	o.shows("/topics/t", `Next tick</dt><dd>in .* 21:00(:00)? UTC`)
 	o.shows("/api/v1/topics/t", `"next_tick": ?"\S+T02:30:00\+05:30"`)
 	o.serves(o.nodes[1].HTTP+"/metrics", `nsqmesh_topic_tick_late_seconds{topic="t"} 0\n`)
+	o.says(0, "the schedule of t stays", "topic", "delete", "t")
 }

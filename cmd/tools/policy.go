@@ -218,7 +218,8 @@ func noteUnmatched(ctx context.Context, c *cluster.Cluster, planned api.Comparis
 	for _, p := range planned.Policies {
 		pattern, _ := policy.SplitPattern(p.Pattern)
 		matches := func(topic string) bool { return policy.Matches(pattern, topic) }
-		if len(p.Before) > 0 || pattern == "*" || slices.ContainsFunc(topics, matches) {
+		createsTopic := p.After[policy.ScheduleSetting] != ""
+		if len(p.Before) > 0 || pattern == "*" || createsTopic || slices.ContainsFunc(topics, matches) {
 			continue
 		}
 		note := pattern + " matches no topic yet"
