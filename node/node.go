@@ -157,7 +157,7 @@ func New(o Options) *Node {
 		MayHaveCopy: n.o.mayHaveCopy, Targets: n.sender.Targets, Admit: n.admitLog, PassOrigins: n.sender.Origins.Pass,
 	})
 	n.homes = homes.New(homes.Options{
-		Broker: n.broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: n.peers, Policies: n.Policies,
+		Broker: n.broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: n.peers, Policies: n.Policies, PolicyOf: n.policies.For,
 		Disk: o.Disk, Mover: n.mover, OwnJournal: n.o.ownJournal, Owns: n.o.owns, MayHaveCopy: n.o.mayHaveCopy,
 		Sidecar: o.Sidecar, Changed: func() { n.intents.Missing.Wake() }, Log: o.Log,
 	})

@@ -43,7 +43,7 @@ func (n *Node) mayCreate(topic string) error {
 	if err := n.policies.CheckOpen(topic); err != nil {
 		return err
 	}
-	if !n.Policies().For(topic).NoAutoCreate || n.awaitTopic(topic) {
+	if !n.policies.For(topic).NoAutoCreate || n.awaitTopic(topic) {
 		return n.policies.CheckTopicLimit(topic)
 	}
 	return fmt.Errorf("%w: topic %q does not exist and policy does not let it be made by publishing or subscribing (auto-create is false)",

@@ -63,7 +63,7 @@ func (m *queueHooks) policy(topic string) *policy.Limits {
 	if n == nil {
 		return nil // Start applies the policies
 	}
-	if l := n.Policies().For(topic); l.Queues() {
+	if l := n.policies.For(topic); l.Queues() {
 		return new(n.homes.Limit(topic, l))
 	}
 	return nil
@@ -71,8 +71,8 @@ func (m *queueHooks) policy(topic string) *policy.Limits {
 
 // channelPolicy returns the limits of a channel that has a policy of its own, or nil if those of its topic apply.
 func (m *queueHooks) channelPolicy(topic, channel string) *policy.Limits {
-	if n := m.node.Load(); n != nil && n.Policies().SinglesOut(topic, channel) {
-		return new(n.homes.Limit(topic, n.Policies().ForChannel(topic, channel)))
+	if n := m.node.Load(); n != nil && n.policies.RulesOf(topic).SinglesOut(topic, channel) {
+		return new(n.homes.Limit(topic, n.policies.RulesOf(topic).ForChannel(topic, channel)))
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (m *queueHooks) channelPolicy(topic, channel string) *policy.Limits {
 // relayed reports whether the relay may carry a topic's messages between this node and another one that has the topic.
 func (m *queueHooks) relayed(topic string) bool {
 	n := m.node.Load()
-	return n != nil && n.relaying != nil && len(n.relaying.ownersOf(topic)) > 0 && !n.Policies().For(topic).NoRelay
+	return n != nil && n.relaying != nil && len(n.relaying.ownersOf(topic)) > 0 && !n.policies.For(topic).NoRelay
 }
 
 func (m *queueHooks) paused(topic, channel string) bool {
@@ -95,7 +95,7 @@ func (m *queueHooks) creating(topic, channel string) error {
 	if n == nil || names.Ephemeral(topic) {
 		return nil
 	}
-	if err := n.registry.PersistDeletes(topic, channel); err != nil && n.Policies().For(topic).Durable() {
+	if err := n.registry.PersistDeletes(topic, channel); err != nil && n.policies.For(topic).Durable() {
 		return err
 	}
 	return nil

@@ -36,7 +36,7 @@ func (n *Node) newRelaying() *relaying {
 		Broker: n.broker, Owners: rl.ownersOf, Peers: rl.distances, Changed: rl.changed, Changes: rl.changes,
 		Forgotten: func(node string) bool { return !o.Registry.HasDocument(node) },
 		Channel:   n.RelayedChannel,
-		Allowed:   func(topic string) bool { return !n.Policies().For(topic).NoRelay },
+		Allowed:   func(topic string) bool { return !n.policies.For(topic).NoRelay },
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
 			return o.Mesh.DialStream(ctx, node, relay.Purpose)
 		},

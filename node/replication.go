@@ -205,7 +205,7 @@ func (rn *Replication) Status() []replicas.Journal {
 
 // replicasOf returns this node's journal replicas that may hold messages of a topic.
 func (rn *Replication) replicasOf(topic string) (all []Copy) {
-	replicated := rn.policies.Rules().For(topic).Replicas > 1
+	replicated := rn.policies.For(topic).Replicas > 1
 	for _, j := range rn.Status() {
 		topicsUnknown := j.Unread // the replica has yet to apply its log
 		mayHaveTopic := (topicsUnknown && replicated) || rn.replicas.Holds(j.ID, topic)

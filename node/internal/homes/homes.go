@@ -67,6 +67,7 @@ type Options struct {
 	Disk     Disk
 	Sidecar  bool // this node takes no home, and hands over those that it has
 	Policies func() policy.Rules
+	PolicyOf func(topic string) policy.Limits // like Policies().For, and quick among many rules
 
 	// OwnJournal returns the journal with a number of replicas that a node owns, created if necessary.
 	// It fails until the journal has its voters.
@@ -187,7 +188,7 @@ func (h *Homes) Limit(topic string, l policy.Limits) policy.Limits {
 
 // policyOf returns the policy of a topic, or the zero value if the topic needs no home.
 func (h *Homes) policyOf(topic string) policy.Limits {
-	l := h.o.Policies().For(topic)
+	l := h.o.PolicyOf(topic)
 	if !l.Homed() || names.Ephemeral(topic) {
 		return policy.Limits{}
 	}

@@ -99,7 +99,7 @@ func (a *Applier) Describe(t *queue.Topic) registry.Topic {
 }
 
 func (a *Applier) describeChannels(topic string, channels []*queue.Channel) []registry.Channel {
-	relayed := !a.policies.Rules().For(topic).NoRelay
+	relayed := !a.policies.For(topic).NoRelay
 	list := make([]registry.Channel, len(channels))
 	for i, c := range channels {
 		list[i] = registry.Channel{Name: c.Name(), Paused: c.Paused(), Shared: relayed && c.Shared()}

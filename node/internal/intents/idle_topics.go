@@ -38,7 +38,7 @@ func (d *IdleTopics) Run(ctx context.Context) {
 func (d *IdleTopics) deleteIdle() {
 	now, next := time.Now(), map[*queue.Topic]idleTopic{}
 	for _, t := range d.broker.Topics() {
-		limit := d.policies.Rules().For(t.Name()).IdleDelete
+		limit := d.policies.For(t.Name()).IdleDelete
 		published, idle := t.Idle()
 		if limit <= 0 || !idle || t.Joining() {
 			continue
@@ -59,7 +59,7 @@ func (d *IdleTopics) deleteIdle() {
 // deleted the topics there.
 func (d *IdleTopics) dropIdleNames() {
 	for topic, age := range d.registry.Inherited() {
-		if limit := d.policies.Rules().For(topic).IdleDelete; limit > 0 && age >= limit {
+		if limit := d.policies.For(topic).IdleDelete; limit > 0 && age >= limit {
 			d.registry.DropInherited(topic)
 		}
 	}

@@ -117,7 +117,7 @@ func (in *Intents) CreateChannel(topic, channel string) error {
 // spread tells all nodes of a new channel at once if waiting for gossip could make it miss a publish: when the topic
 // has a home, or was just deleted, since a node that recreates such a topic does not ask others for its channels.
 func (in *Intents) spread(topic, channel string) {
-	if !names.Ephemeral(channel) && (in.policies.Rules().For(topic).Homed() || in.registry.RecentlyDeleted(topic)) {
+	if !names.Ephemeral(channel) && (in.policies.For(topic).Homed() || in.registry.RecentlyDeleted(topic)) {
 		in.neighbours.tell(in.peers.Others(), news{topic, channel})
 	}
 }

@@ -65,7 +65,7 @@ func limitsBytes(r policy.Rule) bool { return policy.Rules{r}.ForPattern(r.Patte
 // limitOf returns the retain-bytes that a topic's journals on this node must keep to together. It is 0 if the journal
 // has recorded a limit for itself alone, or if the topic has a home, whose single journal enforces the limit.
 func (h *HistorySize) limitOf(topic string, recorded journal.Retention) int64 {
-	if !recorded.Shared || h.policies.Rules().For(topic).Homed() {
+	if !recorded.Shared || h.policies.For(topic).Homed() {
 		return 0
 	}
 	return recorded.Bytes
@@ -97,7 +97,7 @@ func (h *HistorySize) answer(_ context.Context, cuts map[string][]journal.Cut) (
 
 // expiring returns, by topic, how many retained messages the retain-bytes of the next rules would remove from the
 // journals that this node leads.
-func (h *HistorySize) expiring(next policy.Rules) map[string]int64 {
+func (h *HistorySize) expiring(next *index) map[string]int64 {
 	if h.replicas == nil {
 		return nil
 	}

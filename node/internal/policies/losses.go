@@ -77,13 +77,14 @@ type topicLoss struct {
 func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, readErr error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
-	rules := pc.policies.Rules()
-	changed, channelPatterns := rules.WithAll(q.policies()), q.channelParts()
-	overRetainBytes := pc.history.expiring(changed)
+	present := pc.policies.rules.Load()
+	proposed, channelPatterns := newIndex(present.all.WithAll(q.policies())), q.channelParts()
+	overRetainBytes := pc.history.expiring(proposed)
 	for _, t := range pc.o.Broker.Topics() {
 		if names.Ephemeral(t.Name()) {
 			continue
 		}
+		rules, changed := present.rulesOf(t.Name()), proposed.rulesOf(t.Name())
 		affected := false
 		addLosses := func(channel string, count func(ctx context.Context, now, next policy.Limits) queue.Losses) {
 			if now, next := rules.ForChannel(t.Name(), channel), changed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
@@ -104,7 +105,7 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 				addLosses(c.Name(), c.Losses)
 			}
 		}
-		if next := changed.For(t.Name()); rules.For(t.Name()).RetainsMoreThan(next) || overRetainBytes[t.Name()] > 0 {
+		if next := proposed.For(t.Name()); present.For(t.Name()).RetainsMoreThan(next) || overRetainBytes[t.Name()] > 0 {
 			affected = true
 			if expiring := max(durable.Of(t).Expiring(next), overRetainBytes[t.Name()]); expiring > 0 {
 				all = append(all, topicLoss{Topic: t.Name(), Setting: "retain", Messages: expiring, Effect: "retained for replay will be removed"})

@@ -36,7 +36,7 @@ type Options struct {
 // Store holds the policies of this node's config file and those of the mesh.
 type Store struct {
 	o     *Options
-	rules atomic.Pointer[policy.Rules]
+	rules atomic.Pointer[index]
 
 	schedules atomic.Pointer[map[string]string] // see Schedules
 
@@ -51,14 +51,20 @@ type Store struct {
 // NewStore returns a Store with the policies of a config file, which Apply puts into force.
 func NewStore(o Options, file []policy.Rule) *Store {
 	p := &Store{o: &o, file: file}
-	p.rules.Store(&policy.Rules{})
+	p.rules.Store(newIndex(nil))
 	p.counters.Store(&map[string]uint64{})
 	p.schedules.Store(&map[string]string{})
 	return p
 }
 
 // Rules returns all policies in force, the most general first.
-func (p *Store) Rules() policy.Rules { return *p.rules.Load() }
+func (p *Store) Rules() policy.Rules { return p.rules.Load().all }
+
+// RulesOf returns those of Rules that decide the policies of a topic and its channels.
+func (p *Store) RulesOf(topic string) policy.Rules { return p.rules.Load().rulesOf(topic) }
+
+// For returns the effective policy of a topic.
+func (p *Store) For(topic string) policy.Limits { return p.rules.Load().For(topic) }
 
 // Changes returns a channel that receives after each change of the policies. Changes may coalesce.
 func (p *Store) Changes() <-chan struct{} {
@@ -149,7 +155,7 @@ func (p *Store) enforce(mesh map[string]string, counters map[string]uint64) {
 		}
 	}
 	p.applied = mesh
-	p.rules.Store(&rules)
+	p.rules.Store(newIndex(rules))
 	p.counters.Store(&counters)
 	p.schedules.Store(&schedules)
 	p.o.Broker.Enforce()
@@ -160,14 +166,14 @@ func (p *Store) enforce(mesh map[string]string, counters map[string]uint64) {
 
 // CheckOpen refuses a topic that is being restored, whether or not this node has it.
 func (p *Store) CheckOpen(topic string) error {
-	return queue.CheckOpen(topic, new(p.Rules().For(topic)))
+	return queue.CheckOpen(topic, new(p.For(topic)))
 }
 
 // CheckTopicLimit refuses a topic that no node has if its pattern already has max-topics topics. A topic that is being
 // restored passes, because the restore has checked the limit beforehand.
 func (p *Store) CheckTopicLimit(topic string) error {
 	_, limit := p.Rules().TopicLimit(topic)
-	if limit == 0 || p.o.Registry.Known(topic, "") || p.Rules().For(topic).Restoring {
+	if limit == 0 || p.o.Registry.Known(topic, "") || p.For(topic).Restoring {
 		return nil
 	}
 	all := slices.Clone(p.o.Registry.View().Topics())

@@ -50,7 +50,7 @@ func (p *Store) ExpireMessages(ctx context.Context) {
 		isTurn := func(ttl time.Duration) bool { return clock/sweepPeriod(ttl) > last/sweepPeriod(ttl) }
 		for _, t := range p.o.Broker.Topics() {
 			if ctx.Err() == nil && !seeded.Sometimes(seeded.KeepExpired, 1) {
-				t.DropExpired(isTurn, p.Rules().LongestTTL)
+				t.DropExpired(isTurn, p.RulesOf(t.Name()).LongestTTL)
 			}
 		}
 	})

@@ -48,7 +48,7 @@ func (v *visit) run() error {
 	}
 	switch {
 	case !v.due:
-	case !v.o.Policies.Rules().For(v.topic).Homed():
+	case !v.o.Policies.For(v.topic).Homed():
 		return errHomeOff
 	case v.o.Homes.IsDown(v.topic):
 		return errNoHome
