@@ -34,17 +34,25 @@ func (m *Model) Backup() func(saved map[string][]Saved) {
 				continue
 			}
 			for _, p := range places {
+				m.checkSavedRemoved(m.messages[body], p, began)
 				m.checkNoGap(m.messages[body], p, saved, began)
 			}
 		}
 		for msg, channels := range owed {
 			for _, channel := range channels {
 				if d := msg.debts[channel]; d != nil && d.must && msg.survives > Stop && !m.savedFor(msg, channel, saved[msg.body]) &&
-					(len(m.operating) == 0 || m.outOfOperatorsReach(msg, d)) {
+					!msg.mayBeRemoved() && (len(m.operating) == 0 || m.outOfOperatorsReach(msg, d)) {
 					m.Broken("backup", "a backup lacks %s for channel %q, which node %d took at %v; it has it in %v", msg, channel, msg.node, msg.ended, saved[msg.body])
 				}
 			}
 		}
+	}
+}
+
+// checkSavedRemoved checks that a backup does not bring back a message that was replaced or cancelled before it began.
+func (m *Model) checkSavedRemoved(msg *message, p Saved, began time.Duration) {
+	if p.Channel != "" && m.topics[p.Topic] == msg.topic && msg.isRemoved(p.Channel) && msg.removedBy.ended < began {
+		m.Broken("backup", "a backup has %s for channel %s, which was replaced or cancelled at %v", msg, p.Channel, msg.removedBy.ended)
 	}
 }
 

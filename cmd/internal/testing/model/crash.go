@@ -17,6 +17,7 @@ func (m *Model) strike(msg *message, node int, blow Blow, vouched bool) {
 	case blow <= msg.survives && (blow < Wipe || vouched):
 	case blow == PowerCut && msg.survives == Kill && rested:
 		invariants.Sometimes("check: durability=disk survives a power cut")
+		msg.struck = m.now()
 		for _, d := range msg.debts {
 			d.turn = turn{} // the deliveries and FINs of the last second are not safe either
 		}

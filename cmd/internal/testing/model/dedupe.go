@@ -107,6 +107,6 @@ func (m *Model) Numbered(body, id string) {
 func (msg *message) owedForTwins(channel string) bool {
 	return msg.okBefore > 0 && !slices.ContainsFunc(msg.twins(), func(twin *message) bool {
 		d := twin.debts[channel]
-		return twin.certain || twin.movable || d == nil || !d.must
+		return twin.certain || twin.movable || d == nil || !d.must || twin.hasRemover(channel, map[*message]bool{msg: true})
 	})
 }

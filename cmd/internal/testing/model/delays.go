@@ -16,7 +16,7 @@ func (m *Model) HeldUp(topic, channel string) {
 		return isOpen(msg) && m.now() < max(msg.ended+msg.delay, msg.debts[channel].notBefore)+Settle
 	}
 	for _, msg := range t.messages {
-		if !msg.owes(channel) || !msg.acknowledged || !isOpen(msg) || isDelayed(msg) || msg.era == nil {
+		if !msg.owes(channel) || !msg.acknowledged || msg.mayBeRemoved() || !isOpen(msg) || isDelayed(msg) || msg.era == nil {
 			continue
 		}
 		holds := func(other *message) bool { return isDelayed(other) && !msg.precedes(other) }

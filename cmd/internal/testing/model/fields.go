@@ -9,7 +9,7 @@ import (
 
 // refuses reports whether require-fields refuses a batch.
 func (p policy) refuses(b *batch) bool {
-	return p.requiresFields && ((p.window > 0 && b.lacksID) || (p.key == "/key" && b.lacksKey))
+	return p.requiresFields && ((p.window > 0 && b.lacksID) || (p.key == "/key" && b.lacksKey) || (p.replaces && b.lacksJob))
 }
 
 // mayLackFields reports whether a batch may be refused for a missing field.

@@ -9,11 +9,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// Fields are the parts of a body that policies name, as key=/key and dedupe=/id. A body may lack both, and need not be JSON.
+// Fields are the parts of a body that policies name, as key=/key, dedupe=/id and replace=/job. A body may lack all, and need not be JSON.
 type Fields struct {
 	Name    string `json:"name"` // unique
 	Key     string `json:"key,omitempty"`
 	ID      string `json:"id,omitempty"`
+	Job     string `json:"job,omitempty"`
 	Padding string `json:"padding,omitempty"`
 }
 
@@ -41,10 +42,11 @@ type terms struct {
 	keyInFlight int
 	window      time.Duration // 0 without dedupe
 	maxIDs      int           // 0 is more than any run has
+	replaces    bool
 }
 
 // homed reports whether one journal or node stores all publishes of the topic.
-func (t terms) homed() bool { return t.key != "" || t.window > 0 }
+func (t terms) homed() bool { return t.key != "" || t.window > 0 || t.replaces }
 
 // era is a time in which the terms of a topic do not change. Promises hold between the messages of one era.
 type era struct {

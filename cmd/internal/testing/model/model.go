@@ -21,6 +21,8 @@
 //	keys.go      order by key, and the limit of each key
 //	turns.go     the rate and the weight of each key
 //	dedupe.go    publishes that are repeated
+//	replace.go   messages that are replaced or cancelled
+//	ticks.go     the ticks of a schedule
 //	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay
 //	backup.go    what a backup has to hold
@@ -96,6 +98,7 @@ type Model struct {
 	finished []*debt    // that seal has yet to look at, the oldest first
 
 	sharing sharing
+	ticks   ticks
 }
 
 // New returns the model of an empty mesh whose nodes are up and know each other.
@@ -103,6 +106,7 @@ func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model
 	m := &Model{fewest: len(nodes), now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, ailments: map[int]int{},
 		ailed: map[int]time.Duration{}, badDisk: map[int]diskFault{},
 		topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}}
+	m.ticks.seen = map[time.Duration]string{}
 	for _, node := range nodes {
 		m.up[node] = true
 	}
@@ -111,6 +115,9 @@ func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model
 
 // NoMemoryQueues says that all nodes have --mem-queue-size=0.
 func (m *Model) NoMemoryQueues() { m.noMemory = true }
+
+// Members returns the numbers of all nodes, sorted.
+func (m *Model) Members() []int { return slices.Sorted(maps.Keys(m.up)) }
 
 // Breach returns the first promise that was broken, or nil.
 func (m *Model) Breach() *Breach { return m.breach }
@@ -151,6 +158,9 @@ func (m *Model) Down(node int, blow Blow) {
 	}
 	if blow == Stop {
 		return
+	}
+	if blow == Wipe {
+		m.ticks.wipe(vouched)
 	}
 	m.doubtFinishes(node)
 	for _, c := range m.changes {

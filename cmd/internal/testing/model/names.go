@@ -32,6 +32,8 @@ type topic struct {
 	eras     []*era
 	homeless bool                  // its home may be a node that has lost its disk
 	ids      map[string][]*message // by the id in their bodies
+	jobs     map[string][]*message // by the job in their bodies
+	removals map[string][]*removal // by job
 }
 
 type channel struct {
@@ -45,14 +47,15 @@ type channel struct {
 	policy    setting[channelPolicy]
 	usage     usage
 	keyUsage  keyUsage
-	evicting  []int // the node of each consumer that an operator is disconnecting
-	replaying int   // calls that may move it back at any moment
+	evicting  []int         // the node of each consumer that an operator is disconnecting
+	replaying int           // calls that may move it back at any moment
+	replayed  time.Duration // when the last of those ended
 }
 
 func (m *Model) topic(name string) *topic {
 	if m.topics[name] == nil {
 		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}, parsed: map[policyKey]policy{},
-			ids: map[string][]*message{}, trimmed: map[string]int{}}
+			ids: map[string][]*message{}, trimmed: map[string]int{}, jobs: map[string][]*message{}, removals: map[string][]*removal{}}
 	}
 	return m.topics[name]
 }

@@ -40,7 +40,7 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 		if d == nil || (d.barred != "" && !msg.movable) {
 			continue
 		}
-		if d.must && !d.away && msg.acknowledged {
+		if d.must && !d.away && msg.acknowledged && !msg.mayBeRemoved() {
 			owed++
 		}
 		switch {
@@ -64,7 +64,8 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 
 // inHistory reports whether a topic's history has to hold a message.
 func (m *Model) inHistory(msg *message) bool {
-	return msg.acknowledged && m.now()+transit < msg.began+msg.retained
+	removedInTopic := msg.mayBeRemoved() && msg.mayWaitInTopic()
+	return msg.acknowledged && !removedInTopic && m.now()+transit < msg.began+msg.retained
 }
 
 // History says that a reading of a topic's whole history begins. It returns the function to call with the bodies, if no node was missing.
@@ -108,6 +109,7 @@ func (m *Model) Owed() (all []string) {
 				switch {
 				case !d.must || (!msg.stored && !msg.owedForTwins(channel)):
 				case channel == anyChannel && msg.letters > 0:
+				case msg.hasRemover(channel, map[*message]bool{}):
 				case d.away && letters > 0:
 					letters--
 				default:
@@ -116,14 +118,14 @@ func (m *Model) Owed() (all []string) {
 			}
 		}
 	}
-	return all
+	return append(all, m.ticks.missing()...)
 }
 
 // Needed returns the names of the replicated messages that a channel has yet to read.
 func (m *Model) Needed() (names []string) {
 	for _, msg := range m.messages {
 		for channel, d := range msg.debts {
-			if d.must && msg.acknowledged && msg.survives == Wipe && m.unsent(msg, channel) {
+			if d.must && msg.acknowledged && msg.survives == Wipe && m.unsent(msg, channel) && !msg.mayBeRemoved() {
 				names = append(names, msg.String())
 			}
 		}

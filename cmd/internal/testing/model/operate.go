@@ -223,6 +223,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 	return func(o Outcome) {
 		moved(o)
 		t.channel(channel).replaying--
+		t.channel(channel).replayed = m.now()
 		if o != OK || !idle || !m.calm() || m.deleting(&t.channel(channel).name) {
 			return
 		}
@@ -231,7 +232,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 			// Before the call has returned, drop-oldest may act, and a new consumer may get the message.
 			if d := msg.debts[channel]; replayed && d.dropped < began && d.deliveries == deliveries[msg] {
 				invariants.Sometimes("check: a replay delivers the history")
-				*d = debt{must: true}
+				*d = debt{must: true, revived: began}
 			}
 		}
 	}

@@ -19,6 +19,7 @@ type batch struct {
 	heldBy       *change // the pause that keeps it in its topic
 	lacksID      bool    // one of its bodies has none
 	lacksKey     bool
+	lacksJob     bool
 	follows      *batch // in a pipeline
 	answered     bool
 	durable      bool // it may be in a journal
@@ -31,6 +32,7 @@ type message struct {
 	*batch
 	place
 	identity
+	replaceable
 	body     string
 	fields   Fields
 	debts    map[string]*debt // by channel
@@ -79,6 +81,7 @@ type debt struct {
 	notBefore time.Duration // the earliest next delivery
 
 	dropped time.Duration // when a node last gave it up, as its policy allows
+	revived time.Duration // when a replay began that has made it a debt again
 }
 
 type state int
@@ -184,8 +187,12 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		}
 		b.lacksKey = b.lacksKey || msg.fields.Key == ""
 		b.lacksID = b.lacksID || msg.fields.ID == ""
+		b.lacksJob = b.lacksJob || msg.fields.Job == ""
 		m.queueUp(msg, number)
 		m.weaken(msg)
+		if msg.fields.Job != "" {
+			m.publishJob(msg)
+		}
 		m.byName[Name(body)] = msg
 		m.messages[body], t.messages = msg, append(t.messages, msg)
 	}
@@ -206,6 +213,9 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 				d.exact = d.exact && o == OK
 			}
 			m.decide(msg, o)
+			if msg.removal != nil {
+				m.endRemoval(msg.removal, o)
+			}
 		}
 	}
 }
@@ -304,7 +314,7 @@ func (m *Model) mustAccept(b *batch) bool {
 	}
 	for _, p := range m.policiesOn(t, b.node) {
 		switch {
-		case p.noCreate, p.idleDelete, p.maxDefer > 0 && b.delay > p.maxDefer:
+		case p.noCreate, p.idleDelete, p.maxDefer > 0 && b.delay > p.maxDefer, p.ttl > 0 && b.delay >= p.ttl:
 			return false
 		case m.onlyHistoryFills(b) && len(m.up) >= p.replicas && !t.homeless:
 		case p.replicas <= 1 && p.homed():
@@ -396,6 +406,8 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 		m.Broken("limit", "node %d took a message beyond max-depth", b.node)
 	case o == OK && one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm():
 		m.Broken("limit", "node %d took a message that is deferred by %v, beyond max-defer", b.node, b.delay)
+	case o == OK && one && p.ttl > 0 && b.delay >= p.ttl && m.calm():
+		m.Broken("limit", "node %d took a message that is deferred by %v, beyond message-ttl", b.node, b.delay)
 	case o == Full && one && m.steadyFor(0) && m.mostWaitingWith(b)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too
 		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
 	case o == OK || o == Full || !due:

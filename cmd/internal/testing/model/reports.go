@@ -18,6 +18,9 @@ func (m *Model) ExpectReports() { m.reports = true }
 func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, body string) {
 	m.passTime()
 	t, msg := m.topics[q.Topic], m.messages[body]
+	if msg != nil && msg.topic == t {
+		m.checkRemoved(node, msg, q.Channel, deed)
+	}
 	switch {
 	case t == nil:
 	case deed == invariants.Recalled:
@@ -35,6 +38,8 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 		msg.spooled[q.Channel] = node
 	case deed == invariants.Unspooled:
 		delete(msg.spooled, q.Channel)
+	case deed == invariants.Revoked:
+		m.revoked(node, msg, q.Channel)
 	case deed == invariants.Skipped: // Replay has excused those that it may skip
 	default:
 		m.dropped(node, msg, q.Channel, deed)
@@ -207,7 +212,7 @@ func (t *topic) overTrimmed() (n int) {
 		missing := 0
 		for _, msg := range t.messages {
 			unsent := len(msg.sends) == 0 || (channel != "" && msg.sends[channel] == 0)
-			if msg.trimmable[channel] && msg.acknowledged && unsent && !msg.movable {
+			if msg.trimmable[channel] && msg.acknowledged && unsent && !msg.movable && !msg.mayBeRemoved() {
 				missing++
 			}
 		}

@@ -22,6 +22,7 @@ const (
 	byDelete   Cause = "a delete"
 	byOperator Cause = "an empty, a drop or a replay"
 	byPolicy   Cause = "a policy, for a reason that was judged"
+	byRemoval  Cause = "a replacement or a cancel"
 	byDoubt    Cause = "doubt about their channels"
 )
 
@@ -50,9 +51,12 @@ func (m *Model) Shares() Shares {
 			continue
 		}
 		s.Acknowledged++
-		if msg.paid && msg.excused == "" {
+		switch {
+		case msg.paid && msg.excused == "":
 			s.Owed++
-		} else {
+		case msg.mayBeRemoved():
+			s.Excused[cmp.Or(msg.excused, byRemoval)]++
+		default:
 			s.Excused[cmp.Or(msg.excused, byDoubt)]++
 		}
 	}

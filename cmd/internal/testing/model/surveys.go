@@ -29,7 +29,7 @@ func (s Survey) expected(age time.Duration, missing []int) (all []*message) {
 	replicated := s.topic.changesHands()
 	for _, msg := range s.topic.messages {
 		named := slices.Contains(missing, msg.node) || (len(missing) > 0 && (msg.roaming || replicated))
-		if !named && msg.acknowledged && msg.ended+age < s.began && msg.isOwed() && len(msg.sends) == 0 && !msg.movable {
+		if !named && msg.acknowledged && msg.ended+age < s.began && msg.isOwed() && len(msg.sends) == 0 && !msg.movable && !msg.mayBeRemoved() {
 			all = append(all, msg)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -90,7 +91,7 @@ func placesIn(file []byte, history bool) (map[string][]model.Saved, backup.Catal
 			exists[model.Saved{Topic: t.Name, Channel: c.Name}] = true
 		}
 	}
-	delete(saved, humTopic)
+	maps.DeleteFunc(saved, func(body string, _ []model.Saved) bool { return body == humTopic || isTick(body) })
 	for body, places := range saved {
 		saved[body] = slices.DeleteFunc(places, func(p model.Saved) bool { return !exists[p] })
 	}

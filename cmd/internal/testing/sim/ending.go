@@ -58,6 +58,7 @@ func (w *world) consumeAll(Step) {
 	for id := range w.consumers {
 		w.closeConsumer(stepf("close id=%d", id))
 	}
+	w.endSchedule()
 	w.awaitTidy(false)
 	topics, channels := w.queues()
 	for _, topic := range topics {

@@ -31,7 +31,7 @@ func (w *world) newBody(size int) string {
 	if keys == 0 || w.published%11 == 0 {
 		return name + " " + padding
 	}
-	return model.Fields{Name: name, ID: name, Key: fmt.Sprint("k", w.published*2/3%keys), Padding: padding}.Body()
+	return model.Fields{Name: name, ID: name, Key: fmt.Sprint("k", w.published*2/3%keys), Job: w.jobOf(w.published), Padding: padding}.Body()
 }
 
 // again returns the publication with the same ids and keys. The names are new, as the model needs them.

@@ -123,7 +123,7 @@ func (w *world) awaitTidy(consumed bool) {
 
 // suitsSmallDisks reports whether a small disk holds many of the plan's files, and the model knows all that fills it.
 func (p *planner) suitsSmallDisks() bool {
-	return p.nodes <= 5 && p.script[0].text("disk-scale", "") != "" && !p.script.has("hum")
+	return p.nodes <= 5 && p.script[0].text("disk-scale", "") != "" && !p.script.has("hum") && !p.script.has("schedule")
 }
 
 // outgrowDisks retains more than the disks hold, while a consumer keeps up.

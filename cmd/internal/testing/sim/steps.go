@@ -22,7 +22,7 @@ type verb struct {
 
 const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N memory-limit=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N retries=N " +
-		"seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed"
+		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|tcp-burst|http|http-lines|http-batch "
@@ -38,6 +38,7 @@ var verbs = map[string]verb{
 	"traffic": {(*world).startTraffic, publishArgs + "every=D"},
 	"hum":     {(*world).hum, "node=N every=D"},
 	"repeat":  {(*world).repeat, "node=N"},
+	"cancel":  {(*world).cancel, "node=N topic=S count=N"},
 	"race":    {(*world).race, "node=N also=N topic=S after=D"},
 	"fill":    {(*world).fill, "node=N topic=S bytes=N"},
 	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D" + workerArgs},
@@ -50,6 +51,7 @@ var verbs = map[string]verb{
 	"unpause":   {(*world).pause, queueArgs},
 	"empty":     {(*world).empty, queueArgs},
 	"policy":    {(*world).setPolicy, policyArgs() + " by=set|change " + crashArgs},
+	"schedule":  {(*world).setSchedule, scheduleArgs},
 	"no-policy": {(*world).deletePolicy, "node=N topic=S"},
 	"requeue":   {(*world).requeueInFlight, queueArgs},
 	"move":      {(*world).move, queueArgs + "which=waiting|in-flight"},
@@ -282,7 +284,7 @@ func (w *world) setPolicy(s Step) {
 	settings := model.Settings{"durability": "memory", "replicas": "1", "retain": "0", "retain-bytes": "0"}
 	if cmp.Or(named["replicas"], "1") != "1" {
 		settings["durability"] = "fsync"
-	} else if named["retain"]+named["retain-bytes"]+named["key"]+named["dedupe"] != "" {
+	} else if named["retain"]+named["retain-bytes"]+named["key"]+named["dedupe"]+named["replace"] != "" {
 		settings["durability"] = "disk"
 	}
 	maps.Copy(settings, named)

@@ -110,6 +110,7 @@ type world struct {
 	degraded   bool   // the links
 	endDrain   func() // nil unless a drain is under way
 	consumers  map[int]*consumer
+	ticking    sync.Once // starts the consumer of ticks
 	traffic    sync.WaitGroup
 	closing    sync.WaitGroup // of nodes that have crashed, and the hum
 

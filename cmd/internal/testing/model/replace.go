@@ -1,0 +1,214 @@
+package model
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
+// With replace=/job, a publish or a cancel removes the earlier messages of its job. Nodes report that only for
+// the copies in their memory. So a debt that may have been removed stays a debt, and in the end needs a remover that has
+// had its effect: a cancel, or a message that is itself accounted for. No old message is gone without the new one.
+
+// removal is a call that may remove the messages of a job.
+type removal struct {
+	by           *message // nil for a cancel
+	era          *era     // nil if nothing is promised
+	gathered     bool     // the messages from before that era have had the time to reach the home
+	began, ended time.Duration
+	outcome      Outcome    // Unknown until it is answered
+	earlier      []*message // it removes these, if they are stored
+}
+
+// replaceable is what is known of a message that names a job.
+type replaceable struct {
+	removal   *removal      // its own publish
+	removers  []*removal    // that may have come after it
+	removedBy *removal      // the last that surely has
+	struck    time.Duration // when a crash may last have undone the end of its journal
+}
+
+// The answers to a cancel.
+const (
+	Cancelled  = "cancelled"
+	Running    = "running"
+	UnknownJob = "unknown"
+)
+
+// mayStillAct reports whether a call can have its effect from some time on.
+func (r *removal) mayStillAct(from time.Duration) bool {
+	return r.outcome == Unknown || (r.outcome == OK && r.ended > from) || (r.outcome == OK && r.by != nil && r.by.doubled)
+}
+
+// beginRemoval records that a publish or a cancel of a job begins on a node.
+func (m *Model) beginRemoval(t *topic, node int, job string, by *message) *removal {
+	r := &removal{by: by, began: m.now()}
+	if e := t.era(); e.holdsOn(node) && e.replaces {
+		r.era, r.gathered = e, m.Settled() && m.steadyFor(2*Settle) && t.policy.age(m) >= 2*Settle
+	}
+	if !t.ever(func(p policy) bool { return p.replaces }) {
+		return r
+	}
+	for _, msg := range t.jobs[job] {
+		msg.removers = append(msg.removers, r)
+		msg.blur()
+		if msg.okBefore > 0 || (by != nil && msg.batch == by.batch) {
+			r.earlier = append(r.earlier, msg)
+		}
+	}
+	t.removals[job] = append(t.removals[job], r)
+	return r
+}
+
+// publishJob records a new message that names a job. Calls that are under way may come after it.
+func (m *Model) publishJob(msg *message) {
+	t, job := msg.topic, msg.fields.Job
+	for _, r := range t.removals[job] {
+		if r.mayStillAct(m.now()) && (r.by == nil || r.by.batch != msg.batch) {
+			msg.removers = append(msg.removers, r)
+			msg.blur()
+		}
+	}
+	msg.removal = m.beginRemoval(t, msg.node, job, msg)
+	t.jobs[job] = append(t.jobs[job], msg)
+}
+
+// endRemoval records the outcome of a publish or a cancel.
+func (m *Model) endRemoval(r *removal, o Outcome) {
+	if o == Full { // an earlier try of a forwarded batch may be stored
+		o = Unknown
+	}
+	r.ended, r.outcome = m.now(), o
+	if o != OK || (r.by != nil && !r.by.acknowledged) { // dedupe may have left it out
+		return
+	}
+	for _, msg := range r.earlier {
+		if r.reaches(msg) {
+			invariants.Sometimes("check: a message that is replaced or cancelled never comes")
+			msg.removedBy = r
+		}
+	}
+}
+
+// reaches reports whether a message and a removal have met in one home.
+func (r *removal) reaches(msg *message) bool {
+	t := msg.topic
+	// An older message stays where it is while a consumer has it, and if the home is less safe.
+	moved := r.gathered && len(msg.sends) == 0 && !t.ever(func(p policy) bool { return p.survives != msg.survives && p.survives > Stop })
+	return r.era != nil && (r.era == msg.era || moved) && r.era == t.era() && !msg.doubled && !msg.movable && !t.homeless
+}
+
+// isRemoved reports whether a channel surely no longer has a message. A replay brings it back, and so does a new channel
+// that begins in the history.
+func (msg *message) isRemoved(channel string) bool {
+	r, d := msg.removedBy, msg.debts[channel]
+	if r == nil || msg.movable || msg.lost || msg.struck >= r.began {
+		return false
+	}
+	c := msg.topic.channel(channel)
+	if (d == nil || !d.must) && msg.topic.ever(func(p policy) bool { return p.newChannelFromPast }) {
+		return false
+	}
+	return c.replaying == 0 && c.replayed < r.began
+}
+
+// checkRemoved checks that a node does not deliver or dead-letter a message that was replaced or cancelled.
+func (m *Model) checkRemoved(node int, msg *message, channel string, deed invariants.Deed) {
+	if (deed != invariants.Sent && deed != invariants.Dead) || !msg.isRemoved(channel) {
+		return
+	}
+	how := "cancelled"
+	if by := msg.removedBy.by; by != nil {
+		how = "replaced by " + by.String()
+	}
+	m.Broken("replaced", "node %d reports %s in %s as %s, which was %s at %v", node, msg, channel, deed, how, msg.removedBy.ended)
+}
+
+// revoked checks the report that a node drops its copy of a message as replaced or cancelled.
+func (m *Model) revoked(node int, msg *message, channel string) {
+	if !msg.mayBeRemoved() && !msg.doubled { // a message that is stored twice replaces itself
+		m.Broken("dropped", "node %d gives up %s in channel %q, which nothing has replaced or cancelled", node, msg, channel)
+	}
+}
+
+// mayBeRemoved reports whether any call may have replaced or cancelled a message.
+func (msg *message) mayBeRemoved() bool {
+	return slices.ContainsFunc(msg.removers, func(r *removal) bool { return r.outcome != Refused })
+}
+
+// hasRemover reports whether a call that has had its effect explains why a channel lacks a message. seen holds the
+// messages that cannot, since two must not excuse each other.
+func (msg *message) hasRemover(channel string, seen map[*message]bool) bool {
+	seen[msg] = true
+	return slices.ContainsFunc(msg.removers, func(r *removal) bool {
+		switch by := r.by; {
+		case !r.mayStillAct(msg.debts[channel].revived):
+			return false
+		case by == nil:
+			return true
+		default:
+			return !seen[by] && (!by.owes(channel) || by.movable || by.hasRemover(channel, seen))
+		}
+	})
+}
+
+// Cancel says that a call begins which cancels a job. It returns the function to call with the outcome and, after an OK,
+// the answer.
+func (m *Model) Cancel(node int, topic, job string) func(o Outcome, answer string) {
+	m.passTime()
+	t := m.topic(topic)
+	t.used = m.now()
+	r, settled := m.beginRemoval(t, node, job, nil), m.Settled()
+	return func(o Outcome, answer string) {
+		m.passTime()
+		t.used = m.now()
+		// During a fault, a node may repeat the call, and then finds nothing.
+		if settled && m.Settled() && m.troubled < r.began && r.era != nil && !t.homeless && len(m.operating) == 0 {
+			invariants.Sometimes("check: the answer to a cancel")
+			if why := m.objectionToAnswer(t, r, job, o, answer); why != "" {
+				m.Broken("cancel", "node %d answers %q to the cancel of %s in %s, although %s", node, answer, job, topic, why)
+			}
+		}
+		m.endRemoval(r, o)
+	}
+}
+
+// objectionToAnswer returns why the answer to a cancel in a sound mesh is wrong, or "".
+func (m *Model) objectionToAnswer(t *topic, r *removal, job string, o Outcome, answer string) string {
+	mayWait, mayRun := false, false
+	for _, msg := range t.jobs[job] {
+		mayWait, mayRun = mayWait || msg.mayBeUnfinished(r), mayRun || len(msg.sends) > 0
+		byOthers := slices.ContainsFunc(msg.removers, func(other *removal) bool { return other != r && other.outcome != Refused })
+		if byOthers || !msg.acknowledged || !slices.Contains(r.earlier, msg) || !r.reaches(msg) {
+			continue
+		}
+		for channel, d := range msg.debts {
+			switch {
+			case !d.must:
+			case answer != Running && d.turn.seen < r.began && m.troubled < d.turn.sent && m.holds(msg, d, d.turn):
+				return "a consumer has " + msg.String()
+			case (o != OK || answer == UnknownJob) && m.unsent(msg, channel):
+				return msg.String() + " waits"
+			}
+		}
+	}
+	switch {
+	case answer == Cancelled && !mayWait:
+		return "no such message is unfinished"
+	case answer == Running && !mayRun:
+		return "no such message was delivered"
+	}
+	return ""
+}
+
+// mayBeUnfinished reports whether any queue may have had a message when a cancel began.
+func (msg *message) mayBeUnfinished(cancel *removal) bool {
+	for channel, d := range msg.debts {
+		removed := channel != anyChannel && msg.isRemoved(channel) && msg.removedBy.ended < cancel.began
+		if !removed && d.barred == "" {
+			return true
+		}
+	}
+	return msg.loose || msg.movable || msg.doubled || msg.topic.ever(func(p policy) bool { return p.newChannelFromPast })
+}

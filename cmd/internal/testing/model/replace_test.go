@@ -1,0 +1,108 @@
+package model
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// beginJob begins the publish of a message of the job "j".
+func (s *story) beginJob() (body string, end func(Outcome, string)) {
+	s.ExpectReports()
+	s.published++
+	body = Fields{Name: fmt.Sprint("m", s.published), Job: "j"}.Body()
+	return body, s.Publish(1, "orders", []string{body}, 0)
+}
+
+func (s *story) job(o Outcome) string {
+	s.Fault("cut", o != OK)
+	body, end := s.beginJob()
+	end(o, "")
+	s.wait(time.Millisecond)
+	return body
+}
+
+func (s *story) cancel(answer string) {
+	s.wait(time.Millisecond)
+	s.Cancel(1, "orders", "j")(OK, answer)
+}
+
+func TestTheModelObjectsToWrongReplacements(t *testing.T) {
+	replacing := Settings{"replace": "/job", "replicas": "3"}
+	tellBoth(t, []twoStories{
+		{"an OK ends the old message, also through a crash", "replaced", replacing, func(s *story, wrong bool) {
+			old := s.job(OK)
+			s.job(either(wrong, OK, Unknown))
+			s.crash(PowerCut)
+			s.deliver(old, 1)
+		}},
+		{"only a replay brings a cancelled message back", "replaced", replacing, func(s *story, wrong bool) {
+			old := s.job(OK)
+			if s.cancel(Cancelled); !wrong {
+				s.Replay("orders", "billing", Start)(OK)
+			}
+			s.deliver(old, 1)
+		}},
+		{"the old message is not gone without the new one", "lost", replacing, func(s *story, wrong bool) {
+			s.job(OK)
+			if next := s.job(Unknown); !wrong {
+				s.deliver(next, 1)
+				s.Finished(billing, next)
+			}
+			s.end()
+		}},
+		{"of two at once, one stays", "lost", replacing, func(s *story, wrong bool) {
+			first, end := s.beginJob()
+			s.job(OK)
+			if end(OK, ""); !wrong {
+				s.deliver(first, 1)
+				s.Finished(billing, first)
+			}
+			s.end()
+		}},
+		{"a waiting job is known", "cancel", replacing, func(s *story, wrong bool) {
+			s.job(OK)
+			s.cancel(either(wrong, UnknownJob, Cancelled))
+		}},
+		{"a waiting job does not run", "cancel", replacing, func(s *story, wrong bool) {
+			s.job(OK)
+			s.cancel(either(wrong, Running, Cancelled))
+		}},
+		{"a job in flight runs", "cancel", replacing, func(s *story, wrong bool) {
+			s.deliver(s.job(OK), 1)
+			s.cancel(either(wrong, Cancelled, Running))
+		}},
+		{"a job is cancelled once", "cancel", replacing, func(s *story, wrong bool) {
+			s.job(OK)
+			s.cancel(Cancelled)
+			s.cancel(either(wrong, Cancelled, UnknownJob))
+		}},
+	})
+}
+
+func TestTheModelObjectsToWrongTicks(t *testing.T) {
+	const hour = time.Hour
+	hourly := func(tell func(s *story, wrong bool)) func(*story, bool) {
+		return func(s *story, wrong bool) {
+			s.SetSchedule(1, hour, true)(OK)
+			s.wait(2 * hour)
+			tell(s, wrong)
+		}
+	}
+	tellBoth(t, []twoStories{
+		{"none from the past", "invented", nil, hourly(func(s *story, wrong bool) { s.Ticked(either(wrong, 0, hour), "a", hour) })},
+		{"none before its time", "early", nil, hourly(func(s *story, wrong bool) { s.Ticked(either(wrong, 3*hour, hour), "a", hour) })},
+		{"only the latest", "limit", nil, hourly(func(s *story, wrong bool) { s.Ticked(either(wrong, hour, 2*hour), "a", s.clock) })},
+		{"each once", "duplicate", nil, hourly(func(s *story, wrong bool) {
+			s.Ticked(hour, "a", hour)
+			s.Ticked(hour, either(wrong, "b", "a"), hour)
+		})},
+		{"the latest comes", "lost", nil, hourly(func(s *story, wrong bool) {
+			s.ExpectTicks()
+			s.wait(Settle)
+			s.ExpectTicks()
+			s.Ticked(either(wrong, hour, 2*hour), "a", 2*hour)
+			s.end()
+		})},
+	})
+}
