@@ -111,7 +111,7 @@ func (d Definitions) Compare(ctx context.Context, w api.Wanted) (api.Comparison,
 	}
 	present := d.topics()
 	c.Create, c.Unread = missingNames(present, w.Topics)
-	for _, q := range extraNames(present, w.Topics, goal.DeadLetterTopics()) {
+	for _, q := range extraNames(present, w.Topics, impliedTopics(goal)) {
 		switch {
 		case !w.Prune:
 			c.Kept = append(c.Kept, q.String())
@@ -162,13 +162,24 @@ func missingNames(present, wanted map[string][]string) (all []api.QueueName, unr
 	return all, unread
 }
 
-// extraNames returns the queues that are present and not wanted. A dead-letter topic counts as wanted even if it is not
+// impliedTopics returns the topics that rules create: for dead letters, and for the ticks of schedules.
+func impliedTopics(rules policy.Rules) []string {
+	all := rules.DeadLetterTopics()
+	for _, rule := range rules {
+		if hasSchedule(rule) {
+			all = append(all, rule.Pattern)
+		}
+	}
+	return all
+}
+
+// extraNames returns the queues that are present and not wanted. An implied topic counts as wanted even if it is not
 // listed.
-func extraNames(present, wanted map[string][]string, deadLetterTopics []string) (all []api.QueueName) {
+func extraNames(present, wanted map[string][]string, implied []string) (all []api.QueueName) {
 	for _, topic := range slices.Sorted(maps.Keys(present)) {
 		if channels, listed := wanted[topic]; listed {
 			all = append(all, channelsBeyond(topic, present[topic], channels)...)
-		} else if !slices.Contains(deadLetterTopics, topic) {
+		} else if !slices.Contains(implied, topic) {
 			all = append(all, api.QueueName{Topic: topic})
 		}
 	}

@@ -24,12 +24,15 @@ func takeSchedules(rules policy.Rules) map[string]string {
 		if rule.Source == policy.Mesh {
 			rule.Policy[policy.ScheduleSetting], _ = timetable.CutStart(stored)
 		}
-		if all[rule.Pattern] = stored; (policy.Rules{rule}).For(rule.Pattern).Schedule == "" {
+		if all[rule.Pattern] = stored; !hasSchedule(rule) {
 			delete(all, rule.Pattern)
 		}
 	}
 	return all
 }
+
+// hasSchedule reports whether a rule sets a schedule that this release follows.
+func hasSchedule(rule policy.Rule) bool { return policy.Rules{rule}.For(rule.Pattern).Schedule != "" }
 
 // encode returns the text that the mesh stores for a pattern's new policy. A schedule that stays keeps its start.
 func (p *Store) encode(pattern string, settings policy.Policy) string {

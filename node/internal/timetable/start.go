@@ -6,7 +6,7 @@ import (
 )
 
 // The mesh stores with a schedule when it was set, because the topic's home may learn of it much later. That time is a
-// part of the stored value, so that it also goes when a release without schedules unsets the setting. Users never see it.
+// part of the stored value, so that the two always change together. Users see the value without it.
 
 const startMark = " #since "
 

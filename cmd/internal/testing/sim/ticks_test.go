@@ -67,6 +67,12 @@ func TestScheduleThatIsSetAgainOwesNothing(t *testing.T) {
 		if listed := w.call(1, nsqdPort, "GET /policy", "").text; !strings.Contains(listed, `"schedule":"@hourly"`) {
 			t.Errorf("the policies are %s", listed)
 		}
+		file, _ := json.Marshal(api.Wanted{Prune: true, Definition: api.Definition{Policies: map[string]map[string]string{"orders": {"schedule": "@daily"}}}})
+		var c api.Comparison
+		a := w.call(1, nsqdPort, "POST /definition/compare", string(file))
+		if !a.into(&c) || len(c.Delete) > 0 || !strings.Contains(a.text, "the next ticks are Fri 2026-01-02 00:00:00 UTC, Sat") {
+			t.Errorf("a file with the schedule alone gives %s", a.text)
+		}
 	})
 	byHand(t, "mesh\nconfigure"+hourly+"policy"+keepTicks, func(w *world, take func(string)) {
 		take(outage(1, "2h"))
