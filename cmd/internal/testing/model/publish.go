@@ -380,7 +380,7 @@ func (m *Model) mostWaitingWith(b *batch) (most int) {
 	return most
 }
 
-// SmallMemory says that the nodes have memory for only a few due times, and so may refuse deferred messages for that reason.
+// SmallMemory says that the nodes have memory for only a few due times and ids, and so may refuse messages that have one.
 func (m *Model) SmallMemory() { m.smallMemory = true }
 
 func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
@@ -412,6 +412,7 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
 	case o == OK || o == Full || !due:
 	case m.smallMemory && b.delay > 0 && strings.Contains(answer, "as many deferred messages as"):
+	case m.smallMemory && strings.Contains(answer, "as many unfinished ids as"):
 	case m.shrunk > 0:
 		m.Broken("progress", "node %d refuses a publish although only history fills the disks: %s", b.node, answer)
 	case m.spared:
