@@ -76,7 +76,9 @@ func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, poli
 		}
 	}
 	for _, t := range in.o.Broker.Topics() {
-		markBehind(t.Name())
+		if replicates && !t.IsReplicated() { // which is quicker than a search of many rules
+			markBehind(t.Name())
+		}
 	}
 	for {
 		maps.DeleteFunc(behind, func(topic string, _ bool) bool {
