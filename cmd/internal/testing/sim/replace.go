@@ -2,7 +2,9 @@ package sim
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 )
@@ -24,14 +26,34 @@ func (w *world) cancel(s Step) {
 		job := cmp.Or(w.jobOf(last-i), "none")
 		var end func(model.Outcome, string)
 		w.tell(func(m *model.Model) { end = m.Cancel(s.node(), s.topic(), job) })
-		a := w.call(s.node(), nsqdPort, "POST /cancel", "", "topic", s.topic(), "id", job)
-		answer := struct{ Result string }{a.text}
-		a.into(&answer)
-		w.tell(func(*model.Model) { end(a.outcome, answer.Result) })
+		a := w.sendCancel(s, job)
+		w.say("  %s answers the cancel of %s: %s", nodeName(s.node()), job, a.text)
+		w.tell(func(*model.Model) { end(a.outcome, a.text) })
 	}
 }
 
-var cancelling = one("cancel node=NODE TOPIC count={1,3,8}")
+// sendCancel makes one call. The text of an OK is the result alone.
+func (w *world) sendCancel(s Step, job string) answer {
+	if s.text("by", "http") == "http" {
+		a := w.call(s.node(), nsqdPort, "POST /cancel", "", "topic", s.topic(), "id", job)
+		var document struct{ Result string }
+		if a.into(&document) {
+			a.text = document.Result
+		}
+		return a
+	}
+	c, err := w.connect(context.Background(), s.node())
+	if err != nil {
+		return failed(err)
+	}
+	defer c.Close()
+	c.ask([]byte(`{"feature_negotiation":true,"cancel":true}`), "IDENTIFY") // a refusal shows in the next command
+	a := c.ask([]byte(job), "CANCEL", s.topic())
+	a.text = strings.TrimPrefix(a.text, "CANCEL ")
+	return a
+}
+
+var cancelling = one("cancel node=NODE TOPIC count={1,3,8} by={http,tcp}")
 
 // addReplace is addKeys for a topic with replace.
 func (p *planner) addReplace() string {

@@ -38,7 +38,7 @@ var verbs = map[string]verb{
 	"traffic": {(*world).startTraffic, publishArgs + "every=D"},
 	"hum":     {(*world).hum, "node=N every=D"},
 	"repeat":  {(*world).repeat, "node=N"},
-	"cancel":  {(*world).cancel, "node=N topic=S count=N"},
+	"cancel":  {(*world).cancel, "node=N topic=S count=N by=http|tcp"},
 	"race":    {(*world).race, "node=N also=N topic=S after=D"},
 	"fill":    {(*world).fill, "node=N topic=S bytes=N"},
 	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D" + workerArgs},
