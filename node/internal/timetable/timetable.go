@@ -22,7 +22,7 @@ const (
 )
 
 // parser reads the lines of a crontab. As there, a day counts if either its number or its weekday is named.
-var parser = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
+var parser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
 	cron.DowOrDom | cron.StepWildcard | cron.Extended).WithMaxSearchYears(searchYears)
 
 var errForm = errors.New(`must be five fields (minute, hour, day, month, weekday) such as "30 2 * * *", ` +
