@@ -12,6 +12,7 @@ package schedule
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,8 +26,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// warnAfter is longer than a failover takes.
-const warnAfter = 10 * time.Second
+const (
+	warnAfter     = 10 * time.Second      // longer than a failover takes
+	handoverPause = 50 * time.Millisecond // between two looks, so that a new home publishes a tick before the next is due
+)
 
 // Options configures a Scheduler.
 type Options struct {
@@ -94,7 +97,8 @@ func (s *Scheduler) Run(ctx context.Context) {
 	if !s.o.Broker.SyncedBefore(ctx.Done()) {
 		return
 	}
-	var swept any // the journals that were searched for ended schedules since the policies changed
+	var swept any            // the journals that were searched for ended schedules since the policies changed
+	var handedOver time.Time // when this node last had a part in the handover of a scheduled topic
 	for {
 		checked, now := s.o.Clocks.Checked(), s.o.Clocks.Agreed()
 		if checked {
@@ -104,13 +108,19 @@ func (s *Scheduler) Run(ctx context.Context) {
 			}
 			s.startVisits(now, &visits)
 		}
-		nextSecond := now.Truncate(time.Second).Add(time.Second)
+		if slices.ContainsFunc(s.o.Journals.HiddenTopics(), func(topic string) bool { return s.o.Policies.Schedules()[topic] != "" }) {
+			handedOver = time.Now()
+		}
+		nextSecond, pause := now.Truncate(time.Second).Add(time.Second), time.Second
+		if time.Since(handedOver) < time.Second {
+			pause = handoverPause
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changes:
 			swept = nil
-		case <-time.After(min(nextSecond.Sub(s.o.Clocks.Agreed()), time.Second)):
+		case <-time.After(min(nextSecond.Sub(s.o.Clocks.Agreed()), pause)):
 		}
 	}
 }

@@ -120,3 +120,20 @@ func TestTickSurvivesACrashAtEachWrite(t *testing.T) {
 		operation: "schedule schedule=10s home=node2", after: "recover", logs: "home handed over", check: func(*world) {},
 	}.run(t)
 }
+
+func TestShortHandoverSkipsNoTick(t *testing.T) {
+	byHand(t, "mesh nodes=2 delay=40ms sync=40ms", func(w *world, take func(string)) {
+		for i := range 10 { // each at another tenth of a second
+			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(3*time.Second + time.Duration(i)*time.Second/10)))
+			settings := fmt.Sprintf(`{"schedule":"@every 1s","retain":"1h","durability":"fsync","home":"node%d"}`, 1+i%2)
+			w.call(1, nsqdPort, "POST /policy/change", settings, "pattern", "orders")
+		}
+		take("wait")
+		stored := w.storedTicks()
+		for second := 12; second < 38; second++ {
+			if n := strings.Count(stored, fmt.Sprintf("T00:00:%dZ", second)); n != 1 {
+				t.Errorf("the tick of second %d is stored %d times", second, n)
+			}
+		}
+	})
+}
