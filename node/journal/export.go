@@ -137,7 +137,7 @@ func (e *Export) Outline() (Outline, error) {
 		return Outline{}, errRemovedMeanwhile
 	}
 	o := Outline{Last: e.count, Released: e.renumber(t.released+1) - 1, FirstRetained: e.renumber(t.oldest()), Retention: retention, Created: t.created}
-	for _, s := range t.dropped {
+	for _, s := range t.dropped.all() {
 		if from, end := e.renumber(s.from), e.renumber(s.to+1); from < end {
 			o.Dropped = append(o.Dropped, [2]uint64{from, end - 1})
 		}

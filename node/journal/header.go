@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -17,11 +16,10 @@ import (
 // It includes the facts that a later leader needs: when the topic was created, so that a delete covers it whenever it gets a leader, and
 // which retention was set, by which policy. They follow the fields of a record, and a stored record may lack them.
 type header struct {
-	last     uint64   // number of the newest message
-	released uint64   // up to this one messages go to the channels; later ones wait in the topic
-	open     bool     // new messages are released at once
-	dropped  []span   // messages that were dropped before they were released, in order; replaced, never modified
-	sums     []uint64 // for each of those spans, the messages in it and in the earlier ones
+	last     uint64  // number of the newest message
+	released uint64  // up to this one messages go to the channels; later ones wait in the topic
+	open     bool    // new messages are released at once
+	dropped  spanSet // messages that were dropped before they were released
 
 	retains       bool   // finished messages are retained
 	firstRetained uint64 // number of the first retained message
@@ -32,9 +30,6 @@ type header struct {
 	stage       Stage
 	destination string
 }
-
-// span is a range of sequence numbers, both included.
-type span struct{ from, to uint64 }
 
 // apply applies a record that changes nothing but the header. The leader applies it twice: to its own header when it proposes the record,
 // and to the state when that is committed. unread is the first message that some cursor has not read.
@@ -82,63 +77,8 @@ func (h *header) drop(through uint64, later []span, oldest uint64) {
 		return
 	}
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from, b.from) })
-	h.addDropped(all, oldest)
+	h.dropped = h.dropped.with(all, oldest)
 	h.released = max(h.released, through)
-}
-
-// addDropped merges sorted spans into the dropped ones, and forgets those before oldest.
-func (h *header) addDropped(added []span, oldest uint64) {
-	if len(added) == 0 {
-		return
-	}
-	earlier := h.droppedFrom(oldest)
-	joined := make([]span, 0, len(earlier)+len(added))
-	for _, s := range earlier {
-		for ; len(added) > 0 && added[0].from < s.from; added = added[1:] {
-			joined = appendSpan(joined, added[0])
-		}
-		joined = appendSpan(joined, s)
-	}
-	for _, s := range added {
-		joined = appendSpan(joined, s)
-	}
-	h.setDropped(joined)
-}
-
-// setDropped replaces the dropped ranges, and computes the running totals that make counting them quick.
-func (h *header) setDropped(spans []span) {
-	h.dropped, h.sums = spans, slices.Grow([]uint64(nil), len(spans))
-	var sum uint64
-	for _, s := range spans {
-		sum += s.to + 1 - s.from
-		h.sums = append(h.sums, sum)
-	}
-}
-
-// droppedBefore counts the dropped messages before a sequence number.
-func (h *header) droppedBefore(number uint64) (n uint64) {
-	later := h.droppedFrom(number)
-	if i := len(h.dropped) - len(later); i > 0 {
-		n = h.sums[i-1]
-	}
-	if len(later) > 0 && later[0].from < number {
-		n += number - later[0].from
-	}
-	return n
-}
-
-// droppedFrom returns the spans that end at a sequence number or later.
-func (h *header) droppedFrom(number uint64) []span {
-	return h.dropped[sort.Search(len(h.dropped), func(i int) bool { return h.dropped[i].to >= number }):]
-}
-
-// appendSpan appends a span that begins no earlier than the last one, or joins the two.
-func appendSpan(spans []span, s span) []span {
-	if n := len(spans); n > 0 && spans[n-1].to+1 >= s.from {
-		spans[n-1].to = max(spans[n-1].to, s.to)
-		return spans
-	}
-	return append(spans, s)
 }
 
 // after returns the sequence number reached by skipping n messages from number. Dropped messages do not count.
@@ -163,17 +103,15 @@ func (h *header) oldestKept(unread uint64) uint64 {
 // undropped returns the parts of [from, to) that were not dropped.
 func (h *header) undropped(from, to uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(from, to uint64) bool) {
-		for _, s := range h.droppedFrom(from) {
-			if from >= to {
+		for from < to {
+			s := span{noNumber, noNumber}
+			if len(h.dropped) > 0 {
+				s, _ = h.dropped.next(from)
+			}
+			if (from < s.from && !yield(from, min(s.from, to))) || s.to >= to {
 				return
 			}
-			if end := min(s.from, to); from < end && !yield(from, end) {
-				return
-			}
-			from = max(from, s.to+1)
-		}
-		if from < to {
-			yield(from, to)
+			from = s.to + 1
 		}
 	}
 }
@@ -191,7 +129,7 @@ func (h *header) count(from, to uint64) int64 {
 	if from >= to {
 		return 0
 	}
-	return int64(to - from - (h.droppedBefore(to) - h.droppedBefore(from)))
+	return int64(to - from - (h.dropped.countBefore(to) - h.dropped.countBefore(from)))
 }
 
 // countFrom counts the messages from a sequence number on.
@@ -240,12 +178,12 @@ func (h *header) readMetadata(r *reader) {
 
 // appendNumbering appends last, released, open and the dropped spans, for a snapshot.
 func (h *header) appendNumbering(b []byte) []byte {
-	return appendSpans(appendBool(appendUints(b, h.last, h.released), h.open), h.dropped)
+	return appendSpans(appendBool(appendUints(b, h.last, h.released), h.open), h.dropped.all())
 }
 
 func (h *header) readNumbering(r *reader) {
 	h.last, h.released, h.open = r.Uint(), r.Uint(), r.bool()
-	h.setDropped(r.spans())
+	h.dropped = spanSet(nil).extended(r.spans())
 }
 
 func appendSpans(b []byte, spans []span) []byte {

@@ -32,7 +32,9 @@ func (s *state) String() string {
 	var text strings.Builder
 	for _, name := range s.names() {
 		t := s.topics[name]
-		fmt.Fprintf(&text, "%s %+v; ", name, t.header)
+		h := t.header
+		h.dropped = nil // its chunks differ between replicas
+		fmt.Fprintf(&text, "%s %+v dropped %v; ", name, h, t.dropped.all())
 		for _, channel := range slices.Sorted(maps.Keys(t.cursors)) {
 			c := t.cursors[channel]
 			fmt.Fprintf(&text, "%s/%s created %d next %d unfinished %v; ", name, channel, c.created, c.next, slices.Collect(c.unfinished.all()))

@@ -158,7 +158,7 @@ func (r *revoking) apply() {
 	if t.removed {
 		return
 	}
-	t.addDropped(r.dropped, t.oldest())
+	t.dropped = t.dropped.with(r.dropped, t.oldest())
 	if t.released < r.finished { // the topic was paused during the write
 		t.releaseThrough(r.finished)
 	}

@@ -107,7 +107,7 @@ func (s *runTable) countDeferred(clock *message.Clock, h *header, from, to uint6
 		_, s.earliest = s.deferred.takeDue(clock.At(now))
 		s.nextPrune = now.Add(pauseAfterScan(&s.deferred))
 	}
-	if len(h.droppedFrom(from)) > len(s.deferred.blocks) { // counting each range would decode the blocks again and again
+	if len(h.dropped) > 1 { // counting each of that many ranges would decode the blocks again and again
 		for range s.deferred.undropped(h, from, to) {
 			n++
 		}
@@ -136,12 +136,12 @@ func (s *runTable) deferredIn(clock *message.Clock, h header, from, to uint64) i
 // undropped returns the messages with sequence numbers in [from, to) that their topic has not dropped.
 func (s *pendingSet) undropped(h *header, from, to uint64) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
-		dropped := h.droppedFrom(from)
+		var dropped span
 		for p := range s.between(from, to) {
-			for len(dropped) > 0 && dropped[0].to < p.number {
-				dropped = dropped[1:]
+			if dropped.to < p.number {
+				dropped, _ = h.dropped.next(p.number)
 			}
-			if isDropped := len(dropped) > 0 && dropped[0].from <= p.number; !isDropped && !yield(p) {
+			if p.number < dropped.from && !yield(p) {
 				return
 			}
 		}

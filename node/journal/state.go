@@ -114,7 +114,7 @@ func (s *state) applyNumber(t *topicState, r *record, how applyContext) error {
 // skipThrough counts the missing messages up to last as lost and dropped. They were in a damaged entry.
 func (t *topicState) skipThrough(last uint64) {
 	if last > t.last {
-		t.setDropped(append(slices.Clip(t.dropped), span{t.last + 1, last}))
+		t.dropped = t.dropped.with([]span{{t.last + 1, last}}, 0)
 		t.lost += last - t.last
 		t.extend(last - t.last)
 	}

@@ -422,7 +422,7 @@ func (t *Topic) remove() {
 	}
 	clear(t.cursors)
 	t.released, t.removed, t.retains = t.last, true, false
-	t.setDropped(nil)
+	t.dropped = nil
 }
 
 func (t *Topic) clock() *message.Clock { return t.journal.o.Clock }
