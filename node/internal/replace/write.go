@@ -110,9 +110,21 @@ func (w *write) Choose(first uint64) []journal.Revocation {
 	return w.revoked
 }
 
+// running returns the digest under which the revoked messages of an id stay while a channel has them. Only a cancel looks
+// there, or each publish of a busy id would revoke them all again.
+func (id digest) running() digest {
+	id[len(id)-1]++
+	return id
+}
+
 func (w *write) revoke(id digest) {
 	for _, l := range w.index.logs {
-		for _, number := range l.ids.take(id) {
+		numbers := l.ids.take(id)
+		if w.why == message.ByCancel {
+			numbers = append(numbers, l.ids.take(id.running())...)
+			slices.Sort(numbers)
+		}
+		for _, number := range slices.Compact(numbers) { // after a replay, a message may be under both
 			w.revoked = append(w.revoked, journal.Revocation{Log: l.Topic, Number: number, Why: w.why})
 			w.revokedIDs = append(w.revokedIDs, id)
 		}
@@ -127,8 +139,10 @@ func (w *write) Written(err error) {
 	defer x.mu.Unlock()
 	isLent := func(c *journal.RevokedCopy) bool { return c.Lent != 0 }
 	for i, r := range w.revoked {
-		if err != nil || slices.ContainsFunc(r.Copies, isLent) {
+		if err != nil {
 			x.logOf(r.Log).ids.add(w.revokedIDs[i], r.Number)
+		} else if slices.ContainsFunc(r.Copies, isLent) {
+			x.logOf(r.Log).ids.add(w.revokedIDs[i].running(), r.Number)
 		}
 	}
 	if err == nil {
