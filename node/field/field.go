@@ -7,6 +7,7 @@ package field
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -126,6 +127,19 @@ func (f Field) IsZero() bool { return f.text == "" }
 
 // Several reports whether f is a composite field, such as /source,/id. Only Value supports those.
 func (f Field) Several() bool { return f.several != unique.Handle[parts]{} }
+
+// Includes reports whether f has all parts of another field, so that bodies which agree in f agree in that too.
+func (f Field) Includes(other Field) bool {
+	return !slices.ContainsFunc(other.parts(), func(p part) bool { return !slices.Contains(f.parts(), p) })
+}
+
+func (f Field) parts() []part {
+	if !f.Several() {
+		return []part{f.part}
+	}
+	all := f.several.Value()
+	return slices.DeleteFunc(all[:], func(p part) bool { return p.kind == none })
+}
 
 // String returns the text that Parse reads.
 func (f Field) String() string { return f.text }

@@ -60,9 +60,8 @@ func (f Field) ParseValue(text string) (string, error) {
 	if !f.Several() {
 		return text, nil
 	}
-	all := f.several.Value()
 	r := csv.NewReader(strings.NewReader(text))
-	r.FieldsPerRecord = len(slices.DeleteFunc(all[:], func(p part) bool { return p.kind == none }))
+	r.FieldsPerRecord = len(f.parts())
 	lines, err := r.ReadAll()
 	if err != nil || len(lines) != 1 {
 		return "", fmt.Errorf("an id for %v needs %d values, separated by commas and quoted as in CSV", f, r.FieldsPerRecord)

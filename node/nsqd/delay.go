@@ -10,7 +10,7 @@ import (
 )
 
 // CheckTTL returns an error if a message with this delay would expire before it is due. longestTTL is the result of
-// policy.Rules.LongestTTL.
+// policy.Rules.DeliveryTTL.
 func CheckTTL(delay, longestTTL time.Duration) error {
 	if longestTTL == 0 || delay < longestTTL {
 		return nil
@@ -34,7 +34,7 @@ func (c *conn) delayLimits() delayLimits {
 	}
 	isCurrent := to.delays != nil && &to.delays.rules[0] == &rules[0] // rules are replaced, never changed
 	if !isCurrent {
-		to.delays = &delayLimits{rules, rules.For(to.name).DeferLimit(c.server.o.MaxReqTimeout), rules.LongestTTL(to.name)}
+		to.delays = &delayLimits{rules, rules.For(to.name).DeferLimit(c.server.o.MaxReqTimeout), rules.DeliveryTTL(to.name)}
 	}
 	return *to.delays
 }

@@ -19,7 +19,7 @@ func (l Limits) replaceConflict() string {
 	case l.Replace.IsZero():
 	case !l.Key.IsZero():
 		return "replace cannot go with key, because it would take messages out of the order of their key"
-	case l.Replace == l.Dedupe:
+	case l.Replace.Includes(l.Dedupe):
 		return fmt.Sprintf("replace cannot go with a dedupe of the same field %v, which would leave out each replacement as a duplicate", l.Dedupe)
 	case l.homeText == NoHome:
 		return "replace cannot go with home=off, because one journal must see all publishes"

@@ -105,8 +105,21 @@ func (r Rules) Shortest(setting string) (shortest time.Duration) {
 }
 
 // LongestTTL returns the longest message-ttl that a present or future channel of a topic may have. 0 is no limit.
+// It is at least that of the topic itself.
 func (r Rules) LongestTTL(topic string) time.Duration {
-	longest := r.For(topic).MessageTTL
+	return r.raiseTTL(topic, r.For(topic).MessageTTL)
+}
+
+// DeliveryTTL is like LongestTTL, but ignores the topic's own message-ttl if a rule overrides that for all channels.
+func (r Rules) DeliveryTTL(topic string) time.Duration {
+	if !slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[MessageTTL] != "" }) { // which saves matching the rules
+		return 0
+	}
+	return r.raiseTTL(topic, r.ForChannel(topic, "*").MessageTTL)
+}
+
+// raiseTTL returns the longest of a message-ttl and those that the rules for a topic's channels give.
+func (r Rules) raiseTTL(topic string, longest time.Duration) time.Duration {
 	for _, rule := range r {
 		_, channels := SplitPattern(rule.Pattern)
 		if channels == "" || !Concerns(rule.Pattern, topic) {
