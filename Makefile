@@ -194,7 +194,7 @@ bounds: build ## show the memory for keys and waiting messages, within their lim
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -bounds=10 $(FLAGS)
 
 .PHONY: scheduled
-scheduled: build ## move and cancel jobs among a thousand and among a million, with three replicas (two minutes)
+scheduled: build ## move and cancel jobs among a thousand and among a million, with three replicas (a minute)
 	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -scheduled=1000000
 

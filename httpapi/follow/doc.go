@@ -8,7 +8,7 @@
 //
 // It is a thin layer: a Consumer is an *nsq.Consumer, whose other methods and settings stay as they are, and a Producer is a
 // client.Producer that uses all nodes in turn. Constructors do no I/O; Follow starts, Stop ends. Package node/client does the same
-// without go-nsq's connections, and consumes several times as fast.
+// without go-nsq's connections.
 //
 // The exported API of this package is stable: programs that use it keep working with later releases.
 //

@@ -1,5 +1,5 @@
 // Package client publishes to nsqmesh and to stock nsqd, and consumes from them. It takes the place of go-nsq, whose Message, Handler
-// and Config it uses, and is several times as fast.
+// and Config it uses.
 //
 //	worker := client.Worker{Topic: "orders", Channel: "billing", Nodes: []string{"10.0.0.1:4150"}}
 //	err := worker.Run(ctx, 10, func(ctx context.Context, m *nsq.Message) error {
