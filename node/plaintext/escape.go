@@ -29,7 +29,8 @@ func escape(text, except string) string {
 			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
 		}
 		b.WriteString(char)
-		text, before = text[size:], r
+		before, _ = utf8.DecodeLastRuneInString(char) // as it is written, because a joiner cannot shape an escape
+		text = text[size:]
 	}
 	return b.String()
 }

@@ -60,7 +60,7 @@ func TestAnErrorOfManyWorkersDoesNotPushOutARareOne(t *testing.T) {
 }
 
 func FuzzCleanedTextsAreShortLines(f *testing.F) {
-	for _, text := range []string{"", "a\tb\r\n\x1b[2J\xff\u202e", strings.Repeat("ü", 500), strings.Repeat("\x00", 100), strings.Repeat("x", MaxError)} {
+	for _, text := range []string{"", "\xff\u200d", "a\tb\r\n\x1b[2J\xff\u202e", strings.Repeat("ü", 500), strings.Repeat("\x00", 100), strings.Repeat("x", MaxError)} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
