@@ -141,7 +141,8 @@ func (b *backlog) check() {
 	b.consume("retried", 2*backlogSize, "FIN %s")
 
 	b.awaitDeadLetters()
-	b.run("dead-letter send-back PREFIX.failed --all --yes")
+	// Soon after a start, a journal may return to its owner while the command runs, which then asks for another try.
+	b.await("dead-letter send-back PREFIX.failed --all --yes", "")
 	b.consume("failed", backlogSize, "FIN %s")
 }
 
