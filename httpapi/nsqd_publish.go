@@ -58,7 +58,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 		if ms > limit.Milliseconds() {
 			return nil, withReason{errInvalidDefer, queue.DelayTooLong(limit)}
 		}
-		if err := nsqd.CheckTTL(time.Duration(ms)*time.Millisecond, a.Node.Policies().DeliveryTTL(topic.Name())); err != nil {
+		if err := a.checkTTL(topic, time.Duration(ms)*time.Millisecond); err != nil {
 			return nil, err
 		}
 		if ms > 0 {
@@ -70,6 +70,14 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	defer a.releaseBatch(b)
 	b.messages = append(b.messages, m)
 	return a.publish(topic, b.messages)
+}
+
+// checkTTL refuses a delay after which no channel could deliver the message.
+func (a *Nsqd) checkTTL(topic *queue.Topic, delay time.Duration) error {
+	if a.Node == nil { // a broker alone has no policies
+		return nil
+	}
+	return nsqd.CheckTTL(delay, a.Node.Policies().DeliveryTTL(topic.Name()))
 }
 
 // mpub publishes the body as several messages. It queues nothing before all of the body has been read and checked.
