@@ -20,15 +20,6 @@ type policyAnswer struct {
 	Schedules map[string]api.Schedule `json:"schedules"`
 }
 
-// ignoredOf returns the settings of a rule of the mesh that have no effect on the node that has answered.
-func (a *policyAnswer) ignoredOf(rule policy.Rule) []string {
-	if a.Ignored == nil {
-		const protocol = 6 // of 0.6.0, which does not report them
-		return policy.IgnoredAt(rule, protocol)
-	}
-	return a.Ignored[rule.Pattern]
-}
-
 // Policies lists the policies of all nodes.
 func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	s, err := a.State(ctx)

@@ -30,7 +30,7 @@ var meshProblems = []problem{
 	{kind: "raft", label: "catalog", ofMesh: catalogLacksVoters, failsCheck: true,
 		next: "Start the missing voters; `nsqmesh raft status` names them."},
 	{kind: "release", label: "old release", ofNode: isOutdated, grave: true, failsCheck: true,
-		next: "Upgrade that node to 0.6.0 or later."},
+		next: "Upgrade that node to 0.7.0 or later."},
 	{kind: "node", ofNode: isDown, // the check decides by --expect and by the member's status
 		next: "Start it again on its data directory, or fix its network; `nsqmesh node risk` says what is at stake."},
 	{kind: "link", ofNode: failsToLink, grave: true, failsCheck: true,
@@ -182,7 +182,7 @@ func ignoresSettings(s *MeshState, m *member) Alert {
 			continue
 		}
 		for _, rule := range answer.Rules {
-			if names := answer.ignoredOf(rule); rule.Source == policy.Mesh && len(names) > 0 {
+			if names := answer.Ignored[rule.Pattern]; rule.Source == policy.Mesh && len(names) > 0 {
 				found = append(found, strings.Join(names, ", ")+" of the policy for "+rule.Pattern)
 			}
 		}

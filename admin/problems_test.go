@@ -28,13 +28,12 @@ func TestStatusCheckAndRiskShareProblems(t *testing.T) {
 	}
 	restoring := policyAnswer{Rules: policy.Rules{{Pattern: "new", Source: policy.Mesh, Policy: policy.Policy{"restoring": "r"}}}}
 	later := policy.Rules{{Pattern: "jobs", Source: policy.Mesh, Policy: policy.Policy{"future": "1", "relay": "true"}}}
-	reported := policyAnswer{Rules: later, Ignored: map[string][]string{"jobs": {"relay"}}}
+	reported := policyAnswer{Rules: later, Ignored: map[string][]string{"jobs": {"future"}}}
 	for says, arrange := range map[string]func(*fakeFleet){
 		"fails to reload":                    answer("/vitals", api.Vitals{ReloadFails: true}),
 		"cannot connect to n3":               answer("/vitals", api.Vitals{Links: &api.Links{Failing: []string{"id-n3"}}}),
 		"closed to clients: new":             answer("/policy", restoring),
-		"ignores relay of the policy for j":  answer("/policy", reported),
-		"ignores future of the policy for j": answer("/policy", policyAnswer{Rules: later}), // as 0.6.0 answers
+		"ignores future of the policy for j": answer("/policy", reported),
 		"no quorum":                          answer("/journals", journalsOfThree("n2", "n3")),
 		"n2: its health cannot be checked":   fail("/vitals", 500),
 		"n2: its replicas cannot be checked": fail("/journals", 403),

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/field"
@@ -49,3 +50,15 @@ func (r Rules) Throttle() bool {
 //
 // Deprecated: nothing waits for a safer home; the present one serves the topic until its handover.
 func (l Limits) AwaitsSaferHome() bool { return l.HomeSafety != 0 && l.HomeSafety < l.Safety() }
+
+// IgnoredAt is like Ignored for the earlier release that speaks a protocol.
+//
+// Deprecated: every member reports the settings that it ignores.
+func IgnoredAt(r Rule, protocol int) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), func(name string) bool {
+		if protocol < 7 && (name == ReplaceSetting || name == ScheduleSetting) {
+			return false
+		}
+		return r.follows(name) && Policy{name: r.Policy[name]}.CheckProtocol(protocol) == nil
+	})
+}

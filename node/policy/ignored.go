@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 )
@@ -11,12 +12,14 @@ func Ignored(r Rule) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), r.follows)
 }
 
-// IgnoredAt is like Ignored for the earlier release that speaks a protocol.
-func IgnoredAt(r Rule, protocol int) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), func(name string) bool {
-		s, _ := findSetting(name)
-		return r.follows(name) && s.Protocol() <= protocol
-	})
+// CheckProtocol returns an error if p has a setting that a node with this version of the protocol would ignore.
+func (p Policy) CheckProtocol(protocol int) error {
+	for _, s := range settings {
+		if p[s.Name] != "" && protocol < s.Protocol() {
+			return fmt.Errorf("%w: some nodes would ignore %s: first upgrade all nodes, also those that are down", ErrInvalid, s.Name)
+		}
+	}
+	return nil
 }
 
 // follows reports whether this release knows a setting of the rule, and its value.

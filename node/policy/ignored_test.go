@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"testing"
 )
@@ -19,15 +20,20 @@ func TestSettingsOfALaterReleaseAreNamedAndCanBeUnset(t *testing.T) {
 	}
 }
 
-func TestNewSettingIsIgnoredByTheEarlierRelease(t *testing.T) {
-	const ofProtocol6 = 34
-	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 6 }); len(old) != ofProtocol6 {
-		t.Errorf("%d settings lack the mark of a later protocol, but 0.6.0 knows %d", len(old), ofProtocol6)
+func TestNewSettingIsRefusedUntilAllNodesKnowIt(t *testing.T) {
+	const ofProtocol7 = 36
+	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 7 }); len(old) != ofProtocol7 {
+		t.Errorf("%d settings lack the mark of a later protocol, but 0.7.0 knows %d", len(old), ofProtocol7)
 	}
 	defer func(before []Setting) { settings = before }(settings)
-	settings = append(Settings(), Setting{Name: "new", marks: protocol7, set: onOff(func(*Limits, bool) {})})
-	rule := rulesOf("jobs new=true key-rate=1/s")[0]
-	if got := IgnoredAt(rule, 6); !slices.Equal(got, []string{"new"}) || len(Ignored(rule)) > 0 {
-		t.Errorf("0.6.0 ignores %q, and this release %q", got, Ignored(rule))
+	settings = append(Settings(), Setting{Name: "new", marks: protocol8})
+	for _, c := range []struct {
+		setting  string
+		protocol int
+		want     error
+	}{{"new", 7, ErrInvalid}, {"new", 8, nil}, {ReplaceSetting, 7, nil}} {
+		if err := (Policy{c.setting: "/id"}).CheckProtocol(c.protocol); !errors.Is(err, c.want) {
+			t.Errorf("%s with protocol %d: got %v, want %v", c.setting, c.protocol, err, c.want)
+		}
 	}
 }

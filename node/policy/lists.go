@@ -52,7 +52,7 @@ func listMistake(name, text string) string {
 }
 
 // withoutRepeated leaves out the values that a filter lists twice, by which a user confirms them. A new escape would
-// not do, because 0.6.0 ignores a filter that it cannot parse.
+// not do, because the last release ignores a filter that it cannot parse.
 func withoutRepeated(list string) string {
 	values, times := oneValue.FindAllString(list, -1), map[string]int{}
 	for _, value := range values {

@@ -144,7 +144,7 @@ type marks uint8
 const (
 	forChannels marks = 1 << iota // a pattern for channels may have it
 	kept                          // clients rely on it, so it goes only when a user names it (promise.go)
-	protocol7                     // a node with an older protocol would ignore it
+	protocol8                     // a node with an older protocol would ignore it
 )
 
 // The groups of settings.
@@ -159,8 +159,8 @@ const (
 
 // Protocol returns the version of the protocol that all nodes must speak before the mesh may have the setting, or 0.
 func (s Setting) Protocol() int {
-	if s.marks&protocol7 != 0 {
-		return 7
+	if s.marks&protocol8 != 0 {
+		return 8
 	}
 	return 0
 }
@@ -242,7 +242,7 @@ var settings = []Setting{
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.ChannelIdleDelete = d }))},
 	{"max-defer", onLimits, 0, "duration", "longest delay of a publish or a requeue; up to 366d on durable topics",
 		duration(func(l *Limits, d time.Duration) { l.MaxDefer = d })},
-	{ScheduleSetting, onDeliveries, kept | protocol7, "cron line or interval, such as @every 10s",
+	{ScheduleSetting, onDeliveries, kept, "cron line or interval, such as @every 10s",
 		`when the mesh publishes {"at":"TIME"} to the topic of this exact name, as in "CRON_TZ=Europe/Berlin 30 2 * * *"; UTC without a zone`,
 		setSchedule},
 	{"relay", onDeliveries, 0, "true or false", "whether messages that wait on one node go to ready consumers on another; true if unset",
@@ -274,7 +274,7 @@ var settings = []Setting{
 	{dedupeWindow, onOrder, kept, "duration", "how long dedupe remembers an id, 5m if unset; messages are retained as long", setDedupeWindow},
 	{dedupeMaxIDs, onOrder, kept, "number",
 		"ids that dedupe keeps in memory for a topic, 40,000,000 if unset; beyond that the window is shorter", setDedupeMaxIDs},
-	{ReplaceSetting, onOrder, kept | protocol7, "field",
+	{ReplaceSetting, onOrder, kept, "field",
 		"part of the body, such as /id; a publish replaces the unfinished message with the same one, which can also be cancelled", setReplace},
 	{RequireFields, onOrder, kept, "true or false", "whether a publish is refused if a body lacks the field of key, dedupe or replace",
 		onOff(func(l *Limits, on bool) { l.RequireFields = on })},

@@ -96,7 +96,7 @@ type failure struct {
 func (f *failure) append(b []byte) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, f.channel), uint64(f.id)), uint64(f.why.ID))
 	b = message.AppendText(message.AppendText(b, f.why.Worker), f.why.Error)
-	if f.why.Outcome.IsVerdict() { // 0.6.0 does not read this far
+	if f.why.Outcome.IsVerdict() {
 		b = append(b, byte(f.why.Outcome))
 	}
 	return b

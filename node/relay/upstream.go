@@ -265,10 +265,7 @@ func (u *upstream) receive(kind byte, r *frame) error {
 	}
 	switch kind {
 	case frameOffer:
-		need := uint64(0) // 0.6.0 sends none until it has read the load that follows the subscription
-		if len(r.Rest) > 0 {
-			need = min(r.Uint(), math.MaxInt64)
-		}
+		need := min(r.Uint(), math.MaxInt64)
 		sub.source.offer(offer{u, number}, time.Duration(need))
 	case frameDurable:
 		sub.source.channel.RememberRelayed()

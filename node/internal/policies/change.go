@@ -117,10 +117,8 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 
 // checkMembers returns an error if the nodes of the mesh are too old or too few for a change.
 func (pc *Changer) checkMembers(c policy.Change) error {
-	for _, s := range policy.Settings() {
-		if c.Set[s.Name] != "" && pc.peers.Protocol() < s.Protocol() {
-			return fmt.Errorf("%w: some nodes would ignore %s: first upgrade all nodes, also those that are down", policy.ErrInvalid, s.Name)
-		}
+	if err := c.Set.CheckProtocol(pc.peers.Protocol()); err != nil {
+		return err
 	}
 	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: c.Pattern, Policy: c.Set}}).Replicas() {
 		if err := pc.peers.Members().CheckReplicas(wanted); err != nil {

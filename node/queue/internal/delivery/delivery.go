@@ -21,7 +21,7 @@ const (
 	Superseded         // a later delivery has taken its place, so the node that has lent it needs no answer
 	Abandoned          // its consumer is gone, so the node that has lent it runs the rest of its timeout
 
-	// A verdict is a kind of requeue. It travels beside Requeued, which is all that a node of 0.6.0 sees of it.
+	// A verdict is a kind of requeue. A relay answers Requeued, and sends the verdict with the failure.
 	Rejected  // the message can never succeed, so it is given up at once
 	Postponed // it is too early for the message, so this was neither an attempt nor a failure
 )
