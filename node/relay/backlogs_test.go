@@ -29,10 +29,7 @@ func TestIdleBacklogsChangeNoWorkload(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, 2))
 				alone := playInSmallMemory(t, w, func(*realMesh, string) {})
 				beside := playInSmallMemory(t, w, func(m *realMesh, node string) { m.addBacklogs(r, node) })
-				want, got := alone.result(w.length), beside.result(w.length)
-				s.plain = result{s.plain.done + want.done, s.plain.wait + want.wait}
-				s.ours = result{s.ours.done + got.done, s.ours.wait + got.wait}
-				s.toleratedWait += scaled(want.wait, longestWait) + slack(alone)
+				s.count(beside.result(w.length), alone)
 			}
 			if t.Log(&s); s.loses() {
 				t.Errorf("it does worse beside idle backlogs: %v", drawWorkload(seed, 0))

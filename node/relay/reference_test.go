@@ -45,7 +45,7 @@ func (r *reference) entry(p program) int {
 	return p.node
 }
 
-func (r *reference) subscribe(node int, deliver func(message.ID, int)) server {
+func (r *reference) subscribe(node int, _ string, deliver func(message.ID, int)) server {
 	c := &plainClient{node: &r.nodes[node], deliver: deliver}
 	c.node.line = append(c.node.line, c)
 	return c

@@ -2,6 +2,8 @@ package relay
 
 import (
 	"cmp"
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -24,6 +26,7 @@ type stage struct {
 type attempt struct {
 	job, worker int
 	began       time.Duration
+	succeeds    bool
 }
 
 type event struct {
@@ -35,7 +38,7 @@ type event struct {
 type system interface {
 	publish(node int, jobs []int)
 	entry(p program) (node int) // at which a worker with one connection connects
-	subscribe(node int, deliver func(message.ID, int)) server
+	subscribe(node int, name string, deliver func(message.ID, int)) server
 }
 
 // server is the node's end of a connection.
@@ -102,7 +105,10 @@ func (s *stage) publishFrom(first int) {
 type process struct {
 	*stage
 	program
-	number   int
+	number      int
+	random      *rand.Rand // the same for the mesh and the reference
+	connections []*connection
+
 	queued   []task
 	busy     int // handlers
 	handled  int // tasks
@@ -119,15 +125,31 @@ type task struct {
 type connection struct {
 	server
 	latency time.Duration
+
+	unread    []task // go-nsq reads a connection's next message only when a handler has taken the last one
+	isBlocked bool
+
+	ready, updates         int
+	lastReady, lastMessage time.Duration
 }
 
+// name returns what the process calls itself. As with the client libraries, that is the name of its host.
+func (p *process) name() string { return cmp.Or(p.host, fmt.Sprint("host-of-", p.number)) }
+
 func (p *process) start() {
+	p.random = rand.New(rand.NewPCG(uint64(p.number), uint64(p.length)))
 	if p.layout == lookups {
-		for node := range p.nodes {
-			p.connect(node, p.maxInFlight/p.nodes)
+		for _, node := range p.random.Perm(p.nodes) {
+			p.connect(node)
 		}
 	} else {
-		p.connect(p.system.entry(p.program), p.maxInFlight)
+		p.connect(p.system.entry(p.program))
+	}
+	if len(p.connections) > p.maxInFlight {
+		p.after(scaled(redistributeInterval, p.random.Float64()), p.redistributeRDY)
+	}
+	if p.present.to < p.length {
+		p.after(p.present.to-p.now(), p.leave)
 	}
 	if p.flush > 0 {
 		p.tick()
@@ -137,20 +159,36 @@ func (p *process) start() {
 	}
 }
 
-func (p *process) connect(node, ready int) {
-	c := &connection{latency: ms / 20}
+func (p *process) connect(node int) {
+	c := &connection{latency: ms / 20, lastMessage: p.now()}
 	if node != p.node {
 		c.latency += p.roundTrip / 2
 	}
-	c.server = p.system.subscribe(node, func(id message.ID, job int) {
+	c.server = p.system.subscribe(node, p.name(), func(id message.ID, job int) {
 		p.after(c.latency, func() {
-			p.queued = append(p.queued, task{id, job, c})
+			c.unread = append(c.unread, task{id, job, c})
+			p.read(c)
 			p.work()
 		})
 	})
-	c.setReady(ready)
-	if p.present.to < p.length {
-		p.after(p.present.to-p.now(), func() { c.setReady(0) })
+	p.connections = append(p.connections, c)
+	p.divideRDY()
+}
+
+// leave makes the process take no more messages. It still answers those that it has.
+func (p *process) leave() {
+	p.maxInFlight = 0
+	for _, c := range p.connections {
+		p.updateRDY(c, 0)
+	}
+}
+
+// read queues the next message of a connection for the handlers. A handler that collects a batch takes each message at once.
+func (p *process) read(c *connection) {
+	if len(c.unread) > 0 && !c.isBlocked {
+		p.queued, c.unread = append(p.queued, c.unread[0]), c.unread[1:]
+		c.isBlocked = p.batch == 0
+		c.lastMessage = p.now()
 	}
 }
 
@@ -164,18 +202,21 @@ func (p *process) tick() {
 func (p *process) work() {
 	for size := max(p.batch, 1); p.busy < p.handlers && (len(p.queued) >= size || p.flushDue); {
 		n := min(size, len(p.queued))
-		p.handle(p.queued[:n])
+		tasks := p.queued[:n]
 		p.queued, p.flushDue = p.queued[n:], false
+		p.handle(tasks)
 	}
 }
 
 // handle occupies a handler with one job, or one batch.
 func (p *process) handle(tasks []task) {
 	began := p.now()
-	for _, t := range tasks {
-		p.attempts = append(p.attempts, attempt{t.job, p.number, began})
-	}
 	succeeds := func(t task) bool { return !p.failing.covers(began) && began >= p.jobs[t.job].notBefore }
+	for _, t := range tasks {
+		p.attempts = append(p.attempts, attempt{t.job, p.number, began, succeeds(t)})
+		t.via.isBlocked = false
+		p.read(t.via)
+	}
 	takes := p.timeOf(p.jobs[tasks[0].job], p.program)
 	if !slices.ContainsFunc(tasks, succeeds) {
 		takes = min(takes, 5*ms)

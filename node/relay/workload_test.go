@@ -36,7 +36,8 @@ const (
 
 // program describes a worker.
 type program struct {
-	node        int // the nearest
+	node        int    // the nearest
+	host        string // if it shares one with other workers
 	handlers    int
 	maxInFlight int
 	batch       int           // if not 0, it collects this many jobs and runs them as one
@@ -69,14 +70,13 @@ func (w *workload) timeOf(j job, p program) time.Duration {
 	return scaled(j.takes, p.slowness)
 }
 
-func (w *workload) longestJob(p program) (longest time.Duration) {
-	for _, j := range w.jobs {
-		longest = max(longest, w.timeOf(j, p))
+// staffed returns how many nodes have workers. They are the first ones.
+func (w *workload) staffed() int {
+	if w.layout == farBacklog {
+		return w.nodes - 1
 	}
-	return longest
+	return w.nodes
 }
-
-func (w *workload) has(trait string) bool { return slices.Contains(w.traits, trait) }
 
 func (w *workload) String() string {
 	p := w.programs[0]
@@ -123,14 +123,21 @@ func drawWorkload(seed, variant uint64) *workload {
 		d.meanJob = scaled(d.timeout, d.between(0.1, 1.3))
 	}
 	d.drawPrograms()
-	d.drawJobs(variant)
-	d.drawTrouble()
+	if d.layout == lookups && d.trait("", "", "import") != "" {
+		d.fitJobsToOneConnection()
+	}
+	d.drawHosts()
+	trouble := d.trait("", "", "", "slow spell", "outage", "broken worker", "some not yet", "many not yet", "workers change")
+	d.drawJobs(variant, trouble != "" && trouble != "workers change")
+	d.drawTrouble(trouble)
 	return d.workload
 }
 
 func (d dice) drawPrograms() {
 	kind := d.trait("serial", "serial", "concurrent", "concurrent", "concurrent", "unequal", "batches by timer", "batches by count")
 	touches := d.trait("", "", "touch") != ""
+	// A max-in-flight below the number of nodes moves among them. Some users know that, and all whose batches would never fill.
+	roundsUp := d.layout == lookups && (strings.HasPrefix(kind, "batches") || d.trait("", "RDY for each node") != "")
 	draw := func() program {
 		p := program{handlers: 1, touches: touches, slowness: 1, present: spell{to: math.MaxInt64}}
 		switch kind {
@@ -146,17 +153,18 @@ func (d dice) drawPrograms() {
 		}
 		atOnce := max(p.handlers, p.batch)
 		p.maxInFlight = max(oneOf(d, atOnce, atOnce, 2*atOnce, int(d.between(1, 2501))), p.batch)
-		if d.layout == lookups { // each connection gets an equal part
+		if roundsUp {
 			p.maxInFlight = (p.maxInFlight + d.nodes - 1) / d.nodes * d.nodes
 		}
 		return p
 	}
-	staffed := d.nodes
-	if d.layout == farBacklog {
-		staffed--
+	staffed := d.staffed()
+	workers := staffed * (1 + d.IntN(max(6/staffed, 1)))
+	if d.layout == lookups {
+		workers = oneOf(d, 1, 2, workers, workers)
 	}
 	p := draw()
-	for i := range staffed * (1 + d.IntN(max(6/staffed, 1))) {
+	for i := range workers {
 		if kind == "unequal" {
 			p = draw()
 		}
@@ -165,7 +173,22 @@ func (d dice) drawPrograms() {
 	}
 }
 
-func (d dice) drawJobs(variant uint64) {
+// fitJobsToOneConnection draws jobs so long that the messages of one connection take much of the timeout, but not all of it.
+func (d dice) fitJobsToOneConnection() {
+	p := d.programs[0]
+	rounds := (max(p.maxInFlight/d.nodes, 1)-1)/max(p.handlers, p.batch) + 1
+	d.meanJob = scaled(d.timeout, d.between(0.25, 0.7)/float64(rounds))
+}
+
+// drawHosts may put several workers on one host, where they have one name. Behind a balancer they connect to different nodes.
+func (d dice) drawHosts() {
+	hosts := map[string]int{"one host": 1, "two hosts": 2}[d.trait("", "", "one host", "two hosts")]
+	for i := 0; hosts > 0 && i < len(d.programs); i++ {
+		d.programs[i].host = fmt.Sprint("host-", i%hosts)
+	}
+}
+
+func (d dice) drawJobs(variant uint64, willFail bool) {
 	capacity := 0.0 // the jobs that all workers can do in the time of one
 	for _, p := range d.programs {
 		capacity += float64(min(max(p.handlers, p.batch), p.maxInFlight)) / p.slowness
@@ -173,13 +196,20 @@ func (d dice) drawJobs(variant uint64) {
 	load := oneOf(d, 0.1, 0.4, 0.7, 0.9, 1.5)
 	d.traits = append(d.traits, fmt.Sprint("load ", load))
 	count := int(min(max(40*capacity*load, 600), 4000))
+	if willFail { // the workload must outlast the slack after failures, or it could not lose
+		d.meanJob = max(d.meanJob, scaled(5*afterFailures, capacity*load/float64(count)))
+	}
 	gap := scaled(d.meanJob, 1/(capacity*load))
+	count = min(count, max(int(30*time.Minute/gap), 100)) // even idle nodes take CPU to simulate
 	burst := 1
-	if d.trait("", "bursts") != "" {
+	isImport := slices.Contains(d.traits, "import") // of large batches at one node
+	if isImport {
+		burst = count / 10
+	} else if d.trait("", "bursts") != "" {
 		burst = int(d.between(4, float64(count/10)))
 	}
 	lengths := d.trait("equal jobs", "similar jobs", "random jobs", "rare long jobs")
-	atOneNode := d.layout == onePublisher || (d.layout == lookups && d.trait("", "one publisher") != "")
+	atOneNode := d.layout == onePublisher || isImport || (d.layout == lookups && d.trait("", "one publisher") != "")
 	d.Rand = rand.New(rand.NewPCG(d.Uint64(), variant)) // d is a copy, so later draws are the same for all variants
 	if d.layout == farBacklog {
 		for range count {
@@ -189,7 +219,7 @@ func (d dice) drawJobs(variant uint64) {
 	for range count / burst {
 		next := job{published: d.length}
 		if !atOneNode {
-			next.node = oneOf(d, d.programs...).node
+			next.node = d.IntN(d.staffed())
 		}
 		for range burst {
 			next.takes = d.jobLength(lengths)
@@ -215,11 +245,11 @@ func (d dice) jobLength(kind string) time.Duration {
 	return d.meanJob
 }
 
-func (d dice) drawTrouble() {
+func (d dice) drawTrouble(kind string) {
 	from := scaled(d.length, 0.3*d.Float64())
 	during := spell{from, from + scaled(d.length, d.between(0.01, 0.3))}
 	affected := d.programs[:oneOf(d, 1, len(d.programs))]
-	switch d.trait("", "", "", "slow spell", "outage", "broken worker", "some not yet", "many not yet", "workers change") {
+	switch kind {
 	case "slow spell":
 		for i := range affected {
 			affected[i].slow = during
