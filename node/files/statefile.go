@@ -54,50 +54,107 @@ type Loaded[T any] struct {
 // Load reads the file and responds to damage as declared. A missing file is neither an error nor damage. Load changes
 // no file. It logs damage unless log is nil.
 func (f StateFile[T]) Load(log *slog.Logger) (Loaded[T], error) {
+	return typed[T](f.untyped().load(log))
+}
+
+// Decode is the reverse of Encode. Its error is ErrDamaged or ErrNewerFormat.
+func (f StateFile[T]) Decode(content []byte) (Loaded[T], error) {
+	return typed[T](f.untyped().decode(content))
+}
+
+// Encode returns the content of the file for a value.
+func (f StateFile[T]) Encode(v T) ([]byte, error) { return f.untyped().encode(v) }
+
+// Save replaces the file and then its copy, and returns when both are safe on disk.
+func (f StateFile[T]) Save(v T) error { return f.untyped().save(v) }
+
+// untypedFile does the work of a StateFile, on values of type *T. Go compiles the methods of a generic type again in
+// every package that can reach it, which is nearly every one, so those stay short.
+type untypedFile struct {
+	disk                   Volume
+	path, copyPath, effect string
+	format                 int
+	noChecksum, newline    bool
+	onDamage               DamageResponse
+
+	newValue func() any
+	check    func(any) error
+}
+
+// untypedValue is a Loaded whose value is a *T, or nil if none was found.
+type untypedValue struct {
+	value  any
+	sealed bool
+	damage error
+}
+
+//go:noinline
+func (f StateFile[T]) untyped() *untypedFile {
+	u := &untypedFile{
+		disk: f.Disk, path: f.Path, copyPath: f.CopyPath, effect: f.Effect,
+		format: f.Format, noChecksum: f.NoChecksum, newline: f.Newline, onDamage: f.OnDamage,
+		newValue: func() any { return new(T) },
+	}
+	if check := f.Check; check != nil {
+		u.check = func(v any) error { return check(*v.(*T)) }
+	}
+	return u
+}
+
+//go:noinline
+func typed[T any](u untypedValue, err error) (Loaded[T], error) {
+	got := Loaded[T]{Found: u.value != nil, Sealed: u.sealed, Damage: u.damage}
+	if got.Found {
+		got.Value = *u.value.(*T)
+	}
+	return got, err
+}
+
+func (f *untypedFile) load(log *slog.Logger) (untypedValue, error) {
 	got, err := f.readCopies()
 	damaged := errors.Is(err, ErrDamaged)
 	switch {
 	case err == nil || errors.Is(err, fs.ErrNotExist):
-	case f.OnDamage == Ignore || (f.OnDamage == Rebuild && damaged):
-		got.Damage = err
-	case damaged && f.Effect != "":
-		return got, fmt.Errorf("%w; %s", err, f.Effect)
+	case f.onDamage == Ignore || (f.onDamage == Rebuild && damaged):
+		got.damage = err
+	case damaged && f.effect != "":
+		return got, fmt.Errorf("%w; %s", err, f.effect)
 	default:
 		return got, err
 	}
-	if got.Damage != nil && log != nil {
-		log.Error("failed to read a state file, going on without it", "effect", f.Effect, "err", got.Damage)
+	if got.damage != nil && log != nil {
+		log.Error("failed to read a state file, going on without it", "effect", f.effect, "err", got.damage)
 	}
 	return got, nil
 }
 
 // readCopies returns the file's content, or that of its copy if the file is missing, damaged or unreadable. If only one
-// of the two is intact, Damage says what is wrong with the other.
-func (f StateFile[T]) readCopies() (Loaded[T], error) {
-	first, err := f.read(f.Path)
-	second, secondErr := f.read(f.CopyPath)
+// of the two is intact, damage says what is wrong with the other.
+func (f *untypedFile) readCopies() (untypedValue, error) {
+	first, err := f.read(f.path)
+	second, secondErr := f.read(f.copyPath)
 	switch {
 	case errors.Is(secondErr, fs.ErrNotExist): // also after a crash during the first Save
 	case err == nil && errors.Is(secondErr, ErrDamaged):
-		first.Damage = secondErr
+		first.damage = secondErr
 	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) || (IOError(err) && secondErr == nil):
-		second.Damage = err
+		second.damage = err
 		return second, secondErr
 	}
 	return first, err
 }
 
-func (f StateFile[T]) read(path string) (got Loaded[T], err error) {
+func (f *untypedFile) read(path string) (got untypedValue, err error) {
 	if path == "" {
 		return got, fs.ErrNotExist
 	}
-	readFile := f.Disk.ReadAround // retries a failing sector for a while, which a dispensable file is not worth
-	if f.OnDamage == Ignore {
-		readFile = f.Disk.ReadFile
+	readFile := f.disk.ReadAround // retries a failing sector for a while, which a dispensable file is not worth
+	if f.onDamage == Ignore {
+		readFile = f.disk.ReadFile
 	}
 	content, err := readFile(path)
 	if err == nil {
-		got, err = f.Decode(content)
+		got, err = f.decode(content)
 	}
 	if err != nil {
 		return got, fmt.Errorf("read %s: %w", path, err)
@@ -105,28 +162,27 @@ func (f StateFile[T]) read(path string) (got Loaded[T], err error) {
 	return got, nil
 }
 
-// Decode is the reverse of Encode. Its error is ErrDamaged or ErrNewerFormat.
-func (f StateFile[T]) Decode(content []byte) (got Loaded[T], err error) {
-	if raw, ok := any(&got.Value).(*[]byte); ok {
-		got.Sealed, err = f.decodeBytes(content, raw)
+func (f *untypedFile) decode(content []byte) (got untypedValue, err error) {
+	got.value = f.newValue()
+	if raw, ok := got.value.(*[]byte); ok {
+		got.sealed, err = f.decodeBytes(content, raw)
 	} else {
-		got.Sealed, err = f.decodeJSON(content, &got.Value)
+		got.sealed, err = f.decodeJSON(content, got.value)
 	}
-	if err == nil && f.Check != nil {
-		err = f.Check(got.Value)
+	if err == nil && f.check != nil {
+		err = f.check(got.value)
 	}
 	if err == nil {
-		got.Found = true
 		return got, nil
 	}
 	if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNewerFormat) {
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	return Loaded[T]{}, err
+	return untypedValue{}, err
 }
 
-func (f StateFile[T]) decodeBytes(content []byte, v *[]byte) (sealed bool, err error) {
-	if f.NoChecksum {
+func (f *untypedFile) decodeBytes(content []byte, v *[]byte) (sealed bool, err error) {
+	if f.noChecksum {
 		*v = content
 		return false, nil
 	}
@@ -140,46 +196,44 @@ func (f StateFile[T]) decodeBytes(content []byte, v *[]byte) (sealed bool, err e
 
 // decodeJSON looks at the format after the checksum, so that a flipped bit does not pass for a newer release, and
 // before the other fields, whose types a newer release may have changed.
-func (f StateFile[T]) decodeJSON(content []byte, v *T) (sealed bool, err error) {
+func (f *untypedFile) decodeJSON(content []byte, v any) (sealed bool, err error) {
 	var head struct {
 		Format int `json:"format"`
 	}
 	if sealed, err = Unseal(content, &head); err != nil {
 		return false, err
 	}
-	if f.Format > 0 && head.Format > f.Format {
-		return false, fmt.Errorf("it has format %d, this release reads up to %d: %w", head.Format, f.Format, ErrNewerFormat)
+	if f.format > 0 && head.Format > f.format {
+		return false, fmt.Errorf("it has format %d, this release reads up to %d: %w", head.Format, f.format, ErrNewerFormat)
 	}
 	return sealed, json.Unmarshal(content, v)
 }
 
-// Encode returns the content of the file for a value.
-func (f StateFile[T]) Encode(v T) ([]byte, error) {
-	if raw, ok := any(v).([]byte); ok {
-		if f.NoChecksum {
+func (f *untypedFile) encode(v any) ([]byte, error) {
+	if raw, ok := v.([]byte); ok {
+		if f.noChecksum {
 			return raw, nil
 		}
 		return binary.BigEndian.AppendUint32(slices.Clip(raw), crc32.ChecksumIEEE(raw)), nil
 	}
 	content, err := json.Marshal(v)
 	if err != nil {
-		return nil, fmt.Errorf("encode %s: %w", f.Path, err)
+		return nil, fmt.Errorf("encode %s: %w", f.path, err)
 	}
-	if !f.NoChecksum {
+	if !f.noChecksum {
 		content = Seal(content)
 	}
-	if f.Newline {
+	if f.newline {
 		content = append(content, '\n')
 	}
 	return content, nil
 }
 
-// Save replaces the file and then its copy, and returns when both are safe on disk.
-func (f StateFile[T]) Save(v T) error {
-	content, err := f.Encode(v)
-	for _, path := range []string{f.Path, f.CopyPath} {
+func (f *untypedFile) save(v any) error {
+	content, err := f.encode(v)
+	for _, path := range []string{f.path, f.copyPath} {
 		if err == nil && path != "" {
-			err = f.Disk.Replace(path, content)
+			err = f.disk.Replace(path, content)
 		}
 	}
 	return err

@@ -38,30 +38,17 @@ func Asker(ctx context.Context) string {
 // because the handlers have no lock.
 func (c Call[Q, A]) Handle(p *Peers, answer Handler[Q, A]) {
 	p.handlers[c.Name] = answer
-	switch {
-	case c.OnStream:
-		p.HandleStreams(c.Name, func(ctx context.Context, conn net.Conn) {
-			_ = c.serve(ctx, conn, conn, answer) // the asker sees the stream end
-		})
-	case p.mesh != nil:
-		p.mesh.Handle(c.Name, func(ctx context.Context, from string, body []byte) ([]byte, error) {
-			var out bytes.Buffer
-			err := c.serve(context.WithValue(ctx, askerKey{}, from), bytes.NewReader(body), &out, answer)
-			return out.Bytes(), err
-		})
-	}
-}
-
-func (c Call[Q, A]) serve(ctx context.Context, in io.Reader, out io.Writer, answer Handler[Q, A]) error {
-	q, err := c.Question.Read(in)
-	if err != nil {
-		return err
-	}
-	a, err := answer(ctx, q)
-	if err != nil {
-		return err
-	}
-	return c.Answer.Write(out, a)
+	p.handle(c.Name, c.OnStream, func(ctx context.Context, in io.Reader, out io.Writer) error {
+		q, err := c.Question.Read(in)
+		if err != nil {
+			return err
+		}
+		a, err := answer(ctx, q)
+		if err != nil {
+			return err
+		}
+		return c.Answer.Write(out, a)
+	})
 }
 
 // AskAll puts a question to members at the same time, and says which of them gave no answer, and why.
@@ -71,45 +58,78 @@ func (c Call[Q, A]) AskAll(ctx context.Context, p *Peers, members Members, q Q) 
 
 // Ask puts a question to one member, which may be this node. It sets no timeout: call it within Gather, which applies
 // the Terms.
-func (c Call[Q, A]) Ask(ctx context.Context, p *Peers, id string, q Q) (A, error) {
-	switch {
-	case id == p.registry.ID():
+func (c Call[Q, A]) Ask(ctx context.Context, p *Peers, id string, q Q) (a A, err error) {
+	if id == p.registry.ID() {
 		return p.handlers[c.Name].(Handler[Q, A])(ctx, q)
-	case c.OnStream:
-		return c.askOnStream(ctx, p, id, q)
 	}
-	return c.askOnLink(ctx, p, id, q)
+	e := exchange{
+		name:          c.Name,
+		writeQuestion: func(w io.Writer) error { return c.Question.Write(w, q) },
+		readAnswer: func(r io.Reader) (err error) {
+			a, err = c.Answer.Read(r)
+			return err
+		},
+	}
+	if c.OnStream {
+		err = p.askOnStream(ctx, id, e)
+	} else {
+		err = p.askOnLink(ctx, id, e)
+	}
+	return a, err
 }
 
-func (c Call[Q, A]) askOnLink(ctx context.Context, p *Peers, id string, q Q) (a A, err error) {
+// exchange is one question and its answer without their types. The transports take this, so that they are compiled
+// once and not for each Call in each package.
+type exchange struct {
+	name          string
+	writeQuestion func(io.Writer) error
+	readAnswer    func(io.Reader) error
+}
+
+func (p *Peers) handle(name string, onStream bool, serve func(context.Context, io.Reader, io.Writer) error) {
+	switch {
+	case onStream:
+		p.HandleStreams(name, func(ctx context.Context, conn net.Conn) {
+			_ = serve(ctx, conn, conn) // the asker sees the stream end
+		})
+	case p.mesh != nil:
+		p.mesh.Handle(name, func(ctx context.Context, from string, body []byte) ([]byte, error) {
+			var out bytes.Buffer
+			err := serve(context.WithValue(ctx, askerKey{}, from), bytes.NewReader(body), &out)
+			return out.Bytes(), err
+		})
+	}
+}
+
+func (p *Peers) askOnLink(ctx context.Context, id string, e exchange) error {
 	var question bytes.Buffer
-	if err := c.Question.Write(&question, q); err != nil {
-		return a, err
+	if err := e.writeQuestion(&question); err != nil {
+		return err
 	}
 	var answer []byte
-	err = retryWhileBusy(ctx, func() (err error) {
-		answer, err = p.mesh.Call(ctx, id, c.Name, question.Bytes())
+	err := retryWhileBusy(ctx, func() (err error) {
+		answer, err = p.mesh.Call(ctx, id, e.name, question.Bytes())
 		return err
 	})
 	if err != nil {
-		return a, err
+		return err
 	}
-	return c.Answer.Read(bytes.NewReader(answer))
+	return e.readAnswer(bytes.NewReader(answer))
 }
 
-func (c Call[Q, A]) askOnStream(ctx context.Context, p *Peers, id string, q Q) (a A, err error) {
+func (p *Peers) askOnStream(ctx context.Context, id string, e exchange) error {
 	ctx, cancel := p.whileAlive(ctx, id)
 	defer cancel()
-	conn, err := p.Dial(ctx, id, c.Name)
+	conn, err := p.Dial(ctx, id, e.name)
 	if err != nil {
-		return a, err
+		return err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if err := c.Question.Write(conn, q); err != nil {
-		return a, err
+	if err := e.writeQuestion(conn); err != nil {
+		return err
 	}
-	return c.Answer.Read(conn)
+	return e.readAnswer(conn)
 }
 
 const (
