@@ -109,6 +109,7 @@ var allowedImports = map[string][]string{
 	"httpapi/openapi":             {},
 	"cmd/internal/testing/ports":  {},
 	"cmd/internal/testing/locked": {},
+	"node/backup/integration":     {},
 	"node/client/integration":     {},
 	"node/client/watch":           {},
 	"raftstore/wal/simdisk":       {"node/files"},

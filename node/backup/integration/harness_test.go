@@ -1,4 +1,6 @@
-package backup_test
+// Package integration tests backups and restores with real nodes. Beside the tests of package backup, they would make Go
+// compile all packages that import it a second time.
+package integration
 
 import (
 	"bytes"
