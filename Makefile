@@ -40,7 +40,7 @@ JOBS    ?=
 HISTORY ?= 0
 
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-# For make dist, such as linux/amd64; empty for all.
+# For make dist and make platforms, such as linux/amd64; empty for all.
 PLATFORMS ?=
 IMAGE    ?= nsqmesh:dev
 LDFLAGS  := -s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=$(VERSION)
@@ -51,7 +51,14 @@ LINTER   ?= $(or $(wildcard $(CURDIR)/bin/linter/bin/golangci-lint),go run githu
 # The program, its tests and the linter are all compiled alike, each package once for all of them. The race detector alone needs C.
 export CGO_ENABLED := 0
 # Debug information is left out, because linking drops it and it takes a fifth of the time to compile.
+# Most of the time on a fresh clone goes to the compiler and the linker, which are faster if they collect less garbage.
+ifeq ($(findstring -toolexec,$(GOFLAGS)),)
+GOFLAGS += '-toolexec=env GOGC=800 GOMEMLIMIT=1GiB'
+endif
 export GOFLAGS := $(filter-out -trimpath -gcflags=all=-dwarf=false,$(GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
+
+# Each set of build tags costs another compilation of the program, so all test builds share this one.
+TEST_TAGS := -tags=invariants,seeded
 
 # Helm, Kubernetes and promtool, where .ci/needs installed them.
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH)
@@ -75,26 +82,27 @@ run: build ## start one node on loopback and show how to see it work
 cluster: build ## start three nodes on loopback; Ctrl-C stops them
 	@deploy/run-cluster $(BIN)
 
-# Most of the time on a fresh clone goes to compiling, which is a fifth faster with less garbage collection. The linter does the vetting.
-# Tests often wait, so more packages run at once than there are cores.
+# The linter does the vetting. Tests often wait, so more packages run at once than there are cores.
 .PHONY: test
-test: ## run the tests that take seconds: every package and a mesh of real nodes; needs nothing but Go
-	go test -short -vet=off -toolexec='env GOGC=400' -p=$$(($$(getconf _NPROCESSORS_ONLN) + 2)) -timeout $(PATIENCE) $(PKG)
+test: ## run the quick tests of every package and of a mesh of real nodes (some minutes); needs nothing but Go
+	go test -short -vet=off -p=$$(($$(getconf _NPROCESSORS_ONLN) + 2)) -timeout $(PATIENCE) $(PKG)
 
 # Packages that share memory between goroutines all the time. Those that simulate meshes and raft groups take minutes with the race
 # detector, so make check leaves them to make race.
 MESSAGING  := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/relay
 CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/...
 
-# Two parts run at a time, because tests with real nodes often wait.
+# Two parts run at a time, because tests with real nodes often wait. A part that fails stops no other. Windows differs most
+# from Linux; the nightly workflow builds the other platforms, and runs the fuzzers on new inputs.
 .PHONY: check
-check: needs build ## run the linter and all tests that make test leaves out (about 20 minutes with empty caches)
-	@$(MAKE) --no-print-directory -j2 --output-sync processes browser race controls upgrade lint long sim-fixed fuzz conformance platforms FUZZTIME=1s CONCURRENT='$(MESSAGING)'
+check: needs build ## run the linter and all tests that make test leaves out
+	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync lint processes controls long upgrade browser race sim-fixed conformance platforms \
+		CONCURRENT='$(MESSAGING)' PLATFORMS=windows/amd64
 
 # Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
 .PHONY: platforms
 platforms: ## compile and link the program for the other platforms of a release
-	for platform in $$(grep -vx "$$(go env GOOS)/$$(go env GOARCH)" deploy/platforms); do \
+	for platform in $(or $(PLATFORMS),$$(grep -vx "$$(go env GOOS)/$$(go env GOARCH)" deploy/platforms)); do \
 		echo $$platform; \
 		GOOS=$${platform%/*} GOARCH=$${platform#*/} go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/nsqmesh; \
 	done
@@ -114,7 +122,7 @@ LONG := ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
 	go test -timeout $(PATIENCE) $(LONG)
-	go test -timeout $(PATIENCE) -run 'DamagedSmall|OutlivesATakeover' ./cmd/server ./node/backup
+	go test -timeout $(PATIENCE) -run 'DamagedSmall|OutlivesATakeover' ./cmd/server ./node/backup/integration
 	go test -C cmd/bench/peers
 
 .PHONY: processes
@@ -128,7 +136,7 @@ browser: ## test the admin pages in Chromium
 .PHONY: controls
 controls: ## see that the torture suite and the simulation find the nodes that break a promise
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
-	go test -tags=seeded -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/testing/sim
+	go test $(TEST_TAGS) -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/testing/sim
 
 .PHONY: upgrade
 upgrade: build ## upgrade a mesh of the last release and roll it back, and run released clients and commands against today's nodes; needs the git history
@@ -188,36 +196,30 @@ peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ an
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
 
-.PHONY: bounds
-bounds: build ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids
-	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
-	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -bounds=10 $(FLAGS)
-
-.PHONY: scheduled
-scheduled: build ## move and cancel jobs among a thousand and among a million, with three replicas (a minute)
-	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
-	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -scheduled=1000000
-
-.PHONY: distance
-distance: build ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)
-	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ . github.com/nats-io/nats-server/v2
-	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -distance -rounds=3 $(FLAGS)
-
-.PHONY: spread
-spread: build ## see how evenly 50 nodes spread their copies, and what one costs at rest (three minutes; FLAGS='-spread=20 -zones=3')
-	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
-	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -spread=50 $(FLAGS)
+.PHONY: bounds scheduled distance spread
+bounds: ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids
+bounds: MEASURE := -bounds=10
+scheduled: ## reschedule and cancel jobs among a thousand and among a million, with three replicas (a minute)
+scheduled: MEASURE := -scheduled=1000000
+distance: ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)
+distance: MEASURE := -distance -rounds=3
+distance: PEER := github.com/nats-io/nats-server/v2
+spread: ## see how evenly 50 nodes spread their copies, and what one costs at rest (three minutes; FLAGS='-spread=20 -zones=3')
+spread: MEASURE := -spread=50
+bounds scheduled distance spread: build
+	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ . $(PEER)
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers $(MEASURE) $(FLAGS)
 
 .PHONY: torture
 torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/appendix/testing.md)
 	go build -C cmd/torture -o $(CURDIR)/bin/torture
-	go build -tags=seeded -o bin/nsqmesh-seeded ./cmd/nsqmesh
+	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	bin/torture -bin=$(BIN) -seeded=bin/nsqmesh-seeded -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) -other=$(OTHER) $(FLAGS)
 
 .PHONY: torture-long
 torture-long: build ## run every setting with every fault, and add up all such runs (seven hours; MATRIX_SECONDS=60 for each)
 	go build -C cmd/torture -o $(CURDIR)/bin/torture
-	go build -tags=seeded -o bin/nsqmesh-seeded ./cmd/nsqmesh
+	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	@deploy/torture-matrix $(MATRIX_SECONDS)
 
 .PHONY: drills
@@ -227,15 +229,15 @@ drills: ## test the chart and IMAGE with counted messages, on the cluster that C
 
 .PHONY: sim
 sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m), from SEED, of plans LIKE 'replicas= zones=' (docs/appendix/testing.md)
-	go test -tags=invariants -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
+	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
 
 .PHONY: sim-fixed
 sim-fixed: ## run the simulation's tests, scripts and stored plans, with invariants
-	go test -tags=invariants -timeout $(PATIENCE) ./cmd/internal/testing/sim
+	go test $(TEST_TAGS) -timeout $(PATIENCE) -skip TestSeededFaultsAreFound ./cmd/internal/testing/sim
 
 .PHONY: sim-sweeps
 sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third
-	go test -tags=invariants -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
+	go test $(TEST_TAGS) -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
 
 .PHONY: workloads
 workloads: ## compare WORKLOADS (5000) drawn workloads with plain NSQ, on virtual time (three minutes)

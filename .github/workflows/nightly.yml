@@ -1,4 +1,5 @@
-# Finds what no change sets off: rare failures of the simulation, and vulnerabilities that were published since.
+# Finds what no single change should be blamed for: rare failures of the simulation, new finds of the fuzzers, and vulnerabilities
+# that were published since. It also builds the platforms that .ci/run leaves out.
 name: nightly
 on:
   schedule: [{cron: "17 2 * * *"}]
@@ -26,12 +27,21 @@ jobs:
         with:
           name: traces-${{ matrix.target }}
           path: ${{ runner.temp }}/sim
-  govulncheck:
+  others:
+    strategy:
+      fail-fast: false
+      matrix: {target: [fuzz, platforms, govulncheck]}
     runs-on: ubuntu-latest
-    timeout-minutes: 20
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", check-latest: true}
-      - run: make govulncheck
+      - run: make ${{ matrix.target }} FUZZTIME=1m
+      - name: Keep the inputs that failed a fuzzer
+        if: failure() && matrix.target == 'fuzz'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-inputs
+          path: "**/testdata/fuzz"

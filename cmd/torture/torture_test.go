@@ -25,7 +25,7 @@ var buildPrograms = sync.OnceValue(func() (err error) {
 	}
 	for _, args := range [][]string{
 		{"-C", "../nsqmesh", "-o", filepath.Join(programs, "nsqmesh")},
-		{"-C", "../nsqmesh", "-tags=seeded", "-o", filepath.Join(programs, "seeded")},
+		{"-C", "../nsqmesh", "-tags=invariants,seeded", "-o", filepath.Join(programs, "seeded")}, // as for the simulation
 		{"-o", filepath.Join(programs, "torture")},
 	} {
 		if out, err := exec.Command("go", slices.Concat([]string{"build"}, args, []string{"-ldflags=-s -w"})...).CombinedOutput(); err != nil {
