@@ -53,10 +53,10 @@ func TestReleaseIsUpgradedAndRolledBackUnderTraffic(t *testing.T) {
 	}
 }
 
-// startMesh starts today's nodes, without any load.
-func startMesh(t *testing.T, nodes int, env ...string) []*node {
+// startMesh starts nodes of a program, without any load.
+func startMesh(t *testing.T, program string, nodes int, env ...string) []*node {
 	t.Helper()
-	run := &torture{cfg: &config{bin: *current, nodes: nodes, env: env, setting: "memory", dir: t.TempDir(), quiet: true}}
+	run := &torture{cfg: &config{bin: program, nodes: nodes, env: env, setting: "memory", dir: t.TempDir(), quiet: true}}
 	t.Cleanup(run.end)
 	if err := run.build(t.Context()); err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func TestReleasedClientsStoreEachMessageOnceBesideAFullTopic(t *testing.T) {
 
 // payBesideAFullTopic runs a build of testdata/client, and compares what it has published with what the node has stored.
 func payBesideAFullTopic(t *testing.T, program, durability string) {
-	n := startMesh(t, 1)[0]
+	n := startMesh(t, *current, 1)[0]
 	for _, change := range []func() error{
 		func() error {
 			return n.post("/policy/set?pattern=payments", fmt.Appendf(nil, `{"durability":%q}`, durability))
@@ -191,7 +191,7 @@ var operatorSession = []invocation{
 func TestReleasedCommandsWorkWithTodaysNodes(t *testing.T) {
 	last, dir := lastRelease(t), t.TempDir()
 	t.Parallel()
-	asked := startMesh(t, 3)[0].where()
+	asked := startMesh(t, *current, 3)[0].where()
 	for name, text := range map[string]string{
 		"three.txt": "first\nsecond\nthird\n",
 		"mesh.toml": "[policy.mails]\nmax-attempts = 5\n\n[topic.mails]\nchannels = [\"send\"]\n",

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,31 +26,55 @@ const (
 
 // Traffic leaves little on the disks, and a replica that cannot be read is replaced from other nodes. So here messages
 // wait in every state, and all nodes change their release at once.
-func TestReleaseReadsTodaysBacklogs(t *testing.T) {
+func TestReleasesReadEachOthersBacklogsAndJobs(t *testing.T) {
 	last := lastRelease(t)
 	t.Parallel()
 	for name, killed := range map[string]bool{"after a stop": false, "after a kill": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nodes := startMesh(t, 3, smallMemory)
-			todays := storeBacklogs(t, nodes, "new", killed)
+			nodes := startMesh(t, last, 3, smallMemory)
+			calendars := newCalendars(t, nodes[0])
+			round := func(work func()) {
+				for _, c := range calendars {
+					c.change()
+				}
+				work() // while the ticks become due
+				for _, c := range calendars {
+					c.check()
+				}
+			}
+			var released, todays []*backlog
+			round(func() { released = storeBacklogs(t, nodes, "old", killed) })
+
+			t.Log("going forward")
+			restartAll(t, nodes, *current, killed)
+			round(func() {
+				for _, b := range released {
+					b.check()
+				}
+				todays = storeBacklogs(t, nodes, "new", killed)
+			})
+
 			t.Log("going back")
 			restartAll(t, nodes, last, killed)
-			for _, b := range todays {
-				b.check()
-			}
-			released := storeBacklogs(t, nodes, "old", killed)
-			t.Log("going forward")
-			restartAll(t, nodes, "", killed)
-			for i, b := range released {
-				b.check()
-				todays[i].awaitDeferred("scheduled")
-			}
+			round(func() {
+				for _, b := range todays {
+					b.check()
+				}
+			})
+
+			t.Log("going forward again")
+			restartAll(t, nodes, *current, killed)
+			round(func() {
+				for _, b := range slices.Concat(released, todays) {
+					b.awaitDeferred("scheduled")
+				}
+			})
 		})
 	}
 }
 
-// restartAll ends all nodes, and starts them with another program, or with their own if that is empty.
+// restartAll ends all nodes, and starts them with another program.
 func restartAll(t *testing.T, nodes []*node, program string, kill bool) {
 	t.Helper()
 	for _, n := range nodes {
