@@ -12,13 +12,14 @@ import (
 // Obstacle returns why a publish would be refused now, or nil, by checking a dummy message. It stores and counts
 // nothing.
 func (t *Topic) Obstacle() error {
-	return t.admit(t.route.Load(), []message.Message{{Body: "x"}}, client)
+	r := t.route.Load()
+	return t.admit(r, r.sink, []message.Message{{Body: "x"}}, client)
 }
 
 // admit returns why the topic cannot take a batch in its present state, or nil. A transfer from another node was
 // accepted there already, so the policy's limits do not apply to it.
-func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
-	if err := t.checkState(r, from); err != nil {
+func (t *Topic) admit(r *route, sink Stream, batch []message.Message, from publisher) error {
+	if err := t.checkState(r, sink, from); err != nil {
 		return err
 	}
 	switch {
@@ -35,11 +36,11 @@ func (t *Topic) admit(r *route, batch []message.Message, from publisher) error {
 	if err := t.checkMemory(r, batch); err != nil {
 		return err
 	}
-	return t.checkSpace(r, batch)
+	return t.checkSpace(r, sink, batch)
 }
 
 // checkState returns why the topic can write nothing on this node now, or nil.
-func (t *Topic) checkState(r *route, from publisher) error {
+func (t *Topic) checkState(r *route, sink Stream, from publisher) error {
 	switch {
 	case r.exiting, from == client && !r.durable && t.options.stopping.Load(): // a stop closes memory topics first
 		return ErrExiting
@@ -49,16 +50,20 @@ func (t *Topic) checkState(r *route, from publisher) error {
 		return r.refusal
 	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
 		return ErrAway // the topic's home is elsewhere
-	case r.unavailable && r.policy != nil && r.policy.Replicas > 1:
+	case sink != nil || !r.unavailable:
+		return nil
+	case r.policy != nil && r.policy.Replicas > 1:
 		return ErrNotLeader
-	case r.unavailable:
-		return ErrNoJournal
 	}
-	return nil
+	return ErrNoJournal
 }
 
 // noteRefusal counts the error of a batch, and returns it.
 func (t *Topic) noteRefusal(err error) error {
+	if errors.Is(err, ErrNoField) { // the fault is the publisher's, so Options.NotStored is not told
+		t.fields.refused.Add(1)
+		return err
+	}
 	if errors.Is(err, ErrFull) {
 		t.refusals.Add(1)
 	}

@@ -40,10 +40,10 @@ func (t *Topic) MayRefuse() bool {
 // Deprecated: Put makes the same checks.
 func (t *Topic) Check(batch []message.Message) error {
 	r := t.route.Load()
-	if err := cmp.Or(requireFields(r.policy, batch), t.checkDelays(r.policy, batch)); err != nil {
+	if err := cmp.Or(requireFields(r.policy, batch, true), t.checkDelays(r.policy, batch)); err != nil {
 		return err
 	}
-	return t.admit(r, batch, client)
+	return t.admit(r, r.sink, batch, client)
 }
 
 // SetIncomplete makes the topic act as if it had failed to create a channel, with the error why. Nil ends that.

@@ -68,8 +68,8 @@ type Durable interface {
 type Stream interface {
 	Backlog
 
-	// Publish stores a batch, whole or not at all. It finishes the replaced messages in the same write, if they are in the same journal.
-	Publish(batch []message.Message, replaced Replaced) error
+	// Publish stores a batch, whole or not at all. It finishes the republished messages in the same write, if they are in the same journal.
+	Publish(batch []message.Message, republished Replaced) error
 
 	// PublishOnce is like Publish, and leaves out the messages whose ids were stored within the policy's dedupe-window. It sets
 	// the message.Repeat of each. The others replace earlier messages, if the policy has replace.
@@ -93,7 +93,8 @@ type Once struct {
 	Replaced  int // earlier messages
 }
 
-// Replaced names durable messages of a channel that are published again.
+// Replaced names durable messages of a channel that are republished, as dead letters are. It has nothing to do with the
+// policy setting replace.
 type Replaced struct {
 	IDs []message.ID
 	In  []Store
@@ -170,14 +171,14 @@ func (t *Topic) wantsJournal(p *policy.Limits) bool {
 	return p != nil && p.Durable() && !names.Ephemeral(t.name)
 }
 
-// storeDurably publishes a batch to the route's sink and wakes the channels. It returns the batch without the duplicates.
-func (t *Topic) storeDurably(r *route, batch []message.Message, from publisher, replaced Replaced) ([]message.Message, error) {
+// storeDurably publishes a batch to a sink and wakes the channels. It returns the batch without the duplicates.
+func (t *Topic) storeDurably(r *route, sink Stream, batch []message.Message, req *request) ([]message.Message, error) {
 	var err error
-	if from == client && r.comparesIDs() { // republished messages would look like duplicates, or replace newer ones
-		batch, err = t.fields.publishOnce(r.sink, batch)
+	if req.hasIDs() && r.comparesIDs() {
+		batch, err = t.fields.publishOnce(sink, batch)
 		r.replaceInObservers(batch)
 	} else {
-		err = r.sink.Publish(batch, replaced)
+		err = sink.Publish(batch, req.republished)
 	}
 	if err != nil {
 		return nil, err

@@ -21,12 +21,13 @@ type fieldChecks struct {
 	otherBodies, forgotten         incidents
 }
 
-func requireFields(p *policy.Limits, batch []message.Message) error {
+// requireFields applies require-fields to the key of each message and, if withIDs is set, to its ids.
+func requireFields(p *policy.Limits, batch []message.Message, withIDs bool) error {
 	if p == nil || !p.RequireFields {
 		return nil
 	}
 	for i := range batch {
-		if part, missing := p.MissingField(batch[i].Body); missing {
+		if part, missing := p.MissingField(batch[i].Body); missing && (withIDs || part == p.Key) {
 			return fmt.Errorf("%w: message %d of %d has no value for %v (%s)", ErrNoField, i+1, len(batch), part, policy.RequireFields)
 		}
 	}

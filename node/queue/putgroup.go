@@ -57,7 +57,8 @@ func (g *PutGroup) Start(t *Topic, batch []message.Message, done func(error)) bo
 	}
 	i := slices.IndexFunc(g.writes, func(known sharedWrite) bool { return known.Write == w })
 	if i < 0 {
-		i, g.writes = len(g.writes), append(g.writes, sharedWrite{Write: w})
+		i = len(g.writes)
+		g.writes = append(g.writes, sharedWrite{Write: w})
 	}
 	g.writes[i].puts = append(g.writes[i].puts, p)
 	return true
@@ -70,11 +71,11 @@ func (p *startedPut) start() Write {
 	if !ok || r.comparesIDs() || t.options.tapped.Load() { // a batch may have to wait for another one with the same ids
 		return nil
 	}
-	if t.admit(r, p.batch, client) != nil || requireFields(r.policy, p.batch) != nil {
+	deferred, err := t.prepare(r, r.sink, p.batch, &request{from: client})
+	if err != nil {
 		return nil
 	}
-	t.lowerSurplus()
-	p.deferred = t.fillHeaders(p.batch, client)
+	p.deferred = deferred
 	w, err := sink.Start(p.batch)
 	if err != nil {
 		return nil

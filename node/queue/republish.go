@@ -35,7 +35,7 @@ func (b *Broker) Republish(a Again) error {
 		}
 	default:
 		b.RecordLetters(a)
-		err = t.publish(a.Messages, thisNode, a.Replaced)
+		err = t.publish(a.Messages, request{from: thisNode, republished: a.Replaced})
 	}
 	if err != nil {
 		return fmt.Errorf("publish to %s: %w", QueueName(a.Topic, a.Channel), err)
@@ -81,7 +81,7 @@ func (t *Topic) Republish(batch []message.Message) error {
 
 // AcceptLetters stores dead letters from another node. Unlike Accept it keeps to max-depth.
 func (t *Topic) AcceptLetters(batch []message.Message) error {
-	return t.publish(batch, thisNode, Replaced{})
+	return t.publish(batch, request{from: thisNode})
 }
 
 // Number gives new messages their ids and their time of publishing, unless they have them.
@@ -96,7 +96,7 @@ func (b *Broker) Number(batch []message.Message) {
 	}
 }
 
-// prepareRepublish returns new messages with the bodies of the originals. It lists the durable originals as replaced,
+// prepareRepublish returns new messages with the bodies of the originals. It lists the durable originals,
 // so that a journal which has both can finish them in the same write. q.mu is held.
 func (q *contents) prepareRepublish(topic string, originals []message.Message) Again {
 	a := Again{Topic: topic, Messages: make([]message.Message, len(originals))}

@@ -15,12 +15,12 @@ type Room interface {
 }
 
 // checkSpace refuses a client's batch if the disk is nearly full, or if the batch would exceed max-bytes.
-func (t *Topic) checkSpace(r *route, batch []message.Message) error {
+func (t *Topic) checkSpace(r *route, sink Stream, batch []message.Message) error {
 	room, copies := t.options.Room, 1
 	if room == nil {
 		return nil
 	}
-	if r.sink == nil { // without a journal, each channel stores its own copy
+	if sink == nil { // without a journal, each channel stores its own copy
 		copies = max(len(r.takers), 1)
 		if err := room.AdmitQueued(t.name); err != nil {
 			return err

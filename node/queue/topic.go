@@ -113,7 +113,7 @@ func (t *Topic) Behind() bool {
 // ID and Repeat in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
 // none if the batch was Refused. It returns ErrExiting while the topic is being deleted or closed.
 func (t *Topic) Put(batch []message.Message) error {
-	return t.publish(batch, client, Replaced{})
+	return t.publish(batch, request{from: client})
 }
 
 // PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the topic. It returns
@@ -126,32 +126,24 @@ func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 	if err != nil {
 		return err
 	}
-	t.publishing.RLock()
-	defer t.publishing.RUnlock()
-	r := *t.route.Load()
-	if r.comparesIDs() || !slices.Contains(r.streams, sink) { // only the route's own sink knows the recent ids
-		return ErrNotLeader
-	}
-	r.sink, r.unavailable = sink, false
-	return t.publishBy(&r, batch, client, Replaced{})
+	return t.publish(batch, request{from: client, sink: sink})
 }
 
 // Accept stores messages that another node transfers. They keep their ids, attempts and due times.
 func (t *Topic) Accept(batch []message.Message) error {
-	return t.publish(batch, otherNode, Replaced{})
+	return t.publish(batch, request{from: otherNode})
 }
 
 // AcceptThrough is like Accept for a durable topic, but lets the caller wrap the write to the journal, as a restore
 // does.
 func (t *Topic) AcceptThrough(batch []message.Message, wrap func(Stream) Stream) error {
-	t.publishing.RLock()
-	defer t.publishing.RUnlock()
-	r := *t.route.Load()
-	if r.sink == nil {
-		return ErrNoJournal
-	}
-	r.sink = wrap(r.sink)
-	return t.publishBy(&r, batch, otherNode, Replaced{})
+	return t.publish(batch, request{from: otherNode, wrap: wrap})
+}
+
+// PutTick is like Put for the tick of a schedule, and lets the caller wrap the write to the topic's home. A tick is
+// never a duplicate, and replaces nothing.
+func (t *Topic) PutTick(body string, wrap func(Stream) Stream) error {
+	return t.publish([]message.Message{{Body: body}}, request{from: client, wrap: wrap, isTick: true})
 }
 
 // publisher says where a batch comes from.
@@ -163,37 +155,73 @@ const (
 	otherNode           // a transfer, which keeps its ids and is never refused
 )
 
-// publish puts a batch into every channel, even if one of them fails, or into the topic queue. The replaced messages are finished
-// atomically with it if they are in the topic's journal.
-func (t *Topic) publish(batch []message.Message, from publisher, replaced Replaced) error {
+// request says who publishes a batch, and how it is stored.
+type request struct {
+	from        publisher
+	isTick      bool                // a schedule has made the body, so it has no id for dedupe or replace
+	sink        Stream              // takes the batch in place of the route's sink
+	wrap        func(Stream) Stream // wraps the write to the route's sink
+	republished Replaced            // the originals, which the same write finishes if they are in the same journal
+}
+
+// hasIDs reports whether dedupe and replace apply to the batch. Messages that are published again would look like
+// duplicates, or replace newer ones.
+func (req *request) hasIDs() bool { return req.from == client && !req.isTick }
+
+// sinkFor returns the stream that stores the batch of a request, or nil if no journal here takes it.
+func (r *route) sinkFor(req *request) (Stream, error) {
+	switch {
+	case req.sink != nil:
+		if r.comparesIDs() || !slices.Contains(r.streams, req.sink) { // only the route's own sink knows the recent ids
+			return nil, ErrNotLeader
+		}
+		return req.sink, nil
+	case req.wrap == nil:
+		return r.sink, nil
+	case r.sink == nil:
+		return nil, ErrNoJournal
+	}
+	return req.wrap(r.sink), nil
+}
+
+// prepare admits a batch for a sink, which may be nil, and numbers it. It reports whether any message is deferred. It
+// counts no refusal, because a PutGroup leaves that to the Put that follows. The caller holds t.publishing for reading.
+func (t *Topic) prepare(r *route, sink Stream, batch []message.Message, req *request) (deferred bool, _ error) {
+	if err := t.admit(r, sink, batch, req.from); err != nil {
+		return false, err
+	}
+	if req.from == client {
+		if err := requireFields(r.policy, batch, req.hasIDs()); err != nil {
+			return false, err
+		}
+	}
+	t.lowerSurplus()
+	return t.fillHeaders(batch, req.from), nil
+}
+
+// publish prepares a batch, and stores it where the route says: in a journal, in every channel even if one of them
+// fails, or in the topic queue.
+func (t *Topic) publish(batch []message.Message, req request) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	if from == client && seeded.Sometimes(seeded.AckBeforeAppend, 5) {
+	if req.hasIDs() && req.sink == nil && seeded.Sometimes(seeded.AckBeforeAppend, 5) {
 		late := slices.Clone(batch)
-		time.AfterFunc(300*time.Millisecond, func() { _ = t.publish(late, thisNode, replaced) })
+		time.AfterFunc(300*time.Millisecond, func() { _ = t.publish(late, request{from: thisNode}) })
 		return nil
 	}
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
-	return t.publishBy(t.route.Load(), batch, from, replaced)
-}
-
-// publishBy admits a batch, numbers it, and stores it where the route says: in a journal, in each channel, or in the topic
-// queue. The caller holds t.publishing for reading.
-func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, replaced Replaced) error {
-	if err := t.admit(r, batch, from); err != nil {
+	r := t.route.Load()
+	sink, err := r.sinkFor(&req)
+	if err != nil {
+		return err
+	}
+	deferred, err := t.prepare(r, sink, batch, &req)
+	if err != nil {
 		return t.noteRefusal(err)
 	}
-	if from == client {
-		if err := requireFields(r.policy, batch); err != nil {
-			t.fields.refused.Add(1)
-			return err
-		}
-	}
-	t.lowerSurplus()
-	deferred := t.fillHeaders(batch, from)
-	if from == client && t.options.tapped.Load() {
+	if req.from == client && t.options.tapped.Load() {
 		r.showToTaps(batch)
 	}
 
@@ -201,8 +229,8 @@ func (t *Topic) publishBy(r *route, batch []message.Message, from publisher, rep
 	bytes := bodyBytes(batch)
 	out := t.bodies.fanOut(bytes, len(r.channels), deferred)
 	defer out.bodies.Close()
-	if r.sink != nil {
-		batch, failed = t.storeDurably(r, batch, from, replaced)
+	if sink != nil {
+		batch, failed = t.storeDurably(r, sink, batch, &req)
 		bytes = bodyBytes(batch) // without the duplicates
 	} else if r.open && t.queue.isEmpty() {
 		if len(r.takers) > 1 && !deferred { // deferred messages go to each channel's own heap

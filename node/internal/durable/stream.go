@@ -82,15 +82,15 @@ func (s *stream) connect(channels ...*queue.Channel) (anyNew bool, err error) {
 	return anyNew, nil
 }
 
-// Publish stores a batch, and in the same write finishes the messages that it replaces in this journal.
-func (s *stream) Publish(batch []message.Message, replaced queue.Replaced) error {
+// Publish stores a batch, and in the same write finishes its originals, if they are in this journal.
+func (s *stream) Publish(batch []message.Message, republished queue.Replaced) error {
 	var from []*journal.Cursor
-	for _, store := range replaced.In {
+	for _, store := range republished.In {
 		if cur, ok := store.(*cursor); ok {
 			from = append(from, cur.Cursor)
 		}
 	}
-	return s.stored.Move(batch, replaced.IDs, from...)
+	return s.stored.Move(batch, republished.IDs, from...)
 }
 
 // Start implements queue.Starter.
