@@ -99,10 +99,14 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 	c := &Channel{latency: newLatency(o), health: h, changed: changed, onIdle: onIdle}
 	q := &c.contents
 	q.init(topic, name, o, c.unlockAndDispatch)
-	q.load, q.alarm = c.load, alarm{at: never, fire: c.onAlarm}
-	c.common, c.durable = &q.common, noJournals{}
+	q.load = c.load
+	q.alarm = alarm{at: never, fire: c.onAlarm}
+	q.intake = &c.intake
+	c.intake.channel = c
+	c.common = &q.common
+	c.durable = noJournals{}
 	c.recovery = recovery{channel: c, witness: delivery.Witness{Mu: &q.mu}}
-	c.backlogSince, c.intake.channel, q.intake = never, c, &c.intake
+	c.backlogSince = never
 	if !names.Ephemeral(name) {
 		q.openDisk(QueueName(topic, name), h, func(batch []message.Message) { c.Deliver(q.disk, batch) })
 		if err := c.restoreFlights(); err != nil {

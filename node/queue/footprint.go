@@ -214,7 +214,8 @@ func (q *contents) detach(m *message.Message) {
 	}
 }
 
-// shortDelay is the delay that is not worth a way through a store, until the budget is full.
+// shortDelay is the longest delay that a message spends in memory unless the budget is full, because a write and a
+// read would cost more.
 const shortDelay = int64(time.Second)
 
 // mustUnload reports whether a message with this delay must wait in its store, because memory is short.

@@ -19,7 +19,7 @@ type intake struct {
 	turn      *turn // nil unless the next message is larger than the channel's share
 	waits     bool  // for memory, until the alarm or the next FIN
 	onDemand  bool  // the waiting messages are in memory only because consumers were ready
-	slowReads int8  // that must follow the latest retry for which memory had no room
+	slowReads int8  // reads left until the channel is no longer slowed; a retry without memory resets it
 	bodySize  int32 // to expect; 0 before the first message
 	asked     int32 // messages that footprint.reading stands for
 
@@ -32,7 +32,7 @@ type intake struct {
 // turn is a channel's claim to one message beyond its share.
 type turn struct {
 	*membudget.Turn
-	noticed bool  // the channel has seen that it has come
+	noticed bool  // the budget has granted the turn, and its deadline is set
 	used    bool  // the message is in memory, or has been
 	lapses  int64 // unless the message is being read or in flight
 }
@@ -147,7 +147,8 @@ func (in *intake) hasTurn(cost, now int64) bool {
 	}
 	t := in.turn
 	if !t.noticed {
-		t.noticed, t.lapses = t.HasCome(), now+stuckAfter
+		t.noticed = t.HasCome()
+		t.lapses = now + stuckAfter
 	}
 	return t.noticed && !t.used
 }
@@ -255,7 +256,8 @@ func (in *intake) account(now int64) {
 		f.beside += c.view.later.bytes + int64(c.view.later.count)*waitingCost
 	}
 	if now >= in.nextRecount { // counting takes too long to do it each time
-		f.journalIndex, in.nextRecount = 0, now+int64(time.Second)
+		in.nextRecount = now + int64(time.Second)
+		f.journalIndex = 0
 		for _, s := range q.stores {
 			if s.origin != message.FromDisk {
 				f.journalIndex += s.Count().Deferred * journalDelayCost

@@ -21,7 +21,9 @@ func (s *stream) PublishOnce(batch []message.Message) (once queue.Once, err erro
 	} else {
 		err = store(batch)
 	}
-	once.Stored, once.WithoutID, once.Forgotten = result.Stored, max(once.WithoutID, result.WithoutID), result.Forgotten
+	once.Stored = result.Stored
+	once.WithoutID = max(once.WithoutID, result.WithoutID)
+	once.Forgotten = result.Forgotten
 	return once, markUnstored(err)
 }
 

@@ -112,7 +112,8 @@ var localJournals = map[string]policy.Durability{diskJournal: policy.OnDisk, fsy
 func NewBroker(queues queue.Options, o Options) (*queue.Broker, *Journals) {
 	js := &Journals{Options: o, dir: queues.DataPath, disk: queues.Disk, log: cmp.Or(queues.Log, slog.New(slog.DiscardHandler))}
 	js.OnMovePending = func(*queue.Topic) {}
-	js.added, js.readNote = make(chan struct{}, 1), func(string, string) {}
+	js.added = make(chan struct{}, 1)
+	js.readNote = func(string, string) {}
 	js.state.Store(&journalSet{open: map[string]*openJournal{}})
 	queues.Journals = js
 	js.broker = queue.New(queues)

@@ -64,7 +64,8 @@ func (s *stream) connect(channels ...*queue.Channel) (anyNew bool, err error) {
 	for i, c := range channels {
 		cur, isNew := &cursor{stream: s, channel: c}, false
 		cur.Cursor, isNew = s.stored.OpenCursor(c.Name(), s.created(c.Name()), func(batch []message.Message) { c.Deliver(cur, batch) })
-		cursors[i], anyNew = cur, anyNew || isNew
+		cursors[i] = cur
+		anyNew = anyNew || isNew
 		if isNew {
 			if err := cur.seekToStart(); err != nil {
 				return true, err
@@ -145,7 +146,8 @@ const (
 
 // Standing tells a channel how safe the stream is, whether it has another node's messages, and when to read it.
 func (s *stream) Standing() queue.Standing {
-	state, rank := s.topic.state.Load(), sharedRank
+	state := s.topic.state.Load()
+	rank := sharedRank
 	switch {
 	case s.kind == oneChannel:
 		rank = oneChannelRank

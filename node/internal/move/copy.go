@@ -67,7 +67,8 @@ func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 	if err := c.copyUntil(ctx, math.MaxInt64); err != nil {
 		return nil, err
 	}
-	all, mesh := map[string]journal.Outline{}, c.mover.o.Journals.Mesh
+	mesh := c.mover.o.Journals.Mesh
+	all := map[string]journal.Outline{}
 	for log, export := range c.exports {
 		o, err := export.Outline()
 		if err != nil {

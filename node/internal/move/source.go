@@ -80,7 +80,8 @@ func (d *departure) run(ctx context.Context, to Location) error {
 	var nodes peers.Members
 	terms := step{Journal: to.Journal}
 	if to.Journal == "" {
-		nodes, terms = d.mover.o.Targets(d.topic.Name()), step{Safety: max(d.topic.Safety(), policy.Safety(policy.OnDisk)), Retains: d.log.Retains()}
+		nodes = d.mover.o.Targets(d.topic.Name())
+		terms = step{Safety: max(d.topic.Safety(), policy.Safety(policy.OnDisk)), Retains: d.log.Retains()}
 	} else {
 		nodes = d.mover.nodesOf(to)
 	}

@@ -144,9 +144,11 @@ func (x *Index) findMissing() (logs []*indexedLog, complete bool) {
 		l := x.logOf(stored)
 		l.skipTo(l.End())
 		if rewinds := l.Rewinds(); rewinds != l.rewinds {
-			l.rewinds, l.missing = rewinds, append(l.missing, span{1, l.end})
+			l.rewinds = rewinds
+			l.missing = append(l.missing, span{1, l.end})
 		}
-		logs, complete = append(logs, l), complete && len(l.missing) == 0
+		logs = append(logs, l)
+		complete = complete && len(l.missing) == 0
 	}
 	x.logs = slices.Clip(logs)
 	return logs, complete
@@ -166,7 +168,8 @@ func (x *Index) logOf(stored *journal.Topic) *indexedLog {
 // skipTo notes that the log has got messages up to a sequence number without the index. Index.mu is held.
 func (l *indexedLog) skipTo(end uint64) {
 	if l.end < end {
-		l.missing, l.end = append(l.missing, span{l.end, end}), end
+		l.missing = append(l.missing, span{l.end, end})
+		l.end = end
 	}
 }
 
@@ -212,7 +215,8 @@ func (x *Index) changed() {
 	defer x.charging.Unlock()
 	n := x.Len()
 	x.mu.Lock()
-	closed, setTimer := x.closed, !x.timerSet && n > 0
+	closed := x.closed
+	setTimer := !x.timerSet && n > 0
 	x.timerSet = x.timerSet || setTimer
 	x.mu.Unlock()
 	if closed {

@@ -111,7 +111,8 @@ func (s *Scheduler) Run(ctx context.Context) {
 		if slices.ContainsFunc(s.o.Journals.HiddenTopics(), func(topic string) bool { return s.o.Policies.Schedules()[topic] != "" }) {
 			handedOver = time.Now()
 		}
-		nextSecond, pause := now.Truncate(time.Second).Add(time.Second), time.Second
+		nextSecond := now.Truncate(time.Second).Add(time.Second)
+		pause := time.Second
 		if time.Since(handedOver) < time.Second {
 			pause = handoverPause
 		}
