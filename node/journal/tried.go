@@ -52,10 +52,12 @@ func (c *Cursor) ScanTried() func() ([]Tried, error) {
 }
 
 // Lend passes messages of ScanTried to deliver, out of turn and also while the cursor is halted. It leaves out those that have changed since.
+// They count as the cursor's until Arrived.
 func (c *Cursor) Lend(wanted []Tried, deliver func([]message.Message)) {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
 	deliver(c.lendTried(wanted))
+	c.Arrived()
 }
 
 // lendTried takes messages that ScanTried has found out of the cursor's queues, records that the channel holds them,
@@ -63,7 +65,7 @@ func (c *Cursor) Lend(wanted []Tried, deliver func([]message.Message)) {
 func (c *Cursor) lendTried(wanted []Tried) []message.Message {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	r := reading{Cursor: c}
+	r := reading{Cursor: c, forDeliver: true}
 	var gone []change
 	for _, m := range wanted {
 		p := m.pending

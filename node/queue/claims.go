@@ -105,13 +105,44 @@ func (r *recovery) disown(s Store) {
 	}
 }
 
+// disownedFlight returns the flight of a local consumer that has kept m since disown, or nil. c.mu is held.
+func (r *recovery) disownedFlight(m *message.Message) (_ *flight, slot uint32) {
+	f, slot := r.channel.contents.inFlight.get(m.ID)
+	disowned := f != nil && !f.isOwn() && f.message.RelayTag() == noLender
+	if !disowned || delivery.Of(&f.message) != delivery.Of(m) || !f.consumer.isConnected() {
+		return nil, 0
+	}
+	return f, slot
+}
+
+// heldHere returns the deliveries of a batch that local consumers have kept since disown.
+func (r *recovery) heldHere(batch []message.Message) map[Delivery]bool {
+	r.channel.mu.Lock()
+	defer r.channel.mu.Unlock()
+	held := map[Delivery]bool{}
+	for i := range batch {
+		if f, _ := r.disownedFlight(&batch[i]); f != nil {
+			held[delivery.Of(&batch[i])] = true
+		}
+	}
+	return held
+}
+
+// answersTo returns how local consumers have answered some deliveries. c.mu is held.
+func (r *recovery) answersTo(asked map[Delivery]bool) delivery.Claims {
+	if len(asked) == 0 { // spares a search of all answers
+		return nil
+	}
+	_, now := r.channel.contents.clock()
+	return delivery.Weigh(withoutObsolete(r.witness.Claims(asked, now), map[Delivery]bool{}))
+}
+
 // reown makes a message in flight this node's own again, after it has lost and regained the leadership of its journal.
 // It reports whether a local consumer still had m. c.mu is held.
 func (r *recovery) reown(m *message.Message) bool {
 	c := r.channel
-	f, slot := c.contents.inFlight.get(m.ID)
-	disowned := f != nil && !f.isOwn() && f.message.RelayTag() == noLender
-	if !disowned || delivery.Of(&f.message) != delivery.Of(m) || !f.consumer.isConnected() {
+	f, slot := r.disownedFlight(m)
+	if f == nil {
 		return false
 	}
 	f.message.Origin = m.Origin

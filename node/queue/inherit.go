@@ -72,7 +72,9 @@ func (r *recovery) collect(s store) {
 	roomForSuspects := maxInheritedSuspectBytes
 	// After an error the rest is delivered again. The channel reports a journal that it cannot read.
 	_ = s.journal().EachTried(func(batch []message.Message, lend Lend) error {
-		claims, unclaimedToo := r.askAbout(batch), r.adoptsUnclaimed()
+		held := r.heldHere(batch)
+		claims := r.askAbout(batch)
+		unclaimedToo := r.adoptsUnclaimed()
 		roomForSuspects = r.suspectUnclaimed(batch, claims, roomForSuspects)
 		shouldAdopt := func(m *message.Message) bool {
 			claim := claims[delivery.Of(m)]
@@ -86,7 +88,7 @@ func (r *recovery) collect(s store) {
 			return budget > 0 && r.wouldAwaitClaim(m, claim)
 		}
 		return c.WhileFrozen(func() error {
-			lend(shouldAdopt, func(lent []message.Message) { r.adoptLent(s, lent, claims) })
+			lend(shouldAdopt, func(lent []message.Message) { r.adoptLent(s, lent, claims, held) })
 			return nil
 		})
 	})
@@ -140,10 +142,13 @@ func (r *recovery) mayBeInFlight(m *message.Message, wall int64) bool {
 }
 
 // adoptLent puts messages that an earlier leader has delivered in flight again: to the local consumer that still has
-// them, or else to a stand-in (proxy). If the channel has lost their store meanwhile, they go back to it.
-func (r *recovery) adoptLent(s store, lent []message.Message, claims delivery.Claims) {
+// them, or else to a stand-in (proxy). If the channel has lost their store meanwhile, they go back to it. held has
+// the deliveries that local consumers had before the claims were made.
+func (r *recovery) adoptLent(s store, lent []message.Message, claims delivery.Claims, held map[Delivery]bool) {
 	c, q := r.channel, &r.channel.contents
 	c.mu.Lock()
+	s.Arrived()
+	maps.Copy(claims, r.answersTo(held)) // those consumers may have answered since
 	p := newProxy(c)
 	var requeue []message.Message
 	for _, m := range lent {

@@ -62,7 +62,7 @@ type Store interface {
 	// Available returns how many messages Want could deliver, with those on their way. It is called with the channel locked.
 	Available() int64
 
-	// Arrived is called from within Channel.Deliver, with the channel locked: that batch is no longer on its way.
+	// Arrived is called from within Channel.Deliver or a Lend, with the channel locked: that batch is no longer on its way.
 	Arrived()
 
 	// InDoubt reports whether another node may be delivering the same messages by now.

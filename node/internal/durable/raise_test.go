@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -129,5 +130,43 @@ func TestRaisingDurabilityMovesKeysInOrder(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The consumer still has its message when the channel asks for claims, and answers before the channel acts on them.
+func TestAnswerDuringAMoveTakesEffectAtOnce(t *testing.T) {
+	for answer, depth := range map[string]int64{"finish": 0, "requeue": 1} {
+		t.Run(answer, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				answered := make(chan struct{})
+				b := durableBroker(t, t.TempDir(), policy.Limits{Durability: policy.OnDisk}, func(o *queue.Options) {
+					ask := o.Claims
+					o.Claims = func(topic, channel string, asked []queue.Delivery) []queue.Claim {
+						claims := ask(topic, channel, asked)
+						<-answered
+						return claims
+					}
+				})
+				tp, c := durableChannel(t, b, "orders", "billing")
+				putBodies(t, tp, "a")
+				s := subscribe(t, c, 1)
+				held := message.IDs(wantNow(t, s, "a"))
+				s.SetReady(0)
+				b.setDurability(policy.Synced)
+				awaitSafe(t, b, tp)
+				synctest.Wait()
+
+				if answer == "finish" {
+					s.Finish(held, noFailure(t))
+				} else {
+					s.Requeue(held, []time.Duration{0}, noFailure(t))
+				}
+				close(answered)
+				synctest.Wait()
+				if got := b.stats(c); got.Depth != depth || got.InFlight != 0 {
+					t.Errorf("got depth %d and %d in flight, want %d and 0", got.Depth, got.InFlight, depth)
+				}
+			})
+		})
 	}
 }
