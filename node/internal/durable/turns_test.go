@@ -351,6 +351,7 @@ func TestReadingAheadLeavesMemoryForDeliveries(t *testing.T) {
 			}
 			finishAll(t, s, got)
 		}
+		time.Sleep(time.Second) // a read under way counts too, so the channel may have stopped early, and tries again
 		if m := b.Memory(); m.Used < m.Budget/2 || m.Used > m.Budget*2/3 {
 			t.Errorf("got %+v, want a channel that reads far ahead, and leaves a third of the budget", m)
 		}
