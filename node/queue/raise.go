@@ -173,8 +173,8 @@ func (t *Topic) lessSafe() int64 {
 	if !t.wantsJournal(r.policy) {
 		return 0
 	}
-	_, retainedLessSafe := t.durable.Retained()
-	n := retainedLessSafe + t.queue.depth()
+	_, before := t.durable.Retained()
+	n := t.queue.depth()
 	for _, s := range r.streams {
 		if lessSafeThan(r.policy.Safety())(s) {
 			n += s.Count().Waiting
@@ -183,7 +183,8 @@ func (t *Topic) lessSafe() int64 {
 	for _, c := range r.takers {
 		n += c.contents.lessSafe(r.policy.Safety())
 	}
-	return n
+	_, after := t.durable.Retained() // it includes a log that a move has taken from the channels meanwhile
+	return n + max(before, after)
 }
 
 // IsReplicated reports whether all messages that the topic has here, and all that it will get, are in replicated journals.
