@@ -1,6 +1,7 @@
 # Three nodes, Prometheus and Grafana: docker compose -f deploy/compose.yaml up --build
-# Clients inside this network use node1:4161. Those on the host use 127.0.0.1:4161, whose lookups lead them to
-# 127.0.0.1:4150 for the messages of all nodes. The web UI is at http://127.0.0.1:4171.
+# Clients inside this network use node1:4161 and node2:4161. Those on the host use 127.0.0.1:4161 and 127.0.0.1:4261, whose
+# lookups lead them to ports 4150 and 4250, each with the messages of all nodes. The web UI is at http://127.0.0.1:4171,
+# and at port 4271 while node1 is down.
 name: nsqmesh
 
 x-node: &node
@@ -24,8 +25,10 @@ services:
   node2:
     <<: *node
     hostname: node2
-    command: [serve, --data-path=/data, --node-name=node2, --broadcast-address=node2, --gossip-seed=node1:4155, --gossip-seed=node2:4155]
+    command: [serve, --data-path=/data, --node-name=node2, --broadcast-address=node2, --gossip-seed=node1:4155, --gossip-seed=node2:4155,
+      --external-address=127.0.0.1:4250, --external-address=localhost:4250]
     volumes: ["node2:/data"]
+    ports: ["127.0.0.1:4250:4150", "127.0.0.1:4251:4151", "127.0.0.1:4261:4161", "127.0.0.1:4271:4171"]
   node3:
     <<: *node
     hostname: node3
