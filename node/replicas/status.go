@@ -205,7 +205,7 @@ func problemOf(id string, m raftstore.ReplicaStatus, node Node) string {
 	case node.isFull():
 		return "is on a disk that is nearly full"
 	case node.Sidecar:
-		return "is on a sidecar, and waits for a lasting node to take it"
+		return "is on a sidecar, and waits for a permanent node to take it"
 	case node.Draining:
 		return "is on a node that is leaving"
 	case !m.Voter || !m.InStep:

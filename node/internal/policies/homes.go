@@ -41,7 +41,7 @@ func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy
 		return c, fmt.Errorf("%w: %s: home: %q must be auto, or the name of a node that is up and not draining", policy.ErrInvalid, c.Pattern, requested)
 	}
 	if candidates[i].Sidecar {
-		return c, fmt.Errorf("%w: %s: home: %s is a sidecar; name a lasting node, or write home=auto",
+		return c, fmt.Errorf("%w: %s: home: %s is a sidecar; name a permanent node, or write home=auto",
 			policy.ErrInvalid, c.Pattern, requested)
 	}
 	home := policy.Home{Replicas: replicas, ID: candidates[i].ID}
