@@ -133,7 +133,7 @@ type identityFile struct {
 
 func (f identityFile) number() (uint64, error) { return strconv.ParseUint(f.Mesh, 16, 64) }
 
-func (i *identity) stateFile() files.StateFile[identityFile] {
+func identityFileOf(i *identity) files.StateFile[identityFile] {
 	return files.StateFile[identityFile]{
 		Disk: files.On(i.disk), Path: i.file, Format: fileFormat, Newline: true,
 		OnDamage: files.Rebuild, Effect: "this node takes the mesh id of the members",
@@ -145,7 +145,7 @@ func (i *identity) stateFile() files.StateFile[identityFile] {
 }
 
 func (i *identity) load(log *slog.Logger) error {
-	saved, err := i.stateFile().Load(log)
+	saved, err := identityFileOf(i).Load(log)
 	if !saved.Found {
 		return err
 	}
@@ -158,7 +158,7 @@ func (i *identity) load(log *slog.Logger) error {
 
 func (i *identity) save() error {
 	id := i.get()
-	return i.stateFile().Save(identityFile{fileFormat, id.String(), id.final})
+	return identityFileOf(i).Save(identityFile{fileFormat, id.String(), id.final})
 }
 
 var errOtherMesh = errors.New("it belongs to another mesh")

@@ -42,7 +42,7 @@ var unknownAddr = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
 const membersHeader = "# nsqmesh members, format "
 
-func (n *node) savedMembers() files.StateFile[[]byte] {
+func savedMembersOf(n *node) files.StateFile[[]byte] {
 	return files.StateFile[[]byte]{
 		Disk: files.On(n.cfg.Disk), Path: n.cfg.MembersFile, NoChecksum: true,
 		OnDamage: files.Ignore, Effect: "this node looks for the members at its seeds only",
@@ -55,7 +55,7 @@ func (n *node) savedMembers() files.StateFile[[]byte] {
 
 // load puts the members of the file into the table, as members that are away.
 func (f *membersFile) load(n *node) {
-	saved, _ := n.savedMembers().Load(n.log)
+	saved, _ := savedMembersOf(n).Load(n.log)
 	known, _ := parseMembers(string(saved.Value), time.Now()) // Load has checked it
 	f.readOnly, f.listed = errors.Is(saved.Damage, files.ErrNewerFormat), len(known) > 0
 	for _, k := range known {
@@ -126,7 +126,7 @@ func (f *membersFile) save(n *node) {
 	}
 	sum := sha256.Sum256(text)
 	if sum != f.sum {
-		if err := n.savedMembers().Save(text); err != nil {
+		if err := savedMembersOf(n).Save(text); err != nil {
 			n.warnOnce("failed to save last known members", "", n.cfg.MembersFile, err)
 			return
 		}

@@ -37,7 +37,7 @@ const generationStep = 1 << 16
 // the real one.
 func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
 	st := stateFiles{disk: files.On(disk), dir: dataPath}
-	saved, err := st.identity().Load(nil)
+	saved, err := identityIn(&st).Load(nil)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -45,7 +45,7 @@ func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
 	if isNew {
 		identity.ID = newID()
 	} else if saved.Damage != nil {
-		state, _ := st.state().Load(nil)
+		state, _ := stateIn(&st).Load(nil)
 		if !validID(state.Value.Owner) {
 			return Identity{}, saved.Damage
 		}
@@ -55,7 +55,7 @@ func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
 	nextMultiple := identity.Generation/generationStep*generationStep + generationStep
 	identity.Generation = nextMultiple + mrand.Uint64N(generationStep)
 	if !saved.Sealed { // once the identity has a checksum, a missing state file counts as lost
-		err = saveIfMissing(st.state(), savedState{Format: stateFormat, Owner: identity.ID})
+		err = saveIfMissing(stateIn(&st), savedState{Format: stateFormat, Owner: identity.ID})
 	}
 	if err == nil {
 		err = st.saveIdentity(identity)

@@ -11,7 +11,7 @@ import (
 // but get the oldest timestamp, so that those of the new mesh win.
 func ForgetMesh(disk files.System, dataPath string) error {
 	st := stateFiles{disk: files.On(disk), dir: dataPath, closed: true} // closed keeps replace from starting a log
-	saved, err := st.identity().Load(nil)
+	saved, err := identityIn(&st).Load(nil)
 	if !saved.Found {
 		return cmp.Or(err, saved.Damage) // nil for the directory of a stock nsqd
 	}

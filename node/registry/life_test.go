@@ -210,7 +210,7 @@ func TestStateOutlivesRestart(t *testing.T) {
 	if next := createTopic(again, "next"); next.Counter <= again.IntentsOf("made")[1].Stamp.Counter {
 		t.Error("the counter went back")
 	}
-	if kept, err := (&stateFiles{disk: files.On(nil), dir: dir}).identity().Load(nil); err != nil || kept.Value.Generation != 8 || kept.Value.ID != id(1) {
+	if kept, err := identityIn(&stateFiles{disk: files.On(nil), dir: dir}).Load(nil); err != nil || kept.Value.Generation != 8 || kept.Value.ID != id(1) {
 		t.Errorf("the raised generation is lost: %+v, %v", kept, err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, stateFile), []byte("{"), 0o600); err != nil {

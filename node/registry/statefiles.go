@@ -26,40 +26,42 @@ type stateFiles struct {
 	closed bool         // no log follows the state file any more
 }
 
+// fileOf describes one of the files. It and its callers are no methods, because each package that can reach a Registry
+// would then compile their generic types again.
 func fileOf[T any](st *stateFiles, name string, format int) files.StateFile[T] {
 	return files.StateFile[T]{Disk: st.disk, Path: st.path(name), Format: format, Newline: true, OnDamage: files.Rebuild}
 }
 
-func (st *stateFiles) identity() files.StateFile[Identity] {
+func identityIn(st *stateFiles) files.StateFile[Identity] {
 	f := fileOf[Identity](st, identityFile, identityFormat)
 	f.Check = Identity.check
 	return f
 }
 
-func (st *stateFiles) state() files.StateFile[savedState] {
+func stateIn(st *stateFiles) files.StateFile[savedState] {
 	return fileOf[savedState](st, stateFile, stateFormat)
 }
 
-// policies describes a second copy of the policies. A node that started without them would remove its retained messages
+// policiesIn describes a second copy of the policies. A node that started without them would remove its retained messages
 // and acknowledge publishes from memory. A node that never had a policy has no such file.
-func (st *stateFiles) policies() files.StateFile[savedState] {
+func policiesIn(st *stateFiles) files.StateFile[savedState] {
 	return fileOf[savedState](st, policyFile, stateFormat)
 }
 
-// logLine returns the change log as a file of one value, to write its first line and to encode and decode the others.
-func (st *stateFiles) logLine() files.StateFile[loggedChange] {
+// logLineIn returns the change log as a file of one value, to write its first line and to encode and decode the others.
+func logLineIn(st *stateFiles) files.StateFile[loggedChange] {
 	return fileOf[loggedChange](st, logFile, 0)
 }
 
 func (st *stateFiles) saveIdentity(i Identity) error {
 	i.Format = identityFormat
-	return st.identity().Save(i)
+	return identityIn(st).Save(i)
 }
 
 // Verify returns what is wrong with the identity and the registry in the data directory of a stopped node.
 func Verify(dataPath string) (faults []error) {
 	st := stateFiles{disk: files.On(nil), dir: dataPath}
-	if id, err := st.identity().Load(nil); err != nil || id.Damage != nil {
+	if id, err := identityIn(&st).Load(nil); err != nil || id.Damage != nil {
 		faults = append(faults, cmp.Or(err, id.Damage))
 	}
 	if _, err := st.read(); err != nil {
@@ -73,13 +75,13 @@ func (st *stateFiles) path(name string) string { return filepath.Join(st.dir, na
 // read returns the state file with the changes of its log. With errStateLost or files.ErrDamaged it returns the part
 // that could be read.
 func (st *stateFiles) read() (savedState, error) {
-	saved, err := st.state().Load(nil)
+	saved, err := stateIn(st).Load(nil)
 	s := saved.Value
 	if err := cmp.Or(err, saved.Damage); err != nil {
 		return s, err
 	}
 	if !saved.Found {
-		if id, _ := st.identity().Load(nil); id.Sealed { // a node that has saved its identity with a checksum should have a state file
+		if id, _ := identityIn(st).Load(nil); id.Sealed { // a node that has saved its identity with a checksum should have a state file
 			return s, fmt.Errorf("read %s: %w", st.path(stateFile), errStateLost)
 		}
 	}
@@ -110,7 +112,7 @@ func (st *stateFiles) addLog(s *savedState, log []byte) (damage error) {
 		if n > 1 && torn {
 			return damage
 		}
-		got, err := st.logLine().Decode(line)
+		got, err := logLineIn(st).Decode(line)
 		if err != nil {
 			damage = fmt.Errorf("line %d: %w", n, err)
 		}
@@ -157,7 +159,7 @@ func saveAndMeasure[T any](f files.StateFile[T], v T) (int, error) {
 func (st *stateFiles) replace(s savedState) (err error) {
 	st.closeLog()
 	if st.closed {
-		if err := st.state().Save(s); err != nil {
+		if err := stateIn(st).Save(s); err != nil {
 			return err
 		}
 		_ = st.disk.Remove(st.path(logFile)) // no state file names it
@@ -165,13 +167,13 @@ func (st *stateFiles) replace(s savedState) (err error) {
 	}
 	s.Log = rand.Text()
 	head := loggedChange{Log: s.Log}
-	if err := saveIfMissing(st.logLine(), head); err != nil { // so that a crash never leaves a state file without its log
+	if err := saveIfMissing(logLineIn(st), head); err != nil { // so that a crash never leaves a state file without its log
 		return err
 	}
-	if st.size, err = saveAndMeasure(st.state(), s); err != nil {
+	if st.size, err = saveAndMeasure(stateIn(st), s); err != nil {
 		return err
 	}
-	if st.logged, err = saveAndMeasure(st.logLine(), head); err != nil {
+	if st.logged, err = saveAndMeasure(logLineIn(st), head); err != nil {
 		return err
 	}
 	st.log, err = st.disk.Open(st.path(logFile), os.O_RDWR)
@@ -179,7 +181,7 @@ func (st *stateFiles) replace(s savedState) (err error) {
 }
 
 func (st *stateFiles) append(c loggedChange) error {
-	line, _ := st.logLine().Encode(c) // plain data cannot fail
+	line, _ := logLineIn(st).Encode(c) // plain data cannot fail
 	n, err := st.log.WriteAt(line, int64(st.logged))
 	st.logged += n
 	if err != nil {

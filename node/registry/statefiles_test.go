@@ -90,8 +90,8 @@ func TestDamagedIdentityIsRestoredFromTheRegistry(t *testing.T) {
 
 func FuzzStateLog(f *testing.F) {
 	var st stateFiles
-	head, _ := st.logLine().Encode(loggedChange{Log: "a"})
-	change, _ := st.logLine().Encode(loggedChange{Counter: 3})
+	head, _ := logLineIn(&st).Encode(loggedChange{Log: "a"})
+	change, _ := logLineIn(&st).Encode(loggedChange{Counter: 3})
 	f.Add(append(head, change...))
 	f.Fuzz(func(t *testing.T, log []byte) {
 		s := savedState{Log: "a"}

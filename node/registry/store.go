@@ -83,7 +83,7 @@ func (r *Registry) Load() error {
 			"err", err)
 		r.store.keepRemains()
 		s.forgetStamps()
-		policies, _ := r.store.policies().Load(nil) // if this file is lost too, the policies that other nodes have remain
+		policies, _ := policiesIn(&r.store.stateFiles).Load(nil) // if this file is lost too, the policies that other nodes have remain
 		s.addLater(policies.Value.Entries)
 	} else if err != nil {
 		return err
@@ -314,7 +314,7 @@ func (r *Registry) saveLocked(now instant) error {
 		return fmt.Errorf("write %s: %w", stateFile, err)
 	}
 	if policies != nil {
-		if err := st.policies().Save(*policies); err != nil { // only a second copy, so its failure must not fail the change
+		if err := policiesIn(&st.stateFiles).Save(*policies); err != nil { // only a second copy, so its failure must not fail the change
 			r.log.Warn("failed to save the registry", "file", policyFile, "err", err)
 		} else {
 			st.savedPolicyChanges = policyChanges
