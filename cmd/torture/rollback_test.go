@@ -90,7 +90,7 @@ func restartAll(t *testing.T, nodes []*node, program string, kill bool) {
 			t.Fatal(err)
 		}
 	}
-	shows("mesh --check --expect=3", "").mustRun(t, *current, t.TempDir(), nodes[0].where())
+	shows("mesh --check --expect=3 --wait=30s", "").mustRun(t, *current, t.TempDir(), nodes[0].where())
 }
 
 // A backlog is a set of topics with one kind of storage. Each has the channel "workers".
@@ -137,7 +137,7 @@ func (b *backlog) store() {
 	for _, topic := range []string{"scheduled", "retried", "failed"} {
 		b.run("channel create PREFIX." + topic + "/workers")
 	}
-	b.await("mesh --check --expect=3", "")
+	b.await("mesh --check --expect=3 --wait=30s", "")
 
 	b.publish("scheduled", 0, b.padding, longDelay)
 	b.awaitDeferred("scheduled")
