@@ -2,8 +2,10 @@ package queue
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 )
 
 type tap = func([]message.Message)
@@ -85,3 +87,8 @@ func (s *Subscription) Suspect() (message.ID, bool) {
 //
 // Deprecated: Use Load.
 func (c *Channel) WantsRelayed() bool { return c.Load().Room > 0 }
+
+// Outranks reports whether another node, whose Channel.Need is need, gets turns beside long jobs that have waited for the given time.
+//
+// Deprecated: use Lead.Outranks, which also suits short jobs.
+func Outranks(need, waited time.Duration) bool { return dispatch.MaxLead.Outranks(need, waited) }

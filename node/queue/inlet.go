@@ -137,8 +137,15 @@ func (in *Inlet) Waited() time.Duration {
 	return in.channel.waited()
 }
 
-// Outranks reports whether another node, whose Channel.Need is need, gets turns beside messages that have waited for the given time.
-func Outranks(need, waited time.Duration) bool { return dispatch.Outranks(need, waited) }
+// Lead is by how much the Channel.Need of another node must exceed a wait here, for that node to get turns. It follows the usual job.
+type Lead = dispatch.Lead
+
+// Lead returns the lead that other nodes need here.
+func (in *Inlet) Lead() Lead {
+	in.channel.mu.Lock()
+	defer in.channel.mu.Unlock()
+	return in.channel.dealer.Lead()
+}
 
 // GiveTurns sets whether relayed messages take turns with the channel's own. Otherwise they only get the room that is left.
 func (in *Inlet) GiveTurns(on bool) {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 )
 
 // Outlet is notified when a channel has waiting messages and no local consumer is ready for them, so that consumers on other nodes can get
@@ -33,12 +32,12 @@ func (c *Channel) Unserved() (unserved, busy bool) {
 	return true, slices.ContainsFunc(c.consumers, func(s *Subscription) bool { return s.zone != remote && s.readyCount > 0 })
 }
 
-// Need returns how much the channel's backlog needs the consumers of other nodes, for Outranks there.
+// Need returns how much the channel's backlog needs the consumers of other nodes, for Lead.Outranks there.
 func (c *Channel) Need() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	hasWorkers := slices.ContainsFunc(c.consumers, func(s *Subscription) bool { return s.zone != remote && s.taker.Works() })
-	return dispatch.Need(c.waited(), hasWorkers)
+	return c.dealer.Lead().Need(c.waited(), hasWorkers)
 }
 
 // SetCrowd says whether nodes that have not subscribed may have consumers too, and would come if they were called.
@@ -77,6 +76,14 @@ func (s *Subscription) Ask(n int, l *Load) {
 	s.readyCount = s.deadlines.count + n
 	s.capacityChanged()
 	c.unlockAndDispatch()
+}
+
+// Lead returns by how much the channel's backlog must be older than that of the node to get turns there. The node judges by its own
+// consumers, which run the same jobs.
+func (s *Subscription) Lead() Lead {
+	s.channel.mu.Lock()
+	defer s.channel.mu.Unlock()
+	return s.channel.dealer.Lead()
 }
 
 // ShouldAsk reports whether the channel has messages for the node.

@@ -77,17 +77,17 @@ func (all lenders) next(onlyUrgent bool, overdue []*upstream) *lender {
 }
 
 // anyNeedy reports whether an owner's messages have waited long enough that it may be urgent.
-func (all lenders) anyNeedy() bool {
-	return slices.ContainsFunc(all, func(l lender) bool { return l.hasMessages && queue.Outranks(l.need, 0) })
+func (all lenders) anyNeedy(lead queue.Lead) bool {
+	return slices.ContainsFunc(all, func(l lender) bool { return l.hasMessages && lead.Outranks(l.need, 0) })
 }
 
 // rank decides which owners are urgent, beside a backlog of this node that has waited for the given time.
-func (all lenders) rank(waited time.Duration) {
+func (all lenders) rank(waited time.Duration, lead queue.Lead) {
 	for distance := range distances {
 		longest := waited
 		for i := range all {
 			if l := &all[i]; l.from.distance == distance {
-				if l.urgent = l.hasMessages && queue.Outranks(l.need, waited); l.hasMessages {
+				if l.urgent = l.hasMessages && lead.Outranks(l.need, waited); l.hasMessages {
 					longest = max(longest, l.need)
 				}
 			}

@@ -16,9 +16,10 @@ type outlet struct {
 	unoffered atomic.Int64 // consumers without an offer
 	asked     atomic.Bool  // Unserved was called since run last checked
 	running   atomic.Bool
-	repeating atomic.Bool // repeat is scheduled
-	repeater  *time.Timer // calls repeat
-	caughtUp  atomic.Bool // a pull has left no messages since needOfHelp last checked
+	repeating atomic.Bool  // repeat is scheduled
+	repeater  *time.Timer  // calls repeat
+	minRepeat atomic.Int64 // ns; half the channel's lead at the last repeat
+	caughtUp  atomic.Bool  // a pull has left no messages since needOfHelp last checked
 
 	mu        sync.Mutex // above the locks of queues
 	consumers []*remoteConsumer
@@ -26,10 +27,10 @@ type outlet struct {
 	isSlowed  bool // the next repeat is further away than minRepeat
 }
 
-// An offer stands until the other node has room. It is repeated at these intervals, which grow with the backlog's age.
+// An offer stands until the other node has room. It is repeated at intervals that follow the usual job, and grow with the backlog's age.
 const (
-	minRepeat = 250 * time.Millisecond
-	maxRepeat = 5 * time.Second
+	firstRepeat = 10 * time.Millisecond // until a repeat has read the lead
+	maxRepeat   = 5 * time.Second
 )
 
 // needOfHelp returns the mark that a channel of a wide topic deserves since the last call, and how many nodes have subscribed to it.
@@ -59,6 +60,7 @@ func (r *Relay) joinOutlet(rc *remoteConsumer) {
 		o = &outlet{channel: rc.channel}
 		o.repeater = time.AfterFunc(maxRepeat, o.repeat)
 		o.repeater.Stop()
+		o.minRepeat.Store(int64(firstRepeat))
 		r.outlets[rc.channel] = o
 	}
 	rc.outlet = o
@@ -95,7 +97,7 @@ func (o *outlet) clearOffer(rc *remoteConsumer) {
 	}
 	if o.isSlowed { // that backlog has ended, and the next one must not wait for its interval
 		o.isSlowed = false
-		o.repeater.Reset(minRepeat)
+		o.repeatSoon()
 	}
 	o.mu.Unlock()
 	o.offerSoon()
@@ -105,10 +107,12 @@ func (o *outlet) clearOffer(rc *remoteConsumer) {
 // unless all subscribed nodes have an offer already.
 func (o *outlet) Unserved() {
 	if !o.repeating.Load() && o.repeating.CompareAndSwap(false, true) {
-		o.repeater.Reset(minRepeat)
+		o.repeatSoon()
 	}
 	o.offerSoon()
 }
+
+func (o *outlet) repeatSoon() { o.repeater.Reset(time.Duration(o.minRepeat.Load())) }
 
 func (o *outlet) offerSoon() {
 	if o.unoffered.Load() == 0 || o.asked.Swap(true) {
@@ -189,16 +193,21 @@ func (o *outlet) send(rc *remoteConsumer, need time.Duration) bool {
 func (o *outlet) repeat() {
 	o.repeating.Store(false) // before it looks, so that a backlog that begins meanwhile starts it again
 	need := o.channel.Need()
-	isNeedy := queue.Outranks(need, 0)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if len(o.consumers) == 0 {
+		return
+	}
+	lead := o.consumers[0].subscription.Lead()
+	isNeedy, minRepeat := lead.Outranks(need, 0), time.Duration(lead/2)
+	o.minRepeat.Store(int64(minRepeat))
 	for _, rc := range o.consumers {
 		if rc.offered && (isNeedy || o.wasNeedy) {
 			o.send(rc, need)
 		}
 	}
 	o.wasNeedy, o.isSlowed = isNeedy, false
-	if need > 0 && len(o.consumers) > 0 && o.repeating.CompareAndSwap(false, true) {
+	if need > 0 && o.repeating.CompareAndSwap(false, true) {
 		interval := min(max(need/4, minRepeat), maxRepeat)
 		o.isSlowed = interval > minRepeat
 		o.repeater.Reset(interval)

@@ -210,6 +210,36 @@ func TestOccasionalJobsOfANodeWithoutWorkersGetTheirTurnsSoon(t *testing.T) {
 	})
 }
 
+func TestShortJobsGetTheirTurnsWithinAFewJobs(t *testing.T) {
+	for _, name := range []string{"the worker of their node has a long job", "their node has no worker"} {
+		t.Run(name, func(t *testing.T) {
+			withCrew(t, three, func(_ *testing.T, c *crew) {
+				c.hire(worker{node: "a", ready: 1})
+				hasWorker := name != "their node has no worker"
+				if hasWorker {
+					c.hire(worker{node: "b", ready: 1})
+				}
+				c.submit("b", 20, 10*ms, "early") // the nodes learn how long a job takes
+				time.Sleep(time.Second)
+				if hasWorker {
+					c.submit("b", 1, 30*time.Second, "long")
+					time.Sleep(ms)
+				}
+				c.submit("a", 3, 10*ms, "own")
+				for i := range 500 { // a stays three jobs behind
+					if i%100 == 0 {
+						c.submit("b", 1, 10*ms, "fresh")
+					} else {
+						c.submit("a", 1, 10*ms, "own")
+					}
+					time.Sleep(10 * ms)
+				}
+				c.wantRuns("fresh jobs that waited for ten jobs at most", func(r run) bool { return r.label == "fresh" && r.waited <= 100*ms }, 5, 5)
+			})
+		})
+	}
+}
+
 func TestABusyNodeHelpsOneThatIsFarBehind(t *testing.T) {
 	withCrew(t, three, func(_ *testing.T, c *crew) {
 		c.hire(worker{node: "a", ready: 4})

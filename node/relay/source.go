@@ -24,8 +24,9 @@ type source struct {
 
 	attaching sync.Mutex // held while inlet changes; above the locks of queues
 	inlet     *queue.Inlet
-	hasTurns  bool // the last argument of Inlet.GiveTurns
-	retired   bool // another source may follow for the channel
+	lead      queue.Lead // at the last rank
+	hasTurns  bool       // the last argument of Inlet.GiveTurns
+	retired   bool       // another source may follow for the channel
 
 	mu          sync.Mutex // guards what follows; below the channel's lock
 	wanted      int
@@ -173,8 +174,9 @@ func (s *source) offer(o offer, need time.Duration) {
 // rank decides which owners get turns beside the channel's own backlog, and tells the channel whether any does. s.attaching is held.
 func (s *source) rank() {
 	waited := s.inlet.Waited()
+	s.lead = s.inlet.Lead()
 	s.mu.Lock()
-	s.lenders.rank(waited)
+	s.lenders.rank(waited, s.lead)
 	const onlyUrgent = true
 	s.hasTurns = s.lenders.next(onlyUrgent, s.overdue) != nil
 	s.mu.Unlock()
@@ -214,7 +216,7 @@ func (s *source) afterPull(node *upstream, change func()) {
 	defer s.attaching.Unlock()
 	s.mu.Lock()
 	change()
-	mayHaveTurns := s.hasTurns || s.lenders.anyNeedy()
+	mayHaveTurns := s.hasTurns || s.lenders.anyNeedy(s.lead)
 	s.mu.Unlock()
 	if mayHaveTurns && s.inlet != nil {
 		s.rank()

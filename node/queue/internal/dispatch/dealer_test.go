@@ -384,6 +384,15 @@ func TestTheCountsAddUp(t *testing.T) {
 	}
 }
 
+func TestTheLeadFollowsTheUsualJob(t *testing.T) {
+	for job, want := range map[time.Duration]Lead{0: MaxLead, ms / 10: MaxLead, 2 * ms: minLead, 50 * ms: Lead(100 * ms), time.Minute: MaxLead} {
+		d := Dealer{usual: usual{took: job, shortest: job, position: 1}}
+		if got := d.Lead(); got != want {
+			t.Errorf("with jobs of %v the lead is %v, want %v", job, time.Duration(got), time.Duration(want))
+		}
+	}
+}
+
 func TestTurnsAlternateAndEndWhenTheyAreNotUsed(t *testing.T) {
 	var turns Turns
 	turns.Set(true)

@@ -6,21 +6,36 @@ import "time"
 // waited clearly longer, or have nobody to take them there. It does not go strictly by age, because then one node's backlog would delay the
 // fresh messages of all others.
 
-// clearlyLonger is the least difference between two waits that counts.
-const clearlyLonger = 500 * time.Millisecond
+// Lead is the least difference between two waits that counts.
+type Lead time.Duration
+
+// The bounds of a Lead.
+const (
+	minLead = Lead(20 * time.Millisecond)
+	MaxLead = Lead(500 * time.Millisecond)
+)
+
+// Lead returns the time of two usual jobs. It is MaxLead before the first answer, and for quick consumers, whose jobs cost less than
+// relaying them does.
+func (d *Dealer) Lead() Lead {
+	if d.usual.took == 0 || d.usual.isQuick() {
+		return MaxLead
+	}
+	return min(max(Lead(2*d.usual.took), minLead), MaxLead)
+}
 
 // Need returns what a node tells others about its backlog: how long its oldest message has waited. If no consumer works on it there, that
 // is Never as soon as it counts at all.
-func Need(waited time.Duration, hasWorkers bool) time.Duration {
-	if !hasWorkers && waited > clearlyLonger {
+func (l Lead) Need(waited time.Duration, hasWorkers bool) time.Duration {
+	if !hasWorkers && l.Outranks(waited, 0) {
 		return Never
 	}
 	return waited
 }
 
 // Outranks reports whether a node with a need gets turns beside messages that have waited for the given time.
-func Outranks(need, waited time.Duration) bool {
-	return need == Never || (waited != Never && need > waited+waited/2+clearlyLonger)
+func (l Lead) Outranks(need, waited time.Duration) bool {
+	return need == Never || (waited != Never && need > waited+waited/2+time.Duration(l))
 }
 
 // Turns alternates between a channel's own messages and relayed ones. Its owner guards it, and the zero value gives no turns.
