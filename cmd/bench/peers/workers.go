@@ -22,7 +22,7 @@ const (
 	longTask    = 50 * shortTask
 	longEvery   = 50 // one task in this many is long
 	taskWarmUp  = time.Second / 2
-	taskTurn    = 4 * time.Second // after the warm-up, unless -turn is given
+	taskTurn    = 30 * time.Second // after the warm-up, unless -turn is given; in a few seconds, one jam decides the 99th percentile
 )
 
 // A workload gives slow tasks to workers at all nodes of a cluster, and measures how long each waits before it starts.
