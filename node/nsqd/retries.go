@@ -1,6 +1,7 @@
 package nsqd
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -15,7 +16,8 @@ import (
 //   - "REQ id delay reject TEXT" also says that it can never succeed.
 //   - "REQ id delay postpone" delays a message that has not failed.
 //   - The response "_retries_", followed by those of "max-attempts" and "retry-delay" that the channel's policy has, precedes the first
-//     message after each change of them. With max-attempts=1 it ends in "never".
+//     message after each change of them. With max-attempts=1 it ends in "never". It ends in "outlasts=N" if the policy
+//     lets a message outlast an outage, for which that needs N attempts.
 
 var requeueWords = map[string]queue.Outcome{
 	"error": queue.Requeued, "reject": queue.Rejected, "postpone": queue.Postponed,
@@ -67,6 +69,9 @@ func (s *consumer) appendRetries(b []byte) []byte {
 	}
 	if now&queue.NeverRetries != 0 {
 		text += " never"
+	}
+	if n := now.AttemptsToOutlast(); n > 0 {
+		text += " outlasts=" + strconv.Itoa(int(n))
 	}
 	return appendFrame(b, frameResponse, text)
 }

@@ -58,10 +58,37 @@ func (l Limits) RetryNote() string {
 // retrySeconds returns the mean sum of the delays between the first attempt and the last. A Duration could overflow.
 func (l Limits) retrySeconds() (sum float64) {
 	for attempt := uint16(1); attempt < l.MaxAttempts; attempt++ {
-		shortest, longest := l.RetryDelay.After(attempt)
-		sum += min((shortest+longest)/2, cmp.Or(l.MaxDefer, longest)).Seconds()
+		sum += l.meanRetryDelay(attempt).Seconds()
 	}
 	return sum
+}
+
+// meanRetryDelay returns the mean delay after a failed attempt.
+func (l Limits) meanRetryDelay(attempt uint16) time.Duration {
+	shortest, longest := l.RetryDelay.After(attempt)
+	return min((shortest+longest)/2, cmp.Or(l.MaxDefer, longest))
+}
+
+// Retries outlast an outage if they go on for outageLength, with delays that grow to gentleDelay. With shorter delays a
+// backlog would keep the failing service busy.
+const (
+	outageLength = time.Hour
+	gentleDelay  = time.Minute
+)
+
+// AttemptsToOutlast returns how many attempts a message needs to outlast an outage, or 0 if it cannot under l.
+// message-ttl plays no part, because it also drops the messages of a consumer that pauses.
+func (l Limits) AttemptsToOutlast() uint16 {
+	if longest := l.RetryDelay.Longest; min(longest, cmp.Or(l.MaxDefer, longest)) < gentleDelay {
+		return 0
+	}
+	var sum time.Duration
+	for attempt := uint16(1); attempt < cmp.Or(l.MaxAttempts, math.MaxUint16); attempt++ {
+		if sum += l.meanRetryDelay(attempt); sum >= outageLength {
+			return attempt + 1
+		}
+	}
+	return 0
 }
 
 // roughly rounds a time to the largest unit of which it has at least two.

@@ -3,6 +3,7 @@ package policy
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestChangeSaysHowLongAMessageIsRetried(t *testing.T) {
@@ -27,6 +28,30 @@ func TestChangeSaysHowLongAMessageIsRetried(t *testing.T) {
 		got := strings.Join(notes, "\n")
 		if err != nil || (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 			t.Errorf("%+v: got the notes %q and the error %v", tc, got, err)
+		}
+	}
+}
+
+func TestAttemptsToOutlastAnOutage(t *testing.T) {
+	const s, m, h = time.Second, time.Minute, time.Hour
+	for _, tc := range []struct {
+		limits Limits
+		want   uint16
+	}{
+		{Limits{MaxAttempts: 100}, 0},
+		{Limits{RetryDelay: Backoff{First: 15 * m, Longest: 2 * h}, MaxAttempts: 5}, 4},
+		{Limits{RetryDelay: Backoff{First: 15 * m, Longest: 2 * h}, MaxAttempts: 3}, 0},
+		{Limits{RetryDelay: Backoff{First: 15 * m, Longest: 2 * h}, MaxAttempts: 5, MaxDefer: 10 * m}, 0},
+		{Limits{RetryDelay: Backoff{First: 15 * m, Longest: 15 * m}, MaxAttempts: 5}, 5},
+		{Limits{RetryDelay: Backoff{First: 2 * h, Longest: 2 * h}, MaxAttempts: 1}, 0},
+		{Limits{RetryDelay: Backoff{First: s, Longest: h}}, 13},
+		{Limits{RetryDelay: Backoff{First: m, Longest: m}}, 61},
+		{Limits{RetryDelay: Backoff{First: s, Longest: 59 * s}}, 0},
+		{Limits{RetryDelay: Backoff{First: m, Longest: h}, MaxDefer: s}, 0},
+	} {
+		if l := tc.limits; l.AttemptsToOutlast() != tc.want {
+			t.Errorf("delay %v, max-attempts %d, max-defer %v: got %d, want %d",
+				l.RetryDelay, l.MaxAttempts, l.MaxDefer, l.AttemptsToOutlast(), tc.want)
 		}
 	}
 }

@@ -103,6 +103,12 @@ const (
 	NeverRetries                       // max-attempts=1
 )
 
+// outlastShift is the position of AttemptsToOutlast in Retries.
+const outlastShift = 16
+
+// AttemptsToOutlast returns the result of the policy's method of that name.
+func (r Retries) AttemptsToOutlast() uint16 { return uint16(r >> outlastShift) }
+
 // Retries returns what the channel's policy does with failed messages. It takes no lock.
 func (s *Subscription) Retries() Retries { return Retries(s.channel.retries.Load()) }
 
@@ -116,7 +122,7 @@ func (c *Channel) setRetries() {
 		r |= NeverRetries
 	}
 	if c.policy != nil && c.policy.RetryDelay.First > 0 {
-		r |= DelaysRetries
+		r |= DelaysRetries | Retries(c.policy.AttemptsToOutlast())<<outlastShift
 	}
 	c.retries.Store(uint32(r))
 }
