@@ -24,6 +24,8 @@ type Consumer struct {
 	topic, channel  string
 	config          nsq.Config
 	chosen          atomic.Uint32 // the retrySettings that no policy overrides
+	logsFailed      bool          // a handler has LogFailedMessage; set before the consumer connects
+	warnedOfLimit   atomic.Bool   // see isOverLimit
 	handlers        handlers
 	shortestTimeout atomic.Int64 // of messages, on any node
 	ctx             context.Context
@@ -73,6 +75,9 @@ func (c *Consumer) AddConcurrentHandlers(h nsq.Handler, n int) {
 	defer c.mu.Unlock()
 	if c.started {
 		panic("already connected")
+	}
+	if _, ok := h.(nsq.FailedMessageLogger); ok {
+		c.logsFailed = true
 	}
 	c.handlers.add(h, n)
 	c.window = max(firstWindow, c.handlers.count())

@@ -54,6 +54,9 @@ type fakeNode struct {
 	finished []string
 	requeues []string // the arguments after the id
 	policy   string   // the retry settings that it reports; without any it is a stock nsqd
+
+	// If set, answered gets each message with the words of its FIN or REQ, and decides whether it comes back. mu is held.
+	answered func(m *fakeMessage, words []string)
 }
 
 type fakeMessage struct {
@@ -265,6 +268,12 @@ func (n *fakeNode) execute(c *fakeConn, x fakeCommand) {
 	store := func(body []byte) {
 		n.stored = append(n.stored, string(body))
 		n.put(string(body))
+	}
+	if verb := x.words[0]; n.answered != nil && (verb == "FIN" || verb == "REQ") {
+		if m := c.take(x.words[1]); m != nil {
+			n.answered(m, x.words)
+		}
+		return
 	}
 	switch x.words[0] {
 	case "IDENTIFY":

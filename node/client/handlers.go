@@ -86,13 +86,14 @@ func (h *handlers) longestJob() (longest time.Duration) {
 	return longest
 }
 
-// running returns the messages that are being handled.
-func (h *handlers) running() (all []*nsq.Message) {
+// running returns the messages that are being handled, and for how long.
+func (h *handlers) running() map[*nsq.Message]time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	all, now := map[*nsq.Message]time.Duration{}, time.Since(h.epoch)
 	for _, w := range h.all {
 		if m := w.message.Load(); m != nil {
-			all = append(all, m)
+			all[m] = now - time.Duration(w.began.Load())
 		}
 	}
 	return all
@@ -268,12 +269,16 @@ func (c *Consumer) canSpareAttempt(m *nsq.Message) bool {
 }
 
 func (c *Consumer) handle(w *runner, from *subscription, m *nsq.Message) {
-	if maxAttempts := c.config.MaxAttempts; maxAttempts > 0 && m.Attempts > maxAttempts && !from.overrides(attemptLimit) {
+	if from.isOverLimit(m) {
 		c.log().Warn("message dropped after max attempts", "id", string(m.ID[:]), "attempts", m.Attempts)
 		if l, ok := w.Handler.(nsq.FailedMessageLogger); ok {
 			l.LogFailedMessage(m)
 		}
 		Skip(m)
+		return
+	}
+	if from.mustSpare(m) {
+		from.requeue(m, unhandled, nil)
 		return
 	}
 	w.message.Store(m)

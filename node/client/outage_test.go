@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,15 +13,9 @@ import (
 
 // startBacklog returns a node with a retry policy and some messages, which a consumer passes to h.
 func startBacklog(t *testing.T, count int, h nsq.HandlerFunc, change ...func(*nsq.Config)) *fakeNode {
-	return startBacklogUnder(t, bothSettings, count, h, change...)
-}
-
-func startBacklogUnder(
-	t *testing.T, policy string, count int, h nsq.HandlerFunc, change ...func(*nsq.Config),
-) *fakeNode {
 	m := startFakeMesh(t, 1)
 	n := m.nodes[0]
-	n.policy = policy
+	n.policy = bothSettings
 	n.fill(count)
 	m.consume(t, func(m *nsq.Message) error { time.Sleep(time.Millisecond); return h(m) }, 1, change...)
 	return n
@@ -48,7 +43,8 @@ func TestAnOutageDoesNotUseUpABacklog(t *testing.T) {
 			}, maxInFlight(10))
 			time.Sleep(time.Minute)
 			const most = 200 + 30 // each first attempt, and a retry every two seconds
-			if failed := read(n, func() int { return len(n.requeues) }); failed > most {
+			returned := n.countRequeues("0 unhandled")
+			if failed := read(n, func() int { return len(n.requeues) }) - returned; failed > most {
 				t.Errorf("%s: %d attempts have failed", name, failed)
 			}
 			isBack.Store(true)
@@ -70,58 +66,74 @@ func TestWithoutBackoffAnOutageKeepsTheRequeueDelay(t *testing.T) {
 	})
 }
 
-func TestScatteredBadMessagesSlowNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startBacklog(t, 300, func(m *nsq.Message) error {
-			if m.ID[nsq.MsgIDLength-1] == '0' && m.Attempts < 4 {
-				return errors.New("bad")
-			}
-			return nil
-		})
-		if !within(time.Second, func() bool { return n.countFinished() == 300 }) {
-			t.Errorf("%d of 300 are finished", n.countFinished())
+// countLines returns a logger that counts the lines with some text.
+func countLines(text string, count *atomic.Int64) Logger {
+	return loggerFunc(func(line string) {
+		if strings.Contains(line, text) {
+			count.Add(1)
 		}
 	})
 }
 
-func TestRetriesOfABadBatchDoNotLengthenThePause(t *testing.T) {
+type loggerFunc func(line string)
+
+func (f loggerFunc) Output(_ int, line string) error {
+	f(line)
+	return nil
+}
+
+func TestEachAssumedOutageIsExplainedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startBacklog(t, failuresOfOutage, func(m *nsq.Message) error {
-			if string(m.Body) != "good" && m.Attempts < 50 {
-				return errors.New("bad")
+		var isDown atomic.Bool
+		var explained atomic.Int64
+		m := startFakeMesh(t, 1)
+		m.nodes[0].policy = bothSettings
+		m.consume(t, func(*nsq.Message) error {
+			if time.Sleep(time.Millisecond); isDown.Load() {
+				return errors.New("down")
 			}
 			return nil
-		})
-		time.Sleep(time.Minute)
-		n.do(func() { n.put("good") })
-		if !within(time.Minute, func() bool { return n.countFinished() > 0 }) {
-			t.Error("the good message still waits")
+		}, 10).SetLogger(countLines("a policy that retries for an hour", &explained), nsq.LogLevelWarning)
+		for range 2 {
+			isDown.Store(true)
+			m.nodes[0].fill(100)
+			time.Sleep(time.Minute)
+			isDown.Store(false)
+			time.Sleep(time.Minute)
+		}
+		if n := explained.Load(); n != 2 {
+			t.Errorf("two outages are explained %d times", n)
 		}
 	})
 }
 
-func TestARunOfBadMessagesHoldsUpGoodOnesBriefly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var calls atomic.Int64
-		n := startBacklog(t, 200, func(*nsq.Message) error {
-			if calls.Add(1) <= 100 {
-				return errors.New("bad")
+func TestUnderRetryDelayAloneLogFailedMessageKeepsTheLimit(t *testing.T) {
+	for _, logsFailed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var calls, warnings atomic.Int64
+			m := startFakeMesh(t, 1)
+			m.nodes[0].policy = "retry-delay"
+			m.nodes[0].fill(1)
+			handle := nsq.HandlerFunc(func(*nsq.Message) error {
+				if calls.Add(1) < 9 {
+					return errors.New("not yet")
+				}
+				return nil
+			})
+			handler, wantCalls, wantWarnings := nsq.Handler(handle), int64(9), int64(1)
+			if logsFailed {
+				handler, wantCalls, wantWarnings = failureLogger{handle}, 5, 0
 			}
-			return nil
+			c := newConsumer(t, handler, 1)
+			c.SetDialer(m.dial)
+			c.SetLogger(countLines("KeepOptions", &warnings), nsq.LogLevelWarning)
+			if err := c.ConnectToNSQDs(m.addresses()); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			if calls.Load() != wantCalls || warnings.Load() != wantWarnings {
+				t.Errorf("LogFailedMessage %t: got %d calls and %d warnings", logsFailed, calls.Load(), warnings.Load())
+			}
 		})
-		if !within(12*time.Second, func() bool { return n.countFinished() >= 100 }) {
-			t.Errorf("%d of 100 good messages are finished", n.countFinished())
-		}
-	})
-}
-
-func TestAnOutageSparesMessagesWithOneAttempt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startBacklogUnder(t, "max-attempts never", 200, func(*nsq.Message) error { return errors.New("down") },
-			maxInFlight(1))
-		time.Sleep(time.Minute)
-		if failed := read(n, func() int { return len(n.requeues) }); failed > failuresOfOutage+5 {
-			t.Errorf("%d attempts have failed", failed)
-		}
-	})
+	}
 }

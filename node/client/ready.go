@@ -70,7 +70,11 @@ func (c *Consumer) distribute() (changed []*subscription) {
 		if i >= served {
 			return 0
 		}
-		return min(each, int(c.active[i].conn.server.MaxRdyCount))
+		s, n := c.active[i], each
+		if c.assumesOutage() {
+			n += s.longJobs
+		}
+		return min(n, int(s.conn.server.MaxRdyCount))
 	}
 	changed, belowShare := c.approachShares(share)
 	for _, s := range c.active {
@@ -249,7 +253,8 @@ func (c *Consumer) recordFailure(s *subscription, backoff bool) {
 func (c *Consumer) backOff() {
 	c.backingOff.Store(c.backoffLevel > 0)
 	if c.backoffLevel > 0 {
-		c.pause(c.backoffLevel)
+		d := c.pause(c.backoffLevel)
+		c.log().Warn("backing off", "for", d, "level", c.backoffLevel)
 	}
 }
 
@@ -262,14 +267,30 @@ func (c *Consumer) pauseBriefly() {
 	})
 }
 
-// pause stops all messages for the backoff of a level. c.mu is held.
-func (c *Consumer) pause(level int) {
+// pause stops all messages for the backoff of a level, and returns its length. c.mu is held.
+func (c *Consumer) pause(level int) time.Duration {
 	d := min(c.config.BackoffStrategy.Calculate(level), c.config.MaxBackoffDuration)
 	c.pausing = true
 	c.pauses++
+	c.resumeAfter(d)
+	return d
+}
+
+// resumeAfter ends the pause after d. If the outage is only a guess, it then repeats until the next pause, to make
+// room for one message beside the long jobs. Otherwise they would hold up all others. c.mu is held.
+func (c *Consumer) resumeAfter(d time.Duration) {
 	own := c.pauses
-	c.log().Warn("backing off", "for", d, "level", c.backoffLevel)
-	time.AfterFunc(d, func() { c.update(func() { c.pausing = c.pausing && c.pauses != own }) })
+	resume := func() {
+		if c.pauses != own {
+			return
+		}
+		c.pausing = false
+		if c.assumesOutage() && c.ctx.Err() == nil {
+			c.countLongJobs()
+			c.resumeAfter(d)
+		}
+	}
+	time.AfterFunc(d, func() { c.update(resume) })
 }
 
 // endBackoff returns to full speed, even during a pause.

@@ -2,7 +2,7 @@ package client
 
 import (
 	"fmt"
-	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/nsqio/go-nsq"
@@ -10,7 +10,7 @@ import (
 
 // go-nsq's defaults for failed messages defeat a channel's max-attempts and retry-delay: they discard a message before it can become a
 // dead letter, delay its retry by minutes, and pause all other messages. So a node reports whether the channel has such a policy, and the
-// consumer then drops their counterparts, unless its program has chosen them. The backoff returns in an outage.
+// consumer then drops their counterparts, unless its program has chosen them. outage.go says when the backoff returns.
 
 // maxErrorText is a little more than the 256 bytes at which nodes cut an error, so that they see and mark the cut.
 const maxErrorText = 264
@@ -90,17 +90,47 @@ func changedSettings(config *nsq.Config) (changed retrySettings) {
 	return changed
 }
 
-// setRetries applies the node's report of the policy settings that the channel has.
-func (s *subscription) setRetries(settings []string) {
-	var replaced retrySettings
-	if slices.Contains(settings, "max-attempts") {
-		replaced |= attemptLimit | backingOff
+// retryPolicy is what a node has reported about the policy of a channel.
+type retryPolicy struct {
+	limitsAttempts bool   // it has max-attempts
+	delaysRetries  bool   // it has retry-delay
+	neverRetries   bool   // it has max-attempts=1
+	outlastsAfter  uint16 // the attempts in which a message outlasts an outage; 0 if it cannot, or the node does not say
+}
+
+func (p retryPolicy) exists() bool { return p.limitsAttempts || p.delaysRetries }
+
+// parseRetryPolicy reads the words of a node's report, and ignores those that it does not know.
+func parseRetryPolicy(words []string) (p retryPolicy) {
+	for _, word := range words {
+		switch name, value, _ := strings.Cut(word, "="); name {
+		case "max-attempts":
+			p.limitsAttempts = true
+		case "retry-delay":
+			p.delaysRetries = true
+		case "never":
+			p.neverRetries = true
+		case "outlasts":
+			if n, err := strconv.ParseUint(value, 10, 16); err == nil {
+				p.outlastsAfter = uint16(n)
+			}
+		}
 	}
-	if slices.Contains(settings, "retry-delay") {
-		replaced |= requeueDelay | backingOff
+	return p
+}
+
+// policy returns the node's last report.
+func (s *subscription) policy() retryPolicy {
+	if p := s.retries.Load(); p != nil {
+		return *p
 	}
-	s.neverRetries.Store(slices.Contains(settings, "never"))
-	hadPolicy := s.retries.Swap(uint32(replaced)) != 0
+	return retryPolicy{}
+}
+
+// setRetries applies a report of the node.
+func (s *subscription) setRetries(words []string) {
+	hadPolicy := s.policy().exists()
+	s.retries.Store(new(parseRetryPolicy(words)))
 	s.mu.Lock()
 	isNewPolicy := !hadPolicy && s.received > 0
 	s.mu.Unlock()
@@ -111,5 +141,38 @@ func (s *subscription) setRetries(settings []string) {
 
 // overrides reports whether the channel's policy takes the place of a setting.
 func (s *subscription) overrides(setting retrySettings) bool {
-	return retrySettings(s.retries.Load())&setting != 0 && !s.consumer.hasChosen(setting)
+	c, p := s.consumer, s.policy()
+	switch {
+	case c.hasChosen(setting):
+		return false
+	case setting == requeueDelay:
+		return p.delaysRetries
+	case setting == attemptLimit && c.logsFailed: // the program expects that somebody gives up
+		return p.limitsAttempts
+	}
+	return p.exists()
+}
+
+// ownLimit returns the attempts after which the consumer drops a message, or 0 if it never does.
+func (s *subscription) ownLimit() uint16 {
+	if s.overrides(attemptLimit) {
+		return 0
+	}
+	return s.consumer.config.MaxAttempts
+}
+
+// isOverLimit reports whether the consumer must drop m. It warns once if only retry-delay keeps it from that, because a
+// MaxAttempts that the program has set to the default looks unset.
+func (s *subscription) isOverLimit(m *nsq.Message) bool {
+	c := s.consumer
+	switch limit := c.config.MaxAttempts; {
+	case limit == 0 || m.Attempts <= limit:
+		return false
+	case !s.overrides(attemptLimit):
+		return true
+	case !s.policy().limitsAttempts && !c.warnedOfLimit.Swap(true):
+		c.log().Warn(`retrying without limit, because the channel has retry-delay and no max-attempts; to give up, `+
+			`set max-attempts or call KeepOptions("max_attempts")`, "id", string(m.ID[:]), "attempts", m.Attempts)
+	}
+	return false
 }

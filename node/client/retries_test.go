@@ -28,7 +28,7 @@ func TestAPolicyOverridesOnlyDefaults(t *testing.T) {
 		"no policy":        {answer: `REQ ID 90000 error a\nb`, backsOff: true},
 		"policy":           {reports: []string{both}, attempts: 9, answer: `REQ ID 0 error a\nb`},
 		"only a limit":     {reports: []string{" max-attempts"}, attempts: 6, answer: `REQ ID 540000 error a\nb`},
-		"only a delay":     {reports: []string{" retry-delay"}, attempts: 6, answer: "FIN ID"},
+		"only a delay":     {reports: []string{" retry-delay"}, attempts: 6, answer: `REQ ID 0 error a\nb`},
 		"removed":          {reports: []string{both, ""}, attempts: 6, answer: "FIN ID"},
 		"own limit":        {reports: []string{both}, change: func(c *nsq.Config) { c.MaxAttempts = 2 }, attempts: 3, answer: "FIN ID"},
 		"kept limit":       {reports: []string{both}, keep: []string{"max-attempts"}, attempts: 6, answer: "FIN ID"},

@@ -96,13 +96,11 @@ func (c *Consumer) abandon() error {
 	c.mu.Lock()
 	for _, s := range c.subscriptions {
 		_ = s.conn.socket.Close()
-		s.mu.Lock()
-		unanswered += s.inFlight
-		s.mu.Unlock()
+		unanswered += s.unanswered()
 	}
 	c.mu.Unlock()
 	c.log().Warn("stop timed out", "after", c.stop.timeout, "unanswered", unanswered)
-	for _, m := range running {
+	for m := range running {
 		c.log().Error("abandoned a running job", "id", string(m.ID[:]), "node", m.NSQDAddress)
 	}
 	if len(running) > 0 {

@@ -33,14 +33,13 @@ type subscription struct {
 	reported bool        // the result of SUB; only read uses it
 	unwatch  func() bool // stops the connection from ending with its link
 
-	neverRetries atomic.Bool // the channel has max-attempts=1
-
-	retries atomic.Uint32 // the retrySettings that the channel's policy replaces, by the node's last report
-	reasons sync.Map      // the error of each *nsq.Message that answerWith is answering
+	retries atomic.Pointer[retryPolicy] // nil until the node reports one
+	reasons sync.Map                    // the error of each *nsq.Message that answerWith is answering
 
 	// Guarded by the consumer's lock.
 	ready     int       // the last RDY
 	turnStart time.Time // when it got RDY that others wait for; zero if it is not its turn
+	longJobs  int       // messages in flight that an assumed outage does not wait for
 
 	mu                 sync.Mutex
 	out                []byte
@@ -326,12 +325,14 @@ func (s *subscription) leave() {
 	})
 }
 
-// atLimit reports whether at least limit messages are unanswered, and at least one.
-func (s *subscription) atLimit(limit int) bool {
+func (s *subscription) unanswered() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.inFlight >= max(limit, 1)
+	return s.inFlight
 }
+
+// atLimit reports whether at least limit messages are unanswered, and at least one.
+func (s *subscription) atLimit(limit int) bool { return s.unanswered() >= max(limit, 1) }
 
 func (s *subscription) addTo(sum *nsq.ConsumerStats) {
 	s.mu.Lock()

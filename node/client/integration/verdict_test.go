@@ -47,3 +47,26 @@ func TestVerdictsReachTheOwnerThroughTheRelay(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestANodeReportsTheRetryPolicy(t *testing.T) {
+	node := servertest.Start(t)
+	p, c := newProducer(t, node.TCP), testkit.Dial(t, node.TCP)
+	identify, _ := nsq.Identify(map[string]any{"report_retries": true})
+	identify.WriteTo(c.Out)
+	c.Answer()
+	c.Send("SUB t c\nRDY 10\n")
+	c.Answer()
+	for _, x := range []struct{ settings, want string }{
+		{`{"max-attempts":"5","retry-delay":"15m..2h"}`, "_retries_ max-attempts retry-delay outlasts=4"},
+		{`{"max-attempts":"3"}`, "_retries_ max-attempts retry-delay"},
+		{`{"max-attempts":"1"}`, "_retries_ max-attempts retry-delay never"},
+	} {
+		changePolicy(t, node.HTTP, x.settings)
+		if err := p.Publish("t", []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Answer(); got != x.want {
+			t.Errorf("after %s: got %q, want %q", x.settings, got, x.want)
+		}
+	}
+}
