@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"compress/flate"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
@@ -28,6 +29,9 @@ const (
 
 // errHTTP says that an address is that of a node's HTTP server.
 var errHTTP = errors.New("unexpected HTTP response, a nsqd TCP endpoint is required")
+
+// processID lets the nodes tell the connections of this process from those of an equal one on the same host.
+var processID = rand.Text()
 
 // conn is a connection to an nsqd after the handshake.
 type conn struct {
@@ -121,7 +125,7 @@ func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) 
 		"heartbeat_interval": milliseconds(config.HeartbeatInterval), "sample_rate": config.SampleRate,
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
 		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true, "reads_after_error": true, "report_retries": true,
-		"cancel": true,
+		"cancel": true, "process_id": processID,
 	}
 	if sourceTopic != "" {
 		fields["source_topic"] = sourceTopic

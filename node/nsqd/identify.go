@@ -39,6 +39,7 @@ type identity struct {
 	ReadsAfterError     bool   `json:"reads_after_error"` // and this
 	ReportRetries       bool   `json:"report_retries"`    // and this
 	Cancel              bool   `json:"cancel"`            // and this
+	ProcessID           string `json:"process_id"`        // and this
 
 	ShortID json.RawMessage `json:"short_id"` // obsolete, but go-nsq sends it
 }
@@ -93,6 +94,7 @@ func (c *conn) identify() error {
 		return err
 	}
 	c.agreed.terms.NoRelay = isForwarder(id.UserAgent)
+	c.agreed.terms.Process = id.process()
 	c.agreed.stopsAtError = stopsAtError(id.UserAgent)
 	c.agreed.sharesWrites = !c.agreed.stopsAtError && !id.isEarlierGoClient()
 	c.mu.Lock()
@@ -106,6 +108,15 @@ func (c *conn) identify() error {
 		return nil
 	}
 	return c.negotiate(&id)
+}
+
+// process returns a name that all connections of the client's process share, or "". Without a process_id, equal processes of one
+// host share it too. The address is no part of it, because that differs between a node on the client's host and the others.
+func (id *identity) process() string {
+	if id.ClientID == "" && id.Hostname == "" && id.ProcessID == "" {
+		return ""
+	}
+	return strings.Join([]string{id.ClientID, id.Hostname, id.UserAgent, id.ProcessID}, "\n")
 }
 
 // isForwarder reports whether a client may publish its messages on another node, from where a relay would bring them back to it. The user

@@ -79,6 +79,9 @@ func (r bareReader) Read(b []byte) (int, error) {
 	}
 	r.stopCoalescing()
 	n, err := r.conn.Read(b)
+	for n == 0 && r.excusesSilence(err) {
+		n, err = r.conn.Read(b)
+	}
 	r.received += n
 	return n, err
 }
@@ -197,6 +200,9 @@ func (r *reader) wait() (err error) {
 		r.stopCoalescing()
 		r.buf, r.pace.bytes, err = r.socket.wait(0)
 	}
+	for err != nil && r.excusesSilence(err) {
+		r.buf, r.pace.bytes, err = r.socket.wait(0)
+	}
 	if err == nil {
 		r.unread = r.buf.b[:r.pace.bytes]
 		r.received += len(r.unread)
@@ -249,6 +255,21 @@ func (r *reader) prepareRead() error {
 		r.setDeadline(now.Add(r.timeout + slack))
 	}
 	return nil
+}
+
+// excusesSilence reports whether a read has timed out, but the client may only be busy with the messages of its other connections.
+// If so, the client gets another heartbeat interval. Messages that were sent after its timeout excuse nothing, so that ends.
+func (r *reader) excusesSilence(err error) bool {
+	sub := r.owner.consumer.sub
+	if sub == nil || r.timeout <= 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	overdue := time.Since(r.renewed) - r.timeout
+	if overdue < 0 || !sub.MayBeBlocked(overdue) {
+		return false
+	}
+	r.setDeadline(time.Now().Add(r.timeout / 2))
+	return true
 }
 
 // setTimeout changes the timeout, and makes the next prepareRead start it afresh.

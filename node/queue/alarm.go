@@ -74,7 +74,9 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 		}
 		slot, deadline := q.inFlight.earliest(&s.deadlines)
 		for ; deadline <= now && timedOut < maxExpired; slot, deadline = q.inFlight.earliest(&s.deadlines) {
-			requeue = c.timeOut(slot, requeue)
+			if !s.restartIfWaiting(slot, now) {
+				requeue = c.timeOut(slot, requeue)
+			}
 			timedOut++
 		}
 		next = min(next, deadline)

@@ -32,12 +32,10 @@ type Channel struct {
 	flightCopies     flightCopies
 
 	consumers    []*Subscription
-	noRelay      int // consumers with Terms.NoRelay
+	processes    *processes // nil before the first is named
 	dealer       dispatch.Dealer
 	backlogSince int64 // when messages began to wait, on the monotonic clock; never while none does
 
-	wanting   bool           // its stores were last asked for some messages
-	shared    atomic.Bool    // see Shared
 	view      *view          // nil unless the channel is ephemeral
 	inlet     *Inlet         // nil without a relay
 	outlet    Outlet         // nil is none
@@ -49,7 +47,10 @@ type Channel struct {
 	pausedBy  pauseReasons
 	exiting   bool                // accepts nothing new
 	ended     bool                // closed or removed
+	wanting   bool                // its stores were last asked for some messages
+	shared    atomic.Bool         // see Shared
 	uses      atomic.Uint32       // subscriptions and pauses so far
+	noRelay   int32               // consumers with Terms.NoRelay
 	borrowers atomic.Int32        // subscriptions that may be reading bodies of a relay
 	retries   atomic.Uint32       // see Retries
 	tap       atomic.Pointer[tap] // see SetTap

@@ -38,15 +38,12 @@ func (s *Subscription) Explain(id message.ID, why Failure) {
 
 // explain attaches a failure to a flight, until that ends.
 func (f *inFlight) explain(s *flight, why Failure) {
-	if f.explanations == nil {
-		f.explanations = map[message.ID]Failure{}
-	}
-	s.explained, f.explanations[s.id] = true, why
+	f.annotate(s, func(n *note) { n.why = why })
 }
 
 // failure returns who is to blame if a flight ends with an outcome.
 func (f *inFlight) failure(s *flight, outcome Outcome) Failure {
-	why := f.explanations[s.id]
+	why := f.notes[s.id].why
 	why.Outcome, why.ID, why.Worker = outcome, cmp.Or(why.ID, s.id), cmp.Or(why.Worker, s.consumer.worker)
 	if s.abandoned {
 		why.Error = cmp.Or(why.Error, disconnected)
@@ -57,10 +54,10 @@ func (f *inFlight) failure(s *flight, outcome Outcome) Failure {
 // explainTimeout names the limit if a delivery has lasted so long that no TOUCH could extend it. c.mu is held.
 func (c *Channel) explainTimeout(f *flight) {
 	q, limit := &c.contents, c.options.MaxMsgTimeout
-	if f.abandoned || time.Duration(q.monotonic()-f.delivered) < limit {
+	if f.abandoned || time.Duration(q.monotonic()-q.inFlight.start(f)) < limit {
 		return
 	}
-	why := q.inFlight.explanations[f.id]
+	why := q.inFlight.notes[f.id].why
 	why.Error = fmt.Sprintf("not finished within the node's --max-msg-timeout of %v, which no touch extends", limit)
 	q.inFlight.explain(f, why)
 }

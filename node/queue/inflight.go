@@ -24,7 +24,7 @@ type inFlight struct {
 
 	holders []*Subscription // all that have flights, connected or not, and those that had some since the last prune
 
-	explanations map[message.ID]Failure // by flight.id; see explain
+	notes map[message.ID]note // by flight.id
 }
 
 // flight is one delivery.
@@ -38,7 +38,14 @@ type flight struct {
 	next          uint32 // in the chain
 	position      uint16 // the consumer's messages in flight when this one was sent, itself included
 	abandoned     bool
-	explained     bool // it has an entry in explanations
+	hasNote       bool // it has an entry in notes
+}
+
+// note holds what few flights need, so that the others do not pay for it.
+type note struct {
+	why       Failure // see Explain
+	restarted int64   // when its timeout was last restarted; 0 if it was not
+	isTouched bool    // by a consumer that has named its process
 }
 
 // isOwn reports whether this node stores the message, and has not got it through a relay.
@@ -169,12 +176,25 @@ func (f *inFlight) remove(n uint32) {
 	if s.message.Origin == message.FromRelay {
 		f.relayed--
 	}
-	if s.explained {
-		delete(f.explanations, s.id)
+	if s.hasNote {
+		delete(f.notes, s.id)
 	}
 	f.bytes -= int64(len(s.message.Body))
 	*s = flight{}
 	f.count--
+}
+
+// start returns when the time of a flight began: at its delivery, or when its timeout was last restarted.
+func (f *inFlight) start(s *flight) int64 { return max(s.delivered, f.notes[s.id].restarted) }
+
+// annotate changes the note of a flight, which lasts until that ends.
+func (f *inFlight) annotate(s *flight, change func(*note)) {
+	if f.notes == nil {
+		f.notes = map[message.ID]note{}
+	}
+	n := f.notes[s.id]
+	change(&n)
+	s.hasNote, f.notes[s.id] = true, n
 }
 
 // earliest returns the first slot and deadline of a consumer; never if nothing is in flight to it.

@@ -20,9 +20,10 @@ type LoadWatcher interface {
 // Inlet connects a channel to the Source of a relay. The channel asks for its messages when consumers have room that its own messages do
 // not need, or when it is their turn. It does not store, count or expire them: every answer goes back to the node that has lent them.
 type Inlet struct {
-	channel *Channel
-	source  Source
-	watcher LoadWatcher // the source, or nil
+	channel  *Channel
+	source   Source
+	watcher  LoadWatcher     // the source, or nil
+	progress ProgressWatcher // the same
 
 	// Guarded by Channel.mu.
 	arrived        memoryQueue // messages that no consumer has yet
@@ -45,6 +46,7 @@ func (c *Channel) Attach(s Source) (*Inlet, error) {
 	}
 	c.inlet = &Inlet{channel: c, source: s}
 	c.inlet.watcher, _ = s.(LoadWatcher)
+	c.inlet.progress, _ = s.(ProgressWatcher)
 	return c.inlet, nil
 }
 

@@ -28,7 +28,7 @@ type Answer struct {
 
 	// For a relay.
 	Source uint32        // the RelayTag of the message
-	Delay  time.Duration // of a Requeued message, or until an Abandoned one times out
+	Delay  time.Duration // of a Requeued message, or until an Abandoned one times out; for Touched, see TouchRelayed
 
 	// For a Store: what the message has from now on.
 	Due      int64

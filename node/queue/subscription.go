@@ -29,7 +29,8 @@ type Terms struct {
 	NoRelay     bool // the channel gets no messages of other nodes while this consumer is there
 	Distance    int  // of that other node: 0 in the same zone, 1 in the same region, otherwise 2
 
-	Worker string // names the consumer in errors and dead letters
+	Worker  string // names the consumer in errors and dead letters
+	Process string // the same for all connections of one worker, at whichever node; empty if that is not known
 }
 
 // Subscription is one consumer's membership of a channel. Its methods may be called from several goroutines.
@@ -42,6 +43,7 @@ type Subscription struct {
 
 	// Set once.
 	worker         string
+	named          *named // nil without Terms.Process
 	sampleRate     int16
 	zone           zone
 	noRelay        bool
@@ -95,6 +97,7 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 		c.dealer.JoinNode(&s.taker, consumer, terms.Distance)
 	} else {
 		c.dealer.Join(&s.taker, consumer, int(s.zone), time.Duration(s.timeout))
+		s.joinProcess(terms.Process)
 	}
 	if s.noRelay {
 		c.noRelay++
@@ -151,6 +154,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		if supply.Relayed > 0 && s.zone != remote { // relayed messages go first, because their timeout is running
 			s.borrow()
 			into = c.inlet.arrived.take(into, n, takeBytes)
+			s.introduce(into[roundStart:])
 			c.dealer.Fetched(&s.taker, len(into)-roundStart)
 			into = s.markInFlight(into, roundStart)
 		} else {
@@ -317,10 +321,11 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		f, slot, err := s.delivery(id)
 		if err != nil {
 			refused++
-			c.dealer.AnsweredLate(&s.taker, time.Duration(now))
+			s.answeredLate(now)
 			failed(i, err)
 			continue
 		}
+		s.progressed(f, now)
 		answer.Took, answer.Position, answer.IsRetry = time.Duration(now-f.delivered), int(f.position), f.message.Attempts > 1
 		if i == len(ids)-1 {
 			answer.Overtook = c.contents.inFlight.olderThan(f)
@@ -355,11 +360,12 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	c := s.channel
 	now := time.Duration(c.contents.monotonic())
 	late := func(i int, err error) {
-		c.dealer.AnsweredLate(&s.taker, now)
+		s.answeredLate(int64(now))
 		failed(i, err)
 	}
 	s.answer(ids, late, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
-		outcome := Requeued.WithVerdict(c.contents.inFlight.explanations[f.id].Outcome)
+		s.progressed(f, int64(now))
+		outcome := Requeued.WithVerdict(c.contents.inFlight.notes[f.id].why.Outcome)
 		if outcome.IsVerdict() {
 			c.dealer.Declined(&s.taker, now)
 		} else {
@@ -375,7 +381,7 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	})
 }
 
-// Touch restarts the timeout of messages in flight, up to MaxMsgTimeout after their delivery.
+// Touch restarts the timeout of messages in flight, up to MaxMsgTimeout after their delivery, or after their restart.
 func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 	c := s.channel
 	c.mu.Lock()
@@ -386,8 +392,9 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 			failed(i, err)
 			continue
 		}
+		s.touched(f, now)
 		c.answerRelay(&f.message, Touched, 0)
-		deadline := min(now+s.timeout, f.delivered+int64(c.options.MaxMsgTimeout))
+		deadline := min(now+s.timeout, c.contents.inFlight.start(f)+int64(c.options.MaxMsgTimeout))
 		if deadline < now+s.timeout { // the owner reaches the limit first, and should blame the worker and not this node
 			c.explainToRelay(&f.message, c.contents.inFlight.failure(f, TimedOut))
 		}
@@ -412,12 +419,12 @@ func (s *Subscription) extend(slot uint32, deadline int64) {
 func (s *Subscription) setDeadline(slot uint32, deadline int64) {
 	c := s.channel
 	f := c.contents.inFlight.slots[slot]
-	why := c.contents.inFlight.explanations[f.id]
+	kept := c.contents.inFlight.notes[f.id]
 	c.contents.inFlight.remove(slot)
 	c.contents.inFlight.add(f.id, &f.message, s, f.delivered, deadline)
 	moved, _ := c.contents.inFlight.get(f.id)
-	if moved.position = f.position; f.explained {
-		c.contents.inFlight.explain(moved, why)
+	if moved.position = f.position; f.hasNote {
+		c.contents.inFlight.annotate(moved, func(n *note) { *n = kept })
 	}
 }
 
@@ -432,6 +439,7 @@ func (s *Subscription) Close() {
 	}
 	s.closed = true
 	c.dealer.Leave(&s.taker)
+	s.leaveProcess()
 	if s.noRelay {
 		c.noRelay--
 	}

@@ -135,7 +135,7 @@ func (m *realMesh) entry(p program) int { return p.node }
 func (m *realMesh) subscribe(node int, name string, deliver func(message.ID, int)) server {
 	c := &realClient{stage: m.stage, deliver: deliver}
 	var err error
-	if c.subscription, err = m.channels[node].Subscribe(c, queue.Terms{MsgTimeout: m.stage.timeout, Worker: name}); err != nil {
+	if c.subscription, err = m.channels[node].Subscribe(c, queue.Terms{MsgTimeout: m.stage.timeout, Worker: name, Process: name}); err != nil {
 		m.t.Fatal(err)
 	}
 	return c

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -304,6 +305,10 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 		default:
 			rc.pull(n, load, (*stream).add) // serveStream flushes
 		}
+	case frameProgress:
+		if rc, p := s.consumer(number), readProgress(in); rc != nil && !in.Bad {
+			rc.progressed(p)
+		}
 	case frameFailure:
 		id, why := readFailure(in)
 		if rc := s.consumer(number); rc != nil && !in.Bad {
@@ -367,6 +372,7 @@ type remoteConsumer struct {
 	channel      *queue.Channel
 	subscription *queue.Subscription
 	outlet       *outlet
+	processes    atomic.Uint64 // the version of Channel.Processes that the node has
 
 	mu      sleep.Mutex       // above the locks of queues
 	pulled  int               // messages that the node waits for
@@ -420,6 +426,7 @@ func (rc *remoteConsumer) reset() {
 	rc.pulled = 0
 	rc.subscription.SetReady(0)
 	rc.mu.Unlock()
+	rc.processes.Store(0)
 	rc.outlet.clearOffer(rc)
 }
 
@@ -521,7 +528,7 @@ func (rc *remoteConsumer) answer(a *answerRun) {
 	case queue.TimedOut:
 		rc.subscription.TimeOut(a.ids)
 	case queue.Touched:
-		rc.subscription.Touch(a.ids, late)
+		rc.subscription.TouchRelayed(a.ids, a.delays)
 	case queue.Abandoned:
 		rc.subscription.Abandon(a.ids, a.delays)
 	case queue.Returned:

@@ -21,6 +21,19 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 	})
 }
 
+func TestFramesAboutTwinsKeepTheirFormat(t *testing.T) {
+	wiretest.Constants(t, map[byte]byte{'w': frameProcesses, 'g': frameProgress})
+	for stored, got := range map[string][]byte{
+		"01 05 ac02":              appendProcesses(1, []queue.Process{5, 300})(nil),
+		"01 ac02 e807":            appendProgress(1, queue.Progress{Process: 300, Took: time.Microsecond})(nil),
+		"05 01 01 00 00 00 00 01": appendLoad(nil, queue.Load{Room: 5, Consumers: 1, Free: 1, OnlyTwins: true}),
+	} {
+		if string(got) != string(wiretest.Parse(t, stored)) {
+			t.Errorf("got %x, want %s", got, stored)
+		}
+	}
+}
+
 // Nodes of other releases read and write these bytes.
 func TestOwnerKeepsToAStoredConversation(t *testing.T) {
 	turns := []struct{ from, frame string }{

@@ -23,6 +23,8 @@ const (
 	frameAnswers     = 'a' // number of the frame, number for the channel, answers
 	frameFailure     = 'f' // number, id of one of the next answers, id that its worker saw, worker, error, verdict if any
 	frameOffer       = 'o' // number, the owner's need in ns
+	frameProcesses   = 'w' // number, processes of the owner's consumers; they hold for the following offers
+	frameProgress    = 'g' // number, process, time that it took in ns; in both directions
 	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameSuspect     = 'i' // number, id of one of the next messages: its consumer must get it alone
 	frameMessages    = 'm' // number, whether there are more, records
@@ -76,6 +78,9 @@ func appendLoad(b []byte, l queue.Load) []byte {
 	for _, n := range [...]int64{int64(l.Room), int64(l.Consumers), int64(l.Free), int64(l.Ahead), int64(l.Pace), int64(l.Delay), int64(healthy)} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
+	if l.OnlyTwins { // 0.7.0 does not read this far
+		b = append(b, 1)
+	}
 	return b
 }
 
@@ -83,7 +88,9 @@ func appendLoad(b []byte, l queue.Load) []byte {
 func readLoad(r *message.Reader) queue.Load {
 	count := func() int { return int(min(r.Uint(), 1<<20)) }
 	duration := func() time.Duration { return time.Duration(min(r.Uint(), uint64(15*time.Minute))) }
-	return queue.Load{Room: count(), Consumers: count(), Free: count(), Ahead: count(), Pace: duration(), Delay: duration(), Healthy: r.Uint() != 0}
+	l := queue.Load{Room: count(), Consumers: count(), Free: count(), Ahead: count(), Pace: duration(), Delay: duration(), Healthy: r.Uint() != 0}
+	l.OnlyTwins = len(r.Rest) > 0 && r.Uint() != 0
+	return l
 }
 
 // failure says who has failed a relayed message, and why.

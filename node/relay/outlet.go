@@ -178,6 +178,7 @@ func (o *outlet) offerTo(rc *remoteConsumer) {
 
 // send sends a node an offer, and reports whether it has a stream. o.mu is held.
 func (o *outlet) send(rc *remoteConsumer, need time.Duration) bool {
+	rc.nameProcesses()
 	sent := rc.session.send((*stream).send, frameOffer, func(b []byte) []byte {
 		return binary.AppendUvarint(binary.AppendUvarint(b, rc.number), uint64(need))
 	})

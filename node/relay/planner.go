@@ -224,7 +224,7 @@ func (p *planner) subscribe(c *channelPlan, owners ring, consumers queue.LocalCo
 		if u == nil {
 			u = p.start(node, p.peers[node])
 		}
-		u.subscribe(subscription{c.name, c.source, consumers.Timeout + answerTime, consumers.Count})
+		u.subscribe(subscription{name: c.name, source: c.source, timeout: consumers.Timeout + answerTime, consumers: consumers.Count})
 	}
 	if c.choice.pending() {
 		p.pending[c] = true

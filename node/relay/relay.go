@@ -14,6 +14,8 @@
 //	    answers    ───────────────▶              FIN, REQ, TOUCH; before those of failed messages, who has failed them and why
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //	    load       ───────────────▶              in place of a pull if there is no room, and when the load has fallen much
+//	               ◀───────────────  processes   before an offer, if those of the owner's consumers have changed
+//	    progress   ◀──────────────▶  progress    a process has answered a message that took long; see twins.go
 //
 // For each channel, the two nodes go through these states. The owner keeps its state in a remoteConsumer:
 //

@@ -140,7 +140,9 @@ func (p *process) start() {
 	p.random = rand.New(rand.NewPCG(uint64(p.number), uint64(p.length)))
 	if p.layout == lookups {
 		for _, node := range p.random.Perm(p.nodes) {
-			p.connect(node)
+			if p.reaches == nil || slices.Contains(p.reaches, node) {
+				p.connect(node)
+			}
 		}
 	} else {
 		p.connect(p.system.entry(p.program))

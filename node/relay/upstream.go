@@ -52,6 +52,8 @@ type subscription struct {
 	timeout time.Duration
 
 	consumers int // as last reported
+
+	processes []queue.Process // of the owner's consumers; only receive uses it
 }
 
 type answerFrame struct {
@@ -244,7 +246,7 @@ func (u *upstream) expectReply() {
 func (u *upstream) receive(kind byte, r *frame) error {
 	number := r.Uint()
 	u.mu.Lock()
-	if kind != frameOffer { // which also comes from an owner that hears nothing
+	if kind != frameOffer && kind != frameProcesses && kind != frameProgress { // which also come from an owner that hears nothing
 		u.askedAt = time.Time{}
 	}
 	if kind == frameReceived {
@@ -264,7 +266,14 @@ func (u *upstream) receive(kind byte, r *frame) error {
 		return nil
 	}
 	switch kind {
+	case frameProcesses:
+		sub.processes = readProcesses(&r.Reader)
+	case frameProgress:
+		if p := readProgress(&r.Reader); !r.Bad {
+			sub.source.channel.NoteProgress(p)
+		}
 	case frameOffer:
+		sub.source.channel.SetTwins(sub.processes)
 		need := min(r.Uint(), math.MaxInt64)
 		sub.source.offer(offer{u, number}, time.Duration(need))
 	case frameDurable:

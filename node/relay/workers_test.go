@@ -37,6 +37,7 @@ type worker struct {
 	ready    int
 	handlers int           // 0 is one
 	timeout  time.Duration // 0 is the node's
+	process  string        // its name, if it gives one
 	fails    bool          // it requeues every job
 	flush    time.Duration // if not 0, it collects its jobs and finishes them together at this interval
 }
@@ -65,7 +66,7 @@ func withCrew(t *testing.T, nodes []string, test func(*testing.T, *crew)) {
 // hire starts a worker.
 func (c *crew) hire(w worker) *worker {
 	connection := &consumer{wake: make(chan struct{}, 1)}
-	s, err := c.channel(w.node, "t", "c").Subscribe(connection, queue.Terms{MsgTimeout: w.timeout})
+	s, err := c.channel(w.node, "t", "c").Subscribe(connection, queue.Terms{MsgTimeout: w.timeout, Process: w.process})
 	if err != nil {
 		c.t.Fatal(err)
 	}

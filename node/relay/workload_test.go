@@ -43,6 +43,7 @@ type program struct {
 	batch       int           // if not 0, it collects this many jobs and runs them as one
 	flush       time.Duration // if not 0, it also runs an incomplete batch at this interval
 	touches     bool
+	reaches     []int   // the nodes that its lookups find; nil is all
 	slowness    float64 // multiplies the time of each job
 	dropsEvery  int     // if not 0, it never answers one of this many deliveries
 

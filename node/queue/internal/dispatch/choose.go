@@ -16,7 +16,12 @@ const (
 )
 
 // choose returns the taker that gets the next message, and how long it would wait there.
-func (d *Dealer) choose(ofConsumers, ofNodes bool) (best *Taker, wait time.Duration) {
+func (d *Dealer) choose(ofConsumers, ofNodes, isRelayed bool) (best *Taker, wait time.Duration) {
+	if ofConsumers && isRelayed && d.hasTwinsAndOthers() {
+		if t := d.freeBesideTwins(); t != nil {
+			return t, 0
+		}
+	}
 	wait = Never
 	for zone := 0; ofConsumers && best == nil && zone < Zones; zone++ {
 		best, wait = d.bestOf(zone) // a nearer zone comes first as long as it has room, as with a stock nsqd
@@ -24,7 +29,8 @@ func (d *Dealer) choose(ofConsumers, ofNodes bool) (best *Taker, wait time.Durat
 	if wait == 0 || !ofNodes || len(d.nodes) == 0 {
 		return best, wait
 	}
-	isFull, farthest, lowest := best == nil, Zones-1, wait
+	here, isFull := best, best == nil
+	farthest, lowest := Zones-1, wait
 	if !isFull {
 		farthest, lowest = d.toBeat(best, wait)
 	}
@@ -33,6 +39,7 @@ func (d *Dealer) choose(ofConsumers, ofNodes bool) (best *Taker, wait time.Durat
 		isAsking := t.ready > 0
 		switch {
 		case t.room <= t.granted || t.zone > farthest:
+		case t.node.OnlyTwins && !isFull && !d.needsHelp(here):
 		case isFull && isQuick && !isAsking: // the consumers here will have room again in a moment
 		default:
 			l := d.load(t)

@@ -7,7 +7,8 @@
 //     do consumers that collect batches.
 //   - A consumer counts as busier while it is slower than usual, or fails (judge.go, usual.go).
 //   - A message stays on its node while a consumer there has a free handler (handlers.go). Otherwise another node
-//     competes with the load that it last reported, and must win by a margin.
+//     competes with the load that it last reported, and must win by a margin. It comes last if it only leads to the same
+//     workers (twins.go).
 //
 // Three rules withhold messages from a taker with room. Each ends by itself, and Dealer.Withheld names it:
 //
@@ -60,6 +61,7 @@ type Dealer struct {
 	ready, room  int    // of all consumers
 	granted      int    // to all takers
 	grantedAway  int    // to nodes
+	twins        int32  // among the consumers
 	anyoneBetter bool   // a load has fallen or was reported since the last Deal, so the grants may be with the wrong takers
 
 	now, checkAt time.Duration // checkAt is 0 if no check is due
@@ -91,8 +93,8 @@ func (d *Dealer) Deal(s Supply, now time.Duration) {
 	d.anyoneBetter = false
 	for d.Left() > 0 {
 		room := d.Room() - s.Reserved
-		t, wait := d.choose(room > 0, d.grantedAway < s.Own)
 		onlyOwnLeft := d.granted-d.grantedAway >= s.Relayed
+		t, wait := d.choose(room > 0, d.grantedAway < s.Own, !onlyOwnLeft)
 		mayQueue := t != nil && !t.handlers.mayHaveMore()
 		if t == nil || (onlyOwnLeft && mayQueue && d.crowd.holdsBack(d.Left(), wait, d.usual.took, now)) {
 			break
@@ -133,6 +135,11 @@ func (d *Dealer) Demand() int {
 		}
 	}
 	return sum
+}
+
+// HasLent reports whether another node holds messages.
+func (d *Dealer) HasLent() bool {
+	return slices.ContainsFunc(d.nodes, func(t *Taker) bool { return t.unanswered > 0 })
 }
 
 func (d *Dealer) grant(t *Taker, n int) {

@@ -180,6 +180,9 @@ func (d *Dealer) Withheld(t *Taker) string {
 // Works reports whether the taker is ready for messages, and neither on probation nor letting them time out.
 func (t *Taker) Works() bool { return t.ready > 0 && !t.trouble.onProbation && t.window.timeouts == 0 }
 
+// Reached returns when the newest first attempt that the taker has finished was sent.
+func (t *Taker) Reached() time.Duration { return t.window.reached }
+
 // held returns how many messages a consumer probably has.
 func (t *Taker) held() int { return t.unanswered + t.window.overdue }
 

@@ -17,6 +17,9 @@ type Load struct {
 	Delay time.Duration // besides, because the consumer is silent or fails
 
 	Healthy bool // a consumer has been finishing its messages lately
+
+	OnlyTwins  bool // no other consumer has room; if one has, all fields but Room leave the twins out
+	othersFull bool // there are others, though; only this node needs to know
 }
 
 // wait returns how long a message is expected to wait, if the given number of others are sent before it.
@@ -43,15 +46,31 @@ func (l Load) Improves(old Load) bool {
 		return true
 	case l.Room == 0:
 		return false
+	case old.OnlyTwins && !l.OnlyTwins:
+		return true
 	}
 	return l.Room > 2*old.Room || l.Free > 2*old.Free || l.wait(0) < old.wait(0)/2
 }
 
 // IsIdle reports whether all consumers with room are free, so that the load cannot improve much.
-func (l Load) IsIdle() bool { return l.Room > 0 && l.Free >= l.Consumers }
+func (l Load) IsIdle() bool { return l.Room > 0 && l.Free >= l.Consumers && !l.othersFull }
 
 // Load returns the load of all consumers together. If they are many, it looks at a sample.
 func (d *Dealer) Load() Load {
+	if d.hasTwinsAndOthers() {
+		if others, anyHasRoom := d.loadOf(withoutTwins); anyHasRoom {
+			return others
+		}
+	}
+	all, _ := d.loadOf(withTwins)
+	all.OnlyTwins, all.othersFull = d.twins > 0, d.hasTwinsAndOthers()
+	return all
+}
+
+const withTwins, withoutTwins = true, false
+
+// loadOf returns the load of the consumers, and whether one of the sample has room.
+func (d *Dealer) loadOf(countsTwins bool) (_ Load, anyHasRoom bool) {
 	all := Load{Room: d.Room(), Healthy: d.witness.succeededSince(d.now-maxRest) && d.witness.taker.node == nil}
 	lowest := Never
 	for zone := range Zones {
@@ -60,6 +79,10 @@ func (d *Dealer) Load() Load {
 		all.Free += max(idle.count-compared, 0)
 		for _, from := range [...]*line{idle, busy} {
 			for t := range from.upTo(compared) {
+				if t.isTwin && !countsTwins {
+					all.Consumers--
+					continue
+				}
 				l := d.load(t).After(t.granted)
 				all.Free += l.Free
 				if wait := l.wait(l.Free); wait < lowest {
@@ -71,5 +94,5 @@ func (d *Dealer) Load() Load {
 	if d.usual.took == 0 {
 		all.Pace = 0
 	}
-	return all
+	return all, lowest != Never
 }

@@ -23,6 +23,7 @@ type Taker struct {
 	expected bool          // it was woken, or will fetch again by itself
 	absent   bool          // it did not fetch a grant in time, and gets no other until it shows up
 	resting  bool          // it is in Dealer.resting
+	isTwin   bool          // it counts in Dealer.twins
 	since    time.Duration // when it was woken, or last came for messages
 
 	inLine, asHolder entry
@@ -60,6 +61,8 @@ func (d *Dealer) Leave(t *Taker) {
 	} else {
 		d.consumers--
 		d.ready -= t.ready
+		d.SetTwin(t, false)
+		d.forgetTwins()
 	}
 }
 

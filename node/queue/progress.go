@@ -1,0 +1,195 @@
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// A stock nsqd fills one connection of a worker, which has a part of its max-in-flight. The relay fills all its connections, and with
+// the messages of any number of nodes. They queue in front of the same handlers, and would time out there. So while a channel's
+// messages are relayed, a delivery is not charged for that wait: its timeout restarts whenever the worker makes progress with a message
+// that was ahead of it. A worker that hangs or is gone makes none, so its messages time out on time.
+//
+// The node that owns the answered message passes the progress to all that have subscribed to it. They only note it, and look at it
+// when a deadline has come.
+
+// Progress says that a process has answered or touched a message.
+type Progress struct {
+	Process Process
+	Took    time.Duration // since the delivery; 0 only says that the process has begun to get relayed messages
+}
+
+// ProgressWatcher is a Source that tells the owners of messages of the progress with them.
+type ProgressWatcher interface {
+	// Progressed precedes the answer for a message, under the rules of Want. tag is the message's RelayTag.
+	Progressed(tag uint32, p Progress)
+}
+
+const (
+	// A message that has taken less than this part of its timeout has held up no other, so quick jobs cost nothing. A connection
+	// reports its progress about that often at most.
+	timeoutParts = 64
+
+	// Progress at another node counts for deliveries up to this many times as old as its own. A worker reads its connections in turn, so
+	// a message may wait behind a younger one. But one that is far older is in no queue, and the answer may be an equal process's.
+	progressReach = 2
+)
+
+// step is progress as it concerns one consumer, on the channel's monotonic clock.
+type step struct {
+	at    int64
+	reach int64 // the deliveries since then may have waited for it
+}
+
+// steps holds those of the last timeout. Both of their times rise.
+type steps []step
+
+func (all *steps) add(s step, timeout int64) {
+	isObsolete := func(old step) bool { return old.reach >= s.reach || old.at <= s.at-timeout }
+	*all = append(slices.DeleteFunc(*all, isObsolete), s)
+}
+
+// latestFor returns the time of the latest step that a delivery may have waited for, or 0.
+func (all steps) latestFor(delivered int64) int64 {
+	for _, s := range slices.Backward(all) {
+		if s.reach <= delivered {
+			return s.at
+		}
+	}
+	return 0
+}
+
+// progressed follows each answer. c.mu is held.
+func (s *Subscription) progressed(f *flight, now int64) {
+	if now-f.delivered >= s.timeout/timeoutParts {
+		s.reportProgress(&f.message, now-f.delivered, now)
+	}
+}
+
+// touched follows each touch. c.mu is held.
+func (s *Subscription) touched(f *flight, now int64) {
+	if s.named != nil {
+		s.channel.contents.inFlight.annotate(f, func(n *note) { n.isTouched = true })
+		s.progressed(f, now)
+	}
+}
+
+// answeredLate notes an answer to a message that is no longer in flight. Others may have waited behind it all the same. c.mu is held.
+func (s *Subscription) answeredLate(now int64) {
+	s.channel.dealer.AnsweredLate(&s.taker, time.Duration(now))
+	s.reportProgress(&message.Message{}, s.timeout, now)
+}
+
+// introduce tells the twins of a consumer that it gets relayed messages, once. c.mu is held.
+func (s *Subscription) introduce(relayed []message.Message) {
+	if s.named != nil && !s.named.isIntroduced && len(relayed) > 0 {
+		s.named.isIntroduced = true
+		s.tellOtherNodes(&relayed[0], 0)
+	}
+}
+
+// reportProgress notes progress with a message for the consumer's other deliveries, if the channel has borrowed any, and tells the
+// other nodes. It skips progress that is much like the last. c.mu is held.
+func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
+	c, n := s.channel, s.named
+	if n == nil {
+		return
+	}
+	this, precision := step{at: now, reach: now - took}, s.timeout/timeoutParts
+	if this.at < n.reported.at+precision && this.reach > n.reported.reach-precision {
+		return
+	}
+	n.reported = this
+	if c.contents.inFlight.relayed > 0 {
+		s.noteStep(this)
+	}
+	s.tellOtherNodes(m, took)
+}
+
+// tellOtherNodes passes progress to the owner of a message. If that is this node, it passes it to the others while they hold any of
+// its messages. c.mu is held.
+func (s *Subscription) tellOtherNodes(m *message.Message, took int64) {
+	c, p := s.channel, Progress{Process: s.named.process, Took: time.Duration(took)}
+	switch isRelayed := m.Origin == message.FromRelay; {
+	case isRelayed && c.inlet != nil && c.inlet.progress != nil && m.RelayTag() != noLender:
+		c.inlet.progress.Progressed(m.RelayTag(), p)
+	case !isRelayed && c.outlet != nil && c.dealer.HasLent():
+		c.outlet.Progressed(p)
+	}
+}
+
+// NoteProgress takes the progress of a process at another node.
+func (c *Channel) NoteProgress(p Progress) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.contents.monotonic()
+	for _, s := range processesOf(c).consumers[p.Process] {
+		s.named.hasTwin = true
+		s.noteStep(step{at: now, reach: now - progressReach*int64(p.Took)})
+	}
+}
+
+// noteStep keeps a step for the deliveries that a later one of their connection has not overtaken. The others have begun. c.mu is held.
+func (s *Subscription) noteStep(latest step) {
+	latest.reach = max(latest.reach, int64(s.taker.Reached()))
+	s.named.steps.add(latest, s.timeout)
+}
+
+// restartIfWaiting restarts the timeout of a delivery whose deadline has come, from the last progress that it may have waited for. It
+// reports whether there was any. A message that the consumer has touched waits for nothing. c.mu is held.
+func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
+	if s.named == nil || s.closed {
+		return false
+	}
+	flights := &s.channel.contents.inFlight
+	f := &flights.slots[slot]
+	start := s.named.steps.latestFor(f.delivered)
+	if flights.notes[f.id].isTouched || start+s.timeout <= now {
+		return false
+	}
+	s.channel.answerRelay(&f.message, Touched, time.Duration(start-f.delivered))
+	s.restart(slot, start)
+	return true
+}
+
+// restart gives a message in flight its timeout again from a time on, and also the time for which it may be touched. c.mu is held.
+func (s *Subscription) restart(slot uint32, start int64) {
+	flights := &s.channel.contents.inFlight
+	f := &flights.slots[slot]
+	flights.annotate(f, func(n *note) { n.restarted = start })
+	s.extend(slot, max(start+s.timeout, f.deadline))
+}
+
+// TouchRelayed is Touch for messages in flight to another node. For those whose timeouts that node has restarted, waited says
+// how long after their delivery. It is 0 for the others.
+func (s *Subscription) TouchRelayed(ids []message.ID, waited []time.Duration) {
+	if slices.ContainsFunc(waited, func(d time.Duration) bool { return d > 0 }) {
+		s.answer(ids, ignoreLate, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
+			if _, now := s.channel.contents.clock(); waited[i] > 0 {
+				s.restart(slot, f.delivered+min(int64(waited[i]), now-f.delivered))
+			}
+			return requeue
+		})
+	}
+	s.Touch(ids, ignoreLate)
+}
+
+// MayBeBlocked reports whether the consumer has a twin, and a message that has been in flight for at least the given time. While that
+// message waits for a handler, go-nsq reads nothing more from the connection, and so answers no heartbeat.
+func (s *Subscription) MayBeBlocked(age time.Duration) bool {
+	c := s.channel
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.named == nil || !s.named.hasTwin {
+		return false
+	}
+	now := c.contents.monotonic()
+	for _, f := range c.contents.inFlight.of(s) {
+		if now-f.delivered >= int64(age) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,112 @@
+package queue
+
+import (
+	"hash/fnv"
+	"maps"
+	"slices"
+)
+
+// A worker that uses lookups has a connection at each node. Consumers of different nodes that give the same name for their process
+// are called twins. They may also be equal processes of one host, because most client libraries name only the host. So nothing is
+// withheld from a twin: it only comes last for relayed messages (package dispatch), and its timeouts can restart (progress.go).
+
+// Process is a hash of Terms.Process, and the same on all nodes. A consumer without a name is nobody's twin.
+type Process uint64
+
+// MaxProcesses bounds the list that Channel.Processes returns. Messages may take a detour to the others.
+const MaxProcesses = 1024
+
+func processNamed(name string) Process {
+	hash := fnv.New64a()
+	_, _ = hash.Write([]byte(name)) // it cannot fail
+	return Process(hash.Sum64())
+}
+
+// named is the state of a consumer that has named its process. Channel.mu guards it.
+type named struct {
+	process      Process
+	hasTwin      bool // the process has been seen at another node
+	isIntroduced bool // its twins have been told that it gets relayed messages
+	reported     step // the latest of its own progress
+	steps        steps
+}
+
+// processes indexes the consumers of a channel by their process. Channel.mu guards it.
+type processes struct {
+	consumers map[Process][]*Subscription
+	version   uint64    // rises when the keys of consumers change
+	ofLender  []Process // sorted: those at the node that has offered messages last
+}
+
+// processesOf returns those of a channel, and makes them if it has none yet. c.mu is held.
+func processesOf(c *Channel) *processes {
+	if c.processes == nil {
+		c.processes = &processes{consumers: map[Process][]*Subscription{}}
+	}
+	return c.processes
+}
+
+// joinProcess adds a new consumer to the processes of its channel. c.mu is held.
+func (s *Subscription) joinProcess(name string) {
+	if name == "" {
+		return
+	}
+	all, process := processesOf(s.channel), processNamed(name)
+	s.named = &named{process: process}
+	if all.consumers[process] == nil {
+		all.version++
+	}
+	all.consumers[process] = append(all.consumers[process], s)
+	_, isTwin := slices.BinarySearch(all.ofLender, process)
+	s.setTwin(isTwin)
+}
+
+// leaveProcess undoes joinProcess. c.mu is held.
+func (s *Subscription) leaveProcess() {
+	if s.named == nil {
+		return
+	}
+	all, process := s.channel.processes, s.named.process
+	all.consumers[process] = slices.DeleteFunc(all.consumers[process], func(other *Subscription) bool { return other == s })
+	if len(all.consumers[process]) == 0 {
+		delete(all.consumers, process)
+		all.version++
+	}
+}
+
+// setTwins marks or unmarks the consumers whose process is also connected to the lender.
+func (all *processes) setTwins(isTwin bool) {
+	for _, process := range all.ofLender {
+		for _, s := range all.consumers[process] {
+			s.setTwin(isTwin)
+		}
+	}
+}
+
+func (s *Subscription) setTwin(isTwin bool) {
+	s.named.hasTwin = s.named.hasTwin || isTwin
+	s.channel.dealer.SetTwin(&s.taker, isTwin)
+}
+
+// Processes returns the sorted processes of the consumers here, and the version of that list. If the caller has that version
+// already, it returns no list. The first version is 0, and empty.
+func (c *Channel) Processes(known uint64) (_ []Process, version uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.processes == nil || c.processes.version == known {
+		return nil, known
+	}
+	all := slices.Sorted(maps.Keys(c.processes.consumers))
+	return all[:min(len(all), MaxProcesses)], c.processes.version
+}
+
+// SetTwins takes the Processes of a node that is about to offer messages. It keeps the slice.
+func (c *Channel) SetTwins(ofLender []Process) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if all := processesOf(c); !slices.Equal(all.ofLender, ofLender) {
+		all.setTwins(false)
+		all.ofLender = ofLender
+		all.setTwins(true)
+	}
+}

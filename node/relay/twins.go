@@ -1,0 +1,93 @@
+package relay
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// A worker may be connected to several nodes. An owner names the processes of its consumers before an offer, so that the other node
+// can tell which of its own are twins. And it is the hub for their progress, which restarts timeouts: see queue.Progress.
+
+// maxTook caps the time in a frameProgress, so that nothing that is computed from it overflows.
+const maxTook = 365 * 24 * time.Hour
+
+func appendProcesses(number uint64, all []queue.Process) func([]byte) []byte {
+	return func(b []byte) []byte {
+		b = binary.AppendUvarint(b, number)
+		for _, process := range all {
+			b = binary.AppendUvarint(b, uint64(process))
+		}
+		return b
+	}
+}
+
+// readProcesses decodes what follows the number in a frameProcesses, and ignores those beyond the limit.
+func readProcesses(r *message.Reader) (all []queue.Process) {
+	for len(r.Rest) > 0 && !r.Bad && len(all) < queue.MaxProcesses {
+		all = append(all, queue.Process(r.Uint()))
+	}
+	slices.Sort(all)
+	return all
+}
+
+func appendProgress(number uint64, p queue.Progress) func([]byte) []byte {
+	return func(b []byte) []byte {
+		b = binary.AppendUvarint(b, number)
+		return binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.Process)), uint64(p.Took))
+	}
+}
+
+// readProgress decodes what follows the number in a frameProgress.
+func readProgress(r *message.Reader) queue.Progress {
+	return queue.Progress{Process: queue.Process(r.Uint()), Took: time.Duration(min(r.Uint(), uint64(maxTook)))}
+}
+
+// nameProcesses tells the node which processes consume here, unless it knows. An offer follows. outlet.mu is held.
+func (rc *remoteConsumer) nameProcesses() {
+	known := rc.processes.Load()
+	all, version := rc.channel.Processes(known)
+	if version != known && rc.session.send((*stream).add, frameProcesses, appendProcesses(rc.number, all)) {
+		rc.processes.Store(version)
+	}
+}
+
+// Progressed implements queue.Outlet: a consumer here has made progress.
+func (o *outlet) Progressed(p queue.Progress) { go o.spread(p, nil) }
+
+// progressed takes the progress of one of the node's consumers with a message of this node.
+func (rc *remoteConsumer) progressed(p queue.Progress) {
+	rc.channel.NoteProgress(p)
+	rc.outlet.spread(p, rc)
+}
+
+// spread passes progress to all subscribed nodes but the one that it is from.
+func (o *outlet) spread(p queue.Progress, from *remoteConsumer) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, rc := range o.consumers {
+		if rc != from {
+			rc.session.send((*stream).send, frameProgress, appendProgress(rc.number, p))
+		}
+	}
+}
+
+// Progressed tells the owner of a message of a consumer's progress with it. It implements queue.ProgressWatcher.
+func (s *source) Progressed(tag uint32, p queue.Progress) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fromLot := &s.lots[lotIndexOf(tag)]
+	fromLot.from.sendProgress(fromLot.number, p)
+}
+
+// sendProgress sends progress, if there is a stream.
+func (u *upstream) sendProgress(number uint64, p queue.Progress) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.stream != nil {
+		u.stream.send(frameProgress, appendProgress(number, p))
+	}
+}
