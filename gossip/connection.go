@@ -63,7 +63,9 @@ func (k *linker) dialMember(ctx context.Context, membership *membership, to Memb
 	if to.LinkAddr == "" {
 		return nil, greeting{}, errTakesNoLinks
 	}
-	return k.dialHandshake(ctx, membership, to.LinkAddr, to.ID, purpose)
+	conn, peer, err := k.dialHandshake(ctx, membership, to.LinkAddr, to.ID, purpose)
+	k.noteDial(ctx, to, err)
+	return conn, peer, err
 }
 
 // dialHandshake connects and runs the handshake. to is the id of the node that must answer, or anyNode.

@@ -24,6 +24,8 @@ type linker struct {
 	replicator    *replicator
 	handshakes    chan struct{}      // handshakes under way
 	dials         singleflight.Group // by id
+	reach         reach
+	tests         chan struct{} // test dials under way
 }
 
 const measureEvery = 16 // beats; then both ends of a link measure the round trip
@@ -88,6 +90,7 @@ func (k *linker) beat(ms *membership) {
 	for _, link := range all {
 		k.maintainLink(ms, link, slices.Contains(neighbours, link.peer.id))
 	}
+	k.testDials(ms, neighbours)
 	for _, d := range k.table.sweep() {
 		k.forget(d, nil) // nil: the news came over no link
 	}
@@ -195,13 +198,9 @@ func (k *linker) tryLink(ms *membership, member Member) {
 		return
 	}
 	if member.Status.Alive() && !errors.Is(err, errTryAgain) {
-		k.table.updateProcess(member.ID, member.Instance, func(p *process) { p.dialFailed = p.link == nil }) // it may have dialled us
 		k.warnOnce("failed to link to member", member.Name, member.LinkAddr, err)
 	}
 }
-
-// FailingLinks returns the ids of the neighbours that count as alive, although this node fails to connect to them.
-func (m *Mesh) FailingLinks() []string { return m.table.failingLinks(m.profile.fullMesh) }
 
 func (k *linker) linkTo(ctx context.Context, id string) (*link, error) {
 	if l := k.links.get(id); l != nil && !l.closed() {
@@ -271,6 +270,9 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer greeting, dia
 		return nil, ErrNotRunning
 	}
 	l.ping()
+	if !dialled && !k.isLarge() { // in a large mesh, other members dial it as their neighbour
+		k.scheduleTest(peer.id)
+	}
 	membership.group.start(func() { k.departureSync.learnFrom(l) })
 	urgent := !k.stats.inSync.Load() && !k.isLarge() // publishers wait until a starting node has the state
 	if dialled || urgent {

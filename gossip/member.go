@@ -68,7 +68,6 @@ type process struct {
 	silentSince  time.Time // no member has received anything from it since then; zero: some member may have
 	lostAt       time.Time // when memberlist and the link had both given it up
 	link         *link
-	dialFailed   bool // a dial failed while it counted as alive, and there has been no link since
 
 	postponedUntil time.Time // until then a report of its death does not count
 	answeredAt     time.Time // when it last answered a probe of this node

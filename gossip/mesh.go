@@ -21,7 +21,7 @@ import (
 // Mesh is this node's part in a mesh. Each of its parts has one job and a file of its own:
 //
 //   - joiner finds nodes that should be members (join.go, arrival.go),
-//   - linker keeps links to members (linker.go) with the same mesh id (history.go),
+//   - linker keeps links to members (linker.go) with the same mesh id (history.go), and tests that it can dial them (reach.go),
 //   - prober detects dead members (prober.go, verify.go),
 //   - departureSync learns which members went while this node was away (departures.go),
 //   - replicator makes the state the same everywhere (replicator.go),
@@ -107,7 +107,7 @@ func New(cfg Config) *Mesh {
 	departureSync := &departureSync{node: n}
 	m.Handle(kindDepartures, departureSync.answer)
 	m.linker = &linker{node: n, departureSync: departureSync, prober: m.prober, services: m.services, replicator: m.replicator,
-		handshakes: make(chan struct{}, maxHandshakes)}
+		handshakes: make(chan struct{}, maxHandshakes), reach: reach{byID: map[string]*dialRecord{}}, tests: make(chan struct{}, maxTests)}
 	return m
 }
 

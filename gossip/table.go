@@ -174,7 +174,7 @@ func (t *table) markLinked(m meta, addr netip.AddrPort, l *link) {
 	}
 	p.ended, p.silentSince = false, time.Time{}
 	if !l.closed() {
-		p.link, p.dialFailed = l, false
+		p.link = l
 	}
 	t.reevaluate(t.byID[p.id])
 }
@@ -334,18 +334,6 @@ func (t *table) toDial(fullMeshLimit int) (list []Member) {
 		}
 	}
 	return list
-}
-
-// failingLinks returns the live neighbours whose last dial failed. Other members are not redialled, so they are left out.
-func (t *table) failingLinks(fullMeshLimit int) (ids []string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, r := range t.neighbours(fullMeshLimit) {
-		if r.shown.dialFailed {
-			ids = append(ids, r.id)
-		}
-	}
-	return ids
 }
 
 // count returns the number of members of any status.
