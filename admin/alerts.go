@@ -126,8 +126,9 @@ func (o *Overview) Check() (skipped []string, err error) {
 	}
 	for _, m := range o.Missing {
 		needed := func(n NodeRow) bool { return n.Name == m.Node && n.Status == "alive" && !n.Sidecar && !n.Stock }
+		portClosed := func(a Alert) bool { return a.Kind == linkProblem && a.Node == m.Node }
 		switch i := slices.IndexFunc(o.NodeRows, needed); {
-		case i < 0:
+		case i < 0, slices.ContainsFunc(o.Alerts, portClosed): // that alert says more
 		case m.Forbidden, m.Address == "" && !o.NodeRows[i].lacksDocument(): // no right, or known to have no HTTP port
 			skipped = append(skipped, "node "+m.Node+": "+m.Reason)
 		default:

@@ -29,6 +29,7 @@ type member struct {
 	whyUnchecked  string        // which part of a state it has failed to answer for, and why
 	idleSidecar   bool          // see Missing.IdleSidecar
 	clockAhead    time.Duration // of this node's, or behind; 0 unless they differ
+	failedDials   failedDials   // of other members to it
 }
 
 var errOutdated = errors.New("is refused, because its release is too old for this mesh")

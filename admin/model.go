@@ -163,7 +163,9 @@ type ChannelRow struct {
 	ThrottledOn int  `json:"throttled_nodes"` // on how many nodes
 	SharedLimit bool `json:"shared_limit"`    // several nodes divide the limit in Throttled among them, by demand
 
-	rdyUnknown bool // some node does not report its consumers' RDY counts
+	rdyUnknown  bool // some node does not report its consumers' RDY counts
+	hasFinished bool // consumers have finished a message since the start
+	reach       channelReach
 }
 
 // Zones count deliveries by the distance of the consumer, on nodes that measure it.
@@ -259,7 +261,7 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, isolated, node, link, unchecked, config, setting, drain, disk, clock, health, replicas, safety, security, release; of channels and topics: restoring, home, refusing, handover, tick, ready, failing, unfinished, keys, behind, throttled, paused, lost, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, isolated, node, link, unchecked, config, setting, drain, disk, clock, health, replicas, safety, security, release; of channels and topics: restoring, home, refusing, handover, tick, unreachable, ready, failing, unfinished, keys, behind, throttled, paused, lost, filter, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`

@@ -23,6 +23,11 @@ type problem struct {
 	ofMesh func(*MeshState) []Alert
 }
 
+const (
+	linkProblem = "link"
+	openPort    = "Open that port to the other nodes, or set --cluster-advertise to an address that they reach; their logs have the error."
+)
+
 // meshProblems are those of the mesh and its nodes, in the order in which they are shown.
 var meshProblems = []problem{
 	{kind: "isolated", ofNode: isIsolated, grave: true, failsCheck: true,
@@ -33,8 +38,8 @@ var meshProblems = []problem{
 		next: "Upgrade that node to 0.7.0 or later."},
 	{kind: "node", ofNode: isDown, // the check decides by --expect and by the member's status
 		next: "Start it again on its data directory, or fix its network; `nsqmesh node risk` says what is at stake."},
-	{kind: "link", ofNode: failsToLink, grave: true, failsCheck: true,
-		next: "Open the gossip and cluster ports between them, in both directions; its log has the error."},
+	{kind: linkProblem, ofNode: cannotBeDialled, grave: true, failsCheck: true,
+		next: openPort},
 	{kind: "unchecked", ofNode: answersInPart, grave: true, failsCheck: true,
 		next: "Look at the load and the log of that node."},
 	{kind: "config", ofNode: hasBrokenConfig, grave: true, failsCheck: true,
@@ -72,6 +77,7 @@ var queueProblems = []problem{
 	{kind: Handover, label: "handover waits",
 		next: "Remove what holds it up; `nsqmesh topic info {topic}` shows how far it is."},
 	{kind: LateTick, label: "late tick", next: "Remove the cause; the latest missed tick is then published."},
+	{kind: unreachable, label: "node unreachable", next: openPort},
 	{kind: NotReady, label: "not ready",
 		next: "Look at the logs of its consumers, which `nsqmesh topic info {topic}` names."},
 	{kind: Failing,
@@ -85,6 +91,8 @@ var queueProblems = []problem{
 	{kind: Paused, next: "Run `nsqmesh {noun} unpause {queue}` when the pause may end."},
 	{kind: Losing, label: "losing messages",
 		next: "Add or fix consumers, or change the limit that `nsqmesh topic info {topic}` shows."},
+	{kind: filtersAll, label: "filter passes nothing",
+		next: "Correct the filter with `nsqmesh policy change`, unless it is meant as written; the messages that it drops are gone."},
 	{kind: SharedIDs, label: "same id, other body",
 		next: "Make publishers give each message an id of its own, or name another field in dedupe."},
 	{kind: ShortWindow, label: "short window", next: "Change its policy, which `nsqmesh topic info {topic}` shows."},
@@ -133,7 +141,7 @@ func isOutdated(_ *MeshState, m *member) Alert { return alertIf(m.outdated, "it 
 // isDown raises an alert for a member that does not answer, saying what became of its messages. A clean stop raises
 // none unless messages wait on its disk, and the death of an empty sidecar is not grave.
 func isDown(s *MeshState, m *member) Alert {
-	if m.Answers || m.outdated {
+	if m.Answers || m.outdated || m.failedDials.from != nil { // the last two have alerts of their own
 		return Alert{}
 	}
 	switch n := s.riskOf(m); {
@@ -151,20 +159,6 @@ func isDown(s *MeshState, m *member) Alert {
 func afterReplacement(node string) string {
 	return "Run nsqmesh on " + node + " again, because a stock nsqd reads no journals. " +
 		"Only if those are empty, make the mesh forget that node."
-}
-
-// failsToLink raises an alert if a member cannot connect to other members. Those that are down have their own alert.
-func failsToLink(s *MeshState, m *member) Alert {
-	if m.Vitals == nil || m.Vitals.Links == nil {
-		return Alert{}
-	}
-	var names []string
-	for _, id := range m.Vitals.Links.Failing {
-		if other := s.members.named(id); other != nil && other.Answers {
-			names = append(names, other.Name)
-		}
-	}
-	return alertIf(len(names) > 0, "it cannot connect to "+JoinNames(names)+", so no messages pass between them")
 }
 
 // answersInPart raises an alert if a member has failed to report its health, its policies or its replicas.

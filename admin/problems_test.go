@@ -31,7 +31,7 @@ func TestStatusCheckAndRiskShareProblems(t *testing.T) {
 	reported := policyAnswer{Rules: later, Ignored: map[string][]string{"jobs": {"future"}}}
 	for says, arrange := range map[string]func(*fakeFleet){
 		"fails to reload":                    answer("/vitals", api.Vitals{ReloadFails: true}),
-		"cannot connect to n3":               answer("/vitals", api.Vitals{Links: &api.Links{Failing: []string{"id-n3"}}}),
+		"cannot connect to its cluster port": answer("/vitals", api.Vitals{Links: &api.Links{Failing: []string{"id-n3"}}}),
 		"closed to clients: new":             answer("/policy", restoring),
 		"ignores future of the policy for j": answer("/policy", reported),
 		"no quorum":                          answer("/journals", journalsOfThree("n2", "n3")),

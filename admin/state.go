@@ -126,6 +126,8 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	for m, c := range counters.answered() {
 		m.Answers, m.Health, m.StartTime, m.reportsRDY = true, c.Health, c.StartTime, c.Cursor != ""
 	}
+	s.members.noteFailedDials()
+	explainSilence(counters)
 	sums := a.sumNodes(ctx, s, counters, known.Topics, began)
 	vitals.noteUnchecked("health", false)
 	s.safeties.policies.noteUnchecked("policies", false)
@@ -301,7 +303,9 @@ func (sums *aggregator) addChannel(m *member, topic string, c *api.Channel, coun
 	row.Replaced += c.ReplacedCount
 	row.Cancelled += c.CancelledCount
 	row.Unfiltered += c.Unfiltered
+	row.hasFinished = row.hasFinished || c.Finished() != 0
 	if m.Answers {
+		row.reach.add(m, c)
 		row.Throttled = cmp.Or(row.Throttled, c.Throttled)
 		row.Withheld = cmp.Or(row.Withheld, c.Withheld)
 		row.ThrottledOn += oneIf(c.Throttled != "")

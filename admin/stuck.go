@@ -43,6 +43,9 @@ const (
 	DeadLetters = "dead-letters" // a dead-letter topic has messages
 	NoConsumer  = "consumers"    // with messages waiting
 	Deep        = "depth"        // many messages wait
+
+	unreachable = "unreachable" // messages wait on a node to which the consumers' nodes cannot connect
+	filtersAll  = "filter"      // a filter that looks mistyped drops every message
 )
 
 const (
@@ -130,7 +133,8 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	if len(c.Nodes) == 0 { // the node's own alert covers this
 		return
 	}
-	if !hasWork && trend.Lost+trend.FailedLately+trend.FailedInARow == 0 {
+	filtered := d.describeFilter(c, trend)
+	if !hasWork && filtered == "" && trend.Lost+trend.FailedLately+trend.FailedInARow == 0 {
 		return
 	}
 	d.describeThrottle(c)
@@ -149,6 +153,7 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	// At the recent rate, clearing the backlog would take longer than limits.Behind.
 	behind := growing && limits.Behind > 0 && float64(c.Depth) > limits.Behind.Seconds()*float64(removed)/seconds
 	timingOut, failures := c.Rates.Timeouts >= alertTimeouts, describeFailures(c, trend, limits)
+	cutOff := c.reach.describe()
 	switch {
 	case c.Paused > 0 && c.Depth >= minDepth:
 		say(Paused, "paused with %s waiting", waiting)
@@ -157,8 +162,12 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		if len(c.Away) > 0 {
 			c.Why += " on the nodes that answer"
 		}
+	case cutOff != "" && c.Paused == 0:
+		say(unreachable, "%s", cutOff)
 	case noneReady && c.Depth > 0 && c.Paused == 0:
 		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
+	case filtered != "":
+		say(filtersAll, "%s", filtered)
 	case failures != "" && !timingOut:
 		say(Failing, "%s", failures)
 		if c.Held() > 0 {
@@ -211,6 +220,29 @@ func describeFailures(c *ChannelRow, t api.Trend, limits Thresholds) string {
 		return fmt.Sprintf("%s of %s deliveries failed in the last %s", Grouped(t.FailedLately), Grouped(ended), FormatDuration(api.LatelySpan))
 	case (t.FailedInARow >= alertFailures || lasting) && t.FinishedLately == 0 && c.Held() > 0: // their retries may be far apart
 		return fmt.Sprintf("the last %s deliveries failed", Grouped(t.FailedInARow))
+	}
+	return ""
+}
+
+// describeFilter returns a warning if a channel's filter looks mistyped and passes nothing, and otherwise "". Any other
+// filter may just wait for a rare value.
+func (d *stuckDetector) describeFilter(c *ChannelRow, t api.Trend) string {
+	if c.Lost.Filtered == 0 || c.InFlight+t.Requeues+t.Timeouts > 0 {
+		return ""
+	}
+	// The counters may be older than the filter, so a channel that once finished messages is judged by its trend.
+	onlyDropsLately := t.Out == 0 && t.IdleMs >= alertSilence.Milliseconds() && t.In-t.Grown-t.Lost > c.Deferred
+	if c.hasFinished && !onlyDropsLately {
+		return ""
+	}
+	for _, e := range d.rules.EffectiveForChannel(c.Topic, c.Name) {
+		if e.Setting != "filter" {
+			continue
+		}
+		alone := policy.Rule{Pattern: c.Topic, Policy: policy.Policy{e.Setting: e.Value}}
+		if doubts := (policy.Rules{}).Doubts(alone); len(doubts) > 0 {
+			return fmt.Sprintf("its filter passes nothing, and has dropped %s; %s", Plural(c.Lost.Filtered, "message"), doubts[0])
+		}
 	}
 	return ""
 }

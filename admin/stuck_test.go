@@ -95,6 +95,36 @@ func TestStuckChannels(t *testing.T) {
 	}
 }
 
+func TestMistypedFilterWarnsWhileItPassesNothing(t *testing.T) {
+	const minute = 60_000
+	for name, tc := range map[string]struct {
+		filter      string
+		dropped     int64
+		hasFinished bool
+		trend       api.Trend
+		warns       bool
+	}{
+		"a semicolon":               {filter: "/type=paid;refunded", dropped: 9, warns: true},
+		"a space":                   {filter: "/type=paid refunded", dropped: 9, warns: true},
+		"a rare value":              {filter: "/type=paid,refunded", dropped: 9},
+		"no message yet":            {filter: "/type=paid;refunded"},
+		"a value that occurs":       {filter: "/city=New York", dropped: 9, hasFinished: true, trend: api.Trend{SpanMs: minute, In: 10, Out: 1}},
+		"and then no traffic":       {filter: "/city=New York", dropped: 9, hasFinished: true, trend: api.Trend{SpanMs: 5 * minute, IdleMs: 9 * minute}},
+		"set on a channel that ran": {filter: "/type=paid;refunded", dropped: 9, hasFinished: true, trend: api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, warns: true},
+	} {
+		d := &stuckDetector{
+			trends: map[channelName]api.Trend{{"t", "c"}: tc.trend},
+			rules:  policy.NewRules([]policy.Rule{{Pattern: "t:c", Policy: policy.Policy{"filter": tc.filter}}}),
+		}
+		c := ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}, hasFinished: tc.hasFinished}
+		c.Clients, c.Lost.Filtered = 1, tc.dropped
+		d.diagnoseChannel(&c)
+		if warns := c.Stuck == filtersAll && strings.Contains(c.Why, "has dropped 9 messages"); warns != tc.warns {
+			t.Errorf("%s: got %q: %s", name, c.Stuck, c.Why)
+		}
+	}
+}
+
 // withTopic returns a /stats response with one topic and channel.
 func withTopic(topic string, waiting int64) []byte {
 	b, _ := json.Marshal(api.Stats{Health: "OK", StartTime: 1, Topics: []api.Topic{{Name: topic, Channels: []api.Channel{{Name: "c", Depth: waiting, MessageCount: waiting}}}}})

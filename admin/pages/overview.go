@@ -130,7 +130,7 @@ func (p *Pages) remedy(v *visit, a admin.Alert) *link {
 		return page("View the risk", "/risk")
 	case a.Kind == "disk", a.Refuses == api.RefusedDiskFull:
 		return page("View disk use", "/disk")
-	case a.Kind == admin.Throttled, a.Kind == admin.Losing, a.Kind == admin.ShortWindow, a.Refuses == api.RefusedFull:
+	case a.Kind == admin.Throttled, a.Kind == admin.Losing, a.Kind == "filter", a.Kind == admin.ShortWindow, a.Refuses == api.RefusedFull:
 		if seesAllTopics := v.User.Sees(""); seesAllTopics {
 			return page("View policies", "/policies")
 		}

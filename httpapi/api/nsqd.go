@@ -284,6 +284,8 @@ type MemoryBudget struct {
 type Links struct {
 	Failing []string `json:"failing,omitempty"`  // ids of the live members that it fails to connect to
 	NoSeeds bool     `json:"no_seeds,omitempty"` // it could not find its mesh after losing its disk
+
+	Addresses map[string]string `json:"addresses,omitempty"` // at which it dials the members in failing, by id
 }
 
 // Refusing says which publishes a node refuses. Vitals points to it, so that programs can go on comparing those with ==.
