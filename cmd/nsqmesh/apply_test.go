@@ -81,6 +81,23 @@ func TestApplyReturnsWhenStoredMessagesAreSafer(t *testing.T) {
 	}
 }
 
+func TestAListThatLooksMistypedIsTakenWithAWarning(t *testing.T) {
+	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t)}}
+	for setting, warning := range map[string]string{
+		"filter=/action=order;created": "reads semicolons",
+		"filter=/city=New York":        "York is taken as a part of",
+		"filter=/a=1 filter=/a=2":      "replaces filter=/a=1",
+	} {
+		status, _, errOut := o.try(append([]string{"policy", "change", "jobs:c"}, strings.Fields(setting)...)...)
+		if status != 0 || !regexp.MustCompile("warning: .*"+warning).MatchString(errOut) {
+			t.Errorf("%s: got status %d and %q", setting, status, errOut)
+		}
+	}
+	const file = "[policy.people]\ndedupe = '/Last, First'"
+	o.applies(file, 0, `(?s)made 1 change.*warning: people: dedupe: .* reads several fields as one`)
+	o.applies(file, 0, "^nothing to change")
+}
+
 func TestABadFileChangesNothing(t *testing.T) {
 	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t)}}
 	o.applies(shopFile, 0, "made")

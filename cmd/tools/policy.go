@@ -168,7 +168,7 @@ func resemblesSetting(word string) bool {
 // change previews a policy change, asks for confirmation if there are warnings, and applies it. If the new policy
 // demands durability or replicas, change waits until the stored messages have them.
 func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, pattern string, settings []string, std cli.Stdio) error {
-	act, err := policyAction(verb, pattern, settings)
+	act, doubts, err := policyAction(verb, pattern, settings)
 	if err != nil {
 		return err
 	}
@@ -181,6 +181,7 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	if err != nil {
 		return err
 	}
+	report.Doubts = slices.Concat(doubts, report.Doubts)
 	noteUnmatched(ctx, c, api.Comparison{Policies: []api.PolicyChange{report}}, std)
 	if t.preview {
 		return std.Show(report, func(std cli.Stdio) { printChange(std, "would change", report, report.Warnings()) })
@@ -230,32 +231,33 @@ func noteUnmatched(ctx context.Context, c *cluster.Cluster, planned api.Comparis
 	}
 }
 
-// policyAction turns a verb and its SETTING=VALUE arguments into an action of the admin API.
-func policyAction(verb, pattern string, settings []string) (admin.Action, error) {
-	act := admin.Action{Kind: admin.Kind(verb + "-policy"), Pattern: pattern, Policy: policy.Policy{}}
+// policyAction turns a verb and its SETTING=VALUE arguments into an action of the admin API. doubts point out the
+// arguments that may have been meant as further items of a list.
+func policyAction(verb, pattern string, settings []string) (act admin.Action, doubts []string, err error) {
+	act = admin.Action{Kind: admin.Kind(verb + "-policy"), Pattern: pattern, Policy: policy.Policy{}}
 	lastName := ""
 	for _, word := range settings {
 		name, value, hasValue := strings.Cut(word, "=")
-		earlier, repeated := act.Policy[name]
 		switch {
 		case verb == "unset" && hasValue:
-			return act, cli.WrongUsage("name the setting without a value: %s", name)
+			return act, nil, cli.WrongUsage("name the setting without a value: %s", name)
 		case verb == "unset":
 			act.Kind, act.Unset = admin.ChangePolicy, append(act.Unset, name)
-		case !hasValue && splitsList(lastName, act.Policy[lastName], word):
-			return act, cli.WrongUsage("%s follows %s=%s after a space: separate the items of a list with commas, "+
-				"and quote a value that has a space", word, lastName, act.Policy[lastName])
 		case !hasValue && lastName != "": // the shell has split a value such as 50 GB
+			if before := act.Policy[lastName]; splitsList(lastName, before, word) {
+				doubts = append(doubts, fmt.Sprintf("%s is taken as a part of %s=%s, because only commas separate the items of a list", word, lastName, before))
+			}
 			act.Policy[lastName] += " " + word
 		case !hasValue:
-			return act, cli.WrongUsage("%s is not of the form SETTING=VALUE", word)
-		case repeated && value != earlier && policy.TakesList(typed.Name(name)): // otherwise the last one wins
-			return act, cli.WrongUsage("%s is given twice: give it once, with commas between the items of a list", name)
+			return act, nil, cli.WrongUsage("%s is not of the form SETTING=VALUE", word)
 		default:
+			if earlier, repeated := act.Policy[name]; repeated && value != earlier && policy.TakesList(typed.Name(name)) {
+				doubts = append(doubts, fmt.Sprintf("%s replaces %s=%s: to keep both, give one list with commas", word, name, earlier))
+			}
 			act.Policy[name], lastName = value, name
 		}
 	}
-	return act, nil
+	return act, doubts, nil
 }
 
 func printChange(std cli.Stdio, done string, r api.PolicyChange, warnings []string) {

@@ -59,7 +59,7 @@ type PolicyChange struct {
 	Uncounted []string          `json:"uncounted,omitempty"` // nodes that did not answer, so that their messages are not in Losses
 	Notes     []string          `json:"notes,omitempty"`     // other things that a user may not expect
 	Ends      []string          `json:"ends,omitempty"`      // promises to clients that end, such as the order by key
-	Doubts    []string          `json:"doubts,omitempty"`    // what a new field of key, dedupe or replace finds in stored messages, if it looks wrong
+	Doubts    []string          `json:"doubts,omitempty"`    // lists that look mistyped, and what a new field of key, dedupe or replace finds in stored messages, if it looks wrong
 }
 
 // PolicyLoss is one way in which a change of a policy removes stored messages or makes them less safe.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -61,4 +62,14 @@ func IgnoredAt(r Rule, protocol int) []string {
 		}
 		return r.follows(name) && Policy{name: r.Policy[name]}.CheckProtocol(protocol) == nil
 	})
+}
+
+// CheckLists returns an error if a change brings a list that looks mistyped, except during a restore.
+//
+// Deprecated: nodes accept such a list; use ListWarnings.
+func (r Rules) CheckLists(c Change) error {
+	if mistakes := r.ListWarnings(c); len(mistakes) > 0 && len(r.Restoring()) == 0 {
+		return fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, mistakes[0])
+	}
+	return nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/field"
 )
 
-// Only commas separate the items of a list, so a list with other separators parses as one strange item. A change with
-// such a list is refused. The parsers accept it, because stored policies and config files must keep their meaning.
+// Only commas separate the items of a list, so a list with other separators parses as one strange item. That may be
+// what its author means, as in /action=order;created, so it only gets a warning.
 
 var (
 	joinedWeights = regexp.MustCompile(`:\s*\d+[\s;&+]+[^\s,]`)             // urgent:10 normal:3
@@ -42,23 +42,11 @@ func listMistake(name, text string) string {
 		if strings.Contains(fields, ",") || joinedFields.MatchString(fields) {
 			return "reads several fields as one: a filter compares a single field"
 		}
-		values = withoutRepeated(values)
 		if joinedValues.MatchString(values) || bracketedList.MatchString(values) {
-			return "reads semicolons and brackets as parts of a value: use only commas, as in /type=paid,refunded, " +
-				"or list such a value twice to confirm it"
+			return "reads semicolons and brackets as parts of a value: separate several with commas, as in /type=paid,refunded"
 		}
 	}
 	return ""
-}
-
-// withoutRepeated leaves out the values that a filter lists twice, by which a user confirms them. A new escape would
-// not do, because the last release ignores a filter that it cannot parse.
-func withoutRepeated(list string) string {
-	values, times := oneValue.FindAllString(list, -1), map[string]int{}
-	for _, value := range values {
-		times[value]++
-	}
-	return strings.Join(slices.DeleteFunc(values, func(value string) bool { return times[value] > 1 }), ",")
 }
 
 // listMistakes describes each mistyped list in p.
@@ -71,17 +59,14 @@ func (p Policy) listMistakes() (all []string) {
 	return all
 }
 
-// CheckLists returns an error if a change brings a mistyped list. It may repeat a stored one, and so may a restore.
-func (r Rules) CheckLists(c Change) error {
+// ListWarnings describes each list that a change brings and that looks mistyped. It leaves out those that are stored already.
+func (r Rules) ListWarnings(c Change) []string {
 	added, stored := maps.Clone(c.Set), r.Of(c.Pattern)
 	maps.DeleteFunc(added, func(name, value string) bool { return stored[name] == value })
-	if mistakes := added.listMistakes(); len(mistakes) > 0 && len(r.Restoring()) == 0 {
-		return fmt.Errorf("%w: %s: %s; only a config file takes it as written", ErrInvalid, c.Pattern, mistakes[0])
-	}
-	return nil
+	return added.listMistakes()
 }
 
-// separatorNotes points out a filter whose only value looks like several. New York does too, so it is not refused.
+// separatorNotes points out a filter whose only value looks like several. New York does too, so this is only a note.
 func (p Policy) separatorNotes() []string {
 	_, values, _ := strings.Cut(p[filter], "=")
 	looksJoined := strings.ContainsAny(lookalikes.Replace(values), " ;") && !strings.Contains(values, ",")

@@ -10,7 +10,7 @@ func changeOf(setting string) Change {
 	return Change{Verb: Merge, Pattern: "jobs", Set: Policy{name: value}}.Normal()
 }
 
-func TestMistypedListIsRefusedUnlessItWasStored(t *testing.T) {
+func TestMistypedListIsFollowedWithAWarning(t *testing.T) {
 	for _, setting := range []string{
 		"key-weight=a:10 b:3", "key-weight=a:10;b:3", "key-weight=a:10,b: 3 ; c:2",
 		"key=/a /b", "key=/a;/b", "key=/a+/b", "key=/a,b", "key=/a,/b,c", "key=/a,/b,", "dedupe=/a bytes:0-4",
@@ -18,15 +18,15 @@ func TestMistypedListIsRefusedUnlessItWasStored(t *testing.T) {
 		"key-weight=a:10，b:3", "key-weight=a:10\u00a0b:3", "key=/a，/b", "key=/a\u00a0/b", "filter=/t=a;b,a;b,c;d",
 	} {
 		c := changeOf(setting)
-		if rulesOf().CheckLists(c) == nil {
-			t.Errorf("%s is accepted", setting)
+		if len(rulesOf().ListWarnings(c)) != 1 || rulesOf().CheckLists(c) == nil {
+			t.Errorf("%s gets no warning", setting)
 		}
 		stored := rulesOf().With(c.Pattern, c.Set)
 		if len(stored.Effective(c.Pattern)) != 1 || len(stored.Doubts(stored[0])) != 1 {
 			t.Errorf("a stored %s is not in force with a warning", setting)
 		}
-		if stored.CheckLists(c) != nil || rulesOf("* restoring=r").CheckLists(c) != nil {
-			t.Errorf("%s cannot be repeated or restored", setting)
+		if stored.ListWarnings(c) != nil {
+			t.Errorf("%s gets a warning when it is repeated", setting)
 		}
 	}
 }
@@ -34,10 +34,10 @@ func TestMistypedListIsRefusedUnlessItWasStored(t *testing.T) {
 func TestItemsOfAListMayHaveSpacesAndColons(t *testing.T) {
 	for _, setting := range []string{
 		"key-weight=very urgent : 10 , shop:7:3", "key=/first name, /b", "key=/a,bytes:0-4", "key=off",
-		"filter=/city=New York", `filter=/t=text/html; charset\=utf-8`, "filter=/t=(a),(b)", "filter=/t=a;b,c,a;b",
+		"filter=/city=New York", `filter=/t=text/html; charset\=utf-8`, "filter=/t=(a),(b)",
 	} {
-		if err := rulesOf().CheckLists(changeOf(setting)); err != nil {
-			t.Error(err)
+		if warnings := rulesOf().ListWarnings(changeOf(setting)); warnings != nil {
+			t.Error(warnings)
 		}
 	}
 	for _, value := range []string{"paid refunded", "a/b;c/d", "a，b", "(a;b)"} {

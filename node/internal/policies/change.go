@@ -1,7 +1,6 @@
 package policies
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,7 +92,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 	if before == nil && len(c.Set) == 0 {
 		return report, fmt.Errorf("%w: %s", ErrNoPolicy, c.Pattern)
 	}
-	if err := cmp.Or(rules.CheckLists(c), pc.checkMembers(c)); err != nil {
+	if err := pc.checkMembers(c); err != nil {
 		return report, err
 	}
 	asked := c
@@ -102,6 +101,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 	}
 	report = api.PolicyChange{Pattern: c.Pattern, Before: policy.Policy{}, After: rules.Apply(c), Ends: rules.Ends(c)}
 	maps.Copy(report.Before, before)
+	report.Doubts = rules.ListWarnings(c)
 	if report.Notes, err = rules.Judge(c); err != nil {
 		return report, err
 	}

@@ -41,13 +41,16 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 		}
 		before, after := asExported.Of(change.Pattern), goal.Of(change.Pattern)
 		c.Policies = append(c.Policies, api.PolicyChange{Pattern: change.Pattern, Before: before, After: after})
-		c.Problems = append(c.Problems, pc.checkEachSetting(rules, change)...)
+		c.Problems = append(c.Problems, pc.checkEachSetting(change)...)
 		notes, err := goal.With(change.Pattern, before).Judge(change) // as if it came last
 		if err != nil {
 			c.Problems = append(c.Problems, api.Problem{Key: api.PolicyKey(change.Pattern), Text: err.Error()})
 		}
 		for _, note := range append(pc.scheduleNotes(change, goal), notes...) {
 			effects.Notes = append(effects.Notes, change.Pattern+": "+note)
+		}
+		for _, warning := range rules.ListWarnings(change) {
+			effects.Doubts = append(effects.Doubts, change.Pattern+": "+warning)
 		}
 	}
 	if changes == nil || c.Problems != nil {
@@ -74,10 +77,10 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 }
 
 // checkEachSetting checks one setting at a time, so that each problem names its setting.
-func (pc *Changer) checkEachSetting(rules policy.Rules, c policy.Change) (problems []api.Problem) {
+func (pc *Changer) checkEachSetting(c policy.Change) (problems []api.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
 		one := policy.Change{Pattern: c.Pattern, Set: policy.Policy{name: c.Set[name]}}
-		if err := cmp.Or(rules.CheckLists(one), pc.checkMembers(one)); err != nil {
+		if err := pc.checkMembers(one); err != nil {
 			problems = append(problems, api.Problem{Key: api.PolicyKey(c.Pattern, name), Text: err.Error()})
 		}
 	}

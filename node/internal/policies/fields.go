@@ -48,7 +48,7 @@ func (pc *Changer) tryFields(ctx context.Context, rules policy.Rules, q lossQues
 	}
 	members := pc.peers.Members()
 	answers, missing := TrialCall.AskAll(ctx, pc.peers, members, trialQuestion{q, trialMessages / max(len(members), 1)})
-	report.Doubts = warningsOf(answers, changed)
+	report.Doubts = append(report.Doubts, warningsOf(answers, changed)...)
 	needsSample := func(pattern string) bool {
 		return fieldcheck.NeedsSample(rules.ForPattern(pattern), changed.ForPattern(pattern))
 	}
