@@ -95,7 +95,7 @@ func TestAListThatLooksMistypedIsTakenWithAWarning(t *testing.T) {
 	}
 	const file = "[policy.people]\ndedupe = '/Last, First'"
 	o.applies(file, 0, `(?s)made 1 change.*warning: people: dedupe: .* reads several fields as one`)
-	o.applies(file, 0, "^nothing to change")
+	o.applies(file, 0, "nothing to change\n$") // and no warning follows
 }
 
 func TestABadFileChangesNothing(t *testing.T) {
