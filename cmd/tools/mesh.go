@@ -45,7 +45,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 	return cli.ToolCommand("mesh", "show the members of the mesh and their status", meshManual, func(f *cli.Flags) cli.Run {
 		t := &meshTool{leave: leave, review: cli.NewReview(f)}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
-		f.Add(&t.check, "check", "fail (exit status 1) unless all members except sidecars are alive, answer and reach each other, all agree, also on the time, no config file fails to reload, no topic refuses publishes except at its own limits, and all replicas are in step")
+		f.Add(&t.check, "check", "fail (exit status 1) unless all members except sidecars are alive and answer, all that run reach each other and agree, also on the time, no config file fails to reload, no topic refuses publishes except at its own limits, and all replicas are in step")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)
