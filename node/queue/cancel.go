@@ -65,7 +65,7 @@ func (t *Topic) RoomForIDs(more int64) error {
 	t.queue.mu.Lock()
 	budget, bytes := t.options.budget, t.queue.idIndex()+more
 	t.queue.mu.Unlock()
-	fullOfOthers := budget.Full() && !budget.Crowds(bytes)
+	fullOfOthers := budget.FullForIndexes() && !budget.Crowds(bytes)
 	if budget.Spares(bytes) || fullOfOthers {
 		return nil
 	}

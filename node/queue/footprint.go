@@ -22,7 +22,7 @@ import (
 //	in an ephemeral channel    a full budget                membudget.Ephemeral        is dropped
 //
 // A delayed message in a store, and any retry in a journal, still takes an entry in an index. When those become too many, the channel
-// slows down if it causes them, and deferred publishes are refused.
+// slows down if it causes them, and deferred publishes are refused. What ephemeral queues hold does not hasten that.
 
 // What a message costs in bytes, without its body.
 const (
@@ -94,8 +94,14 @@ func (q *contents) flowingBytes() int64 {
 
 // charge states to the budget what the queue holds. q.mu is held.
 func (q *contents) charge() {
-	if q.options.budget != nil && !q.released {
-		q.footprint.account.Set(q.ownBytes(), q.delayIndex()+q.keyIndex()+q.idIndex())
+	if q.options.budget == nil || q.released {
+		return
+	}
+	bytes, index := q.ownBytes(), q.delayIndex()+q.keyIndex()+q.idIndex()
+	if q.disk == nil {
+		q.footprint.account.SetEphemeral(bytes+index, q.workingBytes())
+	} else {
+		q.footprint.account.Set(bytes, index)
 	}
 }
 
@@ -153,7 +159,11 @@ func (q *contents) releaseMemory() {
 	f := &q.footprint
 	f.flowing.Shared(0)
 	f.delayed.Shared(0)
-	f.account.Set(0, 0)
+	if q.disk == nil {
+		f.account.SetEphemeral(0, 0)
+	} else {
+		f.account.Set(0, 0)
+	}
 	if q.intake != nil {
 		q.intake.endTurn()
 	}
@@ -238,7 +248,7 @@ func (q *contents) isMemoryShort() bool { return q.options.budget.Reached(membud
 // checkMemory refuses deferred messages while the index of those that the topic has must not grow. That happens earlier than a
 // channel slows down for its index, so publishers alone do not cause that.
 func (t *Topic) checkMemory(r *route, batch []message.Message) error {
-	if !t.options.budget.Full() || !hasDueTimes(batch) {
+	if !t.options.budget.FullForIndexes() || !hasDueTimes(batch) {
 		return nil
 	}
 	index := t.queue.currentDelayIndex()

@@ -358,6 +358,51 @@ func TestTooManyDelaysAreRefused(t *testing.T) {
 	})
 }
 
+func TestEphemeralQueuesLeaveRoomForDelays(t *testing.T) {
+	stall := func(n smallNode, topic string, listeners, ready int) {
+		for i := range listeners {
+			s, _ := subscribe(n.t, n.channel(topic, fmt.Sprint("c", i, "#ephemeral")), ready, Terms{})
+			defer take(s)
+		}
+		n.publish(topic, 150, 0)
+	}
+	for name, fill := range map[string]func(smallNode){
+		"a stalled listener":         func(n smallNode) { stall(n, "events", 1, 1) },
+		"with all of them in flight": func(n smallNode) { stall(n, "events", 1, 2500) },
+		"several of one topic":       func(n smallNode) { stall(n, "events", 5, 1) },
+		"an ephemeral topic":         smallNode.fill,
+		"those of several topics": func(n smallNode) {
+			for i := range 5 {
+				stall(n, fmt.Sprint("events", i), 1, 1)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSmallNode(t, func(t *testing.T, n smallNode) {
+				fill(n)
+				m := n.Memory()
+				if m.Used < m.Budget {
+					t.Fatalf("got %+v, want a full budget", m)
+				}
+				listener, _ := subscribe(t, n.channel("news", "c#ephemeral"), 2500, Terms{})
+				topic := topicOf(t, n.Broker, n.channel("reminders", "c").topic)
+				reminders := slices.Repeat([]message.Message{{Body: "x", Due: time.Now().Add(time.Hour).UnixNano()}}, 1000)
+				for index := int64(0); index < m.Budget/2; index += int64(len(reminders)) * diskDelayCost {
+					if err := topic.Put(slices.Clone(reminders)); err != nil {
+						t.Fatalf("with an index of %d bytes: %v", index, err)
+					}
+				}
+				const batch = 200 // well above the guarantee
+				n.burst(listener, batch, func(ids []message.ID) {
+					if len(ids) != batch {
+						t.Errorf("a listener that keeps up got %d of %d messages", len(ids), batch)
+					}
+				})
+			})
+		})
+	}
+}
+
 func TestEphemeralChannelKeepsItsRetries(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
 		c := n.channel("t", "c#ephemeral")

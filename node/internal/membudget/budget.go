@@ -4,6 +4,9 @@
 // some bytes need to be in memory, the lower is the Level of use at which they are refused. So those that could as well
 // be on disk never fill the budget. Near its level a holder gets only a share of what is left, as a port does of a
 // switch's buffer, and so the large holders stop first.
+//
+// Ephemeral bytes and indexes can neither go to disk nor be expected to leave soon. So they do not take each other's
+// room: indexes grow as if there were no ephemeral bytes, up to the size of the budget.
 package membudget
 
 import (
@@ -31,6 +34,7 @@ type Budget struct {
 
 	used      atomic.Int64 // the sum of all accounts
 	indexes   atomic.Int64 // the part of used that is in indexes
+	ephemeral atomic.Int64 // see SetEphemeral
 	untracked atomic.Int64 // see ObserveHeap
 	line      line
 }
@@ -69,7 +73,9 @@ func (b *Budget) Used() int64 {
 }
 
 // IsEmpty reports whether no account holds anything, and nobody has a turn.
-func (b *Budget) IsEmpty() bool { return b == nil || (b.used.Load() == 0 && b.line.isEmpty()) }
+func (b *Budget) IsEmpty() bool {
+	return b == nil || (b.used.Load() == 0 && b.ephemeral.Load() == 0 && b.line.isEmpty())
+}
 
 // Left returns the bytes that are free below a level. It is negative above the level.
 func (b *Budget) Left(l Level) int64 {
@@ -86,11 +92,28 @@ func (b *Budget) Reached(l Level) bool { return b.Left(l) <= 0 }
 func (b *Budget) Full() bool { return b.Reached(full) }
 
 // Share returns how many bytes one holder may have near a level.
-func (b *Budget) Share(l Level) int64 { return max(b.Left(l)/3, 0) }
+func (b *Budget) Share(l Level) int64 { return max(b.leftToShare(l)/3, 0) }
+
+// leftToShare is like Left. Beyond the budget, it does not count the indexes that have grown beside ephemeral bytes, or
+// they would take the shares of all others.
+func (b *Budget) leftToShare(l Level) int64 {
+	if b == nil || l <= full {
+		return b.Left(l)
+	}
+	return b.Left(l) + min(b.indexes.Load(), b.ignoredByIndexes())
+}
+
+// ignoredByIndexes returns the ephemeral bytes that take no room from indexes.
+func (b *Budget) ignoredByIndexes() int64 {
+	notIndexes := b.used.Load() - b.indexes.Load() // counts shared bytes once
+	return max(min(b.ephemeral.Load(), notIndexes, b.size), 0)
+}
 
 // SmallShare returns how many bytes one holder may have beyond Working. Twenty holders that hang leave no Share, and
 // it takes hundreds to use these up. They end halfway to Ephemeral.
-func (b *Budget) SmallShare() int64 { return (b.Left(Working)/2 + b.Left(Ephemeral)/2) / 64 }
+func (b *Budget) SmallShare() int64 {
+	return (b.leftToShare(Working)/2 + b.leftToShare(Ephemeral)/2) / 64
+}
 
 // ObserveHeap takes the size of the live heap after a garbage collection. Beyond an allowance for the rest of the program, what the
 // accounts do not explain counts against the budget: many connections, or buffers that a small part of them keeps alive.
@@ -101,22 +124,34 @@ func (b *Budget) ObserveHeap(live int64) {
 	}
 }
 
+// leftForIndexes is like Left without the ephemeral bytes.
+func (b *Budget) leftForIndexes(l Level) int64 {
+	if b == nil {
+		return b.Left(l)
+	}
+	return b.Left(l) + b.ignoredByIndexes()
+}
+
+// FullForIndexes reports whether the budget is used up even without the ephemeral bytes.
+func (b *Budget) FullForIndexes() bool { return b.leftForIndexes(full) <= 0 }
+
 // Crowds reports whether an index of this size, which cannot leave memory, must stop growing. The larger ones stop
 // first. Together they may always have a quarter of the budget, or work that hangs would stop the smallest index.
 func (b *Budget) Crowds(index int64) bool {
-	return index > 0 && b.Full() && index > max(b.Left(Lasting), b.size/4-b.indexes.Load())
+	return index > 0 && b.FullForIndexes() && index > max(b.leftForIndexes(Lasting), b.size/4-b.indexes.Load())
 }
 
 // Spares reports whether an index of this size may grow although it need not. The larger ones stop first, and all do
 // before indexes take two thirds of the budget.
 func (b *Budget) Spares(index int64) bool {
-	return !b.Reached(Idle) || index < min(b.Left(Lasting), b.size/3*2-b.indexes.Load())
+	return b.leftForIndexes(Idle) > 0 || index < min(b.leftForIndexes(Lasting), b.size/3*2-b.indexes.Load())
 }
 
 // Account is one holder's part of a budget. Its owner guards it. The zero value has no limit.
 type Account struct {
-	budget      *Budget
-	used, index int64 // its parts of Budget.used and Budget.indexes
+	budget *Budget
+	used   int64 // its part of Budget.used
+	pinned int64 // its part of Budget.indexes or, if its holder has no disk, of Budget.ephemeral
 }
 
 // Account returns a new, empty account.
@@ -127,7 +162,15 @@ func (b *Budget) Account() Account { return Account{budget: b} }
 func (a *Account) Set(bytes, index int64) {
 	if b := a.budget; b != nil {
 		b.update(&b.used, &a.used, bytes+index)
-		b.update(&b.indexes, &a.index, index)
+		b.update(&b.indexes, &a.pinned, index)
+	}
+}
+
+// SetEphemeral takes the place of Set for a holder without a disk. withShared also has the bytes that a Pool counts.
+func (a *Account) SetEphemeral(bytes, withShared int64) {
+	if b := a.budget; b != nil {
+		b.update(&b.used, &a.used, bytes)
+		b.update(&b.ephemeral, &a.pinned, withShared)
 	}
 }
 

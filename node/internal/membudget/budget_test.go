@@ -82,6 +82,39 @@ func TestLargeIndexesStopFirst(t *testing.T) {
 	}
 }
 
+func TestEphemeralBytesAndIndexesLeaveEachOtherRoom(t *testing.T) {
+	for _, c := range []struct{ backlog, ephemeral, stated, want int64 }{
+		{0, 0, 0, 40 * mb},
+		{0, 40 * mb, 40 * mb, 40 * mb},
+		{20 * mb, 20 * mb, 20 * mb, 20 * mb},
+		{0, 60 * mb, 60 * mb, 20 * mb},
+		{0, 4 * mb, 400 * mb, 40 * mb}, // a hundred holders of the same bodies
+	} {
+		b := New(160 * mb)
+		hold(b, c.backlog, 0)
+		hold(b, 0, 0).SetEphemeral(c.ephemeral, c.stated)
+		before, index := b.Share(Working), int64(0)
+		for a := b.Account(); !b.Crowds(index); a.Set(0, index) {
+			index += mb
+		}
+		if index != c.want {
+			t.Errorf("%+v: the index stops at %d", c, index)
+		}
+		if c.ephemeral >= b.Size() && b.Share(Working) != before {
+			t.Errorf("%+v: the index has changed the share of a worker from %d to %d", c, before, b.Share(Working))
+		}
+		bodies := c.backlog + c.ephemeral
+		for range 20 {
+			share := b.Share(Ephemeral)
+			bodies += share
+			hold(b, 0, 0).SetEphemeral(share, share)
+		}
+		if bodies > 60*mb || b.Used() > 100*mb {
+			t.Errorf("%+v: %d bytes are used, %d of them by bodies", c, b.Used(), bodies)
+		}
+	}
+}
+
 func TestOptionalIndexesLeaveAThird(t *testing.T) {
 	b := New(160 * mb)
 	const step = 20_000
