@@ -172,6 +172,8 @@ func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*polic
 func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (due, toDisk []message.Message) {
 	q := &c.contents
 	switch {
+	case whole && q.dueOverflows(batch): // the deferred ones must not stay here if the disk refuses the others
+		return nil, onThisClock(batch, c.options.Clock.Now())
 	case q.affordsDelays() || from.wasInMemory():
 	case q.disk == nil:
 		kept := q.affordableOrDropped(batch)

@@ -33,22 +33,7 @@ const (
 // disk queue, the caller must pass a non-empty rest to overflow, and whole keeps the batch from being split. from is
 // nil for messages that come back. q.mu is held.
 func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest []message.Message) {
-	n := 0
-	if q.available() == 0 && !q.bypassesMemory() {
-		n = int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
-		if limit := q.options.MemQueueBytes; limit > 0 {
-			size := q.memory.bytes
-			for i := range n {
-				if size += int64(len(batch[i].Body)); size > limit {
-					n = i
-					break
-				}
-			}
-		}
-		if q.disk != nil || !from.wasInMemory() {
-			n = q.affordable(batch[:n])
-		}
-	}
+	n := q.fitting(batch, from)
 	if n < len(batch) && q.disk != nil {
 		q.writes.Add(1) // overflow calls Done
 		if whole {
@@ -60,6 +45,34 @@ func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest 
 	q.accept(&q.footprint.flowing, from, before, q.flowingBytes())
 	q.stored += uint64(n)
 	return batch[n:]
+}
+
+// fitting returns how many messages from the front of a batch may wait in memory. q.mu is held.
+func (q *contents) fitting(batch []message.Message, from *fanOut) int {
+	if q.available() > 0 || q.bypassesMemory() {
+		return 0
+	}
+	n := int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
+	if limit := q.options.MemQueueBytes; limit > 0 {
+		size := q.memory.bytes
+		for i := range n {
+			if size += int64(len(batch[i].Body)); size > limit {
+				n = i
+				break
+			}
+		}
+	}
+	if q.disk == nil && from.wasInMemory() {
+		return n
+	}
+	return q.affordable(batch[:n])
+}
+
+// dueOverflows reports whether a batch has messages that are due, and do not fit into memory. q.mu is held.
+func (q *contents) dueOverflows(batch []message.Message) bool {
+	now := q.options.Clock.Now()
+	due, _ := split(batch, func(m *message.Message) bool { return m.Due-m.DueAhead(now) <= now })
+	return q.disk != nil && q.fitting(due, nil) < len(due)
 }
 
 // A consumer at another node has room only after a round trip, so an ephemeral queue keeps this much for it, however
@@ -81,7 +94,7 @@ func (q *contents) keepForRelay(excess []message.Message) (rest []message.Messag
 	return excess[len(kept):]
 }
 
-// overflow writes the messages that put returned to disk. After an error some of them may be stored.
+// overflow writes the messages that put returned to disk. After an error none of them is stored.
 func (q *contents) overflow(rest []message.Message) error {
 	err := q.disk.Put(rest)
 	q.mu.Lock()

@@ -35,7 +35,7 @@ func (b *Broker) Republish(a Again) error {
 		}
 	default:
 		b.RecordLetters(a)
-		err = t.publish(a.Messages, request{from: thisNode, republished: a.Replaced})
+		err = t.publish(a.Messages, request{from: thisNode, areLetters: a.Letters != nil, republished: a.Replaced})
 	}
 	if err != nil {
 		return fmt.Errorf("publish to %s: %w", QueueName(a.Topic, a.Channel), err)
@@ -81,7 +81,7 @@ func (t *Topic) Republish(batch []message.Message) error {
 
 // AcceptLetters stores dead letters from another node. Unlike Accept it keeps to max-depth.
 func (t *Topic) AcceptLetters(batch []message.Message) error {
-	return t.publish(batch, request{from: thisNode})
+	return t.publish(batch, request{from: thisNode, areLetters: true})
 }
 
 // Number gives new messages their ids and their time of publishing, unless they have them.

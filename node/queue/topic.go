@@ -159,6 +159,7 @@ const (
 type request struct {
 	from        publisher
 	isTick      bool                // a schedule has made the body, so it has no id for dedupe or replace
+	areLetters  bool                // dead letters, which are offered again every second until the topic takes them
 	sink        Stream              // takes the batch in place of the route's sink
 	wrap        func(Stream) Stream // wraps the write to the route's sink
 	republished Replaced            // the originals, which the same write finishes if they are in the same journal
@@ -167,6 +168,12 @@ type request struct {
 // hasIDs reports whether dedupe and replace apply to the batch. Messages that are published again would look like
 // duplicates, or replace newer ones.
 func (req *request) hasIDs() bool { return req.from == client && !req.isTick }
+
+// needsTopicQueue reports whether a batch must not go to the channels directly. If the disk refused dead letters for one
+// channel, each attempt would give the others another copy. The topic queue remembers which channels lack a batch.
+func (t *Topic) needsTopicQueue(r *route, req *request) bool {
+	return req.areLetters && len(r.takers) > 1 && t.queue.disk != nil
+}
 
 // sinkFor returns the stream that stores the batch of a request, or nil if no journal here takes it.
 func (r *route) sinkFor(req *request) (Stream, error) {
@@ -229,10 +236,11 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 	bytes := bodyBytes(batch)
 	out := t.bodies.fanOut(bytes, len(r.channels), deferred)
 	defer out.bodies.Close()
+	whole := req.from != client // nodes try the same batch again
 	if sink != nil {
 		batch, failed = t.storeDurably(r, sink, batch, &req)
 		bytes = bodyBytes(batch) // without the duplicates
-	} else if r.open && t.queue.isEmpty() {
+	} else if r.open && t.queue.isEmpty() && !t.needsTopicQueue(r, &req) {
 		if len(r.takers) > 1 && !deferred { // deferred messages go to each channel's own heap
 			out.blocks = share(batch, len(r.takers))
 		}
@@ -240,12 +248,12 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 			if seeded.Sometimes(seeded.SkipChannel, 2) {
 				continue
 			}
-			if err := c.put(batch, &out, maySplit); err != nil && !errors.Is(err, ErrExiting) {
+			if err := c.put(batch, &out, whole); err != nil && !errors.Is(err, ErrExiting) {
 				failed = errors.Join(failed, err)
 			}
 		}
 	} else {
-		failed = t.enqueue(batch, &out)
+		failed = t.enqueue(batch, &out, whole)
 	}
 	if failed != nil {
 		return t.noteRefusal(failed)

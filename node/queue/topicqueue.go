@@ -64,10 +64,10 @@ func (q *topicQueue) depth() int64 { return q.disk.Available() + q.inMemory.Load
 
 // enqueue appends a batch to the topic queue. If the channels can take messages, the publisher copies twice as many to them:
 // the queue shrinks however fast the topic is published to.
-func (t *Topic) enqueue(batch []message.Message, from *fanOut) error {
+func (t *Topic) enqueue(batch []message.Message, from *fanOut, whole bool) error {
 	q := &t.queue
 	q.mu.Lock()
-	rest := q.put(batch, from, maySplit)
+	rest := q.put(batch, from, whole)
 	if len(rest) > 0 && q.disk == nil && t.options.Relayed(t.name) {
 		rest = q.keepForRelay(rest)
 	} else if q.disk == nil {

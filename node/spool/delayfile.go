@@ -22,7 +22,7 @@ import (
 //
 //	due time (8), or 0 once the message has left; id (8); timestamp (8); bytes of the record (4); attempts (4)
 //
-// A message exists only if both files have it. So a crash cannot part it from its due time.
+// An entry is written before its record, and cut off after it. So a kill cannot part a message from its due time.
 const (
 	dataSuffix  = ".dat"
 	indexSuffix = ".idx"
@@ -70,24 +70,6 @@ func appendIndex(b []byte, entries []*delay) []byte {
 		b = binary.BigEndian.AppendUint32(b, uint32(e.attempts))
 	}
 	return b
-}
-
-// parseIndex returns the entries of an index, up to the first whose record cannot be in a data file of that size.
-func parseIndex(b []byte, dataSize int64) (entries []*delay) {
-	for b = b[min(indexHead, len(b)):]; len(b) >= indexEntry; b = b[indexEntry:] {
-		e := &delay{
-			due:       int64(binary.BigEndian.Uint64(b)),
-			id:        message.ID(binary.BigEndian.Uint64(b[8:])),
-			timestamp: int64(binary.BigEndian.Uint64(b[16:])),
-			size:      binary.BigEndian.Uint32(b[24:]),
-			attempts:  uint16(binary.BigEndian.Uint32(b[28:])),
-		}
-		if dataSize -= int64(e.size); e.size < recordHead || dataSize < 0 {
-			break
-		}
-		entries = append(entries, e)
-	}
-	return entries
 }
 
 // delayFile is open only during a call, so a thousand channels with delays hold no file descriptors.
@@ -150,11 +132,11 @@ func (f *delayFile) append(batch []message.Message) ([]*delay, error) {
 	for i := range batch {
 		entries[i] = delayOf(&batch[i])
 	}
-	err := f.edit(dataSuffix, func(data files.Handle) error {
-		return writeBatch(io.NewOffsetWriter(data, f.size), batch)
-	})
+	err := f.writeIndex(entries)
 	if err == nil {
-		err = f.writeIndex(entries)
+		err = f.edit(dataSuffix, func(data files.Handle) error {
+			return writeBatch(io.NewOffsetWriter(data, f.size), batch)
+		})
 	}
 	if err != nil {
 		_ = f.trim() // a failure leaves the file stale
@@ -252,15 +234,20 @@ func (f *delayFile) trim() error {
 		return f.delete()
 	}
 	f.size = f.slots[n-1].end()
-	disk := f.queue.disk
-	err := errors.Join(disk.Truncate(f.path+dataSuffix, f.size), disk.Truncate(f.path+indexSuffix, indexOffset(n)))
+	err := f.queue.disk.Truncate(f.path+dataSuffix, f.size)
+	if err == nil {
+		err = f.queue.disk.Truncate(f.path+indexSuffix, indexOffset(n))
+	}
 	f.stale = err != nil
 	return err
 }
 
 func (f *delayFile) delete() error {
 	f.slots, f.size, f.live = nil, 0, 0
-	return errors.Join(removeFile(f.queue.disk, f.path+dataSuffix), removeFile(f.queue.disk, f.path+indexSuffix))
+	if err := removeFile(f.queue.disk, f.path+dataSuffix); err != nil {
+		return err
+	}
+	return removeFile(f.queue.disk, f.path+indexSuffix)
 }
 
 func (f *delayFile) sync() error {
@@ -381,7 +368,7 @@ func (r *delayReader) message(list []*delay) (message.Message, error) {
 	switch {
 	case ignoreEOF(err) != nil && !errors.Is(err, os.ErrNotExist):
 		return m, err
-	case err != nil || m.ID != e.id || binary.BigEndian.Uint32(b) != e.size-lengthSize:
+	case err != nil || binary.BigEndian.Uint32(b) != e.size-lengthSize: // another id is no reason to drop it
 		return m, fmt.Errorf("read %s at %d: %w", e.file.path+dataSuffix, e.offset, files.ErrDamaged)
 	}
 	return m, nil

@@ -88,7 +88,7 @@ func (d *Delays) put(batch []message.Message) error {
 		return fmt.Errorf("write deferred messages of disk queue %s: %w", q.files.name, err)
 	}
 	q.unsynced += int64(len(stored))
-	if _, err := q.store(due, uncounted); err != nil {
+	if err := q.storeWhole(due); err != nil {
 		d.store.remove(stored)
 		return err
 	}
@@ -198,7 +198,7 @@ func (d *Delays) promoteSome() (more bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	n, err := q.store(batch, counted)
+	n, err := q.store(batch, counted, nil)
 	d.discard(entries[:n])
 	return true, err
 }

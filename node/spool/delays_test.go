@@ -1,7 +1,6 @@
 package spool
 
 import (
-	"bytes"
 	"errors"
 	"maps"
 	"math"
@@ -25,6 +24,7 @@ type watchedDisk struct {
 	written, open atomic.Int64
 	full          atomic.Bool
 	beforeChange  func()
+	beforeWrite   func() error // may be nil
 }
 
 type watchedFile struct {
@@ -60,6 +60,11 @@ func (f watchedFile) Close() error {
 }
 
 func (f watchedFile) WriteAt(b []byte, offset int64) (int, error) {
+	if f.disk.beforeWrite != nil {
+		if err := f.disk.beforeWrite(); err != nil {
+			return 0, err
+		}
+	}
 	if f.disk.full.Load() {
 		if info, _ := f.disk.Stat(f.path); offset+int64(len(b)) > info.Size {
 			return 0, syscall.ENOSPC
@@ -296,6 +301,34 @@ func TestDelaysOnAFullDisk(t *testing.T) {
 	})
 }
 
+func TestRefusedBatchLeavesNothing(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		s.o.MaxBytesPerFile = 5 * jobSize
+		s.put(2, 0)
+		before := maps.Clone(s.want)
+		batch := append(s.jobs(3, time.Minute), s.jobs(12, 0)...)
+		all := s.want
+		for allowed := 0; ; allowed++ {
+			left := allowed
+			s.disk.beforeWrite = func() error {
+				if left--; left < 0 {
+					return syscall.ENOSPC
+				}
+				return nil
+			}
+			err := s.Put(batch)
+			if s.disk.beforeWrite = nil; err == nil {
+				break
+			}
+			s.want = before
+			s.check(s.killed())
+		}
+		s.want = all
+		s.check(s.killed())
+		s.pass(time.Minute)
+	})
+}
+
 func TestRefusedDelaysDoNotCount(t *testing.T) {
 	onSchedule(t, func(t *testing.T, s *schedule) {
 		s.put(3, 0)
@@ -337,20 +370,4 @@ func TestNewerFormatOfDelaysIsRefused(t *testing.T) {
 	if err := CheckOn(nil, filepath.Dir(dir)); !errors.Is(err, files.ErrNewerFormat) {
 		t.Errorf("got %v, want a refusal", err)
 	}
-}
-
-func FuzzParseIndex(f *testing.F) {
-	f.Add(appendIndex(appendFormatEntry(nil), []*delay{{id: 1, due: 2, size: 40}, {id: 3, size: 50}}), uint32(90))
-	f.Fuzz(func(t *testing.T, content []byte, dataSize uint32) {
-		var file delayFile
-		for i, e := range parseIndex(content, int64(dataSize)) {
-			if file.add(e); e.size < recordHead || e.end() > int64(dataSize) {
-				t.Fatalf("entry %+v is no record within %d bytes", e, dataSize)
-			}
-			upToAttempts := appendIndex(nil, []*delay{e})[:28]
-			if !bytes.HasPrefix(content[indexOffset(i):], upToAttempts) {
-				t.Fatalf("entry %+v is not in the file", e)
-			}
-		}
-	})
 }

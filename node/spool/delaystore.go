@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -52,7 +51,7 @@ func (s *delayStore) newFile() *delayFile {
 	return s.all[len(s.all)-1]
 }
 
-// list returns the files that have an index, in order and not loaded. It deletes what a crash has left of others.
+// list returns the files that have records or an index, in order and not loaded. It deletes unfinished ones.
 func (s *delayStore) list() (found []*delayFile, _ error) {
 	names, err := s.queue.disk.Names(s.queue.delayDir())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -67,23 +66,14 @@ func (s *delayStore) list() (found []*delayFile, _ error) {
 		switch {
 		case err != nil || notOurs != nil:
 			continue
-		case name == base+indexSuffix:
+		case name == base+indexSuffix, name == base+dataSuffix && !hasIndex:
 			found = append(found, s.file(number))
-		case name != base+dataSuffix || !hasIndex:
+		case name != base+dataSuffix:
 			_ = s.queue.disk.Remove(filepath.Join(s.queue.delayDir(), name)) // the next start tries again
 		}
 		s.last = max(s.last, number)
 	}
 	return found, err
-}
-
-// readIndex returns the entries for a data file of that size.
-func (f *delayFile) readIndex(dataSize int64) ([]*delay, error) {
-	content, err := f.queue.reader(f.path+indexSuffix, nil).ReadFile()
-	if err != nil && !errors.Is(err, files.ErrBadSector) {
-		return nil, err
-	}
-	return parseIndex(content, dataSize), checkFormat(f.path+indexSuffix, content)
 }
 
 // load reads the indexes. Like the due file, it lets no message be due after latest.
@@ -93,29 +83,9 @@ func (s *delayStore) load(now, latest int64) error {
 		return err
 	}
 	for _, f := range found {
-		data, err := s.queue.disk.Stat(f.path + dataSuffix)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := s.loadFile(f, now, latest); err != nil {
 			return err
 		}
-		entries, err := f.readIndex(data.Size)
-		if err != nil {
-			return err
-		}
-		for _, e := range entries {
-			m := e.header()
-			e.due = min(m.Due-m.DueAhead(now), latest)
-			f.add(e)
-		}
-		if f.size < data.Size {
-			s.log.Warn("deferred messages without due times were dropped",
-				"file", f.path+dataSuffix, "bytes", data.Size-f.size)
-		}
-		for e := range f.entries {
-			if e.due == 0 {
-				f.forget(e)
-			}
-		}
-		s.logFailure(f.trim())
 	}
 	s.all = found
 	s.dropEmpty()
@@ -124,6 +94,38 @@ func (s *delayStore) load(now, latest int64) error {
 	} else if s.all[n-1].unsorted {
 		s.current = s.all[n-1]
 	}
+	return nil
+}
+
+func (s *delayStore) loadFile(f *delayFile, now, latest int64) error {
+	path := f.path + dataSuffix
+	data, err := s.queue.disk.Stat(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	index, err := f.readIndex(path, data.Size)
+	if err != nil {
+		return err
+	}
+	if index.damaged {
+		s.log.Warn("index of deferred messages is damaged or missing; all are kept, but some may come early",
+			"queue", s.queue.name, "file", f.path+indexSuffix, "count", len(index.entries), "early", index.early)
+		s.logFailure(s.queue.disk.Replace(f.path+indexSuffix, encodeIndex(index.entries))) // or the next start rebuilds it too
+	}
+	for _, e := range index.entries {
+		m := e.header()
+		e.due = min(m.Due-m.DueAhead(now), latest)
+		f.add(e)
+	}
+	if f.size < data.Size {
+		s.log.Warn("incomplete deferred messages were dropped", "queue", s.queue.name, "file", path, "bytes", data.Size-f.size)
+	}
+	for e := range f.entries {
+		if e.isHole() {
+			f.forget(e)
+		}
+	}
+	s.logFailure(f.trim())
 	return nil
 }
 

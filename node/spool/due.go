@@ -16,6 +16,7 @@ import (
 
 const (
 	dueFormat   = 1
+	maxFormat   = 255  // a higher number is damage, and not the format of a later release
 	dueSize     = 16   // bytes of an entry: id and due time, both big endian
 	dueObsolete = 1024 // entries that may be obsolete before the file is rewritten
 )
@@ -66,7 +67,7 @@ func checkFormat(path string, content []byte) error {
 	if len(content) < dueSize || binary.BigEndian.Uint64(content) != 0 { // the file has no format entry
 		return nil
 	}
-	if format := binary.BigEndian.Uint64(content[8:]); format > dueFormat {
+	if format := binary.BigEndian.Uint64(content[8:]); format > dueFormat && format <= maxFormat {
 		return fmt.Errorf("%s has format %d, this release reads up to %d: %w", path, format, dueFormat, files.ErrNewerFormat)
 	}
 	return nil

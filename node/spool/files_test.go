@@ -356,7 +356,7 @@ func TestFailedReadAheadLosesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := openQueue(t, testOptions(t), nil)
 			failReadAhead(t, d)
-			_, err := d.append(numbered(4, count), uncounted)
+			_, err := d.append(numbered(4, count), uncounted, nil)
 			d.mu.Unlock()
 			if err != nil {
 				t.Fatal(err)

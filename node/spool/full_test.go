@@ -61,9 +61,10 @@ func TestFullDiskDeliversOnce(t *testing.T) {
 					for i := range batch {
 						batch[i].Body = strings.Repeat("x", 100)
 					}
-					before := q.Depth()
 					err := q.Put(batch)
-					next += message.ID(q.Depth() - before) // after an error some may be stored
+					if err == nil {
+						next += message.ID(n)
+					}
 					return err
 				}
 				for err := error(nil); err == nil; err = write(put) {
@@ -116,10 +117,8 @@ func TestFilesThatCannotGrow(t *testing.T) {
 	}
 	next := message.ID(1)
 	for range 5 {
-		for err := error(nil); err == nil; {
-			before := q.Depth()
-			err = q.Put(numbered(next, 40))
-			next += message.ID(q.Depth() - before)
+		for q.Put(numbered(next, 40)) == nil {
+			next += 40
 		}
 		first := next - message.ID(q.Depth())
 		wantIDs(t, takeFrom(t, q, 10_000), idRange(first, next-1)...)

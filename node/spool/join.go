@@ -87,6 +87,8 @@ func (q *Queue) unsealAndSplit() (exact bool, err error) {
 	first := position{file: s.write.file + 1 - int64(len(joined))}
 	records, intact := q.files.countJoined(joined, first.file)
 	if !intact || first.before(s.read) || records*dueSize > dueBytes {
+		q.o.Log.Warn("index of deferred messages is damaged or missing; they wait in the disk queue, with their due times",
+			"queue", q.files.name)
 		return false, nil
 	}
 	s.depth, s.write = s.depth-records, first
@@ -127,17 +129,14 @@ func (f *queueFiles) readSeal() (s state, offset int64, sealed bool) {
 // countJoined counts the records in the data files from first on, if those are just what the indexes describe.
 func (f *queueFiles) countJoined(joined []*delayFile, first int64) (records int64, intact bool) {
 	for i, file := range joined {
-		entries, err := file.readIndex(never)
-		size := f.size(first + int64(i))
-		for _, e := range entries {
-			if e.due != 0 { // a joined file has no holes, so this would be damage
-				size -= int64(e.size)
-			}
-		}
-		if _, missing := f.disk.Stat(file.path + dataSuffix); err != nil || size != 0 || missing == nil {
+		n := first + int64(i)
+		index, err := file.readIndex(f.dataPath(n), f.size(n))
+		_, missing := f.disk.Stat(file.path + dataSuffix)
+		hasHoles := slices.ContainsFunc(index.entries, (*delay).isHole) // which in a joined file are damage
+		if err != nil || !index.exact || hasHoles || missing == nil {
 			return 0, false
 		}
-		records += int64(len(entries))
+		records += int64(len(index.entries))
 	}
 	return records, !f.exists(first + int64(len(joined)))
 }

@@ -110,6 +110,9 @@ func (m *model) put(n int) {
 	if err == nil && stored != int64(n) {
 		m.fatalf("Put returned no error but stored only part of the batch")
 	}
+	if err != nil && stored != 0 {
+		m.fatalf("Put returned an error but stored part of the batch")
+	}
 	if err != nil {
 		_ = os.Remove(m.q.files.dir + "/other")
 	}

@@ -210,7 +210,8 @@ func (q *Queue) readOldestTime() {
 // state returns the current content for the meta file.
 func (q *Queue) state() state { return state{q.unread, q.read, q.write} }
 
-// Put appends a batch, but for the messages that go to Delays. After an error some of it may be stored.
+// Put appends a batch, but for the messages that go to Delays. After an error none of it is stored, so the caller can keep
+// it or try again without making duplicates.
 func (q *Queue) Put(batch []message.Message) error {
 	q.mu.Lock()
 	err := q.retrySync()
@@ -219,7 +220,7 @@ func (q *Queue) Put(batch []message.Message) error {
 	case q.ofChannel() && hasDueTimes(batch):
 		err = q.delays.put(batch)
 	default:
-		_, err = q.store(batch, uncounted)
+		err = q.storeWhole(batch)
 	}
 	q.mu.Unlock()
 	switch {
@@ -236,8 +237,7 @@ func hasDueTimes(batch []message.Message) bool {
 	return slices.ContainsFunc(batch, func(m message.Message) bool { return m.Due != 0 })
 }
 
-// retrySync syncs the data file if that has failed last time. While it fails, Put writes nothing, because a sender that
-// retries a batch would add a copy each time. q.mu is held.
+// retrySync syncs the data file if that has failed last time. While it fails, Put writes nothing. q.mu is held.
 func (q *Queue) retrySync() error {
 	if !q.syncFailed || q.file == nil {
 		return nil
@@ -259,7 +259,7 @@ func (q *Queue) Save(batch []message.Message) (n int, err error) {
 
 func (q *Queue) saveLocked(batch []message.Message) (n int, err error) {
 	if len(batch) > 0 {
-		n, err = q.store(batch, uncounted)
+		n, err = q.store(batch, uncounted, nil)
 	}
 	q.stopEngine() // first, because it may write the meta file when it finds damage
 	return n, errors.Join(err, q.closeIdle())
@@ -271,9 +271,50 @@ const (
 	counted   = true
 )
 
+// batchStarts holds where a batch begins in each data file that has some of it.
+type batchStarts []position
+
+// note takes the position of the batch's next record. It does nothing if s is nil.
+func (s *batchStarts) note(at position) {
+	if s != nil && (len(*s) == 0 || (*s)[len(*s)-1].file != at.file) {
+		*s = append(*s, at)
+	}
+}
+
+// storeWhole appends all of a batch, or nothing. q.mu is held.
+func (q *Queue) storeWhole(batch []message.Message) error {
+	var starts batchStarts
+	n, err := q.store(batch, uncounted, &starts)
+	if err != nil && n > 0 {
+		q.due.undo(batch[:n], q.o.Clock.Now())
+		err = errors.Join(err, q.takeBack(int64(n), starts))
+	}
+	return err
+}
+
+// takeBack cuts off the n records that store has just appended. That needs no free space.
+func (q *Queue) takeBack(n int64, starts batchStarts) (err error) {
+	q.stopEngine() // it may know the records
+	q.closeFile()
+	for _, at := range slices.Backward(starts) {
+		switch path := q.files.dataPath(at.file); {
+		case at.before(q.read): // the file was set aside as damaged
+			continue
+		case at.offset == 0:
+			err = errors.Join(err, removeFile(q.files.disk, path))
+		default:
+			err = errors.Join(err, q.files.disk.Truncate(path, at.offset))
+		}
+		q.write = at
+	}
+	q.savedFile = noFile // a file may be created again under the same number
+	q.setUnread(max(q.unread-n, 0))
+	return errors.Join(err, q.files.overwriteMeta(q.state()))
+}
+
 // store appends a batch, and returns how many messages are stored. After an error it frees space and tries once more.
 // q.mu is held.
-func (q *Queue) store(batch []message.Message, inDepth bool) (n int, err error) {
+func (q *Queue) store(batch []message.Message, inDepth bool, starts *batchStarts) (n int, err error) {
 	if err := q.markUsed(); err != nil {
 		return 0, err
 	}
@@ -283,10 +324,10 @@ func (q *Queue) store(batch []message.Message, inDepth bool) (n int, err error) 
 	if len(batch) > 0 && q.unread == 0 {
 		q.oldest.Store(batch[0].Timestamp)
 	}
-	n, err = q.append(batch, inDepth)
+	n, err = q.append(batch, inDepth, starts)
 	if err != nil && q.reclaim() {
 		var more int
-		more, err = q.append(batch[n:], inDepth)
+		more, err = q.append(batch[n:], inDepth, starts)
 		n += more
 	}
 	q.due.undo(batch[n:], q.o.Clock.Now())
@@ -317,7 +358,7 @@ func (q *Queue) report(deed invariants.Deed, batch []message.Message) {
 // While the queue is short and go-diskqueue (the engine) knows all its records, the engine gets the messages one by
 // one, and can hand them out at once. Otherwise many go to the file in one write, and the engine is restarted when
 // reading reaches them. In a large batch a small message then takes 0.25 us of CPU instead of 5 us (BenchmarkPut).
-func (q *Queue) append(batch []message.Message, inDepth bool) (done int, err error) {
+func (q *Queue) append(batch []message.Message, inDepth bool, starts *batchStarts) (done int, err error) {
 	buf := buffers.Get().(*[]byte)
 	defer buffers.Put(buf)
 	for done < len(batch) {
@@ -348,6 +389,7 @@ func (q *Queue) append(batch []message.Message, inDepth bool) (done int, err err
 		if err != nil {
 			break
 		}
+		starts.note(q.write)
 		q.write.offset += size
 		q.unread += int64(n)
 		if !inDepth {

@@ -38,14 +38,13 @@ func TestRetriesAddNoCopiesWhileSyncsFail(t *testing.T) {
 			q, batch := openQueue(t, o, nil), numbered(1, 2)
 			batch[1].Body = string(make([]byte, 2000))
 			for range 10 {
-				if err := q.Put(batch); !errors.Is(err, syscall.EIO) || q.Depth() > 2 {
+				if err := q.Put(batch); !errors.Is(err, syscall.EIO) || q.Depth() > 0 {
 					t.Fatalf("got %v, with %d messages stored", err, q.Depth())
 				}
 			}
-			before := q.Depth()
 			disk.err = nil
 			putOrFail(t, q, batch)
-			wantDepth(t, q, before+2)
+			wantIDs(t, takeFrom(t, q, 10), 1, 2)
 		})
 	}
 }
