@@ -296,6 +296,7 @@ func (q *Queue) storeWhole(batch []message.Message) error {
 func (q *Queue) takeBack(n int64, starts batchStarts) (err error) {
 	q.stopEngine() // it may know the records
 	q.closeFile()
+	starts.note(q.write) // the write that failed may have begun a file
 	for _, at := range slices.Backward(starts) {
 		switch path := q.files.dataPath(at.file); {
 		case at.before(q.read): // the file was set aside as damaged
