@@ -108,7 +108,7 @@ func (s *Server) startNode() error {
 		NodeID: int(o.NodeID), NodeIDOrigin: s.nodeIDOrigin, Relays: o.Relay, Sidecar: o.Sidecar,
 	}
 	s.registrar = lookupd.NewRegistrar(lookupd.RegistrarOptions{
-		Node:        self.Producer(),
+		Node: self.Producer(), Member: s.id,
 		MaxBodySize: o.MaxBodySize, ConnectTimeout: o.HTTPClientConnectTimeout, RequestTimeout: o.HTTPClientRequestTimeout, Log: s.log,
 	}, brokerNames{s.broker.Broker})
 	s.registrar.SetPeers(o.LookupdTCPAddresses)

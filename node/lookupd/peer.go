@@ -232,7 +232,7 @@ func (p *peer) readAnswer() ([]byte, error) {
 }
 
 func (p *peer) identify() error {
-	body, _ := json.Marshal(p.registrar.o.Node) // strings and numbers cannot fail
+	body, _ := json.Marshal(identity{p.registrar.o.Node, p.registrar.o.Member}) // strings and numbers cannot fail
 	b := binary.BigEndian.AppendUint32([]byte("IDENTIFY\n"), uint32(len(body)))
 	if err := p.write(append(b, body...)); err != nil {
 		return err

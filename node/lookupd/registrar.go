@@ -35,6 +35,7 @@ type Changes interface {
 // RegistrarOptions configures a Registrar.
 type RegistrarOptions struct {
 	Node           registry.Producer // sent to nsqlookupds in IDENTIFY
+	Member         string            // this node's owner id, by which a node of its own mesh recognizes it
 	MaxBodySize    int64             // of an answer
 	ConnectTimeout time.Duration     // of HTTP requests
 	RequestTimeout time.Duration

@@ -209,6 +209,12 @@ func (s *session) writeAnswer(payload []byte) error {
 	return err
 }
 
+// identity is the body of IDENTIFY.
+type identity struct {
+	registry.Producer
+	Member string `json:"mesh_member,omitempty"` // the owner id of a node; a stock nsqlookupd ignores it
+}
+
 func (s *session) identify() ([]byte, error) {
 	if s.nsqd != nil {
 		return nil, fatal("E_INVALID cannot IDENTIFY again")
@@ -217,7 +223,7 @@ func (s *session) identify() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var p registry.Producer
+	var p identity
 	if err := json.Unmarshal(body, &p); err != nil {
 		return nil, fatal("E_BAD_BODY IDENTIFY failed to decode JSON body")
 	}
@@ -225,7 +231,7 @@ func (s *session) identify() ([]byte, error) {
 		return nil, fatal("E_BAD_BODY IDENTIFY missing fields")
 	}
 	p.RemoteAddress = s.conn.RemoteAddr().String()
-	s.nsqd = s.registry.Identify(p)
+	s.nsqd = s.registry.IdentifyMember(p.Producer, p.Member)
 	s.o.Log.Info("nsqd connected", "remote", p.RemoteAddress, "broadcast", p.BroadcastAddress,
 		"tcp", p.TCPPort, "http", p.HTTPPort, "version", p.Version)
 	answer, _ := json.Marshal(s.o.Daemon) // strings and numbers cannot fail

@@ -8,9 +8,13 @@ const (
 )
 
 func (ds *documents) setAlive(d *document, alive bool) {
-	if d.alive != alive {
-		d.alive = alive
-		ds.registry.documentChanged(d)
+	if d.alive == alive {
+		return
+	}
+	d.alive = alive
+	ds.registry.documentChanged(d)
+	if alive {
+		ds.registry.ignoreRegistrationsOf(d.owner)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 type RegisteredNsqd struct {
 	r           *Registry
 	id          string
+	member      string // its owner id, if it is a node of some mesh
 	producer    Producer
 	lastPing    instant
 	pinged      time.Time     // shown by /debug only
@@ -21,14 +22,30 @@ type RegisteredNsqd struct {
 }
 
 // Identify adds a stock nsqd.
-func (r *Registry) Identify(p Producer) *RegisteredNsqd {
+func (r *Registry) Identify(p Producer) *RegisteredNsqd { return r.IdentifyMember(p, "") }
+
+// IdentifyMember is like Identify for an nsqd that is a node with the owner id member, unless that is empty. Once that
+// node has been seen alive in this mesh, its registrations are ignored: they would keep it listed after its death.
+func (r *Registry) IdentifyMember(p Producer, member string) *RegisteredNsqd {
 	r.mu.Lock()
 	defer r.commitAndUnlock()
+	if d := r.docs.all[member]; d != nil && d.alive {
+		return &RegisteredNsqd{r: r, gone: true}
+	}
 	r.lastNsqd++
-	n := &RegisteredNsqd{r: r, id: strconv.FormatUint(r.lastNsqd, 10), producer: p}
+	n := &RegisteredNsqd{r: r, id: strconv.FormatUint(r.lastNsqd, 10), member: member, producer: p}
 	r.nsqds[n.id] = n
 	n.recordPing()
 	return n
+}
+
+// ignoreRegistrationsOf removes the nsqds under which a node has registered before it was seen alive. r.mu is held.
+func (r *Registry) ignoreRegistrationsOf(member string) {
+	for _, n := range r.nsqds {
+		if n.member == member {
+			n.remove()
+		}
+	}
 }
 
 // publish announces the stock nsqd to the mesh, and whether lookups should hide it because it has stopped pinging.
@@ -111,6 +128,9 @@ func (r *Registry) putNew(k string) bool {
 func (n *RegisteredNsqd) Unregister(topic, channel string) {
 	n.r.mu.Lock()
 	defer n.r.commitAndUnlock()
+	if n.gone {
+		return
+	}
 	if channel != "" {
 		n.unregisterChannel(topic, channel)
 		return
@@ -143,9 +163,13 @@ func (r *Registry) nsqdHas(topic, channel string) bool {
 func (n *RegisteredNsqd) Disconnect() {
 	n.r.mu.Lock()
 	defer n.r.commitAndUnlock()
-	if n.gone {
-		return
+	if !n.gone {
+		n.remove()
 	}
+}
+
+// remove withdraws the nsqd, and makes it ignore further commands. Registry.mu is held.
+func (n *RegisteredNsqd) remove() {
 	n.gone = true
 	delete(n.r.nsqds, n.id)
 	if n.pingElement != nil {

@@ -262,3 +262,30 @@ func TestANodeIsTombstonedWithOrWithoutTheTopic(t *testing.T) {
 		t.Error("the tombstone cannot be removed")
 	}
 }
+
+func TestAMemberThatHasRegisteredLeavesTheLookupsWithItsDeath(t *testing.T) {
+	for _, registersFirst := range []bool{false, true} {
+		r, member := newTest(0), newTest(1)
+		member.SetTopic("t", with())
+		register := func(owner string) {
+			r.IdentifyMember(member.own.node.Producer(), owner).Register("t", "")
+		}
+		if registersFirst {
+			register(member.ID())
+			wantLookup(t, r, "t", " | 10.0.0.1") // it may be of another mesh
+			pull(t, r, member)
+		} else {
+			pull(t, r, member)
+			register(member.ID())
+		}
+		wantLookup(t, r, "t", " | 10.0.0.1")
+
+		r.members.(*fakeMembership).setDead(member.ID(), true)
+		r.MembersChanged()
+		r.tick()
+		wantLookup(t, r, "t", " | ")
+
+		register(member.ID()) // it has moved to another mesh
+		wantLookup(t, r, "t", " | 10.0.0.1")
+	}
+}
