@@ -15,7 +15,8 @@ var (
 		ID: "lookup", Route: "GET /lookup", Tag: openapi.Lookups, Stock: true,
 		Summary: "The nodes at which to consume a topic, and its channels",
 		Details: "These are the nodes that have the topic, and a permanent node if only sidecars do. A request to the " +
-			"host of an `--external-address` gets that address for all nodes that the relay can serve.",
+			"host of an `--external-address` gets that address for all nodes that the relay can serve. Its `http_port` is 0 " +
+			"if it stands for another node with the topic.",
 		Args: []openapi.Arg{
 			topicArg,
 			openapi.Text("for", "`publish` lists the nodes that take its messages, the nearest first, even if nobody has "+

@@ -26,10 +26,13 @@ func (r Routes) LookupJSON(topic string) []byte {
 		return nil
 	}
 	if r.servesOutside(t) && slices.ContainsFunc(t.listed(), (*producer).canRelay) && r.Relayed(topic) {
-		return t.answerWith(r.throughExternal(t.listed(), (*producer).canRelay))
+		hidesOthers := slices.ContainsFunc(t.listed(), func(p *producer) bool { return r.hides(p, (*producer).canRelay) })
+		return t.answerWith(r.throughExternal(r.external(!hidesOthers), t.listed(), (*producer).canRelay))
 	}
 	if standIn := r.standIn(topic, t); standIn != nil {
-		return t.answerWith(append([]*producer{standIn}, t.listed()...))
+		// Scripts expect the topic at the first node. Consumers dial in order, and may be unable to reach any sidecar.
+		const second = 1
+		return t.answerWith(slices.Insert(slices.Clone(t.listed()), second, standIn))
 	}
 	return t.LookupJSON()
 }
@@ -43,7 +46,7 @@ func (r Routes) PublishJSON(topic string) []byte {
 	if !r.isExternal() || t.hasTombstoneFor(r.self()) {
 		return r.View.PublishJSON(topic)
 	}
-	return t.answerWith(r.throughExternal(r.View.publishersOf(t), anyProducer))
+	return t.answerWith(r.throughExternal(r.external(true), r.View.publishersOf(t), anyProducer))
 }
 
 // PublishersJSON lists where to publish a topic without tombstones.
@@ -51,14 +54,14 @@ func (r Routes) PublishersJSON() []byte {
 	if !r.isExternal() {
 		return r.View.PublishersJSON()
 	}
-	return appendProducers(nil, r.throughExternal(r.View.producers.publishers(), anyProducer))
+	return appendProducers(nil, r.throughExternal(r.external(true), r.View.producers.publishers(), anyProducer))
 }
 
 // Basis encodes the facts, other than policies, that can change the answer for a topic that has not changed itself.
 // It is empty if the answers are those of the View.
 func (r Routes) Basis() (basis []byte) {
 	if r.isExternal() {
-		basis = strconv.AppendBool(r.external().json, r.self().draining)
+		basis = strconv.AppendBool(r.external(true).json, r.self().draining)
 	}
 	for _, p := range r.View.producers.standIns() {
 		basis = append(basis, p.json...)
@@ -77,21 +80,30 @@ func (r Routes) servesOutside(t *TopicView) bool {
 	return r.isExternal() && r.self().canRelay() && !t.hasTombstoneFor(r.self())
 }
 
-// external returns this node under its external address.
-func (r Routes) external() *producer {
+// external returns this node under its external address. An answer that hides other nodes with the topic must not have
+// the HTTP port: a program that adds up /stats would take this node's depth for the whole, and had better fail.
+func (r Routes) external(withHTTPPort bool) *producer {
 	p := &producer{Producer: r.self().Producer}
+	if !withHTTPPort {
+		p.HTTPPort = 0
+	}
 	p.BroadcastAddress, p.TCPPort = r.ExternalHost, r.ExternalPort
 	p.RemoteAddress = net.JoinHostPort(r.ExternalHost, strconv.Itoa(r.ExternalPort))
 	p.json, _ = json.Marshal(p.Producer) // strings and numbers cannot fail
 	return p
 }
 
-// throughExternal replaces the producers that the external address serves by that address. A draining node is about
-// to stop serving, so it hides no other. It still names the address, which may be that of a load balancer.
-func (r Routes) throughExternal(all []*producer, served func(*producer) bool) []*producer {
-	list := []*producer{r.external()}
+// hides reports whether the external address takes the place of another producer. A draining node is about to stop
+// serving, so it hides none. It still names the address, which may be that of a load balancer.
+func (r Routes) hides(p *producer, served func(*producer) bool) bool {
+	return p != r.self() && !r.self().draining && served(p)
+}
+
+// throughExternal replaces this node, and the producers that it hides, by external.
+func (r Routes) throughExternal(external *producer, all []*producer, served func(*producer) bool) []*producer {
+	list := []*producer{external}
 	for _, p := range all {
-		if p != r.self() && (r.self().draining || !served(p)) {
+		if p != r.self() && !r.hides(p, served) {
 			list = append(list, p)
 		}
 	}
@@ -113,6 +125,16 @@ func (r Routes) standIn(topic string, t *TopicView) *producer {
 		return r.self()
 	}
 	return candidates[crc32.ChecksumIEEE([]byte(topic))%uint32(len(candidates))]
+}
+
+// MayStandIn reports whether lookups may list this node for a topic that no permanent node has. It stays true when the
+// sidecars lose the topic, because a client may still be working through an earlier answer.
+func (r Routes) MayStandIn(topic string) bool {
+	t := r.View.Topic(topic)
+	if t == nil || !slices.Contains(r.View.producers.standIns(), r.self()) {
+		return false
+	}
+	return !slices.ContainsFunc(t.listed(), (*producer).canStandIn) && r.Relayed(topic)
 }
 
 // NeedsStandIn reports whether a sidecar has the topic, and no permanent node that would relay its messages has.
