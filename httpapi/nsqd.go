@@ -79,6 +79,8 @@ type NsqdOptions struct {
 	Info     api.Info // does not change while the node runs
 	Limits   Limits
 
+	LocalDeletes bool // a delete without a scope is for this node alone
+
 	// Refused is called for each publish that gets an error: with a reason if the protocol refuses it, else with the error of the node.
 	// It may be nil.
 	Refused func(topic string, reason api.Reason, err error)

@@ -75,9 +75,10 @@ var (
 	opDeleteTopic = openapi.Operation{
 		ID: "deleteTopic", Route: "POST /topic/delete", Tag: openapi.Queues, Stock: true,
 		Summary: "Delete a topic with its channels and messages, on all nodes",
-		Details: "Without `scope`, the nsqd port deletes it only on this node if the node is tombstoned for the topic, or if the header " +
-			"`Accept` has `application/vnd.nsq`, as from stock nsqadmin. Lookups then still know the name, and after a tombstone also the " +
-			"channels. Replicated messages that the node has taken over from another stay, and keep the topic there.",
+		Details: "Without `scope`, the nsqd port deletes it only on this node under `--default-scope=local`, if the node is tombstoned " +
+			"for the topic, or if the header `Accept` has `application/vnd.nsq`, as from stock nsqadmin. Lookups then still know the name, " +
+			"and in the first two cases also the channels. Replicated messages that the node has taken over from another stay, and keep " +
+			"the topic there.",
 		Args:   []openapi.Arg{topicArg, scopeArg, reportArg},
 		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND, on the nsqd port", 503: "NO_QUORUM"},
 	}
@@ -108,10 +109,16 @@ var (
 		Args:    []openapi.Arg{topicArg, channelArg, scopeArg},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 503: "NO_QUORUM"},
 	}
-	opDeleteChannel = withReport(opPauseChannel).Like("deleteChannel", "POST /channel/delete",
-		"Delete a channel with its messages, on all nodes")
+	opDeleteChannel = openapi.Operation{
+		ID: "deleteChannel", Route: "POST /channel/delete", Tag: openapi.Queues, Stock: true,
+		Summary: "Delete a channel with its messages, on all nodes",
+		Details: "Without `scope`, the nsqd port deletes it only on this node under `--default-scope=local`. While other nodes have the " +
+			"channel and the relay is on, it returns with this node's next message.",
+		Args:   []openapi.Arg{topicArg, channelArg, scopeArg, reportArg},
+		Errors: opPauseChannel.Errors,
+	}
 	opUnpauseChannel = opPauseChannel.Like("unpauseChannel", "POST /channel/unpause", "Resume a channel on all nodes")
-	opEmptyChannel   = opDeleteChannel.Like("emptyChannel", "POST /channel/empty",
+	opEmptyChannel   = withReport(opPauseChannel).Like("emptyChannel", "POST /channel/empty",
 		"Drop the messages of a channel, on this node and at the topic's home")
 )
 

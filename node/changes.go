@@ -26,7 +26,7 @@ func (n *Node) DeleteTopic(ctx context.Context, topic string) error {
 	return n.intents.DeleteTopic(ctx, topic)
 }
 
-// DeleteChannel deletes a channel on every node.
+// DeleteChannel deletes a channel on every node, or only on this one if ctx comes from Alone.
 func (n *Node) DeleteChannel(ctx context.Context, topic, channel string) error {
 	return n.intents.Delete(ctx, registry.Intent{Topic: topic, Channel: channel, ByNsqd: true})
 }
@@ -69,10 +69,10 @@ func (n *Node) RunIdle(ctx context.Context) error {
 // Lookup returns the operations that the node offers in its role as an nsqlookupd.
 func (n *Node) Lookup() Lookup { return n.intents.Lookup() }
 
-// NeedsStandIn reports whether a topic or channel exists, and its lookups may add a permanent node to its sidecars.
+// NeedsStandIn reports whether a topic or channel exists, and its lookups may add this node to its sidecars.
 func (n *Node) NeedsStandIn(topic, channel string) bool {
-	t := n.registry.View().Topic(topic)
-	return t != nil && t.NeedsStandIn() && n.registry.Known(topic, channel)
+	routes := registry.Routes{View: n.registry.View(), Relayed: func(topic string) bool { return !n.policies.For(topic).NoRelay }}
+	return routes.MayStandIn(topic) && n.registry.Known(topic, channel)
 }
 
 // Alone returns a context for a change on this node only, as on a stock nsqd.
@@ -80,6 +80,10 @@ func Alone(ctx context.Context) context.Context { return intents.Alone(ctx) }
 
 // Everywhere returns a context for a change on all nodes, even if this one is tombstoned.
 func Everywhere(ctx context.Context) context.Context { return intents.Everywhere(ctx) }
+
+// KeepChannelNames returns a context in which lookups keep the channels of a topic that is deleted on this node alone, as
+// an nsqlookupd does.
+func KeepChannelNames(ctx context.Context) context.Context { return intents.KeepChannelNames(ctx) }
 
 // ReportDrops returns a context for one delete or empty, which then adds to report what it has dropped on all nodes.
 func ReportDrops(ctx context.Context, report *api.Dropped) context.Context {

@@ -25,6 +25,7 @@ type testMesh struct {
 	listeners sync.Map // by purpose
 
 	crowd  []gossip.Member // further members, without documents
+	hung   string          // id of a member with a document that is silent too
 	called sync.Map        // ids
 	pulls  atomic.Int32    // by this node
 }
@@ -79,7 +80,7 @@ type callerKey struct{}
 
 func (m *testMesh) Call(ctx context.Context, id, kind string, body []byte) ([]byte, error) {
 	m.called.Store(id, nil)
-	if id == silentID {
+	if id == silentID || id == m.hung {
 		return nil, m.of.silent
 	}
 	if other := m.of.neighbour; other != nil && other.registry.ID() == id {

@@ -92,6 +92,9 @@ func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 
 // StartPublish is like Publish for a batch that can share a write with others of a group. See queue.PutGroup.Start.
 func (n *Node) StartPublish(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool {
+	if n.intents.Channels.AwaitsMessage(t.Name()) { // creating a channel takes a write of its own
+		return false
+	}
 	p, latencies, began := t.Policy(), n.Intake.Times.For(t.Safety()), time.Now()
 	return g.Start(t, batch, func(err error) {
 		if err = n.forwardIfFailed(t, p, batch, err); err == nil && latencies != nil {
@@ -106,6 +109,7 @@ func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
 	if err := n.homes.Await(t); err != nil {
 		return err
 	}
+	n.intents.Channels.BringBack(t.Name())
 	p := t.Policy() // before the put, so that a change in between is noticed
 	return n.forwardIfFailed(t, p, batch, t.Put(batch))
 }
@@ -149,6 +153,10 @@ func (n *Node) republish(a queue.Again) error {
 	n.broker.RecordLetters(a)
 	n.sender.Origins.Share(a.Topic, a.Letters)
 	areDeadLetters := a.Letters != nil
+	areNumbered := len(a.Messages) > 0 && a.Messages[0].ID != 0 // as when a topic moves its own messages, under its locks
+	if a.Channel == "" && (areDeadLetters || !areNumbered) {
+		n.intents.Channels.BringBack(a.Topic)
+	}
 	if !areDeadLetters || n.Policies().For(a.Topic).Homed() {
 		t, err := n.broker.Topic(a.Topic)
 		if err != nil {
@@ -208,6 +216,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	if err != nil {
 		return transfer.Decline(err)
 	}
+	n.intents.Channels.BringBack(b.Topic)
 	// Timestamps must come from the same clock as due times, so that a channel notices if that clock is set back.
 	now := t.Clock().Now()
 	for i := range b.Messages {
@@ -246,6 +255,7 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 	case t.Away():
 		return transfer.Decline(queue.ErrAway)
 	}
+	n.intents.Channels.BringBack(b.Topic)
 	accept := t.Accept
 	if b.Channel != "" {
 		c, err := t.Channel(b.Channel)

@@ -47,7 +47,7 @@ Scenarios (nsqmesh bench SCENARIO -h explains one):
 
 Ctrl-C ends a measurement early and prints the results so far. The topic
 (--topic) and its remaining messages stay on the server. To delete them:
-    curl -X POST 'http://127.0.0.1:4151/topic/delete?topic=bench'
+    curl -X POST 'http://127.0.0.1:4151/topic/delete?topic=bench&scope=mesh'
 `
 
 // scenario is one kind of load. To add one, write a file with its manual and functions, and list it in scenarios and benchManual.

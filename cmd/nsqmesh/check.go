@@ -144,6 +144,7 @@ var (
 	checkAdvertised     = cli.Texts(orEmpty(isAdvertised), "must be a host or host:port, not %q")
 	checkName           = cli.Texts(isName, "must be at most 64 letters, digits or symbols without spaces, not %q")
 	checkBasePath       = cli.Texts(func(s string) bool { return !strings.ContainsAny(s, "?#{} ") }, "must be a path such as /nsq, not %q")
+	checkScope          = cli.Texts(orEmpty(func(s string) bool { return s == "mesh" || s == "local" }), "must be mesh or local, not %q")
 	checkPrefixes       = cli.Texts(isPrefix, "must be addresses or networks such as 10.0.0.0/8, not %q")
 )
 

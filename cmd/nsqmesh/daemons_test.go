@@ -180,3 +180,11 @@ func TestDaemonCommandLines(t *testing.T) {
 		}
 	}
 }
+
+func TestANodeKnowsThatItIsNamedNsqd(t *testing.T) {
+	for _, args := range [][]string{nil, {"--lookupd-tcp-address=lookup:4160"}} {
+		if o, err := parseNsqd(args, nil, io.Discard); err != nil || !o.NamedNsqd {
+			t.Errorf("not with %q: %v", args, err)
+		}
+	}
+}

@@ -73,6 +73,8 @@ var optionSpecs = map[string]optionSpec{
 
 	"external-address": {key: "external_addresses", def: []string{}, flag: "a:1", toml: `["a:1"]`, want: []string{"a:1"}},
 
+	"default-scope": {key: "default_scope", def: "", flag: "local", toml: `"local"`, want: "local"},
+
 	"sidecar": {key: "sidecar", def: false, flag: "true", toml: `true`, want: true},
 
 	"raft-bootstrap-expect": {key: "raft_bootstrap_expect", def: 0, flag: "3", toml: `3`, want: 3},

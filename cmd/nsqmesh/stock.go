@@ -42,8 +42,12 @@ func (o *Options) portsOfOtherDaemons() map[string]*string {
 // may start after it. So it leaves their ports alone unless it is told to open them.
 func parseNsqd(args, environ []string, stderr io.Writer) (*Options, error) {
 	o, err := parseServe(args, environ, stderr)
-	if err != nil || len(o.LookupdTCPAddresses) == 0 {
+	if err != nil {
 		return o, err
+	}
+	o.NamedNsqd = true
+	if len(o.LookupdTCPAddresses) == 0 {
+		return o, nil
 	}
 	for _, address := range o.portsOfOtherDaemons() {
 		if slices.Contains(o.OptionalAddresses, *address) { // a default that the user has not asked for

@@ -124,6 +124,9 @@ type Options struct {
 
 	Relay bool // relay waiting messages to ready consumers on other nodes
 
+	DefaultScope string // of a delete at the nsqd port: mesh or local; empty is mesh
+	NamedNsqd    bool   // the program runs under nsqd's name, so the node advises a DefaultScope once it has peers
+
 	// Queues
 	MemQueueSize    int64
 	MemQueueBytes   int64

@@ -54,6 +54,7 @@ func (s *Server) openRaft() error {
 func (s *Server) membersChanged() {
 	s.memberChanges.Add(1)
 	s.registry.MembersChanged()
+	s.adviseScope()
 	if s.raft != nil {
 		s.raft.Look()
 	}

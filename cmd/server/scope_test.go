@@ -105,3 +105,117 @@ func TestAPauseEndsWithTheLastCopyOfItsTopic(t *testing.T) {
 		t.Error("the new topic is paused")
 	}
 }
+
+// startWith starts two nodes that know each other, each with the options that its function changes.
+func startWith(t *testing.T, changeA, changeB func(*Options)) (a, b testNode) {
+	t.Helper()
+	a = startNode(t, changeA)
+	b = startNode(t, func(o *Options) {
+		o.GossipSeeds = []string{a.Addresses().Gossip}
+		changeB(o)
+	})
+	testkit.Wait(t, "the nodes to list each other", func() bool {
+		return len(a.registry.View().Nodes()) == 2 && len(b.registry.View().Nodes()) == 2
+	})
+	return a, b
+}
+
+func TestDeletesUnderTheDefaultScopeLocal(t *testing.T) {
+	t.Parallel()
+	local := func(o *Options) { o.DefaultScope = "local" }
+	a, b := startWith(t, local, local)
+	fill := func(topic string) {
+		for _, n := range []testNode{a, b} {
+			n.post(t, "/topic/create?topic="+topic)
+			n.post(t, "/channel/create?channel=c&topic="+topic)
+			n.post(t, "/channel/create?channel=d&topic="+topic)
+			n.post(t, "/pub?topic="+topic)
+		}
+	}
+	wantDepths := func(topic string, onA, onB int64) {
+		t.Helper()
+		testkit.Retry(t, func() error {
+			if gotA, gotB := a.depth(topic, "c"), b.depth(topic, "c"); gotA != onA || gotB != onB {
+				return fmt.Errorf("%s has the depths %d and %d, want %d and %d", topic, gotA, gotB, onA, onB)
+			}
+			return nil
+		})
+	}
+	const gone = -1
+	for _, kind := range []string{"topic", "channel"} {
+		remove := "/" + kind + "/delete?channel=c&topic=" + kind
+		fill(kind)
+		b.post(t, remove)
+		wantDepths(kind, 1, gone)
+		b.post(t, "/pub?topic="+kind)
+		wantDepths(kind, 1, 1)
+		b.post(t, remove+"&scope=mesh")
+		wantDepths(kind, gone, gone)
+
+		fill(kind + "-page")
+		mustPost(t, "", b.Addresses().AdminHTTP+"/api/v1/actions", fmt.Sprintf(`{"kind":"delete-%s","topic":"%[1]s-page"%s}`,
+			kind, map[string]string{"channel": `,"channel":"c"`}[kind]))
+		wantDepths(kind+"-page", gone, gone)
+	}
+
+	fill("cleaned") // as in NSQ, its channels outlive a cleanup on all nodes
+	a.post(t, "/topic/delete?topic=cleaned")
+	b.post(t, "/topic/delete?topic=cleaned")
+	a.post(t, "/pub?topic=cleaned")
+	wantDepths("cleaned", 1, gone)
+}
+
+func TestANodeNamedNsqdAdvisesAScopeOnceItHasPeers(t *testing.T) {
+	t.Parallel()
+	const advice = "--default-scope=local"
+	alone := startNode(t, func(o *Options) { o.NamedNsqd = true })
+	a, b := startWith(t, func(o *Options) { o.NamedNsqd = true }, func(o *Options) { o.NamedNsqd, o.DefaultScope = true, "mesh" })
+	testkit.Wait(t, "the advice", func() bool { return strings.Contains(a.log.String(), advice) })
+	for n, want := range map[*testNode]int{&alone: 0, &a: 1, &b: 0} {
+		n.adviseScope()
+		if got := strings.Count(n.log.String(), advice); got != want {
+			t.Errorf("%d times the advice, want %d:\n%s", got, want, n.log)
+		}
+	}
+}
+
+func TestAScriptActsOnEachNodeOfASidecarsLookup(t *testing.T) {
+	t.Parallel()
+	for _, scope := range []string{"mesh", "local"} {
+		permanent, sidecar := startWith(t, func(o *Options) { o.DefaultScope = scope }, func(o *Options) { o.DefaultScope, o.Sidecar = scope, true })
+		for i, paths := range []string{
+			"channel/pause channel/unpause channel/empty topic/pause topic/unpause topic/empty channel/delete topic/delete",
+			"channel/create topic/delete",
+		} {
+			topic := fmt.Sprint("logs", i)
+			sidecar.post(t, "/topic/create?topic="+topic)
+			sidecar.post(t, "/channel/create?channel=c&topic="+topic)
+			testkit.Wait(t, "the channel in the lookup", func() bool { return permanent.registry.Known(topic, "c") })
+			if status, _ := call(t, "", "POST", permanent.Addresses().HTTP+"/channel/empty?channel=misspelt&topic="+topic, ""); status != 404 {
+				t.Errorf("a misspelt channel gets %d", status)
+			}
+			for path := range strings.FieldsSeq(paths) {
+				sidecar.post(t, "/"+path+"?channel=c&topic="+topic)
+				permanent.post(t, "/"+path+"?channel=c&topic="+topic)
+				if path == "channel/create" && permanent.depth(topic, "c") != 0 {
+					t.Error("the permanent node has not created the channel")
+				}
+			}
+			if sidecar.depth(topic, "") != -1 || permanent.depth(topic, "") != -1 {
+				t.Errorf("scope %s: %s is not deleted", scope, topic)
+			}
+		}
+	}
+}
+
+func TestANodeOfTheMeshIsNoRegisteredNsqd(t *testing.T) {
+	t.Parallel()
+	a, b := startWith(t, nil, func(*Options) {})
+	b.registrar.SetPeers([]string{a.Addresses().LookupTCP, b.Addresses().LookupTCP})
+	testkit.Wait(t, "both registrations", func() bool { return strings.Count(b.log.String(), "registered with nsqlookupd") == 2 })
+	for _, n := range []testNode{a, b} {
+		if got := n.registry.Registrations()["client::"]; len(got) != 2 {
+			t.Errorf("got the producers %v, want the two nodes", got)
+		}
+	}
+}

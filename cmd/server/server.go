@@ -67,6 +67,7 @@ type Server struct {
 	securityMonitor *securityMonitor
 	listeners       *listeners
 	external        httpapi.ExternalAddresses
+	owesScopeAdvice atomic.Bool
 	ready           readiness
 	alone           bool   // nothing suggests that it is meant to be part of a mesh
 	exposure        string // why anybody can read the messages of a node that checks its clients; empty otherwise
@@ -211,7 +212,7 @@ func (s *Server) prepare() (err error) {
 		return fmt.Errorf("--external-address %w", err)
 	}
 	s.tls, err = loadTLS(o)
-	return errors.Join(err, s.readKeys(), s.readUsers())
+	return errors.Join(err, s.prepareScope(), s.readKeys(), s.readUsers())
 }
 
 // serve starts the parts that answer clients and other nodes.

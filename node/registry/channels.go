@@ -20,6 +20,7 @@ type MeshChannel struct {
 	Created  bool // for the whole mesh, on a lookup port
 	Shared   bool // by some node (Channel.Shared), and this node relays
 	Declined bool // by this node
+	LivesOn  bool // it is declined, another node has it, and this node relays
 }
 
 // ChannelsBeyond returns a topic's non-ephemeral channels in the mesh that are not in the sorted list have, each with
@@ -38,12 +39,23 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 	for _, name := range s.where(isLacking) {
 		create, created := s.intent(Create, name)
 		decline, declined := r.ownValue(key(kindDeclined, topic, name))
+		declined = declined && !decline.stamp.Less(create.Stamp) // a later create for the mesh overrules it
 		list = append(list, MeshChannel{
 			Name: name, Created: created, Shared: r.own.node.Relays && s.shared(name),
-			Declined: declined && !decline.stamp.Less(create.Stamp), // a later create for the mesh overrules it
+			Declined: declined, LivesOn: declined && r.own.node.Relays && s.isOnOtherNode(name, r.own),
 		})
 	}
 	return list
+}
+
+// isOnOtherNode reports whether a node other than the owner of own has a channel, even one that is down.
+func (s topicState) isOnOtherNode(channel string, own *document) bool {
+	for stmt := range s.holders(channel) {
+		if stmt.from.nsqd == nodeItself && stmt.from.doc != own {
+			return true
+		}
+	}
+	return false
 }
 
 // shared reports whether a channel has had a consumer, on any node, that takes the messages of all nodes.
@@ -56,8 +68,8 @@ func (s topicState) shared(channel string) bool {
 	return false
 }
 
-// SetDeclined records whether a channel was deleted on this node alone, and so must not be created again just because
-// others have it. The mark also ends when the node registers the channel or loses the topic, and with a later create or
+// SetDeclined records whether a channel was deleted on this node alone, and so must not be created again at once just
+// because others have it. The mark also ends when the node registers the channel or loses the topic, and with a later create or
 // delete for the mesh.
 func (r *Registry) SetDeclined(topic, channel string, declined bool) {
 	r.mu.Lock()

@@ -41,6 +41,7 @@ type ChannelKeeper struct {
 	failed         sync.Map        // names of the topics that Run has to match again
 	unfinished     chan struct{}   // wakes Run for a new name in these two
 	copying        [64]sleep.Mutex // by a hash of the topic, so that one whose journal is slow holds up few others
+	comebacks      comebacks
 }
 
 // Run creates the missing channels of each topic whose channels or policy may have changed, and retries failures, until
@@ -146,15 +147,26 @@ func (k *ChannelKeeper) match(topic string) (matched bool) {
 	return err == nil
 }
 
-// addMissing creates the wanted channels that a topic lacks. It logs a failure as well as returning it.
+// addMissing creates the wanted channels that a topic lacks, and notes if others await its next message.
 func (k *ChannelKeeper) addMissing(t *queue.Topic) error {
 	k.waiveDeleted(t)
-	if len(k.missing(t)) == 0 {
+	wanted, deleted := k.missing(t)
+	if len(deleted) > 0 {
+		k.comebacks.await(t.Name())
+	}
+	if len(wanted) == 0 {
 		return nil
 	}
 	k.catchUpBeforeFirstChannel(t)
 	defer k.beginCopy(t.Name())()
-	err := t.AddChannels(k.missing(t)) // again, because a delete may have come meanwhile
+	wanted, _ = k.missing(t) // again, because a delete may have come meanwhile
+	return k.addCopies(t, wanted)
+}
+
+// addCopies creates channels that other nodes have, after beginCopy. It logs a failure as well as returning it.
+func (k *ChannelKeeper) addCopies(t *queue.Topic, channels []string) error {
+	err := t.AddChannels(channels)
+	k.comebacks.noteCopies(t, channels)
 	if err != nil && !errors.Is(err, queue.ErrExiting) {
 		if repeated, ok := k.logLimit.Allow(t.Name()); ok {
 			k.log.Warn("failed to create a channel that other nodes have", "topic", t.Name(), "err", err, "repeated", repeated)
@@ -193,8 +205,9 @@ func (k *ChannelKeeper) catchUpBeforeFirstChannel(t *queue.Topic) {
 
 // missing returns the channels that a local topic still needs: those it failed to create, those created mesh-wide, and
 // those whose consumers expect relayed messages. A topic needs every known channel if it has a home, which any node may
-// lead next, or if it was created while no other node answered.
-func (k *ChannelKeeper) missing(t *queue.Topic) (wanted []string) {
+// lead next, or if it was created while no other node answered. It needs those in deleted only for its next message: they
+// were deleted on this node alone, and live on others.
+func (k *ChannelKeeper) missing(t *queue.Topic) (wanted, deleted []string) {
 	wanted = slices.DeleteFunc(t.Owed(), func(channel string) bool { return k.isDeleted(t, channel) })
 	have := slices.Clone(wanted)
 	// The topic is read before the registry, which a delete changes first, so that a deleted channel never looks missing.
@@ -206,7 +219,7 @@ func (k *ChannelKeeper) missing(t *queue.Topic) (wanted []string) {
 	slices.Sort(have)
 	others := k.registry.ChannelsBeyond(t.Name(), have)
 	if len(others) == 0 {
-		return wanted
+		return wanted, nil
 	}
 	limits := k.policies().For(t.Name())
 	_, createdOffline := k.createdOffline.Load(t.Name())
@@ -215,12 +228,14 @@ func (k *ChannelKeeper) missing(t *queue.Topic) (wanted []string) {
 		switch {
 		case limits.Homed():
 			wanted = append(wanted, c.Name)
-		case c.Declined: // it was deleted on this node alone
+		case c.LivesOn && !limits.NoRelay:
+			deleted = append(deleted, c.Name)
+		case c.Declined:
 		case c.Created, expectsRelay, createdOffline:
 			wanted = append(wanted, c.Name)
 		}
 	}
-	return wanted
+	return wanted, deleted
 }
 
 // Need creates a channel at once because another node has a consumer or a message for it, even if gossip has not
@@ -235,7 +250,8 @@ func (k *ChannelKeeper) Need(t *queue.Topic, channel string) error {
 	if wasDeleted && !k.registry.Known(t.Name(), channel) { // a known channel has been created again
 		return errChannelDeleted
 	}
-	err := t.AddChannels(append([]string{channel}, k.missing(t)...))
+	wanted, _ := k.missing(t)
+	err := t.AddChannels(append([]string{channel}, wanted...))
 	if t.FindChannel(channel) != nil {
 		return nil // Run retries the other channels
 	}
@@ -268,7 +284,7 @@ func (k *ChannelKeeper) ForRelay(topic, channel string) (*queue.Channel, error) 
 // beginCopy locks a topic for creating queues that other nodes already have. Until end is called, new queues keep their
 // logical creation times from those nodes. With new times they would survive a delete that is on its way.
 func (k *ChannelKeeper) beginCopy(topic string) (end func()) {
-	lock := &k.copying[crc32.ChecksumIEEE([]byte(topic))%uint32(len(k.copying))]
+	lock := k.copyLock(topic)
 	lock.Lock()
 	endInherit := k.registry.Inherit(topic)
 	return func() {
@@ -276,6 +292,10 @@ func (k *ChannelKeeper) beginCopy(topic string) (end func()) {
 		endInherit()
 		lock.Unlock()
 	}
+}
+
+func (k *ChannelKeeper) copyLock(topic string) *sleep.Mutex {
+	return &k.copying[crc32.ChecksumIEEE([]byte(topic))%uint32(len(k.copying))]
 }
 
 // OfNewTopic returns all channels that the mesh knows for a topic. The registry may lag, so it also asks the linked nodes, unless the topic

@@ -3,6 +3,7 @@
 //	intents.go, scope.go, lookup.go   record a change, and tell the other nodes (neighbours.go)
 //	apply.go                          applies it to the queues of this node
 //	channels.go, missing.go           create the queues that other nodes have
+//	comeback.go                       creates a channel again that was deleted on this node alone
 //	empty.go, receipts.go             empty a queue, and count what a change has dropped
 //	idle_topics.go, idle_channels.go  delete what nobody uses
 package intents
@@ -83,6 +84,7 @@ func New(o Options) *Intents {
 	in.IdleChannels = &IdleChannels{intents: in}
 	receiptCall.Handle(o.Peers, in.receipts.take)
 	idleCall.Handle(o.Peers, in.IdleChannels.answer)
+	copyCall.Handle(o.Peers, in.answerCopy)
 	EmptyCall.Handle(o.Peers, in.Emptier.answer)
 	in.answerNeighbours()
 	return in
@@ -178,6 +180,9 @@ func (in *Intents) Obey(ctx context.Context, topic string) error {
 // answer, because that node may have created the queue again.
 func (in *Intents) Delete(ctx context.Context, i registry.Intent) error {
 	i.Kind = registry.Delete
+	if IsAlone(ctx) && i.Channel != "" && isLasting(i.Channel) {
+		return in.deleteChannelLocally(ctx, i)
+	}
 	return in.deleteAfterCatchUp(ctx, i, in.catchUp(ctx, i))
 }
 

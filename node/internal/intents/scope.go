@@ -30,6 +30,14 @@ func Everywhere(ctx context.Context) context.Context {
 	return context.WithValue(ctx, scopeKey{}, wholeMesh)
 }
 
+type keepNamesKey struct{}
+
+// KeepChannelNames returns a context in which lookups keep the channels of a topic that is deleted on this node alone. The
+// topic gets them again with its next message, so that none of them misses it.
+func KeepChannelNames(ctx context.Context) context.Context {
+	return context.WithValue(ctx, keepNamesKey{}, true)
+}
+
 // IsAlone reports whether a change is for this node only.
 func IsAlone(ctx context.Context) bool { return ctx.Value(scopeKey{}) == thisNode }
 
@@ -54,7 +62,7 @@ func (in *Intents) tombstoned(ctx context.Context, topic string) bool {
 func (in *Intents) deleteTopicLocally(ctx context.Context, topic string) error {
 	tombstoned := in.registry.Tombstoned(topic)
 	in.Local.Refresh(topic)
-	in.registry.KeepNames(topic, tombstoned)
+	in.registry.KeepNames(topic, tombstoned || ctx.Value(keepNamesKey{}) != nil)
 	in.Missing.delayRecreate(topic)
 	err := in.Delete(Alone(ctx), registry.Intent{Topic: topic, ByNsqd: true})
 	if errors.Is(err, queue.ErrTopicNotFound) && in.registry.RecentlyDeleted(topic) && in.mayExistElsewhere(topic) {
