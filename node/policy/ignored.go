@@ -13,7 +13,7 @@ func Ignored(r Rule) []string {
 }
 
 // CheckProtocol returns an error if p has a setting that a node with this version of the protocol would ignore.
-func (p Policy) CheckProtocol(protocol int) error {
+func CheckProtocol(p Policy, protocol int) error {
 	for _, s := range settings {
 		if p[s.Name] != "" && protocol < s.Protocol() {
 			return fmt.Errorf("%w: some nodes would ignore %s: first upgrade all nodes, also those that are down", ErrInvalid, s.Name)

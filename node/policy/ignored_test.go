@@ -32,7 +32,7 @@ func TestNewSettingIsRefusedUntilAllNodesKnowIt(t *testing.T) {
 		protocol int
 		want     error
 	}{{"new", 7, ErrInvalid}, {"new", 8, nil}, {ReplaceSetting, 7, nil}} {
-		if err := (Policy{c.setting: "/id"}).CheckProtocol(c.protocol); !errors.Is(err, c.want) {
+		if err := CheckProtocol(Policy{c.setting: "/id"}, c.protocol); !errors.Is(err, c.want) {
 			t.Errorf("%s with protocol %d: got %v, want %v", c.setting, c.protocol, err, c.want)
 		}
 	}

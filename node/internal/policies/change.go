@@ -117,7 +117,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 
 // checkMembers returns an error if the nodes of the mesh are too old or too few for a change.
 func (pc *Changer) checkMembers(c policy.Change) error {
-	if err := c.Set.CheckProtocol(pc.peers.Protocol()); err != nil {
+	if err := policy.CheckProtocol(c.Set, pc.peers.Protocol()); err != nil {
 		return err
 	}
 	for _, wanted := range policy.NewRules([]policy.Rule{{Pattern: c.Pattern, Policy: c.Set}}).Replicas() {
