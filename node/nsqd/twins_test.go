@@ -48,8 +48,8 @@ func TestATwinMayBeSilentWhileItsMessageIsInFlight(t *testing.T) {
 				worker.Send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
 				worker.expect("response OK", "response OK", "message #1 x")
 				channel := h.broker.FindTopic("t").FindChannel("c")
-				if processes, _ := channel.Processes(0); c.hasTwin {
-					channel.NoteProgress(queue.Progress{Process: processes[0]})
+				if processes, _ := queue.TwinsOf(channel).Processes(0); c.hasTwin {
+					queue.TwinsOf(channel).NoteProgress(queue.Progress{Process: processes[0]})
 				}
 				consumersAt := func(after time.Duration) int {
 					time.Sleep(after - time.Since(start))

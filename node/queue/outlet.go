@@ -12,9 +12,6 @@ import (
 type Outlet interface {
 	// Unserved is called with the channel locked, as long as messages wait, so it must be quick and must not call the channel.
 	Unserved()
-
-	// Progressed is called under the same rules, while other nodes hold messages of the channel. They must learn of the progress.
-	Progressed(Progress)
 }
 
 // SetOutlet sets whom the channel tells when messages wait that could be relayed to other nodes. Nil is nobody.

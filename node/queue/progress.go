@@ -27,6 +27,12 @@ type ProgressWatcher interface {
 	Progressed(tag uint32, p Progress)
 }
 
+// progressSpreader is an Outlet that tells the nodes which hold messages of the channel of the progress here.
+type progressSpreader interface {
+	// Progressed is called under the rules of Unserved.
+	Progressed(Progress)
+}
+
 const (
 	// A message that has taken less than this part of its timeout has held up no other, so quick jobs cost nothing. A connection
 	// reports its progress about that often at most.
@@ -115,13 +121,16 @@ func (s *Subscription) tellOtherNodes(m *message.Message, took int64) {
 	switch isRelayed := m.Origin == message.FromRelay; {
 	case isRelayed && c.inlet != nil && c.inlet.progress != nil && m.RelayTag() != noLender:
 		c.inlet.progress.Progressed(m.RelayTag(), p)
-	case !isRelayed && c.outlet != nil && c.dealer.HasLent():
-		c.outlet.Progressed(p)
+	case !isRelayed && c.dealer.HasLent():
+		if outlet, ok := c.outlet.(progressSpreader); ok {
+			outlet.Progressed(p)
+		}
 	}
 }
 
 // NoteProgress takes the progress of a process at another node.
-func (c *Channel) NoteProgress(p Progress) {
+func (t Twins) NoteProgress(p Progress) {
+	c := t.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.contents.monotonic()

@@ -13,7 +13,7 @@ import (
 // Process is a hash of Terms.Process, and the same on all nodes. A consumer without a name is nobody's twin.
 type Process uint64
 
-// MaxProcesses bounds the list that Channel.Processes returns. Messages may take a detour to the others.
+// MaxProcesses bounds the list that Twins.Processes returns. Messages may take a detour to the others.
 const MaxProcesses = 1024
 
 func processNamed(name string) Process {
@@ -88,9 +88,16 @@ func (s *Subscription) setTwin(isTwin bool) {
 	s.channel.dealer.SetTwin(&s.taker, isTwin)
 }
 
+// Twins is the relay's view of the processes that consume a channel.
+type Twins struct{ channel *Channel }
+
+// TwinsOf returns that view of a channel.
+func TwinsOf(c *Channel) Twins { return Twins{c} }
+
 // Processes returns the sorted processes of the consumers here, and the version of that list. If the caller has that version
 // already, it returns no list. The first version is 0, and empty.
-func (c *Channel) Processes(known uint64) (_ []Process, version uint64) {
+func (t Twins) Processes(known uint64) (_ []Process, version uint64) {
+	c := t.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.processes == nil || c.processes.version == known {
@@ -100,8 +107,9 @@ func (c *Channel) Processes(known uint64) (_ []Process, version uint64) {
 	return all[:min(len(all), MaxProcesses)], c.processes.version
 }
 
-// SetTwins takes the Processes of a node that is about to offer messages. It keeps the slice.
-func (c *Channel) SetTwins(ofLender []Process) {
+// Set takes the Processes of a node that is about to offer messages. It keeps the slice.
+func (t Twins) Set(ofLender []Process) {
+	c := t.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if all := processesOf(c); !slices.Equal(all.ofLender, ofLender) {

@@ -372,7 +372,7 @@ type remoteConsumer struct {
 	channel      *queue.Channel
 	subscription *queue.Subscription
 	outlet       *outlet
-	processes    atomic.Uint64 // the version of Channel.Processes that the node has
+	processes    atomic.Uint64 // the version of Twins.Processes that the node has
 
 	mu      sleep.Mutex       // above the locks of queues
 	pulled  int               // messages that the node waits for

@@ -49,18 +49,18 @@ func readProgress(r *message.Reader) queue.Progress {
 // nameProcesses tells the node which processes consume here, unless it knows. An offer follows. outlet.mu is held.
 func (rc *remoteConsumer) nameProcesses() {
 	known := rc.processes.Load()
-	all, version := rc.channel.Processes(known)
+	all, version := queue.TwinsOf(rc.channel).Processes(known)
 	if version != known && rc.session.send((*stream).add, frameProcesses, appendProcesses(rc.number, all)) {
 		rc.processes.Store(version)
 	}
 }
 
-// Progressed implements queue.Outlet: a consumer here has made progress.
+// Progressed is called by the channel when a consumer here has made progress.
 func (o *outlet) Progressed(p queue.Progress) { go o.spread(p, nil) }
 
 // progressed takes the progress of one of the node's consumers with a message of this node.
 func (rc *remoteConsumer) progressed(p queue.Progress) {
-	rc.channel.NoteProgress(p)
+	queue.TwinsOf(rc.channel).NoteProgress(p)
 	rc.outlet.spread(p, rc)
 }
 
