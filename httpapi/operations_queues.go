@@ -62,7 +62,7 @@ var (
 			400: "INVALID_TOPIC, INVALID_ID; MISSING_FIELD, if the id has another number of parts than replace",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
 			409: "NO_REPLACE, if the topic lacks that setting",
-			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, and it is safe to ask again",
+			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, even after your next publish of its id",
 		},
 	}
 	opCreateTopic = openapi.Operation{

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -12,6 +13,11 @@ import (
 // Cancel removes the unfinished messages with an id from all channels of a topic with the setting replace, wherever its
 // home is. It waits and fails like a publish, so after an error the messages may be cancelled all the same.
 func (n *Node) Cancel(ctx context.Context, topic, id string) (message.Cancellation, error) {
+	return n.CancelInEpoch(ctx, fence.Epoch{}, topic, id)
+}
+
+// CancelInEpoch is like Cancel, and refuses a cancel that its producer has given up.
+func (n *Node) CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error) {
 	if !n.broker.SyncedBefore(ctx.Done()) {
 		return message.NotFound, ctx.Err()
 	}
@@ -19,7 +25,7 @@ func (n *Node) Cancel(ctx context.Context, topic, id string) (message.Cancellati
 	if err != nil {
 		return message.NotFound, err
 	}
-	return n.sender.Cancel(t, id)
+	return n.sender.Cancel(e, t, id)
 }
 
 func (n *Node) topicForForwardedCancel(b transfer.Batch) (*queue.Topic, error) {

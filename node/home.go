@@ -39,3 +39,18 @@ func homeOf(p *policy.Limits) policy.Home {
 	}
 	return p.Home
 }
+
+// epochBoard is the registry as a fence.Board.
+type epochBoard struct{ registry *registry.Registry }
+
+func (b epochBoard) Announce(note []byte) { b.registry.SetNote(registry.EpochNote, note) }
+
+func (b epochBoard) Version() uint64 { return b.registry.NoteVersion(registry.EpochNote) }
+
+func (b epochBoard) Notes() map[string]string {
+	all := map[string]string{}
+	for _, n := range b.registry.Notes(registry.EpochNote) {
+		all[n.Owner] = n.Text
+	}
+	return all
+}

@@ -23,6 +23,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/admission"
 	"github.com/nsqmesh/nsqmesh/node/internal/clocks"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/intents"
@@ -123,6 +124,7 @@ type Node struct {
 	changer     *policies.Changer
 	historySize *policies.HistorySize
 	relaying    *relaying // nil if the node does not relay
+	fences      *fence.Fences
 	sender      *transfer.Sender
 	inspector   *inspect.Inspector
 	scheduler   *schedule.Scheduler
@@ -148,9 +150,10 @@ func New(o Options) *Node {
 		OwnJournal: n.o.ownJournal, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels, Log: o.Log,
 		Now: func() time.Time { return n.clocks.Agreed() },
 	}, o.Policies)
+	n.fences = fence.New(epochBoard{o.Registry})
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
-		MayHaveCopy: n.o.mayHaveCopy, Sidecar: o.Sidecar, OwnJournal: n.o.ownJournal,
+		MayHaveCopy: n.o.mayHaveCopy, Sidecar: o.Sidecar, OwnJournal: n.o.ownJournal, Fences: n.fences,
 	})
 	n.mover = move.New(move.Options{
 		Broker: n.broker, Journals: o.Queues.Journals, Peers: n.peers, Sidecar: o.Sidecar, Space: o.Disk.Space, Log: o.Log,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -78,12 +79,17 @@ func (n *Node) wasJustDeleted(topic string) bool {
 
 // Publish stores a client's batch here, or on another node if this one cannot take it. See queue.Topic.Put.
 func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
+	return n.PublishInEpoch(fence.Epoch{}, t, batch)
+}
+
+// PublishInEpoch is like Publish. If the topic has replace, it refuses a batch that its producer has given up.
+func (n *Node) PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []message.Message) error {
 	latencies := n.Intake.Times.For(t.Safety())
 	if latencies == nil {
-		return n.storeOrForward(t, batch)
+		return n.storeOrForward(e, t, batch)
 	}
 	began := time.Now()
-	err := n.storeOrForward(t, batch)
+	err := n.storeOrForward(e, t, batch)
 	if err == nil {
 		latencies.Add(time.Since(began))
 	}
@@ -96,8 +102,8 @@ func (n *Node) StartPublish(g *queue.PutGroup, t *queue.Topic, batch []message.M
 		return false
 	}
 	p, latencies, began := t.Policy(), n.Intake.Times.For(t.Safety()), time.Now()
-	return g.Start(t, batch, func(err error) {
-		if err = n.forwardIfFailed(t, p, batch, err); err == nil && latencies != nil {
+	return g.Start(t, batch, func(err error) { // it starts no batch of a topic with replace, so none needs an epoch
+		if err = n.forwardIfFailed(fence.Epoch{}, t, p, batch, err); err == nil && latencies != nil {
 			latencies.Add(time.Since(began))
 		}
 		done(err)
@@ -105,26 +111,26 @@ func (n *Node) StartPublish(g *queue.PutGroup, t *queue.Topic, batch []message.M
 }
 
 // storeOrForward stores a batch on this node, or else on another.
-func (n *Node) storeOrForward(t *queue.Topic, batch []message.Message) error {
+func (n *Node) storeOrForward(e fence.Epoch, t *queue.Topic, batch []message.Message) error {
 	if err := n.homes.Await(t); err != nil {
 		return err
 	}
 	n.intents.Channels.BringBack(t.Name())
 	p := t.Policy() // before the put, so that a change in between is noticed
-	return n.forwardIfFailed(t, p, batch, t.Put(batch))
+	return n.forwardIfFailed(e, t, p, batch, n.fences.Put(e, t, batch))
 }
 
 // forwardIfFailed takes the result of a put under the policy p. If it has failed for a reason that another node may not have, it sends the
 // batch to the topic's home or, without one, to any node that takes it.
-func (n *Node) forwardIfFailed(t *queue.Topic, p *policy.Limits, batch []message.Message, err error) error {
+func (n *Node) forwardIfFailed(e fence.Epoch, t *queue.Topic, p *policy.Limits, batch []message.Message, err error) error {
 	switch {
 	case !transfer.OthersMayTake(err):
 		return err
 	case !homeOf(p).IsZero():
 		awaitBacklog(t)
-		return n.sender.PublishAtHome(t, p, batch, err, func() error { return n.storeOrForward(t, batch) })
+		return n.sender.PublishAtHome(e, t, p, batch, err, func() error { return n.storeOrForward(e, t, batch) })
 	case !homeOf(t.Policy()).IsZero(): // the topic has just got a home
-		return n.storeOrForward(t, batch)
+		return n.storeOrForward(e, t, batch)
 	}
 	n.Replication.requestJournal(err)
 	err = n.sender.Forward(t.Name(), batch, err)
@@ -231,7 +237,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	case b.Channel != "": // an empty batch, which makes a home create a channel before the messages come
 		err = n.intents.Channels.Need(t, b.Channel)
 	default:
-		err = t.Put(b.Messages)
+		err = n.fences.Put(b.Epoch, t, b.Messages)
 	}
 	return transfer.ResultOf(err)
 }

@@ -49,6 +49,7 @@ type identity struct {
 	RequeueErrors   bool `json:"requeue_errors"`   // a REQ may say why its message has failed
 	RequeueVerdicts bool `json:"requeue_verdicts"` // a REQ may reject or postpone its message
 	Cancel          bool `json:"cancel"`           // it knows CANCEL
+	Epochs          bool `json:"epochs"`           // it knows EPOCH
 }
 
 // dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil,
@@ -125,7 +126,7 @@ func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) 
 		"heartbeat_interval": milliseconds(config.HeartbeatInterval), "sample_rate": config.SampleRate,
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
 		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true, "reads_after_error": true, "report_retries": true,
-		"cancel": true, "process_id": processID,
+		"cancel": true, "epochs": true, "process_id": processID,
 	}
 	if sourceTopic != "" {
 		fields["source_topic"] = sourceTopic

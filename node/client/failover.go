@@ -8,16 +8,41 @@ import (
 
 // Without UseAllNodes only the current pipe has publishes. It stays current past its end, until it has moved all of them to the next one,
 // so no later publish can pass them. Callers wait for that, and therefore nothing in this file may wait for the program.
+//
+// A node that has stalled may still execute the commands of an ended pipe. So the next pipe has a higher epoch, and
+// topics with replace refuse the earlier ones once they have seen it.
 
 // failOver resends the unanswered publishes of an ended connection on another, or fails those that cannot be retried.
 func (x *pipe) failOver() {
 	p := x.node.producer
 	x.node.forget(x)
 	unanswered, parked, err := x.unanswered()
+	if x.leavesDoubt(unanswered) && !p.roundRobin.Load() {
+		p.epoch.Add(1)
+	}
 	again := x.node.selectRetries(x.rejections, unanswered, err)
 	p.resend(append(again, parked...))
 	p.current.CompareAndSwap(x, nil)
 	close(x.failedOver)
+}
+
+// leavesDoubt reports whether a node may yet execute a command of this pipe, which has ended.
+func (x *pipe) leavesDoubt(unanswered []*publish) bool {
+	anyInDoubt := func(list []*publish) bool {
+		return slices.ContainsFunc(list, func(m *publish) bool { return m.unconfirmed })
+	}
+	return anyInDoubt(unanswered) || slices.ContainsFunc(x.rejections, func(r rejection) bool { return anyInDoubt(r.publishes) })
+}
+
+// announceEpoch queues an EPOCH before the first publish. The dial would be too early, because a pipe may be idle while
+// another one fails. x.mu is held.
+func (x *pipe) announceEpoch() {
+	p := x.node.producer
+	if x.hasEpoch || !x.conn.server.Epochs || p.roundRobin.Load() {
+		return
+	}
+	x.hasEpoch = true
+	x.out.b = fmt.Appendf(x.out.b, "EPOCH %x %d\n", p.id, p.epoch.Load())
 }
 
 // selectRetries returns the publishes to send again after a connection has ended with err, and fails the others.

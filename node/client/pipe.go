@@ -43,6 +43,7 @@ type pipe struct {
 	sleeping   bool           // the writer waits on wake
 	canAdd     chan struct{}  // closed when callers of add should look again; nil if nobody waits
 	heartbeat  *time.Timer
+	hasEpoch   bool        // the node has been sent the producer's epoch
 	confirming bool        // the reader is giving answers to the program
 	parked     []*publish  // came while it was closing, and are for the next pipe
 	closing    bool        // write no further publishes, and end after the last answer
@@ -138,6 +139,7 @@ func (x *pipe) mustWait() bool {
 
 // queue gives a publish to the writer. x.mu is held.
 func (x *pipe) queue(m *publish) {
+	x.announceEpoch()
 	x.out.add(m)
 	x.pending.push(m)
 	x.wakeWriter()

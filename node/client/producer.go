@@ -40,7 +40,9 @@ type producer struct {
 	publishes  sync.Pool            // not global: their channels must not move between the bubbles of testing/synctest
 	current    atomic.Pointer[pipe] // the pipe for new publishes; see failover.go
 	roundRobin atomic.Bool
-	scattered  barrier // the asynchronous publishes of UseAllNodes, which no connection keeps in order
+	scattered  barrier       // the asynchronous publishes of UseAllNodes, which no connection keeps in order
+	id         uint64        // random; names the producer in EPOCH
+	epoch      atomic.Uint64 // how often it has given up commands; see failover.go
 
 	repeated atomic.Int64
 	timeouts atomic.Int64    // counts the times that a node has not answered; it orders them and the starts of publishes
@@ -65,7 +67,7 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	p := &producer{config: *config, timeout: DefaultTimeout, known: make(chan struct{})}
+	p := &producer{config: *config, id: max(rand.Uint64(), 1), timeout: DefaultTimeout, known: make(chan struct{})}
 	p.life, p.stop = context.WithCancel(context.Background())
 	p.publishes.New = func() any { return &publish{pool: &p.publishes, result: make(chan error, 1)} }
 	p.logs.start("")

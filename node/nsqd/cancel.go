@@ -72,7 +72,7 @@ func (c *conn) cancelGathered() (first error) {
 	w.cancels = nil
 	for i := range all {
 		w.puts.Go(func() {
-			all[i].result, all[i].err = c.server.canceller.Cancel(c.server.tcp.Context(), all[i].topic, all[i].id)
+			all[i].result, all[i].err = c.cancelJob(all[i].topic, all[i].id)
 		})
 	}
 	w.puts.Wait()
@@ -88,6 +88,14 @@ func (c *conn) cancelGathered() (first error) {
 		}
 	}
 	return first
+}
+
+func (c *conn) cancelJob(topic, id string) (message.Cancellation, error) {
+	ctx := c.server.tcp.Context()
+	if c.agreed.epochs {
+		return c.server.fencer.CancelInEpoch(ctx, c.epoch, topic, id)
+	}
+	return c.server.canceller.Cancel(ctx, topic, id)
 }
 
 func cancelFailure(err error) *failure {

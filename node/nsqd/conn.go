@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/groupcommit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -42,6 +43,7 @@ type conn struct {
 	work   *work        // nil while the connection is idle
 	to     *destination // of the last publish
 	agreed agreement
+	epoch  fence.Epoch // see epoch.go
 
 	inCommand bool // which needs work until it has been read whole
 	commit    groupcommit.Conn
@@ -221,6 +223,10 @@ func (c *conn) handleCommand(line []byte) error {
 		return c.identify()
 	case "AUTH":
 		return c.authenticate(first)
+	case "EPOCH":
+		if c.agreed.epochs {
+			return c.setEpoch(first, second)
+		}
 	}
 	return fail(invalid, "invalid command %s", verb)
 }

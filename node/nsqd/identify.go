@@ -37,6 +37,7 @@ type identity struct {
 	ReportDuplicates    bool   `json:"report_duplicates"` // and this
 	ReportLimits        bool   `json:"report_limits"`     // and this
 	ReadsAfterError     bool   `json:"reads_after_error"` // and this
+	Epochs              bool   `json:"epochs"`            // and this
 	ReportRetries       bool   `json:"report_retries"`    // and this
 	Cancel              bool   `json:"cancel"`            // and this
 	ProcessID           string `json:"process_id"`        // and this
@@ -54,6 +55,7 @@ type agreement struct {
 	reportDuplicates    bool        // an OK says which messages dedupe has left out
 	reportRetries       bool        // see retries.go
 	cancels             bool        // see cancel.go
+	epochs              bool        // see epoch.go
 	stopsAtError        bool        // the client reads no answer behind an error
 	sharesWrites        bool        // publishes to different topics may be stored at the same time
 }
@@ -225,6 +227,7 @@ type features struct {
 	RequeueErrors       bool   `json:"requeue_errors,omitempty"`   // only with report_retries
 	RequeueVerdicts     bool   `json:"requeue_verdicts,omitempty"` // only with report_retries
 	Cancel              bool   `json:"cancel,omitempty"`           // only with cancel
+	Epochs              bool   `json:"epochs,omitempty"`           // only with epochs
 }
 
 const defaultDeflateLevel = 6
@@ -235,6 +238,7 @@ func (c *conn) negotiate(id *identity) error {
 	// Layers that the connection has already are not granted again: the client would start a second one inside the first.
 	compressed := c.info.Deflate || c.info.Snappy
 	c.agreed.cancels = id.Cancel && c.server.canceller != nil
+	c.agreed.epochs = id.Epochs && c.server.fencer != nil
 	f := features{
 		MaxRdyCount:         o.MaxRdyCount,
 		Version:             o.Version,
@@ -253,6 +257,7 @@ func (c *conn) negotiate(id *identity) error {
 		TopologyZone:        o.TopologyZone,
 		RequeueVerdicts:     id.ReportRetries,
 		Cancel:              c.agreed.cancels,
+		Epochs:              c.agreed.epochs,
 		RequeueErrors:       id.ReportRetries,
 	}
 	if id.ReportLimits {

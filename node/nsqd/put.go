@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -228,7 +229,11 @@ func (cmd command) failure(err error) *failure {
 	if errors.Is(err, queue.ErrNoField) { // clients try a failed publish again, but not a bad message
 		return fail(badMessage, "%s %v", k.verb, err).because(err).ofPublish(topic, "")
 	}
-	return fail(k.failed, "%s failed %v", k.verb, err).because(err).ofPublish(topic, "")
+	f := fail(k.failed, "%s failed %v", k.verb, err).because(err)
+	if errors.Is(err, fence.ErrGivenUp) { // no publisher waits for it, so it counts as no refusal
+		return f
+	}
+	return f.ofPublish(topic, "")
 }
 
 // store publishes a batch. It bypasses dedupe for a client that copies from a dead-letter topic: those messages would
@@ -237,6 +242,9 @@ func (c *conn) store(t *queue.Topic, batch []message.Message) error {
 	source := c.agreed.sourceTopic
 	if source != "" && t.Dedupes() && slices.Contains(c.server.broker.Policies().DeadLetterTopics(), source) {
 		return t.Republish(batch)
+	}
+	if c.agreed.epochs {
+		return c.server.fencer.PublishInEpoch(c.epoch, t, batch)
 	}
 	return c.server.broker.Publish(t, batch)
 }

@@ -118,6 +118,7 @@ type Server struct {
 	o         Options
 	broker    Broker
 	canceller canceller // nil if the broker is none
+	fencer    fencer    // nil if the broker is none
 	tcp       *tcpserver.Server[*conn]
 	proxies   proxyheader.Detector
 }
@@ -126,6 +127,7 @@ type Server struct {
 func New(o Options, b Broker) *Server {
 	s := &Server{o: o, broker: b}
 	s.canceller, _ = b.(canceller)
+	s.fencer, _ = b.(fencer)
 	s.tcp = tcpserver.New(o.Log, func(raw net.Conn) *conn { return newConn(s, raw) })
 	return s
 }

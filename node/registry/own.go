@@ -176,6 +176,7 @@ const (
 
 	UsersNote      NoteKind = "u" // of node/internal/users; NotesChanged leaves it out
 	ReplicatedNote NoteKind = "e" // of node/internal/inspect; NotesChanged leaves it out
+	EpochNote      NoteKind = "i" // of node/internal/fence; NotesChanged leaves it out
 )
 
 func signalsNotesChanged(k string) bool {

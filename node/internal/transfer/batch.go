@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -24,6 +25,8 @@ type Batch struct {
 	Safety  policy.Safety // with which the other node must store them
 	History bool          // they are finished, and only to be retained
 	Drained bool          // they wait on a node that drains
+
+	Epoch fence.Epoch // of the producer, if the topic has replace
 
 	HasLetters bool // origins of dead letters came with it; the receiver sets this
 }
@@ -115,21 +118,38 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 }
 
 // An envelope has envelopeMark in the place of a version, the origins of the dead letters among the messages, and the batch.
-// It is answered with a Fate.
-const envelopeMark = 3
+// It is answered with a Fate. From epochProtocol on, epochMark and the epoch of the batch may precede it.
+const (
+	envelopeMark = 3
+	epochMark    = 4
+
+	epochProtocol = 8
+)
 
 // encodeEnvelope encodes a batch for another node, preceded by where the dead letters in it came from.
 func encodeEnvelope(b Batch, letters []queue.Letter, clock *message.Clock) []byte {
-	return b.appendTo(message.AppendText([]byte{envelopeMark}, string(queue.FormatLetters(letters))), clock)
+	head := []byte{envelopeMark}
+	if b.Epoch != (fence.Epoch{}) {
+		head = append(b.Epoch.Append([]byte{epochMark}), envelopeMark)
+	}
+	return b.appendTo(message.AppendText(head, string(queue.FormatLetters(letters))), clock)
 }
 
 // decodeEnvelope decodes a batch from another node and the sources of its dead letters.
 func decodeEnvelope(frame []byte, clock *message.Clock) (b Batch, letters []queue.Letter, err error) {
+	var epoch fence.Epoch
+	if len(frame) > 0 && frame[0] == epochMark {
+		var whole bool
+		if epoch, frame, whole = fence.CutEpoch(frame[1:]); !whole {
+			return b, nil, errMalformedBatch
+		}
+	}
 	r := message.Reader{Rest: frame}
 	mark, lines := r.Uint(), r.Text()
 	if r.Bad || mark != envelopeMark {
 		return b, nil, errMalformedBatch
 	}
 	b, err = decodeBatch(r.Rest, clock)
+	b.Epoch = epoch
 	return b, queue.ParseLetters([]byte(lines)), err
 }

@@ -3,6 +3,7 @@ package transfer
 import (
 	"errors"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -11,9 +12,9 @@ import (
 // the first try might then cancel a later publish.
 
 // Cancel cancels the messages with an id at the topic's home, which may be this node.
-func (s *Sender) Cancel(t *queue.Topic, id string) (outcome message.Cancellation, err error) {
+func (s *Sender) Cancel(e fence.Epoch, t *queue.Topic, id string) (outcome message.Cancellation, err error) {
 	cancelHere := func() (err error) {
-		outcome, err = t.Cancel(id)
+		outcome, err = s.o.Fences.Cancel(e, t, id)
 		return err
 	}
 	for {
@@ -22,7 +23,7 @@ func (s *Sender) Cancel(t *queue.Topic, id string) (outcome message.Cancellation
 			return outcome, err
 		}
 		sh := &shipment{
-			Batch: Batch{Topic: t.Name(), Messages: []message.Message{{Body: id}}, Safety: p.Safety()},
+			Batch: Batch{Topic: t.Name(), Messages: []message.Message{{Body: id}}, Safety: p.Safety(), Epoch: s.epochToSend(e, p)},
 			kind:  cancelling, timeout: homeTimeout, home: p.Home,
 		}
 		if err = s.storeAtHome(t, sh, err, cancelHere); errors.Is(err, ErrNewHome) {
@@ -45,7 +46,7 @@ func (s *Sender) ReceiveCancels(find func(Batch) (*queue.Topic, error)) {
 		if err != nil {
 			return Decline(err)
 		}
-		outcome, err := t.Cancel(b.Messages[0].Body)
+		outcome, err := s.o.Fences.Cancel(b.Epoch, t, b.Messages[0].Body)
 		if err != nil {
 			return ResultOf(err)
 		}

@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -47,15 +48,18 @@ type Result struct {
 // Target names a node. With a whole peers.Member in each Result, every forwarded batch outgrew its goroutine's stack.
 type Target struct{ ID, Name string }
 
+// refused reports whether err is about the batch itself or a limit of its topic, so that nothing was stored.
+func refused(err error) bool { return queue.Refused(err) || errors.Is(err, fence.ErrGivenUp) }
+
 // Decline returns the result for a batch that was not given to a queue because of err.
 func Decline(err error) Result {
-	if queue.Refused(err) {
+	if refused(err) {
 		return Result{Fate: Refused, Err: err}
 	}
 	return Result{Fate: TryAnother, Err: err}
 }
 
-// errorsBeforeWrite are the errors that a queue returns before it has written anything, besides those of queue.Refused.
+// errorsBeforeWrite are the errors that a queue returns before it has written anything, besides refusals.
 var errorsBeforeWrite = []error{
 	queue.ErrAway, queue.ErrNotLeader, queue.ErrDraining, queue.ErrExiting, queue.ErrNoJournal, journal.ErrFull, journal.ErrSealed,
 	queue.ErrNoReplace,
@@ -66,7 +70,7 @@ func ResultOf(err error) Result {
 	switch {
 	case err == nil:
 		return Result{Fate: Stored}
-	case queue.Refused(err) || indexOf(err, errorsBeforeWrite) >= 0:
+	case refused(err) || indexOf(err, errorsBeforeWrite) >= 0:
 		return Decline(err)
 	}
 	return Result{Fate: Unknown, Err: err}
@@ -99,7 +103,7 @@ func relevance(err error) int {
 	switch {
 	case err == nil:
 		return 4
-	case queue.Refused(err):
+	case refused(err):
 		return 3
 	case errors.Is(err, queue.ErrNoQuorum):
 		return 1
@@ -110,7 +114,9 @@ func relevance(err error) int {
 }
 
 // causes are the errors that keep their identity on the way to the sender. Each travels as its position, from 1, so new ones go to the end.
-var causes = []error{queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge, queue.ErrAway, queue.ErrNoQuorum, queue.ErrNoField, queue.ErrRestoring}
+var causes = []error{
+	queue.ErrFull, queue.ErrTooLate, queue.ErrTooLarge, queue.ErrAway, queue.ErrNoQuorum, queue.ErrNoField, queue.ErrRestoring, fence.ErrGivenUp,
+}
 
 // remoteError is an error of another node.
 type remoteError struct {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -80,6 +81,7 @@ func FuzzTransferBatch(f *testing.F) {
 	f.Add(encodeEnvelope(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}, nil, nil))
 	f.Add([]byte{envelopeMark, 0, batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Add(encodeEnvelope(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}, nil))
+	f.Add(encodeEnvelope(Batch{Topic: "t", Epoch: fence.Epoch{Producer: 1, Number: 2}}, nil, nil))
 	f.Add(appendFrame(nil, 7, []byte("batch")))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if number, body, err := readFrame(bytes.NewReader(b), 1<<10); err == nil && !bytes.HasPrefix(b, appendFrame(nil, number, body)) {
@@ -101,12 +103,17 @@ func TestEnvelopesAndFatesKeepTheirFormat(t *testing.T) {
 	if b, got, err := decodeEnvelope(stored, nil); err != nil || b.Topic != "t" || !slices.Equal(got, letters) {
 		t.Errorf("read %+v with %+v (%v)", b, got, err)
 	}
+	epoch := fence.Epoch{Producer: 1, Number: 2}
+	stored = wiretest.Bytes(t, encodeEnvelope(Batch{Topic: "t", Epoch: epoch}, nil, nil), "04 0000000000000001 0000000000000002 03 00 01 01't' 00 00")
+	if b, _, err := decodeEnvelope(stored, nil); err != nil || b.Topic != "t" || b.Epoch != epoch {
+		t.Errorf("read %+v (%v)", b, err)
+	}
 	read := func(b []byte) (Result, error) { return decodeResult(b), nil }
 	wiretest.Codec(t, ResultOf(nil), Result.encode, read, "01 00")
 	wiretest.Codec(t, Result{Fate: Stored, Detail: "012"}, Result.encode, read, "01 00 '012'")
 	for stored, cause := range map[string]error{
 		"00 00": nil, "02 01": queue.ErrFull, "02 02": queue.ErrTooLate, "02 03": queue.ErrTooLarge, "03 04": queue.ErrAway, "00 05": queue.ErrNoQuorum,
-		"02 06": queue.ErrNoField,
+		"02 06": queue.ErrNoField, "02 08": fence.ErrGivenUp,
 	} {
 		wiretest.Codec(t, ResultOf(remoteError{"why", cause}), Result.encode, read, stored+"'why'")
 	}

@@ -28,7 +28,7 @@ const (
 // OthersMayTake reports whether a publish that has failed here should be forwarded. A batch that a policy refuses is not: a limit that only
 // moves publishers to the next node would apply no backpressure.
 func OthersMayTake(err error) bool {
-	return err != nil && !queue.Refused(err) && !errors.Is(err, queue.ErrExiting)
+	return err != nil && !refused(err) && !errors.Is(err, queue.ErrExiting)
 }
 
 // Forward publishes a batch on another node after this one has rejected it with reason. If no node accepts it, the error wraps reason.

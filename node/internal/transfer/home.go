@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -23,15 +24,15 @@ var ErrNewHome = errors.New("the topic's home has changed")
 
 // PublishAtHome forwards a client's batch to the topic's home, after storing it here has failed with reason. If the
 // home changes meanwhile, it calls startOver.
-func (s *Sender) PublishAtHome(t *queue.Topic, p *policy.Limits, batch []message.Message, reason error, startOver func() error) error {
+func (s *Sender) PublishAtHome(e fence.Epoch, t *queue.Topic, p *policy.Limits, batch []message.Message, reason error, startOver func() error) error {
 	sh := &shipment{
-		Batch: Batch{Topic: t.Name(), Messages: batch, Safety: p.Safety()},
+		Batch: Batch{Topic: t.Name(), Messages: batch, Safety: p.Safety(), Epoch: s.epochToSend(e, p)},
 		kind:  Forwarded, timeout: homeTimeout, home: p.Home,
 	}
 	if !p.Dedupe.IsZero() {
 		sh.kind, sh.repeatable = Deduped, allHaveIDs(p, batch)
 	}
-	err := s.storeAtHome(t, sh, reason, func() error { return t.Put(batch) })
+	err := s.storeAtHome(t, sh, reason, func() error { return s.o.Fences.Put(e, t, batch) })
 	message.SetRepeats(batch, sh.detail)
 	if errors.Is(err, ErrNewHome) {
 		err = startOver()
@@ -42,6 +43,14 @@ func (s *Sender) PublishAtHome(t *queue.Topic, p *policy.Limits, batch []message
 		}
 	}
 	return sh.publisherError(err)
+}
+
+// epochToSend returns the epoch that travels with a command to its home, or none if that needs none or may not know the format.
+func (s *Sender) epochToSend(e fence.Epoch, p *policy.Limits) fence.Epoch {
+	if e.AppliesUnder(p) && s.o.Peers.Protocol() >= epochProtocol {
+		return e
+	}
+	return fence.Epoch{}
 }
 
 // allHaveIDs reports whether every message has an id for dedupe, which makes the batch safe to send twice.
@@ -85,7 +94,7 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, store
 		}
 		r := s.sendHome(sh)
 		switch {
-		case r.Fate == Stored || queue.Refused(r.Err):
+		case r.Fate == Stored || refused(r.Err):
 			sh.detail = r.Detail
 			return r.Err
 		case sh.endsSearch(r):

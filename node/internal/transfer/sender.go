@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
@@ -34,6 +35,7 @@ type Options struct {
 	Broker     *queue.Broker
 	Registry   *registry.Registry
 	Peers      *peers.Peers
+	Fences     *fence.Fences
 	Policies   func() policy.Rules
 	MaxMsgSize int64
 	Log        *slog.Logger
@@ -98,7 +100,7 @@ func (sh *shipment) endsSearch(r Result) bool {
 	case r.Fate == Unknown && !sh.repeatable:
 		return true
 	}
-	return queue.Refused(r.Err) && !sh.home.IsZero() // otherwise the next node may have room
+	return refused(r.Err) && !sh.home.IsZero() // otherwise the next node may have room
 }
 
 // send offers a shipment to nodes in turn, until one stores it or no further node may be tried.

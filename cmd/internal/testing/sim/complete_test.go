@@ -111,6 +111,9 @@ func usedByPlans(t *testing.T) map[string]bool {
 			run("mesh nodes=3", s, stepf("forget"))
 		} else if s.Verb == "backup" {
 			run("mesh\npolicy durability=disk\npublish", s, stepf("wait for=1m"))
+		} else if s.Verb == "traffic" { // it runs in the background
+			s.Args = append([]string{"node=1"}, s.Args...)
+			run("mesh\ncreate", s, stepf("wait for=1s"))
 		} else {
 			s.Args = append([]string{"node=1"}, s.Args...)
 			run("mesh\ncreate", s)

@@ -85,16 +85,46 @@ func (w *world) awaitEmpty(s Step) {
 	}
 }
 
-// sendByClient publishes with a producer of node/client. It has one node, because the model must know where a message is.
-func (w *world) sendByClient(node int, topic, body string, delay time.Duration) answer {
+// newProducer returns a producer of node/client that tries some nodes in turn.
+func (w *world) newProducer(nodes ...int) *client.Producer {
+	var addresses []string
+	for _, node := range nodes {
+		addresses = append(addresses, ip(node)+tcpPort)
+	}
 	config := nsq.NewConfig()
 	config.AuthSecret = w.users.client
-	p, err := client.NewProducer(ip(node)+tcpPort, config)
+	p, err := client.NewProducer(strings.Join(addresses, ","), config)
 	must(err)
-	defer p.Stop()
 	p.SetLogger(clientLog{w}, nsq.LogLevelWarning)
+	p.SetDialer(func(ctx context.Context, _, address string) (net.Conn, error) {
+		conn, err := w.dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return producerTap{conn, w}, nil
+	})
+	return p
+}
+
+// producerTap is a connection of a producer of node/client. It notes the one command that only such a producer sends.
+type producerTap struct {
+	net.Conn
+	w *world
+}
+
+func (t producerTap) Write(b []byte) (int, error) {
+	if bytes.HasPrefix(b, []byte("EPOCH ")) {
+		t.w.use("EPOCH")
+	}
+	return t.Conn.Write(b)
+}
+
+// sendByClient publishes with a producer of node/client. It has one node, because the model must know where a message is.
+func (w *world) sendByClient(node int, topic, body string, delay time.Duration) answer {
+	p := w.newProducer(node)
+	defer p.Stop()
 	p.SetTimeout(patience)
-	p.SetDialer(func(ctx context.Context, _, address string) (net.Conn, error) { return w.dial(ctx, address) })
+	var err error
 	if delay > 0 {
 		err = p.DeferredPublish(topic, delay, []byte(body))
 	} else {

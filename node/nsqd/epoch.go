@@ -1,0 +1,33 @@
+package nsqd
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// A client that sends "epochs" in IDENTIFY gets it back, and may then send "EPOCH producer number", which has no response.
+// The publishes and cancels that follow belong to that epoch; package fence says what for.
+
+// fencer is a Broker that refuses the commands that a producer has given up.
+type fencer interface {
+	PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []message.Message) error
+	CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
+}
+
+// setEpoch handles EPOCH. No command is gathered.
+func (c *conn) setEpoch(producer, number []byte) error {
+	id, err := strconv.ParseUint(string(producer), 16, 64)
+	if err != nil || id == 0 {
+		return fail(invalid, "EPOCH needs a producer of up to 16 hex digits, other than 0")
+	}
+	n, err := strconv.ParseUint(string(number), 10, 64)
+	if err != nil {
+		return fail(invalid, "EPOCH needs a decimal number after the producer")
+	}
+	c.epoch = fence.Epoch{Producer: id, Number: n}
+	return nil
+}
