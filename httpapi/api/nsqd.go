@@ -65,6 +65,8 @@ type Topic struct {
 	ForgottenIDsLately  bool  `json:"forgotten_ids_lately,omitempty"`              // there was one in the last ten minutes
 	RefusedWithoutField int64 `json:"refused_without_field,omitempty"`             // publishes that require-fields has refused
 
+	MissingFields map[string]string `json:"missing_fields,omitempty"` // those of key, dedupe and replace that all bodies of the last ten minutes have lacked, by setting
+
 	ReplacedCount  int64 `json:"replaced_count,omitempty"`  // unfinished messages that a later publish has replaced
 	CancelledCount int64 `json:"cancelled_count,omitempty"` // unfinished messages that were cancelled
 	JobIDs         int64 `json:"job_ids,omitempty"`         // that replace has in memory now

@@ -133,6 +133,28 @@ func (f Field) Includes(other Field) bool {
 	return !slices.ContainsFunc(other.parts(), func(p part) bool { return !slices.Contains(f.parts(), p) })
 }
 
+// Encloses is like Includes, but a part of the other field may also lie inside one of f, as /order/id does in /order.
+func (f Field) Encloses(other Field) bool {
+	for _, inner := range other.parts() {
+		if !slices.ContainsFunc(f.parts(), inner.liesIn) {
+			return false
+		}
+	}
+	return true
+}
+
+func (p part) liesIn(outer part) bool {
+	switch outer.kind {
+	case wholeBody:
+		return p.kind != none
+	case pointer:
+		return p.kind == pointer && strings.HasPrefix(p.path, outer.path)
+	case byteRange:
+		return p.kind == byteRange && outer.from <= p.from && p.to <= outer.to
+	}
+	return false
+}
+
 func (f Field) parts() []part {
 	if !f.Several() {
 		return []part{f.part}

@@ -10,3 +10,20 @@ func TestIncludes(t *testing.T) {
 		}
 	}
 }
+
+func TestEncloses(t *testing.T) {
+	for _, c := range []struct {
+		outer, inner string
+		want         bool
+	}{
+		{"body", "/a,bytes:0-4", true}, {"body", "", false}, {"", "/a", false}, {"/a", "body", false},
+		{"/a", "/a/b", true}, {"/a", "/ab", false}, {"/a/b", "/a", false}, {"/a,/b", "/b/c,/a", true}, {"/a", "/a,/b", false},
+		{"bytes:2-8", "bytes:2-4", true}, {"bytes:2-8", "bytes:1-4", false}, {"bytes:2-8", "bytes:4-9", false},
+	} {
+		outer, _ := Parse(c.outer)
+		inner, _ := Parse(c.inner)
+		if outer.Encloses(inner) != c.want {
+			t.Errorf("%+v: got the opposite", c)
+		}
+	}
+}

@@ -54,6 +54,21 @@ func (f Field) Value(body string) (string, Presence) {
 	return string(joined[:len(joined)-1]), least
 }
 
+// JobID is like Value for the field of replace, where only an id that is Set replaces others. If publishers are required
+// to send the field, a part that is 0 counts as meant, unless all parts are.
+func (f Field) JobID(body string, required bool) (string, Presence) {
+	id, presence := f.Value(body)
+	if presence != Zero || !required {
+		return id, presence
+	}
+	for _, p := range f.parts() {
+		if _, ofPart := p.value(body); ofPart == Set {
+			return id, Set
+		}
+	}
+	return id, Zero
+}
+
 // ParseValue returns the Value that a user means by a text. The parts of a composite field are separated by commas, and
 // may be quoted as in CSV.
 func (f Field) ParseValue(text string) (string, error) {

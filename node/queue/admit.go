@@ -26,7 +26,7 @@ func (t *Topic) admit(r *route, sink Stream, batch []message.Message, from publi
 	case len(r.owed) > 0: // a channel that should get the batch is missing here
 		return r.owedError()
 	case r.policy != nil && from != otherNode:
-		if err := t.checkPolicy(r, batch); err != nil {
+		if err := t.checkPolicy(r, batch, from); err != nil {
 			return err
 		}
 	}
@@ -77,7 +77,7 @@ func (t *Topic) noteRefusal(err error) error {
 }
 
 // checkPolicy refuses a batch that would exceed max-defer or max-depth. The route has a policy.
-func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
+func (t *Topic) checkPolicy(r *route, batch []message.Message, from publisher) error {
 	p := r.policy
 	if err := t.checkDelays(p, batch); err != nil {
 		return err
@@ -85,7 +85,21 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message) error {
 	if p.MaxDepth == 0 || p.DropOldest {
 		return nil
 	}
-	return t.checkDepth(r, int64(len(batch)))
+	err := t.checkDepth(r, int64(len(batch)))
+	jobs, knowsIDs := r.sink.(replacer)
+	if err == nil || from != client || !knowsIDs { // only a client's messages replace others
+		return err
+	}
+	if added := int64(len(batch)) - jobs.CountReplacing(batch); added > 0 {
+		return t.checkDepth(r, added)
+	}
+	return nil
+}
+
+// replacer is a Stream that knows how many messages of a batch would replace another. Those add no job to the topic, so
+// max-depth does not count them.
+type replacer interface {
+	CountReplacing(batch []message.Message) int64
 }
 
 func (t *Topic) checkDelays(p *policy.Limits, batch []message.Message) error {

@@ -19,6 +19,7 @@ type fieldChecks struct {
 	refused, duplicates, withoutID atomic.Int64
 	replaced, cancelled            atomic.Int64
 	otherBodies, forgotten         incidents
+	absences                       absences
 }
 
 // requireFields applies require-fields to the key of each message and, if withIDs is set, to its ids.
@@ -54,15 +55,18 @@ func (f *fieldChecks) publishOnce(sink Stream, batch []message.Message) ([]messa
 	return once.Stored, nil
 }
 
-func (f *fieldChecks) addStats(s *api.Topic, sink Stream) {
+func (f *fieldChecks) addStats(s *api.Topic, r *route) {
+	if r.policy != nil && !r.away {
+		s.MissingFields = f.absences.read(r.policy)
+	}
 	s.RefusedWithoutField, s.Duplicates, s.WithoutID = f.refused.Load(), f.duplicates.Load(), f.withoutID.Load()
 	s.OtherBodies, s.OtherBodiesLately = f.otherBodies.read()
 	s.ForgottenIDs, s.ForgottenIDsLately = f.forgotten.read()
 	s.ReplacedCount, s.CancelledCount = f.replaced.Load(), f.cancelled.Load()
-	if index, ok := sink.(Canceller); ok {
+	if index, ok := r.sink.(Canceller); ok {
 		s.JobIDs = index.JobIDs()
 	}
-	if window, ok := sink.(interface{ RememberedIDs() int64 }); ok {
+	if window, ok := r.sink.(interface{ RememberedIDs() int64 }); ok {
 		s.RememberedIDs = window.RememberedIDs()
 	}
 }

@@ -47,8 +47,8 @@ func (r *route) replaceInObservers(batch []message.Message) {
 	}
 	news := outdated{field: r.policy.Replace, marks: marks{}}
 	for i := range batch {
-		if key, presence := news.keyOf(&batch[i]); presence == field.Set {
-			news.marks[key] = mark{batch[i].ID, message.ByReplace}
+		if id, presence := news.field.JobID(batch[i].Body, r.policy.RequireFields); presence == field.Set {
+			news.marks[sha256.Sum256([]byte(id))] = mark{batch[i].ID, message.ByReplace}
 		}
 	}
 	for _, c := range r.observers {

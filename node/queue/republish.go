@@ -72,7 +72,7 @@ func (t *Topic) Republish(batch []message.Message) error {
 		// The batch would travel to the topic's home as moved messages, which are accepted even beyond max-depth.
 		return fmt.Errorf("%w, and only the home can check max-depth for dead letters: publish them there", ErrAway)
 	default:
-		if err := t.checkPolicy(r, batch); err != nil {
+		if err := t.checkPolicy(r, batch, thisNode); err != nil {
 			return t.noteRefusal(err)
 		}
 	}

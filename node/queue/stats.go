@@ -59,7 +59,7 @@ func (t *Topic) stats(only string) api.Topic {
 		Restoring:    restoring(r.policy),
 		Channels:     make([]api.Channel, 0, len(r.channels)),
 	}
-	t.fields.addStats(&s, r.sink)
+	t.fields.addStats(&s, r)
 	for _, stream := range r.streams {
 		s.Replicated += replicatedIn(stream)
 	}
@@ -227,10 +227,10 @@ const alwaysMoved = 0
 func (t *Topic) statsHash() uint64 {
 	r := t.route.Load()
 	var s api.Topic
-	t.fields.addStats(&s, r.sink)
+	t.fields.addStats(&s, r)
 	hash := mixHash(1, [...]int64{
 		int64(t.messages.Load()), int64(t.refusals.Load()), t.depth(), t.queue.lost().Total(), t.lessSafe(), t.oldestWaiting(),
-		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, s.JobIDs, s.CancelledCount, // these also change when no message is stored
+		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, s.JobIDs, s.CancelledCount, int64(len(s.MissingFields)), // these also change when no message is stored
 	})
 	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately})
 	for _, c := range r.channels {

@@ -202,6 +202,9 @@ func (t *Topic) prepare(r *route, sink Stream, batch []message.Message, req *req
 			return false, err
 		}
 	}
+	if req.hasIDs() && sink != nil && r.policy != nil { // fields work only in a journal
+		t.fields.absences.note(r.policy, batch)
+	}
 	t.lowerSurplus()
 	return t.fillHeaders(batch, req.from), nil
 }

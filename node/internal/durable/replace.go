@@ -17,20 +17,21 @@ func (t *Topic) setIndexes() {
 		if state.replaces() && state.isSink(s) && !s.IsAway() {
 			home = s
 		} else {
-			s.setIndex(field.Field{})
+			s.setIndex(field.Field{}, false)
 		}
 	}
 	if home != nil { // last, because all indexes of the topic use one account of the budget
-		home.setIndex(state.policy.Replace)
+		home.setIndex(state.policy.Replace, state.policy.RequireFields)
 	}
 }
 
 func (s *topicState) replaces() bool { return s.policy != nil && !s.policy.Replace.IsZero() }
 
 // setIndex indexes the stream by a field, or by none. Topic.opening is held.
-func (s *stream) setIndex(f field.Field) {
+func (s *stream) setIndex(f field.Field, required bool) {
 	old := s.index.Load()
 	if old != nil && old.Field == f {
+		old.Required.Store(required)
 		return
 	}
 	if old != nil {
@@ -39,6 +40,7 @@ func (s *stream) setIndex(f field.Field) {
 	var index *replace.Index
 	if !f.IsZero() {
 		index = replace.New(f, s.stored, s.topic.queue)
+		index.Required.Store(required)
 		index.Start()
 	}
 	s.index.Store(index)
@@ -80,6 +82,14 @@ func (s *stream) Cancel(id string) (messages int, _ message.Cancellation, _ erro
 func (s *stream) JobIDs() int64 {
 	if index := s.index.Load(); index != nil {
 		return index.Len()
+	}
+	return 0
+}
+
+// CountReplacing returns how many messages of a client's batch would replace another.
+func (s *stream) CountReplacing(batch []message.Message) int64 {
+	if index := s.index.Load(); index != nil {
+		return index.CountReplacing(batch)
 	}
 	return 0
 }

@@ -3,6 +3,7 @@ package durable
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -31,7 +32,7 @@ func wantRevoked(t *testing.T, b *testBroker, c *queue.Channel, replaced, cancel
 	}
 }
 
-func TestRemindersAreMovedAndCancelledInEveryChannel(t *testing.T) {
+func TestRemindersAreRescheduledAndCancelledInEveryChannel(t *testing.T) {
 	for _, delay := range []time.Duration{50 * time.Millisecond, 10 * time.Second, time.Hour} {
 		withKeys(t, replaceByLetter, func(t *testing.T, b *testBroker, tp *queue.Topic, served *queue.Channel) {
 			_, unserved := durableChannel(t, b, "orders", "unserved")
@@ -218,5 +219,80 @@ func TestNewIDsAreRefusedWhileMemoryIsShort(t *testing.T) {
 		finishDue(t, subscribe(t, c, 100))
 		time.Sleep(100 * time.Millisecond)
 		must(t, put(stored))
+	})
+}
+
+func TestRequiredIDCountsUnlessAllItsPartsAreZero(t *testing.T) {
+	const first, unset = `{"user":17,"step":0}`, `{"user":0,"step":0}`
+	withKeys(t, "replace=/user,/step", func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
+		_, observer := durableChannel(t, b, "orders", "watch#ephemeral")
+		putBodies(t, tp, first, first)
+		wantRevoked(t, b, c, 0, 0)
+		b.setPolicy(limitsOf(t, "replace=/user,/step require-fields=true"))
+		putBodies(t, tp, first, unset, unset)
+		wantNow(t, subscribe(t, observer, 10), first, unset, unset)
+		mustDeliverOnly(t, c, []string{first, unset, unset})
+	})
+}
+
+func TestMaxDepthCountsOnlyNewJobs(t *testing.T) {
+	for _, paused := range []bool{false, true} {
+		withKeys(t, replaceByLetter+"max-depth=3", func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
+			tp.Pause(paused)
+			putBodies(t, tp, "a1", "b1")
+			putBodies(t, tp, "a2", "b2", "c1")
+			b.setPolicy(limitsOf(t, replaceByLetter+"max-depth=2"))
+			putBodies(t, tp, "c2")
+			for i, err := range []error{
+				tp.Put([]message.Message{{Body: "a3"}, {Body: "d1"}}),
+				tp.Put([]message.Message{{Body: "\x00 has no id"}}),
+				tp.Republish([]message.Message{{Body: "a letter, which replaces nothing"}}),
+			} {
+				if !errors.Is(err, queue.ErrFull) {
+					t.Errorf("publish %d returns %v, want ErrFull", i, err)
+				}
+			}
+			tp.Pause(false)
+			mustDeliverOnly(t, c, []string{"a2", "b2", "c2"})
+		})
+	}
+}
+
+func TestFieldThatNoRecentBodyHasIsReported(t *testing.T) {
+	for _, setting := range []string{"key", "dedupe", "replace"} {
+		withKeys(t, setting+"=/id", func(t *testing.T, b *testBroker, tp *queue.Topic, _ *queue.Channel) {
+			want := func(field, when string) {
+				t.Helper()
+				if got := b.topicStats(tp).MissingFields; got[setting] != field || len(got) > 1 {
+					t.Errorf("%s, %s: got %v, want %q", setting, when, got, field)
+				}
+			}
+			lacking := slices.Repeat([]string{`{"ID":1}`}, 3)
+			putBodies(t, tp, lacking[0])
+			want("", "after one body")
+			putBodies(t, tp, lacking...)
+			want("/id", "after several")
+			putBodies(t, tp, lacking[0], `{"id":1}`)
+			time.Sleep(5 * time.Minute)
+			putBodies(t, tp, lacking...)
+			want("", "while some have it")
+			time.Sleep(6 * time.Minute)
+			want("/id", "when none has it any more")
+			time.Sleep(5 * time.Minute)
+			want("", "without recent bodies")
+			putBodies(t, tp, lacking[0])
+			want("/id", "when they go on")
+			b.setPolicy(limitsOf(t, setting+"=/ID"))
+			want("", "under the corrected policy")
+		})
+	}
+}
+
+func TestIDsThatAreAllZeroAreReportedAsMissing(t *testing.T) {
+	withKeys(t, "replace=/id require-fields=true", func(t *testing.T, b *testBroker, tp *queue.Topic, _ *queue.Channel) {
+		putBodies(t, tp, slices.Repeat([]string{`{"id":0}`}, 3)...)
+		if got := b.topicStats(tp).MissingFields; got["replace"] != "/id" {
+			t.Errorf("got %v", got)
+		}
 	})
 }

@@ -188,7 +188,7 @@ func (t *Topic) leave(which func(*stream) bool) {
 	for _, s := range t.streams() {
 		if which(s) {
 			t.queue.RemoveStream(s)
-			s.setIndex(field.Field{})
+			s.setIndex(field.Field{}, false)
 		}
 	}
 	t.change(func(state *topicState) { state.streams = slices.DeleteFunc(state.streams, which) })

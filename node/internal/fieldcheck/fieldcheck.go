@@ -59,7 +59,7 @@ func (s *Sample) Try(p *policy.Limits, m *message.Message, now int64) {
 	} else if !p.Key.IsZero() {
 		s.WithoutKey++
 	}
-	if id, presence := p.Replace.Value(m.Body); presence == field.Set {
+	if id, presence := p.Replace.JobID(m.Body, p.RequireFields); presence == field.Set {
 		s.ReplaceIDs = withSums(s.ReplaceIDs, crc32.ChecksumIEEE([]byte(id)))
 	} else if !p.Replace.IsZero() {
 		s.Irreplaceable++
@@ -118,7 +118,7 @@ func (s *Sample) Warnings(p policy.Limits) (all []string) {
 	warn(s.ZeroID, suspiciousCount, "have 0 or false for dedupe=%v, which looks unset, so only repeats of their whole bodies are left out", p.Dedupe)
 	warn(s.countIDCollisions(int64(p.DedupeWindow)), 1,
 		"have the id of a different message, so dedupe=%v will leave out new ones like them; an id may be several fields, as in /source,/id", p.Dedupe)
-	warn(s.Irreplaceable, 1, "have no value, or 0, for replace=%v, so they cannot be replaced or cancelled", p.Replace)
+	warn(s.Irreplaceable, 1, "have no value, or 0, for replace=%v, so they cannot be rescheduled", p.Replace)
 	if len(s.ReplaceIDs) == 1 {
 		warn(s.Tried-s.Refused-s.Irreplaceable, suspiciousCount, "have the same value for replace=%v, so one publish will replace them all", p.Replace)
 	}

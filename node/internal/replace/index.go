@@ -18,6 +18,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 	"weak"
 
@@ -41,6 +42,8 @@ type Index struct {
 	Field  field.Field
 	sink   *journal.Topic // takes the publishes
 	budget Budget
+
+	Required atomic.Bool // the policy has require-fields; it does not change which ids the index holds
 
 	upkeep    sleep.Mutex // held while ids are read or swept; guards lastSweep
 	lastSweep time.Time

@@ -17,7 +17,7 @@ type messageID struct {
 func (id messageID) given() bool { return id.digest != digest{} }
 
 func (x *Index) idOf(m *message.Message) messageID {
-	value, presence := x.Field.Value(m.Body)
+	value, presence := x.Field.JobID(m.Body, x.Required.Load())
 	if !presence.Given() {
 		return messageID{}
 	}
@@ -53,7 +53,7 @@ func (x *Index) Cancel(id string) ([]journal.Revocation, error) {
 	return w.revoked, err
 }
 
-// admit refuses a batch with new ids that do not fit into memory. Known jobs can always be moved.
+// admit refuses a batch with new ids that do not fit into memory. Known jobs can always be rescheduled.
 func (x *Index) admit(ids []messageID) error {
 	if x.budget.RoomForIDs(int64(len(ids))*idBytes) == nil || x.countNew(ids) == 0 {
 		return nil
@@ -66,12 +66,30 @@ func (x *Index) countNew(ids []messageID) (n int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, id := range ids {
-		known := id.replaces && slices.ContainsFunc(x.logs, func(l *indexedLog) bool { return l.ids.has(id.digest) })
-		if id.given() && !known {
+		if id.given() && !x.replacesKnown(id) {
 			n++
 		}
 	}
 	return n
+}
+
+// CountReplacing returns how many messages of a batch would replace another, which may have been finished just now.
+func (x *Index) CountReplacing(batch []message.Message) (n int64) {
+	_ = x.catchUp() // ids that cannot be read count as new
+	for i := range batch {
+		id := x.idOf(&batch[i])
+		x.mu.Lock()
+		if x.replacesKnown(id) {
+			n++
+		}
+		x.mu.Unlock()
+	}
+	return n
+}
+
+// replacesKnown reports whether a message with this id replaces one that the index has. x.mu is held.
+func (x *Index) replacesKnown(id messageID) bool {
+	return id.replaces && slices.ContainsFunc(x.logs, func(l *indexedLog) bool { return l.ids.has(id.digest) })
 }
 
 // write is a publish or a cancel on its way through the journal. It implements journal.Revoker.

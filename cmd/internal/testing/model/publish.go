@@ -401,8 +401,9 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	if one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm() {
 		invariants.Sometimes("check: max-defer")
 	}
+	mayOnlyReplace := p.replaces && !b.lacksJob
 	switch {
-	case o == OK && bounded && m.leastWaiting(b) >= p.maxDepth:
+	case o == OK && bounded && !mayOnlyReplace && m.leastWaiting(b) >= p.maxDepth:
 		m.Broken("limit", "node %d took a message beyond max-depth", b.node)
 	case o == OK && one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm():
 		m.Broken("limit", "node %d took a message that is deferred by %v, beyond max-defer", b.node, b.delay)

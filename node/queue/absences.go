@@ -1,0 +1,87 @@
+package queue
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// A misspelt field turns its setting off without an error: each publish succeeds, and nothing is replaced. So a topic
+// notices when no recent body has a field. It is no mistake if only some bodies lack it.
+
+const (
+	minAbsences   = 3           // fewer bodies without the field may be somebody's test
+	recheckFields = time.Minute // after a body has had a field, no other is searched for it this long
+)
+
+// fieldSettings names the results of fieldsOf.
+var fieldSettings = [...]string{policy.Key, policy.Dedupe, policy.ReplaceSetting}
+
+func fieldsOf(p *policy.Limits) [len(fieldSettings)]*field.Field {
+	return [...]*field.Field{&p.Key, &p.Dedupe, &p.Replace}
+}
+
+// absences has an entry for each of fieldSettings. Concurrent publishers may overwrite each other's, which the next
+// batch corrects.
+type absences [len(fieldSettings)]atomic.Pointer[absence]
+
+// absence says when the bodies of clients last had a field. It is replaced, never changed.
+type absence struct {
+	field         field.Field
+	found, missed time.Time
+	count         int // of the bodies that have lacked it since it was found
+}
+
+// note looks for the fields of a policy in a client's batch.
+func (all *absences) note(p *policy.Limits, batch []message.Message) {
+	for i, f := range fieldsOf(p) {
+		if f.IsZero() {
+			continue
+		}
+		last := all[i].Load()
+		if last == nil || last.field != *f {
+			last = &absence{field: *f}
+		} else if time.Since(last.found) < recheckFields {
+			continue
+		}
+		if anyHas(batch, p, fieldSettings[i], *f) {
+			all[i].Store(&absence{field: *f, found: time.Now()})
+		} else {
+			all[i].Store(&absence{field: *f, found: last.found, missed: time.Now(), count: last.count + len(batch)})
+		}
+	}
+}
+
+// anyHas reports whether some body has a value that the setting can use.
+func anyHas(batch []message.Message, p *policy.Limits, setting string, f field.Field) bool {
+	needed := field.Zero
+	if setting == policy.ReplaceSetting { // an id of 0 replaces nothing
+		needed = field.Set
+	}
+	for i := range batch {
+		if _, presence := f.JobID(batch[i].Body, p.RequireFields); presence >= needed {
+			return true
+		}
+	}
+	return false
+}
+
+// read returns the fields of a policy that recent bodies have all lacked, by their settings, or nil.
+func (all *absences) read(p *policy.Limits) (missing map[string]string) {
+	for i, f := range fieldsOf(p) {
+		a := all[i].Load()
+		if a == nil || a.field != *f || a.count < minAbsences {
+			continue
+		}
+		if time.Since(a.missed) < incidentLasts && time.Since(a.found) >= incidentLasts {
+			if missing == nil {
+				missing = map[string]string{}
+			}
+			missing[fieldSettings[i]] = f.String()
+		}
+	}
+	return missing
+}
