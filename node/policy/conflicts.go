@@ -7,7 +7,7 @@ import (
 )
 
 // Some settings cannot work together. A change or a file that combines them is refused. They can still meet, from a
-// config file and the mesh, or from two changes at once. replace is then off, and a tick that fails needs attention.
+// config file and the mesh, or from two changes at once. replace is then off, or the ticks fail, and Clashes says so.
 
 // conflict returns why settings cannot work together, or "". l is not yet completed.
 func (l Limits) conflict() string {

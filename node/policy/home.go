@@ -211,7 +211,8 @@ func homeNotes(before, after Limits) (all []string) {
 		all = append(all, "order and limits by key begin when all nodes have this policy and the older messages are finished")
 	}
 	if after.replacesOtherThan(before) && !before.Homed() {
-		all = append(all, "older messages can be replaced or cancelled once they have moved to the topic's home; a memory topic's jobs in flight move only if they come back")
+		all = append(all, "older jobs can be rescheduled or cancelled once they have moved to the topic's home; "+
+			"on a memory topic, a job that a worker has now moves there only if it is requeued or times out")
 	}
 	if before.Homed() && after.Homed() && after.Safety() > before.Safety() {
 		all = append(all, "publishes go on with the present safety until the stored messages are copied to a safer journal")

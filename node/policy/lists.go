@@ -83,6 +83,9 @@ func (r Rules) Doubts(rule Rule) []string {
 	if conflict := r.Conflict(rule); conflict != "" {
 		all = append(all, conflict)
 	}
+	if skips := r.ForPattern(rule.Pattern).skipsReschedules(); skips != "" && rule.Policy[ReplaceSetting] != "" {
+		all = append(all, skips)
+	}
 	return all
 }
 

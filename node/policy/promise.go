@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
@@ -81,7 +82,7 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 	said := map[string]bool{"": true}
 	for _, name := range r.reachOf(pattern) {
 		now, next := r.ForPattern(name), after.ForPattern(name)
-		for _, endOf := range []func(now, next Limits) string{endOfOrder, endOfDedupe, endOfReplace, endOfSchedule, endOfRestore} {
+		for _, endOf := range promises {
 			if end := endOf(now, next); !said[end] {
 				said[end] = true
 				all = append(all, name+": "+end)
@@ -89,6 +90,10 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 		}
 	}
 	return all
+}
+
+var promises = []func(now, next Limits) string{
+	endOfOrder, endOfDedupe, endOfReplace, endOfReschedules, endOfLongDelays, endOfSchedule, endOfRestore,
 }
 
 // endOfOrder returns a warning if a policy change ends the order by key, or the limit in flight for each key, or "".
@@ -121,7 +126,28 @@ func endOfDedupe(now, next Limits) string {
 // endOfReplace returns a warning if a policy change ends replace by a field, or "".
 func endOfReplace(now, next Limits) string {
 	if now.replacesOtherThan(next) {
-		return fmt.Sprintf("replace by %v ends, so messages can no longer be moved or cancelled by that id", now.Replace)
+		return fmt.Sprintf("replace by %v ends, so jobs can no longer be rescheduled or cancelled by that id; the stored ones stay due", now.Replace)
+	}
+	return ""
+}
+
+// endOfReschedules returns a warning if a policy change makes dedupe skip reschedules, or "".
+func endOfReschedules(now, next Limits) string {
+	if warning := next.skipsReschedules(); warning != now.skipsReschedules() {
+		return warning
+	}
+	return ""
+}
+
+// defaultReqTimeout is the longest delay on a memory topic, unless a node has another --max-req-timeout.
+const defaultReqTimeout = time.Hour
+
+// endOfLongDelays returns a warning if max-defer loses its effect because a topic is no longer durable, or "". That is
+// easy to miss if only replace or schedule has made it durable.
+func endOfLongDelays(now, next Limits) string {
+	if now.Durable() && !next.Durable() && next.MaxDefer > defaultReqTimeout {
+		return fmt.Sprintf("a memory topic refuses delays beyond --max-req-timeout, despite max-defer=%s; durability=disk keeps them possible",
+			typed.FormatDuration(next.MaxDefer))
 	}
 	return ""
 }

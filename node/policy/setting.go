@@ -275,7 +275,7 @@ var settings = []Setting{
 	{dedupeMaxIDs, onOrder, kept, "number",
 		"ids that dedupe keeps in memory for a topic, 40,000,000 if unset; beyond that the window is shorter", setDedupeMaxIDs},
 	{ReplaceSetting, onOrder, kept, "field",
-		"part of the body, such as /id; a publish replaces the unfinished message with the same one, which can also be cancelled", setReplace},
+		"part of the body, such as /id; a publish replaces the unfinished job with the same one, so that jobs can be rescheduled and cancelled", setReplace},
 	{RequireFields, onOrder, kept, "true or false", "whether a publish is refused if a body lacks the field of key, dedupe or replace",
 		onOff(func(l *Limits, on bool) { l.RequireFields = on })},
 	{HomeSetting, onOrder, kept, "auto or node name", "where all publishes are stored; the mesh chooses by itself for the settings that need a home", setHome},

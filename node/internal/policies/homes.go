@@ -85,7 +85,7 @@ func (pc *Changer) explainHomes(c policy.Change, changed policy.Rules, report *a
 		return
 	}
 	if !next.Replace.IsZero() {
-		lost = "its stored messages cannot be replaced or cancelled until they are back, and may then run beside their replacements"
+		lost = "its stored jobs cannot be rescheduled or cancelled until they are back, and may then run beside their replacements"
 	}
 	if next.Schedule != "" {
 		lost += "; the latest tick may come again"

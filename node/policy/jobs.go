@@ -1,0 +1,104 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+)
+
+// This file says what other settings do to replace and schedule, so that commands and pages can warn of it.
+
+// Clash describes settings that work against replace or schedule.
+type Clash struct {
+	Topics   string // a name or a pattern
+	Text     string
+	Disables bool // the setting has no effect; otherwise it fails only for some publishes
+}
+
+// Clashes returns each way in which the rules keep replace or schedule from working. It leaves out the topics that a
+// more general pattern with the same clash covers.
+func (r Rules) Clashes() (all []Clash) {
+	for _, topics := range r.jobPatterns() {
+		l := r.withoutInherited(topics, "").asWritten()
+		for _, c := range []Clash{{topics, l.replaceIsOff(), true}, {topics, l.ticksFail(), true}, {topics, l.skipsReschedules(), false}} {
+			covers := func(earlier Clash) bool { return earlier.Text == c.Text && Matches(earlier.Topics, topics) }
+			if c.Text != "" && !slices.ContainsFunc(all, covers) {
+				all = append(all, c)
+			}
+		}
+	}
+	return all
+}
+
+// jobPatterns returns a pattern for each group of topics for which a rule sets replace or schedule.
+func (r Rules) jobPatterns() (all []string) {
+	for _, rule := range r {
+		if !rule.mayConflict() {
+			continue
+		}
+		for _, name := range r.reachOf(rule.Pattern) {
+			topics, _ := SplitPattern(name)
+			all = append(all, topics)
+		}
+	}
+	slices.SortFunc(all, comparePatterns)
+	return slices.Compact(all)
+}
+
+// Disagreements returns the patterns of the topics that get another replace, and another schedule, from other rules.
+func (r Rules) Disagreements(other Rules) (onReplace, onSchedule []string) {
+	for _, topics := range slices.Concat(r, other).jobPatterns() {
+		here, there := r.For(topics), other.For(topics)
+		if here.Replace != there.Replace {
+			onReplace = append(onReplace, topics)
+		}
+		if here.Schedule != there.Schedule {
+			onSchedule = append(onSchedule, topics)
+		}
+	}
+	return onReplace, onSchedule
+}
+
+func (l Limits) replaceIsOff() string {
+	if why := l.replaceConflict(); why != "" {
+		return "jobs cannot be rescheduled or cancelled: " + why
+	}
+	return ""
+}
+
+// ticksFail returns why no tick of a schedule can be published, or "". A tick needs no id for dedupe or replace.
+func (l Limits) ticksFail() string {
+	onlyKey := Limits{Schedule: l.Schedule, Key: l.Key, RequireFields: l.RequireFields, homeText: l.homeText}
+	if why := onlyKey.scheduleConflict(); why != "" {
+		return "no ticks come: " + why
+	}
+	return ""
+}
+
+// skipsReschedules returns a warning if dedupe takes reschedules for duplicates, or "". That is accepted, because the
+// bodies may carry a version.
+func (l Limits) skipsReschedules() string {
+	switch {
+	case l.Replace.IsZero() || l.Dedupe.IsZero() || l.replaceConflict() != "":
+	case l.Replace.Encloses(l.Dedupe):
+		return fmt.Sprintf("dedupe=%v skips each reschedule within its window, because it is a part of replace=%v", l.Dedupe, l.Replace)
+	case l.Dedupe.Encloses(l.Replace) && !l.Dedupe.Includes(l.Replace): // /id,/version is meant for this
+		return fmt.Sprintf("dedupe=%v skips a reschedule that changes only the delay, and a cancelled job that is set again, "+
+			"within its window; give each publish a version, or set dedupe=off", l.Dedupe)
+	}
+	return ""
+}
+
+// HasJobsIn reports whether a dead-letter topic gets letters from a topic with replace.
+func (r Rules) HasJobsIn(deadLetterTopic string) bool {
+	for _, rule := range r {
+		if rule.Policy[DeadLetter] != deadLetterTopic {
+			continue
+		}
+		for _, name := range r.reachOf(rule.Pattern) {
+			if l := r.ForPattern(name); l.DeadLetter == deadLetterTopic && !l.Replace.IsZero() {
+				return true
+			}
+		}
+	}
+	return false
+}
