@@ -24,7 +24,7 @@ usage: nsqmesh backup restore [options] FILE
         one topic with its policy, into a running mesh
 
     nsqmesh backup restore monday.backup --topic=orders --as=orders_monday
-        beside the topic that is in use
+        beside the topic that is in use, and without its schedule
 
     zstdcat monday.backup.zst | nsqmesh backup restore -
         from a pipe, by way of a temporary file in $TMPDIR

@@ -50,3 +50,21 @@ func TestPoliciesAreAdaptedToTheMesh(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyGetsNoScheduleAndStaysDurable(t *testing.T) {
+	for _, c := range []struct{ backup, as, want, note string }{
+		{"mesh jobs schedule=@daily", "jobs", "schedule=@daily", "gets the policy"},
+		{"mesh jobs schedule=@daily", "copy", "home=auto", "does not get the schedule"},
+		{"file jobs schedule=@daily replace=/id", "copy", "replace=/id", "cancelled since the backup"},
+	} {
+		chosen := &choice{oldName: map[string]string{c.as: "jobs"}}
+		chosen.Policies, chosen.Topics = parseRules(c.backup), []Topic{{Name: c.as, Channels: []Channel{{Name: "mail"}}}}
+		p, err := planSingleTopics(chosen, &survey{nodes: []surveyed{{Member{Name: "node1"}, &State{}}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(p.rules) != 1 || p.rules.Of(c.as).String() != c.want || !p.rules.For(c.as).Durable() || !strings.Contains(fmt.Sprint(p.notes), c.note) {
+			t.Errorf("%+v: got %v with the notes %q", c, p.rules, p.notes)
+		}
+	}
+}

@@ -22,6 +22,7 @@ func planSingleTopics(c *choice, s *survey) (*plan, error) {
 				saved[policy.DeadLetter] = renamed
 			}
 			if channel == "" {
+				p.fitJobs(t.Name, old, saved, original.For(old))
 				p.fitStorage(t.Name, saved, original.For(old), s)
 			}
 			if err := p.addMissingSettings(patternOf(t.Name, channel), saved, s); err != nil {
@@ -66,6 +67,18 @@ func valuesOf(all []policy.Effective) policy.Policy {
 	return values
 }
 
+// fitJobs takes the schedule from the saved settings of a topic that gets a new name. Its ticks would come twice, and
+// would create the copy again after it is deleted.
+func (p *plan) fitJobs(topic, old string, saved policy.Policy, was policy.Limits) {
+	if topic != old && was.Schedule != "" {
+		delete(saved, policy.ScheduleSetting)
+		p.note("%s does not get the schedule %q of %s", topic, was.Schedule, old)
+	}
+	if !was.Replace.IsZero() {
+		p.note("%s gets its jobs as they were, also those that were rescheduled or cancelled since the backup", topic)
+	}
+}
+
 // fitStorage adapts the saved durability, replicas and home of a topic to the mesh that it is restored into. It never
 // makes the topic less safe than the mesh asks now. was is the topic's policy in the backup.
 func (p *plan) fitStorage(topic string, saved policy.Policy, was policy.Limits, s *survey) {
@@ -78,7 +91,11 @@ func (p *plan) fitStorage(topic string, saved policy.Policy, was policy.Limits, 
 	if was.Homed() && !now.Homed() && (was.NoRelay || now.NoRelay) { // a pattern has relay=false, with which a new home would be refused
 		saved["relay"] = "true"
 	}
-	impliesHome := was.NeedsHome()
+	restored := was
+	if saved[policy.ScheduleSetting] == "" { // a copy keeps its home, and so its durability, without the schedule
+		restored.Schedule = ""
+	}
+	impliesHome := restored.NeedsHome()
 	meshSetsHome := valuesOf(p.inForce(s).Effective(topic))[policy.HomeSetting] != ""
 	switch {
 	case !was.Homed():
