@@ -92,7 +92,7 @@ func init() {
 		DropWaiting: {path: "/waiting/drop", done: "deleted", about: ofQueue, rights: access.Move,
 			run: (*Admin).takeMessages, plan: (*planner).planDropWaiting},
 		SendBack: {path: "/waiting/return", done: "sent back", about: ofQueue, rights: access.Requeue,
-			run: (*Admin).takeMessages},
+			run: (*Admin).takeMessages, plan: (*planner).planSendBack},
 		SetPolicy: {path: "/policy/set", done: "set for the whole mesh", about: ofPattern,
 			run: (*Admin).changePolicy, plan: (*planner).planPolicy},
 		ChangePolicy: {path: "/policy/change", done: "changed for the whole mesh", about: ofPattern,

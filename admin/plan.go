@@ -310,33 +310,75 @@ func (p *planner) planDropWaiting(ctx context.Context) {
 		}
 	}
 	p.labelDeadLetters(ctx)
+	if channel != "" && len(p.act.IDs) > 0 && !p.rules(ctx, topic).For(topic).Replace.IsZero() {
+		p.plan.Notes = append(p.plan.Notes, "a dropped job stays due in the other channels; a cancel removes it from all")
+	}
 }
 
 // countLostByID searches for the message with an id, and counts it among those that the action would lose.
 func (p *planner) countLostByID(ctx context.Context, id string) {
+	if state, mayExist := p.stateOf(ctx, id); mayExist {
+		p.countLost(p.act.Topic, p.act.Channel, state, 1)
+	} else {
+		p.plan.Notes = append(p.plan.Notes, p.act.queue()+" has no message "+id)
+	}
+}
+
+// stateOf searches the action's queue for the message with an id. The state is "" if the search has not found it.
+func (p *planner) stateOf(ctx context.Context, id string) (state string, mayExist bool) {
 	topic, channel := p.act.Topic, p.act.Channel
 	var found api.Found
 	err := p.a.own.lookupd.get(ctx, "/messages/find"+Query("topic", topic, "channel", channel, "id", id), &found)
 	for _, m := range found.Messages {
 		for _, location := range m.Places {
 			if m.Topic == topic && m.ID == id && location.Channel == channel && location.State != api.Retained {
-				p.countLost(topic, channel, location.State, 1)
-				return
+				return location.State, true
 			}
 		}
 	}
-	if err != nil || found.Next != "" || len(found.Missing) > 0 { // the search was incomplete, so the message may exist
-		p.countLost(topic, channel, "", 1)
-		return
-	}
-	p.plan.Notes = append(p.plan.Notes, p.act.queue()+" has no message "+id)
+	return "", err != nil || found.Next != "" || len(found.Missing) > 0 // the search was incomplete
 }
 
-// planMove adds a warning to the action's preview if the messages would move to a topic that stores them less safely.
+// planMove adds to the plan what messages lose in another topic: safety, their delays, and their place as jobs.
 func (p *planner) planMove(ctx context.Context) {
 	rules := p.rules(ctx, "")
-	if names.Ephemeral(p.act.To) || rules.For(p.act.To).Safety() < rules.For(p.act.Topic).Safety() {
+	from, to := rules.For(p.act.Topic), rules.For(p.act.To)
+	if names.Ephemeral(p.act.To) || to.Safety() < from.Safety() {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("%s stores the messages less safely than %s", p.act.To, p.act.Topic))
+	}
+	p.planLostDelays(ctx)
+	if !from.Replace.IsZero() {
+		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("a cancel or reschedule in %s no longer reaches a job that was moved", p.act.Topic))
+	}
+	if !to.Replace.IsZero() {
+		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("a moved message replaces no job of %s, and runs even if its id was cancelled there", p.act.To))
+	}
+}
+
+// planLostDelays warns if a move takes deferred messages, and adds a note if it may.
+func (p *planner) planLostDelays(ctx context.Context) {
+	var deferred int64
+	tooMany := len(p.act.IDs) > maxSearchedIDs
+	unsure := tooMany || p.act.Channel == "" // in the topic itself, a message with a delay counts as waiting
+	for i := 0; i < len(p.act.IDs) && !tooMany; i++ {
+		state, mayExist := p.stateOf(ctx, p.act.IDs[i])
+		if state == api.Deferred {
+			deferred++
+		}
+		unsure = unsure || (state == "" && mayExist)
+	}
+	switch {
+	case deferred > 0:
+		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this ends the delay of %s, which %s delivers at once", Plural(deferred, "message"), p.act.To))
+	case unsure:
+		p.plan.Notes = append(p.plan.Notes, "a message with a delay loses it, and is delivered at once")
+	}
+}
+
+// planSendBack warns if the dead letters may be jobs, because cancels and reschedules do not reach those.
+func (p *planner) planSendBack(ctx context.Context) {
+	if p.rules(ctx, "").HasJobsIn(p.act.Topic) {
+		p.plan.Ends = append(p.plan.Ends, api.SendBackRevives)
 	}
 }
 

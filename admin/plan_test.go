@@ -36,7 +36,7 @@ func TestPreviewSaysWhatIsLostAndChangesNothing(t *testing.T) {
 		"empty a topic": {Action{Kind: EmptyTopic, Nodes: []string{"n2"}}, nil,
 			"this drops 1,000 messages of topic-1: 1,000 waiting | the channels keep 116 messages: to drop those, empty topic-1/a and topic-1/b#ephemeral"},
 		"drop all that wait": {Action{Kind: DropWaiting, Channel: "a", Nodes: []string{"n1"}}, nil, "this drops 100 messages of topic-1/a: 100 waiting"},
-		"move":               {Action{Kind: MoveWaiting, To: "other"}, policy.Policy{"durability": "fsync"}, "other stores the messages less safely than topic-1"},
+		"move":               {Action{Kind: MoveWaiting, Channel: "a", To: "other"}, policy.Policy{"durability": "fsync"}, "other stores the messages less safely than topic-1"},
 		"drain": {Action{Kind: DrainNode, Nodes: []string{"n2"}}, nil,
 			"ephemeral topics and channels are not moved: the node drops their 5 messages when it stops"},
 		"forget":    {Action{Kind: ForgetNode, Nodes: []string{"n3"}}, nil, "messages on n3 could not be counted"},
@@ -175,4 +175,35 @@ func FuzzKeepCopies(f *testing.F) {
 			_ = e.Result.Account()
 		}
 	})
+}
+
+func TestPreviewSaysWhatHappensToJobs(t *testing.T) {
+	const id = "18cb93d71ce69000"
+	for name, c := range map[string]struct {
+		act          Action
+		warns, notes string
+	}{
+		"send jobs back":   {act: Action{Kind: SendBack, Topic: "jobs_dead"}, warns: "runs even if it was cancelled"},
+		"send others back": {act: Action{Kind: SendBack, Topic: "topic-1"}},
+		"move from jobs":   {act: Action{Kind: MoveWaiting, Topic: "jobs", Channel: "a", To: "jobs_dead"}, notes: "no longer reaches"},
+		"move to jobs":     {act: Action{Kind: MoveWaiting, Topic: "topic-1", Channel: "a", To: "jobs"}, notes: "replaces no job of jobs"},
+		"move a backlog":   {act: Action{Kind: MoveWaiting, Topic: "topic-1", To: "other"}, notes: "a message with a delay loses it"},
+		"drop a job":       {act: Action{Kind: DropWaiting, Topic: "jobs", Channel: "a", IDs: []string{id}}, warns: "drops", notes: "a cancel removes it from all"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeFleet(1, []byte(statsInEveryState))
+			f.answers = map[string]any{"/policy": policyAnswer{Rules: policy.Rules{
+				{Pattern: "jobs", Source: policy.Mesh, Policy: policy.Policy{"replace": "/id", policy.DeadLetter: "jobs_dead"}},
+			}}}
+			r, err := f.admin().Preview(WithUser(t.Context(), anAdmin), c.act)
+			if err != nil {
+				t.Fatal(name, err)
+			}
+			for _, p := range [][2]string{{strings.Join(r.Plan.Warnings(), "; "), c.warns}, {strings.Join(r.Plan.Notes, "; "), c.notes}} {
+				if got, want := p[0], p[1]; !strings.Contains(got, want) || (got == "") != (want == "") {
+					t.Errorf("%s: got %q, want %q", name, got, want)
+				}
+			}
+		})
+	}
 }

@@ -46,6 +46,9 @@ var meshProblems = []problem{
 		next: "Correct the file before any restart; its log and `nsqmesh config check` name the mistake."},
 	{kind: "setting", label: "unknown setting", ofNode: ignoresSettings, grave: true, failsCheck: true,
 		next: "Upgrade that node. To do without the setting instead, run `nsqmesh policy unset PATTERN SETTING`."},
+	// Config files differ while nodes restart with a new one, so this must not fail the check.
+	{kind: "clash", label: "settings clash", ofMesh: hasClashes, grave: true,
+		next: "Give all nodes the same config file, without the setting that clashes; `nsqmesh policy list` shows where each comes from."},
 	{kind: "clock", ofNode: hasClockSkew, failsCheck: true,
 		next: "Correct the wrong clock, and check that NTP runs there."},
 	{kind: "health", ofNode: failsToWrite, grave: true,
@@ -61,6 +64,8 @@ var meshProblems = []problem{
 		next: "Stop no further node; `nsqmesh journal status` says which replicas do not count."},
 	{kind: "safety", label: "less safe", ofMesh: hasLessSafeMessages,
 		next: "Stop no node until they have moved; `nsqmesh topic info {topic}` shows what holds them up."},
+	{kind: "ids", label: "jobs without ids", ofMesh: lacksJobIDs,
+		next: "Compare the field, also its case, with the bodies in `nsqmesh message list {topic}`. If the topic needs no ids, set replace=off for it."},
 	// Scripts wait for the check while they secure one node after another, so this must not fail it.
 	{kind: "security", ofNode: isExposed, ofMesh: hasWeakerNodes,
 		next: "Run `nsqmesh config check` with the options of that node."},

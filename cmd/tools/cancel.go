@@ -11,7 +11,8 @@ import (
 )
 
 const cancelManual = `nsqmesh message cancel removes a job from all channels, by the id in its body.
-It needs the setting replace on the topic, and the right to publish.
+It needs the setting replace on the topic, and the right to publish. To
+reschedule a job, publish it again.
 
 usage: nsqmesh message cancel [options] TOPIC ID
 
@@ -38,6 +39,7 @@ func Cancel() cli.Command {
 	return cli.ToolCommand("message cancel", "cancel a job, by the id in its body", cancelManual, func(f *cli.Flags) cli.Run {
 		t := &cancelTool{routeFlags: newRouteFlags(f, "TCP `address` of a node to ask; repeat for more")}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` of the job")
+		f.CountsWords = true // --topic takes the place of a word
 		return t.run
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const deadLettersManual = `nsqmesh dead-letter lists the messages that reached max-attempts, sends them
@@ -38,7 +39,8 @@ TOPIC is a dead-letter topic, or the topic whose channels gave the messages up.
 send-back and drop need --all, or a choice by --id, --text, --from or --until.
 ORIGINAL ID is the id that the worker saw, and so the one to find in its log.
 A letter's time is when it was given up. It returns as a new message without
-attempts, and the other channels of its topic do not get it again.
+attempts, and the other channels of its topic do not get it again. On a topic
+with replace, it runs even if its job was cancelled or rescheduled meanwhile.
 `
 
 // DeadLetters returns the command that lists, sends back and drops dead letters.
@@ -149,6 +151,7 @@ type letterChoice struct {
 	ids      map[letterQueue][]string
 	n        int64
 	skipped  map[string]int64 // by reason
+	origins  map[string]bool  // the topics that get letters back
 	plan     api.Plan
 }
 
@@ -167,7 +170,9 @@ func (ch *letterChoice) add(m *api.FoundMessage) error {
 		ch.skipped["they come from an ephemeral channel"]++
 	default:
 		ch.n++
-		if !ch.sendBack {
+		if ch.sendBack {
+			ch.origins[m.Letter.Topic] = true
+		} else {
 			ch.plan.AddDrop(api.Drop{Topic: m.Topic, Channel: waiting[0].Channel, State: api.Dead, Messages: 1})
 		}
 		for _, p := range waiting {
@@ -176,6 +181,27 @@ func (ch *letterChoice) add(m *api.FoundMessage) error {
 		}
 	}
 	return nil
+}
+
+// revivesJobs reports whether any letter returns to a topic with replace. A policy that cannot be read must not hold up
+// a send-back.
+func (ch *letterChoice) revivesJobs(ctx context.Context, c *cluster.Cluster) bool {
+	for topic := range ch.origins {
+		var answer struct{ Rules policy.Rules }
+		_ = c.Get(ctx, "/policy", admin.Params("topic", topic), &answer)
+		if !policy.NewRules(answer.Rules).For(topic).Replace.IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
+// approve asks for the user's consent. A script is warned too before it revives jobs, as in a replay.
+func (ch *letterChoice) approve(ctx context.Context, review *cli.Review, std cli.Stdio) (bool, error) {
+	if ch.sendBack {
+		return review.Decide(ctx, std, "Send them back?", ch.plan)
+	}
+	return review.Approve(ctx, std, "Drop them?", func() (api.Plan, error) { return ch.plan, nil })
 }
 
 // lettersResult is the output of send-back and drop.
@@ -192,9 +218,12 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 	if chosen := len(t.ids) > 0 || t.text != "" || t.from.Given || t.until.Given; chosen == t.all { // both or neither
 		return cli.WrongUsage("%s needs either --all, or a choice by --id, --text, --from or --until", verb)
 	}
-	choice := letterChoice{sendBack: verb == "send-back", ids: map[letterQueue][]string{}, skipped: map[string]int64{}}
+	choice := letterChoice{sendBack: verb == "send-back", ids: map[letterQueue][]string{}, skipped: map[string]int64{}, origins: map[string]bool{}}
 	if err := t.eachLetter(ctx, c, std, choice.add); err != nil {
 		return err
+	}
+	if choice.revivesJobs(ctx, c) {
+		choice.plan.Ends = []string{api.SendBackRevives}
 	}
 	result := lettersResult{
 		Done: "dropped", Preview: t.review.Preview, Letters: choice.n, Stay: choice.skipped,
@@ -205,8 +234,7 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 	}
 	var failed error
 	if !t.review.Preview {
-		// Sending back has an empty plan, so only a drop asks the question.
-		approved, err := t.review.Approve(ctx, std, "Drop them?", func() (api.Plan, error) { return choice.plan, nil })
+		approved, err := choice.approve(ctx, t.review, std)
 		if !approved {
 			return err
 		}
@@ -218,6 +246,7 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 	shown := std.Show(result, func(std cli.Stdio) {
 		if t.review.Preview {
 			fmt.Fprintln(std.Out, cli.Plural(result.Letters, "dead letter"), "would be", result.Done)
+			cli.PrintLines(std.Out, "warning: ", choice.plan.Ends)
 		} else {
 			fmt.Fprintln(std.Out, result.Done, cli.Plural(result.Letters, "dead letter"))
 		}

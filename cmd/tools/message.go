@@ -28,6 +28,9 @@ TOPIC CHANNEL may also be written as TOPIC/CHANNEL, as in all commands.
 nsqmesh message list and nsqmesh channel lag show the ids. nsqmesh channel retry
 releases all messages that wait for a retry. nsqmesh message cancel removes a
 job by the id in its body.
+
+A moved message is a new one without a delay, so TO delivers it at once. To
+reschedule a job on a topic with replace, publish it again with nsqmesh pub.
 ` + reviewHelp
 
 // Message returns the command that changes single messages.

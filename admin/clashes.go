@@ -1,0 +1,131 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// replace and schedule fail without an error for any client, so these conditions look for what turns them off.
+
+// fileGroup is a group of nodes whose config files have the same policies.
+type fileGroup struct {
+	rules   policy.Rules // with those of the mesh
+	nodes   []string
+	lasting bool // not all of them are sidecars
+}
+
+// fileGroups groups the nodes that have answered. All get the mesh's policies of one node, so that a change which is
+// still spreading makes no difference.
+func (s *MeshState) fileGroups() (groups []fileGroup) {
+	if s.Limited || !s.safeties.rulesKnown { // a pattern may name a topic that the user must not see
+		return nil
+	}
+	ofMesh := filter(s.safeties.rules, func(r policy.Rule) bool { return r.Source == policy.Mesh })
+	for m, answer := range s.safeties.policies.answered() {
+		rules := policy.NewRules(append(filter(answer.Rules, func(r policy.Rule) bool { return r.Source == policy.File }), ofMesh...))
+		g := findOrAdd(&groups, fileGroup{rules: rules}, func(g fileGroup) bool { return slices.EqualFunc(g.rules, rules, sameRule) })
+		g.nodes = append(g.nodes, m.Name)
+		g.lasting = g.lasting || !m.Sidecar
+	}
+	return groups
+}
+
+// hasClashes returns an alert for each setting that turns replace or schedule off, and for config files that disagree on them.
+func hasClashes(s *MeshState) (list []Alert) {
+	groups := s.fileGroups()
+	for _, text := range describeClashes(groups, true) {
+		list = append(list, Alert{Text: text})
+	}
+	if len(list) > 0 { // a clash in only some files would also count as a disagreement
+		return list
+	}
+	first := slices.IndexFunc(groups, func(g fileGroup) bool { return g.lasting })
+	for i, g := range groups {
+		if first < 0 || i == first {
+			continue
+		}
+		differ := fmt.Sprintf("the config files of %s differ from those of %s", JoinNames(g.nodes), JoinNames(groups[first].nodes))
+		onReplace, onSchedule := groups[first].rules.Disagreements(g.rules)
+		if len(onReplace) > 0 {
+			list = append(list, Alert{Text: differ + " in replace for " + JoinNames(onReplace) + ", so a reschedule or cancel may miss its job"})
+		}
+		if len(onSchedule) > 0 && g.lasting { // a sidecar publishes no ticks
+			list = append(list, Alert{Text: differ + " in the schedule of " + JoinNames(onSchedule) + ", so the ticks depend on which node leads the home"})
+		}
+	}
+	return list
+}
+
+// describeClashes returns a sentence for each kind of clash that disables its setting, or else for each of the others.
+func describeClashes(groups []fileGroup, disabling bool) (all []string) {
+	type reach struct{ topics, nodes []string }
+	byText, everyNode := map[string]reach{}, 0
+	for _, g := range groups {
+		everyNode += len(g.nodes)
+		for _, c := range g.rules.Clashes() {
+			if r := byText[c.Text]; c.Disables == disabling {
+				byText[c.Text] = reach{withNames(r.topics, c.Topics), withNames(r.nodes, g.nodes...)}
+			}
+		}
+	}
+	for _, text := range slices.Sorted(maps.Keys(byText)) {
+		r := byText[text]
+		where := "for " + JoinNames(r.topics)
+		if len(r.nodes) < everyNode {
+			where += " on " + JoinNames(r.nodes)
+		}
+		all = append(all, where+", "+text)
+	}
+	return all
+}
+
+// withNames adds names to a sorted list that has each once.
+func withNames(list []string, names ...string) []string {
+	list = append(list, names...)
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// missingFields returns the field of a setting for each topic in which no recent body has it.
+func (s *MeshState) missingFields(setting string) map[string]string {
+	byTopic := map[string]string{}
+	for m, stats := range s.stats {
+		if !m.Answers || stats.now == nil {
+			continue
+		}
+		for i := range stats.now.Topics {
+			if t := &stats.now.Topics[i]; t.MissingFields[setting] != "" {
+				byTopic[t.Name] = t.MissingFields[setting]
+			}
+		}
+	}
+	return byTopic
+}
+
+// lacksJobIDs returns an alert for each topic with replace whose publishers send no ids.
+func lacksJobIDs(s *MeshState) (list []Alert) {
+	fields := s.missingFields(policy.ReplaceSetting)
+	for _, topic := range slices.Sorted(maps.Keys(fields)) {
+		text := fmt.Sprintf("no recent body has an id for replace=%s, so those jobs cannot be rescheduled or cancelled", fields[topic])
+		list = append(list, Alert{Topic: topic, Text: text})
+	}
+	return list
+}
+
+// fieldNotes returns notes on fields that may not work as meant. A wide pattern for key or dedupe often covers topics
+// that do not need it, so these are no alerts.
+func (s *MeshState) fieldNotes() []string {
+	notes := describeClashes(s.fileGroups(), false)
+	for _, c := range []struct{ setting, effect string }{
+		{policy.Key, "those messages share one key"},
+		{policy.Dedupe, "repeated publishes are stored"},
+	} {
+		if topics := slices.Sorted(maps.Keys(s.missingFields(c.setting))); len(topics) > 0 {
+			notes = append(notes, fmt.Sprintf("no recent body in %s has the field of %s, so %s", theTopics(topics), c.setting, c.effect))
+		}
+	}
+	return notes
+}
