@@ -91,7 +91,7 @@ func main() {
 	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
 	bounds := flag.Float64("bounds", 0, "instead of shapes, show the memory for keys at this multiple of their limits")
 	ids := flag.Int("ids", 0, "instead of shapes, show the memory for this number of ids, and the time to read them again")
-	scheduled := flag.Int("scheduled", 0, "instead of shapes, move and cancel jobs among a thousand and among this number")
+	scheduled := flag.Int("scheduled", 0, "instead of shapes, reschedule and cancel jobs among a thousand and among this number")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
 	if *distance {

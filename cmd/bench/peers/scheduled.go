@@ -13,7 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// A calendar is a mesh with three replicas of scheduled jobs, which are moved and cancelled while other jobs flow.
+// A calendar is a mesh with three replicas of scheduled jobs, which are rescheduled and cancelled while other jobs flow.
 type calendar struct {
 	server
 	jobs      int
@@ -31,9 +31,9 @@ const (
 	movesInBurst  = 5000
 )
 
-var calendarRows = []string{"a move", "a cancel", "a delivery meanwhile", "a pipelined move"}
+var calendarRows = []string{"a reschedule", "a cancel", "a delivery meanwhile", "a pipelined reschedule"}
 
-// measureScheduled prints what a move and a cancel cost among few and many jobs, and what the ids of the many cost.
+// measureScheduled prints what a reschedule and a cancel cost among few and many jobs, and what the ids of the many cost.
 func measureScheduled(w io.Writer, jobs int) error {
 	few, many := &calendar{jobs: fewJobs}, &calendar{jobs: jobs}
 	for _, c := range []*calendar{few, many} {
@@ -134,17 +134,17 @@ func (c *calendar) takeTurn() error {
 	close(stop)
 	flowing.Wait()
 	c.samples["a delivery meanwhile"] = append(c.samples["a delivery meanwhile"], deliveries...)
-	return errors.Join(err, deliveryErr, c.sample("a pipelined move", movesInBurst, func() error {
+	return errors.Join(err, deliveryErr, c.sample("a pipelined reschedule", movesInBurst, func() error {
 		return c.scheduleAll(movesInBurst, func(int) int { return rand.N(c.jobs) })
 	}))
 }
 
-// change moves and cancels random jobs, one at a time, and schedules the cancelled ones again.
+// change reschedules and cancels random jobs, one at a time, and schedules the cancelled ones again.
 func (c *calendar) change() (err error) {
 	for i := 0; i < changesInTurn && err == nil; i++ {
 		moved, cancelled := rand.N(c.jobs), rand.N(c.jobs)
 		err = errors.Join(
-			c.sample("a move", 1, func() error { return c.schedule(c.home, moved) }),
+			c.sample("a reschedule", 1, func() error { return c.schedule(c.home, moved) }),
 			c.sample("a cancel", 1, func() error { return post(fmt.Sprintf("%s/cancel?topic=bench&id=job-%09d", c.home.web, cancelled), "") }),
 			c.schedule(c.home, cancelled))
 	}
