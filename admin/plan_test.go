@@ -183,7 +183,7 @@ func TestPreviewSaysWhatHappensToJobs(t *testing.T) {
 		act          Action
 		warns, notes string
 	}{
-		"send jobs back":   {act: Action{Kind: SendBack, Topic: "jobs_dead"}, warns: "runs even if it was cancelled"},
+		"send jobs back":   {act: Action{Kind: SendBack, Topic: "jobs_dead"}, warns: "even if it was cancelled"},
 		"send others back": {act: Action{Kind: SendBack, Topic: "topic-1"}},
 		"move from jobs":   {act: Action{Kind: MoveWaiting, Topic: "jobs", Channel: "a", To: "jobs_dead"}, notes: "no longer reaches"},
 		"move to jobs":     {act: Action{Kind: MoveWaiting, Topic: "topic-1", Channel: "a", To: "jobs"}, notes: "replaces no job of jobs"},

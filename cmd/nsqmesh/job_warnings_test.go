@@ -19,7 +19,7 @@ func TestCommandsSayWhatTheyDoToJobs(t *testing.T) {
 	o.says(2, "name a topic and one id", "message", "cancel", "later")
 	o.says(0, "cancelled\n", "message", "cancel", "--topic=t", "later")
 
-	const revives = "warning: a job that is sent back runs even if it was cancelled"
+	const revives = "warning: this runs each job even if it was cancelled"
 	stop := o.consume(0, "t", "c", func(m *nsq.Message) { m.RequeueWithoutBackoff(0) })
 	o.post(0, "/pub?topic=t", `{"id":"fails"}`)
 	o.await(0, "^1 dead letter would be sent back\n"+revives, "dead-letter", "send-back", "t", "--all", "--preview")

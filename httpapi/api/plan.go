@@ -145,7 +145,7 @@ func (c PolicyChange) Plan() Plan {
 const ReplayRevives = "a replay also brings back messages that were dropped, replaced or cancelled"
 
 // SendBackRevives is the warning before dead letters return to a topic with replace.
-const SendBackRevives = "a job that is sent back runs even if it was cancelled or rescheduled meanwhile, and replaces no newer version"
+const SendBackRevives = "this runs each job even if it was cancelled or rescheduled meanwhile, also after its newer version"
 
 // Plan returns the messages that a replay loses by skipping ahead. A node that does not answer is not moved, and loses
 // none.
