@@ -219,9 +219,7 @@ func (c *conn) gatherResponse(k kind, text, delay, rest []byte) error {
 		limit := max(c.server.o.MaxReqTimeout, policy.LongestDefer) // the channel applies the exact limit
 		ms = min(max(ms, 0), limit.Milliseconds())                  // in milliseconds, because a large number overflows a Duration
 		w.delays = append(w.delays, time.Duration(ms)*time.Millisecond)
-		if c.agreed.reportRetries {
-			c.consumer.explain(id, rest)
-		}
+		c.consumer.explain(id, rest)
 	}
 	return nil
 }

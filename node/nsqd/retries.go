@@ -9,15 +9,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// A client that sends report_retries in IDENTIFY is offered requeue_errors and requeue_verdicts, and gets these
-// extensions of the protocol:
+// Any client may add a word to its REQ:
 //
 //   - "REQ id delay error TEXT" says why a message has failed.
 //   - "REQ id delay reject TEXT" also says that it can never succeed.
 //   - "REQ id delay postpone" delays a message that has not failed.
-//   - The response "_retries_", followed by those of "max-attempts" and "retry-delay" that the channel's policy has, precedes the first
-//     message after each change of them. With max-attempts=1 it ends in "never". It ends in "outlasts=N" if the policy
-//     lets a message outlast an outage, for which that needs N attempts.
+//
+// A client that sends report_retries in IDENTIFY learns of these from requeue_errors and requeue_verdicts. It also gets
+// the response "_retries_" before the first message after each change of the channel's policy, followed by those of
+// "max-attempts" and "retry-delay" that the policy has. With max-attempts=1 it ends in "never". It ends in "outlasts=N"
+// if the policy lets a message outlast an outage, for which that needs N attempts.
 
 var requeueWords = map[string]queue.Outcome{
 	"error": queue.Requeued, "reject": queue.Rejected, "postpone": queue.Postponed,

@@ -48,6 +48,26 @@ func TestVerdictsReachTheOwnerThroughTheRelay(t *testing.T) {
 	}
 }
 
+func TestAWordAfterREQNeedsNoIdentify(t *testing.T) {
+	node := servertest.Start(t)
+	if err := newProducer(t, node.TCP).Publish("t", []byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	c := testkit.Dial(t, node.TCP)
+	c.Send("SUB t c\nRDY 1\n")
+	c.Answer()
+	for _, step := range []struct {
+		attempts uint16
+		word     string
+	}{{1, "postpone"}, {1, "unknown"}, {2, "postpone"}} {
+		m := c.Message()
+		if m.Attempts != step.attempts {
+			t.Errorf("got attempt %d, want %d", m.Attempts, step.attempts)
+		}
+		c.Send("REQ " + m.ID + " 0 " + step.word + "\n")
+	}
+}
+
 func TestANodeReportsTheRetryPolicy(t *testing.T) {
 	node := servertest.Start(t)
 	p, c := newProducer(t, node.TCP), testkit.Dial(t, node.TCP)
