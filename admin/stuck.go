@@ -166,6 +166,9 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 		say(unreachable, "%s", cutOff)
 	case noneReady && c.Depth > 0 && c.Paused == 0:
 		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
+	case onlyPostpones(c, trend) && c.Ready < c.Clients && !c.rdyUnknown && c.Depth > 0 && c.Paused == 0:
+		say(NotReady, "%s waiting; %s backing off: messages were postponed in the last %s, and none was finished",
+			waiting, consumers, FormatDuration(api.LatelySpan))
 	case filtered != "":
 		say(filtersAll, "%s", filtered)
 	case failures != "" && !timingOut:
@@ -205,6 +208,13 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	if c.Why != "" && c.Withheld != "" && c.Depth > 0 {
 		c.Why += "; " + c.Withheld
 	}
+}
+
+// onlyPostpones reports whether a channel's consumers have lately postponed messages, and finished none. Only those two
+// answers end its idle time.
+func onlyPostpones(c *ChannelRow, t api.Trend) bool {
+	lately := api.LatelySpan.Milliseconds()
+	return c.Postponed > 0 && t.FinishedLately == 0 && t.SpanMs >= lately && t.IdleMs < notReadyTime.Milliseconds()
 }
 
 // describeFailures says how many of a channel's deliveries have ended in a requeue or a timeout. It returns "" if those

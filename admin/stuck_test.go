@@ -20,6 +20,9 @@ func TestStuckChannels(t *testing.T) {
 		return c
 	}
 	behindKeys := func(c *ChannelRow) { c.InFlight, c.Keys = 2, &api.Keys{Keys: 2, Behind: 500} }
+	postponing := func(ready int64) ChannelRow {
+		return waiting(func(c *ChannelRow) { c.Ready, c.Postponed = ready, 40 })
+	}
 	deferred := waiting(func(c *ChannelRow) { c.Depth, c.Deferred = 0, 200 })
 	empty := func(lost Lost) ChannelRow { return waiting(func(c *ChannelRow) { c.Depth, c.Lost = 0, lost }) }
 	failed := func(lately, finished, inARow int64) api.Trend {
@@ -33,6 +36,9 @@ func TestStuckChannels(t *testing.T) {
 		"consumers that keep up":             {waiting(func(*ChannelRow) {}), working, ""},
 		"nothing waits":                      {ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}, api.Trend{}, ""},
 		"all consumers back off":             {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 20_000, In: 9, Requeues: 4}, "ready: 3 consumers connected"},
+		"one of them is turned away":         {postponing(2), api.Trend{SpanMs: minute}, "ready: 3 consumers backing off: messages were postponed"},
+		"they postpone at full speed":        {postponing(3), api.Trend{SpanMs: minute}, ""},
+		"they postpone only some":            {postponing(0), api.Trend{SpanMs: minute, Out: 1, FinishedLately: 1}, ""},
 		"a consumer moves its RDY":           {waiting(func(c *ChannelRow) { c.Ready = 0 }), api.Trend{SpanMs: minute, IdleMs: 5_000, In: 9, Out: 9}, ""},
 		"a node that reports no RDY":         {waiting(func(c *ChannelRow) { c.Ready, c.rdyUnknown = 0, true }), api.Trend{SpanMs: minute, IdleMs: 20_000, Out: 1}, ""},
 		"taken and timed out":                {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9, Timeouts: 42}, "unfinished: finished nothing for 3 min, 42 messages timed out"},

@@ -63,6 +63,14 @@ type rejected struct{ error }
 // crashed wraps an error for which the message or the destination may be to blame.
 type crashed struct{ error }
 
+// busy wraps the error of a destination that has said when to come back.
+type busy struct {
+	error
+	delay time.Duration
+}
+
+func (b busy) Unwrap() error { return client.Postpone(b.delay) }
+
 // mayBlameMessage reports whether the message may be the cause of an error. The client then tells a bad message from an
 // outage by how the other messages fare.
 func mayBlameMessage(err error) bool {
@@ -78,10 +86,10 @@ func (d *delivery) drop(m *nsq.Message) {
 }
 
 // deliver tries the destinations in turn until one accepts body, and finishes the message. If none does, it requeues it,
-// and reports an outage unless one of them blames the message.
+// and reports an outage unless one of them blames the message. In an outage, a busy destination postpones the message.
 func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination string, body []byte) error) {
 	why := client.Outage(errNoDestination)
-	blamed := false
+	var blamed, postponed bool
 	for _, dest := range d.destinations.order(time.Now()) {
 		begin := time.Now()
 		err := send(dest.name, body)
@@ -93,10 +101,11 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 			d.recordLatency(now.Sub(begin))
 			return
 		}
-		if mayBlameMessage(err) {
+		switch _, isBusy := errors.AsType[busy](err); {
+		case mayBlameMessage(err):
 			why, blamed = err, true
-		} else if !blamed {
-			why = client.Outage(err)
+		case !blamed && !postponed:
+			why, postponed = client.Outage(err), isBusy
 		}
 		_, refused := errors.AsType[rejected](err)
 		if d.destinations.recordFailure(dest, now, now.Sub(begin), !refused) {

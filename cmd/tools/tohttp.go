@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -43,11 +44,18 @@ usage: nsqmesh to-http [options] --topic=TOPIC --post=URL
     nsqmesh to-http --topic=orders --post=https://example.com/orders \
         --header='Authorization: Bearer SECRET'
 
-A message that no server accepts is requeued, and its channel shows the status.
-The channel's max-attempts and retry-delay decide about retries. With either,
-the other messages slow down only if the servers are down, or if the policy
-retries for less than an hour and they fail 20 new messages in a row and a
-retry. Without max-attempts a message is retried without limit;
+Each request has the headers Nsq-Message-Id, Nsq-Attempts (1 at first) and
+Nsq-Timestamp (when the message was published, as in RFC 3339).
+
+A 429 or 503 with Retry-After postpones the message for that time, from 1s to
+15m, which uses up no attempt except at a stock nsqd. After 20 of these in a
+row, one message is sent every 2s until one is accepted.
+
+Any other message that no server accepts is requeued, and its channel shows the
+status. The channel's max-attempts and retry-delay decide about retries. With
+either, the other messages slow down only if the servers are down, or if the
+policy retries for less than an hour and they fail 20 new messages in a row and
+a retry. Without max-attempts a message is retried without limit;
 --consumer-opt=max_attempts,5 drops it after five attempts. A redirect that
 would lose the message, such as 302 after a POST, is a failure.
 `
@@ -148,7 +156,7 @@ func (t *toHTTPTool) run(ctx context.Context, words []string, std cli.Stdio) (er
 		if t.sample < 1 && rand.Float64() >= t.sample {
 			t.delivery.drop(m)
 		} else {
-			t.delivery.deliver(m, m.Body, t.send)
+			t.delivery.deliver(m, m.Body, func(address string, _ []byte) error { return t.send(address, m) })
 		}
 	})
 }
@@ -223,12 +231,15 @@ func withoutURL(err error) error {
 }
 
 // send sends a message in one request. It takes no context, so a stop waits for it to finish or time out.
-func (t *toHTTPTool) send(address string, body []byte) error {
-	req, err := t.newRequest(address, body)
+func (t *toHTTPTool) send(address string, m *nsq.Message) error {
+	req, err := t.newRequest(address, m.Body)
 	if err != nil {
 		return rejected{withoutURL(err)}
 	}
 	req.Header = t.header.Clone()
+	req.Header.Set("Nsq-Message-Id", string(m.ID[:]))
+	req.Header.Set("Nsq-Attempts", strconv.Itoa(int(m.Attempts)))
+	req.Header.Set("Nsq-Timestamp", time.Unix(0, m.Timestamp).UTC().Format(time.RFC3339Nano))
 	req.Host = cmp.Or(req.Header.Get("Host"), req.Host)
 	resp, err := t.client.HTTP.Do(req)
 	if err != nil {
@@ -249,7 +260,10 @@ func (t *toHTTPTool) send(address string, body []byte) error {
 // statusError returns the error of an answer that is no delivery. Its type says who is at fault.
 func statusError(method string, resp *http.Response) error {
 	err := fmt.Errorf("%s answers %s", method, plaintext.Brief(resp.Status, 100))
+	delay, hasDelay := retryAfter(resp.Header)
 	switch status := resp.StatusCode; {
+	case hasDelay && (status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable):
+		return busy{err, delay}
 	case status/100 == 3:
 		to, _, _ := strings.Cut(resp.Header.Get("Location"), "?")
 		return fmt.Errorf("%w: the redirect to %s is not followed", err, plaintext.Brief(to, 100))
@@ -261,4 +275,32 @@ func statusError(method string, resp *http.Response) error {
 		return crashed{err}
 	}
 	return err
+}
+
+// The limits of a postponement. The longest is that of go-nsq's requeues, so that a wrong header cannot hide a message
+// for days.
+const (
+	minRetryAfter = time.Second
+	maxRetryAfter = 15 * time.Minute
+)
+
+// retryAfter returns the delay that an answer asks for, in seconds or as a date, and whether it has a valid one.
+func retryAfter(h http.Header) (time.Duration, bool) {
+	text := h.Get("Retry-After")
+	var delay time.Duration
+	if text != "" && strings.Trim(text, "0123456789") == "" {
+		seconds, _ := strconv.ParseUint(text, 10, 32) // which returns its largest number for a larger one
+		delay = time.Duration(seconds) * time.Second
+	} else {
+		date, err := http.ParseTime(text)
+		if err != nil {
+			return 0, false
+		}
+		now, err := http.ParseTime(h.Get("Date")) // the server's clock may differ from ours
+		if err != nil {
+			now = time.Now()
+		}
+		delay = date.Sub(now)
+	}
+	return min(max(delay, minRetryAfter), maxRetryAfter), true
 }

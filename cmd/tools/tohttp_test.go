@@ -2,15 +2,60 @@ package tools
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/client"
 )
+
+var messageID = nsq.MessageID([]byte("0123456789abcdef"))
+
+func TestARequestSaysWhichMessageItIs(t *testing.T) {
+	headers := make(chan http.Header, 1)
+	app := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) { headers <- req.Header }))
+	defer app.Close()
+	tool := &toHTTPTool{header: http.Header{}, client: &cluster.Client{HTTP: *app.Client()}}
+	if err := tool.send(app.URL, &nsq.Message{ID: messageID, Attempts: 3, Timestamp: 86400e9 + 5e8}); err != nil {
+		t.Fatal(err)
+	}
+	got := <-headers
+	for name, want := range map[string]string{
+		"Nsq-Message-Id": "0123456789abcdef", "Nsq-Attempts": "3", "Nsq-Timestamp": "1970-01-02T00:00:00.5Z",
+	} {
+		if got.Get(name) != want {
+			t.Errorf("%s is %q, want %q", name, got.Get(name), want)
+		}
+	}
+}
+
+func TestRetryAfterPostponesForALimitedTime(t *testing.T) {
+	const date, halfAMinuteLater = "Mon, 02 Jan 2006 15:04:05 GMT", "Mon, 02 Jan 2006 15:04:35 GMT"
+	for _, c := range []struct {
+		status      int
+		after, date string
+		want        time.Duration // 0 if the message is not postponed
+	}{
+		{429, "7", "", 7 * time.Second}, {503, "120", date, 2 * time.Minute}, {503, "0", "", minRetryAfter},
+		{503, "86400", "", maxRetryAfter}, {429, strings.Repeat("9", 30), "", maxRetryAfter},
+		{503, halfAMinuteLater, date, 30 * time.Second}, {503, date, "", minRetryAfter},
+		{503, "Fri, 31 Dec 9999 23:59:59 GMT", "", maxRetryAfter},
+		{429, "", "", 0}, {429, "-5", "", 0}, {503, "soon", "", 0}, {500, "7", "", 0}, {404, "7", "", 0}, {302, "7", "", 0},
+	} {
+		err := statusError("POST", &http.Response{StatusCode: c.status, Header: http.Header{"Retry-After": {c.after}, "Date": {c.date}}})
+		if got, _ := errors.AsType[client.PostponedError](err); got.Delay != c.want {
+			t.Errorf("%+v: postponed for %v", c, got.Delay)
+		}
+	}
+}
 
 func TestOnlyRedirectsThatKeepTheMessageAreFollowed(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
@@ -42,7 +87,7 @@ func TestOnlyRedirectsThatKeepTheMessageAreFollowed(t *testing.T) {
 			address += "?m=%s"
 			tool.gets = []string{address}
 		}
-		err := tool.send(address, []byte("job"))
+		err := tool.send(address, nsq.NewMessage(messageID, []byte("job")))
 		if (err == nil) != c.delivered || (err != nil && (!strings.Contains(err.Error(), c.status) || strings.Contains(err.Error(), "secret"))) {
 			t.Errorf("%+v: got %v", c, err)
 		}

@@ -19,6 +19,9 @@ import (
 // Outage marks a handler's error as one that any message would meet, such as that of a database that is down. The
 // consumer then backs off at once, under any retry policy. Without the mark it does so only if the policy retries for
 // less than an hour, and only after 20 new messages in a row and a retry have failed. Outage(nil) is nil.
+//
+// Outage(Postpone(delay)) is for a service that says when to come back, and may mean only some messages. It postpones
+// the message. After 20 of these in a row, the consumer takes one message every 2 s until one succeeds.
 func Outage(err error) error {
 	if err == nil {
 		return nil
@@ -90,13 +93,17 @@ func (s *subscription) hasShortPolicy() bool {
 // beforeFinish adjusts the backoff to a message that is finished.
 func (s *subscription) beforeFinish(m *nsq.Message) {
 	c := s.consumer
-	switch {
-	case c.streak.isEmpty():
+	if c.streak.isEmpty() && c.turnedAway.Load() == 0 {
 		c.recordSuccess()
-	case errors.Is(s.reasonOf(m), errSkipped):
-	case c.streak.end() && s.overrides(backingOff):
+		return
+	}
+	if errors.Is(s.reasonOf(m), errSkipped) {
+		return
+	}
+	c.turnedAway.Store(0)
+	if c.streak.end() && s.overrides(backingOff) {
 		c.endBackoff() // at once, because the outage was only a guess
-	default:
+	} else {
 		c.recordSuccess()
 	}
 }
@@ -104,11 +111,14 @@ func (s *subscription) beforeFinish(m *nsq.Message) {
 // beforeRequeue adjusts the backoff to a message that is requeued, and returns its delay. err may be nil, and the other
 // arguments are those of OnRequeue.
 func (s *subscription) beforeRequeue(m *nsq.Message, delay time.Duration, backoff bool, err error) time.Duration {
+	_, isMarked := errors.AsType[outage](err)
 	if postponed, is := errors.AsType[PostponedError](err); is {
+		if isMarked {
+			return s.postponeForOutage(m, postponed.Delay)
+		}
 		return max(postponed.Delay, 0)
 	}
 	c, isRejected := s.consumer, errors.Is(err, ErrRejected)
-	_, isMarked := errors.AsType[outage](err)
 	isFailure := backoff || delay == defaultDelay // otherwise the program postpones or returns the message
 	isSuspected := false
 	if isFailure && !isRejected && !isMarked && s.hasShortPolicy() {
@@ -132,7 +142,30 @@ func (s *subscription) beforeRequeue(m *nsq.Message, delay time.Duration, backof
 	if s.overrides(requeueDelay) && !onlyDelayProtects {
 		return 0
 	}
+	return c.configuredDelay(m)
+}
+
+// configuredDelay returns the delay that the Config gives a failed message.
+func (c *Consumer) configuredDelay(m *nsq.Message) time.Duration {
 	return min(c.config.DefaultRequeueDelay*time.Duration(m.Attempts), c.config.MaxRequeueDelay)
+}
+
+// postponeForOutage adjusts the backoff to a message that an outage postpones, and returns its delay. The pause does not
+// grow, because a try costs no attempt and good messages may wait behind this one.
+func (s *subscription) postponeForOutage(m *nsq.Message, delay time.Duration) time.Duration {
+	c := s.consumer
+	mayRunOut := s.ownLimit() > 0 || s.policy().limitsAttempts
+	switch {
+	case mayRunOut && !s.conn.server.RequeueVerdicts: // the node counts an attempt, so a short delay would use them all up
+		c.recordFailure(s, true)
+		return max(delay, c.configuredDelay(m))
+	case c.turnedAway.Add(1) < failuresOfOutage:
+	case c.backingOff.Load():
+		c.pauseBriefly()
+	default:
+		c.recordFailure(s, true)
+	}
+	return max(delay, 0)
 }
 
 // neverRetries reports whether a message's first attempt is its last.

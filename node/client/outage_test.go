@@ -66,6 +66,59 @@ func TestWithoutBackoffAnOutageKeepsTheRequeueDelay(t *testing.T) {
 	})
 }
 
+func TestAServiceThatTurnsAllAwayGetsFewMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var calls atomic.Int64
+		var isBack atomic.Bool
+		m := startFakeMesh(t, 1)
+		n := m.nodes[0]
+		n.fill(500)
+		m.consume(t, func(*nsq.Message) error {
+			if time.Sleep(time.Millisecond); isBack.Load() {
+				return nil
+			}
+			calls.Add(1)
+			return Outage(Postpone(time.Second))
+		}, 1, maxInFlight(10), func(c *nsq.Config) { c.MaxAttempts = 0 })
+		time.Sleep(time.Minute)
+		const most = failuresOfOutage + 10 + 30 // and those that were prefetched, and one every two seconds
+		if got := calls.Load(); got < failuresOfOutage || got > most || n.countRequeues("1000") != int(got) {
+			t.Errorf("got %d calls and %d postponements", got, n.countRequeues("1000"))
+		}
+		isBack.Store(true)
+		if !within(5*time.Second, func() bool { return n.countFinished() == 500 }) {
+			t.Errorf("%d are finished, want full speed after the first success", n.countFinished())
+		}
+	})
+}
+
+func TestAnOutageThatPostponesOneMessage(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		node        identity
+		maxAttempts uint16
+		policy      []string
+		delay       time.Duration
+		backsOff    bool
+	}{
+		{"a node that postpones", identity{RequeueVerdicts: true}, 5, []string{"max-attempts"}, time.Second, false},
+		{"stock without a limit", identity{}, 0, nil, time.Second, false},
+		{"stock with a limit", identity{}, 5, nil, 90 * time.Second, true},
+		{"an older node with a limit", identity{RequeueErrors: true}, 0, []string{"max-attempts"}, 90 * time.Second, true},
+	} {
+		config := nsq.NewConfig()
+		config.MaxAttempts = c.maxAttempts
+		consumer, _ := NewConsumer("t", "c", config)
+		consumer.SetLogger(nil, nsq.LogLevelError)
+		s := &subscription{consumer: consumer, conn: &conn{server: c.node}}
+		s.setRetries(c.policy)
+		delay := s.beforeRequeue(&nsq.Message{Attempts: 1}, defaultDelay, true, Outage(Postpone(time.Second)))
+		if backsOff := consumer.backingOff.Load(); delay != c.delay || backsOff != c.backsOff {
+			t.Errorf("%s: the delay is %v, backing off is %t", c.name, delay, backsOff)
+		}
+	}
+}
+
 // countLines returns a logger that counts the lines with some text.
 func countLines(text string, count *atomic.Int64) Logger {
 	return loggerFunc(func(line string) {

@@ -39,7 +39,8 @@ type readiness struct {
 	pausing      bool
 	pauses       int // counts them, so that a timer ends only its own
 	streak       failureStreak
-	backingOff   atomic.Bool // backoffLevel > 0
+	turnedAway   atomic.Int64 // messages that an outage has postponed since the last success
+	backingOff   atomic.Bool  // backoffLevel > 0
 }
 
 // update calls change with the lock held, and then sends the RDY counts that changed.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -103,6 +104,23 @@ func TestToHTTP(t *testing.T) {
 		if !strings.Contains(p.err.String(), sink.URL+": POST answers 500") || strings.Count(p.err.String(), "answers 500") > 2 {
 			t.Errorf("unexpected stderr: %s", p.err.String())
 		}
+	})
+	t.Run("a postponed message keeps its attempt", func(t *testing.T) {
+		var calls atomic.Int32
+		app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			if got := req.Header.Get("Nsq-Attempts"); got != "1" {
+				t.Errorf("got attempt %q", got)
+			}
+			if calls.Add(1) <= 2 {
+				w.Header().Set("Retry-After", "1")
+				w.WriteHeader(http.StatusTooManyRequests)
+			}
+		}))
+		defer app.Close()
+		down := newSink(t, 502)
+		p := start(t, "later", "--post="+app.URL, "--post="+down.URL)
+		testkit.Wait(t, "all to be delivered", func() bool { return calls.Load() == 4 && done("later")() })
+		p.interrupt()
 	})
 	t.Run("to another server when one fails", func(t *testing.T) {
 		bad, good := newSink(t, 503), newSink(t, 200)
