@@ -4,7 +4,7 @@
 // tick together with the schedule's progress, and a handover carries that along. So whoever leads next, however much
 // later, knows which tick came last, and publishes the latest one that was due since.
 //
-//	schedule.go  looks once a second which topics need a visit
+//	schedule.go  finds the topics that need a visit
 //	visit.go     creates a topic, and publishes its tick
 //	progress.go  what the home remembers
 package schedule
@@ -29,6 +29,7 @@ import (
 const (
 	warnAfter     = 10 * time.Second      // longer than a failover takes
 	handoverPause = 50 * time.Millisecond // between two looks, so that a new home publishes a tick before the next is due
+	lookJobs      = 200                   // with each such number of jobs, a look without a known reason comes a second later
 )
 
 // Options configures a Scheduler.
@@ -62,6 +63,10 @@ type Scheduler struct {
 	mu       sync.Mutex
 	jobs     map[string]*job // by topic
 	visiting map[string]bool // by topic, since a visit may outlast its job
+
+	// Between these times of the agreed clock no job needs a visit, unless the policies, the journals or a home change.
+	// Only Run uses them.
+	calmFrom, calmUntil time.Time
 }
 
 // plan is one schedule of a topic, from when it is set until it is changed.
@@ -101,9 +106,12 @@ func (s *Scheduler) Run(ctx context.Context) {
 	var handedOver time.Time // when this node last had a part in the handover of a scheduled topic
 	for {
 		checked, now := s.o.Clocks.Checked(), s.o.Clocks.Agreed()
-		if checked {
+		led := s.o.Journals.Led()
+		mayHaveChanged := led != swept || time.Since(handedOver) < 2*time.Second
+		isCalm := !now.Before(s.calmFrom) && now.Before(s.calmUntil)
+		if checked && (mayHaveChanged || !isCalm) {
 			s.follow(s.o.Policies.Schedules(), now)
-			if led := s.o.Journals.Led(); led != swept && s.closeEnded(&visits) {
+			if led != swept && s.closeEnded(&visits) {
 				swept = led
 			}
 			s.startVisits(now, &visits)
@@ -173,6 +181,7 @@ func (s *Scheduler) closeEnded(writes *sync.WaitGroup) (done bool) {
 func (s *Scheduler) startVisits(now time.Time, visits *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.calmFrom, s.calmUntil = now, now.Add(time.Duration(len(s.jobs)/lookJobs)*time.Second)
 	for topic, j := range s.jobs {
 		t, home := s.ledHere(topic)
 		due := !now.Before(j.next)
@@ -188,6 +197,11 @@ func (s *Scheduler) startVisits(now time.Time, visits *sync.WaitGroup) {
 				err := v.run()
 				s.record(j, &v, err)
 			})
+		}
+		if s.visiting[topic] { // it may fail
+			s.calmUntil = now
+		} else if j.next.Before(s.calmUntil) {
+			s.calmUntil = j.next
 		}
 	}
 }
