@@ -41,10 +41,8 @@ func (r *Replicas) answerOwn(replicas int) (answer, error) {
 func (r *Replicas) ensureOwnJournal(replicas int) (id string, err error) {
 	r.joining.Lock()
 	defer r.joining.Unlock()
-	for _, g := range r.all() {
-		if s := g.membership(); s.isOwner() && s.Replicas == replicas && s.Ended == 0 && !s.Damaged {
-			return s.ID, nil
-		}
+	if id := r.ownJournal(replicas); id != "" {
+		return id, nil
 	}
 	starting, leaving := r.loadedAt.Load() == nil, r.yielding.Load() || r.nodes()[r.o.Node].Draining
 	if r.o.Sidecar || starting || leaving {
@@ -57,6 +55,16 @@ func (r *Replicas) ensureOwnJournal(replicas int) (id string, err error) {
 	}
 	r.o.Log.Info("replicated journal created", "journal", id, "replicas", replicas)
 	return id, nil
+}
+
+// ownJournal returns the journal with that number of replicas that this node owns, or "".
+func (r *Replicas) ownJournal(replicas int) (id string) {
+	for _, g := range r.all() {
+		if s := g.membership(); s.isOwner() && s.Replicas == replicas && s.Ended == 0 && !s.Damaged {
+			return s.ID
+		}
+	}
+	return ""
 }
 
 func (r *Replicas) isHome(id string) bool {

@@ -270,7 +270,7 @@ func (r *Replicas) withNewMark(s membership) membership {
 // createWanted creates a journal for each number of replicas that policies ask for, if this node should own one.
 func (r *Replicas) createWanted() error {
 	for _, replicas := range r.o.Wanted() {
-		if !r.shouldOwn(replicas) {
+		if r.ownJournal(replicas) != "" || !r.shouldOwn(replicas) { // in this order, because shouldOwn visits all topics
 			continue
 		}
 		if _, err := r.ensureOwnJournal(replicas); err != nil && !errors.Is(err, errCannotAccept) {
