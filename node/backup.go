@@ -84,7 +84,7 @@ func (n *Node) RestoreLog(batch backup.Batch) error {
 // prepareRestore returns the topic and the messages of a backup's batch, if this node can take them now. It records
 // which channels the dead letters among them came from, so that they can be sent back.
 func (n *Node) prepareRestore(batch backup.Batch) (*queue.Topic, transfer.Batch, error) {
-	b := transfer.Batch{Topic: batch.Topic, Safety: n.Policies().For(batch.Topic).Safety()}
+	b := transfer.Batch{Topic: batch.Topic, Safety: n.policies.For(batch.Topic).Safety()}
 	t := n.broker.FindTopic(b.Topic)
 	if t == nil {
 		return nil, b, queue.ErrTopicNotFound

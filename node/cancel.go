@@ -38,7 +38,7 @@ func (n *Node) topicForForwardedCancel(b transfer.Batch) (*queue.Topic, error) {
 // topicForCancel returns a topic with its home. It creates the topic like a publish, because this node may not have heard
 // yet of the first publish at another.
 func (n *Node) topicForCancel(name string) (*queue.Topic, error) {
-	if n.Policies().For(name).Replace.IsZero() || names.Ephemeral(name) {
+	if n.policies.For(name).Replace.IsZero() || names.Ephemeral(name) {
 		return nil, queue.ErrNoReplace
 	}
 	t, err := n.Topic(name)

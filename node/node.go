@@ -152,7 +152,7 @@ func New(o Options) *Node {
 	}, o.Policies)
 	n.fences = fence.New(epochBoard{o.Registry})
 	n.sender = transfer.New(transfer.Options{
-		Broker: n.broker, Registry: n.registry, Peers: n.peers, Policies: n.Policies, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+		Broker: n.broker, Registry: n.registry, Peers: n.peers, PolicyOf: n.policies.For, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 		MayHaveCopy: n.o.mayHaveCopy, Sidecar: o.Sidecar, OwnJournal: n.o.ownJournal, Fences: n.fences,
 	})
 	n.mover = move.New(move.Options{
@@ -187,7 +187,7 @@ func New(o Options) *Node {
 	n.sender.ReceiveCancels(n.topicForForwardedCancel)
 	n.Intake = admission.New(admission.Options{
 		Broker: n.broker, Journals: o.Queues.Journals, Registry: n.registry, Homes: n.homes, Sender: n.sender, Disk: o.Disk,
-		Policies: n.Policies, CheckBatch: n.checkBatch,
+		Policies: n.Policies, PolicyOf: n.policies.For, CheckBatch: n.checkBatch,
 	})
 	n.inspector = inspect.New(inspect.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins, Journals: o.Queues.Journals,

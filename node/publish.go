@@ -163,7 +163,7 @@ func (n *Node) republish(a queue.Again) error {
 	if a.Channel == "" && (areDeadLetters || !areNumbered) {
 		n.intents.Channels.BringBack(a.Topic)
 	}
-	if !areDeadLetters || n.Policies().For(a.Topic).Homed() {
+	if !areDeadLetters || n.policies.For(a.Topic).Homed() {
 		t, err := n.broker.Topic(a.Topic)
 		if err != nil {
 			return err
@@ -208,7 +208,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 		return transfer.Decline(err)
 	}
 	safetyErr := n.checkSafety(b)
-	if safetyErr != nil && n.Policies().For(b.Topic).Homed() {
+	if safetyErr != nil && n.policies.For(b.Topic).Homed() {
 		n.homes.Need(b.Topic, b.Safety) // the sender may have a newer config file, so ask the home to become that safe
 		return transfer.Decline(safetyErr)
 	}
@@ -299,7 +299,7 @@ func (n *Node) checkBatch(b transfer.Batch) error {
 	}
 	// A node without replicas declines. Otherwise a publish that is forwarded during an election would make every node
 	// that it reaches create a journal. A topic with a home is exempt, because any node may be its home.
-	if b.Safety.Replicated() && n.Replication.standsBy() && !n.Policies().For(b.Topic).Homed() {
+	if b.Safety.Replicated() && n.Replication.standsBy() && !n.policies.For(b.Topic).Homed() {
 		return queue.ErrNotLeader
 	}
 	if n.wasJustDeleted(b.Topic) {
@@ -322,5 +322,5 @@ func (n *Node) safetyOf(topic string) policy.Safety {
 	if t := n.broker.FindTopic(topic); t != nil { // a new policy may not have reached it yet
 		return t.Safety()
 	}
-	return n.Policies().For(topic).Safety()
+	return n.policies.For(topic).Safety()
 }

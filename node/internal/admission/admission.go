@@ -30,6 +30,7 @@ type Options struct {
 	Sender   *transfer.Sender
 	Disk     homes.Disk
 	Policies func() policy.Rules
+	PolicyOf func(topic string) policy.Limits // like Policies().For, without parsing
 
 	// CheckBatch returns an error if this node takes no such batch from another node, whatever the state of its topic.
 	CheckBatch func(transfer.Batch) error

@@ -100,5 +100,5 @@ func (in *Intake) limits(topic string) policy.Limits {
 	if names.Ephemeral(topic) {
 		return policy.Limits{}
 	}
-	return in.o.Homes.Limit(topic, in.o.Policies().For(topic))
+	return in.o.Homes.Limit(topic, in.o.PolicyOf(topic))
 }

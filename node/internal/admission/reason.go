@@ -41,7 +41,7 @@ func (in *Intake) reasonOf(topic string, err error) api.Reason {
 	if files.NoSpace(err) {
 		return api.RefusedDiskFull
 	}
-	if errors.Is(err, queue.ErrNoQuorum) && in.o.Policies().For(topic).Homed() { // a missing home has the same error
+	if errors.Is(err, queue.ErrNoQuorum) && in.o.PolicyOf(topic).Homed() { // a missing home has the same error
 		return api.RefusedNoHome
 	}
 	for _, r := range reasons {

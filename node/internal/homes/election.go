@@ -67,7 +67,7 @@ func (h *Homes) answerBallot(_ context.Context, b ballot) (opinion, error) {
 		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0,
 		Vote: h.stateOf(b.Topic).voteFor(parseRecord(b.Proposal), r).String(), Room: h.freeSpace(),
 	}
-	if l := h.o.Policies().For(b.Topic); l.Homed() && !h.o.Sidecar {
+	if l := h.o.PolicyOf(b.Topic); l.Homed() && !h.o.Sidecar {
 		o.Safety = l.Safety()
 	}
 	if t := h.o.Broker.FindTopic(b.Topic); t != nil {

@@ -31,7 +31,7 @@ type ChannelKeeper struct {
 	broker     *queue.Broker
 	registry   *registry.Registry
 	neighbours neighbours
-	policies   func() policy.Rules
+	policyOf   func(topic string) policy.Limits
 	local      *Applier
 	log        *slog.Logger
 	logLimit   loglimit.Limiter
@@ -221,7 +221,7 @@ func (k *ChannelKeeper) missing(t *queue.Topic) (wanted, deleted []string) {
 	if len(others) == 0 {
 		return wanted, nil
 	}
-	limits := k.policies().For(t.Name())
+	limits := k.policyOf(t.Name())
 	_, createdOffline := k.createdOffline.Load(t.Name())
 	for _, c := range others {
 		expectsRelay := c.Shared && !limits.NoRelay

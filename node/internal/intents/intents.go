@@ -69,7 +69,7 @@ func New(o Options) *Intents {
 	in.receipts = &receipts{broker: o.Broker, peers: o.Peers, rules: o.Policies.Rules, usage: o.JournalUsage}
 	in.Local = &Applier{broker: o.Broker, registry: o.Registry, policies: o.Policies, receipts: in.receipts, log: o.Log}
 	in.Channels = &ChannelKeeper{
-		broker: o.Broker, registry: o.Registry, neighbours: in.neighbours, policies: o.Policies.Rules,
+		broker: o.Broker, registry: o.Registry, neighbours: in.neighbours, policyOf: o.Policies.For,
 		local: in.Local, log: o.Log, unfinished: make(chan struct{}, 1),
 	}
 	in.Missing = &MissingQueues{

@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"encoding/binary"
 	"slices"
 	"strings"
 	"sync"
@@ -8,13 +9,21 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// index finds the policy of a topic without reading the rules of all others. Each schedule has a rule and a topic of its
-// own, so a pass over all topics would otherwise take quadratic time.
+// index finds the policy of a topic without reading the rules of all others, and parses each policy once. Each schedule
+// has a rule and a topic of its own, so a pass over all topics would otherwise take quadratic time.
 type index struct {
 	all     policy.Rules
 	general policy.Rules          // with a star in their topic part
 	named   map[string]namedTopic // that a rule has as its topic part, or as its dead-letter topic
+
+	replicas func() []int // see policy.Rules.Replicas
+
+	mu     sync.RWMutex
+	shared map[string]*policy.Limits // of the other topics, by the numbers of the general rules that apply to them
 }
+
+// maxShared bounds index.shared, because clients choose the names that are looked up.
+const maxShared = 1024
 
 type namedTopic struct {
 	rules  func() policy.Rules
@@ -22,7 +31,7 @@ type namedTopic struct {
 }
 
 func newIndex(all policy.Rules) *index {
-	x := &index{all: all, named: map[string]namedTopic{}}
+	x := &index{all: all, named: map[string]namedTopic{}, replicas: sync.OnceValue(all.Replicas), shared: map[string]*policy.Limits{}}
 	own := map[string]policy.Rules{}
 	for _, rule := range all {
 		if topic, _ := policy.SplitPattern(rule.Pattern); strings.Contains(topic, "*") {
@@ -59,5 +68,23 @@ func (x *index) For(topic string) policy.Limits {
 	if t, found := x.named[topic]; found {
 		return t.limits()
 	}
-	return x.general.For(topic)
+	key := make([]byte, 0, 32)
+	for i := range x.general {
+		if policy.Applies(x.general[i].Pattern, topic, "") {
+			key = binary.AppendUvarint(key, uint64(i))
+		}
+	}
+	x.mu.RLock()
+	known := x.shared[string(key)]
+	x.mu.RUnlock()
+	if known != nil {
+		return *known
+	}
+	limits := new(x.general.For(topic))
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if len(x.shared) < maxShared && topic != "" { // to rules without a dead-letter topic, "" looks like theirs
+		x.shared[string(key)] = limits
+	}
+	return *limits
 }

@@ -12,12 +12,17 @@ func TestIndexAgreesWithAllRules(t *testing.T) {
 		"*:c": {"message-ttl": "2h"},
 		"a":   {"max-depth": "2", "message-ttl": "3h", "replicas": "3", "dead-letter-topic": "dead"},
 		"b:c": {"max-rate": "1/s"},
+		"o*":  {"key": "/k", "dead-letter-topic": "old"},
+		"*r":  {"max-depth": "7"},
 	})
 	x := newIndex(rules)
-	for _, topic := range []string{"a", "b", "dead", "other"} {
+	for _, topic := range []string{"a", "b", "dead", "old", "other", "one", "order", "far", "z"} {
 		if x.For(topic) != rules.For(topic) || x.rulesOf(topic).ForChannel(topic, "c") != rules.ForChannel(topic, "c") {
 			t.Errorf("%s has another policy under %v", topic, x.rulesOf(topic))
 		}
+	}
+	if allocations := testing.AllocsPerRun(10, func() { x.For("outer") }); allocations > 0 {
+		t.Errorf("a policy that other topics have too was parsed again, with %v allocations", allocations)
 	}
 	if got := x.rulesOf("b"); len(got) != 3 {
 		t.Errorf("b has the rules %v", got)

@@ -66,6 +66,9 @@ func (p *Store) RulesOf(topic string) policy.Rules { return p.rules.Load().rules
 // For returns the effective policy of a topic.
 func (p *Store) For(topic string) policy.Limits { return p.rules.Load().For(topic) }
 
+// Replicas returns the distinct replica counts above 1 that the policies ask for. The caller must not change them.
+func (p *Store) Replicas() []int { return p.rules.Load().replicas() }
+
 // Changes returns a channel that receives after each change of the policies. Changes may coalesce.
 func (p *Store) Changes() <-chan struct{} {
 	p.mu.Lock()

@@ -122,7 +122,7 @@ func (s *Sender) safetyOf(topic string) policy.Safety {
 	if names.Ephemeral(topic) {
 		return 0
 	}
-	return s.o.Policies().For(topic).Safety()
+	return s.o.PolicyOf(topic).Safety()
 }
 
 // Targets returns the nodes that may take the messages of a topic.

@@ -72,7 +72,7 @@ func (or *Origins) known(ids []message.ID) (all []queue.Letter) {
 // Share tells all nodes where the dead letters for a replicated topic came from, since any may take its journal over
 // and have to send them back. A node that misses this asks later.
 func (or *Origins) Share(topic string, letters []queue.Letter) {
-	if len(letters) == 0 || or.o.Policies().For(topic).Replicas <= 1 {
+	if len(letters) == 0 || or.o.PolicyOf(topic).Replicas <= 1 {
 		return
 	}
 	or.o.Peers.Visit(context.Background(), or.o.Peers.Others(), originsCall.Terms, func(ctx context.Context, m peers.Member) error {

@@ -36,7 +36,7 @@ type Options struct {
 	Registry   *registry.Registry
 	Peers      *peers.Peers
 	Fences     *fence.Fences
-	Policies   func() policy.Rules
+	PolicyOf   func(topic string) policy.Limits
 	MaxMsgSize int64
 	Log        *slog.Logger
 
