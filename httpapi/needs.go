@@ -56,8 +56,14 @@ func (r *router) Needs(req *http.Request) (needs []access.Need, known bool) {
 	return n(req, new(paramsOf(req))), true
 }
 
-// Needs returns the rights that a request requires, if it has a route.
-func (a *Nsqd) Needs(req *http.Request) (needs []access.Need, known bool) { return a.routes.Needs(req) }
+// Needs returns the rights that a request requires, if it has a route that other ports may pass requests to. Those of
+// workers are none, because only the nsqd ports have their guards.
+func (a *Nsqd) Needs(req *http.Request) (needs []access.Need, known bool) {
+	if IsForWorkers(req.URL.Path) {
+		return nil, false
+	}
+	return a.routes.Needs(req)
+}
 
 // guarded wraps a route with the check of the rights that needsOf returns. A refused client is referred to another port
 // if it may succeed there. The check is skipped if neither the node nor the port restricts anything.

@@ -68,9 +68,10 @@ var rules = map[rule]string{
 	{topicAdmins, byUsersFile}:   "POST /topic/waiting/drop, POST /channel/waiting/drop",
 	{operators, byUsersFile}:     "GET /audit, POST /client/disconnect",
 
-	{topicReaders, byAuthServer}:  "GET /messages, GET /topic/peek",
-	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys, GET /channel/errors",
-	{operators, byAuthServer}:     "GET /message/peek",
+	{topicReaders, byAuthServer}: "GET /messages, GET /topic/peek",
+	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys, GET /channel/errors, " +
+		"POST /receive, POST /finish, POST /fail, POST /reject, POST /postpone, POST /touch",
+	{operators, byAuthServer}: "GET /message/peek",
 	{topicAdmins, byAuthServer}: "POST /channel/replay, POST /channel/create from=start, " +
 		"POST /channel/move to=orders2, POST /topic/waiting/move to=orders2, POST /channel/waiting/move to=orders2",
 	{admins, byAuthServer}: `POST /channel/move, POST /topic/waiting/move, POST /channel/waiting/move, POST /policy/set {"dead\u002dletter-topic":"a"}, ` +
@@ -116,6 +117,9 @@ func fullRouters(gate *access.Gate) []*router {
 
 func noAudit() (json.RawMessage, error) { return nil, nil }
 
+// receiptOfBilling is a receipt for the channel orders:billing.
+const receiptOfBilling = "AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAFvcmRlcnM6YmlsbGluZwAAAAAAAAAAAAAAAAAAAAAA"
+
 // passes reports whether a request gets past the guard. Its context has ended, so that profiles and watches return at once.
 func passes(t *testing.T, r *router, call, token string) bool {
 	words := append(strings.Fields(call), "")
@@ -125,7 +129,7 @@ func passes(t *testing.T, r *router, call, token string) bool {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	target := fmt.Sprintf("%s?%s&topic=orders&channel=billing&pattern=orders&to=secrets", words[1], query)
+	target := fmt.Sprintf("%s?%s&topic=orders&channel=billing&pattern=orders&to=secrets&delay=0&receipt=%s", words[1], query, receiptOfBilling)
 	req, w := httptest.NewRequestWithContext(ctx, words[0], target, strings.NewReader(body)), httptest.NewRecorder()
 	req.Header.Set("Authorization", "Bearer "+token)
 	r.ServeHTTP(w, req)

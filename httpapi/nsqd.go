@@ -74,7 +74,7 @@ type NsqdOptions struct {
 	Topic    func(name string) (*queue.Topic, error) // returns the topic of a publish, created if policies allow that
 	Publish  func(*queue.Topic, []message.Message) error
 	Node     *node.Node                // has the policies and the history of topics
-	Clients  func() []nsqd.ClientStats // the connections of the TCP protocol
+	Clients  func() []nsqd.ClientStats // the connections of the TCP protocol, and the workers that use this API
 	Config   Config
 	Info     api.Info // does not change while the node runs
 	Limits   Limits
@@ -93,6 +93,13 @@ type NsqdOptions struct {
 
 	// Disconnect closes the connections from a remote address and returns how many there were.
 	Disconnect func(address string) int
+
+	// These limit a worker's polls, as they do a consumer on TCP.
+	MsgTimeout, MaxMsgTimeout time.Duration
+	MaxRdyCount               int64
+
+	// HasHungUp reports whether a request's connection was closed, sooner than its context does. It may be nil.
+	HasHungUp func(*http.Request) bool
 
 	// OnBackup is called with the request that begins a backup. It may be nil.
 	OnBackup func(*http.Request)
@@ -130,11 +137,12 @@ type Nsqd struct {
 	warnBinary sync.Once // about odd values of the parameter "binary"
 	changes    *changeTracker
 	backups    loglimit.Limiter
+	polls      pollLimits
 }
 
 // NewNsqd returns the API with these options.
 func NewNsqd(o NsqdOptions) *Nsqd {
-	a := &Nsqd{NsqdOptions: o, changes: newChangeTracker()}
+	a := &Nsqd{NsqdOptions: o, changes: newChangeTracker(), polls: newPollLimits(&o)}
 	a.batches.New = func() any { return new(batch) }
 	r := newRouter(o.Gate, o.Log)
 	r.onDenied, r.events = a.countDenied, o.Events
@@ -165,6 +173,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.quiet(opPublish, ofTopic(access.Publish), a.countingRefusals(a.pub))
 	r.quiet(opPublishBatch, ofTopic(access.Publish), a.countingRefusals(a.mpub))
 	r.quiet(opCancelJob, ofTopic(access.Publish), a.cancelJob)
+	a.addWorkers(r)
 	a.addTopics(r)
 	a.addBackup(r)
 	a.addDefinition(r)

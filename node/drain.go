@@ -29,8 +29,9 @@ func (n *Node) Quiesce(ctx context.Context) {
 	}
 }
 
-// refuse sends publishers elsewhere, or accepts them again if reason is nil.
+// refuse sends publishers and polling workers elsewhere, or accepts them again if reason is nil.
 func (n *Node) refuse(reason error) {
+	n.Workers.Refuse(reason)
 	n.registry.SetDraining(reason != nil)
 	n.broker.Refuse(reason)
 }

@@ -32,6 +32,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
+	"github.com/nsqmesh/nsqmesh/node/internal/receiver"
 	"github.com/nsqmesh/nsqmesh/node/internal/schedule"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/internal/users"
@@ -107,6 +108,7 @@ type Node struct {
 	LastBackup  *LastBackup
 	Witnesses   *Witnesses
 	Intake      *admission.Intake
+	Workers     *receiver.Service
 
 	IdleChannels *IdleChannels
 
@@ -197,6 +199,9 @@ func New(o Options) *Node {
 		Broker: n.broker, Journals: o.Queues.Journals, Registry: n.registry, Peers: n.peers, Policies: n.policies, Homes: n.homes,
 		Clocks: n.clocks, Sidecar: o.Sidecar, Topic: n.findOrCreate, Log: o.Log,
 	})
+	links := receiver.Links{Peers: n.peers, LiveNodes: o.LiveNodes}
+	n.Workers = receiver.New(receiver.Options{Node: o.Registry.ID(), Channel: n.Channel, Mesh: links, MaxMsgTimeout: o.Queues.maxMsgTimeout})
+	links.Serve(n.Workers)
 	o.Disk.Watch(diskspace.Users{Measure: n.measureUse, Rules: n.Policies, Refused: n.Replication.Look})
 	o.Queues.hooks.node.Store(n)
 	return n

@@ -6,6 +6,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/lastbackup"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
+	"github.com/nsqmesh/nsqmesh/node/internal/receiver"
 	"github.com/nsqmesh/nsqmesh/node/internal/schedule"
 	"github.com/nsqmesh/nsqmesh/node/internal/witnesses"
 )
@@ -25,6 +26,22 @@ type (
 
 	ScheduleStatus = schedule.Status
 )
+
+// The types that Node.Workers takes and returns.
+type (
+	Poll    = receiver.Poll
+	Batch   = receiver.Batch
+	Receipt = receiver.Receipt
+	Answer  = receiver.Answer
+	Verb    = receiver.Verb
+	Cause   = receiver.Cause
+)
+
+// ErrDisconnected ends the polls of a worker where a connection would be closed.
+var ErrDisconnected = receiver.ErrDisconnected
+
+// ParseReceipts reads receipts from their texts. It fails for the first that is malformed.
+func ParseReceipts(texts []string) ([]Receipt, error) { return receiver.ParseReceipts(texts) }
 
 // The states of a drain.
 const (

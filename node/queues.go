@@ -3,6 +3,7 @@ package node
 import (
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
@@ -24,6 +25,8 @@ type Queues struct {
 	dir    string          // the data directory
 	volume files.System    // that has it
 	synced <-chan struct{} // see queue.Options
+
+	maxMsgTimeout time.Duration
 }
 
 // NewQueuesOn returns queues that are not loaded yet, and that ask disk whether there is space for more messages.
@@ -40,7 +43,7 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 	if o.Clock == nil {
 		o.Clock = new(message.Clock)
 	}
-	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced}
+	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced, maxMsgTimeout: o.MaxMsgTimeout}
 	o.Policy, o.Channels, o.Republish = q.hooks.policy, q.hooks.channels, q.hooks.republish
 	o.ChannelPolicy, o.Limits, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.limits, q.hooks.paused, q.hooks.creating
 	o.Claims, o.Relayed = q.hooks.claims, q.hooks.relayed

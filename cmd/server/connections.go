@@ -107,7 +107,7 @@ func socketOf(c net.Conn) net.Conn {
 func (cs *connections) opened(ctx context.Context, c net.Conn) context.Context {
 	seat := new(access.Seat)
 	cs.seats.Store(c, seat)
-	ctx = access.WithSeat(ctx, seat)
+	ctx = context.WithValue(access.WithSeat(ctx, seat), socketKey{}, c)
 	if !cs.beyondLimit(c) {
 		return ctx
 	}
@@ -131,7 +131,7 @@ func (cs *connections) closed(c net.Conn) {
 }
 
 // pathsOfClients are refused in the reserve, because applications open many long-lived connections for them.
-var pathsOfClients = []string{"/pub", "/mpub", "/cancel", "/watch"}
+var pathsOfClients = []string{"/pub", "/mpub", "/cancel", "/watch", "/receive"}
 
 // restrictReserve limits the connections that were accepted although file descriptors are short. Each gets one request,
 // and only of a kind that probes or operators make.

@@ -73,7 +73,7 @@ func TestNobodyHoldsTheReserve(t *testing.T) {
 		defer c.Close()
 		silent = append(silent, c)
 	}
-	for path, want := range map[string]int{"/health/live": http.StatusOK, "/stats": http.StatusOK, "/pub": http.StatusServiceUnavailable} {
+	for path, want := range map[string]int{"/health/live": http.StatusOK, "/stats": http.StatusOK, "/pub": http.StatusServiceUnavailable, "/receive": http.StatusServiceUnavailable} {
 		answer, err := server.Client().Get(server.URL + path)
 		if err != nil {
 			t.Fatal(err)

@@ -25,7 +25,8 @@ var attempts = []struct {
 	{"view", []string{"GET /topics", "GET /api/v1/listing"}},
 	{"create", []string{"POST /channel/create?topic=new&channel=c", `{"kind":"create-topic","topic":"new"}`}},
 	{"publish", []string{"POST /pub?topic=p", "POST /mpub?topic=p", `{"kind":"publish","topic":"p","body":"x"}`}},
-	{"read", []string{"GET /topic/peek?topic=t", "GET /messages/find?topic=t", "GET /api/v1/topics/t/messages", "GET /backup"}},
+	{"read", []string{"GET /topic/peek?topic=t", "GET /messages/find?topic=t", "GET /api/v1/topics/t/messages", "GET /backup",
+		"POST /receive?topic=t&channel=c&max=0", "POST /finish"}},
 	{"delete", []string{"POST /topic/delete?topic=t", "POST /channel/delete?topic=t&channel=c", "POST /topic/empty?topic=t",
 		"POST /topic/pause?topic=t", "POST /topic/waiting/drop?topic=t", "DELETE /api/topics/t", `{"kind":"delete-topic","topic":"t"}`}},
 	{"manage", []string{"POST /drain?wait=never", "POST /policy/change?pattern=t", "POST /raft/off", `{"kind":"delete-policy","pattern":"t"}`}},
@@ -89,14 +90,20 @@ func subscribes(t *testing.T, address string, overHTTP bool) bool {
 	return strings.HasSuffix(answer("  V2SUB new c\n"), "OK")
 }
 
-func TestWhatAStrangerMayDoAtEachPort(t *testing.T) {
-	t.Parallel()
-	const public = "127.0.0.2:0" // stands for the address that other hosts reach
+// public stands for the address that other hosts reach.
+const public = "127.0.0.2:0"
+
+func skipWithoutSecondAddress(t *testing.T) {
 	l, err := net.Listen("tcp", public)
 	if err != nil {
 		t.Skip("loopback has only one address")
 	}
 	l.Close()
+}
+
+func TestWhatAStrangerMayDoAtEachPort(t *testing.T) {
+	t.Parallel()
+	skipWithoutSecondAddress(t)
 	nobody := httptest.NewServer(http.NotFoundHandler())
 	defer nobody.Close()
 	cert, key := certtest.New(t).Issue("node")
@@ -181,6 +188,15 @@ func TestAnotherSiteCanOnlyPublish(t *testing.T) {
 		if got := admitted(t, "http://"+address, false, http.Header{"Sec-Fetch-Site": {"cross-site"}}); got != want {
 			t.Errorf("it may %q, want %q", got, want)
 		}
+	}
+}
+
+func TestAnotherSiteCannotReceive(t *testing.T) {
+	req := httptest.NewRequest("POST", pollJobs, nil)
+	req.Header.Set("Sec-Fetch-Site", "cross-site")
+	answer := httptest.NewRecorder()
+	if startNode(t, nil).nsqdAPI.ServeHTTP(answer, req); answer.Code != http.StatusForbidden {
+		t.Errorf("got %d %s", answer.Code, answer.Body)
 	}
 }
 

@@ -28,12 +28,14 @@ func (s *Server) startNsqd() {
 	s.tcp.Find = s.broker.FindTopic
 	s.tcp.StartPublish = s.node.StartPublish
 	o := httpapi.NsqdOptions{
-		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.tcp.Clients, Config: conf,
+		Queues: queues{s.broker.Broker, s.node}, Metadata: s.node, Topic: s.node.Topic, Publish: s.node.Publish, Node: s.node, Clients: s.clients, Config: conf,
 		Info: s.info(), Limits: httpapi.Limits{MaxMsgSize: s.opts.MaxMsgSize, MaxBodySize: s.opts.MaxBodySize, MaxReqTimeout: s.opts.MaxReqTimeout},
 		Refused: s.node.Intake.Refused, Refusals: s.node.Intake.Refusals, Events: s.events(), LocalDeletes: s.opts.DefaultScope == scopeLocal,
 		NotReady: s.notReady, Metrics: s.metrics(), Journals: s.node.Replication.Journals, Disk: s.node.DiskUse,
-		Withdraw: s.node.Withdraw, Disconnect: s.tcp.Disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
+		Withdraw: s.node.Withdraw, Disconnect: s.disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
 	}
+	o.MsgTimeout, o.MaxMsgTimeout, o.MaxRdyCount = s.opts.MsgTimeout, s.opts.MaxMsgTimeout, s.opts.MaxRdyCount
+	o.HasHungUp = hasHungUp
 	if s.hasPages() {
 		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON
 		o.AuditPart = s.admin.AuditPartJSON
@@ -48,10 +50,11 @@ func (s *Server) startNsqd() {
 		s.life.serve("nsqd TCP", func() error { return s.tcp.Serve(l) })
 	}
 	s.life.onStop("nsqd TCP", s.tcp.Close)
+	s.life.onStop("workers", s.node.Workers.Close)
 	if s.opts.AuthClients {
 		s.life.run("rights of consumers", s.tcp.RecheckConsumers)
 	}
-	handler := s.withMeshAPI(nsqdAPI, admin.APIPort{})
+	handler := s.withMeshAPI(s.guardWorkers(nsqdAPI), admin.APIPort{})
 	s.serveHTTP("nsqd HTTPS", s.listeners.https, handler, s.tls.clients)
 	if s.opts.TLSRequired == TLSRequiredEverywhere {
 		handler = nsqdAPI.TLSRequired(max(portOf(s.listeners.https), 0))

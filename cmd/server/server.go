@@ -40,6 +40,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
@@ -59,6 +60,7 @@ type Server struct {
 	announced     chan struct{}      // closed once the node accepts clients
 	hurry         context.Context    // done when a stop should no longer wait for consumers
 	cancelHurry   context.CancelFunc // cancels hurry
+	quiesced      bool               // a stop has waited for them
 	reload, drain chan struct{}      // pending requests, capacity 1
 	checkConfig   chan struct{}      // the same
 
@@ -145,6 +147,9 @@ func (s *Server) stop() error {
 	s.ready.stopping.Store(true)
 	if s.users != nil {
 		s.users.Release(false) // logins that wait for the first sync fail
+	}
+	if s.node != nil {
+		s.node.Workers.Refuse(queue.ErrExiting)
 	}
 	if s.broker != nil {
 		if err := s.broker.Save(); err != nil {
@@ -266,8 +271,12 @@ func (s *Server) announce() {
 // name returns --node-name or, if that is empty, a name that is short enough to read and lasts as long as the node's id.
 func (s *Server) name() string { return cmp.Or(s.opts.NodeName, fmt.Sprintf("node-%.8s", s.id)) }
 
-// quiesce waits up to --stop-grace for consumers to finish their messages in flight.
+// quiesce waits up to --stop-grace for consumers to finish their messages in flight. Only its first call does so.
 func (s *Server) quiesce() {
+	if s.quiesced {
+		return
+	}
+	s.quiesced = true
 	ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
 	defer cancel()
 	s.node.Quiesce(ctx)

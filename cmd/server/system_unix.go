@@ -20,12 +20,26 @@ func maxOpenFiles() int {
 
 // descriptor returns the file descriptor of c, or 0 if it has none.
 func descriptor(c net.Conn) (fd int) {
+	withDescriptor(c, func(n int) { fd = n })
+	return fd
+}
+
+// withDescriptor calls use with the file descriptor of c, unless it has none or is closed.
+func withDescriptor(c net.Conn, use func(fd int)) {
 	if s, ok := c.(syscall.Conn); ok {
 		if raw, err := s.SyscallConn(); err == nil {
-			_ = raw.Control(func(n uintptr) { fd = int(n) })
+			_ = raw.Control(func(fd uintptr) { use(int(fd)) })
 		}
 	}
-	return fd
+}
+
+// isAtEnd reports whether the other side has closed c, and all its input has been read. It never blocks, and c may be nil.
+func isAtEnd(c net.Conn) (end bool) {
+	withDescriptor(c, func(fd int) {
+		n, _, err := syscall.Recvfrom(fd, make([]byte, 1), syscall.MSG_PEEK)
+		end = n == 0 && err == nil
+	})
+	return end
 }
 
 // diskSpace returns the available and total bytes of the file system that holds dir, or -1 if they are unknown.

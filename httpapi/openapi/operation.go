@@ -60,6 +60,7 @@ type Tag string
 // The chapters.
 const (
 	Publishing Tag = "Publish"
+	Consuming  Tag = "Consume"
 	Queues     Tag = "Topics and channels"
 	Messages   Tag = "Messages"
 	Policies   Tag = "Policies"
@@ -72,7 +73,7 @@ const (
 	Internal   Tag = "For nodes and commands only"
 )
 
-var tags = []Tag{Publishing, Queues, Messages, Policies, Lookups, Node, Members, Mesh, Nsqadmin, Debugging, Internal}
+var tags = []Tag{Publishing, Consuming, Queues, Messages, Policies, Lookups, Node, Members, Mesh, Nsqadmin, Debugging, Internal}
 
 // Arg is an argument in the query, or a header.
 type Arg struct {

@@ -92,3 +92,12 @@ func (c *Channel) WantsRelayed() bool { return c.Load().Room > 0 }
 //
 // Deprecated: use Lead.Outranks, which also suits short jobs.
 func Outranks(need, waited time.Duration) bool { return dispatch.MaxLead.Outranks(need, waited) }
+
+// RaiseTimeout is like SetTimeout, but never lowers the timeout.
+//
+// Deprecated: Use SetTimeout.
+func (s *Subscription) RaiseTimeout(d time.Duration) {
+	s.channel.mu.Lock()
+	defer s.channel.mu.Unlock()
+	s.setTimeout(max(s.timeout, int64(d)))
+}

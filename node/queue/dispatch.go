@@ -133,6 +133,9 @@ func (s *Subscription) capacity() int { return s.taker.Room() }
 
 // capacityChanged tells the dealer that the consumer's RDY or its messages in flight have changed. c.mu is held.
 func (s *Subscription) capacityChanged() {
+	if s.polls {
+		s.readyCount = s.deadlines.count + int(s.demand)
+	}
 	ready := s.readyCount
 	if s.reserved { // it gets only messages from the quarantine
 		ready = 0

@@ -142,9 +142,26 @@ func (s *Subscription) TimeOut(ids []message.ID) {
 	})
 }
 
-// RaiseTimeout raises the timeout of future deliveries to d. It never lowers it.
-func (s *Subscription) RaiseTimeout(d time.Duration) {
+// SetTimeout changes the timeout of another node, which follows the longest of its consumers. A rise also counts for
+// the messages in flight, because a new consumer may have got some before its node has said so.
+func (s *Subscription) SetTimeout(d time.Duration) {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
-	s.timeout = max(s.timeout, int64(d))
+	s.setTimeout(int64(d))
+}
+
+// setTimeout is SetTimeout with c.mu held.
+func (s *Subscription) setTimeout(timeout int64) {
+	flights, rise := &s.channel.contents.inFlight, timeout-s.timeout
+	s.timeout = timeout
+	var ids []message.ID
+	for _, f := range flights.of(s) {
+		if rise > 0 && !f.abandoned {
+			ids = append(ids, f.id)
+		}
+	}
+	for _, id := range ids { // afterwards, because this changes the list
+		f, slot := flights.get(id)
+		s.extend(slot, f.deadline+rise)
+	}
 }

@@ -297,6 +297,9 @@ func (z *quarantine) reserve(next *Subscription) {
 			s.capacityChanged()
 		}
 	}
+	if next != nil && next != z.reserved && next.polls { // so that it learns of its Restraint
+		next.consumer.Wake()
+	}
 	z.reserved = next
 }
 

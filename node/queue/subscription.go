@@ -53,6 +53,8 @@ type Subscription struct {
 	closed      bool
 	reserved    bool // for suspects, see quarantine
 	listed      bool // in inFlight.holders
+	polls       bool // it uses SetDemand, from which readyCount follows
+	demand      int32
 	taker       dispatch.Taker
 	readyCount  int // set by RDY
 	deadlines   deadlines
@@ -266,6 +268,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		kept++
 	}
 	s.messages += uint64(kept - from)
+	s.demand = max(s.demand-int32(kept-from), 0)
 	if s.zone == remote {
 		c.counts.relayed += uint64(kept - from)
 	}
@@ -444,7 +447,9 @@ func (s *Subscription) Close() {
 		c.noRelay--
 	}
 	c.consumers = slices.DeleteFunc(c.consumers, func(other *Subscription) bool { return other == s })
-	if s.zone != remote && (s.noRelay || c.localConsumers().Count == 0) && c.consumersChanged != nil {
+	others := c.localConsumers()
+	mattersToRelay := others.Count == 0 || s.noRelay || s.timeout > int64(others.Timeout)
+	if s.zone != remote && mattersToRelay && c.consumersChanged != nil {
 		c.consumersChanged()
 	}
 	var requeue []message.Message

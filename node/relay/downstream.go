@@ -330,11 +330,10 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 var errForbidden = errors.New("the policy of the topic forbids relays")
 
 // subscribe handles another node's subscription to a channel, and answers with frameEnd if it is refused. A repeated
-// one, as after a reconnect, can raise the timeout, and cancels the pending pull and offer.
+// one changes the timeout. It leaves a pending pull alone, because the node waits for the answer to that.
 func (s *session) subscribe(number uint64, topic, channel string, timeout time.Duration) {
 	if rc := s.consumer(number); rc != nil {
-		rc.subscription.RaiseTimeout(timeout)
-		rc.reset()
+		rc.subscription.SetTimeout(timeout)
 		return
 	}
 	var c *queue.Channel

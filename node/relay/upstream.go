@@ -164,8 +164,8 @@ func appendNumber(number uint64) func([]byte) []byte {
 	return func(b []byte) []byte { return binary.AppendUvarint(b, number) }
 }
 
-// subscribe makes a channel want messages from this owner. If it does already, its timeout can rise, and the number of its consumers
-// can change.
+// subscribe makes a channel want messages from this owner. If it does already, its timeout and the number of its consumers can
+// change.
 func (u *upstream) subscribe(wanted subscription) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -173,7 +173,7 @@ func (u *upstream) subscribe(wanted subscription) {
 	case sub == nil:
 		u.lastChannel++
 		u.numbers[wanted.name], u.channels[u.lastChannel] = u.lastChannel, new(wanted)
-	case wanted.timeout > sub.timeout:
+	case wanted.timeout != sub.timeout:
 		sub.timeout, sub.consumers = wanted.timeout, wanted.consumers
 	default:
 		if wanted.consumers != sub.consumers && u.stream != nil {

@@ -57,6 +57,9 @@ func New(mesh Mesh, r *registry.Registry) *Peers {
 	}
 }
 
+// Alive reports whether another member is up, or has been silent for so short a time that it counts as up.
+func (p *Peers) Alive(id string) bool { return p.mesh != nil && p.mesh.Alive(id) }
+
 // CatchUp returns when the registry has everything that another member had before the call.
 func (p *Peers) CatchUp(ctx context.Context, id string) error {
 	return retryWhileBusy(ctx, func() error { return p.mesh.CatchUp(ctx, id) })

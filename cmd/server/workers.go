@@ -1,0 +1,57 @@
+package server
+
+import (
+	"net"
+	"net/http"
+
+	"github.com/nsqmesh/nsqmesh/httpapi"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/nsqd"
+)
+
+// guardWorkers gives the routes of workers the guards of the TCP port that the rest of the nsqd API lacks: TLS where
+// only that port requires it, and a private address in a mesh too.
+func (s *Server) guardWorkers(api http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		switch tcp := s.listeners.tcp; {
+		case !httpapi.IsForWorkers(req.URL.Path):
+		case s.opts.TLSRequired != TLSNotRequired && req.TLS == nil:
+			httpapi.DemandTLS(w, max(portOf(s.listeners.https), 0))
+			return
+		case tcp != nil && !reaches(localIP(req), tcp):
+			req = s.gate.WithLimit(req, max(access.LimitOf(req.Context()), access.LikeNsqd), "")
+		}
+		api.ServeHTTP(w, req)
+	})
+}
+
+type socketKey struct{}
+
+// hasHungUp reports whether the client of a request has closed its connection. The request's context says so only once
+// a goroutine of net/http has run, and on a busy machine a later publish can overtake that.
+func hasHungUp(req *http.Request) bool {
+	socket, _ := req.Context().Value(socketKey{}).(net.Conn)
+	return isAtEnd(socket)
+}
+
+// clients returns the statistics of the TCP connections, and of the workers that use HTTP.
+func (s *Server) clients() []nsqd.ClientStats {
+	all := s.tcp.Clients()
+	for _, worker := range s.node.Workers.Stats() {
+		all = append(all, nsqd.ClientStats(worker))
+	}
+	return all
+}
+
+// disconnect ends the connections or the worker with an address of those statistics, and returns how many there were.
+func (s *Server) disconnect(address string) int {
+	return s.tcp.Disconnect(address) + s.node.Workers.Disconnect(address)
+}
+
+// quiesceInMesh begins --stop-grace early if workers hold receipts. A load balancer sends their answers to other nodes,
+// which can pass them on only while this node is a member.
+func (s *Server) quiesceInMesh() {
+	if s.node.Workers.HasUnanswered() {
+		s.quiesce()
+	}
+}

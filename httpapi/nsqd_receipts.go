@@ -1,0 +1,146 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+const (
+	maxReceipts     = maxReceived
+	maxReceiptsBody = 256 << 10 // holds that many of the longest receipts
+)
+
+var (
+	errTooManyReceipts = &apiError{http.StatusRequestEntityTooLarge, fmt.Sprintf("TOO_MANY_RECEIPTS: a request takes up to %d", maxReceipts)}
+	errInvalidDelay    = &apiError{http.StatusBadRequest, "INVALID_DELAY: give a duration with its unit, such as 30s"}
+)
+
+// answerRoutes are the routes that take receipts. The last part of each path is its verb.
+var answerRoutes = []openapi.Operation{opFinish, opFail, opReject, opPostpone, opTouch}
+
+// addWorkers adds the routes of workers. Those call them for each message, so they are neither logged nor audited.
+func (a *Nsqd) addWorkers(r *router) {
+	r.route(opReceive, ofChannel(access.Consume), a.receive)
+	for _, op := range answerRoutes {
+		r.route(op, consumesSome, func(w http.ResponseWriter, req *http.Request) int { return a.answer(w, req, op) })
+	}
+}
+
+var workerPaths = func() map[string]bool {
+	paths := map[string]bool{opReceive.Path(): true}
+	for _, op := range answerRoutes {
+		paths[op.Path()] = true
+	}
+	return paths
+}()
+
+// IsForWorkers reports whether a path of the nsqd API receives or answers messages. Such a request takes the place of a
+// consumer's connection, and needs the same guards.
+func IsForWorkers(path string) bool { return workerPaths[path] }
+
+// consumesSome is enough to have a request read. Its handler must check the right to each channel that it names.
+func consumesSome(*http.Request, *params) []access.Need {
+	return []access.Need{{Rights: access.Consume, SomeTopic: true}}
+}
+
+// answer serves a route that takes receipts. It changes nothing unless all are well-formed, and the sender may consume
+// the channels of all.
+func (a *Nsqd) answer(w http.ResponseWriter, req *http.Request, op openapi.Operation) int {
+	q := new(paramsOf(req))
+	answer := answerOf(q, op)
+	receipts := receiptsOf(req, q)
+	if q.err != nil {
+		return writeError(w, a.routes.clientError(req, q.err))
+	}
+	consumesAll := func(*http.Request, *params) []access.Need { return needsOf(receipts) }
+	return a.routes.guarded(consumesAll, func(w http.ResponseWriter, req *http.Request) int {
+		result, status := resultOf(receipts, a.Node.Workers.Answer(req.Context(), answer, receipts))
+		body, _ := json.Marshal(result) // strings and numbers cannot fail
+		w.Header()[markerHeader] = markerValue
+		write(w, status, jsonType, body)
+		return status
+	})(w, req)
+}
+
+// answerOf reads the arguments that a route has besides its receipts.
+func answerOf(q *params, op openapi.Operation) node.Answer {
+	answer := node.Answer{Verb: node.Verb(strings.TrimPrefix(op.Path(), "/"))}
+	if op.Takes("error") {
+		answer.Error = q.Get("error")
+	}
+	if op.ID == opPostpone.ID {
+		q.required("delay")
+	}
+	if _, given := q.lookup("delay"); given && op.Takes("delay") {
+		answer.Delay = new(q.duration("delay", 0, 0, errInvalidDelay))
+	}
+	return answer
+}
+
+// receiptsOf returns the receipts in the URL and in the body. White space separates them.
+func receiptsOf(req *http.Request, q *params) []node.Receipt {
+	body, err := readBody(req, maxReceiptsBody)
+	if err != nil {
+		q.fail(errInvalidRequest) // the client has left, or was too slow
+	}
+	if len(body) > maxReceiptsBody {
+		q.fail(errTooManyReceipts)
+	}
+	var texts []string
+	for _, list := range append(q.all("receipt"), body) {
+		for text := range strings.FieldsSeq(list) {
+			if texts = append(texts, text); len(texts) > maxReceipts {
+				q.fail(errTooManyReceipts)
+				return nil
+			}
+		}
+	}
+	if len(texts) == 0 {
+		q.fail(missingArg("receipt"))
+	}
+	receipts, err := node.ParseReceipts(texts)
+	if err != nil {
+		q.fail(&apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_RECEIPT: %v; send receipts as receipt= in the URL, or one a line in the body", err)})
+	}
+	return receipts
+}
+
+// needsOf returns the rights that answering some receipts requires.
+func needsOf(receipts []node.Receipt) (needs []access.Need) {
+	for _, r := range receipts {
+		need := access.Need{Rights: access.Consume}
+		if need.Topic, need.Channel = r.Channel(); !slices.Contains(needs, need) {
+			needs = append(needs, need)
+		}
+	}
+	return needs
+}
+
+// resultOf returns the answer to a request with receipts, and its status.
+func resultOf(receipts []node.Receipt, causes []node.Cause) (api.Receipts, int) {
+	result := api.Receipts{Stale: []api.StaleReceipt{}}
+	for i, cause := range causes {
+		if cause.IsStale() {
+			result.Stale = append(result.Stale, api.StaleReceipt{Receipt: receipts[i].String(), Cause: string(cause)})
+		} else if cause == "" {
+			result.Accepted++
+		}
+	}
+	switch {
+	case result.Accepted+len(result.Stale) < len(receipts):
+		result.Message = "NODE_UNREACHABLE: the node that has delivered a message does not answer; it is safe to ask again"
+		return result, http.StatusServiceUnavailable
+	case result.Accepted == 0:
+		result.Message = "STALE_RECEIPT: " + causes[0].Explanation()
+		return result, http.StatusGone
+	}
+	return result, http.StatusOK
+}

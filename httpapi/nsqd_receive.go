@@ -1,0 +1,213 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+	"unicode/utf8"
+	"unsafe"
+
+	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// The limits of a poll, which docs/limits.md states.
+const (
+	maxReceived = 1000
+	longestWait = 5 * time.Minute
+	minTimeout  = time.Second // as in IDENTIFY
+	maxClientID = 128
+	maxPollBody = 4 << 10 // a poll needs none, but some libraries send {}
+
+	rightsInterval = time.Second // as for consumers on TCP
+)
+
+var (
+	errInvalidPollWait = &apiError{http.StatusBadRequest, "INVALID_WAIT: give a duration with its unit, such as 20s, of up to " + longestWait.String()}
+	errInvalidClientID = &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_CLIENT_ID: it has more than %d bytes", maxClientID)}
+	errPollHasBody     = &apiError{http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the arguments belong in the URL"}
+
+	errHungUp = errors.New("the client has hung up")
+)
+
+var pollErrors = errorTable{
+	{node.ErrDisconnected, http.StatusConflict, "DISCONNECTED: "},
+	{node.ErrDeleted, http.StatusNotFound, "TOPIC_NOT_FOUND: "},
+	{queue.ErrTooManyConsumers, http.StatusTooManyRequests, "LIMIT_REACHED: the channel has as many consumers as --max-channel-consumers allows"},
+}
+
+// receive answers POST /receive. Its frames stay on the stack of each waiting request, so the work is in other functions.
+func (a *Nsqd) receive(w http.ResponseWriter, req *http.Request) int {
+	poll, err := a.pollOf(req)
+	if err == nil {
+		err = a.Node.Workers.Receive(req.Context(), poll, func(b *node.Batch) error { return sendBatch(w, req, b) })
+	}
+	if err != nil {
+		return a.refusePoll(w, req, err)
+	}
+	return http.StatusOK
+}
+
+// pollOf reads and checks a request for messages.
+func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
+	q, p := new(paramsOf(req)), &node.Poll{UserAgent: req.UserAgent(), TLS: req.TLS}
+	p.Topic, p.Channel = q.channel()
+	p.Max = q.number("max", 1, a.polls.most, a.polls.invalidMax)
+	if p.Wait = q.duration("wait", 0, 0, errInvalidPollWait); p.Wait > longestWait {
+		q.fail(errInvalidPollWait)
+	}
+	p.Timeout = q.duration("timeout", a.MsgTimeout, minTimeout, a.polls.invalidTimeout)
+	if p.Timeout > a.MaxMsgTimeout && p.Timeout != a.MsgTimeout {
+		q.fail(a.polls.invalidTimeout)
+	}
+	if p.ClientID = q.Get("client_id"); len(p.ClientID) > maxClientID {
+		q.fail(errInvalidClientID)
+	}
+	if q.err != nil {
+		return nil, q.err
+	}
+	// net/http watches for a hang-up, and lifts its ReadTimeout, only once the body has been read.
+	if req.ContentLength != 0 {
+		if _, err := io.CopyN(io.Discard, req.Body, maxPollBody+1); err == nil {
+			return nil, errPollHasBody
+		}
+	}
+	if a.Draining.Draining() { // the node itself refuses polls only once it has handed its topics over
+		return nil, queue.ErrDraining
+	}
+	p.Host, _, _ = net.SplitHostPort(req.RemoteAddr) // empty on a Unix socket
+	a.guardPoll(p, req)
+	return p, nil
+}
+
+// pollLimits holds the limits of a poll that depend on the node's options.
+type pollLimits struct {
+	most                       int
+	invalidMax, invalidTimeout error
+}
+
+func newPollLimits(o *NsqdOptions) pollLimits {
+	most := int(min(maxReceived, o.MaxRdyCount))
+	return pollLimits{
+		most:       most,
+		invalidMax: &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_MAX: give a number from 1 to %d", most)},
+		invalidTimeout: &apiError{http.StatusBadRequest,
+			fmt.Sprintf("INVALID_TIMEOUT: give a duration with its unit, from %v to the node's --max-msg-timeout of %v", minTimeout, o.MaxMsgTimeout)},
+	}
+}
+
+// guardPoll makes a poll end, before it takes a message, if its client has hung up or has lost its right.
+func (a *Nsqd) guardPoll(p *node.Poll, req *http.Request) {
+	gate, need := a.routes.gate, access.Need{Rights: access.Consume, Topic: p.Topic, Channel: p.Channel}
+	var sender *access.Principal // nil if the port lets anybody consume
+	if !gate.Stranger(req).May(need) {
+		sender = gate.Sender(req)
+		p.User, p.CheckInterval = sender.Name, rightsInterval
+	}
+	p.Check = func() error {
+		switch {
+		case a.HasHungUp != nil && a.HasHungUp(req):
+			return errHungUp
+		case sender == nil, sender.May(need) && !sender.Expired(time.Now()):
+			return nil
+		}
+		sender = gate.Sender(req)
+		return gate.Admit(req, need)
+	}
+}
+
+// refusePoll answers a poll that has ended with an error.
+func (a *Nsqd) refusePoll(w http.ResponseWriter, req *http.Request, err error) int {
+	_, lacksRight := errors.AsType[*access.Refusal](err)
+	switch {
+	case errors.Is(err, errHungUp), errors.Is(err, context.Canceled):
+		panic(http.ErrAbortHandler) // a client that has only closed its sending half must not read an empty 200
+	case lacksRight:
+		return refuse(w, req, err)
+	}
+	return writeError(w, a.routes.clientError(req, pollErrors.translate(err)))
+}
+
+// batchBuffers holds buffers of up to keptBuffer bytes for the answers of /receive.
+var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+const keptBuffer = 256 << 10
+
+// sendBatch writes the answer of /receive. It fails if the client cannot have got all of it.
+func sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
+	buffer := batchBuffers.Get().(*[]byte)
+	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt)
+	if cap(body) <= keptBuffer {
+		*buffer = body
+		defer batchBuffers.Put(buffer)
+	}
+	if req.Context().Err() != nil { // taking the messages may have waited for a disk
+		return errHungUp
+	}
+	control := http.NewResponseController(w)
+	if len(body) >= minBodyRate { // net/http lifts the deadline after the request
+		_ = control.SetWriteDeadline(time.Now().Add(bodyTimeout(int64(len(body))))) // fails if the client has left
+	}
+	header := w.Header()
+	header[markerHeader], header["Content-Type"], header["Content-Length"] = markerValue, jsonType, []string{strconv.Itoa(len(body))}
+	if _, err := w.Write(body); err != nil {
+		return errHungUp
+	}
+	if err := control.Flush(); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return errHungUp
+	}
+	return nil
+}
+
+// appendReceived appends an api.Received. It does without package json, which would copy each body and each receipt.
+func appendReceived(b []byte, messages []message.Message, appendReceipt func(to []byte, i int) []byte) []byte {
+	b = append(b, `{"messages":[`...)
+	for i := range messages {
+		m := &messages[i]
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = m.ID.AppendHex(append(b, `{"id":"`...))
+		b = appendReceipt(append(b, `","receipt":"`...), i)
+		b = strconv.AppendUint(append(b, `","attempts":`...), uint64(m.Attempts), 10)
+		b = time.Unix(0, m.Timestamp).UTC().AppendFormat(append(b, `,"timestamp":"`...), time.RFC3339Nano)
+		if utf8.ValidString(m.Body) {
+			b = appendEscaped(append(b, `","body":"`...), m.Body)
+		} else {
+			b = base64.StdEncoding.AppendEncode(append(b, `","body_base64":"`...), unsafe.Slice(unsafe.StringData(m.Body), len(m.Body)))
+		}
+		b = append(b, `"}`...)
+	}
+	return append(b, "]}"...)
+}
+
+// appendEscaped appends valid UTF-8 as the inside of a JSON string.
+func appendEscaped(b []byte, text string) []byte {
+	const hexDigits = "0123456789abcdef"
+	copied := 0
+	for i := range len(text) {
+		c := text[i]
+		if c >= ' ' && c != '"' && c != '\\' {
+			continue
+		}
+		b, copied = append(b, text[copied:i]...), i+1
+		switch {
+		case c == '\n':
+			b = append(b, `\n`...)
+		case c < ' ':
+			b = append(b, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&0xf])
+		default:
+			b = append(b, '\\', c)
+		}
+	}
+	return append(b, text[copied:]...)
+}

@@ -1,0 +1,63 @@
+package httpapi
+
+import (
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+)
+
+// The routes of workers.
+var (
+	receiptArg = openapi.Text("receipt", "from /receive, at any node. More may be in the body, one a line; 1,000 in all").Repeated()
+	errorArg   = openapi.Text("error", "why, for the channel's errors and the dead letter; 256 bytes are kept")
+
+	opReceive = openapi.Operation{
+		ID: "receive", Route: "POST /receive", Tag: openapi.Consuming,
+		Summary: "Receive messages of a channel, from the whole mesh",
+		Details: "It returns as soon as there is any message, and creates a missing topic or channel. " +
+			"Answer each message with its receipt, or it comes again after its timeout.",
+		Args: []openapi.Arg{
+			topicArg,
+			channelArg,
+			openapi.Number("max", "messages, 1 to 1,000 and at most --max-rdy-count; 1 by default. An answer also ends once it has 1 MiB of bodies"),
+			openapi.Text("wait", "for a message, such as 20s; at most 5m. Without it the node only looks, for up to a second"),
+			openapi.Text("timeout", "for each message, from 1s to --max-msg-timeout; --msg-timeout by default"),
+			openapi.Text("client_id", "names the worker's process, in up to 128 bytes. Only a worker with a name is slowed while it keeps failing"),
+		},
+		Answer: api.Received{},
+		Errors: openapi.Errors{
+			400: "INVALID_MAX, INVALID_WAIT, INVALID_TIMEOUT, INVALID_CLIENT_ID",
+			404: "TOPIC_NOT_FOUND, by auto-create=false or just after a delete",
+			409: "DISCONNECTED, by an operator or a delete of the channel; ask again",
+			429: "LIMIT_REACHED",
+			503: "DRAINING, EXITING, RESTORING; ask another node",
+		},
+	}
+	opFinish = openapi.Operation{
+		ID: "finish", Route: "POST /finish", Tag: openapi.Consuming,
+		Summary: "Finish messages",
+		Details: "Any node takes any receipt, from a caller who may consume its channel. " +
+			"If only some receipts are stale, the status is 200, and the answer lists them.",
+		Args:   []openapi.Arg{receiptArg},
+		Body:   openapi.PlainText,
+		Answer: api.Receipts{},
+		Errors: openapi.Errors{
+			400: "INVALID_RECEIPT",
+			410: "STALE_RECEIPT, if the deliveries of all receipts have ended; `stale` has the causes, and nothing was changed",
+			413: "TOO_MANY_RECEIPTS",
+			503: "NODE_UNREACHABLE, if the node of a receipt does not answer; it is safe to ask again",
+		},
+	}
+	opFail = likeFinish("fail", "Fail messages, so that they are retried", errorArg, openapi.Text("delay",
+		"until the retry, at least the policy's retry-delay. Without either it is 90s for each attempt so far, and at most 15m"))
+	opReject   = likeFinish("reject", "Give messages up without a retry, as dead letters if the policy has a topic for those", errorArg)
+	opPostpone = likeFinish("postpone", "Delay messages that have not failed, at no cost of an attempt", openapi.Text("delay",
+		"such as 30s; 0 gives them back. It is cut to --max-req-timeout, or the policy's max-defer").Required())
+	opTouch = likeFinish("touch", "Restart the timeouts of messages, up to --max-msg-timeout after their delivery")
+)
+
+// likeFinish returns another route that takes receipts.
+func likeFinish(verb, summary string, more ...openapi.Arg) openapi.Operation {
+	op := opFinish.Like(verb, "POST /"+verb, summary)
+	op.Args = append([]openapi.Arg{receiptArg}, more...)
+	return op
+}

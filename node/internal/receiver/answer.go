@@ -1,0 +1,223 @@
+package receiver
+
+import (
+	"context"
+	"encoding/hex"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Verb says how a worker answers. Its values travel between nodes.
+type Verb string
+
+// The verbs.
+const (
+	Finish   Verb = "finish"
+	Fail     Verb = "fail"
+	Reject   Verb = "reject"
+	Postpone Verb = "postpone"
+	Touch    Verb = "touch"
+
+	giveBack Verb = "give-back" // for messages that have not reached the worker
+)
+
+// Answer is what a worker says about some deliveries.
+type Answer struct {
+	Verb  Verb           `json:"verb"`
+	Error string         `json:"error,omitempty"` // for Fail and Reject
+	Delay *time.Duration `json:"delay,omitempty"` // for Fail and Postpone; nil if the worker has named none
+}
+
+// Cause says why an answer has had no effect on a delivery. Its values travel between nodes.
+type Cause string
+
+// The causes.
+const (
+	Accepted      Cause = ""
+	TimedOut      Cause = "timed_out"
+	Ended         Cause = "ended" // in any other way, or too long ago to tell
+	NodeRestarted Cause = "node_restarted"
+	NodeGone      Cause = "node_gone"
+	Unanswered    Cause = "unanswered" // by a node that counts as alive, so the answer may have had its effect
+)
+
+// IsStale reports whether the receipt will never be accepted.
+func (c Cause) IsStale() bool { return c != Accepted && c != Unanswered }
+
+// Explanation says in words why a receipt is stale.
+func (c Cause) Explanation() string {
+	switch c {
+	case TimedOut:
+		return "the message has timed out; touch it in time, or receive with a longer timeout"
+	case NodeRestarted:
+		return "the node that delivered the message has restarted since"
+	case NodeGone:
+		return "the node that delivered the message is gone"
+	}
+	return "the delivery has ended: it was answered already, or the message was taken back"
+}
+
+// Without a delay from the worker or the policy, a failed job would be retried at once, forever. These are go-nsq's
+// defaults.
+const (
+	delayPerAttempt = 90 * time.Second
+	longestDelay    = 15 * time.Minute
+)
+
+// Answer applies an answer to deliveries of any nodes, with one call to each, and returns a cause for each receipt.
+func (s *Service) Answer(ctx context.Context, a Answer, receipts []Receipt) []Cause {
+	a.Error = queue.Failure{Error: a.Error}.Cleaned().Error // before it travels
+	positions := map[nodeID][]int{}
+	for start, end := range runs(receipts, func(r Receipt) nodeID { return r.node }) {
+		at := positions[receipts[start].node]
+		for i := start; i < end; i++ {
+			at = append(at, i)
+		}
+		positions[receipts[start].node] = at
+	}
+	if len(positions) == 1 {
+		return s.answerAt(ctx, receipts[0].node, a, receipts)
+	}
+	causes := make([]Cause, len(receipts))
+	var calls sync.WaitGroup
+	for node, at := range positions {
+		some := make([]Receipt, len(at))
+		for i, position := range at {
+			some[i] = receipts[position]
+		}
+		calls.Go(func() {
+			for i, cause := range s.answerAt(ctx, node, a, some) {
+				causes[at[i]] = cause
+			}
+		})
+	}
+	calls.Wait()
+	return causes
+}
+
+// answerAt is Answer for the receipts of one node.
+func (s *Service) answerAt(ctx context.Context, node nodeID, a Answer, receipts []Receipt) []Cause {
+	if node == s.node {
+		return s.AnswerHere(a, receipts)
+	}
+	id, cause := hex.EncodeToString(node[:]), NodeGone
+	if s.o.Mesh.Alive(id) {
+		if causes, err := s.o.Mesh.Answer(ctx, id, a, receipts); err == nil && len(causes) == len(receipts) {
+			return causes
+		}
+		cause = Unanswered
+	}
+	return slices.Repeat([]Cause{cause}, len(receipts))
+}
+
+// AnswerHere is Answer for receipts that name this node.
+func (s *Service) AnswerHere(a Answer, receipts []Receipt) []Cause {
+	causes := make([]Cause, len(receipts))
+	for start, end := range runs(receipts, func(r Receipt) *origin { return r.origin }) {
+		from := receipts[start].origin
+		// The whole origin must match, because the caller's rights were checked for the channel that it names.
+		if w := s.worker(from.worker); w != nil && w.origin == *from {
+			w.answer(a, receipts[start:end], causes[start:end])
+			continue
+		}
+		for i := start; i < end; i++ {
+			if causes[i] = NodeRestarted; from.run == s.run {
+				causes[i] = s.causeOfEnd(receipts[i].delivery)
+			}
+		}
+	}
+	return causes
+}
+
+// answer applies an answer to the worker's jobs, and sets the cause of each receipt that is stale.
+func (w *worker) answer(a Answer, receipts []Receipt, causes []Cause) {
+	w.deliveries.Lock()
+	defer w.deliveries.Unlock()
+	jobs, positions := w.claim(a.Verb, receipts, causes)
+	for start, end := range runs(jobs, func(j job) *subscription { return j.from }) {
+		a.apply(jobs[start:end], func(i int, _ error) { causes[positions[start+i]] = Ended })
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if a.Verb == Fail && w.demand > 0 && !w.hasEnded() { // its restraint may have changed
+		w.ask()
+	}
+}
+
+// claim returns the jobs of the valid receipts with the positions of those, and sets the causes of the others. It
+// removes the jobs, or restarts their timeouts for Touch. w.deliveries is held.
+func (w *worker) claim(verb Verb, receipts []Receipt, causes []Cause) (jobs []job, positions []int) {
+	jobs, positions = make([]job, 0, len(receipts)), make([]int, 0, len(receipts))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := w.now()
+	for i, r := range receipts {
+		j, exists := w.jobs[r.id]
+		switch {
+		case !exists || j.number != r.number:
+			causes[i] = w.service.causeOfEnd(r.delivery)
+			continue
+		case verb == Touch:
+			w.extend(j, now)
+		default:
+			w.removeJob(j)
+		}
+		jobs, positions = append(jobs, j), append(positions, i)
+	}
+	if len(jobs) > 0 {
+		w.markUsed()
+	}
+	return jobs, positions
+}
+
+// apply passes the answer to the subscription that has all the jobs. It calls failed for those that the channel has taken back.
+func (a Answer) apply(jobs []job, failed func(i int, err error)) {
+	from, ids := jobs[0].from, idsOf(jobs)
+	switch a.Verb {
+	case Finish:
+		from.Finish(ids, failed)
+	case Touch:
+		from.Touch(ids, failed)
+	case giveBack:
+		from.Return(ids)
+	default:
+		why, delays := queue.Failure{Outcome: outcomes[a.Verb], Error: a.Error}, make([]time.Duration, len(jobs))
+		for i, j := range jobs {
+			from.Explain(j.id, why)
+			delays[i] = a.delayOf(j)
+		}
+		from.Requeue(ids, delays, failed)
+	}
+}
+
+// outcomes has the verbs that are a kind of REQ.
+var outcomes = map[Verb]queue.Outcome{Fail: queue.Requeued, Reject: queue.Rejected, Postpone: queue.Postponed}
+
+// delayOf returns the delay to ask the channel for, which makes it no shorter than the policy's.
+func (a Answer) delayOf(j job) time.Duration {
+	switch {
+	case a.Delay != nil:
+		return *a.Delay
+	case a.Verb == Fail && j.from.Retries()&queue.DelaysRetries == 0:
+		return min(time.Duration(j.attempts)*delayPerAttempt, longestDelay)
+	}
+	return 0
+}
+
+// runs yields the bounds of each run of neighbours that have the same key.
+func runs[T any, K comparable](all []T, key func(T) K) iter.Seq2[int, int] {
+	return func(yield func(start, end int) bool) {
+		for start, end := 0, 0; start < len(all); start = end {
+			for first := key(all[start]); end < len(all) && key(all[end]) == first; {
+				end++
+			}
+			if !yield(start, end) {
+				return
+			}
+		}
+	}
+}

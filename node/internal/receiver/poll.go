@@ -1,0 +1,259 @@
+package receiver
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// Poll is a request for messages.
+type Poll struct {
+	Identity
+	Max  int // at least 1
+	Wait time.Duration
+
+	// Check is called before each look for messages, and at least once in CheckInterval unless that is 0. An error ends
+	// the poll. It may be nil.
+	Check         func() error
+	CheckInterval time.Duration
+
+	// These describe a new worker in statistics.
+	UserAgent string
+	TLS       *tls.ConnectionState
+}
+
+const (
+	// Nothing is prefetched, so even a poll without Wait must leave time to read a message from disk, or to get it from
+	// another node. In a mesh, the relay must first attach for a new worker.
+	leastWait  = 200 * time.Millisecond
+	attachTime = time.Second
+
+	batchBytes = 1 << 20 // a batch takes no more messages once its bodies have this size
+)
+
+// Batch holds the messages that a poll has got.
+type Batch struct {
+	Messages []message.Message
+
+	worker *worker
+	from   *subscription
+	first  uint64 // the number of the first delivery; the others follow it
+}
+
+var batches = sync.Pool{New: func() any { return new(Batch) }}
+
+// AppendReceipt appends the receipt of the ith message. It needs no escaping in JSON, in a URL or in a shell.
+func (b *Batch) AppendReceipt(to []byte, i int) []byte {
+	return b.delivery(i).append(append(to, b.worker.prefix...))
+}
+
+func (b *Batch) delivery(i int) delivery { return delivery{b.Messages[i].ID, b.first + uint64(i)} }
+
+func (b *Batch) recycle() {
+	clear(b.Messages)
+	*b = Batch{Messages: b.Messages[:0]}
+	batches.Put(b)
+}
+
+// Receive waits until the poll's channel has messages or its time is over, and then calls send with the batch, which may
+// be empty. The batch and its bodies are valid only during that call. If send fails, the worker has not got the
+// messages: they return to the channel, and lose no attempt.
+func (s *Service) Receive(ctx context.Context, p *Poll, send func(*Batch) error) error {
+	if err := s.countPoll(); err != nil {
+		return err
+	}
+	defer s.uncountPoll()
+	w, err := s.enter(p)
+	if err != nil {
+		return err
+	}
+	b, err := w.await(ctx, p)
+	w.leave(p)
+	switch {
+	case err != nil:
+		return err
+	case b == nil:
+		return send(&Batch{})
+	}
+	defer b.recycle()
+	defer w.stopReading(b.from)
+	if err = send(b); err != nil {
+		w.giveBack(b)
+	}
+	return err
+}
+
+var errNotJoined = errors.New("the worker has not subscribed")
+
+// enter adds a poll to its worker, until leave.
+func (s *Service) enter(p *Poll) (*worker, error) {
+	for {
+		w, err := s.workerOf(p)
+		if err != nil {
+			return nil, err
+		}
+		switch err = w.enter(p); {
+		case errors.Is(err, errNotJoined):
+			if err := w.join(); err != nil {
+				return nil, err
+			}
+		case !errors.Is(err, ErrDisconnected): // else it has just ended, and the poll begins a new one
+			return w, err
+		}
+	}
+}
+
+func (w *worker) enter(p *Poll) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case w.hasEnded():
+		return ErrDisconnected
+	case w.current == nil:
+		return errNotJoined
+	case len(w.jobs) >= maxUnanswered:
+		return fmt.Errorf("%w: this worker has not answered %d receipts", queue.ErrTooMany, len(w.jobs))
+	}
+	w.demand += p.Max
+	w.ask()
+	return nil
+}
+
+func (w *worker) leave(p *Poll) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.demand -= p.Max
+	if w.hasEnded() {
+		return
+	}
+	w.ask()
+	w.markUsed()
+	if w.demand > 0 { // this poll may have used up a signal, or left messages that the channel has dealt to the worker
+		w.Wake()
+	}
+}
+
+// await returns the next messages, or nil when the poll's time is over. A poll takes them on its own goroutine, so none is
+// ever handed to a poll that is ending, and a waiting one holds no buffer.
+func (w *worker) await(ctx context.Context, p *Poll) (*Batch, error) {
+	end := w.now() + max(p.Wait, leastWait)
+	if w.service.o.Mesh.HasOthers() {
+		end = max(end, attachTime)
+	}
+	timer := time.NewTimer(never)
+	defer timer.Stop()
+	for {
+		refused, err := w.mayGoOn(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		if b := w.take(p.Max); b != nil {
+			return b, nil
+		}
+		left := end - w.now()
+		if left <= 0 {
+			return nil, nil
+		}
+		if p.CheckInterval > 0 {
+			left = min(left, p.CheckInterval)
+		}
+		timer.Reset(left)
+		select {
+		case <-w.wake:
+		case <-timer.C:
+		case <-ctx.Done():
+		case <-refused:
+		case <-w.ended:
+		}
+	}
+}
+
+// mayGoOn returns why a poll must end, or else a channel that is closed when the node refuses polls.
+func (w *worker) mayGoOn(ctx context.Context, p *Poll) (refused <-chan struct{}, err error) {
+	refused, err = w.service.currentRefusal()
+	switch {
+	case err != nil:
+	case ctx.Err() != nil:
+		err = ctx.Err()
+	case w.hasEnded():
+		err = ErrDisconnected
+	case p.Check != nil:
+		err = p.Check()
+	}
+	return refused, err
+}
+
+// take returns up to most messages that are now the worker's jobs, or nil. The caller must call stopReading for them.
+func (w *worker) take(most int) *Batch {
+	w.deliveries.RLock()
+	defer w.deliveries.RUnlock()
+	if w.hasEnded() {
+		return nil
+	}
+	w.mu.Lock()
+	inTurn := [...]*subscription{w.forSuspects, w.current}
+	w.mu.Unlock()
+	b := batches.Get().(*Batch)
+	for _, s := range inTurn {
+		if s == nil {
+			continue
+		}
+		w.startReading(s)
+		if b.fill(s, most); len(b.Messages) > 0 {
+			w.addJobs(b, s)
+			return b
+		}
+		w.stopReading(s)
+	}
+	b.recycle()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.ask() // the channel may have woken the worker because its restraint has changed
+	return nil
+}
+
+// fill takes messages until the batch is full, or the channel has no more for the subscription.
+func (b *Batch) fill(s *subscription, most int) {
+	b.Messages = slices.Grow(b.Messages, most)
+	for size := 0; len(b.Messages) < most && size < batchBytes; {
+		had := len(b.Messages)
+		b.Messages = b.Messages[:len(s.Take(b.Messages[:had:most]))] // Take fills the capacity that it is given
+		if len(b.Messages) == had {
+			return
+		}
+		for i := had; i < len(b.Messages); i++ {
+			size += len(b.Messages[i].Body)
+		}
+	}
+}
+
+func (w *worker) startReading(s *subscription) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s.readers++
+}
+
+// stopReading lets a relay reuse the bodies that it has lent, once no poll reads any.
+func (w *worker) stopReading(s *subscription) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if s.readers--; s.readers == 0 {
+		s.Release()
+	}
+}
+
+// giveBack returns the messages of a batch that has not reached the worker.
+func (w *worker) giveBack(b *Batch) {
+	receipts := make([]Receipt, len(b.Messages))
+	for i := range receipts {
+		receipts[i].delivery = b.delivery(i)
+	}
+	w.answer(Answer{Verb: giveBack}, receipts, make([]Cause, len(receipts)))
+}

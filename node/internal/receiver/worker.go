@@ -1,0 +1,286 @@
+package receiver
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// Identity says which polls are those of one worker.
+//
+// With a ClientID the worker is one process, and the channel judges it like a connection: it is slowed while it keeps
+// failing, and it gets a suspected poison message only while it has no other.
+//
+// Without one it may be any number of processes behind a proxy, and what one does must not hold up the others. So
+// when the channel holds their subscription back, their polls go on with a new one. The old one only waits for its
+// answers, or takes the suspects for one poll, which thus has them alone.
+type Identity struct {
+	Topic, Channel string
+	Timeout        time.Duration // for each job; a subscription has only one
+	ClientID       string
+	Host           string // the IP address that the polls come from
+	User           string // who has logged in, if that was necessary
+}
+
+// worker is a consumer that lives from its first poll until it has had neither a poll nor a job for the time linger.
+type worker struct {
+	Identity
+	service *Service
+	origin  origin
+	prefix  string     // of its receipts
+	client  api.Client // without the counters
+	began   time.Time  // the zero of its other times
+
+	wake  chan struct{} // capacity 1; the poll that has waited longest gets the signal
+	ended chan struct{}
+
+	// deliveries is held for reading from a Take until its messages are in jobs, and for writing to end deliveries. A
+	// channel knows a delivery only by the message's id, so an answer could otherwise hit the message's next delivery.
+	// Its holder may wait for a disk.
+	deliveries sleep.RWMutex
+
+	mu            sync.Mutex // guards what follows
+	channel       *queue.Channel
+	current       *subscription   // serves the polls; nil until the first has subscribed
+	forSuspects   *subscription   // an earlier one, while it awaits suspects; mostly nil
+	subscriptions []*subscription // these two, and the retired ones that are not closed yet
+	ofClosed      queue.SubscriptionStats
+	demand        int // the sum of Max of the waiting polls
+	jobs          map[message.ID]job
+	lastUsed      time.Duration
+	reviewAt      time.Duration
+	timer         *time.Timer // calls review; nil until it is needed
+}
+
+// subscription adds to a queue.Subscription what worker.mu guards.
+type subscription struct {
+	*queue.Subscription
+	jobs    int // in worker.jobs
+	readers int // polls that may read bodies that a relay has lent
+}
+
+const (
+	// linger spares the relay from attaching again for each poll. It is also how long an ephemeral channel outlives its
+	// last worker.
+	linger = 30 * time.Second
+
+	maxUserAgent = 256
+	subscribed   = 3 // the state of a client in /stats
+)
+
+// newWorker copies the poll's texts, which may be parts of a large request.
+func newWorker(s *Service, number uint64, p *Poll) *worker {
+	w := &worker{
+		Identity: p.Identity, service: s, began: time.Now(), reviewAt: never,
+		wake: make(chan struct{}, 1), ended: make(chan struct{}),
+	}
+	for _, text := range []*string{&w.Topic, &w.Channel, &w.ClientID} {
+		*text = strings.Clone(*text)
+	}
+	w.origin = origin{node: s.node, run: s.run, worker: number, topic: w.Topic, channel: w.Channel}
+	w.prefix = w.origin.String()
+	name := cmp.Or(w.ClientID, w.Host)
+	w.client = api.Client{
+		ClientID: name, Hostname: name, Version: "HTTP", State: subscribed, Connected: w.began.Unix(),
+		RemoteAddress: net.JoinHostPort(w.Host, "http-"+strconv.FormatUint(number, 10)), // its ports change, and a proxy shares them
+		UserAgent:     strings.Clone(plaintext.Brief(p.UserAgent, maxUserAgent)),
+		Authed:        w.User != "", AuthIdentity: w.User,
+	}
+	if p.TLS != nil {
+		w.client.TLS, w.client.CipherSuite = true, tls.CipherSuiteName(p.TLS.CipherSuite)
+		w.client.TLSVersion = strings.ReplaceAll(tls.VersionName(p.TLS.Version), " ", "")
+	}
+	return w
+}
+
+// Wake implements queue.Consumer.
+func (w *worker) Wake() { sleep.Signal(w.wake) }
+
+// Close implements queue.Consumer.
+func (w *worker) Close() { go w.end() }
+
+// String returns the address by which operators name the worker.
+func (w *worker) String() string { return w.client.RemoteAddress }
+
+func (w *worker) now() time.Duration { return time.Since(w.began) }
+
+func (w *worker) hasEnded() bool {
+	select {
+	case <-w.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// join subscribes to the channel, unless another poll has done so. If that fails, the worker ends.
+func (w *worker) join() error {
+	w.deliveries.Lock()
+	defer w.deliveries.Unlock()
+	const tries, pause = 10, 10 * time.Millisecond
+	isEphemeral := names.Ephemeral(w.Topic) || names.Ephemeral(w.Channel)
+	err := w.tryToJoin()
+	for try := 1; isEphemeral && errors.Is(err, queue.ErrExiting) && try < tries; try++ {
+		time.Sleep(pause) // it is being removed, because its last consumer has just left
+		err = w.tryToJoin()
+	}
+	if err != nil {
+		w.mu.Lock()
+		w.endAndUnlock()
+	}
+	return err
+}
+
+// tryToJoin is one try of join. w.deliveries is held.
+func (w *worker) tryToJoin() error {
+	w.mu.Lock()
+	isDone := w.current != nil || w.hasEnded()
+	w.mu.Unlock()
+	if isDone {
+		return nil
+	}
+	channel, err := w.service.o.Channel(w.Topic, w.Channel) // may wait for the mesh
+	if err != nil {
+		return err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.channel = channel
+	return w.subscribe()
+}
+
+// subscribe makes a new subscription the current one. w.mu is held.
+//
+// Terms.Process stays empty. Behind a load balancer a worker appears at every node, but it asks only for what it can
+// start, so it needs no rationing.
+func (w *worker) subscribe() error {
+	name := w.client.RemoteAddress
+	if w.ClientID != "" {
+		name = fmt.Sprintf("%s (%s)", w.ClientID, name)
+	}
+	sub, err := w.channel.Subscribe(w, queue.Terms{MsgTimeout: w.Timeout + timeoutMargin, Worker: name})
+	if err != nil {
+		return err
+	}
+	w.current = &subscription{Subscription: sub}
+	w.subscriptions = append(w.subscriptions, w.current)
+	return nil
+}
+
+// ask tells the channel how many messages the waiting polls want, and changes subscriptions as Identity describes.
+// w.mu is held.
+func (w *worker) ask() {
+	if s := w.forSuspects; s != nil {
+		if restraint := s.SetDemand(w.demand); w.demand > 0 && restraint != queue.AwaitsSuspects {
+			w.forSuspects = nil
+			w.retire(s)
+		}
+	}
+	old := w.current
+	restraint := old.SetDemand(w.demand)
+	if restraint == queue.Unrestrained || w.demand == 0 || w.ClientID != "" {
+		return
+	}
+	if w.subscribe() != nil { // as at --max-channel-consumers; the polls wait like those of one process
+		return
+	}
+	if restraint == queue.AwaitsSuspects && w.forSuspects == nil {
+		w.forSuspects = old
+	} else {
+		w.retire(old)
+	}
+	w.current.SetDemand(w.demand)
+}
+
+// retire leaves a subscription to wait for its answers. Closing it now would abandon its jobs. w.mu is held.
+func (w *worker) retire(s *subscription) {
+	s.SetDemand(0)
+	w.closeIfSpent(s)
+}
+
+// isSpent reports whether a subscription is retired and has no jobs. w.mu is held.
+func (w *worker) isSpent(s *subscription) bool {
+	return s.jobs == 0 && s != w.current && s != w.forSuspects
+}
+
+// closeIfSpent leaves the closing to review, which excludes a Take that is under way. w.mu is held.
+func (w *worker) closeIfSpent(s *subscription) {
+	if w.isSpent(s) {
+		w.reviewBy(w.now())
+	}
+}
+
+// removeSpent returns the subscriptions that the caller must close, and keeps their counters. w.mu is held.
+func (w *worker) removeSpent() (spent []*subscription) {
+	w.subscriptions = slices.DeleteFunc(w.subscriptions, func(s *subscription) bool {
+		if !w.isSpent(s) {
+			return false
+		}
+		addCounters(&w.ofClosed, s.Stats())
+		spent = append(spent, s)
+		return true
+	})
+	return spent
+}
+
+func addCounters(sum *queue.SubscriptionStats, s queue.SubscriptionStats) {
+	sum.MessageCount += s.MessageCount
+	sum.FinishCount += s.FinishCount
+	sum.RequeueCount += s.RequeueCount
+}
+
+func (w *worker) stats() api.Client {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c, sum := w.client, w.ofClosed
+	for _, s := range w.subscriptions {
+		one := s.Stats()
+		addCounters(&sum, one)
+		c.InFlight += int64(one.InFlight)
+		if s == w.current {
+			c.Withheld = one.Withheld
+		}
+	}
+	c.ReadyCount = c.InFlight + int64(w.demand)
+	c.MessageCount, c.FinishCount, c.RequeueCount = int64(sum.MessageCount), int64(sum.FinishCount), int64(sum.RequeueCount)
+	return c
+}
+
+// end ends the worker's polls and receipts, and abandons its jobs. The next poll with its identity makes a new worker.
+func (w *worker) end() {
+	w.deliveries.Lock()
+	defer w.deliveries.Unlock()
+	w.mu.Lock()
+	w.endAndUnlock()
+}
+
+// endAndUnlock is end with both locks held. It releases w.mu, because closing a subscription may wait for a disk.
+func (w *worker) endAndUnlock() {
+	subscriptions := w.subscriptions
+	if !w.hasEnded() {
+		close(w.ended)
+		w.service.remove(w)
+	}
+	if w.timer != nil {
+		w.timer.Stop()
+	}
+	w.subscriptions, w.jobs = nil, nil
+	w.mu.Unlock()
+	for _, s := range subscriptions {
+		s.Close()
+	}
+}
