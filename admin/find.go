@@ -83,8 +83,13 @@ func (a *Admin) searchable(ctx context.Context, wanted []string, channel string)
 
 // BadSearch reports whether Find has refused its parameters, and returns why.
 func BadSearch(err error) (why string, bad bool) {
+	return reasonOf(err, http.StatusBadRequest, http.StatusNotFound)
+}
+
+// reasonOf returns the text after the code of an error that has one of the statuses.
+func reasonOf(err error, statuses ...int) (why string, has bool) {
 	e, ok := errors.AsType[*apiError](err)
-	if !ok || (e.status != http.StatusBadRequest && e.status != http.StatusNotFound) {
+	if !ok || !slices.Contains(statuses, e.status) {
 		return "", false
 	}
 	code, why, _ := strings.Cut(e.text, ": ")
@@ -140,6 +145,14 @@ func DescribeLetterAs(l *api.Letter, format func(time.Time) string) string {
 		text += "; error: " + OneLine(l.Error)
 	}
 	return text
+}
+
+// DescribeLiteral says which nodes may have missed other spellings of a text. It is empty if there are none.
+func DescribeLiteral(f *api.Found) string {
+	if len(f.Literal) == 0 {
+		return ""
+	}
+	return "the earlier release on " + JoinNames(f.Literal) + " finds a text only as it is stored, with its escapes and spaces"
 }
 
 // DescribeProgress says how far a search has come.

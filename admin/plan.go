@@ -328,7 +328,7 @@ func (p *planner) countLostByID(ctx context.Context, id string) {
 func (p *planner) stateOf(ctx context.Context, id string) (state string, mayExist bool) {
 	topic, channel := p.act.Topic, p.act.Channel
 	var found api.Found
-	err := p.a.own.lookupd.get(ctx, "/messages/find"+Query("topic", topic, "channel", channel, "id", id), &found)
+	err := p.a.own.lookupd.get(ctx, "/messages/find"+Query("topic", topic, "channel", channel, "id", id, "no_jobs", "true"), &found)
 	for _, m := range found.Messages {
 		for _, location := range m.Places {
 			if m.Topic == topic && m.ID == id && location.Channel == channel && location.State != api.Retained {

@@ -95,11 +95,16 @@ func parseSearch(q *params) node.Search {
 	if len(s.Text) > findMaxText {
 		q.fail(invalidArg("text", "the text may have %d bytes", findMaxText))
 	}
-	if text := q.Get("id"); text != "" {
-		id, ok := message.ParseID([]byte(strings.ToLower(strings.TrimSpace(text))))
-		if s.ID = id; !ok || id == 0 {
-			q.fail(invalidArg("id", "%.100q is not the id of a message, which has 16 hex digits", text))
+	if s.Job = q.Get("id"); len(s.Job) > names.MaxJobID {
+		q.fail(errInvalidJobID)
+	} else if id, ok := message.ParseID([]byte(strings.ToLower(strings.TrimSpace(s.Job)))); ok {
+		s.ID = id
+	}
+	if q.isOn("no_jobs") && s.Job != "" {
+		if s.ID == 0 {
+			q.fail(invalidArg("id", "%.100q %v", s.Job, node.ErrNoSuchID))
 		}
+		s.Job = ""
 	}
 	for _, text := range strings.FieldsFunc(strings.Join(q.all("state"), ","), func(r rune) bool { return r == ',' }) {
 		state, err := typed.Word(text, api.Waiting, "in-flight", api.Deferred, api.Dead, api.Retained)
@@ -140,6 +145,7 @@ var findErrors = errorTable{
 	{queue.ErrTopicNotFound, http.StatusNotFound, "TOPIC_NOT_FOUND: "},
 	{queue.ErrChannelNotFound, http.StatusNotFound, "CHANNEL_NOT_FOUND: "},
 	{node.ErrUnknownNode, http.StatusNotFound, "NODE_NOT_FOUND: "},
+	{node.ErrNoSuchID, http.StatusBadRequest, "INVALID_ID: "},
 	{node.ErrCursor, http.StatusBadRequest, "INVALID_NEXT: "},
 	{node.ErrLettersHidden, http.StatusForbidden, "FORBIDDEN: "},
 	{context.Canceled, http.StatusRequestTimeout, "CANCELED: "}, // the client is gone

@@ -27,6 +27,7 @@ type (
 var (
 	ErrCursor        = search.ErrCursor
 	ErrUnknownNode   = inspect.ErrUnknownNode
+	ErrNoSuchID      = inspect.ErrNoSuchID
 	ErrLettersHidden = inspect.ErrLettersHidden
 	ErrNotRetained   = inspect.ErrNotRetained
 )

@@ -31,6 +31,9 @@ usage: nsqmesh message find [options] TOPIC [TEXT]
     nsqmesh message find '*' --id=18cb93d71ce69000
         where this message is, in any topic
 
+    nsqmesh message find reminders --id=cart-17
+        the job with this id in a topic with replace, and when it is due
+
     nsqmesh message find orders --from=09:00 --until=09:05 --state=retained
         those of these five minutes that have left all channels; whether they
         succeeded, were given up or were dropped is not recorded
@@ -38,8 +41,9 @@ usage: nsqmesh message find [options] TOPIC [TEXT]
     nsqmesh message find images --id=18cb93d71ce69000 --raw > a.png
         a copy of its body
 
-TOPIC may be a pattern. TEXT also finds the message with that id. The exit
-status is 1 if nothing matches, or if a node could not be searched.
+TOPIC may be a pattern. TEXT matches with or without JSON's escapes and layout,
+and also finds the message with that id. The exit status is 1 if nothing
+matches, or if a node could not be searched.
 ` + cli.PointHelp
 
 const peekManual = `nsqmesh message list shows the oldest messages that are not finished: those that
@@ -67,7 +71,7 @@ func Find() cli.Command {
 		t.addFilters(f)
 		f.Add(&t.states, "state", "only messages in this state: `waiting|deferred|in_flight|dead|retained`; repeat for more")
 		f.Lookup("channel").Usage = "only messages that this `channel` has"
-		f.Add(&t.id, "id", "only the message with this `id`, and its dead letters")
+		f.Add(&t.id, "id", "only the message or job with this `id`, and its dead letters")
 		return cluster.NewFlags().WithTimeout(findTimeout).Add(f).With(t.find)
 	})
 }
@@ -96,6 +100,7 @@ type finder struct {
 	limit                    int       // the limit of messages; 0 is none
 	next                     string    // continues the search; empty at its start and at its end
 	withheld                 bool      // the note about withheld dead letters has been printed
+	literal                  bool      // so has the note about earlier releases
 	answered                 time.Time // when the last page came
 	missing                  []api.Unsearched
 	last                     atomic.Pointer[api.Found]
@@ -134,6 +139,10 @@ func (s *finder) each(ctx context.Context, c *cluster.Cluster, std cli.Stdio, us
 		if page.Withheld && !s.withheld {
 			s.withheld = true
 			fmt.Fprintln(std.Err, "note:", admin.LettersWithheld)
+		}
+		if note := admin.DescribeLiteral(page); note != "" && !s.literal {
+			s.literal = true
+			fmt.Fprintln(std.Err, "note:", note)
 		}
 		for _, m := range page.Messages {
 			isNew := listed.add(&message{Topic: m.Topic, ID: m.ID, Timestamp: m.Timestamp})
@@ -266,7 +275,11 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 		return
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
-	fmt.Fprintf(std.Out, "%s  %s  %s  %s\n", p.Title(m.ID), m.Topic, m.Timestamp.Local().Format(time.DateTime+".000"), cli.ByteSize(int64(len(body))))
+	fmt.Fprintf(std.Out, "%s  %s  %s  %s", p.Title(m.ID), m.Topic, m.Timestamp.Local().Format(time.DateTime+".000"), cli.ByteSize(int64(len(body))))
+	if m.JobID != "" {
+		fmt.Fprint(std.Out, "  job ", admin.OneLine(m.JobID))
+	}
+	fmt.Fprintln(std.Out)
 	cli.PrintLines(std.Out, "", cli.Map(m.Places, t.describePlace))
 	if m.Letter != nil {
 		fmt.Fprintln(std.Out, p.Warn(admin.DescribeLetter(m.Letter)))

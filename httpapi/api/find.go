@@ -23,12 +23,15 @@ type Found struct {
 
 	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
 	Limited  bool `json:"limited,omitempty"`  // a pattern stands only for the topics that the user may consume
+
+	Literal []string `json:"literal,omitempty"` // nodes of an earlier release, which find a text only as it is stored
 }
 
 // FoundMessage is a message with all places that have it.
 type FoundMessage struct {
 	Topic     string     `json:"topic"`
 	ID        string     `json:"id"`
+	JobID     string     `json:"job_id,omitempty"` // in a topic with replace: the id in its body, as a cancel takes it
 	Timestamp time.Time  `json:"timestamp"`
 	Body      *string    `json:"body,omitempty"`
 	Base64    []byte     `json:"body_base64,omitempty"` // for a body that is not valid UTF-8

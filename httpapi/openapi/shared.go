@@ -23,9 +23,10 @@ var (
 var SearchArgs = []Arg{
 	Text("topic", "name or pattern; all by default").Repeated(),
 	Text("channel", "only messages that it has"),
-	Text("text", "part of the body, or an id"),
+	Text("text", "part of the body, with or without JSON's escapes and layout, or the id of a message"),
 	Switch("ignore_case", "for text"),
-	Text("id", "of the message, or of the original of a dead letter"),
+	Text("id", "of the message, of the original of a dead letter, or of a job in a topic with replace"),
+	Switch("no_jobs", "id is that of a message, so no body is read for it"),
 	Text("from", "published then or later"),
 	Text("until", "published before then"),
 	Text("state", "all by default", "waiting", "in_flight", "deferred", "dead", "retained").Repeated(),

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ type Search struct {
 	Topics      []string // names and patterns
 	Channel     string
 	ID          message.ID
+	Job         string // the id of a job in a topic with replace; with ID, it counts only if no message has that
 	Text        string
 	IgnoreCase  bool
 	States      []string // those of api.Location, and api.Dead
@@ -48,21 +50,15 @@ func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found
 	if err != nil {
 		return nil, err
 	}
-	q := search.Question{Query: search.Query{Scopes: scopes, ID: s.ID, Text: []byte(s.Text), IgnoreCase: s.IgnoreCase}, Most: s.Most}
-	q.Cursor.Period = search.Period{From: s.From, Until: s.Until}
-	if s.ID != 0 {
-		q.Cursor.Period.From = max(s.From, s.ID.Time()-idSlack)
-	}
-	if s.Next != "" {
-		if q.Cursor, err = search.ParseCursor(s.Next); err != nil {
-			return nil, err
-		}
+	queries, err := in.queriesOf(&s, scopes)
+	if err != nil {
+		return nil, cmp.Or(in.checkNames(&s), err)
 	}
 	rounds, err := in.newPageSearch(s.Nodes, alone)
 	if err != nil {
 		return nil, err
 	}
-	page, err := search.Run(ctx, q, s.Timeout, func(q search.Question) []search.Answer { return rounds.round(ctx, q) })
+	page, err := rounds.run(ctx, &s, queries)
 	if err != nil {
 		return nil, err
 	}
@@ -72,14 +68,49 @@ func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found
 			return nil, err
 		}
 	}
-	return describePage(page, rounds.missing), nil
+	return rounds.describe(page), nil
 }
 
-// describePage converts a page for the API. missing has the reason for each node that was not searched.
-func describePage(page search.Page, missing map[string]string) *api.Found {
+// run returns the next page of the first query that matches anything.
+func (a *pageSearch) run(ctx context.Context, s *Search, queries []search.Query) (page search.Page, err error) {
+	cursor := s.startOf(queries, 0)
+	if s.Next != "" {
+		if cursor, err = search.ParseCursor(s.Next); err != nil || cursor.Query < 0 || cursor.Query >= len(queries) {
+			return page, search.ErrCursor
+		}
+	}
+	deadline := time.Now().Add(s.Timeout)
+	for {
+		q := search.Question{Query: queries[cursor.Query], Cursor: cursor, Most: s.Most}
+		page, err = search.Run(ctx, q, time.Until(deadline), func(q search.Question) []search.Answer { return a.round(ctx, q) })
+		matched := cursor.Matched || len(page.Hits) > 0
+		if page.Next != nil {
+			page.Next.Matched = matched
+		}
+		if err != nil || page.Next != nil || matched || cursor.Query == len(queries)-1 {
+			return page, err
+		}
+		cursor = s.startOf(queries, cursor.Query+1)
+	}
+}
+
+// startOf returns the cursor with which one of the queries begins.
+func (s *Search) startOf(queries []search.Query, i int) search.Cursor {
+	c := search.Cursor{Query: i, Period: search.Period{From: s.From, Until: s.Until}}
+	if id := queries[i].ID; id != 0 {
+		c.Period.From = max(s.From, id.Time()-idSlack)
+	}
+	return c
+}
+
+// describe converts a page for the API.
+func (a *pageSearch) describe(page search.Page) *api.Found {
+	rules := a.in.o.Policies()
 	found := &api.Found{Messages: []api.FoundMessage{}, Searched: page.Searched, Missing: []api.Unsearched{}}
+	found.Literal = slices.Compact(slices.Sorted(slices.Values(a.literal)))
 	for _, h := range page.Hits {
 		m := api.FoundMessage{Topic: h.Topic, ID: h.ID.String(), Timestamp: time.Unix(0, h.Timestamp).UTC(), Base64: h.Body, Places: h.Places, Letter: h.Letter}
+		m.JobID = jobID(rules, &h)
 		if utf8.Valid(h.Body) {
 			m.Body, m.Base64 = new(string(h.Body)), nil
 		}
@@ -88,8 +119,8 @@ func describePage(page search.Page, missing map[string]string) *api.Found {
 	if page.Next != nil {
 		found.Next, found.Reached = page.Next.String(), page.Next.Reached()
 	}
-	for _, node := range slices.Sorted(maps.Keys(missing)) {
-		found.Missing = append(found.Missing, api.Unsearched{Node: node, Reason: missing[node]})
+	for _, node := range slices.Sorted(maps.Keys(a.missing)) {
+		found.Missing = append(found.Missing, api.Unsearched{Node: node, Reason: a.missing[node]})
 	}
 	return found
 }

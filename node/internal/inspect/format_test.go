@@ -11,18 +11,18 @@ import (
 
 func TestSearchesKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, search.Question{
-		Query: search.Query{ID: 1, Text: []byte("x"), IgnoreCase: true, Scopes: []search.Scope{{
+		Query: search.Query{ID: 1, Text: []byte("x"), Job: []byte("j"), IgnoreCase: true, Scopes: []search.Scope{{
 			Topic: "t", Channel: "c", States: []string{api.Waiting, api.Deferred, api.Retained}, Dead: true,
-			Letters: &search.Origin{Topics: []string{"o"}, Channel: "d"},
+			Letters: &search.Origin{Topics: []string{"o"}, Channel: "d"}, JobFields: []string{"/id"},
 		}}},
 		Cursor: search.Cursor{
 			Period: search.Period{From: 2, Until: 3}, Floor: 4, After: 5,
-			Spans: map[string]search.Span{"s": {From: 6, Seen: 7, To: 8}}, Searched: 9, Found: true,
+			Spans: map[string]search.Span{"s": {From: 6, Seen: 7, To: 8}}, Searched: 9, Found: true, Query: 1, Matched: true,
 		},
 		Most: 10,
 	}, `{"query":{"scopes":[{"topic":"t","channel":"c","states":["waiting","deferred","retained"],"dead":true,
-		"letters":{"topics":["o"],"channel":"d"}}],"id":1,"text":"eA==","ignore_case":true},
-		"cursor":{"period":{"from":2,"until":3},"floor":4,"after":5,"spans":{"s":{"from":6,"seen":7,"to":8}},"searched":9,"found":true},
+		"letters":{"topics":["o"],"channel":"d"},"job_fields":["/id"]}],"id":1,"text":"eA==","job":"ag==","ignore_case":true},
+		"cursor":{"period":{"from":2,"until":3},"floor":4,"after":5,"spans":{"s":{"from":6,"seen":7,"to":8}},"searched":9,"found":true,"query":1,"matched":true},
 		"most":10}`)
 	wiretest.JSON(t, roundAnswer{
 		Answer: search.Answer{
@@ -34,12 +34,12 @@ func TestSearchesKeepTheirFormat(t *testing.T) {
 			Stores:  map[string]search.Report{"s": {End: 9, Ceiling: 10, Marks: []search.Mark{{At: 11, ID: 12}}, Fresh: 13}},
 			Through: 8, Memory: 14,
 		},
-		Journals: []string{"j"}, Copies: []peers.Copy{{Journal: "j", Owner: "o", Led: true}}, Error: "e",
+		Journals: []string{"j"}, Copies: []peers.Copy{{Journal: "j", Owner: "o", Led: true}}, Error: "e", ReadsJSON: true,
 	}, `{"hits":[{"topic":"t","id":1,"timestamp":2,"body":"eA==",
 		"places":[{"node":"n","address":"a","channel":"c","state":"in_flight","attempts":3,"client":"k","left_ms":4}],
 		"letter":{"topic":"o","channel":"d","attempts":5,"reason":"r","published":6,"died":7,"original_id":"i"}}],
 		"through":8,"stores":{"s":{"end":9,"ceiling":10,"marks":[{"at":11,"id":12}],"fresh":13}},"memory":14,
-		"journals":["j"],"copies":[{"Journal":"j","Owner":"o","Led":true}],"error":"e"}`)
+		"journals":["j"],"copies":[{"Journal":"j","Owner":"o","Led":true}],"error":"e","reads_json":true}`)
 }
 
 func must(t *testing.T, err error) {

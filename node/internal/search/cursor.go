@@ -21,6 +21,10 @@ type Cursor struct {
 	Spans    map[string]Span `json:"spans,omitempty"` // by store
 	Searched int64           `json:"searched,omitempty"`
 	Found    bool            `json:"found,omitempty"` // the message with the wanted id, so only its dead letters are left to find
+
+	// A search may have several queries, and takes the first that matches anything.
+	Query   int  `json:"query,omitempty"`
+	Matched bool `json:"matched,omitempty"` // on an earlier page
 }
 
 // Period is a range of timestamps without its end. 0 is no limit.

@@ -2,9 +2,9 @@ package search
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -12,7 +12,8 @@ import (
 type Query struct {
 	Scopes     []Scope    `json:"scopes"`
 	ID         message.ID `json:"id,omitempty"`   // of the message or, for a dead letter, of its original
-	Text       []byte     `json:"text,omitempty"` // is part of the body, or such an id
+	Text       []byte     `json:"text,omitempty"` // is part of the body in any spelling, or such an id
+	Job        []byte     `json:"job,omitempty"`  // the id in one of a scope's JobFields, as a user types it
 	IgnoreCase bool       `json:"ignore_case,omitempty"`
 }
 
@@ -23,6 +24,8 @@ type Scope struct {
 	States  []string `json:"states,omitempty"`
 	Dead    bool     `json:"dead,omitempty"`    // the topic holds dead letters
 	Letters *Origin  `json:"letters,omitempty"` // only those that are known to come from there
+
+	JobFields []string `json:"job_fields,omitempty"`
 }
 
 // Origin restricts dead letters to those of some topics and of one channel. A field with its zero value restricts nothing.
@@ -47,36 +50,57 @@ func (o *Origin) includes(l *api.Letter) bool {
 // matcher tests all of a query but the state.
 type matcher struct {
 	id, textAsID message.ID
-	text         string
-	ignoreCase   bool
+	text         textMatcher
+	jobs         map[string]jobID // by the name of the field; nil unless a job is wanted
 	period       Period
 	origins      Origins
 }
 
+// jobID is the value that a field must have.
+type jobID struct {
+	field field.Field
+	value string
+}
+
 func newMatcher(q *Question, origins Origins) matcher {
-	m := matcher{id: q.Query.ID, text: string(q.Query.Text), ignoreCase: q.Query.IgnoreCase, period: q.Cursor.Period, origins: origins}
-	if m.ignoreCase {
-		m.text = strings.ToLower(m.text)
-	}
-	if id, ok := message.ParseID([]byte(m.text)); ok {
+	m := matcher{id: q.Query.ID, text: newTextMatcher(string(q.Query.Text), q.Query.IgnoreCase), period: q.Cursor.Period, origins: origins}
+	if id, ok := message.ParseID([]byte(m.text.literal)); ok {
 		m.textAsID = id
+	}
+	if len(q.Query.Job) > 0 {
+		m.jobs = q.Query.jobIDs()
 	}
 	return m
 }
 
-// matches reports whether a message passes the search's filters: publish time, id, text (in the body, or as the id)
+// jobIDs returns the wanted job for each field of the scopes that can hold its id.
+func (q *Query) jobIDs() map[string]jobID {
+	all := map[string]jobID{}
+	for i := range q.Scopes {
+		for _, name := range q.Scopes[i].JobFields {
+			f, badField := field.Parse(name)
+			if value, badID := f.ParseValue(string(q.Job)); badField == nil && badID == nil {
+				all[name] = jobID{f, value}
+			}
+		}
+	}
+	return all
+}
+
+// matches reports whether a message passes the search's filters: publish time, id, job, text (in the body, or as the id)
 // and, if only dead letters are wanted, the queue that they come from.
 func (w *matcher) matches(scope *Scope, m *message.Message) bool {
-	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(scope, m, w.id)) &&
-		(w.contains(m.Body) || (w.textAsID != 0 && w.hasID(scope, m, w.textAsID))) &&
+	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(scope, m, w.id)) && (w.jobs == nil || w.isJob(scope, m.Body)) &&
+		(w.text.matches(m.Body) || (w.textAsID != 0 && w.hasID(scope, m, w.textAsID))) &&
 		(scope.Letters == nil || scope.Letters.includes(w.origins(scope, m)))
 }
 
-func (w *matcher) contains(body string) bool {
-	if w.ignoreCase && w.text != "" {
-		body = strings.ToLower(body)
-	}
-	return strings.Contains(body, w.text)
+func (w *matcher) isJob(scope *Scope, body string) bool {
+	return slices.ContainsFunc(scope.JobFields, func(name string) bool {
+		wanted := w.jobs[name]
+		value, presence := wanted.field.Value(body)
+		return presence.Given() && value == wanted.value
+	})
 }
 
 // hasID reports whether a message has the id or, if it is a dead letter, had that id originally.

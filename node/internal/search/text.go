@@ -1,0 +1,233 @@
+package search
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// People search for what they see: JSON that we have indented, or a name whose letters a library has escaped. So a body
+// matches if it has the text as it is, or if both agree in a normal form without escapes and without JSON's layout.
+
+// textMatcher looks for a text in bodies.
+type textMatcher struct {
+	literal    string
+	ignoreCase bool
+	words      []string // that every spelling of the text has, to rule out most bodies cheaply
+
+	// The normal forms of the text. A text does not say where it begins, nor whether its backslashes are escapes.
+	inProse, inJSON []string
+}
+
+// position says what quotes, spaces and brackets mean at a point of a text.
+type position int
+
+const (
+	inProse       position = iota // they are characters like any other
+	inString                      // of JSON, which a quote ends
+	betweenValues                 // of JSON, where spaces are layout
+)
+
+const (
+	gap       = "\xff" // in a normal form, a place where JSON allows spaces; UTF-8 never has this byte
+	maxLayers = 3      // of escapes, for JSON in a string of JSON
+)
+
+// class is what a character may mean in JSON.
+type class uint8
+
+const (
+	ordinary class = iota
+	space
+	separator
+	quoting
+)
+
+var classes = [256]class{
+	' ': space, '\t': space, '\r': space, '\n': space,
+	'{': separator, '}': separator, '[': separator, ']': separator, ':': separator, ',': separator,
+	'"': quoting, '\\': quoting,
+}
+
+func classOf(r rune) class {
+	if r >= utf8.RuneSelf {
+		return ordinary
+	}
+	return classes[r]
+}
+
+func newTextMatcher(text string, ignoreCase bool) textMatcher {
+	m := textMatcher{literal: text, ignoreCase: ignoreCase}
+	if ignoreCase {
+		m.literal = strings.ToLower(text)
+	}
+	if !utf8.ValidString(text) { // such bytes have no other spelling
+		return m
+	}
+	for run := range strings.FieldsFuncSeq(m.literal, func(r rune) bool { return r != '\\' && classOf(r) != ordinary }) {
+		if word, _, _ := strings.Cut(run, `\`); word != "" {
+			m.words = append(m.words, word)
+		}
+	}
+	for _, unescape := range []bool{true, false} {
+		m.inProse = append(m.inProse, m.normal(text, inProse, unescape))
+		m.inJSON = append(m.inJSON, m.normal(text, inString, unescape), m.normal(text, betweenValues, unescape))
+	}
+	m.inJSON = slices.Compact(slices.Sorted(slices.Values(append(m.inJSON, m.inProse...))))
+	m.inProse = slices.Compact(m.inProse)
+	return m
+}
+
+// matches reports whether a body has the text in any spelling.
+func (m *textMatcher) matches(body string) bool {
+	if m.literal == "" {
+		return true
+	}
+	stored := body
+	if m.ignoreCase {
+		stored = strings.ToLower(body)
+	}
+	if strings.Contains(stored, m.literal) {
+		return true
+	}
+	for _, word := range m.words {
+		isStored := len(word) < len(m.literal) && strings.Contains(stored, word)
+		if !isStored && !m.escapesPartOf(body, word) {
+			return false
+		}
+	}
+	return m.matchesNormalForm(body)
+}
+
+// escapesPartOf reports whether a body may have one of a word's characters as an escape, in any layer.
+func (m *textMatcher) escapesPartOf(body, word string) bool {
+	for {
+		i := strings.IndexByte(body, '\\')
+		if i < 0 {
+			return false
+		}
+		r, size := readEscape(body[i:])
+		hidesMore := utf16.IsSurrogate(r) || (r == '\\' && size > len(`\\`))
+		if size > 0 && (hidesMore || strings.ContainsRune(word, m.fold(r))) {
+			return true
+		}
+		body = body[i+1:]
+	}
+}
+
+func (m *textMatcher) matchesNormalForm(body string) bool {
+	start, forms := inProse, m.inProse
+	if looksLikeJSON(body) {
+		start, forms = betweenValues, m.inJSON
+	}
+	for range maxLayers {
+		body, start = m.normal(body, start, true), inProse
+		if slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(body, form) }) {
+			return true
+		}
+		if !strings.Contains(body, `\`) {
+			break
+		}
+	}
+	return false
+}
+
+func looksLikeJSON(body string) bool {
+	start := strings.TrimLeft(body, " \t\r\n\ufeff")
+	return start != "" && (start[0] == '{' || start[0] == '[') && utf8.ValidString(start)
+}
+
+// normal returns the normal form of a text that begins at a position. Between JSON's values, it has one gap for any
+// spaces and on both sides of a separator. Within strings spaces count, so "a, b" does not find "a,b".
+func (m *textMatcher) normal(text string, at position, unescape bool) string {
+	out := make([]byte, 0, len(text)+len(text)/2)
+	addGap := func() {
+		if len(out) == 0 || out[len(out)-1] != gap[0] {
+			out = append(out, gap...)
+		}
+	}
+	for text != "" {
+		if c := text[0]; classes[c] == ordinary && !m.ignoreCase { // most bytes, which stay as they are
+			out, text = append(out, c), text[1:]
+			continue
+		}
+		r, size := utf8.DecodeRuneInString(text)
+		isQuote := r == '"'
+		if r == '\\' && unescape {
+			if escaped, n := readEscapedRune(text); n > 0 {
+				r, size = escaped, n
+			}
+		}
+		switch {
+		case r == utf8.RuneError && size == 1: // a byte that is not UTF-8
+			out = append(out, text[0])
+		case at == betweenValues && classOf(r) == space:
+			addGap()
+		case at == betweenValues && classOf(r) == separator:
+			addGap()
+			out = append(out, byte(r), gap[0])
+		default:
+			out = utf8.AppendRune(out, m.fold(r))
+		}
+		if isQuote && at == inString {
+			at = betweenValues
+		} else if isQuote && at == betweenValues {
+			at = inString
+		}
+		text = text[size:]
+	}
+	return string(out)
+}
+
+func (m *textMatcher) fold(r rune) rune {
+	if m.ignoreCase {
+		return unicode.ToLower(r)
+	}
+	return r
+}
+
+// readEscapedRune is like readEscape, but joins a pair of surrogates, and takes a single one for no escape.
+func readEscapedRune(text string) (r rune, size int) {
+	r, size = readEscape(text)
+	if !utf16.IsSurrogate(r) {
+		return r, size
+	}
+	low, more := readEscape(text[size:])
+	if r = utf16.DecodeRune(r, low); r == utf8.RuneError {
+		return 0, 0
+	}
+	return r, size + more
+}
+
+// readEscape reads the escape that a text begins with: one of JSON, or one of Go, as we print invisible characters. The
+// size is 0 if there is none.
+func readEscape(text string) (r rune, size int) {
+	if len(text) < 2 || text[0] != '\\' {
+		return 0, 0
+	}
+	var highest uint64
+	switch text[1] {
+	case 'x':
+		size, highest = len(`\x1b`), unicode.MaxASCII
+	case 'u':
+		size, highest = len(`\u200b`), unicode.MaxRune
+	case 'U':
+		size, highest = len(`\U000e0001`), unicode.MaxRune
+	default:
+		if i := strings.IndexByte(`"\/abfnrtv`, text[1]); i >= 0 {
+			return rune("\"\\/\a\b\f\n\r\t\v"[i]), 2
+		}
+		return 0, 0
+	}
+	if len(text) < size {
+		return 0, 0
+	}
+	code, err := strconv.ParseUint(text[2:size], 16, 32)
+	if err != nil || code > highest {
+		return 0, 0
+	}
+	return rune(code), size
+}
