@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // ErrForbidden is returned for an action that the user's rights do not allow, and for every action in read-only mode.
@@ -61,8 +62,14 @@ func (a *Admin) do(ctx context.Context, act Action, rollout string) (*Result, er
 		body, _ := act.message()
 		act.Body, act.Base64 = fmt.Sprintf("%d bytes", len(body)), false
 	}
+	var job string
+	if act.Kind.isOnJob() {
+		job = nodes[0].job
+		act.Name = plaintext.Brief(job, longestName)
+	}
 	now, u := time.Now(), UserOf(ctx)
 	r := &Result{Action: act, Nodes: nodes, Plan: p.conclude(context.WithoutCancel(ctx), nodes...), Key: strconv.FormatInt(now.UnixNano(), 36)}
+	r.Job = job
 	r.summarize()
 	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
 		"ok", r.OK, "result", r.Account())
@@ -130,6 +137,10 @@ func (act *Action) check() error {
 		return errInvalidClient
 	case is(ReleaseMessage) && len(act.IDs) == 0, slices.Contains(act.IDs, ""): // a call without an id takes all messages
 		return errInvalidID
+	case act.Kind.isOnJob() && len(act.IDs) != 1:
+		return errInvalidID
+	case is(RescheduleJob) && time.Since(act.Due) > dueSlack:
+		return errInvalidDue
 	case act.Defer < 0:
 		return errInvalidDefer
 	case is(Publish):
@@ -145,6 +156,8 @@ func (act *Action) HasSubject() bool {
 	switch about := actions[act.Kind].about; {
 	case act.Kind == CreateTopic, act.Kind == CreateChannel, about == ofPattern:
 		return true
+	case act.Kind.isOnJob() && len(act.IDs) != 1:
+		return false
 	case !about.hasTopic():
 		return len(act.Nodes) == 1 && (about == ofClient || act.Topic+act.Channel == "")
 	default:

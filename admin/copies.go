@@ -41,10 +41,12 @@ func (e AuditEntry) withShortLists() AuditEntry {
 	return e
 }
 
+// The bytes that an event keeps of a name and of a text.
+const longestName, longestText = 200, 2000
+
 // abridged cuts an audit entry down to about maxEntryBytes, so that other nodes can keep a copy. It drops the results
 // per node and, if that is not enough, keeps only names, the summary and the total of dropped messages.
 func (e AuditEntry) abridged() AuditEntry {
-	const longestName, longestText = 200, 2000
 	e = e.withShortLists()
 	e.Result.Action, e.Result.Nodes = Action{}, []NodeResult{}
 	if text, _ := json.Marshal(e); len(text) <= maxEntryBytes {

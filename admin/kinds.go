@@ -85,6 +85,10 @@ func init() {
 			run: (*Admin).takeMessages},
 		Retry: {path: "/channel/retry", done: "retried", about: ofChannel, rights: access.Requeue,
 			run: (*Admin).retry, plan: (*planner).planRetry},
+		CancelJob: {path: "/cancel", done: "cancelled", rights: access.Publish | access.Consume,
+			run: (*Admin).cancelJob, plan: (*planner).planJob},
+		RescheduleJob: {path: "/reschedule", done: "rescheduled", rights: access.Publish | access.Consume,
+			run: (*Admin).rescheduleJob, plan: (*planner).planJob},
 		Move: {path: "/channel/move", done: "moved", about: ofChannel, rights: access.Move | access.Consume,
 			run: (*Admin).takeMessages, plan: (*planner).planMove, unreported: true},
 		MoveWaiting: {path: "/waiting/move", done: "moved", about: ofQueue, rights: access.Move | access.Consume,
@@ -112,6 +116,8 @@ func init() {
 
 // Known reports whether there is such an action.
 func (k Kind) Known() bool { return actions[k].path != "" }
+
+func (k Kind) isOnJob() bool { return k == CancelJob || k == RescheduleJob }
 
 // requestURI returns the path and query of the action's HTTP call. more holds extra parameters as name, value pairs.
 func (act *Action) requestURI(more ...string) string {

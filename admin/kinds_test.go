@@ -17,7 +17,7 @@ func TestOpenAPIHasEveryKindOfAction(t *testing.T) {
 	}
 	values := object{
 		"topic": "t", "channel": "c", "to": "u", "nodes": []string{"n"}, "body": "m", "client": "c", "from": "start",
-		"pattern": "t*", "policy": object{"retain": "1h"}, "ids": []string{"0000000000000001"},
+		"pattern": "t*", "policy": object{"retain": "1h"}, "ids": []string{"0000000000000001"}, "due": "2200-01-01T00:00:00Z",
 	}
 	for _, v := range anyAction.Variants {
 		for _, fields := range []string{v.Required + " policy", v.Required + " " + v.Optional} { // a change needs policy or unset

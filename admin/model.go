@@ -430,6 +430,8 @@ const (
 	SendBack       Kind = "send-back"       // the same, but dead letters return to their original channels
 	ReleaseMessage Kind = "release-message" // makes the messages IDs of a channel wait for a consumer, if they are deferred or in flight
 	Retry          Kind = "retry"           // ends the delays of all messages of a channel that wait for a retry; those never delivered keep theirs
+	CancelJob      Kind = "cancel-job"      // removes the job in the one message of IDs from all channels of a topic with replace
+	RescheduleJob  Kind = "reschedule-job"  // makes that job due at Due in all channels, unless it has changed or runs
 	Replay         Kind = "replay"          // moves a channel to position From in its topic's history, on all nodes
 	SetPolicy      Kind = "set-policy"      // Policy replaces the mesh's policy for Pattern; durability, replicas and retention stay unless named
 	ChangePolicy   Kind = "change-policy"   // changes the settings in Policy, removes those in Unset, and leaves the others
@@ -450,6 +452,7 @@ type Action struct {
 	Body    string        `json:"body,omitempty"` // UTF-8, or base64 with Base64
 	Base64  bool          `json:"base64,omitempty"`
 	Defer   time.Duration `json:"defer,omitempty"`
+	Due     time.Time     `json:"due,omitzero"`
 	IDs     []string      `json:"ids,omitempty"`
 	To      string        `json:"to,omitempty"`
 	From    string        `json:"from,omitempty"`    // start, end, a duration before now, a time, or the id of a message
@@ -457,7 +460,7 @@ type Action struct {
 	Pattern string        `json:"pattern,omitempty"` // of a policy
 	Policy  policy.Policy `json:"policy,omitempty"`  // value by setting
 	Unset   []string      `json:"unset,omitempty"`   // names of settings to remove from a policy
-	Name    string        `json:"name,omitempty"`    // in an event: a subject of another kind, such as a user or an option
+	Name    string        `json:"name,omitempty"`    // in an event: a subject of another kind, such as a user, an option or a job
 
 	Drain DrainOptions `json:"-"`
 
@@ -481,6 +484,7 @@ type Result struct {
 	Policy *api.PolicyChange `json:"policy,omitempty"` // for an action on a policy: its settings before and after
 
 	Key string `json:"-"` // for RecentResult
+	Job string `json:"-"` // the whole id of the job that was cancelled or rescheduled
 }
 
 // NodeResult is the result on one node.
@@ -498,6 +502,7 @@ type NodeResult struct {
 	stock   bool // the node is a stock nsqd
 	err     error
 	note    string // for the plan
+	job     string // its id
 	skipped int64  // by a replay
 	dropped api.Dropped
 	policy  *api.PolicyChange

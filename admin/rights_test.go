@@ -99,7 +99,7 @@ func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 func TestEveryActionAgainstEveryKindOfUser(t *testing.T) {
 	lists := map[string]string{
 		"publisher " + topicOperators: "publish",
-		topicOperators:                "pause-topic, unpause-topic, pause-channel, unpause-channel, requeue, release-message, retry, send-back",
+		topicOperators:                "pause-topic, unpause-topic, pause-channel, unpause-channel, requeue, release-message, retry, send-back, cancel-job, reschedule-job",
 		topicAdmins: "create-topic, create-channel, delete-topic, delete-channel, empty-topic, empty-channel, replay, tombstone, untombstone, " +
 			"drop-waiting",
 		operators: "disconnect",

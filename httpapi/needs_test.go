@@ -71,7 +71,8 @@ var rules = map[rule]string{
 	{topicReaders, byAuthServer}: "GET /messages, GET /topic/peek",
 	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys, GET /channel/errors, " +
 		"POST /receive, POST /finish, POST /fail, POST /reject, POST /postpone, POST /touch",
-	{operators, byAuthServer}: "GET /message/peek",
+	{topicOperator, byAuthServer}: "POST /reschedule",
+	{operators, byAuthServer}:     "GET /message/peek",
 	{topicAdmins, byAuthServer}: "POST /channel/replay, POST /channel/create from=start, " +
 		"POST /channel/move to=orders2, POST /topic/waiting/move to=orders2, POST /channel/waiting/move to=orders2",
 	{admins, byAuthServer}: `POST /channel/move, POST /topic/waiting/move, POST /channel/waiting/move, POST /policy/set {"dead\u002dletter-topic":"a"}, ` +

@@ -40,6 +40,7 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api(opLocateMessage, ofMesh(access.Consume), a.findMessage)
 	r.change(opRequeueInFlight, admin.Requeue, a.requeueInFlight)
 	r.change(opReleaseMessages, admin.ReleaseMessage, a.releaseMessages)
+	r.change(opRescheduleJob, admin.RescheduleJob, a.rescheduleJob)
 	r.change(opRetryMessages, admin.Retry, a.retryMessages)
 	r.change(opMoveInFlight, admin.Move, a.moveInFlight)
 	r.change(opMoveFromTopic, admin.MoveWaiting, a.withdraw)

@@ -47,29 +47,37 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	}
 	m := message.Message{Body: body}
 	if text, ok := q.lookup("defer"); ok {
-		ms, err := strconv.ParseInt(text, 10, 64)
-		limit := a.Limits.MaxReqTimeout
-		if p := topic.Policy(); p != nil {
-			limit = max(limit, p.DeferLimit(limit)) // a lower max-defer is enforced by the publish itself
-		}
-		if err != nil || ms < 0 {
-			return nil, errInvalidDefer
-		}
-		if ms > limit.Milliseconds() {
-			return nil, withReason{errInvalidDefer, queue.DelayTooLong(limit)}
-		}
-		if err := a.checkTTL(topic, time.Duration(ms)*time.Millisecond); err != nil {
+		if err := a.setDelay(topic, &m, text); err != nil {
 			return nil, err
-		}
-		if ms > 0 {
-			m.Timestamp = topic.Clock().Now()
-			m.Due = m.Timestamp + ms*int64(time.Millisecond)
 		}
 	}
 	b := a.batches.Get().(*batch)
 	defer a.releaseBatch(b)
 	b.messages = append(b.messages, m)
 	return a.publish(topic, b.messages)
+}
+
+// setDelay defers a message by the milliseconds in a text.
+func (a *Nsqd) setDelay(topic *queue.Topic, m *message.Message, text string) error {
+	ms, err := strconv.ParseInt(text, 10, 64)
+	limit := a.Limits.MaxReqTimeout
+	if p := topic.Policy(); p != nil {
+		limit = max(limit, p.DeferLimit(limit)) // a lower max-defer is enforced by the publish itself
+	}
+	if err != nil || ms < 0 {
+		return errInvalidDefer
+	}
+	if ms > limit.Milliseconds() {
+		return withReason{errInvalidDefer, queue.DelayTooLong(limit)}
+	}
+	if err := a.checkTTL(topic, time.Duration(ms)*time.Millisecond); err != nil {
+		return err
+	}
+	if ms > 0 {
+		m.Timestamp = topic.Clock().Now()
+		m.Due = m.Timestamp + ms*int64(time.Millisecond)
+	}
+	return nil
 }
 
 // checkTTL refuses a delay after which no channel could deliver the message.

@@ -106,6 +106,22 @@ var (
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 	}
+	opRescheduleJob = openapi.Operation{
+		ID: "rescheduleJob", Route: "POST /reschedule", Tag: openapi.Messages,
+		Summary: "Give the job in a message of this node a new delay, unless it has changed",
+		Details: "The topic's policy must have replace. Unlike a publish, this revives no job that was cancelled, finished or " +
+			"rescheduled, and dedupe does not leave it out. All channels get the job as a new message.",
+		Args: []openapi.Arg{
+			topicArg,
+			openapi.Text("id", "of the message, which must be waiting or deferred").Required(),
+			openapi.Number("defer", "milliseconds from now").Required(),
+		},
+		Answer: api.Rescheduling{},
+		Errors: openapi.Errors{
+			400: "INVALID_ID, INVALID_DEFER", 404: "TOPIC_NOT_FOUND", 409: "JOB_CHANGED, NO_REPLACE",
+			503: "NOT_HOME, DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be rescheduled, and it is safe to ask again",
+		},
+	}
 	opRetryMessages = openapi.Operation{
 		ID: "retryMessages", Route: "POST /channel/retry", Tag: openapi.Messages,
 		Summary: "End the delays of all messages on this node that wait for a retry",

@@ -26,6 +26,9 @@ func parseAction(req *http.Request) admin.Action {
 		a.Policy, a.Unset = parsePolicy(req)
 	}
 	a.Defer = parseDelay(strings.TrimSpace(req.FormValue("defer")))
+	if a.Kind == admin.RescheduleJob {
+		a.Due, _ = parseDue(req) // the action refuses the zero time, and loadJob says why
+	}
 	if a.Kind == admin.CreateTopic && a.Channel != "" {
 		a.Kind = admin.CreateChannel
 	}
@@ -62,6 +65,8 @@ type confirmation struct {
 	Plan       api.Plan              // of the action as the form has it
 	Since      string                // the typed point of a replay, if it cannot be used
 	Understood string                // how a typed value was read
+	Job        *foundMessage         // to cancel or reschedule; nil if that is not possible
+	TypedDue   string
 }
 
 // On returns the nodes that the action concerns.
@@ -101,7 +106,7 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 	if err == nil {
 		err = p.loadChoices(v, &form)
 	}
-	if err == nil && problem == "" {
+	if err == nil && form.Problem == "" {
 		// A form that is not filled in has no plan, and its error is shown when it is sent.
 		if r, err := p.Admin.Preview(v.ctx(), form.Action); err == nil {
 			form.Plan = r.Plan
@@ -133,6 +138,8 @@ func consentFor(a admin.Action) string {
 		return fmt.Sprint(a.Pattern, " ", a.Policy, " ", a.Unset)
 	case a.Delete:
 		return "delete"
+	case a.Kind == admin.CancelJob, a.Kind == admin.RescheduleJob:
+		return string(a.Kind)
 	}
 	return a.From + a.To
 }
@@ -190,6 +197,8 @@ func (p *Pages) loadChoices(v *visit, form *confirmation) error {
 		for _, t := range v.mesh.Topics[:min(len(v.mesh.Topics), maxPerPage)] {
 			form.Choices = append(form.Choices, choice{Value: t.Name})
 		}
+	case admin.CancelJob, admin.RescheduleJob:
+		return p.loadJob(v, form)
 	case admin.Replay:
 		return p.previewReplay(v, form)
 	case admin.SetPolicy, admin.ChangePolicy, admin.DeletePolicy:
@@ -265,7 +274,7 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "Not done: "+err.Error()) })(w, req)
 		return
 	}
-	back, err := url.Parse(p.pageAfter(a, result.OK, p.Admin.LocalPath(req.FormValue("back"))))
+	back, err := url.Parse(p.pageAfter(a, result.OK, pageOfJob(p.Admin.LocalPath(req.FormValue("back")), result)))
 	if err != nil {
 		back = &url.URL{Path: p.BasePath + "/"}
 	}

@@ -13,7 +13,7 @@ func tickTiles(v *visit, s *api.Schedule) []tile {
 		return nil
 	}
 	left := max(time.Until(s.NextTick), time.Second)
-	return []tile{{Name: "Next tick", Value: "in " + admin.FormatDuration(left), Note: v.shortTime(s.NextTick)}}
+	return []tile{{Name: "Next tick", Value: "in " + admin.FormatDuration(left), Note: v.dueTime(s.NextTick)}}
 }
 
 // takenBackTiles count the messages that publishers have taken back, which are no losses.

@@ -20,8 +20,8 @@ var messageActions = []messageAction{
 	{admin.SendBack, []string{api.Waiting, api.Deferred}, "Send back", "Send back", "Send back all"},
 	{admin.ReleaseMessage, []string{api.Deferred}, "Deliver now", "Deliver now", ""},
 	{admin.Requeue, []string{api.InFlight}, "Requeue", "Requeue in flight", "Requeue all in flight"},
-	{admin.MoveWaiting, []string{api.Waiting, api.Deferred}, "Move", "Move", "Move all"},
-	{admin.Move, []string{api.InFlight}, "Move", "Move in flight", "Move all in flight"},
+	{admin.MoveWaiting, []string{api.Waiting, api.Deferred}, "Move to topic", "Move to topic", "Move all to topic"},
+	{admin.Move, []string{api.InFlight}, "Move to topic", "Move in flight to topic", "Move all in flight to topic"},
 	{admin.DropWaiting, []string{api.Waiting, api.Deferred, api.InFlight}, "Drop", "Drop", ""},
 }
 

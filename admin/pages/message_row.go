@@ -28,6 +28,7 @@ type foundMessage struct {
 	Due            time.Time // in the channel where that is soonest; zero unless it is deferred
 	Selectable     bool
 	Where          []location
+	JobActions     []link
 	Replays        []link // by channel
 }
 
@@ -54,14 +55,23 @@ func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) 
 	f.Shown = admin.FormatBody(body, v.param("as"))
 	for _, where := range m.Places {
 		f.Where = append(f.Where, location{where, p.actionsOn(v, m, where)})
-		if due := where.Due(v.now()); !due.IsZero() && (f.Due.IsZero() || due.Before(f.Due)) {
-			f.Due = due
-		}
 	}
+	f.Due = soonestDue(m, v.now())
+	f.JobActions = p.jobActions(v, m)
 	for _, channel := range replayable {
 		f.Replays = append(f.Replays, link{Label: channel, Path: p.actionLink(admin.Replay, "topic", m.Topic, "channel", channel, "from", m.ID)})
 	}
 	return f
+}
+
+// soonestDue returns when a message is first due in any channel, or the zero time unless it is deferred.
+func soonestDue(m api.FoundMessage, now time.Time) (soonest time.Time) {
+	for _, where := range m.Places {
+		if due := where.Due(now); !due.IsZero() && (soonest.IsZero() || due.Before(soonest)) {
+			soonest = due
+		}
+	}
+	return soonest
 }
 
 // truncate returns at most n bytes of a body, and splits no character of a text.
@@ -90,9 +100,7 @@ func preview(body []byte) string {
 
 // State returns the tag for the message's most active state. A message may have a different state in each channel.
 func (m foundMessage) State() tag {
-	has := func(state string) bool {
-		return slices.ContainsFunc(m.Places, func(w api.Location) bool { return w.State == state })
-	}
+	has := func(state string) bool { return hasState(m.FoundMessage, state) }
 	switch {
 	case has(api.InFlight):
 		return tag{Label: "in flight", Class: "note"}

@@ -96,6 +96,9 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 	if found.Withheld {
 		body.Progress += " " + capital(admin.LettersWithheld) + "."
 	}
+	if note := admin.DescribeLiteral(found); note != "" {
+		body.Progress += " " + capital(note) + "."
+	}
 	if v.param("next") != "" {
 		body.First = v.firstPage()
 	}
@@ -186,7 +189,7 @@ func readsMessages(*http.Request) access.Need {
 // download sends the body of a message as a file.
 func (p *Pages) download(w http.ResponseWriter, req *http.Request) {
 	topic, id := req.FormValue("topic"), req.FormValue("id")
-	q := url.Values{"topic": {topic}, "id": {id}}
+	q := url.Values{"topic": {topic}, "id": {id}, "no_jobs": {"true"}}
 	for {
 		found, err := p.Admin.Find(req.Context(), q)
 		if _, bad := admin.BadSearch(err); bad || id == "" {

@@ -28,7 +28,7 @@ func TestEveryPageRenders(t *testing.T) {
 		"GET /audit": object{"entries": []object{{"when": "2026-01-02T15:04:05Z", "who": "anna", "action": object{"kind": "delete-topic", "topic": "old"}, "result": object{"ok": true}}},
 			"events": []object{{"when": "2026-01-02T15:04:05Z", "action": object{"kind": "crashed", "nodes": []string{"n1"}}, "result": object{"ok": true, "summary": "crashed"}}}},
 		"GET /messages/find": func(req *http.Request) any {
-			if req.FormValue("text") != "" {
+			if req.FormValue("text") != "" || req.FormValue("id") == "nothing-like-it" {
 				return object{}
 			}
 			return object{"messages": []object{{"topic": "orders", "id": "0123456789abcdef", "body": "x",

@@ -112,6 +112,9 @@ func (p *Pages) topicRow(t *admin.TopicRow) row {
 
 func topicTags(t *admin.TopicRow) (tags []tag) {
 	tags = append(tags, pausedTag(t.Paused, len(t.Nodes))...)
+	if t.Schedule != nil {
+		tags = append(tags, tag{"schedule", "note", "its policy publishes a message at each tick"})
+	}
 	if len(t.Tombstoned) > 0 {
 		tags = append(tags, tag{"tombstoned", "warn", "hidden from lookups: " + joinNames(t.Tombstoned)})
 	}
@@ -222,11 +225,11 @@ func trafficTiles(c admin.Counts, s admin.Series) traffic {
 
 // ofQueue returns the headline figures for the page of a topic or channel.
 func (t traffic) ofQueue(q *admin.Queue) []tile {
-	tiles := []tile{t.depth, {Name: "Oldest", Value: formatAge(q.OldestMs)}, t.in, t.out}
+	deferred := countTile("Deferred", q.Deferred)
 	if q.Deferred > 0 {
-		tiles = append(tiles, tile{Name: "Scheduled", Value: formatCount(q.Deferred), Note: "due later, retries included"})
+		deferred.Note = "due later, retries included"
 	}
-	return tiles
+	return []tile{t.depth, {Name: "Oldest", Value: formatAge(q.OldestMs)}, t.in, t.out, deferred}
 }
 
 // minorTiles returns the numbers that the page of a topic or channel shows in small print.
@@ -236,9 +239,7 @@ func minorTiles(v *visit, c admin.Counts) []tile {
 	if v.HasNode { // a stock nsqd reports neither
 		consumers.Note, lost = "ready for "+formatCount(c.Ready), lostTiles(c)
 	}
-	return append([]tile{
-		countTile("In flight", c.InFlight), countTile("Deferred", c.Deferred), consumers, countTile("Messages", c.Messages),
-	}, lost...)
+	return append([]tile{countTile("In flight", c.InFlight), consumers, countTile("Messages", c.Messages)}, lost...)
 }
 
 // lostTiles say how many messages left without being finished, and why. Dead letters and filtered messages get tiles of their own.

@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // searchGroup holds the search candidates of one kind and, after the search, the matches.
@@ -32,7 +30,7 @@ type search struct {
 	Query string
 	Found []searchGroup
 
-	Messages    []link
+	Messages    []messageMatch
 	AllMessages string // the page that searches on; empty if the user may not see messages
 	Partial     bool   // not all messages were searched
 }
@@ -126,26 +124,45 @@ func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 	}, nil
 }
 
-// findMessages searches for one second, and adds the first messages that have the query in their body or as their id.
+// findMessages adds the message or job that has the query as its id or else the first messages that have it in their body.
+// Each search takes a second at most.
 func (p *Pages) findMessages(v *visit, body *search) error {
 	if !v.User.May(readsMessages(v.req)) {
 		return nil
 	}
-	by := "text"
-	if point, _ := typed.ParsePoint(body.Query, time.Now()); point.ID != "" {
-		by = "id"
-	}
-	found, err := p.Admin.Find(v.ctx(), url.Values{by: {body.Query}, "ignore_case": {"true"}, "max": {strconv.Itoa(maxMatches)}, "timeout": {"1s"}})
-	if _, bad := admin.BadSearch(err); bad {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	body.Messages = mapSlice(found.Messages, func(m api.FoundMessage) link {
-		return link{Label: m.ID + " of " + m.Topic + ": " + strings.Join(mapSlice(m.Places, admin.DescribePlace), "; "),
-			Path: p.BasePath + "/messages" + admin.Query("topic", m.Topic, "id", m.ID)}
-	})
 	body.AllMessages = p.BasePath + "/messages" + admin.Query("text", body.Query, "ignore_case", "true")
-	body.Partial = found.Next != "" || len(found.Missing) > 0
+	for _, by := range []string{"id", "text"} {
+		found, err := p.Admin.Find(v.ctx(), admin.Params(by, body.Query, "ignore_case", "true", "max", strconv.Itoa(maxMatches), "timeout", "1s"))
+		if _, bad := admin.BadSearch(err); bad {
+			continue
+		} else if err != nil {
+			return err
+		}
+		body.Partial = found.Next != "" || len(found.Missing) > 0 || len(found.Literal) > 0
+		if body.Messages = mapSlice(found.Messages, p.messageMatch); len(body.Messages) > 0 {
+			break
+		}
+	}
 	return nil
+}
+
+// messageMatch is a message among the results of the search box.
+type messageMatch struct {
+	link
+	Preview string
+	Due     time.Time // zero unless it is deferred
+}
+
+func (p *Pages) messageMatch(m api.FoundMessage) messageMatch {
+	name := m.ID
+	if m.JobID != "" {
+		name = "Job " + admin.OneLine(m.JobID)
+	}
+	return messageMatch{
+		link: link{
+			Label: name + " of " + m.Topic + ": " + strings.Join(mapSlice(m.Places, admin.DescribePlace), "; "),
+			Path:  p.BasePath + "/messages" + admin.Query("topic", m.Topic, "id", m.ID),
+		},
+		Preview: preview(m.Bytes()), Due: soonestDue(m, time.Now()),
+	}
 }

@@ -68,9 +68,17 @@ func (v *visit) shortTime(t time.Time) string {
 }
 
 // Time returns shortTime as an element. Its tooltip is in UTC, for comparing with logs and with readers elsewhere.
-func (v *visit) Time(t time.Time) template.HTML {
+func (v *visit) Time(t time.Time) template.HTML { return timeElement(t, v.shortTime(t)) }
+
+// dueTime formats a time at which something is due. It always has the year, since a list of them may span two.
+func (v *visit) dueTime(t time.Time) string { return t.In(v.Zone).Format("2006-01-02 15:04:05 MST") }
+
+// DueTime returns dueTime as an element like that of Time.
+func (v *visit) DueTime(t time.Time) template.HTML { return timeElement(t, v.dueTime(t)) }
+
+func timeElement(t time.Time, text string) template.HTML {
 	utc := t.UTC().Format("2006-01-02T15:04:05.000Z")
-	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%[1]s">%s</time>`, utc, template.HTMLEscapeString(v.shortTime(t))))
+	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%[1]s">%s</time>`, utc, template.HTMLEscapeString(text)))
 }
 
 // Reloadable reports whether zone.js may reload the page. It must not after a POST, which would submit the form again.

@@ -106,7 +106,7 @@ func TestScheduledWorkIsShownAndAReplayWarns(t *testing.T) {
 	o.setPolicy("t", "retain=1h")
 	o.run("channel", "create", "t/c")
 	o.post(0, "/pub?topic=t&defer=1800000", "later")
-	o.shows("/topics/t/c", `<dt>Scheduled</dt><dd>1 `)
+	o.shows("/topics/t/c", `<dt>Deferred</dt><dd>1 `)
 	o.shows("/messages?topic=t", `due </span><time`)
 
 	const revives = "brings back messages that were dropped, replaced or cancelled"

@@ -174,10 +174,13 @@ func (t *Topic) wantsJournal(p *policy.Limits) bool {
 // storeDurably publishes a batch to a sink and wakes the channels. It returns the batch without the duplicates.
 func (t *Topic) storeDurably(r *route, sink Stream, batch []message.Message, req *request) ([]message.Message, error) {
 	var err error
-	if req.hasIDs() && r.comparesIDs() {
+	switch {
+	case req.reschedules != nil:
+		err = req.reschedules.store(t, r, sink, batch)
+	case req.hasIDs() && r.comparesIDs():
 		batch, err = t.fields.publishOnce(sink, batch)
 		r.replaceInObservers(batch)
-	} else {
+	default:
 		err = sink.Publish(batch, req.republished)
 	}
 	if err != nil {

@@ -163,6 +163,7 @@ type request struct {
 	sink        Stream              // takes the batch in place of the route's sink
 	wrap        func(Stream) Stream // wraps the write to the route's sink
 	republished Replaced            // the originals, which the same write finishes if they are in the same journal
+	reschedules *rescheduling       // the batch replaces one certain message
 }
 
 // hasIDs reports whether dedupe and replace apply to the batch. Messages that are published again would look like

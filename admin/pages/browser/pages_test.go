@@ -249,9 +249,9 @@ func testTasks(t *testing.T, page *tab, s *shop) {
 	anna.awaitChannel("wrong", "c")
 	page.awaitOffer("/topics/wrong/c", "View messages")
 	page.press("View messages")
-	page.press("Move all")
+	page.press("Move all to topic")
 	page.run(chromedp.SendKeys(chromedp.CSS("main input[name=to]"), "right"))
-	page.press("Move")
+	page.press("Move to topic")
 	page.done("moved 3 messages")
 	if moved, left := anna.topic("right").MessageCount, anna.channel("wrong", "c").Depth; moved != 3 || left != 0 {
 		t.Errorf("got %d moved and %d left, want 3 and 0", moved, left)

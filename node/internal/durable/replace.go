@@ -78,6 +78,20 @@ func (s *stream) Cancel(id string) (messages int, _ message.Cancellation, _ erro
 	return messages, outcome, nil
 }
 
+// Reschedule serves queue.Topic.Reschedule.
+func (s *stream) Reschedule(old message.ID, batch []message.Message) (ran bool, _ error) {
+	index := s.index.Load()
+	if index == nil {
+		return false, queue.ErrAway
+	}
+	revoked, err := index.Reschedule(old, batch)
+	_, outcome := s.topic.tellChannels(revoked)
+	if err != nil {
+		return false, markUnstored(err)
+	}
+	return outcome != message.Cancelled, nil
+}
+
 // JobIDs implements queue.Canceller.
 func (s *stream) JobIDs() int64 {
 	if index := s.index.Load(); index != nil {

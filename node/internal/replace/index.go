@@ -7,9 +7,10 @@
 // The index may list finished messages, which the journal ignores. Before each use it reads the unfinished ones that it
 // lacks: all at first and after a replay, and later those that no client has published, such as dead letters.
 //
-//	table.go  the ids of one log
-//	index.go  reads missing ids, and sweeps out the finished ones
-//	write.go  a publish or a cancel
+//	table.go       the ids of one log
+//	index.go       reads missing ids, and sweeps out the finished ones
+//	write.go       a publish or a cancel
+//	reschedule.go  a publish that replaces one certain message
 package replace
 
 import (

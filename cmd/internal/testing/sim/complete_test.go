@@ -23,6 +23,7 @@ var leftOut = map[string]string{
 	"it tells clients where to connect, and consumers here are told by their script": "GET /watch, POST /topic/tombstone, " +
 		"POST /topic/untombstone",
 	"it breaks a delay on purpose; package durable tries it in every place": "POST /channel/release, POST /channel/retry",
+	"it is a publish with a condition; package replace tries its races":     "POST /reschedule",
 	"it is a repair by hand, which the tests of raftstore make":             "POST /raft/remove, POST /raft/off, POST /raft/on",
 	"the tests of package receiver try it":                                  "POST /receive, POST /finish, POST /fail, POST /reject, POST /postpone, POST /touch",
 }
