@@ -27,8 +27,6 @@ const (
 	minTimeout  = time.Second // as in IDENTIFY
 	maxClientID = 128
 	maxPollBody = 4 << 10 // a poll needs none, but some libraries send {}
-
-	rightsInterval = time.Second // as for consumers on TCP
 )
 
 var (
@@ -49,7 +47,7 @@ var pollErrors = errorTable{
 func (a *Nsqd) receive(w http.ResponseWriter, req *http.Request) int {
 	poll, err := a.pollOf(req)
 	if err == nil {
-		err = a.Node.Workers.Receive(req.Context(), poll, func(b *node.Batch) error { return sendBatch(w, req, b) })
+		err = a.Node.Workers.Receive(req.Context(), poll, func(b *node.Batch) error { return a.sendBatch(w, req, b) })
 	}
 	if err != nil {
 		return a.refusePoll(w, req, err)
@@ -85,7 +83,7 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 		return nil, queue.ErrDraining
 	}
 	p.Host, _, _ = net.SplitHostPort(req.RemoteAddr) // empty on a Unix socket
-	a.guardPoll(p, req)
+	recheckRight(a.routes.gate, p, req)
 	return p, nil
 }
 
@@ -105,19 +103,16 @@ func newPollLimits(o *NsqdOptions) pollLimits {
 	}
 }
 
-// guardPoll makes a poll end, before it takes a message, if its client has hung up or has lost its right.
-func (a *Nsqd) guardPoll(p *node.Poll, req *http.Request) {
-	gate, need := a.routes.gate, access.Need{Rights: access.Consume, Topic: p.Topic, Channel: p.Channel}
-	var sender *access.Principal // nil if the port lets anybody consume
-	if !gate.Stranger(req).May(need) {
-		sender = gate.Sender(req)
-		p.User, p.CheckInterval = sender.Name, rightsInterval
+// recheckRight makes a poll end if its sender loses her right while it waits, unless the port lets anybody consume.
+func recheckRight(gate *access.Gate, p *node.Poll, req *http.Request) {
+	need := access.Need{Rights: access.Consume, Topic: p.Topic, Channel: p.Channel}
+	if gate.Stranger(req).May(need) {
+		return
 	}
+	sender := gate.Sender(req)
+	p.User = sender.Name
 	p.Check = func() error {
-		switch {
-		case a.HasHungUp != nil && a.HasHungUp(req):
-			return errHungUp
-		case sender == nil, sender.May(need) && !sender.Expired(time.Now()):
+		if sender.May(need) && !sender.Expired(time.Now()) {
 			return nil
 		}
 		sender = gate.Sender(req)
@@ -143,14 +138,14 @@ var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 const keptBuffer = 256 << 10
 
 // sendBatch writes the answer of /receive. It fails if the client cannot have got all of it.
-func sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
+func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
 	buffer := batchBuffers.Get().(*[]byte)
 	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt)
 	if cap(body) <= keptBuffer {
 		*buffer = body
 		defer batchBuffers.Put(buffer)
 	}
-	if req.Context().Err() != nil { // taking the messages may have waited for a disk
+	if req.Context().Err() != nil || (a.HasHungUp != nil && a.HasHungUp(req)) { // the write would succeed all the same
 		return errHungUp
 	}
 	control := http.NewResponseController(w)

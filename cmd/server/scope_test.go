@@ -107,7 +107,7 @@ func TestAPauseEndsWithTheLastCopyOfItsTopic(t *testing.T) {
 }
 
 // startWith starts two nodes that know each other, each with the options that its function changes.
-func startWith(t *testing.T, changeA, changeB func(*Options)) (a, b testNode) {
+func startWith(t testing.TB, changeA, changeB func(*Options)) (a, b testNode) {
 	t.Helper()
 	a = startNode(t, changeA)
 	b = startNode(t, func(o *Options) {

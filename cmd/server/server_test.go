@@ -28,7 +28,7 @@ type testNode struct {
 }
 
 // loopback returns the options of a node on loopback, on any ports.
-func loopback(t *testing.T) Options {
+func loopback(t testing.TB) Options {
 	opts := Defaults()
 	opts.DataPath, opts.BroadcastAddress, opts.StopGrace = t.TempDir(), "127.0.0.1", 0
 	for _, address := range []*string{&opts.TCPAddress, &opts.HTTPAddress, &opts.HTTPSAddress, &opts.LookupTCPAddress,
@@ -39,7 +39,7 @@ func loopback(t *testing.T) Options {
 }
 
 // startNode is for tests that look inside a Server. They cannot use servertest, which imports this package.
-func startNode(t *testing.T, change func(*Options), beforeRun ...func(*Server)) testNode {
+func startNode(t testing.TB, change func(*Options), beforeRun ...func(*Server)) testNode {
 	t.Helper()
 	n := testNode{log: new(locked.Buffer)}
 	opts := loopback(t)

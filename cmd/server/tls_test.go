@@ -19,7 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-func noError(t *testing.T, err error) {
+func noError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

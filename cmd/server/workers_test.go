@@ -61,6 +61,7 @@ func wantPollToEnd(t *testing.T, poll net.Conn, status int, code string) {
 func TestReceiptsWorkAtAnotherNodeAlsoWhileTheirsStops(t *testing.T) {
 	t.Parallel()
 	a, b := startWith(t, nil, func(o *Options) { o.StopGrace = time.Hour })
+	defer b.Hurry()
 	atA, atB := a.Addresses().HTTP, b.Addresses().HTTP
 	mustPost(t, "", atA+"/mpub?topic=jobs", "first\n\xff")
 	first, second := receiveOne(t, "", atB+pollJobs+"&timeout=15m"), receiveOne(t, "", atB+pollJobs+"&timeout=15m")
@@ -82,8 +83,7 @@ func TestReceiptsWorkAtAnotherNodeAlsoWhileTheirsStops(t *testing.T) {
 	wantAnswer(t, "", "POST", atB+pollJobs, http.StatusServiceUnavailable)
 	status, text := call(t, "", "POST", atA+"/finish", first.Receipt+"\r\n"+second.Receipt+"\n")
 	if want := `{"accepted":1,"stale":[{"receipt":"` + first.Receipt + `","cause":"ended"}]}`; status != http.StatusOK || text != want {
-		t.Errorf("a batch got %d %s", status, text)
-		b.Hurry()
+		t.Fatalf("a batch got %d %s", status, text)
 	}
 	<-stopped
 	awaitWords(t, "", atA+"/stats?format=json", `"in_flight_count":0`)

@@ -19,10 +19,8 @@ type Poll struct {
 	Max  int // at least 1
 	Wait time.Duration
 
-	// Check is called before each look for messages, and at least once in CheckInterval unless that is 0. An error ends
-	// the poll. It may be nil.
-	Check         func() error
-	CheckInterval time.Duration
+	// Check is called before each look for messages, and at least once a second. An error ends the poll. It may be nil.
+	Check func() error
 
 	// These describe a new worker in statistics.
 	UserAgent string
@@ -34,6 +32,8 @@ const (
 	// another node. In a mesh, the relay must first attach for a new worker.
 	leastWait  = 200 * time.Millisecond
 	attachTime = time.Second
+
+	checkInterval = time.Second // as for the rights of consumers on TCP
 
 	batchBytes = 1 << 20 // a batch takes no more messages once its bodies have this size
 )
@@ -144,8 +144,8 @@ func (w *worker) leave(p *Poll) {
 // ever handed to a poll that is ending, and a waiting one holds no buffer.
 func (w *worker) await(ctx context.Context, p *Poll) (*Batch, error) {
 	end := w.now() + max(p.Wait, leastWait)
-	if w.service.o.Mesh.HasOthers() {
-		end = max(end, attachTime)
+	if end < attachTime && w.service.o.Mesh.HasOthers() {
+		end = attachTime
 	}
 	timer := time.NewTimer(never)
 	defer timer.Stop()
@@ -161,8 +161,8 @@ func (w *worker) await(ctx context.Context, p *Poll) (*Batch, error) {
 		if left <= 0 {
 			return nil, nil
 		}
-		if p.CheckInterval > 0 {
-			left = min(left, p.CheckInterval)
+		if p.Check != nil {
+			left = min(left, checkInterval)
 		}
 		timer.Reset(left)
 		select {

@@ -102,13 +102,6 @@ func TestHangUpCostsNoAttemptAndNoTime(t *testing.T) {
 			n.publish("a")
 			return n.ended(poll).err
 		},
-		"noticed only when a message comes": func(n *testNode) error {
-			p := pollOf("", 1, time.Minute)
-			p.Check = func() error { return map[bool]error{true: errLeft}[n.channel.Depth() > 0] }
-			poll := n.background(n.t.Context(), p)
-			n.publish("a")
-			return n.ended(poll).err
-		},
 		"during the write": func(n *testNode) error {
 			n.publish("a")
 			return n.Receive(n.t.Context(), pollOf("", 1, 0), func(*Batch) error { return errLeft })
@@ -127,10 +120,20 @@ func TestHangUpCostsNoAttemptAndNoTime(t *testing.T) {
 	}
 }
 
+// failsIf returns a check for a poll.
+func failsIf(condition func() bool) func() error {
+	return func() error {
+		if condition() {
+			return errors.New("no right")
+		}
+		return nil
+	}
+}
+
 func TestPollThatEndsPassesItsSignalOn(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, n *testNode) {
 		gone := pollOf("", 1, time.Minute)
-		gone.Check = func() error { return map[bool]error{true: errors.New("left")}[n.channel.Depth() > 0] }
+		gone.Check = failsIf(func() bool { return n.channel.Depth() > 0 })
 		n.background(t.Context(), gone)
 		next := n.background(t.Context(), pollOf("", 1, time.Minute))
 		n.publish("a")
@@ -143,8 +146,7 @@ func TestPollThatEndsPassesItsSignalOn(t *testing.T) {
 func TestWaitingPollIsCheckedAgain(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, n *testNode) {
 		p, revoked := pollOf("", 1, time.Minute), time.Now().Add(2500*time.Millisecond)
-		p.CheckInterval = time.Second
-		p.Check = func() error { return map[bool]error{true: errors.New("no right")}[time.Now().After(revoked)] }
+		p.Check = failsIf(func() bool { return time.Now().After(revoked) })
 		if _, err := n.receive(t.Context(), p); err == nil || time.Since(revoked) > time.Second {
 			t.Errorf("it ended %v later, with %v", time.Since(revoked), err)
 		}
@@ -221,7 +223,9 @@ func TestEachMessageGoesToOneOfManyPolls(t *testing.T) {
 						return
 					}
 					for _, cause := range n.answer(finish, all...) {
-						count += map[Cause]int{Accepted: 1}[cause]
+						if cause == Accepted {
+							count++
+						}
 					}
 				}
 			}()
