@@ -60,7 +60,7 @@ export GOFLAGS := $(filter-out -trimpath -gcflags=all=-dwarf=false,$(GOFLAGS)) -
 # Each set of build tags costs another compilation of the program, so all test builds share this one.
 TEST_TAGS := -tags=invariants,seeded
 
-# Helm, Kubernetes and promtool, where .ci/needs installed them.
+# Helm, Kubernetes, promtool and HAProxy, where .ci/needs installed them.
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH)
 
 # The linter's cache holds absolute paths, and reports false findings if two checkouts share it.
