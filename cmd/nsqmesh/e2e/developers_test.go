@@ -35,27 +35,11 @@ func saveListings(t *testing.T, page, dir string) {
 	}
 }
 
-// splitOffPynsq separates the section of docs/developers.md that needs pynsq from the rest of the page.
-func splitOffPynsq(page string) (section, rest string) {
-	before, section, _ := strings.Cut(page, "### A Python worker")
-	section, after, _ := strings.Cut(section, "\n## ")
-	return section, before + after
-}
-
 func needTools(t *testing.T, tools ...string) {
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skip("the programs need " + tool)
 		}
-	}
-}
-
-// needPynsq compiles worker.py in dir, and skips the test if it cannot run.
-func needPynsq(t *testing.T, dir string) {
-	needTools(t, "python3")
-	mustRun(t, exec.Command("python3", "-m", "py_compile", filepath.Join(dir, "worker.py")))
-	if out, err := exec.Command("python3", "-c", "from nsq import Reader").CombinedOutput(); err != nil {
-		t.Skipf("the worker compiles, but pynsq is not installed to run it: %s", out)
 	}
 }
 
@@ -67,26 +51,10 @@ func buildGoListing(t *testing.T, dir string) {
 // The programs of docs/developers.md print what the page shows, on the secured mesh of the tutorial.
 func TestProgramsForDevelopersWork(t *testing.T) {
 	long(t)
-	needTools(t, "curl", "openssl", "python3")
-	page, dir := readManual(t, "developers.md"), installNSQJS(t)
-	saveListings(t, page, dir)
-	buildGoListing(t, dir)
-	_, rest := splitOffPynsq(page)
-	runOnSecuredMesh(t, dir, rest, 4)
-}
-
-func TestPythonWorkerForDevelopersWorks(t *testing.T) {
-	long(t)
-	needTools(t, "curl", "openssl")
+	needTools(t, "curl", "node", "openssl", "python3")
 	page, dir := readManual(t, "developers.md"), t.TempDir()
 	saveListings(t, page, dir)
-	needPynsq(t, dir)
-	section, _ := splitOffPynsq(page)
-	runOnSecuredMesh(t, dir, section, 2)
-}
-
-// runOnSecuredMesh sets up the tutorial's secured mesh in dir. Then it runs the commands of page, and waits for the output that it shows.
-func runOnSecuredMesh(t *testing.T, dir, page string, minCommands int) {
+	buildGoListing(t, dir)
 	s := &pageShell{t: t, dir: dir, node: new(process), replacements: []string{"go run orders.go", "./orders"}}
 	_, setup, _ := strings.Cut(readManual(t, "tutorial.md"), "## Secure the mesh")
 	setup, _, _ = strings.Cut(setup, "## Clean up")
@@ -96,19 +64,17 @@ func runOnSecuredMesh(t *testing.T, dir, page string, minCommands int) {
 		}
 	}
 	commands := prompt.FindAllStringSubmatch(page, -1)
-	if len(commands) < minCommands {
-		t.Fatalf("found %d commands, want at least %d", len(commands), minCommands)
+	if len(commands) < 3 {
+		t.Fatalf("found %d commands, want one for each language", len(commands))
 	}
 	for _, m := range commands {
-		line := strings.Replace(s.substitute(m[1]), "nsqmesh tail", program+" tail --context=tutorial", 1)
-		cmd := inFolder(dir, strings.Fields(line)...)
-		cmd.Env = []string{"XDG_CONFIG_HOME=" + dir, "no_proxy=127.0.0.1"}
+		cmd := inFolder(dir, strings.Fields("env "+s.substitute(m[1]))...)
+		cmd.Env = []string{"no_proxy=127.0.0.1"}
 		p := startCommand(t, s.node, cmd)
 		testkit.Wait(t, "the output of "+m[1], func() bool { // in any order, which the machine's load may change
 			return !slices.ContainsFunc(strings.Split(m[2], "\n"), func(want string) bool { return !strings.Contains(p.out.String(), want) })
 		})
-		_ = cmd.Process.Signal(os.Interrupt) // it may have ended by itself
-		p.wait()
+		p.interrupt()
 	}
 }
 
