@@ -38,6 +38,14 @@ func (c *conn) Close() error {
 	return nil
 }
 
+// SendEOF looks like Close to the other end, and goes on receiving. It is not named CloseWrite, which the code under test
+// would find and use.
+func (c *conn) SendEOF() {
+	c.out.L.Lock()
+	defer c.out.L.Unlock()
+	c.out.finish()
+}
+
 func (c *conn) LocalAddr() net.Addr  { return c.local }
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 

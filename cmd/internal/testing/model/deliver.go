@@ -158,8 +158,8 @@ func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
 	}
 	for _, other := range msg.topic.messages {
 		o := other.debts[c.Channel]
-		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && other.node == msg.node && other.acknowledged &&
-			other.inLine() && other.began > m.troubled && other.ended < joined {
+		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && !o.postponed && other.node == msg.node &&
+			other.acknowledged && other.inLine() && other.began > m.troubled && other.ended < joined {
 			return other
 		}
 	}
@@ -231,12 +231,34 @@ func (m *Model) Requeued(c Consumer, body string, delay time.Duration) {
 		if p, sure := m.channelPolicyFor(m.topic(c.Topic).channel(c.Channel), m.messages[body]); sure {
 			delay = max(delay, p.retryDelay(d.attempts))
 		}
-		for _, p := range m.policies(m.topic(c.Topic)) {
-			if p.maxDefer > 0 {
-				delay = min(delay, p.maxDefer)
-			}
+		d.state, d.since, d.notBefore = waiting, m.now(), m.now()+m.leastDelay(c, delay)
+	}
+}
+
+// leastDelay returns what max-defer surely leaves of a delay.
+func (m *Model) leastDelay(c Consumer, delay time.Duration) time.Duration {
+	for _, p := range m.policies(m.topic(c.Topic)) {
+		if p.maxDefer > 0 {
+			delay = min(delay, p.maxDefer)
 		}
-		d.state, d.since, d.notBefore = waiting, m.now(), m.now()+delay
+	}
+	return delay
+}
+
+// Rejected says that a consumer rejects a message. Its debt stays until a node reports that it has given it up.
+func (m *Model) Rejected(c Consumer, body string) {
+	if d := m.held(c, body); d != nil {
+		m.answered(m.messages[body], d, false)
+		d.state, d.since, d.rejected = finished, m.now(), true
+	}
+}
+
+// Postponed says that a consumer postpones a message. That is like Returned, with a delay.
+func (m *Model) Postponed(c Consumer, body string, delay time.Duration) {
+	m.Returned(c, body)
+	if msg := m.messages[body]; msg != nil && msg.topic == m.topic(c.Topic) {
+		d := msg.debt(c.Channel)
+		d.notBefore, d.postponed = m.now()+m.leastDelay(c, delay), true
 	}
 }
 

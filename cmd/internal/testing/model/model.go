@@ -17,6 +17,7 @@
 //	deliver.go   when a message may be delivered
 //	reports.go   what nodes say that they send and drop, and whether they may
 //	workers.go   which worker gets a job, and that no node's jobs starve
+//	receipts.go  the polls and receipts of workers that use HTTP
 //	flights.go   deliveries that outlast the end of a node
 //	keys.go      order by key, and the limit of each key
 //	turns.go     the rate and the weight of each key

@@ -73,6 +73,8 @@ type debt struct {
 	deliveries int           // that consumers have seen
 	confirmed  time.Duration // when its node had surely processed a FIN; 0 is unknown
 	sender     int           // the node that sent it last
+	rejected   bool          // by a consumer, so a node may give it up
+	postponed  bool          // by a consumer, so it has lost its place
 	turn       turn
 
 	exact     bool // nothing has disturbed it, so the fields below are true of the node

@@ -152,6 +152,9 @@ func (m *Model) allows(p policy, node int, msg *message, channel string, deed in
 	if d := msg.debts[channel]; d != nil && d.exact {
 		usedUp = usedUp && d.attempts >= p.maxAttempts
 	}
+	if d := msg.debts[channel]; d != nil && d.rejected {
+		usedUp = true
+	}
 	switch deed {
 	case invariants.Expired:
 		invariants.Sometimes("check: the reason of an expiry")

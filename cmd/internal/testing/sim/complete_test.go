@@ -25,7 +25,6 @@ var leftOut = map[string]string{
 	"it breaks a delay on purpose; package durable tries it in every place": "POST /channel/release, POST /channel/retry",
 	"it is a publish with a condition; package replace tries its races":     "POST /reschedule",
 	"it is a repair by hand, which the tests of raftstore make":             "POST /raft/remove, POST /raft/off, POST /raft/on",
-	"the tests of package receiver try it":                                  "POST /receive, POST /finish, POST /fail, POST /reject, POST /postpone, POST /touch",
 }
 
 // TestNothingIsLeftOut fails for a route, a TCP command or a setting of policies that is neither in the plans nor in leftOut, or in both.

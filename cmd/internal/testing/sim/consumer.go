@@ -44,6 +44,10 @@ func (w *world) startConsumer(s Step) *consumer {
 	c.address.Store("")
 	go func() {
 		defer close(c.ended)
+		if s.text("by", "") == "http" {
+			newPoller(c, s).run(ctx)
+			return
+		}
 		for ctx.Err() == nil {
 			c.session(ctx)
 			sleep.For(ctx, time.Second)
@@ -134,13 +138,17 @@ func (c *consumer) receive(frame []byte) (id, body string) {
 	if attempts > 1 && seeded.Sometimes(restamp, 1) {
 		published = time.Now()
 	}
+	c.delivered(id, body, attempts, published)
+	return id, body
+}
+
+func (c *consumer) delivered(id, body string, attempts int, published time.Time) {
 	c.w.say("  %v gets %s, id %s, attempt %d", c, model.Name(body), id, attempts)
 	c.w.tell(func(m *model.Model) {
 		m.Delivered(c.Consumer, body, attempts)
 		m.Numbered(body, id)
 		m.Stamped(body, published.Sub(c.w.began))
 	})
-	return id, body
 }
 
 // handle works on a message and answers it, unless the connection ends first.
@@ -151,7 +159,12 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 		answer = "finish"
 	}
 	if answer == "touch" {
-		c.workLong(connected, conn, id, body)
+		workLong(connected, c.work, func() {
+			c.w.tell(func(m *model.Model) { m.Touched(c.Consumer, body) })
+			if !seeded.Sometimes(loseTouch, 1) {
+				conn.send(nil, "TOUCH", id)
+			}
+		})
 	} else {
 		sleep.For(connected, c.jobTime(number))
 	}
@@ -173,14 +186,11 @@ func (c *consumer) handle(connected context.Context, conn *wire, id, body string
 }
 
 // workLong takes longer than the timeout, and touches its message.
-func (c *consumer) workLong(connected context.Context, conn *wire, id, body string) {
+func workLong(ctx context.Context, work time.Duration, touch func()) {
 	const pause = msgTimeout * 6 / 10
-	end := time.Now().Add(max(c.work, 2*pause))
-	for sleep.For(connected, pause) && time.Now().Before(end) {
-		c.w.tell(func(m *model.Model) { m.Touched(c.Consumer, body) })
-		if !seeded.Sometimes(loseTouch, 1) {
-			conn.send(nil, "TOUCH", id)
-		}
+	end := time.Now().Add(max(work, 2*pause))
+	for sleep.For(ctx, pause) && time.Now().Before(end) {
+		touch()
 	}
 }
 

@@ -13,5 +13,6 @@
 //	ending.go    what follows every script: end the faults, consume everything, compare
 //	world.go     the nodes; disk.go, client.go and consumer.go are their surroundings
 //	goclient.go  node/client as a consumer and a publisher
+//	poller.go    a consumer that uses HTTP
 //	bubble.go    virtual time
 package sim

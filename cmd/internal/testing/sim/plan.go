@@ -39,6 +39,9 @@ func Plan(seed uint64) Script {
 	if p.IntN(4) == 0 {
 		p.employWorkers()
 	}
+	if p.IntN(4) == 0 {
+		p.employPollers()
+	}
 	p.take(pick(p, publishing...))
 	if p.keying != "" && p.IntN(3) > 0 {
 		p.keepKeysBusy()

@@ -60,6 +60,9 @@ func (s Step) check(first bool) error {
 			return fmt.Errorf("%s takes %s, not %s", s.Verb, v.args, arg)
 		}
 	}
+	if answer := s.text("answer", ""); s.text("by", "") != "http" && slices.Contains([]string{"reject", "postpone", "late"}, answer) {
+		return fmt.Errorf("answer=%s needs by=http", answer)
+	}
 	return nil
 }
 

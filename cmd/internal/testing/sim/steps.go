@@ -25,6 +25,7 @@ const (
 		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
+	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late every=N delay=D"
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|tcp-burst|http|http-lines|http-batch "
 )
 
@@ -41,7 +42,7 @@ var verbs = map[string]verb{
 	"cancel":  {(*world).cancel, "node=N topic=S count=N by=http|tcp"},
 	"race":    {(*world).race, "node=N also=N topic=S after=D"},
 	"fill":    {(*world).fill, "node=N topic=S bytes=N"},
-	"consume": {(*world).consume, queueArgs + "id=N ready=N work=D answer=finish|requeue|ignore|touch every=N delay=D" + workerArgs},
+	"consume": {(*world).consume, queueArgs + consumeArgs + workerArgs + pollArgs},
 	"follow":  {(*world).follow, "topic=S channel=S id=N ready=N work=D fail-every=N"},
 	"close":   {(*world).closeConsumer, "id=N how=politely|abruptly|by-operator"},
 
