@@ -129,7 +129,11 @@ func (a *Nsqd) refusePoll(w http.ResponseWriter, req *http.Request, err error) i
 	case lacksRight:
 		return refuse(w, req, err)
 	}
-	return writeError(w, a.routes.clientError(req, pollErrors.translate(err)))
+	answer := a.routes.clientError(req, pollErrors.translate(err))
+	if answer.status == http.StatusServiceUnavailable { // behind a TCP load balancer, only a new connection reaches another node
+		w.Header().Set("Connection", "close")
+	}
+	return writeError(w, answer)
 }
 
 // batchBuffers holds buffers of up to keptBuffer bytes for the answers of /receive.

@@ -147,7 +147,14 @@ func TestWorkersOfOneNode(t *testing.T) {
 	t.Run("a drain ends polls", func(t *testing.T) {
 		poll := startPoll(t, n, "")
 		mustPost(t, "", at+"/drain?stay=true", "")
-		wantAnswer(t, "", "POST", at+pollJobs, http.StatusServiceUnavailable)
+		refusal, err := http.Post("http://"+at+pollJobs, "", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		refusal.Body.Close()
+		if refusal.StatusCode != http.StatusServiceUnavailable || !refusal.Close {
+			t.Errorf("got %s and %v, want 503 and a closed connection", refusal.Status, refusal.Header)
+		}
 		wantPollToEnd(t, poll, http.StatusServiceUnavailable, "DRAINING")
 		mustPost(t, "", at+"/drain/cancel", "")
 		wantAnswer(t, "", "POST", at+pollJobs, http.StatusOK)
