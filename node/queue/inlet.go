@@ -122,7 +122,7 @@ func (c *Channel) relayCapacity() int {
 	if !c.takesRelayed() {
 		return 0
 	}
-	room, arrived := c.dealer.AllRoom(), 0
+	room, arrived := c.dealer.RoomForRelayed(), 0
 	if c.inlet != nil {
 		arrived = c.inlet.arrived.count
 	}

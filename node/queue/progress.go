@@ -18,7 +18,7 @@ import (
 // Progress says that a process has answered or touched a message.
 type Progress struct {
 	Process Process
-	Took    time.Duration // since the delivery; 0 only says that the process has begun to get relayed messages
+	Took    time.Duration // since the delivery, or as long as a full connection would take; 0 only says that the process has begun to get relayed messages
 }
 
 // ProgressWatcher is a Source that tells the owners of messages of the progress with them.
@@ -69,9 +69,14 @@ func (all steps) latestFor(delivered int64) int64 {
 
 // progressed follows each answer. c.mu is held.
 func (s *Subscription) progressed(f *flight, now int64) {
-	if now-f.delivered >= s.timeout/timeoutParts {
-		s.reportProgress(&f.message, now-f.delivered, now)
+	took := now - f.delivered
+	if took < s.timeout/timeoutParts {
+		return
 	}
+	if s.channel.dealer.ShortensQueue(&s.taker) { // the worker's other connections may be full, so their messages wait longer
+		took *= int64(max(s.readyCount/max(int(f.position), 1), 1))
+	}
+	s.reportProgress(&f.message, took, now)
 }
 
 // touched follows each touch. c.mu is held.
@@ -108,8 +113,12 @@ func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
 		return
 	}
 	n.reported = this
-	if c.contents.inFlight.relayed > 0 {
-		s.noteStep(this)
+	switch {
+	case c.contents.inFlight.relayed == 0:
+	case n.hasTwin || m.Origin == message.FromRelay:
+		s.noteStep(&n.steps, this)
+	default: // this node's messages would wait behind each other with a stock nsqd too, and time out
+		s.noteStep(&n.ownSteps, this)
 	}
 	s.tellOtherNodes(m, took)
 }
@@ -136,14 +145,14 @@ func (t Twins) NoteProgress(p Progress) {
 	now := c.contents.monotonic()
 	for _, s := range processesOf(c).consumers[p.Process] {
 		s.named.hasTwin = true
-		s.noteStep(step{at: now, reach: now - progressReach*int64(p.Took)})
+		s.noteStep(&s.named.steps, step{at: now, reach: now - progressReach*int64(p.Took)})
 	}
 }
 
 // noteStep keeps a step for the deliveries that a later one of their connection has not overtaken. The others have begun. c.mu is held.
-func (s *Subscription) noteStep(latest step) {
+func (s *Subscription) noteStep(in *steps, latest step) {
 	latest.reach = max(latest.reach, int64(s.taker.Reached()))
-	s.named.steps.add(latest, s.timeout)
+	in.add(latest, s.timeout)
 }
 
 // restartIfWaiting restarts the timeout of a delivery whose deadline has come, from the last progress that it may have waited for. It
@@ -155,6 +164,9 @@ func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
 	flights := &s.channel.contents.inFlight
 	f := &flights.slots[slot]
 	start := s.named.steps.latestFor(f.delivered)
+	if f.message.Origin == message.FromRelay {
+		start = max(start, s.named.ownSteps.latestFor(f.delivered))
+	}
 	if flights.notes[f.id].isTouched || start+s.timeout <= now {
 		return false
 	}

@@ -29,6 +29,7 @@ type named struct {
 	isIntroduced bool // its twins have been told that it gets relayed messages
 	reported     step // the latest of its own progress
 	steps        steps
+	ownSteps     steps // with messages of this node, if it has no twin; they count only for its relayed deliveries
 }
 
 // processes indexes the consumers of a channel by their process. Channel.mu guards it.

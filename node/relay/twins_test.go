@@ -41,6 +41,7 @@ func TestAWorkerThatUsesLookupsRunsEachJobOnce(t *testing.T) {
 		{nodes: 10, publishers: 1, handlers: 1, maxInFlight: 1, jobs: 12, takes: 40 * time.Second},
 		{nodes: 10, publishers: 2, handlers: 1, maxInFlight: 10, jobs: 24, takes: 25 * time.Second},
 		{nodes: 3, publishers: 1, handlers: 1, maxInFlight: 10, jobs: 60, takes: 10 * time.Second},
+		{nodes: 10, publishers: 1, handlers: 1, maxInFlight: 50, jobs: 250, takes: 10 * time.Second},
 		{nodes: 5, publishers: 1, handlers: 1, maxInFlight: 15, jobs: 30, takes: 19 * time.Second},
 		{nodes: 3, publishers: 1, handlers: 1, maxInFlight: 100, jobs: 300, takes: time.Second},
 		{nodes: 3, publishers: 1, handlers: 10, maxInFlight: 20, jobs: 100, takes: 35 * time.Second},
@@ -192,5 +193,20 @@ func FuzzFramesAboutTwins(f *testing.F) {
 		if !slices.Equal(readProcesses(again(appendProcesses(1, all))), all) || len(all) > queue.MaxProcesses {
 			t.Errorf("processes %v are not read as they were written", all)
 		}
+	})
+}
+
+// The slow worker takes its whole max-in-flight of the first batch, because nothing is known of it yet.
+func TestASlowWorkerHoldsUpNoSecondBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const second = 5 * time.Minute
+		w := newWorkload(lookups, 3, 500*ms, 2*second)
+		w.addWorker(program{handlers: 1, maxInFlight: 30})
+		w.addWorker(program{handlers: 3, maxInFlight: 30})
+		w.programs[0].slowness = 10
+		w.addJobs(400, job{takes: w.meanJob}, 0)
+		w.addJobs(100, job{published: second, takes: w.meanJob}, 0)
+		s := wantEachJobOnce(t, w.workload)
+		wantBetween(t, "jobs of the slow worker", s.starts(spell{second, w.length}, byWorker(0)), 1, 20) // stock NSQ gives it 12
 	})
 }

@@ -171,6 +171,8 @@ func (d *Dealer) Withheld(t *Taker) string {
 		return "passed over for not reading the connection"
 	case t.node == nil && d.supply.Reserved > 0:
 		return "kept free for older messages of another node"
+	case t.node == nil && t.room > 0 && d.relayedRoom(t) == 0:
+		return "given no further messages of other nodes until it has started those that it has"
 	case d.crowd.holding:
 		return "left out for a moment, until more nodes come to share a burst"
 	}
