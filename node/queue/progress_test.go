@@ -54,6 +54,26 @@ func TestProgressRestartsOnlyDeliveriesThatMayHaveWaited(t *testing.T) {
 	}
 }
 
+// With a stock nsqd, the second of the node's own messages would time out behind the first.
+func TestProgressWithOwnMessagesRestartsOnlyRelayedOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, source := withSource(t, testOptions(t))
+		s, _ := subscribe(t, c, 3, Terms{MsgTimeout: time.Minute, Process: "worker"})
+		put(t, c, numbered(1, 2))
+		wantIDs(t, take(s), 1, 2)
+		source.inlet.Deliver(numbered(3, 1))
+		wantIDs(t, take(s), 3)
+		s.SetReady(0)
+		time.Sleep(50 * time.Second)
+		s.Finish([]message.ID{1}, noFailure(t))
+		time.Sleep(20 * time.Second)
+		if depth := c.Depth(); depth != 1 {
+			t.Errorf("%d of the node's own messages have timed out, want 1", depth)
+		}
+		s.Finish([]message.ID{3}, noFailure(t))
+	})
+}
+
 func TestTouchesDoNotRestartTheirOwnLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t)
