@@ -42,11 +42,23 @@ func (c contest) run(w io.Writer, systems []system, l level) {
 		if rest[0].setup.topics >= 100 { // some systems then need much CPU at rest, which the others would lack
 			together = 1
 		}
-		for some := range slices.Chunk(all, together) {
+		for some := range slices.Chunk(withVariants(all, rest[0].setup), together) {
 			c.alternate(w, some, rest[:n])
 		}
 		rest = rest[n:]
 	}
+}
+
+// withVariants adds to the entrants the other ways in which their systems can serve a setup.
+func withVariants(entrants []*entrant, s setup) (all []*entrant) {
+	for _, e := range entrants {
+		all = append(all, e)
+		if e.system.name == "NATS JetStream" && s == (setup{topics: 100}) {
+			perTopic := variant(e.system.program, e.system.name+", a stream for each topic", jetStream{perTopic: true}.start)
+			all = append(all, &entrant{system: perTopic, level: e.level})
+		}
+	}
+	return all
 }
 
 func programHasLevel(program string, l level) bool {

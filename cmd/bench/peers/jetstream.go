@@ -16,14 +16,16 @@ import (
 )
 
 type natsServer struct {
-	url   string
-	tls   *tls.Config
-	setup setup
+	url      string
+	tls      *tls.Config
+	setup    setup
+	perTopic bool
 }
 
 // jetStream is a setting of JetStream. By default it syncs every two minutes, so that three replicas survive a lost node, but not a power
 // cut of all. With synced it syncs each write. With transient a cluster has the stream in the memory of one node.
-type jetStream struct{ synced, transient bool }
+// Topics are subjects of one stream, so that they share a log as those of nsqmesh do. With perTopic each has a stream of its own.
+type jetStream struct{ synced, transient, perTopic bool }
 
 func (s jetStream) start(v *server, l level) (broker, error) {
 	var listeners, routes []string
@@ -52,12 +54,9 @@ func (s jetStream) start(v *server, l level) (broker, error) {
 		if err := v.run(address, nil, "nats-server", "-c", dir+".conf"); err != nil {
 			return nil, err
 		}
-		nodes = append(nodes, natsServer{"nats://" + address, v.cert.client, v.setup})
+		nodes = append(nodes, natsServer{"nats://" + address, v.cert.client, v.setup, s.perTopic})
 	}
-	// Topics are subjects of one stream, so that they share a log as those of nsqmesh do.
-	stream := jetstream.StreamConfig{
-		Name: "bench", Subjects: v.setup.topicNames(), Retention: jetstream.WorkQueuePolicy, Replicas: len(nodes), AllowBatchPublish: true,
-	}
+	stream := jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy, Replicas: len(nodes), AllowBatchPublish: true}
 	if l == memory || s.transient {
 		stream.Storage, stream.Replicas = jetstream.MemoryStorage, 1
 	}
@@ -78,20 +77,35 @@ func (s jetStream) start(v *server, l level) (broker, error) {
 	return cluster{nodes[leader], v.groups[leader], nodes[(leader+1)%len(nodes)], workNodes(nodes, leader)}, err
 }
 
-// create makes the stream and its consumers, and returns the number of the node that leads the stream.
+// streamOf returns the name of the stream that has a topic.
+func (n natsServer) streamOf(topic string) string {
+	if n.perTopic {
+		return topic
+	}
+	return firstSubscription.topic
+}
+
+// create makes the streams and their consumers, and returns the number of the node that leads the first topic.
 func (n natsServer) create(config jetstream.StreamConfig) (leader int, err error) {
 	c, js, err := n.dial(0)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	stream, err := js.CreateStream(ctx, config)
-	if err != nil {
-		return 0, err
+	subjects := map[string][]string{} // by stream
+	for _, topic := range n.setup.topicNames() {
+		subjects[n.streamOf(topic)] = append(subjects[n.streamOf(topic)], topic)
 	}
-	if cluster := stream.CachedInfo().Cluster; cluster != nil && cluster.Name != "" {
+	streams := map[string]jetstream.Stream{}
+	for config.Name, config.Subjects = range subjects {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		streams[config.Name], err = js.CreateStream(ctx, config)
+		cancel()
+		if err != nil {
+			return 0, err
+		}
+	}
+	if cluster := streams[firstSubscription.topic].CachedInfo().Cluster; cluster != nil && cluster.Name != "" {
 		if _, err := fmt.Sscanf(cluster.Leader, "n%d", &leader); err != nil {
 			return 0, fmt.Errorf("find the leader: %w", err)
 		}
@@ -102,10 +116,10 @@ func (n natsServer) create(config jetstream.StreamConfig) (leader int, err error
 func (n natsServer) createConsumers(js jetstream.JetStream) error {
 	for _, s := range n.setup.subscriptions() {
 		config := jetstream.ConsumerConfig{Durable: s.name(), AckPolicy: jetstream.AckExplicitPolicy, AckWait: silence * 2 / 3, MaxAckPending: 10 * prefetch}
-		if n.setup.topics > 1 {
+		if n.setup.topics > 1 && !n.perTopic {
 			config.FilterSubject = s.topic
 		}
-		if _, err := js.CreateConsumer(context.Background(), "bench", config); err != nil { // the client has a timeout of its own
+		if _, err := js.CreateConsumer(context.Background(), n.streamOf(s.topic), config); err != nil { // the client has a timeout of its own
 			return err
 		}
 	}
@@ -211,7 +225,7 @@ func (n natsServer) pull(s subscription, handle func(jetstream.Msg), options ...
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	consumer, err := js.Consumer(ctx, "bench", s.name())
+	consumer, err := js.Consumer(ctx, n.streamOf(s.topic), s.name())
 	if err != nil {
 		return nil, err
 	}
