@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"sync"
 	"time"
 
@@ -76,6 +77,7 @@ func (s *stream) add(kind byte, write func([]byte) []byte) {
 // writeLoop flushes on behalf of callers that must not block, until the stream is closed.
 func (s *stream) writeLoop() {
 	for range s.wake {
+		runtime.Gosched() // it would run right after the first sender, and write the frames of many channels one by one
 		if !s.flush() {
 			return
 		}

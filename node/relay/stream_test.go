@@ -3,7 +3,11 @@ package relay
 import (
 	"io"
 	"net"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 )
 
 func TestLargeFramesDoNotPileUp(t *testing.T) {
@@ -18,4 +22,38 @@ func TestLargeFramesDoNotPileUp(t *testing.T) {
 			t.Fatalf("%d bytes wait to be written", len(s.buf))
 		}
 	}
+}
+
+// writeCounter is a connection that counts its writes, and discards them.
+type writeCounter struct {
+	net.Conn
+	writes, bytes atomic.Int64
+}
+
+func (c *writeCounter) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	c.bytes.Add(int64(len(b)))
+	return len(b), nil
+}
+
+func TestFramesOfManyChannelsShareWrites(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as on a busy node, where no other processor is free to write
+	synctest.Test(t, func(t *testing.T) {
+		const channels, frameSize = 100, 6
+		here, _ := net.Pipe()
+		conn := &writeCounter{Conn: here}
+		s := newStream(conn, receivedDelay)
+		defer s.close()
+		go s.writeLoop()
+		synctest.Wait()
+		var senders sync.WaitGroup
+		for number := range uint64(channels) {
+			senders.Go(func() { s.send(frameEnd, appendNumber(number)) })
+		}
+		senders.Wait()
+		synctest.Wait()
+		if writes, bytes := conn.writes.Load(), conn.bytes.Load(); writes > channels/4 || bytes != channels*frameSize {
+			t.Errorf("%d frames of %d bytes took %d writes of %d bytes in all", channels, frameSize, writes, bytes)
+		}
+	})
 }
