@@ -470,7 +470,6 @@ func (rc *remoteConsumer) answerPull(how sendMethod) {
 	}
 	rc.subscription.Release()
 	clear(batch)
-	rc.batch = batch[:0]
 	if !more {
 		rc.outlet.caughtUp.Store(rc.channel.Depth() == 0)
 		rc.outlet.clearOffer(rc) // after the frame, which ends the previous offer
@@ -504,7 +503,8 @@ func (rc *remoteConsumer) sendBatch(batch []message.Message, more bool, how send
 
 // take returns up to rc.pulled messages, as many as are available and fit into a frame.
 func (rc *remoteConsumer) take() []message.Message {
-	batch := slices.Grow(rc.batch[:0], rc.pulled)[:0:rc.pulled]
+	rc.batch = slices.Grow(rc.batch, rc.pulled) // keeps its whole capacity, since the next pull may be larger
+	batch := rc.batch[:0:rc.pulled]
 	for size := 0; size < pullBytes; {
 		before := len(batch)
 		if batch = rc.subscription.Take(batch); len(batch) == before {

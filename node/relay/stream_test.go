@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 func TestLargeFramesDoNotPileUp(t *testing.T) {
@@ -54,6 +57,27 @@ func TestFramesOfManyChannelsShareWrites(t *testing.T) {
 		synctest.Wait()
 		if writes, bytes := conn.writes.Load(), conn.bytes.Load(); writes > channels/4 || bytes != channels*frameSize {
 			t.Errorf("%d frames of %d bytes took %d writes of %d bytes in all", channels, frameSize, writes, bytes)
+		}
+	})
+}
+
+func TestSmallerPullDoesNotShrinkTheBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		m.publish("b", "one")
+		m.consume("a", 1000).take()
+		r := m.nodes["b"].relay
+		r.ownerMu.Lock()
+		rc := r.sessions["a"].consumer(1)
+		r.ownerMu.Unlock()
+		rc.pull(pullMessages, queue.Load{}, (*stream).send)
+		rc.pull(1, queue.Load{}, (*stream).send)
+		time.Sleep(2 * diskWait)
+		rc.mu.Lock()
+		defer rc.mu.Unlock()
+		if got := cap(rc.batch); got < pullMessages {
+			t.Errorf("the buffer has room for %d messages, so the next pull of %d allocates another", got, pullMessages)
 		}
 	})
 }
