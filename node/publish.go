@@ -299,7 +299,7 @@ func (n *Node) checkBatch(b transfer.Batch) error {
 	}
 	// A node without replicas declines. Otherwise a publish that is forwarded during an election would make every node
 	// that it reaches create a journal. A topic with a home is exempt, because any node may be its home.
-	if b.Safety.Replicated() && n.Replication.standsBy() && !n.policies.For(b.Topic).Homed() {
+	if b.Safety.Replicated() && !n.policies.For(b.Topic).Homed() && n.Replication.standsBy() {
 		return queue.ErrNotLeader
 	}
 	if n.wasJustDeleted(b.Topic) {
