@@ -56,9 +56,11 @@ func (h *Homes) HasSuccessor() bool { return slices.ContainsFunc(h.o.Peers.Other
 // nodesOf returns the node of a location, or the members that may have a replica of its journal, whether they are up or
 // not.
 func (h *Homes) nodesOf(home location, members peers.Members) peers.Members {
-	return members.Where(func(m peers.Member) bool {
-		return m.ID == home.id || (home.safety.Replicated() && !m.NoReplicas && h.o.MayHaveCopy(m.ID, home.id))
-	})
+	return members.Where(func(m peers.Member) bool { return h.isNodeOf(home, m) })
+}
+
+func (h *Homes) isNodeOf(home location, m peers.Member) bool {
+	return m.ID == home.id || (home.safety.Replicated() && !m.NoReplicas && h.o.MayHaveCopy(m.ID, home.id))
 }
 
 // isDown reports whether too few nodes of a location are up for it to have a leader.
