@@ -1,0 +1,149 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+// These guards compare the CPU time of three nodes in two situations. Their limits lie a third to a half above what the
+// nodes need. make bench-guard runs them.
+
+// guardPolicies gives three replicas to all topics, and a key to those whose names begin with "ordered".
+const guardPolicies = `
+[policy."*"]
+replicas = 3
+
+[policy."ordered*"]
+key = "bytes:0-4"
+`
+
+// startGuarded starts three nodes with guardPolicies and more, and returns them when each has its replicated journal.
+func startGuarded(t *testing.T, morePolicies string) []*process {
+	t.Helper()
+	if !*guard {
+		t.Skip("only with -guard")
+	}
+	return startReplicas(t, "--config="+tempFile(t, guardPolicies+morePolicies)).nodes
+}
+
+// createByPublishing creates n topics whose names begin with prefix, and leaves a message in each.
+func createByPublishing(t *testing.T, node *process, prefix string, n int) (topics []string) {
+	const atOnce = 32
+	var creating sync.WaitGroup
+	slots := make(chan struct{}, atOnce)
+	for i := range n {
+		topic := fmt.Sprint(prefix, i)
+		topics = append(topics, topic)
+		slots <- struct{}{}
+		creating.Go(func() {
+			defer func() { <-slots }()
+			if !testkit.Poll(patience, time.Second, func() bool {
+				status, _ := request(http.MethodPost, node.nsqd("/pub?topic="+topic), strings.NewReader("first"))
+				return status == http.StatusOK
+			}) {
+				t.Errorf("topic %s takes no message", topic)
+			}
+		})
+	}
+	creating.Wait()
+	return topics
+}
+
+// TestOrderedTopicsGuard compares 100 ordered topics with 100 plain ones. All clients use one node, so most of the ordered
+// messages are forwarded to their homes and relayed back.
+func TestOrderedTopicsGuard(t *testing.T) {
+	const topics, limit = 100, 4.0
+	nodes := startGuarded(t, "")
+	plain, ordered := newTopicLoad(t, nodes, "plain", topics), newTopicLoad(t, nodes, "ordered", topics)
+	var ratios []float64
+	for range guardRounds {
+		ratios = append(ratios, ordered.cost()/plain.cost())
+	}
+	ratio := median(ratios)
+	t.Logf("a message of an ordered topic takes %.2f times the CPU of a plain one (limit %.1f; rounds %.2f)", ratio, limit, ratios)
+	if ratio > limit {
+		t.Errorf("that is more than %.1f", limit)
+	}
+}
+
+// topicLoad is a producer and a consumer for each of some topics, all at the first node of a mesh.
+type topicLoad struct {
+	t        *testing.T
+	nodes    []*process
+	topics   []string
+	producer *nsq.Producer
+	missing  atomic.Int64 // messages that are published and not consumed
+}
+
+func newTopicLoad(t *testing.T, nodes []*process, prefix string, topics int) *topicLoad {
+	l := &topicLoad{t: t, nodes: nodes, topics: createByPublishing(t, nodes[0], prefix, topics), producer: newProducer(t, nodes[0].addr.TCP)}
+	l.missing.Store(int64(topics))
+	for _, topic := range l.topics {
+		c := newConsumer(t, topic, "c", 1000, func(*nsq.Message) error { l.missing.Add(-1); return nil })
+		if err := c.ConnectToNSQD(nodes[0].addr.TCP); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.cost() // so that links and buffers exist
+	return l
+}
+
+// cost passes messages through the topics, and returns the CPU time that the nodes have needed for that.
+func (l *topicLoad) cost() float64 {
+	const bursts, underWay = 30, 256
+	before := cpuOf(l.t, l.nodes)
+	done := make(chan *nsq.ProducerTransaction, underWay)
+	for burst := range bursts {
+		l.missing.Add(underWay)
+		for i := burst * underWay; i < (burst+1)*underWay; i++ {
+			if err := l.producer.PublishAsync(l.topics[i%len(l.topics)], fmt.Appendf(nil, "%-1024d", i), done); err != nil {
+				l.t.Fatal(err)
+			}
+		}
+		for range underWay {
+			if err := receive(l.t, done).Error; err != nil {
+				l.t.Fatal(err)
+			}
+		}
+	}
+	testkit.Wait(l.t, "all messages", func() bool { return l.missing.Load() <= 0 })
+	return (cpuOf(l.t, l.nodes) - before).Seconds()
+}
+
+// TestIdleTopicsGuard compares an idle mesh that has many ordered and many scheduled topics with one that has one of each.
+// Both run at the same time, so that the machine's load affects both.
+func TestIdleTopicsGuard(t *testing.T) {
+	const many, limit = 1000, 7.5
+	start := func(topics int) []*process {
+		var schedules strings.Builder
+		for i := range topics {
+			fmt.Fprintf(&schedules, "[policy.daily%d]\nschedule = \"0 3 * * *\"\n", i)
+		}
+		nodes := startGuarded(t, schedules.String())
+		createByPublishing(t, nodes[0], "ordered", topics)
+		testkit.Wait(t, "all scheduled topics", func() bool { return strings.Count(get(t, nodes[0].lookupd("/topics")), "daily") == topics })
+		return nodes
+	}
+	small, large := start(1), start(many)
+	// New topics cause work for a while, so the guard takes the first period that is quiet enough.
+	const period, periods = 10 * time.Second, 9
+	for range periods {
+		smallBefore, largeBefore := cpuOf(t, small), cpuOf(t, large)
+		time.Sleep(period)
+		ratio := float64(cpuOf(t, large)-largeBefore) / float64(cpuOf(t, small)-smallBefore)
+		t.Logf("%d idle topics of each kind take %.2f times the CPU of one (limit %.1f)", many, ratio, limit)
+		if ratio <= limit {
+			return
+		}
+	}
+	t.Errorf("each period took more than %.1f times", limit)
+}
