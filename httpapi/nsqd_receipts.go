@@ -94,6 +94,9 @@ func receiptsOf(req *http.Request, q *params) []node.Receipt {
 	if len(body) > maxReceiptsBody {
 		q.fail(errTooManyReceipts)
 	}
+	if isEmptyBody(body) {
+		body = ""
+	}
 	var texts []string
 	for _, list := range append(q.all("receipt"), body) {
 		for text := range strings.FieldsSeq(list) {
@@ -108,7 +111,7 @@ func receiptsOf(req *http.Request, q *params) []node.Receipt {
 	}
 	receipts, err := node.ParseReceipts(texts)
 	if err != nil {
-		q.fail(&apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_RECEIPT: %v; send receipts as receipt= in the URL, or one a line in the body", err)})
+		q.fail(&apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_RECEIPT: %v; receipt= and all other arguments belong in the URL, and the body takes only receipts, one a line", err)})
 	}
 	return receipts
 }

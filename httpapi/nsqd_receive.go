@@ -5,10 +5,10 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -26,13 +26,13 @@ const (
 	longestWait = 5 * time.Minute
 	minTimeout  = time.Second // as in IDENTIFY
 	maxClientID = 128
-	maxPollBody = 4 << 10 // a poll needs none, but some libraries send {}
+	maxPollBody = 64 // more than any empty body has
 )
 
 var (
 	errInvalidPollWait = &apiError{http.StatusBadRequest, "INVALID_WAIT: give a duration with its unit, such as 20s, of up to " + longestWait.String()}
 	errInvalidClientID = &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_CLIENT_ID: it has more than %d bytes", maxClientID)}
-	errPollHasBody     = &apiError{http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the arguments belong in the URL"}
+	errPollHasBody     = &apiError{http.StatusBadRequest, "INVALID_BODY: the arguments belong in the URL, not in a form or in JSON"}
 
 	errHungUp = errors.New("the client has hung up")
 )
@@ -57,6 +57,13 @@ func (a *Nsqd) receive(w http.ResponseWriter, req *http.Request) int {
 
 // pollOf reads and checks a request for messages.
 func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
+	// net/http watches for a hang-up, and lifts its ReadTimeout, only once the body has been read.
+	switch body, err := readBody(req, maxPollBody); {
+	case err != nil:
+		return nil, errInvalidRequest // the client has left, or was too slow
+	case len(body) > maxPollBody || !isEmptyBody(body):
+		return nil, errPollHasBody
+	}
 	q, p := new(paramsOf(req)), &node.Poll{UserAgent: req.UserAgent(), TLS: req.TLS}
 	p.Topic, p.Channel = q.channel()
 	p.Max = q.number("max", 1, a.polls.most, a.polls.invalidMax)
@@ -73,18 +80,18 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	// net/http watches for a hang-up, and lifts its ReadTimeout, only once the body has been read.
-	if req.ContentLength != 0 {
-		if _, err := io.CopyN(io.Discard, req.Body, maxPollBody+1); err == nil {
-			return nil, errPollHasBody
-		}
-	}
 	if a.Draining.Draining() { // the node itself refuses polls only once it has handed its topics over
 		return nil, queue.ErrDraining
 	}
 	p.Host, _, _ = net.SplitHostPort(req.RemoteAddr) // empty on a Unix socket
 	recheckRight(a.routes.gate, p, req)
 	return p, nil
+}
+
+// isEmptyBody reports whether a body says nothing. Libraries for JSON send one even when they are given no data.
+func isEmptyBody(body string) bool {
+	body = strings.TrimSpace(body)
+	return body == "" || body == "{}" || body == "null"
 }
 
 // pollLimits holds the limits of a poll that depend on the node's options.

@@ -25,7 +25,7 @@ var (
 		},
 		Answer: api.Received{},
 		Errors: openapi.Errors{
-			400: "INVALID_MAX, INVALID_WAIT, INVALID_TIMEOUT, INVALID_CLIENT_ID",
+			400: "INVALID_MAX, INVALID_WAIT, INVALID_TIMEOUT, INVALID_CLIENT_ID, INVALID_BODY",
 			404: "TOPIC_NOT_FOUND, by auto-create=false or just after a delete",
 			409: "DISCONNECTED, by an operator or a delete of the channel; ask again",
 			429: "LIMIT_REACHED",

@@ -123,7 +123,10 @@ func TestWorkersOfOneNode(t *testing.T) {
 			{pollJobs + "&timeout=0", "", "INVALID_TIMEOUT"},
 			{pollJobs + "&timeout=16m", "", "INVALID_TIMEOUT"},
 			{pollJobs + "&client_id=" + strings.Repeat("x", 129), "", "INVALID_CLIENT_ID"},
-			{pollJobs, strings.Repeat("x", 5000), "BODY_TOO_BIG"},
+			{pollJobs, strings.Repeat("x", 5000), "INVALID_BODY"},
+			{pollJobs, `{"timeout": "10m"}`, "INVALID_BODY"},
+			{"/receive", "topic=jobs&channel=c", "INVALID_BODY"},
+			{"/finish", "{}", "MISSING_ARG_RECEIPT"},
 			{"/finish", "", "MISSING_ARG_RECEIPT"},
 			{"/finish?receipt=" + receipt, `["x"]`, "INVALID_RECEIPT"},
 			{"/finish", strings.Repeat(receipt+"\n", 1001), "TOO_MANY_RECEIPTS"},
@@ -135,6 +138,14 @@ func TestWorkersOfOneNode(t *testing.T) {
 			}
 		}
 		mustPost(t, "", at+"/finish?receipt="+receipt, "")
+	})
+
+	t.Run("a library for JSON may send an empty value", func(t *testing.T) {
+		for _, body := range []string{"{}", "null\n"} {
+			mustPost(t, "", at+"/pub?topic=jobs", "x")
+			mustPost(t, "", at+"/finish?receipt="+receiveOne(t, "", at+pollJobs).Receipt, body)
+			mustPost(t, "", at+pollJobs, body)
+		}
 	})
 
 	t.Run("an operator sees and disconnects one", func(t *testing.T) {
