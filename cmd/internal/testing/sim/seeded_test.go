@@ -153,7 +153,7 @@ var controls = map[string][]control{
 		{"setting the clock hastens nothing", seeded.DeferByWall, "early", "mesh; create; consume; publish defer=20s; clock ahead=15s; publish; wait for=9s"},
 	},
 	"Keys and duplicates": {
-		{"an acknowledged move or cancel", ignoring("POST /cancel"), "replaced",
+		{"an acknowledged reschedule or cancel", ignoring("POST /cancel"), "replaced",
 			"mesh keys=2 jobs=1; policy durability=disk replace=/job; create; wait for=6s; publish; wait; cancel; stop how=kill; start; consume"},
 		{"changes of storage", seeded.ReplaceHome, "key-.*",
 			"mesh nodes=2; policy key=topic home=node1; create; wait for=7s; publish count=5; policy key=topic home=node2; wait; publish; consume node=2 work=1s"},
