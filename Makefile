@@ -92,11 +92,11 @@ test: ## run the quick tests of every package and of a mesh of real nodes (some 
 MESSAGING  := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/relay
 CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/...
 
-# Two parts run at a time, because tests with real nodes often wait. A part that fails stops no other. Windows differs most
-# from Linux; the nightly workflow builds the other platforms, and runs the fuzzers on new inputs.
+# Two parts run at a time, because tests with real nodes often wait, and the longest begins first. A part that fails stops no other.
+# Windows differs most from Linux; the nightly workflow builds the other platforms, and runs the fuzzers on new inputs.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out
-	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync lint processes controls long upgrade browser race sim-fixed conformance platforms \
+	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade browser race conformance platforms \
 		CONCURRENT='$(MESSAGING)' PLATFORMS=windows/amd64
 
 # Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
