@@ -118,7 +118,7 @@ func CheckMembers(mesh *api.Mesh) error {
 	return checkAlerts(s.findAlerts())
 }
 
-// Check returns the first problem that fails mesh --check, such as a live lasting member that could not be asked.
+// Check returns the first problem that fails mesh --check, such as a live permanent member that could not be asked.
 // skipped lists what was not checked, because the user lacks a right or a node has no HTTP port.
 func (o *Overview) Check() (skipped []string, err error) {
 	if o.Limited {

@@ -203,7 +203,7 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 }
 
 // longestRunning picks the few other members to ask for node starts and stops, which every member logs. It prefers
-// lasting nodes with the longest uptime, because they have seen the most.
+// permanent nodes with the longest uptime, because they have seen the most.
 func (l memberList) longestRunning() memberList {
 	others := slices.DeleteFunc(l.answering(), func(m *member) bool { return m.Self })
 	slices.SortStableFunc(others, func(x, y *member) int {

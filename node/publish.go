@@ -150,7 +150,7 @@ func awaitBacklog(t *queue.Topic) {
 }
 
 // republish publishes dead letters or messages that a user moves: at the topic's home if it has one, and otherwise
-// here. Without a journal for them, a sidecar passes them to another node. A lasting node does so only if they can
+// here. Without a journal for them, a sidecar passes them to another node. A permanent node does so only if they can
 // travel as a plain publish, which carries neither a channel nor the source of a dead letter.
 func (n *Node) republish(a queue.Again) error {
 	if err := n.policies.CheckOpen(a.Topic); err != nil {

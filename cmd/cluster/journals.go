@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// Journals returns the replicated journals of the mesh, each as its leader reports it. If lasting nodes do not answer, it returns what the
+// Journals returns the replicated journals of the mesh, each as its leader reports it. If permanent nodes do not answer, it returns what the
 // others know, and an error.
 func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error) {
 	nodes, err := c.Nodes(ctx)

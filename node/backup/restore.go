@@ -71,7 +71,7 @@ type Restorer struct {
 	mesh    *Mesh
 	file    io.ReadSeeker
 	backup  *choice
-	before  *survey // the lasting nodes before this run
+	before  *survey // the permanent nodes before this run
 	marks   marks
 	plan    *plan
 	inForce policy.Rules      // once the plan is carried out

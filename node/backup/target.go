@@ -11,7 +11,7 @@ import (
 )
 
 // surveyTarget returns the state of the mesh to restore into. It waits for journals to elect their leaders, but fails
-// at once if a lasting node is down or draining.
+// at once if a permanent node is down or draining.
 func (m *Mesh) surveyTarget(ctx context.Context) (*survey, error) {
 	for p := (retryBudget{mesh: m}); ; {
 		s, err := m.survey(ctx)

@@ -110,7 +110,7 @@ type Options struct {
 	// Synced is closed once Nodes knows the mesh. Nil is from the start.
 	Synced <-chan struct{}
 
-	// Names returns the names of all lasting members by id, also of those that have been down since before this node's start. It may be nil.
+	// Names returns the names of all permanent members by id, also of those that have been down since before this node's start. It may be nil.
 	Names func() map[string]string
 
 	// Homes returns the journals that are the home of a topic. Nil is none.

@@ -142,9 +142,9 @@ func (c *calendar) takeTurn() error {
 // change reschedules and cancels random jobs, one at a time, and schedules the cancelled ones again.
 func (c *calendar) change() (err error) {
 	for i := 0; i < changesInTurn && err == nil; i++ {
-		moved, cancelled := rand.N(c.jobs), rand.N(c.jobs)
+		rescheduled, cancelled := rand.N(c.jobs), rand.N(c.jobs)
 		err = errors.Join(
-			c.sample("a reschedule", 1, func() error { return c.schedule(c.home, moved) }),
+			c.sample("a reschedule", 1, func() error { return c.schedule(c.home, rescheduled) }),
 			c.sample("a cancel", 1, func() error { return post(fmt.Sprintf("%s/cancel?topic=bench&id=job-%09d", c.home.web, cancelled), "") }),
 			c.schedule(c.home, cancelled))
 	}

@@ -24,7 +24,7 @@ var (
 	meshHollow   = flag.String("mesh-hollow", "", "measure real nodes among these `numbers` of hollow members, with commas between them")
 	meshReal     = flag.String("mesh-real", "", "the same among real members")
 	meshWhole    = flag.String("mesh-whole", "", "measure what these `numbers` of real nodes need together, and starve them")
-	meshProfiles = flag.String("mesh-profiles", "", "write profiles of the measured sidecar and of a lasting node to this `directory`")
+	meshProfiles = flag.String("mesh-profiles", "", "write profiles of the measured sidecar and of a permanent node to this `directory`")
 )
 
 // crowd stands for the members around the measured nodes.
@@ -35,7 +35,7 @@ type crowd interface {
 	ports() []int      // by which lookups list the members that are up, the oldest first
 }
 
-// crowded is a mesh of three lasting nodes and a sidecar, which are all real, and of a crowd.
+// crowded is a mesh of three permanent nodes and a sidecar, which are all real, and of a crowd.
 type crowded struct {
 	*fleet
 	crowd    crowd
@@ -194,7 +194,7 @@ func (m *crowded) measureStart() string {
 		formatDuration(n.readyAt.Sub(begin)), formatDuration(time.Since(begin)), formatDuration(runTime(n.process)), sizeOf(n.process))
 }
 
-// cost returns what the sidecar and a lasting node spend during some work.
+// cost returns what the sidecar and a permanent node spend during some work.
 func (m *crowded) cost(name string, work func()) string {
 	node, n := m.measured[0], m.measured[lasting]
 	if *meshProfiles != "" {
@@ -206,7 +206,7 @@ func (m *crowded) cost(name string, work func()) string {
 	begin, before, nodeBefore := time.Now(), runTime(n.process), runTime(node.process)
 	work()
 	took, used := time.Since(begin), runTime(n.process)-before
-	return fmt.Sprintf("%s of CPU in %s, %.2f %% of a core, %s (a lasting node: %s of CPU, %s)", formatDuration(used), formatDuration(took),
+	return fmt.Sprintf("%s of CPU in %s, %.2f %% of a core, %s (a permanent node: %s of CPU, %s)", formatDuration(used), formatDuration(took),
 		100*used.Seconds()/took.Seconds(), sizeOf(n.process), formatDuration(runTime(node.process)-nodeBefore), sizeOf(node.process))
 }
 

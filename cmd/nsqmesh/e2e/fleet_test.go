@@ -28,7 +28,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// A fleet has this many lasting nodes, which are its first, and this many topics, of which the first is "events".
+// A fleet has this many permanent nodes, which are its first, and this many topics, of which the first is "events".
 const (
 	lasting     = 3
 	fleetTopics = 20
@@ -36,7 +36,7 @@ const (
 
 var fleetChannels = []string{"archive", "billing", "search"}
 
-// fleet is a mesh of a few lasting nodes and of sidecars. Each has consumers of "events" and of some other topics.
+// fleet is a mesh of a few permanent nodes and of sidecars. Each has consumers of "events" and of some other topics.
 type fleet struct {
 	t        *testing.T
 	platform platform

@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 )
 
-// Each lasting node should have about as many homes as the others. A replicated home counts for the owner of its
+// Each permanent node should have about as many homes as the others. A replicated home counts for the owner of its
 // journal, whoever leads it, so a failover or a restart changes no number. All nodes count the same records, and only
 // the one with the most homes gives one away. So homes move one at a time, and each move leaves the mesh more even.
 

@@ -51,7 +51,7 @@ type Status struct {
 	Next time.Time // in the schedule's zone
 
 	// Err says why a tick that is due cannot be published, and Late for how long that has been so. The leader of the
-	// topic's home reports it, or each lasting node if there can be no leader.
+	// topic's home reports it, or each permanent node if there can be no leader.
 	Err  error
 	Late time.Duration
 }

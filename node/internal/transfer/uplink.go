@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// For a lasting node, forwarding bridges an election. For a sidecar it is the only way into a replicated topic.
+// For a permanent node, forwarding bridges an election. For a sidecar it is the only way into a replicated topic.
 
 // uplinkLife is how long a sidecar keeps its choice of nodes, so that a publish does not look at all members.
 const uplinkLife = time.Second
@@ -41,10 +41,10 @@ func (u *uplinks) get(topic string, choose func() peers.Members) *uplink {
 	return u.byTopic[topic]
 }
 
-// usesUplink reports whether a batch must go to a lasting node, because it needs replicas and this node is a sidecar.
+// usesUplink reports whether a batch must go to a permanent node, because it needs replicas and this node is a sidecar.
 func (s *Sender) usesUplink(b Batch) bool { return s.o.Sidecar && b.Safety.Replicated() }
 
-// sendByUplink forwards a sidecar's shipment to the lasting nodes. If the first of them does not store it, that node is
+// sendByUplink forwards a sidecar's shipment to the permanent nodes. If the first of them does not store it, that node is
 // asked to create a journal. The others are tried only if they have replicas, because an offer creates the topic there.
 func (s *Sender) sendByUplink(ctx context.Context, sh *shipment) Result {
 	up := s.uplinks.get(sh.Topic, func() peers.Members {

@@ -156,7 +156,7 @@ func TestTheModelObjectsToAJobForABusyWorker(t *testing.T) {
 			s.sharing.zone = func(node int) int { return node % 2 }
 			s.pileUp(w[0])
 		}},
-		{"ordered topics are shared too", "idle", Settings{"dedupe": "/id"}, func(s *story, wrong bool) {
+		{"topics with a home are shared too", "idle", Settings{"dedupe": "/id"}, func(s *story, wrong bool) {
 			w := s.employ(1, 2)
 			s.give(w[0], 1)
 			s.give(w[either(wrong, 0, 1)], 1)

@@ -10,7 +10,7 @@ import (
 
 const sidecarArgs = "topic=S channel=S count=N for=D how=cleanly|kill|power-cut then=forget"
 
-// firstSidecar is the number of the first sidecar, above those of all lasting nodes.
+// firstSidecar is the number of the first sidecar, above those of all permanent nodes.
 const firstSidecar = 40
 
 // passSidecars starts sidecars that publish to a replicated or keyed topic, and with a channel also consume it. Then all
