@@ -183,7 +183,7 @@ func New(o Options) *Node {
 	claimCall.Handle(n.peers, o.Queues.answerClaims)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.peers.Announce(n.o.Queues.Journals.HasLocal())
-	n.sender.Receive(transfer.Forwarded, n.receiveForwarded)
+	n.sender.ReceiveForwarded(n.startForwarded, n.receiveForwarded)
 	n.sender.Receive(transfer.Deduped, n.receiveForwarded)
 	n.sender.Receive(transfer.Moved, n.receiveMoved)
 	n.sender.ReceiveCancels(n.topicForForwardedCancel)

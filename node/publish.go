@@ -34,14 +34,20 @@ var ErrDeleted = errors.New("topic was deleted a moment ago")
 // be outdated, or the topic deleted. A new node also waits for Options.Arrived.
 func (n *Node) Topic(name string) (*queue.Topic, error) {
 	n.broker.AwaitSync()
-	if n.o.Arrived != nil {
-		select {
-		case <-n.o.Arrived: // unlike a receive that may wait, this takes no lock
-		default:
-			<-n.o.Arrived
-		}
+	if isPending(n.o.Arrived) {
+		<-n.o.Arrived
 	}
 	return n.findOrCreate(name)
+}
+
+// isPending reports whether a channel exists and is not closed yet. Unlike a receive that may wait, it takes no lock.
+func isPending(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return false
+	default:
+		return c != nil
+	}
 }
 
 func (n *Node) findOrCreate(name string) (*queue.Topic, error) {
@@ -102,12 +108,25 @@ func (n *Node) StartPublish(g *queue.PutGroup, t *queue.Topic, batch []message.M
 		return false
 	}
 	p, latencies, began := t.Policy(), n.Intake.Times.For(t.Safety()), time.Now()
-	return g.Start(t, batch, func(err error) { // it starts no batch of a topic with replace, so none needs an epoch
-		if err = n.forwardIfFailed(fence.Epoch{}, t, p, batch, err); err == nil && latencies != nil {
+	end := func(err error) {
+		if err == nil && latencies != nil {
 			latencies.Add(time.Since(began))
 		}
 		done(err)
-	})
+	}
+	var none fence.Epoch // no batch of a topic with replace is started
+	if goesStraightHome(t, p) {
+		return n.sender.StartAtHome(g, t, p, batch, func() error { return n.storeOrForward(none, t, batch) }, end)
+	}
+	return g.Start(t, batch, func(err error) { end(n.forwardIfFailed(none, t, p, batch, err)) })
+}
+
+// goesStraightHome reports whether a batch needs nothing but to be sent to a home on another node, which compares no ids.
+func goesStraightHome(t *queue.Topic, p *policy.Limits) bool {
+	if !t.Away() || homeOf(p).IsZero() || !p.Dedupe.IsZero() || !p.Replace.IsZero() {
+		return false
+	}
+	return errors.Is(t.Obstacle(), queue.ErrAway) && !t.SendsBacklog()
 }
 
 // storeOrForward stores a batch on this node, or else on another.
@@ -223,11 +242,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 		return transfer.Decline(err)
 	}
 	n.intents.Channels.BringBack(b.Topic)
-	// Timestamps must come from the same clock as due times, so that a channel notices if that clock is set back.
-	now := t.Clock().Now()
-	for i := range b.Messages {
-		b.Messages[i].Timestamp = now
-	}
+	restamp(t, b.Messages)
 	switch {
 	case safetyErr != nil:
 		err = t.PutReplicated(b.Messages, int(b.Safety))
@@ -240,6 +255,28 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 		err = n.fences.Put(b.Epoch, t, b.Messages)
 	}
 	return transfer.ResultOf(err)
+}
+
+// startForwarded is like receiveForwarded for a batch that can share a write with others of a group, because nothing has to be
+// created or awaited for it. See queue.PutGroup.Start.
+func (n *Node) startForwarded(g *queue.PutGroup, b transfer.Batch, done func(error)) bool {
+	t := n.broker.FindTopic(b.Topic)
+	isPlain := t != nil && b.Channel == "" && len(b.Messages) > 0 && t.Safety() >= b.Safety
+	mustWait := isPending(n.o.Queues.synced) || isPending(n.o.Arrived) || n.intents.Channels.AwaitsMessage(b.Topic)
+	if !isPlain || mustWait || n.checkBatch(b) != nil {
+		return false
+	}
+	restamp(t, b.Messages)
+	return g.Start(t, b.Messages, done)
+}
+
+// restamp gives forwarded messages this node's time. Timestamps must come from the same clock as due times, so that a
+// channel notices if that clock is set back.
+func restamp(t *queue.Topic, batch []message.Message) {
+	now := t.Clock().Now()
+	for i := range batch {
+		batch[i].Timestamp = now
+	}
 }
 
 // receiveMoved stores messages that keep their ids, as those of a drain do, and creates their queue if it is missing.

@@ -62,6 +62,14 @@ func TestSealWaitsForABatchThatHasOnlyStarted(t *testing.T) {
 	must(t, w.Wait())
 }
 
+func TestStartDoesNotWaitForATopicThatExcludesPublishers(t *testing.T) {
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
+	defer topic.excludePublishers()()
+	if _, err := topic.Start(batch("x")); err == nil {
+		t.Error("a batch has joined a write")
+	}
+}
+
 func TestNoteOutlivesItsTopicAndIsNone(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir, Options{})

@@ -51,11 +51,7 @@ func (c *RevokedCopy) Ran() bool { return c.ran.Load() }
 
 // Replace is like Publish, and revokes messages in the same write. An empty batch is accepted even on a full disk.
 func (t *Topic) Replace(batch []message.Message, r Revoker) error {
-	w, err := t.start(published{t, batch, r}, nil, nil)
-	if err != nil {
-		return err
-	}
-	return w.Wait()
+	return t.publish(published{t, batch, r}, nil, nil)
 }
 
 // revoking holds the revocations of one entry in one log.

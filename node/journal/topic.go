@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -48,22 +49,34 @@ func (t *Topic) Publish(batch []message.Message) error { return t.Move(batch, ni
 // Move is like Publish, and also finishes the messages with these ids in the given cursors: both are stored, or neither. Cursors of other
 // journals are ignored.
 func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
-	w, err := t.start(published{topic: t, batch: batch}, ids, from)
+	return t.publish(published{topic: t, batch: batch}, ids, from)
+}
+
+func (t *Topic) publish(p published, ids []message.ID, from []*Cursor) error {
+	t.publishing.RLock()
+	w, err := t.start(p, ids, from)
+	t.publishing.RUnlock()
 	if err != nil {
 		return err
 	}
 	return w.Wait()
 }
 
+var errBusy = errors.New("publishers of the topic have to wait")
+
 // Start is like Publish, but returns once the batch has joined a write, for which the caller must then wait. So one goroutine can
-// publish to many topics with one write. After an error nothing was stored.
+// publish to many topics with one write. It fails where Publish would have to wait before it joins, because that would
+// hold up the other topics. After an error nothing was stored.
 func (t *Topic) Start(batch []message.Message) (Write, error) {
+	if !t.publishing.TryRLock() {
+		return Write{}, errBusy
+	}
+	defer t.publishing.RUnlock()
 	return t.start(published{topic: t, batch: batch}, nil, nil)
 }
 
+// start adds a batch to the next write. t.publishing is held for reading.
 func (t *Topic) start(p published, ids []message.ID, from []*Cursor) (Write, error) {
-	t.publishing.RLock()
-	defer t.publishing.RUnlock()
 	size, err := t.admit(p.batch)
 	if err != nil {
 		return Write{}, err

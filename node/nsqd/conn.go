@@ -68,6 +68,7 @@ func newConn(s *Server, raw net.Conn) *conn {
 	}
 	c.in.init(c)
 	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.socket, time.Now()
+	c.consumer.pool = &c.server.deliveries
 	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // empty for Unix sockets
 	c.info = ClientStats{Client: api.Client{
 		ClientID: host, Hostname: host, Version: "V2", RemoteAddress: raw.RemoteAddr().String(), Connected: time.Now().Unix(),
@@ -251,9 +252,8 @@ type work struct {
 	// Publishes.
 	commands []command
 	batches  []*batch
-	inUse    int // of the batches; the others are kept for their buffers
-	started  queue.PutGroup
-	puts     sync.WaitGroup // of the batches that could not join started, and of cancels
+	inUse    int            // of the batches; the others are kept for their buffers
+	puts     queue.PutGroup // also runs the cancels
 	borrowed []borrowed
 	pieces   []message.Message // of an MPUB that is being read
 

@@ -24,6 +24,7 @@ import (
 type consumer struct {
 	sub    *queue.Subscription // nil before SUB
 	out    *writer
+	pool   *stack.Pool            // of the server; it provides the second goroutine
 	socket *waiter                // may be nil
 	refuse func(i int, err error) // appends the error frame for the ith gathered id
 
@@ -82,14 +83,15 @@ func (s *consumer) Wake() {
 	s.woken = true
 	if !s.running && !s.ended {
 		s.running = true
-		s.delivering.Go(s.run)
+		s.delivering.Add(1)
+		s.pool.Go(s.run)
 	}
 }
 
 // run delivers messages for as long as Wake is called, and then ends, so that an idle consumer needs no goroutine for
 // it.
 func (s *consumer) run() {
-	stack.Grow()
+	defer s.delivering.Done()
 	if s.hasLeft() {
 		return // running stays set, and the connection's goroutine ends the subscription, which wakes the next consumer
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/fence"
-	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -94,7 +93,7 @@ func (f *forwarding) addNext(b *batch) {
 }
 
 // putTogether stores the planned publishes of several topics at once, so that they share disk writes and round trips. A batch needs a
-// goroutine of its own unless it goes straight to a journal of this node.
+// goroutine of its own unless it goes straight to a journal of this node or to its home.
 func (c *conn) putTogether(all []*batch) {
 	if len(all) == 1 {
 		c.putBatch(all[0])
@@ -102,20 +101,16 @@ func (c *conn) putTogether(all []*batch) {
 	}
 	for _, b := range all {
 		if b.planned > b.stored && !c.startBatch(b) {
-			c.work.puts.Go(func() {
-				stack.Grow()
-				c.putBatch(b)
-			})
+			c.work.puts.Go(func() { c.putBatch(b) })
 		}
 	}
-	c.work.started.Wait()
 	c.work.puts.Wait()
 }
 
-// startBatch adds the planned commands of a batch to the next write of their journal, and reports whether it could.
+// startBatch adds the planned commands of a batch to the next write of their journal or to their home, and reports whether it could.
 func (c *conn) startBatch(b *batch) bool {
 	start := c.server.StartPublish
-	return start != nil && start(&c.work.started, b.to.topic, b.between(b.stored, b.planned), func(err error) {
+	return start != nil && start(&c.work.puts, b.to.topic, b.between(b.stored, b.planned), func(err error) {
 		if b.err = err; err == nil {
 			b.storedUpTo(b.planned)
 		}

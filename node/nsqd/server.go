@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/proxyheader"
@@ -114,13 +115,14 @@ type Server struct {
 	// goroutine. It may be set before Serve.
 	StartPublish func(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool
 
-	lingering atomic.Int64 // bytes; see linger.go
-	o         Options
-	broker    Broker
-	canceller canceller // nil if the broker is none
-	fencer    fencer    // nil if the broker is none
-	tcp       *tcpserver.Server[*conn]
-	proxies   proxyheader.Detector
+	lingering  atomic.Int64 // bytes; see linger.go
+	deliveries stack.Pool   // runs consumer.run
+	o          Options
+	broker     Broker
+	canceller  canceller // nil if the broker is none
+	fencer     fencer    // nil if the broker is none
+	tcp        *tcpserver.Server[*conn]
+	proxies    proxyheader.Detector
 }
 
 // New returns a Server without connections.

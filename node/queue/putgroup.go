@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -15,7 +16,7 @@ type Write interface {
 
 // Starter is a Stream to which one goroutine can publish while it has batches under way in other streams.
 type Starter interface {
-	// Start is like Publish, but returns once the batch has joined a write. After an error nothing was stored.
+	// Start is like Publish, but returns once the batch has joined a write, and fails rather than wait for that. After an error nothing was stored.
 	Start(batch []message.Message) (Write, error)
 }
 
@@ -29,6 +30,7 @@ type PutGroup struct {
 // sharedWrite is a write with the batches of a group that have joined it.
 type sharedWrite struct {
 	Write
+	key  any // by which further batches find it
 	puts []startedPut
 }
 
@@ -55,13 +57,32 @@ func (g *PutGroup) Start(t *Topic, batch []message.Message, done func(error)) bo
 		t.publishing.RUnlock()
 		return false
 	}
-	i := slices.IndexFunc(g.writes, func(known sharedWrite) bool { return known.Write == w })
+	shared := g.writeFor(w, func() Write { return w })
+	shared.puts = append(shared.puts, p)
+	return true
+}
+
+// Join returns the group's write to a destination other than a journal here, such as another node. It calls begin for the first batch
+// that goes there. The caller adds its batch to the write, whose Wait must end it.
+func (g *PutGroup) Join(destination any, begin func() Write) Write {
+	return g.writeFor(destination, begin).Write
+}
+
+func (g *PutGroup) writeFor(key any, begin func() Write) *sharedWrite {
+	i := slices.IndexFunc(g.writes, func(known sharedWrite) bool { return known.key == key })
 	if i < 0 {
 		i = len(g.writes)
-		g.writes = append(g.writes, sharedWrite{Write: w})
+		g.writes = append(g.writes, sharedWrite{Write: begin(), key: key})
 	}
-	g.writes[i].puts = append(g.writes[i].puts, p)
-	return true
+	return &g.writes[i]
+}
+
+// Go gives work that cannot share a write a goroutine of its own, for which Wait waits too. A Write of the group may call it as well.
+func (g *PutGroup) Go(work func()) {
+	g.others.Go(func() {
+		stack.Grow()
+		work()
+	})
 }
 
 // start adds the batch to the next write of its journal, or returns nil.
@@ -85,13 +106,12 @@ func (p *startedPut) start() Write {
 
 // Wait ends the puts that have been started. Each write has its own goroutine, so that a slow journal delays no deliveries of another.
 func (g *PutGroup) Wait() {
-	if len(g.writes) == 0 {
-		return
+	if len(g.writes) > 0 {
+		for _, w := range g.writes[1:] {
+			g.Go(func() { g.finish(w) })
+		}
+		g.finish(g.writes[0])
 	}
-	for _, w := range g.writes[1:] {
-		g.others.Go(func() { g.finish(w) })
-	}
-	g.finish(g.writes[0])
 	g.others.Wait()
 	g.writes = nil
 }
@@ -102,7 +122,7 @@ func (g *PutGroup) finish(w sharedWrite) {
 		if err != nil {
 			_ = p.topic.noteRefusal(err)
 			p.topic.publishing.RUnlock()
-			g.others.Go(func() { p.done(err) }) // it may try other nodes
+			g.Go(func() { p.done(err) }) // it may try other nodes
 			continue
 		}
 		p.topic.deliverStored()

@@ -1,4 +1,4 @@
-// Package stack helps goroutines that are started for a few messages, so that idle topics and connections need none.
+// Package stack makes goroutines cheap that are started for a few messages, so that idle topics and connections need none.
 package stack
 
 // Grow gives a new goroutine a stack of 8 kB in one step, while it has no frames to move. Growing it twice in the middle of deep calls took

@@ -126,13 +126,13 @@ const (
 	epochProtocol = 8
 )
 
-// encodeEnvelope encodes a batch for another node, preceded by where the dead letters in it came from.
-func encodeEnvelope(b Batch, letters []queue.Letter, clock *message.Clock) []byte {
-	head := []byte{envelopeMark}
+// appendEnvelope encodes a batch for another node, preceded by where the dead letters in it came from.
+func appendEnvelope(out []byte, b Batch, letters []queue.Letter, clock *message.Clock) []byte {
 	if b.Epoch != (fence.Epoch{}) {
-		head = append(b.Epoch.Append([]byte{epochMark}), envelopeMark)
+		out = b.Epoch.Append(append(out, epochMark))
 	}
-	return b.appendTo(message.AppendText(head, string(queue.FormatLetters(letters))), clock)
+	out = message.AppendText(append(out, envelopeMark), string(queue.FormatLetters(letters)))
+	return b.appendTo(out, clock)
 }
 
 // decodeEnvelope decodes a batch from another node and the sources of its dead letters.

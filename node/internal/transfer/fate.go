@@ -7,6 +7,7 @@
 //	receive.go  the other end
 //	forward.go  chooses the nodes for forwarded publishes and drains
 //	home.go     finds the one node that takes a topic with a home
+//	convoy.go   sends the batches of many topics there together
 //	cancel.go   sends a cancel there
 //	forecast.go asks the same nodes whether they would take a publish
 //	origins.go  where dead letters come from

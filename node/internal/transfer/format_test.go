@@ -78,10 +78,10 @@ func TestTransferBatch(t *testing.T) {
 }
 
 func FuzzTransferBatch(f *testing.F) {
-	f.Add(encodeEnvelope(Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}, nil, nil))
+	f.Add(appendEnvelope(nil, Batch{Topic: "t", Channel: "c", Messages: []message.Message{{ID: 1, Body: "a"}, {ID: 2, Due: 1 << 62, Body: "b"}}}, nil, nil))
 	f.Add([]byte{envelopeMark, 0, batchVersion1, 1, 't', 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
-	f.Add(encodeEnvelope(Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}, nil))
-	f.Add(encodeEnvelope(Batch{Topic: "t", Epoch: fence.Epoch{Producer: 1, Number: 2}}, nil, nil))
+	f.Add(appendEnvelope(nil, Batch{Topic: "t"}, []queue.Letter{{ID: 1, Topic: "t", Channel: "c"}}, nil))
+	f.Add(appendEnvelope(nil, Batch{Topic: "t", Epoch: fence.Epoch{Producer: 1, Number: 2}}, nil, nil))
 	f.Add(appendFrame(nil, 7, []byte("batch")))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if number, body, err := readFrame(bytes.NewReader(b), 1<<10); err == nil && !bytes.HasPrefix(b, appendFrame(nil, number, body)) {
@@ -99,12 +99,12 @@ func FuzzTransferBatch(f *testing.F) {
 
 func TestEnvelopesAndFatesKeepTheirFormat(t *testing.T) {
 	letters := []queue.Letter{{ID: 1, Topic: "t", Channel: "c", Attempts: 3, Published: 4, Died: 5, After: queue.TimedOut, Original: 6}}
-	stored := wiretest.Bytes(t, encodeEnvelope(Batch{Topic: "t"}, letters, nil), "03 2e'0000000000000001 t c 3 4 5 2 0000000000000006' 0a 01 01't' 00 00")
+	stored := wiretest.Bytes(t, appendEnvelope(nil, Batch{Topic: "t"}, letters, nil), "03 2e'0000000000000001 t c 3 4 5 2 0000000000000006' 0a 01 01't' 00 00")
 	if b, got, err := decodeEnvelope(stored, nil); err != nil || b.Topic != "t" || !slices.Equal(got, letters) {
 		t.Errorf("read %+v with %+v (%v)", b, got, err)
 	}
 	epoch := fence.Epoch{Producer: 1, Number: 2}
-	stored = wiretest.Bytes(t, encodeEnvelope(Batch{Topic: "t", Epoch: epoch}, nil, nil), "04 0000000000000001 0000000000000002 03 00 01 01't' 00 00")
+	stored = wiretest.Bytes(t, appendEnvelope(nil, Batch{Topic: "t", Epoch: epoch}, nil, nil), "04 0000000000000001 0000000000000002 03 00 01 01't' 00 00")
 	if b, _, err := decodeEnvelope(stored, nil); err != nil || b.Topic != "t" || b.Epoch != epoch {
 		t.Errorf("read %+v (%v)", b, err)
 	}

@@ -12,12 +12,13 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/stack"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // A frame has a length, numberMark, a number and a body. Its answer has the same form and number, so answers may come
 // in any order.
 const (
+	lengthSize = 4
 	numberMark = 4
 	numberSize = 1 + 8
 
@@ -37,7 +38,7 @@ func appendFrame(b []byte, number uint64, body []byte) []byte {
 
 // readFrame reads a length-prefixed frame. number pairs a request with its answer.
 func readFrame(r io.Reader, limit int64) (number uint64, body []byte, err error) {
-	var head [4]byte
+	var head [lengthSize]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, nil, err
 	}
@@ -71,14 +72,23 @@ type outbox struct {
 
 var writeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// send queues a frame without waiting for the connection. Frames that are queued together share one write.
-func (o *outbox) send(number uint64, body []byte) {
+// recycle returns a buffer to writeBuffers, unless it is large.
+func recycle(b *[]byte) {
+	if *b = (*b)[:0]; cap(*b) <= window {
+		writeBuffers.Put(b)
+	}
+}
+
+// send queues frames with consecutive numbers, without waiting for the connection. Frames that are queued together share one write.
+func (o *outbox) send(first uint64, bodies ...[]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.frames == nil {
 		o.frames = writeBuffers.Get().(*[]byte)
 	}
-	*o.frames = appendFrame(*o.frames, number, body)
+	for i, body := range bodies {
+		*o.frames = appendFrame(*o.frames, first+uint64(i), body)
+	}
 	if !o.flushing {
 		o.flushing = true
 		go o.flush()
@@ -99,33 +109,56 @@ func (o *outbox) flush() {
 		if _, err := o.conn.Write(*b); err != nil {
 			_ = o.conn.Close() // the reader reports it
 		}
-		if *b = (*b)[:0]; cap(*b) <= window {
-			writeBuffers.Put(b)
+		recycle(b)
+	}
+}
+
+// frameHandler begins to execute a frame as a part of a group, without blocking. It has called reply when the group's Wait returns.
+type frameHandler func(g *queue.PutGroup, frame []byte, reply func(answer []byte))
+
+// apart returns a handler that gives each frame a goroutine.
+func apart(answer func(frame []byte) []byte) frameHandler {
+	return func(g *queue.PutGroup, frame []byte, reply func([]byte)) {
+		g.Go(func() { reply(answer(frame)) })
+	}
+}
+
+// answerFrames serves a stream until it ends. The frames that arrive together form a group, so that they share a write.
+// Groups run at the same time and each frame is answered when it is done, so no topic waits for another. Order is up to
+// the sender, which awaits one answer before it sends what must follow.
+func answerFrames(conn net.Conn, limit int64, handle frameHandler) {
+	var groups sync.WaitGroup
+	defer groups.Wait()
+	var load atomic.Int64
+	in, out := bufio.NewReaderSize(conn, readBuffer), outbox{conn: conn}
+	g := new(queue.PutGroup)
+	for {
+		number, body, err := readFrame(in, limit)
+		if err != nil {
+			g.Wait()
+			return
+		}
+		size := cost(body)
+		full := load.Add(size) > window
+		handle(g, body, func(answer []byte) {
+			load.Add(-size)
+			out.send(number, answer)
+		})
+		if full || !hasFrame(in) { // a group holds locks, so it must not wait for the network
+			groups.Go(g.Wait)
+			g = new(queue.PutGroup)
+		}
+		if full {
+			groups.Wait()
 		}
 	}
 }
 
-// answerFrames serves a stream until it ends. Frames are answered at the same time, so that they share a group commit
-// and no topic waits for another. Order is up to the sender, which awaits one answer before it sends what must follow.
-func answerFrames(conn net.Conn, limit int64, answer func(body []byte) []byte) {
-	var handlers sync.WaitGroup
-	defer handlers.Wait()
-	var load atomic.Int64
-	in, out := bufio.NewReaderSize(conn, readBuffer), outbox{conn: conn}
-	for {
-		number, body, err := readFrame(in, limit)
-		if err != nil {
-			return
-		}
-		full := load.Add(cost(body)) > window
-		handlers.Go(func() {
-			stack.Grow()
-			reply := answer(body)
-			load.Add(-cost(body))
-			out.send(number, reply)
-		})
-		if full {
-			handlers.Wait()
-		}
+// hasFrame reports whether a whole frame can be read without waiting.
+func hasFrame(in *bufio.Reader) bool {
+	if in.Buffered() < lengthSize {
+		return false
 	}
+	length, _ := in.Peek(lengthSize) // those bytes are buffered
+	return int64(binary.BigEndian.Uint32(length)) <= int64(in.Buffered()-lengthSize)
 }

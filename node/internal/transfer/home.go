@@ -25,13 +25,8 @@ var ErrNewHome = errors.New("the topic's home has changed")
 // PublishAtHome forwards a client's batch to the topic's home, after storing it here has failed with reason. If the
 // home changes meanwhile, it calls startOver.
 func (s *Sender) PublishAtHome(e fence.Epoch, t *queue.Topic, p *policy.Limits, batch []message.Message, reason error, startOver func() error) error {
-	sh := &shipment{
-		Batch: Batch{Topic: t.Name(), Messages: batch, Safety: p.Safety(), Epoch: s.epochToSend(e, p)},
-		kind:  Forwarded, timeout: homeTimeout, home: p.Home,
-	}
-	if !p.Dedupe.IsZero() {
-		sh.kind, sh.repeatable = Deduped, allHaveIDs(p, batch)
-	}
+	sh := shipmentForHome(t, p, batch)
+	sh.Epoch = s.epochToSend(e, p)
 	err := s.storeAtHome(t, sh, reason, func() error { return s.o.Fences.Put(e, t, batch) })
 	message.SetRepeats(batch, sh.detail)
 	if errors.Is(err, ErrNewHome) {
@@ -43,6 +38,15 @@ func (s *Sender) PublishAtHome(e fence.Epoch, t *queue.Topic, p *policy.Limits, 
 		}
 	}
 	return sh.publisherError(err)
+}
+
+// shipmentForHome returns the shipment of a client's batch to the home that p names.
+func shipmentForHome(t *queue.Topic, p *policy.Limits, batch []message.Message) *shipment {
+	sh := &shipment{Batch: Batch{Topic: t.Name(), Messages: batch, Safety: p.Safety()}, kind: Forwarded, timeout: homeTimeout, home: p.Home}
+	if !p.Dedupe.IsZero() {
+		sh.kind, sh.repeatable = Deduped, allHaveIDs(p, batch)
+	}
+	return sh
 }
 
 // epochToSend returns the epoch that travels with a command to its home, or none if that needs none or may not know the format.
@@ -94,11 +98,9 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, store
 		}
 		r := s.sendHome(sh)
 		switch {
-		case r.Fate == Stored || refused(r.Err):
-			sh.detail = r.Detail
-			return r.Err
 		case sh.endsSearch(r):
-			return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)
+			sh.detail = r.Detail
+			return finalError(r)
 		case time.Now().After(deadline):
 			return s.HomeError(sh.home, r.Err)
 		}
@@ -106,6 +108,14 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, store
 		localErr = storeHere()
 	}
 	return localErr
+}
+
+// finalError returns the error for a result that ends the search for a home, which is nil if the batch is stored.
+func finalError(r Result) error {
+	if r.Fate == Stored || refused(r.Err) {
+		return r.Err
+	}
+	return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)
 }
 
 // failsAtOwnHome reports whether this node is a home and will stay it, so that its error is final.
@@ -162,19 +172,26 @@ func (s *Sender) HomeError(home policy.Home, last error) error {
 // sendChannels makes another node create the non-ephemeral channels of a topic that it lacks, by sending an empty batch
 // for each. A publisher's OK promises that the message reaches every channel that this node has.
 func (s *Sender) sendChannels(ctx context.Context, to, topic string) error {
-	var channels []string
-	if t := s.o.Broker.FindTopic(topic); t != nil {
-		for _, c := range t.Channels() {
-			if !c.Ephemeral() {
-				channels = append(channels, c.Name())
-			}
-		}
+	t := s.o.Broker.FindTopic(topic)
+	if t == nil {
+		return nil
 	}
-	for _, channel := range s.o.Registry.Lacks(to, topic, channels) {
+	for _, channel := range s.lackedChannels(to, t) {
 		empty := &shipment{Batch: Batch{Topic: topic, Channel: channel}, kind: Forwarded, timeout: targetTimeout, repeatable: true}
 		if err := s.offer(ctx, empty, to).Err; err != nil {
 			return fmt.Errorf("create channel %s: %w", channel, err)
 		}
 	}
 	return nil
+}
+
+// lackedChannels returns the channels of a topic that are not ephemeral, and that another node has not registered.
+func (s *Sender) lackedChannels(node string, t *queue.Topic) []string {
+	var channels []string
+	for _, c := range t.Channels() {
+		if !c.Ephemeral() {
+			channels = append(channels, c.Name())
+		}
+	}
+	return s.o.Registry.Lacks(node, t.Name(), channels)
 }

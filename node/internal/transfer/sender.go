@@ -122,38 +122,71 @@ func (s *Sender) send(ctx context.Context, sh *shipment, nodes iter.Seq[peers.Me
 
 // offer asks one node to store a batch. If the answer is lost, the result is Unknown, and sh remembers for later
 // attempts that the batch may be stored.
-func (s *Sender) offer(ctx context.Context, sh *shipment, to string) (r Result) {
+func (s *Sender) offer(ctx context.Context, sh *shipment, to string) Result {
 	if sh.kind == Forwarded && slices.Contains(sh.overdue, to) { // an earlier try timed out there, and this copy would only queue behind it
 		return Result{Fate: Unknown, Err: fmt.Errorf("wait for messages to be stored: %w", context.DeadlineExceeded)}
 	}
-	ctx, cancel := context.WithTimeout(ctx, sh.timeout)
-	defer cancel()
-	if !sh.home.IsZero() { // no other node can stand in for a home, so give up early only if it stops answering probes
-		defer s.o.Peers.OnSilence(ctx, to, targetTimeout, cancel).Stop()
-	}
+	ctx, stop := s.limitOffer(ctx, sh, to)
+	defer stop()
 	if !sh.home.IsZero() || s.usesUplink(sh.Batch) { // the batch must reach every channel that this node has
 		if err := s.sendChannels(ctx, to, sh.Topic); err != nil {
 			return Decline(err)
 		}
 	}
-	frame := encodeEnvelope(sh.Batch, sh.letters, s.o.Broker.Clock())
+	return s.exchange(ctx, to, sh)[0]
+}
+
+// limitOffer returns a context that ends when a node has had its time to store a shipment.
+func (s *Sender) limitOffer(ctx context.Context, sh *shipment, to string) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithTimeout(ctx, sh.timeout)
+	if sh.home.IsZero() {
+		return ctx, cancel
+	}
+	// No other node can stand in for a home, so give up early only if it stops answering probes.
+	probes := s.o.Peers.OnSilence(ctx, to, targetTimeout, cancel)
+	return ctx, func() {
+		probes.Stop()
+		cancel()
+	}
+}
+
+// exchange sends shipments to a node in one write, and returns their results. They must agree in kind and repeatable.
+func (s *Sender) exchange(ctx context.Context, to string, all ...*shipment) []Result {
+	buffer := writeBuffers.Get().(*[]byte)
+	defer recycle(buffer)
+	frames := make([][]byte, len(all))
+	for i, sh := range all {
+		begin := len(*buffer)
+		*buffer = appendEnvelope(*buffer, sh.Batch, sh.letters, s.o.Broker.Clock())
+		frames[i] = (*buffer)[begin:]
+	}
 	began := time.Now()
-	answer, lost, err := s.streams.send(ctx, route{to, string(sh.kind)}, frame, sh.repeatable)
+	answers, lost, err := s.streams.send(ctx, route{to, string(all[0].kind)}, all[0].repeatable, frames...)
 	if err != nil {
 		s.o.Peers.Unanswered(to, began)
-		r = Decline(err)
-	} else {
-		r = decodeResult(answer)
 	}
-	if lost && ctx.Err() != nil {
-		sh.overdue = append(sh.overdue, to)
+	results := make([]Result, len(all))
+	for i, sh := range all {
+		r, inDoubt := Decline(err), lost
+		if answers[i] != nil {
+			r, inDoubt = decodeResult(answers[i]), lost && sh.repeatable // otherwise this answer is to its only copy
+		}
+		if inDoubt && ctx.Err() != nil {
+			sh.overdue = append(sh.overdue, to)
+		}
+		results[i] = sh.noteAttempt(r, inDoubt)
 	}
-	if lost && r.Fate != Stored {
+	return results
+}
+
+// noteAttempt returns the result of an attempt, and remembers if the batch may be stored. inDoubt says that a copy of it got no answer.
+func (sh *shipment) noteAttempt(r Result, inDoubt bool) Result {
+	if inDoubt && r.Fate != Stored {
 		r.Fate = Unknown
 	}
 	if r.Fate == Unknown && sh.kind == Moved {
 		invariants.Sometimes("a batch that is moved to another node is left in doubt")
 	}
-	sh.maybeStored = sh.maybeStored || lost || r.Fate == Unknown
+	sh.maybeStored = sh.maybeStored || inDoubt || r.Fate == Unknown
 	return r
 }

@@ -39,7 +39,7 @@ type stream struct {
 	// Guarded by streams.mu.
 	load       int64 // the cost of its senders' frames
 	lastNumber uint64
-	waiting    map[uint64]chan []byte // for the answer, by the number of the frame
+	waiting    map[uint64]*request // for an answer, by the number of the frame
 	lastAnswer time.Time
 	retired    bool // it ends with its last sender
 }
@@ -52,28 +52,41 @@ const (
 	pingTimeout = targetTimeout / 2 // leaves a publisher the time to use a new stream
 )
 
-// send sends a frame to a node and returns the answer. If a reused connection turns out to be broken, it tries another,
-// unless that could duplicate a frame that is not repeatable. lost reports that some attempt was sent and never
-// answered, so the node may have executed it.
-func (s *streams) send(ctx context.Context, to route, frame []byte, repeatable bool) (answer []byte, lost bool, err error) {
+// request holds the answers to frames that were sent together. streams.mu guards it.
+type request struct {
+	first    uint64   // number of its first frame
+	answers  [][]byte // nil for a frame without one
+	missing  int
+	answered chan struct{} // closed when none is missing
+}
+
+// send sends frames to a node and returns their answers. After an error some of those are nil. If a reused connection
+// turns out to be broken, it tries another, unless that could duplicate frames that are not repeatable. lost reports
+// that some attempt was sent and not fully answered, so the node may have executed it.
+func (s *streams) send(ctx context.Context, to route, repeatable bool, frames ...[]byte) (answers [][]byte, lost bool, err error) {
+	var size int64
+	for _, frame := range frames {
+		size += cost(frame)
+	}
+	answers = make([][]byte, len(frames))
 	for ctx.Err() == nil {
-		st, lastAnswer := s.acquire(to, cost(frame))
+		st, lastAnswer := s.acquire(to, size)
 		reused := !lastAnswer.IsZero()
-		_, err = await(ctx, st, st.dialed)
+		err = st.await(ctx, st.dialed)
 		if err == nil && needsPing(lastAnswer, repeatable) {
 			err = s.ping(ctx, st, reused)
 		}
 		if err == nil {
-			answer, err = s.exchange(ctx, st, frame)
+			answers, err = s.exchange(ctx, st, frames...)
 			lost = lost || err != nil
 		}
-		s.release(st, cost(frame), err != nil)
+		s.release(st, size, err != nil)
 		mayRetry := reused && (repeatable || !lost) && ctx.Err() == nil
 		if err == nil || !mayRetry {
-			return answer, lost, err
+			return answers, lost, err
 		}
 	}
-	return nil, lost, ctx.Err()
+	return answers, lost, ctx.Err()
 }
 
 // needsPing reports whether a stream must be tested before it carries a frame. lastAnswer is zero for a new stream.
@@ -92,7 +105,7 @@ func (s *streams) ping(ctx context.Context, st *stream, reused bool) error {
 		ctx, cancel = context.WithTimeout(ctx, pingTimeout)
 		defer cancel()
 	}
-	_, err := s.exchange(ctx, st, nil)
+	_, err := s.exchange(ctx, st, []byte{})
 	return err
 }
 
@@ -107,7 +120,7 @@ func (s *streams) acquire(to route, size int64) (st *stream, lastAnswer time.Tim
 			return st, st.lastAnswer
 		}
 	}
-	st = &stream{to: to, load: size, dialed: make(chan struct{}), waiting: map[uint64]chan []byte{}}
+	st = &stream{to: to, load: size, dialed: make(chan struct{}), waiting: map[uint64]*request{}}
 	st.life, st.end = context.WithCancelCause(context.Background())
 	s.open[to] = append(s.open[to], st)
 	go func() { st.end(s.readAnswers(st)) }()
@@ -175,50 +188,63 @@ func (s *streams) readAnswers(st *stream) error {
 		if err != nil {
 			return err
 		}
-		s.mu.Lock()
-		sender := st.waiting[number]
-		delete(st.waiting, number)
-		st.lastAnswer = time.Now()
-		s.mu.Unlock()
-		if sender == nil {
+		if !s.noteAnswer(st, number, answer) {
 			return errors.New("answer to a frame that was not sent")
 		}
-		sender <- answer
 	}
 }
 
-// exchange sends a frame on a shared connection, and waits for the answer that has its number.
-func (s *streams) exchange(ctx context.Context, st *stream, frame []byte) ([]byte, error) {
-	answered := make(chan []byte, 1)
+// noteAnswer adds an answer to its request, and reports whether one has waited for it.
+func (s *streams) noteAnswer(st *stream, number uint64, answer []byte) bool {
 	s.mu.Lock()
-	st.lastNumber++
-	number := st.lastNumber
-	st.waiting[number] = answered
+	defer s.mu.Unlock()
+	r := st.waiting[number]
+	if r == nil {
+		return false
+	}
+	delete(st.waiting, number)
+	st.lastAnswer = time.Now()
+	r.answers[number-r.first] = answer
+	if r.missing--; r.missing == 0 {
+		close(r.answered)
+	}
+	return true
+}
+
+// exchange sends frames on a shared connection, and waits for the answers that have their numbers. After an error it
+// returns those that have come.
+func (s *streams) exchange(ctx context.Context, st *stream, frames ...[]byte) ([][]byte, error) {
+	r := &request{answers: make([][]byte, len(frames)), missing: len(frames), answered: make(chan struct{})}
+	s.mu.Lock()
+	r.first = st.lastNumber + 1
+	for range frames {
+		st.lastNumber++
+		st.waiting[st.lastNumber] = r
+	}
 	s.mu.Unlock()
-	st.out.send(number, frame)
-	answer, err := await(ctx, st, answered)
-	if err != nil {
-		return nil, fmt.Errorf("wait for messages to be stored: %w", err)
+	st.out.send(r.first, frames...)
+	err := st.await(ctx, r.answered)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.missing == 0 { // also if the last one came just before the end, as from a node that stops
+		return r.answers, nil
 	}
-	return answer, nil
+	return slices.Clone(r.answers), fmt.Errorf("wait for messages to be stored: %w", err)
 }
 
-// await receives from c, unless ctx or the stream ends first.
-func await[T any](ctx context.Context, st *stream, c <-chan T) (v T, err error) {
+// await waits until c is closed, unless ctx or the stream ends first.
+func (st *stream) await(ctx context.Context, c <-chan struct{}) error {
 	select {
-	case v = <-c:
+	case <-c:
+		return nil
 	case <-ctx.Done():
-		err = ctx.Err()
+		return ctx.Err()
 	case <-st.life.Done():
-		err = context.Cause(st.life)
+		return context.Cause(st.life)
 	}
-	if len(c) > 0 { // prefer an answer that arrived just before the end, as from a node that stops
-		return <-c, nil
-	}
-	return v, err
 }
 
-// receive registers answer as the handler for frames on incoming connections that are labelled with purpose.
-func (s *streams) receive(purpose string, answer func(frame []byte) []byte) {
-	s.mesh.HandleStreams(purpose, func(_ context.Context, conn net.Conn) { answerFrames(conn, s.maxMsgSize+maxFrame, answer) })
+// receive registers the handler for frames on incoming connections that are labelled with purpose.
+func (s *streams) receive(purpose string, handle frameHandler) {
+	s.mesh.HandleStreams(purpose, func(_ context.Context, conn net.Conn) { answerFrames(conn, s.maxMsgSize+maxFrame, handle) })
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // echoNode returns each frame after a millisecond, or after half a minute if it begins with "slow".
@@ -51,17 +53,18 @@ func withEchoNode(t *testing.T, test func(n *echoNode, send func(body string, ti
 	synctest.Test(t, func(t *testing.T) {
 		n := &echoNode{}
 		s := &streams{mesh: n, open: map[route][]*stream{}}
-		s.receive("", func(frame []byte) []byte {
+		s.receive("", apart(func(frame []byte) []byte {
 			n.began.Add(1)
 			if time.Sleep(time.Millisecond); bytes.HasPrefix(frame, []byte("slow")) {
 				time.Sleep(time.Minute / 2)
 			}
 			return frame
-		})
+		}))
 		test(n, func(body string, timeout time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			answer, lost, err := s.send(ctx, route{}, []byte(body), false)
+			answers, lost, err := s.send(ctx, route{}, false, []byte(body))
+			answer := answers[0]
 			if lost != (err != nil) || (err == nil && string(answer) != body) {
 				t.Errorf("%.10q got the answer %.10q (%v), and is lost: %t", body, answer, err, lost)
 			}
@@ -133,10 +136,10 @@ func TestQuietStreamThatWasDroppedFailsNoFrame(t *testing.T) {
 		n := &echoNode{}
 		s := &streams{mesh: n, open: map[route][]*stream{}}
 		defer s.close()
-		s.receive("", func(frame []byte) []byte { return frame })
+		s.receive("", apart(func(frame []byte) []byte { return frame }))
 		for _, repeatable := range []bool{false, false, true} {
 			ctx, cancel := context.WithTimeout(t.Context(), targetTimeout)
-			if _, lost, err := s.send(ctx, route{}, []byte("x"), repeatable); lost || err != nil {
+			if _, lost, err := s.send(ctx, route{}, repeatable, []byte("x")); lost || err != nil {
 				t.Errorf("repeatable %t: lost %t, %v", repeatable, lost, err)
 			}
 			cancel()
@@ -144,4 +147,43 @@ func TestQuietStreamThatWasDroppedFailsNoFrame(t *testing.T) {
 			time.Sleep(2 * quietAfter)
 		}
 	})
+}
+
+func TestTimeoutKeepsTheAnswersThatHaveCome(t *testing.T) {
+	withEchoNode(t, func(n *echoNode, _ func(string, time.Duration) error) {
+		s := &streams{mesh: n, open: map[route][]*stream{}}
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		answers, lost, err := s.send(ctx, route{}, false, []byte("a"), []byte("slow"), []byte("b"))
+		if got := fmt.Sprintf("%q", answers); got != `["a" "" "b"]` || answers[1] != nil || !lost || err == nil {
+			t.Errorf("got %s (%v), and lost is %t; want the two quick answers", got, err, lost)
+		}
+	})
+}
+
+func TestFramesThatArriveTogetherShareAGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer near.Close()
+		groups, waited := map[string]*queue.PutGroup{}, map[string]*atomic.Bool{}
+		go answerFrames(far, maxFrame, func(g *queue.PutGroup, frame []byte, _ func([]byte)) {
+			w := new(waitRecorder)
+			groups[string(frame)], waited[string(frame)] = g, &w.Bool
+			g.Join(w, func() queue.Write { return w })
+		})
+		all := appendFrame(appendFrame(appendFrame(nil, 1, []byte("a")), 2, []byte("b")), 3, []byte("c"))
+		_, _ = near.Write(all[:len(all)-1])
+		synctest.Wait()
+		if len(groups) != 2 || groups["a"] != groups["b"] || !waited["a"].Load() || !waited["b"].Load() {
+			t.Errorf("got the groups %v; want one for both whole frames, which does not wait for the rest", groups)
+		}
+	})
+}
+
+// waitRecorder is a queue.Write that is true once somebody has waited for it.
+type waitRecorder struct{ atomic.Bool }
+
+func (w *waitRecorder) Wait() error {
+	w.Store(true)
+	return nil
 }

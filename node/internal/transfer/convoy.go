@@ -1,0 +1,63 @@
+package transfer
+
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// convoy holds the batches that a queue.PutGroup has for the homes on one other node. They share a goroutine, a timeout
+// and a write to the connection. Each still has its own frame and its own fate.
+type convoy struct {
+	sender    *Sender
+	group     *queue.PutGroup
+	to        Target
+	shipments []*shipment
+	done      []func(Result) // for each shipment
+}
+
+// StartAtHome is like PublishAtHome for a batch of a group, in a topic that is away and has neither dedupe nor replace.
+// It does not block, and the group's Wait passes the result to done. It reports false, and has sent nothing, unless it
+// knows the home's leader and that has all channels.
+func (s *Sender) StartAtHome(g *queue.PutGroup, t *queue.Topic, p *policy.Limits, batch []message.Message,
+	startOver func() error, done func(error)) bool {
+	leader, known := s.leaders.Load(p.Home)
+	if !known {
+		return false
+	}
+	to := leader.(Target)
+	if len(s.lackedChannels(to.ID, t)) > 0 {
+		return false
+	}
+	sh := shipmentForHome(t, p, batch)
+	c := g.Join(leader, func() queue.Write { return &convoy{sender: s, group: g, to: to} }).(*convoy)
+	c.shipments = append(c.shipments, sh)
+	c.done = append(c.done, func(r Result) {
+		if sh.endsSearch(r) {
+			done(sh.publisherError(finalError(r)))
+			return
+		}
+		s.leaders.CompareAndDelete(p.Home, leader) // nothing was stored there
+		done(s.PublishAtHome(fence.Epoch{}, t, p, batch, queue.ErrAway, startOver))
+	})
+	return true
+}
+
+// Wait sends the batches and ends those that are stored. Any other gets a goroutine of the group, since it may have to look for its home.
+func (c *convoy) Wait() error {
+	ctx, stop := c.sender.limitOffer(context.Background(), c.shipments[0], c.to.ID)
+	results := c.sender.exchange(ctx, c.to.ID, c.shipments...)
+	stop()
+	for i, r := range results {
+		r.Node = c.to
+		if r.Fate == Stored {
+			c.done[i](r)
+		} else {
+			c.group.Go(func() { c.done[i](r) })
+		}
+	}
+	return nil
+}
