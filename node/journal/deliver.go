@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -65,12 +64,11 @@ func (c *Cursor) Resume() {
 // pullIfWanted starts the goroutine that delivers, if the channel has demand and none is running.
 func (c *Cursor) pullIfWanted() {
 	if c.demand.Load() > 0 && !c.halted.Load() && c.pulling.CompareAndSwap(false, true) {
-		go func() {
-			stack.Grow()
+		c.topic.journal.readers.Go(func() {
 			invariants.Lag()
 			for c.pull() {
 			}
-		}()
+		})
 	}
 }
 

@@ -42,6 +42,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
@@ -109,6 +110,8 @@ type Journal struct {
 	topics   map[string]map[Name]*Topic // by Name.Topic
 	notes    map[string]*Topic          // the same; see note.go
 	ended    error                      // why nothing can be written any more; nil if it can
+
+	readers stack.Pool // runs the deliveries of the cursors
 
 	dirtyMu sync.Mutex // guards dirty
 	dirty   []*Cursor

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -54,7 +55,8 @@ type session struct {
 	relay    *Relay
 	node     string
 	distance int
-	upstream uint64 // id
+	upstream uint64     // id
+	tasks    stack.Pool // offers and pulls that must not block their callers
 
 	mu        sync.Mutex
 	stream    *stream
@@ -301,7 +303,7 @@ func (s *session) receive(kind byte, in *message.Reader, answers *answerRun) {
 		switch rc := s.consumer(number); {
 		case rc == nil || in.Bad:
 		case rc.channel.Keyed(): // its deliveries wait for the journal, which the other channels must not
-			go rc.pull(n, load, (*stream).send)
+			s.tasks.Go(func() { rc.pull(n, load, (*stream).send) })
 		default:
 			rc.pull(n, load, (*stream).add) // serveStream flushes
 		}
@@ -386,7 +388,7 @@ func (rc *remoteConsumer) String() string { return "another node" }
 
 // Wake implements queue.Consumer: the channel has dealt the node messages. They answer its pending pull, or else it gets an offer.
 func (rc *remoteConsumer) Wake() {
-	go func() {
+	rc.session.tasks.Go(func() {
 		rc.mu.Lock()
 		defer rc.mu.Unlock()
 		if rc.pulled > 0 {
@@ -394,7 +396,7 @@ func (rc *remoteConsumer) Wake() {
 		} else if !rc.left {
 			rc.outlet.offerTo(rc)
 		}
-	}()
+	})
 }
 
 // Close implements queue.Consumer: the channel is gone.
