@@ -63,7 +63,7 @@ func readLegacyState(first []byte, in io.Reader, index uint64, file string) (*st
 func (t *topicState) readLegacyIndex(r *reader, format byte) {
 	t.readNumbering(r)
 	for range r.count(2) {
-		t.changeCursor(r.cursor())
+		t.changeCursor(r.cursor(nil))
 	}
 	for range r.count(3) {
 		first, count := r.Uint(), min(r.Uint(), math.MaxInt32)

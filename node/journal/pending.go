@@ -126,7 +126,11 @@ type mergeSpace struct{ old, merged [2 * blockLength]pending }
 var mergeSpaces = sync.Pool{New: func() any { return new(mergeSpace) }}
 
 // update applies changes, which are sorted by sequence number without duplicates. It rewrites only affected blocks.
-func (s *pendingSet) update(changes []change) { s.apply(changes, func(pending) {}) }
+func (s *pendingSet) update(changes []change) {
+	if len(changes) > 0 {
+		s.apply(changes, func(pending) {})
+	}
+}
 
 // take is like update for removals, and returns the messages that the set has had.
 func (s *pendingSet) take(gone []change) (taken []pending) {

@@ -48,8 +48,10 @@ func appendRecord(b []byte, kind byte, topic string, write func([]byte) []byte) 
 type record struct {
 	reader
 	kind  byte
-	topic string
-	end   int // its offset in the entry
+	topic string // shares the entry's memory
+	end   int    // its offset in the entry
+
+	changes []change // buffer for those of one cursorRecord after the other
 }
 
 // forEachRecord calls apply for each record of an entry.
@@ -57,17 +59,16 @@ func forEachRecord(entry []byte, apply func(*record) error) error {
 	if len(entry) > 0 && entry[0] != entryFormat {
 		return errFormat
 	}
-	for r := (record{end: 1}); r.end < len(entry); {
+	r := &record{end: 1}
+	for r.end < len(entry) {
 		b := entry[r.end:]
 		if len(b) < recordHead || int64(binary.LittleEndian.Uint32(b[1:])) > int64(len(b)-recordHead) {
 			return errMalformed
 		}
 		size := recordHead + int(binary.LittleEndian.Uint32(b[1:]))
 		r.kind, r.Rest, r.end = b[0], b[recordHead:size], r.end+size
-		if name := r.Text(); name != r.topic { // the records of a topic follow each other
-			r.topic = strings.Clone(name)
-		}
-		if err := apply(&r); err != nil {
+		r.topic = r.Text()
+		if err := apply(r); err != nil {
 			return err
 		}
 		if r.Bad {
@@ -123,9 +124,9 @@ func (c *cursorRecord) appendList(b []byte, gone bool, n int) []byte {
 }
 
 // cursor reads a cursorRecord, except for the optional creation stamp at its end. It sorts the changes by sequence
-// number, and keeps only the last change of each message.
-func (r *reader) cursor() cursorRecord {
-	c := cursorRecord{channel: r.string(), whole: r.bool(), next: r.Uint()}
+// number, and keeps only the last change of each message. They overwrite buffer, and the channel's name shares the reader's memory.
+func (r *reader) cursor(buffer []change) cursorRecord {
+	c := cursorRecord{channel: r.Text(), whole: r.bool(), next: r.Uint(), changes: buffer[:0]}
 	for _, gone := range [...]bool{true, false} {
 		one, n := change{gone: gone}, r.count(1)
 		c.changes = slices.Grow(c.changes, n)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -257,7 +258,7 @@ func (r *Replica) changeState(index uint64, entry []byte, at wal.Place, overrule
 // announce tells the node of a topic or channel that this replica has learnt of as a follower. r.mu is held.
 func (r *Replica) announce(name, channel string) {
 	if r.leader == nil && r.o.Appeared != nil && !ParseName(name).isNote() {
-		r.o.Appeared(ParseName(name).Topic, channel)
+		r.o.Appeared(strings.Clone(ParseName(name).Topic), strings.Clone(channel))
 	}
 }
 

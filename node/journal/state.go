@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
@@ -46,6 +47,7 @@ func newState(index uint64) *state { return &state{index: index, topics: map[str
 
 // add creates a topic, in the place of any other of that name.
 func (s *state) add(name string) *topicState {
+	name = strings.Clone(name) // or it would keep a whole entry in memory
 	t := &topicState{cursors: map[string]*cursorState{}, runTable: &runTable{topic: name}, createdIndex: s.index}
 	if s.topics[name] = t; s.skipped {
 		t.assumeLostRecords()
@@ -55,9 +57,9 @@ func (s *state) add(name string) *topicState {
 
 // applyContext holds the circumstances of an entry.
 type applyContext struct {
-	at       wal.Place // of the entry in the log
-	salvage  bool      // make the best of records that contradict the state, because there is no better replica
-	appeared func(topic, channel string)
+	at       wal.Place                   // of the entry in the log
+	salvage  bool                        // make the best of records that contradict the state, because there is no better replica
+	appeared func(topic, channel string) // the names share the entry's memory
 }
 
 // apply applies the next entry: on the leader, on followers and at a start. After an error the state is of no use.
@@ -133,7 +135,8 @@ func (t *topicState) applyPublish(r *record, how applyContext) {
 // applyCursor applies a cursor record. A cursor beyond the topic's end is an error, except during a salvage, where the
 // missing messages count as dropped.
 func (t *topicState) applyCursor(r *record, how applyContext) error {
-	rec := r.cursor()
+	rec := r.cursor(r.changes)
+	r.changes = rec.changes
 	if len(r.Rest) > 0 {
 		rec.created = r.Uint()
 	}
@@ -155,7 +158,7 @@ func (t *topicState) changeCursor(rec cursorRecord) {
 	c := t.cursors[rec.channel]
 	if c == nil {
 		c = &cursorState{next: t.lostCursorStart, afterDamage: t.lostCursorStart > 0}
-		t.cursors[rec.channel] = c
+		t.cursors[strings.Clone(rec.channel)] = c
 	}
 	if rec.whole {
 		c.unfinished = pendingSet{}
