@@ -30,7 +30,6 @@ const (
 	fileBytes = 64 << 20
 
 	keeperPause  = 250 * time.Millisecond // between rounds, at least
-	untilWoken   = 0                      // in place of a pause, when no work is left
 	pauseFactor  = 20                     // the pause after a scan, as a multiple of its duration
 	tidyDelay    = 5 * time.Second        // between checks for that, and after a failure
 	tidyStep     = time.Second            // between its two snapshots, in which other members get the last entries
@@ -65,14 +64,22 @@ type keeper struct {
 
 // run works in rounds as long as there is something to do, until ctx is done.
 func (k *keeper) run(ctx context.Context) {
-	for pause := keeperPause; ; {
-		if pause == untilWoken {
+	for sleep.For(ctx, keeperPause) {
+		pause, next := k.round(ctx)
+		if next.IsZero() {
 			k.idle(ctx)
+		} else if sleep.For(ctx, pause-keeperPause) {
+			k.rest(ctx, time.Until(next)-keeperPause)
 		}
-		if !sleep.For(ctx, max(pause, keeperPause)) {
-			return
-		}
-		pause = k.round(ctx)
+	}
+}
+
+// rest waits for work, for some time at most.
+func (k *keeper) rest(ctx context.Context, limit time.Duration) {
+	select {
+	case <-k.wake:
+	case <-ctx.Done():
+	case <-time.After(limit):
 	}
 }
 
@@ -116,13 +123,13 @@ func (k *keeper) close() {
 }
 
 // round does one pass of background upkeep: it repairs unreadable messages, frees disk space and refills the spare
-// file. It returns the pause before the next round, or untilWoken.
-func (k *keeper) round(ctx context.Context) time.Duration {
+// file. It returns when the next round is due if nothing wakes the keeper, or zero, and the least pause before such a round.
+func (k *keeper) round(ctx context.Context) (pause time.Duration, next time.Time) {
 	k.work.Lock()
 	defer k.work.Unlock()
 	begin := time.Now()
 	u := k.sweep()
-	pause := min(max(pauseFactor*time.Since(begin), keeperPause), tidyDelay)
+	pause = min(max(pauseFactor*time.Since(begin), keeperPause), tidyDelay)
 	k.repair(ctx, u.unreadable)
 	if len(u.unreadable) > 0 {
 		u = k.sweep()
@@ -141,13 +148,15 @@ func (k *keeper) round(ctx context.Context) time.Duration {
 		k.nextSnapshotAt = time.Now().Add(tidyDelay)
 		k.nextTidyCheck = k.nextSnapshotAt // even if the journal is idle from now on
 	}
-	if busy || err != nil || len(u.unreadable) > 0 || k.snapshotsDue > 0 || !k.nextTidyCheck.IsZero() {
-		return pause
+	switch {
+	case busy || err != nil || len(u.unreadable) > 0 || k.snapshotsDue > 0:
+		return pause, begin
+	case !k.nextTidyCheck.IsZero() && k.isShortOfSpace(): // others may free space, and do not wake the keeper
+		return pause, begin
+	case k.spare.used.Load(): // publishers wait until it is filled again
+		return max(pause, tidyStep), begin
 	}
-	if k.spare.used.Load() { // publishers wait until it is filled again
-		return max(pause, tidyStep)
-	}
-	return untilWoken
+	return pause, k.nextTidyCheck
 }
 
 // usage says what the state needs of the files.
@@ -170,9 +179,9 @@ type topicRun struct {
 // sweep forgets the runs (stored batches) that are no longer needed, and returns how much of each file the others use.
 // It examines only topics that have changed, on clones, so that entries can be applied meanwhile.
 func (k *keeper) sweep() usage {
-	var tables []*runTable
 	var changed []*topicState
 	k.mu.Lock()
+	tables := make([]*runTable, 0, len(k.state.topics))
 	u := usage{index: k.state.index, written: k.written, needed: map[string]int64{}, stuck: fileSet{}}
 	for _, t := range k.state.topics {
 		tables = append(tables, t.runTable)
@@ -298,8 +307,11 @@ func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
 	if err != nil {
 		return nil, err
 	}
-	kept, err := k.keptFiles(u.index)
+	kept, err := k.keptFiles(u)
 	mayRemove := err == nil
+	if slices.ContainsFunc(all, func(f wal.File) bool { return f.Role == wal.Unused && !kept[f.Name] }) {
+		maps.Copy(kept, k.presentFiles()) // u is older than the list, which matters only before a removal
+	}
 	held := k.heldFiles() // asked last, because a backup that begins later pins only files that are in kept
 	for _, f := range all {
 		switch {
@@ -318,14 +330,22 @@ func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
 	return sparse, err
 }
 
-// keptFiles returns the files with messages that the state, a snapshot or an unfinished fetch refers to. It forgets
-// that fetch (k.staged) once index, the last applied entry, has reached the snapshot that it was for.
-func (k *keeper) keptFiles(index uint64) (fileSet, error) {
+// presentFiles returns the files with messages that the state refers to now. It visits all topics.
+func (k *keeper) presentFiles() fileSet {
 	k.mu.Lock()
 	s := &state{topics: maps.Clone(k.state.topics)}
 	k.mu.Unlock()
-	kept, bySnapshot := s.files(), map[string]fileSet{}
-	if k.staged != nil && k.staged.index <= index {
+	return s.files()
+}
+
+// keptFiles returns the files with messages that a sweep, a snapshot or an unfinished fetch refers to. It forgets
+// that fetch (k.staged) once the sweep's state has reached the snapshot that it was for.
+func (k *keeper) keptFiles(u usage) (fileSet, error) {
+	kept, bySnapshot := fileSet{}, map[string]fileSet{}
+	for name := range u.needed {
+		kept[name] = true
+	}
+	if k.staged != nil && k.staged.index <= u.index {
 		if err := k.files.SetNote(nil); err != nil { // the note is the copy of k.staged on disk
 			return kept, err
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -156,6 +157,26 @@ func TestManyStartsDoNotFillTheListOfSegments(t *testing.T) {
 				t.Fatalf("start %d: %d segments and %d messages", i, j.replica.files.Segments(), j.topic("orders").Waiting())
 			}
 			must(t, j.Close())
+		}
+	})
+}
+
+// A round visits all topics, so rounds without a change would make idle topics cost CPU.
+func TestKeeperRestsUntilItsNextCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var looks atomic.Int32
+		topic, _ := orders(t, openOn(t, newDisk(1), Options{Shortage: func() int64 {
+			looks.Add(1)
+			return 0
+		}}))
+		publish(t, topic, "x")
+		time.Sleep(time.Second)
+		before := looks.Load()
+		time.Sleep(tidyDelay / 2)
+		resting := looks.Load()
+		time.Sleep(tidyDelay)
+		if resting > before || looks.Load() == resting {
+			t.Errorf("it has looked at the disk %d times before the check and %d times at it; want only the latter", resting-before, looks.Load()-resting)
 		}
 	})
 }

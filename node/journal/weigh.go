@@ -1,6 +1,11 @@
 package journal
 
-import "github.com/nsqmesh/nsqmesh/raftstore/wal"
+import (
+	"maps"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/raftstore/wal"
+)
 
 // The state knows how many messages of a run are unfinished, but not how large they are. By their number alone, two small
 // ones would keep a large, finished one on disk. So the keeper reads such runs when it has time or lacks room.
@@ -40,7 +45,7 @@ func (r *run) needsWeighing(unfinished int64) bool {
 func (k *keeper) weigh() (found bool) {
 	files, budget := k.files.NewReader(), 2*k.o.fileBytes
 	defer files.Close()
-	for name, t := range k.currentState().topics {
+	for name, t := range k.topicsWithBatches() {
 		n := t.need()
 		n.from = n.unread // leave out retained messages, to learn what dropping them would free on a full disk
 		for _, r := range t.runTable.all() {
@@ -54,6 +59,23 @@ func (k *keeper) weigh() (found bool) {
 		}
 	}
 	return found
+}
+
+// topicsWithBatches returns clones of the topics that have a run of several messages. No other can be partly finished.
+func (k *keeper) topicsWithBatches() map[string]*topicState {
+	k.mu.Lock()
+	all := maps.Clone(k.state.topics)
+	k.mu.Unlock()
+	maps.DeleteFunc(all, func(_ string, t *topicState) bool {
+		return !slices.ContainsFunc(t.runTable.all(), func(r *run) bool { return r.count > 1 })
+	})
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for name, t := range all {
+		all[name] = t.clone()
+		all[name].runTable = t.runTable.clone()
+	}
+	return all
 }
 
 // weigh reads the run, and records how many of its bytes belong to messages that are still needed.
