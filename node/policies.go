@@ -13,6 +13,9 @@ import (
 // Policies returns all policies in force on this node, the most general first.
 func (n *Node) Policies() policy.Rules { return n.policies.Rules() }
 
+// PoliciesKeepMessages reports whether any policy in force has a setting of policy.Keeping. It is quick among many.
+func (n *Node) PoliciesKeepMessages() bool { return n.policies.KeepsMessages() }
+
 // PolicyChanges returns a channel that receives after each change of the policies. Changes may coalesce.
 func (n *Node) PolicyChanges() <-chan struct{} { return n.policies.Changes() }
 

@@ -65,13 +65,26 @@ func (s *Server) policyDigest() uint64 {
 	if s.hasOthers && !s.ready.joined.Load() {
 		return 0
 	}
-	policies := s.registry.Policies()
+	digest := s.storedDigest()
 	// A deleted policy would override that of a joining node, which in turn would override a config file.
-	keeps := func(r policy.Rule) bool { return len(policy.Keeping(r.Policy)) > 0 }
-	if len(policies) == 0 && (len(s.registry.PolicyCounters()) > 0 || slices.ContainsFunc(s.node.Policies(), keeps)) {
+	if digest == digestOf(nil) && (len(s.registry.PolicyCounters()) > 0 || s.node.PoliciesKeepMessages()) {
 		return 0
 	}
-	return digestOf(policies)
+	return digest
+}
+
+// versionedDigest is the digestOf the policies at one of their versions in the registry.
+type versionedDigest struct{ version, digest uint64 }
+
+// storedDigest returns the digestOf the registry's policies. Each connection between nodes needs it, and there may be thousands of policies.
+func (s *Server) storedDigest() uint64 {
+	version := s.registry.PolicyVersion()
+	last := s.lastDigest.Load()
+	if last == nil || last.version != version {
+		last = &versionedDigest{version, digestOf(s.registry.Policies())}
+		s.lastDigest.Store(last)
+	}
+	return last.digest
 }
 
 func digestOf(policies map[string]string) uint64 {
@@ -86,5 +99,5 @@ func (s *Server) fitsMesh(digest uint64) bool {
 	if s.raft.Active() {
 		return false
 	}
-	return digest == digestOf(s.registry.Policies()) || (digest == digestOf(nil) && s.storedRules().RemovesOnlyHistory())
+	return digest == s.storedDigest() || (digest == digestOf(nil) && s.storedRules().RemovesOnlyHistory())
 }

@@ -85,12 +85,13 @@ type Server struct {
 	catalog      node.Catalog     // raft as an interface; a true nil without a mesh
 	node         *node.Node
 	registrar    *lookupd.Registrar
-	seedTimeout  time.Duration // how long to look for seeds at startup
-	hasOthers    bool          // it has seeds, or remembers other members
-	markSynced   func()        // called after the first sync with the mesh or its timeout, or at a stop
-	lookupsOpen  chan struct{} // closed after that sync or timeout, but not by a stop
-	arrived      chan struct{} // a new node holds publishes until this is closed; nil on any other
-	markArrived  func()        // closes arrived
+	seedTimeout  time.Duration                   // how long to look for seeds at startup
+	hasOthers    bool                            // it has seeds, or remembers other members
+	lastDigest   atomic.Pointer[versionedDigest] // see storedDigest
+	markSynced   func()                          // called after the first sync with the mesh or its timeout, or at a stop
+	lookupsOpen  chan struct{}                   // closed after that sync or timeout, but not by a stop
+	arrived      chan struct{}                   // a new node holds publishes until this is closed; nil on any other
+	markArrived  func()                          // closes arrived
 	tcp          *nsqd.Server
 	drainer      *node.Drainer
 

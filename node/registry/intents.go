@@ -273,6 +273,20 @@ func (r *Registry) Policies() map[string]string {
 	return all
 }
 
+// PolicyVersion returns a number that rises whenever the result of Policies or PolicyCounters changes. Unlike those, it is
+// quick among many policies.
+func (r *Registry) PolicyVersion() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.policyVersion
+}
+
+// dropPolicy forgets the policy of a pattern on this node. r.mu is held.
+func (r *Registry) dropPolicy(pattern string) {
+	delete(r.policies, pattern)
+	r.policyVersion++
+}
+
 // adoptPolicy stores a policy if it is the latest of its pattern. Every node republishes it, so that it outlives the
 // node on which it was set. r.mu is held.
 func (r *Registry) adoptPolicy(pattern string, v stamped) {
@@ -282,6 +296,7 @@ func (r *Registry) adoptPolicy(pattern string, v stamped) {
 	}
 	pattern, v.text = strings.Clone(pattern), strings.Clone(v.text)
 	r.policies[pattern] = v
+	r.policyVersion++
 	sleep.Signal(r.changes)
 	r.putStamped(key(kindPolicy, pattern), v, noExpiry)
 }

@@ -83,10 +83,10 @@ func (r *Registry) rewriteForJoin(k string, joined Stamp, founder bool) {
 	case s.kind == kindDelete, s.kind == kindPause:
 		r.remove(k)
 	case s.kind == kindPolicy && v.text == "": // the removal of a policy
-		delete(r.policies, s.pattern)
+		r.dropPolicy(s.pattern)
 		r.remove(k)
 	case s.kind == kindPolicy:
-		delete(r.policies, s.pattern)
+		r.dropPolicy(s.pattern)
 		r.adoptPolicy(s.pattern, stamped{stamp: Stamp{Node: r.own.owner}, text: v.text})
 	case s.hasStamp():
 		v.stamp = joined

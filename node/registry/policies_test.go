@@ -77,6 +77,27 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
+func TestPolicyVersionRisesOnlyWithAChange(t *testing.T) {
+	a, b := newTest(1), newTest(2)
+	for _, step := range []struct {
+		name  string
+		do    func()
+		rises bool
+	}{
+		{"set", func() { a.SetPolicy("orders", "first") }, true},
+		{"set elsewhere", func() { b.SetPolicy("other", "second") }, false},
+		{"received", func() { pull(t, a, b) }, true},
+		{"received again", func() { pull(t, b, a); pull(t, a, b) }, false},
+		{"removed", func() { a.SetPolicy("orders", "") }, true},
+	} {
+		before := a.PolicyVersion()
+		step.do()
+		if rose := a.PolicyVersion() > before; rose != step.rises {
+			t.Errorf("%s: the version rose is %t", step.name, rose)
+		}
+	}
+}
+
 func TestPolicyOutlivesARestart(t *testing.T) {
 	o := Options{ID: id(1), Generation: 1, DataPath: t.TempDir()}
 	r := New(o, nil)

@@ -92,6 +92,7 @@ type Registry struct {
 	pinging       list.List                  // of the nsqds that are not silent, by their last ping
 	lastNsqd      uint64
 	policies      map[string]stamped // the latest of each pattern
+	policyVersion uint64             // rises with each change of policies
 	homes         homeTexts
 	deletes       []ownDelete        // of the own document, oldest first
 	away          bool               // a node was away at Run's last check

@@ -16,7 +16,9 @@ type index struct {
 	general policy.Rules          // with a star in their topic part
 	named   map[string]namedTopic // that a rule has as its topic part, or as its dead-letter topic
 
-	replicas func() []int // see policy.Rules.Replicas
+	replicas      func() []int // see policy.Rules.Replicas
+	judgesByAge   func() bool
+	keepsMessages func() bool
 
 	mu     sync.RWMutex
 	shared map[string]*policy.Limits // of the other topics, by the numbers of the general rules that apply to them
@@ -32,6 +34,8 @@ type namedTopic struct {
 
 func newIndex(all policy.Rules) *index {
 	x := &index{all: all, named: map[string]namedTopic{}, replicas: sync.OnceValue(all.Replicas), shared: map[string]*policy.Limits{}}
+	x.judgesByAge = sync.OnceValue(func() bool { return slices.ContainsFunc(all, judgesByAge) })
+	x.keepsMessages = sync.OnceValue(func() bool { return slices.ContainsFunc(all, keepsMessages) })
 	own := map[string]policy.Rules{}
 	for _, rule := range all {
 		if topic, _ := policy.SplitPattern(rule.Pattern); strings.Contains(topic, "*") {
@@ -54,6 +58,13 @@ func newIndex(all policy.Rules) *index {
 	}
 	return x
 }
+
+func judgesByAge(r policy.Rule) bool {
+	l := policy.Rules{r}.ForPattern(r.Pattern)
+	return l.Retain > 0 || l.MessageTTL > 0 || !l.Dedupe.IsZero()
+}
+
+func keepsMessages(r policy.Rule) bool { return len(policy.Keeping(r.Policy)) > 0 }
 
 // rulesOf returns rules that give a topic and its channels the same policies as all rules do.
 func (x *index) rulesOf(topic string) policy.Rules {

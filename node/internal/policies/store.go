@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -45,6 +44,7 @@ type Store struct {
 	mu      sleep.Mutex // held while policies are applied
 	file    []policy.Rule
 	applied map[string]string // those of the mesh, by pattern
+	version uint64            // of those, in the registry
 	readers []chan struct{}
 }
 
@@ -100,12 +100,9 @@ func (p *Store) store(ctx context.Context, pattern, text string) error {
 func (p *Store) Apply() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	counters := p.o.Registry.PolicyCounters()
-	mesh := p.o.Registry.Policies()
-	if p.applied != nil && maps.Equal(mesh, p.applied) && maps.Equal(counters, *p.counters.Load()) {
-		return
+	if p.applied == nil || p.version != p.o.Registry.PolicyVersion() {
+		p.enforce()
 	}
-	p.enforce(mesh, counters)
 }
 
 // SetFile replaces the policies of this node's config file, all at once.
@@ -113,8 +110,7 @@ func (p *Store) SetFile(rules []policy.Rule) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.file = rules
-	counters := p.o.Registry.PolicyCounters()
-	p.enforce(p.o.Registry.Policies(), counters)
+	p.enforce()
 	for _, rule := range rules {
 		p.warnOf(p.Rules(), rule)
 	}
@@ -132,7 +128,10 @@ func (p *Store) warnOf(rules policy.Rules, rule policy.Rule) {
 }
 
 // enforce puts the policies of the file and of the mesh into force. The caller holds p.mu.
-func (p *Store) enforce(mesh map[string]string, counters map[string]uint64) {
+func (p *Store) enforce() {
+	p.version = p.o.Registry.PolicyVersion() // first, so that a change meanwhile is applied again
+	counters := p.o.Registry.PolicyCounters()
+	mesh := p.o.Registry.Policies()
 	all := append([]policy.Rule(nil), p.file...)
 	for pattern, text := range mesh {
 		if p.applied[pattern] != text {
@@ -202,15 +201,10 @@ func checkPatternLimit(rules policy.Rules, topic string, others []string) error 
 }
 
 // JudgesByAge reports whether any policy judges messages by their age.
-func (p *Store) JudgesByAge() bool {
-	for _, r := range p.Rules() {
-		l := policy.Rules{r}.ForPattern(r.Pattern)
-		if l.Retain > 0 || l.MessageTTL > 0 || !l.Dedupe.IsZero() {
-			return true
-		}
-	}
-	return false
-}
+func (p *Store) JudgesByAge() bool { return p.rules.Load().judgesByAge() }
+
+// KeepsMessages reports whether any policy has a setting of policy.Keeping.
+func (p *Store) KeepsMessages() bool { return p.rules.Load().keepsMessages() }
 
 func (o *Options) checkTopicCount(topics int) error {
 	if o.MaxTopics > 0 && topics >= o.MaxTopics {
