@@ -196,7 +196,7 @@ type Marks map[string]uint64
 
 // Moved returns the statistics of the topics that have changed since the last call, in no order, and the names of
 // deleted ones. It keeps a hash for each topic in marks, so an idle one costs little. A topic with recent latencies
-// always counts as changed, because their window moves.
+// always counts as changed, because their window moves. So does one with less safe messages, which the hash does not count.
 func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 	b.mu.RLock()
 	topics := slices.AppendSeq(make([]*Topic, 0, len(b.topics)), maps.Values(b.topics))
@@ -206,8 +206,11 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 		if before, known := marks[t.name]; known && before == now && now != alwaysMoved {
 			continue
 		}
-		marks[t.name] = now
-		moved = append(moved, t.stats(""))
+		s := t.stats("")
+		if s.LessSafe > 0 {
+			now = alwaysMoved
+		}
+		marks[t.name], moved = now, append(moved, s)
 	}
 	if len(marks) > len(topics) {
 		for name := range marks {
@@ -229,10 +232,13 @@ func (t *Topic) statsHash() uint64 {
 	var s api.Topic
 	t.fields.addStats(&s, r)
 	hash := mixHash(1, [...]int64{
-		int64(t.messages.Load()), int64(t.refusals.Load()), t.depth(), t.queue.lost().Total(), t.lessSafe(), t.oldestWaiting(),
+		int64(t.messages.Load()), int64(t.refusals.Load()), t.depth(), t.queue.lost().Total(), t.oldestWaiting(),
 		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, s.JobIDs, s.CancelledCount, int64(len(s.MissingFields)), // these also change when no message is stored
 	})
 	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately})
+	if p := r.policy; p != nil { // with these, messages can become less safe; counting those was most of the cost
+		hash = mixHash(hash, [...]int{p.Replicas, int(p.Durability), int(p.HomeSafety), len(r.streams)})
+	}
 	for _, c := range r.channels {
 		if c.latency.hasSamples() {
 			return alwaysMoved
