@@ -21,6 +21,7 @@ import (
 
 const (
 	maxVoters       = 5
+	maxElections    = 32 // at once, besides those of publishers; thousands would keep a node too busy to answer probes
 	askedHolders    = 16 // further nodes that are asked how many messages of the topic they have
 	voteTimeout     = time.Second
 	voteLife        = 20 * time.Second // after which a vote that was split, or whose proposer has died, can begin again
@@ -138,6 +139,17 @@ func (h *Homes) Await(t *queue.Topic) error {
 	}
 }
 
+// electInTurn is like elect for a topic for which no publisher waits.
+func (h *Homes) electInTurn(ctx context.Context, topic string, after record) error {
+	select {
+	case h.elections <- struct{}{}:
+		defer func() { <-h.elections }()
+		return h.elect(ctx, topic, after)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // elect has the voters choose a home for a topic. after is the record to replace: zero, or that of a home that is gone.
 // It does nothing if the topic has another record by now.
 func (h *Homes) elect(ctx context.Context, topic string, after record) error {
@@ -227,14 +239,17 @@ func (h *Homes) chooseFirst(ctx context.Context, topic string, limits policy.Lim
 			best = append(best, o.From)
 		}
 	}
+	// locationOn takes a node that the policy names, even one that was not polled, and otherwise the first in the list.
+	named := members.Where(func(m peers.Member) bool { return limits.NamesNode(m.Name) && h.canTake(m) })
 	if limits.Safety().Replicated() {
 		if node, found := h.placer.choose(topic, best, h.owners(members)); found {
-			able = peers.Members{node}
+			at, err := h.locationOn(ctx, append(peers.Members{node}, named...), limits)
+			if err == nil || h.placer.isPatient(topic) {
+				return at, err
+			}
 		}
 	}
-	// locationOn takes a node that the policy names, even one that was not polled, and otherwise the first in the list.
-	named := members.Where(func(m peers.Member) bool { return limits.NamesNode(m.Name) })
-	return h.locationOn(ctx, append(able, named.Where(h.canTake)...), limits)
+	return h.locationOn(ctx, append(able, named...), limits)
 }
 
 // hasRecord reports whether the answering node knows of a home for the topic.

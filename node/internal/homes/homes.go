@@ -1,7 +1,7 @@
 // Package homes chooses the one journal that stores all publishes of a topic with key or dedupe, and hands the topic over to another one.
 //
 //	record.go    where a home is: gossip carries it, and journals keep it as a note
-//	keeper.go    compares each record with the policy and the members
+//	keeper.go    compares each record with the policy and the members; agenda.go has those that are due
 //	choose.go    where a home should be
 //	diskspace.go a home leaves a full disk
 //	spread.go    homes leave the node with the most, and journals without an owner
@@ -87,12 +87,13 @@ type Options struct {
 
 // Homes knows the home of each topic, and moves those that this node leads.
 type Homes struct {
-	o       Options
-	wake    chan struct{}
-	turns   chan struct{} // has an element for each handover that runs
-	leaving atomic.Bool   // this node drains
-	topics  sync.Map      // maps each name to its *state
-	placer  placer
+	o         Options
+	agenda    agenda
+	turns     chan struct{} // has an element for each handover that runs
+	elections chan struct{} // has an element for each electInTurn that runs
+	leaving   atomic.Bool   // this node drains
+	topics    sync.Map      // maps each name to its *state
+	placer    placer
 
 	leavingFullDisk sleep.Mutex // held while a home leaves a full disk, so that no two count on the same space
 }
@@ -105,6 +106,8 @@ type state struct {
 	noteMu     sleep.Mutex // held while a hidden part or its note changes
 	missed     condition   // the home is nowhere
 	diskFull   condition   // its disk refuses it
+
+	parsed atomic.Pointer[parsedRecord] // by the last recordOf
 
 	mu       sync.Mutex // guards what follows
 	vote     record
@@ -121,7 +124,8 @@ var unknown = location{policy.Safety(policy.OnDisk), "unknown"}
 
 // New returns the Homes of a node, which answer other nodes from now on.
 func New(o Options) *Homes {
-	h := &Homes{o: o, wake: make(chan struct{}, 1), turns: make(chan struct{}, maxHandovers)}
+	h := &Homes{o: o, turns: make(chan struct{}, maxHandovers), elections: make(chan struct{}, maxElections)}
+	h.agenda.wake = make(chan struct{}, 1)
 	h.placer.recent = map[string]placement{}
 	voteCall.Handle(o.Peers, h.answerBallot)
 	stepCall.Handle(o.Peers, h.answerStep)
@@ -142,7 +146,25 @@ func (h *Homes) stateOf(topic string) *state {
 }
 
 // recordOf returns where the registry says a topic's home is, and where it is moving, if anywhere.
-func (h *Homes) recordOf(topic string) record { return parseRecord(h.o.Registry.Home(topic)) }
+func (h *Homes) recordOf(topic string) record {
+	text := h.o.Registry.Home(topic)
+	if text == "" {
+		return record{}
+	}
+	s := h.stateOf(topic)
+	last := s.parsed.Load()
+	if last == nil || last.text != text {
+		last = &parsedRecord{text, parseRecord(text)}
+		s.parsed.Store(last)
+	}
+	return last.record
+}
+
+// parsedRecord is a text of the registry with its record. Parsing them again and again was most of the cost of a review.
+type parsedRecord struct {
+	text string
+	record
+}
 
 // adopt gossips a record of a topic's home, unless a later one is known. When it returns, the local topic goes by the
 // latest.
@@ -168,7 +190,7 @@ func (h *Homes) Apply() {
 	}
 	if len(changed) > 0 {
 		h.o.Changed()
-		h.wakeUp()
+		h.agenda.add(changed...)
 	}
 }
 
@@ -209,7 +231,7 @@ func (h *Homes) Need(topic string, safety policy.Safety) {
 	s.needed, s.neededAt = safety, time.Now()
 	s.mu.Unlock()
 	h.enforce(topic)
-	h.wakeUp()
+	h.agenda.add(topic)
 }
 
 // mayDifferByNode reports whether config files decide if a topic has some durability or replicas. If a policy of the mesh
@@ -303,7 +325,7 @@ func (h *Homes) InUse() (ids []string) {
 // SetLeaving sets whether this node gives its homes to others.
 func (h *Homes) SetLeaving(on bool) {
 	h.leaving.Store(on)
-	h.wakeUp()
+	h.agenda.addAll()
 }
 
 // Here returns the topics that a drain must wait for: this node is their home, or holds messages of their handover.

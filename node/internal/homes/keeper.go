@@ -8,62 +8,95 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (
 	reviewInterval = time.Second           // for changes without a signal, such as the end of a journal
 	reviewPause    = 10 * time.Millisecond // between two reviews, at least
-	reviewTopics   = 200                   // both grow with each such number of topics, which bounds the cost
+	reviewTopics   = 100                   // both grow with each such number of topics, which bounds the cost
 	firstRetry     = 50 * time.Millisecond
 	lastRetry      = 2 * time.Second
 	warnAfter      = 5 * time.Second // a new journal takes a moment to get its members
 	goneAfter      = 3 * time.Second // a record may arrive before the news of its node or journal
 )
 
-func (h *Homes) wakeUp() { sleep.Signal(h.wake) }
-
 // Run elects and moves homes until ctx is done. It begins after the first sync, and sleeps while no policy asks for a home.
+// A change of a topic or its home makes it review that topic. Any other change, and reviewInterval, make it review all.
 func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
 	var reconcilers sync.WaitGroup
 	defer reconcilers.Wait()
 	if !h.o.Broker.SyncedBefore(ctx.Done()) {
 		return
 	}
-	for {
-		changed := h.o.Registry.View().Changed()
-		var again <-chan time.Time
-		if topics := append(h.homedTopics(), h.o.Journals.HiddenTopics()...); len(topics) > 0 {
+	var revision uint64
+	var due time.Time // of the next review of all topics; zero if there are none
+	for reviewAll := true; ; {
+		changes := h.o.Registry.Since(revision)
+		revision = changes.View.Revision()
+		topics, askedForAll := h.agenda.take()
+		if reviewAll || askedForAll || changes.All || changes.Nodes {
+			topics, due = h.homedTopics(), time.Time{}
+		} else {
+			topics = h.homedAmong(changes.View, append(topics, changes.Topics...))
+		}
+		changed := changes.View.Changed()
+		if topics = append(topics, h.o.Journals.HiddenTopics()...); len(topics) > 0 {
 			slower := time.Duration(1 + len(topics)/reviewTopics)
-			again = time.After(slower * reviewInterval)
-			h.review(ctx, topics, &reconcilers)
+			inDoubt := h.review(ctx, topics, &reconcilers)
+			if due.IsZero() {
+				due = time.Now().Add(slower * reviewInterval)
+			}
+			if inDoubt && time.Until(due) > goneAfter {
+				due = time.Now().Add(goneAfter)
+			}
 			sleep.For(ctx, slower*reviewPause)
 		} else if !h.o.Policies().Homed() {
 			changed = nil // changes of the registry need not wake it
 		}
+		var again <-chan time.Time
+		if !due.IsZero() {
+			again = time.After(time.Until(due))
+		}
+		reviewAll = true
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.wake:
 		case <-h.o.Journals.Added():
 		case <-policies:
-		case <-changed:
 		case <-again:
+		case <-h.agenda.wake:
+			reviewAll = false
+		case <-changed:
+			reviewAll = false
 		}
 	}
 }
 
+// homedAmong returns those of some topics that homedTopics would.
+func (h *Homes) homedAmong(view *registry.View, topics []string) []string {
+	return slices.DeleteFunc(topics, func(topic string) bool {
+		exists := view.Topic(topic) != nil || h.o.Broker.FindTopic(topic) != nil
+		return !exists || !h.policyOf(topic).Homed()
+	})
+}
+
 // review starts a goroutine for each topic whose home needs electing, moving or cleaning up, unless one is running.
-func (h *Homes) review(ctx context.Context, topics []string, reconcilers *sync.WaitGroup) {
+// It reports whether a home may be gone or on a full disk, which only a later review can confirm.
+func (h *Homes) review(ctx context.Context, topics []string, reconcilers *sync.WaitGroup) (inDoubt bool) {
 	members := h.o.Peers.Members()
 	for _, topic := range topics {
-		if s := h.stateOf(topic); !s.busy.Load() && h.taskOf(topic, members) != nil && !s.busy.Swap(true) {
+		s := h.stateOf(topic)
+		if !s.busy.Load() && h.taskOf(topic, members) != nil && !s.busy.Swap(true) {
 			reconcilers.Go(func() {
 				defer s.busy.Store(false)
 				h.reconcile(ctx, topic)
 			})
 		}
+		inDoubt = inDoubt || s.missed.isNew() || s.diskFull.isNew()
 	}
+	return inDoubt
 }
 
 // task is a step towards the home that a topic should have.
@@ -81,7 +114,7 @@ func (h *Homes) taskOf(topic string, members peers.Members) task {
 	case !limits.Homed(): // the topic needs no home
 	case r.at.isZero() || h.isGone(topic, r.at, members):
 		if h.leads(h.pinned(limits, members)) || h.startsElection(topic, members) {
-			return func(ctx context.Context, topic string) error { return h.elect(ctx, topic, r) }
+			return func(ctx context.Context, topic string) error { return h.electInTurn(ctx, topic, r) }
 		}
 	case !h.leads(r.at): // only the leader of a home moves it
 	case !h.suits(r.at, limits, members):
@@ -141,6 +174,13 @@ func (c *condition) observe(holds bool) time.Duration {
 		c.since = time.Now()
 	}
 	return time.Since(c.since)
+}
+
+// isNew reports whether the condition has begun so recently that no review may have acted on it yet.
+func (c *condition) isNew() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.since.IsZero() && time.Since(c.since) < max(goneAfter, fullDiskTime)
 }
 
 // setBegan records when work on the topic's home began, or zero when it has ended, and forgets the last failure.

@@ -97,11 +97,11 @@ func (sp *spreader) give(ctx context.Context, topic string, takers peers.Members
 	err := h.moveToAny(ctx, topic, takers, "that node has fewer homes")
 	s.setBegan(time.Time{})
 	s.busy.Store(false)
+	h.agenda.add(topic) // Run cancels a failed handover, and cleans up after any
 	if err == nil {
 		sp.backoff = 0
 		return
 	}
-	h.wakeUp() // so that Run cancels the failed handover
 	sp.notBefore = time.Now().Add(sp.backoff)
 	if sp.backoff > warnAfter {
 		h.o.Log.Info("postponed spreading homes", "topic", topic, "err", err, "again", sp.backoff)
