@@ -122,7 +122,7 @@ func (l *topicLoad) cost() float64 {
 // TestIdleTopicsGuard compares an idle mesh that has many ordered and many scheduled topics with one that has one of each.
 // Both run at the same time, so that the machine's load affects both.
 func TestIdleTopicsGuard(t *testing.T) {
-	const many, limit = 1000, 7.5
+	const many, limit = 2500, 2.0
 	start := func(topics int) []*process {
 		var schedules strings.Builder
 		for i := range topics {
@@ -134,16 +134,16 @@ func TestIdleTopicsGuard(t *testing.T) {
 		return nodes
 	}
 	small, large := start(1), start(many)
-	// New topics cause work for a while, so the guard takes the first period that is quiet enough.
-	const period, periods = 10 * time.Second, 9
-	for range periods {
-		smallBefore, largeBefore := cpuOf(t, small), cpuOf(t, large)
-		time.Sleep(period)
-		ratio := float64(cpuOf(t, large)-largeBefore) / float64(cpuOf(t, small)-smallBefore)
-		t.Logf("%d idle topics of each kind take %.2f times the CPU of one (limit %.1f)", many, ratio, limit)
-		if ratio <= limit {
-			return
-		}
+	time.Sleep(time.Minute) // for the first samples, and the snapshots of idle journals
+	smallBefore, largeBefore := cpuOf(t, small), cpuOf(t, large)
+	const period = 2 * time.Minute // in which each periodic task runs, Go's garbage collector too
+	time.Sleep(period)
+	smallCPU, largeCPU := cpuOf(t, small)-smallBefore, cpuOf(t, large)-largeBefore
+	percent := func(used time.Duration) float64 { return 100 * used.Seconds() / period.Seconds() / float64(len(small)) }
+	ratio := float64(largeCPU) / float64(smallCPU)
+	t.Logf("%d idle topics of each kind take %.2f times the CPU of one (limit %.1f; %.1f and %.1f %% of a core for a node)",
+		many, ratio, limit, percent(largeCPU), percent(smallCPU))
+	if ratio > limit {
+		t.Errorf("that is more than %.1f", limit)
 	}
-	t.Errorf("each period took more than %.1f times", limit)
 }
