@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// These guards compare the CPU time of three nodes in two situations. Their limits lie a third to a half above what the
+// These guards compare the CPU time of three nodes in two situations. Their limits lie a fifth to a third above what the
 // nodes need. make bench-guard runs them.
 
 // guardPolicies gives three replicas to all topics, and a key to those whose names begin with "ordered".
@@ -61,11 +61,11 @@ func createByPublishing(t *testing.T, node *process, prefix string, n int) (topi
 // TestOrderedTopicsGuard compares 100 ordered topics with 100 plain ones. All clients use one node, so most of the ordered
 // messages are forwarded to their homes and relayed back.
 func TestOrderedTopicsGuard(t *testing.T) {
-	const topics, limit = 100, 4.0
+	const topics, limit = 100, 2.7
 	nodes := startGuarded(t, "")
 	plain, ordered := newTopicLoad(t, nodes, "plain", topics), newTopicLoad(t, nodes, "ordered", topics)
 	var ratios []float64
-	for range guardRounds {
+	for range 3 * guardRounds { // three raft groups make a round vary more
 		ratios = append(ratios, ordered.cost()/plain.cost())
 	}
 	ratio := median(ratios)
