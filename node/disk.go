@@ -55,3 +55,10 @@ func (n *Node) measureUse() (diskspace.Use, error) {
 	}
 	return use, err
 }
+
+// leaveFullDisk follows a publish that the disk has refused. The journals that this node leads may find leaders with more room,
+// and the topic another home.
+func (n *Node) leaveFullDisk(topic string) {
+	n.Replication.Look()
+	n.homes.Review(topic)
+}

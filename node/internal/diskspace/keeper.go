@@ -159,7 +159,7 @@ func (k *Keeper) NoteRefusal(topic string, err error) {
 	k.refusals.Add(1)
 	if repeated, ok := k.logLimit.Allow(topic); ok {
 		if callbacks := k.ledger.users.Load(); callbacks != nil && callbacks.Refused != nil {
-			callbacks.Refused()
+			callbacks.Refused(topic)
 		}
 		k.log.Warn("publish refused, because the disk is nearly full", "topic", topic, "used_bytes", k.ledger.recent().OnDisk[topic], "repeated", repeated)
 	}

@@ -52,6 +52,22 @@ func TestLargestTopicIsRefusedFirstAndOnlyItsHistoryMayGo(t *testing.T) {
 	}
 }
 
+func TestEachTopicThatLacksRoomIsReportedAtItsFirstRefusal(t *testing.T) {
+	k, reported := keeperOf(0, threeTopics), []string(nil)
+	k.Watch(Users{
+		Measure: func() (Use, error) { return threeTopics, nil },
+		Rules:   func() policy.Rules { return nil },
+		Refused: func(topic string) { reported = append(reported, topic) },
+	})
+	k.NoteRefusal("large", journal.ErrFull)
+	k.NoteRefusal("large", journal.ErrFull)
+	k.NoteRefusal("small", queue.ErrAway)
+	k.NoteRefusal("medium", journal.ErrFull)
+	if want := []string{"large", "medium"}; !slices.Equal(reported, want) {
+		t.Errorf("got %q, want %q", reported, want)
+	}
+}
+
 func TestNodeWithoutDurableTopicsWritesToTheLastByte(t *testing.T) {
 	k := keeperOf(0, Use{OnDisk: threeTopics.OnDisk})
 	k.ForJournal(nil) // left from an earlier policy

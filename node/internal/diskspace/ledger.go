@@ -13,7 +13,7 @@ import (
 type Users struct {
 	Measure func() (Use, error) // may read the disk
 	Rules   func() policy.Rules
-	Refused func() // is called when refusals for lack of room begin, and now and then while they last; may be nil
+	Refused func(topic string) // is called when its refusals for lack of room begin, and now and then while they last; may be nil
 }
 
 // Use holds the bytes of each topic.

@@ -322,6 +322,9 @@ func (h *Homes) InUse() (ids []string) {
 	return ids
 }
 
+// Review makes Run look at a topic's home soon. It does not block.
+func (h *Homes) Review(topic string) { h.agenda.add(topic) }
+
 // SetLeaving sets whether this node gives its homes to others.
 func (h *Homes) SetLeaving(on bool) {
 	h.leaving.Store(on)
