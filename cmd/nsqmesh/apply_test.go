@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 const shopFile = `# The policies, topics and channels of a mesh, for nsqmesh apply.
@@ -226,7 +228,14 @@ func TestANodeTakesUpThePoliciesOfItsFile(t *testing.T) {
 	o.await(1, "fails to reload its config file", "status")
 	os.WriteFile(file, []byte(options+"[policy.a]\nmax-depth = 9"), 0o600)
 	o.await(0, "a +file +max-depth=9", "policy", "list")
-	o.publish(0, "a", "m", 5)
+	testkit.Wait(t, "the topic to take more", func() bool { // a node lists a policy first, and then gives it to its topics
+		resp, err := http.Post("http://"+o.nodes[0].HTTP+"/mpub?topic=a", "", strings.NewReader("1\n2\n3\n4\n5"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		return resp.StatusCode == http.StatusOK
+	})
 }
 
 func TestAConfigFileIsCheckedAgainTogetherWithTheFlags(t *testing.T) {
