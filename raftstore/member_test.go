@@ -476,6 +476,7 @@ func TestEntryOfAnEarlierTermIsRefused(t *testing.T) {
 		if all[0].raft.ApplyLog(late, 0).Error() == nil {
 			t.Error("raft took an entry that had passed that check before the elections")
 		}
+		synctest.Wait() // raft steps down over a refused entry, but only after it has answered
 		c.newLeader(nil).append("1")
 		c.wantEntries(numbers(0, 2), all...)
 	})
