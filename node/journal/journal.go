@@ -111,6 +111,8 @@ type Journal struct {
 	notes    map[string]*Topic          // the same; see note.go
 	ended    error                      // why nothing can be written any more; nil if it can
 
+	expiryOutdated atomic.Bool // something other than time has changed since the last scan for expired messages
+
 	readers stack.Pool // runs the deliveries of the cursors
 
 	dirtyMu sync.Mutex // guards dirty

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -33,6 +34,7 @@ const retainCheck = time.Second / 2 // between scans for expired messages
 func (t *Topic) Retain(r Retention) {
 	defer t.lockToPropose()()
 	t.retention = r
+	t.journal.expiryOutdated.Store(true)
 	next := t.header
 	next.retains, next.recorded = r.Keeps(), r
 	switch {
@@ -59,32 +61,56 @@ func (t *Topic) Retains() bool {
 	return t.retains
 }
 
+// expiry is what the last scan for expired messages has found. It holds until the next write, or until a topic gets
+// other limits, so an idle journal need not visit its topics.
+type expiry struct {
+	retains bool  // some topic keeps finished messages
+	due     int64 // no message expires before this time of the journal's clock
+}
+
+const (
+	dueNow   = math.MinInt64
+	dueNever = math.MaxInt64
+)
+
 // expire removes retained messages whose retention has ended, or earlier if the disk is nearly full. It reports whether
 // any topic retains messages.
 func (j *Journal) expire() (again bool) {
-	for _, t := range j.allTopics() {
-		t.mu.Lock()
-		r, retains, kept := t.retention, t.retains, t.firstRetained
-		t.mu.Unlock()
-		begin := time.Now()
-		again = again || retains
-		if !retains || !r.Keeps() || begin.Before(t.nextExpiry) {
-			continue // the retention may not be set yet
-		}
-		name := t.Name()
-		if movedHere := name.Archive || name.Move != ""; movedHere && r.Shared {
-			j.applyJointLimit(name.Topic, r.Bytes) // this log shares the byte limit with the topic's other logs
-		}
-		through := t.firstUnexpired(r, t.clock().HistoryExpired)
-		t.nextExpiry = begin.Add(pauseFactor * time.Since(begin)) // a slow scan is repeated less often
-		if through > kept {
-			t.expireBefore(through)
+	if j.expiryOutdated.Swap(false) || j.o.Clock.Now() >= j.expiry.due {
+		j.expiry = expiry{due: dueNever}
+		for _, t := range j.allTopics() {
+			e := t.expire()
+			j.expiry = expiry{j.expiry.retains || e.retains, min(j.expiry.due, e.due)}
 		}
 	}
-	if again {
+	if j.expiry.retains {
 		j.endShortage()
 	}
-	return again
+	return j.expiry.retains
+}
+
+// expire removes the topic's retained messages whose retention has ended.
+func (t *Topic) expire() expiry {
+	t.mu.Lock()
+	r, retains, kept := t.retention, t.retains, t.firstRetained
+	t.mu.Unlock()
+	if !retains || !r.Keeps() { // the retention may not be set yet
+		return expiry{retains, dueNever}
+	}
+	begin := time.Now()
+	if begin.Before(t.nextExpiry) {
+		return expiry{retains, dueNow}
+	}
+	name := t.Name()
+	if movedHere := name.Archive || name.Move != ""; movedHere && r.Shared {
+		t.journal.applyJointLimit(name.Topic, r.Bytes) // this log shares the byte limit with the topic's other logs
+	}
+	through, due := t.firstUnexpired(r, t.clock().HistoryExpired)
+	t.nextExpiry = begin.Add(pauseFactor * time.Since(begin)) // a slow scan is repeated less often
+	if through > kept {
+		t.expireBefore(through)
+	}
+	return expiry{retains, due}
 }
 
 // expireBefore ends the retention of the messages before a sequence number, and returns how many those are.
@@ -98,11 +124,12 @@ func (t *Topic) expireBefore(number uint64) int64 {
 	return t.count(first, t.firstRetained)
 }
 
-// firstUnexpired returns the number of the first message to keep. It never passes a message that some channel has not read.
-func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit time.Duration) bool) uint64 {
+// firstUnexpired returns the number of the first message to keep, and the earliest time at which its age alone may change
+// that. It never passes a message that some channel has not read.
+func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit time.Duration) bool) (kept uint64, due int64) {
 	t.mu.Lock()
 	unread, table := t.firstUnread(), t.runTable
-	kept := max(t.firstRetained, min(t.transferred, unread)) // history that another journal has taken expires at once
+	kept = max(t.firstRetained, min(t.transferred, unread)) // history that another journal has taken expires at once
 	t.mu.Unlock()
 	runs, size := runsFrom(table.all(), kept), int64(0)
 	if r.Bytes > 0 {
@@ -116,26 +143,29 @@ func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit 
 		one := runs[i]
 		if r.Bytes == 0 || size <= r.Bytes { // within the byte limit, a run expires only by its age
 			if r.Age == 0 {
-				break
+				return kept, dueNever
 			}
 			newest := t.newestOf(table, one)
 			if newest > future { // a wrong clock has stamped it, so it goes with the next run, which is younger
 				continue
 			}
 			if !tooOld(newest) || (!clocks.ReachedByAll(newest) && t.firstFresh(one.first, one.end, tooOld) < one.end) {
-				break
+				return kept, newest + int64(r.Age)
 			}
 		}
 		size, kept = size-int64(one.length), min(one.end, unread)
 	}
-	return kept
+	if kept < unread { // the remaining runs seem to lie in the future
+		return kept, dueNow
+	}
+	return kept, dueNever
 }
 
 // Expiring returns how many finished messages another retention would remove now.
 func (t *Topic) Expiring(r Retention) int64 {
 	through := uint64(noNumber)
 	if r.Keeps() {
-		through = t.firstUnexpired(r, func(at int64, limit time.Duration) bool { return at < t.clock().Now()-int64(limit) })
+		through, _ = t.firstUnexpired(r, func(at int64, limit time.Duration) bool { return at < t.clock().Now()-int64(limit) })
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -314,4 +344,5 @@ func (t *Topic) SetTransferred(next uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.transferred = next
+	t.journal.expiryOutdated.Store(true)
 }

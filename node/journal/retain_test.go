@@ -199,6 +199,29 @@ func TestRetainedMessagesExpire(t *testing.T) {
 	}
 }
 
+func TestIdleJournalExpiresEachMessageOnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := open(t, t.TempDir(), Options{})
+		topic := j.topic("orders")
+		topic.SetOpen(true)
+		topic.Retain(Retention{Age: 10 * time.Minute})
+		c := subscribe(t, topic, "billing")
+		first, second := strings.Repeat("1", smallRun), strings.Repeat("2", smallRun) // small runs would be joined
+		publishOld(t, topic, 9*time.Minute, first)
+		publishOld(t, topic, 8*time.Minute, second)
+		c.take(t, 2)
+		c.finish(first)
+		c.finish(second)
+		time.Sleep(time.Minute / 2)
+		for _, want := range []int64{2, 1, 0} {
+			if got := topic.Retained(); got != want {
+				t.Errorf("%d messages are retained, want %d", got, want)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 func TestHistoryExpiresEarlyOnlyAsFarAsThatEndsAShortage(t *testing.T) {
 	for name, c := range map[string]struct {
 		lacking, backlog int   // bytes; the backlog of another topic follows each batch of history

@@ -58,6 +58,7 @@ type writer struct {
 	commit      groupcommit.Writer
 	retryAt     time.Time // when to write again after a failure
 	shortageAt  time.Time // when to look again whether history has to make room
+	expiry      expiry
 	compaction  compactionWait
 	shortageLog loglimit.Limiter
 	unwritten   [][]byte // parts that were taken from Journal.proposed and are not stored yet
@@ -207,6 +208,7 @@ func (j *Journal) takeEntry() (e *entry, last bool) {
 // write writes the oldest entry with all other changes, or sets the timer to retry. It reports whether to go on.
 func (j *Journal) write(retry *<-chan time.Time) bool {
 	*retry = nil
+	j.expiryOutdated.Store(true)
 	e, closed := j.takeEntry()
 	defer close(e.done)
 	failure, began := j.failure.Load(), time.Now()
