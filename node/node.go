@@ -202,7 +202,7 @@ func New(o Options) *Node {
 	links := receiver.Links{Peers: n.peers, LiveNodes: o.LiveNodes}
 	n.Workers = receiver.New(receiver.Options{Node: o.Registry.ID(), Channel: n.Channel, Mesh: links, MaxMsgTimeout: o.Queues.maxMsgTimeout})
 	links.Serve(n.Workers)
-	o.Disk.Watch(diskspace.Users{Measure: n.measureUse, Rules: n.Policies, Refused: n.leaveFullDisk})
+	o.Disk.Watch(diskspace.Users{Measure: n.measureUse, Rules: n.Policies, PolicyOf: n.policies.For, Refused: n.leaveFullDisk})
 	o.Queues.hooks.node.Store(n)
 	return n
 }

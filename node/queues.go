@@ -75,7 +75,7 @@ func (m *queueHooks) policy(topic string) *policy.Limits {
 // channelPolicy returns the limits of a channel that has a policy of its own, or nil if those of its topic apply.
 func (m *queueHooks) channelPolicy(topic, channel string) *policy.Limits {
 	if n := m.node.Load(); n != nil && n.policies.RulesOf(topic).SinglesOut(topic, channel) {
-		return new(n.homes.Limit(topic, n.policies.RulesOf(topic).ForChannel(topic, channel)))
+		return new(n.homes.Limit(topic, n.policies.ForChannel(topic, channel)))
 	}
 	return nil
 }

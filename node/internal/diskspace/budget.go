@@ -22,10 +22,10 @@ type account struct {
 // have been consumed already, so they only trigger a new measurement, and never a refusal.
 func (k *Keeper) AdmitWithin(b policy.Budget, bytes int64) error {
 	r := k.ledger.recent()
-	a := r.account(b.Pattern, k.ledger.rules())
+	a := r.account(b.Pattern, k.ledger.budgetOf)
 	tolerated := b.Bytes / overdraftShare // so that a nearly full topic is not measured at each publish
 	if unmeasured := a.admitted.Load(); unmeasured > tolerated && a.measured+unmeasured+bytes > b.Bytes {
-		a = k.ledger.renew(r).account(b.Pattern, k.ledger.rules())
+		a = k.ledger.renew(r).account(b.Pattern, k.ledger.budgetOf)
 	}
 	if a.measured+bytes > b.Bytes {
 		return fmt.Errorf("%w: the topics of %s may hold %s on this node (%s)", queue.ErrFull, b.Pattern, typed.FormatSize(b.Bytes), policy.MaxBytes)
@@ -35,14 +35,14 @@ func (k *Keeper) AdmitWithin(b policy.Budget, bytes int64) error {
 }
 
 // account returns the bytes used by all topics that share the max-bytes of a pattern. It caches the sum.
-func (r *measurement) account(pattern string, rules policy.Rules) *account {
+func (r *measurement) account(pattern string, budgetOf func(topic string) string) *account {
 	if known, ok := r.accounts.Load(pattern); ok {
 		return known.(*account)
 	}
 	a := &account{}
 	for _, part := range []map[string]int64{r.OnDisk, r.InMemory} {
 		for topic, bytes := range part {
-			if policy.Matches(pattern, topic) && rules.For(topic).Budget.Pattern == pattern {
+			if policy.Matches(pattern, topic) && budgetOf(topic) == pattern {
 				a.measured += bytes
 			}
 		}
@@ -53,9 +53,9 @@ func (r *measurement) account(pattern string, rules policy.Rules) *account {
 
 // Budgets returns how many bytes the topics of each max-bytes limit use on this node.
 func (k *Keeper) Budgets() map[policy.Budget]int64 {
-	all, rules := map[policy.Budget]int64{}, k.ledger.rules()
-	for _, b := range rules.Budgets() {
-		all[b] = k.ledger.recent().account(b.Pattern, rules).measured
+	all := map[policy.Budget]int64{}
+	for _, b := range k.ledger.rules().Budgets() {
+		all[b] = k.ledger.recent().account(b.Pattern, k.ledger.budgetOf).measured
 	}
 	return all
 }

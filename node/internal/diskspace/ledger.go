@@ -11,9 +11,10 @@ import (
 
 // Users are the topics of a node.
 type Users struct {
-	Measure func() (Use, error) // may read the disk
-	Rules   func() policy.Rules
-	Refused func(topic string) // is called when its refusals for lack of room begin, and now and then while they last; may be nil
+	Measure  func() (Use, error) // may read the disk
+	Rules    func() policy.Rules
+	PolicyOf func(topic string) policy.Limits // is like Rules().For, which would parse the settings for each topic
+	Refused  func(topic string)               // is called when its refusals for lack of room begin, and now and then while they last; may be nil
 }
 
 // Use holds the bytes of each topic.
@@ -90,4 +91,9 @@ func (l *ledger) rules() policy.Rules {
 		return users.Rules()
 	}
 	return nil
+}
+
+// budgetOf returns the pattern of the max-bytes that applies to a measured topic.
+func (l *ledger) budgetOf(topic string) (pattern string) {
+	return l.users.Load().PolicyOf(topic).Budget.Pattern
 }

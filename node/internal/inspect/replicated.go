@@ -25,13 +25,9 @@ const (
 )
 
 // replicatedNote encodes the replica counts that this node gossips, as words PATTERN=N of which the first match wins.
-// The topics in behind, whose backlog is not replicated yet, come first with 1.
-func replicatedNote(rules policy.Rules, behind []string) (note []byte) {
+func replicatedNote(rules policy.Rules) (note []byte) {
 	if len(rules.Replicas()) == 0 {
 		return nil
-	}
-	for _, topic := range behind {
-		note = fmt.Appendf(note, "%s=1 ", topic)
 	}
 	for _, topic := range rules.DeadLetterTopics() { // they inherit from their sources
 		note = fmt.Appendf(note, "%s=%d ", topic, rules.For(topic).Replicas)
@@ -42,6 +38,14 @@ func replicatedNote(rules policy.Rules, behind []string) (note []byte) {
 		}
 	}
 	return note
+}
+
+// exceptBehind puts the topics whose backlog is not replicated yet before a note, with 1.
+func exceptBehind(note []byte, behind []string) (whole []byte) {
+	for _, topic := range behind {
+		whole = fmt.Appendf(whole, "%s=1 ", topic)
+	}
+	return append(whole, note...)
 }
 
 // replicasIn returns the number of replicas that a note from replicatedNote states for a topic.
@@ -69,23 +73,23 @@ func (in *Inspector) AnnounceReplicated(ctx context.Context, policyChanges <-cha
 func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, policyChanges <-chan struct{}) {
 	watch := in.o.Broker.Watch()
 	defer watch.Close()
-	behind, replicates := map[string]bool{}, len(rules.Replicas()) > 0
+	behind, note := map[string]bool{}, replicatedNote(rules)
+	isUnreplicated := func(topic string) bool {
+		t := in.o.Broker.FindTopic(topic)
+		return t != nil && !t.IsReplicated()
+	}
 	markBehind := func(topic string) {
-		if replicates && !names.Ephemeral(topic) && rules.For(topic).Replicas > 1 {
+		// The search of many rules comes last, because it is the slowest check.
+		if note != nil && !names.Ephemeral(topic) && isUnreplicated(topic) && rules.For(topic).Replicas > 1 {
 			behind[topic] = true
 		}
 	}
 	for _, t := range in.o.Broker.Topics() {
-		if replicates && !t.IsReplicated() { // which is quicker than a search of many rules
-			markBehind(t.Name())
-		}
+		markBehind(t.Name())
 	}
 	for {
-		maps.DeleteFunc(behind, func(topic string, _ bool) bool {
-			t := in.o.Broker.FindTopic(topic)
-			return t == nil || t.IsReplicated()
-		})
-		in.o.Registry.SetNote(registry.ReplicatedNote, replicatedNote(rules, slices.Sorted(maps.Keys(behind))))
+		maps.DeleteFunc(behind, func(topic string, _ bool) bool { return !isUnreplicated(topic) })
+		in.o.Registry.SetNote(registry.ReplicatedNote, exceptBehind(note, slices.Sorted(maps.Keys(behind))))
 		var again <-chan time.Time
 		if len(behind) > 0 {
 			again = time.After(raisePause)

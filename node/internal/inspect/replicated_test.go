@@ -13,7 +13,7 @@ func TestNotesKeepTheirFormat(t *testing.T) {
 		{Pattern: "orders*", Policy: policy.Policy{"replicas": "3", "max-attempts": "2", policy.DeadLetter: "dead"}},
 		{Pattern: "orders.logs", Policy: policy.Policy{"replicas": "1"}},
 	})
-	if got := string(replicatedNote(rules, []string{"orders.late"})); got != storedNote {
+	if got := string(exceptBehind(replicatedNote(rules), []string{"orders.late"})); got != storedNote {
 		t.Errorf("got %q, want %q", got, storedNote)
 	}
 	for topic, want := range map[string]int{"orders": 3, "dead": 3, "orders.late": 1, "orders.logs": 1, "other": 1} {

@@ -70,7 +70,7 @@ func (ic *IdleChannels) count(passed time.Duration) (due []*queue.Channel) {
 		nodes := nodesWith(in.registry.View(), t.Name()) // nil if a stock nsqd has the topic, whose consumers are unknown
 		for _, c := range t.Channels() {
 			if uses, unused := t.Unused(c); unused && nodes != nil {
-				next[c] = unusedChannel{uses: uses, nodes: nodes, limit: in.policies.Rules().ForChannel(t.Name(), c.Name()).ChannelIdleDelete}
+				next[c] = unusedChannel{uses: uses, nodes: nodes, limit: in.policies.ForChannel(t.Name(), c.Name()).ChannelIdleDelete}
 			}
 		}
 	}

@@ -21,7 +21,7 @@ type index struct {
 	keepsMessages func() bool
 
 	mu     sync.RWMutex
-	shared map[string]*policy.Limits // of the other topics, by the numbers of the general rules that apply to them
+	shared map[string]*policy.Limits // of the other topics and their channels, by the numbers of the general rules that apply to them
 }
 
 // maxShared bounds index.shared, because clients choose the names that are looked up.
@@ -75,13 +75,19 @@ func (x *index) rulesOf(topic string) policy.Rules {
 }
 
 // For is like policy.Rules.For.
-func (x *index) For(topic string) policy.Limits {
+func (x *index) For(topic string) policy.Limits { return x.ForChannel(topic, "") }
+
+// ForChannel is like policy.Rules.ForChannel.
+func (x *index) ForChannel(topic, channel string) policy.Limits {
 	if t, found := x.named[topic]; found {
+		if channel != "" && t.rules().SinglesOut(topic, channel) {
+			return t.rules().ForChannel(topic, channel)
+		}
 		return t.limits()
 	}
 	key := make([]byte, 0, 32)
 	for i := range x.general {
-		if policy.Applies(x.general[i].Pattern, topic, "") {
+		if policy.Applies(x.general[i].Pattern, topic, channel) {
 			key = binary.AppendUvarint(key, uint64(i))
 		}
 	}
@@ -91,7 +97,7 @@ func (x *index) For(topic string) policy.Limits {
 	if known != nil {
 		return *known
 	}
-	limits := new(x.general.For(topic))
+	limits := new(x.general.ForChannel(topic, channel))
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if len(x.shared) < maxShared && topic != "" { // to rules without a dead-letter topic, "" looks like theirs

@@ -17,11 +17,14 @@ func TestIndexAgreesWithAllRules(t *testing.T) {
 	})
 	x := newIndex(rules)
 	for _, topic := range []string{"a", "b", "dead", "old", "other", "one", "order", "far", "z"} {
-		if x.For(topic) != rules.For(topic) || x.rulesOf(topic).ForChannel(topic, "c") != rules.ForChannel(topic, "c") {
-			t.Errorf("%s has another policy under %v", topic, x.rulesOf(topic))
+		for _, channel := range []string{"c", "", "d"} {
+			want := rules.ForChannel(topic, channel)
+			if x.ForChannel(topic, channel) != want || x.rulesOf(topic).ForChannel(topic, channel) != want {
+				t.Errorf("%s/%s has another policy under %v", topic, channel, x.rulesOf(topic))
+			}
 		}
 	}
-	if allocations := testing.AllocsPerRun(10, func() { x.For("outer") }); allocations > 0 {
+	if allocations := testing.AllocsPerRun(10, func() { x.For("outer"); x.ForChannel("outer", "c") }); allocations > 0 {
 		t.Errorf("a policy that other topics have too was parsed again, with %v allocations", allocations)
 	}
 	if got := x.rulesOf("b"); len(got) != 3 {

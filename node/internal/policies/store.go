@@ -66,6 +66,11 @@ func (p *Store) RulesOf(topic string) policy.Rules { return p.rules.Load().rules
 // For returns the effective policy of a topic.
 func (p *Store) For(topic string) policy.Limits { return p.rules.Load().For(topic) }
 
+// ForChannel returns the effective policy of a channel.
+func (p *Store) ForChannel(topic, channel string) policy.Limits {
+	return p.rules.Load().ForChannel(topic, channel)
+}
+
 // Replicas returns the distinct replica counts above 1 that the policies ask for. The caller must not change them.
 func (p *Store) Replicas() []int { return p.rules.Load().replicas() }
 
