@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,13 +27,13 @@ replicas = 3
 key = "bytes:0-4"
 `
 
-// startGuarded starts three nodes with guardPolicies and more, and returns them when each has its replicated journal.
-func startGuarded(t *testing.T, morePolicies string) []*process {
+// startGuarded starts three nodes with a config file, and returns them when each has its replicated journal.
+func startGuarded(t *testing.T, config string) []*process {
 	t.Helper()
 	if !*guard {
 		t.Skip("only with -guard")
 	}
-	return startReplicas(t, "--config="+tempFile(t, guardPolicies+morePolicies)).nodes
+	return startReplicas(t, "--config="+config).nodes
 }
 
 // createByPublishing creates n topics whose names begin with prefix, and leaves a message in each.
@@ -62,7 +63,7 @@ func createByPublishing(t *testing.T, node *process, prefix string, n int) (topi
 // messages are forwarded to their homes and relayed back.
 func TestOrderedTopicsGuard(t *testing.T) {
 	const topics, limit = 100, 2.7
-	nodes := startGuarded(t, "")
+	nodes := startGuarded(t, tempFile(t, guardPolicies))
 	plain, ordered := newTopicLoad(t, nodes, "plain", topics), newTopicLoad(t, nodes, "ordered", topics)
 	var ratios []float64
 	for range 3 * guardRounds { // three raft groups make a round vary more
@@ -119,21 +120,34 @@ func (l *topicLoad) cost() float64 {
 	return (cpuOf(l.t, l.nodes) - before).Seconds()
 }
 
+// startWithIdleTopics returns a mesh that has n ordered and n scheduled topics. The schedules come with a restart, when
+// their topics have homes. Otherwise the first two nodes would get those, and spend the test on moving some to the third.
+func startWithIdleTopics(t *testing.T, n int) []*process {
+	config := tempFile(t, guardPolicies+"[policy.\"daily*\"]\nkey = \"bytes:0-4\"\n")
+	nodes := startGuarded(t, config)
+	createByPublishing(t, nodes[0], "ordered", n)
+	policies := []byte(guardPolicies)
+	for _, topic := range createByPublishing(t, nodes[0], "daily", n) {
+		policies = fmt.Appendf(policies, "[policy.%s]\nschedule = \"0 3 * * *\"\n", topic)
+	}
+	if err := os.WriteFile(config, policies, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range nodes {
+		p.stop()
+	}
+	for _, p := range nodes {
+		p.start()
+	}
+	waitForNodes(t, len(nodes), nodes...)
+	return nodes
+}
+
 // TestIdleTopicsGuard compares an idle mesh that has many ordered and many scheduled topics with one that has one of each.
 // Both run at the same time, so that the machine's load affects both.
 func TestIdleTopicsGuard(t *testing.T) {
-	const many, limit = 2500, 2.0
-	start := func(topics int) []*process {
-		var schedules strings.Builder
-		for i := range topics {
-			fmt.Fprintf(&schedules, "[policy.daily%d]\nschedule = \"0 3 * * *\"\n", i)
-		}
-		nodes := startGuarded(t, schedules.String())
-		createByPublishing(t, nodes[0], "ordered", topics)
-		testkit.Wait(t, "all scheduled topics", func() bool { return strings.Count(get(t, nodes[0].lookupd("/topics")), "daily") == topics })
-		return nodes
-	}
-	small, large := start(1), start(many)
+	const many, limit = 2500, 1.7
+	small, large := startWithIdleTopics(t, 1), startWithIdleTopics(t, many)
 	time.Sleep(time.Minute) // for the first samples, and the snapshots of idle journals
 	smallBefore, largeBefore := cpuOf(t, small), cpuOf(t, large)
 	const period = 2 * time.Minute // in which each periodic task runs, Go's garbage collector too
