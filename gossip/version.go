@@ -8,12 +8,12 @@ import "fmt"
 
 // The versions of the protocol between nodes.
 const (
-	Protocol       = 8 // of this release
-	OldestProtocol = 7 // of 0.7.0
+	Protocol       = 9 // of this release
+	OldestProtocol = 8 // of 0.8.0
 )
 
 // ErrOutdated says why a node that speaks less than OldestProtocol is refused, and what to do.
-var ErrOutdated = fmt.Errorf("%w, from before release 0.7.0: take all nodes to 0.7.0 first, "+
+var ErrOutdated = fmt.Errorf("%w, from before release 0.8.0: take all nodes to 0.8.0 first, "+
 	"or stop all and upgrade them together", errRefused{refusedVersion})
 
 // isOutdated reports whether a node is too old for this mesh. All releases up to 0.4.0 send the version 1. A member that

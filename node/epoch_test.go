@@ -25,18 +25,15 @@ func (n *testNode) publishIn(e fence.Epoch, body string) error {
 func TestHomeRefusesWhatAProducerHasGivenUp(t *testing.T) {
 	for name, c := range map[string]struct {
 		settings policy.Policy
-		protocol int32
 		want     error
 	}{
-		"replace":                 {policy.Policy{"replace": "bytes:0-1"}, 0, fence.ErrGivenUp},
-		"replace and dedupe":      {policy.Policy{"replace": "bytes:0-1", "dedupe": "bytes:1-2"}, 0, fence.ErrGivenUp},
-		"without replace":         {policy.Policy{"key": "bytes:0-1"}, 0, nil},
-		"beside an older release": {policy.Policy{"replace": "bytes:0-1"}, 7, nil},
+		"replace":            {policy.Policy{"replace": "bytes:0-1"}, fence.ErrGivenUp},
+		"replace and dedupe": {policy.Policy{"replace": "bytes:0-1", "dedupe": "bytes:1-2"}, fence.ErrGivenUp},
+		"without replace":    {policy.Policy{"key": "bytes:0-1"}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				away, home, _ := awayAndHome(t, c.settings)
-				away.mesh.protocol.Store(c.protocol)
 				if err := errors.Join(away.publishIn(oldEpoch, "a1"), home.publishIn(newEpoch, "a3")); err != nil {
 					t.Fatal(err)
 				}

@@ -144,7 +144,7 @@ type marks uint8
 const (
 	forChannels marks = 1 << iota // a pattern for channels may have it
 	kept                          // clients rely on it, so it goes only when a user names it (promise.go)
-	protocol8                     // a node with an older protocol would ignore it
+	protocol9                     // a node with an older protocol would ignore it
 )
 
 // The groups of settings.
@@ -159,8 +159,8 @@ const (
 
 // Protocol returns the version of the protocol that all nodes must speak before the mesh may have the setting, or 0.
 func (s Setting) Protocol() int {
-	if s.marks&protocol8 != 0 {
-		return 8
+	if s.marks&protocol9 != 0 {
+		return 9
 	}
 	return 0
 }

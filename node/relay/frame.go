@@ -78,7 +78,7 @@ func appendLoad(b []byte, l queue.Load) []byte {
 	for _, n := range [...]int64{int64(l.Room), int64(l.Consumers), int64(l.Free), int64(l.Ahead), int64(l.Pace), int64(l.Delay), int64(healthy)} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
-	if l.OnlyTwins { // 0.7.0 does not read this far
+	if l.OnlyTwins { // the last field is optional
 		b = append(b, 1)
 	}
 	return b

@@ -118,12 +118,10 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 }
 
 // An envelope has envelopeMark in the place of a version, the origins of the dead letters among the messages, and the batch.
-// It is answered with a Fate. From epochProtocol on, epochMark and the epoch of the batch may precede it.
+// It is answered with a Fate. epochMark and the epoch of the batch may precede it.
 const (
 	envelopeMark = 3
 	epochMark    = 4
-
-	epochProtocol = 8
 )
 
 // appendEnvelope encodes a batch for another node, preceded by where the dead letters in it came from.

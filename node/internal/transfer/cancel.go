@@ -23,7 +23,7 @@ func (s *Sender) Cancel(e fence.Epoch, t *queue.Topic, id string) (outcome messa
 			return outcome, err
 		}
 		sh := &shipment{
-			Batch: Batch{Topic: t.Name(), Messages: []message.Message{{Body: id}}, Safety: p.Safety(), Epoch: s.epochToSend(e, p)},
+			Batch: Batch{Topic: t.Name(), Messages: []message.Message{{Body: id}}, Safety: p.Safety(), Epoch: epochToSend(e, p)},
 			kind:  cancelling, timeout: homeTimeout, home: p.Home,
 		}
 		if err = s.storeAtHome(t, sh, err, cancelHere); errors.Is(err, ErrNewHome) {

@@ -26,7 +26,7 @@ var ErrNewHome = errors.New("the topic's home has changed")
 // home changes meanwhile, it calls startOver.
 func (s *Sender) PublishAtHome(e fence.Epoch, t *queue.Topic, p *policy.Limits, batch []message.Message, reason error, startOver func() error) error {
 	sh := shipmentForHome(t, p, batch)
-	sh.Epoch = s.epochToSend(e, p)
+	sh.Epoch = epochToSend(e, p)
 	err := s.storeAtHome(t, sh, reason, func() error { return s.o.Fences.Put(e, t, batch) })
 	message.SetRepeats(batch, sh.detail)
 	if errors.Is(err, ErrNewHome) {
@@ -49,9 +49,9 @@ func shipmentForHome(t *queue.Topic, p *policy.Limits, batch []message.Message) 
 	return sh
 }
 
-// epochToSend returns the epoch that travels with a command to its home, or none if that needs none or may not know the format.
-func (s *Sender) epochToSend(e fence.Epoch, p *policy.Limits) fence.Epoch {
-	if e.AppliesUnder(p) && s.o.Peers.Protocol() >= epochProtocol {
+// epochToSend returns the epoch that travels with a command to its home, or none if the topic needs none.
+func epochToSend(e fence.Epoch, p *policy.Limits) fence.Epoch {
+	if e.AppliesUnder(p) {
 		return e
 	}
 	return fence.Epoch{}
