@@ -5,6 +5,7 @@ import (
 	"maps"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -29,7 +30,7 @@ type Lender struct {
 func (w *Witness) Remember(from Lender, d Delivery, outcome Outcome, delay time.Duration, now int64, inFlight int) {
 	if w.logs == nil {
 		w.logs = map[Lender]*answerLog{}
-		time.AfterFunc(answerLife, w.expire)
+		w.expireLater()
 	}
 	log := w.logs[from]
 	if log == nil {
@@ -80,6 +81,17 @@ func (w *Witness) Forget() {
 	w.olderFailures, w.newerFailures = nil, nil
 }
 
+// expireLater schedules expire. The witness is a part of its channel, so the timer holds it weakly,
+// or a deleted channel would stay in memory with its topic and its consumers' connections.
+func (w *Witness) expireLater() {
+	self := weak.Make(w)
+	time.AfterFunc(answerLife, func() {
+		if w := self.Value(); w != nil {
+			w.expire()
+		}
+	})
+}
+
 // expire drops the logs that have had no answer since its last call.
 func (w *Witness) expire() {
 	w.Mu.Lock()
@@ -89,7 +101,7 @@ func (w *Witness) expire() {
 		log.used = false
 	}
 	if len(w.logs) > 0 {
-		time.AfterFunc(answerLife, w.expire)
+		w.expireLater()
 	} else {
 		w.logs, w.olderFailures, w.newerFailures = nil, nil, nil
 	}
