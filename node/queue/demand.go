@@ -17,6 +17,7 @@ func (s *Subscription) SetDemand(n int) Restraint {
 	c.mu.Lock()
 	s.polls, s.demand = true, int32(n)
 	s.capacityChanged()
+	s.taker.SetMayHaveEnded(s.readyCount == 0)
 	if n == 0 {
 		c.dealer.Sleep(&s.taker)
 	}

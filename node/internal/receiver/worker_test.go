@@ -146,6 +146,19 @@ func TestNamedWorkerThatKeepsFailingIsSlowed(t *testing.T) {
 	})
 }
 
+func TestWorkerThatHasEndedDoesNotSlowTheNext(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, n *testNode) {
+		n.publish("good")
+		n.wantCause(Accepted, finish, n.want(pollOf("first", 1, 0), "good")...)
+		n.want(pollOf("first", 1, 0), "")
+		n.publish(strings.Repeat("bad ", 30))
+		for range 30 {
+			n.wantCause(Accepted, after(Fail, time.Hour), n.want(pollOf("second", 1, 0), "bad")...)
+			sleepFor(10 * time.Millisecond)
+		}
+	})
+}
+
 func TestBrokenWorkerHoldsUpNoOtherBehindItsProxy(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, n *testNode) {
 		startBrokenAndHealthy(n, "")
@@ -207,6 +220,40 @@ func TestPoisonIsFoundWithoutTakingOthersAlong(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSuspectHoldsUpOnlyOneOfTheHandlersWithOwnNames(t *testing.T) {
+	inBubble(t, &policy.Limits{MaxAttempts: 3}, func(t *testing.T, n *testNode) {
+		var done tally
+		for handler := range 10 {
+			n.work(pollOf(fmt.Sprint("w-", handler), 1, time.Minute), func(_ context.Context, batch []got) {
+				if batch[0].body == "good" {
+					n.answer(finish, batch...)
+					done.add("good")
+				}
+			})
+		}
+		n.publish(numbered("unanswered", 5))
+		for sent := 1; sent <= 100; sent++ {
+			if n.publish("good"); done.read()["good"] != sent {
+				t.Fatalf("good job %d has to wait", sent)
+			}
+			sleepFor(jobTimeout / 10)
+		}
+	})
+}
+
+// Any other job might crash the process, and so take the suspect's last attempt.
+func TestSuspectIsAloneAmongThePollsOfOneName(t *testing.T) {
+	inBubble(t, &policy.Limits{MaxAttempts: 2}, func(t *testing.T, n *testNode) {
+		n.publish("suspect")
+		n.want(pollOf("w", 1, 0), "suspect")
+		lastAttempt := n.want(pollOf("w", 1, time.Minute), "suspect")
+		n.publish("poison")
+		n.want(pollOf("w", 1, 0), "")
+		n.wantCause(Accepted, finish, lastAttempt...)
+		n.want(pollOf("w", 1, 0), "poison")
+	})
 }
 
 func TestTrialHoldsUpNoOtherWorkerBehindTheProxy(t *testing.T) {

@@ -26,6 +26,10 @@ type Taker struct {
 	isTwin   bool          // it counts in Dealer.twins
 	since    time.Duration // when it was woken, or last came for messages
 
+	// mayHaveEnded is set for a consumer that polls, if it holds nothing and its last poll was empty.
+	// It has no connection whose end would show that it is gone.
+	mayHaveEnded bool
+
 	inLine, asHolder entry
 
 	record
@@ -37,17 +41,22 @@ func (t *Taker) Room() int { return t.room }
 // Granted returns how many messages the taker may fetch now.
 func (t *Taker) Granted() int { return t.granted }
 
+// SetMayHaveEnded records whether a consumer that polls has gone away without messages.
+func (t *Taker) SetMayHaveEnded(may bool) { t.mayHaveEnded = may }
+
 // Join adds a consumer in a zone. timeout is the time that it has for a message.
 func (d *Dealer) Join(t *Taker, w Waker, zone int, timeout time.Duration) {
 	*t = Taker{waker: w, zone: zone, inLine: entry{taker: t}, asHolder: entry{taker: t}}
 	t.window.timeout = timeout
 	d.consumers++
+	d.witness.forgetIfEnded()
 }
 
 // JoinNode adds another node at a distance. It has no room until it reports its load.
 func (d *Dealer) JoinNode(t *Taker, w Waker, distance int) {
 	*t = Taker{waker: w, zone: distance, node: &Load{}, asHolder: entry{taker: t}}
 	d.nodes = append(d.nodes, t)
+	d.witness.forgetIfEnded()
 }
 
 // Leave removes a taker that has joined.

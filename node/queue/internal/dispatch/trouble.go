@@ -86,3 +86,11 @@ const witnessLife = time.Minute
 func (w witness) succeededSince(since time.Duration) bool {
 	return w.taker != nil && w.taker.waker != nil && w.taker.trouble.isHealthy() && w.at > since
 }
+
+// forgetIfEnded is called when a taker joins, which may be the next run of the witness's program.
+// Until then the witness counts, because it may only be sleeping or polling another node.
+func (w *witness) forgetIfEnded() {
+	if w.taker != nil && w.taker.mayHaveEnded {
+		*w = witness{}
+	}
+}
