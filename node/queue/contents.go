@@ -41,6 +41,7 @@ import (
 //	Finish             in flight            gone                                          Finished
 //	requeue, timeout   in flight            memory or, if that is full, its store         Kept, and Requeued if it leaves
 //	  with a delay     in flight            deferred or, if that is long, its journal     Kept, or Requeued if it leaves
+//	returned unseen    in flight            the head of memory, or its store              Kept, and Returned if it leaves
 //	its delay ends     deferred             as for a requeue, or parked behind its key    Requeued if it leaves
 //	no attempt left    in flight, memory    gone, or first in flight as a dead letter     Finished, once it is gone
 //	drop, expiry       any place            gone                                          Finished

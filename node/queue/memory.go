@@ -150,9 +150,16 @@ func (m *memoryQueue) push(batch []message.Message, shared *block) {
 	shared.releaseAll()
 }
 
-// pushFront puts back a batch that was taken.
+// pushFront puts back a batch that was taken, and sends readers with a bookmark back to the front.
 func (m *memoryQueue) pushFront(batch []message.Message) {
-	later := m.takeAll()
+	m.released += uint64(m.count) // as in takeAll
+	m.prepend(batch)
+}
+
+// prepend is like pushFront, but lets readers go on, so that frequent calls cannot starve a search.
+func (m *memoryQueue) prepend(batch []message.Message) {
+	later := *m
+	*m = memoryQueue{released: later.released}
 	m.push(batch, nil)
 	if m.tail == nil {
 		m.head = later.head

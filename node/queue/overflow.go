@@ -52,6 +52,11 @@ func (q *contents) fitting(batch []message.Message, from *fanOut) int {
 	if q.available() > 0 || q.bypassesMemory() {
 		return 0
 	}
+	return q.withinLimits(batch, from)
+}
+
+// withinLimits is fitting for messages that may overtake those in the stores. q.mu is held.
+func (q *contents) withinLimits(batch []message.Message, from *fanOut) int {
 	n := int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
 	if limit := q.options.MemQueueBytes; limit > 0 {
 		size := q.memory.bytes
@@ -106,6 +111,24 @@ func (q *contents) overflow(rest []message.Message) error {
 	return err
 }
 
+// mustKeepLoaded reports whether messages that come back stay in memory beyond its limits. They do
+// without a disk queue, and if keys must keep their order, a running move must find the messages,
+// or a stop is saving them. q.mu is held.
+func (q *contents) mustKeepLoaded() bool {
+	return q.disk == nil || q.hasKeys() || q.movingOut > 0 || q.options.stopping.Load()
+}
+
+// putBack returns messages to the head of memory or, beyond its limits, to the head of their
+// journals. A disk queue can only append, so the caller must requeue the rest. q.mu is held.
+func (q *contents) putBack(batch []message.Message) (rest []message.Message) {
+	n := len(batch)
+	if !q.mustKeepLoaded() {
+		n = q.withinLimits(batch, nil)
+	}
+	q.memory.prepend(batch[:n])
+	return q.returnDurable(batch[n:], Returned)
+}
+
 // requeueAndUnlock appends messages that were here before, and unlocks. It loses none: if the disk refuses them, or the queue is ephemeral,
 // they stay in memory beyond its limits. Those with a due time go to the disk queue, to wait there.
 func (q *contents) requeueAndUnlock(requeue []message.Message) {
@@ -117,8 +140,7 @@ func (q *contents) requeueAndUnlock(requeue []message.Message) {
 		q.memory.pushFront(requeue)
 		requeue = nil
 	}
-	// Nothing goes to disk if keys must keep their order, a running move must find the messages, or a stop is saving them.
-	if q.disk == nil || q.hasKeys() || q.movingOut > 0 || q.options.stopping.Load() {
+	if q.mustKeepLoaded() {
 		q.memory.push(requeue, nil)
 		q.pushLoaded(delayed)
 		delayed = nil
