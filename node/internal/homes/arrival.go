@@ -99,7 +99,12 @@ func (a arrival) checkOffer() error {
 	}
 	// Messages from before the topic had a home must leave first, because a failed copy is dropped with all that is here.
 	if !a.part.IsHidden() && len(a.part.Filled()) > 0 {
-		h.o.Mover.Evict(a.Topic, to.journal(), move.Location{Node: a.record.at.id, Journal: a.record.at.journal()})
+		home := a.record.at
+		h.o.Mover.Evict(a.Topic, move.Eviction{
+			Journal: to.journal(),
+			To:      move.Location{Node: home.id, Journal: home.journal()},
+			Needed:  func() bool { return h.recordOf(a.Topic).at == home }, // later it would empty the new home
+		})
 		return errors.New("its own messages of the topic move to the present home first")
 	}
 	return nil

@@ -80,7 +80,7 @@ type state struct {
 
 	busy     atomic.Bool // a goroutine runs reconcile for the topic
 	changed  atomic.Bool // the topic has changed since that goroutine last checked it
-	eviction atomic.Pointer[eviction]
+	eviction atomic.Pointer[Eviction]
 	progress atomic.Pointer[api.Move] // nil while nothing moves
 }
 

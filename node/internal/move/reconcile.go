@@ -87,7 +87,7 @@ func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, 
 	switch evict, p := s.eviction.Swap(nil), t.Policy(); {
 	case m.o.Broker.Refusal() != nil: // no task, because the node drains or stops
 	case evict != nil:
-		return func(l durable.Log) bool { return l.JournalName() == evict.journal && l.Movable() }, evict.to
+		return evict.covers, evict.To
 	case t.Away() && p != nil && !p.Replace.IsZero():
 		return durable.Log.Misplaced, Location{}
 	case sink != "":
@@ -98,13 +98,22 @@ func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, 
 	return func(durable.Log) bool { return false }, Location{}
 }
 
-type eviction struct {
-	journal string
-	to      Location
+// Eviction asks to move a topic's messages out of a journal that this node leads.
+type Eviction struct {
+	Journal string
+	To      Location
+
+	// Needed reports whether the reason for the request still holds. It is asked before each log
+	// moves, because the request may have waited behind other moves.
+	Needed func() bool
 }
 
-// Evict schedules a single attempt to move a topic's messages out of a journal that this node leads.
-func (m *Mover) Evict(topic, journalName string, to Location) {
-	m.stateOf(topic).eviction.Store(&eviction{journalName, to})
+func (e *Eviction) covers(l durable.Log) bool {
+	return l.JournalName() == e.Journal && l.Movable() && e.Needed()
+}
+
+// Evict schedules a single attempt at an eviction.
+func (m *Mover) Evict(topic string, e Eviction) {
+	m.stateOf(topic).eviction.Store(&e)
 	m.schedule(topic)
 }
