@@ -77,6 +77,10 @@ type Cursor struct {
 	requeued  requeued
 	parking
 
+	// justReturned counts the messages that Return has put at the start of front since the last read.
+	// A channel returns its messages in order but in several calls, so the next ones follow these.
+	justReturned int
+
 	picked map[message.ID]uint64 // the numbers of the latest batch of Pick
 
 	changes         []change // that have yet to be proposed, in order of time. One with number 0 is void
@@ -282,7 +286,7 @@ func (c *Cursor) Update(batch []message.Message) {
 	}
 }
 
-// Return takes back messages that no consumer got, to deliver them before the unread ones, or when they are due. It returns those that do
+// Return takes back messages that no consumer got, to deliver them before all others, or when they are due. It returns those that do
 // not belong to this cursor.
 func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
 	return c.takeBack(batch, false)
@@ -298,7 +302,7 @@ func (c *Cursor) Requeue(batch []message.Message) (others []message.Message) {
 // messages that this cursor had not lent.
 func (c *Cursor) takeBack(batch []message.Message, requeue bool) (others []message.Message) {
 	now := c.topic.clock().Now()
-	var toPark, inTurn []pending
+	var toPark, inTurn, first []pending
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	for i, m := range batch {
@@ -316,9 +320,11 @@ func (c *Cursor) takeBack(batch []message.Message, requeue bool) (others []messa
 		case requeue:
 			c.requeued.push(p, c.topic.released)
 		default:
-			c.front = append(c.front, p)
+			first = append(first, p)
 		}
 	}
+	at := min(c.justReturned, len(c.front)) // some may have been dropped
+	c.front, c.justReturned = slices.Insert(c.front, at, first...), at+len(first)
 	if len(inTurn) > 0 {
 		c.redeliver.add(append(inTurn, c.front...))
 		c.front = nil

@@ -189,6 +189,7 @@ func (c *Cursor) peek(parkedToo bool) (pending, origin) {
 
 // advance moves past the message that peek has returned. Topic.mu is held.
 func (c *Cursor) advance(where origin) {
+	c.justReturned = 0
 	if where == inFront {
 		c.front = c.front[1:]
 	} else {

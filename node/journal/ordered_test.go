@@ -39,6 +39,25 @@ func TestOrderedCursorDeliversByNumberAndLoadsAgain(t *testing.T) {
 	}
 }
 
+func TestReturnedMessagesKeepTheirPlaces(t *testing.T) {
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
+	topic.SetOpen(true)
+	c := subscribe(t, topic, "billing").cursor
+	bodies := []string{"a", "b", "c", "d", "e"}
+	publish(t, topic, bodies...)
+	for _, n := range []int{4, 2, 5} {
+		taken, err := c.Take(n)
+		var got []string
+		for i := range taken {
+			got = append(got, taken[i].Body)
+			c.Return(taken[i : i+1])
+		}
+		if err != nil || !slices.Equal(got, bodies[:n]) {
+			t.Fatalf("got %q and %v, want %q", got, err, bodies[:n])
+		}
+	}
+}
+
 func TestAllMessagesInFlightAreTriedAndNoRequeuedOne(t *testing.T) {
 	const inFlight = 60_000
 	topic := open(t, t.TempDir(), Options{}).topic("orders")

@@ -284,11 +284,15 @@ func (in *intake) account(now int64) {
 // isDeserted reports whether the consumers have left, or a user has paused the channel.
 func (in *intake) isDeserted() bool { return !in.hasTakers() && in.channel.pausedBy&^paused == 0 }
 
-// giveBack frees the memory that the channel has taken for consumers that take nothing any more. It adds the waiting
-// messages to requeue, for requeueAndUnlock to store them.
+// giveBack frees the memory that the channel has taken for consumers that take nothing any more. Durable messages
+// return to their places in the journals. A disk queue can only append, so the others are added to requeue, for
+// requeueAndUnlock to store them.
 func (in *intake) giveBack(requeue []message.Message, now int64) []message.Message {
 	q := &in.channel.contents
 	if !in.onDemand || !in.isDeserted() || now-q.inFlight.used < stuckAfter {
+		return requeue
+	}
+	if q.movingOut > 0 { // a running move must find the messages
 		return requeue
 	}
 	in.onDemand = false
@@ -296,7 +300,9 @@ func (in *intake) giveBack(requeue []message.Message, now int64) []message.Messa
 		q.unload(readAhead, Returned)
 		q.rewindStores()
 	} else if q.isMemoryShort() {
-		return append(q.memory.extract(q.memory.count, nil), requeue...)
+		others := q.returnDurable(q.memory.extract(q.memory.count, nil), Returned)
+		q.sendAnswers() // now, so that the messages in requeue line up behind them
+		return append(others, requeue...)
 	}
 	return requeue
 }
