@@ -42,6 +42,9 @@ func Plan(seed uint64) Script {
 	if p.IntN(4) == 0 {
 		p.employPollers()
 	}
+	if p.nodes <= 5 && p.IntN(20) == 0 {
+		p.abandonTwice()
+	}
 	p.take(pick(p, publishing...))
 	if p.keying != "" && p.IntN(3) > 0 {
 		p.keepKeysBusy()
@@ -94,6 +97,28 @@ func (p *planner) letExpire() {
 	p.add("publish node=NODE topic=offers count=5")
 	p.add("wait for=35s")
 	p.add("look")
+}
+
+// abandonTwice lets a consumer crash with messages that have one attempt left, which makes them
+// suspects. The next consumer finishes the first of them, and crashes with a group of the others.
+// They get a topic of their own, because the model can judge only a sole consumer.
+func (p *planner) abandonTwice() {
+	requeues := pick(p, true, false)
+	p.add("policy node=NODE topic=uploads %s max-attempts=2 requeue-on-disconnect=%t", p.storage, requeues)
+	p.add("create topic=uploads channel=billing")
+	p.add("wait for=6s")
+	p.add("publish node=NODE topic=uploads count={4,8} by=tcp-batch")
+	p.add("consume id=6 node=NODE topic=uploads ready=8 answer=ignore")
+	p.add("wait for=2s")
+	p.add("close id=6 how=abruptly")
+	if !requeues {
+		p.add("wait for=%v", msgTimeout)
+	}
+	p.add("wait for=2s")
+	p.add("consume id=6 node=NODE topic=uploads ready={2,8} work=2s")
+	p.add("wait for=2500ms")
+	p.add("close id=6 how=abruptly")
+	p.add("wait for=%v", msgTimeout) // a fault would excuse a node that gives them up
 }
 
 // take makes a move, and half of the time lets some time pass.
