@@ -8,10 +8,54 @@ const (
 	maxHintChanges = 128 // more changes than that hardly ever fit
 )
 
+// A consumer that starts right after the first publish asks for the topic once, and then not for a
+// minute. So in a small mesh, a new topic does not wait for hintPause. A token bucket limits such
+// urgent broadcasts, so that thousands of new topics still share a few.
+const (
+	smallMesh   = 31 // live nodes; beyond that, each node also passes a broadcast on
+	urgentEvery = 10 * time.Millisecond
+	urgentBurst = 200
+)
+
 // hints builds the broadcasts that announce changes in the own document.
 type hints struct {
-	announced digestEntry // the version that the last one announced
+	// announced is the version that the last broadcast announced, and at is when that was sent.
+	announced digestEntry
 	at        instant
+
+	// urgent is set while a new topic of a small mesh has yet to be announced.
+	urgent bool
+	// fullAt is when the bucket for urgent broadcasts will be full again. Each one adds urgentEvery.
+	fullAt instant
+}
+
+// hurryIfNewTopic makes the next broadcast urgent, if writing a key adds a producer to a topic's
+// lookups. r.mu is held.
+func (r *Registry) hurryIfNewTopic(k string) {
+	if isTopic := k[0] == kindTopic || k[0] == kindNsqdTopic; !isTopic || r.own.has(k) {
+		return
+	}
+	live := 0
+	for _, d := range r.docs.all {
+		if d.alive {
+			live++
+		}
+		if live > smallMesh {
+			return
+		}
+	}
+	r.hints.urgent = true
+}
+
+// due returns the earliest time for the next broadcast.
+func (h *hints) due() instant {
+	switch {
+	case h.at == 0:
+		return 0
+	case h.urgent:
+		return h.fullAt - urgentBurst*urgentEvery
+	}
+	return h.at + hintPause
 }
 
 // next returns the broadcast that is due for a document, nil for none. The first change after a quiet time is sent at once. A
@@ -21,9 +65,12 @@ func (h *hints) next(d *document, c *clock) []byte {
 		return nil
 	}
 	now := c.now()
-	if next := h.at + hintPause; h.at != 0 && now < next {
-		c.schedule(next)
+	if due := h.due(); now < due {
+		c.schedule(due)
 		return nil
+	}
+	if h.urgent {
+		h.urgent, h.fullAt = false, max(h.fullAt, now)+urgentEvery
 	}
 	from := h.announced.version
 	if h.announced.generation != d.generation {

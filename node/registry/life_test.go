@@ -8,7 +8,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -120,16 +119,16 @@ func TestBroadcastsCoalesceChanges(t *testing.T) {
 		if deliver() != 1 {
 			t.Error("the first change after a quiet time waits")
 		}
-		for _, name := range []string{"a", "b", "c"} {
-			r.SetTopic(name, with())
+		for _, channel := range []string{"a", "b", "c"} {
+			r.SetTopic("t", with(channel))
 		}
 		if deliver() != 0 {
 			t.Error("changes in a burst do not wait for each other")
 		}
 		time.Sleep(hintPause)
 		synctest.Wait()
-		if deliver() != 1 || !slices.Equal(other.View().Topics(), []string{"a", "b", "c", "t"}) {
-			t.Errorf("a burst led to %v", other.View().Topics())
+		if deliver() != 1 || !other.Known("t", "c") {
+			t.Error("the changes of a burst did not arrive in one broadcast")
 		}
 		time.Sleep(2 * time.Second)
 		if deliver() != 0 {

@@ -205,6 +205,7 @@ func (r *Registry) put(k, value string, life time.Duration) {
 	if life != noExpiry {
 		e.expires = r.clock.now() + life
 	}
+	r.hurryIfNewTopic(k)
 	r.write(k, e)
 }
 
