@@ -28,7 +28,7 @@ type arrival struct {
 	ranAlone bool                  // what it would impose on a mesh (Config.Imposes) dates from an earlier run
 
 	mu       sync.Mutex
-	attempts map[netip.AddrPort]attempt // the last one at each address, until done
+	attempts map[netip.AddrPort]attempt // the last one at each address; once done, only refusals are added
 }
 
 // attempt is the result of a join.
@@ -68,13 +68,31 @@ func failedAttempt(t target, err error) attempt {
 	return attempt{unanswered, why}
 }
 
-// record keeps the result of a join attempt during startup, to decide whether this node is the first of its mesh.
+// record keeps the result of a join attempt during startup, to decide whether this node is the first
+// of its mesh. Later it keeps only refusals, for SeedRefusal.
 func (a *arrival) record(addr netip.AddrPort, result attempt) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.done.Load() {
+	if !a.done.Load() || result.outcome == turnedAway {
 		a.attempts[addr] = result
+	} else {
+		delete(a.attempts, addr)
 	}
+}
+
+// SeedRefusal names a seed that has refused this node's last attempt to join, and the reason. It
+// returns "" if there is none.
+func (m *Mesh) SeedRefusal() string {
+	seeds := m.knownSeeds()
+	slices.SortFunc(seeds, netip.AddrPort.Compare)
+	m.arrival.mu.Lock()
+	defer m.arrival.mu.Unlock()
+	for _, seed := range seeds {
+		if last := m.arrival.attempts[seed]; last.outcome == turnedAway {
+			return fmt.Sprintf("%s (%s)", seed, last.why)
+		}
+	}
+	return ""
 }
 
 func (a *arrival) refusal() error {

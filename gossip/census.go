@@ -40,6 +40,9 @@ type census struct {
 
 	complete bool // no member is missing without a goodbye
 	hasPeers bool // some member is alive
+
+	// These say whether some other member that is not a sidecar is alive, and whether one is gone.
+	permanentAlive, permanentGone bool
 }
 
 // update regroups the members into live and missing ones, if they have changed or the lists are old. The joiner picks
@@ -62,6 +65,10 @@ func (c *census) update(n *node) {
 func (c *census) add(r *record) {
 	p := r.shown
 	t := target{p.addr, p.id}
+	if !p.sidecar && p.addr.Port() != 0 {
+		c.permanentAlive = c.permanentAlive || r.status.Alive()
+		c.permanentGone = c.permanentGone || !r.status.Alive()
+	}
 	if c.takenAt.Sub(r.missedRestartAt) < missedRestartUntil && !r.lastRun.left {
 		c.missedRestarts = append(c.missedRestarts, r.missedRestartAt)
 	}

@@ -119,6 +119,9 @@ func TestSimSeedOfAnotherMeshIsRefused(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		s.waitConverged(time.Second, a, b)
 		s.waitConverged(time.Second, x, y)
+		if got := y.SeedRefusal(); got != "10.0.0.1:4155 (it belongs to another mesh)" || b.SeedRefusal() != "" {
+			t.Errorf("the refused node reports %q, and a node of the other mesh %q", got, b.SeedRefusal())
+		}
 		for _, l := range []*logRecorder{&log, &theirs} {
 			if n := l.count("refused a node of another mesh"); n != 1 || l.count("push/pull") != 0 {
 				t.Errorf("refusal logged %d times, want once and no push/pull error: %s", n, strings.Join(l.text, ""))

@@ -94,12 +94,14 @@ func (j *joiner) hurried() bool {
 	return len(j.cfg.Seeds) > 0 && time.Since(j.began) < hurryFor && j.table.countReachable() == 0
 }
 
-// unmetSeeds returns the seed addresses that no live member has, and that are worth a join. Unless this node is alone,
-// it skips those that lately answered without being a member's, such as a load balancer.
+// unmetSeeds returns the seed addresses that no live member has, and that are worth a join. It skips
+// those that lately answered without being a member's, such as a load balancer, unless this node has
+// lost its mesh. The company of sidecars does not count then: servers that return on empty disks
+// know nobody, and must be found before the id of their new mesh is final.
 func (j *joiner) unmetSeeds(seeds []netip.AddrPort) (unmet []target) {
-	alone := j.table.countReachable() == 0
+	lost := j.table.countReachable() == 0 || (j.cfg.Sidecar && j.census.permanentGone && !j.census.permanentAlive)
 	for _, s := range seeds {
-		if !j.census.alive[s] && (alone || time.Since(j.nonMembers[s]) > nonMemberRetry) {
+		if !j.census.alive[s] && (lost || time.Since(j.nonMembers[s]) > nonMemberRetry) {
 			unmet = append(unmet, target{addr: s})
 		}
 	}
@@ -124,7 +126,7 @@ func (j *joiner) joinAll(ms *membership, targets []target) {
 	nonMember := make([]bool, len(targets))
 	var joins sync.WaitGroup
 	for i, t := range targets {
-		joins.Go(func() { nonMember[i] = j.join(ms, t.addr, t.id) && !j.listedAt(t.addr) })
+		joins.Go(func() { nonMember[i] = j.join(ms, t.addr, t.id) && !j.listedAt(t.addr) && !j.leftFrom(t.addr) })
 	}
 	joins.Wait()
 	maps.DeleteFunc(j.nonMembers, func(_ netip.AddrPort, at time.Time) bool { return time.Since(at) > nonMemberRetry })
@@ -171,6 +173,12 @@ func (j *joiner) join(ms *membership, addr netip.AddrPort, id string) (answered 
 func (j *joiner) listedAt(addr netip.AddrPort) (listed bool) {
 	j.table.each(func(r *record) { listed = listed || (r.shown.listed && r.status != Dead && r.shown.addr == addr) })
 	return listed
+}
+
+// leftFrom reports whether a member at that address has said goodbye. It still answers while it stops.
+func (j *joiner) leftFrom(addr netip.AddrPort) (left bool) {
+	j.table.each(func(r *record) { left = left || (r.status == Left && r.shown.addr == addr) })
+	return left
 }
 
 // logJoinFailure logs once a minute why a node that is alone cannot join.

@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -237,6 +238,55 @@ func TestSimSeedThatIsNoMemberIsRarelyRetried(t *testing.T) {
 			t.Errorf("%d bytes of push/pull in three minutes", sent)
 		}
 	})
+}
+
+// balance passes the connections to one address on to another, until the returned listener is closed.
+func (s *sim) balance(ip, to string) net.Listener {
+	host := s.net.Host(ip)
+	l, err := host.Listen(ip + ":4155")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	pipe := func(from, to net.Conn) {
+		_, _ = io.Copy(to, from)
+		_ = to.Close()
+	}
+	go acceptAll(l, func(client net.Conn) {
+		backend, err := host.Dial(context.Background(), to+":4155")
+		if err != nil {
+			_ = client.Close()
+			return
+		}
+		go pipe(client, backend)
+		go pipe(backend, client)
+	})
+	return l
+}
+
+func TestSimRunningNodesMeetARecreatedServer(t *testing.T) {
+	const server, balancer = "10.0.0.1", "10.0.9.9"
+	for name, test := range map[string]struct {
+		seed     string
+		sidecars bool
+	}{
+		"sidecars":                        {server, true},
+		"sidecars behind a load balancer": {balancer, true},
+		"ordinary nodes":                  {server, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 5, func(s *sim) {
+				defer s.balance(balancer, server).Close()
+				old := s.start("server", server, seededBy(server))
+				agent := func(c *Config) { c.Seeds, c.Sidecar = []string{test.seed + ":4155"}, test.sidecars }
+				a, b := s.start("a", "10.0.0.2", agent), s.start("b", "10.0.0.3", agent)
+				s.waitOneID(3*time.Minute, true, old, a, b)
+				old.stop()
+				time.Sleep(3 * time.Second)
+				recreated := s.start("server", server, func(c *Config) { c.ID, c.Seeds = "id-recreated", nil })
+				s.waitOneID(5*time.Second, true, recreated, a, b)
+			})
+		})
+	}
 }
 
 func TestSimAMemberThatIsForgottenIsNotLookedFor(t *testing.T) {
