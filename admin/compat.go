@@ -83,3 +83,13 @@ func (s *Safeties) Of(topic string, addresses []string) Safety {
 	}
 	return s.of(topic, nodes)
 }
+
+// DescribeLiteral says which nodes may have missed other spellings of a text. It is empty if there are none.
+//
+// Deprecated: every member finds all spellings.
+func DescribeLiteral(f *api.Found) string {
+	if len(f.Literal) == 0 {
+		return ""
+	}
+	return "the earlier release on " + JoinNames(f.Literal) + " finds a text only as it is stored, with its escapes and spaces"
+}

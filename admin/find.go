@@ -147,14 +147,6 @@ func DescribeLetterAs(l *api.Letter, format func(time.Time) string) string {
 	return text
 }
 
-// DescribeLiteral says which nodes may have missed other spellings of a text. It is empty if there are none.
-func DescribeLiteral(f *api.Found) string {
-	if len(f.Literal) == 0 {
-		return ""
-	}
-	return "the earlier release on " + JoinNames(f.Literal) + " finds a text only as it is stored, with its escapes and spaces"
-}
-
 // DescribeProgress says how far a search has come.
 func DescribeProgress(f *api.Found) string { return DescribeProgressAs(f, localTime) }
 

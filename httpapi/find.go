@@ -112,6 +112,8 @@ func parseSearch(q *params) node.Search {
 			q.fail(invalidArg("state", "state %.100q %v", text, err))
 		}
 	}
+	// The dead-letter commands of every release search this way, and drop what they find.
+	s.OwnFields = slices.Equal(s.States, []string{api.Dead}) && !q.isOn("nested")
 	if s.Channel != "" && len(s.States) == 1 && s.States[0] == api.Retained {
 		q.fail(invalidArg("state", "retained messages are in no channel: search the whole topic"))
 	}

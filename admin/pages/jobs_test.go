@@ -40,7 +40,7 @@ func TestListsMarkSchedulesAndNoTileRepeatsAnother(t *testing.T) {
 func withJob(state string, days int64) fakeNode {
 	place := api.Location{Node: "n1", Channel: "billing", State: state, LeftMs: days * 24 * time.Hour.Milliseconds()}
 	job := api.FoundMessage{Topic: "orders", ID: "00000000000000a1", JobID: "<b>7", Body: new("{}"), Places: []api.Location{place}}
-	return singleNode(fakeNode{"GET /messages/find": api.Found{Messages: []api.FoundMessage{job}, Literal: []string{"n2"}}})
+	return singleNode(fakeNode{"GET /messages/find": api.Found{Messages: []api.FoundMessage{job}}})
 }
 
 func TestAJobOffersWhatItsStateAllows(t *testing.T) {
@@ -79,9 +79,6 @@ func TestTheDialogOfAMoveSaysThatADelayEnds(t *testing.T) {
 
 func TestPagesSayWhatAnEarlierReleaseCannotDo(t *testing.T) {
 	pages := site(t, withJob(api.Deferred, 1), admin.Operator)
-	if text, _ := read(t, pages, "/messages?text=7"); !strings.Contains(text, "release on n2 finds a text only as it is stored") {
-		t.Errorf("after a search: %s", text)
-	}
 	if text := send(t, pages, "/actions/reschedule-job", "topic=orders&id=00000000000000a1&due=2h"); !strings.Contains(text, "release is too old") {
 		t.Errorf("after a reschedule: %s", text)
 	}

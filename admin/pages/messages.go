@@ -85,6 +85,7 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 	}
 	q.Set("max", strconv.Itoa(messagesShown))
 	q.Set("timeout", searchTime)
+	q.Set("nested", "true") // so that a text finds the same dead letters on each tab
 	found, err := p.Admin.Find(v.ctx(), q)
 	if why, bad := admin.BadSearch(err); bad {
 		body.Problem = capital(why) + "."
@@ -95,9 +96,6 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 	body.Missing, body.Progress = found.Missing, admin.DescribeProgressAs(found, v.FullTime)
 	if found.Withheld {
 		body.Progress += " " + capital(admin.LettersWithheld) + "."
-	}
-	if note := admin.DescribeLiteral(found); note != "" {
-		body.Progress += " " + capital(note) + "."
 	}
 	if v.param("next") != "" {
 		body.First = v.firstPage()

@@ -138,7 +138,7 @@ func (p *Pages) findMessages(v *visit, body *search) error {
 		} else if err != nil {
 			return err
 		}
-		body.Partial = found.Next != "" || len(found.Missing) > 0 || len(found.Literal) > 0
+		body.Partial = found.Next != "" || len(found.Missing) > 0
 		if body.Messages = mapSlice(found.Messages, p.messageMatch); len(body.Messages) > 0 {
 			break
 		}

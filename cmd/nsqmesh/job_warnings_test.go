@@ -31,3 +31,16 @@ func TestCommandsSayWhatTheyDoToJobs(t *testing.T) {
 	o.publish(0, "t", "order", 20)
 	o.await(1, "no recent body has an id for replace=/ID", "status", "--strict")
 }
+
+func TestDeadLetterCommandsMatchOnlyALettersOwnFields(t *testing.T) {
+	t.Parallel()
+	o := startOperator(t)
+	o.setPolicy("t", "max-attempts=1 dead-letter-topic=dead")
+	o.consume(0, "t", "c", func(m *nsq.Message) { m.RequeueWithoutBackoff(0) })
+	o.post(0, "/pub?topic=t", `{"test": true}`)
+	o.post(0, "/pub?topic=t", `{"test":false,"note":"{\"test\":true}"}`)
+	o.await(0, "^2 dead letters would be dropped", "dead-letter", "drop", "dead", "--all", "--preview")
+
+	o.says(0, "dropped 1 dead letter", "dead-letter", "drop", "dead", `--text="test":true`)
+	o.says(0, `"test": false`, "message", "find", "dead", `"test":true`, "--state=dead")
+}

@@ -37,6 +37,9 @@ usage: nsqmesh dead-letter list [TOPIC]       with origin, worker and error
 
 TOPIC is a dead-letter topic, or the topic whose channels gave the messages up.
 send-back and drop need --all, or a choice by --id, --text, --from or --until.
+--text matches with or without JSON's escapes and layout. Spaces at its ends
+must be in the body, unless they indent a pasted line. Unlike in message find, a
+field does not match JSON that is quoted inside a string.
 ORIGINAL ID is the id that the worker saw, and so the one to find in its log.
 A letter's time is when it was given up. It returns as a new message without
 attempts, and the other channels of its topic do not get it again. On a topic

@@ -68,6 +68,7 @@ messages.
 func Find() cli.Command {
 	return cli.ToolCommand("message find", "find messages by text, id or time, wherever they are", findManual, func(f *cli.Flags) cli.Run {
 		t := newFindTool(f, 20)
+		t.nested = true
 		t.addFilters(f)
 		f.Add(&t.states, "state", "only messages in this state: `waiting|deferred|in_flight|dead|retained`; repeat for more")
 		f.Lookup("channel").Usage = "only messages that this `channel` has"
@@ -95,12 +96,12 @@ type finder struct {
 	queues                   *queuearg.Names
 	topic, channel, id, text string
 	ignoreCase               bool
+	nested                   bool // a field also matches JSON inside a string of a dead letter
 	states                   []string
 	from, until              cli.Point
 	limit                    int       // the limit of messages; 0 is none
 	next                     string    // continues the search; empty at its start and at its end
 	withheld                 bool      // the note about withheld dead letters has been printed
-	literal                  bool      // so has the note about earlier releases
 	answered                 time.Time // when the last page came
 	missing                  []api.Unsearched
 	last                     atomic.Pointer[api.Found]
@@ -116,6 +117,9 @@ func (s *finder) query(most int) url.Values {
 	q := admin.Params("topic", s.topic, "channel", s.channel, "id", s.id, "text", s.text, "from", s.from.String(),
 		"until", s.until.String(), "next", s.next, "max", strconv.Itoa(most), "ignore_case", strconv.FormatBool(s.ignoreCase))
 	q["state"] = s.states
+	if s.nested {
+		q.Set("nested", "true")
+	}
 	return q
 }
 
@@ -139,10 +143,6 @@ func (s *finder) each(ctx context.Context, c *cluster.Cluster, std cli.Stdio, us
 		if page.Withheld && !s.withheld {
 			s.withheld = true
 			fmt.Fprintln(std.Err, "note:", admin.LettersWithheld)
-		}
-		if note := admin.DescribeLiteral(page); note != "" && !s.literal {
-			s.literal = true
-			fmt.Fprintln(std.Err, "note:", note)
 		}
 		for _, m := range page.Messages {
 			isNew := listed.add(&message{Topic: m.Topic, ID: m.ID, Timestamp: m.Timestamp})

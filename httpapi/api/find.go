@@ -24,7 +24,7 @@ type Found struct {
 	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
 	Limited  bool `json:"limited,omitempty"`  // a pattern stands only for the topics that the user may consume
 
-	Literal []string `json:"literal,omitempty"` // nodes of an earlier release, which find a text only as it is stored
+	Literal []string `json:"literal,omitempty"` // always empty; 0.8.0 names the nodes of 0.7.0 here, which find a text only as it is stored
 }
 
 // FoundMessage is a message with all places that have it.

@@ -25,6 +25,7 @@ var SearchArgs = []Arg{
 	Text("channel", "only messages that it has"),
 	Text("text", "part of the body, with or without JSON's escapes and layout, or the id of a message"),
 	Switch("ignore_case", "for text"),
+	Switch("nested", "a field in text also matches JSON that is quoted inside a string; needed only if dead is the only state"),
 	Text("id", "of the message, of the original of a dead letter, or of a job in a topic with replace"),
 	Switch("no_jobs", "id is that of a message, so no body is read for it"),
 	Text("from", "published then or later"),

@@ -26,6 +26,7 @@ type Search struct {
 	Job         string // the id of a job in a topic with replace; with ID, it counts only if no message has that
 	Text        string
 	IgnoreCase  bool
+	OwnFields   bool     // a field in Text does not match JSON that is quoted inside a string
 	States      []string // those of api.Location, and api.Dead
 	From, Until int64    // timestamps
 	Nodes       []string // names
@@ -107,7 +108,6 @@ func (s *Search) startOf(queries []search.Query, i int) search.Cursor {
 func (a *pageSearch) describe(page search.Page) *api.Found {
 	rules := a.in.o.Policies()
 	found := &api.Found{Messages: []api.FoundMessage{}, Searched: page.Searched, Missing: []api.Unsearched{}}
-	found.Literal = slices.Compact(slices.Sorted(slices.Values(a.literal)))
 	for _, h := range page.Hits {
 		m := api.FoundMessage{Topic: h.Topic, ID: h.ID.String(), Timestamp: time.Unix(0, h.Timestamp).UTC(), Base64: h.Body, Places: h.Places, Letter: h.Letter}
 		m.JobID = jobID(rules, &h)

@@ -33,7 +33,7 @@ type roundAnswer struct {
 	Copies   []peers.Copy `json:"copies"`   // of replicated journals with messages of the topics
 	Error    string       `json:"error"`    // why it has not searched all
 
-	ReadsJSON bool `json:"reads_json,omitempty"` // releases before 0.8 compare only stored bytes, and ignore a job's id
+	ReadsJSON bool `json:"reads_json,omitempty"` // always true; 0.8.0 distrusts an answer without it
 }
 
 // handingOver is the Error of a node while the last step of a handover hides messages there. It is asked again.
@@ -118,7 +118,6 @@ type pageSearch struct {
 	only       []string // ids of the nodes to ask; nil is all
 	retryUntil time.Time
 	missing    map[string]string // why, by name
-	literal    []string          // names of the nodes that have compared only stored bytes
 }
 
 // newPageSearch prepares the search for one page of results: on the named nodes, on this one alone, or else on all.
@@ -157,7 +156,6 @@ func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search
 		if r.Value.Error != "" {
 			a.missing[r.From.Name] = r.Value.Error
 		}
-		a.allowForRelease(&q.Query, r.From.Name, &r.Value)
 		for _, h := range r.Value.Hits {
 			for i := range h.Places {
 				h.Places[i].Node, h.Places[i].Address = r.From.Name, r.From.HTTPAddress()
@@ -167,18 +165,6 @@ func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search
 	}
 	a.noteMissing(q.Query.Scopes, covered)
 	return all
-}
-
-// allowForRelease records what the answer of an earlier release lacks, if that has messages of the topics. It ignores a
-// job's id, so its hits are then left out.
-func (a *pageSearch) allowForRelease(q *search.Query, node string, r *roundAnswer) {
-	switch hasMessages := r.Memory > 0 || len(r.Stores) > 0; {
-	case r.ReadsJSON || !hasMessages:
-	case len(q.Job) > 0:
-		r.Answer, a.missing[node] = search.Nothing(), "runs an earlier release, which finds a job's id only as a text"
-	case len(q.Text) > 0:
-		a.literal = append(a.literal, node)
-	}
 }
 
 // noteMissing records why search results may be incomplete: a silent node may have messages that no other node has

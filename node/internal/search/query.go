@@ -15,6 +15,7 @@ type Query struct {
 	Text       []byte     `json:"text,omitempty"` // is part of the body in any spelling, or such an id
 	Job        []byte     `json:"job,omitempty"`  // the id in one of a scope's JobFields, as a user types it
 	IgnoreCase bool       `json:"ignore_case,omitempty"`
+	OwnFields  bool       `json:"own_fields,omitempty"` // a field in Text does not match JSON that is quoted inside a string
 }
 
 // Scope is a topic, or one channel of it, that is searched.
@@ -63,7 +64,7 @@ type jobID struct {
 }
 
 func newMatcher(q *Question, origins Origins) matcher {
-	m := matcher{id: q.Query.ID, text: newTextMatcher(string(q.Query.Text), q.Query.IgnoreCase), period: q.Cursor.Period, origins: origins}
+	m := matcher{id: q.Query.ID, text: newTextMatcher(&q.Query), period: q.Cursor.Period, origins: origins}
 	if id, ok := message.ParseID([]byte(m.text.literal)); ok {
 		m.textAsID = id
 	}

@@ -1,6 +1,8 @@
 package search
 
 import (
+	"encoding/json"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +20,12 @@ type textMatcher struct {
 	ignoreCase bool
 	words      []string // that every spelling of the text has, to rule out most bodies cheaply
 
+	// keepsQuoting is set if an escaped quote differs from a plain one, so that a field does not match
+	// JSON inside a string.
+	keepsQuoting bool
+	// padded is set if the text begins or ends with spaces that a body must really have.
+	padded bool
+
 	// The normal forms of the text. A text does not say where it begins, nor whether its backslashes are escapes.
 	inProse, inJSON []string
 }
@@ -32,8 +40,14 @@ const (
 )
 
 const (
-	gap       = "\xff" // in a normal form, a place where JSON allows spaces; UTF-8 never has this byte
-	maxLayers = 3      // of escapes, for JSON in a string of JSON
+	spaces    = " \t\r\n"
+	maxLayers = 3 // of escapes, for JSON in a string of JSON
+)
+
+// A normal form has these bytes, which UTF-8 never has.
+const (
+	gap          = "\xff" // a place where JSON allows spaces
+	escapedQuote = "\xfe" // only with keepsQuoting
 )
 
 // class is what a character may mean in JSON.
@@ -59,9 +73,36 @@ func classOf(r rune) class {
 	return classes[r]
 }
 
-func newTextMatcher(text string, ignoreCase bool) textMatcher {
-	m := textMatcher{literal: text, ignoreCase: ignoreCase}
-	if ignoreCase {
+// fieldName matches the name of a JSON field with its colon, or the end of one at the start of a text.
+// It does not match quotes in a sentence, as in: Get "http://shop": timeout.
+var fieldName = regexp.MustCompile(`(^|(^|[{,])\s*")[^"]*"\s*:`)
+
+// isPartOfJSON reports whether a text has a field, or is a whole string, list or object.
+func isPartOfJSON(text string) bool {
+	value := strings.Trim(text, spaces+",:")
+	return fieldName.MatchString(text) || (strings.ContainsAny(value, `"[{`) && json.Valid([]byte(value)))
+}
+
+// splitPadding cuts off the spaces at a text's ends that a body must really have, so that " 404 " finds
+// a word in a sentence and no number in JSON. The indentation and the end of a pasted line are layout,
+// and stay in the middle part.
+func splitPadding(text string) (before, middle, after string) {
+	middle = strings.Trim(text, spaces)
+	before, after, _ = strings.Cut(text, middle)
+	isPasted := middle != "" && ((before != "" && before != " ") || fieldName.MatchString(middle))
+	if isPasted {
+		before, middle = "", before+middle
+	}
+	if strings.Contains(after, "\n") && (isPasted || isPartOfJSON(middle)) {
+		middle, after = middle+after, ""
+	}
+	return before, middle, after
+}
+
+func newTextMatcher(q *Query) textMatcher {
+	text := string(q.Text)
+	m := textMatcher{literal: text, ignoreCase: q.IgnoreCase, keepsQuoting: q.OwnFields && isPartOfJSON(text)}
+	if q.IgnoreCase {
 		m.literal = strings.ToLower(text)
 	}
 	if !utf8.ValidString(text) { // such bytes have no other spelling
@@ -72,9 +113,12 @@ func newTextMatcher(text string, ignoreCase bool) textMatcher {
 			m.words = append(m.words, word)
 		}
 	}
+	before, middle, after := splitPadding(text)
+	m.padded = middle != text
 	for _, unescape := range []bool{true, false} {
-		m.inProse = append(m.inProse, m.normal(text, inProse, unescape))
-		m.inJSON = append(m.inJSON, m.normal(text, inString, unescape), m.normal(text, betweenValues, unescape))
+		formAt := func(start position) string { return before + m.normal(middle, start, unescape) + after }
+		m.inProse = append(m.inProse, formAt(inProse))
+		m.inJSON = append(m.inJSON, formAt(inString), formAt(betweenValues))
 	}
 	m.inJSON = slices.Compact(slices.Sorted(slices.Values(append(m.inJSON, m.inProse...))))
 	m.inProse = slices.Compact(m.inProse)
@@ -99,7 +143,11 @@ func (m *textMatcher) matches(body string) bool {
 			return false
 		}
 	}
-	return m.matchesNormalForm(body)
+	if !looksLikeJSON(body) {
+		return m.hasNormalForm(body, inProse, m.inProse)
+	}
+	// Only the normal form of prose keeps the spaces between JSON's values.
+	return m.hasNormalForm(body, betweenValues, m.inJSON) || (m.padded && m.hasNormalForm(body, inProse, m.inProse))
 }
 
 // escapesPartOf reports whether a body may have one of a word's characters as an escape, in any layer.
@@ -118,11 +166,8 @@ func (m *textMatcher) escapesPartOf(body, word string) bool {
 	}
 }
 
-func (m *textMatcher) matchesNormalForm(body string) bool {
-	start, forms := inProse, m.inProse
-	if looksLikeJSON(body) {
-		start, forms = betweenValues, m.inJSON
-	}
+// hasNormalForm reports whether a body has one of the forms, under any number of layers of escapes.
+func (m *textMatcher) hasNormalForm(body string, start position, forms []string) bool {
 	for range maxLayers {
 		body, start = m.normal(body, start, true), inProse
 		if slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(body, form) }) {
@@ -136,12 +181,13 @@ func (m *textMatcher) matchesNormalForm(body string) bool {
 }
 
 func looksLikeJSON(body string) bool {
-	start := strings.TrimLeft(body, " \t\r\n\ufeff")
+	start := strings.TrimLeft(body, spaces+"\ufeff")
 	return start != "" && (start[0] == '{' || start[0] == '[') && utf8.ValidString(start)
 }
 
 // normal returns the normal form of a text that begins at a position. Between JSON's values, it has one gap for any
 // spaces and on both sides of a separator. Within strings spaces count, so "a, b" does not find "a,b".
+// No gap follows a colon, because no line begins there: an indented "404" does not find a field's value.
 func (m *textMatcher) normal(text string, at position, unescape bool) string {
 	out := make([]byte, 0, len(text)+len(text)/2)
 	addGap := func() {
@@ -164,6 +210,12 @@ func (m *textMatcher) normal(text string, at position, unescape bool) string {
 		switch {
 		case r == utf8.RuneError && size == 1: // a byte that is not UTF-8
 			out = append(out, text[0])
+		case r == '"' && !isQuote && m.keepsQuoting:
+			out = append(out, escapedQuote...)
+		case at == betweenValues && r == ':':
+			addGap()
+			out = append(out, ':')
+			size = len(text) - len(strings.TrimLeft(text[size:], spaces))
 		case at == betweenValues && classOf(r) == space:
 			addGap()
 		case at == betweenValues && classOf(r) == separator:

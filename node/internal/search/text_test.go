@@ -13,7 +13,7 @@ import (
 )
 
 func finds(text, body string, ignoreCase bool) bool {
-	m := newTextMatcher(text, ignoreCase)
+	m := newTextMatcher(&Query{Text: []byte(text), IgnoreCase: ignoreCase})
 	return m.matches(body)
 }
 
@@ -32,6 +32,11 @@ func TestATextIsFoundInEverySpelling(t *testing.T) {
 		{`Müller`, `INFO name="M\u00fcller"`},
 		{`\x1b[31mred\nline\u200b\U000e0001`, "\x1b[31mred\nline\u200b\U000e0001"},
 		{`{\n  "a": 1`, "{\n  \"a\": 1\n}"},
+		{` Müller `, `{"error":"no M\u00fcller here"}`},
+		{`"Müller", `, `{"name": "M\u00fcller", "n": 1}`},
+		{`    404`, `{"codes":[200,404]}`},
+		{" \"n\": 1\r\n", `{"n":1}`},
+		{`{"b": 1}`, `{"a":{"b":1}}`},
 		{`u00f`, `"M\u00fcller"`},
 		{"\xff\x00", "a\xff\x00b"},
 	} {
@@ -54,6 +59,14 @@ func TestATextDoesNotFindAnother(t *testing.T) {
 		{`cat `, `{"text":"cats"}`},
 		{` 17`, `{"n":117}`},
 		{`a, b`, `a,b`},
+		{` 404 `, `{"order":404,"n":[404]}`},
+		{` 404`, `{"order":404,"n":[404]}`},
+		{`404 `, `{"order":404,"n":[404]}`},
+		{`  404`, `{"order":404}`},
+		{"404\n", `{"order":404}`},
+		{` "test" `, `{"test":false}`},
+		{`  `, `{"a":1}`},
+		{"\n", `{"a":1}`},
 		{`Müller`, `{"name":"M\u00f6ller \u00fc"}`},
 		{`\ud83d`, `"\ud83e"`},
 		{"\xff", `{"a":1}`},
@@ -64,10 +77,29 @@ func TestATextDoesNotFindAnother(t *testing.T) {
 	}
 }
 
+func TestOwnFieldsLeaveOutJSONInsideAString(t *testing.T) {
+	const body = `{"test":false,"note":"{\"test\":true,\"who\":\"M\\u00fcller\"}","error":"Get \"http://shop\": 404"}`
+	for text, own := range map[string]bool{
+		`"test":true`:               false,
+		`test":true`:                false,
+		`true,"who":`:               false,
+		`"Müller"`:                  false,
+		`"test": false`:             true,
+		`Müller`:                    true,
+		`Get "http://shop": 404`:    true,
+		`  "note": "{\"test\":true`: true,
+	} {
+		m := newTextMatcher(&Query{Text: []byte(text), OwnFields: true})
+		if m.matches(body) != own || !finds(text, body, false) {
+			t.Errorf("%s: got %v among own fields and %v among all", text, m.matches(body), finds(text, body, false))
+		}
+	}
+}
+
 func TestABodyWithoutTheWordsOfATextIsNotCopied(t *testing.T) {
 	const body = `{"id":"cart-18","name":"M\u00fcller","text":"a \"b\"\n"}`
 	for _, text := range []string{`cart-17`, `"id": "cart-17"`, `Möller`} {
-		m := newTextMatcher(text, false)
+		m := newTextMatcher(&Query{Text: []byte(text)})
 		if n := testing.AllocsPerRun(10, func() { m.matches(body) }); n > 0 {
 			t.Errorf("%s costs %v allocations", text, n)
 		}
@@ -108,6 +140,11 @@ func FuzzAValueIsFoundAsItIsMeantAndAsItIsPrinted(f *testing.F) {
 				t.Errorf("%q does not find %q", text, body)
 			}
 		}
+		for line := range strings.Lines(printed) {
+			if own := newTextMatcher(&Query{Text: []byte(line), OwnFields: true}); line[0] == ' ' && !own.matches(body) {
+				t.Errorf("%q does not find the own fields of %q", line, body)
+			}
+		}
 		if other := `"a": "` + escapeSome(value, typed) + `0"`; finds(other, body, ignoreCase) && !strings.ContainsAny(value, `\"`) {
 			t.Errorf("%q finds %q", other, body)
 		}
@@ -122,7 +159,7 @@ func BenchmarkTextThatIsMissing(b *testing.B) {
 		}
 	})
 	for _, text := range []string{`cart-17`, `"id": "cart-17"`, `"count": 18`} {
-		m := newTextMatcher(text, false)
+		m := newTextMatcher(&Query{Text: []byte(text)})
 		b.Run(text, func(b *testing.B) {
 			for b.Loop() {
 				m.matches(body)
