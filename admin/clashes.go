@@ -105,10 +105,14 @@ func (s *MeshState) missingFields(setting string) map[string]string {
 	return byTopic
 }
 
-// lacksJobIDs returns an alert for each topic with replace whose publishers send no ids.
+// lacksJobIDs returns an alert for each topic with replace whose publishers send no ids. A topic that
+// stores some ids has the right field, and merely mixes jobs with and without one.
 func lacksJobIDs(s *MeshState) (list []Alert) {
 	fields := s.missingFields(policy.ReplaceSetting)
 	for _, topic := range slices.Sorted(maps.Keys(fields)) {
+		if t := s.topic(topic); t != nil && t.JobIDs > 0 {
+			continue
+		}
 		text := fmt.Sprintf("no recent body has an id for replace=%s, so those jobs cannot be rescheduled or cancelled", fields[topic])
 		list = append(list, Alert{Topic: topic, Text: text})
 	}

@@ -72,3 +72,13 @@ func TestMissingFieldIsAWarningOnlyForReplace(t *testing.T) {
 		})
 	}
 }
+
+func TestJobsWithoutIDsAreNoWarningWhileTheTopicStoresIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(2, encodeTopics(api.Topic{Name: "jobs", MissingFields: map[string]string{"replace": "/id"}}))
+		f.nodes[1].stats = encodeTopics(api.Topic{Name: "jobs", JobIDs: 5}) // the home
+		if got := laterState(t, f.admin()).Alerts(); len(got) > 0 {
+			t.Errorf("got the alerts %v", got)
+		}
+	})
+}

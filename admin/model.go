@@ -261,7 +261,7 @@ type Overview struct {
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, isolated, node, link, unchecked, config, setting, clash, ids, drain, disk, clock, health, replicas, safety, security, release; of channels and topics: restoring, home, refusing, handover, tick, unreachable, ready, failing, unfinished, keys, behind, throttled, paused, lost, filter, timeouts, dead-letters, depth, consumers
+	Kind    string `json:"kind"` // raft, isolated, node, link, sidecar, unchecked, config, setting, clash, ids, drain, disk, clock, health, replicas, safety, security, release; of channels and topics: restoring, home, refusing, handover, tick, unreachable, ready, failing, unfinished, keys, behind, throttled, paused, lost, filter, timeouts, dead-letters, depth, consumers
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`

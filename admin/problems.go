@@ -40,6 +40,7 @@ var meshProblems = []problem{
 		next: "Start it again on its data directory, or fix its network; `nsqmesh node risk` says what is at stake."},
 	{kind: linkProblem, ofNode: cannotBeDialled, grave: true, failsCheck: true,
 		next: openPort},
+	{kind: "sidecar", label: "sidecar's port", ofNode: sidecarCannotBeDialled, next: openPort},
 	{kind: "unchecked", ofNode: answersInPart, grave: true, failsCheck: true,
 		next: "Look at the load and the log of that node."},
 	{kind: "config", ofNode: hasBrokenConfig, grave: true, failsCheck: true,
@@ -132,8 +133,21 @@ func alertIf(found bool, text string) Alert {
 	return Alert{Text: text}
 }
 
-func isIsolated(_ *MeshState, m *member) Alert {
-	return alertIf(m.isolated, "it cannot reach any other member, so all this may be out of date")
+// isIsolated raises an alert if the node that was asked is cut off from its mesh. Sidecars that a seed
+// refuses may still reach each other, but no consumer finds their messages.
+func isIsolated(s *MeshState, m *member) Alert {
+	isOtherPermanent := func(o *member) bool { return !o.Self && !o.Sidecar && !o.Stock && o.reachable() }
+	switch seed := m.links().RefusedBy; {
+	case m.Self && seed != "" && (m.isolated || !slices.ContainsFunc(s.members, isOtherPermanent)):
+		return Alert{
+			Text: "it reaches no other permanent node, and is refused by its seed " + seed,
+			Next: "Compare its seeds, gossip key and --cluster-name with those of the mesh. If the mesh was created again, " +
+				"stop all nodes of the old one, run `nsqmesh mesh leave` on each, and start them.",
+		}
+	case m.isolated:
+		return Alert{Text: "it cannot reach any other member, so all this may be out of date", Next: m.afterLostAddress()}
+	}
+	return Alert{}
 }
 
 func catalogLacksVoters(s *MeshState) []Alert {
@@ -147,6 +161,9 @@ func isOutdated(_ *MeshState, m *member) Alert { return alertIf(m.outdated, "it 
 // none unless messages wait on its disk, and the death of an empty sidecar is not grave.
 func isDown(s *MeshState, m *member) Alert {
 	if m.Answers || m.outdated || m.failedDials.from != nil { // the last two have alerts of their own
+		return Alert{}
+	}
+	if m.failedDials.harmlessFromHere {
 		return Alert{}
 	}
 	switch n := s.riskOf(m); {

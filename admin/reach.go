@@ -1,45 +1,85 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // failedDials describes the failure of other members to connect to a member's cluster port.
 type failedDials struct {
-	from    []string // their names
-	address string   // empty if only nodes of an earlier release report it
+	from    []string // the names of those that need the port
+	address string
+
+	// harmlessFromHere is set if the node that was asked fails too, but does not need the port. A
+	// firewall between two sidecars then also explains why the member's HTTP API is silent.
+	harmlessFromHere bool
 }
 
-// failingLinks returns the ids of the members to which m reports that it cannot connect.
-func (m *member) failingLinks() []string {
+// links returns what a member reports about its connections, or the zero value if it has not answered.
+func (m *member) links() api.Links {
 	if m.Vitals == nil || m.Vitals.Links == nil {
-		return nil
+		return api.Links{}
 	}
-	return m.Vitals.Links.Failing
+	return *m.Vitals.Links
 }
 
-// noteFailedDials stores in each running member which others cannot connect to it. A member that is down has its own alert.
-func (l memberList) noteFailedDials() {
+// noteFailedDials stores in each running member which others cannot connect to it. A member that is
+// down has its own alert.
+func (l memberList) noteFailedDials(counters replies[statsAnswer]) {
 	byID := make(map[string]*member, len(l))
 	for _, m := range l {
 		byID[m.ID] = m
 	}
+	consumed := consumedAtSidecars(counters)
 	for _, from := range l {
-		for _, id := range from.failingLinks() {
-			to := byID[id]
-			if to == nil || !to.isKnownToRun(from) {
-				continue
-			}
-			to.failedDials.from = append(to.failedDials.from, from.Name)
-			if address := from.Vitals.Links.Addresses[id]; address != "" {
-				to.failedDials.address = address
+		for _, id := range from.links().Failing {
+			switch to := byID[id]; {
+			case to == nil || !to.isKnownToRun(from):
+			case !to.Sidecar || !from.Sidecar || consumed.needsRelay(from, to):
+				to.failedDials.from = append(to.failedDials.from, from.Name)
+				to.failedDials.address = cmp.Or(from.links().Addresses[id], to.failedDials.address)
+			case from.Self:
+				to.failedDials.harmlessFromHere = true
 			}
 		}
 	}
+}
+
+// consumedChannels holds the channels that have consumers, by member.
+type consumedChannels map[*member]map[channelName]bool
+
+func consumedAtSidecars(counters replies[statsAnswer]) consumedChannels {
+	all := consumedChannels{}
+	for m, stats := range counters.answered() {
+		if !m.Sidecar {
+			continue
+		}
+		all[m] = map[channelName]bool{}
+		for _, t := range stats.Topics {
+			for _, c := range t.Channels {
+				if c.ClientCount > 0 {
+					all[m][channelName{t.Name, c.Name}] = true
+				}
+			}
+		}
+	}
+	return all
+}
+
+// needsRelay reports whether one sidecar has consumers for messages of another that has none of its
+// own. Consumers that use lookups connect to both, and need no relay.
+func (all consumedChannels) needsRelay(from, to *member) bool {
+	for name := range all[from] {
+		if !all[to][name] && to.hasTopic(name.topic) {
+			return true
+		}
+	}
+	return false
 }
 
 // isKnownToRun reports whether a member answers, or is alive by gossip. An isolated node counts every member as alive.
@@ -66,18 +106,60 @@ func explainSilence(counters replies[statsAnswer]) {
 	}
 }
 
-// cannotBeDialled raises an alert for a running member to which others cannot connect.
-func cannotBeDialled(_ *MeshState, m *member) Alert {
-	dials := m.failedDials
-	if dials.from == nil {
+// cannotBeDialled raises an alert for a permanent node to which others cannot connect, and for such a
+// sidecar while it holds messages back.
+func cannotBeDialled(s *MeshState, m *member) Alert {
+	if m.failedDials.from == nil || (m.Sidecar && !s.holdsMessagesBack(m)) {
 		return Alert{}
 	}
-	text := JoinNames(dials.from) + " cannot connect to " + dials.port() + ", so its messages do not reach consumers there"
+	return m.closedPortAlert("its messages do not reach consumers there")
+}
+
+// sidecarCannotBeDialled raises an alert for a sidecar whose closed port has done no harm so far. A
+// sidecar that only forwards its publishes dials out for them.
+func sidecarCannotBeDialled(s *MeshState, m *member) Alert {
+	if m.failedDials.from == nil || !m.Sidecar || s.holdsMessagesBack(m) {
+		return Alert{}
+	}
+	return m.closedPortAlert("messages that it stores itself would not reach consumers there")
+}
+
+func (m *member) closedPortAlert(effect string) Alert {
+	text := JoinNames(m.failedDials.from) + " cannot connect to " + m.failedDials.port() + ", so " + effect
 	if !m.Answers {
 		text += "; its HTTP API does not answer either"
 	}
-	return Alert{Text: text}
+	return Alert{Text: text, Next: m.afterLostAddress()}
 }
+
+// afterLostAddress returns the advice for a member whose host has lost the advertised address, or "".
+func (m *member) afterLostAddress() string {
+	ip := m.links().LostAddress
+	if ip == "" {
+		return ""
+	}
+	return "Its host no longer has the address " + ip + ", so restart that node; first correct any option that names the address."
+}
+
+// holdsMessagesBack reports whether a sidecar has messages for consumers whose nodes cannot connect to
+// it. If it does not answer, it is taken to have messages of each topic that it stores itself.
+func (s *MeshState) holdsMessagesBack(m *member) bool {
+	for i := range s.Channels {
+		c := &s.Channels[i]
+		if c.Paused > 0 || len(c.reach.cutOffFrom(m)) == 0 {
+			continue
+		}
+		if m.Answers && slices.ContainsFunc(c.reach.idle, func(part idlePart) bool { return part.node == m }) {
+			return true
+		}
+		if !m.Answers && m.hasTopic(c.Topic) && !sidecarsForward(s.safeties.rules.For(c.Topic)) {
+			return true
+		}
+	}
+	return false
+}
+
+func sidecarsForward(l policy.Limits) bool { return l.Homed() || l.Safety().Replicated() }
 
 // channelReach collects what is needed to tell whether failed dials hold a channel's messages back. It is empty while
 // all nodes reach each other.
@@ -92,8 +174,9 @@ type idlePart struct {
 	depth int64
 }
 
+// add records whether a member's part of the channel is at either end of a failed dial.
 func (r *channelReach) add(m *member, c *api.Channel) {
-	if c.ClientCount > 0 && len(m.failingLinks()) > 0 {
+	if c.ClientCount > 0 && len(m.links().Failing) > 0 {
 		r.consumersAt = append(r.consumersAt, m.Name)
 	}
 	if m.failedDials.from != nil && c.Depth > 0 && c.InFlight == 0 {
@@ -101,11 +184,16 @@ func (r *channelReach) add(m *member, c *api.Channel) {
 	}
 }
 
+// cutOffFrom returns the nodes that have consumers of the channel, and cannot connect to a member.
+func (r *channelReach) cutOffFrom(m *member) []string {
+	return filter(r.consumersAt, func(name string) bool { return slices.Contains(m.failedDials.from, name) })
+}
+
 // describe names the first node whose messages wait because the consumers' nodes cannot connect to it, or returns "".
 func (r *channelReach) describe() string {
 	for _, part := range r.idle {
 		dials := part.node.failedDials
-		if from := filter(dials.from, func(name string) bool { return slices.Contains(r.consumersAt, name) }); len(from) > 0 {
+		if from := r.cutOffFrom(part.node); len(from) > 0 {
 			return fmt.Sprintf("%s waiting on %s: %s cannot connect to %s", Plural(part.depth, "message"), part.node.Name, JoinNames(from), dials.port())
 		}
 	}

@@ -126,7 +126,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	for m, c := range counters.answered() {
 		m.Answers, m.Health, m.StartTime, m.reportsRDY = true, c.Health, c.StartTime, c.Cursor != ""
 	}
-	s.members.noteFailedDials()
+	s.members.noteFailedDials(counters)
 	explainSilence(counters)
 	sums := a.sumNodes(ctx, s, counters, known.Topics, began)
 	vitals.noteUnchecked("health", false)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -157,7 +158,7 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	switch {
 	case c.Paused > 0 && c.Depth >= minDepth:
 		say(Paused, "paused with %s waiting", waiting)
-	case c.Clients == 0 && c.Depth >= minDepth && c.Paused == 0:
+	case c.Clients == 0 && c.Depth >= minDepth && c.Paused == 0 && !names.Ephemeral(c.Name): // that one is closing
 		say(NoConsumer, "%s waiting and no consumer", waiting)
 		if len(c.Away) > 0 {
 			c.Why += " on the nodes that answer"

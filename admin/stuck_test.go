@@ -81,6 +81,7 @@ func TestStuckChannels(t *testing.T) {
 		"a key that is blocked for long":     {waiting(func(c *ChannelRow) { behindKeys(c); c.OldestMs = 2 * minute }), working, "keys: "},
 		"behind delays":                      {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Delayed, c.OldestMs = 2, 1e9 }), working, "keys: 2 keys held by a message that is not due"},
 		"no room to look ahead":              {waiting(func(c *ChannelRow) { behindKeys(c); c.Keys.Full = true }), working, "keys: newer keys wait too"},
+		"an ephemeral channel that closes":   {waiting(func(c *ChannelRow) { c.Name, c.Clients = "c#ephemeral", 0 }), working, ""},
 		"only on an unreachable node":        {waiting(func(c *ChannelRow) { c.Nodes, c.Clients = nil, 0 }), api.Trend{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -51,6 +51,7 @@ func (s *Server) meshConfig() gossip.Config {
 
 // bindMesh binds the gossip and link ports, and sets s.mesh unless the node does without them.
 func (s *Server) bindMesh(mesh *gossip.Mesh) error {
+	s.ipsAtStart = hostIPs()
 	switch err := mesh.Listen(); {
 	case errors.Is(err, syscall.EADDRINUSE) && s.alone: // a second stock nsqd on this host would start too
 		s.log.Warn("port is in use, running without a mesh: give --gossip-address and --cluster-address other ports", "err", err)

@@ -122,16 +122,6 @@ func (s *Server) vitals() api.Vitals {
 	return v
 }
 
-// linkVitals describes this node's connections to the other members.
-func (s *Server) linkVitals() *api.Links {
-	links := &api.Links{Failing: s.mesh.FailingLinks(), NoSeeds: !s.hasSeeds(), Addresses: map[string]string{}}
-	for _, id := range links.Failing {
-		member, _ := s.mesh.Member(id)
-		links.Addresses[id] = member.LinkAddr
-	}
-	return links
-}
-
 // metrics returns the handler of GET /metrics on the nsqd API.
 func (s *Server) metrics() http.Handler {
 	o := s.opts

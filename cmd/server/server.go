@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"os"
 	"sync/atomic"
 	"time"
@@ -80,6 +81,7 @@ type Server struct {
 	broker       *node.Queues
 	registry     *registry.Registry
 	mesh         *gossip.Mesh     // nil when gossip is off
+	ipsAtStart   []netip.Addr     // the host's addresses when the mesh chose one to advertise
 	links        node.Mesh        // mesh as an interface; a true nil without a mesh
 	raft         *raftstore.Store // nil without a mesh
 	catalog      node.Catalog     // raft as an interface; a true nil without a mesh

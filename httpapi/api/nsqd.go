@@ -288,6 +288,9 @@ type Links struct {
 	NoSeeds bool     `json:"no_seeds,omitempty"` // it could not find its mesh after losing its disk
 
 	Addresses map[string]string `json:"addresses,omitempty"` // at which it dials the members in failing, by id
+
+	RefusedBy   string `json:"refused_by,omitempty"`   // a seed that does not let it join, with the reason
+	LostAddress string `json:"lost_address,omitempty"` // the IP that it advertises, if its host no longer has that
 }
 
 // Refusing says which publishes a node refuses. Vitals points to it, so that programs can go on comparing those with ==.

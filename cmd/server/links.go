@@ -1,0 +1,44 @@
+package server
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// linkVitals describes this node's connections to the other members.
+func (s *Server) linkVitals() *api.Links {
+	links := &api.Links{
+		Failing: s.mesh.FailingLinks(), Addresses: map[string]string{},
+		NoSeeds: !s.hasSeeds(), RefusedBy: s.mesh.SeedRefusal(),
+		LostAddress: lostIP(s.mesh.LinkAddr(), s.ipsAtStart, hostIPs()),
+	}
+	for _, id := range links.Failing {
+		member, _ := s.mesh.Member(id)
+		links.Addresses[id] = member.LinkAddr
+	}
+	return links
+}
+
+// hostIPs returns the addresses of this host's interfaces, or nil if they cannot be read.
+func hostIPs() (ips []netip.Addr) {
+	addrs, _ := net.InterfaceAddrs()
+	for _, a := range addrs {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			ips = append(ips, prefix.Addr())
+		}
+	}
+	return ips
+}
+
+// lostIP returns the IP of an advertised address if the host had it before and lacks it now, and
+// otherwise "". Behind NAT, the host has never had it.
+func lostIP(advertised string, before, now []netip.Addr) string {
+	addr, err := netip.ParseAddrPort(advertised)
+	if err != nil || now == nil || !slices.Contains(before, addr.Addr()) || slices.Contains(now, addr.Addr()) {
+		return ""
+	}
+	return addr.Addr().String()
+}
