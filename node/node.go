@@ -193,7 +193,8 @@ func New(o Options) *Node {
 	})
 	n.inspector = inspect.New(inspect.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, Origins: n.sender.Origins, Journals: o.Queues.Journals,
-		Policies: n.Policies, Channels: n.KnownChannels, Copies: n.replicasOf, Created: n.intents.Local.Register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
+		Policies: n.Policies, PolicyOf: n.policies.For, Channels: n.KnownChannels, Copies: n.replicasOf,
+		Created: n.intents.Local.Register, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 	})
 	n.scheduler = schedule.New(schedule.Options{
 		Broker: n.broker, Journals: o.Queues.Journals, Registry: n.registry, Peers: n.peers, Policies: n.policies, Homes: n.homes,

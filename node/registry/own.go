@@ -184,6 +184,7 @@ func signalsNotesChanged(k string) bool {
 }
 
 // SetNote gossips a few opaque bytes about this node for another package, one note per kind. An empty one removes it.
+// A note is cut at 4 kB, so it must either fit or stay true without its end.
 func (r *Registry) SetNote(kind NoteKind, note []byte) {
 	r.mu.Lock()
 	defer r.commitAndUnlock()
@@ -208,6 +209,26 @@ func (r *Registry) Notes(kind NoteKind) (all []Note) {
 	all = slices.Grow(all, len(r.noteOwners[kind]))
 	for d := range r.noteOwners[kind] {
 		all = append(all, Note{d.owner, d.node, d.entries[string(kind)].value})
+	}
+	return all
+}
+
+// PoliciesOf returns by pattern the texts of the policies that a node had received when it last
+// gossiped. For a node that is down, they may be older than Policies.
+func (r *Registry) PoliciesOf(owner string) map[string]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	d := r.docs.all[owner]
+	if d == nil {
+		return nil
+	}
+	all := map[string]string{}
+	for k, e := range d.entries {
+		if s, ok := parseKey(k); ok && s.kind == kindPolicy && !e.deleted {
+			if text := decodeStamped(e.value, owner).text; text != "" {
+				all[s.pattern] = text
+			}
+		}
 	}
 	return all
 }

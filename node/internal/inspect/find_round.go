@@ -171,12 +171,17 @@ func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search
 // searched, or a replicated journal had no leader to answer for it.
 func (a *pageSearch) noteMissing(scopes []search.Scope, c *peers.Coverage) {
 	askedAll := a.only == nil // only then can other replicas stand in for a silent node
-	for i := 0; i < len(scopes) && len(c.Missing) > 0; i++ {
-		holders := a.in.o.Peers.Holders(scopes[i].Topic)
-		for _, m := range c.Missing {
+	var absent []absentNode
+	for _, m := range c.Missing {
+		absent = append(absent, a.in.lastKnown(m))
+	}
+	for i := 0; i < len(scopes) && len(absent) > 0; i++ {
+		topic := scopes[i].Topic
+		holders, limits := a.in.o.Peers.Holders(topic), a.in.o.PolicyOf(topic)
+		for _, m := range absent {
 			_, hadTopic := holders.Find(m.ID)
 			mayHaveTopic := hadTopic || !m.Left // a node that is only cut off goes on creating topics
-			if mayHaveTopic && (!askedAll || a.in.mayHaveUnreplicated(m, scopes[i].Topic, c)) {
+			if mayHaveTopic && (!askedAll || m.mayHaveUnreplicated(topic, limits, c)) {
 				a.missing[m.Name] = unsearched(m.Why)
 			}
 		}

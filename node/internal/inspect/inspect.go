@@ -25,9 +25,10 @@ type Options struct {
 	Origins  *transfer.Origins
 
 	Policies func() policy.Rules
-	Channels func(topic string) []string     // the lasting ones that this node has or knows of
-	Copies   func(topic string) []peers.Copy // this node's replicas of journals that may have messages of a topic
-	Created  func(topic string)              // is called after a replay has created a channel
+	PolicyOf func(topic string) policy.Limits // like Policies().For, and quick among many rules
+	Channels func(topic string) []string      // the lasting ones that this node has or knows of
+	Copies   func(topic string) []peers.Copy  // this node's replicas of journals that may have messages of a topic
+	Created  func(topic string)               // is called after a replay has created a channel
 
 	MaxMsgSize int64
 	Log        *slog.Logger

@@ -120,7 +120,7 @@ func (in *Inspector) uncovered(c *peers.Coverage, topic string) map[string]error
 	missing := map[string]error{}
 	for _, m := range c.Missing {
 		switch {
-		case !in.mayHaveUnreplicated(m, topic, c): // its replicas stand in for it
+		case !in.lastKnown(m).mayHaveUnreplicated(topic, in.o.PolicyOf(topic), c): // its replicas stand in for it
 		case errors.Is(m.Why, peers.ErrDown):
 			missing[m.Name] = errNodeDown
 		default:

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,24 +14,63 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// A policy does not tell whether other nodes have replicas of all messages of a node that is down. It may have missed the policy, or stopped
-// before its backlog had moved. So each node announces what it has achieved, in a note of words PATTERN=REPLICAS. The first that matches a
-// topic counts, and without one the topic is not replicated. So a note that is late for a raise, or cut short, promises too little.
+// A policy does not tell whether other nodes have replicas of all messages of a node that is down.
+// It may have missed the policy, or stopped before its backlog had moved. So each node announces
+// what it has achieved, in a note of these words:
+//
+//	TOPIC=1           for each topic whose backlog is not replicated yet
+//	#DIGEST           of the rules that all other topics meet, however many those rules are
+//	PATTERN=REPLICAS  the same rules, for a reader with another config file or of protocol 8
+//
+// The first word that matches a topic counts, and without one the topic is not replicated. The digest
+// matches every topic if the reader has the rules behind it. So a note that is late for a raise, or
+// cut short, promises too little.
 
 const (
 	replicasSetting = "replicas"
 	raisePause      = 200 * time.Millisecond // between two looks at the topics whose backlogs are moving
+	pausePerRule    = time.Millisecond       // between two notes for new policies, up to raisePause
+
+	// fewRules is about how many words fit into a note. Among more rules, dead-letter topics get no
+	// words, which would push out the others and cost a search of all rules each.
+	fewRules = 200
 )
 
-// replicatedNote encodes the replica counts that this node gossips, as words PATTERN=N of which the first match wins.
-func replicatedNote(rules policy.Rules) (note []byte) {
+// replicaRules returns the rules that decide how many replicas topics have.
+func replicaRules(all policy.Rules) (rules policy.Rules) {
+	for _, rule := range all {
+		_, setsReplicas := rule.Policy[replicasSetting]
+		_, passesThemOn := rule.Policy[policy.DeadLetter]
+		if setsReplicas || passesThemOn {
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
+// digestOf returns the word that stands for a result of replicaRules. No topic can have it as its name.
+func digestOf(rules policy.Rules) string {
+	sum := sha256.New()
+	for _, rule := range rules {
+		fmt.Fprintln(sum, rule.Pattern, rule.Policy[replicasSetting], rule.Policy[policy.DeadLetter])
+	}
+	return fmt.Sprintf("#%.8x", sum.Sum(nil))
+}
+
+// replicatedNote returns the note of a node whose topics all meet their policies.
+func replicatedNote(all policy.Rules) []byte {
+	rules := replicaRules(all)
 	if len(rules.Replicas()) == 0 {
 		return nil
 	}
-	for _, topic := range rules.DeadLetterTopics() { // they inherit from their sources
-		note = fmt.Appendf(note, "%s=%d ", topic, rules.For(topic).Replicas)
+	note := []byte(digestOf(rules) + " ")
+	if len(rules) <= fewRules {
+		for _, topic := range rules.DeadLetterTopics() { // they inherit from their sources
+			note = fmt.Appendf(note, "%s=%d ", topic, rules.For(topic).Replicas)
+		}
 	}
 	for _, rule := range slices.Backward(rules) {
 		if n, sets := rule.Policy[replicasSetting]; sets {
@@ -48,23 +88,15 @@ func exceptBehind(note []byte, behind []string) (whole []byte) {
 	return append(whole, note...)
 }
 
-// replicasIn returns the number of replicas that a note from replicatedNote states for a topic.
-func replicasIn(note, topic string) int {
-	for word := range strings.FieldsSeq(note) {
-		pattern, number, _ := strings.Cut(word, "=")
-		if policy.Matches(pattern, topic) {
-			n, _ := strconv.Atoi(number)
-			return max(n, 1)
-		}
-	}
-	return 1
-}
-
 // AnnounceReplicated gossips which of this node's topics are fully replicated until ctx is done, so that other nodes
 // know what a search or replay misses while this one is down. policyChanges signals new policies.
 func (in *Inspector) AnnounceReplicated(ctx context.Context, policyChanges <-chan struct{}) {
 	for ctx.Err() == nil {
-		in.announceUnder(ctx, in.o.Policies(), policyChanges)
+		// A note takes a pass over all rules and topics, so changes in quick succession share one.
+		rules := in.o.Policies()
+		next := time.Now().Add(min(time.Duration(len(rules))*pausePerRule, raisePause))
+		in.announceUnder(ctx, rules, policyChanges)
+		sleep.For(ctx, time.Until(next))
 	}
 }
 
@@ -79,8 +111,7 @@ func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, poli
 		return t != nil && !t.IsReplicated()
 	}
 	markBehind := func(topic string) {
-		// The search of many rules comes last, because it is the slowest check.
-		if note != nil && !names.Ephemeral(topic) && isUnreplicated(topic) && rules.For(topic).Replicas > 1 {
+		if note != nil && !names.Ephemeral(topic) && isUnreplicated(topic) && in.o.PolicyOf(topic).Replicas > 1 {
 			behind[topic] = true
 		}
 	}
@@ -108,11 +139,50 @@ func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, poli
 	}
 }
 
-// mayHaveUnreplicated reports whether a member that has a topic and gave no answer may have messages of it that no other node has.
-func (in *Inspector) mayHaveUnreplicated(m peers.Absence, topic string, c *peers.Coverage) bool {
-	replicas := in.o.Policies().For(topic).Replicas
-	if hasDocument := !m.Remembered; hasDocument { // the member has gossiped how many replicas it really achieved
-		replicas = min(replicas, replicasIn(in.o.Registry.NoteOf(m.ID, registry.ReplicatedNote), topic))
+// absentNode is a member that gave no answer, with what it last gossiped about its replicas.
+type absentNode struct {
+	peers.Absence
+	note string
+
+	// rules are the replicaRules that the member is presumed to have had. They count only if the note
+	// has their digest.
+	rules  policy.Rules
+	digest string
+}
+
+// lastKnown reads a member's note. It presumes that the member has this node's config file, and takes
+// the mesh's policies from the member's own document, since they may have changed in its absence.
+func (in *Inspector) lastKnown(m peers.Absence) absentNode {
+	all := slices.DeleteFunc(slices.Clone(in.o.Policies()), func(r policy.Rule) bool { return r.Source == policy.Mesh })
+	for pattern, text := range in.o.Registry.PoliciesOf(m.ID) {
+		if settings, err := policy.Decode(text); err == nil {
+			all = append(all, policy.Rule{Pattern: pattern, Policy: settings, Source: policy.Mesh})
+		}
 	}
-	return names.Ephemeral(topic) || !c.DoesWithout(m, replicas)
+	rules := policy.NewRules(replicaRules(all))
+	return absentNode{m, in.o.Registry.NoteOf(m.ID, registry.ReplicatedNote), rules, digestOf(rules)}
+}
+
+// replicas returns the number of replicas that the member's note states for a topic.
+func (n absentNode) replicas(topic string) int {
+	for word := range strings.FieldsSeq(n.note) {
+		if word == n.digest {
+			return max(n.rules.For(topic).Replicas, 1)
+		}
+		if pattern, number, _ := strings.Cut(word, "="); policy.Matches(pattern, topic) {
+			stated, _ := strconv.Atoi(number)
+			return max(stated, 1)
+		}
+	}
+	return 1
+}
+
+// mayHaveUnreplicated reports whether the member may have messages of a topic that no other node has.
+// limits is the topic's present policy.
+func (n absentNode) mayHaveUnreplicated(topic string, limits policy.Limits, c *peers.Coverage) bool {
+	replicas := limits.Replicas
+	if hasDocument := !n.Remembered; hasDocument { // the member has gossiped how many replicas it really achieved
+		replicas = min(replicas, n.replicas(topic))
+	}
+	return names.Ephemeral(topic) || !c.DoesWithout(n.Absence, replicas)
 }

@@ -1,8 +1,11 @@
 package sim
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // The model lets retain-bytes remove any history and sets no time for an expiry, so these tests count what is left.
@@ -34,6 +37,24 @@ publish node=3 count=8 size=5000; wait for=5s`)
 	if n < 8 || n > 10 || strings.Contains(history, "m0008") {
 		t.Errorf("%d of 24 messages are retained, want about the newest 10", n)
 	}
+}
+
+func TestReplayAmongManyPoliciesKnowsWhatADeadNodeHasReplicated(t *testing.T) {
+	script := "mesh nodes=3\n"
+	for i := range 100 {
+		script += fmt.Sprintf("configure node=0 topic=customer%050d replicas=3\n", i)
+	}
+	script += "policy topic=o* replicas=3 retain=1h\npolicy topic=late retain=1h\ncreate\ncreate topic=late\nwait"
+	byHand(t, script, func(w *world, take func(string)) {
+		take("publish node=3\npublish node=3 topic=late\nwait\nstop node=3 how=kill\npolicy topic=late replicas=3 retain=1h\nwait")
+		for topic, wantFailure := range map[string]bool{"orders": false, "late": true} {
+			var replay api.Replay
+			a := w.call(1, nsqdPort, "POST /channel/replay", "", "topic", topic, "channel", "billing", "from", "start")
+			if !a.into(&replay) || strings.Contains(a.text, "replay again") != wantFailure {
+				t.Errorf("the replay of %s got %s", topic, a.text)
+			}
+		}
+	})
 }
 
 func TestNoClockRemovesHistory(t *testing.T) {
