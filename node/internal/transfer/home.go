@@ -154,19 +154,24 @@ func (s *Sender) MayLead(home policy.Home, topic string) peers.Members {
 	})
 }
 
-// HomeError tells a client that a home was not found. last is the most telling answer of another node, or nil.
+// HomeError tells a client that a home was not found, and what an operator can do about it. last is
+// the most telling answer of another node, or nil.
 func (s *Sender) HomeError(home policy.Home, last error) error {
-	what := "journal " + home.ID
-	if home.Replicas == 1 {
+	var what, advice string
+	switch m, known := s.o.Peers.Members().Find(home.ID); {
+	case home.Replicas != 1:
+		what, advice = "journal "+home.ID, "; see nsqmesh journal status"
+	case !known:
 		what = "a node that has left the mesh"
-		if m, known := s.o.Peers.Members().Find(home.ID); known {
-			what = "node " + m.Name
-		}
+	case m.Alive:
+		what = "node " + m.Name
+	default:
+		what, advice = "node "+m.Name, "; start it, or run nsqmesh mesh forget "+m.Name+" if it is gone for good"
 	}
 	if last == nil || relevance(last) == 0 { // a mere "not here" adds nothing
-		return fmt.Errorf("%w: its home, %s, is not available", queue.ErrNoQuorum, what)
+		return fmt.Errorf("%w: its home, %s, is not available%s", queue.ErrNoQuorum, what, advice)
 	}
-	return fmt.Errorf("%w: its home, %s, is not available (%w)", queue.ErrNoQuorum, what, last)
+	return fmt.Errorf("%w: its home, %s, is not available (%w)%s", queue.ErrNoQuorum, what, last, advice)
 }
 
 // sendChannels makes another node create the non-ephemeral channels of a topic that it lacks, by sending an empty batch
