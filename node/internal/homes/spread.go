@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -14,7 +15,8 @@ import (
 
 // Each permanent node should have about as many homes as the others. A replicated home counts for the owner of its
 // journal, whoever leads it, so a failover or a restart changes no number. All nodes count the same records, and only
-// the one with the most homes gives one away. So homes move one at a time, and each move leaves the mesh more even.
+// the one with the most homes gives some away. Each such move leaves the mesh more even. It may have several idle
+// topics, whose handovers nobody notices, but only one that is busy.
 
 const (
 	calmTime     = 30 * time.Second // without a change of members, so that nodes which come together count together
@@ -22,6 +24,9 @@ const (
 	censusPause  = 5 * time.Second  // while there is nothing to move
 	censusTopics = 1000             // both pauses grow with each such number of topics, which bounds the cost
 	maxBackoff   = 10 * time.Minute // after many failures, each of which may have copied a topic for nothing
+
+	idleTime  = 10 * time.Second // without a publish or a finished message, for a topic to be idle
+	idleBytes = 1 << 20          // the most that an idle topic has stored
 )
 
 // spreader holds the state of Spread.
@@ -30,6 +35,14 @@ type spreader struct {
 	able      map[string]uint64 // the process of each node that could take a home at the last look
 	notBefore time.Time
 	backoff   time.Duration
+	activity  map[string]activity // of the topics whose homes this node leads, at the last look
+}
+
+// activity holds a topic's counts of messages, and since when they have not changed.
+type activity struct {
+	published uint64
+	stored    int64
+	since     time.Time
 }
 
 // Spread evens out the homes of the nodes until ctx is done. It sleeps while no policy asks for a home.
@@ -54,22 +67,23 @@ func (h *Homes) Spread(ctx context.Context, policies <-chan struct{}) {
 	}
 }
 
-// step moves one home off the node with the most, if this node leads such a home. It returns when to check again.
+// step moves some homes off the node with the most, if this node leads them. It returns when to check again.
 func (sp *spreader) step(ctx context.Context) (pause time.Duration) {
 	h, members := sp.h, sp.h.o.Peers.Members()
 	able := members.Where(h.canTake)
 	sp.noteMembers(able)
+	sp.noteActivity()
 	if time.Now().Before(sp.notBefore) {
 		return censusPause
 	}
 	c := h.count(members)
-	topics, takers := c.nextMove(able)
+	topics, most, takers := c.nextMove(able)
 	if len(takers) == 0 {
 		return censusPause
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return !h.Leads(topic) })
 	if !c.moving && len(topics) > 0 {
-		sp.give(ctx, topics[rand.IntN(len(topics))], takers) // at random, so busy topics spread too, and none blocks the rest
+		sp.give(ctx, pick(topics, most, sp.isBusy), takers)
 	}
 	return spreadPause
 }
@@ -87,26 +101,73 @@ func (sp *spreader) noteMembers(able peers.Members) {
 	}
 }
 
-// give rebalances by moving a topic's home to one of takers, unless other work on it is running. Failures back off.
-func (sp *spreader) give(ctx context.Context, topic string, takers peers.Members) {
+// noteActivity records which topics have been used since the last look.
+func (sp *spreader) noteActivity() {
+	all := make(map[string]activity, len(sp.activity))
+	for _, t := range sp.h.o.Broker.Topics() {
+		if p := t.Policy(); p == nil || !p.Homed() || t.Away() {
+			continue
+		}
+		published, _ := t.Idle()
+		stored := t.Holding()
+		a, known := sp.activity[t.Name()]
+		if !known || a.published != published || a.stored != stored {
+			a = activity{published, stored, time.Now()}
+		}
+		all[t.Name()] = a
+	}
+	sp.activity = all
+}
+
+// isBusy reports whether clients may notice a topic's handover, because it is in use or has much to copy.
+func (sp *spreader) isBusy(topic string) bool {
+	return time.Since(sp.activity[topic].since) < idleTime || sp.h.o.Disk.Bytes(topic) > idleBytes
+}
+
+// pick draws up to most of the topics, and stops after a busy one. It draws at random and skips none,
+// so that a new node gets its share of the busy topics too, and no topic blocks the rest.
+func pick(topics []string, most int, isBusy func(topic string) bool) (picked []string) {
+	for _, i := range rand.Perm(len(topics)) {
+		picked = append(picked, topics[i])
+		if len(picked) == most || isBusy(topics[i]) {
+			break
+		}
+	}
+	return picked
+}
+
+// give moves the homes of topics to takers, all at once, so that a backup finds the same pauses as
+// between single homes. It backs off if all fail.
+func (sp *spreader) give(ctx context.Context, topics []string, takers peers.Members) {
+	errs := make([]error, len(topics))
+	var handovers sync.WaitGroup
+	for i, topic := range topics {
+		handovers.Go(func() { errs[i] = sp.giveOne(ctx, topic, takers) })
+	}
+	handovers.Wait()
+	if slices.Contains(errs, nil) {
+		sp.backoff = 0
+		return
+	}
+	sp.notBefore = time.Now().Add(sp.backoff)
+	if sp.backoff > warnAfter {
+		sp.h.o.Log.Info("postponed spreading homes", "topic", topics[0], "err", errs[0], "again", sp.backoff)
+	}
+	sp.backoff = min(2*sp.backoff+spreadPause, maxBackoff)
+}
+
+// giveOne moves a topic's home to one of takers, unless other work on it is running.
+func (sp *spreader) giveOne(ctx context.Context, topic string, takers peers.Members) error {
 	h, s := sp.h, sp.h.stateOf(topic)
 	if s.busy.Swap(true) {
-		return
+		return nil
 	}
 	s.setBegan(time.Now())
 	err := h.moveToAny(ctx, topic, takers, "that node has fewer homes")
 	s.setBegan(time.Time{})
 	s.busy.Store(false)
 	h.agenda.add(topic) // Run cancels a failed handover, and cleans up after any
-	if err == nil {
-		sp.backoff = 0
-		return
-	}
-	sp.notBefore = time.Now().Add(sp.backoff)
-	if sp.backoff > warnAfter {
-		h.o.Log.Info("postponed spreading homes", "topic", topic, "err", err, "again", sp.backoff)
-	}
-	sp.backoff = min(2*sp.backoff+spreadPause, maxBackoff)
+	return err
 }
 
 // census holds the homes of the mesh by owner: a node or, if that has left for good, the journal itself.
@@ -180,16 +241,23 @@ func (h *Homes) isMovable(topic string, at location, members peers.Members) bool
 	return limits.Safety() == at.safety && !limits.Restoring && !namesNode && h.pinned(limits, members).isZero()
 }
 
-// nextMove returns the movable topics of the node with the most homes, and the nodes with clearly fewer, fewest first.
-func (c census) nextMove(able peers.Members) (topics []string, takers peers.Members) {
+// nextMove returns the movable topics of the node with the most homes, how many of them may move at
+// once, and the nodes with clearly fewer, fewest first.
+func (c census) nextMove(able peers.Members) (topics []string, most int, takers peers.Members) {
 	if len(c.movable) == 0 {
-		return nil, nil
+		return nil, 0, nil
 	}
 	compare := func(a, b string) int { return cmp.Or(cmp.Compare(c.load[a], c.load[b]), cmp.Compare(a, b)) }
 	giver := slices.MaxFunc(slices.Collect(maps.Keys(c.movable)), compare)
 	takers = able.Where(func(m peers.Member) bool { // a small difference is not worth a copy
 		return c.load[giver] > c.load[m.ID]+c.load[m.ID]/5+1
 	})
+	if len(takers) == 0 {
+		return nil, 0, nil
+	}
 	slices.SortFunc(takers, func(a, b peers.Member) int { return compare(a.ID, b.ID) })
-	return c.movable[giver], takers
+	topics = c.movable[giver]
+	surplus := min(c.load[giver]-c.load[takers[len(takers)-1].ID], len(topics))
+	share := surplus / len(able) // more could overshoot, and homes would move twice
+	return topics, min(max(share, 1), maxHandovers), takers
 }

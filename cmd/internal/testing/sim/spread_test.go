@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/backup"
 )
 
 // publishToEach publishes one message to each of the topics t0, t1 and so on.
@@ -55,6 +56,13 @@ func (w *world) depthOfAllTopics() (sum int64) {
 	return sum
 }
 
+// checkBackup takes a backup through the first node.
+func (w *world) checkBackup(t *testing.T) {
+	if _, err := take(backup.Mesh{Client: backupClient{w: w}, Addresses: []string{ip(1) + nsqdPort}, Wait: patience}); err != nil {
+		t.Errorf("the backup has failed: %v", err)
+	}
+}
+
 func TestReplicatedTopicsGetTheirFirstHomesEvenly(t *testing.T) {
 	byHand(t, "mesh nodes=3\npolicy topic=t* dedupe=body replicas=3\nwait", func(w *world, take func(string)) {
 		for i := range 12 {
@@ -86,6 +94,45 @@ func TestHomesSpreadToNewNodesAndStayThere(t *testing.T) {
 				t.Errorf("after %q homes have moved: %v", steps, moves)
 			}
 		}
+	})
+}
+
+func TestIdleHomesSpreadTogetherAndBusyOnesSingly(t *testing.T) {
+	long(t)
+	const topics, keyed = 30, "policy topic=t* key=topic replicas=3"
+	for _, busy := range []bool{false, true} {
+		byHand(t, "mesh nodes=3\n"+keyed+" home=node1\nwait", func(w *world, take func(string)) {
+			w.publishToEach(t, 1, topics)
+			take(keyed)
+			left, most := topics, 0
+			for end := time.Now().Add(time.Minute); left > topics/2 && time.Now().Before(end); {
+				if busy && time.Now().Unix()%5 == 0 {
+					w.publishToEach(t, 2, topics)
+				}
+				take("wait for=900ms")
+				now := slices.Max(w.loads(1))
+				if left == topics && now < left {
+					w.traffic.Go(func() { w.checkBackup(t) })
+				}
+				left, most = now, max(most, left-now)
+			}
+			if singly := most <= 2; left > topics/2 || singly != busy { // a publish may last into the next move
+				t.Errorf("busy=%v: %d homes are left, and up to %d have moved at once", busy, left, most)
+			}
+		})
+	}
+}
+
+func TestRefusalOfADeadHomeNamesTheWayOut(t *testing.T) {
+	byHand(t, "mesh nodes=3\npolicy topic=t* key=topic home=node3\nwait", func(w *world, take func(string)) {
+		w.publishToEach(t, 1, 1)
+		take("policy topic=t* key=topic\ndelete topic=t0\nwait\nstop node=3 how=kill\nwait")
+		if got := w.call(1, nsqdPort, "POST /pub", "x", "topic", "t0").text; !strings.Contains(got, "nsqmesh mesh forget node3") {
+			t.Errorf("a publish got %s", got)
+		}
+		w.call(1, lookupPort, "POST /mesh/forget", "", "node", "node3")
+		take("wait")
+		w.publishToEach(t, 1, 1)
 	})
 }
 
