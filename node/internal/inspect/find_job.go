@@ -26,17 +26,17 @@ func (in *Inspector) queriesOf(s *Search, scopes []search.Scope) (all []search.Q
 	if s.Job == "" {
 		return all, nil
 	}
-	rules, topics := in.o.Policies(), in.topicsOf(s)
+	sources := sourcesAmong(in.topicsOf(s), in.o.Policies())
 	var present, past []search.Scope
 	var why error
 	for _, scope := range scopes {
-		fields, err := jobFields(rules, topics, scope.Topic, s.Job)
+		fields, err := in.jobFields(sources[scope.Topic], scope.Topic, s.Job)
 		if scope.JobFields = fields; fields == nil {
 			why = cmp.Or(why, err)
 			continue
 		}
 		if len(scope.States) == 0 {
-			if rules.For(scope.Topic).Retains() {
+			if in.o.PolicyOf(scope.Topic).Retains() {
 				scope.States = []string{api.Retained}
 				past = append(past, scope)
 			}
@@ -59,14 +59,26 @@ func (in *Inspector) queriesOf(s *Search, scopes []search.Scope) (all []search.Q
 	return nil, fmt.Errorf("%.100q %w, and only topics with the setting replace know the ids of jobs", s.Job, ErrNoSuchID)
 }
 
+// sourcesAmong returns for each topic the searched topics whose jobs it may have: itself, and those
+// that send it dead letters.
+func sourcesAmong(searched []string, rules policy.Rules) map[string][]string {
+	sources := map[string][]string{}
+	for _, source := range searched {
+		sources[source] = append(sources[source], source)
+		for _, topic := range rules.DeadLetterTopicsOf(source) {
+			if topic != source {
+				sources[topic] = append(sources[topic], source)
+			}
+		}
+	}
+	return sources
+}
+
 // jobFields returns the fields that may hold a job's id in a topic: its own, and those of the searched topics that send it
 // dead letters. The error says why the id does not fit the topic's own field.
-func jobFields(rules policy.Rules, searched []string, topic, id string) (fields []string, misfit error) {
-	for _, source := range searched {
-		if source != topic && !slices.Contains(rules.DeadLetterTopicsOf(source), topic) {
-			continue
-		}
-		f := rules.For(source).Replace
+func (in *Inspector) jobFields(sources []string, topic, id string) (fields []string, misfit error) {
+	for _, source := range sources {
+		f := in.o.PolicyOf(source).Replace
 		if _, err := f.ParseValue(id); err == nil && !f.IsZero() && !slices.Contains(fields, f.String()) {
 			fields = append(fields, f.String())
 		} else if source == topic {
