@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -89,6 +91,17 @@ func TestDeletingAChannelNodeByNode(t *testing.T) {
 	}{
 		"slowly on a quiet topic": {"cd", func(*testing.T, *testNode, *testNode) { time.Sleep(time.Hour) }, false},
 		"quickly on a busy topic": {"cd", publish, false},
+		"while a journal of another node reports it": {"cd", func(_ *testing.T, first, _ *testNode) {
+			first.intents.Missing.Copy("t", "c")
+		}, false},
+		"while the last node has a consumer": {"cd", func(t *testing.T, first, last *testNode) {
+			subscribe(t, last.channel(t, "t", "c"))
+			_, err := first.intents.Channels.ForRelay("t", "c")
+			noError(t, err)
+		}, false},
+		"spares messages that a drain has brought since": {"cd", func(t *testing.T, first, _ *testNode) {
+			noError(t, first.intents.Channels.Need(first.broker.FindTopic("t"), "c"))
+		}, true},
 		"spares a backlog that has built up since": {"cd", func(t *testing.T, first, last *testNode) {
 			publish(t, first, last)
 			time.Sleep(time.Minute)
@@ -125,4 +138,51 @@ func TestDeletingAChannelNodeByNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAPauseEndsWhenEveryNodeHasDeletedItsChannel(t *testing.T) {
+	for name, c := range map[string]struct {
+		between func(t *testing.T, first *testNode)
+		kept    int64
+	}{
+		"on a quiet topic":       {func(*testing.T, *testNode) {}, 0},
+		"despite a new message":  {func(t *testing.T, first *testNode) { first.put(t, "t", "x") }, 1},
+		"despite a new consumer": {func(t *testing.T, first *testNode) { subscribe(t, first.channel(t, "t", "c")) }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				first, last := pairWithChannels(t, policy.Policy{"relay": "true"}, "c")
+				noError(t, first.PauseChannel(t.Context(), "t", "c", true))
+				first.deleteAlone(t, "c")
+				c.between(t, first)
+				if !last.paused("t", "c") {
+					t.Error("a delete on another node has ended the pause")
+				}
+				last.deleteAlone(t, "c")
+				if first.channel(t, "t", "c").Paused() || last.channel(t, "t", "c").Paused() {
+					t.Error("the new channel is paused")
+				}
+				if got := first.channel(t, "t", "c").Depth(); got != c.kept {
+					t.Errorf("the new channel has %d messages, want %d", got, c.kept)
+				}
+			})
+		})
+	}
+}
+
+func TestAChannelOfATakenOverJournalGoesOnlyWithTheLastDelete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const id = "00000000000000aa"
+		leader, owner := pairWithChannels(t, policy.Policy{"replicas": "3"}, "c", "d")
+		j, err := journal.Open(journal.Options{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+		noError(t, err)
+		t.Cleanup(func() { noError(t, j.Close()) })
+		noError(t, leader.o.Queues.Journals.AddJournal(id, j, 3, false))
+		leader.o.Queues.Journals.PublishTo(map[int]string{3: id})
+		leader.put(t, "t", "x")
+		leader.deleteAlone(t, "c")
+		wantChannels(t, owner, leader, "c", "d")
+		owner.deleteAlone(t, "c")
+		wantChannels(t, owner, leader, "d")
+	})
 }

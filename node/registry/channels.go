@@ -49,9 +49,12 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 }
 
 // isOnOtherNode reports whether a node other than the owner of own has a channel, even one that is down.
+// A sidecar that has stopped empty does not count, because its consumers went with it.
 func (s topicState) isOnOtherNode(channel string, own *document) bool {
 	for stmt := range s.holders(channel) {
-		if stmt.from.nsqd == nodeItself && stmt.from.doc != own {
+		d := stmt.from.doc
+		goneForGood := d.node.Sidecar && d.leftEmpty()
+		if stmt.from.nsqd == nodeItself && d != own && !goneForGood {
 			return true
 		}
 	}

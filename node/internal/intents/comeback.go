@@ -16,13 +16,15 @@ import (
 // A channel that is deleted on one node comes back there with the node's next message, as long as another node has it. Its
 // consumers rely on the relay, so they may never connect to that node, and would miss the message.
 //
-// On a busy topic, a script that deletes a channel node by node would therefore never finish. So the delete on the last node also
-// removes the copies that have only just come back.
+// On a busy topic, a script that deletes a channel node by node would therefore never finish. So the
+// delete on the last node also removes what is left of the channel: the copies that have only just
+// come back, its name in lookups, and its pause.
 
-// The answers to copyCall. Any other means that the node keeps the channel.
+// The answers to copyCall. Any other means that the node has not deleted the channel lately.
 const (
 	copyAbsent   = "absent"
 	copyCameBack = "came back" // within recreateDelay of its delete, and nobody would miss it
+	copyNeeded   = "needed"    // within recreateDelay of its delete, but somebody would miss it
 )
 
 // copyCall asks a node about its copy of a channel that the asker has just deleted.
@@ -37,15 +39,21 @@ type comebacks struct {
 	recent  sync.Map    // maps each api.QueueName that was deleted within recreateDelay to its *recentDelete
 }
 
-type recentDelete struct{ cameBack atomic.Pointer[queue.Channel] }
+// recentDelete tells the copies of a channel before and after a delete apart.
+type recentDelete struct {
+	deleted *queue.Channel
+
+	// cameBack is the copy that the node has made by itself since, rather than for one of its clients.
+	cameBack atomic.Pointer[queue.Channel]
+}
 
 func (cb *comebacks) await(topic string) {
 	cb.awaited.Store(topic, new(int))
 	cb.used.Store(true)
 }
 
-func (cb *comebacks) noteDelete(name api.QueueName) {
-	d := new(recentDelete)
+func (cb *comebacks) noteDelete(c *queue.Channel) {
+	name, d := nameOf(c), &recentDelete{deleted: c}
 	cb.recent.Store(name, d)
 	time.AfterFunc(recreateDelay, func() { cb.recent.CompareAndDelete(name, d) })
 }
@@ -53,16 +61,23 @@ func (cb *comebacks) noteDelete(name api.QueueName) {
 // noteCopies records which of some channels, which a topic has just copied from other nodes, follow a recent delete.
 func (cb *comebacks) noteCopies(t *queue.Topic, channels []string) {
 	for _, channel := range channels {
-		if d, found := cb.recent.Load(api.QueueName{Topic: t.Name(), Channel: channel}); found {
-			d.(*recentDelete).cameBack.Store(t.FindChannel(channel))
+		d, found := cb.recent.Load(api.QueueName{Topic: t.Name(), Channel: channel})
+		if c := t.FindChannel(channel); found && c != nil {
+			d.(*recentDelete).cameBack.Store(c)
 		}
 	}
 }
 
-// justCameBack reports whether a channel is a copy that follows a recent delete, rather than one that somebody has asked for.
-func (cb *comebacks) justCameBack(c *queue.Channel) bool {
-	d, found := cb.recent.Load(api.QueueName{Topic: c.Topic(), Channel: c.Name()})
-	return found && d.(*recentDelete).cameBack.Load() == c
+// deleteBefore returns the recent delete after which a channel was created, or nil.
+func (cb *comebacks) deleteBefore(c *queue.Channel) *recentDelete {
+	if d, found := cb.recent.Load(nameOf(c)); found && d.(*recentDelete).deleted != c {
+		return d.(*recentDelete)
+	}
+	return nil
+}
+
+func nameOf(c *queue.Channel) api.QueueName {
+	return api.QueueName{Topic: c.Topic(), Channel: c.Name()}
 }
 
 // AwaitsMessage reports whether BringBack may have work to do for a topic. It does not block.
@@ -99,41 +114,100 @@ func (k *ChannelKeeper) BringBack(topic string) {
 	}
 }
 
-// deleteChannelLocally deletes a lasting channel on this node alone. If the only copies left have just come back after
-// such a delete, it deletes those too.
+// deleteChannelLocally deletes a lasting channel on this node alone. If all other nodes have done so
+// too, it removes what is left of the channel.
 func (in *Intents) deleteChannelLocally(ctx context.Context, i registry.Intent) error {
-	if err := in.Local.Find(i.Topic, i.Channel); err != nil {
+	t, c := in.findChannel(i.Topic, i.Channel)
+	if c == nil {
 		return in.deleteAfterCatchUp(ctx, i, nil) // which knows when a repeat is no error
 	}
-	name := api.QueueName{Topic: i.Topic, Channel: i.Channel}
 	in.neighbours.catchUp(in.peers.Near(), i.Topic) // to know who else has the channel; gossip brings word of a silent node later
-	in.Channels.comebacks.noteDelete(name)
+	in.Channels.comebacks.noteDelete(c)
 	if err := in.deleteAfterCatchUp(ctx, i, nil); err != nil {
 		return err
 	}
+	// If this node leads the journal of another, the channel is back already.
+	in.Channels.comebacks.noteCopies(t, []string{i.Channel})
 	in.Channels.match(i.Topic) // now, because the next publish may follow at once
-	if in.onlyCameBack(ctx, name) {
-		if err := in.Delete(Everywhere(ctx), i); err != nil {
-			in.o.Log.Warn("failed to delete the last copies of a channel", "topic", i.Topic, "channel", i.Channel, "err", err)
-		}
+	if err := in.removeRemains(Everywhere(ctx), i); err != nil {
+		in.o.Log.Warn("failed to remove the remains of a deleted channel", "topic", i.Topic, "channel", i.Channel, "err", err)
 	}
 	return nil
 }
 
-// onlyCameBack reports whether a channel has just come back on some node, and certainly no node keeps it.
-func (in *Intents) onlyCameBack(ctx context.Context, name api.QueueName) (cameBack bool) {
-	answers, missing := copyCall.AskAll(ctx, in.peers, in.peers.Holders(name.Topic), name)
+// findChannel returns a local channel and its topic. Either is nil if this node lacks it.
+func (in *Intents) findChannel(topic, channel string) (*queue.Topic, *queue.Channel) {
+	if t := in.broker.FindTopic(topic); t != nil {
+		return t, t.FindChannel(channel)
+	}
+	return nil, nil
+}
+
+// removeRemains makes the delete i for the whole mesh, if every node has made it for itself. If that
+// could cost somebody messages, or nothing else is left, it only ends the channel's pause.
+func (in *Intents) removeRemains(ctx context.Context, i registry.Intent) error {
+	copies, allDeleted := in.askForCopies(ctx, i)
+	switch {
+	case !allDeleted:
+		return nil
+	case copies[copyCameBack] && !copies[copyNeeded]:
+		return in.Delete(ctx, i)
+	case slices.ContainsFunc(in.nodesWithChannel(i), isAway):
+		return nil // that node has stopped empty, but its consumers may be waiting for it
+	case in.onlyNameIsLeft(ctx, i):
+		return in.change(ctx, i) // otherwise the next node that gets the topic would bring the channel back
+	case in.registry.Paused(i.Topic, i.Channel):
+		return in.change(ctx, registry.Intent{Kind: registry.Pause, Topic: i.Topic, Channel: i.Channel})
+	}
+	return nil
+}
+
+// askForCopies returns the set of answers to copyCall, if certainly all nodes of the topic have
+// deleted the channel of i or never had it. It does not count nodes that have stopped empty.
+func (in *Intents) askForCopies(ctx context.Context, i registry.Intent) (copies map[string]bool, allDeleted bool) {
+	name := api.QueueName{Topic: i.Topic, Channel: i.Channel}
+	answers, missing := copyCall.AskAll(ctx, in.peers, in.peers.Holders(i.Topic), name)
+	copies = map[string]bool{}
 	for _, a := range answers {
 		switch a.Value {
-		case copyAbsent:
-		case copyCameBack:
-			cameBack = true
+		case copyAbsent, copyCameBack, copyNeeded:
+			copies[a.Value] = true
 		default:
-			return false
+			return nil, false
 		}
 	}
-	return cameBack && missing == nil
+	return copies, missing == nil
 }
+
+// onlyNameIsLeft reports whether lookups list the channel of i although certainly no producer has it.
+// All members must answer, because one that is cut off may have got the channel with the topic.
+func (in *Intents) onlyNameIsLeft(ctx context.Context, i registry.Intent) bool {
+	if !in.registry.Known(i.Topic, i.Channel) || slices.ContainsFunc(in.registry.Members(), isAway) {
+		return false
+	}
+	if err := in.catchUp(ctx, i); err != nil {
+		return false
+	}
+	in.Local.Refresh(i.Topic)
+	listed := in.registry.View().Topic(i.Topic)
+	if listed == nil || listed.HasRegisteredNsqd() {
+		return false
+	}
+	return slices.Contains(listed.Channels(), i.Channel) && len(in.nodesWithChannel(i)) == 0
+}
+
+// nodesWithChannel returns the nodes, up or down, that have registered the channel of i and are not
+// gone for good.
+func (in *Intents) nodesWithChannel(i registry.Intent) []registry.DocumentStatus {
+	return slices.DeleteFunc(in.registry.Documents(), func(d registry.DocumentStatus) bool {
+		return isGoneForGood(d) || in.registry.Lacks(d.Owner, i.Topic, []string{i.Channel}) != nil
+	})
+}
+
+func isAway(d registry.DocumentStatus) bool { return !d.Alive }
+
+// isGoneForGood reports whether a node is a sidecar that has stopped empty. Its consumers went with it.
+func isGoneForGood(d registry.DocumentStatus) bool { return d.Empty && d.Node.Sidecar }
 
 // answerCopy handles copyCall. It first learns of the asker's delete, so that an absent channel stays absent.
 func (in *Intents) answerCopy(ctx context.Context, name api.QueueName) (string, error) {
@@ -145,17 +219,17 @@ func (in *Intents) answerCopy(ctx context.Context, name api.QueueName) (string, 
 	lock := in.Channels.copyLock(name.Topic)
 	lock.Lock()
 	defer lock.Unlock()
-	t := in.broker.FindTopic(name.Topic)
-	if t == nil {
+	t, c := in.findChannel(name.Topic, name.Channel)
+	if c == nil {
 		return copyAbsent, nil
 	}
-	switch c := t.FindChannel(name.Channel); {
-	case c == nil:
-		return copyAbsent, nil
-	case in.Channels.comebacks.justCameBack(c) && c.LocalConsumers().Count == 0 && !in.holdsBacklog(t, c):
+	switch d := in.Channels.comebacks.deleteBefore(c); {
+	case d == nil:
+		return "", nil
+	case d.cameBack.Load() == c && c.LocalConsumers().Count == 0 && !in.holdsBacklog(t, c):
 		return copyCameBack, nil
 	}
-	return "", nil
+	return copyNeeded, nil
 }
 
 // holdsBacklog reports whether a channel has messages that would wait in its topic if it had stayed deleted.

@@ -46,7 +46,7 @@ func (ic *IdleChannels) Run(ctx context.Context, record func(context.Context, ap
 	in := ic.intents
 	in.policies.Sweep(ctx, policy.ChannelIdleDelete, func(passed time.Duration) {
 		for _, c := range ic.count(passed) {
-			name := api.QueueName{Topic: c.Topic(), Channel: c.Name()}
+			name := nameOf(c)
 			if !ic.allAgree(ctx, c, name) {
 				continue
 			}
@@ -139,7 +139,7 @@ func (ic *IdleChannels) allAgree(ctx context.Context, c *queue.Channel, name api
 func (ic *IdleChannels) toAsk() peers.Members {
 	gone := map[string]bool{}
 	for _, d := range ic.intents.registry.Documents() {
-		gone[d.Owner] = d.Empty && d.Node.Sidecar
+		gone[d.Owner] = isGoneForGood(d)
 	}
 	return ic.intents.peers.WithLeavers().Where(func(m peers.Member) bool { return !gone[m.ID] })
 }
@@ -147,11 +147,7 @@ func (ic *IdleChannels) toAsk() peers.Members {
 // answer returns how much longer this node wants to keep a channel: 0 if it lacks the channel, and forever if the
 // channel is in use.
 func (ic *IdleChannels) answer(_ context.Context, name api.QueueName) (keep time.Duration, _ error) {
-	t := ic.intents.broker.FindTopic(name.Topic)
-	if t == nil {
-		return 0, nil
-	}
-	c := t.FindChannel(name.Channel)
+	t, c := ic.intents.findChannel(name.Topic, name.Channel)
 	if c == nil {
 		return 0, nil
 	}

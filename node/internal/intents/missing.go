@@ -2,6 +2,7 @@ package intents
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,14 +86,15 @@ func (m *MissingQueues) Run(ctx context.Context) error {
 	}
 }
 
-// Copy creates a queue if the registry lists it, and reports whether it exists now.
+// Copy creates a queue if the registry lists it, and reports whether it exists now. It leaves a channel
+// that was deleted on this node alone to the ChannelKeeper, which knows when that must come back.
 func (m *MissingQueues) Copy(topic, channel string) bool {
 	if m.local.has(topic, channel) {
 		return true
 	}
 	m.broker.AwaitSync() // before beginCopy, whose lock the first sync needs
 	defer m.channels.beginCopy(topic)()
-	if !m.registry.Known(topic, channel) || m.registry.RecentlyDeleted(topic) {
+	if !m.registry.Known(topic, channel) || m.registry.RecentlyDeleted(topic) || m.isDeclined(topic, channel) {
 		return false
 	}
 	t, err := m.broker.Topic(topic)
@@ -100,6 +102,12 @@ func (m *MissingQueues) Copy(topic, channel string) bool {
 		_, err = t.Channel(channel)
 	}
 	return err == nil
+}
+
+func (m *MissingQueues) isDeclined(topic, channel string) bool {
+	return slices.ContainsFunc(m.registry.ChannelsBeyond(topic, nil), func(c registry.MeshChannel) bool {
+		return c.Name == channel && c.Declined
+	})
 }
 
 // copyTopicsOfHome creates the topics whose home this node leads as soon as another node has them, so that a tail can
