@@ -203,6 +203,42 @@ func TestATopicWithAHomeCanBeDeletedNodeByNode(t *testing.T) {
 	}
 }
 
+func TestHomeLeavesAnIdleTopicDeletedUntilItIsNeeded(t *testing.T) {
+	for name, need := range map[string]func(t *testing.T, away *testNode, settle func()){
+		"by a publish": func(t *testing.T, away *testNode, _ func()) { away.put(t, "t", "x") },
+		"by a tail":    func(t *testing.T, away *testNode, _ func()) { subscribe(t, away.channel(t, "t", "tail#ephemeral")) },
+		"as a new topic": func(t *testing.T, away *testNode, settle func()) {
+			must(t, away.DeleteTopic(Alone(t.Context()), "t"))
+			settle()
+			must(t, away.CreateTopic(t.Context(), "t"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				away, home, _ := awayAndHome(t, policy.Policy{"key": "body", "idle-delete": "1m"})
+				go home.RunMissing(t.Context())
+				go home.RunIdle(t.Context())
+				settle := func() {
+					synctest.Wait()
+					syncRegistries(t, away, home)
+					time.Sleep(40 * time.Second)
+				}
+				wantAtHome := func(when string, want bool) {
+					if settle(); (home.broker.FindTopic("t") != nil) != want {
+						t.Fatalf("%s the home has the topic: %t, want %t", when, !want, want)
+					}
+				}
+				away.channel(t, "t", "billing")
+				wantAtHome("at first", true)
+				time.Sleep(time.Minute)
+				wantAtHome("after the limit", false)
+				need(t, away, settle)
+				wantAtHome("in the end", true)
+			})
+		})
+	}
+}
+
 func TestLeaderOfAReplicatedHomeCreatesItsTopicsToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id = "00000000000000aa"

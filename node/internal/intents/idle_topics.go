@@ -2,6 +2,7 @@ package intents
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
@@ -24,12 +25,17 @@ type IdleTopics struct {
 	local    *Applier
 
 	idle map[*queue.Topic]idleTopic // at the last check; only Run uses it
+
+	// deleted holds the names of the topics whose time has run out here, until no node has them. Each
+	// node counts for itself, so a home would otherwise copy such a topic back from a later one.
+	deleted sync.Map
 }
 
 // Run deletes idle topics until ctx is done.
 func (d *IdleTopics) Run(ctx context.Context) {
 	d.policies.Sweep(ctx, policy.IdleDelete, func(time.Duration) {
 		d.deleteIdle()
+		d.forgetDeleted()
 		d.dropIdleNames()
 	})
 }
@@ -49,10 +55,28 @@ func (d *IdleTopics) deleteIdle() {
 		}
 		next[t] = was
 		if now.Sub(was.since) >= limit {
+			d.deleted.Store(t.Name(), nil) // first, because the delete wakes MissingQueues
 			d.local.deleteIfIdle(t, published, limit)
 		}
 	}
 	d.idle = next
+}
+
+// hasDeleted reports whether this node has deleted a topic as idle, and others have yet to.
+func (d *IdleTopics) hasDeleted(topic string) bool {
+	_, deleted := d.deleted.Load(topic)
+	return deleted
+}
+
+// forgetDeleted forgets the deleted topics that no node has any more, or that are now meant to stay.
+func (d *IdleTopics) forgetDeleted() {
+	view := d.registry.View()
+	for key := range d.deleted.Range {
+		topic := key.(string)
+		if len(listedNodes(view, topic)) == 0 || d.policies.For(topic).IdleDelete <= 0 {
+			d.deleted.Delete(topic)
+		}
+	}
 }
 
 // dropIdleNames removes the topic names that this node has inherited from forgotten nodes, once idle-delete would have

@@ -72,15 +72,15 @@ func New(o Options) *Intents {
 		broker: o.Broker, registry: o.Registry, neighbours: in.neighbours, policyOf: o.Policies.For,
 		local: in.Local, log: o.Log, unfinished: make(chan struct{}, 1),
 	}
+	in.IdleTopics = &IdleTopics{broker: o.Broker, registry: o.Registry, policies: o.Policies, local: in.Local}
 	in.Missing = &MissingQueues{
 		broker: o.Broker, registry: o.Registry, policies: o.Policies, local: in.Local, channels: in.Channels,
-		homes: o.Homes, added: make(chan struct{}, 1),
+		homes: o.Homes, idle: in.IdleTopics, added: make(chan struct{}, 1), elsewhere: map[string]bool{},
 	}
 	in.Emptier = &Emptier{
 		broker: o.Broker, peers: o.Peers, sender: o.Sender, intents: in, missing: in.Missing, homes: o.Homes,
 		receipts: in.receipts,
 	}
-	in.IdleTopics = &IdleTopics{broker: o.Broker, registry: o.Registry, policies: o.Policies, local: in.Local}
 	in.IdleChannels = &IdleChannels{intents: in}
 	receiptCall.Handle(o.Peers, in.receipts.take)
 	idleCall.Handle(o.Peers, in.IdleChannels.answer)

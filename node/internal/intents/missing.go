@@ -32,10 +32,16 @@ type MissingQueues struct {
 	local    *Applier
 	channels *ChannelKeeper
 	homes    *homes.Homes
+	idle     *IdleTopics
 
 	since          sync.Map // maps each api.QueueName to when it was seen
 	deletedLocally sync.Map // names of the topics that were just deleted on this node alone
 	added          chan struct{}
+
+	// elsewhere holds the lasting topics that only other nodes have, as of the registry's view with
+	// the number revision. Only Run uses these two.
+	elsewhere map[string]bool
+	revision  uint64
 }
 
 // Wake makes Run check again for missing queues. It does not block.
@@ -64,8 +70,9 @@ func (m *MissingQueues) Run(ctx context.Context) error {
 	for {
 		var changed <-chan struct{}
 		if m.policies.Rules().Homed() {
-			changed = m.registry.View().Changed()
-			m.copyTopicsOfHome()
+			view := m.followRegistry()
+			changed = view.Changed()
+			m.copyTopicsOfHome(view)
 		}
 		var retry <-chan time.Time
 		for name, since := range m.since.Range {
@@ -110,15 +117,50 @@ func (m *MissingQueues) isDeclined(topic, channel string) bool {
 	})
 }
 
+// followRegistry brings m.elsewhere up to date with the current view, which it returns. It visits only
+// the topics that have changed.
+func (m *MissingQueues) followRegistry() *registry.View {
+	changes := m.registry.Since(m.revision)
+	view, topics := changes.View, changes.Topics
+	if changes.All {
+		clear(m.elsewhere)
+		topics = view.Topics()
+	}
+	for _, name := range topics {
+		nodes := listedNodes(view, name)
+		if len(nodes) > 0 && !slices.Contains(nodes, m.registry.ID()) && !names.Ephemeral(name) {
+			m.elsewhere[name] = true
+		} else {
+			delete(m.elsewhere, name)
+		}
+	}
+	m.revision = view.Revision()
+	return view
+}
+
+// listedNodes returns the ids of the nodes that lookups list for a topic, which may be unknown.
+func listedNodes(view *registry.View, topic string) []string {
+	if t := view.Topic(topic); t != nil {
+		return t.Nodes()
+	}
+	return nil
+}
+
 // copyTopicsOfHome creates the topics whose home this node leads as soon as another node has them, so that a tail can
 // attach before the first publish.
-func (m *MissingQueues) copyTopicsOfHome() {
-	view := m.registry.View()
-	for _, name := range view.Topics() {
-		missing := m.broker.FindTopic(name) == nil && !names.Ephemeral(name)
-		_, deletedLocally := m.deletedLocally.Load(name)
-		if missing && !deletedLocally && len(view.Topic(name).Nodes()) > 0 && m.homes.Leads(name) {
+func (m *MissingQueues) copyTopicsOfHome(view *registry.View) {
+	for name := range m.elsewhere {
+		if m.homes.Leads(name) && !m.staysDeleted(view, name) {
 			m.Copy(name, "")
 		}
 	}
+}
+
+// staysDeleted reports whether this node has deleted a topic of view, and waits for the others to do
+// the same. Only an ephemeral channel, such as a tail's, needs an idle topic before its next publish.
+func (m *MissingQueues) staysDeleted(view *registry.View, topic string) bool {
+	if _, deleted := m.deletedLocally.Load(topic); deleted {
+		return true
+	}
+	return m.idle.hasDeleted(topic) && !slices.ContainsFunc(view.Topic(topic).Channels(), names.Ephemeral)
 }
