@@ -87,9 +87,10 @@ func (d *delivery) drop(m *nsq.Message) {
 
 // deliver tries the destinations in turn until one accepts body, and finishes the message. If none does, it requeues it,
 // and reports an outage unless one of them blames the message. In an outage, a busy destination postpones the message.
-func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination string, body []byte) error) {
+// The result says whether that has happened.
+func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination string, body []byte) error) (postponed bool) {
 	why := client.Outage(errNoDestination)
-	var blamed, postponed bool
+	var blamed bool
 	for _, dest := range d.destinations.order(time.Now()) {
 		begin := time.Now()
 		err := send(dest.name, body)
@@ -99,7 +100,7 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 			d.delivered.Add(1)
 			m.Finish()
 			d.recordLatency(now.Sub(begin))
-			return
+			return false
 		}
 		switch _, isBusy := errors.AsType[busy](err); {
 		case mayBlameMessage(err):
@@ -114,6 +115,7 @@ func (d *delivery) deliver(m *nsq.Message, body []byte, send func(destination st
 	}
 	d.requeued.Add(1)
 	client.Fail(m, why)
+	return postponed && !blamed
 }
 
 // recordLatency collects the duration of a delivery, and prints statistics after every --status-every deliveries.

@@ -49,7 +49,9 @@ Nsq-Timestamp (when the message was published, as in RFC 3339).
 
 A 429 or 503 with Retry-After postpones the message for that time, from 1s to
 15m, which uses up no attempt except at a stock nsqd. After 20 of these in a
-row, one message is sent every 2s until one is accepted.
+row, one message is sent every 2s until one is accepted. If a server also answers
+503 to a message that can never succeed, use --postpone-status=429, so that
+max-attempts ends its retries.
 
 Any other message that no server accepts is requeued, and its channel shows the
 status. The channel's max-attempts and retry-delay decide about retries. With
@@ -64,13 +66,15 @@ func ToHTTP() cli.Command {
 	return cli.ToolCommand("to-http", "send the messages of a topic to HTTP servers", toHTTPManual, func(f *cli.Flags) cli.Run {
 		t := &toHTTPTool{
 			source: newSource(f, "to_http", "nsq_to_http", serverTimeout), delivery: newDelivery(f),
-			contentType: defaultContentType, handlers: 100, sample: 1,
+			contentType: defaultContentType, handlers: 100, sample: 1, postponeStatus: defaultPostponeStatus,
 		}
 		f.Add(&t.posts, "post", "`url` to POST messages to; repeat for more")
 		f.Add(&t.gets, "get", "`url` to GET, in which %s stands for the message; repeat for more")
 		f.Add(&t.contentType, "content-type", "content `type` of POST requests")
 		f.Add(&t.headers, "header", "`name: value` of a header of the requests; repeat for more")
 		f.Add(&t.handlers, "n", "send this `number` of messages at the same time", cli.Positive)
+		f.Add(&t.postponeStatus, "postpone-status",
+			"`statuses` that postpone a message if they come with Retry-After, separated by commas; empty for none")
 		f.Float64Var(&t.sample, "sample", t.sample, "send this `fraction` of the messages, 0 to 1, and finish the others")
 		return t.run
 	})
@@ -89,6 +93,9 @@ type toHTTPTool struct {
 	headers     []string
 	handlers    int
 	sample      float64
+
+	postponeStatus statusList
+	postponements  postponements
 
 	header http.Header
 	client *cluster.Client
@@ -155,8 +162,12 @@ func (t *toHTTPTool) run(ctx context.Context, words []string, std cli.Stdio) (er
 	return t.delivery.run(ctx, std, t.source, t.handlers, func(_ string, m *nsq.Message) {
 		if t.sample < 1 && rand.Float64() >= t.sample {
 			t.delivery.drop(m)
-		} else {
-			t.delivery.deliver(m, m.Body, func(address string, _ []byte) error { return t.send(address, m) })
+			return
+		}
+		postponed := t.delivery.deliver(m, m.Body, func(address string, _ []byte) error { return t.send(address, m) })
+		if postponed && t.postponements.add(m.ID) {
+			t.delivery.console.Say("message %s is postponed again and again, which uses up no attempt; "+
+				"to let max-attempts give it up, leave its status out of --postpone-status=%s", m.ID[:], &t.postponeStatus)
 		}
 	})
 }
@@ -254,15 +265,15 @@ func (t *toHTTPTool) send(address string, m *nsq.Message) error {
 	case err != nil:
 		return err
 	}
-	return statusError(req.Method, resp)
+	return statusError(req.Method, resp, t.postponeStatus)
 }
 
 // statusError returns the error of an answer that is no delivery. Its type says who is at fault.
-func statusError(method string, resp *http.Response) error {
+func statusError(method string, resp *http.Response, postponing statusList) error {
 	err := fmt.Errorf("%s answers %s", method, plaintext.Brief(resp.Status, 100))
 	delay, hasDelay := retryAfter(resp.Header)
 	switch status := resp.StatusCode; {
-	case hasDelay && (status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable):
+	case hasDelay && slices.Contains(postponing, status):
 		return busy{err, delay}
 	case status/100 == 3:
 		to, _, _ := strings.Cut(resp.Header.Get("Location"), "?")
@@ -275,32 +286,4 @@ func statusError(method string, resp *http.Response) error {
 		return crashed{err}
 	}
 	return err
-}
-
-// The limits of a postponement. The longest is that of go-nsq's requeues, so that a wrong header cannot hide a message
-// for days.
-const (
-	minRetryAfter = time.Second
-	maxRetryAfter = 15 * time.Minute
-)
-
-// retryAfter returns the delay that an answer asks for, in seconds or as a date, and whether it has a valid one.
-func retryAfter(h http.Header) (time.Duration, bool) {
-	text := h.Get("Retry-After")
-	var delay time.Duration
-	if text != "" && strings.Trim(text, "0123456789") == "" {
-		seconds, _ := strconv.ParseUint(text, 10, 32) // which returns its largest number for a larger one
-		delay = time.Duration(seconds) * time.Second
-	} else {
-		date, err := http.ParseTime(text)
-		if err != nil {
-			return 0, false
-		}
-		now, err := http.ParseTime(h.Get("Date")) // the server's clock may differ from ours
-		if err != nil {
-			now = time.Now()
-		}
-		delay = date.Sub(now)
-	}
-	return min(max(delay, minRetryAfter), maxRetryAfter), true
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -50,11 +51,41 @@ func TestRetryAfterPostponesForALimitedTime(t *testing.T) {
 		{503, "Fri, 31 Dec 9999 23:59:59 GMT", "", maxRetryAfter},
 		{429, "", "", 0}, {429, "-5", "", 0}, {503, "soon", "", 0}, {500, "7", "", 0}, {404, "7", "", 0}, {302, "7", "", 0},
 	} {
-		err := statusError("POST", &http.Response{StatusCode: c.status, Header: http.Header{"Retry-After": {c.after}, "Date": {c.date}}})
+		err := statusError("POST", &http.Response{StatusCode: c.status, Header: http.Header{"Retry-After": {c.after}, "Date": {c.date}}}, defaultPostponeStatus)
 		if got, _ := errors.AsType[client.PostponedError](err); got.Delay != c.want {
 			t.Errorf("%+v: postponed for %v", c, got.Delay)
 		}
 	}
+}
+
+func TestOnlyTheChosenStatusesPostpone(t *testing.T) {
+	answer := &http.Response{StatusCode: 503, Header: http.Header{"Retry-After": {"1"}}}
+	for text, want := range map[string]bool{"": false, "429": false, "502, 503": true} {
+		statuses := defaultPostponeStatus
+		err := statuses.Set(text)
+		if _, got := errors.AsType[busy](statusError("POST", answer, statuses)); got != want || err != nil {
+			t.Errorf("%q postpones a 503: %t, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"200", "5xx", "429,600"} {
+		if new(statusList).Set(text) == nil {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}
+
+func TestRepeatedPostponementsOfOneMessageAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p postponements
+		for n := 1; n <= 2*manyPostponements; n++ {
+			if p.add(nsq.MessageID{byte(n)}) || p.add(messageID) != (n == manyPostponements) {
+				t.Errorf("wrong warning in round %d", n)
+			}
+		}
+		if time.Sleep(time.Minute); !p.add(messageID) {
+			t.Error("the warning is not repeated")
+		}
+	})
 }
 
 func TestOnlyRedirectsThatKeepTheMessageAreFollowed(t *testing.T) {
@@ -95,7 +126,9 @@ func TestOnlyRedirectsThatKeepTheMessageAreFollowed(t *testing.T) {
 }
 
 func TestAnOutageIsToldFromABadMessage(t *testing.T) {
-	blamed := func(status int) bool { return mayBlameMessage(statusError("POST", &http.Response{StatusCode: status})) }
+	blamed := func(status int) bool {
+		return mayBlameMessage(statusError("POST", &http.Response{StatusCode: status}, nil))
+	}
 	for status, want := range map[int]bool{302: false, 400: true, 408: false, 422: true, 429: false, 500: true, 502: false, 503: false} {
 		if blamed(status) != want {
 			t.Errorf("%d blames the message: %t", status, !want)
