@@ -117,7 +117,11 @@ func requireTLSForBodies(needsOf need, next answerer) answerer {
 	}
 }
 
-// refuse answers with 401, 403 or 429, and names the missing right or the limit.
+var errAuthUnavailable = &apiError{http.StatusServiceUnavailable,
+	"AUTH_UNAVAILABLE: no authorization server could check the token; ask again"}
+
+// refuse answers with 401, 403 or 429, and names the missing right or the limit. A worker whose
+// token could not be checked gets 503, because it would not repeat its request after a 401.
 func refuse(w http.ResponseWriter, req *http.Request, err error) int {
 	status, code := http.StatusForbidden, "FORBIDDEN"
 	if errors.Is(err, access.ErrTooManyConnections) {
@@ -125,6 +129,9 @@ func refuse(w http.ResponseWriter, req *http.Request, err error) int {
 		w.Header().Set("Connection", "close")
 	}
 	if r, ok := errors.AsType[*access.Refusal](err); ok && r.Stranger {
+		if r.Unchecked && IsForWorkers(req.URL.Path) {
+			return writeError(w, errAuthUnavailable)
+		}
 		status, code = http.StatusUnauthorized, "UNAUTHORIZED"
 		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -63,6 +64,7 @@ func (a *Nsqd) answer(w http.ResponseWriter, req *http.Request, op openapi.Opera
 	consumesAll := func(*http.Request, *params) []access.Need { return needsOf(receipts) }
 	return a.routes.guarded(consumesAll, func(w http.ResponseWriter, req *http.Request) int {
 		result, status := resultOf(receipts, a.Node.Workers.Answer(req.Context(), answer, receipts))
+		result.IgnoredArguments = ignoredArguments(req, op)
 		body, _ := json.Marshal(result) // strings and numbers cannot fail
 		w.Header()[markerHeader] = markerValue
 		write(w, status, jsonType, body)
@@ -83,6 +85,23 @@ func answerOf(q *params, op openapi.Operation) node.Answer {
 		answer.Delay = new(q.duration("delay", 0, 0, errInvalidDelay))
 	}
 	return answer
+}
+
+// ignoredArguments returns the sorted names of the arguments that a worker's route does not take,
+// or takes only once. They are not refused, because a client or a proxy may add its own.
+func ignoredArguments(req *http.Request, op openapi.Operation) (ignored []string) {
+	seen := map[string]bool{}
+	for pair := range strings.SplitSeq(req.URL.RawQuery, "&") {
+		name, _, _ := strings.Cut(pair, "=")
+		name, _ = url.QueryUnescape(name) // a malformed query has been refused
+		isExtra := seen[name] && name != "receipt"
+		if name != "" && (isExtra || !op.Takes(name)) {
+			ignored = append(ignored, name)
+		}
+		seen[name] = true
+	}
+	slices.Sort(ignored)
+	return slices.Compact(ignored)
 }
 
 // receiptsOf returns the receipts in the URL and in the body. White space separates them.
@@ -111,7 +130,8 @@ func receiptsOf(req *http.Request, q *params) []node.Receipt {
 	}
 	receipts, err := node.ParseReceipts(texts)
 	if err != nil {
-		q.fail(&apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_RECEIPT: %v; receipt= and all other arguments belong in the URL, and the body takes only receipts, one a line", err)})
+		q.fail(&apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_RECEIPT: %v; receipt= and all other arguments belong in the URL, "+
+			"and the body takes only receipts, one a line (with curl use --data-binary, because -d joins the lines)", err)})
 	}
 	return receipts
 }

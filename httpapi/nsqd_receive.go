@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -91,7 +92,7 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 // isEmptyBody reports whether a body says nothing. Libraries for JSON send one even when they are given no data.
 func isEmptyBody(body string) bool {
 	body = strings.TrimSpace(body)
-	return body == "" || body == "{}" || body == "null"
+	return body == "" || body == "{}" || body == "[]" || body == "null"
 }
 
 // pollLimits holds the limits of a poll that depend on the node's options.
@@ -136,11 +137,7 @@ func (a *Nsqd) refusePoll(w http.ResponseWriter, req *http.Request, err error) i
 	case lacksRight:
 		return refuse(w, req, err)
 	}
-	answer := a.routes.clientError(req, pollErrors.translate(err))
-	if answer.status == http.StatusServiceUnavailable { // behind a TCP load balancer, only a new connection reaches another node
-		w.Header().Set("Connection", "close")
-	}
-	return writeError(w, answer)
+	return writeError(w, a.routes.clientError(req, pollErrors.translate(err)))
 }
 
 // batchBuffers holds buffers of up to keptBuffer bytes for the answers of /receive.
@@ -151,7 +148,7 @@ const keptBuffer = 256 << 10
 // sendBatch writes the answer of /receive. It fails if the client cannot have got all of it.
 func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
 	buffer := batchBuffers.Get().(*[]byte)
-	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt)
+	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt, ignoredArguments(req, opReceive))
 	if cap(body) <= keptBuffer {
 		*buffer = body
 		defer batchBuffers.Put(buffer)
@@ -175,7 +172,7 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 }
 
 // appendReceived appends an api.Received. It does without package json, which would copy each body and each receipt.
-func appendReceived(b []byte, messages []message.Message, appendReceipt func(to []byte, i int) []byte) []byte {
+func appendReceived(b []byte, messages []message.Message, appendReceipt func(to []byte, i int) []byte, ignored []string) []byte {
 	b = append(b, `{"messages":[`...)
 	for i := range messages {
 		m := &messages[i]
@@ -193,7 +190,12 @@ func appendReceived(b []byte, messages []message.Message, appendReceipt func(to 
 		}
 		b = append(b, `"}`...)
 	}
-	return append(b, "]}"...)
+	b = append(b, ']')
+	if len(ignored) > 0 {
+		list, _ := json.Marshal(ignored) // strings cannot fail
+		b = append(append(b, `,"ignored_arguments":`...), list...)
+	}
+	return append(b, '}')
 }
 
 // appendEscaped appends valid UTF-8 as the inside of a JSON string.

@@ -21,7 +21,7 @@ var (
 			openapi.Number("max", "messages, 1 to 1,000 and at most --max-rdy-count; 1 by default. An answer also ends once it has 1 MiB of bodies"),
 			openapi.Text("wait", "for a message, such as 20s; at most 5m. Without it the node only looks, for up to a second"),
 			openapi.Text("timeout", "for each message, from 1s to --max-msg-timeout; --msg-timeout by default"),
-			openapi.Text("client_id", "names the worker's process, in up to 128 bytes. Only a worker with a name is slowed while it keeps failing"),
+			openapi.Text("client_id", "names the worker or one of its handlers, in up to 128 bytes. Only a worker with a name is slowed while it keeps failing"),
 		},
 		Answer: api.Received{},
 		Errors: openapi.Errors{
@@ -29,7 +29,7 @@ var (
 			404: "TOPIC_NOT_FOUND, by auto-create=false or just after a delete",
 			409: "DISCONNECTED, by an operator or a delete of the channel; ask again",
 			429: "LIMIT_REACHED",
-			503: "DRAINING, EXITING, RESTORING; ask another node",
+			503: "DRAINING, EXITING, RESTORING, AUTH_UNAVAILABLE; ask another node",
 		},
 	}
 	opFinish = openapi.Operation{
@@ -44,7 +44,7 @@ var (
 			400: "INVALID_RECEIPT",
 			410: "STALE_RECEIPT, if the deliveries of all receipts have ended; `stale` has the causes, and nothing was changed",
 			413: "TOO_MANY_RECEIPTS",
-			503: "NODE_UNREACHABLE, if the node of a receipt does not answer; it is safe to ask again",
+			503: "NODE_UNREACHABLE, if the node of a receipt does not answer, or AUTH_UNAVAILABLE; it is safe to ask again",
 		},
 	}
 	opFail = likeFinish("fail", "Fail messages, so that they are retried", errorArg, openapi.Text("delay",

@@ -244,6 +244,10 @@ func write(w http.ResponseWriter, status int, contentType []string, body []byte)
 	if len(body) > 0 {
 		w.Header()["Content-Type"] = contentType
 	}
+	if status == http.StatusServiceUnavailable {
+		// Behind a TCP load balancer, only a new connection reaches another node.
+		w.Header().Set("Connection", "close")
+	}
 	if status != http.StatusOK {
 		w.WriteHeader(status)
 	}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -129,6 +130,7 @@ func TestWorkersOfOneNode(t *testing.T) {
 			{"/finish", "{}", "MISSING_ARG_RECEIPT"},
 			{"/finish", "", "MISSING_ARG_RECEIPT"},
 			{"/finish?receipt=" + receipt, `["x"]`, "INVALID_RECEIPT"},
+			{"/finish", receipt + receipt, "--data-binary"},
 			{"/finish", strings.Repeat(receipt+"\n", 1001), "TOO_MANY_RECEIPTS"},
 			{"/postpone?receipt=" + receipt, "", "MISSING_ARG_DELAY"},
 			{"/fail?delay=-1s&receipt=" + receipt, "", "INVALID_DELAY"},
@@ -141,10 +143,26 @@ func TestWorkersOfOneNode(t *testing.T) {
 	})
 
 	t.Run("a library for JSON may send an empty value", func(t *testing.T) {
-		for _, body := range []string{"{}", "null\n"} {
+		for _, body := range []string{"{}", "[]", "null\n"} {
 			mustPost(t, "", at+"/pub?topic=jobs", "x")
 			mustPost(t, "", at+"/finish?receipt="+receiveOne(t, "", at+pollJobs).Receipt, body)
 			mustPost(t, "", at+pollJobs, body)
+		}
+	})
+
+	t.Run("the answer names ignored arguments", func(t *testing.T) {
+		mustPost(t, "", at+"/pub?topic=jobs", "x")
+		receipt := "receipt=" + receiveOne(t, "", at+pollJobs).Receipt
+		for _, c := range []struct{ target, want string }{
+			{"/touch?timeout=5m&" + receipt + "&" + receipt, "timeout"},
+			{"/finish?" + receipt + "&", ""},
+			{pollJobs + "&x%22&topic=other&x%22=1&m%61x=2", `topic x"`},
+		} {
+			var got api.Received
+			noError(t, json.Unmarshal([]byte(wantAnswer(t, "", "POST", at+c.target, http.StatusOK)), &got))
+			if strings.Join(got.IgnoredArguments, " ") != c.want {
+				t.Errorf("%s has ignored %q, want %q", c.target, got.IgnoredArguments, c.want)
+			}
 		}
 	})
 
@@ -155,16 +173,16 @@ func TestWorkersOfOneNode(t *testing.T) {
 		wantPollToEnd(t, poll, http.StatusConflict, "DISCONNECTED")
 	})
 
-	t.Run("a drain ends polls", func(t *testing.T) {
+	t.Run("a drain ends polls and connections", func(t *testing.T) {
 		poll := startPoll(t, n, "")
 		mustPost(t, "", at+"/drain?stay=true", "")
-		refusal, err := http.Post("http://"+at+pollJobs, "", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		refusal.Body.Close()
-		if refusal.StatusCode != http.StatusServiceUnavailable || !refusal.Close {
-			t.Errorf("got %s and %v, want 503 and a closed connection", refusal.Status, refusal.Header)
+		for _, target := range []string{pollJobs, "/pub?topic=jobs", "/mpub?topic=jobs"} {
+			refusal, err := http.Post("http://"+at+target, "", strings.NewReader("{}"))
+			noError(t, err)
+			refusal.Body.Close()
+			if refusal.StatusCode != http.StatusServiceUnavailable || !refusal.Close {
+				t.Errorf("%s got %s and %v, want 503 and a closed connection", target, refusal.Status, refusal.Header)
+			}
 		}
 		wantPollToEnd(t, poll, http.StatusServiceUnavailable, "DRAINING")
 		mustPost(t, "", at+"/drain/cancel", "")
@@ -217,6 +235,33 @@ func TestAuthorizationServerDecidesWhoReceives(t *testing.T) {
 		wantAnswer(t, token, "POST", finish, status)
 	}
 	mustPost(t, "subscribe", finish, "")
+}
+
+func TestWorkersMayAskAgainWhileTheAuthorizationServerFails(t *testing.T) {
+	t.Parallel()
+	var status atomic.Int32
+	status.Store(http.StatusOK)
+	authServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(int(status.Load()))
+		fmt.Fprint(w, `{"ttl":1,"authorizations":[{"topic":".*","permissions":["subscribe"],"channels":[".*"]}]}`)
+	}))
+	defer authServer.Close()
+	n := startNode(t, func(o *Options) { o.AuthHTTPAddresses = []string{authServer.URL} })
+	at := n.Addresses().HTTP
+	mustPost(t, "", at+"/pub?topic=jobs", "x")
+	finish := at + "/finish?receipt=" + receiveOne(t, "known", at+pollJobs).Receipt
+	poll := startPoll(t, n, "known")
+
+	status.Store(http.StatusBadGateway)
+	wantPollToEnd(t, poll, http.StatusServiceUnavailable, "AUTH_UNAVAILABLE")
+	wantAnswer(t, "known", "POST", finish, http.StatusServiceUnavailable)
+	wantAnswer(t, "new", "POST", at+pollJobs, http.StatusServiceUnavailable)
+	wantAnswer(t, "", "POST", at+pollJobs, http.StatusUnauthorized)
+
+	status.Store(http.StatusForbidden)
+	wantAnswer(t, "known", "POST", finish, http.StatusUnauthorized)
+	status.Store(http.StatusOK)
+	mustPost(t, "known", finish, "")
 }
 
 func TestWorkersNeedTLSWhereverConsumersDo(t *testing.T) {

@@ -5,6 +5,8 @@ import "time"
 // Received is the answer of /receive.
 type Received struct {
 	Messages []ReceivedMessage `json:"messages"` // empty if none has come in time
+
+	IgnoredArguments []string `json:"ignored_arguments,omitempty"` // those that the route does not take, or takes only once
 }
 
 // ReceivedMessage is a message that is now in flight to the worker.
@@ -22,6 +24,8 @@ type Receipts struct {
 	Message  string         `json:"message,omitempty"` // the error, unless the status is 200
 	Accepted int            `json:"accepted"`          // the number of receipts for which the request has had its effect
 	Stale    []StaleReceipt `json:"stale"`
+
+	IgnoredArguments []string `json:"ignored_arguments,omitempty"` // those that the route does not take, or takes only once
 }
 
 // StaleReceipt is a receipt whose delivery had ended, so that nothing was changed for it.

@@ -163,7 +163,8 @@ func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 		}
 		if cause != nil {
 			g.RecordStranger(HTTP, req.RemoteAddr, cause)
-			return &Refusal{Need: n, Stranger: true}
+			isFinal := errors.Is(cause, errNoToken) || errors.Is(cause, ErrUnknown)
+			return &Refusal{Need: n, Stranger: true, Unchecked: !isFinal}
 		}
 		if err := g.Check(HTTP, req.RemoteAddr, p, n); err != nil {
 			return err
@@ -260,6 +261,9 @@ type Refusal struct {
 	Who      string
 	Stranger bool // she sent no credentials, or unknown ones
 	Need     Need // with the missing rights only
+
+	// Unchecked says that a stranger's token may be valid, but no authorization server has answered.
+	Unchecked bool
 }
 
 func (r *Refusal) Error() string {
