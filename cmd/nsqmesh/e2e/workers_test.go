@@ -32,9 +32,9 @@ var (
 	nodeWorker = httpWorker{"node", "developers.md", "orders.js", 10,
 		`if (!(await fetch(process.env.DATABASE, {method: 'POST', body: order})).ok) throw new Error('status 500')`}
 	pythonWorker = httpWorker{"python3", "developers.md", "orders.py", 10,
-		`urlopen(os.environ["DATABASE"], order.encode(), context=TLS)`}
+		`urlopen(os.environ["DATABASE"], order, context=TLS)`}
 	shellWorker = httpWorker{"bash", "http-workers.md", "worker.sh", 1,
-		`curl -sSf -d "$1" "$DATABASE" || return`}
+		`curl -sSf --data-binary @- "$DATABASE" || return`}
 )
 
 // save writes the program to a file, and returns the command that runs it against the nodes at urls.
@@ -247,6 +247,9 @@ func (d *badDay) runOverHTTP(w httpWorker) {
 
 	d.stopWhileWaiting(command)
 	d.stopUnderLoad(command, "the worker to touch its jobs", func() bool { return touches.Load() >= int64(d.handlers) })
+	const binary = "\xff\x00order\n"
+	post(d.t, d.node.nsqd("/pub?topic=orders"), binary)
+	d.good = append(d.good, binary)
 	d.survive(d.database.startWorker(d.dir, command))
 	wantWords(d.t, succeed(d.t, d.node, "dead-letter", "list", "orders", "-o", "json"), " 500")
 }
