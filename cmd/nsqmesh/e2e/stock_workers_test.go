@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -36,17 +37,14 @@ var imports = []jobImport{
 // the same time, so that a stall of the machine makes jobs time out in both.
 func TestWorkersThatUseLookupsRunJobsNoMoreOftenThanWithStock(t *testing.T) {
 	long(t)
-	lookupd := startStock(t, "nsqlookupd")
-	var nsqds []*process
-	for range clusterHosts {
-		nsqds = append(nsqds, startStock(t, "nsqd", "--data-path="+t.TempDir(), "--lookupd-tcp-address="+lookupd.addr.TCP))
-	}
+	lookupd, nsqds := startStockHosts(t)
 	nodes := startMesh(t, clusterHosts)
 	var stock, ours []*importRun
 	for i, row := range imports {
 		topic := fmt.Sprint("import", i)
-		stock = append(stock, row.startWorkers(t, topic, lookupd, nsqds))
-		ours = append(ours, row.startWorkers(t, topic, nodes[0], nodes))
+		stock, ours = append(stock, row.newRun(t, topic, nsqds[0])), append(ours, row.newRun(t, topic, nodes[0]))
+		stock[i].startWorkers(stock[i], lookupd, nsqds)
+		ours[i].startWorkers(ours[i], nodes[0], nodes)
 	}
 	for i := range imports {
 		stock[i].publish()
@@ -76,9 +74,22 @@ type importRun struct {
 	done  map[string]bool
 }
 
+// startStockHosts starts an nsqlookupd, and as many nsqds as the mesh has nodes.
+func startStockHosts(t *testing.T) (lookupd *process, nsqds []*process) {
+	lookupd = startStock(t, "nsqlookupd")
+	for range clusterHosts {
+		nsqds = append(nsqds, startStock(t, "nsqd", "--data-path="+t.TempDir(), "--lookupd-tcp-address="+lookupd.addr.TCP))
+	}
+	return lookupd, nsqds
+}
+
+func (row jobImport) newRun(t *testing.T, topic string, owner *process) *importRun {
+	return &importRun{jobImport: row, t: t, topic: topic, owner: owner, done: map[string]bool{}}
+}
+
 // startWorkers returns when each worker has found all nodes.
-func (row jobImport) startWorkers(t *testing.T, topic string, lookup *process, nodes []*process) *importRun {
-	r := &importRun{jobImport: row, t: t, topic: topic, owner: nodes[0], done: map[string]bool{}}
+func (r *importRun) startWorkers(handler nsq.Handler, lookup *process, nodes []*process) {
+	t, topic, row := r.t, r.topic, r.jobImport
 	for _, n := range nodes {
 		post(t, n.nsqd("/topic/create?topic="+topic), "")
 		post(t, n.nsqd("/channel/create?channel=work&topic="+topic), "")
@@ -101,7 +112,7 @@ func (row jobImport) startWorkers(t *testing.T, topic string, lookup *process, n
 			t.Fatal(err)
 		}
 		c.SetLogger(discardLogger{}, nsq.LogLevelError)
-		c.AddConcurrentHandlers(r, row.handlers)
+		c.AddConcurrentHandlers(handler, row.handlers)
 		t.Cleanup(c.Stop)
 		if err := c.ConnectToNSQLookupd(lookup.addr.LookupHTTP); err != nil {
 			t.Fatal(err)
@@ -111,7 +122,6 @@ func (row jobImport) startWorkers(t *testing.T, topic string, lookup *process, n
 	for _, n := range nodes {
 		n.awaitConsumers(topic, "work", row.workers)
 	}
-	return r
 }
 
 func (r *importRun) publish() {
@@ -158,4 +168,61 @@ func (r *importRun) awaitRepeats() int {
 	})
 	began, _ := r.counts()
 	return began - r.jobs
+}
+
+// holder is a handler that answers nothing, so that a test sees how much its worker is given.
+type holder struct {
+	mu   sync.Mutex
+	jobs []*nsq.Message
+}
+
+func (h *holder) HandleMessage(m *nsq.Message) error {
+	m.DisableAutoResponse()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.jobs = append(h.jobs, m)
+	return nil
+}
+
+func (h *holder) held() []*nsq.Message {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clone(h.jobs)
+}
+
+// What a worker holds decides how long its stop takes, how much a restart repeats, and how much it
+// keeps from faster or newer workers.
+func TestWithoutTheRelayAWorkerThatUsesLookupsHoldsAsMuchAsWithStock(t *testing.T) {
+	long(t)
+	const part = 4 // of its max-in-flight, for each connection
+	lookupd, nsqds := startStockHosts(t)
+	nodes := startMesh(t, clusterHosts)
+	setPolicy(t, nodes, "direct", `{"relay":"false"}`)
+	row := jobImport{workers: 1, handlers: 1, maxInFlight: part * clusterHosts, jobs: 100}
+	for _, c := range []struct {
+		topic  string
+		lookup *process
+		nodes  []*process
+	}{{"stock", lookupd, nsqds}, {"direct", nodes[0], nodes}} {
+		worker := &holder{}
+		run := row.newRun(t, c.topic, c.nodes[0])
+		run.startWorkers(worker, c.lookup, c.nodes)
+		run.publish()
+		testkit.Wait(t, "the first jobs of "+c.topic, func() bool { return len(worker.held()) >= part })
+		running := worker.held()[:part-1] // the handler of the last job hangs
+		testkit.Wait(t, "the timeout of the hung job of "+c.topic, func() bool {
+			for _, m := range running {
+				m.Touch()
+			}
+			return run.owner.topic(c.topic).Channels[0].TimeoutCount > 0
+		})
+		for _, m := range worker.held() {
+			if m.NSQDAddress != running[0].NSQDAddress {
+				t.Fatalf("%s: jobs of one node came through both %s and %s", c.topic, running[0].NSQDAddress, m.NSQDAddress)
+			}
+		}
+		if got := run.owner.topic(c.topic).channel("work").InFlight; got > part {
+			t.Errorf("%s: the worker holds %d jobs, want at most %d", c.topic, got, part)
+		}
+	}
 }
