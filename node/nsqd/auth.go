@@ -13,8 +13,8 @@ import (
 // Authorizer says who a client is and what it may do. An access.Gate is one.
 type Authorizer interface {
 	Identify(context.Context, access.Credentials) (*access.Principal, error)
-	Check(door access.Door, from string, p *access.Principal, needs ...access.Need) error
-	RecordStranger(door access.Door, from string, why error)
+	Check(entry access.Door, from string, p *access.Principal, needs ...access.Need) error
+	RecordStranger(entry access.Door, from string, why error)
 }
 
 // authenticate handles AUTH. The authorization applies to the whole connection.
@@ -63,7 +63,7 @@ func (c *conn) authorize() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	p, err := c.server.o.Auth.Identify(access.WithSeat(c.server.tcp.Context(), &c.seat), *c.credentials)
+	p, err := c.server.o.Auth.Identify(access.WithSeat(c.server.tcp.Context(), &c.connSlot), *c.credentials)
 	if errors.Is(err, access.ErrTooManyConnections) {
 		return fail(authFailed, "AUTH failed: %v", err)
 	}

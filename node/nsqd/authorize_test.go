@@ -33,8 +33,8 @@ func (s *fakeAuthorizer) Identify(_ context.Context, q access.Credentials) (*acc
 	return access.ParseAuthorization([]byte(s.reply), time.Now())
 }
 
-func (*fakeAuthorizer) Check(door access.Door, from string, p *access.Principal, needs ...access.Need) error {
-	return access.NewGate(access.Options{}).Check(door, from, p, needs...)
+func (*fakeAuthorizer) Check(entry access.Door, from string, p *access.Principal, needs ...access.Need) error {
+	return access.NewGate(access.Options{}).Check(entry, from, p, needs...)
 }
 
 func (*fakeAuthorizer) RecordStranger(access.Door, string, error) {}

@@ -89,7 +89,7 @@ func (w *work) endCommand(b *batch, k kind) {
 // mayGatherMore reports whether another topic or kind of publish may join the gathered ones, to share their durable
 // write. A client that stops at the first error would repeat the publishes that were stored behind a failed one.
 func (c *conn) mayGatherMore() bool {
-	return c.work.isDurable() && c.work.inUse < maxBatches && c.agreed.sharesWrites
+	return c.work.isDurable() && c.work.inUse < maxBatches && c.negotiated.sharesWrites
 }
 
 // isDurable reports whether the gathered publishes wait for a disk or for another node. The first one decides, because

@@ -92,7 +92,7 @@ func (c *conn) cancelGathered() (first error) {
 
 func (c *conn) cancelJob(topic, id string) (message.Cancellation, error) {
 	ctx := c.server.tcp.Context()
-	if c.agreed.epochs {
+	if c.negotiated.epochs {
 		return c.server.fencer.CancelInEpoch(ctx, c.epoch, topic, id)
 	}
 	return c.server.canceller.Cancel(ctx, topic, id)

@@ -28,7 +28,7 @@ func (p *pacedClient) run(window, useful int, d time.Duration) (perRead, stalled
 		n := p.next(func() time.Time { return p.now }) / commandSize
 		switch {
 		case n > window:
-			n, p.ranOut = window, true
+			n, p.timedOut = window, true
 			idle += coalesceTime - time.Duration(n)*gap
 			p.now = p.now.Add(coalesceTime - time.Duration(n)*gap)
 		case n == 0:
@@ -46,8 +46,8 @@ func TestCoalescingRarelyStallsClient(t *testing.T) {
 	for _, before := range windows {
 		for _, window := range windows {
 			p := &pacedClient{now: time.Unix(1, 0)}
-			p.run(before, mostCoalesced, time.Second+coalescePeriod/10)
-			if _, stalled := p.run(window, mostCoalesced, time.Second); stalled > 0.01 {
+			p.run(before, maxCoalesced, time.Second+coalescePeriod/10)
+			if _, stalled := p.run(window, maxCoalesced, time.Second); stalled > 0.01 {
 				t.Errorf("a client that sent %d at once and now sends %d waits %.1f %% of its time", before, window, 100*stalled)
 			}
 		}
@@ -59,9 +59,9 @@ func TestCoalescingWaitsForHalfOfClientWindow(t *testing.T) {
 		window, useful int
 		least, most    float64
 	}{
-		{window: 1, useful: mostCoalesced, least: 1, most: 1},
-		{window: 40, useful: mostCoalesced, least: 19, most: 21},
-		{window: 1000, useful: mostCoalesced, least: 30, most: mostCoalesced},
+		{window: 1, useful: maxCoalesced, least: 1, most: 1},
+		{window: 40, useful: maxCoalesced, least: 19, most: 21},
+		{window: 1000, useful: maxCoalesced, least: 30, most: maxCoalesced},
 		{window: 1000, useful: 20, least: 9, most: 20},
 		{window: 1000, useful: 0, least: 1, most: 1.2}, // a consumer is waiting for the messages
 	} {
@@ -75,7 +75,7 @@ func TestCoalescingWaitsForHalfOfClientWindow(t *testing.T) {
 func TestBatchingClientIsNotCoalesced(t *testing.T) {
 	var c coalescer
 	for range 3 {
-		c.useful, c.commands, c.bytes = mostCoalesced, 64, 64*commandSize
+		c.useful, c.commands, c.bytes = maxCoalesced, 64, 64*commandSize
 		if n := c.next(time.Now); n != 0 {
 			t.Errorf("waits for %d bytes, want 0", n)
 		}
@@ -105,18 +105,18 @@ func TestReaderGetsTheCommandThatEndsAStream(t *testing.T) {
 	r.setDeadline(time.Now().Add(time.Minute))
 	read := func(send, want string) {
 		t.Helper()
-		r.pace = coalescer{useful: mostCoalesced, commands: 2, bytes: 8} // so it waits for 64 NOPs
+		r.pace = coalescer{useful: maxCoalesced, commands: 2, bytes: 8} // so it waits for 64 NOPs
 		fmt.Fprint(client, send)
 		if line, err := r.line(); string(line) != want || err != nil {
 			t.Fatalf("read %q, %v, want %q", line, err, want)
 		}
 	}
 	read("NOP\n", "NOP")
-	if !r.pace.ranOut {
+	if !r.pace.timedOut {
 		t.Error("the reader did not wait for more")
 	}
 	// The rest of a command that a full wait has cut in two comes after the deadline of that wait.
-	long := strings.Repeat("x", 4*mostCoalesced)
+	long := strings.Repeat("x", 4*maxCoalesced)
 	defer time.AfterFunc(5*coalesceTime, func() { fmt.Fprint(client, "y\n") }).Stop()
 	read(long, long+"y")
 }

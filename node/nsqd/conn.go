@@ -40,18 +40,18 @@ type conn struct {
 	out      writer
 	consumer consumer
 
-	work   *work        // nil while the connection is idle
-	to     *destination // of the last publish
-	agreed agreement
-	epoch  fence.Epoch // see epoch.go
+	work       *work        // nil while the connection is idle
+	to         *destination // of the last publish
+	negotiated connSettings
+	epoch      fence.Epoch // see epoch.go
 
-	inCommand bool // which needs work until it has been read whole
-	commit    groupcommit.Conn
+	inCommand   bool // which needs work until it has been read whole
+	groupCommit groupcommit.Conn
 
 	tls         *tls.Conn           // nil without
 	credentials *access.Credentials // nil before AUTH
 	auth        *access.Principal
-	seat        access.Seat
+	connSlot    access.Seat
 
 	subscriber atomic.Pointer[access.Principal] // whose right to the channel was last checked; nil before SUB and during a check
 
@@ -63,8 +63,8 @@ type conn struct {
 func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{
 		server: s, raw: raw,
-		out:    writer{conn: raw, dst: raw},
-		agreed: newAgreement(&s.o),
+		out:        writer{conn: raw, dst: raw},
+		negotiated: defaultSettings(&s.o),
 	}
 	c.in.init(c)
 	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.socket, time.Now()
@@ -85,7 +85,7 @@ func (c *conn) Serve() {
 		err = pending
 	}
 	c.endLinger()
-	c.seat.Leave()
+	c.connSlot.Leave()
 	c.out.setHeartbeat(0)
 	c.consumer.end()
 	if c.endedByStop(err) {
@@ -109,7 +109,7 @@ func (c *conn) endedByStop(err error) bool {
 func (c *conn) logEnd(err error) {
 	log := c.server.o.Log.With("client", c.raw.RemoteAddr())
 	f, refused := errors.AsType[*failure](err)
-	if refused && !f.ofAccess() && !errors.Is(f, errProxyHeader) { // those two are logged already, with a rate limit
+	if refused && !f.isAccessDenial() && !errors.Is(f, errProxyHeader) { // those two are logged already, with a rate limit
 		log.Info("client refused", "err", f, "cause", f.err)
 	}
 	log.Debug("client disconnected", "err", err)
@@ -144,8 +144,8 @@ func (c *conn) commandLoop() error {
 
 // setHeartbeat applies the negotiated interval to heartbeats and the read timeout.
 func (c *conn) setHeartbeat() {
-	c.in.setTimeout(2 * c.agreed.heartbeat)
-	c.out.setHeartbeat(c.agreed.heartbeat)
+	c.in.setTimeout(2 * c.negotiated.heartbeat)
+	c.out.setHeartbeat(c.negotiated.heartbeat)
 }
 
 // handleCommand executes one command. Publishes, cancels and FIN, REQ, TOUCH are gathered as long as the same command follows.
@@ -185,7 +185,7 @@ func (c *conn) handleCommand(line []byte) error {
 	case "TOUCH":
 		k = touch
 	case "CANCEL":
-		if c.agreed.cancels {
+		if c.negotiated.cancels {
 			k = cancel
 		}
 	}
@@ -225,7 +225,7 @@ func (c *conn) handleCommand(line []byte) error {
 	case "AUTH":
 		return c.authenticate(first)
 	case "EPOCH":
-		if c.agreed.epochs {
+		if c.negotiated.epochs {
 			return c.setEpoch(first, second)
 		}
 	}

@@ -272,7 +272,7 @@ func (c *conn) subscribe(first, second []byte) error {
 	if c.state.Load() != stateInit {
 		return fail(invalid, "cannot SUB in current state")
 	}
-	if c.agreed.heartbeat == 0 {
+	if c.negotiated.heartbeat == 0 {
 		return fail(invalid, "cannot SUB with heartbeats disabled")
 	}
 	if second == nil {
@@ -293,8 +293,8 @@ func (c *conn) subscribe(first, second []byte) error {
 	if err := c.flush(); err != nil { // creating a topic may take long
 		return err
 	}
-	c.consumer.refuse, c.consumer.reportRetries = c.refuseResponse, c.agreed.reportRetries
-	c.agreed.terms.Worker = c.workerName()
+	c.consumer.refuse, c.consumer.reportRetries = c.refuseResponse, c.negotiated.reportRetries
+	c.negotiated.terms.Worker = c.workerName()
 	sub, err := c.join(topic, channel)
 	if err != nil {
 		return err
@@ -318,7 +318,7 @@ func (c *conn) join(topic, channel string) (*queue.Subscription, error) {
 		ch, err := c.server.broker.Channel(topic, channel)
 		if err == nil {
 			var sub *queue.Subscription
-			if sub, err = ch.Subscribe(&c.consumer, c.agreed.terms); err == nil {
+			if sub, err = ch.Subscribe(&c.consumer, c.negotiated.terms); err == nil {
 				return sub, nil
 			}
 		}

@@ -56,9 +56,9 @@ func (f *failure) Error() string {
 
 func (f *failure) Unwrap() error { return f.err }
 
-// ofAccess reports whether authentication or authorization has failed. The Authorizer logs those failures,
+// isAccessDenial reports whether authentication or authorization has failed. The Authorizer logs those failures,
 // rate-limited.
-func (f *failure) ofAccess() bool {
+func (f *failure) isAccessDenial() bool {
 	return f.code == authFirst || f.code == authFailed || f.code == unauthorized
 }
 

@@ -109,7 +109,7 @@ func TestAnnouncedBodySizeIsNotAllocated(t *testing.T) {
 				c.Close()
 			}
 			testkit.WaitWithin(t, 30*time.Second, "no clients", func() bool { return len(h.server.Clients()) == 0 })
-			if each := (allocated() - before) / clients; each > 4*firstPart {
+			if each := (allocated() - before) / clients; each > 4*initialBodySize {
 				t.Errorf("each took %d bytes", each)
 			}
 		})

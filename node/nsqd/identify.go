@@ -45,8 +45,8 @@ type identity struct {
 	ShortID json.RawMessage `json:"short_id"` // obsolete, but go-nsq sends it
 }
 
-// agreement holds the settings that server and client have agreed on.
-type agreement struct {
+// connSettings holds the settings that server and client have agreed on.
+type connSettings struct {
 	heartbeat           time.Duration // 0 is off
 	outputBufferTimeout time.Duration
 	outputBufferSize    int64
@@ -67,9 +67,9 @@ const (
 	maxSampleRate           = 99
 )
 
-// newAgreement returns the settings without IDENTIFY.
-func newAgreement(o *Options) agreement {
-	return agreement{
+// defaultSettings returns the settings without IDENTIFY.
+func defaultSettings(o *Options) connSettings {
+	return connSettings{
 		heartbeat:           o.ClientTimeout / 2,
 		outputBufferTimeout: o.OutputBufferTimeout,
 		outputBufferSize:    defaultOutputBufferSize,
@@ -92,17 +92,17 @@ func (c *conn) identify() error {
 	if err := json.Unmarshal(body, &id); err != nil {
 		return fail(badBody, "IDENTIFY failed to decode JSON body").because(err)
 	}
-	if err := c.agreed.apply(&id, &c.server.o); err != nil {
+	if err := c.negotiated.apply(&id, &c.server.o); err != nil {
 		return err
 	}
-	c.agreed.terms.NoRelay = isForwarder(id.UserAgent)
-	c.agreed.terms.Process = id.process()
-	c.agreed.stopsAtError = stopsAtError(id.UserAgent)
-	c.agreed.sharesWrites = !c.agreed.stopsAtError && !id.isEarlierGoClient()
+	c.negotiated.terms.NoRelay = isForwarder(id.UserAgent)
+	c.negotiated.terms.Process = id.process()
+	c.negotiated.stopsAtError = stopsAtError(id.UserAgent)
+	c.negotiated.sharesWrites = !c.negotiated.stopsAtError && !id.isEarlierGoClient()
 	c.mu.Lock()
 	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent
 	c.info.Zone, c.info.Region = id.TopologyZone, id.TopologyRegion
-	c.info.SampleRate = c.agreed.terms.SampleRate
+	c.info.SampleRate = c.negotiated.terms.SampleRate
 	c.mu.Unlock()
 	c.setHeartbeat()
 	if !id.FeatureNegotiation {
@@ -158,7 +158,7 @@ func (c *conn) readBody(verb string) ([]byte, error) {
 }
 
 // apply checks and adopts the settings that a client asks for. The order decides which of several mistakes is reported.
-func (a *agreement) apply(id *identity, o *Options) error {
+func (a *connSettings) apply(id *identity, o *Options) error {
 	a.reportDuplicates, a.reportRetries = id.ReportDuplicates, id.ReportRetries
 	if names.ValidTopic(id.SourceTopic) {
 		a.sourceTopic = id.SourceTopic
@@ -237,27 +237,27 @@ func (c *conn) negotiate(id *identity) error {
 	o := &c.server.o
 	// Layers that the connection has already are not granted again: the client would start a second one inside the first.
 	compressed := c.info.Deflate || c.info.Snappy
-	c.agreed.cancels = id.Cancel && c.server.canceller != nil
-	c.agreed.epochs = id.Epochs && c.server.fencer != nil
+	c.negotiated.cancels = id.Cancel && c.server.canceller != nil
+	c.negotiated.epochs = id.Epochs && c.server.fencer != nil
 	f := features{
 		MaxRdyCount:         o.MaxRdyCount,
 		Version:             o.Version,
 		MaxMsgTimeout:       o.MaxMsgTimeout.Milliseconds(),
-		MsgTimeout:          c.agreed.terms.MsgTimeout.Milliseconds(),
+		MsgTimeout:          c.negotiated.terms.MsgTimeout.Milliseconds(),
 		TLS:                 id.TLS && o.TLS != nil && c.tls == nil && !compressed,
 		Deflate:             id.Deflate && o.Deflate && !compressed,
 		DeflateLevel:        min(defaultDeflateLevel, o.MaxDeflateLevel),
 		MaxDeflateLevel:     o.MaxDeflateLevel,
 		Snappy:              id.Snappy && o.Snappy && !compressed,
-		SampleRate:          c.agreed.terms.SampleRate,
+		SampleRate:          c.negotiated.terms.SampleRate,
 		AuthRequired:        o.Auth != nil,
-		OutputBufferSize:    c.agreed.outputBufferSize,
-		OutputBufferTimeout: c.agreed.outputBufferTimeout.Milliseconds(),
+		OutputBufferSize:    c.negotiated.outputBufferSize,
+		OutputBufferTimeout: c.negotiated.outputBufferTimeout.Milliseconds(),
 		TopologyRegion:      o.TopologyRegion,
 		TopologyZone:        o.TopologyZone,
 		RequeueVerdicts:     id.ReportRetries,
-		Cancel:              c.agreed.cancels,
-		Epochs:              c.agreed.epochs,
+		Cancel:              c.negotiated.cancels,
+		Epochs:              c.negotiated.epochs,
 		RequeueErrors:       id.ReportRetries,
 	}
 	if id.ReportLimits {

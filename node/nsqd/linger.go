@@ -70,7 +70,7 @@ func (c *conn) moreArrives() bool {
 	if !c.work.isDurable() || !socket.coalesces {
 		return socket.arrived() > 0
 	}
-	return c.commit.Gather(c.gatheredInput(), c.in.await) > 0
+	return c.groupCommit.Gather(c.gatheredInput(), c.in.await) > 0
 }
 
 // gatheredInput describes the pending publishes and unread input, by which a group commit decides how long to wait.

@@ -51,7 +51,7 @@ func (nopConsumer) Close() {}
 // command, cut into random pieces.
 func TestEverySizeInAnyPieces(t *testing.T) {
 	var sizes []int
-	for _, border := range []int{1, 100, ownBuffer, sharedBuffer, firstPart * 4, 1 << 20} {
+	for _, border := range []int{1, 100, ownBuffer, sharedBuffer, initialBodySize * 4, 1 << 20} {
 		for d := -40; d <= 8; d += 8 {
 			if n := border + d; n > 0 && n <= 1<<20 {
 				sizes = append(sizes, n)

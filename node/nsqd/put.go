@@ -46,9 +46,9 @@ func (c *conn) put() error {
 	if !began.IsZero() {
 		in := c.gatheredInput()
 		in.Forwarded = slices.ContainsFunc(w.batches[:w.inUse], func(b *batch) bool { return b.forwarded })
-		c.commit.Wrote(began, in)
+		c.groupCommit.Wrote(began, in)
 	} else if w.kind != mpub && c.in.pace.streams() && c.in.canCoalesce() && w.batches[0].to.topic.Behind() {
-		c.in.mayWaitFor(mostCoalesced) // consumers have a backlog, so a short wait delays no message
+		c.in.mayWaitFor(maxCoalesced) // consumers have a backlog, so a short wait delays no message
 	}
 	c.in.received = 0
 	return nil
@@ -173,7 +173,7 @@ func (c *conn) putInNewTopic(b *batch, refusal error) error {
 // duplicates.
 func (c *conn) acknowledge(b *batch) {
 	w, repeats := c.work, ""
-	if c.agreed.reportDuplicates {
+	if c.negotiated.reportDuplicates {
 		repeats = message.Repeats(b.between(b.answered, b.answered+1))
 	}
 	if repeats == "" {
@@ -189,7 +189,7 @@ func (c *conn) answerFromFailure(commands []command) error {
 	w := c.work
 	first := commands[0].failure(commands[0].batch.err)
 	oneMemoryTopic := w.inUse == 1 && !w.isDurable()
-	if oneMemoryTopic || c.agreed.stopsAtError {
+	if oneMemoryTopic || c.negotiated.stopsAtError {
 		// In both cases nothing behind the failure was stored, so a single error will do, as from a stock nsqd.
 		return first
 	}
@@ -234,11 +234,11 @@ func (cmd command) failure(err error) *failure {
 // store publishes a batch. It bypasses dedupe for a client that copies from a dead-letter topic: those messages would
 // look like repeats of their originals, and be lost when the client finishes them after the OK.
 func (c *conn) store(t *queue.Topic, batch []message.Message) error {
-	source := c.agreed.sourceTopic
+	source := c.negotiated.sourceTopic
 	if source != "" && t.Dedupes() && slices.Contains(c.server.broker.Policies().DeadLetterTopics(), source) {
 		return t.Republish(batch)
 	}
-	if c.agreed.epochs {
+	if c.negotiated.epochs {
 		return c.server.fencer.PublishInEpoch(c.epoch, t, batch)
 	}
 	return c.server.broker.Publish(t, batch)

@@ -24,13 +24,13 @@ const (
 	// ownBuffer is the size for connections that must keep their buffer while they wait. A longer body that has not arrived as a
 	// whole is read into its own allocation.
 	ownBuffer = 16 << 10
-	// belowLayer is the read size under TLS and compressions, which ask for one command at a time.
-	belowLayer = 8 << 10
-	// firstPart is the initial allocation for such a body. It grows as bytes arrive, so a client cannot make the node allocate megabytes
+	// layerReadSize is the read size under TLS and compressions, which ask for one command at a time.
+	layerReadSize = 8 << 10
+	// initialBodySize is the initial allocation for such a body. It grows as bytes arrive, so a client cannot make the node allocate megabytes
 	// just by announcing them.
-	firstPart = 64 << 10
-	// emptyReads is how many reads in a row may return nothing, as a decompressor's can.
-	emptyReads = 1000
+	initialBodySize = 64 << 10
+	// maxEmptyReads is how many reads in a row may return nothing, as a decompressor's can.
+	maxEmptyReads = 1000
 )
 
 // reader reads command lines and bodies. Only the connection's own goroutine uses it.
@@ -51,10 +51,10 @@ type reader struct {
 	pace       coalescer
 	coalescing bool // the socket has the deadline and the low-water mark for coalescing
 
-	deadline time.Time     // of the connection; zero is none
-	timeout  time.Duration // for the next command to arrive as a whole; 0 is none
-	renewed  time.Time     // when the timeout was last set
-	heard    bool          // a command has arrived since
+	deadline   time.Time     // of the connection; zero is none
+	timeout    time.Duration // for the next command to arrive as a whole; 0 is none
+	renewed    time.Time     // when the timeout was last set
+	gotCommand bool          // a command has arrived since
 }
 
 // init prepares the reader. Only a socket can wait for input without a buffer, so any other connection gets its own.
@@ -101,7 +101,7 @@ func (r *reader) line() ([]byte, error) {
 		if i >= 0 {
 			line := r.unread[:i]
 			r.unread = r.unread[i+1:]
-			r.heard = true
+			r.gotCommand = true
 			r.pace.commands++
 			if i > 0 && line[i-1] == '\r' {
 				line = line[:i-1]
@@ -135,7 +135,7 @@ func (r *reader) readLong(n int) ([]byte, error) {
 	if err := r.prepareRefill(); err != nil {
 		return nil, err
 	}
-	b := append(make([]byte, 0, min(n, max(firstPart, len(r.unread)))), r.unread...)
+	b := append(make([]byte, 0, min(n, max(initialBodySize, len(r.unread)))), r.unread...)
 	r.unread = nil
 	for len(b) < n {
 		if len(b) == cap(b) {
@@ -184,19 +184,19 @@ func (r *reader) wait() (err error) {
 		invariants.Poison(r.buf.b)
 		buffers.Put(r.buf)
 	}
-	least := 0
+	lowWater := 0
 	if r.socket.coalesces {
-		least = r.pace.next(time.Now)
+		lowWater = r.pace.next(time.Now)
 	}
-	if least > 0 {
+	if lowWater > 0 {
 		r.coalescing = true
 		r.conn.SetReadDeadline(time.Now().Add(coalesceTime))
-		r.buf, r.pace.bytes, err = r.socket.wait(least)
+		r.buf, r.pace.bytes, err = r.socket.wait(lowWater)
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		r.pace.ranOut, least = true, 0
+		r.pace.timedOut, lowWater = true, 0
 	}
-	if least == 0 {
+	if lowWater == 0 {
 		r.stopCoalescing()
 		r.buf, r.pace.bytes, err = r.socket.wait(0)
 	}
@@ -245,10 +245,10 @@ func (r *reader) prepareRead() error {
 	if err := r.owner.beforeRead(); err != nil {
 		return err
 	}
-	if r.timeout <= 0 || !r.heard {
+	if r.timeout <= 0 || !r.gotCommand {
 		return nil
 	}
-	r.heard = false
+	r.gotCommand = false
 	slack := r.timeout / 128
 	if now := time.Now(); now.Sub(r.renewed) >= slack {
 		r.renewed = now
@@ -274,14 +274,14 @@ func (r *reader) excusesSilence(err error) bool {
 
 // setTimeout changes the timeout, and makes the next prepareRead start it afresh.
 func (r *reader) setTimeout(d time.Duration) {
-	r.timeout, r.renewed, r.heard = d, time.Time{}, true
+	r.timeout, r.renewed, r.gotCommand = d, time.Time{}, true
 	r.setDeadline(time.Time{})
 }
 
 // read reads at least one byte, through TLS or compression if the client uses them. Before those read the socket, the
 // gathered commands are executed, which may set r.failed.
 func (r *reader) read(b []byte) (int, error) {
-	for range emptyReads {
+	for range maxEmptyReads {
 		n, err := r.src.Read(b)
 		if r.failed != nil { // no command may follow a failed one, even if it is already decoded
 			return 0, r.failed
@@ -309,7 +309,7 @@ func (r *reader) prepareForLayer() (early []byte) {
 		r.buf = &buffer{make([]byte, ownBuffer)}
 	}
 	if !r.layered {
-		r.src, r.layered = bufio.NewReaderSize(r.src, belowLayer), true
+		r.src, r.layered = bufio.NewReaderSize(r.src, layerReadSize), true
 	}
 	return early
 }
@@ -334,7 +334,7 @@ type coalescer struct {
 	asked    int  // commands that the last read waited for
 	commands int  // in the last read
 	bytes    int  // of the last read
-	ranOut   bool // the last read followed a wait that timed out
+	timedOut bool // the last read followed a wait that timed out
 
 	stalledAt int       // commands in the read before the last, if its wait timed out too
 	window    int       // most commands in one read of this period
@@ -344,8 +344,8 @@ type coalescer struct {
 const (
 	coalesceTime   = 2 * time.Millisecond
 	coalescePeriod = 500 * time.Millisecond // so a client loses less than 1 % of its time to waits that it cannot fill
-	mostCoalesced  = 64
-	leastCoalesced = 8 // fewer save little, and slow a client down whose answers take a while to reach it
+	maxCoalesced   = 64
+	minCoalesced   = 8 // fewer save little, and slow a client down whose answers take a while to reach it
 )
 
 // streams reports whether the client sends commands without waiting for the answers to earlier ones.
@@ -355,19 +355,19 @@ func (c *coalescer) streams() bool { return c.commands > 1 || c.window > 1 }
 // wait. It estimates that from the last read, and resets the counters.
 func (c *coalescer) next(now func() time.Time) (bytes int) {
 	n := 0
-	if c.useful >= leastCoalesced && c.commands > 0 && c.streams() {
-		n = min(c.allowed(now()), c.useful, mostCoalesced)
+	if c.useful >= minCoalesced && c.commands > 0 && c.streams() {
+		n = min(c.allowed(now()), c.useful, maxCoalesced)
 	}
-	clientBatches := c.commands >= 2*max(c.asked, leastCoalesced) // far more arrived than the read waited for
-	if n < leastCoalesced || clientBatches {
+	clientBatches := c.commands >= 2*max(c.asked, minCoalesced) // far more arrived than the read waited for
+	if n < minCoalesced || clientBatches {
 		n = 0
 	} else {
 		bytes = min(n*c.bytes/c.commands, sharedBuffer/2)
 	}
-	if c.stalledAt = 0; c.ranOut {
+	if c.stalledAt = 0; c.timedOut {
 		c.stalledAt = c.commands
 	}
-	c.useful, c.asked, c.commands, c.ranOut = 0, n, 0, false
+	c.useful, c.asked, c.commands, c.timedOut = 0, n, 0, false
 	return bytes
 }
 
@@ -378,9 +378,9 @@ func (c *coalescer) allowed(now time.Time) int {
 	case now.After(c.until):
 		if c.window = 0; c.streams() {
 			c.until = now.Add(coalescePeriod)
-			return mostCoalesced
+			return maxCoalesced
 		}
-	case c.ranOut && c.commands == c.stalledAt: // two waits timed out at this count, so it is the client's new limit
+	case c.timedOut && c.commands == c.stalledAt: // two waits timed out at this count, so it is the client's new limit
 		c.window = c.commands
 	default:
 		c.window = max(c.window, c.commands)

@@ -51,12 +51,12 @@ func (c *conn) recheck(ctx context.Context, old *access.Principal) *access.Princ
 		return old
 	}
 	c.server.o.Log.Info("consumer disconnected, because it has lost its right", "client", c.raw.RemoteAddr(), "user", old.Name)
-	c.dismiss(err)
+	c.closeWithError(err)
 	return nil
 }
 
-// dismiss sends an error as the last frame, and closes the connection once the client has had time to read it.
-func (c *conn) dismiss(why error) {
+// closeWithError sends an error as the last frame, and closes the connection once the client has had time to read it.
+func (c *conn) closeWithError(why error) {
 	time.AfterFunc(discardTime, func() { c.raw.Close() }) // first, because a client that does not read holds the writer's lock
 	c.out.Lock()
 	defer c.out.Unlock()

@@ -32,7 +32,7 @@ func (c *conn) markPublish(err error) error {
 	}
 	switch f, isFailure := errors.AsType[*failure](err); {
 	case !isFailure:
-	case f.ofAccess():
+	case f.isAccessDenial():
 		return f.ofPublish(topic, api.RefusedDenied)
 	case f.err == nil:
 		return f.ofPublish(topic, api.RefusedInvalid)
@@ -53,7 +53,7 @@ func (s *Server) reportRefusal(err error) {
 func (c *conn) refuseDelay(ms int64, limit time.Duration) error {
 	f := fail(invalid, "DPUB timeout %d out of range 0-%d", ms, limit.Milliseconds())
 	f.err = queue.DelayTooLong(limit)
-	if c.agreed.reportRetries {
+	if c.negotiated.reportRetries {
 		f.text += ": " + f.err.Error()
 	}
 	return f.ofPublish(c.to.name, api.RefusedInvalid)

@@ -19,7 +19,7 @@ type waiter struct {
 	try    func(fd uintptr) bool // made once, since a method value is an allocation
 
 	coalesces bool // the kernel honours SO_RCVLOWAT for this socket
-	least     int  // low-water mark for this wait; 0 once it is set on the socket
+	lowWater  int  // low-water mark for this wait; 0 once it is set on the socket
 
 	b   *buffer
 	n   int
@@ -41,10 +41,10 @@ func newWaiter(c net.Conn) *waiter {
 	return w
 }
 
-// wait returns when there is input, with the buffer whose first n bytes it fills. If least is not 0 it waits for that many
+// wait returns when there is input, with the buffer whose first n bytes it fills. If lowWater is not 0 it waits for that many
 // bytes, as do all later reads until wakeForAnyInput.
-func (w *waiter) wait(least int) (b *buffer, n int, err error) {
-	w.err, w.least = nil, least
+func (w *waiter) wait(lowWater int) (b *buffer, n int, err error) {
+	w.err, w.lowWater = nil, lowWater
 	err = w.socket.Read(w.try)
 	b, n, w.b = w.b, w.n, nil
 	if err == nil {
@@ -60,11 +60,11 @@ func (w *waiter) wait(least int) (b *buffer, n int, err error) {
 }
 
 // read is the callback for RawConn.Read: it reads into a pooled buffer, or returns false to wait for input. If the
-// caller wants w.least bytes at once, its first call only tells the kernel so.
+// caller wants w.lowWater bytes at once, its first call only tells the kernel so.
 func (w *waiter) read(fd uintptr) bool {
-	if least := w.least; least > 0 {
-		w.least = 0
-		if setLowWater(fd, least) == nil {
+	if lowWater := w.lowWater; lowWater > 0 {
+		w.lowWater = 0
+		if setLowWater(fd, lowWater) == nil {
 			return false // if enough has come already, setting the option has made the socket readable once more
 		}
 	}
@@ -105,15 +105,15 @@ func (w *waiter) isAtEnd() (end bool) {
 	return end
 }
 
-// await blocks until least bytes have arrived, or until the deadline, and reads nothing. Later reads wait for as many,
+// await blocks until lowWater bytes have arrived, or until the deadline, and reads nothing. Later reads wait for as many,
 // until wakeForAnyInput.
-func (w *waiter) await(least int) {
+func (w *waiter) await(lowWater int) {
 	asked := false
 	_ = w.socket.Read(func(fd uintptr) bool { // the next read meets any other error
 		if asked {
 			return true
 		}
 		asked = true
-		return setLowWater(fd, least) != nil
+		return setLowWater(fd, lowWater) != nil
 	})
 }
