@@ -6,25 +6,38 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// maxBatches bounds the goroutines of a connection.
+// maxBatches is how many topics of one connection may share a write. Each may need a goroutine. A
+// lower limit makes a publisher to many topics wait for more writes.
 const maxBatches = 1024
 
 // batch holds the gathered publishes to one topic.
 type batch struct {
 	to       *destination
 	messages []message.Message
-	ends     []int // where the messages of each command end
 
-	borrowedBytes int             // bytes of its bodies that are still in the read buffer
-	bodies        strings.Builder // where copyBodies puts them
+	// ends has, for each command, the index in messages behind its last message.
+	ends []int
 
-	// These count its commands, from the first.
-	planned  int // to be stored by the end of this write
+	// borrowedBytes is scratch space in which copyBodies adds up the bodies to copy, so that it can
+	// allocate once. It is 0 at other times.
+	borrowedBytes int
+
+	// bodies is the allocation to which copyBodies has last copied bodies from the read buffer.
+	bodies strings.Builder
+
+	// planned, stored and answered count the batch's commands from the first: those that are to be
+	// stored by the end of the current write, those that are stored, and those whose answer is
+	// queued.
+	planned  int
 	stored   int
 	answered int
 
-	forwarded bool  // this node cannot store the topic now, so the batch will probably go to another
-	err       error // of the first command that is not stored
+	// forwarded is set if this node cannot store the topic now, so that the batch will probably go to
+	// another node.
+	forwarded bool
+
+	// err is why the first command that is not stored has failed, or nil.
+	err error
 }
 
 // command is a gathered publish.
@@ -35,9 +48,12 @@ type command struct {
 
 // borrowed is the body of a gathered message in the read buffer.
 type borrowed struct {
-	batch   *batch
+	batch *batch
+
+	// message is the index in batch.messages of the message that still lacks this body.
 	message int
-	body    []byte
+
+	body []byte
 }
 
 // addBorrowed adds a message whose body is still in the read buffer. copyBodies fills it in later.

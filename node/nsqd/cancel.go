@@ -19,7 +19,8 @@ type canceller interface {
 	Cancel(ctx context.Context, topic, id string) (message.Cancellation, error)
 }
 
-// maxCancels bounds the goroutines of a connection.
+// maxCancels is how many CANCELs of one connection run at once. Each needs a goroutine. With a lower
+// limit, fewer of them share a write.
 const maxCancels = 256
 
 // cancellation is a gathered CANCEL.

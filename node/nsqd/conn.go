@@ -30,33 +30,64 @@ const (
 // conn is one client's connection. Only its own goroutine uses the unguarded fields.
 type conn struct {
 	server *Server
-	raw    net.Conn
-	state  atomic.Int32
 
-	// owesAnswers is set during a write of publishes. After a failed one it stays set until the client has had time to read.
+	// raw is the connection as it was accepted, below TLS and compression.
+	raw net.Conn
+
+	// state is stateInit, stateSubscribed or stateClosing. It is atomic because /stats reads it.
+	state atomic.Int32
+
+	// owesAnswers makes Server.Close wait. It is set while publishes or cancels are being stored.
+	// After a failure it stays set until the client has had time to read the error.
 	owesAnswers atomic.Bool
 
 	in       reader
 	out      writer
 	consumer consumer
 
-	work       *work        // nil while the connection is idle
-	to         *destination // of the last publish
-	negotiated connSettings
-	epoch      fence.Epoch // see epoch.go
+	// work holds the gathered commands and unsent answers. It comes from a pool, and is nil while the
+	// connection is idle.
+	work *work
 
-	inCommand   bool // which needs work until it has been read whole
+	// to is the topic of the current or last publish, which saves a lookup if the next has the same.
+	to *destination
+
+	negotiated connSettings
+
+	// epoch is what the client has last sent with EPOCH. Its publishes and cancels belong to it.
+	epoch fence.Epoch
+
+	// inCommand is set while a command is being read or handled, so that a wait for its body does not
+	// return work to the pool.
+	inCommand bool
+
+	// groupCommit decides how long durable publishes wait for more that can share their write.
 	groupCommit groupcommit.Conn
 
-	tls         *tls.Conn           // nil without
-	credentials *access.Credentials // nil before AUTH
-	auth        *access.Principal
-	connSlot    access.Seat
+	tls *tls.Conn // nil without TLS
 
-	subscriber atomic.Pointer[access.Principal] // whose right to the channel was last checked; nil before SUB and during a check
+	// credentials are kept from AUTH, to ask for the client's permissions again when they expire.
+	credentials *access.Credentials
 
-	mu        sync.Mutex  // guards what follows. Only the connection's goroutine writes, so it reads without the lock
-	info      ClientStats // without the counters that change with every message
+	// auth is the client's identity and permissions. It is nil until AUTH has succeeded.
+	auth *access.Principal
+
+	// connSlot is the connection's place in its user's limit of connections, from AUTH to the end.
+	connSlot access.Seat
+
+	// subscriber is the principal whose right to the channel was last checked. RecheckConsumers
+	// checks again when it expires. It is nil without AUTH, before SUB, and during a check.
+	subscriber atomic.Pointer[access.Principal]
+
+	// mu guards the fields below, and consumer.sub. Only the connection's goroutine writes them, so
+	// it reads them without the lock.
+	mu sync.Mutex
+
+	// info is what /stats shows of the client, except for the state and the counters, which stats
+	// adds.
+	info ClientStats
+
+	// published has the topics that the connection has opened for publishing, by name.
 	published map[string]*destination
 }
 
@@ -81,7 +112,8 @@ func newConn(s *Server, raw net.Conn) *conn {
 func (c *conn) Serve() {
 	c.server.o.Log.Debug("client connected", "client", c.raw.RemoteAddr())
 	err := c.commandLoop()
-	if pending := c.executeGathered(); pending != nil { // commands from before the end
+	// The gathered commands precede whatever has ended the loop, so their error comes first.
+	if pending := c.executeGathered(); pending != nil {
 		err = pending
 	}
 	c.endLinger()
@@ -245,21 +277,39 @@ func cutWord(line []byte) (word, rest []byte) {
 // work holds the state of a connection while it has input: the gathered commands, which are publishes or of one kind, and unsent answers. Nothing stays
 // gathered while the reader waits.
 type work struct {
-	kind      kind
-	answers   []byte // frames
-	lingering int    // bytes of input that count for Server.lingering
+	// kind is that of the last gathered command, or other if none is gathered.
+	kind kind
 
-	// Publishes.
+	// answers holds the encoded frames that the next flush sends, in the order of their commands.
+	answers []byte
+
+	// lingering is this connection's share of Server.lingering, in bytes.
+	lingering int
+
+	// commands lists the gathered publishes in the order in which they must be answered.
 	commands []command
-	batches  []*batch
-	inUse    int            // of the batches; the others are kept for their buffers
-	puts     queue.PutGroup // also runs the cancels
-	borrowed []borrowed
-	pieces   []message.Message // of an MPUB that is being read
 
-	// FINs, REQs or TOUCHes.
-	ids    []message.ID
-	delays []time.Duration // of REQs
+	// batches[:inUse] hold the messages of those commands, with one batch for each topic. The other
+	// batches are empty, and kept for their buffers.
+	batches []*batch
+	inUse   int
+
+	// puts runs the batches of one write, or the cancels, at the same time and waits for them.
+	puts queue.PutGroup
+
+	// borrowed lists the bodies that still lie in the read buffer. copyBodies must run before that
+	// buffer is overwritten.
+	borrowed []borrowed
+
+	// pieces collects the messages of an MPUB that arrives over several reads. They join their batch
+	// only when all are there and valid.
+	pieces []message.Message
+
+	// ids names the messages of the gathered FINs, REQs or TOUCHes.
+	ids []message.ID
+
+	// delays has the delay for each of ids if the kind is req, and is otherwise empty.
+	delays []time.Duration
 
 	cancels []cancellation
 }
@@ -281,6 +331,7 @@ const (
 
 func (k kind) publishes() bool { return k == pub || k == dpub || k == mpub }
 
+// kinds gives each kind its verb, and the error code with which it fails.
 var kinds = [...]struct {
 	verb   string
 	failed code

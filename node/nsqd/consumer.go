@@ -22,41 +22,76 @@ import (
 // goroutine delivers right afterwards. After a few batches it leaves the rest to the second goroutine, because it must keep reading.
 // BenchmarkConsume, RDY 1 and 100: a fifth and a quarter less CPU per message, client included.
 type consumer struct {
-	sub    *queue.Subscription // nil before SUB
-	out    *writer
-	pool   *stack.Pool            // of the server; it provides the second goroutine
-	socket *waiter                // may be nil
-	refuse func(i int, err error) // appends the error frame for the ith gathered id
+	sub *queue.Subscription // nil before SUB
+	out *writer
 
-	reportRetries bool          // set before SUB
-	retries       queue.Retries // as last reported; guarded by the lock of out
+	// pool is the server's pool of goroutines, from which the second goroutine comes.
+	pool *stack.Pool
 
+	// socket lets hasLeft see that the client has closed. It is nil unless the connection is a
+	// socket.
+	socket *waiter
+
+	// refuse is conn.refuseResponse. It is bound once, because a method value is an allocation.
+	refuse func(i int, err error)
+
+	// reportRetries is set at SUB if the client wants to be told the channel's retry settings.
+	reportRetries bool
+
+	// retries is what the client was last told of those settings. The lock of out guards it.
+	retries queue.Retries
+
+	// responding is set while the connection's goroutine executes FINs, REQs or TOUCHes. Wake then
+	// sets wakePending, and whoever clears that again must see to the delivery.
 	responding, wakePending atomic.Bool
-	lastRun                 time.Time // when the second goroutine last began; only that uses it
 
-	mu         sync.Mutex // guards what follows
-	running    bool       // the second goroutine exists
-	woken      bool       // it was woken since it took messages last
-	ended      bool       // nothing will be delivered any more
+	// lastRun is when the second goroutine last began. Only that goroutine uses it.
+	lastRun time.Time
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// running is set while the second goroutine exists, so that Wake starts no other.
+	running bool
+
+	// woken is set if Wake was called since that goroutine last began to take messages.
+	woken bool
+
+	// ended is set when the connection ends. Wake then starts no more deliveries.
+	ended bool
+
+	// delivering lets Serve wait for the second goroutine to return.
 	delivering sync.WaitGroup
 }
 
 const (
-	// ownBatches is how many batches the connection's goroutine delivers before it reads again.
+	// ownBatches is how many batches the connection's goroutine delivers before it reads again. More
+	// would leave the client's commands unread, and fewer would start the second goroutine more
+	// often.
 	ownBatches = 2
 
-	// deliveryMessages are taken from the channel at once, and deliveryBytes leave in one write. A body of directBody or more is
-	// written by itself instead of being copied.
+	// deliveryMessages is how many messages are taken from the channel at once. More would hold the
+	// channel's lock for longer, and fewer would take it more often.
 	deliveryMessages = 256
-	deliveryBytes    = 64 << 10
-	directBody       = 32 << 10
+
+	// deliveryBytes is the most that is collected for one write. More costs memory for each busy
+	// consumer, and less costs system calls.
+	deliveryBytes = 64 << 10
+
+	// directBody is the size from which a body gets its own write instead of being copied. Smaller
+	// bodies must fit into deliveryBytes.
+	directBody = 32 << 10
 )
 
 // deliveryBuffer holds the buffers for delivering: the messages taken and their frames. Consumers share them through a pool.
 type deliveryBuffer struct {
 	messages []message.Message
-	used     int // messages that may hold bodies
-	frames   []byte
+
+	// used is the greatest length that messages has had. So many are cleared before the buffer
+	// returns to the pool, which would otherwise keep their bodies alive.
+	used int
+
+	frames []byte
 }
 
 var deliveryBuffers = sync.Pool{New: func() any {
@@ -74,6 +109,7 @@ func (s *consumer) Close() { s.out.conn.Close() }
 func (s *consumer) Wake() {
 	if s.responding.Load() {
 		s.wakePending.Store(true)
+		// applyResponses may have ended between the two steps above, so look again.
 		if s.responding.Load() || !s.wakePending.Swap(false) {
 			return // the connection's goroutine will see it, or has seen it
 		}
@@ -108,7 +144,8 @@ func (s *consumer) run() {
 	}
 }
 
-// idleTime is the pause in deliveries after which a system call is no burden.
+// idleTime is the pause in deliveries after which hasLeft looks at the socket. A shorter one costs
+// busy consumers system calls, and a longer one misses more clients that have left.
 const idleTime = 100 * time.Millisecond
 
 // hasLeft reports whether an idle client has closed its connection. On a busy machine a later publish or replay can overtake the
@@ -212,6 +249,7 @@ func (c *conn) gatherResponse(k kind, text, delay, rest []byte) error {
 	w := c.work
 	id, valid := message.ParseID(text)
 	if !valid { // no message has such an id
+		// Earlier commands go first, so that the errors keep their order.
 		err := c.executeGathered()
 		w.answers = appendResponseError(w.answers, k, text, queue.ErrNotInFlight)
 		return err
@@ -239,7 +277,8 @@ func (c *conn) applyResponses() error {
 	switch w.kind {
 	case fin:
 		inFlight := s.sub.Finish(w.ids, s.refuse)
-		c.in.mayWaitFor(inFlight / 4) // the consumer has work for a while
+		// The consumer still has work while a quarter of its FINs pile up unread.
+		c.in.mayWaitFor(inFlight / 4)
 	case req:
 		s.sub.Requeue(w.ids, w.delays, s.refuse)
 	case unhandled:

@@ -21,8 +21,14 @@ func CheckTTL(delay, longestTTL time.Duration) error {
 
 // delayLimits caches what the policies say about the delays of one topic, because matching them costs more than a DPUB.
 type delayLimits struct {
-	rules      policy.Rules // that the limits come from
-	maxDefer   time.Duration
+	// rules are the policies from which the limits were computed. Other rules make them stale.
+	rules policy.Rules
+
+	// maxDefer is the longest delay that a DPUB may ask for.
+	maxDefer time.Duration
+
+	// longestTTL is the age by which message-ttl has dropped a message in all channels, or 0 for
+	// never.
 	longestTTL time.Duration
 }
 

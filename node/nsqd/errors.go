@@ -35,11 +35,19 @@ const (
 // A failure is an error that is sent to the client before its connection ends.
 type failure struct {
 	code code
-	text string
-	err  error // the cause, if the text does not say it
 
-	publish  *refusedPublish // nil for other commands
-	answered bool            // it has been reported, and its frame is among the answers
+	// text follows the code in the error frame.
+	text string
+
+	// err is the cause, for the log and for errors.Is. It may be nil.
+	err error
+
+	// publish is what Server.Refused is told if the failure refuses a publish, and otherwise nil.
+	publish *refusedPublish
+
+	// answered is set if the failure has been reported and its frame is among the queued answers, so
+	// that the end of the connection does neither again.
+	answered bool
 }
 
 func fail(c code, format string, args ...any) *failure {

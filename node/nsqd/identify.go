@@ -33,35 +33,76 @@ type identity struct {
 	Snappy              bool   `json:"snappy"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
-	SourceTopic         string `json:"source_topic"`      // a stock nsqd ignores it
-	ReportDuplicates    bool   `json:"report_duplicates"` // and this
-	ReportLimits        bool   `json:"report_limits"`     // and this
-	ReadsAfterError     bool   `json:"reads_after_error"` // and this
-	Epochs              bool   `json:"epochs"`            // and this
-	ReportRetries       bool   `json:"report_retries"`    // and this
-	Cancel              bool   `json:"cancel"`            // and this
-	ProcessID           string `json:"process_id"`        // and this
 
-	ShortID json.RawMessage `json:"short_id"` // obsolete, but go-nsq sends it
+	// SourceTopic names the topic from which the client copies the messages that it publishes. This
+	// field and those up to ProcessID are extensions, which a stock nsqd ignores.
+	SourceTopic string `json:"source_topic"`
+
+	// ReportDuplicates asks that each OK says which messages dedupe has left out.
+	ReportDuplicates bool `json:"report_duplicates"`
+
+	// ReportLimits asks for max_msg_size in the answer.
+	ReportLimits bool `json:"report_limits"`
+
+	// ReadsAfterError promises that the client reads the answers that follow an error.
+	ReadsAfterError bool `json:"reads_after_error"`
+
+	// Epochs asks for the command EPOCH.
+	Epochs bool `json:"epochs"`
+
+	// ReportRetries asks to be told the channel's retry settings; see retries.go.
+	ReportRetries bool `json:"report_retries"`
+
+	// Cancel asks for the command CANCEL.
+	Cancel bool `json:"cancel"`
+
+	// ProcessID tells apart processes whose other names are equal.
+	ProcessID string `json:"process_id"`
+
+	// ShortID is obsolete. go-nsq still sends it, which isEarlierGoClient relies on.
+	ShortID json.RawMessage `json:"short_id"`
 }
 
 // connSettings holds the settings that server and client have agreed on.
 type connSettings struct {
-	heartbeat           time.Duration // 0 is off
+	heartbeat time.Duration // 0 is off
+
+	// outputBufferTimeout and outputBufferSize are only echoed to the client. No output is held back.
 	outputBufferTimeout time.Duration
 	outputBufferSize    int64
-	terms               queue.Terms // of SUB
-	sourceTopic         string      // from which the client has the messages that it publishes
-	reportDuplicates    bool        // an OK says which messages dedupe has left out
-	reportRetries       bool        // see retries.go
-	cancels             bool        // see cancel.go
-	epochs              bool        // see epoch.go
-	stopsAtError        bool        // the client reads no answer behind an error
-	sharesWrites        bool        // publishes to different topics may be stored at the same time
+
+	// terms are passed to the channel at SUB.
+	terms queue.Terms
+
+	// sourceTopic is the topic from which the client copies its messages, or "". Copies from a
+	// dead-letter topic bypass dedupe.
+	sourceTopic string
+
+	// reportDuplicates makes each OK say which messages dedupe has left out.
+	reportDuplicates bool
+
+	// reportRetries makes the consumer announce the channel's retry settings; see retries.go.
+	reportRetries bool
+
+	// cancels is set if the client may send CANCEL.
+	cancels bool
+
+	// epochs is set if the client may send EPOCH.
+	epochs bool
+
+	// stopsAtError is set if the client's library reads no answer behind an error.
+	stopsAtError bool
+
+	// sharesWrites is set if publishes to different topics may be stored at the same time. One may
+	// then succeed behind one that has failed, which the client must understand.
+	sharesWrites bool
 }
 
 const (
-	minInterval             = 1000 // of heartbeats and message timeouts, ms
+	// minInterval is the shortest heartbeat interval and message timeout that a client may ask for,
+	// in ms.
+	minInterval = 1000
+
 	minOutputBufferSize     = 64
 	defaultOutputBufferSize = 16 << 10
 	maxSampleRate           = 99
@@ -223,11 +264,21 @@ type features struct {
 	OutputBufferTimeout int64  `json:"output_buffer_timeout"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
-	MaxMsgSize          int64  `json:"max_msg_size,omitempty"`     // only with report_limits
-	RequeueErrors       bool   `json:"requeue_errors,omitempty"`   // only with report_retries
-	RequeueVerdicts     bool   `json:"requeue_verdicts,omitempty"` // only with report_retries
-	Cancel              bool   `json:"cancel,omitempty"`           // only with cancel
-	Epochs              bool   `json:"epochs,omitempty"`           // only with epochs
+
+	// MaxMsgSize is sent only to a client that has asked with report_limits.
+	MaxMsgSize int64 `json:"max_msg_size,omitempty"`
+
+	// RequeueErrors tells a client with report_retries that a REQ may carry an error text.
+	RequeueErrors bool `json:"requeue_errors,omitempty"`
+
+	// RequeueVerdicts tells such a client that a REQ may also reject or postpone its message.
+	RequeueVerdicts bool `json:"requeue_verdicts,omitempty"`
+
+	// Cancel grants the command CANCEL to a client that has asked for it.
+	Cancel bool `json:"cancel,omitempty"`
+
+	// Epochs grants the command EPOCH to a client that has asked for it.
+	Epochs bool `json:"epochs,omitempty"`
 }
 
 const defaultDeflateLevel = 6

@@ -6,8 +6,13 @@ import "github.com/nsqmesh/nsqmesh/node/internal/groupcommit"
 // during one write share the next. The socket decides that, below TLS and compression: those hand out one command at a time.
 
 const (
-	maxLingering       = 1 << 20 // bytes of input for one connection, which fill an entry of a journal
-	maxLingeringInNode = 8 << 20 // and for all; beyond that each stores what one read has brought
+	// maxLingering is how many bytes of one connection's input may wait for a shared write. So many
+	// fill an entry of a journal; a lower limit needs more writes.
+	maxLingering = 1 << 20
+
+	// maxLingeringInNode bounds the memory for such input of all connections. Beyond it, each stores
+	// what one read has brought, and so needs more writes.
+	maxLingeringInNode = 8 << 20
 )
 
 // beforeRefill saves the pending commands before the read buffer is overwritten. It executes them or, if they may wait

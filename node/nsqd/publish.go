@@ -16,12 +16,21 @@ import (
 
 // destination is a topic that this connection publishes to.
 type destination struct {
-	name    string
-	topic   *queue.Topic      // nil before the first publish
-	allowed *access.Principal // the last one that was allowed to publish here
-	batch   *batch            // nil while nothing is gathered
-	delays  *delayLimits      // nil before the first DPUB
-	count   atomic.Uint64     // messages published
+	name  string
+	topic *queue.Topic // nil before the first publish
+
+	// allowed is the principal that has last passed the check to publish here. The check is skipped
+	// until the connection gets a new one.
+	allowed *access.Principal
+
+	// batch holds the gathered publishes to the topic. It is nil while there are none.
+	batch *batch
+
+	// delays caches the limits for DPUB. It is nil until they are first needed.
+	delays *delayLimits
+
+	// count is how many messages the connection has published to the topic, for /stats.
+	count atomic.Uint64
 }
 
 // publish reads a PUB, DPUB or MPUB and gathers its messages.
@@ -252,8 +261,12 @@ func (c *conn) addPieces(size int) error {
 
 // slab copies bodies into a few allocations, none larger than one body or one read buffer.
 type slab struct {
+	// chunk is the allocation that is being filled. It is replaced when it is full, and never grown.
 	chunk strings.Builder
-	left  int // bytes that were announced and have not come
+
+	// left is the announced size of the MPUB less the bodies copied so far. It only sizes the next
+	// chunk.
+	left int
 }
 
 // copy returns a copy of body, which shares its allocation with other bodies of the same MPUB.

@@ -16,8 +16,13 @@ import (
 // answer before the connection closes, and one that follows an error without an answer was not stored.
 
 const (
-	maxForwarded      = 256       // batches at once
-	maxForwardedBytes = 256 << 10 // which a slow link has to carry before that node counts as silent
+	// maxForwarded is how many batches one write forwards to other nodes. More would need more calls
+	// at once, and fewer would need more round trips.
+	maxForwarded = 256
+
+	// maxForwardedBytes limits their bodies. With more, a slow link might not carry them before the
+	// other node counts as silent.
+	maxForwardedBytes = 256 << 10
 )
 
 // errNotTried answers a publish that the node has left out because of an earlier one. Package client knows its first words.
@@ -219,6 +224,7 @@ func (b *batch) nextError() error {
 	return b.err
 }
 
+// failure turns the error from storing a publish into the one that its client gets.
 func (cmd command) failure(err error) *failure {
 	k, topic := kinds[cmd.kind], cmd.batch.to.name
 	if errors.Is(err, queue.ErrNoField) { // clients try a failed publish again, but not a bad message

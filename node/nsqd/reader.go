@@ -26,35 +26,66 @@ const (
 	ownBuffer = 16 << 10
 	// layerReadSize is the read size under TLS and compressions, which ask for one command at a time.
 	layerReadSize = 8 << 10
-	// initialBodySize is the initial allocation for such a body. It grows as bytes arrive, so a client cannot make the node allocate megabytes
-	// just by announcing them.
+
+	// initialBodySize is the first allocation for a body that is longer than ownBuffer. It grows as
+	// bytes arrive, so a client cannot make the node allocate megabytes just by announcing them.
 	initialBodySize = 64 << 10
+
 	// maxEmptyReads is how many reads in a row may return nothing, as a decompressor's can.
 	maxEmptyReads = 1000
 )
 
 // reader reads command lines and bodies. Only the connection's own goroutine uses it.
 type reader struct {
-	conn    net.Conn
-	socket  *waiter   // nil if conn is none
-	src     io.Reader // a bareReader, or what was negotiated on top of it
+	conn net.Conn
+
+	// socket waits for input without a buffer. It is nil unless conn is a TCP or Unix socket.
+	socket *waiter
+
+	// src yields the protocol's bytes. It is a bareReader, or TLS or a decompressor on top of one.
+	src io.Reader
+
+	// layered is set once TLS or compression is in use. The reader then keeps a buffer of its own.
 	layered bool
-	owner   *conn // executes its gathered commands before their bytes are overwritten, and before the reader waits
-	failed  error // of a command that the owner has executed below a layer
 
-	received int // bytes from conn since the owner has reset it
-	filled   int // bytes from src since the last beforeRefill
+	// owner is called before the read buffer is overwritten and before the reader waits, so that it
+	// can execute the commands that it has gathered.
+	owner *conn
 
-	buf    *buffer // nil while the connection is idle
-	unread []byte  // the part of buf that has arrived and not been consumed
+	// failed is the error of a command that the owner has executed during a read. It is kept here
+	// because a layer may hide it, and all further reads return it.
+	failed error
 
-	pace       coalescer
-	coalescing bool // the socket has the deadline and the low-water mark for coalescing
+	// received counts the bytes from conn since publishes were last stored, for the group commit.
+	received int
 
-	deadline   time.Time     // of the connection; zero is none
-	timeout    time.Duration // for the next command to arrive as a whole; 0 is none
-	renewed    time.Time     // when the timeout was last set
-	gotCommand bool          // a command has arrived since
+	// filled counts the bytes from src since the last beforeRefill, for the limits on lingering.
+	filled int
+
+	buf *buffer // nil while the connection is idle
+
+	// unread is the part of buf that has arrived and is not consumed yet.
+	unread []byte
+
+	// pace decides whether the next read waits for many commands at once.
+	pace coalescer
+
+	// coalescing is set while the socket has the short deadline and the low-water mark of such a
+	// wait.
+	coalescing bool
+
+	// deadline is the connection's real read deadline, which stopCoalescing restores. Zero is none.
+	deadline time.Time
+
+	// timeout is how long the next command may take to arrive as a whole. 0 is no limit.
+	timeout time.Duration
+
+	// renewed is when the timeout was last restarted.
+	renewed time.Time
+
+	// gotCommand is set if a command line has arrived since the last prepareRead. Only that restarts
+	// the timeout, so a trickle of bytes does not keep a connection open.
+	gotCommand bool
 }
 
 // init prepares the reader. Only a socket can wait for input without a buffer, so any other connection gets its own.
@@ -330,22 +361,51 @@ func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)
 // A client stops sending when too many answers are outstanding. The largest read shows how much it sends without answers, and waits are
 // for half of that, so that the client never stalls. Once per period a wait is for more, to find out whether that limit has changed.
 type coalescer struct {
-	useful   int  // commands that can wait without harm, estimated from executing the last ones
-	asked    int  // commands that the last read waited for
-	commands int  // in the last read
-	bytes    int  // of the last read
-	timedOut bool // the last read followed a wait that timed out
+	// useful is how many commands may pile up before the next read without delaying any message.
+	// mayWaitFor sets it, for one read.
+	useful int
 
-	stalledAt int       // commands in the read before the last, if its wait timed out too
-	window    int       // most commands in one read of this period
-	until     time.Time // the end of the period
+	// asked is how many commands the last read has waited for, or 0 if it took any input.
+	asked int
+
+	// commands is how many command lines the last read has brought.
+	commands int
+
+	// bytes is the size of the last read.
+	bytes int
+
+	// timedOut is set if the last read has waited for coalesceTime without getting all that it asked
+	// for.
+	timedOut bool
+
+	// stalledAt is how many commands the read before the last has brought, if it timed out, or else
+	// 0.
+	stalledAt int
+
+	// window estimates how many commands the client sends without an answer. It is the most that one
+	// read of this period has brought.
+	window int
+
+	// until is the end of the period, after which window is measured afresh.
+	until time.Time
 }
 
 const (
-	coalesceTime   = 2 * time.Millisecond
-	coalescePeriod = 500 * time.Millisecond // so a client loses less than 1 % of its time to waits that it cannot fill
-	maxCoalesced   = 64
-	minCoalesced   = 8 // fewer save little, and slow a client down whose answers take a while to reach it
+	// coalesceTime is the longest wait for many commands. A longer one delays the answers to a client
+	// that has stopped sending, and a shorter one gathers too few.
+	coalesceTime = 2 * time.Millisecond
+
+	// coalescePeriod is how often a wait probes the client's window. A client loses less than 1 % of
+	// its time to probes that it cannot fill. A longer period notices a wider window later.
+	coalescePeriod = 500 * time.Millisecond
+
+	// maxCoalesced is the most commands that a read waits for. More would delay the first of them,
+	// and fewer would cost wake-ups.
+	maxCoalesced = 64
+
+	// minCoalesced is the fewest commands that are worth a wait. Fewer save little, and slow down a
+	// client whose answers take a while to reach it.
+	minCoalesced = 8
 )
 
 // streams reports whether the client sends commands without waiting for the answers to earlier ones.

@@ -11,8 +11,13 @@ import (
 )
 
 const (
+	// recheckInterval is how often all connections are scanned for expired permissions. A longer one
+	// lets a consumer keep a lost right for longer.
 	recheckInterval = time.Second
-	recheckBackoff  = 10 * time.Second // after an authorization server could not be asked
+
+	// recheckBackoff is the pause after an authorization server could not be asked, so that not every
+	// consumer asks it again at each scan.
+	recheckBackoff = 10 * time.Second
 )
 
 // RecheckConsumers disconnects consumers that have lost the right to their channel, until ctx is done. Without it a consumer is checked

@@ -10,8 +10,10 @@ import (
 
 // refusedPublish marks a failure as the answer to a publish.
 type refusedPublish struct {
-	topic  string
-	reason api.Reason // empty if the broker has refused it
+	topic string
+
+	// reason says why the protocol has refused the publish. It is empty if the broker has refused it.
+	reason api.Reason
 }
 
 // ofPublish records which topic's publish was refused and why, for Server.Refused. It never overwrites an earlier

@@ -34,20 +34,31 @@ import (
 
 // Options are the limits and defaults for connections. Most are a stock nsqd's flags of the same name.
 type Options struct {
-	Version string // reported to clients
+	// Version is reported to clients in the answer to IDENTIFY.
+	Version string
 
 	MaxMsgSize  int64 // largest message, in bytes
 	MaxBodySize int64 // largest body of MPUB, IDENTIFY and AUTH, in bytes
 
-	MsgTimeout    time.Duration // for clients that ask for none
-	MaxMsgTimeout time.Duration // most that a client may ask for
-	MaxReqTimeout time.Duration // longest delay of REQ and DPUB
+	// MsgTimeout is the message timeout of clients that ask for none.
+	MsgTimeout time.Duration
 
-	ClientTimeout        time.Duration // a client is gone after this much silence; heartbeats come twice as often
+	// MaxMsgTimeout is the longest message timeout that a client may ask for.
+	MaxMsgTimeout time.Duration
+
+	// MaxReqTimeout is the longest delay of REQ and DPUB, unless a policy allows more.
+	MaxReqTimeout time.Duration
+
+	// ClientTimeout is the silence after which a client is disconnected, unless it has negotiated its
+	// heartbeats. They come twice as often.
+	ClientTimeout time.Duration
+
 	MaxHeartbeatInterval time.Duration
 
-	MaxRdyCount         int64
-	MaxChannelConsumers int // only for the text of the error; the queue enforces the limit
+	MaxRdyCount int64
+
+	// MaxChannelConsumers only appears in the text of the error. The queue enforces the limit.
+	MaxChannelConsumers int
 
 	// Clients may ask how long and how much output is held back. The answers are as in stock, but nothing is ever held back.
 	OutputBufferTimeout    time.Duration
@@ -59,14 +70,18 @@ type Options struct {
 	MaxDeflateLevel int
 	Snappy          bool // offered to clients
 
-	TLS         *tls.Config // nil if TLS is not offered
-	TLSRequired bool        // without TLS, IDENTIFY is the only command
+	TLS *tls.Config // nil if TLS is not offered
+
+	// TLSRequired refuses every command but IDENTIFY on a connection without TLS.
+	TLSRequired bool
 
 	Auth Authorizer // nil is off
 
 	TopologyRegion string
 	TopologyZone   string
-	TopologyAware  bool // prefer consumers of our own zone, then region
+
+	// TopologyAware prefers consumers of this node's zone, and then those of its region.
+	TopologyAware bool
 
 	Log *slog.Logger
 }
@@ -115,14 +130,27 @@ type Server struct {
 	// goroutine. It may be set before Serve.
 	StartPublish func(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool
 
-	lingering  atomic.Int64 // bytes; see linger.go
-	deliveries stack.Pool   // runs consumer.run
-	o          Options
-	broker     Broker
-	canceller  canceller // nil if the broker is none
-	fencer     fencer    // nil if the broker is none
-	tcp        *tcpserver.Server[*conn]
-	proxies    proxyheader.Detector
+	// lingering counts the input of all connections that waits for a shared write, in bytes.
+	// maxLingeringInNode limits it.
+	lingering atomic.Int64
+
+	// deliveries provides the goroutines for consumer.run.
+	deliveries stack.Pool
+
+	o      Options
+	broker Broker
+
+	// canceller is the broker, if that can cancel jobs. If it is nil, no client is granted CANCEL.
+	canceller canceller
+
+	// fencer is the broker, if that knows epochs. If it is nil, no client is granted EPOCH.
+	fencer fencer
+
+	tcp *tcpserver.Server[*conn]
+
+	// proxies recognises and logs a PROXY protocol header, which a load balancer sends in place of
+	// the magic.
+	proxies proxyheader.Detector
 }
 
 // New returns a Server without connections.
@@ -141,8 +169,12 @@ func (s *Server) Serve(l net.Listener) error { return s.tcp.Serve(l) }
 func (s *Server) ServeConn(conn net.Conn) { s.tcp.Start(conn) }
 
 const (
-	stopGrace   = time.Second      // for answering the commands that have arrived when the server closes
-	answerGrace = 10 * time.Second // before that, for publishes that wait for a disk or for another node
+	// stopGrace is how long Close lets connections answer the commands that have arrived.
+	stopGrace = time.Second
+
+	// answerGrace is how long Close first waits for publishes that are with a disk or another node. A
+	// shorter wait makes publishers repeat stored messages, and a longer one holds up the stop.
+	answerGrace = 10 * time.Second
 )
 
 // Close stops accepting, answers the commands that have arrived, closes all connections and waits for their goroutines. As with a stock

@@ -10,7 +10,9 @@ import (
 // ClientStats describes one connection. The client has a PubCount for each topic that it published to.
 type ClientStats struct {
 	api.Client
-	Topic, Channel string // its subscription, empty before SUB
+
+	// Topic and Channel name the subscription. They are empty before SUB.
+	Topic, Channel string
 }
 
 func (c *conn) stats() ClientStats {

@@ -16,11 +16,17 @@ import (
 // cost. Connections that are not sockets use reader.read instead.
 type waiter struct {
 	socket syscall.RawConn
-	try    func(fd uintptr) bool // made once, since a method value is an allocation
 
-	coalesces bool // the kernel honours SO_RCVLOWAT for this socket
-	lowWater  int  // low-water mark for this wait; 0 once it is set on the socket
+	// try is the method read. It is bound once, because a method value is an allocation.
+	try func(fd uintptr) bool
 
+	// coalesces is set if the kernel honours SO_RCVLOWAT for this socket.
+	coalesces bool
+
+	// lowWater is the low-water mark that read has yet to set on the socket, in bytes, or 0.
+	lowWater int
+
+	// b, n and err carry the result of read back to wait: the buffer, the bytes in it, and the error.
 	b   *buffer
 	n   int
 	err error

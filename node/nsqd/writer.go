@@ -37,16 +37,28 @@ func appendFrame[T string | []byte](b []byte, kind uint32, data T) []byte {
 
 // writer sends frames: answers, messages and heartbeats. Each has a goroutine of its own, and the lock keeps their frames whole.
 type writer struct {
-	sleep.Mutex // a consumer holds it while it takes messages, which may wait for a journal
+	// The lock guards all fields but conn. A consumer holds it while it takes messages, which may
+	// wait for a journal.
+	sleep.Mutex
 
-	conn   net.Conn
-	dst    io.Writer    // conn, or what was negotiated on top of it
-	flush  func() error // sends what dst has gathered; nil if it gathers nothing
-	closed bool         // nothing more is sent
+	conn net.Conn
 
-	interval  time.Duration // of heartbeats; 0 is off
+	// dst is where frames are written: conn, or TLS or a compressor on top of it.
+	dst io.Writer
+
+	// flush sends what dst has buffered, through all layers. It is nil on a plain connection.
+	flush func() error
+
+	// closed is set after a failed write or the final error. Nothing more is sent then.
+	closed bool
+
+	// interval is the time between heartbeats, and also the write timeout. 0 turns both off.
+	interval time.Duration
+
 	heartbeat *time.Timer
-	renewed   time.Time // when the deadline was last set
+
+	// renewed is when the write deadline was last set. Zero makes the next write set it.
+	renewed time.Time
 }
 
 // write writes frames or parts of one, and sends all buffered output if flush is set. w is locked. A client that does not read its output
@@ -110,7 +122,9 @@ func (w *writer) addLayer(layer io.Writer, flush func() error) {
 // writeBuffer collects the many pieces that TLS and compressions write, so that each flush is one write. Some clients cannot read
 // frames in pieces.
 type writeBuffer struct {
-	mu  sync.Mutex // TLS also writes while it reads
+	// mu guards buf. The writer's lock is not enough, because TLS also writes while it reads.
+	mu sync.Mutex
+
 	buf *bufio.Writer
 }
 
