@@ -8,7 +8,9 @@ import (
 // Clock is the wall clock of a node. Code that sets a Timestamp or a Due, or compares one with the present, reads it instead of time.Now, so
 // that the nodes of a test can disagree about the time. Timeouts and other durations do not. A nil Clock is the machine's.
 type Clock struct {
+	// ahead is by how many nanoseconds Set has put this clock ahead of the machine's.
 	ahead atomic.Int64
+
 	skews
 }
 

@@ -16,13 +16,31 @@ import (
 // Message is a queued message. It is copied by value; the body is immutable, and all channels of a topic and all messages of a batch share
 // one allocation for it.
 type Message struct {
-	ID        ID
-	Timestamp int64  // when it was published, ns since the Unix epoch
-	Due       int64  // not to be delivered before this, ns since the Unix epoch; 0 is at once
-	Body      string // a string because it is shared and never changes; but see queue.Channel.Borrowed
-	Attempts  uint16 // deliveries so far on this channel
-	Origin    Origin // where the channel got it from
-	Source    uint32 // storage for RelayTag, BodySize and Repeat; use those
+	ID ID
+
+	// Timestamp is when the message was published, in ns since the Unix epoch, by the clock of the
+	// node that has accepted it.
+	Timestamp int64
+
+	// Due is the time before which the message must not be delivered, in ns since the Unix epoch. 0
+	// is at once. In a channel's deferred heap it is on the monotonic clock instead. For a message
+	// that was delivered, a journal may keep the delivery's timeout here, which is odd; see
+	// MayBeInFlight.
+	Due int64
+
+	// Body is a string because it is shared and never changes; but see queue.Channel.Borrowed. It is
+	// empty while a durable message waits without it; see DropBody.
+	Body string
+
+	// Attempts counts the deliveries so far on this channel.
+	Attempts uint16
+
+	// Origin says where the channel has the message from, and so who must learn how its delivery
+	// ends.
+	Origin Origin
+
+	// Source is the storage that RelayTag, BodySize and Repeat share. Use those instead.
+	Source uint32
 }
 
 // Origin says where a channel got a message from.
@@ -133,10 +151,15 @@ func (id ID) Hash() uint64 { return uint64(id>>sequenceBits)*0x9e3779b97f4a7c15>
 // topic. It never waits: when the sequence of a time unit is used up it goes on in the next unit, and when the clock is
 // set back it goes on from where it was, so ids always rise.
 type IDSource struct {
-	node atomic.Uint64 // in its place in the id
-	next atomic.Uint64 // time unit and sequence of the next id, as one number so that the sequence carries into the unit
+	// node is the node id, already shifted to its place in an ID.
+	node atomic.Uint64
+
+	// next is the lowest time unit and sequence that are still unused. They are one number, so that a
+	// full sequence carries into the unit.
+	next atomic.Uint64
 }
 
+// NewIDSource returns a source of ids that carry a node id, which must fit into 10 bits.
 func NewIDSource(node int64) *IDSource {
 	s := &IDSource{}
 	s.node.Store(uint64(node) << sequenceBits)

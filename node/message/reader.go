@@ -8,8 +8,12 @@ import (
 // Reader decodes the wire format between nodes: numbers as varints, and texts prefixed with their length. After an error it returns only
 // zero values.
 type Reader struct {
+	// Rest is the input that has not been read yet.
 	Rest []byte
-	Bad  bool // something was missing
+
+	// Bad is set once the input has ended early or was malformed, so a caller checks it once at the
+	// end.
+	Bad bool
 }
 
 // Uint reads a number.

@@ -18,15 +18,25 @@ const Tolerance = 5 * time.Second
 
 // Skew says by how much a clock is ahead of one that was in use some time ago, or behind it. It travels between nodes.
 type Skew struct {
+	// Lead is by how much this clock is ahead of the other. It is negative if this one is behind.
 	Lead time.Duration `json:"lead"`
-	Ago  time.Duration `json:"ago"`
+
+	// Ago is how long ago the other clock was last in use. It is negative while that is expected to
+	// last.
+	Ago time.Duration `json:"ago"`
 }
 
 // ClockState is the part of a Clock that survives a restart.
 type ClockState struct {
-	Now       int64  `json:"now"`
-	Doubts    []Skew `json:"doubts,omitempty"`    // the skews against other clocks
-	Downtimes []Skew `json:"downtimes,omitempty"` // that only this clock has measured, so it may have been set forward instead
+	// Now is the clock's reading when the state was taken, in ns since the Unix epoch.
+	Now int64 `json:"now"`
+
+	// Doubts are the skews against other nodes' clocks, and against this one before it jumped.
+	Doubts []Skew `json:"doubts,omitempty"`
+
+	// Downtimes are the gaps across restarts that only this clock has measured. It may have been set
+	// forward instead.
+	Downtimes []Skew `json:"downtimes,omitempty"`
 }
 
 // Age returns the least age that a message may have, so that a wrong clock never expires it early. Any clock that was
@@ -55,11 +65,18 @@ func (s ClockState) Earliest(limit time.Duration) int64 {
 
 // skews is the part of a Clock that judges ages.
 type skews struct {
+	// unchecked is set while the clock has yet to be compared with other nodes'. Nothing expires
+	// meanwhile.
 	unchecked atomic.Bool
 
-	mu    sync.Mutex
-	read  time.Time  // when the clock was last read here
-	state ClockState // as of read
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// read is when catchUp last ran. Its monotonic reading reveals a jump of the wall clock since.
+	read time.Time
+
+	// state is the clock's state as of that time.
+	state ClockState
 }
 
 // Expired reports whether a message is surely older than a limit.
@@ -160,8 +177,13 @@ func advance(all []Skew, passed, step time.Duration) []Skew {
 }
 
 const (
-	maxSkews  = 32
-	sameClock = time.Second // two measurements of one skew differ by less
+	// maxSkews bounds a list of skews, which each check of an age walks. Beyond it the oldest are
+	// merged, which makes ages less exact.
+	maxSkews = 32
+
+	// sameClock is the difference below which two skews count as measurements of one clock. With a
+	// smaller one, network delays would fill the list. A larger one would merge different clocks.
+	sameClock = time.Second
 )
 
 // withSkew adds a measured clock offset to a list, unless it is negligible. Nearly equal offsets count as one clock and

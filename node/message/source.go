@@ -7,7 +7,7 @@ package message
 //	BodySize  a message from a journal, while it waits without its body
 //	Repeat    a message in a publisher's batch that dedupe has left out, and that no queue gets
 
-// RelayTag returns the number by which a relay finds the owner of a message FromRelay.
+// RelayTag returns the number by which a relay finds the source node of a message FromRelay.
 func (m *Message) RelayTag() uint32 { return m.Source }
 
 // SetRelayTag sets what RelayTag returns.
