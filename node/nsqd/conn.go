@@ -404,6 +404,14 @@ const (
 	discardBytes = 8 << 20
 )
 
+// halfCloser is a connection that can end its output and go on reading.
+type halfCloser interface{ CloseWrite() error }
+
+var (
+	_ halfCloser = (*net.TCPConn)(nil)
+	_ halfCloser = (*net.UnixConn)(nil)
+)
+
 // sendFinalError sends the client the error that ends the connection, and gives it time to read it: closing a socket with unread input would
 // reset the connection and could destroy the frame in transit.
 func (c *conn) sendFinalError(err error) {
@@ -428,7 +436,7 @@ func (c *conn) sendFinalError(err error) {
 		_ = c.tls.NetConn().(*belowTLS).records.Flush()
 	}
 	c.out.Unlock()
-	if half, ok := c.raw.(interface{ CloseWrite() error }); ok && err == nil && half.CloseWrite() == nil {
+	if half, ok := c.raw.(halfCloser); ok && err == nil && half.CloseWrite() == nil {
 		_, _ = io.CopyN(io.Discard, c.raw, discardBytes)
 	}
 }

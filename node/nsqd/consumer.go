@@ -3,6 +3,7 @@ package nsqd
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -97,6 +98,9 @@ type deliveryBuffer struct {
 var deliveryBuffers = sync.Pool{New: func() any {
 	return &deliveryBuffer{messages: make([]message.Message, 0, deliveryMessages), frames: make([]byte, 0, deliveryBytes)}
 }}
+
+// A channel finds String by type assertion.
+var _ fmt.Stringer = (*consumer)(nil)
 
 // String returns the client's address.
 func (s *consumer) String() string { return s.out.conn.RemoteAddr().String() }
