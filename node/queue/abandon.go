@@ -16,9 +16,8 @@ func (s *Subscription) Abandon(ids []message.ID, left []time.Duration) {
 	s.answer(ids, ignoreLate, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
 		_, now := q.clock()
 		deadline := now + min(int64(left[i]), f.deadline-now)
-		s.setDeadline(slot, deadline)
+		q.inFlight.setDeadline(slot, deadline)
 		q.alarm.set(now, deadline)
-		_, slot = q.inFlight.get(ids[i]) // setDeadline has removed the entry and added it again
 		return s.abandon(slot, requeue)
 	})
 }
@@ -31,10 +30,10 @@ func (s *Subscription) AbandonAll() {
 
 // abandonAll is AbandonAll with c.mu held. It returns the messages for requeueAndUnlock.
 func (s *Subscription) abandonAll() (requeue []message.Message) {
-	flights := &s.channel.contents.inFlight
-	for slot := s.deadlines.first; slot != 0 && !s.channel.exiting; {
-		next := flights.slots[slot].after
-		slot, requeue = next, s.abandon(slot, requeue)
+	if c := s.channel; !c.exiting {
+		for slot := range c.contents.inFlight.of(s) {
+			requeue = s.abandon(slot, requeue)
+		}
 	}
 	s.capacityChanged()
 	return requeue
@@ -45,7 +44,7 @@ func (s *Subscription) abandonAll() (requeue []message.Message) {
 // message may be appended to requeue. c.mu is held.
 func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message.Message {
 	c, q := s.channel, &s.channel.contents
-	f := &q.inFlight.slots[slot]
+	f := q.inFlight.at(slot)
 	if f.abandoned {
 		return requeue
 	}

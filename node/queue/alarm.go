@@ -68,12 +68,12 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 	q := &c.contents
 	next := int64(never)
 	timedOut := 0
-	for _, s := range q.inFlight.holders {
+	for _, s := range q.inFlight.consumers() {
 		if s.forDeadLetters { // dead letters stay in flight until they are published
 			continue
 		}
-		slot, deadline := q.inFlight.earliest(&s.deadlines)
-		for ; deadline <= now && timedOut < maxExpired; slot, deadline = q.inFlight.earliest(&s.deadlines) {
+		slot, deadline := q.inFlight.earliest(s)
+		for ; deadline <= now && timedOut < maxExpired; slot, deadline = q.inFlight.earliest(s) {
 			if !s.restartIfWaiting(slot, now) {
 				requeue = c.timeOut(slot, requeue)
 			}
@@ -84,7 +84,7 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 	}
 	q.inFlight.prune()
 	if q.idleAt() <= now {
-		q.inFlight = inFlight{used: q.inFlight.used}
+		q.inFlight.free()
 		q.sendAnswers()
 		q.answers = nil
 	}
@@ -96,11 +96,11 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 // would take more than the whole budget. q.mu is held.
 func (q *contents) idleAt() int64 {
 	switch f := &q.inFlight; {
-	case f.slots == nil || f.count > 0:
+	case f.capacity() == 0 || f.len() > 0:
 		return never
-	case len(f.slots) > smallestTable && q.options.budget.Full():
-		return f.used + int64(shortIdleTime)
+	case f.capacity() > smallestTable && q.options.budget.Full():
+		return f.lastDelivery() + int64(shortIdleTime)
 	default:
-		return f.used + int64(idleTime)
+		return f.lastDelivery() + int64(idleTime)
 	}
 }

@@ -124,8 +124,8 @@ func (q *contents) browse(yield func(*message.Message, api.Location)) {
 	locate := func(m *message.Message, state string, until int64) api.Location {
 		return api.Location{Channel: q.name, State: state, Attempts: int(m.Attempts), LeftMs: time.Duration(max(until-now, 0)).Milliseconds()}
 	}
-	for slot := 0; slot < len(q.inFlight.slots); slot++ {
-		if f := &q.inFlight.slots[slot]; f.consumer != nil && f.isOwn() {
+	for slot := uint32(0); int(slot) < q.inFlight.capacity(); slot++ { // free slots count as steps too
+		if f := q.inFlight.at(slot); f.consumer != nil && f.isOwn() {
 			where := locate(&f.message, api.InFlight, f.deadline)
 			where.Client = f.consumer.name()
 			b.add(&f.message, where)

@@ -48,9 +48,8 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	_, now := c.contents.clock()
 	staying := !c.options.stopping.Load()
 	redelivered := map[Delivery]bool{} // an attempt that was returned has the same number the next time
-	for i := range c.contents.inFlight.slots {
-		f := &c.contents.inFlight.slots[i]
-		if f.consumer == nil || f.consumer.isProxy() || !isAsked[delivery.Of(&f.message)] {
+	for f := range c.contents.inFlight.all {
+		if f.consumer.isProxy() || !isAsked[delivery.Of(&f.message)] {
 			continue
 		}
 		redelivered[delivery.Of(&f.message)] = true
@@ -94,12 +93,10 @@ func (s *Subscription) isProxy() bool {
 func (r *recovery) disown(s Store) {
 	q := &r.channel.contents
 	isCopy := q.copiesOf(s)
-	for i := range q.inFlight.slots {
-		if f := &q.inFlight.slots[i]; f.consumer.isConnected() && isCopy(&f.message) {
+	for f := range q.inFlight.all {
+		if f.consumer.isConnected() && isCopy(&f.message) {
 			q.answerJournal(&f.message, Returned)
-			f.message.Origin = message.FromRelay
-			f.message.SetRelayTag(noLender)
-			q.inFlight.relayed++
+			q.inFlight.markRelayed(f, noLender)
 			r.relayed = true
 		}
 	}
@@ -145,9 +142,7 @@ func (r *recovery) reown(m *message.Message) bool {
 	if f == nil {
 		return false
 	}
-	f.message.Origin = m.Origin
-	f.message.SetRelayTag(0)
-	c.contents.inFlight.relayed--
+	c.contents.inFlight.markOwn(f, m.Origin)
 	c.contents.order.EnterInFlight(f.message)
 	f.consumer.extend(slot, f.deadline) // the store may have missed a TOUCH
 	return true
@@ -206,6 +201,6 @@ func (r *recovery) remember(m *message.Message, outcome Outcome, delay time.Dura
 		_, now = c.contents.clock()
 	}
 	from := delivery.Lender{Origin: m.Origin, Node: uint16(m.RelayTag() >> LenderShift)}
-	maxInFlight := len(c.contents.inFlight.slots) // decides how many answers are kept
+	maxInFlight := c.contents.inFlight.capacity() // decides how many answers are kept
 	r.witness.Remember(from, delivery.Of(m), outcome, delay, now, maxInFlight)
 }

@@ -79,7 +79,7 @@ func (d *deadLetters) next() (ids []message.ID, batch Again) {
 		if c.exiting || len(dead) == deadBatch {
 			break
 		}
-		m, last := f.message, c.contents.inFlight.notes[f.id].why
+		m, last := f.message, c.contents.inFlight.noteOf(f).why
 		dead, ids = append(dead, m), append(ids, f.id)
 		letters = append(letters, Letter{
 			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, Published: m.Timestamp,

@@ -29,7 +29,7 @@ func (s *Subscription) SetDemand(n int) Restraint {
 // restraint is for a consumer that is ready. c.mu is held.
 func (s *Subscription) restraint() Restraint {
 	switch {
-	case s.reserved && s.deadlines.count == 0:
+	case s.reserved && s.unanswered() == 0:
 		return AwaitsSuspects
 	case !s.taker.Works():
 		return HeldBack

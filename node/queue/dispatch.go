@@ -134,11 +134,11 @@ func (s *Subscription) capacity() int { return s.taker.Room() }
 // capacityChanged tells the dealer that the consumer's RDY or its messages in flight have changed. c.mu is held.
 func (s *Subscription) capacityChanged() {
 	if s.polls {
-		s.readyCount = s.deadlines.count + int(s.demand)
+		s.readyCount = s.unanswered() + int(s.demand)
 	}
 	ready := s.readyCount
 	if s.reserved { // it gets only messages from the quarantine
 		ready = 0
 	}
-	s.channel.dealer.Set(&s.taker, ready, s.deadlines.count)
+	s.channel.dealer.Set(&s.taker, ready, s.unanswered())
 }

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -36,28 +35,13 @@ func (s *Subscription) Explain(id message.ID, why Failure) {
 	}
 }
 
-// explain attaches a failure to a flight, until that ends.
-func (f *inFlight) explain(s *flight, why Failure) {
-	f.annotate(s, func(n *note) { n.why = why })
-}
-
-// failure returns who is to blame if a flight ends with an outcome.
-func (f *inFlight) failure(s *flight, outcome Outcome) Failure {
-	why := f.notes[s.id].why
-	why.Outcome, why.ID, why.Worker = outcome, cmp.Or(why.ID, s.id), cmp.Or(why.Worker, s.consumer.worker)
-	if s.abandoned {
-		why.Error = cmp.Or(why.Error, disconnected)
-	}
-	return why
-}
-
 // explainTimeout names the limit if a delivery has lasted so long that no TOUCH could extend it. c.mu is held.
 func (c *Channel) explainTimeout(f *flight) {
 	q, limit := &c.contents, c.options.MaxMsgTimeout
 	if f.abandoned || time.Duration(q.monotonic()-q.inFlight.start(f)) < limit {
 		return
 	}
-	why := q.inFlight.notes[f.id].why
+	why := q.inFlight.noteOf(f).why
 	why.Error = fmt.Sprintf("not finished within the node's --max-msg-timeout of %v, which no touch extends", limit)
 	q.inFlight.explain(f, why)
 }
@@ -65,7 +49,7 @@ func (c *Channel) explainTimeout(f *flight) {
 // fail is endFlight for a delivery that its consumer has failed. The node that owns the message lists it among the channel's errors.
 func (c *Channel) fail(slot uint32, outcome Outcome, delay time.Duration, requeue []message.Message) []message.Message {
 	q := &c.contents
-	if f := &q.inFlight.slots[slot]; f.isOwn() {
+	if f := q.inFlight.at(slot); f.isOwn() {
 		c.failures.Add(q.inFlight.failure(f, outcome), f.message.Attempts, c.options.Clock.Now())
 	}
 	return c.endFlight(slot, outcome, delay, requeue)

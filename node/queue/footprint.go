@@ -89,7 +89,7 @@ func (q *contents) accept(h *membudget.Holding, f *fanOut, before, after int64) 
 
 // flowingBytes includes the bodies on their way back to the disk queue, so that those which channels share still count once.
 func (q *contents) flowingBytes() int64 {
-	return q.memory.bytes + q.inFlight.bytes + q.footprint.writing
+	return q.memory.bytes + q.inFlight.bodyBytes() + q.footprint.writing
 }
 
 // charge states to the budget what the queue holds. q.mu is held.
@@ -111,15 +111,15 @@ func (q *contents) ownBytes() int64 {
 	flowing, suspects := q.flowingBytes(), q.quarantined().memory
 	waiting := int64(q.memory.count + len(q.deferred.heap) + suspects.count)
 	bytes := flowing + q.deferred.bytes + suspects.bytes + f.beside + f.reading
-	bytes += waiting*waitingCost + int64(q.inFlight.count)*flightCost
+	bytes += waiting*waitingCost + int64(q.inFlight.len())*flightCost
 	if q.memory.count > 0 {
 		bytes += blockCost
 	}
 	if q.hasJournal() {
-		bytes += (waiting + int64(q.inFlight.count)) * loanCost
+		bytes += (waiting + int64(q.inFlight.len())) * loanCost
 	}
 	// The table stays as large as it has been, until the channel is idle.
-	bytes += int64(max(len(q.inFlight.slots)/2-q.inFlight.count, 0)) * flightCost
+	bytes += int64(max(q.inFlight.capacity()/2-q.inFlight.len(), 0)) * flightCost
 	return bytes - f.flowing.Shared(flowing) - f.delayed.Shared(q.deferred.bytes)
 }
 
@@ -127,7 +127,7 @@ func (q *contents) ownBytes() int64 {
 func (q *contents) workingBytes() int64 {
 	suspects := q.quarantined().memory
 	bytes := q.flowingBytes() + suspects.bytes + q.footprint.beside + q.footprint.reading
-	count := q.memory.count + q.inFlight.count + suspects.count
+	count := q.memory.count + q.inFlight.len() + suspects.count
 	if q.disk == nil || q.intake.diskFails() { // a retry then frees no memory
 		bytes, count = bytes+q.deferred.bytes, count+len(q.deferred.heap)
 	}

@@ -37,17 +37,4 @@ func fingerprintOf(m *message.Message) fingerprint {
 	return f
 }
 
-// aliasBit marks an alias. No node gives out such ids.
-const aliasBit = 1 << 63
-
 var hashSeed = maphash.MakeSeed()
-
-// idFor returns the id under which a message goes in flight. That is its own, unless a different message is in flight with
-// the same id. It then gets an alias, which is the same for all of its copies.
-func (f *inFlight) idFor(m *message.Message) message.ID {
-	first, _ := f.get(m.ID)
-	if first == nil || (identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body) { // timestamps may coincide
-		return m.ID
-	}
-	return message.ID(maphash.Comparable(hashSeed, identityOf(m))^maphash.String(hashSeed, m.Body)) | aliasBit
-}

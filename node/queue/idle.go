@@ -17,7 +17,7 @@ func (c *Channel) isIdle() bool {
 	defer c.mu.Unlock()
 	hasLent := func(s store) bool { return s.Count().Lent > 0 }
 	q := &c.contents
-	return len(c.consumers) == 0 && q.inFlight.count == 0 && q.count(everything) == 0 && !slices.ContainsFunc(q.stores, hasLent)
+	return len(c.consumers) == 0 && q.inFlight.len() == 0 && q.count(everything) == 0 && !slices.ContainsFunc(q.stores, hasLent)
 }
 
 // DeleteIdle removes a topic if it is idle and its message count is still the one that Topic.Idle returned. It does nothing while

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"hash/maphash"
 	"iter"
 	"math"
 	"slices"
@@ -66,8 +67,34 @@ func (f *inFlight) chain(id message.ID) *uint32 {
 	return &f.chains[id.Hash()&uint64(len(f.chains)-1)]
 }
 
+// len counts all messages in flight.
+func (f *inFlight) len() int { return f.count }
+
 // own counts the messages in flight that did not come through a relay.
 func (f *inFlight) own() int { return f.count - int(f.relayed) }
+
+// relayedCount counts the messages in flight that belong to other nodes.
+func (f *inFlight) relayedCount() int { return int(f.relayed) }
+
+// bodyBytes returns the total size of the bodies in flight.
+func (f *inFlight) bodyBytes() int64 { return f.bytes }
+
+// capacity returns the number of slots, whether they are in use or not.
+func (f *inFlight) capacity() int { return len(f.slots) }
+
+// lastDelivery returns the time of the latest delivery, on the channel's monotonic clock.
+func (f *inFlight) lastDelivery() int64 { return f.used }
+
+// consumers returns the subscriptions that have messages in flight, connected or not, and some that
+// no longer have any. The caller must not modify the slice.
+func (f *inFlight) consumers() []*Subscription { return f.holders }
+
+// unanswered counts the messages in flight to the consumer. c.mu is held.
+func (s *Subscription) unanswered() int { return s.deadlines.count }
+
+// at returns the flight in a slot. A flight keeps its slot until it is removed, but the pointer is
+// valid only until the next add.
+func (f *inFlight) at(slot uint32) *flight { return &f.slots[slot] }
 
 // get returns the flight of an id and its slot, or nil. The flight is valid until the next add.
 func (f *inFlight) get(id message.ID) (*flight, uint32) {
@@ -184,6 +211,47 @@ func (f *inFlight) remove(n uint32) {
 	f.count--
 }
 
+// free releases the memory of an empty table.
+func (f *inFlight) free() { *f = inFlight{used: f.used} }
+
+// setDeadline gives a flight another deadline, without telling its store or setting the timer. The
+// flight keeps its slot. It no longer counts as abandoned, since there is news of its consumer.
+func (f *inFlight) setDeadline(slot uint32, deadline int64) {
+	old, kept, last := f.slots[slot], f.noteOf(&f.slots[slot]), f.last
+	f.remove(slot)
+	f.last = slot - 1 // so that add, which sorts the flight into its list, takes the same slot
+	f.add(old.id, &old.message, old.consumer, old.delivered, deadline)
+	f.last, f.slots[slot].position = last, old.position
+	if old.hasNote {
+		f.annotate(&f.slots[slot], func(n *note) { *n = kept })
+	}
+}
+
+// markRelayed makes a flight of this node's own message count as relayed, with a relay tag.
+func (f *inFlight) markRelayed(s *flight, tag uint32) {
+	s.message.Origin = message.FromRelay
+	s.message.SetRelayTag(tag)
+	f.relayed++
+}
+
+// markOwn undoes markRelayed. origin names the store that has the message now.
+func (f *inFlight) markOwn(s *flight, origin message.Origin) {
+	s.message.Origin = origin
+	s.message.SetRelayTag(0)
+	f.relayed--
+}
+
+// noteOf returns the details of a flight, which are zero for most.
+func (f *inFlight) noteOf(s *flight) note { return f.notes[s.id] }
+
+// markTouched records that the consumer has sent TOUCH, and so has begun to work on the message.
+func (f *inFlight) markTouched(s *flight) { f.annotate(s, func(n *note) { n.isTouched = true }) }
+
+// markRestarted records that the timeout of a flight counts from start.
+func (f *inFlight) markRestarted(s *flight, start int64) {
+	f.annotate(s, func(n *note) { n.restarted = start })
+}
+
 // start returns when the time of a flight began: at its delivery, or when its timeout was last restarted.
 func (f *inFlight) start(s *flight) int64 { return max(s.delivered, f.notes[s.id].restarted) }
 
@@ -198,18 +266,32 @@ func (f *inFlight) annotate(s *flight, change func(*note)) {
 }
 
 // earliest returns the first slot and deadline of a consumer; never if nothing is in flight to it.
-func (f *inFlight) earliest(d *deadlines) (uint32, int64) {
+func (f *inFlight) earliest(s *Subscription) (slot uint32, deadline int64) {
+	d := &s.deadlines
 	if d.first == 0 {
 		return 0, never
 	}
 	return d.first, f.slots[d.first].deadline
 }
 
-// of yields the slots and flights of a consumer, by deadline.
+// of yields the slots and flights of a consumer, by deadline. The caller may remove the current one.
 func (f *inFlight) of(s *Subscription) iter.Seq2[uint32, *flight] {
 	return func(yield func(uint32, *flight) bool) {
-		for n := s.deadlines.first; n != 0 && yield(n, &f.slots[n]); {
-			n = f.slots[n].after
+		for n := s.deadlines.first; n != 0; {
+			next := f.slots[n].after
+			if !yield(n, &f.slots[n]) {
+				return
+			}
+			n = next
+		}
+	}
+}
+
+// all yields the flights of all consumers, in no order.
+func (f *inFlight) all(yield func(*flight) bool) {
+	for n := range f.slots {
+		if s := &f.slots[n]; s.consumer != nil && !yield(s) {
+			return
 		}
 	}
 }
@@ -234,4 +316,32 @@ func (f *inFlight) prune() {
 		s.listed = s.deadlines.count > 0
 		return !s.listed
 	})
+}
+
+// explain attaches a failure to a flight, until that ends.
+func (f *inFlight) explain(s *flight, why Failure) {
+	f.annotate(s, func(n *note) { n.why = why })
+}
+
+// failure returns who is to blame if a flight ends with an outcome.
+func (f *inFlight) failure(s *flight, outcome Outcome) Failure {
+	why := f.notes[s.id].why
+	why.Outcome, why.ID, why.Worker = outcome, cmp.Or(why.ID, s.id), cmp.Or(why.Worker, s.consumer.worker)
+	if s.abandoned {
+		why.Error = cmp.Or(why.Error, disconnected)
+	}
+	return why
+}
+
+// aliasBit marks an alias. No node gives out such ids.
+const aliasBit = 1 << 63
+
+// idFor returns the id under which a message goes in flight. That is its own, unless a different message is in flight with
+// the same id. It then gets an alias, which is the same for all of its copies.
+func (f *inFlight) idFor(m *message.Message) message.ID {
+	first, _ := f.get(m.ID)
+	if first == nil || (identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body) { // timestamps may coincide
+		return m.ID
+	}
+	return message.ID(maphash.Comparable(hashSeed, identityOf(m))^maphash.String(hashSeed, m.Body)) | aliasBit
 }

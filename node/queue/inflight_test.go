@@ -86,3 +86,21 @@ func benchmarkIndex(b *testing.B, add, remove func(message.ID)) {
 		remove(id - 2500)
 	}
 }
+
+func TestNewDeadlineKeepsSlotAndFailure(t *testing.T) {
+	flights, s := inFlight{}, &Subscription{}
+	for id := range message.ID(3) {
+		flights.add(id, &message.Message{ID: id}, s, 0, 10)
+	}
+	f, slot := flights.get(0)
+	flights.explain(f, Failure{Error: "slow"})
+	flights.setDeadline(slot, 20)
+
+	f, now := flights.get(0)
+	if now != slot || s.deadlines.last != slot || f.deadline != 20 || f.position != 1 {
+		t.Errorf("the flight of slot %d is in slot %d: %+v", slot, now, f)
+	}
+	if why := flights.failure(f, TimedOut); why.Error != "slow" {
+		t.Errorf("its failure is %+v", why)
+	}
+}

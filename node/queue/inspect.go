@@ -80,10 +80,13 @@ func soonest(some []Peeked, n int) []Peeked {
 func (q *contents) peekInFlight(n int) []Peeked {
 	some := []Peeked{}
 	_, now := q.clock()
-	for _, s := range q.inFlight.holders {
+	for _, s := range q.inFlight.consumers() {
 		end := len(some) + n
-		for slot := s.deadlines.first; slot != 0 && len(some) < end; slot = q.inFlight.slots[slot].after {
-			if f := &q.inFlight.slots[slot]; f.isOwn() { // a relayed message is left to the node that stores it
+		for _, f := range q.inFlight.of(s) {
+			if len(some) >= end {
+				break
+			}
+			if f.isOwn() { // a relayed message is left to the node that stores it
 				one := Peeked{Message: f.message, Consumer: s.name(), Left: time.Duration(f.deadline - now)}
 				one.ID = f.id // by which Reclaim finds it
 				some = append(some, one)
@@ -157,8 +160,8 @@ func (c *Channel) inFlightIDs(r Reclaim) (ids []message.ID) {
 			ids = append(ids, id)
 		}
 	}
-	for _, s := range c.contents.inFlight.holders {
-		if holdsAny := s.deadlines.count > 0; r.IDs == nil && holdsAny && wants(s) {
+	for _, s := range c.contents.inFlight.consumers() {
+		if holdsAny := s.unanswered() > 0; r.IDs == nil && holdsAny && wants(s) {
 			for _, f := range c.contents.inFlight.of(s) {
 				ids = append(ids, f.id)
 			}

@@ -163,7 +163,7 @@ func (in *intake) checkTurn(now int64) {
 		in.endTurn()
 	case now < t.lapses:
 		q.alarm.set(now, t.lapses)
-	case q.inFlight.count == 0 && q.footprint.reading+q.footprint.writing == 0:
+	case q.inFlight.len() == 0 && q.footprint.reading+q.footprint.writing == 0:
 		in.endTurn()
 	}
 }
@@ -289,7 +289,7 @@ func (in *intake) isDeserted() bool { return !in.hasTakers() && in.channel.pause
 // requeueAndUnlock to store them.
 func (in *intake) giveBack(requeue []message.Message, now int64) []message.Message {
 	q := &in.channel.contents
-	if !in.onDemand || !in.isDeserted() || now-q.inFlight.used < stuckAfter {
+	if !in.onDemand || !in.isDeserted() || now-q.inFlight.lastDelivery() < stuckAfter {
 		return requeue
 	}
 	if q.movingOut > 0 { // a running move must find the messages

@@ -13,7 +13,7 @@ const maxChecked = 1000
 // checkInvariants checks the channel's invariants, if the program is built for that. The caller holds c.mu, and has sent the answers.
 func (c *Channel) checkInvariants() {
 	q := &c.contents
-	if invariants.On && q.inFlight.count+q.memory.count+len(q.deferred.heap)+int(q.order.Parked()) <= maxChecked {
+	if invariants.On && q.inFlight.len()+q.memory.count+len(q.deferred.heap)+int(q.order.Parked()) <= maxChecked {
 		q.checkMemory()
 		q.checkInFlight()
 		q.checkBytes()
@@ -43,12 +43,12 @@ func (q *contents) checkMemory() {
 // checkBytes checks the bytes that the budget is told of messages in flight and deferred.
 func (q *contents) checkBytes() {
 	var inFlight int64
-	for i := range q.inFlight.slots {
-		inFlight += int64(len(q.inFlight.slots[i].message.Body))
+	for f := range q.inFlight.all {
+		inFlight += int64(len(f.message.Body))
 	}
-	if deferred := int64(bodyBytes(q.deferred.heap)); inFlight != q.inFlight.bytes || deferred != q.deferred.bytes {
+	if deferred := int64(bodyBytes(q.deferred.heap)); inFlight != q.inFlight.bodyBytes() || deferred != q.deferred.bytes {
 		invariants.Broken("channel %s of %s has %d bytes in flight and %d deferred, and counts %d and %d", q.name, q.topic, inFlight, deferred,
-			q.inFlight.bytes, q.deferred.bytes)
+			q.inFlight.bodyBytes(), q.deferred.bytes)
 	}
 }
 
@@ -82,18 +82,18 @@ func (c *Channel) checkCopies() {
 // which is sorted by deadline.
 func (q *contents) checkInFlight() {
 	f := &q.inFlight
-	listed, relayed := 0, uint32(0)
-	for _, s := range f.holders {
-		listed, relayed = listed+s.deadlines.count, relayed+q.checkFlights(s)
+	listed, relayed := 0, 0
+	for _, s := range f.consumers() {
+		listed, relayed = listed+s.unanswered(), relayed+q.checkFlights(s)
 	}
-	if listed != f.count || relayed != f.relayed {
+	if listed != f.len() || relayed != f.relayedCount() {
 		invariants.Broken("channel %s of %s counts %d messages in flight, %d of them relayed, and its consumers have %d and %d",
-			q.name, q.topic, f.count, f.relayed, listed, relayed)
+			q.name, q.topic, f.len(), f.relayedCount(), listed, relayed)
 	}
 }
 
 // checkFlights checks the list of one consumer, and returns how many of its messages came from a relay.
-func (q *contents) checkFlights(s *Subscription) (relayed uint32) {
+func (q *contents) checkFlights(s *Subscription) (relayed int) {
 	f := &q.inFlight
 	listed, deadline := 0, int64(0)
 	for _, one := range f.of(s) {
@@ -104,8 +104,8 @@ func (q *contents) checkFlights(s *Subscription) (relayed uint32) {
 			relayed++
 		}
 	}
-	if listed != s.deadlines.count {
-		invariants.Broken("a consumer of channel %s of %s has %d messages in flight and counts %d", q.name, q.topic, listed, s.deadlines.count)
+	if listed != s.unanswered() {
+		invariants.Broken("a consumer of channel %s of %s has %d messages in flight and counts %d", q.name, q.topic, listed, s.unanswered())
 	}
 	return relayed
 }

@@ -92,7 +92,7 @@ func (b backlog) awaitDelivery() {
 func (q *contents) moveLoaded(m *move) error {
 	q.mu.Lock()
 	q.movingOut++
-	left := int(q.countLoaded(selection{states: m.states})) + int(q.inFlight.relayed) // countLoaded omits relayed ones
+	left := int(q.countLoaded(selection{states: m.states})) + q.inFlight.relayedCount() // countLoaded omits relayed ones
 	q.mu.Unlock()
 	defer func() {
 		q.mu.Lock()

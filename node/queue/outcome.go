@@ -83,7 +83,7 @@ func (c *Channel) longestLoadedDelay() time.Duration {
 
 // endFlight ends the delivery of the message in a slot, and appends it to requeue if it must be queued again. c.mu is held.
 func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, requeue []message.Message) []message.Message {
-	f := &c.contents.inFlight.slots[slot]
+	f := c.contents.inFlight.at(slot)
 	m, why := f.message, (*Failure)(nil)
 	if outcome.WithoutVerdict() == Requeued || outcome == TimedOut || outcome == Abandoned {
 		why = new(c.contents.inFlight.failure(f, outcome))
@@ -99,7 +99,7 @@ func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, r
 func (c *Channel) requeueFlight(slot uint32, outcome Outcome, asked, ago time.Duration,
 	requeue []message.Message,
 ) []message.Message {
-	m := &c.contents.inFlight.slots[slot].message
+	m := &c.contents.inFlight.at(slot).message
 	if outcome == Postponed {
 		c.counts.postponed += uint64(countIfOwn(m))
 		return c.endFlight(slot, outcome, max(c.allowedDelay(m, asked)-ago, 0), requeue)
@@ -110,7 +110,7 @@ func (c *Channel) requeueFlight(slot uint32, outcome Outcome, asked, ago time.Du
 
 // timeOut is endFlight for a message that its consumer has not answered in time.
 func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Message {
-	f := &c.contents.inFlight.slots[slot]
+	f := c.contents.inFlight.at(slot)
 	c.counts.timeouts += uint64(countIfOwn(&f.message))
 	c.contents.quarantine.timedOut(f)
 	if !f.abandoned { // otherwise it says nothing about the other consumers of that node

@@ -73,7 +73,7 @@ func (s *Subscription) Ask(n int, l *Load) {
 		c.dealer.Report(&s.taker, *l, now)
 	}
 	c.dealer.Fetching(&s.taker, now)
-	s.readyCount = s.deadlines.count + n
+	s.readyCount = s.unanswered() + n
 	s.capacityChanged()
 	c.unlockAndDispatch()
 }
@@ -157,7 +157,7 @@ func (s *Subscription) Return(ids []message.ID) {
 // with Explain, and a poll returns only messages that it could not send. c.mu is held.
 func (s *Subscription) isReturnedByWorker(f *flight) bool {
 	if s.zone == remote {
-		return s.channel.contents.inFlight.notes[f.id].why.ID != 0
+		return s.channel.contents.inFlight.noteOf(f).why.ID != 0
 	}
 	return !s.polls
 }

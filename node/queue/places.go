@@ -52,24 +52,27 @@ func (p flightPlace) count(s states) int64 {
 // slots returns the table slots of up to n selected flights, sorted by id.
 func (p flightPlace) slots(sel selection, n int) []uint32 {
 	var slots []uint32
-	all, chosen, wants := p.q.inFlight.slots, sel.delivery, sel.wants
+	table, chosen, wants := &p.q.inFlight, sel.delivery, sel.wants
 	if chosen == nil {
 		chosen = (*flight).isOwn
 	}
-	for _, s := range p.q.inFlight.holders {
-		for slot := s.deadlines.first; slot != 0 && len(slots) < n; slot = all[slot].after {
-			if chosen(&all[slot]) && wants.passes(&all[slot].message) {
+	for _, s := range table.consumers() {
+		for slot, f := range table.of(s) {
+			if len(slots) >= n {
+				break
+			}
+			if chosen(f) && wants.passes(&f.message) {
 				slots = append(slots, slot)
 			}
 		}
 	}
-	slices.SortFunc(slots, func(a, b uint32) int { return cmp.Compare(all[a].id, all[b].id) })
+	slices.SortFunc(slots, func(a, b uint32) int { return cmp.Compare(table.at(a).id, table.at(b).id) })
 	return slots
 }
 
 func (p flightPlace) list(sel selection, n int) (some []message.Message) {
 	for _, slot := range p.slots(sel, n) {
-		m := p.q.inFlight.slots[slot].message
+		m := p.q.inFlight.at(slot).message
 		if m.Origin == message.FromRelay {
 			m.Body = strings.Clone(m.Body) // the relay uses its memory again
 		}
@@ -80,7 +83,7 @@ func (p flightPlace) list(sel selection, n int) (some []message.Message) {
 
 func (p flightPlace) take(sel selection, n int) (taken []message.Message) {
 	for _, slot := range p.slots(sel, n) {
-		f := p.q.inFlight.slots[slot]
+		f := *p.q.inFlight.at(slot)
 		p.q.inFlight.remove(slot)
 		f.consumer.capacityChanged()
 		taken = append(taken, f.message)

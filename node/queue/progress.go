@@ -82,7 +82,7 @@ func (s *Subscription) progressed(f *flight, now int64) {
 // touched follows each touch. c.mu is held.
 func (s *Subscription) touched(f *flight, now int64) {
 	if s.named != nil {
-		s.channel.contents.inFlight.annotate(f, func(n *note) { n.isTouched = true })
+		s.channel.contents.inFlight.markTouched(f)
 		s.progressed(f, now)
 	}
 }
@@ -114,7 +114,7 @@ func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
 	}
 	n.reported = this
 	switch {
-	case c.contents.inFlight.relayed == 0:
+	case c.contents.inFlight.relayedCount() == 0:
 	case n.hasTwin || m.Origin == message.FromRelay:
 		s.noteStep(&n.steps, this)
 	default: // this node's messages would wait behind each other with a stock nsqd too, and time out
@@ -162,12 +162,12 @@ func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
 		return false
 	}
 	flights := &s.channel.contents.inFlight
-	f := &flights.slots[slot]
+	f := flights.at(slot)
 	start := s.named.steps.latestFor(f.delivered)
 	if f.message.Origin == message.FromRelay {
 		start = max(start, s.named.ownSteps.latestFor(f.delivered))
 	}
-	if flights.notes[f.id].isTouched || start+s.timeout <= now {
+	if flights.noteOf(f).isTouched || start+s.timeout <= now {
 		return false
 	}
 	s.channel.answerRelay(&f.message, Touched, time.Duration(start-f.delivered))
@@ -178,8 +178,8 @@ func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
 // restart gives a message in flight its timeout again from a time on, and also the time for which it may be touched. c.mu is held.
 func (s *Subscription) restart(slot uint32, start int64) {
 	flights := &s.channel.contents.inFlight
-	f := &flights.slots[slot]
-	flights.annotate(f, func(n *note) { n.restarted = start })
+	f := flights.at(slot)
+	flights.markRestarted(f, start)
 	s.extend(slot, max(start+s.timeout, f.deadline))
 }
 

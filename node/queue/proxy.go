@@ -108,7 +108,7 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 			return c.endFlight(slot, TimedOut, 0, requeue)
 		}
 		if deadline != f.deadline {
-			p.setDeadline(slot, deadline)
+			c.contents.inFlight.setDeadline(slot, deadline)
 			c.contents.alarm.set(now, deadline)
 		}
 	case claim.Outcome == Touched:
@@ -121,7 +121,7 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		delete(p.unclaimed, id)
 	case claim.Verdict == Postponed && p.mayBeRepeated(f, claim, now):
 		deadline := c.recovery.claimDeadline(&f.message, nil, f.delivered) + int64(claimGrace)
-		p.setDeadline(slot, deadline) // a poll applies the claim before then, so that it costs no attempt
+		c.contents.inFlight.setDeadline(slot, deadline) // a poll applies the claim before then, so that it costs no attempt
 		c.contents.alarm.set(now, deadline)
 	case claim.Outcome == Requeued:
 		return c.requeueFlight(slot, Requeued.WithVerdict(claim.Verdict), claim.Delay, claim.Ago, requeue)

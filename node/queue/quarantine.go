@@ -173,7 +173,7 @@ func (z *quarantine) needsRelay(c *Channel) bool {
 // mayTake reports whether it is the turn of s to take suspects from a queue, which is the result of next.
 func (z *quarantine) mayTake(s *Subscription, from *memoryQueue) bool {
 	switch {
-	case from == nil || s.readyCount <= s.deadlines.count:
+	case from == nil || s.readyCount <= s.unanswered():
 		return false
 	case z.localTrial.isRunning():
 		return s == z.localTrial.consumer
@@ -182,7 +182,7 @@ func (z *quarantine) mayTake(s *Subscription, from *memoryQueue) bool {
 	case s.zone == remote:
 		return z.needsRelay(s.channel) && s.capacity() > 0 && s.mayTry()
 	}
-	return s == z.reserved && s.deadlines.count == 0
+	return s == z.reserved && s.unanswered() == 0
 }
 
 // groupSize returns how many of the first suspects in a queue may be tried together by s.
@@ -213,7 +213,7 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 	if !t.isRunning() {
 		*t = trial{consumer: s, size: z.groupSize(s, from)}
 	}
-	n := min(t.size-len(t.ids), s.readyCount-s.deadlines.count, cap(into)-before)
+	n := min(t.size-len(t.ids), s.readyCount-s.unanswered(), cap(into)-before)
 	if from == &z.relayed {
 		s.borrow() // the bodies may still lie in the relay's buffer
 	} else {
@@ -276,7 +276,7 @@ func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 		return s.isConnected() && s.readyCount > 0 && (z.relayed.count > 0 || s.mayTry())
 	}
 	isBetter := func(s *Subscription) bool {
-		return best == nil || cmp.Or(cmp.Compare(s.barredTo, best.barredTo), s.deadlines.count-best.deadlines.count) < 0
+		return best == nil || cmp.Or(cmp.Compare(s.barredTo, best.barredTo), s.unanswered()-best.unanswered()) < 0
 	}
 	if isReady(z.reserved) { // the last choice wins ties, so that one consumer gets the time to become idle
 		best = z.reserved

@@ -120,7 +120,7 @@ func (s *Subscription) SetReady(n int) {
 	s.channel.mu.Lock()
 	s.readyCount = n
 	s.capacityChanged()
-	if n <= s.deadlines.count {
+	if n <= s.unanswered() {
 		s.channel.dealer.Sleep(&s.taker) // it can take nothing, so the channel must stop expecting a call of Take
 	}
 	s.channel.unlockAndDispatch()
@@ -352,7 +352,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		c.dealer.Finished(&s.taker, answer, time.Duration(now))
 	}
 	s.capacityChanged()
-	inFlight = s.deadlines.count
+	inFlight = s.unanswered()
 	c.unlockAndDispatchAt(now)
 	return inFlight
 }
@@ -368,7 +368,7 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	}
 	s.answer(ids, late, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
 		s.progressed(f, int64(now))
-		outcome := Requeued.WithVerdict(c.contents.inFlight.notes[f.id].why.Outcome)
+		outcome := Requeued.WithVerdict(c.contents.inFlight.noteOf(f).why.Outcome)
 		if outcome.IsVerdict() {
 			c.dealer.Declined(&s.taker, now)
 		} else {
@@ -411,24 +411,11 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 // extend gives a message in flight a later deadline. With keys the journal records it, for a failover. c.mu is held.
 func (s *Subscription) extend(slot uint32, deadline int64) {
 	q := &s.channel.contents
-	if m := &q.inFlight.slots[slot].message; q.hasKeys() && m.Durable() {
+	if m := &q.inFlight.at(slot).message; q.hasKeys() && m.Durable() {
 		m.Due = message.InFlightUntil(deadline + q.clockDiff)
 		q.answerJournal(m, Kept)
 	}
-	s.setDeadline(slot, deadline)
-}
-
-// setDeadline changes a deadline without telling the message's store. c.mu is held.
-func (s *Subscription) setDeadline(slot uint32, deadline int64) {
-	c := s.channel
-	f := c.contents.inFlight.slots[slot]
-	kept := c.contents.inFlight.notes[f.id]
-	c.contents.inFlight.remove(slot)
-	c.contents.inFlight.add(f.id, &f.message, s, f.delivered, deadline)
-	moved, _ := c.contents.inFlight.get(f.id)
-	if moved.position = f.position; f.hasNote {
-		c.contents.inFlight.annotate(moved, func(n *note) { *n = kept })
-	}
+	q.inFlight.setDeadline(slot, deadline)
 }
 
 // Close leaves the channel. A client's messages in flight count as abandoned. Those relayed to another node do not,

@@ -101,7 +101,7 @@ func (t *throttle) allowance() int {
 func (t *throttle) inFlight() int {
 	c := t.channel
 	if c.dead != nil {
-		return c.contents.inFlight.own() - c.dead.deadlines.count
+		return c.contents.inFlight.own() - c.dead.unanswered()
 	}
 	return c.contents.inFlight.own()
 }
@@ -123,9 +123,9 @@ func (t *throttle) use() limits.Use {
 		InFlight: t.inFlight(), Relayed: c.outlet != nil || c.inlet != nil, Strays: t.countStrays(),
 		Recovering: slices.ContainsFunc(q.stores, func(s store) bool { return s.inheriting }),
 	}
-	for _, s := range q.inFlight.holders {
+	for _, s := range q.inFlight.consumers() {
 		if s.isProxy() {
-			u.Adopted += s.deadlines.count
+			u.Adopted += s.unanswered()
 		}
 	}
 	if c.pausedOrExiting() {
@@ -140,7 +140,7 @@ func (t *throttle) use() limits.Use {
 			break
 		}
 		if s.isConnected() { // not capacity, which is 0 for a consumer that waits for a suspected poison message
-			u.Room += max(s.readyCount-s.deadlines.count, 0)
+			u.Room += max(s.readyCount-s.unanswered(), 0)
 		}
 	}
 	return u
@@ -154,8 +154,8 @@ func (c *Channel) LenderLost(tag uint32) {
 	if c.throttle == nil {
 		return
 	}
-	for i := range c.contents.inFlight.slots {
-		if f := &c.contents.inFlight.slots[i]; !f.isOwn() && f.message.RelayTag()>>LenderShift == tag>>LenderShift {
+	for f := range c.contents.inFlight.all {
+		if !f.isOwn() && f.message.RelayTag()>>LenderShift == tag>>LenderShift {
 			c.throttle.addStray(f.id)
 		}
 	}
@@ -169,9 +169,8 @@ func (t *throttle) storeLost(s Store) {
 	q := &t.channel.contents
 	_, now := q.clock()
 	isCopy, lost := q.copiesOf(s), 0
-	for i := range q.inFlight.slots {
-		f := &q.inFlight.slots[i]
-		if f.consumer == nil || f.consumer.forDeadLetters || !isCopy(&f.message) {
+	for f := range q.inFlight.all {
+		if f.consumer.forDeadLetters || !isCopy(&f.message) {
 			continue
 		}
 		lost++

@@ -63,7 +63,7 @@ func (b *Broker) InFlight() (n int) {
 			}
 			c.mu.Lock()
 			for _, s := range c.consumers {
-				n += s.deadlines.count
+				n += s.unanswered()
 			}
 			c.mu.Unlock()
 		}

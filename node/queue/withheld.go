@@ -3,7 +3,7 @@ package queue
 // withheld says why the consumer gets fewer messages than its RDY allows, or is empty. The limits of a policy and of
 // memory concern all consumers alike, so throttledBy reports those. c.mu is held.
 func (s *Subscription) withheld() string {
-	if s.reserved && s.readyCount > s.deadlines.count {
+	if s.reserved && s.readyCount > s.unanswered() {
 		return "reserved for messages that may have crashed a worker"
 	}
 	return s.channel.dealer.Withheld(&s.taker)
