@@ -61,10 +61,9 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 	switch {
 	case !f.isOwn():
 		s.remember(&f.message, Abandoned, 0)
-		return c.endFlight(slot, Abandoned, time.Duration(max(f.deadline-now, 0)), requeue)
+		return c.endDelivery(slot, byRelayedDisconnect, time.Duration(max(f.deadline-now, 0)), requeue)
 	case policyApplies && c.policy.RequeueOnDisconnect:
-		c.counts.requeues++
-		return c.fail(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
+		return c.endDelivery(slot, byDisconnect, c.retryDelay(&f.message, 0), requeue)
 	}
 	return requeue
 }

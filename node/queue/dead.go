@@ -102,10 +102,9 @@ func (d *deadLetters) end(ids []message.ID, outcome Outcome) {
 		switch _, slot, err := d.delivery(id); {
 		case err != nil: // it was removed meanwhile, as by Empty
 		case outcome == Finished:
-			c.endFlight(slot, Finished, 0, nil)
-			c.counts.lost.DeadLettered++
+			c.endDelivery(slot, byDeadLetterStored, 0, nil)
 		case !c.exiting:
-			requeue = c.endFlight(slot, outcome, 0, requeue)
+			requeue = c.endDelivery(slot, byDeadLetterUnset, 0, requeue)
 		}
 	}
 	c.contents.requeueAndUnlock(requeue)

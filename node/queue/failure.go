@@ -46,15 +46,6 @@ func (c *Channel) explainTimeout(f *flight) {
 	q.inFlight.explain(f, why)
 }
 
-// fail is endFlight for a delivery that its consumer has failed. The node that owns the message lists it among the channel's errors.
-func (c *Channel) fail(slot uint32, outcome Outcome, delay time.Duration, requeue []message.Message) []message.Message {
-	q := &c.contents
-	if f := q.inFlight.at(slot); f.isOwn() {
-		c.failures.Add(q.inFlight.failure(f, outcome), f.message.Attempts, c.options.Clock.Now())
-	}
-	return c.endFlight(slot, outcome, delay, requeue)
-}
-
 // Errors returns the latest different failures of this node's messages, the newest first.
 func (c *Channel) Errors() []api.Failure {
 	c.mu.Lock()

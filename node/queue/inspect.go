@@ -122,9 +122,8 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 		for _, id := range ids {
 			if f, slot := c.contents.inFlight.get(id); f != nil && !c.exiting {
 				holder := f.consumer
-				requeue = c.endFlight(slot, Requeued, 0, requeue)
+				requeue = c.endDelivery(slot, byOperator, 0, requeue)
 				holder.capacityChanged()
-				c.counts.requeues++
 				n++
 			}
 		}

@@ -181,7 +181,7 @@ func (r *recovery) undoUncommitted(from Store) {
 	for _, s := range c.consumers {
 		for i := range s.uncommitted {
 			if f, slot, err := s.delivery(s.uncommitted[i].ID); err == nil && s.zone == remote && isCopy(&f.message) {
-				requeue = c.endFlight(slot, Returned, 0, requeue)
+				requeue = c.endDelivery(slot, byReturn, 0, requeue)
 				s.capacityChanged()
 			}
 		}

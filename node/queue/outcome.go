@@ -9,43 +9,139 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// Every delivery ends in endDelivery, which tells whoever stores the message and applies the policy. So a rule for messages that come back
-// is written once, for consumers, timeouts, relays and users' actions alike.
+// A delivery ends in endDelivery, and the table endings says what each cause does. The runbook has
+// the same table under "Why did a job run again?", and a test compares the two.
+//
+// There are two exceptions. Subscription.Finish takes a shortcut, because nearly every message goes
+// that way. And a message that leaves the channel altogether takes its delivery with it: when it is
+// dropped, moved or written to disk by a stop (flightPlace.take), or its journal gets another leader.
 
-// endDelivery applies the outcome and the policy to a message that has left the in-flight table, and answers its source. It
-// reports whether the caller must pass the message to requeueAndUnlock. why is nil unless the delivery has failed
-// or was postponed. c.mu is held.
-func (c *Channel) endDelivery(m *message.Message, outcome Outcome, delay time.Duration, why *Failure) (requeue bool) {
-	q := &c.contents
-	if why != nil {
+// cause says why a delivery ends.
+type cause uint8
+
+const (
+	byRequeue           cause = iota // the consumer sent REQ
+	byReject                         // the consumer says that the message can never succeed
+	byPostpone                       // the consumer says that it is too early for the message
+	byReturn                         // the message came back before any handler tried it
+	byTimeout                        // no answer came before the deadline
+	byDisconnect                     // the consumer is gone, and the policy has requeue-on-disconnect
+	byOperator                       // a user took the message away from its consumer
+	byFailover                       // no node claims a delivery of the journal's previous leader
+	byClaimedFinish                  // a node reports a FIN that did not get here directly
+	byRelayedDisconnect              // the consumer of a relayed message is gone; the owner decides what follows
+	byRelayedAgain                   // the owner of a relayed message has sent it once more
+	byDeadLetterStored               // the dead-letter topic has its copy
+	byDeadLetterUnset                // the policy lost its dead-letter topic while the letter waited
+	causes
+)
+
+// ending describes what a cause does.
+type ending struct {
+	// outcome decides what becomes of the message. For a relayed one it goes to the owner, where
+	// the delivery ends a second time.
+	outcome Outcome
+
+	// count raises a counter of the channel, and is nil if none rises. Only the owner of a message
+	// calls it, unless countsRelayed is set.
+	count         func(*counts)
+	countsRelayed bool
+
+	// refundsAttempt is set if the delivery does not count towards max-attempts.
+	refundsAttempt bool
+
+	// isError is set if the owner lists the failure in Channel.Errors.
+	isError bool
+}
+
+var endings = [causes]ending{
+	byRequeue:           {outcome: Requeued, count: (*counts).addRequeue, isError: true},
+	byReject:            {outcome: Rejected, count: (*counts).addRequeue, isError: true},
+	byPostpone:          {outcome: Postponed, count: (*counts).addPostponed, refundsAttempt: true},
+	byReturn:            {outcome: Returned, refundsAttempt: true},
+	byTimeout:           {outcome: TimedOut, count: (*counts).addTimeout, isError: true},
+	byDisconnect:        {outcome: TimedOut, count: (*counts).addRequeue, isError: true},
+	byOperator:          {outcome: Requeued, count: (*counts).addRequeue, countsRelayed: true},
+	byFailover:          {outcome: TimedOut},
+	byClaimedFinish:     {outcome: Finished},
+	byRelayedDisconnect: {outcome: Abandoned},
+	byRelayedAgain:      {outcome: Superseded},
+	byDeadLetterStored:  {outcome: Finished, count: (*counts).addDeadLetter},
+	byDeadLetterUnset:   {outcome: Requeued},
+}
+
+func (n *counts) addRequeue()    { n.requeues++ }
+func (n *counts) addPostponed()  { n.postponed++ }
+func (n *counts) addTimeout()    { n.timeouts++ }
+func (n *counts) addDeadLetter() { n.lost.DeadLettered++ }
+
+// namesWorker reports whether a worker had the message and did not finish it. The owner and a dead
+// letter are then told which worker that was.
+func (e *ending) namesWorker() bool {
+	return e.outcome.WithoutVerdict() == Requeued || e.outcome == TimedOut || e.outcome == Abandoned
+}
+
+// endDelivery ends the delivery in a slot: it counts and reports the cause, and tells the journal or
+// node that the message came from. delay is the time until the next delivery. If the message must be
+// queued again it is appended to requeue, which the caller passes to requeueAndUnlock. c.mu is held.
+func (c *Channel) endDelivery(slot uint32, by cause, delay time.Duration, requeue []message.Message) []message.Message {
+	q, e := &c.contents, &endings[by]
+	f := q.inFlight.at(slot)
+	if e.count != nil && (f.isOwn() || e.countsRelayed) {
+		e.count(&c.counts)
+	}
+	var why *Failure
+	if e.namesWorker() {
+		why = new(q.inFlight.failure(f, e.outcome))
+		if e.isError && f.isOwn() {
+			c.failures.Add(*why, f.message.Attempts, c.options.Clock.Now())
+		}
 		c.intake.retried(int64(delay))
-		c.explainToRelay(m, *why)
+		c.explainToRelay(&f.message, *why)
 	}
-	if c.answerRelay(m, outcome.WithoutVerdict(), delay) {
-		return false
+	m := f.message
+	q.inFlight.remove(slot)
+
+	if isRelayed := c.answerRelay(&m, e.outcome.WithoutVerdict(), delay); isRelayed {
+		return requeue
 	}
-	if seeded.Sometimes(seeded.DropTimedOut, 1) && outcome == TimedOut {
-		outcome = Finished
+	if e.outcome == Finished || (seeded.Sometimes(seeded.DropTimedOut, 1) && e.outcome == TimedOut) {
+		q.answerJournal(&m, Finished)
+		return requeue
 	}
-	if outcome == Finished {
-		q.answerJournal(m, Finished)
-		return false
+	if c.retryOrGiveUp(&m, e, delay, why) {
+		requeue = append(requeue, m)
 	}
+	return requeue
+}
+
+// finishAtSource tells the node or journal that a message came from that it is finished. c.mu is held.
+func (c *Channel) finishAtSource(m *message.Message) {
+	if isRelayed := c.answerRelay(m, Finished, 0); !isRelayed {
+		c.contents.answerJournal(m, Finished)
+	}
+}
+
+// retryOrGiveUp is the part of endDelivery for an unfinished message of this node. It drops the
+// message, makes it a dead letter or defers it, or else reports that the caller must requeue it. why
+// is nil if the message was returned untried.
+func (c *Channel) retryOrGiveUp(m *message.Message, e *ending, delay time.Duration, why *Failure) (requeue bool) {
+	q := &c.contents
 	wall, now := q.clock()
 	switch {
 	case c.mayHaveRevoked() && c.dropIfRevoked(m, Finished):
 		return false
-	case outcome == Returned:
+	case e.refundsAttempt:
 		m.Attempts--
-		q.order.Undelivered(m.ID, m.Origin)
-		q.quarantine.returned(m.ID)
-	case outcome == Postponed:
-		m.Attempts--
-	case outcome == Rejected:
+	case e.outcome == Rejected:
 		c.giveUp(m, why)
 		return false
 	case c.policy != nil && c.applyPolicy(m, wall, why):
 		return false
+	}
+	if e.outcome == Returned { // it has used up neither its key's rate nor its trial as a suspect
+		q.order.Undelivered(m.ID, m.Origin)
+		q.quarantine.returned(m.ID)
 	}
 	m.Due = 0
 	if delay > 0 {
@@ -81,43 +177,27 @@ func (c *Channel) longestLoadedDelay() time.Duration {
 	return keyed.LongDelay
 }
 
-// endFlight ends the delivery of the message in a slot, and appends it to requeue if it must be queued again. c.mu is held.
-func (c *Channel) endFlight(slot uint32, outcome Outcome, delay time.Duration, requeue []message.Message) []message.Message {
-	f := c.contents.inFlight.at(slot)
-	m, why := f.message, (*Failure)(nil)
-	if outcome.WithoutVerdict() == Requeued || outcome == TimedOut || outcome == Abandoned {
-		why = new(c.contents.inFlight.failure(f, outcome))
+// causeOfRequeue returns the cause for a REQ, which may reject or postpone its message, and the
+// delay that the message gets in place of the one that was asked for. c.mu is held.
+func (c *Channel) causeOfRequeue(m *message.Message, outcome Outcome, asked time.Duration) (cause, time.Duration) {
+	switch outcome {
+	case Postponed: // it is no failure, so retry-delay does not apply
+		return byPostpone, max(c.allowedDelay(m, asked), 0)
+	case Rejected:
+		return byReject, c.retryDelay(m, asked)
 	}
-	c.contents.inFlight.remove(slot)
-	if c.endDelivery(&m, outcome, delay, why) {
-		requeue = append(requeue, m)
-	}
-	return requeue
+	return byRequeue, c.retryDelay(m, asked)
 }
 
-// requeueFlight is endFlight for a REQ, with or without a verdict, that asked for a delay some time ago.
-func (c *Channel) requeueFlight(slot uint32, outcome Outcome, asked, ago time.Duration,
-	requeue []message.Message,
-) []message.Message {
-	m := &c.contents.inFlight.at(slot).message
-	if outcome == Postponed {
-		c.counts.postponed += uint64(countIfOwn(m))
-		return c.endFlight(slot, outcome, max(c.allowedDelay(m, asked)-ago, 0), requeue)
-	}
-	c.counts.requeues += uint64(countIfOwn(m))
-	return c.fail(slot, outcome, max(c.retryDelay(m, asked)-ago, 0), requeue)
-}
-
-// timeOut is endFlight for a message that its consumer has not answered in time.
+// timeOut holds a missed deadline against the consumer, and then ends the delivery. c.mu is held.
 func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Message {
 	f := c.contents.inFlight.at(slot)
-	c.counts.timeouts += uint64(countIfOwn(&f.message))
 	c.contents.quarantine.timedOut(f)
 	if !f.abandoned { // otherwise it says nothing about the other consumers of that node
 		c.dealer.TimedOut(&f.consumer.taker, time.Duration(f.delivered), time.Duration(c.contents.monotonic()))
 	}
 	c.explainTimeout(f)
-	return c.fail(slot, TimedOut, c.retryDelay(&f.message, 0), requeue)
+	return c.endDelivery(slot, byTimeout, c.retryDelay(&f.message, 0), requeue)
 }
 
 // supersede ends the earlier delivery of a message that a relay has brought again, and reports whether id is free now.
@@ -131,7 +211,7 @@ func (c *Channel) supersede(id message.ID, m *message.Message) bool {
 	holder, origin := first.consumer, first.message.Origin
 	switch {
 	case origin == message.FromRelay && m.Origin == message.FromRelay:
-		c.endFlight(slot, Superseded, 0, nil)
+		c.endDelivery(slot, byRelayedAgain, 0, nil)
 	case m.Origin == message.FromRelay && !holder.forDeadLetters && slices.Contains(q.originsWithoutLease(), origin):
 		// The first copy is from a journal that this node may no longer lead, and the new one from its next leader.
 		q.answerJournal(&first.message, Returned)
@@ -151,11 +231,11 @@ func countIfOwn(m *message.Message) int {
 	return 1
 }
 
-// ending ends the flight of the ith message of an answer, and appends the message to requeue if it must be queued again.
-type ending func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message
+// answerFunc ends the flight of the ith message of an answer, and appends the message to requeue if it must be queued again.
+type answerFunc func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message
 
 // answer locks the channel, and calls end for each id that is in flight to this consumer, and failed for each other id.
-func (s *Subscription) answer(ids []message.ID, failed func(i int, err error), end ending) {
+func (s *Subscription) answer(ids []message.ID, failed func(i int, err error), end answerFunc) {
 	c := s.channel
 	var requeue []message.Message
 	c.mu.Lock()

@@ -144,9 +144,9 @@ func (s *Subscription) Return(ids []message.ID) {
 		c.throttle.spend(-countIfOwn(&f.message)) // refunds the delivery to the rate limit
 		if s.isReturnedByWorker(f) {
 			c.explainToRelay(&f.message, q.inFlight.failure(f, Returned))
-			seen = c.endFlight(slot, Returned, 0, seen)
+			seen = c.endDelivery(slot, byReturn, 0, seen)
 		} else {
-			unseen = c.endFlight(slot, Returned, 0, unseen)
+			unseen = c.endDelivery(slot, byReturn, 0, unseen)
 		}
 	}
 	s.capacityChanged()

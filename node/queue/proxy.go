@@ -105,7 +105,7 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		}
 		deadline := c.recovery.claimDeadline(&f.message, claim, f.delivered)
 		if deadline <= now {
-			return c.endFlight(slot, TimedOut, 0, requeue)
+			return c.endDelivery(slot, byFailover, 0, requeue)
 		}
 		if deadline != f.deadline {
 			c.contents.inFlight.setDeadline(slot, deadline)
@@ -123,10 +123,13 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		deadline := c.recovery.claimDeadline(&f.message, nil, f.delivered) + int64(claimGrace)
 		c.contents.inFlight.setDeadline(slot, deadline) // a poll applies the claim before then, so that it costs no attempt
 		c.contents.alarm.set(now, deadline)
-	case claim.Outcome == Requeued:
-		return c.requeueFlight(slot, Requeued.WithVerdict(claim.Verdict), claim.Delay, claim.Ago, requeue)
-	default:
-		return c.endFlight(slot, claim.Outcome, 0, requeue)
+	case claim.Outcome == Finished:
+		return c.endDelivery(slot, byClaimedFinish, 0, requeue)
+	case claim.Outcome == Returned:
+		return c.endDelivery(slot, byReturn, 0, requeue)
+	default: // a REQ, whose delay has been running since the consumer sent it
+		by, delay := c.causeOfRequeue(&f.message, claim.Outcome.WithVerdict(claim.Verdict), claim.Delay)
+		return c.endDelivery(slot, by, max(delay-claim.Ago, 0), requeue)
 	}
 	return requeue
 }

@@ -241,7 +241,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			c.counts.deliveries[s.zone]++
 		}
 		if s.sampleRate > 0 && rand.IntN(100) > int(s.sampleRate) { // gone for good, neither in flight nor counted
-			c.endDelivery(m, Finished, 0, nil)
+			c.finishAtSource(m)
 			continue
 		}
 		if own {
@@ -333,13 +333,14 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		if i == len(ids)-1 {
 			answer.Overtook = c.contents.inFlight.olderThan(f)
 		}
+		// A FIN skips endDelivery, which would copy the message only to drop it.
 		c.counts.finishes += uint64(countIfOwn(&f.message))
 		if c.latency != nil {
 			c.latency.add(wall - f.message.Timestamp)
 		}
 		if f.message.StoredElsewhere() { // its journal or its owner needs the answer
 			s.remember(&f.message, Finished, 0)
-			c.endDelivery(&f.message, Finished, 0, nil)
+			c.finishAtSource(&f.message)
 		}
 		if !seeded.Sometimes(seeded.ForgetFinish, 100) {
 			c.contents.inFlight.remove(slot)
@@ -380,7 +381,8 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 			s.requeues++
 			s.rememberFailure(f, outcome)
 		}
-		return c.requeueFlight(slot, outcome, delays[i], 0, requeue)
+		by, delay := c.causeOfRequeue(&f.message, outcome, delays[i])
+		return c.endDelivery(slot, by, delay, requeue)
 	})
 }
 
