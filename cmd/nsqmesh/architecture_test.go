@@ -47,7 +47,7 @@ var allowedImports = map[string][]string{
 	"node/tcpserver":  {},
 	"node/statsd":     {"httpapi/api", "node/names"},
 	"node/history":    {"httpapi/api", "node/queue", "node/names", "node/files"},
-	"node/queue":      {"node/queue/internal/dispatch", "node/queue/internal/keyed", "node/queue/internal/delivery", "node/queue/internal/deadletter", "httpapi/api", "node/internal/limits", "node/internal/membudget", "node/internal/search", "node/internal/stack", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files"},
+	"node/queue":      {"node/queue/internal/dispatch", "node/queue/internal/keyed", "node/queue/internal/delivery", "node/queue/internal/deadletter", "node/queue/internal/memqueue", "node/queue/internal/latency", "node/queue/internal/absence", "httpapi/api", "node/internal/limits", "node/internal/membudget", "node/internal/search", "node/internal/stack", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files"},
 	"node/spool":      {"node/message", "node/seeded", "node/files"},
 	"node/journal":    {"node/internal/groupcommit", "node/internal/stack", "node/files", "node/message", "node/seeded", "raftstore/wal"},
 	"node/replicas":   {"node/internal/peers", "node/journal", "node/files", "raftstore", "raftstore/wal"},
@@ -130,6 +130,9 @@ var allowedImports = map[string][]string{
 	"node/queue/internal/keyed":      {"httpapi/api", "node/message", "node/policy", "node/queue/internal/delivery"},
 	"node/queue/internal/delivery":   {"node/message"},
 	"node/queue/internal/dispatch":   {},
+	"node/queue/internal/memqueue":   {"node/message"},
+	"node/queue/internal/latency":    {"httpapi/api"},
+	"node/queue/internal/absence":    {"node/message", "node/policy"},
 	"node/queue/internal/deadletter": {"node/files", "node/message", "node/names", "node/queue/internal/delivery"},
 
 	"cmd/internal/daemons":          {"admin", "admin/pages", "cmd/cli", "cmd/cluster", "cmd/server", "httpapi", "node/access", "node/lookupd", "node/queue", "node/registry"},

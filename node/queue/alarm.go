@@ -51,14 +51,14 @@ func (c *Channel) onAlarm() {
 	_, now := q.clock()
 	c.dealer.Check(time.Duration(now))
 	var requeue []message.Message
-	for n := 0; n < maxExpired && q.deferred.earliest() <= now; n++ {
-		m := q.deferred.pop()
+	for n := 0; n < maxExpired && q.deferred.Earliest() <= now; n++ {
+		m := q.deferred.Pop()
 		m.Due = 0
 		if q.order.Due(m) { // otherwise it has gone back to its key's queue
 			requeue = append(requeue, m)
 		}
 	}
-	q.alarm.set(now, q.deferred.earliest())
+	q.alarm.set(now, q.deferred.Earliest())
 	q.requeueAndUnlock(c.intake.giveBack(c.takeTimedOut(requeue, now), now))
 }
 

@@ -184,7 +184,7 @@ func benchmarkTopicPut(b *testing.B, channels, size int) {
 		if i*size%10000 == 0 {
 			b.StopTimer()
 			for _, c := range t.Channels() {
-				c.contents.memory.drop(math.MaxInt)
+				c.contents.memory.Drop(math.MaxInt)
 			}
 			b.StartTimer()
 		}
@@ -206,7 +206,7 @@ func BenchmarkMaxDepth(b *testing.B) {
 					b.Fatal(err)
 				}
 				if !drops {
-					c.contents.memory.drop(1)
+					c.contents.memory.Drop(1)
 				}
 			}
 		})

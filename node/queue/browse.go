@@ -7,6 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // Holdings returns where a search must look outside journals: the memory and disk queues of the topic and its channels,
@@ -91,20 +92,20 @@ func (b *browser) unlockAndYield() {
 
 // waiting copies the waiting messages in memory for a search, starting at a bookmark. It returns a bookmark near the
 // end, from which a second call finds those that came meanwhile.
-func (b *browser) waiting(channel string, at bookmark) bookmark {
+func (b *browser) waiting(channel string, at memqueue.Bookmark) memqueue.Bookmark {
 	m := &b.queue.memory
-	for left := 2*m.count + browseSteps; left > 0; { // bounded, or publishers could keep the loop going
-		if at = m.resume(at); at.chunk == nil {
+	for left := 2*m.Len() + browseSteps; left > 0; { // bounded, or publishers could keep the loop going
+		if at = m.Resume(at); at.AtEnd() {
 			break
 		}
-		unread := at.chunk.block.messages[at.chunk.read:at.chunk.filled]
+		unread := at.Messages()
 		for i := range unread {
 			b.add(&unread[i], search.Stored(channel, &unread[i]))
 		}
-		if at.chunk.next == nil {
+		if at.Next().AtEnd() {
 			break
 		}
-		at, left = bookmark{at.chunk.next, at.number + 1}, left-len(unread)
+		at, left = at.Next(), left-len(unread)
 		b.step(len(unread))
 	}
 	return at
@@ -116,7 +117,7 @@ func (q *contents) browse(yield func(*message.Message, api.Location)) {
 	b := browser{queue: q, yield: yield}
 	q.mu.Lock()
 	defer b.unlockAndYield()
-	end := b.waiting(q.name, bookmark{})
+	end := b.waiting(q.name, memqueue.Bookmark{})
 	for _, m := range append(q.quarantined().list(allWaiting, math.MaxInt), q.beingCopied()...) {
 		b.add(&m, search.Stored(q.name, &m))
 	}
@@ -132,8 +133,8 @@ func (q *contents) browse(yield func(*message.Message, api.Location)) {
 		}
 		b.step(1)
 	}
-	for i := len(q.deferred.heap) - 1; i >= 0; i = min(i, len(q.deferred.heap)) - 1 { // backwards, as messages move in the heap
-		if m := &q.deferred.heap[i]; !m.LacksBody() { // one without its body is found in its journal
+	for i := q.deferred.Len() - 1; i >= 0; i = min(i, q.deferred.Len()) - 1 { // backwards, as messages move in the heap
+		if m := q.deferred.At(i); !m.LacksBody() { // one without its body is found in its journal
 			b.add(m, locate(m, api.Deferred, m.Due))
 		}
 		b.step(1)

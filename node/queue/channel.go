@@ -11,6 +11,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/latency"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -23,7 +25,7 @@ type Channel struct {
 	*common  // its mu guards what follows, and all of each Subscription
 	contents contents
 
-	latency          *latency // nil if none is measured
+	latency          *latency.Window // nil if none is measured
 	health           *spool.Health
 	changed          func()         // the channel was paused or resumed
 	consumersChanged func()         // LocalConsumers has changed in a way that matters to a relay; may be nil
@@ -97,7 +99,7 @@ type counts struct {
 // newChannel returns a channel that continues its disk queue. For an ephemeral one onIdle is called, without locks, when the
 // last consumer has left; the channel accepts nothing more then and waits to be removed.
 func newChannel(topic, name string, o *Options, h *spool.Health, changed func(), onIdle func(*Channel)) *Channel {
-	c := &Channel{latency: newLatency(o), health: h, changed: changed, onIdle: onIdle}
+	c := &Channel{latency: latency.New(o.LatencyPercentiles, o.LatencyWindow), health: h, changed: changed, onIdle: onIdle}
 	q := &c.contents
 	q.init(topic, name, o, c.unlockAndDispatch)
 	q.load = c.load
@@ -145,7 +147,7 @@ func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*polic
 	c.mu.Lock()
 	if c.exiting {
 		c.mu.Unlock()
-		from.sharedBlocks().releaseAll()
+		from.sharedBlocks().ReleaseAll()
 		return nil, ErrExiting
 	}
 	var delayed []message.Message
@@ -183,12 +185,12 @@ func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (d
 	case whole:
 		return nil, onThisClock(batch, c.options.Clock.Now())
 	default:
-		toDisk, due = split(batch, func(m *message.Message) bool { return m.Due != 0 })
+		toDisk, due = memqueue.Split(batch, func(m *message.Message) bool { return m.Due != 0 })
 		return due, onThisClock(toDisk, c.options.Clock.Now())
 	}
-	before := q.deferred.bytes
+	before := q.deferred.Bytes()
 	due = q.takeDeferred(batch)
-	q.accept(&q.footprint.delayed, from, before, q.deferred.bytes)
+	q.accept(&q.footprint.delayed, from, before, q.deferred.Bytes())
 	q.stored += uint64(len(batch) - len(due))
 	return due, nil
 }
@@ -200,9 +202,9 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 	if c.outlet != nil || (len(c.consumers) == 0 && c.options.Relayed(c.topic)) { // a relay serves the channel, or soon will
 		rest = q.keepForRelay(rest)
 	}
-	room := c.dealer.Demand() - q.memory.count // consumers take the messages in memory first
+	room := c.dealer.Demand() - q.memory.Len() // consumers take the messages in memory first
 	n := min(len(q.affordableOrDropped(rest)), max(room, 0))
-	q.memory.push(rest[:n], nil)
+	q.memory.Push(rest[:n], nil)
 	if n < len(rest) {
 		q.trimmed.Add(uint64(len(rest) - n))
 		c.health.Wrote() // dropping counts as a successful write of an ephemeral queue

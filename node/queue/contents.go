@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/keyed"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -82,8 +83,8 @@ type contents struct {
 
 	// Guarded by mu, like all that follows.
 	inFlight   inFlight
-	memory     memoryQueue
-	deferred   deferred
+	memory     memqueue.FIFO
+	deferred   memqueue.Deferred
 	quarantine *quarantine // nil without suspects
 	alarm      alarm
 	order      keyed.Order  // has the parked messages
@@ -169,16 +170,7 @@ func (s states) sum(waiting, deferred int64) (n int64) {
 }
 
 // filter is a test for messages. Nil passes all.
-type filter func(*message.Message) bool
-
-func (f filter) passes(m *message.Message) bool { return f == nil || f(m) }
-
-func (f filter) and(other filter) filter {
-	if f == nil {
-		return other
-	}
-	return func(m *message.Message) bool { return f(m) && other(m) }
-}
+type filter = memqueue.Filter
 
 func everyMessage(*message.Message) bool { return true }
 
@@ -227,12 +219,12 @@ func (q *contents) withSingleFilter(sel selection) selection {
 				origins = append(origins, s.origin)
 			}
 		}
-		sel.wants = sel.wants.and(func(m *message.Message) bool {
+		sel.wants = sel.wants.And(func(m *message.Message) bool {
 			return (volatile && onlyInMemory(m)) || slices.Contains(origins, m.Origin)
 		})
 	}
 	if except := sel.except; except != nil {
-		sel.wants = sel.wants.and(func(m *message.Message) bool { return !except(m) })
+		sel.wants = sel.wants.And(func(m *message.Message) bool { return !except(m) })
 	}
 	return sel
 }
@@ -244,7 +236,7 @@ func (q *contents) backlogFilter(sel selection) filter {
 		return sel.wants
 	}
 	wall := q.options.Clock.Now()
-	return sel.wants.and(func(m *message.Message) bool { return sel.states.covers(m, wall) })
+	return sel.wants.And(func(m *message.Message) bool { return sel.states.covers(m, wall) })
 }
 
 // backlog is a store, or a stream of a topic.
@@ -336,7 +328,7 @@ func (q *contents) each(sel selection) Scanner {
 	var parts []Scanner
 	q.mu.Lock()
 	loaded := q.withSingleFilter(sel)
-	beingCopied, _ := split(q.beingCopied(), loaded.wants.passes)
+	beingCopied, _ := memqueue.Split(q.beingCopied(), loaded.wants.Passes)
 	parts = append(parts, scanWithBodies(nil, beingCopied, &budget))
 	for _, p := range q.places(sel.states) {
 		parts = append(parts, scanWithBodies(q.stores, p.list(loaded, sel.maxMessages()), &budget))
@@ -369,13 +361,13 @@ func (q *contents) empty() (failed error) {
 	}
 	q.mu.Lock()
 	q.emptied.Add(uint64(q.countLoaded(everything)))
-	var volatile memoryQueue
+	var volatile memqueue.FIFO
 	if !q.hasJournal() { // no journal needs an answer, so a long queue can be freed without the lock
-		volatile = q.memory.takeAll()
+		volatile = q.memory.TakeAll()
 	}
 	q.unload(everything, Finished)
 	q.unlockAndWake()
-	volatile.drop(math.MaxInt)
+	volatile.Drop(math.MaxInt)
 	return failed
 }
 
@@ -408,7 +400,7 @@ func (q *contents) remove() (err error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.memory.drop(math.MaxInt) // cheaper than take, which would copy these messages
+	q.memory.Drop(math.MaxInt) // cheaper than take, which would copy these messages
 	q.take(everything)
 	q.releaseMemory()
 	return err
@@ -423,7 +415,7 @@ func (q *contents) clock() (wall, now int64) {
 		jump = message.DelayUntil(jump) // rounded, so that due times keep the low bits that tell a delay from a timeout
 		q.clockDiff += jump
 		if seeded.Sometimes(seeded.DeferByWall, 1) {
-			q.deferred.shift(-jump)
+			q.deferred.Shift(-jump)
 		}
 	}
 	return wall, now

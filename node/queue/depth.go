@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // max-depth limits the waiting messages that this node has accepted. Those of a journal that it only delivers, after a
@@ -198,7 +199,7 @@ func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int6
 		batch[i].Origin = s.origin
 	}
 	now := q.options.Clock.Now()
-	deferred, waiting := split(batch, func(m *message.Message) bool { return m.Due > now && !q.isTopicQueue() })
+	deferred, waiting := memqueue.Split(batch, func(m *message.Message) bool { return m.Due > now && !q.isTopicQueue() })
 	if s.origin == message.FromDisk && len(deferred) > 0 {
 		deferred, err = q.putAside(deferred)
 	}

@@ -86,7 +86,7 @@ func (d *diskQueue) countDeferred(wants filter) (n int, err error) {
 
 // pickDelays is like Picker.Pick for up to limit messages beside the queue.
 func (d *diskQueue) pickDelays(wants filter, limit int) func(int) (Front, error) {
-	picked := d.Delays().Select(wants.passes, limit)
+	picked := d.Delays().Select(wants.Passes, limit)
 	return func(n int) (Front, error) {
 		batch, remove, err := picked.Peek(n, MoveBytes)
 		return Front{Messages: batch, Remove: func([]message.Message) error { return remove() }}, err

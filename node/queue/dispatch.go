@@ -41,7 +41,7 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 		q.sendAnswers()
 	}
 	c.checkInvariants()
-	if c.view != nil && q.memory.count == 0 {
+	if c.view != nil && q.memory.Len() == 0 {
 		c.refill()
 	}
 	supply := c.deal(now)
@@ -88,15 +88,15 @@ func (c *Channel) dispatch() {
 // deal grants the messages that can be delivered now to consumers and other nodes, and returns how many those are. c.mu is held.
 func (c *Channel) deal(now int64) (s dispatch.Supply) {
 	q := &c.contents
-	if c.pausedBy != 0 || (q.memory.count == 0 && q.available() == 0) {
+	if c.pausedBy != 0 || (q.memory.Len() == 0 && q.available() == 0) {
 		c.backlogSince = never
 	} else if c.backlogSince == never {
 		c.backlogSince = now
 	}
 	if c.pausedBy == 0 {
-		s.Own = min(q.memory.count, c.allowance())
+		s.Own = min(q.memory.Len(), c.allowance())
 		if c.inlet != nil {
-			s.Relayed, s.Reserved = c.inlet.arrived.count, c.inlet.reserve(now)
+			s.Relayed, s.Reserved = c.inlet.arrived.Len(), c.inlet.reserve(now)
 		}
 	}
 	c.dealer.Deal(s, time.Duration(now))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -154,7 +155,7 @@ func TestIdleChannelFreesMemoryAndTimer(t *testing.T) {
 		synctest.Wait()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.contents.inFlight.slots != nil || c.contents.inFlight.chains != nil || c.contents.memory.head != nil {
+		if c.contents.inFlight.slots != nil || c.contents.inFlight.chains != nil || !c.contents.memory.Resume(memqueue.Bookmark{}).AtEnd() {
 			t.Error("a quiet channel holds room for messages")
 		}
 		if c.contents.alarm.at != never {

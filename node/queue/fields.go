@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/absence"
 )
 
 // ErrNoField refuses a batch in which a body lacks the key or the id that the policy requires.
@@ -19,7 +20,7 @@ type fieldChecks struct {
 	refused, duplicates, withoutID atomic.Int64
 	replaced, cancelled            atomic.Int64
 	otherBodies, forgotten         incidents
-	absences                       absences
+	absences                       absence.Tracker
 }
 
 // requireFields applies require-fields to the key of each message and, if withIDs is set, to its ids.
@@ -57,7 +58,7 @@ func (f *fieldChecks) publishOnce(sink Stream, batch []message.Message) ([]messa
 
 func (f *fieldChecks) addStats(s *api.Topic, r *route) {
 	if r.policy != nil && !r.away {
-		s.MissingFields = f.absences.read(r.policy)
+		s.MissingFields = f.absences.Missing(r.policy, incidentLasts)
 	}
 	s.RefusedWithoutField, s.Duplicates, s.WithoutID = f.refused.Load(), f.duplicates.Load(), f.withoutID.Load()
 	s.OtherBodies, s.OtherBodiesLately = f.otherBodies.read()

@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // Each queue states what it holds to the node's memory budget when it unlocks. Messages that only wait give way first:
@@ -47,14 +48,14 @@ type footprint struct {
 
 // fanOut is a batch on its way to the queues of one topic.
 type fanOut struct {
-	blocks *block // nil, or the same messages for all channels
+	blocks *memqueue.Block // nil, or the same messages for all channels
 	bodies membudget.Offer
 	shared bool // several channels get it
 	moved  bool // from the memory of the topic queue
 }
 
 // sharedBlocks returns the batch in blocks for all channels, or nil. f may be nil.
-func (f *fanOut) sharedBlocks() *block {
+func (f *fanOut) sharedBlocks() *memqueue.Block {
 	if f == nil {
 		return nil
 	}
@@ -89,7 +90,7 @@ func (q *contents) accept(h *membudget.Holding, f *fanOut, before, after int64) 
 
 // flowingBytes includes the bodies on their way back to the disk queue, so that those which channels share still count once.
 func (q *contents) flowingBytes() int64 {
-	return q.memory.bytes + q.inFlight.bodyBytes() + q.footprint.writing
+	return q.memory.Bytes() + q.inFlight.bodyBytes() + q.footprint.writing
 }
 
 // charge states to the budget what the queue holds. q.mu is held.
@@ -109,10 +110,10 @@ func (q *contents) charge() {
 func (q *contents) ownBytes() int64 {
 	f := &q.footprint
 	flowing, suspects := q.flowingBytes(), q.quarantined().memory
-	waiting := int64(q.memory.count + len(q.deferred.heap) + suspects.count)
-	bytes := flowing + q.deferred.bytes + suspects.bytes + f.beside + f.reading
+	waiting := int64(q.memory.Len() + q.deferred.Len() + suspects.Len())
+	bytes := flowing + q.deferred.Bytes() + suspects.Bytes() + f.beside + f.reading
 	bytes += waiting*waitingCost + int64(q.inFlight.len())*flightCost
-	if q.memory.count > 0 {
+	if q.memory.Len() > 0 {
 		bytes += blockCost
 	}
 	if q.hasJournal() {
@@ -120,16 +121,16 @@ func (q *contents) ownBytes() int64 {
 	}
 	// The table stays as large as it has been, until the channel is idle.
 	bytes += int64(max(q.inFlight.capacity()/2-q.inFlight.len(), 0)) * flightCost
-	return bytes - f.flowing.Shared(flowing) - f.delayed.Shared(q.deferred.bytes)
+	return bytes - f.flowing.Shared(flowing) - f.delayed.Shared(q.deferred.Bytes())
 }
 
 // workingBytes returns what counts against the queue's share: the messages that consumers have, or can get next.
 func (q *contents) workingBytes() int64 {
 	suspects := q.quarantined().memory
-	bytes := q.flowingBytes() + suspects.bytes + q.footprint.beside + q.footprint.reading
-	count := q.memory.count + q.inFlight.len() + suspects.count
+	bytes := q.flowingBytes() + suspects.Bytes() + q.footprint.beside + q.footprint.reading
+	count := q.memory.Len() + q.inFlight.len() + suspects.Len()
 	if q.disk == nil || q.intake.diskFails() { // a retry then frees no memory
-		bytes, count = bytes+q.deferred.bytes, count+len(q.deferred.heap)
+		bytes, count = bytes+q.deferred.Bytes(), count+q.deferred.Len()
 	}
 	return bytes + int64(count)*flightCost
 }
@@ -238,7 +239,7 @@ func (q *contents) mustUnload(delay int64) bool {
 
 // affordsDelays reports whether more deferred messages may wait in the queue's memory. q.mu is held.
 func (q *contents) affordsDelays() bool {
-	budget, held := q.options.budget, q.deferred.bytes+int64(len(q.deferred.heap))*waitingCost
+	budget, held := q.options.budget, q.deferred.Bytes()+int64(q.deferred.Len())*waitingCost
 	return !budget.Reached(membudget.Idle) || held < budget.Share(membudget.Waiting)
 }
 

@@ -180,7 +180,7 @@ func TestSharedBodiesCountOnceOnTheirWayToDisk(t *testing.T) {
 		n.publish("t", 30, 0)
 		for _, q := range queues { // as in requeueAndUnlock, while the disk is slow
 			q.mu.Lock()
-			q.footprint.writing = int64(bodyBytes(q.memory.extract(q.memory.count, nil)))
+			q.footprint.writing = int64(bodyBytes(q.memory.Extract(q.memory.Len(), nil)))
 			q.charge()
 			q.footprint.writing = 0
 			q.mu.Unlock()

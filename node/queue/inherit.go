@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -197,7 +198,7 @@ func (r *recovery) adoptExpected(batch []message.Message) []message.Message {
 	if len(r.expected) == 0 {
 		return batch
 	}
-	claimed, others := split(batch, func(m *message.Message) bool { return r.expected[delivery.Of(m)] != nil })
+	claimed, others := memqueue.Split(batch, func(m *message.Message) bool { return r.expected[delivery.Of(m)] != nil })
 	if len(claimed) == 0 || c.exiting {
 		return batch
 	}

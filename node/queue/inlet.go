@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // Load says how soon the consumers of a channel on one node would start more messages.
@@ -26,7 +27,7 @@ type Inlet struct {
 	progress ProgressWatcher // the same
 
 	// Guarded by Channel.mu.
-	arrived        memoryQueue // messages that no consumer has yet
+	arrived        memqueue.FIFO // messages that no consumer has yet
 	turns          dispatch.Turns
 	standbyUntil   int64 // until then, arrived messages may wait for a place, because it is their turn
 	wanted         int   // the last value passed to Want
@@ -55,7 +56,7 @@ func (in *Inlet) Close() {
 	c := in.channel
 	c.mu.Lock()
 	if c.inlet == in {
-		in.returnArrived(in.arrived.count, Returned)
+		in.returnArrived(in.arrived.Len(), Returned)
 		c.inlet = nil
 	}
 	answers := in.answers
@@ -73,14 +74,14 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	c.mu.Lock()
 	if c.inlet == in {
 		c.intake.expect(batch)
-		taken = min(len(batch), max(c.relayCapacity()-in.arrived.count, 0))
+		taken = min(len(batch), max(c.relayCapacity()-in.arrived.Len(), 0))
 		if ahead := min(len(batch), in.ahead()); ahead > taken {
 			taken, in.standbyUntil = ahead, c.contents.monotonic()+int64(dispatch.MaxStandby)
 		}
 		for i := range batch[:taken] {
 			batch[i].Origin, batch[i].Due = message.FromRelay, 0
 		}
-		in.arrived.push(batch[:taken], nil)
+		in.arrived.Push(batch[:taken], nil)
 		in.turns.Arrived(taken)
 		in.mustRepeatWant = true
 	}
@@ -124,7 +125,7 @@ func (c *Channel) relayCapacity() int {
 	}
 	room, arrived := c.dealer.RoomForRelayed(), 0
 	if c.inlet != nil {
-		arrived = c.inlet.arrived.count
+		arrived = c.inlet.arrived.Len()
 	}
 	if room <= arrived {
 		return room
@@ -160,7 +161,7 @@ func (in *Inlet) GiveTurns(on bool) {
 func (in *Inlet) ahead() int {
 	c := in.channel
 	n := in.turns.Ahead(&c.dealer)
-	if n == 0 || in.arrived.count > 0 || !c.takesRelayed() {
+	if n == 0 || in.arrived.Len() > 0 || !c.takesRelayed() {
 		return 0
 	}
 	return min(n, c.intake.roomForRelayed())
@@ -169,7 +170,7 @@ func (in *Inlet) ahead() int {
 // reserve returns how much room stays empty because it is the turn of relayed messages. c.mu is held.
 func (in *Inlet) reserve(now int64) int {
 	c := in.channel
-	room := max(min(c.relayCapacity()-in.arrived.count, c.dealer.Room()), 0)
+	room := max(min(c.relayCapacity()-in.arrived.Len(), c.dealer.Room()), 0)
 	if in.turns.Ahead(&c.dealer) > 0 {
 		room = 0
 	}
@@ -182,11 +183,11 @@ func (in *Inlet) reserve(now int64) int {
 // for. It returns the answers that the caller must send after unlocking. c.mu is held.
 func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 	c := in.channel
-	if in.arrived.count > 0 && now < in.standbyUntil && c.takesRelayed() {
+	if in.arrived.Len() > 0 && now < in.standbyUntil && c.takesRelayed() {
 		c.contents.alarm.set(now, in.standbyUntil)
 	} else {
 		in.standbyUntil = 0
-		in.returnArrived(in.arrived.count-c.relayCapacity(), Returned)
+		in.returnArrived(in.arrived.Len()-c.relayCapacity(), Returned)
 	}
 	load := c.loadForRelay()
 	if in.watcher != nil {
@@ -202,7 +203,7 @@ func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 
 // returnArrived removes up to n relayed messages that no consumer has taken, and queues the outcome for their owners.
 func (in *Inlet) returnArrived(n int, outcome Outcome) {
-	for _, m := range in.arrived.take(nil, n, math.MaxInt) {
+	for _, m := range in.arrived.Take(nil, n, math.MaxInt) {
 		in.answers = append(in.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.RelayTag()})
 	}
 }
@@ -239,7 +240,7 @@ func (c *Channel) answerAllRelayed(outcome Outcome) {
 	if outcome != Finished {
 		ofUnseen = Returned
 	}
-	c.inlet.returnArrived(c.inlet.arrived.count, ofUnseen)
+	c.inlet.returnArrived(c.inlet.arrived.Len(), ofUnseen)
 	if z := c.contents.quarantine; z != nil {
 		z.giveUpRelayed(c, ofUnseen, everyMessage)
 	}

@@ -58,7 +58,7 @@ func (q *contents) peekWaiting(n int, total int64) (some []Peeked, onDisk int64)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	shownOrInMemory := max(len(some), len(q.beingCopied())+q.memory.count)
+	shownOrInMemory := max(len(some), len(q.beingCopied())+q.memory.Len())
 	return some, max(total-int64(shownOrInMemory), 0)
 }
 

@@ -122,3 +122,17 @@ func TestMove(t *testing.T) {
 		}
 	})
 }
+
+// BenchmarkPeekDeferred measures how long ten of a million deferred messages keep the channel locked.
+func BenchmarkPeekDeferred(b *testing.B) {
+	c := testChannel(b, testOptions(b))
+	batch := make([]message.Message, 1_000_000)
+	due := time.Now().Add(time.Hour).UnixNano()
+	for i := range batch {
+		batch[i] = message.Message{ID: message.ID(i + 1), Due: due + int64(i*7919%1000003)}
+	}
+	put(b, c, batch)
+	for b.Loop() {
+		c.Peek(Deferred, 10)
+	}
+}

@@ -60,11 +60,11 @@ func (in *intake) admits(batch []message.Message) bool {
 	if !in.hasTakers() || in.isSlowed() {
 		return false
 	}
-	cost, waiting := costOf(batch), q.memory.bytes+int64(q.memory.count)*waitingCost
+	cost, waiting := costOf(batch), q.memory.Bytes()+int64(q.memory.Len())*waitingCost
 	if waiting+cost <= q.options.budget.Left(membudget.Waiting) {
 		return true
 	}
-	if q.memory.count+len(batch) > min(c.dealer.Demand(), c.allowance()) || cost > in.spare() {
+	if q.memory.Len()+len(batch) > min(c.dealer.Demand(), c.allowance()) || cost > in.spare() {
 		return false
 	}
 	in.onDemand = true
@@ -180,7 +180,7 @@ func (in *intake) holdBack(now, until int64) {
 	c := in.channel
 	in.waits = true
 	c.contents.alarm.set(now, until)
-	if c.contents.memory.count == 0 { // otherwise no consumer waits for it
+	if c.contents.memory.Len() == 0 { // otherwise no consumer waits for it
 		in.heldUntil = until + shownThrottled
 		c.options.shortage.slowed.note()
 	}
@@ -218,7 +218,7 @@ func (in *intake) limit(n int, now int64) int {
 		n = min(n, slowBatch)
 	}
 	if q.hasKeys() { // it reads beyond its consumers' needs only as far as messages wait, as other keys may be behind them
-		n = min(n, in.channel.dealer.Demand()+q.order.Permits()+int(q.order.Parked())+1-q.memory.count)
+		n = min(n, in.channel.dealer.Demand()+q.order.Permits()+int(q.order.Parked())+1-q.memory.Len())
 	}
 	if n <= 0 {
 		return 0
@@ -250,10 +250,10 @@ func (in *intake) account(now int64) {
 	f := &q.footprint
 	f.beside = 0
 	if c.inlet != nil {
-		f.beside += c.inlet.arrived.bytes + int64(c.inlet.arrived.count)*waitingCost
+		f.beside += c.inlet.arrived.Bytes() + int64(c.inlet.arrived.Len())*waitingCost
 	}
 	if c.view != nil {
-		f.beside += c.view.later.bytes + int64(c.view.later.count)*waitingCost
+		f.beside += c.view.later.Bytes() + int64(c.view.later.Len())*waitingCost
 	}
 	if now >= in.nextRecount { // counting takes too long to do it each time
 		in.nextRecount = now + int64(time.Second)
@@ -274,7 +274,7 @@ func (in *intake) account(now int64) {
 		in.checkTurn(now)
 	}
 	if in.onDemand {
-		in.onDemand = q.memory.count > 0 || q.order.Parked() > 0
+		in.onDemand = q.memory.Len() > 0 || q.order.Parked() > 0
 	}
 	if in.onDemand && in.isDeserted() {
 		q.alarm.set(now, now+stuckAfter) // for giveBack
@@ -300,7 +300,7 @@ func (in *intake) giveBack(requeue []message.Message, now int64) []message.Messa
 		q.unload(readAhead, Returned)
 		q.rewindStores()
 	} else if q.isMemoryShort() {
-		others := q.returnDurable(q.memory.extract(q.memory.count, nil), Returned)
+		others := q.returnDurable(q.memory.Extract(q.memory.Len(), nil), Returned)
 		q.sendAnswers() // now, so that the messages in requeue line up behind them
 		return append(others, requeue...)
 	}

@@ -13,7 +13,7 @@ const maxChecked = 1000
 // checkInvariants checks the channel's invariants, if the program is built for that. The caller holds c.mu, and has sent the answers.
 func (c *Channel) checkInvariants() {
 	q := &c.contents
-	if invariants.On && q.inFlight.len()+q.memory.count+len(q.deferred.heap)+int(q.order.Parked()) <= maxChecked {
+	if invariants.On && q.inFlight.len()+q.memory.Len()+q.deferred.Len()+int(q.order.Parked()) <= maxChecked {
 		q.checkMemory()
 		q.checkInFlight()
 		q.checkBytes()
@@ -31,24 +31,27 @@ func (b *Broker) checkBudgetIsEmpty() {
 // checkMemory checks that the counts of waiting messages add up.
 func (q *contents) checkMemory() {
 	count, bytes := 0, int64(0)
-	for m := range q.memory.all {
+	for m := range q.memory.All {
 		count, bytes = count+1, bytes+int64(len(m.Body))
 	}
-	if count != q.memory.count || bytes != q.memory.bytes {
+	if count != q.memory.Len() || bytes != q.memory.Bytes() {
 		invariants.Broken("channel %s of %s has %d messages of %d bytes in memory, and counts %d of %d", q.name, q.topic, count, bytes,
-			q.memory.count, q.memory.bytes)
+			q.memory.Len(), q.memory.Bytes())
 	}
 }
 
 // checkBytes checks the bytes that the budget is told of messages in flight and deferred.
 func (q *contents) checkBytes() {
-	var inFlight int64
+	var inFlight, deferred int64
 	for f := range q.inFlight.all {
 		inFlight += int64(len(f.message.Body))
 	}
-	if deferred := int64(bodyBytes(q.deferred.heap)); inFlight != q.inFlight.bodyBytes() || deferred != q.deferred.bytes {
+	for i := range q.deferred.Len() {
+		deferred += int64(len(q.deferred.At(i).Body))
+	}
+	if inFlight != q.inFlight.bodyBytes() || deferred != q.deferred.Bytes() {
 		invariants.Broken("channel %s of %s has %d bytes in flight and %d deferred, and counts %d and %d", q.name, q.topic, inFlight, deferred,
-			q.inFlight.bodyBytes(), q.deferred.bytes)
+			q.inFlight.bodyBytes(), q.deferred.Bytes())
 	}
 }
 

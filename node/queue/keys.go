@@ -79,7 +79,7 @@ func (h keyHost) Unlock()                      { h.c.unlockAndDispatch() }
 func (h keyHost) Charge()                      { h.q.charge() }
 func (h keyHost) WakeAt(now, at int64)         { h.q.alarm.set(now, at) }
 func (h keyHost) Push(batch []message.Message) { h.q.pushLoaded(batch) }
-func (h keyHost) PushFront(m message.Message)  { h.q.memory.pushFront([]message.Message{m}) }
+func (h keyHost) PushFront(m message.Message)  { h.q.memory.PushFront([]message.Message{m}) }
 
 // Defer defers the messages that are not due yet, and returns the others.
 func (h keyHost) Defer(batch []message.Message) []message.Message { return h.q.takeDeferred(batch) }
@@ -104,8 +104,8 @@ func (h keyHost) Rewind()                                   { h.q.rewindStores()
 
 func (h keyHost) State() keyed.State {
 	return keyed.State{
-		Paused: h.c.pausedBy != 0, Exiting: h.c.exiting, Consumers: len(h.c.consumers), Deferred: len(h.q.deferred.heap),
-		Ready: h.q.memory.count, ReadyBytes: h.q.memory.bytes, Oldest: h.q.memory.oldest(), MemoryShort: h.q.isMemoryShort(),
+		Paused: h.c.pausedBy != 0, Exiting: h.c.exiting, Consumers: len(h.c.consumers), Deferred: h.q.deferred.Len(),
+		Ready: h.q.memory.Len(), ReadyBytes: h.q.memory.Bytes(), Oldest: h.q.memory.Oldest(), MemoryShort: h.q.isMemoryShort(),
 	}
 }
 
@@ -122,7 +122,7 @@ func (h keyHost) Clock() (now, toWall int64) {
 }
 
 func (h keyHost) TakeDeferred(wants keyed.Filter) []message.Message {
-	return h.q.onWallClock(h.q.deferred.extract(math.MaxInt, wants))
+	return h.q.onWallClock(h.q.deferred.Extract(math.MaxInt, wants))
 }
 
 // Shelf returns the journal to which messages of an origin can be evicted, or nil. It first brings the journals up to

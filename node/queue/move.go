@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // moveOut passes the selected messages to send, in order and with their bodies, and returns how many it has taken. A
@@ -230,7 +231,7 @@ func (m *move) rotate(b backlog, wants filter) error {
 		if err != nil || len(f.Messages) == 0 {
 			break
 		}
-		wanted, rest := split(f.Messages, wants)
+		wanted, rest := memqueue.Split(f.Messages, wants)
 		if sendErr == nil {
 			sendErr = m.sendBatch(wanted)
 		}

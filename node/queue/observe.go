@@ -6,6 +6,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // An observer is an ephemeral channel that gets copies of a topic's messages and takes none away: the topic keeps them for its other
@@ -17,9 +18,9 @@ import (
 
 // view holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
 type view struct {
-	backlog Scanner     // of the topic queue; nil once that is read
-	later   memoryQueue // published while the backlog is read, the topic is paused, or a tail is behind
-	loading bool        // showBacklog runs
+	backlog Scanner       // of the topic queue; nil once that is read
+	later   memqueue.FIFO // published while the backlog is read, the topic is paused, or a tail is behind
+	loading bool          // showBacklog runs
 	paused  func() bool
 
 	outdated outdated
@@ -74,14 +75,14 @@ func (c *Channel) observe(batch []message.Message, from *fanOut) {
 	c.mu.Lock()
 	v := c.view
 	// put would drop what exceeds the memory queue. For a tail such a burst is buffered instead.
-	overflows := names.Tail(c.name) && int64(c.contents.memory.count+len(batch)) > c.options.MemQueueSize
-	if v.backlog == nil && v.later.count == 0 && !v.paused() && !overflows {
+	overflows := names.Tail(c.name) && int64(c.contents.memory.Len()+len(batch)) > c.options.MemQueueSize
+	if v.backlog == nil && v.later.Len() == 0 && !v.paused() && !overflows {
 		c.mu.Unlock()
 		_ = c.put(batch, from, maySplit) // fails only if the channel has ended
 		return
 	}
-	if v.later.count < laterMessages && v.later.bytes < laterBytes && len(c.contents.affordableOrDropped(batch)) == len(batch) {
-		v.later.push(batch, nil)
+	if v.later.Len() < laterMessages && v.later.Bytes() < laterBytes && len(c.contents.affordableOrDropped(batch)) == len(batch) {
+		v.later.Push(batch, nil)
 	} else {
 		c.contents.trimmed.Add(uint64(len(batch)))
 	}
@@ -99,8 +100,8 @@ func (c *Channel) refill() {
 		v.loading = true
 		go c.showBacklog(v.backlog)
 	}
-	for v.backlog == nil && v.later.count > 0 && c.contents.memory.count == 0 {
-		c.contents.pushObserved(v.later.take(nil, maxWanted, math.MaxInt))
+	for v.backlog == nil && v.later.Len() > 0 && c.contents.memory.Len() == 0 {
+		c.contents.pushObserved(v.later.Take(nil, maxWanted, math.MaxInt))
 	}
 }
 
@@ -123,5 +124,5 @@ func (c *Channel) showBacklog(next Scanner) {
 // pushObserved gives copies of messages to a watching channel, such as a tail, beyond its memory limits. q.mu is held.
 func (q *contents) pushObserved(batch []message.Message) {
 	q.stored += uint64(len(batch))
-	q.memory.push(q.takeDeferred(batch), nil)
+	q.memory.Push(q.takeDeferred(batch), nil)
 }

@@ -69,7 +69,7 @@ func (c *Channel) outdate(news outdated) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	v, o := c.view, &c.view.outdated
-	held := int(c.contents.countLoaded(everything)) + v.later.count
+	held := int(c.contents.countLoaded(everything)) + v.later.Len()
 	awaitsBacklog := v.backlog != nil && o.added < laterMessages // the marks must outlast it
 	if o.field != news.field || (o.added*readsPerMark > held && !awaitsBacklog) {
 		*o = outdated{field: news.field, marks: c.dropOutdated()}
@@ -85,7 +85,7 @@ func (c *Channel) outdate(news outdated) {
 // dropOutdated drops the revoked copies of an observer, and returns the marks of those that are in flight. c.mu is held.
 func (c *Channel) dropOutdated() marks {
 	q, o, kept := &c.contents, &c.view.outdated, marks{}
-	c.view.later.extract(math.MaxInt, c.isRevoked)
+	c.view.later.Extract(math.MaxInt, c.isRevoked)
 	c.dropAllRevoked(q.take(selection{states: notInFlight, wants: c.isRevoked}))
 	for _, m := range q.list(selection{states: isInFlight, wants: c.isRevoked}) {
 		key, _ := o.keyOf(&m)

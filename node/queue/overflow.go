@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
@@ -41,7 +42,7 @@ func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest 
 		}
 	}
 	before := q.flowingBytes()
-	q.memory.push(batch[:n], from.sharedBlocks())
+	q.memory.Push(batch[:n], from.sharedBlocks())
 	q.accept(&q.footprint.flowing, from, before, q.flowingBytes())
 	q.stored += uint64(n)
 	return batch[n:]
@@ -57,9 +58,9 @@ func (q *contents) fitting(batch []message.Message, from *fanOut) int {
 
 // withinLimits is fitting for messages that may overtake those in the stores. q.mu is held.
 func (q *contents) withinLimits(batch []message.Message, from *fanOut) int {
-	n := int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.count), 0)))
+	n := int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.Len()), 0)))
 	if limit := q.options.MemQueueBytes; limit > 0 {
-		size := q.memory.bytes
+		size := q.memory.Bytes()
 		for i := range n {
 			if size += int64(len(batch[i].Body)); size > limit {
 				n = i
@@ -76,7 +77,7 @@ func (q *contents) withinLimits(batch []message.Message, from *fanOut) int {
 // dueOverflows reports whether a batch has messages that are due, and do not fit into memory. q.mu is held.
 func (q *contents) dueOverflows(batch []message.Message) bool {
 	now := q.options.Clock.Now()
-	due, _ := split(batch, func(m *message.Message) bool { return m.Due-m.DueAhead(now) <= now })
+	due, _ := memqueue.Split(batch, func(m *message.Message) bool { return m.Due-m.DueAhead(now) <= now })
 	return q.disk != nil && q.fitting(due, nil) < len(due)
 }
 
@@ -90,12 +91,12 @@ const (
 // keepForRelay lets an ephemeral queue exceed its memory limit for consumers at other nodes. It appends messages up to
 // relayMessages and relayBytes, and returns the rest. q.mu is held.
 func (q *contents) keepForRelay(excess []message.Message) (rest []message.Message) {
-	if q.memory.count >= relayMessages || q.memory.bytes >= relayBytes {
+	if q.memory.Len() >= relayMessages || q.memory.Bytes() >= relayBytes {
 		return excess
 	}
-	kept := message.Front(excess, relayMessages-q.memory.count, int(relayBytes-q.memory.bytes))
+	kept := message.Front(excess, relayMessages-q.memory.Len(), int(relayBytes-q.memory.Bytes()))
 	kept = q.affordableOrDropped(kept)
-	q.memory.push(kept, nil)
+	q.memory.Push(kept, nil)
 	return excess[len(kept):]
 }
 
@@ -125,7 +126,7 @@ func (q *contents) putBack(batch []message.Message) (rest []message.Message) {
 	if !q.mustKeepLoaded() {
 		n = q.withinLimits(batch, nil)
 	}
-	q.memory.prepend(batch[:n])
+	q.memory.Prepend(batch[:n])
 	return q.returnDurable(batch[n:], Returned)
 }
 
@@ -134,14 +135,14 @@ func (q *contents) putBack(batch []message.Message) (rest []message.Message) {
 func (q *contents) requeueAndUnlock(requeue []message.Message) {
 	var rest, delayed []message.Message
 	if hasDueTimes(requeue) {
-		delayed, requeue = split(requeue, isDelayed)
+		delayed, requeue = memqueue.Split(requeue, isDelayed)
 	}
 	if len(requeue) > 0 && seeded.Sometimes(seeded.RequeueToFront, 1) {
-		q.memory.pushFront(requeue)
+		q.memory.PushFront(requeue)
 		requeue = nil
 	}
 	if q.mustKeepLoaded() {
-		q.memory.push(requeue, nil)
+		q.memory.Push(requeue, nil)
 		q.pushLoaded(delayed)
 		delayed = nil
 	} else if len(requeue) > 0 {
@@ -187,5 +188,5 @@ func (q *contents) withDelayed(rest, delayed []message.Message) []message.Messag
 
 // depth returns the number of messages in memory and in the stores, where some may be deferred. mu is held.
 func (q *contents) depth() int64 {
-	return int64(q.memory.count+q.quarantine.waiting()) + q.order.Parked() + q.available()
+	return int64(q.memory.Len()+q.quarantine.waiting()) + q.order.Parked() + q.available()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // place holds loaded messages. Its methods need contents.mu, and return due times by the wall clock.
@@ -37,7 +38,7 @@ func (q *contents) places(s states) (some []place) {
 
 // loadedWaiting is a faster countLoaded(allWaiting), as max-depth asks at each publish (BenchmarkMaxDepth). q.mu is held.
 func (q *contents) loadedWaiting() int64 {
-	return int64(q.memory.count+q.quarantine.waiting()) + lanePlace{q}.count(isWaiting)
+	return int64(q.memory.Len()+q.quarantine.waiting()) + lanePlace{q}.count(isWaiting)
 }
 
 type flightPlace struct{ q *contents }
@@ -61,7 +62,7 @@ func (p flightPlace) slots(sel selection, n int) []uint32 {
 			if len(slots) >= n {
 				break
 			}
-			if chosen(f) && wants.passes(&f.message) {
+			if chosen(f) && wants.Passes(&f.message) {
 				slots = append(slots, slot)
 			}
 		}
@@ -91,9 +92,9 @@ func (p flightPlace) take(sel selection, n int) (taken []message.Message) {
 	return taken
 }
 
-type memoryPlace struct{ memory *memoryQueue }
+type memoryPlace struct{ memory *memqueue.FIFO }
 
-var noMessages memoryQueue
+var noMessages memqueue.FIFO
 
 // quarantined returns this node's suspected poison messages that wait for their trials.
 func (q *contents) quarantined() memoryPlace {
@@ -103,11 +104,11 @@ func (q *contents) quarantined() memoryPlace {
 	return memoryPlace{&q.quarantine.own}
 }
 
-func (p memoryPlace) count(s states) int64 { return s.sum(int64(p.memory.count), 0) }
+func (p memoryPlace) count(s states) int64 { return s.sum(int64(p.memory.Len()), 0) }
 
 func (p memoryPlace) list(sel selection, n int) (some []message.Message) {
-	for m := range p.memory.all {
-		if sel.wants.passes(m) {
+	for m := range p.memory.All {
+		if sel.wants.Passes(m) {
 			some = append(some, *m)
 		}
 		if len(some) == n {
@@ -118,19 +119,19 @@ func (p memoryPlace) list(sel selection, n int) (some []message.Message) {
 }
 
 func (p memoryPlace) take(sel selection, n int) []message.Message {
-	return p.memory.extract(n, sel.wants)
+	return p.memory.Extract(n, sel.wants)
 }
 
 type deferredPlace struct{ q *contents }
 
-func (p deferredPlace) count(s states) int64 { return s.sum(0, int64(len(p.q.deferred.heap))) }
+func (p deferredPlace) count(s states) int64 { return s.sum(0, int64(p.q.deferred.Len())) }
 
 func (p deferredPlace) list(sel selection, n int) []message.Message {
-	return p.q.onWallClock(p.q.deferred.some(n, sel.wants))
+	return p.q.onWallClock(p.q.deferred.Some(n, sel.wants))
 }
 
 func (p deferredPlace) take(sel selection, n int) []message.Message {
-	return p.q.onWallClock(p.q.deferred.extract(n, sel.wants))
+	return p.q.onWallClock(p.q.deferred.Extract(n, sel.wants))
 }
 
 // lanePlace holds waiting and deferred messages alike, because both keep their turn behind a key.
@@ -144,7 +145,7 @@ func (p lanePlace) count(s states) int64 {
 
 func (p lanePlace) wants(sel selection) filter {
 	wall := p.q.options.Clock.Now()
-	return func(m *message.Message) bool { return sel.states.covers(m, wall) && sel.wants.passes(m) }
+	return func(m *message.Message) bool { return sel.states.covers(m, wall) && sel.wants.Passes(m) }
 }
 
 // list returns copies of the n oldest selected messages that wait behind others of their key.
@@ -169,8 +170,8 @@ func (q *contents) dropOldest(n int) int {
 		slices.SortStableFunc(dropped, message.ByAge)
 		dropped = q.takeListed(dropped[:min(n, len(dropped))], isWaiting)
 	case !q.hasJournal() && q.quarantine == nil && !invariants.Listening(): // a full queue does this for each publish, so it copies nothing
-		n = min(n, q.memory.count)
-		q.memory.drop(n)
+		n = min(n, q.memory.Len())
+		q.memory.Drop(n)
 		return n
 	default:
 		dropped = q.take(selection{states: isWaiting, limit: n})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // A message that crashes its worker costs all others in that worker's hands an attempt too, and they come back together.
@@ -24,7 +25,7 @@ import (
 // quarantine holds the suspects of a channel. A channel has one only while there are some. Channel.mu guards it.
 type quarantine struct {
 	suspects                map[message.ID]int // the largest group for each, until its trial begins
-	own, relayed            memoryQueue        // those whose turn has come
+	own, relayed            memqueue.FIFO      // those whose turn has come
 	reserved                *Subscription      // gets no other messages
 	localTrial, remoteTrial trial              // with the reserved consumer, and with another node
 	lastGroup               int                // own suspects in the last trial, or 0 after a failure
@@ -133,7 +134,7 @@ func (z *quarantine) waiting() int {
 	if z == nil {
 		return 0
 	}
-	return z.own.count
+	return z.own.Len()
 }
 
 // admit holds a message back if it is suspected of crashing consumers, until its trial. It reports whether it did.
@@ -143,23 +144,23 @@ func (z *quarantine) admit(m *message.Message) bool {
 		return false
 	case m.Origin == message.FromRelay:
 		delete(z.suspects, m.ID) // the node that owns the message marks it as a suspect each time it relays it
-		z.relayed.push([]message.Message{*m}, nil)
+		z.relayed.Push([]message.Message{*m}, nil)
 	default:
-		z.own.push([]message.Message{*m}, nil)
+		z.own.Push([]message.Message{*m}, nil)
 	}
 	return true
 }
 
 // next returns the queue from which a suspected poison message may be delivered now, or nil. This node's own are
 // delivered by one node at a time, because a worker may have a connection to each.
-func (z *quarantine) next(c *Channel) *memoryQueue {
+func (z *quarantine) next(c *Channel) *memqueue.FIFO {
 	switch _, now := c.contents.clock(); {
 	case c.pausedOrExiting() || z.localTrial.isFull():
 	case now < z.notBefore: // a worker may just have crashed, and its other connections have yet to end
 		c.contents.alarm.set(now, z.notBefore)
-	case z.relayed.count > 0 && !z.localTrial.isRunning():
+	case z.relayed.Len() > 0 && !z.localTrial.isRunning():
 		return &z.relayed
-	case z.own.count > 0 && !z.remoteTrial.isFull() && c.allowance() > 0:
+	case z.own.Len() > 0 && !z.remoteTrial.isFull() && c.allowance() > 0:
 		return &z.own
 	}
 	return nil
@@ -171,7 +172,7 @@ func (z *quarantine) needsRelay(c *Channel) bool {
 }
 
 // mayTake reports whether it is the turn of s to take suspects from a queue, which is the result of next.
-func (z *quarantine) mayTake(s *Subscription, from *memoryQueue) bool {
+func (z *quarantine) mayTake(s *Subscription, from *memqueue.FIFO) bool {
 	switch {
 	case from == nil || s.readyCount <= s.unanswered():
 		return false
@@ -186,7 +187,7 @@ func (z *quarantine) mayTake(s *Subscription, from *memoryQueue) bool {
 }
 
 // groupSize returns how many of the first suspects in a queue may be tried together by s.
-func (z *quarantine) groupSize(s *Subscription, from *memoryQueue) (n int) {
+func (z *quarantine) groupSize(s *Subscription, from *memqueue.FIFO) (n int) {
 	if from == &z.relayed {
 		return 1
 	}
@@ -194,7 +195,7 @@ func (z *quarantine) groupSize(s *Subscription, from *memoryQueue) (n int) {
 	if s.zone != remote { // another node may ask for a group in parts
 		limit = min(limit, s.readyCount)
 	}
-	for m := range from.all {
+	for m := range from.All {
 		if limit = min(limit, z.suspects[m.ID]); n >= limit {
 			break
 		}
@@ -219,7 +220,7 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 	} else {
 		n = min(n, c.allowance())
 	}
-	into = from.take(into, n, takeBytes)
+	into = from.Take(into, n, takeBytes)
 	taken := message.IDs(into[before:])
 	for _, id := range taken {
 		delete(z.suspects, id)
@@ -254,13 +255,13 @@ func (z *quarantine) advance(c *Channel) {
 	} else {
 		z.reserve(z.leastBusy(c))
 	}
-	if z.relayed.count > 0 {
+	if z.relayed.Len() > 0 {
 		z.touchOrReturnRelayed(c)
 	}
 	if s := z.reserved; s != nil && z.mayTake(s, z.next(c)) {
 		s.consumer.Wake()
 	}
-	if len(z.suspects)+z.own.count == 0 && z.reserved == nil && !z.remoteTrial.isRunning() {
+	if len(z.suspects)+z.own.Len() == 0 && z.reserved == nil && !z.remoteTrial.isRunning() {
 		c.contents.quarantine = nil
 	}
 }
@@ -269,11 +270,11 @@ func (z *quarantine) advance(c *Channel) {
 // messages in flight. Consumers that have let such a message time out come last, and while mayTry bars them they are
 // picked only if a relayed message waits.
 func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
-	if z.own.count+z.relayed.count == 0 || c.pausedOrExiting() {
+	if z.own.Len()+z.relayed.Len() == 0 || c.pausedOrExiting() {
 		return nil
 	}
 	isReady := func(s *Subscription) bool {
-		return s.isConnected() && s.readyCount > 0 && (z.relayed.count > 0 || s.mayTry())
+		return s.isConnected() && s.readyCount > 0 && (z.relayed.Len() > 0 || s.mayTry())
 	}
 	isBetter := func(s *Subscription) bool {
 		return best == nil || cmp.Or(cmp.Compare(s.barredTo, best.barredTo), s.unanswered()-best.unanswered()) < 0
@@ -313,7 +314,7 @@ func (z *quarantine) touchOrReturnRelayed(c *Channel) {
 	_, now := c.contents.clock()
 	if now >= z.touchAt {
 		z.touchAt = now + touchPeriod
-		for m := range z.relayed.all {
+		for m := range z.relayed.All {
 			c.answerRelay(m, Touched, 0)
 		}
 	}
@@ -323,7 +324,7 @@ func (z *quarantine) touchOrReturnRelayed(c *Channel) {
 // giveUpRelayed removes relayed messages from the quarantine, and reports the outcome to the nodes that own them.
 func (z *quarantine) giveUpRelayed(c *Channel, outcome Outcome, which filter) {
 	const noDelay = 0
-	for _, m := range z.relayed.extract(math.MaxInt, which) {
+	for _, m := range z.relayed.Extract(math.MaxInt, which) {
 		c.recovery.remember(&m, outcome, noDelay)
 		c.answerRelay(&m, outcome, noDelay)
 	}

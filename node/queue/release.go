@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"container/heap"
 	"math"
 	"slices"
 
@@ -105,16 +104,16 @@ func (q *contents) releaseLoaded(wants filter) (n int) {
 	defer q.unlockAndWake()
 	_, now := q.clock()
 	var m message.Message
-	for i := range q.deferred.heap {
-		m = q.deferred.heap[i]
+	for i := range q.deferred.Len() {
+		m = *q.deferred.At(i)
 		m.Due += q.clockDiff
 		if wants(&m) {
 			q.recordRelease(m)
-			q.deferred.heap[i].Due = now
+			q.deferred.At(i).Due = now
 			n++
 		}
 	}
-	heap.Init(&q.deferred.heap)
+	q.deferred.Reorder()
 	for _, m := range q.order.Release(wants) {
 		q.recordRelease(m)
 		n++

@@ -48,5 +48,5 @@ func (t *Topic) MemoryBytes() int64 {
 func (q *contents) memoryBytes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.memory.bytes
+	return q.memory.Bytes()
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 // readBudget is how many more bytes the scanners that share it may read from disk. Each ends once that is spent.
@@ -23,7 +24,7 @@ func scanWanted(next Scanner, wants filter, n int, budget *readBudget) Scanner {
 			}
 			budget.spend(batch)
 			if wants != nil {
-				batch, _ = split(batch, wants)
+				batch, _ = memqueue.Split(batch, wants)
 			}
 			batch = batch[:min(n, len(batch))]
 			n -= len(batch)
@@ -84,7 +85,7 @@ func withBodies(stores []store, batch []message.Message) ([]message.Message, err
 	batch = slices.Clone(batch)
 	for _, s := range stores {
 		isWanted := func(m *message.Message) bool { return m.Origin == s.origin && m.LacksBody() }
-		wanted, _ := split(batch, isWanted)
+		wanted, _ := memqueue.Split(batch, isWanted)
 		if len(wanted) == 0 {
 			continue
 		}

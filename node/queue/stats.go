@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/latency"
 )
 
 // SubscriptionStats are a consumer's counters at one moment.
@@ -67,7 +68,7 @@ func (t *Topic) stats(only string) api.Topic {
 	if r.sink == nil {
 		s.Volatile = t.queue.inMemory.Load()
 	}
-	latencies := make([]*latency, len(r.channels))
+	latencies := make([]*latency.Window, len(r.channels))
 	for i, c := range r.channels {
 		latencies[i] = c.latency
 		if only == "" || only == c.name {
@@ -75,11 +76,11 @@ func (t *Topic) stats(only string) api.Topic {
 			if r.sink == nil {
 				s.Volatile += c.contents.volatile()
 			}
-			one.Latency = mergeLatency(latencies[i : i+1])
+			one.Latency = latency.Merge(latencies[i : i+1])
 			s.Channels = append(s.Channels, one)
 		}
 	}
-	s.Latency = mergeLatency(latencies) // of all channels, whichever are shown
+	s.Latency = latency.Merge(latencies) // of all channels, whichever are shown
 	return s
 }
 
@@ -98,7 +99,7 @@ func (c *Channel) stats() api.Channel {
 	s := api.Channel{
 		Name:             c.name,
 		Depth:            depth,
-		BackendDepth:     depth - int64(q.memory.count+q.quarantine.waiting()),
+		BackendDepth:     depth - int64(q.memory.Len()+q.quarantine.waiting()),
 		InFlight:         q.count(allInFlight),
 		Deferred:         q.count(allDeferred),
 		MessageCount:     int64(q.received()),
@@ -153,8 +154,8 @@ func replicatedIn(b Backlog) int64 {
 // oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if none
 // waits. q.mu is held.
 func (q *contents) oldestWaiting() int64 {
-	oldest := message.Earlier(q.memory.oldest(), q.order.Oldest())
-	oldest = message.Earlier(oldest, q.quarantined().memory.oldest())
+	oldest := message.Earlier(q.memory.Oldest(), q.order.Oldest())
+	oldest = message.Earlier(oldest, q.quarantined().memory.Oldest())
 	for _, s := range q.stores {
 		if s.Count().Waiting > 0 { // and not only deferred ones
 			oldest = message.Earlier(oldest, s.OldestTime())
@@ -240,7 +241,7 @@ func (t *Topic) statsHash() uint64 {
 		hash = mixHash(hash, [...]int{p.Replicas, int(p.Durability), int(p.HomeSafety), len(r.streams)})
 	}
 	for _, c := range r.channels {
-		if c.latency.hasSamples() {
+		if c.latency.HasSamples() {
 			return alwaysMoved
 		}
 		hash = c.statsHash(hash)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -179,4 +180,39 @@ func TestLostMessagesAreCounted(t *testing.T) {
 			t.Errorf("the channel has %+v", got)
 		}
 	})
+}
+
+func percentile(quantile, value float64) api.Percentile {
+	return api.Percentile{Quantile: quantile, Value: value}
+}
+
+func wantLatency(t *testing.T, got api.Latency, count int, percentiles ...api.Percentile) {
+	t.Helper()
+	if got.Count != count || !slices.Equal(got.Percentiles, percentiles) {
+		t.Errorf("got %+v, want %d samples, %v", got, count, percentiles)
+	}
+}
+
+func TestLatencyInStats(t *testing.T) {
+	o := testOptions(t)
+	o.LatencyPercentiles, o.LatencyWindow = []float64{1, 0.5}, time.Hour
+	topic := testTopic(t, o)
+	wantLatency(t, topic.stats("").Latency, 0)
+	c := channelOf(t, topic, "c")
+	channelOf(t, topic, "d")
+	wantLatency(t, topic.stats("").Latency, 0, percentile(1, 0), percentile(0.5, 0))
+	batch := bodies(0, "x")
+	batch[0].Timestamp = time.Now().Add(-time.Minute).UnixNano()
+	if err := topic.Put(batch); err != nil {
+		t.Fatal(err)
+	}
+	s, _ := subscribe(t, c, 1, Terms{})
+	s.Finish(message.IDs(take(s)), noFailure(t))
+	stats := topic.stats("c")
+	for _, l := range []api.Latency{stats.Latency, stats.Channels[0].Latency} {
+		if l.Count != 1 || l.Percentiles[0].Value < float64(time.Minute) || l.Percentiles[0].Value > float64(time.Hour) {
+			t.Errorf("got %+v", l)
+		}
+	}
+	wantLatency(t, topic.stats("d").Channels[0].Latency, 0, percentile(1, 0), percentile(0.5, 0))
 }

@@ -51,7 +51,7 @@ func (b *Broker) Save() error {
 // save writes the messages that wait in the topic's memory to disk, at the beginning of a stop.
 func (q *topicQueue) save() error {
 	q.mu.Lock()
-	return q.unlockAndSave(q.take(everything), q.memory.pushFront)
+	return q.unlockAndSave(q.take(everything), q.memory.PushFront)
 }
 
 // save writes the channel's messages that are only in memory to disk, at the beginning of a stop.

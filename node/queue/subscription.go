@@ -155,14 +155,14 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		}
 		if supply.Relayed > 0 && s.zone != remote { // relayed messages go first, because their timeout is running
 			s.borrow()
-			into = c.inlet.arrived.take(into, n, takeBytes)
+			into = c.inlet.arrived.Take(into, n, takeBytes)
 			s.introduce(into[roundStart:])
 			c.dealer.Fetched(&s.taker, len(into)-roundStart)
 			into = s.markInFlight(into, roundStart)
 		} else {
-			bytesBefore := q.memory.bytes
-			into = q.memory.take(into, min(n, supply.Own), takeBytes)
-			size += int(bytesBefore - q.memory.bytes)
+			bytesBefore := q.memory.Bytes()
+			into = q.memory.Take(into, min(n, supply.Own), takeBytes)
+			size += int(bytesBefore - q.memory.Bytes())
 			c.dealer.Fetched(&s.taker, len(into)-roundStart)
 			into = s.markInFlight(into, roundStart)
 			c.throttle.spend(len(into) - roundStart)
@@ -289,8 +289,8 @@ func (c *Channel) deferDuplicate(id message.ID, m message.Message, now int64) {
 	}
 	m.Attempts-- // markInFlight has counted a delivery that does not happen
 	m.Due = deadline
-	q.deferred.push(m)
-	q.alarm.set(now, q.deferred.earliest())
+	q.deferred.Push(m)
+	q.alarm.set(now, q.deferred.Earliest())
 }
 
 // delivery returns the delivery of a message that is in flight to this consumer, and its slot.
@@ -336,7 +336,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		// A FIN skips endDelivery, which would copy the message only to drop it.
 		c.counts.finishes += uint64(countIfOwn(&f.message))
 		if c.latency != nil {
-			c.latency.add(wall - f.message.Timestamp)
+			c.latency.Add(wall - f.message.Timestamp)
 		}
 		if f.message.StoredElsewhere() { // its journal or its owner needs the answer
 			s.remember(&f.message, Finished, 0)

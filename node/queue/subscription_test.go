@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/latency"
 )
 
 func TestConsumerIsWokenForNewMessages(t *testing.T) {
@@ -432,7 +433,7 @@ func TestFinishMeasuresLatency(t *testing.T) {
 		s.Finish([]message.ID{2, 99}, func(int, error) {})
 		time.Sleep(3 * time.Second)
 		s.Finish([]message.ID{1}, noFailure(t))
-		l := mergeLatency([]*latency{c.latency})
+		l := latency.Merge([]*latency.Window{c.latency})
 		if l.Count != 2 || l.Percentiles[0].Value != 3e9 {
 			t.Errorf("latency is %+v", l)
 		}

@@ -131,7 +131,7 @@ func (t *throttle) use() limits.Use {
 	if c.pausedOrExiting() {
 		return u
 	}
-	u.Waiting = q.memory.count + q.quarantine.waiting()
+	u.Waiting = q.memory.Len() + q.quarantine.waiting()
 	if !q.hasKeys() { // with keys, stored messages may be blocked
 		u.Waiting += int(q.available())
 	}
@@ -209,14 +209,14 @@ func (t *throttle) countStrays() int {
 }
 
 // hasWaiting reports whether the channel has messages that are due. q.mu is held.
-func (q *contents) hasWaiting() bool { return q.memory.count > 0 || q.count(allWaiting) > 0 }
+func (q *contents) hasWaiting() bool { return q.memory.Len() > 0 || q.count(allWaiting) > 0 }
 
 // deliverable reports whether the channel has a local message to hand out: a waiting one that max-rate and
 // max-in-flight allow, or a suspected poison message that must go to another node. c.mu is held.
 func (c *Channel) deliverable() bool {
 	q := &c.contents
 	// With keys, only memory counts: such a channel reads ahead by itself, and stored messages may be blocked.
-	waits := q.memory.count > 0 || (!q.hasKeys() && q.available() > 0 && !c.intake.waits)
+	waits := q.memory.Len() > 0 || (!q.hasKeys() && q.available() > 0 && !c.intake.waits)
 	return (waits && c.allowance() > 0) || q.quarantine.needsRelay(c)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -204,7 +205,7 @@ func (t *Topic) prepare(r *route, sink Stream, batch []message.Message, req *req
 		}
 	}
 	if req.hasIDs() && sink != nil && r.policy != nil { // fields work only in a journal
-		t.fields.absences.note(r.policy, batch)
+		t.fields.absences.Inspect(r.policy, batch)
 	}
 	t.lowerSurplus()
 	return t.fillHeaders(batch, req.from), nil
@@ -246,7 +247,7 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 		bytes = bodyBytes(batch) // without the duplicates
 	} else if r.open && t.queue.isEmpty() && !t.needsTopicQueue(r, &req) {
 		if len(r.takers) > 1 && !deferred { // deferred messages go to each channel's own heap
-			out.blocks = share(batch, len(r.takers))
+			out.blocks = memqueue.Share(batch, len(r.takers))
 		}
 		for _, c := range r.takers {
 			if seeded.Sometimes(seeded.SkipChannel, 2) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
@@ -122,7 +123,7 @@ func TestDeferredMessagesAmongOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		topic := testTopic(t, testOptions(t))
 		channels := []*Channel{channelOf(t, topic, "a"), channelOf(t, topic, "b")}
-		batch := make([]message.Message, 3*minSharedBatch)
+		batch := make([]message.Message, 3*memqueue.MinSharedBatch)
 		var atOnce []string
 		for i := range batch {
 			if batch[i].Body = strconv.Itoa(i); i%3 == 1 {
@@ -135,8 +136,8 @@ func TestDeferredMessagesAmongOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, c := range channels {
-			if n := c.stats().Deferred; n != minSharedBatch {
-				t.Errorf("%d messages are deferred, want %d", n, minSharedBatch)
+			if n := c.stats().Deferred; n != memqueue.MinSharedBatch {
+				t.Errorf("%d messages are deferred, want %d", n, memqueue.MinSharedBatch)
 			}
 			wantBodies(t, drain(t, c), atOnce...)
 		}
@@ -410,7 +411,7 @@ func TestOrderWhileTopicQueueIsCopied(t *testing.T) {
 	}
 	for _, c := range []*Channel{a, b} {
 		var texts []string
-		for _, m := range c.contents.memory.take(nil, math.MaxInt, math.MaxInt) {
+		for _, m := range c.contents.memory.Take(nil, math.MaxInt, math.MaxInt) {
 			texts = append(texts, m.Body)
 		}
 		wantBodies(t, texts, numberedBodies(1, 6000)...)

@@ -48,7 +48,7 @@ func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
 // storeCountAndUnlock updates the count of messages in memory that depth and isEmpty read without the lock, and
 // unlocks.
 func (q *topicQueue) storeCountAndUnlock() {
-	q.inMemory.Store(int64(q.memory.count + len(q.batch) + int(q.saving)))
+	q.inMemory.Store(int64(q.memory.Len() + len(q.batch) + int(q.saving)))
 	q.charge()
 	q.mu.Unlock()
 }
@@ -145,7 +145,7 @@ func (q *topicQueue) next(n int) (err error) {
 		return nil
 	}
 	q.mu.Lock()
-	q.batch, q.reached = q.memory.take(q.batch, n, math.MaxInt), false
+	q.batch, q.reached = q.memory.Take(q.batch, n, math.MaxInt), false
 	q.wasInMemory = len(q.batch) > 0
 	q.unlockAndWake()
 	if len(q.batch) > 0 || q.disk.Available() == 0 {
@@ -197,7 +197,7 @@ func (q *topicQueue) finishCopy() {
 	}
 	q.mu.Lock()
 	if !q.reached {
-		q.memory.pushFront(q.batch)
+		q.memory.PushFront(q.batch)
 	}
 	q.batch, q.missing = nil, nil
 	q.unlockAndWake()

@@ -67,10 +67,10 @@ func (b *Broker) selectionOf(w Withdrawal) selection {
 		}
 	}
 	if w.Back {
-		sel.wants = sel.wants.and(b.canSendBack)
+		sel.wants = sel.wants.And(b.canSendBack)
 	}
 	if w.Spares != nil {
-		sel.wants = sel.wants.and(func(m *message.Message) bool {
+		sel.wants = sel.wants.And(func(m *message.Message) bool {
 			l, known := b.LetterAt(m.ID, m.Timestamp)
 			return !known || !w.Spares(l.Topic, l.Channel)
 		})

@@ -1,4 +1,5 @@
-package queue
+// Package latency estimates the end-to-end latency of channels, for /stats.
+package latency
 
 import (
 	"sync"
@@ -9,12 +10,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// latencyEpsilon is the error of the estimated quantiles.
-const latencyEpsilon = 0.01
+// epsilon is the error of the estimated quantiles.
+const epsilon = 0.01
 
-// latency estimates quantiles of the time from publish to FIN over a window. The window has two halves; the older one is
-// dropped when the newer one is full, at the next sample or query and not by a timer. A nil latency measures nothing.
-type latency struct {
+// Window estimates quantiles of the time from publish to FIN over a window. The window has two halves; the older one is
+// dropped when the newer one is full, at the next sample or query and not by a timer. A nil Window measures nothing.
+type Window struct {
 	quantiles []float64
 	half      time.Duration
 
@@ -24,34 +25,34 @@ type latency struct {
 	started time.Time // of the newer half
 }
 
-// newLatency returns nil unless there is something to measure.
-func newLatency(o *Options) *latency {
-	if len(o.LatencyPercentiles) == 0 {
+// New returns nil unless there is something to measure.
+func New(quantiles []float64, window time.Duration) *Window {
+	if len(quantiles) == 0 {
 		return nil
 	}
-	l := &latency{quantiles: o.LatencyPercentiles, half: o.LatencyWindow / 2, started: time.Now()}
+	l := &Window{quantiles: quantiles, half: window / 2, started: time.Now()}
 	l.newer, l.older = l.stream(), l.stream()
 	return l
 }
 
-func (l *latency) stream() *quantile.Stream {
+func (l *Window) stream() *quantile.Stream {
 	targets := make(map[float64]float64, len(l.quantiles))
 	for _, q := range l.quantiles {
-		targets[q] = latencyEpsilon
+		targets[q] = epsilon
 	}
 	return quantile.NewTargeted(targets)
 }
 
-// add takes one sample, in nanoseconds.
-func (l *latency) add(ns int64) {
+// Add takes one sample, in nanoseconds.
+func (l *Window) Add(ns int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expire()
 	l.newer.Insert(float64(ns))
 }
 
-// hasSamples reports whether there are samples in the window.
-func (l *latency) hasSamples() bool {
+// HasSamples reports whether there are samples in the window.
+func (l *Window) HasSamples() bool {
 	if l == nil {
 		return false
 	}
@@ -62,7 +63,7 @@ func (l *latency) hasSamples() bool {
 }
 
 // expire drops the samples that have left the window.
-func (l *latency) expire() {
+func (l *Window) expire() {
 	if l.half <= 0 {
 		return
 	}
@@ -74,8 +75,8 @@ func (l *latency) expire() {
 	}
 }
 
-// mergeLatency returns the quantiles of several channels together, or nothing where nothing is measured.
-func mergeLatency(all []*latency) api.Latency {
+// Merge returns the quantiles of several channels together, or nothing where nothing is measured.
+func Merge(all []*Window) api.Latency {
 	if len(all) == 0 || all[0] == nil { // the channels of a node all have the same options
 		return api.Latency{}
 	}
@@ -91,7 +92,7 @@ func mergeLatency(all []*latency) api.Latency {
 }
 
 // addTo adds the samples of the window to a stream.
-func (l *latency) addTo(into *quantile.Stream) {
+func (l *Window) addTo(into *quantile.Stream) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expire()

@@ -1,4 +1,6 @@
-package queue
+// Package memqueue holds messages in memory: those that wait in a FIFO, and those that are not due
+// in a heap. It takes no locks, so the caller's lock guards each queue.
+package memqueue
 
 import (
 	"math"
@@ -8,47 +10,64 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// memoryQueue is a first-in first-out queue of messages. They are stored by value in blocks that come from a pool and go back
-// to it as they are read, so a queue in steady state allocates nothing and an empty one holds nothing. Its owner guards it.
-type memoryQueue struct {
+// FIFO is a first-in first-out queue of messages. They are stored by value in blocks that come from a pool and go back
+// to it as they are read, so a queue in steady state allocates nothing and an empty one holds nothing.
+type FIFO struct {
 	head, tail *chunk // read at head.read, write at tail.filled; both nil when empty
 	count      int
 	bytes      int64  // of bodies
 	released   uint64 // chunks that have left the queue, or more
 }
 
-// bookmark is a chunk of a memoryQueue, for a reader that lets go of the lock. The zero value is the front.
-type bookmark struct {
+// Len counts the messages.
+func (m *FIFO) Len() int { return m.count }
+
+// Bytes returns the total size of their bodies.
+func (m *FIFO) Bytes() int64 { return m.bytes }
+
+// Bookmark is a chunk of a FIFO, for a reader that lets go of the lock. The zero value is the front.
+type Bookmark struct {
 	chunk  *chunk
 	number uint64 // the chunk is in the queue as long as no more than this many were released
 }
 
-// resume returns where a reader continues after it has let go of the lock: at b, or at the front if b was consumed
+// Resume returns where a reader continues after it has let go of the lock: at b, or at the front if b was consumed
 // meanwhile.
-func (m *memoryQueue) resume(b bookmark) bookmark {
+func (m *FIFO) Resume(b Bookmark) Bookmark {
 	if b.chunk == nil || b.number < m.released {
-		return bookmark{m.head, m.released}
+		return Bookmark{m.head, m.released}
 	}
 	return b
 }
 
-// takeAll empties the queue at once, and returns what it was.
-func (m *memoryQueue) takeAll() memoryQueue {
+// AtEnd reports whether a bookmark from Resume or Next is beyond the last message.
+func (b Bookmark) AtEnd() bool { return b.chunk == nil }
+
+// Messages returns the waiting messages of the bookmark's chunk. They are valid until the queue changes.
+func (b Bookmark) Messages() []message.Message {
+	return b.chunk.block.messages[b.chunk.read:b.chunk.filled]
+}
+
+// Next returns the bookmark of the following chunk.
+func (b Bookmark) Next() Bookmark { return Bookmark{b.chunk.next, b.number + 1} }
+
+// TakeAll empties the queue at once, and returns what it was.
+func (m *FIFO) TakeAll() FIFO {
 	all := *m
 	maxChunks := uint64(all.count) // counting them all as released sends readers with a bookmark back to the front
-	*m = memoryQueue{released: all.released + maxChunks}
+	*m = FIFO{released: all.released + maxChunks}
 	return all
 }
 
 // chunk is one queue's view of a block.
 type chunk struct {
 	next         *chunk
-	block        *block
+	block        *Block
 	read, filled int
 	shared       bool
 }
 
-// block holds 64 messages: 3 KB, so that the many queues with a message or two stay small.
+// Block holds 64 messages: 3 KB, so that the many queues with a message or two stay small.
 //
 // A batch for several channels is stored once, in blocks that all of them read; a channel adds no more than a chunk for each
 // block, and the last one to have read a block returns it to the pool.
@@ -56,40 +75,40 @@ type chunk struct {
 // This replaces a copy for each channel, of 48 bytes a message, most of whose cost is memory that is touched for the first
 // time where channels are not read at once. MPUB of 200 to 8 channels took 4.0 us of CPU a message and takes 1.9, as to one
 // channel, and half the memory (nsqmesh bench fanout; BenchmarkTopicPut has the part without a network).
-type block struct {
+type Block struct {
 	messages [64]message.Message
 
 	// Only for shared blocks.
 	holders atomic.Int32 // queues that still have to read from it
 	used    int
-	next    *block // of the same batch
+	next    *Block // of the same batch
 }
 
-// minSharedBatch is the smallest batch that is shared. Smaller ones would leave most of their blocks empty.
-const minSharedBatch = 16
+// MinSharedBatch is the smallest batch that is shared. Smaller ones would leave most of their blocks empty.
+const MinSharedBatch = 16
 
 var (
 	// A chunk of its own block comes with it, in one allocation.
 	chunks = sync.Pool{New: func() any {
 		c := new(struct {
 			chunk
-			own block
+			own Block
 		})
 		c.block = &c.own
 		return &c.chunk
 	}}
-	sharedBlocks = sync.Pool{New: func() any { return new(block) }}
+	sharedBlocks = sync.Pool{New: func() any { return new(Block) }}
 	sharedChunks = sync.Pool{New: func() any { return new(chunk) }}
 )
 
-// share copies a batch into blocks for a number of queues and returns the first. It returns nil where that does not pay.
-func share(batch []message.Message, queues int) *block {
-	if len(batch) < minSharedBatch {
+// Share copies a batch into blocks for a number of queues and returns the first. It returns nil where that does not pay.
+func Share(batch []message.Message, queues int) *Block {
+	if len(batch) < MinSharedBatch {
 		return nil
 	}
-	var first *block
+	var first *Block
 	for at := &first; len(batch) > 0; {
-		b := sharedBlocks.Get().(*block)
+		b := sharedBlocks.Get().(*Block)
 		b.holders.Store(int32(queues))
 		b.used = copy(b.messages[:], batch)
 		batch = batch[b.used:]
@@ -99,7 +118,7 @@ func share(batch []message.Message, queues int) *block {
 }
 
 // release drops one queue's reference to a shared block. The last one returns the block to its pool.
-func (b *block) release() {
+func (b *Block) release() {
 	if b.holders.Add(-1) == 0 {
 		clear(b.messages[:b.used])
 		b.used, b.next = 0, nil
@@ -107,8 +126,8 @@ func (b *block) release() {
 	}
 }
 
-// releaseAll releases this block and those that follow.
-func (b *block) releaseAll() {
+// ReleaseAll releases this block and those that follow.
+func (b *Block) ReleaseAll() {
 	for b != nil {
 		next := b.next // read first: once released, b may be reused
 		b.release()
@@ -116,10 +135,10 @@ func (b *block) releaseAll() {
 	}
 }
 
-// push appends a batch. With a nil shared, it copies the messages into blocks of its own. Otherwise shared is a chain
+// Push appends a batch. With a nil shared, it copies the messages into blocks of its own. Otherwise shared is a chain
 // of blocks that several channels read, and that begins with the same messages: the queue then links to those blocks,
 // and releases the ones beyond the batch.
-func (m *memoryQueue) push(batch []message.Message, shared *block) {
+func (m *FIFO) Push(batch []message.Message, shared *Block) {
 	m.count += len(batch)
 	for i := range batch {
 		m.bytes += int64(len(batch[i].Body))
@@ -147,20 +166,20 @@ func (m *memoryQueue) push(batch []message.Message, shared *block) {
 		c.filled += n
 		batch = batch[n:]
 	}
-	shared.releaseAll()
+	shared.ReleaseAll()
 }
 
-// pushFront puts back a batch that was taken, and sends readers with a bookmark back to the front.
-func (m *memoryQueue) pushFront(batch []message.Message) {
-	m.released += uint64(m.count) // as in takeAll
-	m.prepend(batch)
+// PushFront puts back a batch that was taken, and sends readers with a bookmark back to the front.
+func (m *FIFO) PushFront(batch []message.Message) {
+	m.released += uint64(m.count) // as in TakeAll
+	m.Prepend(batch)
 }
 
-// prepend is like pushFront, but lets readers go on, so that frequent calls cannot starve a search.
-func (m *memoryQueue) prepend(batch []message.Message) {
+// Prepend is like PushFront, but lets readers go on, so that frequent calls cannot starve a search.
+func (m *FIFO) Prepend(batch []message.Message) {
 	later := *m
-	*m = memoryQueue{released: later.released}
-	m.push(batch, nil)
+	*m = FIFO{released: later.released}
+	m.Push(batch, nil)
 	if m.tail == nil {
 		m.head = later.head
 	} else {
@@ -172,9 +191,9 @@ func (m *memoryQueue) prepend(batch []message.Message) {
 	m.count, m.bytes = m.count+later.count, m.bytes+later.bytes
 }
 
-// take moves up to n messages from the front to the end of into, and no more than maxBytes of bodies, except for a first
+// Take moves up to n messages from the front to the end of into, and no more than maxBytes of bodies, except for a first
 // message that is larger alone.
-func (m *memoryQueue) take(into []message.Message, n, maxBytes int) []message.Message {
+func (m *FIFO) Take(into []message.Message, n, maxBytes int) []message.Message {
 	space := maxBytes
 	for n = min(n, m.count); n > 0; {
 		c := m.head
@@ -198,7 +217,7 @@ func (m *memoryQueue) take(into []message.Message, n, maxBytes int) []message.Me
 
 // remove discards the messages that were just read from the first chunk, starting at index from, and recycles the chunk
 // once it is fully read. A shared block keeps its messages for the other queues. The caller updates m.bytes.
-func (m *memoryQueue) remove(from int) {
+func (m *FIFO) remove(from int) {
 	c := m.head
 	m.count -= c.read - from
 	if !c.shared {
@@ -221,8 +240,8 @@ func (m *memoryQueue) remove(from int) {
 	sharedChunks.Put(c)
 }
 
-// drop removes up to n messages from the front.
-func (m *memoryQueue) drop(n int) {
+// Drop removes up to n messages from the front.
+func (m *FIFO) Drop(n int) {
 	for n = min(n, m.count); n > 0; {
 		c := m.head
 		from := c.read
@@ -235,14 +254,14 @@ func (m *memoryQueue) drop(n int) {
 	}
 }
 
-// extract removes the first n messages that are wanted, and returns them.
-func (m *memoryQueue) extract(n int, wants filter) (taken []message.Message) {
+// Extract removes the first n messages that are wanted, and returns them.
+func (m *FIFO) Extract(n int, wants Filter) (taken []message.Message) {
 	if wants == nil {
-		return m.take(nil, n, math.MaxInt)
+		return m.Take(nil, n, math.MaxInt)
 	}
 	var skipped []message.Message
 	keep := 0 // how many skipped messages come before the last wanted one, and so must be put back
-	for one := range m.all {
+	for one := range m.All {
 		if len(taken) == n {
 			break
 		}
@@ -252,26 +271,15 @@ func (m *memoryQueue) extract(n int, wants filter) (taken []message.Message) {
 			skipped = append(skipped, *one)
 		}
 	}
-	m.drop(len(taken) + keep)
+	m.Drop(len(taken) + keep)
 	if keep > 0 {
-		m.pushFront(skipped[:keep])
+		m.PushFront(skipped[:keep])
 	}
 	return taken
 }
 
-func split(batch []message.Message, wants func(*message.Message) bool) (wanted, rest []message.Message) {
-	for i := range batch {
-		if wants(&batch[i]) {
-			wanted = append(wanted, batch[i])
-		} else {
-			rest = append(rest, batch[i])
-		}
-	}
-	return wanted, rest
-}
-
-// all yields pointers to the messages, in order.
-func (m *memoryQueue) all(yield func(*message.Message) bool) {
+// All yields pointers to the messages, in order.
+func (m *FIFO) All(yield func(*message.Message) bool) {
 	for c := m.head; c != nil; c = c.next {
 		for i := c.read; i < c.filled; i++ {
 			if !yield(&c.block.messages[i]) {
@@ -281,10 +289,36 @@ func (m *memoryQueue) all(yield func(*message.Message) bool) {
 	}
 }
 
-// oldest returns when the first message was published; 0 if there is none.
-func (m *memoryQueue) oldest() int64 {
+// Oldest returns when the first message was published; 0 if there is none.
+func (m *FIFO) Oldest() int64 {
 	if m.head == nil {
 		return 0
 	}
 	return m.head.block.messages[m.head.read].Timestamp
+}
+
+// Filter is a test for messages. Nil passes all.
+type Filter func(*message.Message) bool
+
+// Passes reports whether m passes the test.
+func (f Filter) Passes(m *message.Message) bool { return f == nil || f(m) }
+
+// And returns a filter that needs both tests to pass. other must not be nil.
+func (f Filter) And(other Filter) Filter {
+	if f == nil {
+		return other
+	}
+	return func(m *message.Message) bool { return f(m) && other(m) }
+}
+
+// Split copies the wanted messages of a batch, and the others, to two new slices.
+func Split(batch []message.Message, wants func(*message.Message) bool) (wanted, rest []message.Message) {
+	for i := range batch {
+		if wants(&batch[i]) {
+			wanted = append(wanted, batch[i])
+		} else {
+			rest = append(rest, batch[i])
+		}
+	}
+	return wanted, rest
 }

@@ -1,51 +1,50 @@
-package queue
+package memqueue
 
 import (
 	"cmp"
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 func TestDeferredAreOrderedByDueTime(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
-	var d deferred
+	var d Deferred
 	for id := range message.ID(5000) {
-		d.push(message.Message{ID: id, Due: int64(r.IntN(100))})
+		d.Push(message.Message{ID: id, Due: int64(r.IntN(100))})
 		if r.IntN(3) == 0 {
-			d.pop()
+			d.Pop()
 		}
 	}
 	last := message.Message{Due: -1}
 	for len(d.heap) > 0 {
-		earliest := d.earliest()
-		m := d.pop()
+		earliest := d.Earliest()
+		m := d.Pop()
 		if m.Due != earliest || sooner(&m, &last) {
 			t.Fatalf("due %d id %d after due %d id %d", m.Due, m.ID, last.Due, last.ID)
 		}
 		last = m
 	}
-	if d.earliest() != never {
+	if d.Earliest() != never {
 		t.Error("something is due with nothing deferred")
 	}
 }
 
 func TestDeferredFreeMemory(t *testing.T) {
-	var d deferred
+	var d Deferred
 	for id := range message.ID(10000) {
-		d.push(message.Message{ID: id})
+		d.Push(message.Message{ID: id})
 	}
 	for len(d.heap) > 100 {
-		d.pop()
+		d.Pop()
 	}
 	if cap(d.heap) > 1024 {
 		t.Errorf("100 messages have room for %d", cap(d.heap))
 	}
 	for len(d.heap) > 0 {
-		d.pop()
+		d.Pop()
 	}
 	if cap(d.heap) > 16 {
 		t.Errorf("an empty heap has room for %d messages, want at most 16", cap(d.heap))
@@ -55,11 +54,11 @@ func TestDeferredFreeMemory(t *testing.T) {
 func TestDeferredFirstAndRemove(t *testing.T) {
 	r := rand.New(rand.NewPCG(7, 8))
 	for range 200 {
-		var d deferred
+		var d Deferred
 		var want []message.Message
 		for id := range message.ID(r.IntN(100)) {
 			m := message.Message{ID: id, Due: int64(r.IntN(20))}
-			d.push(m)
+			d.Push(m)
 			want = append(want, m)
 		}
 		slices.SortFunc(want, func(a, b message.Message) int { return cmp.Or(cmp.Compare(a.Due, b.Due), cmp.Compare(a.ID, b.ID)) })
@@ -75,23 +74,9 @@ func TestDeferredFirstAndRemove(t *testing.T) {
 			gone = append(gone, m)
 			return true
 		})
-		d.extract(len(gone)+1, func(m *message.Message) bool { return slices.Contains(gone, *m) })
+		d.Extract(len(gone)+1, func(m *message.Message) bool { return slices.Contains(gone, *m) })
 		if got := d.first(len(want) + 1); !slices.Equal(got, want) {
 			t.Fatalf("after removing %v there are %v, want %v", gone, got, want)
 		}
-	}
-}
-
-// BenchmarkPeekDeferred measures how long ten of a million deferred messages keep the channel locked.
-func BenchmarkPeekDeferred(b *testing.B) {
-	c := testChannel(b, testOptions(b))
-	batch := make([]message.Message, 1_000_000)
-	due := time.Now().Add(time.Hour).UnixNano()
-	for i := range batch {
-		batch[i] = message.Message{ID: message.ID(i + 1), Due: due + int64(i*7919%1000003)}
-	}
-	put(b, c, batch)
-	for b.Loop() {
-		c.Peek(Deferred, 10)
 	}
 }

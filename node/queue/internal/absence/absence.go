@@ -1,4 +1,8 @@
-package queue
+// Package absence notices when no recent body of a topic has a field that its policy names.
+//
+// A misspelt field turns its setting off without an error: each publish succeeds, and nothing is
+// replaced. It is no mistake if only some bodies lack the field.
+package absence
 
 import (
 	"sync/atomic"
@@ -8,9 +12,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
-
-// A misspelt field turns its setting off without an error: each publish succeeds, and nothing is replaced. So a topic
-// notices when no recent body has a field. It is no mistake if only some bodies lack it.
 
 const (
 	minAbsences   = 3           // fewer bodies without the field may be somebody's test
@@ -24,33 +25,33 @@ func fieldsOf(p *policy.Limits) [len(fieldSettings)]*field.Field {
 	return [...]*field.Field{&p.Key, &p.Dedupe, &p.Replace}
 }
 
-// absences has an entry for each of fieldSettings. Concurrent publishers may overwrite each other's, which the next
+// Tracker has an entry for each of fieldSettings. Concurrent publishers may overwrite each other's, which the next
 // batch corrects.
-type absences [len(fieldSettings)]atomic.Pointer[absence]
+type Tracker [len(fieldSettings)]atomic.Pointer[sighting]
 
-// absence says when the bodies of clients last had a field. It is replaced, never changed.
-type absence struct {
+// sighting says when the bodies of clients last had a field. It is replaced, never changed.
+type sighting struct {
 	field         field.Field
 	found, missed time.Time
 	count         int // of the bodies that have lacked it since it was found
 }
 
-// note looks for the fields of a policy in a client's batch.
-func (all *absences) note(p *policy.Limits, batch []message.Message) {
+// Inspect looks for the fields of a policy in a client's batch.
+func (all *Tracker) Inspect(p *policy.Limits, batch []message.Message) {
 	for i, f := range fieldsOf(p) {
 		if f.IsZero() {
 			continue
 		}
 		last := all[i].Load()
 		if last == nil || last.field != *f {
-			last = &absence{field: *f}
+			last = &sighting{field: *f}
 		} else if time.Since(last.found) < recheckFields {
 			continue
 		}
 		if anyHas(batch, p, fieldSettings[i], *f) {
-			all[i].Store(&absence{field: *f, found: time.Now()})
+			all[i].Store(&sighting{field: *f, found: time.Now()})
 		} else {
-			all[i].Store(&absence{field: *f, found: last.found, missed: time.Now(), count: last.count + len(batch)})
+			all[i].Store(&sighting{field: *f, found: last.found, missed: time.Now(), count: last.count + len(batch)})
 		}
 	}
 }
@@ -69,14 +70,15 @@ func anyHas(batch []message.Message, p *policy.Limits, setting string, f field.F
 	return false
 }
 
-// read returns the fields of a policy that recent bodies have all lacked, by their settings, or nil.
-func (all *absences) read(p *policy.Limits) (missing map[string]string) {
+// Missing returns the fields of a policy that all bodies of the last period have lacked,
+// by their settings, or nil.
+func (all *Tracker) Missing(p *policy.Limits, period time.Duration) (missing map[string]string) {
 	for i, f := range fieldsOf(p) {
 		a := all[i].Load()
 		if a == nil || a.field != *f || a.count < minAbsences {
 			continue
 		}
-		if time.Since(a.missed) < incidentLasts && time.Since(a.found) >= incidentLasts {
+		if time.Since(a.missed) < period && time.Since(a.found) >= period {
 			if missing == nil {
 				missing = map[string]string{}
 			}
