@@ -143,7 +143,7 @@ func (t Twins) NoteProgress(p Progress) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.contents.monotonic()
-	for _, s := range processesOf(c).consumers[p.Process] {
+	for _, s := range c.processIndex().consumers[p.Process] {
 		s.named.hasTwin = true
 		s.noteStep(&s.named.steps, step{at: now, reach: now - progressReach*int64(p.Took)})
 	}

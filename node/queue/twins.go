@@ -39,8 +39,8 @@ type processes struct {
 	ofLender  []Process // sorted: those at the node that has offered messages last
 }
 
-// processesOf returns those of a channel, and makes them if it has none yet. c.mu is held.
-func processesOf(c *Channel) *processes {
+// processIndex returns c.processes, and allocates it on first use. c.mu is held.
+func (c *Channel) processIndex() *processes {
 	if c.processes == nil {
 		c.processes = &processes{consumers: map[Process][]*Subscription{}}
 	}
@@ -52,7 +52,7 @@ func (s *Subscription) joinProcess(name string) {
 	if name == "" {
 		return
 	}
-	all, process := processesOf(s.channel), processNamed(name)
+	all, process := s.channel.processIndex(), processNamed(name)
 	s.named = &named{process: process}
 	if all.consumers[process] == nil {
 		all.version++
@@ -113,7 +113,7 @@ func (t Twins) Set(ofLender []Process) {
 	c := t.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if all := processesOf(c); !slices.Equal(all.ofLender, ofLender) {
+	if all := c.processIndex(); !slices.Equal(all.ofLender, ofLender) {
 		all.setTwins(false)
 		all.ofLender = ofLender
 		all.setTwins(true)
