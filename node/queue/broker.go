@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
@@ -191,6 +192,12 @@ func (b *Broker) Health() error {
 		return err
 	}
 	return b.options.Journals.Err()
+}
+
+// RecentHealth is like Health, but forgets the error of a disk queue after ten seconds. It is for readiness: a node that is not ready gets
+// no publishes, so no later write would clear the error.
+func (b *Broker) RecentHealth() error {
+	return cmp.Or(b.health.ErrWithin(10*time.Second), b.options.Journals.Err())
 }
 
 // Watch returns a new Watch of the changes from now on. It must be closed.

@@ -52,12 +52,12 @@ import (
 //
 // A requeued message stays loaded if it blocks its key. Without a delay it also does so in any channel with keys, if
 // the disk refuses it, and during a move or a stop. While the node's memory is short, delayed messages wait in their stores
-// too (footprint.go).
+// too (memory_footprint.go).
 //
 // After a crash a journal delivers its unfinished messages again. Other loaded messages are lost, unless a stop has
-// saved them (stop.go). A relayed message is only ever in flight or in quarantine here, and its own node gets the answers.
+// saved them (broker_stop.go). A relayed message is only ever in flight or in quarantine here, and its own node gets the answers.
 //
-// These invariants hold whenever mu is free. invariants.go checks the second and the third.
+// These invariants hold whenever mu is free. channel_invariants.go checks the second and the third.
 //
 //   - A message is in one place, or on its way to or from a store, which writes, saving or the store's Available shows.
 //   - The loaded messages of a journal are those that it has lent, but for a batch on its way. None goes to the disk queue.

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // Enforce calls Options.Policy again for every topic and applies the result.
@@ -64,4 +67,34 @@ func (c *Channel) setPolicy(p *policy.Limits) {
 // policyUnder returns the channel's effective policy, given that of its topic.
 func (c *Channel) policyUnder(ofTopic *policy.Limits) *policy.Limits {
 	return cmp.Or(c.options.ChannelPolicy(c.topic, c.name), ofTopic)
+}
+
+// filterOut finishes a message that the channel's filter rejects, and reports whether it did. A message whose field is
+// missing or cannot be compared passes, and is counted once as unfiltered. c.policy is not nil, and c.mu is held.
+func (c *Channel) filterOut(m *message.Message) bool {
+	if c.policy.Filter.IsZero() {
+		return false
+	}
+	passes, hasField := c.policy.Filter.Passes(m.Body)
+	if !hasField && m.Attempts == 0 {
+		c.counts.unfiltered++
+	}
+	if seeded.Sometimes(seeded.FilterFieldless, 1) && !hasField {
+		passes = false
+	}
+	if !passes {
+		c.counts.lost.Filtered++
+		c.contents.trace().Report(invariants.Filtered, m.Body)
+		c.contents.answerJournal(m, Finished)
+	}
+	return !passes
+}
+
+// readSize returns how many messages to read from a store for consumers that have room for n. A filter may leave out nearly all, and
+// each would then cost a read of its own. c.mu is held.
+func (c *Channel) readSize(n int) int {
+	if n > 0 && c.policy != nil && !c.policy.Filter.IsZero() {
+		return maxWanted
+	}
+	return n
 }

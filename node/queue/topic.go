@@ -60,7 +60,7 @@ type route struct {
 	pausedBy pauseReasons // copies nothing to channels
 	exiting  bool
 	refusal  error            // of publishes; nil accepts them
-	owed     map[string]error // why each of these channels is missing; see adopt.go
+	owed     map[string]error // why each of these channels is missing; see topic_missing_channels.go
 	policy   *policy.Limits   // nil is none
 	streams  []Stream         // the topic in journals
 	sink     Stream           // the one of them that takes publishes; nil is none

@@ -1,9 +1,7 @@
 package queue
 
 import (
-	"cmp"
 	"math"
-	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/spool"
@@ -122,10 +120,4 @@ func (d *diskQueue) Oldest(n int) (Front, error) {
 		}
 		return d.Flush() // or a crash would leave two copies with one due time
 	}}, err
-}
-
-// RecentHealth is like Health, but forgets the error of a disk queue after ten seconds. It is for readiness: a node that is not ready gets
-// no publishes, so no later write would clear the error.
-func (b *Broker) RecentHealth() error {
-	return cmp.Or(b.health.ErrWithin(10*time.Second), b.options.Journals.Err())
 }

@@ -126,42 +126,6 @@ func (c *Channel) localConsumers() (all LocalConsumers) {
 	return all
 }
 
-// Return takes back messages in flight that the consumer has not tried to handle. Their deliveries
-// do not count as attempts.
-//
-// A message that no worker has seen keeps its place at the head of the queue. One that a worker
-// has given back goes to the end, or a worker that keeps refusing it would never get another.
-func (s *Subscription) Return(ids []message.ID) {
-	c, q := s.channel, &s.channel.contents
-	var seen, unseen []message.Message
-	c.mu.Lock()
-	for _, id := range ids {
-		f, slot, err := s.delivery(id)
-		if err != nil || c.exiting {
-			continue
-		}
-		s.remember(&f.message, Returned, 0)
-		c.throttle.spend(-countIfOwn(&f.message)) // refunds the delivery to the rate limit
-		if s.isReturnedByWorker(f) {
-			c.explainToRelay(&f.message, q.inFlight.failure(f, Returned))
-			seen = c.endDelivery(slot, byReturn, 0, seen)
-		} else {
-			unseen = c.endDelivery(slot, byReturn, 0, unseen)
-		}
-	}
-	s.capacityChanged()
-	q.requeueAndUnlock(append(q.putBack(unseen), seen...))
-}
-
-// isReturnedByWorker reports whether a returned message has reached a worker. Another node says so
-// with Explain, and a poll returns only messages that it could not send. c.mu is held.
-func (s *Subscription) isReturnedByWorker(f *flight) bool {
-	if s.zone == remote {
-		return s.channel.contents.inFlight.noteOf(f).why.ID != 0
-	}
-	return !s.polls
-}
-
 // TimeOut takes back messages in flight that have timed out on the node of their consumer.
 func (s *Subscription) TimeOut(ids []message.ID) {
 	s.answer(ids, ignoreLate, func(_ int, _ *flight, slot uint32, requeue []message.Message) []message.Message {

@@ -68,9 +68,4 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 	return requeue
 }
 
-// hasOneAttemptLeft reports whether a message's next delivery is its last. c.mu is held.
-func (c *Channel) hasOneAttemptLeft(m *message.Message) bool {
-	return c.policy != nil && int(m.Attempts)+1 == int(c.policy.MaxAttempts)
-}
-
 func requeuesOnDisconnect(p *policy.Limits) bool { return p != nil && p.RequeueOnDisconnect }

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -200,29 +199,6 @@ func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Mess
 	return c.endDelivery(slot, byTimeout, c.retryDelay(&f.message, 0), requeue)
 }
 
-// supersede ends the earlier delivery of a message that a relay has brought again, and reports whether id is free now.
-// Otherwise the new copy would be requeued to the relaying node, which counts an attempt each time. c.mu is held.
-func (c *Channel) supersede(id message.ID, m *message.Message) bool {
-	q := &c.contents
-	first, slot := q.inFlight.get(id)
-	if first == nil {
-		return true
-	}
-	holder, origin := first.consumer, first.message.Origin
-	switch {
-	case origin == message.FromRelay && m.Origin == message.FromRelay:
-		c.endDelivery(slot, byRelayedAgain, 0, nil)
-	case m.Origin == message.FromRelay && !holder.forDeadLetters && slices.Contains(q.originsWithoutLease(), origin):
-		// The first copy is from a journal that this node may no longer lead, and the new one from its next leader.
-		q.answerJournal(&first.message, Returned)
-		q.inFlight.remove(slot)
-	default:
-		return false
-	}
-	holder.capacityChanged()
-	return true
-}
-
 // countIfOwn returns 1 for a message of this node and 0 for a relayed one, which only its owner counts.
 func countIfOwn(m *message.Message) int {
 	if m.Origin == message.FromRelay {
@@ -230,28 +206,3 @@ func countIfOwn(m *message.Message) int {
 	}
 	return 1
 }
-
-// answerFunc ends the flight of the ith message of an answer, and appends the message to requeue if it must be queued again.
-type answerFunc func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message
-
-// answer locks the channel, and calls end for each id that is in flight to this consumer, and failed for each other id.
-func (s *Subscription) answer(ids []message.ID, failed func(i int, err error), end answerFunc) {
-	c := s.channel
-	var requeue []message.Message
-	c.mu.Lock()
-	for i, id := range ids {
-		switch f, slot, err := s.delivery(id); {
-		case err != nil:
-			failed(i, err)
-		case c.exiting:
-			failed(i, ErrExiting)
-		default:
-			requeue = end(i, f, slot, requeue)
-		}
-	}
-	s.capacityChanged()
-	c.contents.requeueAndUnlock(requeue)
-}
-
-// ignoreLate ignores an answer to a message that is no longer in flight, as after its timeout.
-func ignoreLate(int, error) {}

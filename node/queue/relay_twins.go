@@ -8,7 +8,7 @@ import (
 
 // A worker that uses lookups has a connection at each node. Consumers of different nodes that give the same name for their process
 // are called twins. They may also be equal processes of one host, because most client libraries name only the host. So nothing is
-// withheld from a twin: it only comes last for relayed messages (package dispatch), and its timeouts can restart (progress.go).
+// withheld from a twin: it only comes last for relayed messages (package dispatch), and its timeouts can restart (relay_progress.go).
 
 // Process is a hash of Terms.Process, and the same on all nodes. A consumer without a name is nobody's twin.
 type Process uint64

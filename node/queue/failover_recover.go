@@ -11,7 +11,7 @@ import (
 )
 
 // A delivery outlives its leader. Before a channel reads a journal that this node has taken over, or has opened after a restart, it asks all
-// nodes about the messages that may have been in flight (claims.go). Those that a consumer has or has answered go in flight again, to a
+// nodes about the messages that may have been in flight (failover_claims.go). Those that a consumer has or has answered go in flight again, to a
 // proxy. A channel does the same for messages that come from another node, as by a drain.
 //
 // A message that no node claims is delivered again: at once or, with a key, when it would have timed out. While a node is missing that

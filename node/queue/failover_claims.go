@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// A consumer's node may outlive the leader that has delivered a durable message, so it is the witness for the next leader (inherit.go). It
+// A consumer's node may outlive the leader that has delivered a durable message, so it is the witness for the next leader (failover_recover.go). It
 // knows which messages its consumers have, and remembers their latest answers, because those may not have reached the journal.
 
 // Delivery names one attempt to deliver a message.

@@ -8,40 +8,10 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// A filter and the delay before a retry are applied by the node that has the message, like every other part of a policy.
-
-// filterOut finishes a message that the channel's filter rejects, and reports whether it did. A message whose field is
-// missing or cannot be compared passes, and is counted once as unfiltered. c.policy is not nil, and c.mu is held.
-func (c *Channel) filterOut(m *message.Message) bool {
-	if c.policy.Filter.IsZero() {
-		return false
-	}
-	passes, hasField := c.policy.Filter.Passes(m.Body)
-	if !hasField && m.Attempts == 0 {
-		c.counts.unfiltered++
-	}
-	if seeded.Sometimes(seeded.FilterFieldless, 1) && !hasField {
-		passes = false
-	}
-	if !passes {
-		c.counts.lost.Filtered++
-		c.contents.trace().Report(invariants.Filtered, m.Body)
-		c.contents.answerJournal(m, Finished)
-	}
-	return !passes
-}
-
-// readSize returns how many messages to read from a store for consumers that have room for n. A filter may leave out nearly all, and
-// each would then cost a read of its own. c.mu is held.
-func (c *Channel) readSize(n int) int {
-	if n > 0 && c.policy != nil && !c.policy.Filter.IsZero() {
-		return maxWanted
-	}
-	return n
-}
+// The node that stores a message decides when it is retried and when it is given up, wherever its
+// consumer is.
 
 // retryDelay returns the delay after a failed delivery: the one that the REQ has asked for, within the limit for delays,
 // but at least the policy's retry-delay. c.mu is held.
@@ -103,4 +73,48 @@ func (c *Channel) giveUp(m *message.Message, last *Failure) {
 		c.dead = &deadLetters{Subscription: Subscription{channel: c, closed: true, forDeadLetters: true}}
 	}
 	c.dead.add(m, last)
+}
+
+// hasOneAttemptLeft reports whether a message's next delivery is its last. c.mu is held.
+func (c *Channel) hasOneAttemptLeft(m *message.Message) bool {
+	return c.policy != nil && int(m.Attempts)+1 == int(c.policy.MaxAttempts)
+}
+
+// isLastAttempt reports whether the policy gives a message up if its present delivery fails. c.mu is held.
+func (c *Channel) isLastAttempt(m *message.Message) bool {
+	return c.policy != nil && c.policy.MaxAttempts > 0 && m.Attempts >= c.policy.MaxAttempts
+}
+
+// Retries says which settings of its policy decide about a channel's failed messages.
+type Retries uint32
+
+// The bits of Retries.
+const (
+	LimitsAttempts Retries = 1 << iota // max-attempts
+	DelaysRetries                      // retry-delay
+	NeverRetries                       // max-attempts=1
+)
+
+// outlastShift is the position of AttemptsToOutlast in Retries.
+const outlastShift = 16
+
+// AttemptsToOutlast returns the result of the policy's method of that name.
+func (r Retries) AttemptsToOutlast() uint16 { return uint16(r >> outlastShift) }
+
+// Retries returns what the channel's policy does with failed messages. It takes no lock.
+func (s *Subscription) Retries() Retries { return Retries(s.channel.retries.Load()) }
+
+// setRetries derives Retries from the policy. c.mu is held.
+func (c *Channel) setRetries() {
+	var r Retries
+	if c.policy != nil && c.policy.MaxAttempts > 0 {
+		r |= LimitsAttempts
+	}
+	if c.policy != nil && c.policy.MaxAttempts == 1 {
+		r |= NeverRetries
+	}
+	if c.policy != nil && c.policy.RetryDelay.First > 0 {
+		r |= DelaysRetries | Retries(c.policy.AttemptsToOutlast())<<outlastShift
+	}
+	c.retries.Store(uint32(r))
 }
