@@ -40,9 +40,9 @@ type attempt struct {
 type outcome int
 
 const (
-	unanswered outcome = iota
-	vacant             // the host says that nothing listens there
-	turnedAway         // a node is there, but has another key, cluster name or mesh
+	unanswered   outcome = iota
+	notListening         // the host says that nothing listens there
+	rejected             // a node is there, but has another key, cluster name or mesh
 	exchanged
 )
 
@@ -59,11 +59,11 @@ func failedAttempt(t target, err error) attempt {
 	case hungUp: // a node says why it refuses
 		return attempt{unanswered, "it hung up: it may be a proxy without backends"}
 	case strings.Contains(why, errOtherCluster.Error()):
-		return attempt{turnedAway, "it has another --cluster-name"}
+		return attempt{rejected, "it has another --cluster-name"}
 	case strings.Contains(why, errNotForUs.Error()), strings.HasSuffix(why, "connection refused"):
-		return attempt{vacant, why}
+		return attempt{notListening, why}
 	case strings.Contains(why, errOtherMesh.Error()), strings.Contains(why, "crypt"): // "encrypt" or "decrypt"
-		return attempt{turnedAway, why}
+		return attempt{rejected, why}
 	}
 	return attempt{unanswered, why}
 }
@@ -73,7 +73,7 @@ func failedAttempt(t target, err error) attempt {
 func (a *arrival) record(addr netip.AddrPort, result attempt) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.done.Load() || result.outcome == turnedAway {
+	if !a.done.Load() || result.outcome == rejected {
 		a.attempts[addr] = result
 	} else {
 		delete(a.attempts, addr)
@@ -88,7 +88,7 @@ func (m *Mesh) SeedRefusal() string {
 	m.arrival.mu.Lock()
 	defer m.arrival.mu.Unlock()
 	for _, seed := range seeds {
-		if last := m.arrival.attempts[seed]; last.outcome == turnedAway {
+		if last := m.arrival.attempts[seed]; last.outcome == rejected {
 			return fmt.Sprintf("%s (%s)", seed, last.why)
 		}
 	}
@@ -99,7 +99,7 @@ func (a *arrival) refusal() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for addr, last := range a.attempts {
-		if last.outcome == turnedAway {
+		if last.outcome == rejected {
 			return fmt.Errorf("not let into the mesh by %s: %s", addr, last.why)
 		}
 	}
@@ -109,21 +109,21 @@ func (a *arrival) refusal() error {
 // survey helps a lone node decide whether it is the first of its mesh. It reports whether one of the addresses is the
 // node itself, as a successful join that brought no peer shows, and whether nothing listens at all the others. It drops
 // the results for unlisted addresses.
-func (a *arrival) survey(addresses []netip.AddrPort, own netip.AddrPort) (self, othersVacant bool) {
+func (a *arrival) survey(addresses []netip.AddrPort, own netip.AddrPort) (self, othersNotListening bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	current := make(map[netip.AddrPort]attempt, len(addresses))
-	othersVacant = true
+	othersNotListening = true
 	for _, addr := range addresses {
 		current[addr] = a.attempts[addr]
 		if addr == own || current[addr].outcome == exchanged {
 			self = true
-		} else if current[addr].outcome != vacant {
-			othersVacant = false
+		} else if current[addr].outcome != notListening {
+			othersNotListening = false
 		}
 	}
 	a.attempts = current
-	return self, othersVacant
+	return self, othersNotListening
 }
 
 var errUnheard = errors.New("has not yet heard from the mesh")
@@ -149,10 +149,10 @@ func (j *joiner) decideIfFirst(addresses []netip.AddrPort) {
 	for _, t := range slices.Concat(j.census.recent, j.census.old) {
 		addresses = append(addresses, t.addr)
 	}
-	self, othersVacant := a.survey(addresses, j.advertise)
+	self, othersNotListening := a.survey(addresses, j.advertise)
 	mayBeFirst := self || len(j.cfg.Seeds) == 0 || j.identity.hasMesh()
 	switch {
-	case mayBeFirst && othersVacant && a.resolved.Load(): // it is certainly the first
+	case mayBeFirst && othersNotListening && a.resolved.Load(): // it is certainly the first
 	case waited < aloneAfter:
 		return
 	case a.refusal() != nil: // a live node has turned it away, so it is not alone

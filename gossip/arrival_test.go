@@ -99,16 +99,16 @@ func TestSimHarmfulPastKeepsANodeOutButLetsItFoundAMesh(t *testing.T) {
 }
 
 func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
-	const self, vacant, silent, keyed, named, proxy = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6"
+	const self, notListening, silent, keyed, named, proxy = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6"
 	tests := map[string]struct {
 		seeds         []string
 		soon, finally bool
 	}{
 		"it is its only seed":         {[]string{self}, true, true},
-		"no other seed runs":          {[]string{self, vacant}, true, true},
+		"no other seed runs":          {[]string{self, notListening}, true, true},
 		"a seed's host is silent":     {[]string{self, silent}, false, true},
 		"a seed does not resolve":     {[]string{self, filePrefix + filepath.Join(t.TempDir(), "none")}, false, true},
-		"it is no seed":               {[]string{vacant}, false, true},
+		"it is no seed":               {[]string{notListening}, false, true},
 		"a proxy has no backends":     {[]string{proxy}, false, true},
 		"a seed has another key":      {[]string{self, keyed}, false, false},
 		"a seed has another cluster ": {[]string{self, named}, false, false},
@@ -116,7 +116,7 @@ func TestSimWhenALoneNodeCountsAsTheFirst(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 3, func(s *sim) {
-				s.net.Host(vacant)
+				s.net.Host(notListening)
 				s.net.Host(silent).PowerOff()
 				balancer, err := s.net.Host(proxy).Listen(proxy + ":4155")
 				if err != nil {

@@ -62,8 +62,8 @@ type part struct {
 	body []byte
 }
 
-// stream sends a request and calls each for every part of the answer, in order. parts is the number of parts it buffers.
-func (l *link) stream(ctx context.Context, kind string, body []byte, parts int, each func([]byte) error) error {
+// callInParts sends a request and calls each for every part of the answer, in order. parts is the number of parts it buffers.
+func (l *link) callInParts(ctx context.Context, kind string, body []byte, parts int, each func([]byte) error) error {
 	if len(body) > maxBody {
 		return ErrTooLarge
 	}
@@ -144,7 +144,7 @@ func (p part) err() error {
 // call sends a request whose answer has one part.
 func (l *link) call(ctx context.Context, kind string, body []byte) ([]byte, error) {
 	var result []byte
-	err := l.stream(ctx, kind, body, 1, func(b []byte) error { result = b; return nil })
+	err := l.callInParts(ctx, kind, body, 1, func(b []byte) error { result = b; return nil })
 	return result, err
 }
 

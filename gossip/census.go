@@ -10,7 +10,7 @@ import (
 const (
 	maxJoins        = 3                // attempts at once
 	recentlyMissing = 10 * time.Minute // after this, the nodes take turns to look for a member
-	seekers         = 8                // nodes that look for it in each round before that
+	recentSearchers = 8                // nodes that look for it in each round before that
 )
 
 // The packets that announce a new process can miss a node, and memberlist repairs that only after up to 90 s. So a node that knows of a run
@@ -121,7 +121,7 @@ func (c *census) pick(seeds []target, peers int) []target {
 	candidates := slices.Concat(
 		seeds[:min(len(seeds), leadingSeeds)],
 		sample(c.unlisted, maxUnlisted),
-		sample(c.recent, ownPart(c.recent, seekers)),
+		sample(c.recent, ownPart(c.recent, recentSearchers)),
 		sample(c.old, maxOld),
 		seeds,
 	)

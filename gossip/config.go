@@ -140,25 +140,25 @@ func (c *Config) setDefaults() {
 
 // profile sets the pace of a mesh to suit its network.
 type profile struct {
-	beat           time.Duration // between probes, pings and all else that is due regularly (linker.go)
-	probeTimeout   time.Duration
-	suspicion      int           // memberlist's multiplier
-	spread         time.Duration // between two rounds of spreadLoop
-	pushPull       time.Duration // between two exchanges of all members
-	stream         time.Duration // for one such exchange
-	dial           time.Duration
-	confirmSilence time.Duration // a link is silent for this long: ask other members about its peer
-	silence        time.Duration // a link is silent for this long: it no longer proves that its peer is alive
-	rejoin         time.Duration // between two attempts to join while a member is missing
-	rejoinIdle     time.Duration // the same while none is
-	syncBeats      int           // beats between two comparisons of the state
-	idle           time.Duration // an unneeded link is closed after this long without a call
-	fullMesh       int           // in a mesh with up to this many others, every pair is linked
+	beat            time.Duration // between probes, pings and all else that is due regularly (linker.go)
+	probeTimeout    time.Duration
+	suspicion       int           // memberlist's multiplier
+	spread          time.Duration // between two rounds of spreadLoop
+	pushPull        time.Duration // between two exchanges of all members
+	pushPullTimeout time.Duration // for one such exchange
+	dial            time.Duration
+	confirmSilence  time.Duration // a link is silent for this long: ask other members about its peer
+	silence         time.Duration // a link is silent for this long: it no longer proves that its peer is alive
+	rejoin          time.Duration // between two attempts to join while a member is missing
+	rejoinIdle      time.Duration // the same while none is
+	syncBeats       int           // beats between two comparisons of the state
+	idle            time.Duration // an unneeded link is closed after this long without a call
+	fullMesh        int           // in a mesh with up to this many others, every pair is linked
 }
 
 var lan = profile{
 	beat: 400 * time.Millisecond, probeTimeout: 200 * time.Millisecond, suspicion: 3,
-	spread: 50 * time.Millisecond, pushPull: 15 * time.Second, stream: 3 * time.Second,
+	spread: 50 * time.Millisecond, pushPull: 15 * time.Second, pushPullTimeout: 3 * time.Second,
 	dial: time.Second, confirmSilence: 1300 * time.Millisecond, silence: 1800 * time.Millisecond,
 	rejoin: time.Second, rejoinIdle: 15 * time.Second, syncBeats: 2, idle: 5 * time.Second, fullMesh: fullMesh,
 }
@@ -168,13 +168,13 @@ var profiles = map[string]profile{
 	"lan": lan,
 	"local": {
 		beat: 300 * time.Millisecond, probeTimeout: 150 * time.Millisecond, suspicion: 3,
-		spread: 25 * time.Millisecond, pushPull: 15 * time.Second, stream: 2 * time.Second,
+		spread: 25 * time.Millisecond, pushPull: 15 * time.Second, pushPullTimeout: 2 * time.Second,
 		dial: 500 * time.Millisecond, confirmSilence: 1200 * time.Millisecond, silence: 1500 * time.Millisecond,
 		rejoin: 500 * time.Millisecond, rejoinIdle: 10 * time.Second, syncBeats: 2, idle: 5 * time.Second, fullMesh: fullMesh,
 	},
 	"wan": {
 		beat: 2 * time.Second, probeTimeout: time.Second, suspicion: 4,
-		spread: 200 * time.Millisecond, pushPull: 60 * time.Second, stream: 15 * time.Second,
+		spread: 200 * time.Millisecond, pushPull: 60 * time.Second, pushPullTimeout: 15 * time.Second,
 		dial: 5 * time.Second, confirmSilence: 6 * time.Second, silence: 8 * time.Second,
 		rejoin: 3 * time.Second, rejoinIdle: 30 * time.Second, syncBeats: 1, idle: 20 * time.Second, fullMesh: fullMesh,
 	},

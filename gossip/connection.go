@@ -59,9 +59,9 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 var errTakesNoLinks = errors.New("it takes no links")
 
 // dialMember connects to a member by its id, so another node that has its address now refuses the hello.
-func (k *linker) dialMember(ctx context.Context, membership *membership, to Member, purpose string) (net.Conn, greeting, error) {
+func (k *linker) dialMember(ctx context.Context, membership *membership, to Member, purpose string) (net.Conn, handshakeResult, error) {
 	if to.LinkAddr == "" {
-		return nil, greeting{}, errTakesNoLinks
+		return nil, handshakeResult{}, errTakesNoLinks
 	}
 	conn, peer, err := k.dialHandshake(ctx, membership, to.LinkAddr, to.ID, purpose)
 	k.noteDial(ctx, to, err)
@@ -69,17 +69,17 @@ func (k *linker) dialMember(ctx context.Context, membership *membership, to Memb
 }
 
 // dialHandshake connects and runs the handshake. to is the id of the node that must answer, or anyNode.
-func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, greeting, error) {
-	dctx, cancel := context.WithTimeout(ctx, k.profile.dial+k.patience.slack())
+func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, handshakeResult, error) {
+	dctx, cancel := context.WithTimeout(ctx, k.profile.dial+k.delays.slack())
 	defer cancel()
 	raw, err := k.cfg.Network.Dial(dctx, address)
 	if err != nil {
-		return nil, greeting{}, err
+		return nil, handshakeResult{}, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	conn, peer, err := k.authenticate(ctx, membership, raw, asDialler, to, purpose)
 	if err != nil {
-		return nil, greeting{}, err
+		return nil, handshakeResult{}, err
 	}
 	if peer.hasOurNameOrID() {
 		_ = conn.Close()
@@ -104,11 +104,11 @@ func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
 
 // authenticate runs either side's steps on a new connection, and closes it if one fails. Only the dialler names a
 // recipient and a purpose.
-func (k *linker) authenticate(ctx context.Context, ms *membership, raw net.Conn, dialler bool, to, purpose string) (net.Conn, greeting, error) {
-	var peer greeting
+func (k *linker) authenticate(ctx context.Context, ms *membership, raw net.Conn, dialler bool, to, purpose string) (net.Conn, handshakeResult, error) {
+	var peer handshakeResult
 	conn, err := k.wrapTLS(ctx, raw, dialler, purpose)
 	if err == nil {
-		conn, peer, err = k.newHandshake(ms, to, purpose).run(conn, dialler, handshakeTimeout+k.patience.slack())
+		conn, peer, err = k.newHandshake(ms, to, purpose).run(conn, dialler, handshakeTimeout+k.delays.slack())
 	}
 	if err == nil && !dialler {
 		err = verifyALPN(conn, peer.purpose)
@@ -159,7 +159,7 @@ func (k *linker) wrapTLS(ctx context.Context, raw net.Conn, dialler bool, purpos
 	if !dialler {
 		config.NextProtos = k.services.alpnNames()
 	}
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+k.patience.slack())
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+k.delays.slack())
 	defer cancel()
 	return startTLS(ctx, raw, dialler, config)
 }

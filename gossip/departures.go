@@ -55,20 +55,20 @@ func decodeDepartures(b []byte) (list []departure, err error) {
 // departureSync asks other members about the departures that this node has missed, and answers them.
 type departureSync struct {
 	*node
-	asking    sleep.Mutex // held while a member is asked for the whole list
-	inherited bool        // this node has that list
+	mu          sleep.Mutex // held while a member is asked for the whole list
+	hasFullList bool        // this node has that list
 }
 
 // learnFrom asks a newly linked peer which members left while this node was away. It asks for the whole list until a
 // peer has supplied one, and afterwards only about absent members whose fate is unknown.
 func (h *departureSync) learnFrom(l *link) {
-	h.asking.Lock()
-	if !h.inherited {
-		defer h.asking.Unlock()
-		h.inherited = h.ask(l, []byte{allDepartures}) > 0 // a peer that knows none may have just started too
+	h.mu.Lock()
+	if !h.hasFullList {
+		defer h.mu.Unlock()
+		h.hasFullList = h.ask(l, []byte{allDepartures}) > 0 // a peer that knows none may have just started too
 		return
 	}
-	h.asking.Unlock()
+	h.mu.Unlock()
 	request := []byte{someDepartures}
 	for _, id := range h.table.unconfirmed() {
 		request = appendText(request, id)

@@ -41,8 +41,8 @@ func sendThrough(dialler, listener handshake, text string, middle func(toDialler
 	return string(got), err
 }
 
-// passOn copies in both directions, and records what the dialler sends.
-func passOn(toDialler, toListener net.Conn, record io.Writer) {
+// queueForward copies in both directions, and records what the dialler sends.
+func queueForward(toDialler, toListener net.Conn, record io.Writer) {
 	go func() { _, _ = io.Copy(toDialler, toListener) }()
 	_, _ = io.Copy(toListener, io.TeeReader(toDialler, record))
 }
@@ -60,7 +60,7 @@ func TestKeysEncryptALinkIfBothEndsCan(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var wire bytes.Buffer
-				got, err := sendThrough(c.dialler, c.listener, "a body", func(d, l net.Conn) { passOn(d, l, &wire) })
+				got, err := sendThrough(c.dialler, c.listener, "a body", func(d, l net.Conn) { queueForward(d, l, &wire) })
 				synctest.Wait()
 				if readable := bytes.Contains(wire.Bytes(), []byte("a body")); got != "a body" || err != nil || readable != c.readable {
 					t.Errorf("got %q, %v; readable on the way: %t", got, err, readable)
@@ -87,12 +87,12 @@ func TestALinkIsRefusedIfItIsAlteredOnTheWay(t *testing.T) {
 	for name, middle := range map[string]func(d, l net.Conn){
 		"the offers to encrypt are removed": func(d, l net.Conn) {
 			copyFrames(d, l, func(hello []byte) { hello[len(hello)-1] = 0 })
-			passOn(d, l, io.Discard)
+			queueForward(d, l, io.Discard)
 		},
 		"TLS ends in the middle": func(d, l net.Conn) {
 			copyFrames(d, l, func([]byte) {})
 			config, _ := anonymousTLS()
-			passOn(tls.Server(d, config), tls.Client(l, config), io.Discard)
+			queueForward(tls.Server(d, config), tls.Client(l, config), io.Discard)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 // An envelope is this byte, the id's length and the id. It precedes memberlist's label, which begins with a different byte.
 const envelopeMark = 245
 
-// byID marks a name given to memberlist as the id of a member that it does not know.
-const byID = "="
+// idPrefix marks a name given to memberlist as the id of a member that it does not know.
+const idPrefix = "="
 
 var errNotForUs = errors.New("meant for a node that had this address before")
 
@@ -74,7 +74,7 @@ func (t *table) removeProcess(p *process, now time.Time) {
 
 // addressee returns the id of the member behind one of memberlist's node names, or "" if it is unknown.
 func (t *table) addressee(name string) string {
-	if id, ok := strings.CutPrefix(name, byID); ok {
+	if id, ok := strings.CutPrefix(name, idPrefix); ok {
 		return id
 	}
 	t.mu.Lock()

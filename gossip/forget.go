@@ -16,8 +16,8 @@ var ErrAlive = errors.New("member is alive")
 // maxForgotten limits the list of forgotten members. Beyond it the oldest are dropped.
 const maxForgotten = 10_000
 
-// forgetting records that a member was forgotten.
-type forgetting struct {
+// forgottenMember records that a member was forgotten.
+type forgottenMember struct {
 	at         time.Time
 	generation uint64 // of its last run, so that a later run is not forgotten with it; 0 if it is unknown
 }
@@ -51,7 +51,7 @@ func (n *node) forget(d departure, from *link) {
 	if was.Name != "" && !was.Empty {
 		n.log.Info("member forgotten", "node", was.Name, "id", d.id)
 	}
-	n.passOn(from, forgetFrame(d))
+	n.queueForward(from, forgetFrame(d))
 }
 
 func forgetFrame(d departure) []byte {
@@ -128,7 +128,7 @@ func (t *table) forget(d departure) (was Member, news bool) {
 		return Member{}, false
 	}
 	t.trimForgotten()
-	t.forgotten[d.id] = forgetting{at: now.Add(-d.age), generation: d.generation}
+	t.forgotten[d.id] = forgottenMember{at: now.Add(-d.age), generation: d.generation}
 	if r != nil {
 		was = r.member()
 		if !r.status.Alive() {

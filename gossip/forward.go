@@ -18,8 +18,8 @@ type forward struct {
 	frame []byte
 }
 
-// passOn queues a frame for all neighbours but the peer of from, which may be nil. It never blocks.
-func (n *node) passOn(from *link, frame []byte) {
+// queueForward queues a frame for all neighbours but the peer of from, which may be nil. It never blocks.
+func (n *node) queueForward(from *link, frame []byte) {
 	f := forward{frame: frame}
 	if from != nil {
 		f.from = from.peer.id

@@ -146,15 +146,15 @@ func newNonce() (n [nonceSize]byte) {
 	return n
 }
 
-// greeting holds what a peer has said and proved in a handshake.
-type greeting struct {
+// handshakeResult holds what a peer has said and proved in a handshake.
+type handshakeResult struct {
 	hello
 	credential
 	ours hello // what this node has said to the peer
 }
 
 // run performs the handshake on a new connection. It returns the connection to go on with.
-func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer greeting, err error) {
+func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer handshakeResult, err error) {
 	defer setTimeout(conn, timeout)()
 	mine := hs.mine.encode()
 	peer.ours = hs.mine
@@ -163,7 +163,7 @@ func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ n
 		return err
 	})
 	if err != nil {
-		return nil, greeting{}, err
+		return nil, handshakeResult{}, err
 	}
 	hellos := [2][]byte{theirs, mine}
 	if dialler {

@@ -46,8 +46,8 @@ var (
 )
 
 // agreeOnMesh gives this node the mesh id that wins between two hellos; the peer computes the same id. If the id changes,
-// the state is prepared for the new mesh and all links are reconnected. The caller holds identity.changing.
-func (k *linker) agreeOnMesh(ms *membership, peer greeting) error {
+// the state is prepared for the new mesh and all links are reconnected. The caller holds identity.changeMu.
+func (k *linker) agreeOnMesh(ms *membership, peer handshakeResult) error {
 	current, agreed := k.identity.get(), peer.ours.mesh.merge(peer.mesh)
 	switch {
 	case current.merge(agreed).number != agreed.number: // since its hello, this node has got an id that beats the agreed one
@@ -82,7 +82,7 @@ func (k *linker) agreeOnMesh(ms *membership, peer greeting) error {
 
 // checkFirstJoin keeps a node that has always been alone out of a mesh that its state would harm, as an old delete or a
 // message-ttl would. It remembers the refusal for Arrived.
-func (k *linker) checkFirstJoin(peer greeting) error {
+func (k *linker) checkFirstJoin(peer handshakeResult) error {
 	if k.identity.hasMesh() || k.identity.formerPeers[peer.id] { // with a former peer it returns to its own mesh
 		return nil
 	}
@@ -110,14 +110,14 @@ func (k *linker) checkFirstJoin(peer greeting) error {
 
 // foundsMeshWith reports whether the peer's mesh is still forming, so that this node may bring its policies and its
 // catalog group: that mesh has no topic yet, or both nodes started together and this one has got them since.
-func (k *linker) foundsMeshWith(peer greeting) bool {
+func (k *linker) foundsMeshWith(peer handshakeResult) bool {
 	startedTogether := !k.arrival.ranAlone && peer.uptime < peer.ours.uptime+uint64(finalAfter.Milliseconds())
 	return !peer.mesh.final && (peer.unused || startedTogether)
 }
 
 // isNewcomer reports whether the peer is joining this node rather than the reverse: its state has never changed, or
 // this node's proposed mesh id wins over its id.
-func (g greeting) isNewcomer() bool {
+func (g handshakeResult) isNewcomer() bool {
 	return g.counter == 0 || g.ours.mesh.merge(g.mesh) == g.ours.mesh
 }
 
@@ -142,8 +142,8 @@ func (n *node) noteMeshOf(ms *membership, member meta) {
 // mergeFrom applies a peer's changes. It drops them if this node has joined another mesh since the link was made,
 // because the logical clocks of two meshes cannot be compared.
 func (rp *replicator) mergeFrom(l *link, chunk []byte) (changed bool, err error) {
-	rp.identity.changing.Lock()
-	defer rp.identity.changing.Unlock()
+	rp.identity.changeMu.Lock()
+	defer rp.identity.changeMu.Unlock()
 	if l.mesh != rp.identity.get().number {
 		return false, nil
 	}

@@ -61,7 +61,7 @@ type identity struct {
 	candidate   uint64          // the id that this node proposes while it has none
 	formerPeers map[string]bool // the members that it remembers although it has lost the id of their mesh
 
-	changing sleep.Mutex // held while the id's number changes or is saved, and while a link or a chunk is accepted
+	changeMu sleep.Mutex // held while the id's number changes or is saved, and while a link or a chunk is accepted
 	saved    meshID
 
 	mu sync.Mutex
@@ -187,7 +187,7 @@ func (j *joiner) noteSilentSeeds(seeds []netip.AddrPort) {
 	j.identity.seedsAnswer.Store(len(seeds) > 0 && !slices.ContainsFunc(seeds, silent))
 }
 
-// saveIdentity saves the id unless its file has it, and logs a failure. The caller holds identity.changing.
+// saveIdentity saves the id unless its file has it, and logs a failure. The caller holds identity.changeMu.
 func (n *node) saveIdentity() {
 	id := n.identity.get()
 	if id == n.identity.saved {
@@ -203,11 +203,11 @@ func (n *node) saveIdentity() {
 // identityLoop saves the mesh id when it has changed, and announces it.
 func (m *Mesh) identityLoop(ms *membership) {
 	for sleep.Until(ms.ctx, m.identity.changed) {
-		m.identity.changing.Lock()
+		m.identity.changeMu.Lock()
 		m.saveIdentity()
-		m.identity.changing.Unlock()
+		m.identity.changeMu.Unlock()
 		_ = ms.list.UpdateNode(time.Nanosecond) // queues the update; the timeout avoids waiting until it is sent
-		sleep.Signal(m.news)
+		sleep.Signal(m.wakeSpreader)
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 const (
 	resolveEvery   = lookupTimeout    // while a member is missing
 	nonMemberRetry = time.Minute      // pause before retrying an address that answers but is no member's (our own, a load balancer's)
-	hurryFor       = 15 * time.Second // after a start; DNS often fails just after a machine was made
-	hurriedRetry   = 250 * time.Millisecond
+	fastRetryFor   = 15 * time.Second // after a start; DNS often fails just after a machine was made
+	fastRetry      = 250 * time.Millisecond
 	joinCheckDelay = 250 * time.Millisecond
 )
 
@@ -27,7 +27,7 @@ type joiner struct {
 	seeds         sync.Map  // the last known addresses by seed: attempts to join go on while a resolver is slow or down
 	lookedUp      time.Time // when the last look-up of all seeds began
 	began         time.Time // of the membership
-	informedAt    time.Time // when pickInformant last picked one
+	pushPulledAt  time.Time // when pickPushPullPeer last picked one
 	census        census
 	membersFile   membersFile
 	nonMembers    map[netip.AddrPort]time.Time // addresses that are no member's, and when they answered
@@ -48,7 +48,7 @@ func (j *joiner) joinLoop(ctx context.Context, ms *membership) {
 		j.finalizeMeshID(allFound)
 		j.probeListedDead(ms)
 		nextRound := time.After(jitter(j.pause(len(unmetSeeds) > 0)))
-		j.joinAll(ms, append(j.census.pick(unmetSeeds, j.table.countReachable()), j.pickInformant()...))
+		j.joinAll(ms, append(j.census.pick(unmetSeeds, j.table.countReachable()), j.pickPushPullPeer()...))
 		j.decideIfFirst(addresses)
 		j.membersFile.saveIfDue(j.node)
 		select {
@@ -64,7 +64,7 @@ func (j *joiner) joinLoop(ctx context.Context, ms *membership) {
 // probeListedDead pings the members that this node counts as dead but memberlist as alive, since an answer revives
 // them. An overloaded node would miss the answers, and relies on redialling those members instead.
 func (j *joiner) probeListedDead(ms *membership) {
-	if j.patience.slow() {
+	if j.delays.slow() {
 		return
 	}
 	for _, id := range j.census.listedDead {
@@ -76,8 +76,8 @@ func (j *joiner) probeListedDead(ms *membership) {
 func (j *joiner) pause(unmetSeeds bool) time.Duration {
 	alone := j.table.countReachable() == 0
 	switch {
-	case j.hurried():
-		return hurriedRetry
+	case j.retriesFast():
+		return fastRetry
 	case unmetSeeds, !j.arrival.done.Load(), !j.census.complete:
 		return j.profile.rejoin
 	case j.census.hasMissedRestart(0):
@@ -88,10 +88,10 @@ func (j *joiner) pause(unmetSeeds bool) time.Duration {
 	return j.profile.rejoinIdle
 }
 
-// hurried reports whether joins should be retried quickly: the node has just started and has reached no member yet, and
+// retriesFast reports whether joins should be retried quickly: the node has just started and has reached no member yet, and
 // its clients are waiting for that.
-func (j *joiner) hurried() bool {
-	return len(j.cfg.Seeds) > 0 && time.Since(j.began) < hurryFor && j.table.countReachable() == 0
+func (j *joiner) retriesFast() bool {
+	return len(j.cfg.Seeds) > 0 && time.Since(j.began) < fastRetryFor && j.table.countReachable() == 0
 }
 
 // unmetSeeds returns the seed addresses that no live member has, and that are worth a join. It skips
@@ -108,13 +108,13 @@ func (j *joiner) unmetSeeds(seeds []netip.AddrPort) (unmet []target) {
 	return unmet
 }
 
-// pickInformant picks a live member to exchange member lists with, if this node has missed the announcement of another
+// pickPushPullPeer picks a live member to exchange member lists with, if this node has missed the announcement of another
 // member's restart. memberlist alone could take 90 s to repair that.
-func (j *joiner) pickInformant() (picked []target) {
-	if !j.census.hasMissedRestart(missedRestartAfter) || time.Since(j.informedAt) < missedRestartAfter {
+func (j *joiner) pickPushPullPeer() (picked []target) {
+	if !j.census.hasMissedRestart(missedRestartAfter) || time.Since(j.pushPulledAt) < missedRestartAfter {
 		return nil
 	}
-	j.informedAt = time.Now()
+	j.pushPulledAt = time.Now()
 	for _, member := range j.table.randomLive(1) {
 		picked = append(picked, target{member.addr, member.ID})
 	}
@@ -142,7 +142,7 @@ func (j *joiner) joinAll(ms *membership, targets []target) {
 func (j *joiner) join(ms *membership, addr netip.AddrPort, id string) (answered bool) {
 	name := addr.String()
 	if id != "" {
-		name = byID + id + "/" + name
+		name = idPrefix + id + "/" + name
 	}
 	for range 2 {
 		if ms.ctx.Err() != nil || ms.leaving.Load() {

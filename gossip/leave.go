@@ -57,7 +57,7 @@ func (n *node) handleLeft(l *link, payload []byte) error {
 func (n *node) recordGoodbye(from *link, id string, instance uint64) {
 	news := n.table.markLeft(id, instance)
 	if news && n.hasUnlinked() {
-		n.passOn(from, plainFrame(frameLeft, encodeProcess(id, instance)))
+		n.queueForward(from, plainFrame(frameLeft, encodeProcess(id, instance)))
 	}
 }
 

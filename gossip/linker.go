@@ -28,7 +28,7 @@ type linker struct {
 	tests         chan struct{} // test dials under way
 }
 
-const measureEvery = 16 // beats; then both ends of a link measure the round trip
+const measureRTTEvery = 16 // beats; then both ends of a link measure the round trip
 
 // maintainLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes links that are dead or not needed, and
 // starts comparisons of the state. Wake-ups are the main cost of an idle node, so it does all of this at once, and at the moment when
@@ -84,7 +84,7 @@ func (k *linker) nextSilence() <-chan time.Time {
 // beat does the periodic upkeep: it adapts timeouts, checks each link, expires members, and at times starts a sync.
 func (k *linker) beat(ms *membership) {
 	neighbours, all := k.Neighbours(), k.links.list()
-	k.adaptPatience(all, time.Since(ms.beatAt))
+	k.adaptTimeouts(all, time.Since(ms.beatAt))
 	ms.beatAt = time.Now()
 	ms.beats++
 	for _, link := range all {
@@ -99,14 +99,14 @@ func (k *linker) beat(ms *membership) {
 	}
 }
 
-// adaptPatience lengthens the timeouts in a large mesh if links are slow, or if this beat is late for lack of CPU.
-func (k *linker) adaptPatience(links []*link, sinceBeat time.Duration) {
+// adaptTimeouts lengthens the timeouts in a large mesh if links are slow, or if this beat is late for lack of CPU.
+func (k *linker) adaptTimeouts(links []*link, sinceBeat time.Duration) {
 	var delay time.Duration
 	if k.isLarge() {
 		delay = max(commonDelay(links), sinceBeat-k.profile.beat*9/8) // aligning with probes may add 1/8 beat
 	}
-	k.patience.observe(delay, sinceBeat, &k.profile)
-	k.table.setSilence(k.profile.silence + k.pingPause() + k.patience.slack())
+	k.delays.observe(delay, sinceBeat, &k.profile)
+	k.table.setSilence(k.profile.silence + k.pingPause() + k.delays.slack())
 }
 
 // maxSilence lets even the slowest profile replace a dropped link within 15 seconds.
@@ -115,7 +115,7 @@ const maxSilence = 11 * time.Second
 // maintainLink closes a link that is dead or unused, checks the peer of a silent one, and sends a ping if one is due.
 func (k *linker) maintainLink(ms *membership, link *link, isNeighbour bool) {
 	switch {
-	case link.silentFor(min(3*k.profile.silence, maxSilence) + 2*k.patience.slack()):
+	case link.silentFor(min(3*k.profile.silence, maxSilence) + 2*k.delays.slack()):
 		link.close()
 		return
 	case link.dialled && !isNeighbour && k.table.isAlive(link.peer.id) && link.unusedFor(k.profile.idle):
@@ -128,8 +128,8 @@ func (k *linker) maintainLink(ms *membership, link *link, isNeighbour bool) {
 	}
 	// One ping shows both ends that the other is alive, so only a quiet link needs one. Now and then each end pings anyway,
 	// to measure the round trip.
-	quiet := link.silentFor(k.profile.beat*3/4 + k.pingPause() + k.patience.slack()/4)
-	if quiet || ms.beats%measureEvery == 0 {
+	quiet := link.silentFor(k.profile.beat*3/4 + k.pingPause() + k.delays.slack()/4)
+	if quiet || ms.beats%measureRTTEvery == 0 {
 		link.ping()
 	}
 }
@@ -173,7 +173,7 @@ func (k *linker) dialWanted(ms *membership, tried map[string]*dialBackoff) {
 			continue
 		}
 		retry.backoff = min(2*retry.backoff, maxBackoff)
-		retry.next = now.Add(jitter(retry.backoff + k.patience.slack()))
+		retry.next = now.Add(jitter(retry.backoff + k.delays.slack()))
 		if retry.dialling.CompareAndSwap(false, true) {
 			ms.group.start(func() {
 				defer retry.dialling.Store(false)
@@ -186,7 +186,7 @@ func (k *linker) dialWanted(ms *membership, tried map[string]*dialBackoff) {
 
 // tryLink dials a member once. A member that refuses the connection and answers no UDP probe counts as dead.
 func (k *linker) tryLink(ms *membership, member Member) {
-	ctx, cancel := context.WithTimeout(ms.ctx, k.profile.dial+handshakeTimeout+2*k.patience.slack())
+	ctx, cancel := context.WithTimeout(ms.ctx, k.profile.dial+handshakeTimeout+2*k.delays.slack())
 	defer cancel()
 	_, err := k.connect(ctx, member)
 	if err == nil {
@@ -243,9 +243,9 @@ func (k *linker) dialLink(ctx context.Context, to Member) (*link, error) {
 }
 
 // adopt turns a connection into the link to its peer, after the handshake.
-func (k *linker) adopt(membership *membership, conn net.Conn, peer greeting, dialled bool) (*link, error) {
-	k.identity.changing.Lock()
-	defer k.identity.changing.Unlock()
+func (k *linker) adopt(membership *membership, conn net.Conn, peer handshakeResult, dialled bool) (*link, error) {
+	k.identity.changeMu.Lock()
+	defer k.identity.changeMu.Unlock()
 	if err := k.agreeOnMesh(membership, peer); err != nil {
 		_ = conn.Close()
 		return nil, err

@@ -119,14 +119,14 @@ func (m *Mesh) listConfig(ms *membership) *memberlist.Config {
 	c.ProbeInterval, c.ProbeTimeout = m.profile.beat, m.profile.probeTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = m.profile.suspicion, 2
 	c.GossipInterval, c.GossipNodes = m.profile.beat, spreadTo
-	c.PushPullInterval, c.TCPTimeout = m.profile.pushPull, m.profile.stream
+	c.PushPullInterval, c.TCPTimeout = m.profile.pushPull, m.profile.pushPullTimeout
 	c.DisableTcpPingsForNode = d.delayLateProbe
 	c.DeadNodeReclaimTime = 5 * time.Second
 	c.EnableCompression = false // it costs 78 KB of garbage for a packet
 	c.UDPBufferSize = 1400
 	c.Keyring = m.keyring
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Ping = d, d, d, d, d
-	c.Logger = log.New(&logWriter{log: m.log, slow: m.patience.slow}, "", 0)
+	c.Logger = log.New(&logWriter{log: m.log, slow: m.delays.slow}, "", 0)
 	return c
 }
 
@@ -189,7 +189,7 @@ func (d delegate) NotifyUpdate(n *memberlist.Node) { d.nodeListed(n) }
 // nodeListed handles memberlist's report of a live node. It checks for a clash with this node's name, id or mesh id,
 // records the member, and probes it if it was believed to be gone.
 func (d delegate) nodeListed(n *memberlist.Node) {
-	sleep.Signal(d.mesh.news)
+	sleep.Signal(d.mesh.wakeSpreader)
 	sleep.Signal(d.mesh.wakeLinker)
 	m, err := decodeMeta(n.Meta)
 	if err != nil || m.instance == d.membership.instance {
@@ -206,7 +206,7 @@ func (d delegate) nodeListed(n *memberlist.Node) {
 }
 
 func (d delegate) NotifyLeave(n *memberlist.Node) {
-	sleep.Signal(d.mesh.news)
+	sleep.Signal(d.mesh.wakeSpreader)
 	m, err := decodeMeta(n.Meta)
 	if err != nil {
 		return
@@ -220,7 +220,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 // late probe costs a dozen packets, and the interval cannot be changed at run time. This callback may block, because
 // only the probing goroutine calls it, without a lock.
 func (d delegate) delayLateProbe(string) (skipTCP bool) {
-	if slack := d.mesh.patience.slack(); slack > 0 {
+	if slack := d.mesh.delays.slack(); slack > 0 {
 		sleep.For(d.membership.ctx, 2*slack)
 	}
 	return false

@@ -60,7 +60,7 @@ type node struct {
 	links    *links
 	sessions *sessions
 	protocol uint8 // that this node announces
-	patience patience
+	delays   delayTracker
 	stats    counters
 
 	advertise     netip.AddrPort
@@ -68,11 +68,11 @@ type node struct {
 
 	membership atomic.Pointer[membership] // nil before Run, after it, and while the node stands by
 
-	forwards   chan forward  // frames to pass on
-	wakeLinker chan struct{} // a member may need a link
-	wakeJoiner chan struct{} // a member may need to be joined
-	news       chan struct{} // there is something to gossip
-	probed     chan struct{} // a member answered a probe
+	forwards     chan forward  // frames to pass on
+	wakeLinker   chan struct{} // a member may need a link
+	wakeJoiner   chan struct{} // a member may need to be joined
+	wakeSpreader chan struct{} // there is something to gossip
+	probed       chan struct{} // a member answered a probe
 }
 
 // New returns a mesh. It does no I/O; Listen reports errors in the configuration.
@@ -86,7 +86,7 @@ func New(cfg Config) *Mesh {
 		},
 		arrival:  arrival{attempts: map[netip.AddrPort]attempt{}},
 		protocol: Protocol,
-		forwards: make(chan forward, maxForwards), wakeLinker: signal(), wakeJoiner: signal(), news: signal(), probed: signal(),
+		forwards: make(chan forward, maxForwards), wakeLinker: signal(), wakeJoiner: signal(), wakeSpreader: signal(), probed: signal(),
 	}
 	m := &Mesh{node: n, configErr: cfg.check(), changes: signal()}
 	verifyTime := (verifyProbes + 1) * n.profile.probeTimeout
@@ -295,7 +295,7 @@ func (m *Mesh) notifyLoop(ctx context.Context) {
 type counters struct {
 	packetIn, packetOut, streamIn, streamOut      atomic.Uint64
 	linkIn, linkOut                               atomic.Uint64
-	hints, badHints                               atomic.Uint64
+	pushesIn, badPushesIn                         atomic.Uint64
 	pushes, droppedPushes, droppedChunks          atomic.Uint64
 	merges, badChunks, pulls, syncs, refusedCalls atomic.Uint64
 	inSync                                        atomic.Bool
@@ -330,7 +330,7 @@ func (m *Mesh) Stats() Stats {
 		PacketBytesIn: c.packetIn.Load(), PacketBytesOut: c.packetOut.Load(),
 		StreamBytesIn: c.streamIn.Load(), StreamBytesOut: c.streamOut.Load(),
 		LinkBytesIn: c.linkIn.Load(), LinkBytesOut: c.linkOut.Load(),
-		Hints: c.hints.Load(), BadHints: c.badHints.Load(),
+		Hints: c.pushesIn.Load(), BadHints: c.badPushesIn.Load(),
 		Pushes: c.pushes.Load(), DroppedPushes: c.droppedPushes.Load(), DroppedChunks: c.droppedChunks.Load(),
 		Merges: c.merges.Load(), BadChunks: c.badChunks.Load(), Syncs: c.syncs.Load(), Pulls: c.pulls.Load(),
 		RefusedCalls: c.refusedCalls.Load(), InSync: c.inSync.Load(),

@@ -97,7 +97,7 @@ func TestRealNodesFindEachOtherAndReplicate(t *testing.T) {
 // A node that leaves would wait for a stream that memberlist opens after its shutdown.
 func TestStreamOpenedWithoutMembershipIsClosed(t *testing.T) {
 	m := New(Config{ID: "i", Name: "n"})
-	tr := &transport{node: m.node, open: make(map[*stream]struct{})}
+	tr := &transport{node: m.node, open: make(map[*memberlistConn]struct{})}
 	here, there := net.Pipe()
 	tr.track(here)
 	if _, err := there.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {

@@ -52,7 +52,7 @@ func (p *prober) confirmDead(peer meta, address string) {
 // refuses reports whether nothing listens at an address. If a connection ends at once, the process may just be dying, so
 // refuses tries again.
 func (p *prober) refuses(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, p.profile.dial+p.patience.slack())
+	ctx, cancel := context.WithTimeout(ctx, p.profile.dial+p.delays.slack())
 	defer cancel()
 	for again := probeRetry; ctx.Err() == nil; again = min(2*again, probeWait) {
 		conn, err := p.cfg.Network.Dial(ctx, address)
@@ -79,7 +79,7 @@ func closesAtOnce(conn net.Conn) bool {
 // spreadSuspicion makes members without a link to a dead one check it themselves.
 func (p *prober) spreadSuspicion(peer meta) {
 	if p.hasUnlinked() {
-		p.passOn(nil, plainFrame(frameSuspect, encodeProcess(peer.id, peer.instance)))
+		p.queueForward(nil, plainFrame(frameSuspect, encodeProcess(peer.id, peer.instance)))
 	}
 }
 
@@ -115,8 +115,8 @@ func (p *prober) checkSuspicion(ms *membership, peer meta) {
 }
 
 const (
-	kindHeard = "\x00heard" // request: a member; answer: milliseconds its link has been silent, empty without a link
-	maxAsked  = 3
+	kindHeard    = "\x00heard" // request: a member; answer: milliseconds its link has been silent, empty without a link
+	maxObservers = 3
 )
 
 // confirmSilence checks the peer of a silent link. It counts as dead if it also fails to answer a UDP probe and other members
@@ -144,7 +144,7 @@ func (p *prober) markSilent(peer meta) {
 
 // silenceLimit returns how long a link may be silent before its peer is checked.
 func (n *node) silenceLimit() time.Duration {
-	return n.profile.confirmSilence + n.pingPause() + n.patience.slack()
+	return n.profile.confirmSilence + n.pingPause() + n.delays.slack()
 }
 
 // heardLimit returns how recently data must have come from a peer to count as a sign of life.
@@ -173,14 +173,14 @@ func (p *prober) answersUDP(ms *membership, id string) bool {
 
 // askHeard asks other members about a peer, and counts those that receive nothing from it and those that do.
 func (p *prober) askHeard(ms *membership, peer meta) (silent, heard int) {
-	ctx, cancel := context.WithTimeout(ms.ctx, p.profile.beat+p.patience.slack())
+	ctx, cancel := context.WithTimeout(ms.ctx, p.profile.beat+p.delays.slack())
 	defer cancel()
 	body := encodeProcess(peer.id, peer.instance)
-	asked := p.pickWitnesses(peer.id)
+	asked := p.pickObservers(peer.id)
 	answers := make([][]byte, len(asked))
 	var calls sync.WaitGroup
-	for i, witness := range asked {
-		calls.Go(func() { answers[i], _ = witness.call(ctx, kindHeard, body) })
+	for i, observer := range asked {
+		calls.Go(func() { answers[i], _ = observer.call(ctx, kindHeard, body) })
 	}
 	calls.Wait()
 	for _, answer := range answers {
@@ -197,12 +197,12 @@ func (p *prober) askHeard(ms *membership, peer meta) (silent, heard int) {
 	return silent, heard
 }
 
-// pickWitnesses picks a few responsive members at random, to ask whether they still hear from a suspect.
-func (p *prober) pickWitnesses(suspect string) []*link {
+// pickObservers picks a few responsive members at random, to ask whether they still hear from a suspect.
+func (p *prober) pickObservers(suspect string) []*link {
 	unsuitable := func(l *link) bool { return l.peer.id == suspect || l.silentFor(p.heardLimit()) }
 	picked := slices.DeleteFunc(p.links.list(), unsuitable)
 	rand.Shuffle(len(picked), func(i, j int) { picked[i], picked[j] = picked[j], picked[i] })
-	return picked[:min(len(picked), maxAsked)]
+	return picked[:min(len(picked), maxObservers)]
 }
 
 // answerHeard helps a peer decide whether a third member is dead. It returns the milliseconds since this node last got
@@ -252,10 +252,10 @@ const (
 // gossip interval would do that too, but cost an idle node more than everything else together. All members ping for
 // every change, so in a large mesh each sends only one round, and a node with a slow network or CPU sends none.
 func (p *prober) spreadLoop(ms *membership) {
-	for sleep.Until(ms.ctx, p.news) {
+	for sleep.Until(ms.ctx, p.wakeSpreader) {
 		rounds := spreadRounds
 		switch {
-		case p.patience.slow():
+		case p.delays.slow():
 			continue
 		case p.isLarge():
 			rounds = 1

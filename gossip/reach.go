@@ -108,9 +108,9 @@ func (k *linker) noteDial(ctx context.Context, to Member, err error) {
 	}
 }
 
-// dialPatience returns for how long dials must fail before a member counts as unreachable. It is longer than the
+// unreachableAfter returns for how long dials must fail before a member counts as unreachable. It is longer than the
 // detection of a crash takes, so a restart does not count.
-func (n *node) dialPatience() time.Duration { return 2*n.profile.silence + 2*n.patience.slack() }
+func (n *node) unreachableAfter() time.Duration { return 2*n.profile.silence + 2*n.delays.slack() }
 
 // testDials starts the test dials that are due. It runs at each beat.
 func (k *linker) testDials(ms *membership, neighbours []string) {
@@ -158,7 +158,7 @@ func (k *linker) testDial(ms *membership, to Member) {
 		d.testing, d.testedAt = false, time.Now()
 		failedFor = d.failedFor()
 	})
-	if err != nil && failedFor >= k.dialPatience() {
+	if err != nil && failedFor >= k.unreachableAfter() {
 		k.warnOnce("failed to link to member", to.Name, to.LinkAddr, err)
 	}
 }
@@ -167,7 +167,7 @@ func (k *linker) testDial(ms *membership, to Member) {
 // for some seconds. A link that such a member has dialled makes no difference.
 func (m *Mesh) FailingLinks() (ids []string) {
 	for _, d := range m.reach.list() {
-		if _, running := m.stillRunning(d.to); running && d.failedFor() >= m.dialPatience() {
+		if _, running := m.stillRunning(d.to); running && d.failedFor() >= m.unreachableAfter() {
 			ids = append(ids, d.to.ID)
 		}
 	}

@@ -58,10 +58,10 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 	r := reader{rest: payload}
 	r.text() // skips the unused key
 	if r.bad {
-		rp.stats.badHints.Add(1)
+		rp.stats.badPushesIn.Add(1)
 		return errMalformed
 	}
-	rp.stats.hints.Add(1)
+	rp.stats.pushesIn.Add(1)
 	if len(r.rest) <= maxPush {
 		select {
 		case rp.pushed <- push{l, r.rest}:
@@ -84,7 +84,7 @@ func (rp *replicator) dropsRepeat(t frameType, payload []byte) bool {
 	if rp.recentPushes[sum%uint64(len(rp.recentPushes))].Swap(sum) != sum || !rp.isLarge() {
 		return false
 	}
-	rp.stats.hints.Add(1)
+	rp.stats.pushesIn.Add(1)
 	return true
 }
 
@@ -113,7 +113,7 @@ func (rp *replicator) mergePush(p push) {
 	if err != nil {
 		rp.log.Debug("failed to merge chunk", "node", p.from.peer.name, "err", err)
 	} else if changed && rp.hasUnlinked() {
-		rp.passOn(p.from, rp.pushFrame(p.chunk))
+		rp.queueForward(p.from, rp.pushFrame(p.chunk))
 	}
 }
 
@@ -149,7 +149,7 @@ func (rp *replicator) antiEntropyLoop(ctx context.Context) {
 		if pulledAll := !equal && rp.stats.inSync.Load(); pulledAll {
 			pause = max(pause, rp.pace(digestPace))
 		}
-		if !sleep.For(ctx, jitter(pause+rp.patience.slack()/2)) {
+		if !sleep.For(ctx, jitter(pause+rp.delays.slack()/2)) {
 			return
 		}
 	}
@@ -235,7 +235,7 @@ func (m *Mesh) CatchUp(ctx context.Context, id string) error {
 
 // askDigest sends the hash of the state to l's peer and returns the peer's digest, or nil if the hashes are equal.
 func (rp *replicator) askDigest(ctx context.Context, l *link) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, hashTimeout+rp.patience.slack())
+	ctx, cancel := context.WithTimeout(ctx, hashTimeout+rp.delays.slack())
 	defer cancel()
 	answer, err := l.call(ctx, kindHash, binary.BigEndian.AppendUint64(nil, rp.cfg.State.Hash()))
 	if err != nil || len(answer) == 0 {
@@ -271,7 +271,7 @@ func (rp *replicator) pull(ctx context.Context, l *link, want []byte) error {
 	rp.stats.pulls.Add(1)
 	stallTimer := time.AfterFunc(pullStallTimeout, cancel)
 	defer stallTimer.Stop()
-	return l.stream(ctx, kindPull, appendBlock(nil, want), maxParts, func(chunk []byte) error {
+	return l.callInParts(ctx, kindPull, appendBlock(nil, want), maxParts, func(chunk []byte) error {
 		stallTimer.Reset(pullStallTimeout)
 		if len(chunk) == 0 {
 			return nil
@@ -279,7 +279,7 @@ func (rp *replicator) pull(ctx context.Context, l *link, want []byte) error {
 		changed, err := rp.mergeFrom(l, chunk)
 		if changed && len(chunk) <= maxPush && rp.isLarge() {
 			// By pulls alone, the change would take seconds to reach all members of a large mesh.
-			rp.passOn(l, rp.pushFrame(chunk))
+			rp.queueForward(l, rp.pushFrame(chunk))
 		}
 		return err
 	})

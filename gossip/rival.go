@@ -50,7 +50,7 @@ func (k *linker) contactRival(ms *membership, address string) {
 }
 
 // greet runs a handshake with whichever node has an address, and hangs up.
-func (k *linker) greet(ms *membership, address string) (greeting, error) {
+func (k *linker) greet(ms *membership, address string) (handshakeResult, error) {
 	ctx, cancel := context.WithTimeout(ms.ctx, k.profile.dial+handshakeTimeout)
 	defer cancel()
 	conn, peer, err := k.dialHandshake(ctx, ms, address, anyNode, purposeLink)
@@ -61,7 +61,7 @@ func (k *linker) greet(ms *membership, address string) (greeting, error) {
 }
 
 // hasOurNameOrID reports whether the peer is a rival: a different process with this node's name or id.
-func (g greeting) hasOurNameOrID() bool {
+func (g handshakeResult) hasOurNameOrID() bool {
 	return g.instance != g.ours.instance && (g.id == g.ours.id || g.name == g.ours.name)
 }
 
@@ -74,7 +74,7 @@ func yields(mine, peer hello) bool {
 }
 
 // resolveRival returns the error for a peer with this node's name or id. If this node is the younger, it also leaves.
-func (k *linker) resolveRival(ms *membership, peer greeting, address string) error {
+func (k *linker) resolveRival(ms *membership, peer handshakeResult, address string) error {
 	err := &rivalError{peer: peer.meta, address: address}
 	if yields(peer.ours, peer.hello) {
 		ms.fail(err)

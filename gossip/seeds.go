@@ -43,7 +43,7 @@ func (r systemResolver) LookupSRV(ctx context.Context, service, proto, name stri
 
 // seedAddresses returns the known addresses, after waiting briefly for a look-up if one is due.
 func (j *joiner) seedAddresses(ctx context.Context, ms *membership) []netip.AddrPort {
-	if age := time.Since(j.lookedUp); age >= resolveEvery || (age >= hurriedRetry && j.hurried()) {
+	if age := time.Since(j.lookedUp); age >= resolveEvery || (age >= fastRetry && j.retriesFast()) {
 		j.lookedUp = time.Now()
 		done := make(chan struct{})
 		ms.group.start(func() {

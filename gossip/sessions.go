@@ -68,7 +68,7 @@ func (ss *sessions) check(c credential) error {
 
 // add tracks an authenticated connection, so that it can be closed if its gossip key or certificate authority is
 // removed, and returns the wrapper to use. It fails if that removal happened during the handshake.
-func (ss *sessions) add(conn, raw net.Conn, peer greeting) (net.Conn, error) {
+func (ss *sessions) add(conn, raw net.Conn, peer handshakeResult) (net.Conn, error) {
 	if peer.key == nil && peer.certified == nil {
 		return conn, nil
 	}

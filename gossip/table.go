@@ -21,14 +21,14 @@ type table struct {
 
 	mu sync.Mutex
 	roster
-	silence   time.Duration
-	byPeer    map[string]*process         // by the name in memberlist
-	awaited   map[netip.AddrPort]*process // those being verified
-	lastOrder uint64
+	silence         time.Duration
+	byPeer          map[string]*process         // by the name in memberlist
+	verifyingByAddr map[netip.AddrPort]*process // those being verified
+	lastOrder       uint64
 
-	removed   map[string]removal    // by the name in memberlist, which may still send to them
-	forgotten map[string]forgetting // by id
-	tidiedAt  time.Time             // when old entries of those two were last dropped
+	removed   map[string]removal         // by the name in memberlist, which may still send to them
+	forgotten map[string]forgottenMember // by id
+	tidiedAt  time.Time                  // when old entries of those two were last dropped
 
 	absentSince map[string]time.Time // the result of missing; nil after a change
 	nextExpiry  time.Time            // no absent member is due before it; zero after a change
@@ -43,8 +43,8 @@ type table struct {
 func newTable(silence, postponeFor time.Duration, changed func()) *table {
 	return &table{silence: silence, postponeFor: postponeFor, changed: changed,
 		roster: roster{byID: make(map[string]*record), watched: make(map[string]*record)},
-		byPeer: make(map[string]*process), awaited: make(map[netip.AddrPort]*process),
-		removed: make(map[string]removal), forgotten: make(map[string]forgetting)}
+		byPeer: make(map[string]*process), verifyingByAddr: make(map[netip.AddrPort]*process),
+		removed: make(map[string]removal), forgotten: make(map[string]forgottenMember)}
 }
 
 // upsertProcess returns the process that m describes and adds it if it is new. t.mu is held.
@@ -259,7 +259,7 @@ func (t *table) sweep() (gone []departure) {
 	if now.Sub(t.tidiedAt) > removedFor {
 		t.tidiedAt = now
 		maps.DeleteFunc(t.removed, func(_ string, r removal) bool { return now.Sub(r.at) > removedFor })
-		maps.DeleteFunc(t.forgotten, func(_ string, f forgetting) bool { return now.Sub(f.at) > forgetAfter })
+		maps.DeleteFunc(t.forgotten, func(_ string, f forgottenMember) bool { return now.Sub(f.at) > forgetAfter })
 	}
 	return t.expireAbsent(now)
 }

@@ -30,7 +30,7 @@ type transport struct {
 	streamCh chan net.Conn
 
 	mu   sync.Mutex
-	open map[*stream]struct{}
+	open map[*memberlistConn]struct{}
 }
 
 // listenGossip binds UDP and TCP to the same port. With port 0 the kernel chooses one for TCP, which may be taken for UDP.
@@ -45,7 +45,7 @@ func listenGossip(n *node) (*transport, error) {
 		p, err := n.cfg.Network.ListenPacket(bound)
 		if err == nil {
 			return &transport{node: n, packets: p, listener: l, packetCh: make(chan *memberlist.Packet, 256),
-				streamCh: make(chan net.Conn), open: make(map[*stream]struct{})}, nil
+				streamCh: make(chan net.Conn), open: make(map[*memberlistConn]struct{})}, nil
 		}
 		_ = l.Close()
 		lastErr = err
@@ -77,7 +77,7 @@ func (t *transport) readPackets() {
 		t.stats.packetIn.Add(uint64(n))
 		b, forUs := openPacket(buf[:n], t.cfg.ID)
 		if ms := t.membership.Load(); ms != nil && forUs && admitPacket(b, t.cfg.Cluster, t.encrypted()) {
-			if sender, ok := from.(*net.UDPAddr); ok && t.patience.slow() {
+			if sender, ok := from.(*net.UDPAddr); ok && t.delays.slow() {
 				t.table.markPacket(sender.AddrPort()) // a sign of life, even if memberlist drops it as too late
 			}
 			select {
@@ -146,7 +146,7 @@ func (t *transport) WriteToAddress(b []byte, addr memberlist.Address) (time.Time
 // extend lengthens a memberlist timeout by the allowance for a slow network, so that a slow member passes the TCP probe
 // and is not suspected. It starts from at least probeTimeout, since delayLateProbe may have slept past the deadline.
 func (t *transport) extend(timeout time.Duration) time.Duration {
-	return max(timeout, t.profile.probeTimeout) + t.patience.slack()
+	return max(timeout, t.profile.probeTimeout) + t.delays.slack()
 }
 
 // DialTimeout caps memberlist's timeout at the profile's: a lost SYN must not delay the next attempt.
@@ -185,16 +185,16 @@ func (t *transport) Shutdown() error {
 	return nil
 }
 
-// stream is one TCP connection of memberlist.
-type stream struct {
+// memberlistConn is one TCP connection of memberlist.
+type memberlistConn struct {
 	net.Conn
 	transport *transport
 	guard     streamGuard
 }
 
 // track wraps a memberlist connection, so that its input is validated and Shutdown can close it.
-func (t *transport) track(conn net.Conn) *stream {
-	c := &stream{Conn: conn, transport: t, guard: streamGuard{self: t.cfg.ID, plain: !t.encrypted()}}
+func (t *transport) track(conn net.Conn) *memberlistConn {
+	c := &memberlistConn{Conn: conn, transport: t, guard: streamGuard{self: t.cfg.ID, plain: !t.encrypted()}}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.open[c] = struct{}{}
@@ -204,37 +204,37 @@ func (t *transport) track(conn net.Conn) *stream {
 	return c
 }
 
-func (c *stream) Read(b []byte) (int, error) {
+func (c *memberlistConn) Read(b []byte) (int, error) {
 	n, err := c.guard.read(c.Conn, b)
 	c.transport.stats.streamIn.Add(uint64(n))
 	if c.guard.cluster != "" && errors.Is(err, errOtherCluster) {
-		c.turnAway()
+		c.reject()
 	}
 	return n, err
 }
 
-// turnAway tells a node of another cluster why it is refused. It then reads until that node hangs up or memberlist's
+// reject tells a node of another cluster why it is refused. It then reads until that node hangs up or memberlist's
 // deadline passes, because closing with unread data would reset the connection, and could destroy the answer.
-func (c *stream) turnAway() {
+func (c *memberlistConn) reject() {
 	_, _ = c.Write(otherClusterAnswer)
 	_, _ = io.CopyN(io.Discard, c.Conn, maxStreamBytes)
 }
 
-func (c *stream) Write(b []byte) (int, error) {
+func (c *memberlistConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.transport.stats.streamOut.Add(uint64(n))
 	return n, err
 }
 
 // SetDeadline extends memberlist's deadline, so that a slow member is not taken for a dead one.
-func (c *stream) SetDeadline(at time.Time) error {
+func (c *memberlistConn) SetDeadline(at time.Time) error {
 	if !at.IsZero() {
 		at = time.Now().Add(c.transport.extend(time.Until(at)))
 	}
 	return c.Conn.SetDeadline(at)
 }
 
-func (c *stream) Close() error {
+func (c *memberlistConn) Close() error {
 	c.transport.mu.Lock()
 	delete(c.transport.open, c)
 	c.transport.mu.Unlock()

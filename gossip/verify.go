@@ -50,7 +50,7 @@ func (t *table) aliveOnlyByLink(l *link) bool {
 func (t *table) beginVerifying(peer meta) (begun *process) {
 	t.updateProcess(peer.id, peer.instance, func(p *process) {
 		if !p.verifying {
-			p.verifying, t.awaited[p.addr], begun = true, p, p
+			p.verifying, t.verifyingByAddr[p.addr], begun = true, p, p
 		}
 	})
 	return begun
@@ -65,8 +65,8 @@ func (t *table) endVerifying(ctx context.Context, p *process) bool {
 		return false
 	}
 	p.verifying = false // the next sweep draws the conclusion
-	if t.awaited[p.addr] == p {
-		delete(t.awaited, p.addr)
+	if t.verifyingByAddr[p.addr] == p {
+		delete(t.verifyingByAddr, p.addr)
 	}
 	return true
 }
@@ -88,7 +88,7 @@ func (t *table) needsProbe(p *process, since time.Time) bool {
 func (t *table) markPacket(from netip.AddrPort) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if p := t.awaited[netip.AddrPortFrom(from.Addr().Unmap(), from.Port())]; p != nil {
+	if p := t.verifyingByAddr[netip.AddrPortFrom(from.Addr().Unmap(), from.Port())]; p != nil {
 		p.lifeSignAt = time.Now()
 	}
 }
@@ -134,12 +134,12 @@ func (p *prober) staysSilent(ms *membership, id string, suspect *process) bool {
 // throttleProbes makes the probes of an overloaded node take turns, with a pause each, so that many suspects do not add
 // to the load. resolved reports that the probe is no longer needed.
 func (p *prober) throttleProbes(ms *membership, resolved func() bool) {
-	if !p.patience.slow() || resolved() {
+	if !p.delays.slow() || resolved() {
 		return
 	}
 	p.turn <- struct{}{}
 	if !resolved() {
-		sleep.For(ms.ctx, min(p.patience.slack(), p.profile.beat))
+		sleep.For(ms.ctx, min(p.delays.slack(), p.profile.beat))
 	}
 	<-p.turn
 }

@@ -20,21 +20,21 @@ const (
 	maxSlack      = 5 // times the profile's silence
 )
 
-// patience follows the delays that a node sees. It rises at once and falls slowly.
-type patience struct {
+// delayTracker follows the delays that a node sees. It rises at once and falls slowly.
+type delayTracker struct {
 	wait  time.Duration // that an answer deserves; only observe uses it
 	extra atomic.Int64
 }
 
 // slack returns the time to add to timeouts and pauses. It is 0 while answers come in time.
-func (p *patience) slack() time.Duration { return time.Duration(p.extra.Load()) }
+func (p *delayTracker) slack() time.Duration { return time.Duration(p.extra.Load()) }
 
 // slow reports whether network delays or a lack of CPU have stretched the timeouts, so optional work should wait.
-func (p *patience) slow() bool { return p.slack() > 0 }
+func (p *delayTracker) slow() bool { return p.slack() > 0 }
 
 // observe recomputes the extra time that all timeouts get on a slow network. It rises at once with the measured delay,
 // up to a cap, and decays exponentially with the time elapsed since the last call.
-func (p *patience) observe(delay, elapsed time.Duration, pace *profile) {
+func (p *delayTracker) observe(delay, elapsed time.Duration, pace *profile) {
 	faded := time.Duration(float64(p.wait) * math.Exp2(-elapsed.Seconds()/slackHalfLife.Seconds()))
 	p.wait = min(max(faded, slackPerDelay*delay), maxSlack*pace.silence)
 	p.extra.Store(int64(max(0, p.wait-pace.probeTimeout)))
@@ -56,7 +56,7 @@ func commonDelay(links []*link) time.Duration {
 // waitSlack waits out the extra time allowed for a slow network, which may grow meanwhile, or until done is true.
 func (n *node) waitSlack(ctx context.Context, since time.Time, done func() bool) {
 	for ctx.Err() == nil && !done() {
-		left := n.patience.slack() - time.Since(since)
+		left := n.delays.slack() - time.Since(since)
 		if left <= 0 {
 			return
 		}

@@ -58,7 +58,7 @@ func TestSimSlowNetworkCausesNoDeathsAndNoStorm(t *testing.T) {
 					}
 					t.Logf("%.0f packets a second, %.0f at rest; a death took %v", slow, rest, time.Since(began))
 					s.net.SetLatency(simnet.DefaultLatency)
-					rested := func(n *simNode) bool { return agreed(n) && !n.patience.slow() }
+					rested := func(n *simNode) bool { return agreed(n) && !n.delays.slow() }
 					if !testkit.Poll(time.Minute, time.Second, func() bool { return all(others, rested) }) {
 						s.t.Error("the mesh did not return to its usual pace")
 					}
