@@ -6,21 +6,34 @@ import (
 )
 
 const (
-	// forgetAfter is how long a missing member is remembered and looked for.
+	// forgetAfter is how long a missing member is remembered and looked for. A shorter time would
+	// give up a node that is down over a weekend. With a longer one, a node that is gone for good
+	// would be missed for longer.
 	forgetAfter = 72 * time.Hour
+
 	// forgetEmptyAfter is how long a member that left empty is remembered. It is longer than a restart takes.
 	forgetEmptyAfter = 10 * time.Minute
-	// replaceAfter is how long a member must be gone before another one with its name replaces it.
+
+	// replaceAfter is how long a member must be gone before another one with its name replaces it. It
+	// keeps a member from being forgotten for a short silence. Until then both are listed.
 	replaceAfter = 3 * time.Second
 )
 
 // lastRun describes how the latest known run of an absent member ended. Unlike a goodbye it is a part of the state, so it also reaches
 // nodes that start later.
 type lastRun struct {
-	generation uint64 // rises with each start of the member; 0 if it is unknown
-	left       bool   // the member stopped cleanly
-	empty      bool   // and holds nothing that the mesh would miss
-	confirmed  bool   // by the state, and not only by the members' file
+	// generation rises with each start of the member. It is 0 if it is unknown.
+	generation uint64
+
+	// left is set if the member stopped cleanly.
+	left bool
+
+	// empty is set if the member then held nothing that the mesh would miss.
+	empty bool
+
+	// confirmed is set if the gossiped state has reported this run. The members' file alone may be
+	// out of date.
+	confirmed bool
 }
 
 // merge combines two reports of how a member stopped. The one about a later start wins, and equal ones add up.

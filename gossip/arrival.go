@@ -13,37 +13,59 @@ import (
 )
 
 const (
-	firstAfter = 2 * time.Second  // nodes that start together have opened their ports by then
-	aloneAfter = 45 * time.Second // longer than resolvers usually remember that a name was not found
+	// firstAfter is how long a node waits at least before it counts as the first of its mesh. Nodes
+	// that start together have opened their ports by then. A higher value delays the first node's
+	// start.
+	firstAfter = 2 * time.Second
+
+	// aloneAfter is how long a node waits for silent seeds before it goes on alone. It is longer than
+	// resolvers usually remember that a name was not found. The node is not ready meanwhile.
+	aloneAfter = 45 * time.Second
 )
 
 // arrival follows a starting node until it is in its mesh, or has found that it is the first one there.
 type arrival struct {
-	done     atomic.Bool
-	resolved atomic.Bool   // every seed has an address
-	isSeed   atomic.Bool   // this node is one of its seeds, and no other one runs
-	invited  atomic.Uint64 // the final id of the mesh that a seed belongs to
+	// done is set for good once this node has synced with a member, or found that it is the first.
+	done atomic.Bool
 
-	joinErr  atomic.Pointer[error] // why the state of this node keeps it out of the mesh that it has found
-	ranAlone bool                  // what it would impose on a mesh (Config.Imposes) dates from an earlier run
+	// resolved is set while every seed has an address.
+	resolved atomic.Bool
 
-	mu       sync.Mutex
-	attempts map[netip.AddrPort]attempt // the last one at each address; once done, only refusals are added
+	// isSeed is set if this node is among its own seeds, and found no other node when it started.
+	isSeed atomic.Bool
+
+	// invited is the final id of a mesh that this node has itself dialled, and so may join, or 0.
+	invited atomic.Uint64
+
+	// joinErr says why this node's state keeps it out of the mesh that it has found. It is nil
+	// otherwise.
+	joinErr atomic.Pointer[error]
+
+	// ranAlone is set if Config.Imposes already failed when Run began, so that the cause dates from
+	// an earlier run. It does not change afterwards.
+	ranAlone bool
+
+	mu sync.Mutex
+
+	// attempts holds the last attempt to join each address. Once done is set, only refusals are
+	// added. mu guards it.
+	attempts map[netip.AddrPort]attempt
 }
 
 // attempt is the result of a join.
 type attempt struct {
 	outcome outcome
-	why     string // of a failure
+	why     string // empty after a success
 }
 
+// outcome classifies an attempt to join an address.
 type outcome int
 
 const (
 	unanswered   outcome = iota
 	notListening         // the host says that nothing listens there
 	rejected             // a node is there, but has another key, cluster name or mesh
-	exchanged
+	exchanged            // the two nodes have exchanged their lists of members
 )
 
 // failedAttempt classifies an error of memberlist's Join by its text, because memberlist does not wrap the cause.
@@ -95,6 +117,7 @@ func (m *Mesh) SeedRefusal() string {
 	return ""
 }
 
+// refusal returns an error if a node rejected the last attempt to join it.
 func (a *arrival) refusal() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -28,9 +28,18 @@ func (e *RemoteError) Error() string { return e.Text }
 type Handler func(ctx context.Context, from string, body []byte) ([]byte, error)
 
 const (
-	maxBody     = maxChunk + 32<<10
-	maxServing  = 64  // handlers that run at once for other members
-	maxParts    = 256 // buffered parts of one answer; a part is up to 1 MiB of a document
+	// maxBody limits a request or an answer. It leaves room for their headers within maxFrame.
+	maxBody = maxChunk + 32<<10
+
+	// maxServing limits the handlers that run at once for other members, and so their memory. Further
+	// calls fail with ErrBusy.
+	maxServing = 64
+
+	// maxParts is how many parts of one answer may wait for the caller, each of up to 1 MiB. One more
+	// closes the link, because its reader must not block.
+	maxParts = 256
+
+	// callTimeout limits how long a handler may work for another member.
 	callTimeout = 30 * time.Second
 )
 
@@ -49,14 +58,21 @@ const (
 
 // calls are the requests that a link has open in both directions, by their numbers.
 type calls struct {
-	last    atomic.Uint32
-	waiting sync.Map // request number -> call, for outgoing requests
-	serving sync.Map // request number -> context.CancelFunc, for incoming requests
+	// last is the number of the latest outgoing request.
+	last atomic.Uint32
+
+	// waiting maps the number of each outgoing request to its call.
+	waiting sync.Map
+
+	// serving maps the number of each incoming request to the context.CancelFunc of its handler.
+	serving sync.Map
 }
 
 // call receives the parts of the answer to an outgoing request.
 type call chan part
 
+// part is one response frame. An answer is any number of answerMore parts, and then one of another
+// kind.
 type part struct {
 	kind answer
 	body []byte
@@ -122,6 +138,7 @@ func (l *link) await(ctx context.Context, c call) (part, error) {
 	}
 }
 
+// unreachable wraps err in ErrUnreachable if the link has closed, and returns other errors unchanged.
 func (l *link) unreachable(err error) error {
 	if errors.Is(err, errLinkClosed) {
 		return fmt.Errorf("%w: %s: %w", ErrUnreachable, l.peer.name, err)
@@ -148,6 +165,7 @@ func (l *link) call(ctx context.Context, kind string, body []byte) ([]byte, erro
 	return result, err
 }
 
+// handleResponse passes a part of an answer to the call that waits for it. It never blocks.
 func (l *link) handleResponse(payload []byte) error {
 	r := reader{rest: payload}
 	id, kind := r.uint32(), answer(r.uint8())
@@ -166,6 +184,7 @@ func (l *link) handleResponse(payload []byte) error {
 	}
 }
 
+// handleCancel cancels the handler of a request whose caller has given up.
 func (l *link) handleCancel(payload []byte) error {
 	r := reader{rest: payload}
 	if cancel, serving := l.calls.serving.Load(r.uint32()); serving {
@@ -175,10 +194,16 @@ func (l *link) handleCancel(payload []byte) error {
 }
 
 type request struct {
-	id      uint32
+	// id numbers the caller's requests on one link. Responses repeat it.
+	id uint32
+
+	// timeout is how long the caller will wait. It is no deadline, because clocks differ.
 	timeout time.Duration
-	kind    string
-	body    []byte
+
+	// kind selects the Handler.
+	kind string
+
+	body []byte
 }
 
 func encodeRequest(r request) []byte {

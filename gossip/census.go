@@ -8,16 +8,27 @@ import (
 )
 
 const (
-	maxJoins        = 3                // attempts at once
-	recentlyMissing = 10 * time.Minute // after this, the nodes take turns to look for a member
-	recentSearchers = 8                // nodes that look for it in each round before that
+	// maxJoins limits the addresses that pick returns for one round. With more, a partition would
+	// heal sooner, but each join exchanges the whole list of members.
+	maxJoins = 3
+
+	// recentlyMissing is how long a missing member is looked for eagerly. Then the nodes take turns.
+	recentlyMissing = 10 * time.Minute
+
+	// recentSearchers is about how many nodes look for a recently missing member in each round. More
+	// would flood it when it returns, and fewer would find it later.
+	recentSearchers = 8
 )
 
 // The packets that announce a new process can miss a node, and memberlist repairs that only after up to 90 s. So a node that knows of a run
 // from the state alone exchanges members with a live one.
 const (
-	missedRestartAfter = 2 * time.Second  // and between two exchanges
-	missedRestartUntil = 10 * time.Second // then the run has most likely ended
+	// missedRestartAfter is how long the announcement is awaited, and the pause between two
+	// exchanges.
+	missedRestartAfter = 2 * time.Second
+
+	// missedRestartUntil is when the exchanges stop, because that run has most likely ended.
+	missedRestartUntil = 10 * time.Second
 )
 
 // target is an address to join. The id of its member is empty for seeds.
@@ -28,20 +39,37 @@ type target struct {
 
 // census sorts the members by what the joiner does about them. It is taken after a change, so that a round need not visit them.
 type census struct {
-	version uint64 // of the table
+	// version is table.version at takenAt.
+	version uint64
+
 	takenAt time.Time
 
-	alive          map[netip.AddrPort]bool // this node's address among them
-	listedDead     []string                // dead, but listed by memberlist: a join would change nothing, a probe may
-	unlisted       []target                // alive, which memberlist must learn
-	recent         []target                // missing for less than recentlyMissing
-	old            []target                // missing for longer, or stopped
-	missedRestarts []time.Time             // since when runs are known from the state alone
+	// alive holds the gossip addresses of this node, and of the live members that memberlist lists.
+	alive map[netip.AddrPort]bool
 
-	complete bool // no member is missing without a goodbye
-	hasPeers bool // some member is alive
+	// listedDead holds the ids of the members that count as dead although memberlist lists them. A
+	// join would change nothing, but a probe may.
+	listedDead []string
 
-	// These say whether some other member that is not a sidecar is alive, and whether one is gone.
+	// unlisted holds the live members that memberlist has yet to learn of.
+	unlisted []target
+
+	// recent and old hold the missing members. One is old after recentlyMissing, or if it stopped
+	// cleanly.
+	recent []target
+	old    []target
+
+	// missedRestarts holds the recent values of record.missedRestartAt.
+	missedRestarts []time.Time
+
+	// complete is set if each member with a known address is alive and listed, or has said goodbye.
+	complete bool
+
+	// hasPeers is set if another member counts as alive.
+	hasPeers bool
+
+	// permanentAlive and permanentGone say whether some other member that is not a sidecar is
+	// alive, and whether one is gone.
 	permanentAlive, permanentGone bool
 }
 

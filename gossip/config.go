@@ -43,29 +43,66 @@ type Resolver interface {
 
 // Config configures a Mesh.
 type Config struct {
-	ID      string // never used by another node, at most 64 bytes
-	Name    string // unique among live members, at most 64 bytes
-	Cluster string // members of other clusters are refused; "nsqmesh" if empty
-	Sidecar bool   // the others remember this of the node, also when they lack its state
+	// ID identifies this node, and is never used by another one. It has at most 64 bytes.
+	ID string
 
-	Bind          string // host:port for gossip, UDP and TCP
-	Advertise     string // host, host:port or :port that others dial; found by the route to a seed if empty
-	LinkBind      string // host:port for links; no links are accepted if empty
+	// Name is unique among the live members. It has at most 64 bytes.
+	Name string
+
+	// Cluster names the cluster. Nodes of other clusters are refused. Empty means "nsqmesh".
+	Cluster string
+
+	// Sidecar marks this node as a sidecar. The others remember that even if they lack its state.
+	Sidecar bool
+
+	// Bind is the host:port on which gossip listens, by UDP and TCP.
+	Bind string
+
+	// Advertise is the host, host:port or :port that others dial. Missing parts are those of the
+	// bound address. If that has no host either, the route to a seed decides.
+	Advertise string
+
+	// LinkBind and LinkAdvertise are like Bind and Advertise, for links. Without LinkBind this node
+	// accepts none.
+	LinkBind      string
 	LinkAdvertise string
 
-	Seeds       []string // host:port, DNS names (all addresses), srv+name, file:path (one a line, read again at every attempt)
-	MembersFile string   // last known members, written here and looked for after a start; optional
-	MeshFile    string   // the id of the mesh, written here; optional
+	// Seeds says where to look for members. Each is a host:port, a DNS name with all its addresses,
+	// srv+name, or file:path. A file has one seed a line, and is read again at each look-up.
+	Seeds []string
 
-	Keys    [][]byte    // gossip keys of 16, 24 or 32 bytes, the first encrypts; none: plain gossip
-	TLS     *tls.Config // for both ends of links; it has to verify the other end, whatever its address; nil: Keys secure them
-	Profile string      // "local", "lan" (also if empty) or "wan"
+	// MembersFile keeps the last known members, which are looked for after a start. It is optional.
+	MembersFile string
 
-	State     State
-	OnChange  func()          // called when a member's liveness or address changed, or it was forgotten; must not block
-	OnRefused func(why error) // called when another live node has this name or id, and with nil once it is gone; must not block
-	Retired   func() bool     // reports whether this node leaves for good, so that all others forget it; nil means false
-	Log       *slog.Logger
+	// MeshFile keeps the id of the mesh. It is optional.
+	MeshFile string
+
+	// Keys are the gossip keys, of 16, 24 or 32 bytes. The first one encrypts. Without keys gossip is
+	// plain.
+	Keys [][]byte
+
+	// TLS serves both ends of links. It must verify the other end, whatever its address. If it is
+	// nil, Keys secure the links.
+	TLS *tls.Config
+
+	// Profile sets the timeouts: "local", "lan" or "wan". Empty means "lan".
+	Profile string
+
+	State State
+
+	// OnChange is called when a member's liveness or address has changed, or it was forgotten. It
+	// must not block.
+	OnChange func()
+
+	// OnRefused is called when another live node has this name or id, and with nil once that node is
+	// gone. It must not block.
+	OnRefused func(why error)
+
+	// Retired reports whether this node leaves for good, so that all others forget it. It is
+	// optional.
+	Retired func() bool
+
+	Log *slog.Logger
 
 	// Imposes returns an error if this node has something that would harm the topics of a mesh, such as a policy. It then
 	// makes no first join to a mesh that is in use. InUse reports whether this node knows of a topic. Both are optional.
@@ -77,9 +114,11 @@ type Config struct {
 	PolicyDigest func() uint64
 	Fits         func(digest uint64) bool
 
-	Network  Network      // the real one if nil
-	Disk     files.System // for MeshFile and MembersFile; the real one if nil
-	Resolver Resolver     // the system's if nil
+	// Network, Disk and Resolver replace the operating system's unless they are nil. Disk holds
+	// MeshFile and MembersFile.
+	Network  Network
+	Disk     files.System
+	Resolver Resolver
 }
 
 const (
@@ -138,22 +177,49 @@ func (c *Config) setDefaults() {
 	}
 }
 
-// profile sets the pace of a mesh to suit its network.
+// profile sets the pace of a mesh to suit its network. Shorter times detect a failure sooner, but
+// cost an idle node more, and make a slow member look dead.
 type profile struct {
-	beat            time.Duration // between probes, pings and all else that is due regularly (linker.go)
-	probeTimeout    time.Duration
-	suspicion       int           // memberlist's multiplier
-	spread          time.Duration // between two rounds of spreadLoop
-	pushPull        time.Duration // between two exchanges of all members
-	pushPullTimeout time.Duration // for one such exchange
-	dial            time.Duration
-	confirmSilence  time.Duration // a link is silent for this long: ask other members about its peer
-	silence         time.Duration // a link is silent for this long: it no longer proves that its peer is alive
-	rejoin          time.Duration // between two attempts to join while a member is missing
-	rejoinIdle      time.Duration // the same while none is
-	syncBeats       int           // beats between two comparisons of the state
-	idle            time.Duration // an unneeded link is closed after this long without a call
-	fullMesh        int           // in a mesh with up to this many others, every pair is linked
+	// beat is the interval of probes, pings and all other periodic work (linker.go).
+	beat time.Duration
+
+	// probeTimeout is how long a UDP probe waits for its answer.
+	probeTimeout time.Duration
+
+	// suspicion is memberlist's SuspicionMult, which scales a suspect's time to refute its death.
+	suspicion int
+
+	// spread is the pause between two rounds of spreadLoop.
+	spread time.Duration
+
+	// pushPull is the interval at which memberlist exchanges its whole list with one member.
+	pushPull time.Duration
+
+	// pushPullTimeout limits one such exchange.
+	pushPullTimeout time.Duration
+
+	// dial limits the opening of a TCP connection.
+	dial time.Duration
+
+	// confirmSilence is how long a link may be silent before other members are asked about its peer.
+	confirmSilence time.Duration
+
+	// silence is for how long data on a link proves that its peer is alive.
+	silence time.Duration
+
+	// rejoin and rejoinIdle are the pauses between two rounds of joins, while a member is missing and
+	// while none is.
+	rejoin     time.Duration
+	rejoinIdle time.Duration
+
+	// syncBeats is the number of beats between two comparisons of the state.
+	syncBeats int
+
+	// idle is how long a link to a member that is no neighbour stays open after its last call.
+	idle time.Duration
+
+	// fullMesh is the highest number of other members with which every pair is linked.
+	fullMesh int
 }
 
 var lan = profile{

@@ -88,6 +88,7 @@ func (k *linker) dialHandshake(ctx context.Context, membership *membership, addr
 	return conn, peer, nil
 }
 
+// newHandshake prepares this node's side of one handshake, with a new nonce and the current keys.
 func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
 	keys := k.keyring.GetKeys()
 	self := k.meta(ms)

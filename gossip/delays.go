@@ -15,14 +15,25 @@ import (
 // mesh needs none of this: every pair has a link, on which late data counts.
 
 const (
+	// slackPerDelay is how many times the measured delay an answer may take. A lower factor takes
+	// late answers for deaths, and a higher one notices deaths later.
 	slackPerDelay = 4
+
+	// slackHalfLife is how fast timeouts shrink again. If they shrank faster, the load that caused
+	// the delay would return at once.
 	slackHalfLife = 5 * time.Second
-	maxSlack      = 5 // times the profile's silence
+
+	// maxSlack limits the wait, as a multiple of profile.silence, so that deaths are still noticed.
+	maxSlack = 5
 )
 
 // delayTracker follows the delays that a node sees. It rises at once and falls slowly.
 type delayTracker struct {
-	wait  time.Duration // that an answer deserves; only observe uses it
+	// wait is how long an answer may currently take. Only observe uses it, on maintainLoop's
+	// goroutine.
+	wait time.Duration
+
+	// extra is by how many nanoseconds wait exceeds profile.probeTimeout. Any goroutine may read it.
 	extra atomic.Int64
 }
 

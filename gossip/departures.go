@@ -22,10 +22,15 @@ const (
 
 // departure says that a member is forgotten or, if stopped is set, that it has said goodbye.
 type departure struct {
-	id         string
-	generation uint64 // 0 if it is unknown
-	age        time.Duration
-	stopped    bool
+	id string
+
+	// generation names the member's run that this is about. It is 0 if that is unknown.
+	generation uint64
+
+	// age says how long ago it happened. It is no time of day, because clocks differ.
+	age time.Duration
+
+	stopped bool
 }
 
 // encodeDepartures encodes as many departures as fit into a call.
@@ -55,12 +60,17 @@ func decodeDepartures(b []byte) (list []departure, err error) {
 // departureSync asks other members about the departures that this node has missed, and answers them.
 type departureSync struct {
 	*node
-	mu          sleep.Mutex // held while a member is asked for the whole list
-	hasFullList bool        // this node has that list
+
+	// mu guards hasFullList. It is held while a member is asked for the whole list, so that only one
+	// is asked at a time.
+	mu sleep.Mutex
+
+	// hasFullList is set once a member has supplied that list.
+	hasFullList bool
 }
 
 // learnFrom asks a newly linked peer which members left while this node was away. It asks for the whole list until a
-// peer has supplied one, and afterwards only about absent members whose fate is unknown.
+// peer has supplied one, and afterwards only about absent members that the state does not mention.
 func (h *departureSync) learnFrom(l *link) {
 	h.mu.Lock()
 	if !h.hasFullList {

@@ -18,8 +18,11 @@ const maxForgotten = 10_000
 
 // forgottenMember records that a member was forgotten.
 type forgottenMember struct {
-	at         time.Time
-	generation uint64 // of its last run, so that a later run is not forgotten with it; 0 if it is unknown
+	at time.Time
+
+	// generation is that of the member's last run, so that a later run is not forgotten with it. It
+	// is 0 if it is unknown.
+	generation uint64
 }
 
 // Forget makes the whole mesh forget a member that is gone for good and stop looking for it. This node need not know the member.
@@ -58,6 +61,7 @@ func forgetFrame(d departure) []byte {
 	return plainFrame(frameForget, binary.BigEndian.AppendUint64(appendText(nil, d.id), d.generation))
 }
 
+// handleForget forgets the member that a peer names, unless that is this node.
 func (n *node) handleForget(l *link, payload []byte) error {
 	r := reader{rest: payload}
 	d := departure{id: r.text(), generation: r.uint64()}

@@ -10,7 +10,9 @@ import (
 
 // News reaches the members that have no link to its source because each node passes it on to its neighbours, once.
 
-const maxForwards = 1024 // frames that wait to be passed on
+// maxForwards limits the frames that wait to be forwarded. Further ones are dropped, and their news
+// arrives later by other means.
+const maxForwards = 1024
 
 // forward is a frame to pass on, and the id of the member that it came from.
 type forward struct {
@@ -52,7 +54,8 @@ func (n *node) throttle(ctx context.Context, perMember time.Duration) {
 	}
 }
 
-// The pauses of the loops, for each member.
+// Each loop pauses this long for every member beyond a full mesh (see pace). Longer pauses delay
+// news, and shorter ones cost CPU time while many members change.
 const (
 	forwardPace = 50 * time.Microsecond
 	mergePace   = 150 * time.Microsecond
@@ -85,6 +88,7 @@ func (n *node) forwardLoop(ctx context.Context) {
 	}
 }
 
+// forwardTo offers l the frames of a batch in one write, except those that came from its peer.
 func (n *node) forwardTo(l *link, batch []forward) {
 	frames := make([][]byte, 0, len(batch))
 	for _, f := range batch {

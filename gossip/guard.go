@@ -73,8 +73,12 @@ func admitCompound(b []byte) bool {
 
 const (
 	maxStreamBytes = 24 << 20 // memberlist's own limits end at 20 MiB
-	maxListed      = 64 << 10 // members in one push/pull
-	versionFields  = 6
+
+	// maxListed limits the members in one push/pull.
+	maxListed = 64 << 10
+
+	// versionFields is the length that memberlist assumes for listEntry.Vsn.
+	versionFields = 6
 )
 
 var errStreamRefused = errors.New("gossip stream refused")
@@ -83,10 +87,18 @@ var errStreamRefused = errors.New("gossip stream refused")
 // unencrypted push/pull before memberlist does, because memberlist 0.6 panics on a member without its six version fields and trusts
 // any size in a header. This costs decoding the members twice, a few times a minute.
 type streamGuard struct {
-	self    string
-	plain   bool
-	cluster string    // the label that an accepted stream must have; empty for a dialled one, as answers have none
-	content io.Reader // nil before the first read
+	// self is this node's id, which an envelope must name.
+	self string
+
+	// plain is set if gossip is not encrypted, so that anybody may have written the stream.
+	plain bool
+
+	// cluster is the label that an accepted stream must have. It is empty for a dialled stream,
+	// because answers have no label.
+	cluster string
+
+	// content yields the checked stream without its envelope. It is nil before the first read.
+	content io.Reader
 }
 
 // errOtherCluster begins like errOtherMesh, so that earlier releases take it for a refusal too.
@@ -100,11 +112,13 @@ var otherClusterAnswer = func() []byte {
 	return answer.Bytes()
 }()
 
+// listHeader mirrors the header of memberlist's push/pull. msgpack matches the fields by name.
 type listHeader struct {
 	Nodes, UserStateLen int
 	Join                bool
 }
 
+// listEntry mirrors one member in memberlist's push/pull.
 type listEntry struct {
 	Name        string
 	Addr        []byte
@@ -115,6 +129,7 @@ type listEntry struct {
 	Vsn         []uint8
 }
 
+// read reads the content of a stream. The first call checks the stream.
 func (g *streamGuard) read(conn io.Reader, b []byte) (n int, err error) {
 	if g.content == nil {
 		if g.content, err = g.open(conn); err != nil {

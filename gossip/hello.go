@@ -20,9 +20,13 @@ const (
 	linkMagic = "NSQM"
 	nonceSize = 16
 
-	asDialler, asListener = true, false // the sides of a handshake
+	// asDialler and asListener name the sides of a handshake, as values of a parameter "dialler".
+	asDialler, asListener = true, false
 
-	anyNode     = "" // as the recipient of a hello
+	// anyNode addresses a hello to whichever node answers.
+	anyNode = ""
+
+	// purposeLink asks for a link. Any other purpose asks for a Stream.
 	purposeLink = ""
 )
 
@@ -30,17 +34,38 @@ const (
 type hello struct {
 	meta
 	cluster string
-	uptime  uint64         // milliseconds since the node started; of two nodes with one name or id, the younger yields
-	gossip  netip.AddrPort // where the node gossips
-	purpose string         // purposeLink, or the purpose of a stream
-	keyed   bool           // the node wants a proof that the other holds a gossip key
-	nonce   [nonceSize]byte
-	to      string // the id of the node that is expected to answer, if that is known
 
-	encrypts bool   // the node offers to go on in TLS without certificates (encrypt.go)
-	counter  uint64 // of its state (history.go); 0 if the hello has none
-	unused   bool   // its mesh is still forming, and has no topic; sent only with a counter
-	policies uint64 // Config.PolicyDigest; 0 if the hello has none; sent only with a counter
+	// uptime is the time since the sender started, in milliseconds. Of two nodes with one name or id,
+	// the younger yields.
+	uptime uint64
+
+	// gossip is the sender's advertised gossip address.
+	gossip netip.AddrPort
+
+	// purpose is purposeLink, or names the service that the dialler wants a stream to.
+	purpose string
+
+	// keyed is set if the sender has gossip keys, and wants a proof that the other end holds one.
+	keyed bool
+
+	// nonce is random, so that the proofs of one handshake cannot be replayed in another.
+	nonce [nonceSize]byte
+
+	// to is the id of the node that must answer, or anyNode.
+	to string
+
+	// encrypts offers to go on in TLS without certificates (encrypt.go).
+	encrypts bool
+
+	// counter is the logical clock of the sender's state (history.go). If it is 0, neither it nor the
+	// fields below are sent.
+	counter uint64
+
+	// unused is set if the sender's mesh is still forming, and has no topic.
+	unused bool
+
+	// policies is the sender's Config.PolicyDigest, or 0.
+	policies uint64
 }
 
 func (h hello) encode() []byte {
@@ -101,7 +126,7 @@ func decodeHello(b []byte) (hello, error) {
 	return h, r.err()
 }
 
-// refusal travels as its number, so new ones go to the end.
+// refusal says why a handshake was refused. It travels as its number, so new ones go to the end.
 type refusal uint8
 
 const (
@@ -136,8 +161,12 @@ func (e errRefused) Error() string {
 // handshake is one side of opening a link: hello both ways, then proofs both ways. The dialler speaks first, and shows its
 // proof first, so that a listener gives nothing to strangers but its hello.
 type handshake struct {
-	mine  hello
-	keys  [][]byte // the ring, primary first
+	mine hello
+
+	// keys holds the gossip keys, the primary first.
+	keys [][]byte
+
+	// admit may refuse a hello that has passed all other checks. It is optional.
 	admit func(hello) error
 }
 
@@ -150,7 +179,10 @@ func newNonce() (n [nonceSize]byte) {
 type handshakeResult struct {
 	hello
 	credential
-	ours hello // what this node has said to the peer
+
+	// ours is the hello that this node sent. Decisions use it rather than the current state, so that
+	// both ends decide alike.
+	ours hello
 }
 
 // run performs the handshake on a new connection. It returns the connection to go on with.
@@ -219,6 +251,7 @@ func (hs handshake) exchange(conn net.Conn, first bool, t frameType, mine []byte
 	return theirs, err
 }
 
+// checkHello decodes the peer's hello, and returns an error if this node must refuse the peer.
 func (hs handshake) checkHello(raw []byte) (hello, error) {
 	peer, err := decodeHello(raw)
 	switch {

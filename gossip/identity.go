@@ -24,8 +24,10 @@ import (
 // provisional one. It becomes final once no member has been missing for a while. From then on it never changes, so
 // both sides of a partition keep it.
 type meshID struct {
-	number uint64 // 0: none yet, or the node's release has no mesh ids
-	final  bool
+	// number is 0 while the node has no id.
+	number uint64
+
+	final bool
 }
 
 func (id meshID) String() string { return fmt.Sprintf("%016x", id.number) }
@@ -51,20 +53,37 @@ func (id meshID) merge(other meshID) meshID {
 
 // identity is this node's meshID and the file that keeps it.
 type identity struct {
-	disk    files.System
-	file    string        // "": kept in memory alone
-	changed chan struct{} // signals that the id must be saved and announced
+	disk files.System
 
-	seedsAnswer atomic.Bool // every seed answers, or is this node itself
-	seeksOthers atomic.Bool // this node has seeds, and is not among them
+	// file is Config.MeshFile. If it is empty, the id is kept only in memory.
+	file string
 
-	candidate   uint64          // the id that this node proposes while it has none
-	formerPeers map[string]bool // the members that it remembers although it has lost the id of their mesh
+	// changed wakes identityLoop, which saves and announces the id.
+	changed chan struct{}
 
-	changeMu sleep.Mutex // held while the id's number changes or is saved, and while a link or a chunk is accepted
-	saved    meshID
+	// seedsAnswer is set while every seed answers, or is this node itself.
+	seedsAnswer atomic.Bool
 
+	// seeksOthers is set while this node has seeds, and is not among them.
+	seeksOthers atomic.Bool
+
+	// candidate is the id that this node proposes while it has none. It never changes.
+	candidate uint64
+
+	// formerPeers holds the ids of the members that this node remembers although it has lost the id
+	// of their mesh. Only Listen writes it.
+	formerPeers map[string]bool
+
+	// changeMu is held while the id's number changes or is saved, and while a link or a chunk is
+	// accepted, so that nothing of one mesh is applied in another. It is taken before mu.
+	changeMu sleep.Mutex
+
+	// saved is the id that this process last wrote to the file. changeMu guards it.
+	saved meshID
+
+	// mu guards id. It is never held during I/O, because memberlist's delegates take it.
 	mu sync.Mutex
+
 	id meshID
 }
 
@@ -119,7 +138,9 @@ func newCandidate() uint64 {
 	return 0xff<<56 | uint64(time.Now().UnixMilli())<<13 | rand.Uint64N(1<<13)
 }
 
-// finalAfter is how long all members must have been together until the id of their mesh is final.
+// finalAfter is how long all members must have been together until the id of their mesh is final. If
+// it were shorter, parts of a new mesh that meet late would refuse each other. If it were longer, so
+// would be the time in which two meshes can merge by accident.
 const finalAfter = time.Minute
 
 // fileFormat is that of the files which this package writes. One with a higher number was written by a later release.

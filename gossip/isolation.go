@@ -7,8 +7,14 @@ import "time"
 // count as alive. Members with a proven end, by a goodbye or a refused connection, do not.
 
 const (
-	silenceWindow  = 30 * time.Second // members that fell silent within this time may have done so for one reason
-	isolationGrace = 5 * time.Second  // how long the others may stay silent after the isolation ends
+	// silenceWindow is the time within which members that fell silent may have done so for one
+	// reason. If it were shorter, an isolated node would give up the members that it lost first. If
+	// it were longer, it would revive some that really died.
+	silenceWindow = 30 * time.Second
+
+	// isolationGrace is how long the others may stay silent after the isolation ends. It must suffice
+	// to link again, but delays the discovery of deaths that happened meanwhile.
+	isolationGrace = 5 * time.Second
 )
 
 // seemsIsolated reports whether nothing arrives from any member, although some may be alive. Silence just after a stall
@@ -39,6 +45,7 @@ func (t *table) setIsolated(isolated bool, now time.Time) {
 	}
 }
 
+// aliveLately reports whether the evidence showed the member alive within silenceWindow.
 func (r *record) aliveLately(now time.Time) bool {
 	return r.steady() || now.Sub(r.aliveAt) < silenceWindow
 }

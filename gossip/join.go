@@ -13,25 +13,49 @@ import (
 )
 
 const (
-	resolveEvery   = lookupTimeout    // while a member is missing
-	nonMemberRetry = time.Minute      // pause before retrying an address that answers but is no member's (our own, a load balancer's)
-	fastRetryFor   = 15 * time.Second // after a start; DNS often fails just after a machine was made
-	fastRetry      = 250 * time.Millisecond
+	// resolveEvery is the least time between two look-ups of the seeds, except just after a start.
+	resolveEvery = lookupTimeout
+
+	// nonMemberRetry is the pause before an address is tried again that answers but is no member's,
+	// such as a load balancer's.
+	nonMemberRetry = time.Minute
+
+	// fastRetryFor and fastRetry say for how long after its start, and how often, a lone node retries
+	// quickly. DNS often fails just after a machine was created.
+	fastRetryFor = 15 * time.Second
+	fastRetry    = 250 * time.Millisecond
+
+	// joinCheckDelay gives a node the time to refute its death, before join checks the result.
 	joinCheckDelay = 250 * time.Millisecond
 )
 
 // joiner finds nodes that should be members. Only joinLoop uses its fields, except for seeds.
 type joiner struct {
 	*node
-	prober        *prober
-	seeds         sync.Map  // the last known addresses by seed: attempts to join go on while a resolver is slow or down
-	lookedUp      time.Time // when the last look-up of all seeds began
-	began         time.Time // of the membership
-	pushPulledAt  time.Time // when pickPushPullPeer last picked one
-	census        census
-	membersFile   membersFile
-	nonMembers    map[netip.AddrPort]time.Time // addresses that are no member's, and when they answered
-	completeSince time.Time                    // since when no member is missing
+	prober *prober
+
+	// seeds maps each seed to its last known []netip.AddrPort, so that attempts to join go on while a
+	// resolver is slow or down.
+	seeds sync.Map
+
+	// lookedUp is when the last look-up of all seeds began.
+	lookedUp time.Time
+
+	// began is when the current membership began.
+	began time.Time
+
+	// pushPulledAt is when pickPushPullPeer last chose a member.
+	pushPulledAt time.Time
+
+	census      census
+	membersFile membersFile
+
+	// nonMembers holds the addresses that answered a join but are no member's, and when they did.
+	nonMembers map[netip.AddrPort]time.Time
+
+	// completeSince says since when no member is missing, or is zero. It is kept up only until the
+	// mesh id is final.
+	completeSince time.Time
 }
 
 // joinLoop looks for missing members, forever. memberlist does not: after a partition of some twenty seconds its two halves

@@ -44,6 +44,7 @@ func (n *node) handleGoodbye(l *link, payload []byte) {
 	}
 }
 
+// handleLeft records the goodbye of a third member, which a peer has forwarded.
 func (n *node) handleLeft(l *link, payload []byte) error {
 	r := reader{rest: payload}
 	id, instance := r.text(), r.uint64()

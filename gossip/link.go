@@ -16,8 +16,15 @@ import (
 )
 
 const (
-	smallQueue   = 256
-	smallFrame   = 64 << 10 // larger frames wait behind the small ones, which carry pings
+	// smallQueue is the capacity of link.small. A shorter queue drops pushes in a burst, and a longer
+	// one holds more memory for a slow peer.
+	smallQueue = 256
+
+	// smallFrame is the size of the largest frame in link.small. Larger ones would hold up the pings
+	// there.
+	smallFrame = 64 << 10
+
+	// writeTimeout is how long a write may block before the link is closed.
 	writeTimeout = 5 * time.Second
 )
 
@@ -29,23 +36,46 @@ type link struct {
 	node       *node
 	membership *membership
 	peer       meta
-	mesh       uint64 // the id on which both ends have agreed
-	conn       net.Conn
-	dialled    bool // by us
-	created    time.Time
 
+	// mesh is the mesh id on which both ends agreed in the handshake.
+	mesh uint64
+
+	conn net.Conn
+
+	// dialled is set if this node opened the connection. Only that end closes a link for being idle.
+	dialled bool
+
+	// created is the origin of lastRead, used and pinged. They count nanoseconds from it, so that
+	// they are both atomic and monotonic.
+	created time.Time
+
+	// small and bulk queue encoded frames for the writer, which prefers small. bulk takes large
+	// frames, and all parts of a pull.
 	small, bulk chan []byte
-	ctx         context.Context // ends with the link
-	cancel      context.CancelFunc
-	deliberate  atomic.Bool // closed on purpose: no suspicion follows
 
-	lastRead atomic.Int64 // when data last arrived, in nanoseconds since created
-	used     atomic.Int64 // when a caller at either end last used it, in nanoseconds since created
-	users    atomic.Int32 // calls that use it now
-	rtt      atomic.Int64
-	pinged   atomic.Int64 // when the first ping since the last pong was sent, in nanoseconds since created; else 0
+	ctx    context.Context // ends with the link
+	cancel context.CancelFunc
 
-	checkingSilence atomic.Bool // others are being asked about its silence
+	// deliberate is set if this node closed the link on purpose, so that it does not suspect the
+	// peer.
+	deliberate atomic.Bool
+
+	// lastRead is when data last arrived.
+	lastRead atomic.Int64
+
+	// used and users keep a link from being closed as idle. They say when the last call from either
+	// end finished, and how many are running.
+	used  atomic.Int64
+	users atomic.Int32
+
+	// rtt is the last measured round trip in nanoseconds, or 0.
+	rtt atomic.Int64
+
+	// pinged is when the first ping since the last pong was sent, or 0 if there is none.
+	pinged atomic.Int64
+
+	// checkingSilence is set while confirmSilence runs for this link, so that no second one starts.
+	checkingSilence atomic.Bool
 
 	calls calls
 }
@@ -90,6 +120,7 @@ func (l *link) closeUnneeded() {
 	l.close()
 }
 
+// offer queues a frame unless the link is closed or its queue is full. It never blocks.
 func (l *link) offer(frame []byte) (queued bool) {
 	if l.closed() {
 		return false
@@ -168,6 +199,7 @@ func (l *link) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// readFrames handles a link's incoming frames until the first error, and then closes the link.
 func (k *linker) readFrames(l *link) {
 	defer l.close()
 	r := bufio.NewReaderSize(l, 8<<10)
@@ -243,6 +275,8 @@ func (l *link) delay() time.Duration {
 	return time.Duration(delay)
 }
 
+// maxLinks limits the sockets and buffers of a node that very many members dial. It refuses further
+// links.
 const maxLinks = 2048
 
 // links is the set of links, one for each member. Its lock is a leaf.

@@ -22,13 +22,23 @@ type linker struct {
 	prober        *prober
 	services      *services
 	replicator    *replicator
-	handshakes    chan struct{}      // handshakes under way
-	dials         singleflight.Group // by id
-	reach         reach
-	tests         chan struct{} // test dials under way
+
+	// handshakes is a semaphore for the handshakes of incoming connections.
+	handshakes chan struct{}
+
+	// dials lets concurrent callers share one attempt to link. Its keys are member ids.
+	dials singleflight.Group
+
+	// reach records which members this node fails to dial.
+	reach reach
+
+	// tests is a semaphore for test dials (reach.go).
+	tests chan struct{}
 }
 
-const measureRTTEvery = 16 // beats; then both ends of a link measure the round trip
+// measureRTTEvery is the number of beats after which even a busy link is pinged, to measure its round
+// trip.
+const measureRTTEvery = 16
 
 // maintainLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes links that are dead or not needed, and
 // starts comparisons of the state. Wake-ups are the main cost of an idle node, so it does all of this at once, and at the moment when
@@ -135,19 +145,35 @@ func (k *linker) maintainLink(ms *membership, link *link, isNeighbour bool) {
 }
 
 const (
-	secondDialDelay  = time.Second
+	// secondDialDelay is how long the end with the higher id lets the other one dial. With less, both
+	// dial more often. With more, a link comes later if only one direction is open.
+	secondDialDelay = time.Second
+
+	// maxHandshakes and handshakeTimeout limit what unauthenticated connections can hold. Lower
+	// values would refuse members when many dial at once, or over a slow network.
 	maxHandshakes    = 64
 	handshakeTimeout = 3 * time.Second
-	maxBackoff       = 2 * time.Second
-	manyDials        = 2 * fullMesh // while more members lack a link, they are dialled only at beats
+
+	// maxBackoff is the longest pause between two dials of a member, and so bounds the wait for a
+	// link after the network has healed.
+	maxBackoff = 2 * time.Second
+
+	// manyDials is the number of missing links above which they are dialled only at beats.
+	manyDials = 2 * fullMesh
 )
 
 // dialBackoff remembers when a link to a member may be tried again.
 type dialBackoff struct {
-	instance uint64 // a new process resets the backoff
-	next     time.Time
-	backoff  time.Duration
-	dialling atomic.Bool // a member that hangs makes an attempt outlast several backoffs
+	// instance names the process that was dialled. A new one resets the backoff.
+	instance uint64
+
+	// next is the earliest time of the next attempt.
+	next time.Time
+
+	backoff time.Duration
+
+	// dialling is set during an attempt, which outlasts several backoffs if the member hangs.
+	dialling atomic.Bool
 }
 
 // dialWanted dials the members that should have a link and lack one, each with its own backoff. In a small mesh both
@@ -202,6 +228,7 @@ func (k *linker) tryLink(ms *membership, member Member) {
 	}
 }
 
+// linkTo returns the link to a member. If there is none and the member is alive, it dials one.
 func (k *linker) linkTo(ctx context.Context, id string) (*link, error) {
 	if l := k.links.get(id); l != nil && !l.closed() {
 		return l, nil
@@ -281,6 +308,7 @@ func (k *linker) adopt(membership *membership, conn net.Conn, peer handshakeResu
 	return l, nil
 }
 
+// serveLink reads from a link until it or the membership ends, and then removes it.
 func (k *linker) serveLink(l *link) {
 	stop := context.AfterFunc(l.membership.ctx, l.closeUnneeded)
 	defer stop()

@@ -30,7 +30,9 @@ func (n *node) warnOnceFor(key, text string, args ...any) {
 type logWriter struct {
 	log   *slog.Logger
 	limit loglimit.Limiter
-	slow  func() bool // optional
+
+	// slow reports whether this node sees delays, which explain failed probes. It is optional.
+	slow func() bool
 }
 
 const maxLine = 300 // some of memberlist's lines print binary metadata

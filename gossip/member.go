@@ -35,44 +35,90 @@ func (s Status) Alive() bool { return s == Alive || s == Suspect }
 
 // Member describes one member.
 type Member struct {
-	ID, Name  string
-	Instance  uint64 // changes with every restart
-	Addr      string // gossip address; empty if only other nodes have met it
-	LinkAddr  string // address for links; empty if it accepts none
-	Status    Status
-	Since     time.Time // of that status, by this node's clock
-	Empty     bool      // it has left, and holds nothing that the mesh would miss
-	Self      bool
-	Linked    bool
-	RoundTrip time.Duration // over the link; 0 if unknown
+	ID, Name string
 
-	Outdated     bool // it is refused with ErrOutdated
-	AfterGoodbye bool // its run before this one is known to have stopped cleanly
+	// Instance is a random number that changes with every restart.
+	Instance uint64
+
+	// Addr is the gossip address. It is empty if only other nodes have met the member.
+	Addr string
+
+	// LinkAddr is the address for links. It is empty if the member accepts none.
+	LinkAddr string
+
+	Status Status
+
+	// Since is when the member got its status, by this node's clock.
+	Since time.Time
+
+	// Empty is set if the member has left, and holds nothing that the mesh would miss.
+	Empty bool
+
+	Self   bool
+	Linked bool
+
+	// RoundTrip is measured over the link. It is 0 if it is unknown.
+	RoundTrip time.Duration
+
+	// Outdated is set if the member is refused with ErrOutdated.
+	Outdated bool
+
+	// AfterGoodbye is set if the member's previous run is known to have stopped cleanly.
+	AfterGoodbye bool
 
 	meta meta
 	addr netip.AddrPort
 }
 
 // process is one run of a member. A restarted member has two for a while: the old one stays until all members agree that it
-// is dead.
+// is dead. Its fields are the evidence that evaluate weighs, and table.mu guards them.
 type process struct {
 	meta
-	addr         netip.AddrPort // where it gossips
+
+	// addr is the gossip address, or unknownAddr.
+	addr netip.AddrPort
+
+	// addrText and linkAddrText cache Member.Addr and Member.LinkAddr.
 	addrText     string
 	linkAddrText string
-	order        uint64 // creation order; the latest process is shown
-	listed       bool   // memberlist counts it as alive
-	left         bool
-	ended        bool // its host refuses connections, so the process has ended
-	endedAt      time.Time
-	silentSince  time.Time // no member has received anything from it since then; zero: some member may have
-	lostAt       time.Time // when memberlist and the link had both given it up
-	link         *link
 
-	postponedUntil time.Time // until then a report of its death does not count
-	answeredAt     time.Time // when it last answered a probe of this node
-	verifying      bool      // verifyDeath is at work
-	lifeSignAt     time.Time // when it last refuted its death, or markPacket saw its address
+	// order rises with each process that this node learns of. Among equally alive ones, the highest
+	// represents the member.
+	order uint64
+
+	// listed is set while memberlist counts the process as alive.
+	listed bool
+
+	// left is set for good once it has said goodbye, or turned out to belong to another mesh.
+	left bool
+
+	// ended and endedAt record that its host refused a connection, or that it has no valid key. A new
+	// link clears ended, and so does an answer to a probe after proofDelay.
+	ended   bool
+	endedAt time.Time
+
+	// silentSince is when a check confirmed that the process is silent. A sign of life resets it to
+	// zero.
+	silentSince time.Time
+
+	// lostAt is when it was found silent, or when memberlist and the link had both given it up. It is
+	// zero otherwise.
+	lostAt time.Time
+
+	link *link
+
+	// postponedUntil is the time until which a report of its death does not count, so that it can be
+	// probed.
+	postponedUntil time.Time
+
+	// answeredAt is when it last answered a probe of this node.
+	answeredAt time.Time
+
+	// verifying is set while verifyDeath checks it.
+	verifying bool
+
+	// lifeSignAt is when memberlist last began to list it, or markPacket saw its address.
+	lifeSignAt time.Time
 }
 
 // evaluate returns the status that follows from the evidence, the strongest first: a goodbye, a refused connection, silence that
@@ -112,22 +158,48 @@ func (p *process) receiving(now time.Time, silence time.Duration) bool {
 	return p.link != nil && now.Sub(p.link.lastReadAt()) < silence
 }
 
-// record is one member: the processes that were seen under its id.
+// record is one member: the processes that were seen under its id. table.mu guards it.
 type record struct {
-	id              string
-	rank            uint64 // random; see roster.neighbours
-	procs           []*process
-	shown           *process // the process with the best status, which represents the member
-	latest          *process // the newest process, even if it is no longer in procs
-	previous        *process // the one before latest; may be nil
-	status          Status
-	since           time.Time
-	verdict         Status    // the status by the evidence alone, without regard to this node's isolation
-	aliveAt         time.Time // when that was last Alive; not updated while the member is steady
-	spared          bool      // silence alone does not make it dead (isolation.go)
-	watched         bool      // it is in roster.watched
-	lastRun         lastRun   // zero while it is alive
-	missedRestartAt time.Time // when the state showed a run that this node has not met
+	id string
+
+	// rank is random and fixed. In a large mesh, the live members with the lowest ranks are this
+	// node's neighbours.
+	rank uint64
+
+	// procs holds shown, and any other process that is still listed or linked.
+	procs []*process
+
+	// shown is the process with the best status, which represents the member.
+	shown *process
+
+	// latest and previous are the two newest processes, even if they are no longer in procs. previous
+	// may be nil.
+	latest   *process
+	previous *process
+
+	// status and since are reported in Member. status is the verdict, corrected for this node's
+	// isolation.
+	status Status
+	since  time.Time
+
+	// verdict is the status by the evidence alone.
+	verdict Status
+
+	// aliveAt is when the verdict was last Alive. It is not updated while the member is steady.
+	aliveAt time.Time
+
+	// spared is set while silence alone does not make the member dead, because this node may be the
+	// one that is cut off (isolation.go).
+	spared bool
+
+	// watched is set while the record is in roster.watched.
+	watched bool
+
+	// lastRun says how an absent member stopped. It is zero while the member is alive.
+	lastRun lastRun
+
+	// missedRestartAt is when the state showed a run that this node has not met, or zero.
+	missedRestartAt time.Time
 }
 
 func (r *record) process(instance uint64) *process {

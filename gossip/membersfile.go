@@ -16,20 +16,31 @@ import (
 //
 // Each line is an address, then "#" and the other fields in JSON.
 type membersFile struct {
-	sum      [sha256.Size]byte // of what the file holds
-	version  uint64            // of the table when the file was last found up to date
-	savedAt  time.Time
-	listed   bool // it has listed members
-	readOnly bool // the file is of a later release: not written
+	// sum is the hash of the text that was last written, so that an equal one is not written again.
+	sum [sha256.Size]byte
+
+	// version and savedAt are table.version and the time when the file was last found up to date.
+	version uint64
+	savedAt time.Time
+
+	// listed is set once the file has listed a member. From then on even an empty list is saved.
+	listed bool
+
+	// readOnly is set if a later release wrote the file, which must not be overwritten then.
+	readOnly bool
 }
 
+// knownMember is one line of the members' file.
 type knownMember struct {
 	addr     netip.AddrPort
 	ID       string `json:"id"`
 	Name     string `json:"name"`
 	Protocol uint8  `json:"protocol,omitempty"`
 	Sidecar  bool   `json:"sidecar,omitempty"`
-	LostAt   int64  `json:"lost_at,omitempty"` // Unix seconds, by this node's clock
+
+	// LostAt is when the member went away, in Unix seconds by this node's clock. It is 0 for a live
+	// one.
+	LostAt int64 `json:"lost_at,omitempty"`
 
 	// The fields of lastRun, for a member that is away.
 	Generation uint64 `json:"generation,omitempty"`

@@ -19,17 +19,32 @@ import (
 // membership lasts from a join to a leave, with one memberlist and one instance number. A Run usually has one. A node that had
 // to yield to a node with its name or id starts another one when that node is gone, and others see it as a new process.
 type membership struct {
-	ctx      context.Context // ends with the membership
-	cancel   context.CancelFunc
-	fail     context.CancelCauseFunc // ends the membership for a reason
+	// ctx and cancel end the membership's goroutines and links. ctx outlives the context of Run, so
+	// that the goodbye can still be sent.
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	// fail makes the node say goodbye and leave, because it must yield to one with its name or id.
+	fail context.CancelCauseFunc
+
+	// instance is the random number by which others tell this process from earlier ones.
 	instance uint64
-	list     *memberlist.Memberlist
-	group    group
-	leaving  atomic.Bool
-	beatAt   time.Time // only maintainLoop uses beatAt and beats
-	beats    int
+
+	list *memberlist.Memberlist
+
+	// group holds the goroutines that leave waits for.
+	group group
+
+	// leaving is set once the goodbye has begun. The loops then stop joining and dialling.
+	leaving atomic.Bool
+
+	// beatAt and beats are the time of the last beat and the number of beats. Only maintainLoop uses
+	// them.
+	beatAt time.Time
+	beats  int
 }
 
+// meta returns what this node currently announces about itself.
 func (n *node) meta(ms *membership) meta {
 	return meta{
 		id: n.cfg.ID, name: n.cfg.Name, instance: ms.instance, link: n.linkAdvertise, leaving: ms.leaving.Load(),
@@ -39,9 +54,12 @@ func (n *node) meta(ms *membership) meta {
 
 // group counts goroutines. Unlike with a WaitGroup, start and wait may be called at the same time.
 type group struct {
-	mu     sync.Mutex
+	mu sync.Mutex
+
+	// closed is set by wait, and makes start refuse. mu guards it.
 	closed bool
-	wg     sync.WaitGroup
+
+	wg sync.WaitGroup
 }
 
 func (g *group) start(f func()) (started bool) {
@@ -109,6 +127,7 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 	return nil
 }
 
+// listConfig returns the configuration of memberlist for one membership.
 func (m *Mesh) listConfig(ms *membership) *memberlist.Config {
 	d := delegate{mesh: m, membership: ms}
 	c := memberlist.DefaultLANConfig()
@@ -205,6 +224,8 @@ func (d delegate) nodeListed(n *memberlist.Node) {
 	}
 }
 
+// NotifyLeave handles memberlist's report that a node is dead or has left. Without other evidence,
+// the node is probed before that counts.
 func (d delegate) NotifyLeave(n *memberlist.Node) {
 	sleep.Signal(d.mesh.wakeSpreader)
 	m, err := decodeMeta(n.Meta)
@@ -229,6 +250,7 @@ func (d delegate) delayLateProbe(string) (skipTCP bool) {
 // AckPayload returns nil, to keep acks small.
 func (d delegate) AckPayload() []byte { return nil }
 
+// NotifyPingComplete records the answer to one of memberlist's probes, and aligns the beat with it.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	d.mesh.table.markAnswered(n.Name)
 	sleep.Signal(d.mesh.probed)

@@ -34,15 +34,20 @@ type Mesh struct {
 	*replicator
 	*services
 
-	configErr error // from checking the configuration; Listen returns it
-	changes   chan struct{}
+	// configErr is what New found wrong with the configuration. Listen returns it.
+	configErr error
+
+	// changes wakes notifyLoop, which calls Config.OnChange.
+	changes chan struct{}
 
 	transport    *transport
 	linkListener net.Listener
 	closing      sync.Once
 
-	ended     *membership // the last one, for SayLastWord
-	lastPeers []Member    // some members that were alive at its end
+	// ended and lastPeers are the last membership, and some members that were alive at its end. Run
+	// sets them for SayLastWord.
+	ended     *membership
+	lastPeers []Member
 }
 
 // node holds the state that all parts of a Mesh share.
@@ -59,20 +64,36 @@ type node struct {
 	table    *table
 	links    *links
 	sessions *sessions
-	protocol uint8 // that this node announces
-	delays   delayTracker
-	stats    counters
 
+	// protocol is the version that this node announces. It is Protocol, except in tests.
+	protocol uint8
+
+	delays delayTracker
+	stats  counters
+
+	// advertise and linkAdvertise are the addresses that others dial for gossip and for links. Listen
+	// sets them. linkAdvertise is invalid if this node accepts no links.
 	advertise     netip.AddrPort
 	linkAdvertise netip.AddrPort
 
-	membership atomic.Pointer[membership] // nil before Run, after it, and while the node stands by
+	// membership is nil before Run, after it, and while the node waits for one with its name or id to
+	// go.
+	membership atomic.Pointer[membership]
 
-	forwards     chan forward  // frames to pass on
-	wakeLinker   chan struct{} // a member may need a link
-	wakeJoiner   chan struct{} // a member may need to be joined
-	wakeSpreader chan struct{} // there is something to gossip
-	probed       chan struct{} // a member answered a probe
+	// forwards queues frames for forwardLoop.
+	forwards chan forward
+
+	// wakeLinker tells maintainLoop that a member may need a link.
+	wakeLinker chan struct{}
+
+	// wakeJoiner tells joinLoop that a member may need to be joined.
+	wakeJoiner chan struct{}
+
+	// wakeSpreader tells spreadLoop that memberlist has something to gossip.
+	wakeSpreader chan struct{}
+
+	// probed tells maintainLoop that a member has answered one of memberlist's probes.
+	probed chan struct{}
 }
 
 // New returns a mesh. It does no I/O; Listen reports errors in the configuration.
@@ -291,11 +312,15 @@ func (m *Mesh) notifyLoop(ctx context.Context) {
 	}
 }
 
-// counters only grow.
+// counters holds the live values of Stats, which explains them.
 type counters struct {
-	packetIn, packetOut, streamIn, streamOut      atomic.Uint64
-	linkIn, linkOut                               atomic.Uint64
-	pushesIn, badPushesIn                         atomic.Uint64
+	// These count bytes.
+	packetIn, packetOut, streamIn, streamOut atomic.Uint64
+	linkIn, linkOut                          atomic.Uint64
+
+	// pushesIn and badPushesIn are Stats.Hints and Stats.BadHints.
+	pushesIn, badPushesIn atomic.Uint64
+
 	pushes, droppedPushes, droppedChunks          atomic.Uint64
 	merges, badChunks, pulls, syncs, refusedCalls atomic.Uint64
 	inSync                                        atomic.Bool
@@ -303,23 +328,48 @@ type counters struct {
 
 // Stats holds this node's gossip statistics, for status pages and metrics. Counters count from the start.
 type Stats struct {
-	Members, Alive, Links int // without this node
-	HealthScore           int // of memberlist; 0 is healthy
-	Serving               bool
-	Isolated              bool // no data arrives from any member, so silent members still count as alive
+	// Members, Alive and Links do not count this node.
+	Members, Alive, Links int
+
+	// HealthScore is memberlist's estimate of this node's own trouble. 0 is healthy.
+	HealthScore int
+
+	// Serving is set while this node takes part in gossip.
+	Serving bool
+
+	// Isolated is set while no data arrives from any member, so that silent ones still count as
+	// alive.
+	Isolated bool
 
 	PacketBytesIn, PacketBytesOut uint64 // UDP
 	StreamBytesIn, StreamBytesOut uint64 // memberlist's TCP
 	LinkBytesIn, LinkBytesOut     uint64
 
-	Hints, BadHints       uint64 // changes that came over links
-	Pushes, DroppedPushes uint64 // changes sent over links
-	DroppedChunks         uint64 // changes that came faster than they could be merged
-	Merges, BadChunks     uint64
-	Syncs, Pulls          uint64
-	RefusedCalls          uint64 // too many at once
-	InSync                bool   // after the last comparison of states this node lacked nothing of the other's
-	MaxRoundTrip          time.Duration
+	// Hints and BadHints count the changes that members have pushed to this node, and the malformed
+	// ones.
+	Hints, BadHints uint64
+
+	// Pushes and DroppedPushes count the changes that were queued on links, and those that did not
+	// fit.
+	Pushes, DroppedPushes uint64
+
+	// DroppedChunks counts the pushed changes that were too large, or came faster than they could be
+	// merged.
+	DroppedChunks uint64
+
+	// Merges and BadChunks count the calls of State.Merge, and those that failed.
+	Merges, BadChunks uint64
+
+	// Syncs and Pulls count the comparisons of states, and the requests for missing changes.
+	Syncs, Pulls uint64
+
+	// RefusedCalls counts the calls that were refused because too many ran at once.
+	RefusedCalls uint64
+
+	// InSync is set if this node lacked nothing of its peer's state after the last comparison.
+	InSync bool
+
+	MaxRoundTrip time.Duration
 }
 
 // Stats returns the current statistics.

@@ -18,15 +18,27 @@ import (
 // prober finds out whether a silent member is dead. Its probes also carry memberlist's queued updates.
 type prober struct {
 	*node
-	probing  chan struct{} // limits concurrent checks of other members' suspicions
-	turn     chan struct{} // see throttleProbes
-	checking sync.Map      // names of the processes for which checkSuspicion runs
+
+	// probing is a semaphore for checks of other members' suspicions, and of census.listedDead.
+	probing chan struct{}
+
+	// turn is a semaphore of one, by which the probes of an overloaded node take turns.
+	turn chan struct{}
+
+	// checking is the set of the peer names for which checkSuspicion runs.
+	checking sync.Map
 }
 
+// maxProbing is the size of prober.probing. It bounds the load when many members die at once. Further
+// checks are skipped.
 const maxProbing = 32
 
 const (
-	probeWait  = 40 * time.Millisecond // a dying process closes its sockets one after another
+	// probeWait is how long a connection must stay open to show that its listener is not dying. A
+	// dying process closes its sockets one after another.
+	probeWait = 40 * time.Millisecond
+
+	// probeRetry is the first pause between two such connections. It doubles up to probeWait.
 	probeRetry = 2 * time.Millisecond
 )
 
@@ -115,7 +127,10 @@ func (p *prober) checkSuspicion(ms *membership, peer meta) {
 }
 
 const (
-	kindHeard    = "\x00heard" // request: a member; answer: milliseconds its link has been silent, empty without a link
+	kindHeard = "\x00heard" // request: a member; answer: milliseconds its link has been silent, empty without a link
+
+	// maxObservers is how many members are asked about a silent one. With fewer, a few broken paths
+	// could make it dead. Each one costs a call.
 	maxObservers = 3
 )
 
@@ -158,6 +173,8 @@ func (n *node) pingPause() time.Duration {
 	return 0
 }
 
+// answersUDP probes a member once, and reports whether it answered. It records an answer in the
+// table.
 func (p *prober) answersUDP(ms *membership, id string) bool {
 	member, _ := p.table.member(id)
 	if member.addr.Port() == 0 {
@@ -244,8 +261,13 @@ func (p *prober) answersAny(ms *membership, id string) bool {
 }
 
 const (
-	spreadTo     = 4 // members at once
-	spreadRounds = 4 // memberlist sends each update four times for every digit in the number of members
+	// spreadTo is the number of members that get one round of gossip. More spread a change sooner,
+	// with more packets.
+	spreadTo = 4
+
+	// spreadRounds is the number of rounds after a change. memberlist sends each update four times
+	// for every digit in the number of members.
+	spreadRounds = 4
 )
 
 // spreadLoop spreads a membership change with extra pings, each of which carries what memberlist has queued. A shorter

@@ -14,10 +14,17 @@ import (
 // makes test dials where it has no recent one.
 
 const (
-	testEvery      = 25  // beats between two test dials while all is well; the neighbours take turns
-	testEveryLarge = 150 // the same in a large mesh
-	retestAfter    = time.Second
-	maxTests       = 8 // at the same time
+	// testEvery and testEveryLarge are the beats between two test dials while all is well, in a small
+	// and in a large mesh. The neighbours take turns. Each test costs a handshake, but rarer ones
+	// find a blocked path later.
+	testEvery      = 25
+	testEveryLarge = 150
+
+	// retestAfter is the pause after a failed dial, before the next test.
+	retestAfter = time.Second
+
+	// maxTests limits the test dials that run at once. Others wait for a later beat.
+	maxTests = 8
 )
 
 // reach holds the members that this node has to dial again: its last dial failed, or a test is due. Its lock is a leaf.
@@ -28,10 +35,16 @@ type reach struct {
 
 // dialRecord describes the dials to one process since the last one that succeeded.
 type dialRecord struct {
-	to       Member
-	failedAt time.Time // when the first of them failed; zero if none has
-	testedAt time.Time // when the last test dial ended; zero if none has
-	testing  bool      // a test dial is under way
+	to Member
+
+	// failedAt is when the first of these dials failed, or zero.
+	failedAt time.Time
+
+	// testedAt is when the last test dial ended, or zero.
+	testedAt time.Time
+
+	// testing is set while a test dial is under way.
+	testing bool
 }
 
 // failedFor returns for how long dials are known to have failed. Only a test dial extends that, because another one

@@ -18,16 +18,32 @@ import (
 // thirty others takes the state from one of them, and finds the others equal.
 type replicator struct {
 	*node
-	pushed       chan push     // waits to be merged
-	wake         chan struct{} // to compare with the members that are due, or with any
-	answering    chan struct{}
-	due          sync.Map                     // ids of members to compare with
-	recentPushes [2 * maxPushed]atomic.Uint64 // hashes of pushed chunks
+
+	// pushed queues the chunks that members have pushed, for mergeLoop.
+	pushed chan push
+
+	// wake makes antiEntropyLoop compare states with the members in due, or else with a random one.
+	wake chan struct{}
+
+	// answering is a semaphore for the pulls that this node serves.
+	answering chan struct{}
+
+	// due is the set of the ids of the members to compare with in the next round.
+	due sync.Map
+
+	// recentPushes holds the hashes of recent pushes, each in the slot that its value selects. If one
+	// is overwritten, a repeat is merged again, which is harmless.
+	recentPushes [2 * maxPushed]atomic.Uint64
 }
 
 const (
-	maxPush   = 16 << 10 // bytes of a chunk
-	maxPushed = 1024     // that wait to be merged
+	// maxPush is the size in bytes of the largest chunk that is pushed. Larger ones wait for
+	// anti-entropy, because a push may reach a member many times.
+	maxPush = 16 << 10
+
+	// maxPushed limits the chunks that wait to be merged, and so their memory. Further ones are
+	// dropped, and pulled later.
+	maxPushed = 1024
 )
 
 // push is a chunk that a member sent without being asked.
@@ -124,13 +140,25 @@ const (
 )
 
 const (
-	hashTimeout      = 2 * time.Second
-	pullTimeout      = 30 * time.Second
-	pullStallTimeout = 5 * time.Second // a pull ends if no chunk arrives for this long
-	maxAnswering     = 8
-	pullRounds       = 64
+	// hashTimeout and pullTimeout limit a comparison and a pull. Anti-entropy talks to one peer at a
+	// time, so higher values let a hanging peer delay it, and lower ones fail on slow links.
+	hashTimeout = 2 * time.Second
+	pullTimeout = 30 * time.Second
 
-	hashesDiffer = 1 // precedes the digest, which may be empty
+	// pullStallTimeout ends a pull early if no chunk arrives for this long.
+	pullStallTimeout = 5 * time.Second
+
+	// maxAnswering limits the pulls that are served at once, since each holds its chunks in memory.
+	// Further ones get ErrBusy.
+	maxAnswering = 8
+
+	// pullRounds limits the pulls for one digest. State.Answer may leave some chunks for the next
+	// pull.
+	pullRounds = 64
+
+	// hashesDiffer precedes the digest in an answer, because an empty answer means that the hashes
+	// are equal.
+	hashesDiffer = 1
 )
 
 // compareSoon schedules a sync of the gossiped state with a member.

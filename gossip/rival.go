@@ -14,10 +14,14 @@ import (
 var ErrNameTaken = errors.New("another live node has this name or id")
 
 const (
-	standBySpan  = time.Minute     // how long a node waits for a rival (a node with its name or id) to go away
-	standByEvery = 2 * time.Second // how often it checks
+	// standBySpan and standByEvery say how long a node waits for a rival, which is a node with its
+	// name or id, to go away, and how often it checks. A shorter wait would fail a node whose
+	// predecessor is still stopping, and a longer one would hide a wrong name.
+	standBySpan  = time.Minute
+	standByEvery = 2 * time.Second
 
-	rivalAttempts = 5 // attempts until one is answered
+	// rivalAttempts and rivalRetry say how often, and with what pause, a silent rival is dialled.
+	rivalAttempts = 5
 	rivalRetry    = 2 * time.Second
 )
 

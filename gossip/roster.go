@@ -9,10 +9,16 @@ import (
 // roster indexes the records of the table, so that nothing which happens at each beat or for each event needs to visit them all. The
 // table's lock guards it.
 type roster struct {
-	byID    map[string]*record
-	sorted  []*record          // all, by id
-	live    []*record          // those that count as alive, by rank
-	watched map[string]*record // those whose status time alone can change
+	byID map[string]*record
+
+	// sorted holds all records, in the order of their ids.
+	sorted []*record
+
+	// live holds the members that count as alive, in the order of their ranks.
+	live []*record
+
+	// watched holds, by id, the members whose status time alone can change. Each sweep visits them.
+	watched map[string]*record
 }
 
 func compareIDs(a, b *record) int { return strings.Compare(a.id, b.id) }
@@ -75,8 +81,13 @@ func (ro *roster) present(yield func(*record) bool) {
 }
 
 const (
-	fullMesh     = 30
-	linksPerNode = 11 // of each node in a larger mesh
+	// fullMesh is the highest number of other members with which every pair is linked. That needs no
+	// forwarding, but the number of links grows with its square.
+	fullMesh = 30
+
+	// linksPerNode is how many members each node dials in a larger mesh. With fewer, news takes more
+	// hops. With more, pings and repeated pushes cost more.
+	linksPerNode = 11
 )
 
 // neighbours returns the members to which this node keeps a connection: all live ones, or linksPerNode of them if they

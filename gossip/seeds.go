@@ -19,10 +19,13 @@ import (
 
 const (
 	lookupTimeout = 5 * time.Second
-	seedTimeout   = 2 * time.Second // for resolving seeds at the start, to find this node's own address
-	srvPrefix     = "srv+"
-	filePrefix    = "file:"
-	defaultPort   = 4155
+
+	// seedTimeout limits how long Listen resolves seeds in order to find this node's own address.
+	seedTimeout = 2 * time.Second
+
+	srvPrefix   = "srv+"
+	filePrefix  = "file:"
+	defaultPort = 4155
 )
 
 // systemResolver sends a new query for each look-up. A net.Resolver would let a retry wait for the answer to a query that was lost.

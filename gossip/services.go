@@ -13,9 +13,15 @@ import (
 type services struct {
 	*node
 	replicator *replicator
-	serving    chan struct{}
-	handlers   sync.Map // Handlers by the kind of call
-	purposes   sync.Map // *streamListeners by their purpose
+
+	// serving is a semaphore for the handlers that run for other members.
+	serving chan struct{}
+
+	// handlers maps each kind of call to its Handler.
+	handlers sync.Map
+
+	// purposes maps each purpose to its *streamListener.
+	purposes sync.Map
 }
 
 // Handle makes f answer calls of that kind.
@@ -100,13 +106,16 @@ func (l *link) responseFrame(id uint32, kind answer, body []byte) []byte {
 	return l.node.framer.frame(frameResponse, append(append(b, byte(kind)), body...))
 }
 
+// streamBacklog is how many streams of one purpose may wait for Accept. Further ones are closed.
 const streamBacklog = 16
 
 // Stream is a connection of its own between two members, for a protocol that brings its own framing. It went through
 // the handshake of links, so both ends are identified, and it is encrypted if links are.
 type Stream struct {
 	net.Conn
-	Peer string // id
+
+	// Peer is the id of the member at the other end.
+	Peer string
 }
 
 // streamListener hands out the streams that members open for one purpose.

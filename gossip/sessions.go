@@ -26,18 +26,27 @@ type sessionID [sha256.Size]byte
 // credential is the outcome of a handshake's proofs.
 type credential struct {
 	session sessionID
-	key     []byte // that the peer has shown; nil in a mesh without keys
 
-	certified *tls.ConnectionState // has its certificate; nil in a mesh without certificates
+	// key is the gossip key that the peer has proved to hold. It is nil in a mesh without keys.
+	key []byte
+
+	// certified holds the peer's certificate. It is nil in a mesh without certificates.
+	certified *tls.ConnectionState
 }
 
 // session is an open connection that rests on a key or a certificate.
 type session struct {
 	net.Conn
-	raw  net.Conn // below TLS, so closing it never waits
-	id   sessionID
+
+	// raw is the connection below TLS, so closing it never waits.
+	raw net.Conn
+
+	id sessionID
+
+	// peer is the id of the member at the other end.
 	peer string
-	set  *sessions
+
+	set *sessions
 }
 
 func (s *session) Close() error {
@@ -47,13 +56,18 @@ func (s *session) Close() error {
 
 // sessions holds the credential that each session rests on.
 type sessions struct {
+	// ring returns the gossip keys that are valid now.
 	ring func() [][]byte
-	tls  *tls.Config // nil without certificates
 
-	mu   sync.Mutex
+	tls *tls.Config // nil without certificates
+
+	mu sync.Mutex
+
+	// open holds the latest credential that was shown for each open session. mu guards it.
 	open map[*session]credential
 }
 
+// check returns an error if the certificate or the key of c is no longer valid.
 func (ss *sessions) check(c credential) error {
 	if c.certified != nil && ss.tls.VerifyConnection != nil {
 		if err := ss.tls.VerifyConnection(*c.certified); err != nil {
@@ -112,6 +126,7 @@ func (ss *sessions) outdated() map[string][]*session {
 	return byPeer
 }
 
+// idsWith returns the concatenated ids of the sessions with a member.
 func (ss *sessions) idsWith(peer string) (ids []byte) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

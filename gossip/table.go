@@ -10,34 +10,75 @@ import (
 	"time"
 )
 
-// proofDelay is how long after a refused connection a UDP answer proves that the process is alive after all.
+// proofDelay is how long after a refused connection a UDP answer proves that the process is alive
+// after all. An earlier answer may have been sent before its end. A higher value keeps a live member
+// dead for longer.
 const proofDelay = time.Second
 
 // table holds all members but this node. Its lock is a leaf, because memberlist's delegates take it.
 type table struct {
+	// postponeFor is how long a reported death is doubted, which suffices for verifyDeath's probes.
 	postponeFor time.Duration
-	changed     func()        // must not block
-	version     atomic.Uint64 // rises when a member changes, apart from its link
 
+	// changed is called with mu held when a member has changed. It must not block.
+	changed func()
+
+	// version rises when a member changes, apart from its link. Readers skip their work while it
+	// stays the same.
+	version atomic.Uint64
+
+	// mu guards the fields below, and all records and processes.
 	mu sync.Mutex
+
 	roster
-	silence         time.Duration
-	byPeer          map[string]*process         // by the name in memberlist
-	verifyingByAddr map[netip.AddrPort]*process // those being verified
-	lastOrder       uint64
 
-	removed   map[string]removal         // by the name in memberlist, which may still send to them
-	forgotten map[string]forgottenMember // by id
-	tidiedAt  time.Time                  // when old entries of those two were last dropped
+	// silence is for how long data on a link proves that its peer is alive. Each beat adapts it to
+	// the delays.
+	silence time.Duration
 
-	absentSince map[string]time.Time // the result of missing; nil after a change
-	nextExpiry  time.Time            // no absent member is due before it; zero after a change
+	// byPeer holds all processes by their names in memberlist (meta.peerName).
+	byPeer map[string]*process
 
-	answeredAt   time.Time // when any member last answered by UDP
-	isolated     bool
-	graceUntil   time.Time // until then members that are still silent stay spared
-	sweptAt      time.Time
-	stalledUntil time.Time // until then silence may be this node's own fault
+	// verifyingByAddr holds the processes that verifyDeath is checking, so that markPacket finds
+	// them.
+	verifyingByAddr map[netip.AddrPort]*process
+
+	// lastOrder is the order of the process that was added last.
+	lastOrder uint64
+
+	// removed holds the recently removed processes by their names in memberlist, which may still send
+	// to them.
+	removed map[string]removal
+
+	// forgotten holds the forgotten members by id, so that stale reports do not bring them back.
+	forgotten map[string]forgottenMember
+
+	// tidiedAt is when old entries of removed and forgotten were last dropped.
+	tidiedAt time.Time
+
+	// absentSince caches the result of missing. Callers share it, so a change sets it to nil and
+	// never edits it.
+	absentSince map[string]time.Time
+
+	// nextExpiry is the earliest time at which an absent member may be forgotten. A change resets it
+	// to zero.
+	nextExpiry time.Time
+
+	// answeredAt is when any member last answered a probe, or memberlist reported one alive.
+	answeredAt time.Time
+
+	// isolated is set while nothing arrives from any member, although some may be alive
+	// (isolation.go).
+	isolated bool
+
+	// graceUntil is the time until which silent members stay spared after an isolation.
+	graceUntil time.Time
+
+	// sweptAt is when sweep last ran. A long gap shows that this process was stalled.
+	sweptAt time.Time
+
+	// stalledUntil is the time until which silence may be due to such a stall.
+	stalledUntil time.Time
 }
 
 func newTable(silence, postponeFor time.Duration, changed func()) *table {

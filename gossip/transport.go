@@ -16,8 +16,11 @@ import (
 )
 
 const (
-	maxPacket  = 64 << 10
-	maxStreams = 128 // open memberlist streams, beyond which no more are accepted
+	maxPacket = 64 << 10
+
+	// maxStreams is the number of open memberlist connections at which no more are accepted. It
+	// bounds what strangers can hold, but must allow for many nodes that join at once.
+	maxStreams = 128
 )
 
 // transport carries memberlist's traffic. Its two sockets live as long as the mesh, although a new memberlist is created after the
@@ -26,10 +29,14 @@ type transport struct {
 	*node
 	packets  net.PacketConn
 	listener net.Listener
+
+	// packetCh and streamCh hand incoming packets and connections to memberlist.
 	packetCh chan *memberlist.Packet
 	streamCh chan net.Conn
 
-	mu   sync.Mutex
+	mu sync.Mutex
+
+	// open holds memberlist's connections, so that Shutdown can close them. mu guards it.
 	open map[*memberlistConn]struct{}
 }
 
@@ -63,6 +70,7 @@ func (t *transport) close() {
 
 func (t *transport) encrypted() bool { return len(t.keyring.GetKeys()) > 0 }
 
+// readPackets passes the UDP packets for this node to memberlist, until the socket is closed.
 func (t *transport) readPackets() {
 	buf := make([]byte, maxPacket)
 	for {
@@ -88,6 +96,7 @@ func (t *transport) readPackets() {
 	}
 }
 
+// acceptStream passes an incoming connection to memberlist, or closes it if there are too many.
 func (t *transport) acceptStream(conn net.Conn) {
 	t.mu.Lock()
 	full := len(t.open) >= maxStreams
@@ -106,6 +115,7 @@ func (t *transport) acceptStream(conn net.Conn) {
 	}
 }
 
+// acceptAll calls take for each connection, until the listener is closed.
 func acceptAll(listener net.Listener, take func(net.Conn)) {
 	for {
 		conn, err := listener.Accept()

@@ -12,7 +12,10 @@ import (
 // some seconds reports all the others dead until they have refuted it. So the member is probed before its death counts.
 
 const (
+	// verifyProbes is how many probes in a row must fail. With fewer, lost packets would look like a
+	// death. Each one delays a real death by profile.probeTimeout.
 	verifyProbes = 3
+
 	// verifyPackets are sent for each probe. With one, on a network that loses 5 % of all packets, one healthy member in a
 	// thousand that were reported dead would count as dead.
 	verifyPackets = 2
@@ -57,7 +60,7 @@ func (t *table) beginVerifying(peer meta) (begun *process) {
 }
 
 // endVerifying ends the check of a reported death, and returns true, if memberlist counts the process as alive again,
-// its fate is known without further probes, or ctx is done.
+// its status is known without further probes, or ctx is done.
 func (t *table) endVerifying(ctx context.Context, p *process) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,7 +79,7 @@ func (t *table) decided(p *process) bool {
 	return p.link != nil || p.knownGone() || t.byPeer[p.peerName()] != p
 }
 
-// needsProbe reports whether a suspect's fate is still unknown, and it has given no sign of life since a time.
+// needsProbe reports whether a suspect's status is still unknown, and it has given no sign of life since a time.
 func (t *table) needsProbe(p *process, since time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

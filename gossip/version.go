@@ -8,8 +8,11 @@ import "fmt"
 
 // The versions of the protocol between nodes.
 const (
-	Protocol       = 9 // of this release
-	OldestProtocol = 8 // of 0.8.0
+	// Protocol is the version that this release speaks.
+	Protocol = 9
+
+	// OldestProtocol is the lowest version that is admitted, that of 0.8.0.
+	OldestProtocol = 8
 )
 
 // ErrOutdated says why a node that speaks less than OldestProtocol is refused, and what to do.

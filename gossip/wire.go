@@ -15,7 +15,9 @@ var errMalformed = errors.New("malformed message")
 // reader decodes the fields of a message. After the first missing field it returns zero values, and err returns an error.
 type reader struct {
 	rest []byte
-	bad  bool
+
+	// bad is set for good once a field was missing.
+	bad bool
 }
 
 func (r *reader) take(n int) []byte {
@@ -102,11 +104,19 @@ const (
 )
 
 const (
-	maxChunk          = 1 << 20
-	maxFrame          = maxChunk + 64<<10 // a chunk and its headers
-	maxHandshakeFrame = 4 << 10           // frames from a peer that has not proved anything yet
-	frameHeader       = 5
-	minCompress       = 1 << 10 // payloads up to this size are not compressed
+	// maxChunk is the size of the largest chunk that State.Answer may return.
+	maxChunk = 1 << 20
+
+	// maxFrame leaves room for a chunk and its headers.
+	maxFrame = maxChunk + 64<<10
+
+	// maxHandshakeFrame limits the frames of a peer that has not proved anything yet.
+	maxHandshakeFrame = 4 << 10
+
+	frameHeader = 5
+
+	// minCompress is the size up to which a payload is not worth the CPU time to compress it.
+	minCompress = 1 << 10
 )
 
 var errFrameTooLarge = errors.New("frame too large")
@@ -199,12 +209,23 @@ const (
 // meta describes a node in each of memberlist's alive messages. It is small and rarely changes.
 type meta struct {
 	id, name string
-	instance uint64 // random for every start
-	link     netip.AddrPort
-	leaving  bool
-	sidecar  bool
-	protocol uint8 // see version.go
-	mesh     meshID
+
+	// instance is random for each membership. It is 0 for a member that this node has only read or
+	// heard about.
+	instance uint64
+
+	// link is the address for links. Its port is 0 if the node accepts none.
+	link netip.AddrPort
+
+	// leaving is set while the node says goodbye.
+	leaving bool
+
+	sidecar bool
+
+	// protocol is the version that the node speaks (version.go).
+	protocol uint8
+
+	mesh meshID
 }
 
 func bit(set bool, flag byte) byte {

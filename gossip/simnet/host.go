@@ -18,10 +18,15 @@ type Host struct {
 	nextPort  int
 	listeners map[int]*listener
 	sockets   map[int]*packetConn
-	frozen    bool
-	off       bool
-	dead      bool // for good
-	traffic   Traffic
+
+	// frozen and off both make the host silent. A frozen host still accepts connections.
+	frozen bool
+	off    bool
+
+	// dead is set for good by a crash or a loss of power. Network.Host then creates a successor.
+	dead bool
+
+	traffic Traffic
 }
 
 // Traffic counts the packets and bytes that a host has sent.

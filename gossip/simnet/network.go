@@ -17,15 +17,27 @@ import (
 
 // Network is a set of hosts and the conditions between them.
 type Network struct {
-	mu       sync.Mutex
-	seed     uint64
-	links    map[[2]string]*rand.Rand // by the addresses from and to; see generator
-	hosts    map[string]*Host
-	cuts     map[[2]*Host]bool // from, to
-	latency  time.Duration
+	mu   sync.Mutex
+	seed uint64
+
+	// links holds the random source for each pair of sender's and receiver's IP. See generator.
+	links map[[2]string]*rand.Rand
+
+	hosts map[string]*Host
+
+	// cuts holds the pairs of sender and receiver between which nothing passes.
+	cuts map[[2]*Host]bool
+
+	latency time.Duration
+
+	// perMille is how many of a thousand packets get lost.
 	perMille int
-	rate     int       // bytes a second on each stream; 0 is no limit
-	halves   list.List // of *half. A map would wake them in an order that depends on their addresses in memory
+
+	rate int // bytes a second on each stream; 0 is no limit
+
+	// halves lists each *half whose reader has not closed it. A map would wake them in an order that
+	// depends on their addresses in memory.
+	halves list.List
 }
 
 // DefaultLatency is that of a new network.

@@ -57,23 +57,37 @@ func (c *conn) SetReadDeadline(t time.Time) error  { return c.in.readBy.set(t, &
 func (c *conn) SetWriteDeadline(t time.Time) error { return c.out.writeBy.set(t, &c.out.waiter) }
 
 type segment struct {
-	data  []byte
+	data []byte
+
+	// ready is when the segment arrives.
 	ready time.Time
-	end   error // instead of data
+
+	// end is set instead of data in the last segment. The reader gets it as its error.
+	end error
 }
 
 // half is one direction of a stream.
 type half struct {
 	waiter
-	from, to        *Host
-	listed          *list.Element // in Network.halves
+	from, to *Host
+
+	// listed is this half's element of Network.halves.
+	listed *list.Element
+
 	readBy, writeBy deadline
 	segments        []segment
-	buffered        int
-	ready           time.Time // of the latest segment: nothing overtakes it
-	writeClosed     bool
-	closed          error // what the reader gets, at once
-	broken          error // what the writer gets
+
+	// buffered counts the unread bytes. Writers wait while it is at window.
+	buffered int
+
+	// ready is when the latest segment arrives. No later one may overtake it.
+	ready time.Time
+
+	writeClosed bool
+
+	// closed and broken are the errors that reads and writes return at once, or nil.
+	closed error
+	broken error
 }
 
 func newHalf(from, to *Host) *half {
