@@ -93,22 +93,22 @@ func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 // promise records on disk that this node will form a catalog group with these servers only. It refuses while a promise
 // to another set still binds, so that the node does not help to form two groups.
 func (s *Store) promise(servers []string) error {
-	s.promising.Lock()
-	defer s.promising.Unlock()
+	s.promiseMu.Lock()
+	defer s.promiseMu.Unlock()
 	file := promiseFile(files.On(s.o.Disk), s.o.Dir)
 	given, err := file.Load(s.log)
 	switch {
 	case err != nil:
 		return err
 	case slices.Equal(given.Value.Servers, servers): // it is on disk already
-	case given.Value.Servers != nil && time.Since(s.promiseAt) < promiseLife:
+	case given.Value.Servers != nil && time.Since(s.promisedAt) < promiseLife:
 		return fmt.Errorf("promised to be in another group, of %v", given.Value.Servers)
 	default:
 		if err := file.Save(promise{Format: diskFormat, Servers: servers}); err != nil {
 			return err
 		}
 	}
-	s.promiseAt = time.Now()
+	s.promisedAt = time.Now()
 	return nil
 }
 

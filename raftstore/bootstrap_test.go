@@ -12,7 +12,7 @@ func TestServerThatTwoNodesAnnounceCountsOnce(t *testing.T) {
 		if got := s.eligible(peers); got != nil {
 			t.Fatalf("%q would form a group of three", got)
 		}
-		peers = append(peers, peer{MeshNode{Alive: true}, note{Server: server, Expect: 3}})
+		peers = append(peers, peer{MeshNode{Alive: true}, announcement{Server: server, Expect: 3}})
 	}
 	if got := s.eligible(peers); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("got %q", got)

@@ -140,7 +140,7 @@ type watchedSnapshots struct {
 	log     raft.LogStore
 	applied func() uint64 // index of the last entry that raft has applied here
 	fail    func(error)   // ends this server
-	kept    atomic.Uint64
+	count   atomic.Uint64
 	last    atomic.Pointer[time.Time]
 }
 
@@ -217,7 +217,7 @@ func (s *watchedSink) Close() error {
 	err := s.SnapshotSink.Close()
 	if err == nil && !s.closed {
 		s.store.last.Store(new(time.Now()))
-		s.store.kept.Add(1)
+		s.store.count.Add(1)
 	}
 	s.closed = true
 	return err

@@ -120,7 +120,7 @@ func TestCacheIsReadBackOrRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.apply(3, encodeIdentity(identity{Cluster: "c", Generation: 1}))
-	r.apply(4, encodeCommands(newRequest(), l.command(1, "create", "t")))
+	r.apply(4, encodeCommands(newRequestID(), l.command(1, "create", "t")))
 	if r.saveCache(files.On(nil), filepath.Join(os.DevNull, "cache")) == nil { // the next call must make up for it
 		t.Fatal("a write that cannot succeed reports no error")
 	}
@@ -242,7 +242,7 @@ func TestLateSnapshotIsRefused(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if n := snaps.kept.Load(); n != 3 {
+	if n := snaps.count.Load(); n != 3 {
 		t.Errorf("%d snapshots were kept, want 3", n)
 	}
 }

@@ -19,25 +19,25 @@ const (
 	entryOn       = 'O' // turns it on again
 )
 
-const requestSize = 16
+const requestIDSize = 16
 
-// request names an entry, so that one that was sent twice is applied once.
-type request [requestSize]byte
+// requestID names an entry, so that one that was sent twice is applied once.
+type requestID [requestIDSize]byte
 
-func newRequest() (r request) {
+func newRequestID() (r requestID) {
 	_, _ = rand.Read(r[:]) // never fails
 	return r
 }
 
 // newID returns 128 random bits in hex.
 func newID() string {
-	r := newRequest()
+	r := newRequestID()
 	return hex.EncodeToString(r[:])
 }
 
 var errEntry = errors.New("entry of the log cannot be read")
 
-func encodeCommands(id request, cmds ...[]byte) []byte {
+func encodeCommands(id requestID, cmds ...[]byte) []byte {
 	return appendBlocks(append([]byte{entryVersion, entryCommands}, id[:]...), cmds...)
 }
 
@@ -71,7 +71,7 @@ func encodeSwitch(kind byte) []byte { return append([]byte{entryVersion, kind}, 
 
 type entry struct {
 	kind     byte
-	id       request
+	id       requestID
 	cmds     [][]byte
 	identity identity
 }
@@ -83,11 +83,11 @@ func decodeEntry(b []byte) (e entry, err error) {
 	e.kind, b = b[1], b[2:]
 	switch e.kind {
 	case entryCommands:
-		if len(b) < requestSize {
+		if len(b) < requestIDSize {
 			return e, errEntry
 		}
 		copy(e.id[:], b)
-		e.cmds, err = splitBlocks(b[requestSize:])
+		e.cmds, err = splitBlocks(b[requestIDSize:])
 	case entryIdentity:
 		if err := json.Unmarshal(b, &e.identity); err != nil {
 			return e, fmt.Errorf("%w: %w", errEntry, err)

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Members exchange the data of their machines beside raft, so that neither raft's goroutines nor its log wait for it. A dialogue uses a
+// Members exchange the data of their machines beside raft, so that neither raft's goroutines nor its log wait for it. A data stream uses a
 // stream of raft's and begins with a byte that is no request of raft.
 //
 //   - A member whose data is damaged sends a request, and gets what the other's machine supplies.
@@ -21,36 +21,36 @@ import (
 //     its own raft, and sends raft's answer. So it never has a state without the data.
 
 const (
-	dialogueByte = 0xd1
-	silentAfter  = 30 // raft timeouts without a byte, which end a dialogue
+	dataStreamByte = 0xd1
+	dataStreamIdle = 30 // raft timeouts without a byte, which end a data stream
 )
 
 // ErrCannotFetch means that another member has ended just now.
 var ErrCannotFetch = errors.New("that member does not exchange data")
 
-// dialogueMessage is a line of JSON in a dialogue. It has one of its fields.
-type dialogueMessage struct {
+// dataMessage is a line of JSON in a data stream. It has one of its fields.
+type dataMessage struct {
 	Offer     *raft.InstallSnapshotRequest  `json:"offer,omitempty"`   // the snapshot follows
 	Request   []byte                        `json:"request,omitempty"` // the answer is what the machine supplies
 	Installed *raft.InstallSnapshotResponse `json:"installed,omitempty"`
 	Failed    string                        `json:"failed,omitempty"`
 }
 
-// dialogue is a stream whose deadline follows its progress. It is closed when the group ends.
-type dialogue struct {
+// dataStream is a stream whose deadline follows its progress. It is closed when the group ends.
+type dataStream struct {
 	*bufio.Reader
 	io.WriteCloser
 }
 
-// newDialogue wraps a connection for fetching messages or a snapshot. It ends after a long silence, or with the group.
-func (g *group) newDialogue(conn net.Conn) *dialogue {
-	timed := idleTimeoutConn{closeWith(g.ctx, conn), silentAfter * g.o.Timeout}
-	return &dialogue{bufio.NewReaderSize(timed, writeBytes), timed}
+// newDataStream wraps a connection for fetching messages or a snapshot. It ends after a long silence, or with the group.
+func (g *group) newDataStream(conn net.Conn) *dataStream {
+	timed := idleTimeoutConn{closeWith(g.ctx, conn), dataStreamIdle * g.o.Timeout}
+	return &dataStream{bufio.NewReaderSize(timed, writeBytes), timed}
 }
 
-func (d *dialogue) send(t dialogueMessage) error { return json.NewEncoder(d).Encode(t) }
+func (d *dataStream) send(t dataMessage) error { return json.NewEncoder(d).Encode(t) }
 
-func (d *dialogue) receive() (t dialogueMessage, err error) {
+func (d *dataStream) receive() (t dataMessage, err error) {
 	line, err := d.ReadBytes('\n')
 	if err == nil {
 		err = json.Unmarshal(line, &t)
@@ -77,15 +77,15 @@ func (c idleTimeoutConn) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
-// openDialogue connects to another member to fetch messages or offer a snapshot, and sends the first message. The
-// member echoes dialogueByte, which tells this protocol from raft's.
-func (g *group) openDialogue(server string, first dialogueMessage) (*dialogue, error) {
+// openDataStream connects to another member to fetch messages or offer a snapshot, and sends the first message. The
+// member echoes dataStreamByte, which tells this protocol from raft's.
+func (g *group) openDataStream(server string, first dataMessage) (*dataStream, error) {
 	conn, err := g.o.Dial(server, 2*g.o.Timeout)
 	if err != nil {
 		return nil, err
 	}
-	d := g.newDialogue(stream{conn, g})
-	if _, err = d.Write([]byte{dialogueByte}); err == nil {
+	d := g.newDataStream(stream{conn, g})
+	if _, err = d.Write([]byte{dataStreamByte}); err == nil {
 		_, err = d.ReadByte()
 	}
 	if errors.Is(err, io.EOF) {
@@ -112,7 +112,7 @@ func (m *Member) Others() (all []string) {
 
 // Fetch returns what the machine of another member supplies for a request.
 func (m *Member) Fetch(server string, request []byte) (io.ReadCloser, error) {
-	d, err := m.openDialogue(server, dialogueMessage{Request: request})
+	d, err := m.openDataStream(server, dataMessage{Request: request})
 	if err != nil {
 		return nil, err
 	}
@@ -121,14 +121,14 @@ func (m *Member) Fetch(server string, request []byte) (io.ReadCloser, error) {
 
 // offer gives a snapshot to another member, with the data that it asks for.
 func (g *group) offer(server string, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, snapshot io.Reader) error {
-	d, err := g.openDialogue(server, dialogueMessage{Offer: req})
+	d, err := g.openDataStream(server, dataMessage{Offer: req})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = d.Close() }()
 	_, err = io.Copy(d, snapshot)
 	for err == nil {
-		var answer dialogueMessage
+		var answer dataMessage
 		switch answer, err = d.receive(); {
 		case err != nil:
 		case answer.Installed != nil:
@@ -143,11 +143,11 @@ func (g *group) offer(server string, req *raft.InstallSnapshotRequest, resp *raf
 	return err
 }
 
-// serveDialogue serves a dialogue that another member has opened: it supplies data, or installs the offered snapshot.
-func (g *group) serveDialogue(conn net.Conn) error {
-	d := g.newDialogue(conn)
+// serveDataStream serves a data stream that another member has opened: it supplies data, or installs the offered snapshot.
+func (g *group) serveDataStream(conn net.Conn) error {
+	d := g.newDataStream(conn)
 	defer func() { _ = d.Close() }()
-	if _, err := d.Write([]byte{dialogueByte}); err != nil {
+	if _, err := d.Write([]byte{dataStreamByte}); err != nil {
 		return err
 	}
 	opening, err := d.receive()
@@ -161,14 +161,14 @@ func (g *group) serveDialogue(conn net.Conn) error {
 	resp, err := g.adopt(d, *opening.Offer, offered)
 	if err != nil {
 		_, _ = io.Copy(io.Discard, offered) // the leader listens only when it has sent all
-		return errors.Join(err, d.send(dialogueMessage{Failed: err.Error()}))
+		return errors.Join(err, d.send(dataMessage{Failed: err.Error()}))
 	}
-	return d.send(dialogueMessage{Installed: resp})
+	return d.send(dataMessage{Installed: resp})
 }
 
 // adopt installs a snapshot that the leader offers. The state machine fetches the data that it lacks and builds a local
 // snapshot of the same state, which raft then gets as if the leader had sent it.
-func (g *group) adopt(d *dialogue, req raft.InstallSnapshotRequest, offered io.Reader) (resp *raft.InstallSnapshotResponse, err error) {
+func (g *group) adopt(d *dataStream, req raft.InstallSnapshotRequest, offered io.Reader) (resp *raft.InstallSnapshotResponse, err error) {
 	switch {
 	case req.LastLogIndex < g.applied():
 		return nil, errStaleSnapshot
@@ -176,7 +176,7 @@ func (g *group) adopt(d *dialogue, req raft.InstallSnapshotRequest, offered io.R
 		return nil, errNoRoom
 	}
 	fetch := func(request []byte) (io.Reader, error) {
-		return spaceCheckReader{d, g.o.Room}, d.send(dialogueMessage{Request: request})
+		return spaceCheckReader{d, g.o.Room}, d.send(dataMessage{Request: request})
 	}
 	err = g.o.Machine.Adopt(req.LastLogIndex, offered, fetch, func(localSnapshot []byte) error {
 		req.Size = int64(len(localSnapshot))

@@ -20,15 +20,15 @@ import (
 // A follower opens a stream to a member of the group and sends its position, a line of JSON. The member answers with frames: a kind,
 // an index and a block.
 const (
-	frameEntry    = 'e' // the entry of that index
-	frameSnapshot = 's' // instead of all entries up to its position
-	frameBeat     = 'b' // nothing new
+	frameEntry     = 'e' // the entry of that index
+	frameSnapshot  = 's' // instead of all entries up to its position
+	frameHeartbeat = 'b' // nothing new
 )
 
 const (
-	beatEvery  = 2 * time.Second
-	beatMissed = 3 * beatEvery
-	maxFrame   = 1 << 30
+	followHeartbeat = 2 * time.Second
+	followTimeout   = 3 * followHeartbeat
+	maxFrame        = 1 << 30
 )
 
 // serveFollowers streams committed entries to every follower that connects.
@@ -50,19 +50,19 @@ func (s *Store) serveFollowers(ctx context.Context, l net.Listener) {
 
 // serveFollower sends a follower the entries after its position, or a snapshot, and then each new entry.
 func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
-	_ = conn.SetReadDeadline(time.Now().Add(beatMissed))
+	_ = conn.SetReadDeadline(time.Now().Add(followTimeout))
 	var at position
 	if err := json.NewDecoder(io.LimitReader(conn, 1<<16)).Decode(&at); err != nil {
 		return fmt.Errorf("read a follower's position: %w", err)
 	}
-	beat := time.NewTicker(beatEvery)
+	beat := time.NewTicker(followHeartbeat)
 	defer beat.Stop()
 	w := bufio.NewWriter(conn)
 	send := func(kind byte, index uint64, block []byte) {
-		_ = conn.SetWriteDeadline(time.Now().Add(beatMissed)) // as long as the follower waits for a frame
+		_ = conn.SetWriteDeadline(time.Now().Add(followTimeout)) // as long as the follower waits for a frame
 		writeFrame(w, kind, index, block)
 	}
-	send(frameBeat, s.replica.position().At, nil) // the index that the follower must reach
+	send(frameHeartbeat, s.replica.position().At, nil) // the index that the follower must reach
 	for {
 		entries, advanced, err := s.replica.since(at)
 		if errors.Is(err, errNeedSnapshot) {
@@ -88,7 +88,7 @@ func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
 			return nil
 		case <-advanced:
 		case <-beat.C:
-			send(frameBeat, at.At, nil)
+			send(frameHeartbeat, at.At, nil)
 		}
 	}
 }
@@ -161,7 +161,7 @@ func (s *Store) follow(ctx context.Context, p peer) error {
 	}
 	in := bufio.NewReader(conn)
 	for !s.group.Load().fedByRaft() {
-		_ = conn.SetReadDeadline(time.Now().Add(beatMissed))
+		_ = conn.SetReadDeadline(time.Now().Add(followTimeout))
 		if err := s.applyFrame(in); err != nil {
 			return err
 		}
@@ -178,7 +178,7 @@ func (s *Store) applyFrame(in *bufio.Reader) error {
 		return r.err
 	}
 	switch kind {
-	case frameBeat:
+	case frameHeartbeat:
 		s.targetIndex.Store(index)
 	case frameSnapshot:
 		err = s.replica.restore(bytes.NewReader(block), notFromRaft)

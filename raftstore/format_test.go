@@ -21,7 +21,7 @@ func TestCallsKeepTheirFormat(t *testing.T) {
 
 func TestNotesKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[role]role{"none": roleNone, "spare": roleSpare, "voter": roleVoter, "leader": roleLeader})
-	wiretest.JSON(t, note{
+	wiretest.JSON(t, announcement{
 		Server: "s", Expect: 3, State: true, Cluster: "c", Generation: 1, Role: roleVoter, Term: 2, Leaving: true,
 		Voters: []string{"v"}, Spares: []string{"p"},
 	}, `{"server":"s","expect":3,"state":true,"cluster":"c","generation":1,"role":"voter","term":2,"leaving":true,
@@ -31,8 +31,8 @@ func TestNotesKeepTheirFormat(t *testing.T) {
 func TestEntriesAndSnapshotsKeepTheirFormat(t *testing.T) {
 	const storedRequest = "09000000000000000000000000000000"
 	id := identity{Cluster: "c", Generation: 1}
-	wiretest.Constants(t, map[byte]byte{'o': entryOff, 'O': entryOn, 's': frameSnapshot, 'b': frameBeat})
-	wiretest.Bytes(t, encodeCommands(request{9}, []byte("x"), []byte("yz")), "01'c'"+storedRequest+"01'x' 02'yz'")
+	wiretest.Constants(t, map[byte]byte{'o': entryOff, 'O': entryOn, 's': frameSnapshot, 'b': frameHeartbeat})
+	wiretest.Bytes(t, encodeCommands(requestID{9}, []byte("x"), []byte("yz")), "01'c'"+storedRequest+"01'x' 02'yz'")
 	wiretest.Bytes(t, encodeIdentity(id), `01'i' '{"cluster":"c","generation":1}'`)
 
 	var frame bytes.Buffer
@@ -43,17 +43,17 @@ func TestEntriesAndSnapshotsKeepTheirFormat(t *testing.T) {
 
 	head := wiretest.Parse(t, `'nsqmesh catalog 1' 0a 25'{"cluster":"c","generation":1,"at":2}' 01`+storedRequest+"01'x'")
 	at, a, err := readSnapshotHead(bufio.NewReader(bytes.NewReader(head)))
-	if err != nil || at != (position{id, 2}) || string(a.known[request{9}]) != "x" {
+	if err != nil || at != (position{id, 2}) || string(a.known[requestID{9}]) != "x" {
 		t.Errorf("the head of a snapshot is read as %+v, %+v (%v)", at, a, err)
 	}
 }
 
 // The names in offers are those of raft's own types, so an upgrade of raft may change them.
-func TestDialoguesKeepTheirFormat(t *testing.T) {
-	wiretest.Constants(t, map[byte]byte{0xd1: dialogueByte})
+func TestDataStreamsKeepTheirFormat(t *testing.T) {
+	wiretest.Constants(t, map[byte]byte{0xd1: dataStreamByte})
 	wiretest.Constants(t, map[string]string{"the disk has no room for it": errNoRoom.Error()}) // a leader looks for this text
 	header := raft.RPCHeader{ProtocolVersion: 3, ID: []byte("i"), Addr: []byte("a")}
-	wiretest.JSON(t, dialogueMessage{
+	wiretest.JSON(t, dataMessage{
 		Offer: &raft.InstallSnapshotRequest{
 			RPCHeader: header, SnapshotVersion: 1, Term: 2, Leader: []byte("l"), LastLogIndex: 4, LastLogTerm: 5,
 			Configuration: []byte("c"), ConfigurationIndex: 6, Size: 7,

@@ -41,7 +41,7 @@ func newTape(t *testing.T) *replica {
 		t.Fatal(err)
 	}
 	r.adoptIdentity(identity{Cluster: "c", Generation: 1})
-	r.apply(2, encodeCommands(request{1}, []byte("one")))
+	r.apply(2, encodeCommands(requestID{1}, []byte("one")))
 	return r
 }
 
@@ -55,7 +55,7 @@ func snapshotBytes(t *testing.T, r *replica) []byte {
 }
 
 func FuzzEntries(f *testing.F) {
-	f.Add(encodeCommands(request{1}, []byte("again")), encodeCommands(request{2}, []byte("two")))
+	f.Add(encodeCommands(requestID{1}, []byte("again")), encodeCommands(requestID{2}, []byte("two")))
 	f.Add(encodeIdentity(identity{Cluster: "other", Generation: 3}), encodeSwitch(entryOff))
 	f.Add([]byte{entryVersion + 1, entryCommands}, []byte{})
 	f.Fuzz(func(t *testing.T, first, second []byte) {
@@ -79,7 +79,7 @@ func FuzzSnapshot(f *testing.F) {
 		f.Fatal(err)
 	}
 	r.adoptIdentity(identity{Cluster: "c", Generation: 2})
-	r.apply(9, encodeCommands(request{1}, []byte("one")))
+	r.apply(9, encodeCommands(requestID{1}, []byte("one")))
 	_, b, _ := r.bytes()
 	f.Add(b)
 	f.Add(append(bytes.Clone(b), "bad"...))

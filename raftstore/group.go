@@ -174,7 +174,7 @@ func (g *group) applied() uint64 {
 
 // hung reports whether a disk write has been pending long enough that this server must stay out of the group.
 func (g *group) hung() bool {
-	since := g.disk.writing.Load()
+	since := g.disk.writeBegan.Load()
 	return since != nil && time.Since(*since) > hungAfter*g.o.Timeout
 }
 

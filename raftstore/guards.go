@@ -27,7 +27,7 @@ type guardedDisk struct {
 	changed     func()
 	sendEarly   func(*raft.Raft, *raft.Log)
 	room        func(bytes int64) bool    // as in MemberOptions
-	writing     atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
+	writeBegan  atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
 	failed      atomic.Pointer[error]     // why this server cannot continue
 	writeFailed atomic.Bool               // the last write to the log failed
 	last        atomic.Uint64             // index of the newest entry that was stored
@@ -60,8 +60,8 @@ func (d *guardedDisk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft
 // members, which raft uses even if it is not stored, and a replacement of entries (see isHalfReplaced).
 func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one batch at a time
 	begin := time.Now()
-	d.writing.Store(&begin)
-	defer d.writing.Store(nil)
+	d.writeBegan.Store(&begin)
+	defer d.writeBegan.Store(nil)
 	r := d.raft.Load()
 	halfDone := d.isHalfReplaced(logs[0].Index)
 	if !halfDone && r != nil && r.State() == raft.Follower && d.room != nil && !d.room(sizeOf(logs)) {
@@ -81,7 +81,7 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
 		d.hasCommands.Store(true)
 	}
-	insist := halfDone || (changesMembers && leads()) // it goes on retrying even if it loses the leadership meanwhile
+	mustRetry := halfDone || (changesMembers && leads()) // it goes on retrying even if it loses the leadership meanwhile
 	for {
 		err := d.store(logs)
 		d.writeFailed.Store(err != nil)
@@ -92,10 +92,10 @@ func (d *guardedDisk) StoreLogs(logs []*raft.Log) error { // raft writes one bat
 		if err != nil && halfDone && d.closing.Load() {
 			runtime.Goexit() // raft must answer no further request
 		}
-		if err == nil || !insist || d.closing.Load() {
+		if err == nil || !mustRetry || d.closing.Load() {
 			return err
 		}
-		d.writing.Store(&time.Time{}) // a write that began at the zero time counts as hung, so the others elect another leader
+		d.writeBegan.Store(&time.Time{}) // a write that began at the zero time counts as hung, so the others elect another leader
 		time.Sleep(retryWrite)
 	}
 }

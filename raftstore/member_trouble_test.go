@@ -44,7 +44,7 @@ func TestMemberWithAFullDiskStaysAMember(t *testing.T) {
 				}
 			}
 		}
-		saved := all[0].snapshots.kept.Load()
+		saved := all[0].snapshots.count.Load()
 		all[0].disk.Full.Store(true)
 		if _, err := all[0].Append([]byte("refused")); err == nil {
 			t.Error("appended to a full disk")
@@ -59,7 +59,7 @@ func TestMemberWithAFullDiskStaysAMember(t *testing.T) {
 		}
 		all[0].disk.Full.Store(false)
 		c.wantEntries(want, all...)
-		if all[0].snapshots.kept.Load() != saved {
+		if all[0].snapshots.count.Load() != saved {
 			t.Error("the member needed a snapshot after its disk was briefly full")
 		}
 		if err := all[0].Failure(); err != nil {

@@ -49,8 +49,8 @@ const (
 	roleLeader role = "leader"
 )
 
-// note holds the state that a candidate announces about itself.
-type note struct {
+// announcement holds the state that a candidate announces about itself.
+type announcement struct {
 	Server     string   `json:"server"`
 	Expect     int      `json:"expect"`
 	State      bool     `json:"state,omitempty"` // its directory holds the state of a group
@@ -64,26 +64,26 @@ type note struct {
 }
 
 // newer reports whether n knows a later election than o, or leads in the same term.
-func (n note) newer(o note) bool {
+func (n announcement) newer(o announcement) bool {
 	later := cmp.Or(cmp.Compare(n.Generation, o.Generation), cmp.Compare(n.Term, o.Term))
 	return later > 0 || (later == 0 && n.Role == roleLeader)
 }
 
 // foreignTo reports whether n belongs to another catalog group than cluster. A node that knows no group yet is foreign to none.
-func (n note) foreignTo(cluster string) bool {
+func (n announcement) foreignTo(cluster string) bool {
 	return cluster != "" && n.Cluster != "" && n.Cluster != cluster
 }
 
 // peer is a member that is a candidate.
 type peer struct {
 	MeshNode
-	note
+	announcement
 }
 
 // peers returns the nodes that announce a raft server for the catalog group, including this one if it does.
 func (s *Store) peers() (all []peer) {
 	for _, m := range s.o.Peers.Members() {
-		var n note
+		var n announcement
 		if len(m.Note) > 0 && json.Unmarshal(m.Note, &n) == nil && n.Server != "" {
 			all = append(all, peer{m, n})
 		}
@@ -135,7 +135,7 @@ func (s *Store) leader(peers []peer) (found peer, ok bool) {
 	at := s.replica.position()
 	for _, p := range peers {
 		ourGroup := at.Cluster == "" || p.Cluster == at.Cluster
-		if p.Alive && p.Role == roleLeader && ourGroup && (!ok || p.newer(found.note)) {
+		if p.Alive && p.Role == roleLeader && ourGroup && (!ok || p.newer(found.announcement)) {
 			found, ok = p, true
 		}
 	}
@@ -146,12 +146,12 @@ func (s *Store) leader(peers []peer) (found peer, ok bool) {
 func (s *Store) checkLeader(peers []peer) {
 	p, hasLeader := s.leader(peers)
 	s.mu.Lock()
-	previous, hadLeader := s.lastLeader, s.leaderless.IsZero()
+	previous, hadLeader := s.lastLeader, s.leaderlessSince.IsZero()
 	switch {
 	case hasLeader:
-		s.lastLeader, s.leaderless = p.Name, time.Time{}
+		s.lastLeader, s.leaderlessSince = p.Name, time.Time{}
 	case hadLeader:
-		s.leaderless = time.Now()
+		s.leaderlessSince = time.Now()
 	}
 	s.mu.Unlock()
 	switch {

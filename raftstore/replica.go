@@ -231,14 +231,14 @@ const keptAnswers = 4096
 // answers holds the answers to the last commands. A node that lost its leader in the middle of a command sends it again. Without them
 // a delete could be applied twice, the second time to a topic created in between.
 type answers struct {
-	known map[request][]byte
-	order []request
+	known map[requestID][]byte
+	order []requestID
 }
 
-func newAnswers() answers { return answers{known: map[request][]byte{}} }
+func newAnswers() answers { return answers{known: map[requestID][]byte{}} }
 
 // add remembers a request's result, so that a retry is not applied again, and forgets the oldest beyond the limit.
-func (a *answers) add(id request, answer []byte) {
+func (a *answers) add(id requestID, answer []byte) {
 	a.known[id] = answer
 	a.order = append(a.order, id)
 	if len(a.order) > keptAnswers {
@@ -250,7 +250,7 @@ func (a *answers) add(id request, answer []byte) {
 // encode serializes the results of recent requests for a snapshot, oldest first, so that a node which restores it still
 // applies a retried request only once.
 func (a *answers) encode() []byte {
-	b := make([]byte, 0, 8+len(a.order)*2*requestSize)
+	b := make([]byte, 0, 8+len(a.order)*2*requestIDSize)
 	b = binary.AppendUvarint(b, uint64(len(a.order)))
 	for _, id := range a.order {
 		b = append(b, id[:]...)
@@ -269,7 +269,7 @@ func readAnswers(in *bufio.Reader) (answers, error) {
 		return a, errors.Join(errSnapshotFormat, r.err)
 	}
 	for ; n > 0 && r.err == nil; n-- {
-		var id request
+		var id requestID
 		_, r.err = io.ReadFull(in, id[:])
 		a.add(id, r.field(maxAnswer))
 	}

@@ -124,7 +124,7 @@ func (s *Store) send(b, previous *batch) {
 	s.outbox.mu.Lock()
 	b.sent = true
 	s.outbox.mu.Unlock()
-	r, err := s.askLeader(context.Background(), askApply, encodeCommands(newRequest(), b.cmds...))
+	r, err := s.askLeader(context.Background(), askApply, encodeCommands(newRequestID(), b.cmds...))
 	if err == nil {
 		b.answers, err = splitBlocks(r.Answer)
 	}

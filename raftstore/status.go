@@ -89,10 +89,10 @@ func (s *Store) Status() Status {
 	}
 	s.mu.Lock()
 	st.LastLeader, st.Retired = s.lastLeader, s.retired
-	if s.leaderless.IsZero() {
+	if s.leaderlessSince.IsZero() {
 		st.Leader = s.lastLeader
 	} else {
-		st.Leaderless = time.Since(s.leaderless)
+		st.Leaderless = time.Since(s.leaderlessSince)
 	}
 	s.mu.Unlock()
 	st.Servers, st.Wanted = announcedServers(peers, at)
@@ -100,10 +100,10 @@ func (s *Store) Status() Status {
 	if g == nil {
 		return st
 	}
-	st.Role = string(s.note(g).Role)
+	st.Role = string(s.announcement(g).Role)
 	st.Term, st.LastIndex, st.CommitIndex = g.raft.CurrentTerm(), g.raft.LastIndex(), g.raft.CommitIndex()
 	st.Snapshot, _ = strconv.ParseUint(g.raft.Stats()["last_snapshot_index"], 10, 64)
-	st.Snapshots, st.SnapshotAge = g.snapshots.kept.Load(), g.snapshots.age()
+	st.Snapshots, st.SnapshotAge = g.snapshots.count.Load(), g.snapshots.age()
 	switch contact := g.raft.LastContact(); {
 	case g.raft.State() == raft.Leader:
 		st.LastContact = 0
@@ -123,10 +123,10 @@ func (s *Store) Status() Status {
 
 // announcedServers returns the group as its last leader described it, alive or not, or else as the candidate with the latest term did.
 func announcedServers(peers []peer, at position) (all []Server, wanted int) {
-	var latest note
+	var latest announcement
 	for _, p := range peers {
 		if (at.Cluster == "" || p.Cluster == at.Cluster) && p.newer(latest) {
-			latest = p.note
+			latest = p.announcement
 		}
 	}
 	for i, server := range slices.Concat(latest.Voters, latest.Spares) {

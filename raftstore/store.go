@@ -76,13 +76,13 @@ type Store struct {
 	since           Times           // since when servers are dead or in step, as long as this one leads
 	loggedForeign   map[string]bool // nodes of other groups that were logged
 
-	promising sleep.Mutex // held while a promise is written
-	promiseAt time.Time   // when the last one was given; for one from an earlier run, the start of this one
+	promiseMu  sleep.Mutex // held while a promise is written
+	promisedAt time.Time   // when the last one was given; for one from an earlier run, the start of this one
 
-	mu         sync.Mutex
-	leaderless time.Time // since when there is no leader; zero: there is one
-	lastLeader string    // its name
-	retired    string    // why this node left its group until its next start
+	mu              sync.Mutex
+	leaderlessSince time.Time // since when there is no leader; zero: there is one
+	lastLeader      string    // its name
+	retired         string    // why this node left its group until its next start
 }
 
 // New returns a store that does nothing yet.
@@ -96,8 +96,8 @@ func New(o Options) (*Store, error) {
 		return nil, err
 	}
 	return &Store{
-		o: o, log: o.Log, replica: r, leaderless: time.Now(), runCtx: context.Background(),
-		since: Times{}, loggedForeign: map[string]bool{}, promiseAt: time.Now(),
+		o: o, log: o.Log, replica: r, leaderlessSince: time.Now(), runCtx: context.Background(),
+		since: Times{}, loggedForeign: map[string]bool{}, promisedAt: time.Now(),
 	}, nil
 }
 
@@ -105,7 +105,7 @@ func New(o Options) (*Store, error) {
 // node announces as gone, and Run may start much later.
 func (s *Store) Load() error {
 	if id, _ := serverIDFile(files.On(s.o.Disk), s.o.Dir).Load(nil); id.Found && s.o.Expect > 0 {
-		s.publish(note{Server: strings.TrimSpace(string(id.Value)), Expect: s.o.Expect, State: true, Role: roleNone})
+		s.publish(announcement{Server: strings.TrimSpace(string(id.Value)), Expect: s.o.Expect, State: true, Role: roleNone})
 	}
 	return s.replica.loadCache(files.On(s.o.Disk), s.o.Cache, s.log)
 }
@@ -236,14 +236,14 @@ func (s *Store) hasState() bool {
 // announce gossips this node's status in the catalog group, or withdraws it if raft does not run here.
 func (s *Store) announce() {
 	if g := s.group.Load(); g != nil {
-		s.publish(s.note(g))
+		s.publish(s.announcement(g))
 	} else {
-		s.publish(note{})
+		s.publish(announcement{})
 	}
 }
 
-// publish gossips this node's raft status if it has changed. A note without a server withdraws the status.
-func (s *Store) publish(n note) {
+// publish gossips this node's raft status if it has changed. An announcement without a server withdraws the status.
+func (s *Store) publish(n announcement) {
 	var b []byte
 	if n.Server != "" {
 		b, _ = json.Marshal(n) // strings and numbers cannot fail
@@ -254,10 +254,10 @@ func (s *Store) publish(n note) {
 	}
 }
 
-// note returns the raft status that this node gossips: its role and term, and the group's members as it knows them.
-func (s *Store) note(g *group) note {
+// announcement returns the raft status that this node gossips: its role and term, and the group's members as it knows them.
+func (s *Store) announcement(g *group) announcement {
 	at := s.replica.position()
-	n := note{
+	n := announcement{
 		Server: g.o.Server, Expect: s.o.Expect, State: g.HasState(), Cluster: at.Cluster, Generation: at.Generation,
 		Role: roleNone, Term: g.raft.CurrentTerm(), Leaving: s.leaving.Load(),
 	}

@@ -89,8 +89,8 @@ func (s *acceptedStream) Read(b []byte) (int, error) {
 	}
 	s.begun = true
 	switch b[0] {
-	case dialogueByte:
-		err = s.group.serveDialogue(s.stream)
+	case dataStreamByte:
+		err = s.group.serveDataStream(s.stream)
 	case expressByte:
 		<-s.group.hasTransport
 		err = s.group.serveExpress(s.stream)

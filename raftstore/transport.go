@@ -32,7 +32,7 @@ type transport struct {
 	requests   chan raft.RPC // of other servers, and of this one to itself
 	heartbeats chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
 	express    express
-	admitting  sleep.Mutex // so that raft gets requests in the order in which they were corrected
+	admitMu    sleep.Mutex // so that raft gets requests in the order in which they were corrected
 	catchUp    catchUp
 
 	mu    sync.Mutex // guards peers
@@ -69,8 +69,8 @@ func (t *transport) receive() {
 // admit passes another server's request to raft. It first limits the commit index to the entries that the request
 // proves equal, or raft might commit stale ones, and removes the entries that a snapshot covers.
 func (t *transport) admit(rpc raft.RPC) {
-	t.admitting.Lock()
-	defer t.admitting.Unlock()
+	t.admitMu.Lock()
+	defer t.admitMu.Unlock()
 	if entries, is := rpc.Command.(*raft.AppendEntriesRequest); is {
 		// Under load a follower always trails the newest commit index, so note if it has reached the previous one.
 		t.caughtUp()

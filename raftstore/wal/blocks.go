@@ -3,9 +3,9 @@ package wal
 import "io"
 
 const (
-	blockSize  = 64 << 10
-	mostBlocks = 256
-	tinyRead   = 2 << 10
+	blockSize = 64 << 10
+	maxBlocks = 256
+	tinyRead  = 2 << 10
 )
 
 // blocks holds parts of files by the places where they begin.
@@ -27,7 +27,7 @@ func (all blocks) read(file io.ReaderAt, at Place, b []byte) bool {
 	within := at.Offset % blockSize
 	at.Offset -= within
 	block, known := all[at]
-	if !known && len(all) < mostBlocks {
+	if !known && len(all) < maxBlocks {
 		block = make([]byte, blockSize)
 		n, _ := file.ReadAt(block, at.Offset)
 		block = block[:n]

@@ -52,10 +52,10 @@ func (s *Store) NewReader() *Reader { return &Reader{store: s, open: map[string]
 
 // Read fills b with the bytes at a place. It returns ErrDamaged if they are gone for good, and ErrUnreadable after any other error.
 func (r *Reader) Read(at Place, b []byte) (err error) {
-	const mostOpen = 8
+	const maxOpen = 8
 	file := r.open[at.File]
 	if file == nil {
-		if len(r.open) == mostOpen {
+		if len(r.open) == maxOpen {
 			r.Close()
 		}
 		file, err = r.store.o.Disk.Open(r.store.path(at.File), os.O_RDONLY)
@@ -250,8 +250,8 @@ func (s *Store) resolveFailedWrites() (err error) {
 // roles returns which files and directories the log or a snapshot uses, and where the next entry will be written. While
 // the list of segments on disk is uncertain, all log files count as used.
 func (s *Store) roles() (roles map[string]Role, end Place) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	roles = map[string]Role{}

@@ -34,8 +34,8 @@ const (
 // Supply returns encoded entries, newest first, to replace a damaged range of another member's log. It supplies only
 // those for which a matching term proves that both logs had the same. It also works after Close.
 func (s *Store) Supply(gap Gap) (frames []byte) {
-	s.writing.Lock() // or raft might replace the entries after their terms were compared
-	defer s.writing.Unlock()
+	s.writeMu.Lock() // or raft might replace the entries after their terms were compared
+	defer s.writeMu.Unlock()
 	var l raft.Log
 	same := s.GetLog(gap.Last+1, &l) == nil && l.Term == gap.Term
 	for index := gap.Last; index >= gap.First && len(frames) < supplyBytes && s.GetLog(index, &l) == nil; index-- {
@@ -116,8 +116,8 @@ func fetchEntries(gap Gap, fetch func(Gap) []byte) (logs []*raft.Log) {
 
 // patch writes fetched entries to a new file, and lists it as a segment instead of the damaged entries.
 func (s *Store) patch(logs []*raft.Log) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	seg := segment{Salt: random(), First: logs[0].Index, Last: logs[len(logs)-1].Index}
 	t, err := s.createFile(seg.First)
 	if err != nil {

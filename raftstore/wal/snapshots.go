@@ -74,8 +74,8 @@ func (s *Store) expectSnapshot(id string) {
 
 // recordNewestSnapshot saves the id of the newest snapshot in the state file. After an error the next commit saves it.
 func (s *Store) recordNewestSnapshot() {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	_ = s.commit(s.segments, s.stable) // every commit includes that id
 }
 

@@ -73,11 +73,11 @@ type Options struct {
 
 // Store holds the files in the directory of a journal. Names of files are relative to that directory, with slashes.
 type Store struct {
-	dir      string
-	o        Options
-	lastName atomic.Pointer[string] // see logName
+	dir         string
+	o           Options
+	lastLogName atomic.Pointer[string] // see logName
 
-	writing       sleep.Mutex // held while the log or its state changes; above mu; guards what follows
+	writeMu       sleep.Mutex // held while the log or its state changes; above mu; guards what follows
 	state         stateFile
 	tail          *tail // nil until a file is needed
 	syncScheduled bool  // a timer will call syncAndMark
@@ -158,11 +158,11 @@ func (s *Store) relativePath(name ...string) string {
 
 // logName returns the relative path of a log file. It reuses the last string, which saves memory in millions of Places.
 func (s *Store) logName(file string) string {
-	if last := s.lastName.Load(); last != nil && path.Base(*last) == file {
+	if last := s.lastLogName.Load(); last != nil && path.Base(*last) == file {
 		return *last
 	}
 	name := s.relativePath("log", file)
-	s.lastName.Store(&name)
+	s.lastLogName.Store(&name)
 	return name
 }
 
@@ -173,7 +173,7 @@ func (s *Store) reportDamage(what string, details ...any) {
 	}
 }
 
-// commit replaces the list of segments and the stable values, first on disk and then in memory. s.writing is held.
+// commit replaces the list of segments and the stable values, first on disk and then in memory. s.writeMu is held.
 func (s *Store) commit(segments []segment, stable map[string][]byte) error {
 	if s.closed {
 		return errClosed
@@ -194,7 +194,7 @@ func (s *Store) commit(segments []segment, stable map[string][]byte) error {
 	return nil
 }
 
-// sealAll closes all segments to further entries, and commits that. s.writing is held.
+// sealAll closes all segments to further entries, and commits that. s.writeMu is held.
 func (s *Store) sealAll() error { return s.commit(s.sealedBefore(math.MaxUint64), s.stable) }
 
 // sealedBefore returns the list of segments cut off before index, with all of them closed to further entries.
@@ -287,8 +287,8 @@ func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l})
 // as it was, but the failed entries may appear after a crash that precedes the next write. Without entries it only
 // checks whether the log can be written.
 func (s *Store) StoreLogs(logs []*raft.Log) (err error) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	if s.closed {
 		return errClosed
 	}
@@ -311,7 +311,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) (err error) {
 
 // cacheRecent keeps the last entries in memory if the log belongs to a raft group, because raft rereads them at once.
 func (s *Store) cacheRecent(logs []*raft.Log) {
-	const mostEntries, mostBytes = 64, 8 << 20
+	const maxEntries, maxBytes = 64, 8 << 20
 	if !s.o.Member || len(logs) == 0 {
 		return
 	}
@@ -322,7 +322,7 @@ func (s *Store) cacheRecent(logs []*raft.Log) {
 	}
 	s.recent = append(s.recent, logs...)
 	firstKept := len(s.recent)
-	for size := 0; firstKept > 0 && len(s.recent)-firstKept < mostEntries && size < mostBytes; firstKept-- {
+	for size := 0; firstKept > 0 && len(s.recent)-firstKept < maxEntries && size < maxBytes; firstKept-- {
 		size += len(s.recent[firstKept-1].Data)
 	}
 	s.recent = slices.Delete(s.recent, 0, firstKept)
@@ -389,8 +389,8 @@ func (s *Store) DeleteRange(_, last uint64) error {
 
 // Compact removes the entries up to an index, but leaves at least keep bytes of the newest. It removes no file.
 func (s *Store) Compact(through uint64, keep int64) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	first, last := s.Range()
 	s.mu.RLock()
 	for ; keep > 0 && last >= max(first, 1); last-- { // moves last back to the newest entry that may go
@@ -427,7 +427,7 @@ func (s *Store) Compacted() uint64 {
 	return max(through, first-1)
 }
 
-// stableWith returns a copy of the stable values in which key is set to value. s.writing is held.
+// stableWith returns a copy of the stable values in which key is set to value. s.writeMu is held.
 func (s *Store) stableWith(key string, value []byte) map[string][]byte {
 	stable := map[string][]byte{}
 	maps.Copy(stable, s.stable)
@@ -441,8 +441,8 @@ const voteTermKey, voteCandidateKey = "LastVoteTerm", "LastVoteCand"
 // Set implements raft.StableStore. The term of a vote waits in memory until raft sets the candidate, and both are
 // written together. That shortens an election, and a crash cannot pair the new term with an earlier candidate.
 func (s *Store) Set(key, value []byte) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	stable := s.stableWith(string(key), value)
 	switch string(key) {
 	case voteTermKey:
@@ -477,8 +477,8 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 
 // Close closes the files. Entries that Lazy has not synced yet are synced.
 func (s *Store) Close() error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	var err error
 	if !s.closed {
 		if err = s.tail.sync(); err == nil {

@@ -23,8 +23,8 @@ const (
 	directSize = 64 << 10    // a larger entry is not copied behind its head, but written by itself
 
 	// Space is reserved ahead of the writes, as much as the file has already, within these limits. That makes small syncs a third faster.
-	leastReserve = 1 << 20
-	mostReserve  = 16 << 20
+	minReserve = 1 << 20
+	maxReserve = 16 << 20
 
 	// Reserved space is marked as unwritten, so each sync there also writes the file system's records. Ahead of small writes it is
 	// therefore filled with zeros, which makes their syncs three times as fast. Large ones would lose more by writing twice.
@@ -33,7 +33,7 @@ const (
 	zeroAfter  = 32 // more small writes than large ones
 )
 
-// tail is the log file that is being written. Store.writing guards it, except where noted.
+// tail is the log file that is being written. Store.writeMu guards it, except where noted.
 type tail struct {
 	name        string
 	file        files.Handle
@@ -49,7 +49,7 @@ type tail struct {
 
 	written, synced atomic.Pointer[position] // of that segment; they differ only with Options.Lazy
 
-	syncing      sleep.Mutex // held during a sync, while writes go on
+	syncMu       sleep.Mutex // held during a sync, while writes go on
 	needsRewrite atomic.Bool // the bytes from synced to written; see sync
 }
 
@@ -67,8 +67,8 @@ func (t *tail) sync() error {
 	if t == nil {
 		return nil
 	}
-	t.syncing.Lock()
-	defer t.syncing.Unlock()
+	t.syncMu.Lock()
+	defer t.syncMu.Unlock()
 	from, to := t.synced.Load(), t.written.Load()
 	if from == to {
 		return nil
@@ -102,8 +102,8 @@ func rewrite(f files.Handle, from, to int64) error {
 }
 
 func (t *tail) close() error {
-	t.syncing.Lock()
-	defer t.syncing.Unlock()
+	t.syncMu.Lock()
+	defer t.syncMu.Unlock()
 	t.synced.Store(t.written.Load()) // so that a later sync does not touch the closed file
 	return t.file.Close()
 }
@@ -134,8 +134,8 @@ func (t *tail) write(offset int64, salt, synced uint64, logs []*raft.Log) (all [
 	return all, offset, err
 }
 
-// writeMark records in the segment's first sector, as a frame without an entry, up to which entry it is on disk.
-func (t *tail) writeMark(seg *segment, synced uint64) error {
+// writeSyncMark records in the segment's first sector, as a frame without an entry, up to which entry it is on disk.
+func (t *tail) writeSyncMark(seg *segment, synced uint64) error {
 	_, _, err := t.write(seg.Start, seg.Salt, synced, []*raft.Log{{}})
 	return err
 }
@@ -147,7 +147,7 @@ func (t *tail) reserve(logs []*raft.Log, maxSize int64) {
 		end += frameHead + int64(len(l.Data))
 	}
 	if end >= t.reserved && end < maxSize {
-		growth := min(max(end, leastReserve), mostReserve) // doubles the file, within bounds
+		growth := min(max(end, minReserve), maxReserve) // doubles the file, within bounds
 		size := min(end+growth, maxSize)
 		t.hasSpace = t.file.Reserve(t.reserved, size-t.reserved) == nil
 		t.reserved = size
@@ -206,8 +206,8 @@ func (s *Store) extendSegment(logs []*raft.Log) error {
 func (t *tail) advance(to position, synced bool) {
 	t.end = to.offset
 	if synced {
-		t.syncing.Lock()
-		defer t.syncing.Unlock()
+		t.syncMu.Lock()
+		defer t.syncMu.Unlock()
 		t.synced.Store(&to)
 	}
 	t.written.Store(&to)
@@ -223,7 +223,7 @@ func (s *Store) beginSegment(logs []*raft.Log) error {
 	t.appendable = false
 	seg := segment{File: t.name, Start: (t.end + sectorSize - 1) / sectorSize * sectorSize, Salt: random(), Open: true}
 	t.reserve(logs, int64(s.o.FileSize))
-	if err := t.writeMark(&seg, 0); err != nil {
+	if err := t.writeSyncMark(&seg, 0); err != nil {
 		return err
 	}
 	entries, end, err := t.write(seg.Start+sectorSize, seg.Salt, 0, logs)
@@ -288,8 +288,8 @@ func (s *Store) closeTail() {
 
 // EndFile makes the next entry begin a new file, so that the present one can be removed sooner.
 func (s *Store) EndFile() error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	if s.tail == nil {
 		return nil
 	}
@@ -331,9 +331,9 @@ func (s *Store) reopenTail(unsynced int64) error {
 
 // Sync returns when all entries are on disk.
 func (s *Store) Sync() error {
-	s.writing.Lock()
+	s.writeMu.Lock()
 	t := s.tail
-	s.writing.Unlock()
+	s.writeMu.Unlock()
 	return t.sync()
 }
 
@@ -348,8 +348,8 @@ func (s *Store) SpareCache() {
 // takeCached returns the name of the last log file if enough was written to drop it from the page cache again, or "".
 func (s *Store) takeCached() string {
 	const step = 4 << 20
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	t := s.tail
 	if t == nil || t.end < t.uncached+step || t.end < t.zeroed { // a write among uncached zeros would read them first
 		return ""
@@ -358,7 +358,7 @@ func (s *Store) takeCached() string {
 	return s.logName(t.name)
 }
 
-// scheduleSync schedules syncAndMark, unless it is scheduled. s.writing is held.
+// scheduleSync schedules syncAndMark, unless it is scheduled. s.writeMu is held.
 func (s *Store) scheduleSync() {
 	if !s.syncScheduled {
 		s.syncScheduled = true
@@ -370,8 +370,8 @@ func (s *Store) scheduleSync() {
 // damage to the last entries would pass for a write that a crash has torn.
 func (s *Store) syncAndMark() {
 	err := s.Sync()
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	t := s.tail
 	s.syncScheduled = false
 	if s.closed {
@@ -383,7 +383,7 @@ func (s *Store) syncAndMark() {
 	if err != nil {
 		s.o.Log.Error("failed to sync the log", "dir", s.dir, "err", err)
 	} else if t != nil && t.appendable {
-		_ = t.writeMark(&s.segments[len(s.segments)-1], t.synced.Load().index) // an older mark is true as well
+		_ = t.writeSyncMark(&s.segments[len(s.segments)-1], t.synced.Load().index) // an older mark is true as well
 	}
 	if t != nil && t.written.Load() != t.synced.Load() {
 		s.scheduleSync()
