@@ -17,6 +17,7 @@ import (
 // raft. A group's first entry is its identity, written by its first leader.
 
 // promiseLife is how long a promise binds if no group forms. The node that asked acts within promiseUse.
+// The margin between the two prevents a second group. A longer life would delay the next attempt.
 const (
 	promiseLife = time.Minute
 	promiseUse  = 10 * time.Second

@@ -21,13 +21,17 @@ import (
 
 // The raft directory of a candidate.
 const (
-	fileServer  = "server-id" // a bare id. A later format begins with its number: "2 ID"
+	// fileServer holds a bare id. A later format begins with its number, as in "2 ID".
+	fileServer = "server-id"
+
 	filePromise = "promise"
 	fileLog     = "raft.db"
 )
 
 const (
-	diskFormat    = 1
+	diskFormat = 1
+
+	// keptSnapshots lets raft fall back on the snapshot before the newest.
 	keptSnapshots = 2
 )
 
@@ -36,10 +40,13 @@ var ErrNewerFormat = files.ErrNewerFormat
 
 // disk holds the stores for raft's log, votes and snapshots.
 type disk struct {
-	logs   raft.LogStore
+	logs raft.LogStore
+
+	// stable holds the current term and the last vote.
 	stable raft.StableStore
-	snaps  raft.SnapshotStore
-	close  func() error
+
+	snaps raft.SnapshotStore
+	close func() error
 }
 
 // openDisk opens the directory. Its server id is made with the directory and lost with it. bbolt and raft's
@@ -137,11 +144,19 @@ func promiseFile(on files.Volume, dir string) files.StateFile[promise] {
 // could not continue from.
 type watchedSnapshots struct {
 	raft.SnapshotStore
-	log     raft.LogStore
-	applied func() uint64 // index of the last entry that raft has applied here
-	fail    func(error)   // ends this server
-	count   atomic.Uint64
-	last    atomic.Pointer[time.Time]
+	log raft.LogStore
+
+	// applied returns the index of the last entry that raft has applied here.
+	applied func() uint64
+
+	// fail ends this server for good.
+	fail func(error)
+
+	// count is the number of snapshots that were stored since the start.
+	count atomic.Uint64
+
+	// last is when the newest snapshot was stored, or nil if there is none.
+	last atomic.Pointer[time.Time]
 }
 
 var (
@@ -201,10 +216,16 @@ func (w *watchedSnapshots) age() time.Duration {
 // watchedSink counts a snapshot once it is complete. Raft may close a sink twice, or after it was cancelled.
 type watchedSink struct {
 	raft.SnapshotSink
-	store       *watchedSnapshots
+	store *watchedSnapshots
+
+	// index and term are those of the last entry that the snapshot covers.
 	index, term uint64
-	local       bool // written here
-	closed      bool
+
+	// local is set if this server writes the snapshot itself, so that it needs no check.
+	local bool
+
+	// closed is set by the first Close or Cancel.
+	closed bool
 }
 
 // Close completes the snapshot and counts it once. It rejects a leader's snapshot that raft could not continue from.

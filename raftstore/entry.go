@@ -41,6 +41,7 @@ func encodeCommands(id requestID, cmds ...[]byte) []byte {
 	return appendBlocks(append([]byte{entryVersion, entryCommands}, id[:]...), cmds...)
 }
 
+// appendBlocks appends each block to b, after its length as a varint.
 func appendBlocks(b []byte, blocks ...[]byte) []byte {
 	for _, one := range blocks {
 		b = append(binary.AppendUvarint(b, uint64(len(one))), one...)
@@ -69,10 +70,15 @@ func encodeIdentity(id identity) []byte {
 // encodeSwitch encodes an entry that turns the catalog off or on, for the kind entryOff or entryOn.
 func encodeSwitch(kind byte) []byte { return append([]byte{entryVersion, kind}, newID()...) }
 
+// entry is a decoded entry of the catalog's log.
 type entry struct {
-	kind     byte
-	id       requestID
-	cmds     [][]byte
+	kind byte
+
+	// id and cmds are set for entryCommands.
+	id   requestID
+	cmds [][]byte
+
+	// identity is set for entryIdentity.
 	identity identity
 }
 
@@ -98,11 +104,17 @@ func decodeEntry(b []byte) (e entry, err error) {
 
 // identity says which group the state belongs to.
 type identity struct {
-	Cluster    string `json:"cluster"`       // random, made once
-	Generation uint64 `json:"generation"`    // raised by every recovery
-	Off        bool   `json:"off,omitempty"` // the catalog is turned off
+	// Cluster is a random id, which the group's first leader chooses.
+	Cluster string `json:"cluster"`
+
+	// Generation rises with every recovery of the group.
+	Generation uint64 `json:"generation"`
+
+	// Off is set while an operator has turned the catalog off.
+	Off bool `json:"off,omitempty"`
 }
 
+// same reports whether both name the same group and generation, whether or not the catalog is off.
 func (i identity) same(o identity) bool {
 	return i.Cluster == o.Cluster && i.Generation == o.Generation
 }

@@ -19,11 +19,14 @@ const expressByte = 0xd2
 type express struct {
 	group *group
 
-	mu   sync.Mutex
+	mu sync.Mutex
+
+	// idle holds at most one unused stream to each member. A request takes it out until it has its
+	// answer. mu guards it.
 	idle map[raft.ServerAddress]*expressStream
 }
 
-// expressStream is closed when the group ends.
+// expressStream is a buffered connection for a journal's entries. It is closed when the group ends.
 type expressStream struct {
 	conn net.Conn
 	in   *bufio.Reader

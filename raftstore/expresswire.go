@@ -19,8 +19,11 @@ import (
 //	answer    term, last index, success, whether to try again at once
 
 const (
+	// answerBytes is the size of the largest answer.
 	answerBytes = 4 * binary.MaxVarintLen64
-	maxServer   = 1 << 10 // bytes of its name
+
+	// maxServer limits the length of a server's id, in bytes.
+	maxServer = 1 << 10
 )
 
 var errLongField = errors.New("a field is longer than its format allows")
@@ -72,6 +75,7 @@ func (r *fieldReader) number() (n uint64) {
 	return n
 }
 
+// field reads a length and then that many bytes. It fails if the length exceeds limit.
 func (r *fieldReader) field(limit uint64) (b []byte) {
 	n := r.number()
 	if n > limit {

@@ -22,7 +22,10 @@ import (
 
 const (
 	dataStreamByte = 0xd1
-	dataStreamIdle = 30 // raft timeouts without a byte, which end a data stream
+
+	// dataStreamIdle is the number of raft timeouts without a byte that end a data stream. It must
+	// allow for a slow disk at the other end, but a hanging member holds the stream that long.
+	dataStreamIdle = 30
 )
 
 // ErrCannotFetch means that another member has ended just now.
@@ -30,8 +33,13 @@ var ErrCannotFetch = errors.New("that member does not exchange data")
 
 // dataMessage is a line of JSON in a data stream. It has one of its fields.
 type dataMessage struct {
-	Offer     *raft.InstallSnapshotRequest  `json:"offer,omitempty"`   // the snapshot follows
-	Request   []byte                        `json:"request,omitempty"` // the answer is what the machine supplies
+	// Offer announces the leader's snapshot, whose bytes follow the line.
+	Offer *raft.InstallSnapshotRequest `json:"offer,omitempty"`
+
+	// Request asks for data. The answer is whatever LogMachine.Supply writes.
+	Request []byte `json:"request,omitempty"`
+
+	// Installed and Failed end an offer, with raft's response or with the text of an error.
 	Installed *raft.InstallSnapshotResponse `json:"installed,omitempty"`
 	Failed    string                        `json:"failed,omitempty"`
 }
@@ -198,7 +206,9 @@ func (g *group) adopt(d *dataStream, req raft.InstallSnapshotRequest, offered io
 // spaceCheckReader fails when this member's disk has no room for more.
 type spaceCheckReader struct {
 	io.Reader
-	room func(bytes int64) bool // nil is always
+
+	// room is MemberOptions.Room, and may be nil.
+	room func(bytes int64) bool
 }
 
 func (r spaceCheckReader) Read(b []byte) (int, error) {

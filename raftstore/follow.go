@@ -26,9 +26,16 @@ const (
 )
 
 const (
+	// followHeartbeat is the interval of heartbeats to an idle follower.
 	followHeartbeat = 2 * time.Second
-	followTimeout   = 3 * followHeartbeat
-	maxFrame        = 1 << 30
+
+	// followTimeout is how long either end waits for the other. With less, one late heartbeat would
+	// break the stream. With more, a follower would stay longer with a dead member.
+	followTimeout = 3 * followHeartbeat
+
+	// maxFrame limits what a follower allocates for a frame. A snapshot of the whole catalog must
+	// fit.
+	maxFrame = 1 << 30
 )
 
 // serveFollowers streams committed entries to every follower that connects.

@@ -23,28 +23,49 @@ import (
 //     send nothing until the disk answers, so the others elect a new leader.
 //   - Raft panics when it cannot save its term, read its log or restore a snapshot. Here that ends the group, not the process.
 type group struct {
-	raft         *raft.Raft
-	o            groupOptions
-	disk         *guardedDisk
-	snapshots    *watchedSnapshots
-	transport    *transport
-	hasTransport chan struct{} // closed when transport is set, which is after it has begun to accept streams
-	lease        atomic.Pointer[lease]
-	started      atomic.Pointer[raft.Raft] // the same as raft, for raft's own goroutines, which start before that is set
-	ctx          context.Context           // ends with the group
-	end          context.CancelFunc
+	raft      *raft.Raft
+	o         groupOptions
+	disk      *guardedDisk
+	snapshots *watchedSnapshots
+	transport *transport
+
+	// hasTransport is closed once transport is set. Streams are accepted before that, and wait for
+	// it.
+	hasTransport chan struct{}
+
+	// lease caches the last positive result of Confirmed. It is nil before the first.
+	lease atomic.Pointer[lease]
+
+	// started is nil until raft is set, and then equals it. Raft's own goroutines use it, because
+	// they run before NewRaft returns.
+	started atomic.Pointer[raft.Raft]
+
+	// ctx and end close the group's streams, and release all that wait for raft, when the group is
+	// closed.
+	ctx context.Context
+	end context.CancelFunc
 }
 
 type groupOptions struct {
-	MemberOptions  // the catalog group has no Files and no Machine
-	disk           disk
-	machine        raft.FSM
-	quiet          bool          // the caller reports absent members itself, so raft's errors are only debug lines
-	heartbeatEvery time.Duration // between heartbeats; 0 is raft's interval, which VerifyLeader needs
-	tune           func(*raft.Config)
+	// MemberOptions has neither Files nor Machine for the catalog group.
+	MemberOptions
+
+	disk    disk
+	machine raft.FSM
+
+	// quiet makes raft's errors debug lines, because the caller reports absent members itself.
+	quiet bool
+
+	// heartbeatEvery is how long after an accepted request heartbeats are skipped. With 0 all are
+	// sent, which VerifyLeader needs.
+	heartbeatEvery time.Duration
+
+	// tune adjusts raft's configuration after the defaults. It is optional.
+	tune func(*raft.Config)
 }
 
-// hungAfter is how long one write may take, in raft timeouts.
+// hungAfter is how long one write may take, in raft timeouts. With fewer, one slow sync would cost an
+// election. With more, a leader whose disk hangs would block its group for longer.
 const hungAfter = 10
 
 var errHung = errors.New("the disk of raft's log does not answer")
@@ -91,6 +112,7 @@ func startGroup(o groupOptions) (*group, error) {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), g.transport.Close(), o.disk.close())
 	}
 	g.started.Store(g.raft)
+	// The filter serves as a callback. It lets nothing through, so the observer needs no channel.
 	g.raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
 		o.Changed()
 		return false
@@ -165,6 +187,7 @@ func await(ctx context.Context, f raft.Future) error {
 // isJournal reports whether the group replicates a journal rather than the catalog.
 func (g *group) isJournal() bool { return g.o.Machine != nil }
 
+// applied returns raft's applied index, or 0 while raft starts.
 func (g *group) applied() uint64 {
 	if r := g.started.Load(); r != nil { // unlike g.raft, this is safe to read while raft starts
 		return r.AppliedIndex()
@@ -268,8 +291,11 @@ func timeLeft(ctx context.Context) time.Duration {
 // raftLog passes raft's errors on as warnings, each at most once a minute: raft repeats them as long as a server is away.
 // Everything else is for debugging, because the store itself logs what matters.
 type raftLog struct {
-	log   *slog.Logger
-	quiet bool // errors are for debugging as well
+	log *slog.Logger
+
+	// quiet makes even errors debug lines.
+	quiet bool
+
 	limit loglimit.Limiter
 }
 

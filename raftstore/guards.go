@@ -21,23 +21,52 @@ import (
 // (setCurrentTerm, processLogs) on a goroutine of its own, where we cannot recover. Given none, it would go on to answer for
 // what is not stored. And a call that blocks would hang Shutdown, which waits for that goroutine.
 type guardedDisk struct {
+	// raft points to group.started, which holds nil until raft has started.
 	raft.LogStore
-	raft.StableStore
-	snaps       raft.SnapshotStore
-	changed     func()
-	sendEarly   func(*raft.Raft, *raft.Log)
-	room        func(bytes int64) bool    // as in MemberOptions
-	writeBegan  atomic.Pointer[time.Time] // when the current write to the log began; nil if there is none
-	failed      atomic.Pointer[error]     // why this server cannot continue
-	writeFailed atomic.Bool               // the last write to the log failed
-	last        atomic.Uint64             // index of the newest entry that was stored
-	lastChange  atomic.Uint64             // no later entry changes the group's members
-	accepted    atomic.Uint64             // the last command that the machine has applied without an error
-	hasCommands atomic.Bool               // the log has had one after the snapshot from which raft started
-	closing     atomic.Bool
-	raft        *atomic.Pointer[raft.Raft] // nil until it has started
 
-	mu     sleep.Mutex // held while a term is written
+	raft.StableStore
+	snaps raft.SnapshotStore
+
+	// changed tells the owner of the group that failed has been set.
+	changed func()
+
+	// sendEarly sends a leader's entry to the followers while it is written here (timing.go).
+	sendEarly func(*raft.Raft, *raft.Log)
+
+	// room is MemberOptions.Room, and may be nil.
+	room func(bytes int64) bool
+
+	// writeBegan is when the current write to the log began, or nil if there is none. group.hung
+	// reads it.
+	writeBegan atomic.Pointer[time.Time]
+
+	// failed holds the first error after which this server cannot continue. It is never cleared.
+	failed atomic.Pointer[error]
+
+	// writeFailed is set if the last write to the log failed, which may pass.
+	writeFailed atomic.Bool
+
+	// last is the index of the newest stored entry.
+	last atomic.Uint64
+
+	// lastChange is an index after which no entry changes the group's members.
+	lastChange atomic.Uint64
+
+	// accepted is the index of the last command that the machine has applied without an error.
+	accepted atomic.Uint64
+
+	// hasCommands is set once the log has had a command after the snapshot from which raft started.
+	hasCommands atomic.Bool
+
+	// closing is set when the group begins to close. It ends the retries of StoreLogs.
+	closing atomic.Bool
+
+	raft *atomic.Pointer[raft.Raft] // nil until it has started
+
+	// mu guards closed. It is held while a term is written, so that close waits for that write.
+	mu sleep.Mutex
+
+	// closed is set just before the files are closed. No term is written afterwards.
 	closed bool
 }
 
@@ -48,6 +77,7 @@ func (d *guardedDisk) failure() error {
 	return nil
 }
 
+// fail ends this server's part in the group for good. Only the first error is kept.
 func (d *guardedDisk) fail(err error) {
 	if d.failed.CompareAndSwap(nil, &err) {
 		d.changed()
@@ -137,6 +167,7 @@ func (d *guardedDisk) read(index uint64, log *raft.Log) error {
 
 var errNoRoom = errors.New("the disk has no room for it")
 
+// sizeOf returns the size of entries, with entryOverhead for each.
 func sizeOf(logs []*raft.Log) (bytes int64) {
 	for _, l := range logs {
 		bytes += entryOverhead + int64(len(l.Data))
@@ -144,6 +175,7 @@ func sizeOf(logs []*raft.Log) (bytes int64) {
 	return bytes
 }
 
+// retryWrite is the pause between two attempts at a write that must not fail.
 const retryWrite = 100 * time.Millisecond
 
 // probe returns nil if the log accepts entries, as far as it can check without writing one.

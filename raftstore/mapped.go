@@ -23,7 +23,10 @@ var errUnreadable = errors.New("the disk failed to read raft's log")
 type mappedStore struct {
 	bolt *raftboltdb.BoltStore
 
-	mu         sync.Mutex
+	// mu is held during each call into bolt.
+	mu sync.Mutex
+
+	// unreadable is set for good by the first memory fault.
 	unreadable atomic.Bool
 }
 

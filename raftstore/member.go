@@ -39,23 +39,40 @@ type LogMachine interface {
 
 // MemberOptions configure a Member.
 type MemberOptions struct {
-	Files    *wal.Store    // the log, the votes and the snapshots, which are kept or lost together; the caller closes them
-	Server   string        // id and address of this member; new files need a new one
-	Machine  LogMachine    // has the state of the newest snapshot
-	Timeout  time.Duration // a leader that is silent for this long is replaced
+	// Files holds the log, the votes and the snapshots, which are kept or lost together. The caller
+	// closes it.
+	Files *wal.Store
+
+	// Server is both the id and the address of this member. New files need a new one, because raft
+	// assumes that a server remembers its votes.
+	Server string
+
+	// Machine must already have the state of the newest snapshot.
+	Machine LogMachine
+
+	// Timeout is how long a leader may be silent before it is replaced.
+	Timeout time.Duration
+
+	// Listener and Dial connect this member with the others of its group.
 	Listener net.Listener
 	Dial     func(server string, timeout time.Duration) (net.Conn, error)
-	Changed  func() // called when the role, the leader or the members may have changed; must not block
-	Log      *slog.Logger
 
-	// Room reports whether this member should store some more bytes from its leader. Nil is always.
+	// Changed is called when the role, the leader or the members may have changed. It must not block.
+	Changed func()
+
+	Log *slog.Logger
+
+	// Room reports whether this member should store some more bytes from its leader. Nil means yes.
 	Room func(bytes int64) bool
 }
 
 // Member is this node's replica of a log. A group of members elects one that leads: only it appends.
 type Member struct {
 	*group
-	ledTerm atomic.Uint64 // of the last CatchUp
+
+	// ledTerm is the term in which CatchUp last passed its barrier. Append refuses entries in any
+	// other term.
+	ledTerm atomic.Uint64
 }
 
 // ErrDamaged means that data on this member's disk is corrupt. The other members still have it.
@@ -173,27 +190,54 @@ func (m memberMachine) Snapshot() (raft.FSMSnapshot, error) { return fsmSnapshot
 
 // MemberStatus describes a group as one member sees it.
 type MemberStatus struct {
-	Leader  string // server that leads, as far as this member knows; "" is none
-	Term    uint64
-	Last    uint64 // newest entry in this member's log
+	// Leader is the server that leads, as far as this member knows, or "".
+	Leader string
+
+	Term uint64
+
+	// Last is the index of the newest entry in this member's log.
+	Last uint64
+
 	Members []ReplicaStatus
 
-	Applied   uint64 // the newest entry that its state machine has accepted, or that a snapshot has
-	Changing  bool   // Members may not be committed yet
-	Unapplied bool   // its log has entries that it has not passed to the state machine
-	CaughtUp  bool   // as a follower, it has had all committed entries at some moment since it was opened
-	Blank     bool   // its log has nothing for the state machine, apart from a snapshot
+	// Applied is the index of the newest entry that the state machine has accepted, or that a
+	// snapshot covers.
+	Applied uint64
+
+	// Changing is set while Members may not be committed yet.
+	Changing bool
+
+	// Unapplied is set while the log has entries that were not passed to the state machine.
+	Unapplied bool
+
+	// CaughtUp is set once this member, as a follower, has had all committed entries at some moment
+	// since it was opened.
+	CaughtUp bool
+
+	// Blank is set if the log has nothing for the state machine, apart from a snapshot.
+	Blank bool
 }
 
-// ReplicaStatus is one member of a group.
+// ReplicaStatus is one member of a group. Only the leader fills in the fields after Voter.
 type ReplicaStatus struct {
-	Server  string
-	Voter   bool
-	Behind  uint64        // on the leader: entries that it lacks
-	Lag     time.Duration // on the leader: for how long, at most, it has lacked one
-	Silent  time.Duration // on the leader: since its last answer; 0 while it answers
-	Refuses bool          // on the leader: it cannot write entries
-	InStep  bool          // on the leader: it answers, can write and has all but the latest entries, or is the leader
+	Server string
+	Voter  bool
+
+	// Behind is the number of entries that the member lacks.
+	Behind uint64
+
+	// Lag says for how long, at most, it has lacked an entry.
+	Lag time.Duration
+
+	// Silent is the time since its last answer, once that exceeds the timeout. Until then it is 0.
+	Silent time.Duration
+
+	// Refuses is set while it cannot write entries.
+	Refuses bool
+
+	// InStep is set for the leader, and for a member that answers, can write, and has all but the
+	// latest entries.
+	InStep bool
 }
 
 // Status returns this member's view of its group. All members list the group in the same order.

@@ -25,11 +25,15 @@ type Membership interface {
 
 // MeshNode is a node of the mesh.
 type MeshNode struct {
-	Node  string // id
+	// Node is the node's id.
+	Node string
+
 	Name  string
 	Alive bool
 	Self  bool
-	Note  []byte // its last one, nil if it has none
+
+	// Note is what the node last gave to Membership.Announce, or nil.
+	Note []byte
 }
 
 // The purposes of streams, and the kind of calls, between stores.
@@ -39,7 +43,7 @@ const (
 	CallKind      = "raft-request" // calls that Store.Answer answers
 )
 
-// role of a server in its group.
+// role is the part that a server has in its group.
 type role string
 
 const (
@@ -49,18 +53,31 @@ const (
 	roleLeader role = "leader"
 )
 
-// announcement holds the state that a candidate announces about itself.
+// announcement holds what a candidate tells all nodes about itself. Its JSON is the MeshNode.Note.
 type announcement struct {
-	Server     string   `json:"server"`
-	Expect     int      `json:"expect"`
-	State      bool     `json:"state,omitempty"` // its directory holds the state of a group
-	Cluster    string   `json:"cluster,omitempty"`
-	Generation uint64   `json:"generation,omitempty"`
-	Role       role     `json:"role"`
-	Term       uint64   `json:"term,omitempty"` // of the last election that it knows
-	Leaving    bool     `json:"leaving,omitempty"`
-	Voters     []string `json:"voters,omitempty"` // of its group, for nodes outside
-	Spares     []string `json:"spares,omitempty"`
+	Server string `json:"server"`
+
+	// Expect is the candidate's Options.Expect. Only candidates that agree on it form a group.
+	Expect int `json:"expect"`
+
+	// State is set if its raft directory holds the state of a group.
+	State bool `json:"state,omitempty"`
+
+	// Cluster and Generation identify the group whose catalog it has. They are zero if it has none.
+	Cluster    string `json:"cluster,omitempty"`
+	Generation uint64 `json:"generation,omitempty"`
+
+	Role role `json:"role"`
+
+	// Term is that of the last election that it knows of.
+	Term uint64 `json:"term,omitempty"`
+
+	// Leaving is set while it leaves the group for good.
+	Leaving bool `json:"leaving,omitempty"`
+
+	// Voters and Spares list the servers of its group, so that nodes outside can show them.
+	Voters []string `json:"voters,omitempty"`
+	Spares []string `json:"spares,omitempty"`
 }
 
 // newer reports whether n knows a later election than o, or leads in the same term.
@@ -74,7 +91,7 @@ func (n announcement) foreignTo(cluster string) bool {
 	return cluster != "" && n.Cluster != "" && n.Cluster != cluster
 }
 
-// peer is a member that is a candidate.
+// peer is a candidate, possibly this node itself, with its last announcement.
 type peer struct {
 	MeshNode
 	announcement

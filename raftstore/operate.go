@@ -16,8 +16,13 @@ import (
 // This file has the operators' commands for the group, and the steps of a node that stops.
 
 const (
+	// transferTimeout limits how long a stop waits for another voter to take the leadership. If it is
+	// too short, the stop costs an election.
 	transferTimeout = 3 * time.Second
-	leaveTimeout    = 20 * time.Second // longer than a spare takes to get a vote
+
+	// leaveTimeout limits Leave. It must exceed promoteDelay, because the last voter waits for a
+	// spare to get a vote.
+	leaveTimeout = 20 * time.Second
 )
 
 var (
@@ -84,6 +89,7 @@ func (s *Store) askAboutServer(ctx context.Context, kind byte, name string) erro
 	return err
 }
 
+// groupExists reports whether this node has the state of a catalog group, or some node announces one.
 func (s *Store) groupExists() bool { return s.hasState() || len(s.Status().Servers) > 0 }
 
 // find returns the server with a node name, a node id, or a server id or a prefix of it of at least 6 characters.

@@ -9,23 +9,43 @@ import (
 
 // progress holds the leader's view of another member.
 type progress struct {
-	term        uint64    // of the leader
-	began       time.Time // when the leader first asked
-	lastContact time.Time // the member's last answer, or began
-	acceptedAt  time.Time // when the leader sent the last request that the member accepted
-	matched     uint64    // the newest entry that both have; 0 is unknown
-	refuses     bool      // it could not write the last entries
+	// term is the leader's term. A later one resets all fields.
+	term uint64
 
-	logIsPrefix bool // its log has no entries that the leader lacks
+	// began is when the leader first turned to the member in this term.
+	began time.Time
 
-	early        *earlyRequest // see timing.go
+	// lastContact is the time of the member's last answer, or else began.
+	lastContact time.Time
+
+	// acceptedAt is when the leader sent the last request that the member accepted. The member's
+	// election timeout began no earlier, which Confirmed relies on.
+	acceptedAt time.Time
+
+	// matched is the index of the newest entry that both logs have, or 0 if that is unknown.
+	matched uint64
+
+	// refuses is set if the member could not write the last entries, or had no room for a snapshot.
+	refuses bool
+
+	// logIsPrefix is set while the member is known to have no entries that the leader lacks.
+	logIsPrefix bool
+
+	// early is the request of sendEarly whose answer raft has yet to take, or nil.
+	early *earlyRequest
+
+	// delayedUntil is the time until which the next entries wait, so that they share a sync
+	// (timing.go).
 	delayedUntil time.Time
 
 	// Lag is measured in time, because entries have any size and rate. The leader notes the end of its log as a target.
 	// When matched reaches it, targetSetAt becomes caughtUpAt, and the next request sets a new target.
 	targetIndex uint64 // 0 is none
 	targetSetAt time.Time
-	caughtUpAt  time.Time // the member has all that the leader had then; zero is never
+
+	// caughtUpAt is a time such that the member has all that the leader had then. It is zero until
+	// the first target is reached.
+	caughtUpAt time.Time
 }
 
 // setTarget makes last, the end of the leader's log, the index that the member has to reach, unless it has yet to reach
@@ -76,7 +96,9 @@ func (p *progress) lag(last uint64) time.Duration {
 	return time.Since(p.caughtUpAt)
 }
 
-// maxLag is the lag that still counts as in step, in raft timeouts. In an idle group a target is up to one timeout old.
+// maxLag is the lag that still counts as in step, in raft timeouts. In an idle group a target is up
+// to one timeout old. So a lower value would put idle members out of step, and a higher one would
+// give a vote to a slow member.
 const maxLag = 2
 
 // inStep reports whether a member answers, can write, and has all but this leader's latest entries.
@@ -132,8 +154,11 @@ func (g *group) hasQuorum(term uint64, test func(progress) bool) bool {
 
 // catchUp tracks on a follower whether it has reached its leader.
 type catchUp struct {
-	announced atomic.Uint64 // the leader's commit index in its last request; 0 is unknown
-	done      atomic.Bool
+	// announced is the commit index in the leader's last request, or 0 if it is unknown.
+	announced atomic.Uint64
+
+	// done is set for good once this member has reached such an index.
+	done atomic.Bool
 }
 
 // reached reports whether this member, whose commit index is given, has ever had all that its leader had committed.

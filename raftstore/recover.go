@@ -42,6 +42,7 @@ func Recover(dir, cache string, m Machine) (Recovered, error) {
 	return result, errors.Join(err, d.close())
 }
 
+// lastIndex returns the newest index in the log or in a snapshot.
 func lastIndex(d disk) (uint64, error) {
 	last, err := d.logs.LastIndex()
 	if err != nil {
@@ -84,7 +85,9 @@ func recoverDisk(d disk, server string, m Machine) (Recovered, error) {
 // recoveryFSM gives its snapshot the group's next generation.
 type recoveryFSM struct {
 	fsm
-	lastIndex uint64 // of the log
+
+	// lastIndex is the newest index in the log or in a snapshot.
+	lastIndex uint64
 }
 
 func (f recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {

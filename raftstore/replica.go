@@ -28,24 +28,44 @@ type Machine interface {
 }
 
 const (
-	keptEntries = 8192    // for followers that lag
-	keptBytes   = 4 << 20 // of them
+	// keptEntries and keptBytes limit the entries that every node keeps in memory for followers. One
+	// that lags further needs a whole snapshot.
+	keptEntries = 8192
+	keptBytes   = 4 << 20
 )
 
 // replica is the machine of this node and its position. It gets entries from raft on members of the group, and from a stream on
 // followers. Before that it is loaded from the cache.
 type replica struct {
-	mu         sync.Mutex
-	machine    Machine
-	empty      []byte // the machine's snapshot before anything happened
-	id         identity
-	confirmed  bool   // the group itself, not only the cache, has confirmed the state
-	at         uint64 // index of the last entry that is in the state
-	answers    answers
-	recent     recent
-	advanced   signal       // the position has changed
-	cacheStale bool         // the state has changed since the cache was written
-	size       atomic.Int64 // of the last snapshot in memory
+	// mu guards the machine, and all other fields but advanced and size.
+	mu sync.Mutex
+
+	machine Machine
+
+	// empty is a snapshot of the machine before any command. It replaces a cached state of another
+	// group.
+	empty []byte
+
+	id identity
+
+	// confirmed is set once the group's first entry or a snapshot of raft's has shown which group the
+	// state belongs to. The cache does not prove that.
+	confirmed bool
+
+	// at is the index of the last entry that is in the state.
+	at uint64
+
+	answers answers
+	recent  recent
+
+	// advanced wakes those who wait for the position to change.
+	advanced signal
+
+	// cacheStale is set if the state has changed since the cache was written.
+	cacheStale bool
+
+	// size is the length of the last result of bytes, by which it sizes its next buffer.
+	size atomic.Int64
 }
 
 func newReplica(m Machine) (*replica, error) {
@@ -194,8 +214,12 @@ func (r *replica) since(p position) ([]recentEntry, <-chan struct{}, error) {
 // recent are the last entries, for followers.
 type recent struct {
 	entries []recentEntry
-	bytes   int
-	floor   uint64 // entries above it are all there
+
+	// bytes is the total size of the entries' data.
+	bytes int
+
+	// floor is the index above which no entry is missing. A follower below it needs a snapshot.
+	floor uint64
 }
 
 type recentEntry struct {
@@ -225,13 +249,17 @@ func (r *recent) above(index uint64) int {
 	return n
 }
 
-// keptAnswers is the number of recent requests that are recognised as duplicates. A request is retried for a few seconds only.
+// keptAnswers is the number of recent requests that are recognised as duplicates. A request is
+// retried for a few seconds only. With too few, a retry could be applied twice. All of them are in
+// each snapshot.
 const keptAnswers = 4096
 
 // answers holds the answers to the last commands. A node that lost its leader in the middle of a command sends it again. Without them
 // a delete could be applied twice, the second time to a topic created in between.
 type answers struct {
 	known map[requestID][]byte
+
+	// order lists the keys of known, the oldest first, so that all nodes evict the same ones.
 	order []requestID
 }
 
@@ -291,6 +319,7 @@ func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return fsmSnapshot{write}, nil
 }
 
+// fsmSnapshot adapts a function that writes a captured state to raft.FSMSnapshot.
 type fsmSnapshot struct{ write func(io.Writer) error }
 
 // Persist implements raft.FSMSnapshot. It marks the snapshot as local, which skips the checks for one from a leader.

@@ -11,13 +11,25 @@ import (
 )
 
 const (
-	requestTimeout = 4500 * time.Millisecond // of a write or a consistent read, below the 5 s that are promised
-	attemptTimeout = 1500 * time.Millisecond // of one node, which may hang
-	minRetryDelay  = 20 * time.Millisecond
-	maxRetryDelay  = 200 * time.Millisecond
+	// requestTimeout limits a write or a consistent read. It leaves time for an election, and stays
+	// below the 5 s that are promised.
+	requestTimeout = 4500 * time.Millisecond
 
-	maxEntry  = 32 << 10               // bytes of commands in one entry, unless a single one is longer
-	batchWait = 100 * time.Millisecond // after this long, the next batch stops waiting for the previous one
+	// attemptTimeout limits the wait for one node, so that there is time to ask another leader if it
+	// hangs. A commit must fit into it.
+	attemptTimeout = 1500 * time.Millisecond
+
+	// minRetryDelay and maxRetryDelay bound the pause between two attempts, which doubles. News of a
+	// leader ends it early.
+	minRetryDelay = 20 * time.Millisecond
+	maxRetryDelay = 200 * time.Millisecond
+
+	// maxEntry limits the bytes of commands in one entry, unless a single one is longer.
+	maxEntry = 32 << 10
+
+	// batchWait is how long a batch waits for the previous one. A shorter wait makes more and smaller
+	// entries, and a longer one lets a stuck batch hold up the next.
+	batchWait = 100 * time.Millisecond
 )
 
 // Kinds of requests between stores; the first byte of a call.
@@ -31,10 +43,18 @@ const (
 
 // reply is the answer to a request.
 type reply struct {
-	Position  position `json:"position"`
-	Before    uint64   `json:"before,omitempty"` // index of the entry before the one that was committed
-	Answer    []byte   `json:"answer,omitempty"`
-	NotLeader bool     `json:"not_leader,omitempty"` // nothing was done
+	// Position is what the caller's replica must reach before the request counts as done.
+	Position position `json:"position"`
+
+	// Before is the index of the entry that precedes the committed one in the state. See
+	// replica.applyEarly.
+	Before uint64 `json:"before,omitempty"`
+
+	// Answer holds the machine's answer to each command, as blocks.
+	Answer []byte `json:"answer,omitempty"`
+
+	// NotLeader says that the node does not lead, and has done nothing.
+	NotLeader bool `json:"not_leader,omitempty"`
 }
 
 // ErrNoQuorum means that no leader committed a command in time. It may still be committed later, if it had reached one.
@@ -67,15 +87,23 @@ func (s *Store) noQuorum() error {
 // outbox gathers the commands of this node. Those that arrive while others are on their way wait and go together, as one entry of
 // the log: many clients at the same time cost little more than one.
 type outbox struct {
-	mu   sync.Mutex
-	last *batch // accepts more commands until it is sent
+	// mu guards last, and the cmds, size and sent of all batches.
+	mu sync.Mutex
+
+	// last is the newest batch, or nil. It takes more commands until it is sent or full.
+	last *batch
 }
 
 // batch is commands that become one entry. Its answers are there when done is closed.
 type batch struct {
-	cmds    [][]byte
-	size    int
-	sent    bool
+	cmds [][]byte
+
+	// size is the total length of cmds, in bytes.
+	size int
+
+	// sent is set when the batch stops taking commands, just before it goes to the leader.
+	sent bool
+
 	done    chan struct{}
 	answers [][]byte
 	err     error
@@ -171,6 +199,8 @@ func (s *Store) askLeader(ctx context.Context, kind byte, body []byte) (r reply,
 	return r, nil
 }
 
+// tryLeader makes one attempt at a request, on this node if it leads, and otherwise on the known
+// leader.
 func (s *Store) tryLeader(ctx context.Context, kind byte, body []byte) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()

@@ -24,7 +24,8 @@ const (
 	maxHeader      = 1 << 16
 )
 
-const fromRaft, notFromRaft = true, false // for replica.restore
+// fromRaft and notFromRaft tell replica.restore where a snapshot comes from.
+const fromRaft, notFromRaft = true, false
 
 var errSnapshotFormat = errors.New("not a snapshot of the catalog")
 
@@ -67,6 +68,7 @@ func (r *replica) restore(from io.Reader, confirmed bool) error {
 	return nil
 }
 
+// readSnapshotHead reads all that precedes the machine's state in a snapshot.
 func readSnapshotHead(in *bufio.Reader) (at position, a answers, err error) {
 	line, _ := in.ReadSlice('\n')
 	if err := checkSnapshotFormat(line); err != nil {
@@ -97,6 +99,7 @@ func checkSnapshotFormat(b []byte) error {
 	return nil
 }
 
+// bytes returns a snapshot of the current state, and its position.
 func (r *replica) bytes() (position, []byte, error) {
 	at, write := r.snapshot()
 	last := int(r.size.Load())
@@ -133,9 +136,11 @@ func (r *replica) loadCache(on files.Volume, file string, log *slog.Logger) erro
 	return r.restore(bytes.NewReader(saved.Value), notFromRaft)
 }
 
+// saveCache writes the cache if it is stale.
 func (r *replica) saveCache(on files.Volume, file string) error {
 	r.mu.Lock()
 	stale := r.cacheStale
+	// The flag is cleared first, so that a change during the write sets it again.
 	r.cacheStale = false
 	r.mu.Unlock()
 	if !stale {

@@ -11,32 +11,62 @@ import (
 
 // Status describes the catalog group as one node sees it.
 type Status struct {
-	Candidate   bool
-	Role        string // none, spare, voter, leader; follower outside the group
-	Authority   bool   // the group decides on creates, deletes and pauses
-	Cluster     string
-	Generation  uint64
-	Leader      string // name of the node, "" for none
-	LastLeader  string
-	Leaderless  time.Duration // for how long there is none
+	// Candidate is set if this node may be a member of the group.
+	Candidate bool
+
+	// Role is "none", "spare", "voter" or "leader" while raft runs on this node, and otherwise
+	// "follower".
+	Role string
+
+	// Authority is set while the group decides on creates, deletes and pauses.
+	Authority bool
+
+	// Cluster and Generation are the group's random id, and a number that rises with each recovery.
+	Cluster    string
+	Generation uint64
+
+	// Leader and LastLeader are names of nodes. Leader is empty while there is none.
+	Leader     string
+	LastLeader string
+
+	// Leaderless says for how long there has been no leader.
+	Leaderless time.Duration
+
 	Term        uint64
 	LastIndex   uint64
 	CommitIndex uint64
 	Applied     uint64
-	Snapshot    uint64
-	Snapshots   uint64        // kept since the node started: its own, and those that a leader sent
-	SnapshotAge time.Duration // of the last one, -1 if there is none
-	LastContact time.Duration // since the last contact with the leader; -1 if there was none
-	Wanted      int           // how many voters the group should have
-	Servers     []Server
-	Retired     string // why this node left its group until its next start
+
+	// Snapshot is the index of the last snapshot.
+	Snapshot uint64
+
+	// Snapshots counts those stored since the node started: its own, and those that a leader sent.
+	Snapshots uint64
+
+	// SnapshotAge is the age of the last snapshot, or -1 if there is none.
+	SnapshotAge time.Duration
+
+	// LastContact is the time since the last contact with the leader, or -1 if there was none.
+	LastContact time.Duration
+
+	// Wanted is the number of voters that the group should have.
+	Wanted int
+
+	Servers []Server
+
+	// Retired says why this node has left its group until its next start. It is empty otherwise.
+	Retired string
 }
 
 // Server is one member of the group.
 type Server struct {
-	ID     string
-	Node   string // "" if no node of the mesh has it
-	Name   string
+	ID string
+
+	// Node and Name are the id and the name of the server's node. They are empty if no node announces
+	// it.
+	Node string
+	Name string
+
 	Voter  bool
 	Leader bool
 	Alive  bool

@@ -33,56 +33,107 @@ import (
 
 // Options configures a Store.
 type Options struct {
-	Expect int          // how many voters the group begins with and keeps; 0: this node is no candidate
-	Dir    string       // of a candidate: raft's log, snapshots and server id; lost or kept as a whole
-	Cache  string       // file with the last committed state; "" keeps none
-	Disk   files.System // nil is the real one
+	// Expect is the number of voters that the group begins with and keeps. With 0 this node is no
+	// candidate.
+	Expect int
 
-	Spares  int           // how many candidates without a vote keep a replica
-	Grace   time.Duration // how long a voter may be away before a spare replaces it
-	Timeout time.Duration // a leader that is silent for this long is replaced
+	// Dir holds a candidate's raft log, snapshots and server id, which are lost or kept as a whole.
+	Dir string
+
+	// Cache is the file for the last committed state. If it is empty, none is kept.
+	Cache string
+
+	Disk files.System // nil is the real one
+
+	// Spares is the number of candidates that keep a replica without a vote.
+	Spares int
+
+	// Grace is how long a voter may be away before a spare replaces it.
+	Grace time.Duration
+
+	// Timeout is how long a leader may be silent before it is replaced.
+	Timeout time.Duration
 
 	Machine Machine
 	Network Transport
 	Peers   Membership
 	Log     *slog.Logger // nil logs nothing
 
-	open func() (disk, string, error) // in place of the directory, for tests
+	// open and tune let tests replace the directory and adjust raft's configuration.
+	open func() (disk, string, error)
 	tune func(*raft.Config)
 }
 
-const reconcileEvery = time.Second // between a candidate's regular checks of the group
+// reconcileEvery is the interval of a candidate's regular checks. Changes wake it at once, so this
+// only bounds how late it notices that a delay is over or its disk hangs.
+const reconcileEvery = time.Second
 
 var discard = slog.New(slog.DiscardHandler)
 
 // Store keeps the machine of one node in step with the others.
 type Store struct {
-	o           Options
-	log         *slog.Logger
-	replica     *replica
-	group       atomic.Pointer[group] // nil on a node that is no candidate, before Run and after
-	runCtx      context.Context       // of Run
-	changed     signal                // a leader, a note or the members may have changed
-	leaving     atomic.Bool           // this node is leaving the group for good
-	targetIndex atomic.Uint64         // the index that a follower must reach
-	caughtUp    atomic.Bool           // it has reached it
-	outbox      outbox
+	o       Options
+	log     *slog.Logger
+	replica *replica
 
-	// Only the goroutine of reconcileLoop uses these.
-	announced       string
-	hung            bool
-	eligibleServers []string // servers that could form a group
+	// group is this node's raft server. It is nil outside Run, on a node that is no candidate, and
+	// after retire.
+	group atomic.Pointer[group]
+
+	// runCtx is set by Run. It outlasts Run's own context until raft has stopped.
+	runCtx context.Context
+
+	// changed wakes its waiters when the leader, an announcement or the members may have changed.
+	changed signal
+
+	// leaving is set once this node has begun to leave the group for good.
+	leaving atomic.Bool
+
+	// targetIndex is the index in the last heartbeat from the member that this node follows.
+	targetIndex atomic.Uint64
+
+	// caughtUp is set for good once the replica has reached targetIndex. See Current.
+	caughtUp atomic.Bool
+
+	outbox outbox
+
+	// Only the goroutine of reconcileLoop uses the fields from here to loggedForeign.
+
+	// announced is the last announcement in JSON, so that an equal one is not gossiped again.
+	announced string
+
+	// hung is the last result of group.hung, so that only its changes are logged.
+	hung bool
+
+	// eligibleServers and eligibleSince are the servers that could form a group, and since when that
+	// set is unchanged.
+	eligibleServers []string
 	eligibleSince   time.Time
-	since           Times           // since when servers are dead or in step, as long as this one leads
-	loggedForeign   map[string]bool // nodes of other groups that were logged
 
-	promiseMu  sleep.Mutex // held while a promise is written
-	promisedAt time.Time   // when the last one was given; for one from an earlier run, the start of this one
+	// since records since when each server is dead or in step, as long as this one leads.
+	since Times
 
-	mu              sync.Mutex
-	leaderlessSince time.Time // since when there is no leader; zero: there is one
-	lastLeader      string    // its name
-	retired         string    // why this node left its group until its next start
+	// loggedForeign is the set of the nodes of other groups that were logged, by node id and cluster.
+	loggedForeign map[string]bool
+
+	// promiseMu guards promisedAt and the promise file.
+	promiseMu sleep.Mutex
+
+	// promisedAt is when the last promise was given. One from an earlier run counts from the start of
+	// this one.
+	promisedAt time.Time
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// leaderlessSince says since when there is no leader. It is zero while there is one.
+	leaderlessSince time.Time
+
+	// lastLeader is the node name of the current leader, or else of the last one.
+	lastLeader string
+
+	// retired says why this node has left its group until its next start. It is empty otherwise.
+	retired string
 }
 
 // New returns a store that does nothing yet.
@@ -123,6 +174,7 @@ func (s *Store) Run(ctx context.Context) error {
 			s.retire(err.Error())
 			s.log.Error("failed to open this node's part of the catalog group; it follows the others until its next start", "err", err)
 		}
+		// At the end, in reverse order: hand the leadership over, announce that, and stop raft.
 		defer s.stopRaft()
 		defer s.announce()
 		defer s.TransferLeadership()
@@ -279,7 +331,9 @@ func (s *Store) announcement(g *group) announcement {
 
 // signal wakes all goroutines that wait for a change. The zero value is ready.
 type signal struct {
-	mu      sync.Mutex
+	mu sync.Mutex
+
+	// waiting is closed by the next wake. It is nil if next was not called since the last one.
 	waiting chan struct{}
 }
 

@@ -15,6 +15,7 @@ type streams struct {
 	group *group
 }
 
+// address is a server id as a net.Addr.
 type address string
 
 func (address) Network() string  { return "raft" }
@@ -62,9 +63,12 @@ func (s stream) Write(b []byte) (int, error) {
 // scopedConn is a connection that is closed at the latest when a context ends.
 type scopedConn struct {
 	net.Conn
+
+	// stopWatching releases the context's reference to the connection.
 	stopWatching func() bool
 }
 
+// closeWith returns conn, wrapped so that it is also closed when ctx ends.
 func closeWith(ctx context.Context, conn net.Conn) net.Conn {
 	return scopedConn{conn, context.AfterFunc(ctx, func() { _ = conn.Close() })}
 }
@@ -77,6 +81,8 @@ func (c scopedConn) Close() error {
 // acceptedStream is a stream that another member has opened. Its first byte says whether it is for raft.
 type acceptedStream struct {
 	stream
+
+	// begun is set once the first byte has been read.
 	begun bool
 }
 
@@ -107,15 +113,28 @@ func (s *acceptedStream) Read(b []byte) (int, error) {
 // time, in which a large one may never get through a slow link, and a snapshot so much that a server that hangs holds it for hours.
 type requestStream struct {
 	net.Conn
+
+	// timeout is what each read or write may take beyond the time for its bytes.
 	timeout time.Duration
-	sent    int64 // bytes of the current request
+
+	// sent counts the bytes of the current request so far.
+	sent int64
 }
 
 const (
-	writeBytes  = 64 << 10  // that are gathered for one write
-	pieceBytes  = 256 << 10 // each of which extends the deadline
-	bufferBytes = 1 << 20   // that the operating system may have to send before it accepts more
-	slowestLink = 64 << 10  // bytes a second
+	// writeBytes is how many bytes are gathered for one write. Fewer cost system calls, and more cost
+	// memory for each stream.
+	writeBytes = 64 << 10
+
+	// pieceBytes is how many bytes are written before the deadline is extended.
+	pieceBytes = 256 << 10
+
+	// bufferBytes is how much the operating system may have to send before it accepts more.
+	bufferBytes = 1 << 20
+
+	// slowestLink is the rate that deadlines allow for, in bytes a second. A higher one would fail
+	// large requests on slow links, and a lower one would wait longer for a server that hangs.
+	slowestLink = 64 << 10
 )
 
 // SetDeadline ignores raft's fixed deadline, as Read and Write set their own. Raft calls it when a request begins.

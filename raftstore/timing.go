@@ -16,8 +16,13 @@ import (
 //     follower slows down or dies, this one answers first, and is not delayed any more.
 
 const (
-	batchDelay      = 15 * time.Millisecond // what a publish may wait longer, once, when a follower fails
-	maxDelayedBytes = 2 << 20               // no delay follows a request of this size, or the follower might fall behind
+	// batchDelay is how long the entries for such a follower are gathered. A longer delay saves more
+	// syncs, but a publish may wait that much longer, once, when another follower fails.
+	batchDelay = 15 * time.Millisecond
+
+	// maxDelayedBytes is the size of a request after which there is no delay, because the follower
+	// might fall behind.
+	maxDelayedBytes = 2 << 20
 )
 
 // earlyRequest is one that raft has not asked for yet.
@@ -25,6 +30,8 @@ type earlyRequest struct {
 	req  raft.AppendEntriesRequest
 	resp raft.AppendEntriesResponse
 	err  error
+
+	// done is closed once resp and err are set.
 	done chan struct{}
 }
 

@@ -14,10 +14,20 @@ import (
 )
 
 const (
-	pooledConns     = 3                      // which raft keeps to each server
-	requestBytes    = 4 << 20                // a request of this size takes no further entry
-	entryOverhead   = 256                    // counted for each entry, which also bounds their number
-	staleConnWithin = 100 * time.Millisecond // a slower failure is not caused by a stale connection
+	// pooledConns is the number of idle connections that raft keeps to each server.
+	pooledConns = 3
+
+	// requestBytes is the size at which a request takes no further entry. Smaller requests need more
+	// round trips to catch up, and larger ones more memory at both ends.
+	requestBytes = 4 << 20
+
+	// entryOverhead is added to the size of each entry, so that requestBytes also bounds their
+	// number.
+	entryOverhead = 256
+
+	// staleConnWithin is how soon a request fails on a stale connection. A slower failure has another
+	// cause, and is not retried.
+	staleConnWithin = 100 * time.Millisecond
 )
 
 // transport wraps raft's transport and tracks the progress of other members, which raft does not expose. It also changes requests and
@@ -28,14 +38,25 @@ const (
 //   - Only raft's main loop may change the term or the role, although raft offers to handle heartbeats beside it.
 type transport struct {
 	*raft.NetworkTransport
-	group      *group
-	requests   chan raft.RPC // of other servers, and of this one to itself
-	heartbeats chan raft.RPC // a heartbeat that is answered, and that raft has yet to see
-	express    express
-	admitMu    sleep.Mutex // so that raft gets requests in the order in which they were corrected
-	catchUp    catchUp
+	group *group
 
-	mu    sync.Mutex // guards peers
+	// requests feeds raft's main loop with the requests of other servers, and of this one to itself.
+	requests chan raft.RPC
+
+	// heartbeats holds at most one heartbeat that is already answered, and that raft has yet to see.
+	heartbeats chan raft.RPC
+
+	express express
+
+	// admitMu is held by admit, so that raft gets requests in the order in which they were corrected.
+	admitMu sleep.Mutex
+
+	catchUp catchUp
+
+	mu sync.Mutex
+
+	// peers holds the progress of the other members, as this server saw it while it led. mu guards
+	// it.
 	peers map[raft.ServerID]progress
 }
 
@@ -253,6 +274,8 @@ func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, req
 	return err
 }
 
+// update applies change to a member's progress in a term. It ignores an earlier term, and starts
+// afresh in a later one.
 func (t *transport) update(id raft.ServerID, term uint64, change func(*progress)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

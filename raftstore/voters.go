@@ -17,13 +17,22 @@ import (
 
 // ServerState is a server of a group as its leader sees it.
 type ServerState struct {
-	Server  string
-	Voter   bool
-	Alive   bool
-	Leaving bool // another server is to replace it
-	Gone    bool // it will not come back
-	Overdue bool // dead for longer than the grace, or leaving for good
-	Ready   bool // a spare that may vote
+	Server string
+	Voter  bool
+	Alive  bool
+
+	// Leaving is set if another server is to replace this one.
+	Leaving bool
+
+	// Gone is set if it will not come back, so that it is removed without waiting for a spare.
+	Gone bool
+
+	// Overdue is set if it has been dead for longer than the grace, or leaves for good. Such a voter
+	// is removed once it can be replaced.
+	Overdue bool
+
+	// Ready is set for a spare that may get a vote.
+	Ready bool
 }
 
 // Change is a change of a group's members.
@@ -39,10 +48,14 @@ const (
 
 // Roster is a group as its leader sees it, and as it should be.
 type Roster struct {
-	Servers   []ServerState
-	Voters    int // wanted
-	Spares    int // wanted beside them
-	MinVoters int // minimum number of voters
+	Servers []ServerState
+
+	// Voters and Spares are the numbers of each that the group should have.
+	Voters int
+	Spares int
+
+	// MinVoters is the number of voters at which none is removed any more.
+	MinVoters int
 }
 
 // Decide returns the next change of members, keeping a live majority. In order of priority, it removes a lost spare (a
@@ -113,8 +126,14 @@ func (t Times) Lasts(condition string, holds bool) time.Duration {
 }
 
 const (
-	bootstrapDelay = 3 * time.Second  // how long candidates must be unchanged to form a group; also how long a note may be missing
-	promoteDelay   = 10 * time.Second // how long a spare of the catalog group is in step before it may vote
+	// bootstrapDelay is how long the candidates must be unchanged to form a group, and how long a
+	// server's announcement may be missing. Gossip must arrive within it, but a new mesh waits that
+	// long for its group.
+	bootstrapDelay = 3 * time.Second
+
+	// promoteDelay is how long a spare of the catalog group must be in step before it may vote. With
+	// less, a flapping node would get a vote. With more, the group lacks a voter for longer.
+	promoteDelay = 10 * time.Second
 )
 
 // lead performs the leader's tasks for the catalog group: it names the group and makes one change of members.

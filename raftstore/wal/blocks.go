@@ -3,9 +3,13 @@ package wal
 import "io"
 
 const (
+	// blockSize and maxBlocks bound the memory of a dense Reader. Once it is full, it reads other
+	// blocks directly.
 	blockSize = 64 << 10
 	maxBlocks = 256
-	tinyRead  = 2 << 10
+
+	// tinyRead is the size of the largest read that goes through a block.
+	tinyRead = 2 << 10
 )
 
 // blocks holds parts of files by the places where they begin.

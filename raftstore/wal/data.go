@@ -19,7 +19,9 @@ const dataDir = "data"
 
 // Place is a position in a file.
 type Place struct {
-	File   string
+	// File is relative to the store's directory.
+	File string
+
 	Offset int64
 }
 
@@ -42,9 +44,11 @@ func (s *Store) Uncache() {
 
 // Reader reads from the files of a store, and keeps the last few open. One goroutine uses it.
 type Reader struct {
-	store  *Store
-	open   map[string]files.Handle
-	blocks blocks // nil unless it is dense
+	store *Store
+	open  map[string]files.Handle
+
+	// blocks caches parts of files. It is nil unless NewDenseReader made the reader.
+	blocks blocks
 }
 
 // NewReader returns a Reader, which has to be closed.
@@ -89,11 +93,17 @@ func (r *Reader) Close() {
 // DataFile is a file for bytes that are not in the log. After an error it must not be written again.
 type DataFile struct {
 	Name string
+
+	// Size counts all appended bytes, also those that are still buffered.
 	Size int64
 
-	store     *Store
-	file      files.Handle
-	out       *bufio.Writer // nil while all is synced
+	store *Store
+	file  files.Handle
+
+	// out buffers the appends. It is nil if there was none since the last Sync.
+	out *bufio.Writer
+
+	// dirSynced is set once Sync has synced the directory, which makes the file's name durable.
 	dirSynced bool
 }
 
@@ -189,7 +199,8 @@ type File struct {
 	Size int64
 	Role Role
 
-	Reserved int64 // the part of Size that is set aside for the next entries
+	// Reserved is the part of Size that is preallocated for the next entries.
+	Reserved int64
 }
 
 // Role says what the store itself needs a file for.

@@ -17,7 +17,10 @@ import (
 type Gap struct {
 	First uint64 `json:"first"`
 	Last  uint64 `json:"last"`
-	Term  uint64 `json:"term"` // of the entry after it
+
+	// Term is that of the intact entry after Last. It lets another member prove that its log had the
+	// same entries.
+	Term uint64 `json:"term"`
 }
 
 // ErrNoGap means that a log has no damage which another member could repair.
@@ -27,8 +30,13 @@ var ErrNoGap = errors.New("no intact entry follows a damaged one")
 var ErrNotSupplied = errors.New("no other member has supplied the damaged entries")
 
 const (
-	supplyBytes = 256 << 10 // Supply adds no entry to this many
-	patchBytes  = 16 << 20  // fetched entries are written when there are this many
+	// supplyBytes is the size at which Supply adds no further entry. It blocks writes meanwhile, but
+	// smaller answers need more round trips.
+	supplyBytes = 256 << 10
+
+	// patchBytes is how much Repair gathers in memory before it writes. Each write adds a segment,
+	// and their number is limited.
+	patchBytes = 16 << 20
 )
 
 // Supply returns encoded entries, newest first, to replace a damaged range of another member's log. It supplies only

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// The log is a list of segments. A segment is a range of a file: a sector with its mark, and then a frame for each entry. A new one begins
+// The log is a list of segments. A segment is a range of a file: a sector with its sync mark, and then a frame for each entry. A new one begins
 // after each start, after a failed write, and when raft replaces entries. Each has a random salt with which its frames begin, so that
 // neither leftovers nor the text of a message can be taken for a frame, and the next frame behind damage can be found.
 //
@@ -33,14 +33,27 @@ const (
 
 // segment is a part of the log, as the list has it.
 type segment struct {
-	File        string
-	Start, End  int64
-	Salt        uint64 `json:",omitempty"` // 0 in a file of format 1
-	First, Last uint64 // its entries that belong to the log
-	Open        bool   `json:",omitempty"` // it may have more entries after Last, beyond End
+	File string
 
-	entries   []entryAt // from First on
-	badSector bool      // scan has met one in its file
+	// Start and End are the offsets in File of the sync mark, and of the end of the last known frame.
+	Start, End int64
+
+	// Salt is the random number with which each frame begins. It is 0 in a file of format 1.
+	Salt uint64 `json:",omitempty"`
+
+	// First and Last are the indexes of the entries that belong to the log. The file may have others,
+	// which were compacted or replaced. An empty segment has Last == First-1.
+	First, Last uint64
+
+	// Open is set if more entries may follow Last, beyond End, because an append does not rewrite the
+	// list.
+	Open bool `json:",omitempty"`
+
+	// entries locates each entry from First to Last. scan rebuilds it when the log is opened.
+	entries []entryAt
+
+	// badSector is set if scan has met a bad sector in the file.
+	badSector bool
 }
 
 func (seg *segment) isLegacy() bool { return seg.Salt == 0 }
@@ -48,8 +61,12 @@ func (seg *segment) isLegacy() bool { return seg.Salt == 0 }
 // entryAt is the place of an entry in the file of its segment.
 type entryAt struct {
 	offset uint32
-	size   uint32 // 0 if it is damaged
-	head   uint8  // bytes before its data
+
+	// size is the length in bytes, including the head. It is 0 if the entry is damaged.
+	size uint32
+
+	// head is the number of bytes before the entry's data. It varies only in format 1.
+	head uint8
 }
 
 func (at entryAt) isDamaged() bool { return at.size == 0 }
@@ -58,8 +75,10 @@ func (at entryAt) end() int64      { return int64(at.offset) + int64(at.size) }
 // frame is an intact entry that was found in a file.
 type frame struct {
 	entryAt
-	index  uint64
-	synced uint64 // the entries up to this one were on disk when it was written
+	index uint64
+
+	// synced is the index up to which entries were on disk when this frame was written.
+	synced uint64
 }
 
 // appendFrameHead appends the header that precedes an entry's data on disk. salt is the random number that marks the
@@ -204,6 +223,7 @@ func (seg *segment) takeFrames(found []frame) (unsynced int64, discarded int) {
 	return unsynced, discarded
 }
 
+// readEntry reads an entry from its file into l, and verifies its checksum and index.
 func (s *Store) readEntry(seg *segment, at entryAt, index uint64, l *raft.Log) error {
 	ok := false
 	if !at.isDamaged() {
@@ -228,7 +248,9 @@ func (s *Store) readEntry(seg *segment, at entryAt, index uint64, l *raft.Log) e
 // skippingReader reads zeros in the place of bad sectors.
 type skippingReader struct {
 	sectors *files.SectorReader
-	badEnd  int64 // the end of the last bad sector; 0 if it has met none
+
+	// badEnd is the offset at which the last bad sector ends, or 0 if none was met.
+	badEnd int64
 }
 
 // ReadAt reads bad sectors as zeros without an error, and records where the last one ends.
@@ -246,7 +268,9 @@ func (r *skippingReader) ReadAt(b []byte, offset int64) (int, error) {
 
 // window reads a file in large pieces.
 type window struct {
-	file   io.ReaderAt
+	file io.ReaderAt
+
+	// offset and bytes are the position and the content of the piece that was read last.
 	offset int64
 	bytes  []byte
 }

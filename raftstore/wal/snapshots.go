@@ -34,12 +34,21 @@ var ecma = crc64.MakeTable(crc64.ECMA)
 // Snapshot describes the state after the entry at its Index.
 type Snapshot struct {
 	raft.SnapshotMeta
-	CRC   []byte // of the content
-	Check uint32 `json:",omitempty"` // of all the other fields; 0 in format 1
 
-	File string `json:"-"` // of the content
+	// CRC is the checksum of the content.
+	CRC []byte
 
-	stamp   int64 // in its name
+	// Check is the checksum of the other stored fields. It is 0 in format 1.
+	Check uint32 `json:",omitempty"`
+
+	// File names the file with the content, relative to the store's directory.
+	File string `json:"-"`
+
+	// stamp is the last part of the id, about the Unix milliseconds of its creation. It orders
+	// snapshots of the same index.
+	stamp int64
+
+	// damaged is set if the description or the content was found corrupt or missing. Open then fails.
 	damaged bool
 }
 
@@ -167,12 +176,17 @@ func (s *Store) markDamaged(id string) error {
 // checkedReader reads the content of a snapshot, and verifies its checksum before it returns the last bytes.
 type checkedReader struct {
 	io.Closer
-	file   io.ReaderAt
-	store  *Store
-	snap   Snapshot
-	sum    hash.Hash64
+	file  io.ReaderAt
+	store *Store
+	snap  Snapshot
+
+	// sum is the checksum of the bytes before offset.
+	sum hash.Hash64
+
 	offset int64
-	err    error
+
+	// err is returned by all further reads. It is io.EOF after an intact end.
+	err error
 }
 
 func (r *checkedReader) Read(b []byte) (int, error) {
@@ -239,9 +253,14 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, members
 type sink struct {
 	store *Store
 	snap  Snapshot
-	file  files.Handle // nil when it has ended
-	out   *bufio.Writer
-	sum   hash.Hash64
+
+	// file is nil after Close or Cancel.
+	file files.Handle
+
+	// out writes to both file and sum.
+	out *bufio.Writer
+
+	sum hash.Hash64
 }
 
 func (w *sink) ID() string { return w.snap.ID }

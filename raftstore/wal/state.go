@@ -29,20 +29,33 @@ const (
 // whatever a crash does, and a lost slot brings back neither an older vote nor a shorter log. A slot has its content twice. The file never
 // grows, so a full disk cannot prevent a write.
 type stateFile struct {
-	file        files.Handle
-	version     uint64
-	writeFailed bool // the last version may be on disk all the same
+	file files.Handle
 
-	unmirrored bool // only one slot has this version, so its two copies are synced one by one
+	// version rises with each write. The intact copy with the highest one counts.
+	version uint64
+
+	// writeFailed is set if the last write failed. It may be on disk all the same, so no log file may
+	// be removed until a write succeeds.
+	writeFailed bool
+
+	// unmirrored is set while only one slot has this version, so that its two copies are synced one
+	// by one.
+	unmirrored bool
 }
 
 // savedState is the content of a slot.
 type savedState struct {
 	Format   int
 	Segments []segment
-	Stable   map[string][]byte
-	Snapshot string `json:",omitempty"` // id of the newest one, so that its loss is noticed
-	Mirrored bool   `json:",omitempty"` // it was written to both slots; see checkUnmirrored
+
+	// Stable holds the values of raft.StableStore, such as the term and the vote, and compactedKey.
+	Stable map[string][]byte
+
+	// Snapshot is the id of the newest snapshot, so that its loss is noticed.
+	Snapshot string `json:",omitempty"`
+
+	// Mirrored is set if the writer keeps each version in both slots. See checkUnmirrored.
+	Mirrored bool `json:",omitempty"`
 }
 
 // openState reads the state file, which has the list of segments, the term and the vote, or creates it for a new log.
@@ -159,9 +172,13 @@ func readCopies(file io.ReaderAt) (all stateCopies, err error) {
 
 // stateCopy is half of a slot.
 type stateCopy struct {
-	version uint64 // that its head names
-	data    []byte // nil unless it is intact
-	sector  []byte // its first sector
+	// version is what the copy's head says, even if the copy is broken.
+	version uint64
+
+	data []byte // nil unless it is intact
+
+	// sector is the copy's first sector, by which hasDamage tells a torn write from damage.
+	sector []byte
 }
 
 // decodeCopy parses one copy of the state: length, checksum, version and data. data stays nil if the checksum is wrong.
@@ -187,6 +204,7 @@ func (all *stateCopies) newest() (newest stateCopy) {
 	return newest
 }
 
+// allAre reports whether all copies are intact, and have the version of want.
 func (all *stateCopies) allAre(want stateCopy) bool {
 	return !slices.ContainsFunc(all[:], func(c stateCopy) bool { return c.data == nil || c.version != want.version })
 }

@@ -53,19 +53,34 @@ const MaxEntry = 64<<20 - 1<<10
 // EntryOverhead is counted for each entry where the size of the log is limited, so that its index in memory is limited too.
 const EntryOverhead = 128
 
+// defaultFileSize is the default of Options.FileSize. Space is freed by whole files, so larger ones
+// free it later. Smaller ones add segments, whose number is limited.
 const defaultFileSize = 64 << 20
 
 // Options configure a Store.
 type Options struct {
-	Member   bool // of a raft group, whose log and snapshots are one directory further down
-	Lazy     bool // a write returns when the operating system has it, and reaches the disk within a second
-	ReadOnly bool // leaves all files as they are
-	Salvage  bool // opens the log of a member that may have forgotten its vote
-	FileSize int  // 0 is 64 MB
+	// Member is set for a member of a raft group. Its log and snapshots are one directory further
+	// down, and it fails to open if it may have lost a vote.
+	Member bool
 
-	Damaged func() // called for each damaged part of the log, and for each damaged snapshot; must not block
-	Log     *slog.Logger
-	Disk    files.System // nil is the real one
+	// Lazy lets a write return once the operating system has it. It is synced a second later.
+	Lazy bool
+
+	// ReadOnly leaves all files as they are.
+	ReadOnly bool
+
+	// Salvage opens the log of a member even if it may have lost its vote.
+	Salvage bool
+
+	// FileSize is the size in bytes at which the next file begins. 0 means 64 MB.
+	FileSize int
+
+	// Damaged is called for each damaged part of the log, and for each damaged snapshot. It is
+	// optional, and must not block.
+	Damaged func()
+
+	Log  *slog.Logger
+	Disk files.System // nil is the real one
 
 	// Suspects lets a store that is opened again know the bad sectors at once. It may be nil.
 	Suspects *files.Suspects
@@ -73,25 +88,56 @@ type Options struct {
 
 // Store holds the files in the directory of a journal. Names of files are relative to that directory, with slashes.
 type Store struct {
-	dir         string
-	o           Options
-	lastLogName atomic.Pointer[string] // see logName
+	dir string
+	o   Options
 
-	writeMu       sleep.Mutex // held while the log or its state changes; above mu; guards what follows
-	state         stateFile
-	tail          *tail // nil until a file is needed
-	syncScheduled bool  // a timer will call syncAndMark
-	closed        bool
-	voteTerm      []byte // of a vote whose candidate comes next
+	// lastLogName is the last result of logName, which many Places share.
+	lastLogName atomic.Pointer[string]
 
-	mu              sync.RWMutex // guards what follows. Segments and stable values change with both locks
-	segments        []segment    // the oldest first, without gaps
-	stable          map[string][]byte
-	recent          []*raft.Log     // the last entries, which raft reads again at once
-	snapshots       []Snapshot      // the newest first
-	unsaved         map[string]bool // ids of snapshots that are being written
-	failedSnapshots []Snapshot      // they failed at their last step, and may be on disk all the same
-	lastStamp       int64           // in the name of a snapshot
+	// writeMu is held while the log or its state changes, including the wait for the disk. It guards
+	// the fields down to voteTerm, and is taken before mu.
+	writeMu sleep.Mutex
+
+	state stateFile
+
+	// tail is the log file that is being written. It is nil until one is needed.
+	tail *tail
+
+	// syncScheduled is set while a timer is due to call syncAndMark.
+	syncScheduled bool
+
+	// closed makes writes fail. A read-only store has it set from the start.
+	closed bool
+
+	// voteTerm holds the term of a vote until raft sets its candidate. See Set.
+	voteTerm []byte
+
+	// mu guards the fields below, so that readers need not wait for a write to the disk.
+	mu sync.RWMutex
+
+	// segments and stable mirror the state file, and change only with both locks held. The segments
+	// are in order, and their indexes have no gaps.
+	segments []segment
+	stable   map[string][]byte
+
+	// recent caches the last entries of a member, which raft reads again at once. Their indexes are
+	// consecutive.
+	recent []*raft.Log
+
+	// snapshots is sorted with the newest first. Callers share the slice, so a change replaces it.
+	snapshots []Snapshot
+
+	// unsaved is the set of the ids of snapshots that are being written, whose files must not be
+	// removed.
+	unsaved map[string]bool
+
+	// failedSnapshots holds those whose last step failed. They may be on disk all the same, until
+	// resolveFailedWrites removes them.
+	failedSnapshots []Snapshot
+
+	// lastStamp is the highest Snapshot.stamp so far. The next one is higher even if the clock goes
+	// back.
+	lastStamp int64
 }
 
 // Open opens the files in a directory, and creates an empty log if there is none. It needs no free space if there is one.
@@ -415,6 +461,7 @@ func (s *Store) Compact(through uint64, keep int64) error {
 	return s.commit(rest, s.stableWith(compactedKey, binary.LittleEndian.AppendUint64(nil, max(through, s.Compacted()))))
 }
 
+// compactedKey names the stable value with the index of the last entry that Compact has removed.
 const compactedKey = "compacted"
 
 // Compacted returns the last entry that has left the log, as far as that is known. Without a snapshot at least that new, entries are lost.

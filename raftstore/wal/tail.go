@@ -19,8 +19,13 @@ import (
 )
 
 const (
-	syncDelay  = time.Second // from a write until it is synced, and until the segment's mark says so
-	directSize = 64 << 10    // a larger entry is not copied behind its head, but written by itself
+	// syncDelay is the time from a write until it is synced, and the segment's sync mark says so. A
+	// lazy log can lose that much in a power cut. A shorter delay costs more syncs.
+	syncDelay = time.Second
+
+	// directSize is how many bytes are gathered for one write. Data beyond that is written by itself,
+	// which saves a copy and costs a system call.
+	directSize = 64 << 10
 
 	// Space is reserved ahead of the writes, as much as the file has already, within these limits. That makes small syncs a third faster.
 	minReserve = 1 << 20
@@ -30,27 +35,51 @@ const (
 	// therefore filled with zeros, which makes their syncs three times as fast. Large ones would lose more by writing twice.
 	smallWrite = 16 << 10
 	zeroAhead  = 32 * smallWrite
-	zeroAfter  = 32 // more small writes than large ones
+	zeroAfter  = 32 // the value of tail.smallWrites from which zeros are written
 )
 
 // tail is the log file that is being written. Store.writeMu guards it, except where noted.
 type tail struct {
-	name        string
-	file        files.Handle
-	end         int64 // of the last write that succeeded
-	reserved    int64
-	hasSpace    bool  // the last reservation has succeeded
-	zeroed      int64 // end of the zeros that were written ahead
-	uncached    int64 // end of the file when it was last dropped from the page cache
-	smallWrites int   // by how many the recent small writes outnumber the large ones
-	dirSynced   bool  // a sync of the directory has made its name durable
-	appendable  bool  // the last segment is in this file and takes more entries
-	buffer      []byte
+	name string
+	file files.Handle
 
-	written, synced atomic.Pointer[position] // of that segment; they differ only with Options.Lazy
+	// end is the offset after the last write that succeeded.
+	end int64
 
-	syncMu       sleep.Mutex // held during a sync, while writes go on
-	needsRewrite atomic.Bool // the bytes from synced to written; see sync
+	// reserved and hasSpace say up to which offset preallocation was last tried, and whether it
+	// succeeded.
+	reserved int64
+	hasSpace bool
+
+	// zeroed is the offset up to which zeros were written ahead.
+	zeroed int64
+
+	// uncached is the value of end when the file was last dropped from the page cache.
+	uncached int64
+
+	// smallWrites says by how many the recent small writes outnumber the large ones.
+	smallWrites int
+
+	// dirSynced is set once a sync of the directory has made the file's name durable.
+	dirSynced bool
+
+	// appendable is set while the last segment is in this file and takes more entries.
+	appendable bool
+
+	// buffer is scratch space for write.
+	buffer []byte
+
+	// written and synced are the ends of the last written and the last durable entry. They are the
+	// same pointer if there is nothing to sync, which after Open is always so without Options.Lazy.
+	// sync uses them and the fields below without Store.writeMu.
+	written, synced atomic.Pointer[position]
+
+	// syncMu is held by sync, while lazy writes go on. It is taken after Store.writeMu.
+	syncMu sleep.Mutex
+
+	// needsRewrite is set if the bytes from synced to written must be written again before a sync can
+	// make them durable.
+	needsRewrite atomic.Bool
 }
 
 // position is the end of an entry.
@@ -268,6 +297,7 @@ func (s *Store) prepareTail() error {
 	return nil
 }
 
+// createFile creates an empty log file, named after the index of its first entry.
 func (s *Store) createFile(first uint64) (*tail, error) {
 	name := fmt.Sprintf("%012d-%016x.log", first, random())
 	file, err := s.o.Disk.Open(s.logPath(name), os.O_RDWR|os.O_CREATE)

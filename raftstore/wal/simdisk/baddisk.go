@@ -11,7 +11,9 @@ import (
 // BadDisk is a files.System with sectors that cannot be read, nor written in part. Writing a whole one mends it, as on a real disk.
 type BadDisk struct {
 	files.System
-	bad sync.Map // of badSector
+
+	// bad is a set whose keys are of the type badSector.
+	bad sync.Map
 }
 
 type badSector struct {

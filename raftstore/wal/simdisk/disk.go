@@ -27,34 +27,57 @@ const sectorSize = 512
 
 // Flaws make a disk ignore one safeguard of its user. They are the controls of a test, which has to fail with each.
 type Flaws struct {
-	NoSync    bool // a sync of a file other than Reserved does nothing
-	NoDirSync bool // nor does that of a directory
-	NoRewrite bool // nor does writing the bytes that are there already
+	// NoSync makes the sync of any file but Reserved do nothing.
+	NoSync bool
+
+	// NoDirSync makes the sync of a directory do nothing.
+	NoDirSync bool
+
+	// NoRewrite ignores a write of bytes that the file already has.
+	NoRewrite bool
 }
 
 // Disk is a files.System. After a power cut, each sector that was written and not synced has its old or its new content, and so has each
 // name in a directory that was not synced. Directories exist as long as they have files.
 type Disk struct {
 	Flaws
-	Full       atomic.Bool  // only Reserved can be written
-	Failures   atomic.Int64 // how many of the next changes, of any kind, fail with ENOSPC
-	Unsynced   atomic.Int64 // how many of the next syncs fail, except for Reserved
-	Unreadable atomic.Int64 // how many of the next reads fail
-	Written    atomic.Int64 // bytes
 
-	mu        sync.Mutex
-	rnd       *rand.Rand
-	now, safe map[string]*file // by path
-	untilOff  int              // changes until the power cut; negative is never
-	off       bool
+	// Full lets only the file Reserved be written.
+	Full atomic.Bool
+
+	// Failures is how many of the next changes, of any kind, fail with ENOSPC.
+	Failures atomic.Int64
+
+	// Unsynced is how many of the next syncs fail, except for those of Reserved.
+	Unsynced atomic.Int64
+
+	// Unreadable is how many of the next reads fail.
+	Unreadable atomic.Int64
+
+	Written atomic.Int64 // bytes
+
+	mu  sync.Mutex
+	rnd *rand.Rand
+
+	// now and safe hold the files by path, as a process sees them and as their directories were last
+	// synced.
+	now, safe map[string]*file
+
+	// untilOff is the number of changes until the power is cut. If it is negative, no cut is due.
+	untilOff int
+
+	off bool
 }
 
 // Reserved is the name of a file whose space is preallocated.
 const Reserved = "state"
 
 type file struct {
+	// now and safe are the content that reads return, and the content that is durable.
 	now, safe []byte
-	dirty     map[int]bool // sectors that the next sync writes
+
+	// dirty is the set of the sectors that the next sync writes.
+	dirty map[int]bool
 }
 
 // New returns an empty disk. The disks that Restart returns share rnd.
