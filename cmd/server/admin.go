@@ -68,7 +68,7 @@ func (s *Server) newAdmin() error {
 		o.AuditFile, o.EventFile, o.CopyFile = "", "", ""
 	}
 	a := admin.New(o)
-	s.admin, s.doorsOpen = a, make(chan struct{})
+	s.admin, s.apisReady = a, make(chan struct{})
 	s.life.onStop("admin", a.Close)
 	if !s.hasPages() {
 		return nil

@@ -30,8 +30,8 @@ type connections struct {
 	forClients int // a new connection gets the lowest free descriptor, so its number shows the usage
 	maxReserve int
 	log        *slog.Logger
-	lines      loglimit.Limiter
-	seats      sync.Map // maps each connection of HTTP to its *access.Seat
+	logLimit   loglimit.Limiter
+	slots      sync.Map // maps each connection of HTTP to its *access.Seat
 
 	mu      sync.Mutex
 	reserve []net.Conn // the oldest first
@@ -49,7 +49,7 @@ func (cs *connections) beyondLimit(c net.Conn) bool {
 	if descriptor(c) < cs.forClients {
 		return false
 	}
-	if _, ok := cs.lines.Allow(fullText); ok {
+	if _, ok := cs.logLimit.Allow(fullText); ok {
 		cs.log.Warn("rejecting clients near the limit of open files: raise ulimit -n", "address", c.LocalAddr(), "open-files", cs.forClients)
 	}
 	return true
@@ -102,12 +102,12 @@ func socketOf(c net.Conn) net.Conn {
 	return c
 }
 
-// opened gives a new HTTP connection a seat, which counts it against its user's connection limit. If file descriptors
+// opened gives a new HTTP connection a slot, which counts it against its user's connection limit. If file descriptors
 // are short, the connection joins a small reserve for probes and operators, and may evict the oldest one there.
 func (cs *connections) opened(ctx context.Context, c net.Conn) context.Context {
-	seat := new(access.Seat)
-	cs.seats.Store(c, seat)
-	ctx = context.WithValue(access.WithSeat(ctx, seat), socketKey{}, c)
+	slot := new(access.Seat)
+	cs.slots.Store(c, slot)
+	ctx = context.WithValue(access.WithSeat(ctx, slot), socketKey{}, c)
 	if !cs.beyondLimit(c) {
 		return ctx
 	}
@@ -123,8 +123,8 @@ func (cs *connections) opened(ctx context.Context, c net.Conn) context.Context {
 
 // closed stops counting an HTTP connection against its user's limit, and against the reserve of file descriptors.
 func (cs *connections) closed(c net.Conn) {
-	seat, _ := cs.seats.LoadAndDelete(c)
-	seat.(*access.Seat).Leave()
+	slot, _ := cs.slots.LoadAndDelete(c)
+	slot.(*access.Seat).Leave()
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	cs.reserve = slices.DeleteFunc(cs.reserve, func(other net.Conn) bool { return other == c })

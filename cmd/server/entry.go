@@ -18,21 +18,21 @@ func (s *Server) withMeshAPI(own http.Handler, port admin.APIPort) http.Handler 
 			own.ServeHTTP(w, req)
 			return
 		}
-		if sleep.Until(req.Context(), s.doorsOpen) { // the nsqd API serves a moment before the lookup API exists
+		if sleep.Until(req.Context(), s.apisReady) { // the nsqd API serves a moment before the lookup API exists
 			mesh.ServeHTTP(w, req)
 		}
 	})
 }
 
-// openDoors gives the admin API this node's HTTP and TCP handlers, to which it passes requests of commands. It then
+// connectAPIs gives the admin API this node's HTTP and TCP handlers, to which it passes requests of commands. It then
 // releases the requests that have been waiting for those handlers to exist.
-func (s *Server) openDoors() {
+func (s *Server) connectAPIs() {
 	doors := s.admin.Doors
 	doors.Nsqd, doors.Lookupd = s.nsqdAPI.(admin.GuardedAPI), s.lookupdAPI.(admin.GuardedAPI)
 	if s.listeners.tcp != nil {
 		doors.TCP = s.tcp.ServeConn
 	}
-	close(s.doorsOpen)
+	close(s.apisReady)
 }
 
 // plainLookupd returns the handler of the lookup port without TLS, which stock consumers need even if the node requires

@@ -10,7 +10,7 @@ import (
 
 // handOverEvents records the end of a drain and sends this node's events to the others, if the node was drained.
 func (s *Server) handOverEvents() {
-	if !s.retired() {
+	if !s.isDrained() {
 		return
 	}
 	status := s.drainer.Status()
@@ -22,7 +22,7 @@ func (s *Server) handOverEvents() {
 		result.Plan.AddDrop(api.Drop{State: api.Retained, Messages: n, Text: "left " + admin.Plural(n, "retained message") + " on its disk"})
 	}
 	s.admin.Record(admin.AuditEntry{Action: admin.Action{Kind: admin.Drained, Nodes: []string{s.name()}}, Result: result})
-	s.node.Witnesses.TellAll(s.hurry)
+	s.node.Witnesses.TellAll(s.graceCtx)
 }
 
 // drainOnSignal starts a drain with the node's own options.

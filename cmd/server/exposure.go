@@ -65,8 +65,8 @@ func (s *Server) guardMesh() error {
 	if exposed {
 		s.exposure = warning
 	}
-	s.alone = o.GossipAddress == "" || o.standsAlone(s.volume)
-	if s.alone {
+	s.standalone = o.GossipAddress == "" || o.standsAlone(s.volume)
+	if s.standalone {
 		o.bindToNsqdHost()
 	}
 	return nil

@@ -21,7 +21,7 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 	if l == nil {
 		return
 	}
-	api, config = s.securePort(l, s.limited(l, api), config)
+	api, config = s.securePort(l, s.withAnonymousLimit(l, api), config)
 	server := httpapi.NewServer(api, s.log)
 	s.listeners.connections.limitHTTP(server)
 	l = proxyheader.Watch(l, s.log)

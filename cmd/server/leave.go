@@ -17,7 +17,7 @@ func (s *Server) announceStop() {
 // must run after all parts that take or finish messages have stopped.
 func (s *Server) announceIfEmpty() {
 	started := s.drainer != nil
-	if !started || s.retired() || s.hasVoteOrReplica() || !s.node.HoldsNothing() {
+	if !started || s.isDrained() || s.hasVoteOrReplica() || !s.node.HoldsNothing() {
 		return
 	}
 	s.registry.SetLeft(true)

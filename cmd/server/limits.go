@@ -31,7 +31,7 @@ func (s *Server) limitAt(l net.Listener, ip net.IP, hasCertificate bool) access.
 		return access.LikeLookupd // nobody has asked for an nsqadmin here
 	case l == all.admin && privateAPI:
 		return access.LikeNsqadmin
-	case s.alone && all.tcp != nil && !reaches(ip, all.tcp): // a mesh cannot have this limit: members read each other's messages over HTTP
+	case s.standalone && all.tcp != nil && !reaches(ip, all.tcp): // a mesh cannot have this limit: members read each other's messages over HTTP
 		return access.LikeNsqd
 	}
 	return access.NoLimit
@@ -71,9 +71,10 @@ func (s *Server) narrowestLimit(l net.Listener) access.Limit {
 	return s.limitAt(l, ipOf(l.Addr()), false)
 }
 
-// limited marks each request with what anonymous clients may do at this listener. At the lookup port it adds the URL of
+// withAnonymousLimit marks each request with what anonymous clients may do at this listener.
+// At the lookup port it adds the URL of
 // the same request at nsqd's port, to which a refused command can be redirected.
-func (s *Server) limited(l net.Listener, api http.Handler) http.Handler {
+func (s *Server) withAnonymousLimit(l net.Listener, api http.Handler) http.Handler {
 	if s.narrowestLimit(l) == access.NoLimit {
 		return api
 	}

@@ -27,7 +27,7 @@ func (s *Server) startLookupd() {
 	s.life.onStop("lookupd TCP", func() { tcp.Stop(0) })
 	done := make(chan struct{})
 	s.lookupdAPI = s.lookupAPI(done)
-	s.openDoors() // the admin API can now pass requests to the nsqd and lookupd handlers
+	s.connectAPIs() // the admin API can now pass requests to the nsqd and lookupd handlers
 	s.serveHTTP("lookupd HTTPS", s.listeners.lookupHTTPS, s.withMeshAPI(s.lookupdAPI, admin.APIPort{Lookupd: true}), s.tls.clients)
 	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.plainLookupd(), nil)
 	s.life.onStop("watchers", func() { close(done) })

@@ -20,7 +20,7 @@ func alsoOnLoopback(network gossip.Network, l net.Listener) net.Listener {
 	if err != nil {
 		return l
 	}
-	both := &listenerPair{Listener: l, local: local, accepted: make(chan acceptance), closed: make(chan struct{})}
+	both := &listenerPair{Listener: l, local: local, accepted: make(chan acceptResult), closed: make(chan struct{})}
 	go both.acceptFrom(l)
 	go both.acceptFrom(local)
 	return both
@@ -31,12 +31,12 @@ type listenerPair struct {
 	net.Listener
 	local net.Listener
 
-	accepted chan acceptance
+	accepted chan acceptResult
 	closed   chan struct{}
 	closing  sync.Once
 }
 
-type acceptance struct {
+type acceptResult struct {
 	conn net.Conn
 	err  error
 }
@@ -46,7 +46,7 @@ func (p *listenerPair) acceptFrom(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		select {
-		case p.accepted <- acceptance{conn, err}:
+		case p.accepted <- acceptResult{conn, err}:
 		case <-p.closed:
 			if err == nil {
 				conn.Close()

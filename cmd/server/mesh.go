@@ -53,7 +53,7 @@ func (s *Server) meshConfig() gossip.Config {
 func (s *Server) bindMesh(mesh *gossip.Mesh) error {
 	s.ipsAtStart = hostIPs()
 	switch err := mesh.Listen(); {
-	case errors.Is(err, syscall.EADDRINUSE) && s.alone: // a second stock nsqd on this host would start too
+	case errors.Is(err, syscall.EADDRINUSE) && s.standalone: // a second stock nsqd on this host would start too
 		s.log.Warn("port is in use, running without a mesh: give --gossip-address and --cluster-address other ports", "err", err)
 		s.opts.GossipAddress = ""
 		return nil
@@ -75,7 +75,7 @@ func (s *Server) openMesh() error {
 	}
 	c := s.meshConfig()
 	c.MembersFile, c.MeshFile, c.Disk = s.file(membersFile), s.file(meshFile), s.volume
-	c.State, c.OnChange, c.OnRefused, c.Retired = s.registry, s.membersChanged, s.onRefused, s.retired
+	c.State, c.OnChange, c.OnRefused, c.Retired = s.registry, s.membersChanged, s.onRefused, s.isDrained
 	c.Imposes, c.InUse = s.checkImposed, func() bool { return len(s.registry.View().Topics()) > 0 }
 	c.PolicyDigest, c.Fits = s.policyDigest, s.fitsMesh
 	if err := s.bindMesh(gossip.New(c)); err != nil || s.mesh == nil {
@@ -182,8 +182,8 @@ func (s *Server) onRefused(why error) {
 	}
 }
 
-// retired reports whether the node leaves because it was drained.
-func (s *Server) retired() bool {
+// isDrained reports whether the node leaves because it was drained.
+func (s *Server) isDrained() bool {
 	select {
 	case <-s.drainer.Left():
 		return true

@@ -54,7 +54,7 @@ func (s *Server) openRaft() error {
 func (s *Server) membersChanged() {
 	s.memberChanges.Add(1)
 	s.registry.MembersChanged()
-	s.adviseScope()
+	s.warnAboutScope()
 	if s.raft != nil {
 		s.raft.Look()
 	}
@@ -82,9 +82,9 @@ func (s *Server) runRaft() {
 func (s *Server) transferLeadershipOnStop() {
 	if store := s.raft; store != nil {
 		s.life.onStop("raft leadership", func() {
-			if !s.retired() {
+			if !s.isDrained() {
 				store.TransferLeadership()
-			} else if err := store.Leave(s.hurry); err != nil {
+			} else if err := store.Leave(s.graceCtx); err != nil {
 				s.log.Warn("failed to leave the catalog group, this node keeps its seat", "err", err)
 			}
 		})

@@ -16,7 +16,7 @@ func (s *Server) startReplicas() {
 	s.life.run("topics of other nodes", s.node.RunMissing)
 	s.life.run("replicated journals", s.node.Replication.Run)
 	s.life.onStop("leadership of replicated journals", func() {
-		ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
+		ctx, cancel := context.WithTimeout(s.graceCtx, s.opts.StopGrace)
 		defer cancel()
 		s.node.Replication.Yield(ctx)
 	})

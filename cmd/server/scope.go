@@ -14,7 +14,7 @@ const (
 // prepareScope checks and completes the default scope of deletes.
 func (s *Server) prepareScope() error {
 	o := s.opts
-	s.owesScopeAdvice.Store(o.NamedNsqd && o.DefaultScope == "")
+	s.scopeWarningDue.Store(o.NamedNsqd && o.DefaultScope == "")
 	o.DefaultScope = cmp.Or(o.DefaultScope, scopeMesh)
 	if o.DefaultScope != scopeMesh && o.DefaultScope != scopeLocal {
 		return fmt.Errorf("--default-scope must be %s or %s, not %q", scopeMesh, scopeLocal, o.DefaultScope)
@@ -22,9 +22,9 @@ func (s *Server) prepareScope() error {
 	return nil
 }
 
-// adviseScope warns once that scripts for an nsqd now delete on other nodes too, as soon as there are any.
-func (s *Server) adviseScope() {
-	if s.owesScopeAdvice.Load() && s.liveNodes() > 0 && s.owesScopeAdvice.Swap(false) {
+// warnAboutScope warns once that scripts for an nsqd now delete on other nodes too, as soon as there are any.
+func (s *Server) warnAboutScope() {
+	if s.scopeWarningDue.Load() && s.liveNodes() > 0 && s.scopeWarningDue.Swap(false) {
 		s.log.Warn("a delete at the nsqd port applies to all nodes, unlike in NSQ: " +
 			"set --default-scope=local if scripts delete topics or channels node by node, or --default-scope=mesh to confirm")
 	}

@@ -172,7 +172,7 @@ func TestANodeNamedNsqdAdvisesAScopeOnceItHasPeers(t *testing.T) {
 	a, b := startWith(t, func(o *Options) { o.NamedNsqd = true }, func(o *Options) { o.NamedNsqd, o.DefaultScope = true, "mesh" })
 	testkit.Wait(t, "the advice", func() bool { return strings.Contains(a.log.String(), advice) })
 	for n, want := range map[*testNode]int{&alone: 0, &a: 1, &b: 0} {
-		n.adviseScope()
+		n.warnAboutScope()
 		if got := strings.Count(n.log.String(), advice); got != want {
 			t.Errorf("%d times the advice, want %d:\n%s", got, want, n.log)
 		}

@@ -59,8 +59,8 @@ type Server struct {
 	clock   *message.Clock // the same, for the times of messages
 
 	announced     chan struct{}      // closed once the node accepts clients
-	hurry         context.Context    // done when a stop should no longer wait for consumers
-	cancelHurry   context.CancelFunc // cancels hurry
+	graceCtx      context.Context    // done when a stop should no longer wait for consumers
+	cancelGrace   context.CancelFunc // cancels hurry
 	quiesced      bool               // a stop has waited for them
 	reload, drain chan struct{}      // pending requests, capacity 1
 	checkConfig   chan struct{}      // the same
@@ -70,9 +70,9 @@ type Server struct {
 	securityMonitor *securityMonitor
 	listeners       *listeners
 	external        httpapi.ExternalAddresses
-	owesScopeAdvice atomic.Bool
+	scopeWarningDue atomic.Bool
 	ready           readiness
-	alone           bool   // nothing suggests that it is meant to be part of a mesh
+	standalone      bool   // nothing suggests that it is meant to be part of a mesh
 	exposure        string // why anybody can read the messages of a node that checks its clients; empty otherwise
 
 	id           string
@@ -98,7 +98,7 @@ type Server struct {
 	drainer      *node.Drainer
 
 	admin               *admin.Admin
-	doorsOpen           chan struct{}   // closed when the Admin can call both APIs
+	apisReady           chan struct{}   // closed when the Admin can call both APIs
 	history             *history.Keeper // nil when the admin pages are off
 	memberChanges       atomic.Uint64   // spares the admin a look at members that have not changed
 	users               *access.Users   // nil without a users file
@@ -117,14 +117,14 @@ func New(opts Options) *Server {
 	s := &Server{opts: &opts, log: opts.Log, life: newLifecycle(opts.Log), announced: make(chan struct{}),
 		reload: make(chan struct{}, 1), drain: make(chan struct{}, 1), checkConfig: make(chan struct{}, 1),
 		seedTimeout: defaultSeedTimeout, lookupsOpen: make(chan struct{})}
-	s.hurry, s.cancelHurry = context.WithCancel(context.Background())
+	s.graceCtx, s.cancelGrace = context.WithCancel(context.Background())
 	return s
 }
 
 // Run starts the node and blocks until ctx is done, the node is drained, or a part of it fails. Then it stops the node, which
 // writes all messages in memory to disk. It can be called once.
 func (s *Server) Run(ctx context.Context) error {
-	defer s.cancelHurry()
+	defer s.cancelGrace()
 	s.started = time.Now()
 	s.network, s.volume, s.clock = sockets.Of(ctx)
 	s.log.Info("nsqmesh starts", "version", cli.ProductVersion(), "compatible", "nsqd v"+cli.StockVersion)
@@ -168,7 +168,7 @@ func (s *Server) stop() error {
 func (s *Server) Ready() <-chan struct{} { return s.announced }
 
 // Hurry makes a stop skip the wait for consumers. Messages in memory are still written to disk.
-func (s *Server) Hurry() { s.cancelHurry() }
+func (s *Server) Hurry() { s.cancelGrace() }
 
 // Reload reloads certificates, gossip keys and users in the background, and checks the config file. It never blocks,
 // and calls may coalesce.
@@ -280,7 +280,7 @@ func (s *Server) quiesce() {
 		return
 	}
 	s.quiesced = true
-	ctx, cancel := context.WithTimeout(s.hurry, s.opts.StopGrace)
+	ctx, cancel := context.WithTimeout(s.graceCtx, s.opts.StopGrace)
 	defer cancel()
 	s.node.Quiesce(ctx)
 }
