@@ -1,4 +1,5 @@
-// Command nsqmesh is an nsqd and an nsqlookupd in one process, with the tools around them.
+// Command nsqmesh runs a node, which replaces nsqd, nsqlookupd and nsqadmin. Its subcommands are the
+// tools that operate a mesh.
 //
 // This package owns the command line, the config file, the environment, the log's format and signals. Package server runs the
 // node. The table in options.go describes each option once; flags, environment, config file, help, /config and

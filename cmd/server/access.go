@@ -7,6 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
+// readUsers opens the users file, if the options name one.
 func (s *Server) readUsers() (err error) {
 	file := s.opts.AuthFile
 	if file == "" {

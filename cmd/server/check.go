@@ -66,6 +66,8 @@ func usableDirectory(dir string) error {
 // dryRunNetwork is a network that binds any free port of a host instead of the one that is asked for. It refuses an address that it has
 // given out, as the operating system would.
 type dryRunNetwork struct {
+	// ports and sockets hold the TCP addresses and the paths of Unix sockets that were asked for so
+	// far.
 	ports   []*net.TCPAddr
 	sockets []string
 }
@@ -88,6 +90,7 @@ func (r *dryRunNetwork) Listen(address string) (net.Listener, error) {
 	return net.Listen("tcp", anyPort.String())
 }
 
+// overlap reports whether two addresses could not be bound at the same time.
 func overlap(a, b *net.TCPAddr) bool {
 	everywhere := func(ip net.IP) bool { return ip == nil || ip.IsUnspecified() }
 	return a.Port != 0 && a.Port == b.Port && (everywhere(a.IP) || everywhere(b.IP) || a.IP.Equal(b.IP))

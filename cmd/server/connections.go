@@ -27,14 +27,24 @@ const (
 //
 // Nobody can hold the reserve: each connection there serves one request, and the oldest makes room for a new one.
 type connections struct {
-	forClients int // a new connection gets the lowest free descriptor, so its number shows the usage
-	maxReserve int
-	log        *slog.Logger
-	logLimit   loglimit.Limiter
-	slots      sync.Map // maps each connection of HTTP to its *access.Seat
+	// forClients is the lowest descriptor at which a client is refused. A new connection gets the
+	// lowest free one, so its number shows how many are in use.
+	forClients int
 
-	mu      sync.Mutex
-	reserve []net.Conn // the oldest first
+	// maxReserve limits the length of reserve.
+	maxReserve int
+
+	log      *slog.Logger
+	logLimit loglimit.Limiter
+
+	// slots maps each HTTP connection to the *access.Seat that counts it against its user's limit.
+	slots sync.Map
+
+	mu sync.Mutex
+
+	// reserve holds the HTTP connections that were accepted beyond forClients, the oldest first. mu
+	// guards it.
+	reserve []net.Conn
 }
 
 // newConnections gives clients seven eighths of the file descriptors, and keeps a small reserve for probes and
@@ -66,7 +76,9 @@ func (cs *connections) limit(l net.Listener, rejection string) net.Listener {
 type limitedListener struct {
 	net.Listener
 	connections *connections
-	rejection   string
+
+	// rejection is written to a refused client before the connection is closed. It may be empty.
+	rejection string
 }
 
 func (l limitedListener) Accept() (net.Conn, error) {
@@ -80,6 +92,7 @@ func (l limitedListener) Accept() (net.Conn, error) {
 	}
 }
 
+// inReserveKey marks the context of a connection that is in connections.reserve.
 type inReserveKey struct{}
 
 // limitHTTP makes a server track its connections, to enforce each user's connection limit and to serve only probes and

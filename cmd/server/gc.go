@@ -24,21 +24,43 @@ import (
 //
 // It runs only with Options.TuneGC. Setting GOGC or GOMEMLIMIT turns it off.
 type gcTuner struct {
-	overflowing atomic.Int64  // queues that overflow to disk
-	wake        chan struct{} // after a collection, and when the first queue overflows
-	isFull      func() bool   // the memory budget is about used up
-	read        func() heapReading
-	setPercent  func(int)
+	// overflowing counts the queues that currently overflow to disk.
+	overflowing atomic.Int64
+
+	// wake is signalled after each collection, and when the first queue begins to overflow.
+	wake chan struct{}
+
+	// isFull reports whether the memory budget is nearly used up.
+	isFull func() bool
+
+	// read and setPercent measure the heap and set GOGC. Tests replace them.
+	read       func() heapReading
+	setPercent func(int)
 }
 
 const (
-	defaultGCPercent = 100              // Go's default GOGC
-	gcPercentStep    = 20               // each change stops the world, so small ones are not made
-	smallestHeap     = 4 << 20          // Go applies GOGC to at least this many bytes
-	busyGarbage      = 16 << 20         // bytes that are not worth a collection in a busy node
-	quietSaving      = 8 << 20          // bytes that a quiet node saves at most, because large heaps are costly to collect
-	gcPeriod         = 5 * time.Second  // between collections, as far as these limits allow
-	startupTime      = 10 * time.Second // startup is assumed to be over after this time
+	defaultGCPercent = 100 // Go's default GOGC
+
+	// gcPercentStep is the unit to which GOGC is rounded. Each change stops the world, so finer steps
+	// cost pauses, while coarser ones miss the target by more.
+	gcPercentStep = 20
+
+	smallestHeap = 4 << 20 // Go applies GOGC to at least this many bytes
+
+	// busyGarbage is how many more bytes of garbage a busy node may keep. It trades memory for CPU
+	// time.
+	busyGarbage = 16 << 20
+
+	// quietSaving is the most bytes that a quiet node saves by collecting early. Saving more would
+	// cost too much CPU time with a large heap.
+	quietSaving = 8 << 20
+
+	// gcPeriod is the time between two collections that the tuner aims at, within these limits. A
+	// shorter one costs CPU time, and a longer one memory.
+	gcPeriod = 5 * time.Second
+
+	// startupTime is when the start is taken to be over, and its garbage is returned to the system.
+	startupTime = 10 * time.Second
 )
 
 func newGCTuner() *gcTuner {
@@ -123,10 +145,13 @@ func releaseStartupMemory(ctx context.Context) error {
 	return nil
 }
 
-// heapReading is in bytes.
+// heapReading is a measurement of the heap, in bytes.
 type heapReading struct {
-	live      uint64 // after the latest collection, with the stacks, to which GOGC applies too
-	allocated uint64 // since the start
+	// live is what the latest collection has left. It includes the stacks, to which GOGC applies too.
+	live uint64
+
+	// allocated is the total of all allocations since the process started.
+	allocated uint64
 }
 
 func readHeap() heapReading {

@@ -28,14 +28,22 @@ const (
 
 // securityMonitor publishes this node's security settings, and compares them with those of the other nodes.
 type securityMonitor struct {
-	fixed    guards.Note // what the options say
+	// fixed holds the settings that follow from the options. It never changes; note adds those that
+	// follow from files.
+	fixed guards.Note
+
 	secrets  *secrets
 	registry *registry.Registry
 	mesh     *gossip.Mesh // nil when gossip is off
 
-	mu           sync.Mutex
-	published    string
-	users        string // their digest
+	// mu guards the fields below, and keeps the calls of publish in order.
+	mu sync.Mutex
+
+	// published is the text that the registry last got, so that an equal one is not gossiped again.
+	published string
+
+	// users and usersChanged are the digest of the users in that text, and when it last changed.
+	users        string
 	usersChanged time.Time
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 )
 
-// httpGrace is how long active requests may take to finish when the node stops.
+// httpGrace is how long active requests may take to finish when the node stops. A shorter time would
+// cut off publishes. A request that never ends delays the stop by all of it.
 const httpGrace = 2 * time.Second
 
 // serveHTTP serves an API on l, with TLS if config is not nil. It does nothing if l is nil. When the node stops, active requests get

@@ -87,6 +87,8 @@ func (s *Server) storedDigest() uint64 {
 	return last.digest
 }
 
+// digestOf hashes encoded policies by their patterns. Nodes compare the result, so it must be the
+// same in every release.
 func digestOf(policies map[string]string) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q", policies) // sorted by pattern

@@ -13,10 +13,17 @@ import (
 
 // lifecycle starts the parts of a node in order and stops them in reverse. The first part that fails stops the node.
 type lifecycle struct {
-	log    *slog.Logger
-	stops  []namedStop
-	runs   sync.WaitGroup
-	failed chan error // capacity 1: the error of the part that failed first
+	log *slog.Logger
+
+	// stops holds the stop functions in the order of their registration. Only the goroutine of
+	// Server.Run uses it.
+	stops []namedStop
+
+	// runs counts the goroutines that serve has started.
+	runs sync.WaitGroup
+
+	// failed has room for the error of the part that fails first. Errors that do not fit are dropped.
+	failed chan error
 }
 
 type namedStop struct {
@@ -71,6 +78,7 @@ func (l *lifecycle) run(name string, run func(context.Context) error) {
 	})
 }
 
+// onSignal runs a component that calls f for each signal, until the node stops.
 func (l *lifecycle) onSignal(name string, signal <-chan struct{}, f func()) {
 	l.run(name, func(ctx context.Context) error {
 		for sleep.Until(ctx, signal) {

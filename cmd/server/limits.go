@@ -71,9 +71,9 @@ func (s *Server) narrowestLimit(l net.Listener) access.Limit {
 	return s.limitAt(l, ipOf(l.Addr()), false)
 }
 
-// withAnonymousLimit marks each request with what anonymous clients may do at this listener.
-// At the lookup port it adds the URL of
-// the same request at nsqd's port, to which a refused command can be redirected.
+// withAnonymousLimit marks each request with what anonymous clients may do at this listener. At the
+// lookup port it adds the URL of the same request at nsqd's port, to which a refused command can be
+// redirected.
 func (s *Server) withAnonymousLimit(l net.Listener, api http.Handler) http.Handler {
 	if s.narrowestLimit(l) == access.NoLimit {
 		return api

@@ -91,6 +91,7 @@ func listenAt(network gossip.Network, address string, tcpOnly bool) (net.Listene
 	return net.Listen("unix", address)
 }
 
+// isStaleSocket reports whether path is a Unix socket on which nobody listens.
 func isStaleSocket(path string) bool {
 	conn, dialErr := net.Dial("unix", path)
 	if dialErr == nil {

@@ -29,11 +29,15 @@ func alsoOnLoopback(network gossip.Network, l net.Listener) net.Listener {
 // listenerPair accepts the connections of two listeners, and has the address of the first.
 type listenerPair struct {
 	net.Listener
+
+	// local listens on the same port of 127.0.0.1.
 	local net.Listener
 
+	// accepted hands the results of both listeners to Accept.
 	accepted chan acceptResult
-	closed   chan struct{}
-	closing  sync.Once
+
+	closed  chan struct{}
+	closing sync.Once
 }
 
 type acceptResult struct {

@@ -18,9 +18,19 @@ import (
 const meshFile = "nsqmesh.mesh"
 
 const (
-	defaultSeedTimeout = 3 * time.Second  // after this a node that finds none of its seeds advertises its topics anyway
-	newNodeTimeout     = 15 * time.Second // after this a new node takes publishes, although it does not know the mesh's policies
-	firstSyncTimeout   = 30 * time.Second // limit for the first sync of a node that has links to others
+	// defaultSeedTimeout is how long a node waits for other nodes before it advertises its topics and
+	// delivers anyway. With less it could miss a delete or a pause. With more, a lone node's
+	// consumers wait longer.
+	defaultSeedTimeout = 3 * time.Second
+
+	// newNodeTimeout is how long a new node holds publishes while it does not know the mesh's
+	// policies. With less it would store more messages without them. With more, publishers wait
+	// longer while the mesh is away.
+	newNodeTimeout = 15 * time.Second
+
+	// firstSyncTimeout limits the first sync of a node that has links to others. A large registry
+	// must arrive within it, and nothing is delivered meanwhile.
+	firstSyncTimeout = 30 * time.Second
 )
 
 func (s *Server) hasSeeds() bool { return s.opts.GossipAddress != "" && len(s.opts.GossipSeeds) > 0 }
@@ -84,6 +94,7 @@ func (s *Server) openMesh() error {
 	s.life.onStop("last word", s.announceIfEmpty)
 	s.registry.Connect(s.mesh)
 	s.hasOthers = s.hasSeeds() || len(s.mesh.Names()) > 0 // a member need not have seeds
+	// A node without any past knows no policies, so its publishes wait for those of the mesh.
 	if isEmpty := len(s.mesh.Names()) == 0 && len(s.broker.Topics()) == 0 && s.registry.Counter() == 0; isEmpty && s.hasSeeds() {
 		s.arrived = make(chan struct{})
 		s.markArrived = sync.OnceFunc(func() { close(s.arrived) })

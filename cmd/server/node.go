@@ -180,4 +180,5 @@ func (s *Server) startStatsd() error {
 	return nil
 }
 
+// file returns the path of a file in the data directory.
 func (s *Server) file(name string) string { return filepath.Join(s.opts.DataPath, name) }

@@ -92,6 +92,7 @@ func (s *Server) nsqdOptions() nsqd.Options {
 	return n
 }
 
+// info returns the response of GET /info.
 func (s *Server) info() api.Info {
 	o := s.opts
 	return api.Info{

@@ -14,7 +14,9 @@ import (
 
 // Options configures a node. Start from Defaults; docs/reference/options.md explains each field under the name of its flag.
 type Options struct {
-	nsqd.Options // of messages and clients; the node fills in Version, TLS, Auth and TopologyAware
+	// Options has the settings for messages and clients. The node fills in Version, TLS, Auth and
+	// TopologyAware.
+	nsqd.Options
 
 	Log *slog.Logger // nil discards
 
@@ -41,15 +43,23 @@ type Options struct {
 	DrainTimeout time.Duration
 
 	// Identity
-	NodeID            int64 // used if NodeIDGiven, otherwise the node picks one
-	NodeIDGiven       bool
+
+	// NodeID and NodeIDGiven set the number that is a part of each message id. Without NodeIDGiven,
+	// the node picks one.
+	NodeID      int64
+	NodeIDGiven bool
+
 	NodeName          string
 	DataPath          string
 	BroadcastAddress  string // empty is the host name
 	BroadcastTCPPort  int
 	BroadcastHTTPPort int
-	ExternalAddresses []string // host:port; a lookup that arrives by such a host gets that TCP address
-	Experiments       []string
+
+	// ExternalAddresses are of the form host:port. A lookup that arrives by such a host gets that TCP
+	// address.
+	ExternalAddresses []string
+
+	Experiments []string
 
 	// Listeners; an empty address is off
 	TCPAddress         string
@@ -76,12 +86,16 @@ type Options struct {
 	AdminTLSKey      string
 	AuthFile         string
 	AuthGuardAPI     bool
-	AuthClients      bool // LookupTCPAddress has no login, so turn it off as well
+
+	// AuthClients makes clients log in. LookupTCPAddress has no login, so turn it off as well.
+	AuthClients bool
+
 	AuthClientCAFile string
 	AuthProxyHeader  string
 	AuthProxyFrom    []string
 
-	Policies []policy.Rule // of the config file
+	// Policies are those of the config file.
+	Policies []policy.Rule
 
 	// ReadPolicies returns the present value of Policies. It is called every PolicyReloadInterval. Without an
 	// interval Reload calls it, only to report its error.
@@ -89,8 +103,13 @@ type Options struct {
 	PolicyReloadInterval time.Duration
 
 	// Mesh
-	MeshGiven        bool // an option of the mesh was set, if only to its default; see Exposure
-	Sidecar          bool // the node comes and goes, so it gets no replica, home or vote
+
+	// MeshGiven says that an option of the mesh was set, if only to its default. See Exposure.
+	MeshGiven bool
+
+	// Sidecar marks a node that comes and goes, so that it gets no replica, home or vote.
+	Sidecar bool
+
 	GossipAddress    string
 	GossipAdvertise  string
 	GossipSeeds      []string
@@ -109,7 +128,8 @@ type Options struct {
 	RaftGrace   time.Duration
 	RaftTimeout time.Duration
 
-	ReplicaGrace time.Duration // a replica whose node has been down this long is replaced
+	// ReplicaGrace is how long a node may be down before its replicas are replaced.
+	ReplicaGrace time.Duration
 
 	// Lookup
 	LookupdTCPAddresses     []string // stock nsqlookupds to register with as well
@@ -122,10 +142,16 @@ type Options struct {
 	HTTPClientConnectTimeout time.Duration
 	HTTPClientRequestTimeout time.Duration
 
-	Relay bool // relay waiting messages to ready consumers on other nodes
+	// Relay passes waiting messages to ready consumers on other nodes.
+	Relay bool
 
-	DefaultScope string // of a delete at the nsqd port: mesh or local; empty is mesh
-	NamedNsqd    bool   // the program runs under nsqd's name, so the node advises a DefaultScope once it has peers
+	// DefaultScope says where a delete at the nsqd port applies: "mesh" or "local". Empty means
+	// "mesh".
+	DefaultScope string
+
+	// NamedNsqd says that the program runs under nsqd's name. Without a DefaultScope, the node then
+	// logs a warning once it has peers.
+	NamedNsqd bool
 
 	// Queues
 	MemQueueSize    int64
@@ -143,7 +169,9 @@ type Options struct {
 	TLSClientAuthPolicy string
 	TLSRootCAFile       string
 	TLSRequired         TLSRequired
-	TLSMinVersion       uint16 // as crypto/tls numbers them
+
+	// TLSMinVersion is a constant of crypto/tls, such as tls.VersionTLS12.
+	TLSMinVersion uint16
 
 	// Statsd, metrics and latency
 	StatsdAddress           string

@@ -12,12 +12,18 @@ import (
 
 // policyReloader follows the policies of the config file.
 type policyReloader struct {
+	// read and set read the policies from the file, and put them into force.
 	read func() ([]policy.Rule, error)
 	set  func([]policy.Rule)
-	log  *slog.Logger
 
+	log *slog.Logger
+
+	// inForce and lastRead are the policies that were last applied, and those of the previous poll.
+	// Only poll uses them.
 	inForce, lastRead []policy.Rule
-	failing           atomic.Bool
+
+	// failing is set while the file cannot be read or is invalid. Vitals and metrics show it.
+	failing atomic.Bool
 }
 
 // startPolicyReloads rereads the policies of the config file periodically. Without an interval, the file is only

@@ -17,8 +17,11 @@ import (
 )
 
 const (
-	raftDir      = "raft"            // in the data directory of a candidate
-	catalogCache = "nsqmesh.catalog" // the last catalog, on every node
+	// raftDir holds raft's files, in the data directory of a candidate.
+	raftDir = "raft"
+
+	// catalogCache is the file in which every node keeps the last catalog.
+	catalogCache = "nsqmesh.catalog"
 )
 
 // openRaft opens this node's copy of the catalog. Every node of a mesh has one, even if it can never join the catalog

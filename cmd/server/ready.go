@@ -15,9 +15,14 @@ const probeEvery = time.Second
 
 // readiness tracks whether the node should get clients, for orchestrators and load balancers.
 type readiness struct {
+	// started, joined and stopping are each set for good: when the node serves clients, when
+	// firstSync has let messages flow, and when the stop begins.
 	started, joined, stopping atomic.Bool
-	refused                   atomic.Bool // by the mesh (mesh.go)
-	probe                     diskProbe
+
+	// refused is set while the mesh keeps this node out, because a live node has its name or id.
+	refused atomic.Bool
+
+	probe diskProbe
 }
 
 // notReady returns why the node is not ready, or nothing if it is.
@@ -65,7 +70,10 @@ func ignoreDiskFull(err error) error {
 
 // diskProbe finds out whether a file can be written.
 type diskProbe struct {
-	mu  sync.Mutex
+	mu sync.Mutex
+
+	// at and err are the time and the result of the last test write. mu guards them, and is held
+	// during the write.
 	at  time.Time
 	err error
 }

@@ -17,12 +17,17 @@ import (
 type secrets struct {
 	certificates []tlsFiles
 	users        *access.Users // nil without a users file
-	keyFile      string        // empty without gossip keys, which a running node cannot add
-	mesh         *gossip.Mesh  // nil when gossip is off
-	log          *slog.Logger
 
-	mu       sync.Mutex
-	failures map[string]string // the last error, by option
+	// keyFile is empty if the node started without gossip keys, which a running node cannot add.
+	keyFile string
+
+	mesh *gossip.Mesh // nil when gossip is off
+	log  *slog.Logger
+
+	mu sync.Mutex
+
+	// failures holds the last error of each option whose files cannot be read now. mu guards it.
+	failures map[string]string
 }
 
 func (f *secrets) hasFiles() bool {

@@ -49,60 +49,132 @@ import (
 
 // Server is one node.
 type Server struct {
-	opts    *Options
+	// opts is the node's own copy of its options, which the start completes. Like the other plain
+	// fields, it is written by Run's goroutine, before the parts that read it run.
+	opts *Options
+
 	log     *slog.Logger
 	life    *lifecycle
 	started time.Time
-	host    string
-	network gossip.Network // nil is the operating system's
-	volume  files.System   // the same, for the data directory
-	clock   *message.Clock // the same, for the times of messages
 
-	announced     chan struct{}      // closed once the node accepts clients
-	graceCtx      context.Context    // done when a stop should no longer wait for consumers
-	cancelGrace   context.CancelFunc // cancels hurry
-	quiesced      bool               // a stop has waited for them
-	reload, drain chan struct{}      // pending requests, capacity 1
-	checkConfig   chan struct{}      // the same
+	// host is the machine's host name.
+	host string
 
-	tls             tlsConfigs
-	keys            [][]byte // of gossip, at the start
+	// network, volume and clock replace the operating system's sockets, data directory and clock in
+	// tests. They are nil otherwise.
+	network gossip.Network
+	volume  files.System
+	clock   *message.Clock
+
+	// announced is closed once the node accepts clients. Ready returns it.
+	announced chan struct{}
+
+	// graceCtx and cancelGrace bound the waits of a stop for consumers and other nodes. Hurry cancels
+	// them.
+	graceCtx    context.Context
+	cancelGrace context.CancelFunc
+
+	// quiesced is set once the stop has waited for consumers, so that it does not wait twice.
+	quiesced bool
+
+	// reload, drain and checkConfig each hold at most one pending request of Reload or Drain.
+	reload, drain chan struct{}
+	checkConfig   chan struct{}
+
+	tls tlsConfigs
+
+	// keys are the gossip keys that were read at the start. Reloads do not change them.
+	keys [][]byte
+
 	securityMonitor *securityMonitor
 	listeners       *listeners
-	external        httpapi.ExternalAddresses
+
+	// external is Options.ExternalAddresses in parsed form.
+	external httpapi.ExternalAddresses
+
+	// scopeWarningDue is set while warnAboutScope has yet to log its warning.
 	scopeWarningDue atomic.Bool
-	ready           readiness
-	standalone      bool   // nothing suggests that it is meant to be part of a mesh
-	exposure        string // why anybody can read the messages of a node that checks its clients; empty otherwise
 
-	id           string
+	ready readiness
+
+	// standalone is set if nothing suggests that the node is meant to be part of a mesh.
+	standalone bool
+
+	// exposure says why anybody can read the messages although the node checks its clients. It is
+	// empty otherwise.
+	exposure string
+
+	// id is the node's permanent id in the mesh, which is not the number in Options.NodeID.
+	id string
+
+	// nodeIDOrigin says whether Options.NodeID was given or chosen.
 	nodeIDOrigin registry.NodeIDOrigin
-	disk         *node.Disk
-	broker       *node.Queues
-	registry     *registry.Registry
-	mesh         *gossip.Mesh     // nil when gossip is off
-	ipsAtStart   []netip.Addr     // the host's addresses when the mesh chose one to advertise
-	links        node.Mesh        // mesh as an interface; a true nil without a mesh
-	raft         *raftstore.Store // nil without a mesh
-	catalog      node.Catalog     // raft as an interface; a true nil without a mesh
-	node         *node.Node
-	registrar    *lookupd.Registrar
-	seedTimeout  time.Duration                   // how long to look for seeds at startup
-	hasOthers    bool                            // it has seeds, or remembers other members
-	lastDigest   atomic.Pointer[versionedDigest] // see storedDigest
-	markSynced   func()                          // called after the first sync with the mesh or its timeout, or at a stop
-	lookupsOpen  chan struct{}                   // closed after that sync or timeout, but not by a stop
-	arrived      chan struct{}                   // a new node holds publishes until this is closed; nil on any other
-	markArrived  func()                          // closes arrived
-	tcp          *nsqd.Server
-	drainer      *node.Drainer
 
-	admin               *admin.Admin
-	apisReady           chan struct{}   // closed when the Admin can call both APIs
-	history             *history.Keeper // nil when the admin pages are off
-	memberChanges       atomic.Uint64   // spares the admin a look at members that have not changed
-	users               *access.Users   // nil without a users file
-	gate                *access.Gate
+	disk     *node.Disk
+	broker   *node.Queues
+	registry *registry.Registry
+	mesh     *gossip.Mesh // nil when gossip is off
+
+	// ipsAtStart holds the host's addresses when the mesh chose one to advertise, so that its loss
+	// can be reported.
+	ipsAtStart []netip.Addr
+
+	// links is mesh as an interface. Without a mesh it is nil, rather than a nil pointer in an
+	// interface.
+	links node.Mesh
+
+	raft *raftstore.Store // nil without a mesh
+
+	// catalog is raft as an interface, and is likewise nil without a mesh.
+	catalog node.Catalog
+
+	node *node.Node
+
+	// registrar registers this node's topics with stock nsqlookupds.
+	registrar *lookupd.Registrar
+
+	// seedTimeout is defaultSeedTimeout, except in tests.
+	seedTimeout time.Duration
+
+	// hasOthers is set if the node had seeds or remembered members when it started, and so runs
+	// firstSync.
+	hasOthers bool
+
+	// lastDigest caches the result of storedDigest.
+	lastDigest atomic.Pointer[versionedDigest]
+
+	// markSynced releases the requests that wait for the first sync with the mesh. It is called after
+	// that sync or its timeout, and again at a stop.
+	markSynced func()
+
+	// lookupsOpen is closed after that sync or its timeout. A stop leaves it open, because lookups
+	// might then omit nodes.
+	lookupsOpen chan struct{}
+
+	// arrived and markArrived make a new node hold publishes until it knows its mesh: markArrived
+	// closes arrived. Both are nil on any other node.
+	arrived     chan struct{}
+	markArrived func()
+
+	tcp     *nsqd.Server
+	drainer *node.Drainer
+
+	admin *admin.Admin
+
+	// apisReady is closed once the admin API can call nsqdAPI and lookupdAPI.
+	apisReady chan struct{}
+
+	history *history.Keeper // nil when the admin pages are off
+
+	// memberChanges rises with each change of the members, so that the admin API can skip unchanged
+	// ones.
+	memberChanges atomic.Uint64
+
+	users *access.Users // nil without a users file
+
+	// gate authorizes the requests at all ports.
+	gate *access.Gate
+
 	nsqdAPI, lookupdAPI http.Handler
 
 	policyReloads *policyReloader

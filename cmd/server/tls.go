@@ -13,16 +13,25 @@ import (
 
 // tlsConfigs holds the TLS configurations of a node.
 type tlsConfigs struct {
-	clients *tls.Config // of the TCP protocol and HTTPS; nil is off
-	cluster *tls.Config // links between nodes, both ends; nil is off
-	admin   *tls.Config // of the admin pages; nil is off
+	// clients, cluster and admin serve the TCP protocol and HTTPS, both ends of the links between
+	// nodes, and the admin pages. Each is nil without its certificate.
+	clients *tls.Config
+	cluster *tls.Config
+	admin   *tls.Config
 
-	outgoing *tls.Config           // requests to authorization servers
-	peers    *tls.Config           // requests of the admin pages to other nodes
-	secure   func(*http.Transport) // adds the authorities to those two
+	// outgoing and peers are for requests to authorization servers, and for those of the admin pages
+	// to other nodes.
+	outgoing *tls.Config
+	peers    *tls.Config
 
-	logins *certs.Source // of --auth-client-ca-file; nil is off
-	files  []tlsFiles
+	// secure makes a transport for such requests trust the CAs of --tls-root-ca-file.
+	secure func(*http.Transport)
+
+	// logins holds the CAs of --auth-client-ca-file. It is nil without that option.
+	logins *certs.Source
+
+	// files lists all certificates and CAs that are reloaded while the node runs.
+	files []tlsFiles
 }
 
 // tlsFiles is a source of certificates, with the options that name its files.

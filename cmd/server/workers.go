@@ -25,6 +25,7 @@ func (s *Server) guardWorkers(api http.Handler) http.Handler {
 	})
 }
 
+// socketKey is the key of a request's net.Conn, below TLS, in its context.
 type socketKey struct{}
 
 // hasHungUp reports whether the client of a request has closed its connection. The request's context says so only once

@@ -17,7 +17,10 @@ var errCrashed = errors.New("the test has crashed this node")
 type process struct {
 	files.OS
 
-	mu      sync.RWMutex
+	// mu guards crashed and sockets. Writes to the disk hold it for reading, so that none ends after
+	// crash has returned.
+	mu sync.RWMutex
+
 	crashed bool
 	sockets []io.Closer
 }

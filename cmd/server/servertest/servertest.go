@@ -45,14 +45,19 @@ type T interface {
 
 // Node is a running node.
 type Node struct {
-	server.Addresses // where it listens
+	// Addresses says where the node listens.
+	server.Addresses
 
-	t        T
-	options  server.Options
-	log      locked.Buffer
+	t       T
+	options server.Options
+	log     locked.Buffer
+
+	// meshSize is the number of nodes that were started together. It limits the replicas in Apply.
 	meshSize int
-	process  *process
-	stop     func()
+
+	// process and stop belong to the current run. Restart replaces them.
+	process *process
+	stop    func()
 }
 
 // Start starts a node and returns when it serves clients. Each function in change may alter its options first.
