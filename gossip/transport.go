@@ -40,6 +40,9 @@ type transport struct {
 	open map[*memberlistConn]struct{}
 }
 
+// memberlist finds this by type assertion. Without it, nothing would be sent in an envelope.
+var _ memberlist.NodeAwareTransport = (*transport)(nil)
+
 // listenGossip binds UDP and TCP to the same port. With port 0 the kernel chooses one for TCP, which may be taken for UDP.
 func listenGossip(n *node) (*transport, error) {
 	var lastErr error

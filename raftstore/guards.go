@@ -245,6 +245,9 @@ type guardedMachine struct {
 	disk *guardedDisk
 }
 
+// Raft finds this by type assertion.
+var _ raft.ConfigurationStore = guardedMachine{}
+
 // Apply applies an entry unless this member has failed. An error of the machine makes it fail.
 func (m guardedMachine) Apply(l *raft.Log) any {
 	if m.disk.failure() != nil {

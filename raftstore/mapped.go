@@ -30,6 +30,9 @@ type mappedStore struct {
 	unreadable atomic.Bool
 }
 
+// memoryFault is the value with which the runtime panics after debug.SetPanicOnFault.
+type memoryFault interface{ Addr() uintptr }
+
 // guard runs a call into bbolt, and turns a memory fault into errUnreadable.
 func (s *mappedStore) guard(call func() error) (err error) {
 	s.mu.Lock()
@@ -40,7 +43,7 @@ func (s *mappedStore) guard(call func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		p := recover()
-		if _, isFault := p.(interface{ Addr() uintptr }); isFault {
+		if _, isFault := p.(memoryFault); isFault {
 			s.unreadable.Store(true)
 			err = errUnreadable
 		} else if p != nil {

@@ -60,6 +60,12 @@ type transport struct {
 	peers map[raft.ServerID]progress
 }
 
+// Raft finds these by type assertion.
+var (
+	_ raft.WithPreVote = (*transport)(nil)
+	_ raft.WithClose   = (*transport)(nil)
+)
+
 func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, peers: map[raft.ServerID]progress{},
