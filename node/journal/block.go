@@ -95,8 +95,8 @@ func uvarintAt(b []byte, at int) (v uint64, end int) {
 	return v, at
 }
 
-// spot is a message with its place in a block.
-type spot struct {
+// blockPosition is a message with its place in a block.
+type blockPosition struct {
 	pending
 	previous   pending
 	index      int
@@ -104,12 +104,12 @@ type spot struct {
 }
 
 // seek finds the first message from a sequence number on, which must not exceed b.last.
-func (b *block) seek(number uint64) spot {
+func (b *block) seek(number uint64) blockPosition {
 	var previous pending
 	for index, begin := 0, 0; ; index++ {
 		p, end := previous.decodeNext(b.bytes, begin)
 		if p.number >= number {
-			return spot{p, previous, index, begin, end}
+			return blockPosition{p, previous, index, begin, end}
 		}
 		previous, begin = p, end
 	}
@@ -117,7 +117,7 @@ func (b *block) seek(number uint64) spot {
 
 // without returns a copy of the block that lacks a message, without encoding the others again. It returns nil if the
 // block's bounds depend on that message.
-func (b *block) without(s spot) *block {
+func (b *block) without(s blockPosition) *block {
 	boundsDue := b.earliest != b.latest && (s.due == b.earliest || s.due == b.latest)
 	if s.number == b.first || s.number == b.last || boundsDue {
 		return nil

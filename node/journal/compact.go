@@ -13,16 +13,16 @@ import (
 
 const (
 	bytesPerSmallRun = 2 << 10 // a journal may have one small run for so many bytes of a file before they are joined
-	runsPerJoin      = 8       // small runs that are worth joining, at least
+	minRunsToMerge   = 8       // small runs that are worth joining, at least
 )
 
 // compactionBudget returns how much may be copied in one step without crowding the disk.
-func (k *keeper) compactionBudget() int64 { return k.o.space().Free() / 3 }
+func (k *maintainer) compactionBudget() int64 { return k.o.space().Free() / 3 }
 
 // compactFiles copies the needed messages out of mostly unused files, so that the files can be removed. It copies about
 // two files' worth at most, within a budget of free space, and reports whether files are left. The first file may
 // exceed the budget, because it frees at least twice what it takes.
-func (k *keeper) compactFiles(ctx context.Context, sparse []sparseFile) (more bool, err error) {
+func (k *maintainer) compactFiles(ctx context.Context, sparse []sparseFile) (more bool, err error) {
 	budget := k.compactionBudget()
 	// The first copy may use all free space and the spare file, less a margin for the records of FINs and snapshots.
 	firstBudget := k.o.space().Free() + k.spare.bytes() - k.recordBytes()/2
@@ -45,7 +45,7 @@ func (k *keeper) compactFiles(ctx context.Context, sparse []sparseFile) (more bo
 
 // mergeSmallRuns merges adjacent small runs, which publishes of single messages leave behind. It skips a leading run that is larger
 // than the rest of its group, or that run would be copied again whenever a few more follow.
-func (k *keeper) mergeSmallRuns(ctx context.Context) error {
+func (k *maintainer) mergeSmallRuns(ctx context.Context) error {
 	space := k.compactionBudget()
 	err := k.rewriteRuns(ctx, k.files.NewDenseReader(), func(runs []*run) (groups [][]*run) {
 		for _, group := range neighbours(runs, func(r *run) bool { return r.length < smallRun }) {
@@ -56,14 +56,14 @@ func (k *keeper) mergeSmallRuns(ctx context.Context) error {
 			for ; len(group) > 0 && 2*group[0].length > groupBytes; group = group[1:] {
 				groupBytes -= group[0].length
 			}
-			if len(group) >= runsPerJoin && int64(groupBytes) <= space {
+			if len(group) >= minRunsToMerge && int64(groupBytes) <= space {
 				space -= int64(groupBytes)
 				groups = append(groups, group)
 			}
 		}
 		return groups
 	})
-	k.smallLeft = k.sweep().small // the runs that are still small must not trigger another merge
+	k.unmergedRuns = k.sweep().small // the runs that are still small must not trigger another merge
 	return err
 }
 
@@ -84,7 +84,7 @@ func neighbours(runs []*run, wanted func(*run) bool) (groups [][]*run) {
 
 // compaction holds the runs of one topic that were rewritten, and the new ones that replace them after the next sync.
 type compaction struct {
-	*keeper
+	*maintainer
 	runTable *runTable
 	next     *runBuilder
 	gone     map[*run]bool
@@ -93,7 +93,7 @@ type compaction struct {
 
 // rewriteRuns replaces groups of runs by new ones in a data file, which have only the needed messages. pick chooses them for each topic,
 // before anything is read. It closes the reader.
-func (k *keeper) rewriteRuns(ctx context.Context, files *wal.Reader, pick func([]*run) [][]*run) error {
+func (k *maintainer) rewriteRuns(ctx context.Context, files *wal.Reader, pick func([]*run) [][]*run) error {
 	defer files.Close()
 	k.mu.Lock()
 	topics := slices.Collect(maps.Values(k.state.topics))
@@ -112,7 +112,7 @@ func (k *keeper) rewriteRuns(ctx context.Context, files *wal.Reader, pick func([
 		k.mu.Lock()
 		t = t.clone()
 		k.mu.Unlock()
-		c, n := &compaction{keeper: k, runTable: t.runTable, next: &next, gone: map[*run]bool{}}, t.need()
+		c, n := &compaction{maintainer: k, runTable: t.runTable, next: &next, gone: map[*run]bool{}}, t.need()
 		for _, group := range groups {
 			if err := c.copyGroup(ctx, files, group, n); err != nil {
 				return wrap("copy messages", err)
@@ -130,7 +130,7 @@ func (k *keeper) rewriteRuns(ctx context.Context, files *wal.Reader, pick func([
 }
 
 // copyGroup rewrites the needed messages of adjacent runs. A run that cannot be read stays where it is.
-func (c *compaction) copyGroup(ctx context.Context, files *wal.Reader, group []*run, n *need) (err error) {
+func (c *compaction) copyGroup(ctx context.Context, files *wal.Reader, group []*run, n *neededSet) (err error) {
 	buffer := readBuffers.Get().(*[2 * runBytes]byte)
 	defer readBuffers.Put(buffer)
 	for _, r := range group {
@@ -177,7 +177,7 @@ func (c *compaction) flush() error {
 }
 
 // writeRun appends a run to a data file, and sets its position. Nothing may refer to it before syncData has succeeded.
-func (k *keeper) writeRun(r *run, bytes []byte) (err error) {
+func (k *maintainer) writeRun(r *run, bytes []byte) (err error) {
 	if k.out != nil && k.out.Full() {
 		err = k.syncData()
 		k.closeData()
@@ -194,7 +194,7 @@ func (k *keeper) writeRun(r *run, bytes []byte) (err error) {
 	return err
 }
 
-func (k *keeper) syncData() (err error) {
+func (k *maintainer) syncData() (err error) {
 	if k.out == nil {
 		return nil
 	}
@@ -204,7 +204,7 @@ func (k *keeper) syncData() (err error) {
 	return err
 }
 
-func (k *keeper) closeData() {
+func (k *maintainer) closeData() {
 	if k.out != nil {
 		_ = k.out.Close() // nothing refers to bytes that were not synced
 	}

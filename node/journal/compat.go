@@ -19,8 +19,8 @@ import (
 //
 // Deprecated: members fetch the messages that they lack.
 func (r *Replica) Whole(index uint64) (size int64, whole io.ReadCloser, err error) {
-	r.keeper.work.Lock()
-	defer r.keeper.work.Unlock()
+	r.maintainer.work.Lock()
+	defer r.maintainer.work.Unlock()
 	all := r.files.Snapshots()
 	i := slices.IndexFunc(all, func(snap wal.Snapshot) bool { return snap.Index == index })
 	if i < 0 {
@@ -40,7 +40,7 @@ func (r *Replica) Whole(index uint64) (size int64, whole io.ReadCloser, err erro
 		return 0, nil, err
 	}
 	head, hold := s.legacyHead(runs), &Hold{replica: r}
-	r.keeper.held.Store(hold, s.files)
+	r.maintainer.held.Store(hold, s.files)
 	from, to := io.Pipe()
 	go func() {
 		defer hold.Release()

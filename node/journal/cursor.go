@@ -52,22 +52,22 @@ type Cursor struct {
 	channel string
 	deliver func([]message.Message)
 
-	demand     atomic.Int64 // messages that deliver may still be given
-	underWay   atomic.Int64 // messages that were read for deliver and have not arrived yet
-	notDue     atomic.Int64 // the deferred ones among them
-	pulling    atomic.Bool
-	halted     atomic.Bool
-	hasRevoked atomic.Bool
-	delivering sleep.Mutex // held while messages are on their way to deliver; above Topic.mu
+	demand            atomic.Int64 // messages that deliver may still be given
+	inTransit         atomic.Int64 // messages that were read for deliver and have not arrived yet
+	deferredInTransit atomic.Int64 // the deferred ones among them
+	pulling           atomic.Bool
+	halted            atomic.Bool
+	hasRevoked        atomic.Bool
+	delivering        sleep.Mutex // held while messages are on their way to deliver; above Topic.mu
 
 	// The rest is guarded by Topic.mu.
-	next      uint64 // number of the first message that was never delivered
-	received  uint64
-	created   uint64 // stamp
-	ended     bool
-	ordered   bool // see SetOrdered
-	frontTime frontTime
-	arriving  int64 // when the first message under way was published
+	next          uint64 // number of the first message that was never delivered
+	received      uint64
+	created       uint64 // stamp
+	ended         bool
+	ordered       bool // see SetOrdered
+	frontTime     frontTime
+	inTransitTime int64 // when the first message under way was published
 
 	// Each unfinished message is in one of these. The last four are delivered in this order.
 	lent      loans      // the channel has them
@@ -87,7 +87,7 @@ type Cursor struct {
 	changesProposed uint64   // how many changes were proposed before; with it, a change's serial number gives its index
 	proposedNext    uint64   // the value of next that was proposed last
 	dirty           bool     // listed in Journal.dirty
-	freesLoans      bool     // the timer of freeLoansSoon is set
+	freeScheduled   bool     // the timer of freeLoansSoon is set
 }
 
 // OpenCursor returns a channel's cursor, which calls deliver on another goroutine with as many messages as Want allows,
@@ -107,7 +107,7 @@ func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]messag
 	c.deliver, c.received = deliver, 0
 	c.demand.Store(0)
 	c.halted.Store(false)
-	c.setAlarm()
+	c.setDueTimer()
 	return c, isNew
 }
 
@@ -136,7 +136,7 @@ func (c *Cursor) remove() {
 func (c *Cursor) Depth() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	return c.depth() + c.underWay.Load()
+	return c.depth() + c.inTransit.Load()
 }
 
 // depth counts the unread messages and those that are queued for redelivery. Topic.mu is held.
@@ -162,8 +162,8 @@ func (c *Cursor) Count() Counts {
 	if c.ended {
 		return Counts{Received: c.received}
 	}
-	unparkedDeferred := t.runTable.countDeferred(t.clock(), &t.header, c.next, t.released+1) + c.deferredAhead() + c.notDue.Load()
-	unparked := c.depth() + int64(c.aside.count) + c.underWay.Load()
+	unparkedDeferred := t.runTable.countDeferred(t.clock(), &t.header, c.next, t.released+1) + c.deferredAhead() + c.deferredInTransit.Load()
+	unparked := c.depth() + int64(c.aside.count) + c.inTransit.Load()
 	return Counts{Waiting: max(unparked-unparkedDeferred, 0), Deferred: unparkedDeferred + int64(c.parked.count), Received: c.received}
 }
 
@@ -430,14 +430,14 @@ func (c *Cursor) takeChanges() []change {
 // Topic.mu is held.
 func (c *Cursor) freeLoansSoon() {
 	const small, moment = 16, 100 * time.Millisecond // a busy channel then makes few new tables
-	if c.freesLoans || c.lent.count > 0 || len(c.lent.slots) <= small {
+	if c.freeScheduled || c.lent.count > 0 || len(c.lent.slots) <= small {
 		return
 	}
-	c.freesLoans = true
+	c.freeScheduled = true
 	time.AfterFunc(moment, func() {
 		c.topic.mu.Lock()
 		defer c.topic.mu.Unlock()
-		if c.freesLoans = false; c.lent.count == 0 {
+		if c.freeScheduled = false; c.lent.count == 0 {
 			c.lent = loans{}
 		}
 	})

@@ -26,8 +26,8 @@ func (c *Cursor) Want(n int) {
 
 // Arrived is called from within deliver, once the channel counts the batch itself. Until then Depth includes it.
 func (c *Cursor) Arrived() {
-	c.underWay.Store(0)
-	c.notDue.Store(0)
+	c.inTransit.Store(0)
+	c.deferredInTransit.Store(0)
 }
 
 // InDoubt reports whether another node may lead the journal by now, and may have delivered the cursor's messages.
@@ -288,11 +288,11 @@ func (r *reading) lend(m message.Message, l loan) {
 		return
 	}
 	if len(r.batch) == 1 {
-		r.arriving = m.Timestamp // for the age of the oldest message
+		r.inTransitTime = m.Timestamp // for the age of the oldest message
 	}
-	r.underWay.Add(1)
+	r.inTransit.Add(1)
 	if m.Due != 0 && m.Due > r.topic.clock().Now() {
-		r.notDue.Add(1)
+		r.deferredInTransit.Add(1)
 	}
 }
 

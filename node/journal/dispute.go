@@ -57,7 +57,7 @@ func (s *state) applyOverruled(index uint64, entry []byte, how applyContext) {
 			t = s.add(r.topic)
 			how.appeared(r.topic, "")
 		}
-		t.swept = false // the keeper must look again for messages to free
+		t.swept = false // the maintainer must look again for messages to free
 		t.applyPublish(r, how)
 		return nil
 	})

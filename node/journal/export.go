@@ -26,7 +26,7 @@ func (t *Topic) Seal(on bool) {
 // Export reads a topic for a copy. One goroutine uses it.
 type Export struct {
 	topic  *Topic
-	needed need // at the beginning; later on no earlier message is needed again
+	needed neededSet // at the beginning; later on no earlier message is needed again
 	next   uint64
 	copied []copiedSpan
 	count  uint64
@@ -42,7 +42,7 @@ type copiedSpan struct {
 func (t *Topic) Export() *Export {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return &Export{topic: t, next: 1, needed: need{header: t.header, from: t.oldest(), delivered: t.delivered()}}
+	return &Export{topic: t, next: 1, needed: neededSet{header: t.header, from: t.oldest(), delivered: t.delivered()}}
 }
 
 // Remaining returns about how many messages have yet to be read.

@@ -157,7 +157,7 @@ func (r *run) within(files *wal.Reader, from, to uint64) (*run, []byte, error) {
 }
 
 // receive stores the runs that another member sends for w, and calls got with each. A run damaged there has no file.
-func (k *keeper) receive(answer io.Reader, w wantedRange, got func(*run) error) error {
+func (k *maintainer) receive(answer io.Reader, w wantedRange, got func(*run) error) error {
 	for {
 		b, err := readBlock(answer)
 		if err != nil {
@@ -196,7 +196,7 @@ func (r *Replica) Adopt(index uint64, offered io.Reader, fetch func(request []by
 	if err != nil {
 		return fmt.Errorf("read the leader's snapshot: %w", err)
 	}
-	k := &r.keeper
+	k := &r.maintainer
 	k.work.Lock()
 	defer k.work.Unlock()
 	defer sleep.Signal(r.wake)
@@ -229,7 +229,7 @@ func readOffered(offered io.Reader, index uint64) (s *state, err error) {
 
 // reuse points s, a snapshot from the leader, at the messages that are already on this disk, also from an interrupted
 // fetch. It returns a request for the missing ones.
-func (k *keeper) reuse(s *state) request {
+func (k *maintainer) reuse(s *state) request {
 	q, own := request{index: s.index}, k.currentState()
 	for _, name := range s.names() {
 		t := s.topics[name]
@@ -291,7 +291,7 @@ func appendMissing(wants []wantedRange, topic string, offered, have []*run) []wa
 
 // fetchInto stores the runs (batches of messages) that another replica sends in answer to q, and adds them to s. It
 // saves its progress after each file's worth and at the end, even after an error, so that a retry can resume.
-func (k *keeper) fetchInto(s *state, q request, answer io.Reader) (err error) {
+func (k *maintainer) fetchInto(s *state, q request, answer io.Reader) (err error) {
 	fresh, unstagedBytes := map[*runTable][]*run{}, int64(0)
 	for i := 0; i < len(q.wants) && err == nil; i++ {
 		table := s.topics[q.wants[i].topic].runTable
@@ -301,17 +301,17 @@ func (k *keeper) fetchInto(s *state, q request, answer io.Reader) (err error) {
 				return nil
 			}
 			unstagedBytes = 0
-			return k.stage(s, fresh)
+			return k.saveFetched(s, fresh)
 		})
 	}
 	if err != nil && k.out == nil { // this disk has failed, and the last runs are not on it
 		return err
 	}
-	return errors.Join(err, k.stage(s, fresh))
+	return errors.Join(err, k.saveFetched(s, fresh))
 }
 
-// stage syncs the fetched runs, adds them to s, and saves the list of its runs, so that a fetch survives a restart.
-func (k *keeper) stage(s *state, fresh map[*runTable][]*run) error {
+// saveFetched syncs the fetched runs, adds them to s, and saves the list of its runs, so that a fetch survives a restart.
+func (k *maintainer) saveFetched(s *state, fresh map[*runTable][]*run) error {
 	if err := k.syncData(); err != nil {
 		return err
 	}
@@ -332,7 +332,7 @@ func (k *keeper) stage(s *state, fresh map[*runTable][]*run) error {
 
 // loadStaged reads which messages an earlier process has fetched for a snapshot that it never installed, so that they
 // are not fetched again. It leaves out those whose files are gone.
-func (k *keeper) loadStaged() error {
+func (k *maintainer) loadStaged() error {
 	s, err := readOffered(bytes.NewReader(k.files.Note()), 0)
 	if err != nil {
 		return nil //nolint:nilerr // without a note all is fetched again

@@ -32,7 +32,7 @@ func (j *Journal) Hold() *Hold {
 	h := &Hold{replica: r, topics: map[Name]*HeldTopic{}}
 	r.mu.Lock()
 	s := r.state.clone()
-	r.keeper.held.Store(h, sync.OnceValue(s.files))
+	r.maintainer.held.Store(h, sync.OnceValue(s.files))
 	r.mu.Unlock()
 	if j.leaseExpired() { // the lease may have run out during the flush
 		h.Release()
@@ -51,12 +51,12 @@ func (h *Hold) Topics() map[Name]*HeldTopic { return h.topics }
 
 // Release frees the files that only the hold has needed.
 func (h *Hold) Release() {
-	h.replica.keeper.held.Delete(h)
+	h.replica.maintainer.held.Delete(h)
 	sleep.Signal(h.replica.wake)
 }
 
 // heldFiles returns the files that backups have pinned. It returns none on a full disk, where publishers come first.
-func (k *keeper) heldFiles() fileSet {
+func (k *maintainer) heldFiles() fileSet {
 	all := fileSet{}
 	for _, files := range k.held.Range {
 		if !k.isShortOfSpace() {

@@ -55,7 +55,7 @@ func Mend(o Options, save func(files *wal.Store, write func(io.Writer) error) er
 
 // Verify reads all that a start would not: the older snapshot, and the messages that are only retained. Stats counts the damage.
 func (j *Journal) Verify() {
-	j.replica.keeper.sweep() // so that messages that are no longer needed are not checked
+	j.replica.maintainer.sweep() // so that messages that are no longer needed are not checked
 	j.replica.checkAll(func(int) (proceed bool) { return true })
 }
 

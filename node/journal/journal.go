@@ -12,7 +12,7 @@
 //	index.go                         reads a few messages of a run without the others
 //	pending.go, block.go             sets of unfinished messages, a few bytes for each
 //	snapshot.go, migrate.go          the state on disk, without bodies; and in formats 1 and 2
-//	keeper.go, compact.go            frees space, and compacts files of which little is still needed
+//	maintainer.go, compact.go        frees space, and compacts files of which little is still needed
 //	space.go, spare.go               what it asks of the disk, and the file that lets it write on a full one
 //	fetch.go, repair.go              gets messages from other members, for a new replica or after damage
 //
@@ -26,7 +26,7 @@
 //	cursor.go, deliver.go, park.go   a channel's messages; those that are deferred for long wait without their bodies
 //	revoke.go, revoke_cursor.go      a publish finishes the messages that it replaces
 //
-// The lock order is: Cursor.delivering, locks of queues, Journal.mu, Topic.mu, Journal.dirtyMu; and keeper.work, Replica.mu, runTable.mu.
+// The lock order is: Cursor.delivering, locks of queues, Journal.mu, Topic.mu, Journal.dirtyMu; and maintainer.work, Replica.mu, runTable.mu.
 // Only delivering and work are held while a disk is read.
 //
 // This package is a part of the program and may change.
@@ -74,7 +74,7 @@ type Options struct {
 	// MemoryLimit is that of the whole node, in bytes, and makes the journal's cache smaller. 0 is no limit.
 	MemoryLimit int64
 
-	// Space is the keeper of the disk. With one, the journal also has a spare file.
+	// Space manages the free space of the disk. With one, the journal also has a spare file.
 	Space Space
 
 	// Without Space, Room reports whether the disk has room for more messages, and Shortage returns the bytes for which retained messages

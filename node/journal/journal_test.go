@@ -62,7 +62,7 @@ func must(t testing.TB, err error) {
 // saveSnapshot saves a snapshot, and removes the log before the previous one.
 func saveSnapshot(t testing.TB, r *Replica) {
 	t.Helper()
-	k := &r.keeper
+	k := &r.maintainer
 	k.work.Lock()
 	defer k.work.Unlock()
 	if saved, err := k.save(k.sweep(), 0); !saved || err != nil {
@@ -279,7 +279,7 @@ func TestBacklogIsReadFromDisk(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	j.replica.keeper.sweep()
+	j.replica.maintainer.sweep()
 	if n := len(topic.runTable.all()); n > 0 {
 		t.Errorf("got %d runs after all messages were finished, want 0", n)
 	}
@@ -449,7 +449,7 @@ func runWithCrashes(t *testing.T, seed uint64, j *Journal, takeOver func(*Journa
 			c.mu.Unlock()
 			clear(models[name].waiting)
 		case r < 91:
-			time.Sleep(time.Duration(rnd.IntN(8000)) * time.Millisecond) // for the keeper
+			time.Sleep(time.Duration(rnd.IntN(8000)) * time.Millisecond) // for the maintainer
 		case r < 95:
 			if err := j.Flush(); err != nil {
 				t.Fatal(err)

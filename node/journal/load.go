@@ -25,8 +25,8 @@ var ErrWaiting = errors.New("messages wait in the topic")
 // changeBytes is the most that a change takes in a record.
 const changeBytes = 24
 
-// load holds what an entry does beside publishing the messages with sequence numbers in [first, end).
-type load struct {
+// restorePlan holds what an entry does beside publishing the messages with sequence numbers in [first, end).
+type restorePlan struct {
 	topic      *Topic
 	first, end uint64
 	jumps      []jump
@@ -50,8 +50,8 @@ func (t *Topic) Load(batch []message.Message, owed func(channel string) []Owed) 
 	if t.Waiting() > 0 { // releasing the batch to the channels would release these earlier messages too
 		return ErrWaiting
 	}
-	l, listed := t.planLoad(batch, owed)
-	const roomForCursors = partBytes / 2 // so that even a message of MaxBatch bytes fits
+	l, listed := t.planRestore(batch, owed)
+	const roomForCursors = chunkBytes / 2 // so that even a message of MaxBatch bytes fits
 	if size+listed*changeBytes > MaxBatch+roomForCursors {
 		return fmt.Errorf("%w: the channels need %d separate entries for the batch", ErrTooLarge, listed)
 	}
@@ -62,18 +62,18 @@ func (t *Topic) Load(batch []message.Message, owed func(channel string) []Owed) 
 	}
 	return t.journal.submit(func(e *entry) {
 		e.batches = append(e.batches, published{topic: t, batch: batch})
-		e.loads = append(e.loads, l)
+		e.restores = append(e.restores, l)
 		e.bytes += size + listed*changeBytes
 	})
 }
 
-// planLoad works out where each cursor must stand after a restored batch, so that its channel gets only the messages
+// planRestore works out where each cursor must stand after a restored batch, so that its channel gets only the messages
 // that owed names. listed counts the owed messages behind the new positions, which the entry must list one by one.
-func (t *Topic) planLoad(batch []message.Message, owed func(channel string) []Owed) (l *load, listed int) {
+func (t *Topic) planRestore(batch []message.Message, owed func(channel string) []Owed) (l *restorePlan, listed int) {
 	t.mu.Lock()
 	first, cursors := t.last+1, maps.Clone(t.cursors)
 	t.mu.Unlock()
-	l = &load{topic: t, first: first, end: first + uint64(len(batch))}
+	l = &restorePlan{topic: t, first: first, end: first + uint64(len(batch))}
 	for _, channel := range slices.Sorted(maps.Keys(cursors)) {
 		earlier, firstUnread := cutUnread(batch, owed(channel))
 		if firstUnread == 0 { // the channel needs the whole batch, so its cursor stays
@@ -104,7 +104,7 @@ func cutUnread(batch []message.Message, owed []Owed) (earlier []Owed, unread int
 
 // append encodes the records that go with a restored batch: they release it to the channels, even in a paused topic,
 // and move the cursors. Journal.mu is held.
-func (l *load) append(b []byte) []byte {
+func (l *restorePlan) append(b []byte) []byte {
 	t := l.topic
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,7 +122,7 @@ func (l *load) append(b []byte) []byte {
 
 // apply moves each cursor past the restored messages that its channel does not need. It runs once the batch is stored,
 // before any cursor can read it. The locks of lockToPropose are held.
-func (l *load) apply() {
+func (l *restorePlan) apply() {
 	if t := l.topic; !t.open {
 		t.releaseThrough(l.end - 1) // append may have done so, but the topic may have been paused since
 	}
@@ -158,9 +158,9 @@ func (c *Cursor) keepUnfinished(list []pending) {
 	c.park(later)
 }
 
-// loadOf returns the cursor moves that the entry makes to restore a batch of a backup into t, or nil.
-func (e *entry) loadOf(t *Topic) *load {
-	for _, l := range e.loads {
+// restoreOf returns the cursor moves that the entry makes to restore a batch of a backup into t, or nil.
+func (e *entry) restoreOf(t *Topic) *restorePlan {
+	for _, l := range e.restores {
 		if l.topic == t {
 			return l
 		}

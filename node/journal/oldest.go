@@ -17,8 +17,8 @@ func (c *Cursor) OldestTime() int64 {
 		return c.topic.publishTime(first[0], &c.frontTime)
 	}
 	// Messages on their way to the channel still count, or it might deliver a newer one from another store first.
-	if c.underWay.Load() > 0 {
-		return c.arriving
+	if c.inTransit.Load() > 0 {
+		return c.inTransitTime
 	}
 	p, where := c.peek(false)
 	if where == nowhere {

@@ -10,15 +10,15 @@ import (
 const parkAfter = time.Minute
 
 const (
-	alarmGrain = 5 * time.Millisecond // shortest time between two alarms
-	clockCheck = 10 * time.Second     // longest, because the wall clock may be set
+	minTimerDelay = 5 * time.Millisecond // shortest time between two alarms
+	maxTimerDelay = 10 * time.Second     // longest, because the wall clock may be set
 )
 
 // parking holds the messages of a cursor that are not due yet. Topic.mu guards it.
 type parking struct {
 	parked   pendingSet
 	earliest int64 // no due time in parked is before this
-	alarm    *time.Timer
+	dueTimer *time.Timer
 }
 
 // parkingDelay returns the delay from which the topic's messages are parked.
@@ -38,7 +38,7 @@ func (c *Cursor) park(list []pending) {
 	sooner := c.parked.count == 0 || earliest < c.earliest
 	if c.parked.add(list); sooner {
 		c.earliest = earliest
-		c.setAlarm()
+		c.setDueTimer()
 	}
 }
 
@@ -76,21 +76,21 @@ func (c *Cursor) keepDeferred(before uint64) []pending {
 	return kept
 }
 
-// setAlarm sets the timer that makes parked messages deliverable when they are due. Topic.mu is held.
-func (c *Cursor) setAlarm() {
+// setDueTimer sets the timer that makes parked messages deliverable when they are due. Topic.mu is held.
+func (c *Cursor) setDueTimer() {
 	if c.parked.count == 0 || c.ended || c.topic.journal.hasEnded() {
 		return
 	}
-	wait := min(time.Duration(c.earliest-c.topic.clock().Now()), clockCheck) // the wall clock may be set meanwhile
-	wait = max(wait, alarmGrain, pauseAfterScan(&c.parked))                  // each alarm costs a scan
-	if c.alarm != nil {
-		c.alarm.Reset(wait)
+	wait := min(time.Duration(c.earliest-c.topic.clock().Now()), maxTimerDelay) // the wall clock may be set meanwhile
+	wait = max(wait, minTimerDelay, pauseAfterScan(&c.parked))                  // each firing costs a scan
+	if c.dueTimer != nil {
+		c.dueTimer.Reset(wait)
 		return
 	}
-	c.alarm = time.AfterFunc(wait, func() {
+	c.dueTimer = time.AfterFunc(wait, func() {
 		c.topic.mu.Lock()
 		anyDue := c.unparkDue()
-		c.setAlarm()
+		c.setDueTimer()
 		c.topic.mu.Unlock()
 		if anyDue {
 			c.announce()

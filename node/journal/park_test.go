@@ -40,7 +40,7 @@ func TestParkedMessagesComeOnTime(t *testing.T) {
 			if time.Sleep(time.Until(time.Unix(0, want.Due)) - time.Millisecond); c.count() != had {
 				t.Fatalf("%q came early", want.Body)
 			}
-			if time.Sleep(2 * alarmGrain); c.count() != had+1 || c.got[want.ID] != want {
+			if time.Sleep(2 * minTimerDelay); c.count() != had+1 || c.got[want.ID] != want {
 				t.Fatalf("got %+v, want %+v", c.got[want.ID], want)
 			}
 			c.finish(want.Body)

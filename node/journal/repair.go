@@ -14,7 +14,7 @@ import (
 )
 
 // A run that cannot be read is fetched from another member. Its messages are given up only if its bytes are certainly wrong and every other
-// member has said that it has none. A failed read proves nothing until the files call its sector bad, so the keeper repeats it.
+// member has said that it has none. A failed read proves nothing until the files call its sector bad, so the maintainer repeats it.
 
 const (
 	repairRetry     = time.Second
@@ -91,10 +91,10 @@ func (r *Replica) reportLost(topic string, messages int, err error) {
 }
 
 // repair reads the given runs again, and fetches from other members those that still fail.
-func (k *keeper) repair(ctx context.Context, all []topicRun) {
+func (k *maintainer) repair(ctx context.Context, all []topicRun) {
 	maps.DeleteFunc(k.repairPoints, func(_ *runTable, m repairPoint) bool { return time.Since(m.at) > repairPointLife })
 	k.repairing.Store(len(all) > 0)
-	if len(all) == 0 || time.Now().Before(k.repairAt) {
+	if len(all) == 0 || time.Now().Before(k.nextRepairAt) {
 		return
 	}
 	reader := k.files.NewReader()
@@ -111,7 +111,7 @@ func (k *keeper) repair(ctx context.Context, all []topicRun) {
 		}
 		if !k.replicated {
 			k.handleReadError(failed, readErr)
-			k.repairAt = time.Now().Add(repairRetry)
+			k.nextRepairAt = time.Now().Add(repairRetry)
 			continue
 		}
 		switch replaced, err := k.replaceRun(failed, unreachable); {
@@ -125,7 +125,7 @@ func (k *keeper) repair(ctx context.Context, all []topicRun) {
 			failed.health.Store(unrecoverable)
 			k.reportLost(failed.runTable.topic, failed.count, readErr)
 		default:
-			k.repairAt = time.Now().Add(repairRetry)
+			k.nextRepairAt = time.Now().Add(repairRetry)
 			if repeated, ok := k.logLimit.Allow("repair"); ok {
 				k.o.Log.Warn("failed to fetch journal messages from another node, retrying", "topic", failed.runTable.topic, "err", err, "repeated", repeated)
 			}
@@ -144,7 +144,7 @@ type repairPoint struct {
 
 // indexFor returns the log index at which to ask other members for a run. It stays the same from one request to the next:
 // under traffic the others never have the newest entry, but soon have any earlier one.
-func (k *keeper) indexFor(failed topicRun) uint64 {
+func (k *maintainer) indexFor(failed topicRun) uint64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if seeded.Sometimes(seeded.RepairAtRest, 1) {
@@ -158,7 +158,7 @@ func (k *keeper) indexFor(failed topicRun) uint64 {
 
 // replaceRun fetches a run from the first member that has it intact. After an error a retry may still succeed. It
 // skips the members that have an error in unreachable, and adds those that fail now.
-func (k *keeper) replaceRun(broken topicRun, unreachable map[string]error) (replaced bool, failed error) {
+func (k *maintainer) replaceRun(broken topicRun, unreachable map[string]error) (replaced bool, failed error) {
 	q := request{index: k.indexFor(broken), wants: []wantedRange{{broken.runTable.topic, broken.first, broken.end}}}
 	if !k.isCurrent(broken.runTable) {
 		return false, errNoAnswer // without an error, the caller could report the messages as lost
@@ -182,7 +182,7 @@ func (k *keeper) replaceRun(broken topicRun, unreachable map[string]error) (repl
 }
 
 // fetchFrom stores what a member has for a request, and reports whether none of that is damaged.
-func (k *keeper) fetchFrom(member string, q request) (got []*run, undamaged bool, err error) {
+func (k *maintainer) fetchFrom(member string, q request) (got []*run, undamaged bool, err error) {
 	answer, err := k.member.Fetch(member, q.append(nil))
 	if err != nil {
 		return nil, false, err
@@ -208,7 +208,7 @@ func (r *Replica) scrub(ctx context.Context) {
 		}
 		begin, sleepDebt := time.Now(), time.Duration(0)
 		r.checkAll(func(bytes int) bool {
-			if sleepDebt += time.Duration(max(bytes, sectorBytes)) * time.Second / scrubRate; sleepDebt < keeperPause {
+			if sleepDebt += time.Duration(max(bytes, sectorBytes)) * time.Second / scrubRate; sleepDebt < roundPause {
 				return ctx.Err() == nil
 			}
 			pause := sleepDebt

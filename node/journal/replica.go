@@ -26,11 +26,11 @@ type Replica struct {
 	replicated bool // other nodes have replicas
 	cache      cache
 	reads      chan struct{} // has a token for each readIntoCache under way
-	keeper     keeper
+	maintainer maintainer
 
-	stop           context.CancelFunc // ends the keeper and the scrubber
+	stop           context.CancelFunc // ends the maintainer and the scrubber
 	background     sync.WaitGroup
-	wake           chan struct{} // for the keeper
+	wake           chan struct{} // for the maintainer
 	needsSnapshots atomic.Bool   // the log or a snapshot is damaged, so new snapshots should take their place
 	repairing      atomic.Bool   // some runs are unreadable
 
@@ -112,13 +112,13 @@ func OpenReplica(o ReplicaOptions) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.keeper.work.Lock() // a leader may offer a snapshot before Member returns
-	defer r.keeper.work.Unlock()
-	if err = r.keeper.loadStaged(); err == nil {
+	r.maintainer.work.Lock() // a leader may offer a snapshot before Member returns
+	defer r.maintainer.work.Unlock()
+	if err = r.maintainer.loadStaged(); err == nil {
 		r.member, err = o.Member(r, r.files)
 	}
 	if err != nil {
-		r.keeper.closed = true
+		r.maintainer.closed = true
 		return nil, errors.Join(fmt.Errorf("open journal %s: %w", o.Dir, err), r.files.Close())
 	}
 	r.startBackground()
@@ -136,7 +136,7 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	if o.MemoryLimit > 0 {
 		r.cache.limit = min(o.cacheBytes, o.MemoryLimit/cacheShare)
 	}
-	r.keeper.Replica, r.keeper.repairPoints = r, map[*runTable]repairPoint{}
+	r.maintainer.Replica, r.maintainer.repairPoints = r, map[*runTable]repairPoint{}
 	r.spare = openSpare(files.On(o.Disk), o.Dir, r.wake)
 	how.Lazy, how.FileSize, how.Log, how.Disk = o.Lazy, int(o.fileBytes), o.Log, r.spare
 	how.Suspects = o.Suspects
@@ -216,7 +216,7 @@ func (r *Replica) startBackground() {
 	}
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
-	r.background.Go(func() { r.keeper.run(ctx) })
+	r.background.Go(func() { r.maintainer.run(ctx) })
 	r.background.Go(func() { r.scrub(ctx) })
 }
 
@@ -277,7 +277,7 @@ func (r *Replica) setState(s *state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state, r.restored = s, s.index
-	r.written += wal.EntryOverhead // so that the keeper looks at the files
+	r.written += wal.EntryOverhead // so that the maintainer looks at the files
 	for name, t := range s.topics {
 		r.announce(name, "")
 		for channel := range t.cursors {
@@ -367,6 +367,6 @@ func (r *Replica) Close() error {
 	r.stop()
 	err := r.member.Close() // no entry is applied afterwards
 	r.background.Wait()
-	r.keeper.close()
+	r.maintainer.close()
 	return errors.Join(err, r.files.Close())
 }

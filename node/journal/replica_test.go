@@ -359,8 +359,8 @@ func TestCopyCatchesUpAlthoughATopicOfTheSnapshotWasCreatedAgain(t *testing.T) {
 		topic, _ := orders(t, j)
 		fill(t, topic, 0, 20)
 		saveSnapshot(t, j.replica)
-		j.replica.keeper.work.Lock() // so that this snapshot stays the newest
-		defer j.replica.keeper.work.Unlock()
+		j.replica.maintainer.work.Lock() // so that this snapshot stays the newest
+		defer j.replica.maintainer.work.Unlock()
 		must(t, topic.Remove())
 		topic, _ = orders(t, j)
 		publish(t, topic, "new")

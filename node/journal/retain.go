@@ -274,7 +274,7 @@ func (t *Topic) Count(from uint64) int64 {
 func (t *Topic) History(from uint64, yield func(number uint64, m *message.Message) bool) (next uint64, err error) {
 	t.mu.Lock()
 	next = max(from, t.transferred)
-	kept := need{header: t.header, from: t.oldest()}
+	kept := neededSet{header: t.header, from: t.oldest()}
 	if next < kept.from {
 		kept.delivered = t.delivered()
 	}
@@ -283,7 +283,7 @@ func (t *Topic) History(from uint64, yield func(number uint64, m *message.Messag
 }
 
 // eachKept is like History for the messages that kept names.
-func (t *Topic) eachKept(kept *need, next uint64, yield func(number uint64, m *message.Message) bool) (uint64, error) {
+func (t *Topic) eachKept(kept *neededSet, next uint64, yield func(number uint64, m *message.Message) bool) (uint64, error) {
 	for {
 		first, batch, err := t.read(kept.firstFrom(next))
 		if err != nil || len(batch) == 0 {

@@ -33,16 +33,16 @@ type run struct {
 	sum            uint32
 	legacyChecksum bool // it is in a data file of format 1, which has its checksum in the four bytes before it
 
-	needed int // messages, at the last sweep; only the keeper uses it
-	health atomic.Int32
-	weight atomic.Pointer[weight] // nil until it is partly finished and the keeper has read it
-	cached atomic.Pointer[piece]  // the messages that were read last
+	needed      int // messages, at the last sweep; only the maintainer uses it
+	health      atomic.Int32
+	measurement atomic.Pointer[measurement] // nil until it is partly finished and the maintainer has read it
+	cached      atomic.Pointer[piece]       // the messages that were read last
 }
 
 // Values of run.health.
 const (
 	intact        = iota
-	unreadable    // a read has failed, and the keeper looks for a replacement
+	unreadable    // a read has failed, and the maintainer looks for a replacement
 	unrecoverable // it is damaged, and no member has a replacement
 )
 

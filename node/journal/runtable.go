@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// runTable says where the messages of a topic lie on this node's disk. Entries add runs at its end; only the keeper removes and replaces them.
+// runTable says where the messages of a topic lie on this node's disk. Entries add runs at its end; only the maintainer removes and replaces them.
 type runTable struct {
 	topic string
 
@@ -87,7 +87,7 @@ func byFirst(a, b *run) int { return cmp.Compare(a.first, b.first) }
 
 // forgetDeferred prunes the list of deferred messages, in whole blocks: those that are no longer kept, and those that are
 // read and due. Retained messages stay listed until they are due, because a replay may read them again.
-func (s *runTable) forgetDeferred(clock *message.Clock, n *need) {
+func (s *runTable) forgetDeferred(clock *message.Clock, n *neededSet) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := clock.Now()

@@ -98,9 +98,9 @@ func TestIdleJournalDoesNotRewriteALargeSnapshotForOnePublish(t *testing.T) {
 		for i := range 100 {
 			publish(t, j.topic(fmt.Sprintf("%060d", i)), "x")
 		}
-		j.replica.keeper.saveIdle()
+		j.replica.maintainer.saveIdle()
 		publish(t, j.topic("orders"), "x")
-		j.replica.keeper.saveIdle()
+		j.replica.maintainer.saveIdle()
 		if n := len(j.replica.files.Snapshots()); n != 1 {
 			t.Errorf("got %d snapshots, want 1", n)
 		}

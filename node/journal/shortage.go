@@ -11,7 +11,7 @@ import (
 )
 
 // On a full disk publishers wait, so the oldest retained messages of their topics may expire early. They do so only as far as that ends
-// the shortage, and not at all if it cannot. Space comes back file by file, so the plan counts files as the keeper does.
+// the shortage, and not at all if it cannot. Space comes back file by file, so the plan counts files as the maintainer does.
 
 const (
 	shortageCheck    = time.Second   // between plans, at least
@@ -40,7 +40,7 @@ func (j *Journal) endShortage() {
 		j.expireEarly(plan.history)
 	}
 	begin := time.Now()
-	if begin.Before(j.shortageAt) {
+	if begin.Before(j.nextShortageCheck) {
 		return
 	}
 	if j.o.space().Lacking() <= 0 {
@@ -50,9 +50,9 @@ func (j *Journal) endShortage() {
 	if j.compaction.began.IsZero() {
 		j.compaction = compactionWait{begin, j.replica.bytesWritten()}
 	}
-	sleep.Signal(j.replica.wake) // the plan counts on the keeper, and refused publishes do not wake it
+	sleep.Signal(j.replica.wake) // the plan counts on the maintainer, and refused publishes do not wake it
 	pause := shortageCheck
-	defer func() { j.shortageAt = time.Now().Add(max(pause, pauseFactor*time.Since(begin))) }()
+	defer func() { j.nextShortageCheck = time.Now().Add(max(pause, pauseFactor*time.Since(begin))) }()
 	plan, lacking := j.planSpace()
 	if lacking <= 0 || len(plan.history) == 0 {
 		return
@@ -114,10 +114,10 @@ func (j *Journal) planSpace() (p spacePlan, lacking int64) {
 	r := j.replica
 	lackingBefore := j.o.space().Lacking()
 	all, err := r.files.Files()
-	if err != nil { // the keeper logs it
+	if err != nil { // the maintainer logs it
 		return p, 0
 	}
-	lacking = min(lackingBefore, j.o.space().Lacking()) // the keeper may have removed or written a file meanwhile
+	lacking = min(lackingBefore, j.o.space().Lacking()) // the maintainer may have removed or written a file meanwhile
 	p = spacePlan{size: map[string]int64{}, needed: map[string]int64{}}
 	for _, f := range all {
 		if f.Role != wal.InSnapshot { // snapshots hold no messages

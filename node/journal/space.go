@@ -2,7 +2,7 @@ package journal
 
 import "math"
 
-// Space is the keeper of the node's disk, which a journal shares with other journals and with disk queues.
+// Space manages the free space of the node's disk, which a journal shares with other journals and with disk queues.
 type Space interface {
 	// HasRoom reports whether the disk has its reserve.
 	HasRoom() bool

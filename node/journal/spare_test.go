@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-// smallDisk is a disk with a capacity, and its keeper.
+// smallDisk is a disk with a capacity, and its maintainer.
 type smallDisk struct {
 	*simdisk.Disk
 	soleUser

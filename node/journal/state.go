@@ -28,7 +28,7 @@ type topicState struct {
 
 	// The rest is not stored.
 	beforeEntry uint64 // the value of last before the latest entry that added messages
-	swept       bool   // no record has come since the keeper looked for messages to free
+	swept       bool   // no record has come since the maintainer looked for messages to free
 	sweptBefore uint64 // what was needed from then
 	lost        uint64 // messages that were in damaged entries
 
@@ -258,8 +258,8 @@ func (t *topicState) firstNeeded() uint64 {
 	return first
 }
 
-// need says which messages of a topic have to be kept.
-type need struct {
+// neededSet says which messages of a topic have to be kept.
+type neededSet struct {
 	header
 	unread    uint64     // from this one on, some cursor or the topic itself has not read them
 	from      uint64     // from this one on, all that were not dropped
@@ -268,8 +268,8 @@ type need struct {
 
 // need returns which of the topic's messages must stay on disk: the unread, unfinished and retained ones. It is slow if
 // several cursors have many unfinished messages, so call it on a clone.
-func (t *topicState) need() *need {
-	n := &need{header: t.header, unread: t.firstUnread(), from: t.firstNeeded()}
+func (t *topicState) need() *neededSet {
+	n := &neededSet{header: t.header, unread: t.firstUnread(), from: t.firstNeeded()}
 	for _, c := range t.cursors {
 		n.delivered.addAll(c.unfinished)
 	}
@@ -277,21 +277,21 @@ func (t *topicState) need() *need {
 }
 
 // neededIn counts the messages in [begin, end) that must be kept: all from n.from on, and the unfinished ones below it.
-func (n *need) neededIn(begin, end uint64) int64 {
+func (n *neededSet) neededIn(begin, end uint64) int64 {
 	return n.count(max(begin, n.from), end) + int64(n.delivered.countBetween(begin, min(end, n.from)))
 }
 
 // unfinishedIn counts the messages in [from, to) that some channel has yet to read or to finish.
-func (n *need) unfinishedIn(from, to uint64) int64 {
+func (n *neededSet) unfinishedIn(from, to uint64) int64 {
 	return n.count(max(from, n.unread), to) + int64(n.delivered.countBetween(from, min(to, n.unread)))
 }
 
 // unfinished counts the messages that some cursor has yet to finish, or that wait in the topic.
-func (n *need) unfinished() int64 { return n.unfinishedIn(0, n.last+1) }
+func (n *neededSet) unfinished() int64 { return n.unfinishedIn(0, n.last+1) }
 
 // firstFrom returns the first sequence number at or after number whose message may have to be kept: an unfinished one
 // below n.from, or any from n.from on.
-func (n *need) firstFrom(number uint64) uint64 {
+func (n *neededSet) firstFrom(number uint64) uint64 {
 	for p := range n.delivered.between(number, n.from) {
 		return p.number
 	}
@@ -300,7 +300,7 @@ func (n *need) firstFrom(number uint64) uint64 {
 
 // filter returns a test for whether a message in [begin, end) must be kept. From n.from on, all must be kept that were
 // not dropped; below it, only those that a channel has yet to finish.
-func (n *need) filter(begin, end uint64) func(number uint64) bool {
+func (n *neededSet) filter(begin, end uint64) func(number uint64) bool {
 	delivered := slices.Collect(n.delivered.between(begin, min(end, n.from)))
 	return func(number uint64) bool {
 		if number >= n.from {

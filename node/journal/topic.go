@@ -130,7 +130,7 @@ func (t *Topic) admit(batch []message.Message) (int, error) {
 
 // add makes a committed batch visible to the cursors, and wakes the channels. l is nil unless the batch is a restore's,
 // and revoked unless the entry revokes messages of the topic.
-func (t *Topic) add(batch []message.Message, l *load, revoked *revoking) {
+func (t *Topic) add(batch []message.Message, l *restorePlan, revoked *revoking) {
 	r := t.journal.replica
 	table := r.runTableOf(t.name)
 	if l != nil || revoked != nil {
@@ -143,7 +143,7 @@ func (t *Topic) add(batch []message.Message, l *load, revoked *revoking) {
 	if t.open { // consumers are about to ask for the messages, so cache them
 		for _, run := range runsFrom(table.all(), t.last+1) {
 			begin, end := run.first-t.last-1, run.end-t.last-1 // as indexes into batch
-			// The keeper or the next leader may have changed the runs by now.
+			// The maintainer or the next leader may have changed the runs by now.
 			sameMessages := begin < end && end <= uint64(len(batch)) && !run.isSparse() && run.oldest == batch[begin].Timestamp
 			if sameMessages {
 				r.cache.add(run, &piece{first: run.first, messages: batch[begin:end:end]})

@@ -34,7 +34,7 @@ func (u Usage) plus(other Usage) Usage {
 }
 
 // usage estimates the bytes of the topic's unfinished messages and of those that are only retained. n is from t.need.
-func (t *topicState) usage(n *need) (u Usage) {
+func (t *topicState) usage(n *neededSet) (u Usage) {
 	// The retained messages are the finished ones with numbers in [oldest, n.unread).
 	oldest, _ := n.nextUndropped(n.oldestKept(n.unread))
 	u.RetainedMessages = max(0, n.count(oldest, n.unread)-n.unfinishedIn(oldest, n.unread))

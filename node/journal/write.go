@@ -15,7 +15,7 @@ import (
 
 const (
 	entryBytes = 1 << 20               // an entry with publishes of this size accepts no more
-	partBytes  = 1 << 20               // records beyond this size go to another entry
+	chunkBytes = 1 << 20               // records beyond this size go to another entry
 	maxChanges = 1 << 15               // of a cursor in one record, which limits the record to 750 kB
 	maxScratch = 2 << 20               // larger buffers are not kept, which bounds the memory of an idle journal
 	flushDelay = 20 * time.Millisecond // until changes of cursors are written without a publish
@@ -30,7 +30,7 @@ type entry struct {
 	bytes    int
 	group    groupcommit.Group
 	moves    []move
-	loads    []*load
+	restores []*restorePlan
 	revoking map[*Topic]*revoking
 	notes    []byte // the records of PublishWithNote
 	done     chan struct{}
@@ -55,14 +55,14 @@ type move struct {
 
 // writer is the state of a journal's run loop.
 type writer struct {
-	commit      groupcommit.Writer
-	retryAt     time.Time // when to write again after a failure
-	shortageAt  time.Time // when to look again whether history has to make room
-	expiry      expiry
-	compaction  compactionWait
-	shortageLog loglimit.Limiter
-	unwritten   [][]byte // parts that were taken from Journal.proposed and are not stored yet
-	scratch     []byte   // allocating a buffer for each entry was a fifth of the cost of a durable message
+	commit            groupcommit.Writer
+	retryAt           time.Time // when to write again after a failure
+	nextShortageCheck time.Time // when to look again whether history has to make room
+	expiry            expiry
+	compaction        compactionWait
+	shortageLog       loglimit.Limiter
+	unwritten         [][]byte // parts that were taken from Journal.proposed and are not stored yet
+	scratch           []byte   // allocating a buffer for each entry was a fifth of the cost of a durable message
 }
 
 // Write is a write to the log that a batch has joined. Two are equal if they are the same write.
@@ -111,7 +111,7 @@ func (j *Journal) Flush() error { return j.submit(func(*entry) {}) }
 
 // propose queues a record for the next entries. Records keep their order, so the log may end after any. j.mu is held.
 func (j *Journal) propose(kind byte, topic string, fields func([]byte) []byte) {
-	if n := len(j.proposed); n == 0 || len(j.proposed[n-1]) >= partBytes {
+	if n := len(j.proposed); n == 0 || len(j.proposed[n-1]) >= chunkBytes {
 		j.proposed = append(j.proposed, nil)
 	}
 	last := &j.proposed[len(j.proposed)-1]
@@ -296,7 +296,7 @@ func (j *Journal) store(e *entry) error {
 		}
 	}
 	for _, p := range topics {
-		p.topic.add(p.batch, e.loadOf(p.topic), e.revoking[p.topic])
+		p.topic.add(p.batch, e.restoreOf(p.topic), e.revoking[p.topic])
 	}
 	return nil
 }
@@ -329,7 +329,7 @@ func (j *Journal) takeProposed(e *entry) (trailer []byte) {
 	for _, m := range e.moves {
 		trailer = m.from.appendFinished(trailer, m.ids)
 	}
-	for _, l := range e.loads {
+	for _, l := range e.restores {
 		trailer = l.append(trailer)
 	}
 	for _, r := range e.revoking {

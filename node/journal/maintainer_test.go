@@ -18,7 +18,7 @@ func large(i int) (bodies []string) {
 	return bodies
 }
 
-// fill publishes some hundreds of kilobytes, with time for the keeper in between.
+// fill publishes some hundreds of kilobytes, with time for the maintainer in between.
 func fill(t *testing.T, topic *Topic, from, to int) (all []string) {
 	t.Helper()
 	for i := from; i < to; i++ {
@@ -162,7 +162,7 @@ func TestManyStartsDoNotFillTheListOfSegments(t *testing.T) {
 }
 
 // A round visits all topics, so rounds without a change would make idle topics cost CPU.
-func TestKeeperRestsUntilItsNextCheck(t *testing.T) {
+func TestMaintainerSleepsUntilItsNextCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var looks atomic.Int32
 		topic, _ := orders(t, openOn(t, newDisk(1), Options{Shortage: func() int64 {

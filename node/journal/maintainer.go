@@ -29,7 +29,7 @@ import (
 const (
 	fileBytes = 64 << 20
 
-	keeperPause  = 250 * time.Millisecond // between rounds, at least
+	roundPause   = 250 * time.Millisecond // between rounds, at least
 	pauseFactor  = 20                     // the pause after a scan, as a multiple of its duration
 	tidyDelay    = 5 * time.Second        // between checks for that, and after a failure
 	tidyStep     = time.Second            // between its two snapshots, in which other members get the last entries
@@ -40,8 +40,8 @@ const (
 	fewSmallRuns = 1000                   // more of them will soon be read, to be joined
 )
 
-// keeper frees the space of a replica and repairs its runs.
-type keeper struct {
+// maintainer frees the space of a replica and repairs its runs.
+type maintainer struct {
 	*Replica
 	held sync.Map // for each *Hold, a function that returns its files
 
@@ -56,26 +56,26 @@ type keeper struct {
 	writtenAtSave  int64                     // the same at the last snapshot
 	snapshotsDue   int                       // snapshots that a tidying has yet to save
 	nextSnapshotAt time.Time                 // for the next snapshot
-	smallLeft      int                       // small runs that could not be joined
-	repairAt       time.Time                 // not before
+	unmergedRuns   int                       // small runs that could not be joined
+	nextRepairAt   time.Time                 // not before
 	repairPoints   map[*runTable]repairPoint // of the topics that are being repaired
 	logLimit       loglimit.Limiter
 }
 
 // run works in rounds as long as there is something to do, until ctx is done.
-func (k *keeper) run(ctx context.Context) {
-	for sleep.For(ctx, keeperPause) {
+func (k *maintainer) run(ctx context.Context) {
+	for sleep.For(ctx, roundPause) {
 		pause, next := k.round(ctx)
 		if next.IsZero() {
 			k.idle(ctx)
-		} else if sleep.For(ctx, pause-keeperPause) {
-			k.rest(ctx, time.Until(next)-keeperPause)
+		} else if sleep.For(ctx, pause-roundPause) {
+			k.awaitWork(ctx, time.Until(next)-roundPause)
 		}
 	}
 }
 
-// rest waits for work, for some time at most.
-func (k *keeper) rest(ctx context.Context, limit time.Duration) {
+// awaitWork waits for work, for some time at most.
+func (k *maintainer) awaitWork(ctx context.Context, limit time.Duration) {
 	select {
 	case <-k.wake:
 	case <-ctx.Done():
@@ -84,7 +84,7 @@ func (k *keeper) rest(ctx context.Context, limit time.Duration) {
 }
 
 // idle waits for work, and saves a snapshot if none comes soon.
-func (k *keeper) idle(ctx context.Context) {
+func (k *maintainer) idle(ctx context.Context) {
 	for long := time.After(idleDelay); ; {
 		select {
 		case <-k.wake:
@@ -98,7 +98,7 @@ func (k *keeper) idle(ctx context.Context) {
 }
 
 // saveIdle saves a snapshot, unless the newest one has all entries, or is large and lacks only a few.
-func (k *keeper) saveIdle() {
+func (k *maintainer) saveIdle() {
 	k.work.Lock()
 	defer k.work.Unlock()
 	u, snapshots := k.sweep(), k.files.Snapshots()
@@ -115,7 +115,7 @@ func (k *keeper) saveIdle() {
 	}
 }
 
-func (k *keeper) close() {
+func (k *maintainer) close() {
 	k.work.Lock()
 	defer k.work.Unlock()
 	k.closed = true
@@ -123,13 +123,13 @@ func (k *keeper) close() {
 }
 
 // round does one pass of background upkeep: it repairs unreadable messages, frees disk space and refills the spare
-// file. It returns when the next round is due if nothing wakes the keeper, or zero, and the least pause before such a round.
-func (k *keeper) round(ctx context.Context) (pause time.Duration, next time.Time) {
+// file. It returns when the next round is due if nothing wakes the maintainer, or zero, and the least pause before such a round.
+func (k *maintainer) round(ctx context.Context) (pause time.Duration, next time.Time) {
 	k.work.Lock()
 	defer k.work.Unlock()
 	begin := time.Now()
 	u := k.sweep()
-	pause = min(max(pauseFactor*time.Since(begin), keeperPause), tidyDelay)
+	pause = min(max(pauseFactor*time.Since(begin), roundPause), tidyDelay)
 	k.repair(ctx, u.unreadable)
 	if len(u.unreadable) > 0 {
 		u = k.sweep()
@@ -151,7 +151,7 @@ func (k *keeper) round(ctx context.Context) (pause time.Duration, next time.Time
 	switch {
 	case busy || err != nil || len(u.unreadable) > 0 || k.snapshotsDue > 0:
 		return pause, begin
-	case !k.nextTidyCheck.IsZero() && k.isShortOfSpace(): // others may free space, and do not wake the keeper
+	case !k.nextTidyCheck.IsZero() && k.isShortOfSpace(): // others may free space, and do not wake the maintainer
 		return pause, begin
 	case k.spare.used.Load(): // publishers wait until it is filled again
 		return max(pause, tidyStep), begin
@@ -159,8 +159,8 @@ func (k *keeper) round(ctx context.Context) (pause time.Duration, next time.Time
 	return pause, k.nextTidyCheck
 }
 
-// usage says what the state needs of the files.
-type usage struct {
+// fileUsage says what the state needs of the files.
+type fileUsage struct {
 	index      uint64           // of the state
 	written    int64            // Replica.written
 	needed     map[string]int64 // bytes, by file
@@ -178,11 +178,11 @@ type topicRun struct {
 
 // sweep forgets the runs (stored batches) that are no longer needed, and returns how much of each file the others use.
 // It examines only topics that have changed, on clones, so that entries can be applied meanwhile.
-func (k *keeper) sweep() usage {
+func (k *maintainer) sweep() fileUsage {
 	var changed []*topicState
 	k.mu.Lock()
 	tables := make([]*runTable, 0, len(k.state.topics))
-	u := usage{index: k.state.index, written: k.written, needed: map[string]int64{}, stuck: fileSet{}}
+	u := fileUsage{index: k.state.index, written: k.written, needed: map[string]int64{}, stuck: fileSet{}}
 	for _, t := range k.state.topics {
 		tables = append(tables, t.runTable)
 		if !t.swept {
@@ -218,7 +218,7 @@ func (t *topicState) sweep(clock *message.Clock) {
 }
 
 // add counts the bytes of a run that are still needed. If it cannot be read, its file is stuck: it cannot be compacted.
-func (u *usage) add(r topicRun) {
+func (u *fileUsage) add(r topicRun) {
 	bytes := r.bytesFor(int64(r.needed))
 	u.needed[r.at.File] += bytes
 	u.total += bytes
@@ -264,9 +264,9 @@ func isKeptByMessages(f sparseFile) bool { return f.Role == wal.Unused && f.need
 // freeSpace removes unneeded files, and then does the most urgent of these: a planned snapshot, a full compaction
 // (tidy), merging small runs, or compacting mostly unused files. It also saves a snapshot when one is due. busy says
 // that it found work.
-func (k *keeper) freeSpace(ctx context.Context, u usage) (busy bool, err error) {
+func (k *maintainer) freeSpace(ctx context.Context, u fileUsage) (busy bool, err error) {
 	sparse, err := k.removeUnneeded(u)
-	newSmallRuns, maxSmallRuns := u.small-k.smallLeft, int(k.o.fileBytes/bytesPerSmallRun)
+	newSmallRuns, maxSmallRuns := u.small-k.unmergedRuns, int(k.o.fileBytes/bytesPerSmallRun)
 	switch {
 	case k.snapshotsDue > 0:
 		return true, errors.Join(err, k.saveDueSnapshot(u))
@@ -279,7 +279,7 @@ func (k *keeper) freeSpace(ctx context.Context, u usage) (busy bool, err error) 
 		_, err = k.compactFiles(ctx, slices.DeleteFunc(slices.Clone(sparse), func(f sparseFile) bool { return !isKeptByMessages(f) }))
 		busy = true
 	}
-	k.smallLeft = min(k.smallLeft, u.small)
+	k.unmergedRuns = min(k.unmergedRuns, u.small)
 	if k.isSnapshotDue(u) || wasteIn(sparse, isEmptied) > 2*k.o.fileBytes {
 		_, saveErr := k.save(u, k.o.fileBytes)
 		return true, errors.Join(err, saveErr)
@@ -288,7 +288,7 @@ func (k *keeper) freeSpace(ctx context.Context, u usage) (busy bool, err error) 
 }
 
 // isSnapshotDue reports whether the log has grown enough, or the newest snapshot has messages in it, which a start would read.
-func (k *keeper) isSnapshotDue(u usage) bool {
+func (k *maintainer) isSnapshotDue(u fileUsage) bool {
 	snapshots := k.files.Snapshots()
 	if len(snapshots) == 0 {
 		return u.written-k.writtenAtSave > k.o.fileBytes
@@ -302,7 +302,7 @@ func (k *keeper) isSnapshotDue(u usage) bool {
 // removeUnneeded removes the files that neither the log, the state, a snapshot nor a backup needs. It returns the
 // candidates for compaction: the files of which less than half is needed, the emptiest first. A file with an unreadable
 // run is no candidate, nor is any file while a leader's snapshot is being fetched (k.staged).
-func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
+func (k *maintainer) removeUnneeded(u fileUsage) (sparse []sparseFile, err error) {
 	all, err := k.files.Files() // listed first, because a file that is unused now gets no new messages
 	if err != nil {
 		return nil, err
@@ -331,7 +331,7 @@ func (k *keeper) removeUnneeded(u usage) (sparse []sparseFile, err error) {
 }
 
 // presentFiles returns the files with messages that the state refers to now. It visits all topics.
-func (k *keeper) presentFiles() fileSet {
+func (k *maintainer) presentFiles() fileSet {
 	k.mu.Lock()
 	s := &state{topics: maps.Clone(k.state.topics)}
 	k.mu.Unlock()
@@ -340,7 +340,7 @@ func (k *keeper) presentFiles() fileSet {
 
 // keptFiles returns the files with messages that a sweep, a snapshot or an unfinished fetch refers to. It forgets
 // that fetch (k.staged) once the sweep's state has reached the snapshot that it was for.
-func (k *keeper) keptFiles(u usage) (fileSet, error) {
+func (k *maintainer) keptFiles(u fileUsage) (fileSet, error) {
 	kept, bySnapshot := fileSet{}, map[string]fileSet{}
 	for name := range u.needed {
 		kept[name] = true
@@ -371,7 +371,7 @@ func (k *keeper) keptFiles(u usage) (fileSet, error) {
 
 // shouldTidy reports whether to compact all sparse files now: at once after damage or with too many segments, and
 // otherwise if enough space is wasted while the journal is quiet or the disk is full. It looks at that every tidyDelay.
-func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
+func (k *maintainer) shouldTidy(u fileUsage, sparse []sparseFile) bool {
 	now, traffic, shortOfSpace := time.Now(), u.written-k.writtenAtCheck, k.isShortOfSpace()
 	damaged := k.needsSnapshots.Swap(false)
 	if damaged || (k.files.Segments() > manySegments && u.written > k.writtenAtSave) {
@@ -391,7 +391,7 @@ func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
 	if !quiet && !shortOfSpace {
 		return false
 	}
-	if k.weigh() { // it has measured partly finished runs, so the next check may find more sparse files
+	if k.measure() { // it has measured partly finished runs, so the next check may find more sparse files
 		k.nextTidyCheck = now.Add(tidyDelay)
 	}
 	return wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
@@ -399,7 +399,7 @@ func (k *keeper) shouldTidy(u usage, sparse []sparseFile) bool {
 
 // tidy copies the needed messages out of all mostly unused files, the log's current file included, and plans the
 // snapshots after which those files can be removed.
-func (k *keeper) tidy(ctx context.Context, u usage) error {
+func (k *maintainer) tidy(ctx context.Context, u fileUsage) error {
 	k.snapshotsDue = 2 // a file is free only when neither of the last two snapshots needs it
 	if err := k.files.EndFile(); err != nil {
 		return err
@@ -414,7 +414,7 @@ func (k *keeper) tidy(ctx context.Context, u usage) error {
 
 // saveDueSnapshot saves the next of the snapshots that tidy has planned, keeping no log before them. If another
 // is due, that one waits for tidyStep, so that the other members can get the last entries before they are truncated.
-func (k *keeper) saveDueSnapshot(u usage) error {
+func (k *maintainer) saveDueSnapshot(u fileUsage) error {
 	saved, err := k.save(u, 0)
 	if saved {
 		k.snapshotsDue--
@@ -424,7 +424,7 @@ func (k *keeper) saveDueSnapshot(u usage) error {
 }
 
 // save saves a snapshot, and truncates the log up to the previous one. The last keep bytes stay, for lagging members.
-func (k *keeper) save(u usage, keep int64) (saved bool, err error) {
+func (k *maintainer) save(u fileUsage, keep int64) (saved bool, err error) {
 	before := k.files.Snapshots()
 	err = k.member.Save()
 	snapshots := k.files.Snapshots()

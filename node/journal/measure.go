@@ -8,19 +8,19 @@ import (
 )
 
 // The state knows how many messages of a run are unfinished, but not how large they are. By their number alone, two small
-// ones would keep a large, finished one on disk. So the keeper reads such runs when it has time or lacks room.
+// ones would keep a large, finished one on disk. So the maintainer reads such runs when it has time or lacks room.
 
-// weight describes the messages of a run that were unfinished when the keeper read it.
-type weight struct {
+// measurement describes the messages of a run that were unfinished when the maintainer read it.
+type measurement struct {
 	messages, bytes int64
 	largest         int64 // bytes of one of them
 }
 
-// bytesFor estimates the bytes that a number of the run's messages take. If weigh has measured the unfinished ones, it
+// bytesFor estimates the bytes that a number of the run's messages take. If measure has measured the unfinished ones, it
 // uses their average size first, and that of the rest for any further messages.
 func (r *run) bytesFor(messages int64) int64 {
-	var w weight
-	if known := r.weight.Load(); known != nil {
+	var w measurement
+	if known := r.measurement.Load(); known != nil {
 		w = *known
 	}
 	if messages < w.messages {
@@ -30,30 +30,30 @@ func (r *run) bytesFor(messages int64) int64 {
 	return w.bytes + (length-w.bytes)*(min(messages, count)-w.messages)/(count-w.messages)
 }
 
-// needsWeighing reports whether a partly finished run should be read to measure its unfinished bytes: it was never
+// needsMeasuring reports whether a partly finished run should be read to measure its unfinished bytes: it was never
 // measured, has more unfinished messages than then, or may have lost over a quarter of those bytes since.
-func (r *run) needsWeighing(unfinished int64) bool {
+func (r *run) needsMeasuring(unfinished int64) bool {
 	if unfinished == 0 || unfinished >= int64(r.count) || r.health.Load() != intact {
 		return false
 	}
-	w := r.weight.Load()
+	w := r.measurement.Load()
 	return w == nil || unfinished > w.messages || (w.messages-unfinished)*w.largest > w.bytes/4
 }
 
-// weigh measures the unfinished bytes of partly finished runs (stored batches), so that compaction knows what it would
+// measure measures the unfinished bytes of partly finished runs (stored batches), so that compaction knows what it would
 // free. It reads up to two files' worth, and reports whether any run needed that.
-func (k *keeper) weigh() (found bool) {
+func (k *maintainer) measure() (found bool) {
 	files, budget := k.files.NewReader(), 2*k.o.fileBytes
 	defer files.Close()
 	for name, t := range k.topicsWithBatches() {
 		n := t.need()
 		n.from = n.unread // leave out retained messages, to learn what dropping them would free on a full disk
 		for _, r := range t.runTable.all() {
-			if budget <= 0 || !r.needsWeighing(n.neededIn(r.first, r.end)) {
+			if budget <= 0 || !r.needsMeasuring(n.neededIn(r.first, r.end)) {
 				continue
 			}
 			found, budget = true, budget-int64(r.length)
-			if err := r.weigh(files, n); err != nil {
+			if err := r.measure(files, n); err != nil {
 				k.handleReadError(topicRun{r, k.runTableOf(name)}, err)
 			}
 		}
@@ -62,7 +62,7 @@ func (k *keeper) weigh() (found bool) {
 }
 
 // topicsWithBatches returns clones of the topics that have a run of several messages. No other can be partly finished.
-func (k *keeper) topicsWithBatches() map[string]*topicState {
+func (k *maintainer) topicsWithBatches() map[string]*topicState {
 	k.mu.Lock()
 	all := maps.Clone(k.state.topics)
 	k.mu.Unlock()
@@ -78,13 +78,13 @@ func (k *keeper) topicsWithBatches() map[string]*topicState {
 	return all
 }
 
-// weigh reads the run, and records how many of its bytes belong to messages that are still needed.
-func (r *run) weigh(files *wal.Reader, n *need) error {
+// measure reads the run, and records how many of its bytes belong to messages that are still needed.
+func (r *run) measure(files *wal.Reader, n *neededSet) error {
 	p, err := r.read(files)
 	if err != nil {
 		return err
 	}
-	w, isNeeded := weight{messages: n.neededIn(r.first, r.end)}, n.filter(r.first, r.end)
+	w, isNeeded := measurement{messages: n.neededIn(r.first, r.end)}, n.filter(r.first, r.end)
 	var total int64
 	for i := range p.messages {
 		size := int64(smallestMessage + len(p.messages[i].Body))
@@ -94,6 +94,6 @@ func (r *run) weigh(files *wal.Reader, n *need) error {
 		}
 	}
 	w.bytes = w.bytes * int64(r.length) / total // with their part of the heads and the index
-	r.weight.Store(&w)
+	r.measurement.Store(&w)
 	return nil
 }
