@@ -7,16 +7,26 @@ import (
 	"sync/atomic"
 )
 
-const blockLength = 512 // most messages in a block
+// blockLength is the most messages in a block. A change rewrites its whole block, so longer ones cost
+// time, and shorter ones cost memory for each message.
+const blockLength = 512
 
 // block holds neighbouring messages of a set. They never change, so copies of a set share it.
 type block struct {
-	first, last      uint64
-	earliest, latest int64 // due times
-	count            int
-	bytes            []byte // of each message the differences to the one before, and its attempts
+	// first and last are the lowest and the highest sequence number in the block.
+	first, last uint64
 
-	counted atomic.Pointer[dueCount] // the last result of countAfter
+	// earliest and latest bound the due times, so that most searches need not decode the block.
+	earliest, latest int64
+
+	count int
+
+	// bytes encodes each message as its number and due time, both relative to the message before, and
+	// its attempts.
+	bytes []byte
+
+	// counted caches the last result of countAfter. It is the only field that changes.
+	counted atomic.Pointer[dueCount]
 }
 
 // dueCount says how many messages of a block are not due yet, at any time in [from, to).
@@ -98,9 +108,15 @@ func uvarintAt(b []byte, at int) (v uint64, end int) {
 // blockPosition is a message with its place in a block.
 type blockPosition struct {
 	pending
-	previous   pending
-	index      int
-	begin, end int // of its bytes
+
+	// previous is the message before, against which this one is encoded. It is zero for the first.
+	previous pending
+
+	// index is how many messages of the block come before this one.
+	index int
+
+	// begin and end delimit the message in block.bytes.
+	begin, end int
 }
 
 // seek finds the first message from a sequence number on, which must not exceed b.last.

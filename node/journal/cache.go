@@ -8,28 +8,52 @@ import (
 )
 
 const (
+	// cacheBytes limits the cache. A larger one takes memory from queues, and with a smaller one
+	// channels that lag a little read from the disk.
 	cacheBytes = 32 << 20
-	cacheShare = 32          // a cache takes no more than this fraction of the node's memory, since a node may have several journals
-	cacheTime  = time.Second // a run stays for up to twice as long
 
-	messageOverhead = 64 // bytes of a message in memory, without its body
+	// cacheShare limits the cache to that fraction of the node's memory, as a node may have several
+	// journals.
+	cacheShare = 32
+
+	// cacheTime is the interval of evictions, so a run stays for up to twice as long. A longer one
+	// keeps the memory of an idle journal, and a shorter one makes slow channels read again.
+	cacheTime = time.Second
+
+	// messageOverhead is about how many bytes a message takes in memory beside its body.
+	messageOverhead = 64
 )
 
 // cache keeps the messages of the runs that were published or read last: a channel takes a few hundred at a time, and several channels
 // often need the same ones. They are all the bodies that a journal has in memory.
 type cache struct {
+	// limit is the most that bytes may be, except that the newest run always stays.
 	limit int64
 
-	mu       sync.Mutex // guards what follows
-	runs     []cachedRun
-	expiring int // how many of the oldest runs the timer will evict
-	bytes    int64
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// runs are in the order in which they were added, and are evicted from the front.
+	runs []cachedRun
+
+	// expiring is how many of the oldest runs the timer will evict: those that were there when it was
+	// set.
+	expiring int
+
+	// bytes is the estimated memory of all runs.
+	bytes int64
+
+	// timerSet says that an eviction is scheduled.
 	timerSet bool
 }
 
 type cachedRun struct {
 	*run
-	piece *piece // the run may have a later one by now
+
+	// piece is what this entry has put into run.cached. The run may have a later piece by now, which
+	// the eviction of this entry must leave.
+	piece *piece
+
 	bytes int64
 }
 

@@ -12,8 +12,14 @@ import (
 // also merges small runs.
 
 const (
-	bytesPerSmallRun = 2 << 10 // a journal may have one small run for so many bytes of a file before they are joined
-	minRunsToMerge   = 8       // small runs that are worth joining, at least
+	// bytesPerSmallRun decides when small runs are merged: when there are more new ones than the size
+	// of a file divided by this. A lower value lets them take more memory, and a higher one copies
+	// more often.
+	bytesPerSmallRun = 2 << 10
+
+	// minRunsToMerge is how many adjacent small runs are worth a merge. Fewer would be copied for
+	// little gain, and with more, short groups would stay.
+	minRunsToMerge = 8
 )
 
 // compactionBudget returns how much may be copied in one step without crowding the disk.
@@ -86,9 +92,15 @@ func neighbours(runs []*run, wanted func(*run) bool) (groups [][]*run) {
 type compaction struct {
 	*maintainer
 	runTable *runTable
-	next     *runBuilder
-	gone     map[*run]bool
-	added    []*run
+
+	// next collects the messages for the run that is written next.
+	next *runBuilder
+
+	// gone has the runs whose needed messages were copied.
+	gone map[*run]bool
+
+	// added has the new runs. They enter runTable only when their file is synced.
+	added []*run
 }
 
 // rewriteRuns replaces groups of runs by new ones in a data file, which have only the needed messages. pick chooses them for each topic,

@@ -178,10 +178,16 @@ func NamesOf(topic, channel string) []Name {
 //
 // Deprecated: the program does not use it. A log that moves stores each message once.
 type Share struct {
-	topic     *Topic
+	topic *Topic
+
+	// delivered has the unfinished messages before next.
 	delivered pendingSet
-	next, end uint64 // of the unread messages
-	since     Point  // twins before it do not count
+
+	// next and end delimit the unread messages, without end.
+	next, end uint64
+
+	// since is the point before which EachTwins ignores this share's messages.
+	since Point
 }
 
 // Share returns a snapshot of which messages the cursor's channel has yet to finish.
@@ -207,7 +213,9 @@ func (s Share) Since(p Point) Share {
 // Subset holds some messages of a share, with their attempts and due times there.
 type Subset struct {
 	Messages []message.Message
-	numbers  []uint64 // rising
+
+	// numbers has the sequence number of each message, in rising order.
+	numbers []uint64
 }
 
 func (s *Subset) add(m message.Message, number uint64) {

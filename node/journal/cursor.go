@@ -50,44 +50,103 @@ import (
 type Cursor struct {
 	topic   *Topic
 	channel string
+
+	// deliver passes messages to the channel. It is nil until OpenCursor, and is called with
+	// delivering held.
 	deliver func([]message.Message)
 
-	demand            atomic.Int64 // messages that deliver may still be given
-	inTransit         atomic.Int64 // messages that were read for deliver and have not arrived yet
-	deferredInTransit atomic.Int64 // the deferred ones among them
-	pulling           atomic.Bool
-	halted            atomic.Bool
-	hasRevoked        atomic.Bool
-	delivering        sleep.Mutex // held while messages are on their way to deliver; above Topic.mu
+	// demand is how many more messages deliver may be given. Want sets it, and each batch lowers it.
+	demand atomic.Int64
 
-	// The rest is guarded by Topic.mu.
-	next          uint64 // number of the first message that was never delivered
-	received      uint64
-	created       uint64 // stamp
-	ended         bool
-	ordered       bool // see SetOrdered
-	frontTime     frontTime
-	inTransitTime int64 // when the first message under way was published
+	// inTransit counts the messages that were read for deliver, and that the channel does not count
+	// yet. Depth includes them, or they would be missing for a moment.
+	inTransit atomic.Int64
 
-	// Each unfinished message is in one of these. The last four are delivered in this order.
-	lent      loans      // the channel has them
-	aside     pendingSet // see SetAside
-	front     []pending
-	redeliver pendingSet // unfinished when this leader began, or returned to an ordered cursor
-	requeued  requeued
+	// deferredInTransit is how many of those are not due yet.
+	deferredInTransit atomic.Int64
+
+	// pulling is set while a goroutine delivers or waits to retry, so that there is at most one.
+	pulling atomic.Bool
+
+	// halted is set between Halt and Resume. No messages are read meanwhile.
+	halted atomic.Bool
+
+	// hasRevoked is set for good once a lent message was revoked. Until then, a channel need not ask
+	// Revoked.
+	hasRevoked atomic.Bool
+
+	// delivering is held from the read of a batch until deliver returns. It is locked before
+	// Topic.mu.
+	delivering sleep.Mutex
+
+	// Topic.mu guards this field and all below. next is the sequence number of the first unread
+	// message.
+	next uint64
+
+	// received counts the messages that the topic has released to the cursor since OpenCursor.
+	received uint64
+
+	// created is the channel's creation stamp, which decides which deletes apply to it. 0 is unknown.
+	created uint64
+
+	// ended is set once the channel or its topic is removed. The cursor then delivers and proposes
+	// nothing.
+	ended bool
+
+	// ordered makes the cursor deliver strictly by sequence number; see SetOrdered.
+	ordered bool
+
+	frontTime frontTime
+
+	// inTransitTime is when the first message in transit was published. It is stale while inTransit
+	// is 0.
+	inTransitTime int64
+
+	// lent has the messages that the channel holds, in its memory or in flight. Each unfinished
+	// message before next is in this set or in one of the next five, whose last four are in the order
+	// of delivery.
+	lent loans
+
+	// aside has the messages that a channel with keys has given back until it asks for them; see
+	// SetAside.
+	aside pendingSet
+
+	// front lists the messages that are delivered next: returned ones, and those that peek has taken
+	// from the following sets.
+	front []pending
+
+	// redeliver has the messages that were unfinished when this leader began, or that came back to an
+	// ordered cursor. They are delivered by sequence number, before the unread ones.
+	redeliver pendingSet
+
+	requeued requeued
 	parking
 
 	// justReturned counts the messages that Return has put at the start of front since the last read.
 	// A channel returns its messages in order but in several calls, so the next ones follow these.
 	justReturned int
 
-	picked map[message.ID]uint64 // the numbers of the latest batch of Pick
+	// picked has the sequence numbers of the latest batch of Pick, so that Topic.Move can finish
+	// those messages by id although they are not lent.
+	picked map[message.ID]uint64
 
-	changes         []change // that have yet to be proposed, in order of time. One with number 0 is void
-	changesProposed uint64   // how many changes were proposed before; with it, a change's serial number gives its index
-	proposedNext    uint64   // the value of next that was proposed last
-	dirty           bool     // listed in Journal.dirty
-	freeScheduled   bool     // the timer of freeLoansSoon is set
+	// changes lists what has happened to unfinished messages since the last proposal, oldest first. A
+	// change with the number 0 is void.
+	changes []change
+
+	// changesProposed counts all earlier changes. A change's serial number less this is its index in
+	// changes, and one with a lower serial number can no longer be overwritten.
+	changesProposed uint64
+
+	// proposedNext is the position in the last proposed record. A record without the pending changes
+	// must repeat it instead of next, or a crash could lose the messages in between.
+	proposedNext uint64
+
+	// dirty is set while the cursor is listed in Journal.dirty.
+	dirty bool
+
+	// freeScheduled is set while the timer of freeLoansSoon runs.
+	freeScheduled bool
 }
 
 // OpenCursor returns a channel's cursor, which calls deliver on another goroutine with as many messages as Want allows,
@@ -149,9 +208,14 @@ func (c *Cursor) depth() int64 {
 
 // Counts are the messages that a cursor has for its channel.
 type Counts struct {
-	Waiting  int64  // could be delivered now
-	Deferred int64  // not due yet, and not with the channel
-	Received uint64 // all that the topic has released to the cursor since it was opened
+	// Waiting counts the messages that could be delivered now.
+	Waiting int64
+
+	// Deferred counts the messages that are not due yet, and that the channel does not hold.
+	Deferred int64
+
+	// Received counts all that the topic has released to the cursor since it was opened.
+	Received uint64
 }
 
 // Count returns how many of the channel's messages are waiting or deferred in the cursor, and how many it has received.
@@ -237,7 +301,7 @@ func (c *Cursor) recordChange(one change) uint64 {
 // held.
 func (c *Cursor) recordLoan(l *loan, latest change) {
 	switch {
-	case l.revoked:
+	case l.revoked: // the log has it as finished, and a change would bring it back
 	case l.lastChange < c.changesProposed:
 		l.lastChange, l.unlogged = c.recordChange(latest), false
 	case latest.gone && l.unlogged:
@@ -247,6 +311,7 @@ func (c *Cursor) recordLoan(l *loan, latest change) {
 	}
 }
 
+// finishLoan finishes a message that the channel holds. l is invalid afterwards. Topic.mu is held.
 func (c *Cursor) finishLoan(l *loan) {
 	if l.revoked {
 		c.lent.revoked[l.id].ran.Store(true)
@@ -369,8 +434,11 @@ func (c *Cursor) DropAll() (int64, error) {
 
 // Moved describes the effect of moving a cursor.
 type Moved struct {
-	Again   int64 // messages that were delivered before
-	Skipped int64 // messages that will not be delivered
+	// Again counts the messages that were delivered before, and will be once more.
+	Again int64
+
+	// Skipped counts the unread messages that will not be delivered.
+	Skipped int64
 }
 
 // Preview returns the effect that Move would have. Move keeps deferred messages, so they do not count as skipped.

@@ -9,13 +9,28 @@ import (
 )
 
 const (
-	readMessages = 256      // most messages in one read
-	readBytes    = 1 << 20  // of bodies, about
-	readSteps    = 4096     // most messages that one read parks or skips
-	aheadBytes   = runBytes // most that is read of several runs at once
-	aheadRuns    = 64
-	readRetry    = time.Second
-	leaseRetry   = 20 * time.Millisecond // while another node may lead
+	// readMessages is the most messages in one read. More would hold Topic.mu for longer, and fewer
+	// would take it more often.
+	readMessages = 256
+
+	// readBytes is the size of bodies at which a read ends, which bounds the memory of a batch.
+	readBytes = 1 << 20
+
+	// readSteps is the most messages that one read passes, parked and skipped ones included, so that
+	// a long stretch of those does not hold Topic.mu.
+	readSteps = 4096
+
+	// aheadBytes and aheadRuns limit the runs that are prefetched with one. Higher limits delay the
+	// first message, and lower ones open a file more often.
+	aheadBytes = runBytes
+	aheadRuns  = 64
+
+	// readRetry is the pause after a failed read, and for a message whose id is still in use.
+	readRetry = time.Second
+
+	// leaseRetry is how often a cursor checks whether this node's leadership is confirmed again.
+	// Deliveries resume up to that much late.
+	leaseRetry = 20 * time.Millisecond
 )
 
 // Want sets how many messages deliver may be given from now on. It never blocks.
@@ -152,7 +167,8 @@ func (c *Cursor) Oldest(n int) (batch []message.Message, remove func(), err erro
 	}, nil
 }
 
-type origin int // where the next message of a cursor is
+// origin says where peek has found the next message of a cursor.
+type origin int
 
 const (
 	nowhere origin = iota
@@ -200,16 +216,31 @@ func (c *Cursor) advance(where origin) {
 // reading is one read of a cursor.
 type reading struct {
 	*Cursor
-	forDeliver bool // otherwise nothing is parked
 
-	batch  []message.Message
-	bytes  int
-	steps  int // messages that it has passed
+	// forDeliver is set if the batch goes to deliver, and so counts as in transit. A read without it,
+	// as by Take, also returns messages that are not due.
+	forDeliver bool
+
+	batch []message.Message
+
+	// bytes is the size of the bodies in batch.
+	bytes int
+
+	// steps counts the messages that the read has lent, parked or skipped.
+	steps int
+
+	// toPark collects the messages to park. They are parked together, before Topic.mu is released.
 	toPark []pending
 
-	piece    *piece // that it reads from
+	// piece has the stored messages that were loaded last, or is nil.
+	piece *piece
+
+	// pieceRun is the run from which piece was loaded.
 	pieceRun *run
-	pieceFor uint64 // the number for which it was loaded
+
+	// pieceFor is the sequence number for which piece was loaded. If piece lacks it, that message is
+	// gone.
+	pieceFor uint64
 }
 
 // read adds up to n messages to r.batch, and records that the channel holds them. It skips duplicates, and parks

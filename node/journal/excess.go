@@ -12,12 +12,21 @@ import (
 
 // Cut asks a leader to expire the oldest messages of a name. It travels between nodes.
 type Cut struct {
-	Name    string `json:"name"`
-	Created uint64 `json:"created"` // stamp; a topic that is created again has the same numbers
-	Limit   int64  `json:"limit"`   // the Retention.Bytes for which the cut was computed
-	Before  uint64 `json:"before"`
+	Name string `json:"name"`
 
-	Messages int64 `json:"-"` // about how many those are
+	// Created is the topic's creation stamp. It tells the topic from a later one, which has the same
+	// numbers.
+	Created uint64 `json:"created"`
+
+	// Limit is the Retention.Bytes for which the cut was computed. A leader with another limit
+	// ignores it.
+	Limit int64 `json:"limit"`
+
+	// Before is the sequence number of the first message that stays.
+	Before uint64 `json:"before"`
+
+	// Messages is about how many messages the cut expires.
+	Messages int64 `json:"-"`
 }
 
 // Excess enforces retain-bytes across the replicas of one node. It returns which retained messages each journal must
@@ -46,12 +55,25 @@ func Excess(copies map[string]*Replica, limit func(topic string, recorded Retent
 // keptRuns holds the retained and the unread messages of one name in one replica.
 type keptRuns struct {
 	header
-	journal, name  string
-	limit          int64
-	runs           []*run
+
+	// journal is the replica's key in the argument of Excess, and name is the text of the log's Name.
+	journal, name string
+
+	// limit is the topic's byte limit, as it applies to this log.
+	limit int64
+
+	// runs are those that stay so far, oldest first. dropOldestRuns takes from the front.
+	runs []*run
+
+	// unread is the first message that some channel has not read. before is the first one that stays;
+	// a cut never moves it beyond unread.
 	unread, before uint64
-	future         int64 // a later timestamp comes from a wrong clock
-	skewedRuns     int   // runs at the front that are known to have such timestamps
+
+	// future is the time beyond which a timestamp must come from a wrong clock.
+	future int64
+
+	// skewedRuns is how many of the first runs are known to have such timestamps.
+	skewedRuns int
 }
 
 // firstTime returns the newest timestamp of the first run that is not dated in the future, or else of the last run.

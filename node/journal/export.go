@@ -25,11 +25,20 @@ func (t *Topic) Seal(on bool) {
 
 // Export reads a topic for a copy. One goroutine uses it.
 type Export struct {
-	topic  *Topic
-	needed neededSet // at the beginning; later on no earlier message is needed again
-	next   uint64
+	topic *Topic
+
+	// needed says which messages to copy. It is taken once, as no earlier message is needed again
+	// later.
+	needed neededSet
+
+	// next is the sequence number at which Read continues.
+	next uint64
+
+	// copied maps the numbers of the messages read so far to those in the copy. It is sorted.
 	copied []copiedSpan
-	count  uint64
+
+	// count is how many messages were read, and so the last number in the copy.
+	count uint64
 }
 
 // copiedSpan is a range of messages, with the number that the first has in the copy.
@@ -105,18 +114,31 @@ func (e *Export) renumber(number uint64) uint64 {
 
 // Outline holds all of a topic but its messages, by the numbers of a copy. It travels between nodes, so its fields keep their names.
 type Outline struct {
+	// Last is the newest message, Released the last one that went to the channels, and FirstRetained
+	// the first that can be replayed.
 	Last, Released, FirstRetained uint64
-	Dropped                       [][2]uint64 // first and last numbers, in order; also among those that wait in the topic
-	Retention                     Retention
-	Created                       uint64 // stamp
-	Cursors                       []CursorOutline
+
+	// Dropped has the first and last number of each range of dropped messages, in order. Some may lie
+	// beyond Released.
+	Dropped [][2]uint64
+
+	Retention Retention
+
+	// Created is the topic's creation stamp.
+	Created uint64
+
+	Cursors []CursorOutline
 }
 
 // CursorOutline is a channel's part of an Outline.
 type CursorOutline struct {
-	Channel       string
+	Channel string
+
+	// Created is the channel's creation stamp, and Next is its first unread message.
 	Created, Next uint64
-	Unfinished    []UnfinishedAt // by sequence number
+
+	// Unfinished lists the unfinished messages before Next, by sequence number.
+	Unfinished []UnfinishedAt
 }
 
 // UnfinishedAt is a message that a cursor has delivered.

@@ -24,7 +24,10 @@ const requestFormat = 1
 
 // request asks another member for messages, of topics as they were after an entry.
 type request struct {
+	// index is the log entry as of which the topics are meant. A name may have passed to a new topic
+	// since.
 	index uint64
+
 	wants []wantedRange
 }
 

@@ -16,18 +16,38 @@ import (
 // It includes the facts that a later leader needs: when the topic was created, so that a delete covers it whenever it gets a leader, and
 // which retention was set, by which policy. They follow the fields of a record, and a stored record may lack them.
 type header struct {
-	last     uint64  // number of the newest message
-	released uint64  // up to this one messages go to the channels; later ones wait in the topic
-	open     bool    // new messages are released at once
-	dropped  spanSet // messages that were dropped before they were released
+	// last is the sequence number of the newest message, or 0.
+	last uint64
 
-	retains       bool   // finished messages are retained
-	firstRetained uint64 // number of the first retained message
+	// released is the last message that the channels may read. Later ones wait in the topic. It never
+	// exceeds last.
+	released uint64
 
-	created  uint64 // stamp
+	// open is set if new messages are released at once. A topic that is paused or has no channel is
+	// not open.
+	open bool
+
+	// dropped has the messages that were removed before their release, or lost in a damaged entry.
+	// Cursors and counts skip them.
+	dropped spanSet
+
+	// retains is set if finished messages are kept for replay.
+	retains bool
+
+	// firstRetained is the sequence number at which that history begins. It counts only with retains.
+	firstRetained uint64
+
+	// created is the topic's creation stamp, which decides which deletes apply to it. 0 is unknown.
+	created uint64
+
+	// recorded is the retention that a leader has last written to the log. Topic.retention is the one
+	// in force.
 	recorded Retention
 
-	stage       Stage
+	// stage says how far a move to or from another journal has come.
+	stage Stage
+
+	// destination says where the messages go while the stage is Leaving.
 	destination string
 }
 

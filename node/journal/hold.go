@@ -18,8 +18,12 @@ type Hold struct {
 // HeldTopic is a topic of a Hold.
 type HeldTopic struct {
 	replica *Replica
-	state   *topicState
-	places  func() Places
+
+	// state is a copy, which later entries do not change.
+	state *topicState
+
+	// places computes state.places at its first call, and returns the same afterwards.
+	places func() Places
 }
 
 // Hold pins the committed state for a backup. It returns nil if another node may lead the journal by now.

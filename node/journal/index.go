@@ -21,19 +21,35 @@ import (
 // Continued over all that follows the messages, the footer's checksum must give that of the run. This verifies the index, and tells it
 // from the end of a run without one.
 const (
-	sectionBytes = 4 << 10          // at most, unless the section is one message
-	indexedRun   = 2 * sectionBytes // bytes of messages from which a run gets an index
-	footerBytes  = 12
-	usualIndex   = 1 << 10 // a larger one takes a second read
+	// sectionBytes limits a section, unless it is one message. With larger ones, a reader of one
+	// message reads more in vain. Smaller ones make the index longer.
+	sectionBytes = 4 << 10
+
+	// indexedRun is the size of messages from which a run gets an index. Readers rely on it too.
+	indexedRun = 2 * sectionBytes
+
+	footerBytes = 12
+
+	// usualIndex is how many bytes are first read from the end of a run. A larger index takes a
+	// second read.
+	usualIndex = 1 << 10
 )
 
 // boundary is a position between two sections, with all that is needed to read on from there.
 type boundary struct {
-	offset    int
-	count     int        // of the messages before it
-	id        message.ID // of the last of them
+	// offset is the position in the run's bytes.
+	offset int
+
+	// count is how many messages of the run come before the boundary.
+	count int
+
+	// id and timestamp are those of the last of them, against which the next message is encoded.
+	id        message.ID
 	timestamp int64
-	sum       uint32 // of the bytes before it
+
+	// sum is the checksum of the run up to offset. Continued over a section, it gives that of the
+	// next boundary.
+	sum uint32
 }
 
 // appendIndex appends the index of the run in b[start:], unless the run is small or has only one message.
@@ -93,12 +109,15 @@ type readHint struct {
 	count int
 }
 
-const allMessages = math.MaxInt32 // as the count of a readHint
+// allMessages is the count of a readHint that wants the rest of a run.
+const allMessages = math.MaxInt32
 
 // excerpt describes consecutive sections of a run.
 type excerpt struct {
 	begin, end boundary
-	numbers    []uint64 // of their messages, if the run is sparse
+
+	// numbers has the sequence numbers of their messages if the run is sparse, and is otherwise nil.
+	numbers []uint64
 }
 
 // readExcerpt reads only the sections with the wanted messages. The bodies may lie in buffer. It returns nil and no error if the whole

@@ -62,14 +62,21 @@ func (j *Journal) Verify() {
 // Stored is a message that is not finished.
 type Stored struct {
 	message.Message
-	Channels []string // which have yet to finish it, sorted; none if it waits in the topic
+
+	// Channels lists those that have yet to finish the message, sorted. It is empty if the message
+	// waits in the topic.
+	Channels []string
 }
 
 // Contents summarizes the messages with one name in the journal, as far as they are committed.
 type Contents struct {
 	Name
-	Messages int64 // that some channel has yet to finish, or that wait in the topic
-	Bytes    int64 // of those and the retained ones, as they are stored
+
+	// Messages counts those that some channel has yet to finish, or that wait in the topic.
+	Messages int64
+
+	// Bytes is the stored size of those and of the retained ones.
+	Bytes int64
 }
 
 // Contents returns a summary of each stream in the journal, sorted by name.

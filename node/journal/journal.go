@@ -69,7 +69,10 @@ type Options struct {
 	Dir   string
 	Disk  files.System   // nil is the real one
 	Clock *message.Clock // nil is the machine's
-	Lazy  bool           // Publish returns when the operating system has the messages, which survive a kill and not a power cut
+
+	// Lazy makes Publish return without an fsync. The messages then survive a kill, but not a power
+	// cut.
+	Lazy bool
 
 	// MemoryLimit is that of the whole node, in bytes, and makes the journal's cache smaller. 0 is no limit.
 	MemoryLimit int64
@@ -93,7 +96,8 @@ type Options struct {
 
 	Log *slog.Logger
 
-	// For tests; zero is the default.
+	// cacheBytes, fileBytes and maxChanges let tests override the constants of those names. openFiles
+	// replaces a zero by the default.
 	cacheBytes, fileBytes int64
 	maxChanges            int
 }
@@ -102,27 +106,56 @@ type Options struct {
 type Journal struct {
 	replica *Replica
 	o       *Options
-	failure atomic.Pointer[error] // of the last write; nil if it succeeded
 
-	mu       sync.Mutex                 // guards what follows
-	entries  []*entry                   // that the run loop will write, in turn, so that nobody starves; the last one collects publishes
-	proposed [][]byte                   // records that it has yet to write, in parts that fit into an entry
-	topics   map[string]map[Name]*Topic // by Name.Topic
-	notes    map[string]*Topic          // the same; see note.go
-	ended    error                      // why nothing can be written any more; nil if it can
+	// failure is the error of the last write, or nil if it succeeded. Publishes get it until retryAt.
+	// A replicated journal ends instead.
+	failure atomic.Pointer[error]
 
-	expiryOutdated atomic.Bool // something other than time has changed since the last scan for expired messages
+	// mu guards the fields from here to ended.
+	mu sync.Mutex
 
-	readers stack.Pool // runs the deliveries of the cursors
+	// entries wait for the run loop, which writes the oldest first. Publishes join the last one. The
+	// list is empty only after the loop has ended.
+	entries []*entry
 
-	dirtyMu sync.Mutex // guards dirty
-	dirty   []*Cursor
+	// proposed has the encoded records that have taken effect here and wait to be written, in chunks
+	// that each fit into an entry.
+	proposed [][]byte
 
-	wake      chan struct{} // something to write at once
-	flushSoon chan struct{} // something to write within flushDelay
-	done      chan struct{} // closed when run has ended
+	// topics has all logs but the notes, by Name.Topic and then by their whole name.
+	topics map[string]map[Name]*Topic
 
-	writer // only the run loop uses it
+	// notes has the pseudo-topic that stores each topic's note, by Name.Topic; see note.go.
+	notes map[string]*Topic
+
+	// ended is why nothing can be written any more. It is nil until the journal is closed or loses
+	// its leadership.
+	ended error
+
+	// expiryOutdated forces the next scan for expired messages. It is set when anything but time has
+	// changed.
+	expiryOutdated atomic.Bool
+
+	// readers provides the goroutines on which cursors deliver.
+	readers stack.Pool
+
+	// dirtyMu guards dirty. A cursor adds itself with Topic.mu held, and so cannot take mu.
+	dirtyMu sync.Mutex
+
+	// dirty lists the cursors whose changes the next entry must have.
+	dirty []*Cursor
+
+	// wake tells the run loop that somebody waits for a write.
+	wake chan struct{}
+
+	// flushSoon tells the run loop to write within flushDelay.
+	flushSoon chan struct{}
+
+	// done is closed when the run loop has ended.
+	done chan struct{}
+
+	// writer belongs to the run loop, and needs no lock.
+	writer
 }
 
 // Open opens a journal that only this node has, or creates one.
@@ -197,11 +230,19 @@ var noMessages = &runTable{}
 
 // Stats holds figures for operators.
 type Stats struct {
-	Topics   int
-	Bytes    int64 // of all files
-	Retained int64 // messages that all channels have finished and that are kept for replay
-	Damaged  int64 // entries, snapshots and runs of messages that could not be read since the start
-	Failures int64 // writes and syncs that failed since the start
+	Topics int
+
+	// Bytes is the size of all the journal's files.
+	Bytes int64
+
+	// Retained counts the messages that all channels have finished, and that are kept for replay.
+	Retained int64
+
+	// Damaged counts the entries, snapshots and runs that could not be read since the start.
+	Damaged int64
+
+	// Failures counts the writes and syncs that have failed since the start.
+	Failures int64
 }
 
 // Stats reads the sizes of the journal's files.

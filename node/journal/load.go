@@ -14,7 +14,9 @@ import (
 
 // Owed is a message that a channel has yet to finish.
 type Owed struct {
-	Index    int // in its batch
+	// Index is the message's place in the batch that is loaded.
+	Index int
+
 	Attempts uint16
 	Due      int64
 }
@@ -29,13 +31,19 @@ const changeBytes = 24
 type restorePlan struct {
 	topic      *Topic
 	first, end uint64
-	jumps      []jump
+
+	// jumps moves each cursor whose channel does not need the whole batch as it is.
+	jumps []jump
 }
 
 // jump moves a cursor from the first message of a load to a later one.
 type jump struct {
-	cursor     *Cursor
-	to         uint64
+	cursor *Cursor
+
+	// to is the cursor's new position. The channel needs all messages from there on.
+	to uint64
+
+	// unfinished lists the batch's messages before that position which the channel needs too.
 	unfinished []pending
 }
 

@@ -10,23 +10,44 @@ import (
 // loan is a message that the cursor has lent to its channel: it is in the channel's memory, or in flight.
 type loan struct {
 	pending
-	id         message.ID
-	published  int64
-	lastChange uint64 // the serial number of its latest change; see Cursor.recordChange
-	unlogged   bool   // that change is its first, so the log knows nothing of the message until it is proposed
-	revoked    bool   // the log has it as finished
-	next       uint32 // in its chain of loans
+	id message.ID
+
+	// published is the message's timestamp. It tells a second copy from another message with the same
+	// id.
+	published int64
+
+	// lastChange is the serial number of the message's latest change; see Cursor.recordLoan.
+	lastChange uint64
+
+	// unlogged is set if that change is the message's first. If it is finished before the change is
+	// proposed, the log need never list it.
+	unlogged bool
+
+	// revoked is set if a replace or cancel has finished the message in the log while the channel
+	// holds it.
+	revoked bool
+
+	// next is the next slot in the same hash chain or in the free list, or 0.
+	next uint32
 }
 
 // loans holds the loans of a cursor by id. The zero value is empty.
 //
 // It is a chained hash table of its own, and replaces a map, which was a seventh of the cost of consuming a backlog.
 type loans struct {
-	slots  []loan   // slots[0] is never used, so that 0 means none; a free one has the number 0
-	chains []uint32 // the first slot of each chain; a power of two of them
-	free   uint32   // the chain of free slots
-	count  int
+	// slots stores the loans. slots[0] is never used, so that 0 can end a chain. A free slot has the
+	// sequence number 0.
+	slots []loan
 
+	// chains has the first slot of each hash chain. Its length is a power of two.
+	chains []uint32
+
+	// free is the first slot of the free list, or 0 if the table is full.
+	free uint32
+
+	count int
+
+	// revoked has the details of each loan that is marked as revoked. It is allocated on first use.
 	revoked map[message.ID]*RevokedCopy
 }
 

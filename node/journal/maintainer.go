@@ -27,39 +27,100 @@ import (
 //     replica fetches those from another node.
 
 const (
+	// fileBytes is the size at which a file is full. Space comes back file by file, so larger ones
+	// hold it for longer. Smaller ones mean more files and more snapshots.
 	fileBytes = 64 << 20
 
-	roundPause   = 250 * time.Millisecond // between rounds, at least
-	pauseFactor  = 20                     // the pause after a scan, as a multiple of its duration
-	tidyDelay    = 5 * time.Second        // between checks for that, and after a failure
-	tidyStep     = time.Second            // between its two snapshots, in which other members get the last entries
-	idleDelay    = 30 * time.Second       // without work, until the last entries get a snapshot
-	quietShare   = 64                     // the journal is quiet if less than that part of a file was written in tidyDelay
-	wasteShare   = 16                     // less than that part of a file is not worth tidying
-	manySegments = 32                     // so many make the log worth emptying
-	fewSmallRuns = 1000                   // more of them will soon be read, to be joined
+	// roundPause is the least pause between rounds. Every entry wakes the maintainer, so a shorter
+	// one costs CPU. A longer one frees space later.
+	roundPause = 250 * time.Millisecond
+
+	// pauseFactor is the pause after a scan as a multiple of its duration, which bounds the share of
+	// a core that scans take.
+	pauseFactor = 20
+
+	// tidyDelay is the time between checks whether to tidy, and the pause after a failure. A shorter
+	// one takes a lull for the end of traffic, and a longer one keeps the waste.
+	tidyDelay = 5 * time.Second
+
+	// tidyStep is the time between the two snapshots of a tidying, in which other members get the
+	// last entries. One that misses them needs a snapshot.
+	tidyStep = time.Second
+
+	// idleDelay is the time without work after which the last entries get a snapshot. A shorter one
+	// writes more snapshots, and a longer one leaves the entries exposed to damage.
+	idleDelay = 30 * time.Second
+
+	// quietShare defines a quiet journal: it has written at most fileBytes/quietShare since the last
+	// check.
+	quietShare = 64
+
+	// wasteShare defines the waste that is worth tidying: more than fileBytes/wasteShare.
+	wasteShare = 16
+
+	// manySegments is the number of log files beyond which the journal tidies at once, to empty the
+	// log.
+	manySegments = 32
+
+	// fewSmallRuns is the number of small runs from which a follower leaves its log in the page
+	// cache, because a merge will soon read them.
+	fewSmallRuns = 1000
 )
 
 // maintainer frees the space of a replica and repairs its runs.
 type maintainer struct {
 	*Replica
-	held sync.Map // for each *Hold, a function that returns its files
 
-	work          sleep.Mutex // held for a round, and while a leader's snapshot is adopted; guards the rest
-	closed        bool
-	out           *wal.DataFile      // takes the runs that are copied or fetched; nil if there is none
-	snapshotFiles map[string]fileSet // the files of each snapshot, by id
-	staged        *state             // runs that were fetched for a snapshot which is not installed yet; nil if there are none
+	// held maps each *Hold to a function that returns the files which it pins.
+	held sync.Map
 
-	nextTidyCheck  time.Time                 // of the next check whether to tidy; zero if nothing was written since the last one
-	writtenAtCheck int64                     // Replica.written at the last one
-	writtenAtSave  int64                     // the same at the last snapshot
-	snapshotsDue   int                       // snapshots that a tidying has yet to save
-	nextSnapshotAt time.Time                 // for the next snapshot
-	unmergedRuns   int                       // small runs that could not be joined
-	nextRepairAt   time.Time                 // not before
-	repairPoints   map[*runTable]repairPoint // of the topics that are being repaired
-	logLimit       loglimit.Limiter
+	// work guards the fields below. It is held for a whole round, and while a leader's snapshot is
+	// adopted.
+	work sleep.Mutex
+
+	// closed makes Adopt refuse, because the files are closed or about to be.
+	closed bool
+
+	// out is the data file to which copied and fetched runs are appended. It is nil until one is
+	// needed, and after a failed write.
+	out *wal.DataFile
+
+	// snapshotFiles caches which files each snapshot refers to, by its id. They must not be removed.
+	snapshotFiles map[string]fileSet
+
+	// staged lists the runs that were fetched for a leader's snapshot which is not installed yet, so
+	// that their files stay and a retry reuses them. It is nil if there are none.
+	staged *state
+
+	// nextTidyCheck is when shouldTidy next looks at the waste. It is zero while no check is planned.
+	nextTidyCheck time.Time
+
+	// writtenAtCheck is Replica.written at the last such check. The difference is the traffic since.
+	writtenAtCheck int64
+
+	// writtenAtSave is Replica.written at the last snapshot. The difference decides when the next is
+	// due.
+	writtenAtSave int64
+
+	// snapshotsDue is how many of its two snapshots a tidying has yet to save.
+	snapshotsDue int
+
+	// nextSnapshotAt is the time before which rounds neither free space nor save a snapshot. It is
+	// set after a failure, and between those two snapshots.
+	nextSnapshotAt time.Time
+
+	// unmergedRuns is how many small runs the last merge has left. Only those beyond it count towards
+	// the next.
+	unmergedRuns int
+
+	// nextRepairAt is the earliest time to retry after a repair has failed.
+	nextRepairAt time.Time
+
+	// repairPoints has, for each topic under repair, the state as of which other members are asked;
+	// see indexFor.
+	repairPoints map[*runTable]repairPoint
+
+	logLimit loglimit.Limiter
 }
 
 // run works in rounds as long as there is something to do, until ctx is done.
@@ -161,13 +222,26 @@ func (k *maintainer) round(ctx context.Context) (pause time.Duration, next time.
 
 // fileUsage says what the state needs of the files.
 type fileUsage struct {
-	index      uint64           // of the state
-	written    int64            // Replica.written
-	needed     map[string]int64 // bytes, by file
-	total      int64
-	small      int // runs
+	// index is the last entry that was applied when the sweep began.
+	index uint64
+
+	// written is Replica.written at that moment.
+	written int64
+
+	// needed estimates the bytes of needed messages in each file, by its name.
+	needed map[string]int64
+
+	// total is the sum of needed.
+	total int64
+
+	// small counts the runs below smallRun.
+	small int
+
+	// unreadable lists the runs that wait for a repair.
 	unreadable []topicRun
-	stuck      fileSet // with runs that cannot be copied
+
+	// stuck has the files that cannot be compacted, because one of their runs cannot be read.
+	stuck fileSet
 }
 
 // topicRun is a run with its topic.
@@ -237,6 +311,8 @@ func (u *fileUsage) add(r topicRun) {
 // sparseFile is a file of which less than half is needed.
 type sparseFile struct {
 	wal.File
+
+	// needed is about how many bytes must be copied before the file can go.
 	needed int64
 }
 

@@ -12,8 +12,11 @@ import (
 
 // measurement describes the messages of a run that were unfinished when the maintainer read it.
 type measurement struct {
+	// messages is their number, and bytes their share of the run's length.
 	messages, bytes int64
-	largest         int64 // bytes of one of them
+
+	// largest is the size of the largest of them, which bounds what each later FIN can have freed.
+	largest int64
 }
 
 // bytesFor estimates the bytes that a number of the run's messages take. If measure has measured the unfinished ones, it

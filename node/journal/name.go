@@ -10,10 +10,16 @@ import (
 // Name says which messages of a topic are meant. Each name has a sequence of its own, so that no other cursor, depth or replay has to skip
 // its messages. All have the same kinds of records, and go with their channel or topic.
 type Name struct {
-	Topic   string
-	Channel string // if set: the messages that only this channel gets
-	Archive bool   // the history that came from other journals
-	Move    string // if set: the id of the move that has brought these messages from another journal
+	Topic string
+
+	// Channel, if set, selects the messages that only this channel gets.
+	Channel string
+
+	// Archive selects the history that came from other journals.
+	Archive bool
+
+	// Move, if set, is the id of the move that has brought these messages from another journal.
+	Move string
 }
 
 // ArchiveMark ends the name of an archive. No channel can have this name.

@@ -2,9 +2,14 @@ package journal
 
 // frontTime caches the publish time of the first message of a cursor or a topic, so that statistics need not wait for the disk.
 type frontTime struct {
-	number    uint64
+	// number is the sequence number of the message whose time is cached, or 0.
+	number uint64
+
+	// published is that message's timestamp, or an estimate if it could not be read.
 	published int64
-	reading   bool // a goroutine reads the time of a later front
+
+	// reading is set while a goroutine reads the time of a newer front, so that no second one starts.
+	reading bool
 }
 
 // OldestTime returns when the next message to deliver was published, in Unix nanoseconds, or 0 if there is none. It never waits for the

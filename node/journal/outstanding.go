@@ -12,10 +12,16 @@ import (
 // later ones, and revoked ones that a channel still has.
 type Outstanding struct {
 	header
-	log      *Topic
-	from, to uint64            // it knows only of this range
-	unread   uint64            // from here on, all that were not dropped
-	earlier  map[uint64]uint64 // and these, as a sparse bitmap
+	log *Topic
+
+	// from and to delimit the sequence numbers that it knows of, without to.
+	from, to uint64
+
+	// unread is the number from which all messages are unfinished, unless they were dropped.
+	unread uint64
+
+	// earlier is a sparse bitmap of the unfinished messages before unread, keyed by number/wordBits.
+	earlier map[uint64]uint64
 }
 
 const wordBits = 64
@@ -75,6 +81,7 @@ func (o *Outstanding) Read(yield func(number uint64, m *message.Message)) error 
 	return nil
 }
 
+// numbers yields the sequence numbers of the unfinished messages, in rising order.
 func (o *Outstanding) numbers(yield func(uint64) bool) {
 	for _, i := range slices.Sorted(maps.Keys(o.earlier)) {
 		for word := o.earlier[i]; word != 0; word &= word - 1 {

@@ -10,14 +10,23 @@ import (
 const parkAfter = time.Minute
 
 const (
-	minTimerDelay = 5 * time.Millisecond // shortest time between two alarms
-	maxTimerDelay = 10 * time.Second     // longest, because the wall clock may be set
+	// minTimerDelay is the shortest wait of dueTimer. Each firing scans the parked blocks, so a
+	// shorter one costs CPU, and a longer one makes messages late.
+	minTimerDelay = 5 * time.Millisecond
+
+	// maxTimerDelay is its longest wait, and so bounds how late a message is if the wall clock is set
+	// forward.
+	maxTimerDelay = 10 * time.Second
 )
 
 // parking holds the messages of a cursor that are not due yet. Topic.mu guards it.
 type parking struct {
-	parked   pendingSet
-	earliest int64 // no due time in parked is before this
+	parked pendingSet
+
+	// earliest is a lower bound of the due times in parked. No scan is needed before then.
+	earliest int64
+
+	// dueTimer makes parked messages deliverable when they are due. It is nil until first needed.
 	dueTimer *time.Timer
 }
 
@@ -42,6 +51,7 @@ func (c *Cursor) park(list []pending) {
 	}
 }
 
+// takeDue removes and returns the parked messages that are due. Topic.mu is held.
 func (c *Cursor) takeDue() (due pendingSet) {
 	if now := c.topic.clock().Now(); c.earliest <= now {
 		due, c.earliest = c.parked.takeDue(now)

@@ -13,8 +13,13 @@ import (
 
 // pending is a message that is not finished, without its body.
 type pending struct {
-	number   uint64
-	due      int64
+	// number is the message's sequence number in its topic, from 1.
+	number uint64
+
+	// due is its latest Message.Due, on the wall clock, or dueAtOnce. If due and attempts are both 0,
+	// the message has those that it was published with.
+	due int64
+
 	attempts uint16
 }
 
@@ -45,6 +50,8 @@ func (p pending) dueTime() int64 {
 // change puts a message into a pendingSet, or takes it out.
 type change struct {
 	pending
+
+	// gone takes the message out. Otherwise it is inserted, or its state is overwritten.
 	gone bool
 }
 
@@ -72,8 +79,11 @@ func lastOfEach(changes []change) []change {
 
 // pendingSet holds messages by sequence number, in five to ten bytes each: millions may be deferred for weeks. The zero value is empty.
 type pendingSet struct {
-	blocks []*block // by sequence number
-	count  int
+	// blocks are sorted by sequence number, do not overlap, and are never empty.
+	blocks []*block
+
+	// count is the number of messages in all blocks.
+	count int
 }
 
 // get returns the message with a sequence number. If that is missing, the result has only the number.

@@ -262,11 +262,18 @@ func (c *Cursor) SkipUnseen(start uint64, preview bool) (skipped, staying int64)
 type picker struct {
 	topic         *Topic
 	deliveryOrder *deliveryOrder
-	wants         func(*message.Message) bool // nil wants all
 
-	list  []pending         // that it has yet to look at
-	read  []message.Message // that it has read last
-	first uint64            // their number
+	// wants selects the messages to return. Nil selects all.
+	wants func(*message.Message) bool
+
+	// list has the messages that were taken from deliveryOrder, and not looked at yet.
+	list []pending
+
+	// read caches the consecutive messages that were last read from the topic.
+	read []message.Message
+
+	// first is the sequence number of read[0].
+	first uint64
 }
 
 // next returns up to n wanted messages with their sequence numbers. Only a single message may exceed maxBytes.

@@ -4,11 +4,17 @@ import "github.com/nsqmesh/nsqmesh/node/message"
 
 // Places says who still needs which messages of a topic, by their sequence numbers. It is a copy, taken at one moment.
 type Places struct {
-	Retained uint64 // finished messages are kept from this one on; it is above Last if none are
-	Released uint64 // later messages wait in the topic
+	// Retained is the number from which finished messages are kept. It is above Last if none are.
+	Retained uint64
+
+	// Released is the last message that went to the channels. Later ones wait in the topic.
+	Released uint64
+
 	Last     uint64
 	Channels map[string]Progress
-	InDoubt  bool // another node may lead the journal by now, and may have later messages
+
+	// InDoubt is set if another node may lead the journal by now, and may have later messages.
+	InDoubt bool
 }
 
 // CompactPlaces returns the positions of the topic and its cursors. They share most of their memory with the cursors.

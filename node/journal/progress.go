@@ -7,17 +7,27 @@ import (
 
 // Progress says which of a topic's messages a cursor has not finished.
 type Progress struct {
-	Next       uint64                // number of the first message that it has never delivered
-	Unfinished map[uint64]Unfinished // the earlier ones, by sequence number; nil in CompactPlaces
+	// Next is the sequence number of the cursor's first unread message.
+	Next uint64
 
+	// Unfinished has the unfinished messages before Next, by sequence number. CompactPlaces leaves it
+	// nil; use Lookup.
+	Unfinished map[uint64]Unfinished
+
+	// lent has those that the channel holds, and returned those that wait for another delivery.
 	lent, returned *setReader
 }
 
 // Unfinished is the state of a message that a cursor has delivered.
 type Unfinished struct {
 	Attempts uint16
-	Due      int64 // long past if its delay was ended; with 0 and no attempts, the message has the one of its publish
-	Lent     bool  // the channel has it; otherwise it waits to be delivered again
+
+	// Due is long past if the delay was ended. If it and Attempts are 0, the due time of the publish
+	// applies.
+	Due int64
+
+	// Lent is set if the channel holds the message. Otherwise it waits to be delivered again.
+	Lent bool
 }
 
 func newProgress(next uint64, lent, returned pendingSet) Progress {
@@ -52,7 +62,9 @@ func (c *Cursor) progress() func() Progress {
 
 // setReader searches a set that no longer changes, and keeps one block decoded. Several goroutines may use it.
 type setReader struct {
-	set     pendingSet
+	set pendingSet
+
+	// decoded caches the block that was searched last.
 	decoded atomic.Pointer[[]pending]
 }
 

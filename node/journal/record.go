@@ -47,11 +47,16 @@ func appendRecord(b []byte, kind byte, topic string, write func([]byte) []byte) 
 // record is a record of an entry, whose fields have yet to be read.
 type record struct {
 	reader
-	kind  byte
-	topic string // shares the entry's memory
-	end   int    // its offset in the entry
+	kind byte
 
-	changes []change // buffer for those of one cursorRecord after the other
+	// topic shares the entry's memory, so it must be cloned to be kept.
+	topic string
+
+	// end is the offset in the entry at which this record ends and the next begins.
+	end int
+
+	// changes is a buffer that the entry's cursor records use in turn.
+	changes []change
 }
 
 // forEachRecord calls apply for each record of an entry.
@@ -81,10 +86,17 @@ func forEachRecord(entry []byte, apply func(*record) error) error {
 // cursorRecord holds changes of a cursor, and creates it if it is new.
 type cursorRecord struct {
 	channel string
-	whole   bool // the cursor has no other unfinished messages than those that changes put in
-	next    uint64
+
+	// whole makes changes replace the cursor's unfinished messages, instead of updating them.
+	whole bool
+
+	// next is the cursor's new position: its first unread message.
+	next uint64
+
 	changes []change
-	created uint64 // stamp; 0 leaves it as it is
+
+	// created is the channel's creation stamp. 0 leaves it as it is.
+	created uint64
 }
 
 // append encodes the record: channel, position, the finished messages, the unfinished ones and, if it is set, the

@@ -17,11 +17,20 @@ import (
 // member has said that it has none. A failed read proves nothing until the files call its sector bad, so the maintainer repeats it.
 
 const (
-	repairRetry     = time.Second
-	repairPointLife = time.Minute      // a member that got a later snapshot may be unable to tell which topic had a name before it
-	scrubDelay      = time.Minute      // from the start to the first pass
-	scrubPause      = 10 * time.Minute // between passes, at least
-	scrubRate       = 8 << 20          // bytes a second
+	// repairRetry is the pause after a failed repair. Channels that need the messages wait meanwhile.
+	repairRetry = time.Second
+
+	// repairPointLife is how long a repairPoint is used. Other members need time to reach it, but one
+	// that has got a later snapshot may be unable to tell which topic had a name then.
+	repairPointLife = time.Minute
+
+	// scrubDelay keeps the first pass of the scrubber out of the way of a start.
+	scrubDelay = time.Minute
+
+	// scrubPause is the least pause between passes, and scrubRate is their speed in bytes a second.
+	// Scrubbing harder takes the disk from publishers, and scrubbing less finds damage later.
+	scrubPause = 10 * time.Minute
+	scrubRate  = 8 << 20
 )
 
 // load returns the messages of a run (a stored batch) from the cache or the disk, with at least the first one that w
@@ -137,9 +146,14 @@ var errNoAnswer = errors.New("that node cannot tell yet whether it has them")
 
 // repairPoint is a state of a topic, as of which other members are asked for its messages.
 type repairPoint struct {
-	index uint64 // of the entry
-	last  uint64 // number of the topic's newest message
-	at    time.Time
+	// index is the log entry that requests name.
+	index uint64
+
+	// last is the topic's newest message as of that entry. A later run needs a new point.
+	last uint64
+
+	// at is when the point was taken. It is dropped after repairPointLife.
+	at time.Time
 }
 
 // indexFor returns the log index at which to ask other members for a run. It stays the same from one request to the next:

@@ -19,26 +19,53 @@ import (
 // way whoever leads. A member that is elected calls Lead and has a Journal on top of it until Follow. A journal that only this node has
 // is a replica too, which always leads.
 type Replica struct {
-	o          ReplicaOptions
-	files      *wal.Store
-	spare      *spare
-	member     Member
-	replicated bool // other nodes have replicas
-	cache      cache
-	reads      chan struct{} // has a token for each readIntoCache under way
+	o     ReplicaOptions
+	files *wal.Store
+
+	// spare is the file system below files, which gives up reserved space when the disk is full.
+	spare *spare
+
+	// member commits entries: through raft or, for a local journal, by appending to the files.
+	member Member
+
+	// replicated is set if other nodes have replicas, from which damage can be repaired.
+	replicated bool
+
+	cache cache
+
+	// reads is a semaphore that limits readIntoCache to maxReads calls at once.
+	reads chan struct{}
+
 	maintainer maintainer
 
-	stop           context.CancelFunc // ends the maintainer and the scrubber
-	background     sync.WaitGroup
-	wake           chan struct{} // for the maintainer
-	needsSnapshots atomic.Bool   // the log or a snapshot is damaged, so new snapshots should take their place
-	repairing      atomic.Bool   // some runs are unreadable
+	// stop ends the maintainer and the scrubber, and background waits for them.
+	stop       context.CancelFunc
+	background sync.WaitGroup
 
-	mu       sync.Mutex // guards what follows
-	state    *state
-	restored uint64   // index of the snapshot that the state began with
-	written  int64    // bytes of all entries that were applied
-	leader   *Journal // nil while it follows
+	// wake tells the maintainer that there may be work.
+	wake chan struct{}
+
+	// needsSnapshots asks the maintainer to replace the log and the snapshots by new snapshots,
+	// because they have damage, an overruled entry, or the old position of a repaired run.
+	needsSnapshots atomic.Bool
+
+	// repairing is set while some runs are unreadable and not given up.
+	repairing atomic.Bool
+
+	// mu guards the fields below, and all that state holds except for its run tables.
+	mu sync.Mutex
+
+	state *state
+
+	// restored is the index of the snapshot that the state began with, or 0.
+	restored uint64
+
+	// written counts the bytes of the entries applied since the start. The maintainer measures
+	// traffic by it.
+	written int64
+
+	// leader is the Journal on top of this replica. It is nil while the replica follows.
+	leader *Journal
 }
 
 // ReplicaOptions configure a Replica.
@@ -57,14 +84,17 @@ type ReplicaOptions struct {
 	// Counters may be shared by several replicas.
 	Counters *Counters
 
-	// Suspects is for the options of its files.
+	// Suspects remembers the sectors of the replica's files whose last read has failed.
 	Suspects *files.Suspects
 }
 
 // Counters count the troubles of journals.
 type Counters struct {
-	Damaged  atomic.Int64 // entries, snapshots and runs of messages that were not what had been written
-	Failures atomic.Int64 // writes and syncs that failed
+	// Damaged counts the entries, snapshots and runs that were not what had been written.
+	Damaged atomic.Int64
+
+	// Failures counts the writes and syncs that have failed.
+	Failures atomic.Int64
 }
 
 // Member is a node's member of the group that agrees on the entries of a journal.
@@ -272,6 +302,7 @@ func (r *Replica) Restore() error {
 	return nil
 }
 
+// setState replaces the state with one from a snapshot, and announces its topics and channels.
 func (r *Replica) setState(s *state) {
 	defer sleep.Signal(r.wake)
 	r.mu.Lock()
@@ -316,6 +347,7 @@ func (r *Replica) Follow() {
 	r.leader = nil
 }
 
+// journal returns the Journal on top of this replica, or nil while it follows.
 func (r *Replica) journal() *Journal {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,14 +10,23 @@ import (
 // became due. If they went to the front, a few that keep failing could block all others.
 type requeued struct {
 	turns []turn
+
+	// count is the number of messages in all turns.
 	count int
 }
 
 // turn is one message or, because millions may become due at once, a block of them.
 type turn struct {
-	one    pending
-	many   *block
-	behind uint64 // it is not delivered before the message with this sequence number
+	// one is the turn's message if many is nil.
+	one pending
+
+	// many holds the turn's messages, which are delivered by due time. If it is set, one does not
+	// count.
+	many *block
+
+	// behind is the sequence number that the cursor must have read before this turn comes: the end of
+	// the backlog when the turn was queued, or behindNone.
+	behind uint64
 }
 
 // appendTo appends the turn's messages in the order of delivery.

@@ -15,19 +15,29 @@ import (
 // Retention says for how long a topic keeps messages that all channels have finished, so that they can be delivered again. The zero
 // value keeps none.
 type Retention struct {
-	Age    time.Duration // since they were published; 0 is no limit
-	Bytes  int64         // of all messages of the topic; 0 is no limit
-	Shared bool          // Bytes is also for all replicas of journals on a node together; see Excess
+	// Age counts from a message's publishing. 0 is no limit.
+	Age time.Duration
 
-	// The policy that asks for it. They are only stored.
-	Version  uint64 // rises with each change in the mesh
-	FromFile bool   // it is in the config file of one node
+	// Bytes limits the size of all the topic's messages, unfinished ones included. 0 is no limit.
+	Bytes int64
+
+	// Shared applies Bytes also to all replicas of journals on a node together; see Excess.
+	Shared bool
+
+	// Version is that of the policy which asks for the retention, and rises with each change in the
+	// mesh. The journal only stores it.
+	Version uint64
+
+	// FromFile says that this policy is in the config file of one node. The journal only stores it.
+	FromFile bool
 }
 
 // Keeps reports whether r keeps any finished messages.
 func (r Retention) Keeps() bool { return r.Age > 0 || r.Bytes > 0 }
 
-const retainCheck = time.Second / 2 // between scans for expired messages
+// retainCheck is the time between scans for expired messages. With a longer one, history exceeds its
+// limits by more. A shorter one takes the run loop from publishers more often.
+const retainCheck = time.Second / 2
 
 // Retain sets the retention. Without one, finished messages are removed at once. The log records which messages are kept, so they are the
 // same on all replicas.
@@ -64,8 +74,12 @@ func (t *Topic) Retains() bool {
 // expiry is what the last scan for expired messages has found. It holds until the next write, or until a topic gets
 // other limits, so an idle journal need not visit its topics.
 type expiry struct {
-	retains bool  // some topic keeps finished messages
-	due     int64 // no message expires before this time of the journal's clock
+	// retains is set if some topic keeps finished messages. Otherwise the scans stop until the next
+	// write.
+	retains bool
+
+	// due is the time of the journal's clock before which no message expires, or dueNow or dueNever.
+	due int64
 }
 
 const (
@@ -176,9 +190,15 @@ func (t *Topic) Expiring(r Retention) int64 {
 
 // Point is a position in the history of a topic.
 type Point struct {
-	End  bool       // after all messages
-	Time int64      // the first message that was published then or later; 0 is the oldest one
-	ID   message.ID // the message with this id; if it is not there, Time is used
+	// End selects the position behind all messages, and overrides the other fields.
+	End bool
+
+	// Time selects the first message that was published then or later, in Unix nanoseconds. 0 is the
+	// oldest.
+	Time int64
+
+	// ID selects the message with this id. If that is not there, Time is used.
+	ID message.ID
 }
 
 // Follows reports whether m was published before p. It does not consider p.End.

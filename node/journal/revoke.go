@@ -32,17 +32,27 @@ type Revocation struct {
 	Number uint64
 	Why    message.Revoked
 
-	WasInTopic bool // no channel had got it
-	Copies     []*RevokedCopy
+	// WasInTopic is set by the journal if the message had not been released to the channels.
+	WasInTopic bool
+
+	// Copies gets an element from the journal for each channel that had not finished the message.
+	Copies []*RevokedCopy
 }
 
 // RevokedCopy is a revoked message that a channel had not finished.
 type RevokedCopy struct {
 	Channel string
-	Lent    message.ID // if the channel has it in memory or in flight; otherwise 0
-	Again   bool       // it was revoked before, and is still lent
+
+	// Lent is the message's id if the channel has it in memory or in flight, and otherwise 0.
+	Lent message.ID
+
+	// Again is set if the message was revoked before, and is still lent.
+	Again bool
 
 	why message.Revoked
+
+	// ran is set when the channel finishes the lent message, or at once if a delivery from before a
+	// failover may still run.
 	ran atomic.Bool
 }
 
@@ -56,14 +66,24 @@ func (t *Topic) Replace(batch []message.Message, r Revoker) error {
 
 // revoking holds the revocations of one entry in one log.
 type revoking struct {
-	log   *Topic
-	all   []*Revocation // by sequence number
-	added uint64        // messages that the entry publishes in the log
+	log *Topic
 
-	// As the entry has recorded it.
-	dropped  []span
-	finished uint64             // the last one that the cursors finish, or 0
-	proposed map[*Cursor]uint64 // their changesProposed
+	// all is sorted by sequence number.
+	all []*Revocation
+
+	// added is how many messages the same entry publishes in the log.
+	added uint64
+
+	// dropped has the revoked messages that still waited in the topic. append fills in this field and
+	// the following, so that apply does just what the entry has recorded.
+	dropped []span
+
+	// finished is the highest revoked number that the cursors finish, or 0.
+	finished uint64
+
+	// proposed has each cursor's changesProposed from before the write. If that has changed
+	// afterwards, a proposed record may bring a revoked message back.
+	proposed map[*Cursor]uint64
 }
 
 func (e *entry) hasRevokers() bool {

@@ -14,8 +14,13 @@ import (
 )
 
 const (
-	runBytes = 256 << 10 // a run of this size takes no further message, because damage costs all of it
-	smallRun = 32 << 10  // a backlog in smaller runs is slow to read, and takes much memory
+	// runBytes is the size at which a run takes no further message. Damage costs a whole run, so
+	// larger ones lose more. Smaller ones need more memory in the run table.
+	runBytes = 256 << 10
+
+	// smallRun is the size below which runs are merged, because a backlog in such runs is slow to
+	// read and takes much memory. A higher limit copies more.
+	smallRun = 32 << 10
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -24,19 +29,41 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // those of appendMessages. If it lacks some numbers of its range, because those messages were finished before it was copied, the distance
 // of each message from the one before follows. A large run ends with an index (index.go).
 type run struct {
-	first, end     uint64 // the range of numbers, without end
-	count          int
-	oldest, newest int64 // times of publishing; 0 is unknown
+	// first and end delimit the run's sequence numbers, without end.
+	first, end uint64
 
-	at             wal.Place // no file: its messages have yet to be fetched
-	length         int
-	sum            uint32
-	legacyChecksum bool // it is in a data file of format 1, which has its checksum in the four bytes before it
+	// count is how many messages are stored. It is less than the range if the run is sparse.
+	count int
 
-	needed      int // messages, at the last sweep; only the maintainer uses it
-	health      atomic.Int32
-	measurement atomic.Pointer[measurement] // nil until it is partly finished and the maintainer has read it
-	cached      atomic.Pointer[piece]       // the messages that were read last
+	// oldest is the timestamp of the first message, and newest the highest of all. 0 is unknown.
+	oldest, newest int64
+
+	// at is where the run's bytes begin. Without a file, its messages have yet to be fetched.
+	at wal.Place
+
+	// length is the size of those bytes, with the index.
+	length int
+
+	// sum is their CRC-32C.
+	sum uint32
+
+	// legacyChecksum is set for a run in a data file of format 1, whose checksum is in the four bytes
+	// before it instead.
+	legacyChecksum bool
+
+	// needed is how many of the messages had to be kept at the last sweep. Only the maintainer uses
+	// it.
+	needed int
+
+	// health is intact, unreadable or unrecoverable.
+	health atomic.Int32
+
+	// measurement has the size of the unfinished messages. It is nil until the run is partly finished
+	// and the maintainer has read it.
+	measurement atomic.Pointer[measurement]
+
+	// cached has the messages that were read or published last, until the cache evicts them.
+	cached atomic.Pointer[piece]
 }
 
 // Values of run.health.
@@ -68,6 +95,7 @@ func (r *reader) describeRun(first uint64, at wal.Place) (one *run, deferred []c
 	return one, deferred
 }
 
+// bytes is bytesIn with a new buffer.
 func (r *run) bytes(from *wal.Reader) ([]byte, error) { return r.bytesIn(nil, from) }
 
 // bytesIn reads the run's encoded messages from its file, into buffer if that is large enough, and checks their
@@ -180,12 +208,20 @@ func (r *reader) numbers(of *run) []uint64 {
 
 // piece holds the messages of a run in memory, or some that follow each other there. They must not be modified.
 type piece struct {
-	first    uint64
+	// first is the sequence number of messages[0], unless numbers is set.
+	first uint64
+
 	messages []message.Message
-	numbers  []uint64 // of the messages, if there are gaps
-	streak   int      // see runTable.streakBefore
+
+	// numbers has the sequence number of each message if the run is sparse, and is otherwise nil.
+	numbers []uint64
+
+	// streak is how many messages were read in a row up to the end of this piece. The next read takes
+	// as many again.
+	streak int
 }
 
+// number returns the sequence number of p.messages[i].
 func (p *piece) number(i int) uint64 {
 	if p.numbers != nil {
 		return p.numbers[i]
@@ -229,9 +265,15 @@ func (p *piece) from(number uint64) (first uint64, batch []message.Message) {
 
 // runBuilder collects messages with rising numbers for a new run.
 type runBuilder struct {
-	numbers        []uint64
-	encoded        []byte
-	last           message.Message
+	numbers []uint64
+
+	// encoded has the messages so far, without the count that precedes them in a run.
+	encoded []byte
+
+	// last has the id and timestamp of the latest message, against which the next is encoded.
+	last message.Message
+
+	// oldest and newest become the run's fields of those names.
 	oldest, newest int64
 }
 

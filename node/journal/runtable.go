@@ -15,12 +15,22 @@ import (
 type runTable struct {
 	topic string
 
-	mu   sync.Mutex // guards what follows; nothing else is locked while it is held
-	runs []*run     // by sequence number
+	// mu guards the fields below. No other lock is taken while it is held.
+	mu sync.Mutex
 
-	// Deferred messages lie among the others until a cursor reads them. They are listed, so that they do not count as waiting meanwhile.
-	deferred  pendingSet
-	earliest  int64 // no due time in deferred is before this
+	// runs are sorted by sequence number, and do not overlap. Readers keep the slice without the
+	// lock, so it is only appended to or replaced.
+	runs []*run
+
+	// deferred lists the messages that were published with a delay. They lie among the others until a
+	// cursor reads them, and must not count as waiting meanwhile.
+	deferred pendingSet
+
+	// earliest is a lower bound of the due times in deferred.
+	earliest int64
+
+	// nextPrune is the earliest time at which countDeferred may again remove due messages from
+	// deferred.
 	nextPrune time.Time
 }
 
@@ -69,6 +79,7 @@ func (s *runTable) has(r *run) bool {
 	return len(runs) > 0 && runs[0] == r
 }
 
+// replace removes some runs and inserts others, in one step for readers.
 func (s *runTable) replace(gone map[*run]bool, added []*run) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,12 +11,17 @@ import (
 // deliveryOrder is a copy of the order in which a cursor delivers its messages. Parked ones come last.
 type deliveryOrder struct {
 	header
+
+	// These are copies of the cursor's sets of the same names, which take uses up.
 	aside     pendingSet
 	front     []pending
 	redeliver pendingSet
 	requeued  requeued
-	next, end uint64 // of the unread messages
-	parked    pendingSet
+
+	// next and end delimit the unread messages, without end.
+	next, end uint64
+
+	parked pendingSet
 }
 
 // deliveryOrder returns a snapshot of the cursor's queues, through which a scan can walk without moving the cursor.

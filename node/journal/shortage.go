@@ -14,15 +14,24 @@ import (
 // the shortage, and not at all if it cannot. Space comes back file by file, so the plan counts files as the maintainer does.
 
 const (
-	shortageCheck    = time.Second   // between plans, at least
-	replicaFreeDelay = 2 * tidyDelay // for the other replicas to free the space of removed history, and to say so
+	// shortageCheck is the least time between plans. Each visits all runs in the run loop, but
+	// publishers are refused until one has made room.
+	shortageCheck = time.Second
+
+	// replicaFreeDelay is how long the other replicas get to free the space of removed history, and
+	// to say so. With less, one shortage would cost history twice.
+	replicaFreeDelay = 2 * tidyDelay
 )
 
 // compactionWait records since when a shortage has been left to compaction. That may never end it: in a journal that is
 // still written to, as by requeues, new waste replaces the waste that compaction removes.
 type compactionWait struct {
-	began   time.Time // zero without a shortage
-	written int64     // Replica.written at that time
+	// began is when the shortage was noticed, or history was last removed for it. It is zero without
+	// a shortage.
+	began time.Time
+
+	// written is Replica.written at that time.
+	written int64
 }
 
 func (r *Replica) bytesWritten() int64 {
@@ -94,18 +103,32 @@ func (j *Journal) expireEarly(runs []retainedRun) map[string]int64 {
 
 // spacePlan holds what the files of a journal are needed for.
 type spacePlan struct {
-	size, needed map[string]int64 // bytes, by file; one that cannot be freed has no size
-	history      []retainedRun    // the oldest first
-	renewedWaste int64            // bytes that compaction frees only until they are written again
+	// size and needed have the total and the needed bytes of each file. A file that cannot be freed
+	// has no size.
+	size, needed map[string]int64
+
+	// history lists the runs that may expire early, oldest first.
+	history []retainedRun
+
+	// renewedWaste is the part of the waste that does not count as a gain, because new writes keep
+	// replacing it.
+	renewedWaste int64
 }
 
 // retainedRun is a run with messages that are only retained.
 type retainedRun struct {
 	topic *Topic
 	file  string
-	end   uint64
-	bytes int64 // of those messages
-	time  int64 // of the newest message of its topic up to here
+
+	// end is the sequence number behind the run, where the history begins if the run expires.
+	end uint64
+
+	// bytes is the size of the run's messages that are only retained.
+	bytes int64
+
+	// time is the newest timestamp in this run and the topic's earlier ones, so sorting by it keeps
+	// their order.
+	time int64
 }
 
 // planSpace prepares the early expiry of retained messages on a full disk. It returns how much of each file is needed

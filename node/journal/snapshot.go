@@ -103,8 +103,14 @@ func (t *topicState) append(b []byte, files []string) (_ []byte, sets []*pending
 
 // snapshotHead is the first block of a snapshot.
 type snapshotHead struct {
-	index  uint64
-	files  []string
+	// index is the last log entry that the snapshot covers.
+	index uint64
+
+	// files names the files with its messages, sorted. Runs refer to them by their place in this
+	// list.
+	files []string
+
+	// topics is how many topics follow.
 	topics uint64
 }
 

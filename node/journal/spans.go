@@ -19,12 +19,18 @@ func appendSpan(spans []span, s span) []span {
 type spanSet []spanChunk
 
 type spanChunk struct {
-	spans  []span
-	sums   []uint64 // for each span, the numbers in it and in the earlier ones of the chunk
-	before uint64   // the numbers in earlier chunks
+	spans []span
+
+	// sums[i] is how many sequence numbers spans[:i+1] cover.
+	sums []uint64
+
+	// before is how many sequence numbers all earlier chunks cover.
+	before uint64
 }
 
-const chunkSpans = 512 // most spans in a chunk
+// chunkSpans is the most spans in a chunk. A change copies its chunk and the list of all chunks, so
+// both very long and very short ones make it slow.
+const chunkSpans = 512
 
 func (c *spanChunk) last() uint64 { return c.spans[len(c.spans)-1].to }
 
@@ -81,6 +87,8 @@ func (s spanSet) with(added []span, oldest uint64) spanSet {
 		}
 	}
 	for i, c := range s {
+		// A chunk is shared as it is, unless it gains a span, must absorb the spans before it, or has
+		// some to forget.
 		grows := len(added) > 0 && (added[0].from <= c.last()+1 || i == len(s)-1)
 		joins := len(merged) > 0 && (merged[len(merged)-1].to+1 >= c.spans[0].from || len(merged) < chunkSpans/4)
 		if !grows && !joins && c.spans[0].to >= oldest {

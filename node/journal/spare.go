@@ -16,20 +16,36 @@ import (
 // whoever has filled the disk takes the rest at once.
 
 const (
-	spareName  = "spare"
-	spareShare = 64       // that part of a log file is kept for finishes
-	sparePiece = 16 << 10 // given up beyond the size of a write, for the file system's own blocks
+	spareName = "spare"
+
+	// spareShare reserves fileBytes/spareShare for the records of FINs, without which nothing can be
+	// freed.
+	spareShare = 64
+
+	// sparePiece is given up beyond the size of a write, for the file system's own blocks. With less
+	// the write may fail again, and more is lost to whoever fills the disk.
+	sparePiece = 16 << 10
 )
 
 // spare is the file system of a journal, which falls back on the spare file.
 type spare struct {
 	files.System
-	path  string
-	piece int64
-	used  atomic.Bool // a write has taken space from the file, which has not been refilled yet
-	wake  chan struct{}
+	path string
 
-	mu   sync.Mutex // guards size and the file
+	// piece is sparePiece, scaled for a simulated disk.
+	piece int64
+
+	// used is set from when a write takes space from the file until that is refilled. Publishes are
+	// refused meanwhile.
+	used atomic.Bool
+
+	// wake wakes the maintainer, which frees space and refills the file.
+	wake chan struct{}
+
+	// mu guards size and the file.
+	mu sync.Mutex
+
+	// size is how many bytes the file reserves now.
 	size int64
 }
 

@@ -13,11 +13,18 @@ import (
 // state is what the committed entries of a journal lead to. Only apply changes it, so all replicas have the same after the same entry,
 // apart from where their messages lie. A message that it no longer needs is never needed again.
 type state struct {
-	index   uint64 // of the last entry
-	topics  map[string]*topicState
-	skipped bool // a damaged entry was skipped
+	// index is that of the last applied entry.
+	index uint64
+
+	// topics has all logs, by the text of their Name.
+	topics map[string]*topicState
+
+	// skipped is set if a damaged entry was skipped at the start, so that topics which appear later
+	// in the log may lack records too.
+	skipped bool
 }
 
+// topicState is the committed state of one log. The leader's Topic is ahead of it.
 type topicState struct {
 	header
 	cursors  map[string]*cursorState
@@ -26,21 +33,39 @@ type topicState struct {
 	// createdIndex is the index of the entry that created the topic, or a later one if that is unknown. It tells topics of one name apart.
 	createdIndex uint64
 
-	// The rest is not stored.
-	beforeEntry uint64 // the value of last before the latest entry that added messages
-	swept       bool   // no record has come since the maintainer looked for messages to free
-	sweptBefore uint64 // what was needed from then
-	lost        uint64 // messages that were in damaged entries
+	// beforeEntry is the value of last before the latest entry that added messages. A cursor that is
+	// not committed yet may begin behind it. Snapshots store neither this field nor those below.
+	beforeEntry uint64
+
+	// swept is set if no record has come since the maintainer looked for messages to free, so it
+	// skips the topic.
+	swept bool
+
+	// sweptBefore is firstNeeded at that sweep. checkState verifies that no cursor goes back behind
+	// it.
+	sweptBefore uint64
+
+	// lost counts the messages that were in damaged entries, for the log line at the start.
+	lost uint64
 
 	// lostCursorStart is where a cursor begins whose creation may have been in a damaged entry, or 0. The messages from there are kept meanwhile.
 	lostCursorStart uint64
 }
 
+// cursorState is the committed state of one channel in a log. The leader's Cursor is ahead of it.
 type cursorState struct {
-	next        uint64     // number of the first message that was never delivered
-	unfinished  pendingSet // earlier ones
-	created     uint64     // stamp
-	afterDamage bool       // a damaged entry was skipped since the last record of this cursor
+	// next is the sequence number of the first unread message.
+	next uint64
+
+	// unfinished has the messages before next that the channel has not finished.
+	unfinished pendingSet
+
+	// created is the channel's creation stamp, or 0.
+	created uint64
+
+	// afterDamage is set if a damaged entry was skipped since the cursor's last record. All messages
+	// that its next record passes then count as unfinished.
+	afterDamage bool
 }
 
 func newState(index uint64) *state { return &state{index: index, topics: map[string]*topicState{}} }
@@ -57,9 +82,16 @@ func (s *state) add(name string) *topicState {
 
 // applyContext holds the circumstances of an entry.
 type applyContext struct {
-	at       wal.Place                   // of the entry in the log
-	salvage  bool                        // make the best of records that contradict the state, because there is no better replica
-	appeared func(topic, channel string) // the names share the entry's memory
+	// at is where the entry lies in the log's files. Its runs point there.
+	at wal.Place
+
+	// salvage makes the best of records that contradict the state, because there is no better
+	// replica.
+	salvage bool
+
+	// appeared is called for each new channel, and with the channel "" for each new topic. The names
+	// share the entry's memory.
+	appeared func(topic, channel string)
 }
 
 // apply applies the next entry: on the leader, on followers and at a start. After an error the state is of no use.
@@ -94,6 +126,8 @@ func (s *state) apply(index uint64, entry []byte, how applyContext) error {
 	})
 }
 
+// contradiction returns the error for a record that assumes another number of messages than this
+// replica has.
 func contradiction(topic string, here, leader uint64) error {
 	return fmt.Errorf("%w: topic %s has had %d messages here, and %d on the leader", wal.ErrDamaged, topic, here, leader)
 }
@@ -174,6 +208,7 @@ func (t *topicState) changeCursor(rec cursorRecord) {
 	c.created = cmp.Or(rec.created, c.created)
 }
 
+// consecutive lists the messages with sequence numbers in [from, to), as they were published.
 func consecutive(from, to uint64) (list []pending) {
 	for ; from < to; from++ {
 		list = append(list, pending{number: from})
@@ -261,9 +296,17 @@ func (t *topicState) firstNeeded() uint64 {
 // neededSet says which messages of a topic have to be kept.
 type neededSet struct {
 	header
-	unread    uint64     // from this one on, some cursor or the topic itself has not read them
-	from      uint64     // from this one on, all that were not dropped
-	delivered pendingSet // and these
+
+	// unread is the first message that some cursor has not read, or that waits in the topic.
+	unread uint64
+
+	// from is the number from which all messages are kept, unless they were dropped. With retention
+	// it may lie before unread.
+	from uint64
+
+	// delivered has the messages that some cursor has passed and not finished. They are kept even
+	// before from.
+	delivered pendingSet
 }
 
 // need returns which of the topic's messages must stay on disk: the unread, unfinished and retained ones. It is slow if

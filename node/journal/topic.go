@@ -17,29 +17,67 @@ import (
 // says which of them it still needs.
 type Topic struct {
 	journal *Journal
-	name    string // as records have it
 
-	publishing sleep.RWMutex // held for reading while a batch joins an entry; guards sealed; above all other locks
-	sealed     bool
-	lastWrite  <-chan struct{} // Write.done of its latest batch; written with Journal.mu held as well
+	// name is the text of the log's Name, as records have it.
+	name string
 
-	revocable atomic.Bool   // see SetRevocable
-	rewinds   atomic.Uint64 // see Rewinds
+	// publishing is held for reading while a batch joins an entry, and for writing to keep publishers
+	// out. It guards sealed, and is taken before all other locks.
+	publishing sleep.RWMutex
 
-	// Only the run loop uses these.
-	gathered   int       // see byTopic
-	nextExpiry time.Time // earliest time of the next scan for expired messages
+	// sealed makes publishes fail with ErrSealed, because the topic is about to leave the journal.
+	sealed bool
 
-	mu              sync.Mutex // guards what follows and the cursors; the package comment has the order
-	header                     // with all proposed records applied. Only the run loop changes last, so it reads that without the lock
-	runTable        *runTable
-	cursors         map[string]*Cursor
-	lostCursorStart uint64 // as in topicState
-	removed         bool   // written with Journal.mu held as well
+	// lastWrite is closed when the entry with the topic's latest batch has been written or has
+	// failed. It is set with publishing and Journal.mu held.
+	lastWrite <-chan struct{}
 
-	frontTime   frontTime
-	retention   Retention // in force
-	transferred uint64    // another journal has the history before this sequence number; not stored
+	// revocable is set if messages are likely to be replaced or cancelled. Cursors then park even
+	// short delays.
+	revocable atomic.Bool
+
+	// rewinds counts how often a cursor has moved back, which makes finished messages unfinished
+	// again.
+	rewinds atomic.Uint64
+
+	// gathered is scratch space of byTopic, and 0 at other times. Only the run loop uses it.
+	gathered int
+
+	// nextExpiry is the earliest time of the next scan for expired messages. Only the run loop uses
+	// it.
+	nextExpiry time.Time
+
+	// mu guards the fields below, and the state of the cursors. The package comment has the lock
+	// order.
+	mu sync.Mutex
+
+	// header has all proposed records applied, and so is ahead of the committed one. Only the run
+	// loop changes last, so it reads that without the lock.
+	header
+
+	// runTable is shared with the committed state. A new topic has noMessages until its first
+	// publish.
+	runTable *runTable
+
+	cursors map[string]*Cursor
+
+	// lostCursorStart is where a new cursor begins for a while after a start with a damaged entry,
+	// which may have created its channel. It is otherwise 0.
+	lostCursorStart uint64
+
+	// removed is set once the log is deleted, after which it proposes nothing. It is written with
+	// Journal.mu held as well, so either lock will do for reading.
+	removed bool
+
+	frontTime frontTime
+
+	// retention is the one in force. It is zero, and nothing expires, until this leader's first call
+	// of Retain.
+	retention Retention
+
+	// transferred is the sequence number before which another journal has taken over the history. It
+	// is not stored.
+	transferred uint64
 }
 
 // Publish stores a batch, completely or not at all, and returns when it is as durable as Options.Lazy allows. The messages must already
@@ -352,6 +390,7 @@ func (t *Topic) Oldest(n int) (batch []message.Message, remove func() error, err
 // are, and the caller must not modify them.
 func (t *Topic) Scan() func() ([]message.Message, error) { return t.scan(t.deliveryOrder()) }
 
+// view returns a copy of the header, and the run table, for reading messages without t.mu.
 func (t *Topic) view() (header, *runTable) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -20,6 +20,8 @@ func (c *Cursor) HasUnfinished() bool {
 // Tried is a message that may have been in flight when the journal's last leader ended.
 type Tried struct {
 	message.Message
+
+	// pending is the message's state at the scan, by which Lend notices a change since.
 	pending pending
 }
 

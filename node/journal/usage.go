@@ -4,9 +4,15 @@ import "cmp"
 
 // Usage is the size of a topic's messages in a journal, without what logs and files add to it.
 type Usage struct {
-	Unfinished, Retained int64 // bytes, about
-	RetainedMessages     int64
-	OldestRetained       int64 // about when the first retained message was published, in Unix nanoseconds; 0 is unknown
+	// Unfinished and Retained estimate the bytes of the unfinished messages, and of those that are
+	// only kept for replay.
+	Unfinished, Retained int64
+
+	RetainedMessages int64
+
+	// OldestRetained is about when the first retained message was published, in Unix nanoseconds. 0
+	// is unknown.
+	OldestRetained int64
 }
 
 // Usage returns the usage of each topic, by its name, as far as it is committed. It does not read the disk.

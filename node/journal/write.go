@@ -14,37 +14,72 @@ import (
 )
 
 const (
-	entryBytes = 1 << 20               // an entry with publishes of this size accepts no more
-	chunkBytes = 1 << 20               // records beyond this size go to another entry
-	maxChanges = 1 << 15               // of a cursor in one record, which limits the record to 750 kB
-	maxScratch = 2 << 20               // larger buffers are not kept, which bounds the memory of an idle journal
-	flushDelay = 20 * time.Millisecond // until changes of cursors are written without a publish
-	retryDelay = time.Second           // after a failed write
+	// entryBytes is the size of publishes at which an entry accepts no more. Larger entries keep
+	// their publishers waiting for longer, and smaller ones need more fsyncs.
+	entryBytes = 1 << 20
+
+	// chunkBytes is the size of proposed records beyond which further ones go to another entry.
+	chunkBytes = 1 << 20
+
+	// maxChanges is the most changes of a cursor in one record, which keeps a record below
+	// chunkBytes.
+	maxChanges = 1 << 15
+
+	// maxScratch is the largest buffer that is kept for the next entry. It bounds the memory of an
+	// idle journal, and must exceed entryBytes for full entries to reuse it.
+	maxScratch = 2 << 20
+
+	// flushDelay is how long changes of cursors wait for a publish whose write they can share. A
+	// longer one repeats more finished messages after a crash, and a shorter one costs writes.
+	flushDelay = 20 * time.Millisecond
+
+	// retryDelay is how long publishes fail at once after a failed write, before the disk is tried
+	// again.
+	retryDelay = time.Second
 )
 
 // entry holds the publishes for one write to the log. If the write fails, their publishers get the error. Other records have already taken
 // effect in the Journal, so they are written again until they are stored.
 type entry struct {
-	journal  *Journal
-	batches  []published
-	bytes    int
-	group    groupcommit.Group
-	moves    []move
+	journal *Journal
+	batches []published
+
+	// bytes estimates the encoded size of the batches, for isFull.
+	bytes int
+
+	// group counts the entry's waiters and messages, by which the group commit decides whether to
+	// wait for more.
+	group groupcommit.Group
+
+	// moves finishes the originals of the batches that are copies.
+	moves []move
+
+	// restores moves cursors for the batches that come from a backup.
 	restores []*restorePlan
+
+	// revoking has the messages that the batches replace, by their log. It is filled just before the
+	// write.
 	revoking map[*Topic]*revoking
-	notes    []byte // the records of PublishWithNote
-	done     chan struct{}
-	err      error
+
+	// notes has the encoded records of PublishWithNote.
+	notes []byte
+
+	// done is closed when the write has ended. err is its result, and may be read only then.
+	done chan struct{}
+	err  error
 }
 
 func (j *Journal) newEntry() *entry { return &entry{journal: j, done: make(chan struct{})} }
 
 func (e *entry) isFull() bool { return e.bytes >= invariants.BatchBytes(entryBytes) }
 
+// published is a batch that waits in an entry for its write.
 type published struct {
-	topic   *Topic
-	batch   []message.Message
-	revoker Revoker // may be nil
+	topic *Topic
+	batch []message.Message
+
+	// revoker chooses the messages that the batch replaces. It is nil for a plain publish.
+	revoker Revoker
 }
 
 // move holds messages that are finished in a cursor if, and only if, the entry with their copies is stored.
@@ -55,14 +90,26 @@ type move struct {
 
 // writer is the state of a journal's run loop.
 type writer struct {
-	commit            groupcommit.Writer
-	retryAt           time.Time // when to write again after a failure
-	nextShortageCheck time.Time // when to look again whether history has to make room
-	expiry            expiry
-	compaction        compactionWait
-	shortageLog       loglimit.Limiter
-	unwritten         [][]byte // parts that were taken from Journal.proposed and are not stored yet
-	scratch           []byte   // allocating a buffer for each entry was a fifth of the cost of a durable message
+	// commit decides how long a write waits for more publishers.
+	commit groupcommit.Writer
+
+	// retryAt is the earliest time of the next write after a failed one.
+	retryAt time.Time
+
+	// nextShortageCheck is the earliest time to look again whether history has to make room.
+	nextShortageCheck time.Time
+
+	expiry      expiry
+	compaction  compactionWait
+	shortageLog loglimit.Limiter
+
+	// unwritten has the chunks of records that were taken from Journal.proposed and are not stored
+	// yet. They outlast a failed write, and go first in the next.
+	unwritten [][]byte
+
+	// scratch is the buffer that a local journal reuses for its entries. Allocating one for each was
+	// a fifth of the cost of a durable message.
+	scratch []byte
 }
 
 // Write is a write to the log that a batch has joined. Two are equal if they are the same write.
@@ -172,6 +219,8 @@ func (j *Journal) hasWaiters() bool {
 	return j.entries[0].group.Waiters > 0 || j.ended != nil
 }
 
+// startTimer makes *t fire after d, unless it is running already. Whoever receives from it sets it to
+// nil.
 func startTimer(t *<-chan time.Time, d time.Duration) {
 	if *t == nil {
 		*t = time.After(d)
