@@ -7,66 +7,68 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// markGap, times the nodes of a topic, is how long a channel is not marked as waiting again. Every node hears every mark, so all owners of a
-// channel together set no more than 50 a second.
-const markGap = 20 * time.Millisecond
+// requestGap, times the nodes of a topic, is how long a channel is not marked as waiting again. Every
+// node hears every flag, so all source nodes of a channel together set no more than 50 a second.
+const requestGap = 20 * time.Millisecond
 
 // announcer keeps this node's note up to date. Only Run uses it.
 type announcer struct {
 	relay    *Relay
 	channels map[*queue.Channel]*announced // those of wide topics
-	upToDate bool                          // the note has all marks
+	upToDate bool                          // the note has all flags
 }
 
-// announced is the state of one channel's marks.
+// announced is the state of one channel's flags.
 type announced struct {
-	hash     uint32
-	others   int   // nodes that have the topic
-	hasCrowd bool  // the last argument of Channel.SetCrowd
-	behind   bool  // at the last poll
-	call     marks // for help: waiting, queueing or none
-	consumed bool
-	markedAt time.Time
+	hash        uint32
+	others      int          // nodes that have the topic
+	hasCrowd    bool         // the last argument of Channel.SetCrowd
+	behind      bool         // at the last poll
+	helpFlag    channelFlags // for help: waiting, queueing or none
+	consumed    bool
+	requestedAt time.Time
 }
 
 // set records whether a channel has consumers, for this node's next announcement. The more nodes have the topic, the
 // less often the channel may announce that it needs help, because all of them hear that.
-func (a *announcer) set(c *queue.Channel, otherOwners int, consumed bool) {
+func (a *announcer) set(c *queue.Channel, otherNodes int, consumed bool) {
 	state := a.channels[c]
 	if state == nil {
 		state = &announced{hash: channelName{c.Topic(), c.Name()}.hash()}
 		a.channels[c] = state
 	}
 	a.upToDate = a.upToDate && state.consumed == consumed
-	state.others, state.consumed = otherOwners, consumed
+	state.others, state.consumed = otherNodes, consumed
 }
 
 // remove stops announcing a channel. That changes the announcement only if the channel had a flag set.
 func (a *announcer) remove(c *queue.Channel) {
 	if state := a.channels[c]; state != nil {
-		a.upToDate = a.upToDate && !state.consumed && state.call == 0
+		a.upToDate = a.upToDate && !state.consumed && state.helpFlag == 0
 		c.SetCrowd(false)
 		delete(a.channels, c)
 	}
 }
 
-// poll asks other nodes for help with each channel that was behind at two polls in a row, by marking it.
-// It withdraws that as soon as the channel has caught up, because ever more nodes subscribe while it lasts.
+// poll asks other nodes for help with each channel that was behind at two polls in a row, by flagging
+// it. It withdraws that as soon as the channel has caught up, because ever more nodes subscribe while
+// it lasts.
 func (a *announcer) poll() {
 	notes := sync.OnceValue(a.relay.o.Board.Notes)
 	for c, state := range a.channels {
-		call, subscribers := a.relay.needOfHelp(c)
-		mayMark := state.behind && time.Since(state.markedAt) >= markGap*time.Duration(state.others)
+		helpFlag, subscribers := a.relay.needOfHelp(c)
+		mayRequest := state.behind && time.Since(state.requestedAt) >= requestGap*time.Duration(state.others)
 		switch {
-		case state.call != 0 && call == 0:
-			state.call, a.upToDate = 0, false
-		case state.call != call && mayMark:
-			state.call, state.markedAt, a.upToDate = call, time.Now(), false
+		case state.helpFlag != 0 && helpFlag == 0:
+			state.helpFlag, a.upToDate = 0, false
+		case state.helpFlag != helpFlag && mayRequest:
+			state.helpFlag, state.requestedAt, a.upToDate = helpFlag, time.Now(), false
 		}
-		state.behind = call != 0
-		// With fewer subscribers than an owner's keepers and no consumer of its own, no further node can have any.
-		hasCrowd := subscribers < state.others && (subscribers >= keepers || (subscribers > 0 && state.consumed))
-		if hasCrowd && call != 0 { // only now is it worth reading all notes
+		state.behind = helpFlag != 0
+		// With fewer subscribers than a source node's permanent subscribers and no consumer of its
+		// own, no further node can have any.
+		hasCrowd := subscribers < state.others && (subscribers >= permanentSubscribers || (subscribers > 0 && state.consumed))
+		if hasCrowd && helpFlag != 0 { // only now is it worth reading all notes
 			hasCrowd = subscribers < a.consumingNodes(notes(), state.hash)
 		}
 		if hasCrowd != state.hasCrowd {
@@ -80,7 +82,7 @@ func (a *announcer) poll() {
 // consumingNodes counts the other nodes that announce consumers of a channel.
 func (a *announcer) consumingNodes(notes map[string]Note, hash uint32) (count int) {
 	for node, note := range notes {
-		if note.marksOf(hash)&consumed != 0 && node != a.relay.o.Node {
+		if note.flagsOf(hash)&consumed != 0 && node != a.relay.o.Node {
 			count++
 		}
 	}
@@ -92,13 +94,13 @@ func (a *announcer) announce() {
 	if a.upToDate {
 		return
 	}
-	all := map[uint32]marks{}
+	all := map[uint32]channelFlags{}
 	for _, state := range a.channels {
 		if state.consumed {
 			all[state.hash] |= consumed
 		}
-		if state.call != 0 {
-			all[state.hash] |= state.call
+		if state.helpFlag != 0 {
+			all[state.hash] |= state.helpFlag
 		}
 	}
 	a.relay.o.Board.Announce(encodeNote(all))

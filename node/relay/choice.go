@@ -9,54 +9,58 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// A node with consumers subscribes at every owner of a topic, unless the topic is wide: streams between all pairs would grow by the square.
-// Then an owner has two kinds of subscribers.
+// A node with consumers subscribes at every source node of a topic, unless the topic is wide: streams
+// between all pairs would grow by the square. Then a source node has two kinds of subscribers.
 //
-// Its keepers, or permanent subscribers, are two nodes with consumers that stay subscribed. They get its messages without a delay, and keep its ephemeral channels and
-// idle topics alive. Every node works out from the notes whose keeper it is.
+// Its permanent subscribers are two nodes with consumers that stay subscribed. They get its messages
+// without a delay, and keep its ephemeral channels and idle topics alive. Every node works out from
+// the notes whose permanent subscriber it is.
 //
-// Helpers come when the owner marks the channel (announce.go): as waiting, if their consumers have room, or as queueing, if one is free. A
-// few come at first, and four times as many with each step for as long as the mark stays. They leave when they have got nothing for a while.
+// Helpers come when the source node flags the channel (announce.go): as waiting, if their consumers
+// have room, or as queueing, if one is free. A few come at first, and four times as many with each
+// step for as long as the flag stays. They leave when they have got nothing for a while.
 
 const (
-	eagerNodes = 16 // a topic on more nodes is wide
-	keepers    = 2
+	maxNarrowNodes       = 16 // a topic on more nodes is wide
+	permanentSubscribers = 2
 
-	pollPeriod  = 250 * time.Millisecond // between polls of the notes and of the channels of wide topics
-	warmUp      = 2 * pollPeriod         // until a node with new consumers is a keeper: by a lookup they come to all nodes at once
-	helpStep    = 2 * pollPeriod         // in which an owner ends its mark if the helpers so far are enough
-	helpTime    = 30 * time.Second       // without messages, after which a helper leaves
-	keeperGrace = 2 * time.Second        // for the next keeper to subscribe
+	pollPeriod    = 250 * time.Millisecond // between polls of the notes and of the channels of wide topics
+	warmUp        = 2 * pollPeriod         // until a node with new consumers is a permanent subscriber: by a lookup they come to all nodes at once
+	helpStep      = 2 * pollPeriod         // in which a source node ends its flag if the helpers so far are enough
+	helpTime      = 30 * time.Second       // without messages, after which a helper leaves
+	handoverGrace = 2 * time.Second        // for the next permanent subscriber to subscribe
 )
 
-// choice decides at which owners one channel of this node subscribes. Only Run uses it.
+// choice decides at which source nodes one channel of this node subscribes. Only Run uses it.
 type choice struct {
 	self  string
 	hash  uint32
 	began time.Time
-	usage func(owner string) (received uint64, anyUnanswered bool) // of the owner's messages
+	usage func(node string) (received uint64, anyUnanswered bool) // of the source node's messages
 
 	recheck      time.Time              // when its warm-up is over, or the first lease ends; zero is never
-	leases       map[string]lease       // by owner
-	helpRequests map[string]helpRequest // of the other owners, if their messages wait
+	leases       map[string]lease       // by source node
+	helpRequests map[string]helpRequest // of the other source nodes, if their messages wait
 }
 
 // lease is the reason for a subscription.
 type lease struct {
 	permanent bool      // it lasts; the other fields do not count
 	until     time.Time // then it ends, unless it was used
-	received  uint64    // messages of the owner when it began
+	received  uint64    // messages of the source node when it began
 }
 
-// helpRequest is an owner's announcement that messages wait, to which this node has not responded yet.
+// helpRequest is a source node's announcement that messages wait, to which this node has not
+// responded yet.
 type helpRequest struct {
-	since time.Time // the consumers here have had room since then
-	delay time.Duration
-	call  marks
+	since    time.Time // the consumers here have had room since then
+	delay    time.Duration
+	helpFlag channelFlags
 }
 
-// choose returns the nodes from which the channel pulls now, sorted: the owners without a note, those that this node
-// keeps, and those with a running lease. For other owners whose messages wait, it records when to help.
+// choose returns the nodes from which the channel pulls now, sorted: the source nodes without a note,
+// those of which this node is a permanent subscriber, and those with a running lease. For other
+// source nodes whose messages wait, it records when to help.
 func (c *choice) choose(r ring, distances map[string]int) []string {
 	now := time.Now()
 	leases, helpRequests := map[string]lease{}, map[string]helpRequest{}
@@ -65,26 +69,26 @@ func (c *choice) choose(r ring, distances map[string]int) []string {
 	if !warmedUp {
 		c.recheck = c.began.Add(warmUp)
 	}
-	for _, owner := range r.withoutNote {
-		leases[owner] = lease{permanent: true}
+	for _, node := range r.withoutNote {
+		leases[node] = lease{permanent: true}
 	}
-	for owner, at := range r.walk(c.self, c.hash) {
-		if warmedUp && at.isKeeper {
-			leases[owner] = lease{permanent: true}
-		} else if at.marks&calls != 0 {
+	for node, at := range r.walk(c.self, c.hash) {
+		if warmedUp && at.isPermanent {
+			leases[node] = lease{permanent: true}
+		} else if at.flags&helpFlags != 0 {
 			// Farther nodes help later, and each step brings in four times as many nodes of the ring.
 			log4 := (bits.Len(uint(at.nodesAhead)) - 1) / 2
-			steps := distances[owner] + log4
-			helpRequests[owner] = helpRequest{since: c.helpRequests[owner].since, delay: time.Duration(steps) * helpStep, call: at.marks}
+			steps := distances[node] + log4
+			helpRequests[node] = helpRequest{since: c.helpRequests[node].since, delay: time.Duration(steps) * helpStep, helpFlag: at.flags}
 		}
 	}
-	for owner, old := range c.leases {
-		if leases[owner].permanent || !r.has(owner) {
+	for node, old := range c.leases {
+		if leases[node].permanent || !r.has(node) {
 			continue
 		}
-		if l, stays := c.extend(owner, old, now); stays {
-			leases[owner] = l
-			delete(helpRequests, owner)
+		if l, stays := c.extend(node, old, now); stays {
+			leases[node] = l
+			delete(helpRequests, node)
 			if c.recheck.IsZero() || l.until.Before(c.recheck) {
 				c.recheck = l.until
 			}
@@ -94,37 +98,38 @@ func (c *choice) choose(r ring, distances map[string]int) []string {
 	return slices.Sorted(maps.Keys(leases))
 }
 
-// extend decides whether a temporary subscription at an owner goes on: its lease is renewed while it brings messages. A
-// lease that was permanent gets a grace period, in which the next node subscribes.
-func (c *choice) extend(owner string, l lease, now time.Time) (_ lease, stays bool) {
+// extend decides whether a temporary subscription at a source node goes on: its lease is renewed
+// while it brings messages. A lease that was permanent gets a grace period, in which the next node
+// subscribes.
+func (c *choice) extend(node string, l lease, now time.Time) (_ lease, stays bool) {
 	if now.Before(l.until) {
 		return l, true
 	}
-	received, anyUnanswered := c.usage(owner)
+	received, anyUnanswered := c.usage(node)
 	if l.permanent {
-		return lease{until: now.Add(keeperGrace), received: received}, true
+		return lease{until: now.Add(handoverGrace), received: received}, true
 	}
 	return lease{until: now.Add(helpTime), received: received}, anyUnanswered || received != l.received
 }
 
-// poll grants a lease, a temporary subscription, for each owner whose messages have waited long enough while local
-// consumers had room. It reports whether choose may return other owners now.
+// poll grants a lease, a temporary subscription, for each source node whose messages have waited long
+// enough while local consumers had room. It reports whether choose may return other source nodes now.
 func (c *choice) poll(loadNow func() queue.Load) (changed bool) {
 	now, load := time.Now(), queue.Load{}
 	if len(c.helpRequests) > 0 {
 		load = loadNow()
 	}
-	for owner, request := range c.helpRequests {
-		ready := load.Free > 0 || (load.Room > 0 && request.call&waiting != 0)
+	for node, request := range c.helpRequests {
+		ready := load.Free > 0 || (load.Room > 0 && request.helpFlag&waiting != 0)
 		if !ready {
 			request.since = time.Time{}
 		} else if request.since.IsZero() {
 			request.since = now
 		}
-		c.helpRequests[owner] = request
+		c.helpRequests[node] = request
 		if ready && now.Sub(request.since) >= request.delay {
-			received, _ := c.usage(owner)
-			c.leases[owner], changed = lease{until: now.Add(helpTime), received: received}, true
+			received, _ := c.usage(node)
+			c.leases[node], changed = lease{until: now.Add(helpTime), received: received}, true
 		}
 	}
 	return changed || (!c.recheck.IsZero() && !now.Before(c.recheck))

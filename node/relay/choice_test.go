@@ -47,7 +47,7 @@ func (m *mesh) wantStreams(want int) {
 	}
 }
 
-const standingStreams = keepers*(wide-2) + 2
+const standingStreams = permanentSubscribers*(wide-2) + 2
 
 func TestBacklogsEverywhereOpenNoStreams(t *testing.T) {
 	inWideMesh(t, func(t *testing.T, m *mesh) {
@@ -69,11 +69,11 @@ func TestOnlyReadyNodeHelpsAllAndLeavesAfterItsAnswers(t *testing.T) {
 		for name := range m.nodes {
 			m.publish(name, name)
 		}
-		ids := message.IDs(append(c.take(), c.take()...)) // the farthest owners wait longest for help
+		ids := message.IDs(append(c.take(), c.take()...)) // the farthest source nodes wait longest for help
 		if len(ids) != wide {
 			t.Fatalf("got %d messages, want %d", len(ids), wide)
 		}
-		for range 5 { // longer than an owner accepts answers of a node that has left
+		for range 5 { // longer than a source node accepts answers of a node that has left
 			time.Sleep(helpTime)
 			c.subscription.Touch(ids, noFailure(t))
 		}
@@ -88,7 +88,7 @@ func TestOnlyReadyNodeHelpsAllAndLeavesAfterItsAnswers(t *testing.T) {
 	})
 }
 
-func TestKeeperIsNearAndGetsMessagesAtOnce(t *testing.T) {
+func TestPermanentSubscriberIsNearAndGetsMessagesAtOnce(t *testing.T) {
 	inWideMesh(t, func(t *testing.T, m *mesh) {
 		consumers := m.consumeEverywhere(1)
 		consumers["3"].subscription.SetReady(0)
@@ -110,7 +110,7 @@ func TestAllSubscribeAtANodeWithoutANote(t *testing.T) {
 	}, "old")
 }
 
-func TestEphemeralChannelStaysWhenItGetsOtherKeepers(t *testing.T) {
+func TestEphemeralChannelStaysWhenItGetsOtherPermanentSubscribers(t *testing.T) {
 	inWideMesh(t, func(t *testing.T, m *mesh) {
 		const name = "c#ephemeral"
 		var first *queue.Channel
@@ -140,7 +140,7 @@ func TestEphemeralChannelStaysWhenItGetsOtherKeepers(t *testing.T) {
 }
 
 func TestNotesKeepTheirFormat(t *testing.T) {
-	got := encodeNote(map[uint32]marks{channelName{"t", "c"}.hash(): consumed, 7: waiting})
+	got := encodeNote(map[uint32]channelFlags{channelName{"t", "c"}.hash(): consumed, 7: waiting})
 	if want := "\x01\x00\x00\x00\x07\x02\x5d\xab\xf7\x05\x01"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -150,14 +150,14 @@ func FuzzNote(f *testing.F) {
 	f.Add("\x01\x00\x00\x00\x07\x02", uint32(7), uint16(3))
 	f.Add("", uint32(0), uint16(maxNote/entrySize+1))
 	f.Fuzz(func(t *testing.T, text string, hash uint32, channels uint16) {
-		Note{Text: text}.marksOf(hash)
-		calledChannels(map[string]Note{"a": {Text: text}})
-		all := map[uint32]marks{}
+		Note{Text: text}.flagsOf(hash)
+		channelsNeedingHelp(map[string]Note{"a": {Text: text}})
+		all := map[uint32]channelFlags{}
 		for i := range uint32(channels % 1000) {
-			all[hash+i*0x9e3779b9] = marks(i + 1)
+			all[hash+i*0x9e3779b9] = channelFlags(i + 1)
 		}
 		note := Note{Text: encodeNote(all)}
-		got, ok := note.marksOf(hash), note.isValid()
+		got, ok := note.flagsOf(hash), note.isValid()
 		if ok != (len(all) <= maxNote/entrySize) || (ok && got != all[hash]) {
 			t.Errorf("%d channels: got marks %d, %v", len(all), got, ok)
 		}

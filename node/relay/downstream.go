@@ -26,7 +26,7 @@ const (
 	diskWait      = 100 * time.Millisecond // for messages to come from disk
 	nearHeadStart = time.Millisecond       // how much earlier nearer nodes get an offer
 	receivedDelay = 250 * time.Millisecond // until answers are confirmed, unless the confirmation is sent along with messages
-	timeoutGrace  = time.Second            // for the consumer's node to report a timeout, before the owner times the message out
+	timeoutGrace  = time.Second            // for the consumer's node to report a timeout, before the source node times the message out
 	sessionLife   = time.Minute            // for a node whose stream broke to come back, and for answers of a channel that it left
 )
 
@@ -64,7 +64,7 @@ type session struct {
 	received  uint64 // number of the last answers
 	expiry    *time.Timer
 
-	// Guarded by Relay.ownerMu.
+	// Guarded by Relay.downstreamMu.
 	alive  bool // the node was a peer at the last change of the mesh
 	missed bool // it was none at the last check
 }
@@ -109,7 +109,7 @@ func (r *Relay) session(node string, upstreamID uint64, subscriptions []uint64, 
 	if !known {
 		distance = distances - 1 // the farthest
 	}
-	r.ownerMu.Lock()
+	r.downstreamMu.Lock()
 	s := r.sessions[node]
 	old := s
 	if s == nil || s.upstream != upstreamID {
@@ -127,7 +127,7 @@ func (r *Relay) session(node string, upstreamID uint64, subscriptions []uint64, 
 	}
 	consumers := maps.Clone(s.consumers)
 	s.mu.Unlock()
-	r.ownerMu.Unlock()
+	r.downstreamMu.Unlock()
 	if old != nil && old != s {
 		old.abandon() // the node has restarted
 		old.end()
@@ -145,8 +145,8 @@ func (r *Relay) session(node string, upstreamID uint64, subscriptions []uint64, 
 // closeStreamsOfDead closes the streams of nodes that the mesh has given up. A machine that loses power sends no reset, and TCP takes
 // minutes to notice. A node gets two checks, because a new one may open its stream before it is known here.
 func (r *Relay) closeStreamsOfDead() {
-	r.ownerMu.Lock()
-	defer r.ownerMu.Unlock()
+	r.downstreamMu.Lock()
+	defer r.downstreamMu.Unlock()
 	for node, s := range r.sessions {
 		_, alive := r.planner.peers[node]
 		s.mu.Lock()
@@ -160,8 +160,8 @@ func (r *Relay) closeStreamsOfDead() {
 
 // noteDeaths finds the nodes that gossip has just declared dead, and tells the channels that their consumers are gone.
 func (r *Relay) noteDeaths() {
-	r.ownerMu.Lock()
-	defer r.ownerMu.Unlock()
+	r.downstreamMu.Lock()
+	defer r.downstreamMu.Unlock()
 	for node, s := range r.sessions {
 		_, alive := r.planner.peers[node]
 		if s.alive && !alive {
@@ -188,7 +188,7 @@ func (s *session) streamLost(stream *stream) {
 		rc.leave()
 	}
 	for _, rc := range others {
-		rc.subscription.Report(queue.Load{}) // so that the channel deals nothing to a node that cannot be reached
+		rc.subscription.Report(queue.Load{}) // so that the channel grants nothing to a node that cannot be reached
 	}
 }
 
@@ -210,14 +210,14 @@ func (s *session) detach(stream *stream) (ephemeral, others []*remoteConsumer) {
 	}
 	s.stream = nil
 	s.expiry = time.AfterFunc(sessionLife, func() {
-		s.relay.ownerMu.Lock()
+		s.relay.downstreamMu.Lock()
 		s.mu.Lock()
 		over := s.stream == nil
 		if over && s.relay.sessions[s.node] == s {
 			delete(s.relay.sessions, s.node)
 		}
 		s.mu.Unlock()
-		s.relay.ownerMu.Unlock()
+		s.relay.downstreamMu.Unlock()
 		if over {
 			s.end()
 		}
@@ -386,7 +386,8 @@ type remoteConsumer struct {
 // String returns the consumer name shown in lists of messages in flight.
 func (rc *remoteConsumer) String() string { return "another node" }
 
-// Wake implements queue.Consumer: the channel has dealt the node messages. They answer its pending pull, or else it gets an offer.
+// Wake implements queue.Consumer: the channel has granted the node messages. They answer its pending
+// pull, or else it gets an offer.
 func (rc *remoteConsumer) Wake() {
 	rc.session.tasks.Go(func() {
 		rc.mu.Lock()
@@ -451,8 +452,8 @@ func (rc *remoteConsumer) retryPull() {
 	}
 }
 
-// answerPull sends the node the messages that the channel deals it, which may be none. It waits briefly for messages that are on disk.
-// rc.mu is held.
+// answerPull sends the node the messages that the channel grants it, which may be none. It waits
+// briefly for messages that are on disk. rc.mu is held.
 func (rc *remoteConsumer) answerPull(how sendMethod) {
 	batch := rc.take()
 	if len(batch) == 0 && time.Since(rc.since) < diskWait && rc.subscription.ShouldAsk() {

@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
-func TestOwnerLearnsWhoFailedItsMessage(t *testing.T) {
+func TestSourceNodeLearnsWhoFailedItsMessage(t *testing.T) {
 	requeue := func(_ *mesh, s *queue.Subscription, id message.ID) {
 		s.Explain(id, queue.Failure{Error: "no such account"})
 		s.Requeue([]message.ID{id}, []time.Duration{0}, func(int, error) {})

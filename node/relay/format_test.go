@@ -21,7 +21,7 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 	})
 }
 
-func TestFramesAboutTwinsKeepTheirFormat(t *testing.T) {
+func TestFramesAboutSiblingsKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[byte]byte{'w': frameProcesses, 'g': frameProgress})
 	for stored, got := range map[string][]byte{
 		"01 05 ac02":              appendProcesses(1, []queue.Process{5, 300})(nil),
@@ -35,7 +35,7 @@ func TestFramesAboutTwinsKeepTheirFormat(t *testing.T) {
 }
 
 // Nodes of other releases read and write these bytes.
-func TestOwnerKeepsToAStoredConversation(t *testing.T) {
+func TestSourceNodeKeepsToAStoredConversation(t *testing.T) {
 	turns := []struct{ from, frame string }{
 		{"consumer", "68 01000000 07"}, // hello from upstream 7
 		// subscribe to t:c as 1, with a timeout of a second; load: room for 5 at one consumer, which is free

@@ -22,8 +22,8 @@ const (
 	framePull        = 'p' // number, messages, load
 	frameAnswers     = 'a' // number of the frame, number for the channel, answers
 	frameFailure     = 'f' // number, id of one of the next answers, id that its worker saw, worker, error, verdict if any
-	frameOffer       = 'o' // number, the owner's need in ns
-	frameProcesses   = 'w' // number, processes of the owner's consumers; they hold for the following offers
+	frameOffer       = 'o' // number, the source node's need in ns
+	frameProcesses   = 'w' // number, processes of the source node's consumers; they hold for the following offers
 	frameProgress    = 'g' // number, process, time that it took in ns; in both directions
 	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameSuspect     = 'i' // number, id of one of the next messages: its consumer must get it alone

@@ -15,23 +15,24 @@ type Note struct {
 	Region, Zone string
 }
 
-// The text of a note is its format and sorted entries: the hash of a channel's name, big endian, and its marks. Channels with one hash share
-// their marks, which can cost a stream or a moment, but no message.
+// The text of a note is its format and sorted entries: the hash of a channel's name, big endian, and
+// its flags. Channels with one hash share their flags, which can cost a stream or a moment, but no
+// message.
 const (
 	noteFormat = 1
 	entrySize  = 5
 	maxNote    = 4096 // what a document has room for
 )
 
-// marks say what a node announces about a channel.
-type marks byte
+// channelFlags say what a node announces about a channel.
+type channelFlags byte
 
 const (
-	consumed marks = 1 << iota // it has consumers that take relayed messages
-	waiting                    // neither those nor the subscribed nodes keep up with its messages
-	queueing                   // they have room, but its messages queue there
+	consumed channelFlags = 1 << iota // it has consumers that take relayed messages
+	waiting                           // neither those nor the subscribed nodes keep up with its messages
+	queueing                          // they have room, but its messages queue there
 
-	calls = waiting | queueing // for help
+	helpFlags = waiting | queueing // for help
 )
 
 // hash returns the short name under which nodes announce a channel.
@@ -39,7 +40,7 @@ func (n channelName) hash() uint32 { return crc32.ChecksumIEEE([]byte(n.topic + 
 
 // encodeNote encodes the flags that this node announces for its channels. If they do not fit it returns "", which makes
 // all nodes with consumers subscribe here.
-func encodeNote(byHash map[uint32]marks) string {
+func encodeNote(byHash map[uint32]channelFlags) string {
 	if 1+len(byHash)*entrySize > maxNote {
 		return ""
 	}
@@ -50,9 +51,9 @@ func encodeNote(byHash map[uint32]marks) string {
 	return string(b)
 }
 
-// marksOf returns the flags that a node announces for a channel, given the hash of its name: whether it has consumers,
+// flagsOf returns the flags that a node announces for a channel, given the hash of its name: whether it has consumers,
 // and whether messages wait. A note that is not valid has none.
-func (n Note) marksOf(hash uint32) (m marks) {
+func (n Note) flagsOf(hash uint32) (m channelFlags) {
 	if !n.isValid() {
 		return 0
 	}
@@ -70,30 +71,30 @@ func (n Note) marksOf(hash uint32) (m marks) {
 func (n Note) isValid() bool { return len(n.Text)%entrySize == 1 && n.Text[0] == noteFormat }
 
 // entry decodes the ith channel of a note: the hash of its name, and its flags. The text begins with a format byte.
-func (n Note) entry(i int) (hash uint32, m marks) {
+func (n Note) entry(i int) (hash uint32, m channelFlags) {
 	e := n.Text[1+i*entrySize:][:entrySize]
-	return binary.BigEndian.Uint32([]byte(e)), marks(e[entrySize-1])
+	return binary.BigEndian.Uint32([]byte(e)), channelFlags(e[entrySize-1])
 }
 
-// calledChannels returns the hashes of the channels for which some node calls for help.
-func calledChannels(notes map[string]Note) map[uint32]bool {
-	called := map[uint32]bool{}
+// channelsNeedingHelp returns the hashes of the channels for which some node asks for help.
+func channelsNeedingHelp(notes map[string]Note) map[uint32]bool {
+	needHelp := map[uint32]bool{}
 	for _, n := range notes {
 		if !n.isValid() {
 			continue
 		}
 		for i := range len(n.Text) / entrySize {
-			if hash, m := n.entry(i); m&calls != 0 {
-				called[hash] = true
+			if hash, m := n.entry(i); m&helpFlags != 0 {
+				needHelp[hash] = true
 			}
 		}
 	}
-	return called
+	return needHelp
 }
 
-// changedMarks compares two versions of what all nodes announce, and returns the hashes of the channels whose flags
+// changedFlags compares two versions of what all nodes announce, and returns the hashes of the channels whose flags
 // differ. all says that any channel may be concerned: a node has changed its zone, or has begun or ceased to announce.
-func changedMarks(before, after map[string]Note) (hashes map[uint32]bool, all bool) {
+func changedFlags(before, after map[string]Note) (hashes map[uint32]bool, all bool) {
 	hashes = map[uint32]bool{}
 	for node, now := range after {
 		old := before[node]
@@ -113,7 +114,7 @@ func changedMarks(before, after map[string]Note) (hashes map[uint32]bool, all bo
 func (n Note) addDifferences(other Note, hashes map[uint32]bool) {
 	for i := range len(n.Text) / entrySize {
 		hash, mine := n.entry(i)
-		if other.marksOf(hash) != mine {
+		if other.flagsOf(hash) != mine {
 			hashes[hash] = true
 		}
 	}

@@ -33,14 +33,15 @@ const (
 	maxRepeat   = 5 * time.Second
 )
 
-// needOfHelp returns the mark that a channel of a wide topic deserves since the last call, and how many nodes have subscribed to it.
-func (r *Relay) needOfHelp(c *queue.Channel) (_ marks, subscribers int) {
-	r.ownerMu.Lock()
+// needOfHelp returns the flag that a channel of a wide topic deserves since the last call, and how
+// many nodes have subscribed to it.
+func (r *Relay) needOfHelp(c *queue.Channel) (_ channelFlags, subscribers int) {
+	r.downstreamMu.Lock()
 	o := r.outlets[c]
 	if o != nil {
-		subscribers = len(o.consumers) // which changes only with ownerMu held
+		subscribers = len(o.consumers) // which changes only with downstreamMu held
 	}
-	r.ownerMu.Unlock()
+	r.downstreamMu.Unlock()
 	caughtUp, queues := o != nil && o.caughtUp.Swap(false), c.Queues()
 	switch unserved, _ := c.Unserved(); {
 	case unserved && !caughtUp:
@@ -53,8 +54,8 @@ func (r *Relay) needOfHelp(c *queue.Channel) (_ marks, subscribers int) {
 
 // joinOutlet makes a channel offer its waiting messages to another node. The first such node creates the outlet.
 func (r *Relay) joinOutlet(rc *remoteConsumer) {
-	r.ownerMu.Lock()
-	defer r.ownerMu.Unlock()
+	r.downstreamMu.Lock()
+	defer r.downstreamMu.Unlock()
 	o := r.outlets[rc.channel]
 	if o == nil {
 		o = &outlet{channel: rc.channel}
@@ -73,8 +74,8 @@ func (r *Relay) joinOutlet(rc *remoteConsumer) {
 
 // leaveOutlet stops offering a channel's messages to another node, and removes the outlet if no other node is left.
 func (r *Relay) leaveOutlet(rc *remoteConsumer) {
-	r.ownerMu.Lock()
-	defer r.ownerMu.Unlock()
+	r.downstreamMu.Lock()
+	defer r.downstreamMu.Unlock()
 	o := rc.outlet
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -166,7 +167,7 @@ func (o *outlet) offer() (offered bool) {
 	return offered
 }
 
-// offerTo tells a node that the channel has dealt it messages, unless it has an offer already.
+// offerTo tells a node that the channel has granted it messages, unless it has an offer already.
 func (o *outlet) offerTo(rc *remoteConsumer) {
 	need := o.channel.Need()
 	o.mu.Lock()

@@ -10,24 +10,25 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// planner keeps each channel that has local consumers subscribed at the chosen owners of its topic. Every change, here or
-// on another node, marks the channels that it concerns as due, and update visits only those. Only Run uses it.
+// planner keeps each channel that has local consumers subscribed at the chosen source nodes of its
+// topic. Every change, here or on another node, marks the channels that it concerns as due, and
+// update visits only those. Only Run uses it.
 type planner struct {
 	relay     *Relay
 	start     func(node string, distance int) *upstream
 	announcer announcer
 
-	due     dirty.Set
-	topics  map[string]*topicPlan // those that have local consumers or are wide, so that all others cost nothing
-	pending map[*channelPlan]bool // their choices change with time
-	peers   map[string]int
-	notes   map[string]Note // nil until a wide topic needs them
-	called  map[uint32]bool // see calledChannels
-	version uint64          // of the notes
+	due      dirty.Set
+	topics   map[string]*topicPlan // those that have local consumers or are wide, so that all others cost nothing
+	pending  map[*channelPlan]bool // their choices change with time
+	peers    map[string]int
+	notes    map[string]Note // nil until a wide topic needs them
+	needHelp map[uint32]bool // see channelsNeedingHelp
+	version  uint64          // of the notes
 }
 
 type topicPlan struct {
-	owners   []string // the other nodes that have the topic and relay it
+	nodes    []string // the other nodes that have the topic and relay it
 	channels map[string]*channelPlan
 }
 
@@ -37,11 +38,11 @@ type channelPlan struct {
 	channel *queue.Channel
 	source  *source
 	choice  *choice
-	owners  []string // at which it is subscribed, sorted
+	nodes   []string // at which it is subscribed, sorted
 }
 
 // isWide reports whether a topic is on so many nodes that consumers subscribe only at some of them (see choice.go).
-func isWide(otherOwners []string) bool { return 1+len(otherOwners) > eagerNodes }
+func isWide(otherNodes []string) bool { return 1+len(otherNodes) > maxNarrowNodes }
 
 // follow takes note of changes in the mesh, and marks the topics whose subscriptions the next update must revisit.
 func (p *planner) follow(c Changes) {
@@ -51,45 +52,45 @@ func (p *planner) follow(c Changes) {
 	}
 	if c.All {
 		for name, t := range p.topics {
-			t.owners = p.ownersOf(name)
+			t.nodes = p.sourceNodesOf(name)
 		}
 		for _, t := range p.relay.o.Broker.Topics() {
 			p.due.Add(t.Name(), "")
 		}
 	}
 	for _, topic := range c.Topics {
-		if p.updateOwners(topic) {
+		if p.updateSourceNodes(topic) {
 			p.due.Add(topic, "")
 		}
 	}
 }
 
-// updateOwners stores the nodes with a topic in its plan, and reports whether they have changed. A topic without a plan
+// updateSourceNodes stores the nodes with a topic in its plan, and reports whether they have changed. A topic without a plan
 // counts only if it is now on so many nodes that this one must announce its channels.
-func (p *planner) updateOwners(topic string) (changed bool) {
+func (p *planner) updateSourceNodes(topic string) (changed bool) {
 	t := p.topics[topic]
 	if t == nil {
-		return p.relay.o.Broker.FindTopic(topic) != nil && isWide(p.ownersOf(topic))
+		return p.relay.o.Broker.FindTopic(topic) != nil && isWide(p.sourceNodesOf(topic))
 	}
-	old := t.owners
-	t.owners = p.ownersOf(topic)
-	return !slices.Equal(old, t.owners)
+	old := t.nodes
+	t.nodes = p.sourceNodesOf(topic)
+	return !slices.Equal(old, t.nodes)
 }
 
-// ownersOf returns the other nodes that have a topic and relay it, sorted.
-func (p *planner) ownersOf(topic string) (owners []string) {
+// sourceNodesOf returns the other nodes that have a topic and relay it, sorted.
+func (p *planner) sourceNodesOf(topic string) (nodes []string) {
 	if !p.relay.o.Allowed(topic) {
 		return nil
 	}
 	all := p.relay.o.Owners(topic)
-	owners = make([]string, 0, len(all))
+	nodes = make([]string, 0, len(all))
 	for _, node := range all {
 		if _, relays := p.peers[node]; relays {
-			owners = append(owners, node)
+			nodes = append(nodes, node)
 		}
 	}
-	slices.Sort(owners)
-	return owners
+	slices.Sort(nodes)
+	return nodes
 }
 
 // poll updates what this node announces about its channels, reads what the others announce, and marks the channels that
@@ -114,8 +115,8 @@ func (p *planner) readNotes() {
 		return
 	}
 	p.version, p.notes = version, board.Notes()
-	p.called = calledChannels(p.notes)
-	hashes, all := changedMarks(old, p.notes)
+	p.needHelp = channelsNeedingHelp(p.notes)
+	hashes, all := changedFlags(old, p.notes)
 	for c, one := range p.announcer.channels {
 		if one.consumed && (all || hashes[one.hash]) {
 			p.due.Add(c.Topic(), c.Name())
@@ -141,16 +142,16 @@ func (p *planner) updateTopic(name string, changed dirty.Channels) {
 	case t == nil && local == nil:
 		return
 	case t == nil:
-		t = &topicPlan{owners: p.ownersOf(name), channels: map[string]*channelPlan{}}
+		t = &topicPlan{nodes: p.sourceNodesOf(name), channels: map[string]*channelPlan{}}
 		p.topics[name] = t
-		if isWide(t.owners) { // on a topic with many nodes, all channels are announced
+		if isWide(t.nodes) { // on a topic with many nodes, all channels are announced
 			changed = nil
 		}
 	}
 	if changed == nil {
 		changed = t.allNames(local)
 	}
-	ring := sync.OnceValue(func() ring { return p.ringOf(t.owners) }) // only channels with consumers need it
+	ring := sync.OnceValue(func() ring { return p.ringOf(t.nodes) }) // only channels with consumers need it
 	for _, channel := range slices.Sorted(maps.Keys(changed)) {
 		var c *queue.Channel
 		if local != nil {
@@ -184,7 +185,7 @@ func (p *planner) updateChannel(t *topicPlan, name channelName, channel *queue.C
 	if channel != nil {
 		consumers = channel.LocalConsumers()
 	}
-	consumed, wide := consumers.Relayed > 0, channel != nil && isWide(t.owners)
+	consumed, wide := consumers.Relayed > 0, channel != nil && isWide(t.nodes)
 	c := t.channels[name.channel]
 	if c == nil {
 		c = &channelPlan{name: name, channel: channel}
@@ -201,25 +202,26 @@ func (p *planner) updateChannel(t *topicPlan, name channelName, channel *queue.C
 	}
 	t.channels[name.channel], c.channel = c, channel
 	if wide {
-		p.announcer.set(channel, len(t.owners), consumed)
+		p.announcer.set(channel, len(t.nodes), consumed)
 	}
 	if consumed {
 		p.subscribe(c, ring(), consumers)
 	}
 }
 
-// subscribe chooses from which owners, the other nodes with the topic, a channel gets messages for its consumers. It
-// subscribes there, and unsubscribes elsewhere. A choice that can change with time is kept for polling.
-func (p *planner) subscribe(c *channelPlan, owners ring, consumers queue.LocalConsumers) {
+// subscribe chooses from which source nodes, the other nodes with the topic, a channel gets messages
+// for its consumers. It subscribes there, and unsubscribes elsewhere. A choice that can change with
+// time is kept for polling.
+func (p *planner) subscribe(c *channelPlan, nodes ring, consumers queue.LocalConsumers) {
 	r := p.relay
 	if c.choice == nil {
 		c.source = r.sourceOf(c.name, c.channel)
-		c.choice = &choice{self: r.o.Node, hash: c.name.hash(), began: time.Now(), usage: func(owner string) (uint64, bool) {
-			return r.traffic.received(c.name, owner), c.source.has(r.upstreams[owner]) // only Run changes upstreams
+		c.choice = &choice{self: r.o.Node, hash: c.name.hash(), began: time.Now(), usage: func(node string) (uint64, bool) {
+			return r.traffic.received(c.name, node), c.source.has(r.upstreams[node]) // only Run changes upstreams
 		}}
 	}
-	p.leaveAllBut(c, c.choice.choose(owners, p.peers))
-	for _, node := range c.owners {
+	p.leaveAllBut(c, c.choice.choose(nodes, p.peers))
+	for _, node := range c.nodes {
 		u := r.upstreams[node]
 		if u == nil {
 			u = p.start(node, p.peers[node])
@@ -233,16 +235,16 @@ func (p *planner) subscribe(c *channelPlan, owners ring, consumers queue.LocalCo
 	}
 }
 
-// ringOf returns the owners of a topic with their notes, which only a wide topic needs.
-func (p *planner) ringOf(owners []string) ring {
-	if !isWide(owners) {
-		return narrowRing(owners)
+// ringOf returns the source nodes of a topic with their notes, which only a wide topic needs.
+func (p *planner) ringOf(nodes []string) ring {
+	if !isWide(nodes) {
+		return narrowRing(nodes)
 	}
-	if r := wideRing(owners, p.notes, p.called); len(r.withoutNote) == 0 {
+	if r := wideRing(nodes, p.notes, p.needHelp); len(r.withoutNote) == 0 {
 		return r
 	}
-	p.readNotes() // choose picks every owner without a note, so check first whether those have arrived
-	return wideRing(owners, p.notes, p.called)
+	p.readNotes() // choose picks every source node without a note, so check first whether those have arrived
+	return wideRing(nodes, p.notes, p.needHelp)
 }
 
 func (p *planner) unsubscribe(c *channelPlan) {
@@ -251,15 +253,15 @@ func (p *planner) unsubscribe(c *channelPlan) {
 	delete(p.pending, c)
 }
 
-// leaveAllBut ends the subscriptions of a channel at the owners that are not in a sorted list.
+// leaveAllBut ends the subscriptions of a channel at the source nodes that are not in a sorted list.
 func (p *planner) leaveAllBut(c *channelPlan, chosen []string) {
-	for _, node := range c.owners {
+	for _, node := range c.nodes {
 		_, stays := slices.BinarySearch(chosen, node)
 		if u := p.relay.upstreams[node]; !stays && u != nil {
 			u.unsubscribe(c.name)
 		}
 	}
-	c.owners = chosen
+	c.nodes = chosen
 }
 
 // consumes reports whether a channel had consumers at the last update.

@@ -75,13 +75,13 @@ func TestCountersEndWhenTheirNodeIsForgotten(t *testing.T) {
 }
 
 func TestChangedNoteConcernsOnlyItsChangedChannels(t *testing.T) {
-	before := map[string]Note{"a": {Text: encodeNote(map[uint32]marks{1: consumed, 2: consumed, 3: waiting})}}
-	after := map[string]Note{"a": {Text: encodeNote(map[uint32]marks{1: consumed, 2: consumed | waiting, 4: consumed})}}
-	if got, all := changedMarks(before, after); all || !maps.Equal(got, map[uint32]bool{2: true, 3: true, 4: true}) {
+	before := map[string]Note{"a": {Text: encodeNote(map[uint32]channelFlags{1: consumed, 2: consumed, 3: waiting})}}
+	after := map[string]Note{"a": {Text: encodeNote(map[uint32]channelFlags{1: consumed, 2: consumed | waiting, 4: consumed})}}
+	if got, all := changedFlags(before, after); all || !maps.Equal(got, map[uint32]bool{2: true, 3: true, 4: true}) {
 		t.Errorf("got %v and all=%t, want 2, 3 and 4", got, all)
 	}
 	for _, other := range []map[string]Note{nil, {"a": {}}, {"b": before["a"]}, {"a": {Text: before["a"].Text, Zone: "z"}}} {
-		if _, all := changedMarks(before, other); !all {
+		if _, all := changedFlags(before, other); !all {
 			t.Errorf("the notes %q do not concern all channels", other)
 		}
 	}

@@ -14,8 +14,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// TestRandomMesh publishes everywhere while streams break or fall silent, nodes restart, channels are paused, relays are
-// forbidden, and consumers come, go, fail and time out. Every message is handled in the end, and none is forgotten by its owner.
+// TestRandomMesh publishes everywhere while streams break or fall silent, nodes restart, channels are
+// paused, relays are forbidden, and consumers come, go, fail and time out. Every message is handled
+// in the end, and none is forgotten by its source node.
 func TestRandomMesh(t *testing.T) {
 	n := uint64(60)
 	if testing.Short() {

@@ -1,12 +1,14 @@
-// Package relay gives messages that wait on one node to consumers on another. The node that has them stays their owner: it
-// counts attempts, runs timeouts, and gets every FIN, REQ and TOUCH.
+// Package relay gives messages that wait on one node to consumers on another. The node that has them
+// stays their source node: it counts attempts, runs timeouts, and gets every FIN, REQ and TOUCH.
 //
-// A node with consumers of a channel opens a stream to each owner of the topic and subscribes to the channel, once. An owner sends an offer
-// when its channel has dealt that node messages, because they would start sooner there, or when none of its own consumers has room. The
-// other node then pulls as many messages as its consumers have room for, whenever they have room, until the owner has no more for it. So
-// with free consumers everywhere nothing is sent, and a consumer never gets more than it asked for.
+// A node with consumers of a channel opens a stream to each source node of the topic and subscribes
+// to the channel, once. A source node sends an offer when its channel has granted that node messages,
+// because they would start sooner there, or when none of its own consumers has room. The other node
+// then pulls as many messages as its consumers have room for, whenever they have room, until the
+// source node has no more for it. So with free consumers everywhere nothing is sent, and a consumer
+// never gets more than it asked for.
 //
-//	consumer's node                owner
+//	consumer's node                source node
 //	    subscribe  ───────────────▶
 //	               ◀───────────────  offer       there are messages for you; repeated while they wait, with how long they have
 //	    pull n     ───────────────▶              with the load of the consumers
@@ -14,13 +16,14 @@
 //	    answers    ───────────────▶              FIN, REQ, TOUCH; before those of failed messages, who has failed them and why
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //	    load       ───────────────▶              in place of a pull if there is no room, and when the load has fallen much
-//	               ◀───────────────  processes   before an offer, if those of the owner's consumers have changed
-//	    progress   ◀──────────────▶  progress    a process has answered a message that took long; see twins.go
+//	               ◀───────────────  processes   before an offer, if those of the source node's consumers have changed
+//	    progress   ◀──────────────▶  progress    a process has answered a message that took long; see siblings.go
 //
-// For each channel, the two nodes go through these states. The owner keeps its state in a remoteConsumer:
+// For each channel, the two nodes go through these states. The source node keeps its state in a
+// remoteConsumer:
 //
 //	state    fields          event                                   sends              next state
-//	quiet    !offered        the node is dealt messages, or          offer              offered
+//	quiet    !offered        the node is granted messages, or        offer              offered
 //	                         messages find no consumer here
 //	offered  offered         the backlog grows older                 offer              offered
 //	                         a pull comes                                               pulled
@@ -29,10 +32,11 @@
 //	                         they are still on disk after diskWait   none, more         offered
 //	any                      the node opens a new stream                                quiet
 //
-// The consumer's node keeps one state for each owner in its source, and pulls from one owner at a time:
+// The consumer's node keeps one state for each source node in its source, and pulls from one source
+// node at a time:
 //
 //	state    fields          event                                   sends              next state
-//	quiet    no lender       an offer comes                                             offered
+//	quiet    not listed      an offer comes                                             offered
 //	offered  hasMessages     consumers have room, or it is its turn  pull               pulling
 //	                         they have none                          load, once         offered
 //	pulling  pulling         messages come, and more wait                               offered, last in line
@@ -43,10 +47,12 @@
 //	                         an offer comes                                             offered
 //	any                      the stream or the subscription ends                        quiet
 //
-// An owner that underrates a load finds out at its next offer, so a rising load is never sent by itself.
+// A source node that underrates a load finds out at its next offer, so a rising load is never sent by
+// itself.
 //
-// planner.go, upstream.go, source.go and lenders.go are the consumer's side, downstream.go and outlet.go are the owner's.
-// On a topic with many nodes only a few subscribe at each owner: see choice.go and ring.go.
+// planner.go, upstream.go, source.go and sourcenodes.go are the consumer's side, downstream.go and
+// outlet.go are the source node's. On a topic with many nodes only a few subscribe at each source
+// node: see choice.go and ring.go.
 //
 // This package is a part of the program and may change.
 package relay
@@ -71,7 +77,7 @@ const Purpose = "relay"
 type Options struct {
 	Broker *queue.Broker
 	Node   string // the id of this one
-	Board  Board  // nil subscribes at all owners, however many there are
+	Board  Board  // nil subscribes at all source nodes, however many there are
 
 	// Owners returns the other live nodes that have a topic.
 	Owners func(topic string) []string
@@ -101,7 +107,7 @@ type Options struct {
 
 // Changes says what may have changed in the mesh.
 type Changes struct {
-	Topics []string // their owners
+	Topics []string // their source nodes
 	Peers  bool
 	All    bool // anything
 }
@@ -127,12 +133,12 @@ type Relay struct {
 	mu        sync.Mutex
 	upstreams map[string]*upstream // by node
 	sources   map[channelName]*source
-	refused   dirty.Set     // channels of which an owner has ended a subscription
+	refused   dirty.Set     // channels of which a source node has ended a subscription
 	retry     chan struct{} // receives a while after that
 
-	ownerMu  sync.Mutex
-	sessions map[string]*session // by node whose consumers get messages of this one
-	outlets  map[*queue.Channel]*outlet
+	downstreamMu sync.Mutex
+	sessions     map[string]*session // by node whose consumers get messages of this one
+	outlets      map[*queue.Channel]*outlet
 
 	traffic traffic
 }
@@ -167,12 +173,12 @@ func New(o Options) *Relay {
 
 const (
 	checkPeriod  = 5 * time.Second // how often streams are closed if they are of no more use
-	refusedDelay = time.Second     // before subscribing again after the owner ended a subscription, maybe permanently
+	refusedDelay = time.Second     // before subscribing again after the source node ended a subscription, maybe permanently
 
 	maxRest = 100 * time.Millisecond // of Run after an update, in a small mesh
 
-	// A new owner makes each of its topics list all owners again, and in a large
-	// mesh some node changes all the time. So Run rests longer for each beyond manyPeers.
+	// A new source node makes each of its topics list all source nodes again, and in a large mesh
+	// some node changes all the time. So Run rests longer for each beyond manyPeers.
 	manyPeers   = 30
 	restPerPeer = 500 * time.Microsecond
 )
@@ -228,7 +234,7 @@ func (r *Relay) awaitChange(ctx context.Context, watch *queue.Watch, checks, pol
 	case <-watch.C():
 	case <-r.o.Changed:
 		p.follow(r.o.Changes())
-		p.due.Merge(r.takeRefused()) // the owner may have the topic again
+		p.due.Merge(r.takeRefused()) // the source node may have the topic again
 	case <-r.retry:
 		p.due.Merge(r.takeRefused())
 	case <-checks:
@@ -267,7 +273,8 @@ func (r *Relay) check() {
 	}
 }
 
-// holdsMessagesOf reports whether local consumers hold messages of an owner, which still needs their answers. r.mu is held.
+// holdsMessagesOf reports whether local consumers hold messages of a source node, which still needs
+// their answers. r.mu is held.
 func (r *Relay) holdsMessagesOf(u *upstream) bool {
 	for _, s := range r.sources {
 		if s.has(u) {

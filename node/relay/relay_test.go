@@ -293,7 +293,7 @@ func TestMovingMessagesInFlightMovesRelayedOnesOnce(t *testing.T) {
 		m.publish("b", "one", "two")
 		c.take()
 		var listed, moved int
-		for _, node := range []string{"a", "b"} { // the owner does not know about the other node's move yet
+		for _, node := range []string{"a", "b"} { // the source node does not know about the other node's move yet
 			some, _, _ := m.channel(node, "t", "c").Peek(queue.InFlight, 10)
 			m.breakStreams(true)
 			n, err := m.channel(node, "t", "c").Move(queue.Reclaim{}, "elsewhere")

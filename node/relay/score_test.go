@@ -27,7 +27,8 @@ func slack(plain *stage) time.Duration {
 	return slack
 }
 
-// result is what the owner of some jobs cares for. A job waits until it is first completed or the workload ends, less its own time.
+// result is what the source node of some jobs cares for. A job waits until it is first completed or
+// the workload ends, less its own time.
 type result struct {
 	done         int
 	wait, tail   time.Duration // the mean and the 99th percentile

@@ -66,7 +66,8 @@ func TestAWorkerWithManyHandlersIsKnownToHaveRoomAgain(t *testing.T) {
 			c.submit("a", 30, time.Second, label)
 			time.Sleep(20 * time.Second)
 		}
-		// A load is reported when it has halved, so by the order of the answers the owner may know of only half the free handlers.
+		// A load is reported when it has halved, so by the order of the answers the source node may
+		// know of only half the free handlers.
 		c.wantRuns("jobs of the serial worker", func(r run) bool { return r.worker == serial && r.label == "job" }, 0, 12)
 	})
 }
@@ -353,7 +354,7 @@ func TestWorkersOfAWideTopicShareTheJobsOfOneNode(t *testing.T) {
 				for _, w := range workers {
 					shares = append(shares, c.count(by(w)))
 				}
-				if slices.Sort(shares); slices.Max(shares) > 30 { // its keepers and the node itself would do 80 each
+				if slices.Sort(shares); slices.Max(shares) > 30 { // its permanent subscribers and the node itself would do 80 each
 					c.t.Errorf("the workers did %v jobs", shares)
 				}
 			})
@@ -362,7 +363,7 @@ func TestWorkersOfAWideTopicShareTheJobsOfOneNode(t *testing.T) {
 }
 
 func TestABurstOnAWideTopicWaitsOnlyForNodesThatHaveWorkers(t *testing.T) {
-	for workers, patience := range map[int]time.Duration{keepers: 2 * pollPeriod, keepers + 1: 2 * time.Second} {
+	for workers, patience := range map[int]time.Duration{permanentSubscribers: 2 * pollPeriod, permanentSubscribers + 1: 2 * time.Second} {
 		withCrew(t, differentBodies(wide), func(_ *testing.T, c *crew) {
 			for _, node := range []string{"1", "2", "3"}[:workers] {
 				c.hire(worker{node: node, ready: 100, handlers: 100})
@@ -386,6 +387,6 @@ func TestAnEvenLoadOnAWideTopicOpensNoStreams(t *testing.T) {
 			}
 			time.Sleep(50 * ms)
 		}
-		c.wantStreams(keepers * wide)
+		c.wantStreams(permanentSubscribers * wide)
 	})
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// A worker may be connected to several nodes. An owner names the processes of its consumers before an offer, so that the other node
-// can tell which of its own are twins. And it is the hub for their progress, which restarts timeouts: see queue.Progress.
+// A worker may be connected to several nodes. A source node names the processes of its consumers
+// before an offer, so that the other node can tell which of its own are sibling connections. And it
+// is the hub for their progress, which restarts timeouts: see queue.Progress.
 
 // maxTook caps the time in a frameProgress, so that nothing that is computed from it overflows.
 const maxTook = 365 * 24 * time.Hour
@@ -75,12 +76,13 @@ func (o *outlet) spread(p queue.Progress, from *remoteConsumer) {
 	}
 }
 
-// Progressed tells the owner of a message of a consumer's progress with it. It implements queue.ProgressWatcher.
+// Progressed tells the source node of a message of a consumer's progress with it. It implements
+// queue.ProgressWatcher.
 func (s *source) Progressed(tag uint32, p queue.Progress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fromLot := &s.lots[lotIndexOf(tag)]
-	fromLot.from.sendProgress(fromLot.number, p)
+	group := &s.groups[groupIndexOf(tag)]
+	group.from.sendProgress(group.number, p)
 }
 
 // sendProgress sends progress, if there is a stream.

@@ -181,7 +181,7 @@ func TestAnEqualProcessHardlyDelaysTheTimeoutOfOneThatHangs(t *testing.T) {
 	}
 }
 
-func FuzzFramesAboutTwins(f *testing.F) {
+func FuzzFramesAboutSiblings(f *testing.F) {
 	f.Add(appendProgress(1, queue.Progress{Process: 1 << 63, Took: time.Second})(nil))
 	f.Add(appendProcesses(1, []queue.Process{3, 1 << 40})(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {

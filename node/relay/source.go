@@ -31,16 +31,16 @@ type source struct {
 	mu          sync.Mutex // guards what follows; below the channel's lock
 	wanted      int
 	load        queue.Load
-	lenders     lenders
+	sourceNodes sourceNodes
 	pulling     *upstream
 	pulledAt    time.Time
-	overdue     []*upstream // did not answer a pull in time, and get no other before they do
-	lots        []lot       // by the number that messages carry in their RelayTag
-	spent       []*[]byte   // memory of answered lots, which a consumer may still be writing to its connection
-	unanswered  int         // messages in the channel
-	detaching   bool        // detach is scheduled
-	watching    bool        // checkPull is scheduled
-	pullDelayed bool        // pull waits for more consumers to be ready
+	overdue     []*upstream    // did not answer a pull in time, and get no other before they do
+	groups      []messageGroup // by the number that messages carry in their RelayTag
+	spent       []*[]byte      // memory of answered lots, which a consumer may still be writing to its connection
+	unanswered  int            // messages in the channel
+	detaching   bool           // detach is scheduled
+	watching    bool           // checkPull is scheduled
+	pullDelayed bool           // pull waits for more consumers to be ready
 }
 
 type offer struct {
@@ -48,8 +48,9 @@ type offer struct {
 	number uint64
 }
 
-// lot is a group of messages from one node that the channel holds: those of one large frame, or of all small ones.
-type lot struct {
+// messageGroup stands for the messages from one node that the channel holds: those of one large
+// frame, or of all small ones.
+type messageGroup struct {
 	offer
 	memory     *[]byte // of the large frame
 	unanswered int
@@ -63,12 +64,13 @@ func (s *source) Want(n int) {
 	s.pull()
 }
 
-// SetLoad records the load of the consumers, and passes it to the owners that must know. It implements queue.LoadWatcher.
+// SetLoad records the load of the consumers, and passes it to the source nodes that must know. It
+// implements queue.LoadWatcher.
 func (s *source) SetLoad(load queue.Load) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.load = load
-	s.lenders.tell(load, s.isPulling)
+	s.sourceNodes.tell(load, s.isPulling)
 	s.detachLater()
 }
 
@@ -77,14 +79,14 @@ func (s *source) isPulling(node *upstream) bool {
 	return s.pulling == node || slices.Contains(s.overdue, node)
 }
 
-// nextLender returns the node to pull from, or nil. A channel without room of its own only wants messages whose turn it is. s.mu is held.
-func (s *source) nextLender() *lender { return s.lenders.next(s.load.Room == 0, s.overdue) }
+// nextSourceNode returns the node to pull from, or nil. A channel without room of its own only wants messages whose turn it is. s.mu is held.
+func (s *source) nextSourceNode() *sourceNode { return s.sourceNodes.next(s.load.Room == 0, s.overdue) }
 
 // pull asks for messages. While quick consumers hold more messages than they have room left, it waits a moment: one large batch costs a fraction
 // of many small ones. s.mu is held.
 func (s *source) pull() {
 	switch {
-	case s.wanted == 0 || s.pulling != nil || s.pullDelayed || s.nextLender() == nil:
+	case s.wanted == 0 || s.pulling != nil || s.pullDelayed || s.nextSourceNode() == nil:
 	case s.wanted >= s.unanswered || s.load.Pace > pullDelay/20:
 		s.pullNow()
 	default:
@@ -102,7 +104,7 @@ func (s *source) pull() {
 func (s *source) pullNow() {
 	s.recycle()
 	for s.wanted > 0 && s.pulling == nil {
-		l := s.nextLender()
+		l := s.nextSourceNode()
 		switch {
 		case l == nil:
 			return
@@ -110,7 +112,7 @@ func (s *source) pullNow() {
 			s.pulling, s.pulledAt, l.told = l.from, time.Now(), s.load
 			s.watchPull()
 		default:
-			s.lenders.remove(l.from)
+			s.sourceNodes.remove(l.from)
 		}
 	}
 }
@@ -143,7 +145,7 @@ func (s *source) endPull(node *upstream) {
 	}
 	s.overdue = slices.DeleteFunc(s.overdue, func(u *upstream) bool { return u == node })
 	s.pull()
-	s.lenders.tell(s.load, s.isPulling)
+	s.sourceNodes.tell(s.load, s.isPulling)
 	s.detachLater()
 }
 
@@ -163,7 +165,7 @@ func (s *source) offer(o offer, need time.Duration) {
 		s.inlet = inlet
 	}
 	s.mu.Lock()
-	s.lenders.add(o, need)
+	s.sourceNodes.add(o, need)
 	s.mu.Unlock()
 	s.rank() // which also brings the load up to date
 	s.mu.Lock()
@@ -171,28 +173,30 @@ func (s *source) offer(o offer, need time.Duration) {
 	s.pull()
 }
 
-// rank decides which owners get turns beside the channel's own backlog, and tells the channel whether any does. s.attaching is held.
+// rank decides which source nodes get turns beside the channel's own backlog, and tells the channel
+// whether any does. s.attaching is held.
 func (s *source) rank() {
 	waited := s.inlet.Waited()
 	s.lead = s.inlet.Lead()
 	s.mu.Lock()
-	s.lenders.rank(waited, s.lead)
+	s.sourceNodes.rank(waited, s.lead)
 	const onlyUrgent = true
-	s.hasTurns = s.lenders.next(onlyUrgent, s.overdue) != nil
+	s.hasTurns = s.sourceNodes.next(onlyUrgent, s.overdue) != nil
 	s.mu.Unlock()
 	s.inlet.GiveTurns(s.hasTurns)
 }
 
-// receive passes pulled messages to the channel, and gives back those for which no consumer has room. more says that
-// their owner has further ones. The next pull starts only afterwards, when the channel's demand counts these.
+// receive passes pulled messages to the channel, and gives back those for which no consumer has room.
+// more says that their source node has further ones. The next pull starts only afterwards, when the
+// channel's demand counts these.
 func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more bool) {
 	from := o.from
 	s.attaching.Lock()
 	inlet := s.inlet
 	s.attaching.Unlock()
 	s.mu.Lock()
-	number := s.lot(o, memory)
-	s.lots[number].unanswered += len(batch)
+	number := s.groupFor(o, memory)
+	s.groups[number].unanswered += len(batch)
 	s.unanswered += len(batch)
 	s.mu.Unlock()
 	tag := relayTag(number, from.node)
@@ -207,16 +211,16 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	if taken < len(batch) {
 		s.Answer(returned(batch[taken:]))
 	}
-	s.afterPull(from, func() { s.lenders.received(from, len(batch), more) })
+	s.afterPull(from, func() { s.sourceNodes.received(from, len(batch), more) })
 }
 
-// afterPull applies a change of the lenders, ranks them again, and ends the pull from a node.
+// afterPull applies a change of the source nodes, ranks them again, and ends the pull from a node.
 func (s *source) afterPull(node *upstream, change func()) {
 	s.attaching.Lock()
 	defer s.attaching.Unlock()
 	s.mu.Lock()
 	change()
-	mayHaveTurns := s.hasTurns || s.lenders.anyNeedy(s.lead)
+	mayHaveTurns := s.hasTurns || s.sourceNodes.anyNeedy(s.lead)
 	s.mu.Unlock()
 	if mayHaveTurns && s.inlet != nil {
 		s.rank()
@@ -226,26 +230,28 @@ func (s *source) afterPull(node *upstream, change func()) {
 	s.endPull(node)
 }
 
-// relayTag returns the tag that a relayed message and its answers carry. The low bits are an index of source.lots. The
-// high bits are a hash of the owner, by which the channel tells owners apart.
-func relayTag(lotIndex int, owner string) uint32 {
-	return uint32(lotIndex) | crc32.ChecksumIEEE([]byte(owner))<<queue.LenderShift
+// relayTag returns the tag that a relayed message and its answers carry. The low bits are an index of
+// source.groups. The high bits are a hash of the source node, by which the channel tells source nodes
+// apart.
+func relayTag(groupIndex int, node string) uint32 {
+	return uint32(groupIndex) | crc32.ChecksumIEEE([]byte(node))<<queue.LenderShift
 }
 
-func lotIndexOf(tag uint32) uint32 { return tag % (1 << queue.LenderShift) }
+func groupIndexOf(tag uint32) uint32 { return tag % (1 << queue.LenderShift) }
 
-// lot finds or makes the entry of s.lots that counts the unanswered messages of one subscription and buffer, and
-// returns its index. Messages carry that index, so that their answers find the owner. s.mu is held.
-func (s *source) lot(o offer, memory *[]byte) int {
-	i := slices.IndexFunc(s.lots, func(l lot) bool { return l.offer == o && l.memory == memory })
+// groupFor finds or makes the entry of s.groups that counts the unanswered messages of one
+// subscription and buffer, and returns its index. Messages carry that index, so that their answers
+// find the source node. s.mu is held.
+func (s *source) groupFor(o offer, memory *[]byte) int {
+	i := slices.IndexFunc(s.groups, func(l messageGroup) bool { return l.offer == o && l.memory == memory })
 	if i < 0 {
-		i = slices.IndexFunc(s.lots, func(l lot) bool { return l.unanswered == 0 })
+		i = slices.IndexFunc(s.groups, func(l messageGroup) bool { return l.unanswered == 0 })
 	}
 	if i < 0 {
-		i = len(s.lots)
-		s.lots = append(s.lots, lot{})
+		i = len(s.groups)
+		s.groups = append(s.groups, messageGroup{})
 	}
-	s.lots[i].offer, s.lots[i].memory = o, memory
+	s.groups[i].offer, s.groups[i].memory = o, memory
 	return i
 }
 
@@ -261,15 +267,17 @@ func (s *source) recycle() {
 	s.spent = nil
 }
 
-// Failed tells the owner of a message who has failed it, and why. It implements queue.FailureWatcher.
+// Failed tells the source node of a message who has failed it, and why. It implements
+// queue.FailureWatcher.
 func (s *source) Failed(tag uint32, id message.ID, why queue.Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fromLot := &s.lots[lotIndexOf(tag)]
-	fromLot.from.explain(failure{fromLot.number, id, why})
+	group := &s.groups[groupIndexOf(tag)]
+	group.from.explain(failure{group.number, id, why})
 }
 
-// Answer sends consumers' answers to the owners of their messages, and frees the frames whose messages are all answered.
+// Answer sends consumers' answers to the source nodes of their messages, and frees the frames whose
+// messages are all answered.
 func (s *source) Answer(answers []queue.Answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -282,23 +290,23 @@ func (s *source) Answer(answers []queue.Answer) {
 			allFinished = allFinished && answers[n].Outcome == queue.Finished
 			n++
 		}
-		fromLot := &s.lots[lotIndexOf(answers[0].Source)]
-		fromLot.unanswered -= ended
+		group := &s.groups[groupIndexOf(answers[0].Source)]
+		group.unanswered -= ended
 		s.unanswered -= ended
-		if fromLot.unanswered == 0 && fromLot.memory != nil {
+		if group.unanswered == 0 && group.memory != nil {
 			if len(s.spent) < maxSpent {
-				s.spent = append(s.spent, fromLot.memory)
+				s.spent = append(s.spent, group.memory)
 			}
-			fromLot.memory = nil
+			group.memory = nil
 		}
-		l := s.lenders.find(fromLot.from)
+		l := s.sourceNodes.find(group.from)
 		pullFollows := s.unanswered > 0 && s.wanted > 0 && l != nil && l.hasMessages
 		run := answers[:n:n]
 		if !allFinished {
 			run = slices.DeleteFunc(run, func(a queue.Answer) bool { return a.Outcome == queue.Superseded })
 		}
 		urgent := !allFinished || !pullFollows // FINs can travel with the next pull
-		fromLot.from.answer(fromLot.number, run, urgent)
+		group.from.answer(group.number, run, urgent)
 		answers = answers[n:]
 	}
 	s.recycle()
@@ -308,18 +316,19 @@ func (s *source) Answer(answers []queue.Answer) {
 // upstreamLost removes the offers of a node, and pulls from another one if a pull to it was outstanding.
 func (s *source) upstreamLost(node *upstream) {
 	s.channel.LenderLost(relayTag(0, node.node))
-	s.afterPull(node, func() { s.lenders.remove(node) })
+	s.afterPull(node, func() { s.sourceNodes.remove(node) })
 }
 
 // has reports whether the channel still holds messages that a node has relayed here, and so owes that node answers.
 func (s *source) has(node *upstream) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.lots, func(l lot) bool { return l.from == node && l.unanswered > 0 })
+	return slices.ContainsFunc(s.groups, func(l messageGroup) bool { return l.from == node && l.unanswered > 0 })
 }
 
-// idle reports whether no relayed message is held, offered or being pulled, and no owner waits for the load to fall. s.mu is held.
-func (s *source) idle() bool { return len(s.lenders) == 0 && s.unanswered == 0 && s.pulling == nil }
+// idle reports whether no relayed message is held, offered or being pulled, and no source node waits
+// for the load to fall. s.mu is held.
+func (s *source) idle() bool { return len(s.sourceNodes) == 0 && s.unanswered == 0 && s.pulling == nil }
 
 // retire reports whether the source is detached, and if so prevents it from attaching again.
 func (s *source) retire() bool {
@@ -332,7 +341,7 @@ func (s *source) retire() bool {
 // detachLater disconnects the source if nothing is relayed in a while. s.mu is held.
 func (s *source) detachLater() {
 	if s.unanswered == 0 { // a consumer that is free while it holds messages has more room after it has answered them
-		s.lenders.forgetInformed()
+		s.sourceNodes.forgetInformed()
 	}
 	if s.idle() && !s.detaching {
 		s.detaching = true

@@ -7,20 +7,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// lenders holds what a source knows about the owners that have offered it messages, and what they know about its load. The order is that
-// of their turns. source.mu guards it.
-type lenders []lender
+// sourceNodes holds what a source knows about the source nodes that have offered it messages, and
+// what they know about its load. The order is that of their turns. source.mu guards it.
+type sourceNodes []sourceNode
 
-// lender is an owner that has messages, or that takes this node to be busy.
-type lender struct {
+// sourceNode is another node that has messages, or that takes this node to be busy.
+type sourceNode struct {
 	offer
 	hasMessages bool
 	need        time.Duration // see queue.Channel.Need
 	urgent      bool          // its messages take turns with those of this node and of nearer ones
-	told        queue.Load    // the load of this node, as the owner knows it
+	told        queue.Load    // the load of this node, as the source node knows it
 }
 
-func (all lenders) find(node *upstream) *lender {
+func (all sourceNodes) find(node *upstream) *sourceNode {
 	for i := range all {
 		if all[i].from == node {
 			return &all[i]
@@ -29,25 +29,25 @@ func (all lenders) find(node *upstream) *lender {
 	return nil
 }
 
-func (all *lenders) remove(node *upstream) {
-	*all = slices.DeleteFunc(*all, func(l lender) bool { return l.from == node })
+func (all *sourceNodes) remove(node *upstream) {
+	*all = slices.DeleteFunc(*all, func(l sourceNode) bool { return l.from == node })
 }
 
-// add records an offer. An owner repeats one to update its need.
-func (all *lenders) add(o offer, need time.Duration) {
+// add records an offer. A source node repeats one to update its need.
+func (all *sourceNodes) add(o offer, need time.Duration) {
 	l := all.find(o.from)
 	if l == nil {
-		*all = append(*all, lender{})
+		*all = append(*all, sourceNode{})
 		l = &(*all)[len(*all)-1]
 	}
 	if !l.hasMessages {
-		l.told.Room = max(l.told.Room, 1) // the owner may be keeping messages for this node until it hears otherwise
+		l.told.Room = max(l.told.Room, 1) // the source node may be keeping messages for this node until it hears otherwise
 	}
 	l.offer, l.hasMessages, l.need = o, true, need
 }
 
-// received records an owner's answer to a pull, and puts that owner last.
-func (all *lenders) received(node *upstream, messages int, more bool) {
+// received records a source node's answer to a pull, and puts that source node last.
+func (all *sourceNodes) received(node *upstream, messages int, more bool) {
 	found := all.find(node)
 	if found == nil {
 		return
@@ -59,9 +59,10 @@ func (all *lenders) received(node *upstream, messages int, more bool) {
 	*all = append(*all, l)
 }
 
-// next returns the owner to pull from, or nil: the first that is urgent or among the nearest. It skips the overdue ones.
-func (all lenders) next(onlyUrgent bool, overdue []*upstream) *lender {
-	canAsk := func(l *lender) bool { return l.hasMessages && !slices.Contains(overdue, l.from) }
+// next returns the source node to pull from, or nil: the first that is urgent or among the nearest.
+// It skips the overdue ones.
+func (all sourceNodes) next(onlyUrgent bool, overdue []*upstream) *sourceNode {
+	canAsk := func(l *sourceNode) bool { return l.hasMessages && !slices.Contains(overdue, l.from) }
 	nearest := distances
 	for i := range all {
 		if canAsk(&all[i]) {
@@ -76,13 +77,14 @@ func (all lenders) next(onlyUrgent bool, overdue []*upstream) *lender {
 	return nil
 }
 
-// anyNeedy reports whether an owner's messages have waited long enough that it may be urgent.
-func (all lenders) anyNeedy(lead queue.Lead) bool {
-	return slices.ContainsFunc(all, func(l lender) bool { return l.hasMessages && lead.Outranks(l.need, 0) })
+// anyNeedy reports whether a source node's messages have waited long enough that it may be urgent.
+func (all sourceNodes) anyNeedy(lead queue.Lead) bool {
+	return slices.ContainsFunc(all, func(l sourceNode) bool { return l.hasMessages && lead.Outranks(l.need, 0) })
 }
 
-// rank decides which owners are urgent, beside a backlog of this node that has waited for the given time.
-func (all lenders) rank(waited time.Duration, lead queue.Lead) {
+// rank decides which source nodes are urgent, beside a backlog of this node that has waited for the
+// given time.
+func (all sourceNodes) rank(waited time.Duration, lead queue.Lead) {
 	for distance := range distances {
 		longest := waited
 		for i := range all {
@@ -96,9 +98,9 @@ func (all lenders) rank(waited time.Duration, lead queue.Lead) {
 	}
 }
 
-// tell sends the load to the owners whose idea of it would mislead them. An owner with messages learns it from the next pull, so it is
-// only told that none will come for now.
-func (all *lenders) tell(load queue.Load, isPulling func(*upstream) bool) {
+// tell sends the load to the source nodes whose idea of it would mislead them. A source node with
+// messages learns it from the next pull, so it is only told that none will come for now.
+func (all *sourceNodes) tell(load queue.Load, isPulling func(*upstream) bool) {
 	for i := range *all {
 		l := &(*all)[i]
 		misleads := load.Improves(l.told)
@@ -112,7 +114,7 @@ func (all *lenders) tell(load queue.Load, isPulling func(*upstream) bool) {
 	}
 }
 
-// forgetInformed removes the owners that have no messages, and nothing more to learn.
-func (all *lenders) forgetInformed() {
-	*all = slices.DeleteFunc(*all, func(l lender) bool { return !l.hasMessages && l.told.IsIdle() })
+// forgetInformed removes the source nodes that have no messages, and nothing more to learn.
+func (all *sourceNodes) forgetInformed() {
+	*all = slices.DeleteFunc(*all, func(l sourceNode) bool { return !l.hasMessages && l.told.IsIdle() })
 }

@@ -68,9 +68,9 @@ func TestSmallerPullDoesNotShrinkTheBuffer(t *testing.T) {
 		m.publish("b", "one")
 		m.consume("a", 1000).take()
 		r := m.nodes["b"].relay
-		r.ownerMu.Lock()
+		r.downstreamMu.Lock()
 		rc := r.sessions["a"].consumer(1)
-		r.ownerMu.Unlock()
+		r.downstreamMu.Unlock()
 		rc.pull(pullMessages, queue.Load{}, (*stream).send)
 		rc.pull(1, queue.Load{}, (*stream).send)
 		time.Sleep(2 * diskWait)

@@ -27,7 +27,7 @@ func (m *mesh) timeLeft() time.Duration {
 	return inFlight[0].Left
 }
 
-func TestTimeoutAtTheOwnerFollowsTheLongestOfTheConsumers(t *testing.T) {
+func TestTimeoutAtTheSourceNodeFollowsTheLongestOfTheConsumers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, "a", "b")
 		defer m.end()

@@ -17,18 +17,19 @@ import (
 const (
 	minRetry     = 50 * time.Millisecond
 	maxRetry     = 5 * time.Second
-	replyTimeout = 10 * time.Second     // an owner that owes a reply this long is disconnected, even if the connection looks fine
+	replyTimeout = 10 * time.Second     // a source node that owes a reply this long is disconnected, even if the connection looks fine
 	pingPeriod   = 4 * time.Second      // with replyTimeout, it bounds how long a dropped connection stays in use
-	answerLife   = time.Minute          // how long answers are kept for an owner that is away
-	finishDelay  = 5 * time.Millisecond // how long a FIN waits for the next pull, while the owner has more messages
-	answerTime   = time.Second          // for a timeout here to reach the owner, before the message times out there as well
+	answerLife   = time.Minute          // how long answers are kept for a source node that is away
+	finishDelay  = 5 * time.Millisecond // how long a FIN waits for the next pull, while the source node has more messages
+	answerTime   = time.Second          // for a timeout here to reach the source node, before the message times out there as well
 )
 
-// upstream is the stream to one owner of messages. The lock order is: locks of queues, source.mu, upstream.mu.
+// upstream is the stream to one source node of messages. The lock order is: locks of queues,
+// source.mu, upstream.mu.
 type upstream struct {
 	relay    *Relay
 	node     string
-	id       uint64 // lets the owner distinguish a new upstream from a reconnect
+	id       uint64 // lets the source node distinguish a new upstream from a reconnect
 	distance int
 
 	mu          sync.Mutex
@@ -36,7 +37,7 @@ type upstream struct {
 	channels    map[uint64]*subscription
 	numbers     map[channelName]uint64 // the keys of channels
 	lastChannel uint64                 // the last number given to a channel
-	answers     []answerFrame          // not yet confirmed by the owner
+	answers     []answerFrame          // not yet confirmed by the source node
 	failures    []failure              // go with the next frame of answers
 	answered    uint64                 // number of the last frame of answers
 	lostAt      time.Time              // when the stream was lost
@@ -53,7 +54,7 @@ type subscription struct {
 
 	consumers int // as last reported
 
-	processes []queue.Process // of the owner's consumers; only receive uses it
+	processes []queue.Process // of the source node's consumers; only receive uses it
 }
 
 type answerFrame struct {
@@ -84,7 +85,8 @@ func (u *upstream) run(ctx context.Context) {
 	}
 }
 
-// runStream connects to the owner, repeats all subscriptions and unconfirmed answers, and reads until the stream ends.
+// runStream connects to the source node, repeats all subscriptions and unconfirmed answers, and reads
+// until the stream ends.
 func (u *upstream) runStream(ctx context.Context) error {
 	conn, err := u.relay.o.Dial(ctx, u.node)
 	if err != nil {
@@ -127,11 +129,12 @@ func (u *upstream) runStream(ctx context.Context) error {
 	return err
 }
 
-// maxFrameSize returns the size limit of a frame of messages: the bytes of one pull, and ample room for one message
-// more. It allows for a message of at least 32 MiB, because the owner may accept larger ones than this node does.
+// maxFrameSize returns the size limit of a frame of messages: the bytes of one pull, and ample room
+// for one message more. It allows for a message of at least 32 MiB, because the source node may
+// accept larger ones than this node does.
 func (r *Relay) maxFrameSize() int64 { return pullBytes + 2*max(r.o.MaxMsgSize, 32<<20) }
 
-// send asks the owner of messages for the subscription. Later frames refer to it by number.
+// send asks the source node of messages for the subscription. Later frames refer to it by number.
 func (sub *subscription) send(s *stream, number uint64) {
 	s.send(frameSubscribe, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, number)
@@ -141,7 +144,7 @@ func (sub *subscription) send(s *stream, number uint64) {
 	sub.sendConsumers(s, number)
 }
 
-// sendConsumers reports all consumers as free, which the owner's next offer corrects.
+// sendConsumers reports all consumers as free, which the source node's next offer corrects.
 func (sub *subscription) sendConsumers(s *stream, number uint64) {
 	sendLoad(s, number, queue.Load{Room: pullMessages, Consumers: sub.consumers, Free: sub.consumers, Ahead: 1})
 }
@@ -164,8 +167,8 @@ func appendNumber(number uint64) func([]byte) []byte {
 	return func(b []byte) []byte { return binary.AppendUvarint(b, number) }
 }
 
-// subscribe makes a channel want messages from this owner. If it does already, its timeout and the number of its consumers can
-// change.
+// subscribe makes a channel want messages from this source node. If it does already, its timeout and
+// the number of its consumers can change.
 func (u *upstream) subscribe(wanted subscription) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -187,7 +190,7 @@ func (u *upstream) subscribe(wanted subscription) {
 	}
 }
 
-// unsubscribe ends the subscription of a channel, unless the owner has ended it.
+// unsubscribe ends the subscription of a channel, unless the source node has ended it.
 func (u *upstream) unsubscribe(name channelName) {
 	u.mu.Lock()
 	number := u.numbers[name]
@@ -203,16 +206,16 @@ func (u *upstream) unsubscribe(name channelName) {
 	}
 }
 
-// unneeded reports whether no channel wants messages of this owner, and all answers to it are confirmed or
-// have waited too long for a reconnect.
+// unneeded reports whether no channel wants messages of this source node, and all answers to it are
+// confirmed or have waited too long for a reconnect.
 func (u *upstream) unneeded() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.channels) == 0 && (len(u.answers) == 0 || (u.stream == nil && time.Since(u.lostAt) > answerLife))
 }
 
-// closeWhenSilent closes a stream once its owner has owed a reply for replyTimeout, or when ctx is done. A connection
-// that a firewall has dropped reports no error for minutes.
+// closeWhenSilent closes a stream once its source node has owed a reply for replyTimeout, or when ctx
+// is done. A connection that a firewall has dropped reports no error for minutes.
 func (u *upstream) closeWhenSilent(ctx context.Context, s *stream) {
 	defer s.close()
 	for left := replyTimeout; left > 0 && sleep.For(ctx, min(left, pingPeriod)); {
@@ -220,7 +223,7 @@ func (u *upstream) closeWhenSilent(ctx context.Context, s *stream) {
 	}
 }
 
-// ping asks the owner for a reply unless it owes one, and returns for how long it has owed it.
+// ping asks the source node for a reply unless it owes one, and returns for how long it has owed it.
 func (u *upstream) ping(s *stream) time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -228,13 +231,13 @@ func (u *upstream) ping(s *stream) time.Duration {
 		return 0
 	}
 	if u.askedAt.IsZero() {
-		s.send(frameAnswers, new(answerFrame).append) // an owner confirms frame 0 as a duplicate, which has no effect
+		s.send(frameAnswers, new(answerFrame).append) // a source node confirms frame 0 as a duplicate, which has no effect
 		u.expectReply()
 	}
 	return time.Since(u.askedAt)
 }
 
-// expectReply records that a reply from the owner is outstanding. u.mu is held.
+// expectReply records that a reply from the source node is outstanding. u.mu is held.
 func (u *upstream) expectReply() {
 	if u.askedAt.IsZero() {
 		u.askedAt = time.Now()
@@ -246,7 +249,7 @@ func (u *upstream) expectReply() {
 func (u *upstream) receive(kind byte, r *frame) error {
 	number := r.Uint()
 	u.mu.Lock()
-	if kind != frameOffer && kind != frameProcesses && kind != frameProgress { // which also come from an owner that hears nothing
+	if kind != frameOffer && kind != frameProcesses && kind != frameProgress { // which also come from a source node that hears nothing
 		u.askedAt = time.Time{}
 	}
 	if kind == frameReceived {
@@ -292,7 +295,7 @@ func (u *upstream) receive(kind byte, r *frame) error {
 	return nil
 }
 
-// returned builds the answers that give a relayed batch back to its owner undelivered.
+// returned builds the answers that give a relayed batch back to its source node undelivered.
 func returned(batch []message.Message) []queue.Answer {
 	answers := make([]queue.Answer, len(batch))
 	for i := range batch {
@@ -331,8 +334,9 @@ func (u *upstream) explain(f failure) {
 	u.failures = append(u.failures, f)
 }
 
-// answer sends consumers' answers, such as FINs, to the owner of the messages, and keeps them until it confirms them.
-// Unless urgent, they may wait for the next pull. Without a stream they wait for the reconnect.
+// answer sends consumers' answers, such as FINs, to the source node of the messages, and keeps them
+// until it confirms them. Unless urgent, they may wait for the next pull. Without a stream they wait
+// for the reconnect.
 func (u *upstream) answer(number uint64, answers []queue.Answer, urgent bool) {
 	if len(answers) == 0 {
 		return

@@ -58,7 +58,7 @@ func withCrew(t *testing.T, nodes []string, test func(*testing.T, *crew)) {
 		for _, name := range nodes {
 			c.channel(name, "t", "c")
 		}
-		synctest.Wait() // for all notes: a node subscribes at each owner that has none
+		synctest.Wait() // for all notes: a node subscribes at each source node that has none
 		test(t, c)
 	})
 }

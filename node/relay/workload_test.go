@@ -116,7 +116,7 @@ func drawWorkload(seed, variant uint64) *workload {
 		d.nodes, d.roundTrip = 2+d.IntN(3), oneOf(d, ms/5, ms/5, 2*ms, 60*ms)
 	}
 	if d.layout != oneNode && d.IntN(30) == 0 {
-		d.nodes = eagerNodes + 2
+		d.nodes = maxNarrowNodes + 2
 	}
 	d.timeout = oneOf(d, 5*time.Second, time.Minute)
 	d.meanJob = time.Duration(d.between(float64(ms), float64(d.timeout/10)))
