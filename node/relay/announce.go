@@ -7,25 +7,45 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// requestGap, times the nodes of a topic, is how long a channel is not marked as waiting again. Every
-// node hears every flag, so all source nodes of a channel together set no more than 50 a second.
+// requestGap, times the other nodes of a topic, is the least time between two requests for help with
+// a channel. Every node hears each, so all together make about 50 a second at most. A longer gap
+// brings help later.
 const requestGap = 20 * time.Millisecond
 
 // announcer keeps this node's note up to date. Only Run uses it.
 type announcer struct {
-	relay    *Relay
-	channels map[*queue.Channel]*announced // those of wide topics
-	upToDate bool                          // the note has all flags
+	relay *Relay
+
+	// channels has the local channels of wide topics. No others are announced.
+	channels map[*queue.Channel]*announced
+
+	// upToDate is cleared when a flag changes, and set when the note has been announced again.
+	upToDate bool
 }
 
 // announced is the state of one channel's flags.
 type announced struct {
-	hash        uint32
-	others      int          // nodes that have the topic
-	hasCrowd    bool         // the last argument of Channel.SetCrowd
-	behind      bool         // at the last poll
-	helpFlag    channelFlags // for help: waiting, queueing or none
-	consumed    bool
+	// hash stands for the channel's name in notes.
+	hash uint32
+
+	// others is how many other nodes have the topic.
+	others int
+
+	// hasCrowd is what the channel was last told with SetCrowd: that nodes with consumers have not
+	// subscribed.
+	hasCrowd bool
+
+	// behind is set if the channel needed help at the last poll. It asks only at the second such poll
+	// in a row.
+	behind bool
+
+	// helpFlag is the announced request for help: waiting, queueing or 0.
+	helpFlag channelFlags
+
+	// consumed is set if the channel has local consumers that take relayed messages.
+	consumed bool
+
+	// requestedAt is when helpFlag was last raised or changed; see requestGap.
 	requestedAt time.Time
 }
 

@@ -21,40 +21,88 @@ import (
 // step for as long as the flag stays. They leave when they have got nothing for a while.
 
 const (
-	maxNarrowNodes       = 16 // a topic on more nodes is wide
+	// maxNarrowNodes is the most nodes on which a topic is not wide. A higher limit costs streams by
+	// the square, and with a lower one more backlogs wait for helpers.
+	maxNarrowNodes = 16
+
+	// permanentSubscribers is how many nodes stay subscribed at each source node of a wide topic.
+	// With one, its failure would leave a gap. More cost streams.
 	permanentSubscribers = 2
 
-	pollPeriod    = 250 * time.Millisecond // between polls of the notes and of the channels of wide topics
-	warmUp        = 2 * pollPeriod         // until a node with new consumers is a permanent subscriber: by a lookup they come to all nodes at once
-	helpStep      = 2 * pollPeriod         // in which a source node ends its flag if the helpers so far are enough
-	helpTime      = 30 * time.Second       // without messages, after which a helper leaves
-	handoverGrace = 2 * time.Second        // for the next permanent subscriber to subscribe
+	// pollPeriod is the time between polls of the notes and of the channels of wide topics. A shorter
+	// one costs an idle node CPU, and a longer one brings help later.
+	pollPeriod = 250 * time.Millisecond
+
+	// warmUp is how long a node with new consumers waits before it becomes a permanent subscriber. A
+	// lookup brings consumers to all nodes at once, and until their notes arrive, each would
+	// subscribe everywhere.
+	warmUp = 2 * pollPeriod
+
+	// helpStep is the time between waves of helpers. It must let a source node withdraw its request
+	// if those so far are enough. A longer one works off a backlog later.
+	helpStep = 2 * pollPeriod
+
+	// helpTime is how long a helper stays without getting messages. A shorter time makes each burst
+	// ask again, and a longer one keeps idle streams.
+	helpTime = 30 * time.Second
+
+	// handoverGrace is how long a former permanent subscriber stays, so that the next one subscribes
+	// first.
+	handoverGrace = 2 * time.Second
 )
 
 // choice decides at which source nodes one channel of this node subscribes. Only Run uses it.
 type choice struct {
-	self  string
-	hash  uint32
-	began time.Time
-	usage func(node string) (received uint64, anyUnanswered bool) // of the source node's messages
+	// self is the id of this node.
+	self string
 
-	recheck      time.Time              // when its warm-up is over, or the first lease ends; zero is never
-	leases       map[string]lease       // by source node
-	helpRequests map[string]helpRequest // of the other source nodes, if their messages wait
+	// hash stands for the channel's name in notes.
+	hash uint32
+
+	// began is when the channel got consumers. warmUp counts from then.
+	began time.Time
+
+	// usage returns how many messages the channel has received from a node, and whether it still
+	// holds any.
+	usage func(node string) (received uint64, anyUnanswered bool)
+
+	// recheck is when choose must run again, because the warm-up or the first lease ends. Zero is
+	// never.
+	recheck time.Time
+
+	// leases has an entry for each source node at which the channel is to be subscribed.
+	leases map[string]lease
+
+	// helpRequests has the source nodes without a lease that ask for help.
+	helpRequests map[string]helpRequest
 }
 
 // lease is the reason for a subscription.
 type lease struct {
-	permanent bool      // it lasts; the other fields do not count
-	until     time.Time // then it ends, unless it was used
-	received  uint64    // messages of the source node when it began
+	// permanent makes the lease last for as long as choose grants it. The other fields then do not
+	// count.
+	permanent bool
+
+	// until is when a temporary lease ends, unless it was used.
+	until time.Time
+
+	// received is the count of the source node's messages when the lease began. A change shows that
+	// it was used.
+	received uint64
 }
 
 // helpRequest is a source node's announcement that messages wait, to which this node has not
 // responded yet.
 type helpRequest struct {
-	since    time.Time // the consumers here have had room since then
-	delay    time.Duration
+	// since is the time from which the consumers here could have helped without a break. It is zero
+	// while they cannot.
+	since time.Time
+
+	// delay is how long that must last before this node subscribes, so that nearer nodes help first.
+	delay time.Duration
+
+	// helpFlag has the source node's flags. For waiting, any room here will do; queueing needs a free
+	// consumer.
 	helpFlag channelFlags
 }
 

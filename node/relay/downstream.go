@@ -20,16 +20,38 @@ import (
 )
 
 const (
-	pullMessages  = 2500
-	pullBytes     = 1 << 20
-	busyWait      = 10 * time.Millisecond  // how long a busy local consumer gets to become ready again
-	diskWait      = 100 * time.Millisecond // for messages to come from disk
-	nearHeadStart = time.Millisecond       // how much earlier nearer nodes get an offer
-	receivedDelay = 250 * time.Millisecond // until answers are confirmed, unless the confirmation is sent along with messages
-	timeoutGrace  = time.Second            // for the consumer's node to report a timeout, before the source node times the message out
-	sessionLife   = time.Minute            // for a node whose stream broke to come back, and for answers of a channel that it left
+	// pullMessages and pullBytes limit the answer to one pull. Larger frames hold up the other
+	// channels of a stream, and smaller ones need more round trips.
+	pullMessages = 2500
+	pullBytes    = 1 << 20
+
+	// busyWait is how long a busy local consumer gets to become ready before messages are offered.
+	// With less, messages travel for no gain. With more, free consumers elsewhere wait.
+	busyWait = 10 * time.Millisecond
+
+	// diskWait is how long a pull waits for messages to come from disk. The other node asks nobody
+	// else meanwhile, but a shorter wait makes it repeat empty pulls.
+	diskWait = 100 * time.Millisecond
+
+	// nearHeadStart is how much earlier nearer nodes get an offer. It keeps messages in their zone,
+	// and delays those that only a far node can take.
+	nearHeadStart = time.Millisecond
+
+	// receivedDelay is how long the confirmation of answers waits for another frame to share its
+	// write. The other node keeps the answers until then.
+	receivedDelay = 250 * time.Millisecond
+
+	// timeoutGrace is added to a subscription's timeout, so that the consumer's node reports a
+	// timeout first. It delays the redelivery if that node is gone.
+	timeoutGrace = time.Second
+
+	// sessionLife is how long a node's answers still count after its stream broke, or it left a
+	// channel. With less, more finished messages are redelivered. With more, the state of dead nodes
+	// stays longer.
+	sessionLife = time.Minute
 )
 
+// serve accepts the streams of nodes that want messages of this one, until ctx ends.
 func (r *Relay) serve(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { _ = r.o.Listen.Close() })()
 	var serving sync.WaitGroup
@@ -52,21 +74,42 @@ func (r *Relay) serve(ctx context.Context) {
 // session holds the state for another node that gets messages from this one. It outlives a broken stream for a while, so that late answers
 // still count.
 type session struct {
-	relay    *Relay
-	node     string
+	relay *Relay
+	node  string
+
+	// distance is that of Options.Peers when the session began. An unknown node counts as farthest.
 	distance int
-	upstream uint64     // id
-	tasks    stack.Pool // offers and pulls that must not block their callers
 
-	mu        sync.Mutex
-	stream    *stream
+	// upstream is the id from the node's hello. A hello with the same id resumes the session, and any
+	// other replaces it.
+	upstream uint64
+
+	// tasks runs the offers and pulls that must not block their callers.
+	tasks stack.Pool
+
+	// mu guards the fields from here to expiry.
+	mu sync.Mutex
+
+	stream *stream // nil while there is none
+
+	// consumers has the node's subscriptions by its numbers for them, also those that it has lately
+	// left.
 	consumers map[uint64]*remoteConsumer
-	received  uint64 // number of the last answers
-	expiry    *time.Timer
 
-	// Guarded by Relay.downstreamMu.
-	alive  bool // the node was a peer at the last change of the mesh
-	missed bool // it was none at the last check
+	// received is the highest number of a frame of answers so far. Frames up to it are repeats, and
+	// are only confirmed.
+	received uint64
+
+	// expiry ends the session sessionLife after its stream broke. A new stream stops it.
+	expiry *time.Timer
+
+	// alive is set if the node was a peer at the last change of the mesh, so that its death is
+	// handled once. Relay.downstreamMu guards it.
+	alive bool
+
+	// missed is set if the node was no peer at the last periodic check. A second miss closes its
+	// stream. Relay.downstreamMu guards it.
+	missed bool
 }
 
 // serveStream serves a node that pulls messages from this one. The first frame is a hello, which begins or resumes that
@@ -247,6 +290,7 @@ func (s *session) consumer(number uint64) *remoteConsumer {
 	return s.consumers[number]
 }
 
+// forget removes a subscription from the session, after which its answers no longer count.
 func (s *session) forget(rc *remoteConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -269,7 +313,7 @@ func (s *session) send(how sendMethod, kind byte, write func([]byte) []byte) boo
 	return true
 }
 
-// makeRoom calls that of the stream, if there is one. It may wait for the network.
+// makeRoom flushes the stream, if there is one and much waits in it. It may wait for the network.
 func (s *session) makeRoom() {
 	s.mu.Lock()
 	stream := s.stream
@@ -352,6 +396,7 @@ func (s *session) subscribe(number uint64, topic, channel string, timeout time.D
 	}
 }
 
+// addConsumer subscribes rc to its channel, and registers it for offers and for the session's frames.
 func (s *session) addConsumer(rc *remoteConsumer, timeout time.Duration) (err error) {
 	rc.mu.Lock() // the channel may be closed at any time, and then rc leaves it
 	defer rc.mu.Unlock()
@@ -368,19 +413,37 @@ func (s *session) addConsumer(rc *remoteConsumer, timeout time.Duration) (err er
 
 // remoteConsumer is the subscription of another node to one channel, on behalf of its consumers.
 type remoteConsumer struct {
-	session      *session
-	number       uint64
+	session *session
+
+	// number names the subscription in frames. The other node has chosen it.
+	number uint64
+
 	channel      *queue.Channel
 	subscription *queue.Subscription
 	outlet       *outlet
-	processes    atomic.Uint64 // the version of Twins.Processes that the node has
 
-	mu      sleep.Mutex       // above the locks of queues
-	pulled  int               // messages that the node waits for
-	since   time.Time         // when it asked for them
-	batch   []message.Message // buffer of pull, reused
-	left    bool
-	offered bool // the node knows that messages wait; guarded by outlet.mu
+	// processes is the version of the list of local consumers' processes that the node was last sent.
+	// A new stream resets it to 0.
+	processes atomic.Uint64
+
+	// mu guards the fields from here to left. It is taken before the locks of queues.
+	mu sleep.Mutex
+
+	// pulled is how many messages the node's pending pull asks for, or 0 if none is pending.
+	pulled int
+
+	// since is when that pull arrived. diskWait counts from then.
+	since time.Time
+
+	// batch is the buffer that take reuses.
+	batch []message.Message
+
+	// left is set once deliveries have stopped for good. Answers may still come.
+	left bool
+
+	// offered is set while the node has an offer, and so will pull when it has room. outlet.mu guards
+	// it.
+	offered bool
 }
 
 // String returns the consumer name shown in lists of messages in flight.
@@ -520,6 +583,7 @@ func (rc *remoteConsumer) take() []message.Message {
 	return batch
 }
 
+// answer applies answers of the other node's consumers to the messages in flight here.
 func (rc *remoteConsumer) answer(a *answerRun) {
 	late := func(int, error) {} // the message has timed out, and is delivered again
 	switch a.outcome {

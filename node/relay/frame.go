@@ -37,7 +37,10 @@ var errFrame = errors.New("frame of another node is damaged")
 // frame holds the content of a received frame and the read position in it.
 type frame struct {
 	message.Reader
-	memory *[]byte // pooled buffer; nil if the frame has its own allocation
+
+	// memory is the pooled buffer that holds the content, to be recycled when nothing points into it
+	// any more. It is nil if the frame has its own allocation.
+	memory *[]byte
 }
 
 // Large frames take their memory from pools, one for each power of two. Clearing and collecting new memory was a quarter of the cost of a
@@ -95,9 +98,11 @@ func readLoad(r *message.Reader) queue.Load {
 
 // failure says who has failed a relayed message, and why.
 type failure struct {
+	// channel is the number of the subscription through which the message came.
 	channel uint64
-	id      message.ID
-	why     queue.Failure
+
+	id  message.ID
+	why queue.Failure
 }
 
 func (f *failure) append(b []byte) []byte {
@@ -149,7 +154,9 @@ func appendAnswers(b []byte, answers []queue.Answer) []byte {
 type answerRun struct {
 	outcome queue.Outcome
 	ids     []message.ID
-	delays  []time.Duration
+
+	// delays has the delay of each of ids.
+	delays []time.Duration
 }
 
 // read decodes the next answers that have the same outcome into a, and reports whether there were any.

@@ -11,7 +11,9 @@ import (
 
 // Note is what a node has announced about its channels, and where that node is.
 type Note struct {
-	Text         string
+	// Text encodes the flags of the node's channels. It is empty if the node announces nothing.
+	Text string
+
 	Region, Zone string
 }
 
@@ -21,7 +23,9 @@ type Note struct {
 const (
 	noteFormat = 1
 	entrySize  = 5
-	maxNote    = 4096 // what a document has room for
+
+	// maxNote is how many bytes a registry document has room for.
+	maxNote = 4096
 )
 
 // channelFlags say what a node announces about a channel.
@@ -32,7 +36,8 @@ const (
 	waiting                           // neither those nor the subscribed nodes keep up with its messages
 	queueing                          // they have room, but its messages queue there
 
-	helpFlags = waiting | queueing // for help
+	// helpFlags are the flags by which a node asks for help.
+	helpFlags = waiting | queueing
 )
 
 // hash returns the short name under which nodes announce a channel.

@@ -12,25 +12,57 @@ import (
 
 // outlet offers a channel's waiting messages to other nodes.
 type outlet struct {
-	channel   *queue.Channel
-	unoffered atomic.Int64 // consumers without an offer
-	asked     atomic.Bool  // Unserved was called since run last checked
-	running   atomic.Bool
-	repeating atomic.Bool  // repeat is scheduled
-	repeater  *time.Timer  // calls repeat
-	minRepeat atomic.Int64 // ns; half the channel's lead at the last repeat
-	caughtUp  atomic.Bool  // a pull has left no messages since needOfHelp last checked
+	channel *queue.Channel
 
-	mu        sync.Mutex // above the locks of queues
+	// unoffered counts the consumers that have no offer. It and the other atomic fields spare
+	// Unserved the lock, which a channel's callback must not take.
+	unoffered atomic.Int64
+
+	// asked is set if offers were requested since run last looked.
+	asked atomic.Bool
+
+	// running is set while a goroutine is in run, so that there is at most one.
+	running atomic.Bool
+
+	// repeating is set while a call of repeat is scheduled.
+	repeating atomic.Bool
+
+	// repeater is the timer for that call.
+	repeater *time.Timer
+
+	// minRepeat is the shortest interval of repeats, in nanoseconds: half the channel's lead at the
+	// last one.
+	minRepeat atomic.Int64
+
+	// caughtUp is set if a pull has emptied the channel since needOfHelp last looked, so the
+	// subscribed nodes keep up.
+	caughtUp atomic.Bool
+
+	// mu guards the fields below, and remoteConsumer.offered. It is taken before the locks of queues.
+	mu sync.Mutex
+
+	// consumers has one element for each subscribed node. It changes only with Relay.downstreamMu
+	// held as well.
 	consumers []*remoteConsumer
-	wasNeedy  bool // at the last repeat
-	isSlowed  bool // the next repeat is further away than minRepeat
+
+	// wasNeedy is set if the backlog was old enough for turns at the last repeat. One more offer then
+	// tells the nodes when that has ended.
+	wasNeedy bool
+
+	// isSlowed is set if the next repeat is further away than minRepeat, so that clearOffer must
+	// bring it forward.
+	isSlowed bool
 }
 
 // An offer stands until the other node has room. It is repeated at intervals that follow the usual job, and grow with the backlog's age.
 const (
-	firstRepeat = 10 * time.Millisecond // until a repeat has read the lead
-	maxRepeat   = 5 * time.Second
+	// firstRepeat is the interval until a repeat has read the channel's lead, which follows the usual
+	// job.
+	firstRepeat = 10 * time.Millisecond
+
+	// maxRepeat is the longest interval. With a longer one, other nodes would rank backlogs by stale
+	// ages. A shorter one costs frames for as long as a backlog stands.
+	maxRepeat = 5 * time.Second
 )
 
 // needOfHelp returns the flag that a channel of a wide topic deserves since the last call, and how
@@ -115,6 +147,7 @@ func (o *outlet) Unserved() {
 
 func (o *outlet) repeatSoon() { o.repeater.Reset(time.Duration(o.minRepeat.Load())) }
 
+// offerSoon has run make offers in the background, unless every node has one. It never blocks.
 func (o *outlet) offerSoon() {
 	if o.unoffered.Load() == 0 || o.asked.Swap(true) {
 		return

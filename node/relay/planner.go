@@ -14,31 +14,55 @@ import (
 // topic. Every change, here or on another node, marks the channels that it concerns as due, and
 // update visits only those. Only Run uses it.
 type planner struct {
-	relay     *Relay
-	start     func(node string, distance int) *upstream
+	relay *Relay
+
+	// start creates, registers and runs the upstream to a node.
+	start func(node string, distance int) *upstream
+
 	announcer announcer
 
-	due      dirty.Set
-	topics   map[string]*topicPlan // those that have local consumers or are wide, so that all others cost nothing
-	pending  map[*channelPlan]bool // their choices change with time
-	peers    map[string]int
-	notes    map[string]Note // nil until a wide topic needs them
-	needHelp map[uint32]bool // see channelsNeedingHelp
-	version  uint64          // of the notes
+	// due has the topics and channels that the next update visits.
+	due dirty.Set
+
+	// topics has only those that have local consumers or are wide, so that all others cost nothing.
+	topics map[string]*topicPlan
+
+	// pending has the channels whose choice can change by time alone, and so is polled.
+	pending map[*channelPlan]bool
+
+	// peers is the last result of Options.Peers: the distance to each other node that relays.
+	peers map[string]int
+
+	// notes is the last result of Board.Notes. It is nil while no wide topic needs them.
+	notes map[string]Note
+
+	// needHelp has the hashes of the channels for which one of those notes asks for help.
+	needHelp map[uint32]bool
+
+	// version is the Board.Version at which the notes were read.
+	version uint64
 }
 
 type topicPlan struct {
-	nodes    []string // the other nodes that have the topic and relay it
+	// nodes lists the other nodes that have the topic and relay it, sorted.
+	nodes []string
+
+	// channels has those with local consumers or, if the topic is wide, all.
 	channels map[string]*channelPlan
 }
 
 // channelPlan holds the subscriptions of one channel. Without consumers it has no source and no choice.
 type channelPlan struct {
-	name    channelName
+	name channelName
+
+	// channel tells a channel that was deleted and created again from the one that is subscribed.
 	channel *queue.Channel
-	source  *source
-	choice  *choice
-	nodes   []string // at which it is subscribed, sorted
+
+	source *source
+	choice *choice
+
+	// nodes lists the source nodes at which the channel is subscribed, sorted.
+	nodes []string
 }
 
 // isWide reports whether a topic is on so many nodes that consumers subscribe only at some of them (see choice.go).

@@ -76,8 +76,13 @@ const Purpose = "relay"
 // Options configure a Relay.
 type Options struct {
 	Broker *queue.Broker
-	Node   string // the id of this one
-	Board  Board  // nil subscribes at all source nodes, however many there are
+
+	// Node is the id of this node.
+	Node string
+
+	// Board carries the notes for wide topics. With nil, a channel subscribes at all source nodes,
+	// however many.
+	Board Board
 
 	// Owners returns the other live nodes that have a topic.
 	Owners func(topic string) []string
@@ -97,9 +102,14 @@ type Options struct {
 	// Deprecated: Harms is ignored. No subscription makes a node drop messages.
 	Harms func(node, channel string) bool
 
-	Dial   func(ctx context.Context, node string) (net.Conn, error)
-	Listen net.Listener            // for streams of other nodes
-	Peer   func(c net.Conn) string // the node at the other end of an accepted stream
+	// Dial opens a stream to another node.
+	Dial func(ctx context.Context, node string) (net.Conn, error)
+
+	// Listen accepts the streams that other nodes open.
+	Listen net.Listener
+
+	// Peer returns the id of the node at the other end of an accepted stream.
+	Peer func(c net.Conn) string
 
 	MaxMsgSize int64
 	Log        *slog.Logger
@@ -107,9 +117,14 @@ type Options struct {
 
 // Changes says what may have changed in the mesh.
 type Changes struct {
-	Topics []string // their source nodes
-	Peers  bool
-	All    bool // anything
+	// Topics lists those for which the result of Options.Owners may have changed.
+	Topics []string
+
+	// Peers is set if that of Options.Peers may have changed.
+	Peers bool
+
+	// All is set if anything may have changed, so that every topic is visited.
+	All bool
 }
 
 // Board holds a note of each node, which all others can read.
@@ -130,15 +145,31 @@ type Relay struct {
 	o       Options
 	planner planner
 
-	mu        sync.Mutex
-	upstreams map[string]*upstream // by node
-	sources   map[channelName]*source
-	refused   dirty.Set     // channels of which a source node has ended a subscription
-	retry     chan struct{} // receives a while after that
+	// mu guards the side that gets messages: upstreams, sources and refused.
+	mu sync.Mutex
 
+	// upstreams has the connection to each source node. Only Run changes it, and so reads it without
+	// the lock.
+	upstreams map[string]*upstream
+
+	// sources has one for each channel with consumers, and keeps it while it holds relayed messages.
+	sources map[channelName]*source
+
+	// refused has the channels whose subscription a source node has ended, and that are to subscribe
+	// again.
+	refused dirty.Set
+
+	// retry wakes Run for those, refusedDelay after each refusal.
+	retry chan struct{}
+
+	// downstreamMu guards the side that gives messages: sessions and outlets.
 	downstreamMu sync.Mutex
-	sessions     map[string]*session // by node whose consumers get messages of this one
-	outlets      map[*queue.Channel]*outlet
+
+	// sessions has one for each node that gets messages from this one.
+	sessions map[string]*session
+
+	// outlets has one for each channel to which another node is subscribed.
+	outlets map[*queue.Channel]*outlet
 
 	traffic traffic
 }
@@ -172,10 +203,18 @@ func New(o Options) *Relay {
 }
 
 const (
-	checkPeriod  = 5 * time.Second // how often streams are closed if they are of no more use
-	refusedDelay = time.Second     // before subscribing again after the source node ended a subscription, maybe permanently
+	// checkPeriod is how often unused streams and those of dead nodes are closed. A shorter one makes
+	// a consumer that reconnects open them anew, and leaves a new node less time to become known.
+	checkPeriod = 5 * time.Second
 
-	maxRest = 100 * time.Millisecond // of Run after an update, in a small mesh
+	// refusedDelay is the pause before a subscription that a source node has ended is tried again.
+	// The refusal may be permanent, so a shorter one would spin. A longer one leaves messages
+	// waiting.
+	refusedDelay = time.Second
+
+	// maxRest limits the pause of Run after an update in a small mesh. A longer pause handles more
+	// changes together, and makes new consumers wait.
+	maxRest = 100 * time.Millisecond
 
 	// A new source node makes each of its topics list all source nodes again, and in a large mesh
 	// some node changes all the time. So Run rests longer for each beyond manyPeers.

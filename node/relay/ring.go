@@ -9,14 +9,23 @@ import (
 // first. All channels of the topic share it, so that a channel visits only the source nodes that
 // concern it.
 type ring struct {
-	nodes       []string        // sorted
-	withoutNote []string        // those of them at which every node with consumers subscribes
-	notes       map[string]Note // nil unless the topic is wide
-	needHelp    map[uint32]bool // hashes of the channels for which some node asks for help
+	// nodes has their ids, sorted.
+	nodes []string
+
+	// withoutNote lists those at which every node with consumers subscribes: all of a narrow topic,
+	// and otherwise those without a valid note.
+	withoutNote []string
+
+	notes map[string]Note // nil unless the topic is wide
+
+	// needHelp has the hashes of the channels for which some node asks for help.
+	needHelp map[uint32]bool
 }
 
+// narrowRing returns the ring of a topic on few nodes, at all of which a channel subscribes.
 func narrowRing(nodes []string) ring { return ring{nodes: nodes, withoutNote: nodes} }
 
+// wideRing returns the ring of a topic on many nodes, whose notes decide where a channel subscribes.
 func wideRing(nodes []string, notes map[string]Note, needHelp map[uint32]bool) ring {
 	r := ring{nodes: nodes, notes: notes, needHelp: needHelp}
 	for _, node := range nodes {
@@ -34,9 +43,15 @@ func (r ring) has(node string) bool {
 
 // ringPosition says where a source node is on the ring, as seen from this node.
 type ringPosition struct {
-	flags       channelFlags
-	nodesAhead  int  // those with consumers that follow the source node sooner than this node does
-	isPermanent bool // this node must stay subscribed there
+	// flags are what the source node announces for the channel.
+	flags channelFlags
+
+	// nodesAhead counts the nodes with consumers between the source node and this one. They help
+	// first.
+	nodesAhead int
+
+	// isPermanent is set if this node is one of the source node's permanent subscribers.
+	isPermanent bool
 }
 
 // walk yields source nodes with their places for one channel, backwards from this node. A source
@@ -61,6 +76,8 @@ func (r ring) walk(self string, hash uint32) iter.Seq2[string, ringPosition] {
 			if at.flags&consumed != 0 {
 				itself = 1
 			}
+			// If a smaller area around the source node has consumers on another node, its permanent
+			// subscribers come from there.
 			for nearer := 0; nearer < distance && at.isPermanent; nearer++ {
 				at.isPermanent = consumers(note.areas()[nearer]) == itself
 			}
@@ -93,7 +110,9 @@ func (r ring) consumerCounter(hash uint32) func(area) int {
 
 // area is a zone, a region or, as the zero value, the whole mesh.
 type area struct {
-	depth        int
+	// depth is 2 for a zone, 1 for a region and 0 for the mesh.
+	depth int
+
 	region, zone string
 }
 

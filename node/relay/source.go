@@ -11,10 +11,22 @@ import (
 )
 
 const (
-	pullDelay   = time.Millisecond // for more consumers to be ready before messages are pulled
-	idleDelay   = time.Second      // until a channel without offers closes its inlet, which slows it down
-	pullTimeout = time.Second      // how long a node that owes messages keeps the others from being asked
-	maxSpent    = 8                // frames that wait to be recycled; more are left to the garbage collector
+	// pullDelay is how long a pull for quick consumers waits for more room. A longer wait lets them
+	// run dry, and a shorter one makes batches small.
+	pullDelay = time.Millisecond
+
+	// idleDelay is how long an idle source stays attached. An inlet slows its channel down, but with
+	// a shorter time each burst would attach anew.
+	idleDelay = time.Second
+
+	// pullTimeout is how long an unanswered pull keeps other nodes from being asked. With a longer
+	// one a hung node starves the consumers. With a shorter one, more messages come than they have
+	// room for.
+	pullTimeout = time.Second
+
+	// maxSpent is how many buffers may wait to be recycled. Further ones are left to the garbage
+	// collector.
+	maxSpent = 8
 )
 
 // source gets messages of other nodes for a channel of this one.
@@ -22,29 +34,71 @@ type source struct {
 	relay   *Relay
 	channel *queue.Channel
 
-	attaching sync.Mutex // held while inlet changes; above the locks of queues
-	inlet     *queue.Inlet
-	lead      queue.Lead // at the last rank
-	hasTurns  bool       // the last argument of Inlet.GiveTurns
-	retired   bool       // another source may follow for the channel
+	// attaching guards the fields from here to retired. It is taken before the locks of queues.
+	attaching sync.Mutex
 
-	mu          sync.Mutex // guards what follows; below the channel's lock
-	wanted      int
-	load        queue.Load
+	// inlet passes messages to the channel. It is nil until an offer comes, and again once the source
+	// is idle.
+	inlet *queue.Inlet
+
+	// lead is by how much another node's backlog must be older to get turns, as of the last rank.
+	lead queue.Lead
+
+	// hasTurns is what the inlet was last told with GiveTurns: that some source node is urgent.
+	hasTurns bool
+
+	// retired is set once the relay has dropped this source. It must not attach again, as the channel
+	// may have a new one.
+	retired bool
+
+	// mu guards the fields below. The channel calls in with its own lock held, so that must not be
+	// taken under mu.
+	mu sync.Mutex
+
+	// wanted is for how many relayed messages the channel has room, as of its last Want.
+	wanted int
+
+	// load is how busy the channel's consumers are, as of its last SetLoad.
+	load queue.Load
+
 	sourceNodes sourceNodes
-	pulling     *upstream
-	pulledAt    time.Time
-	overdue     []*upstream    // did not answer a pull in time, and get no other before they do
-	groups      []messageGroup // by the number that messages carry in their RelayTag
-	spent       []*[]byte      // memory of answered lots, which a consumer may still be writing to its connection
-	unanswered  int            // messages in the channel
-	detaching   bool           // detach is scheduled
-	watching    bool           // checkPull is scheduled
-	pullDelayed bool           // pull waits for more consumers to be ready
+
+	// pulling is the node whose answer to a pull is awaited, or nil. Only one is asked at a time.
+	pulling *upstream
+
+	// pulledAt is when that pull was sent.
+	pulledAt time.Time
+
+	// overdue lists the nodes that have not answered a pull within pullTimeout. They get no other
+	// until they do.
+	overdue []*upstream
+
+	// groups leads from a message's RelayTag to its source node. An element keeps its index, and is
+	// reused once all its messages are answered.
+	groups []messageGroup
+
+	// spent has the buffers of fully answered groups. They wait here because a consumer may still be
+	// writing a body to its connection.
+	spent []*[]byte
+
+	// unanswered counts the relayed messages that the channel holds, in all groups.
+	unanswered int
+
+	// detaching is set while a call of detach is scheduled.
+	detaching bool
+
+	// watching is set while a call of checkPull is scheduled.
+	watching bool
+
+	// pullDelayed is set while a pull waits for pullDelay.
+	pullDelayed bool
 }
 
+// offer names a subscription at a source node, from which messages can be pulled.
 type offer struct {
-	from   *upstream
+	from *upstream
+
+	// number names the subscription in the frames of that upstream.
 	number uint64
 }
 
@@ -52,7 +106,12 @@ type offer struct {
 // frame, or of all small ones.
 type messageGroup struct {
 	offer
-	memory     *[]byte // of the large frame
+
+	// memory is the pooled buffer of the large frame, in which the bodies lie. It is nil for small
+	// frames.
+	memory *[]byte
+
+	// unanswered counts the group's messages that the channel still holds.
 	unanswered int
 }
 
@@ -282,6 +341,7 @@ func (s *source) Answer(answers []queue.Answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(answers) > 0 {
+		// Each round takes the n leading answers that belong to one group.
 		n, ended, allFinished := 0, 0, true
 		for n < len(answers) && answers[n].Source == answers[0].Source {
 			if answers[n].Outcome != queue.Touched {

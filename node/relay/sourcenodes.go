@@ -14,10 +14,21 @@ type sourceNodes []sourceNode
 // sourceNode is another node that has messages, or that takes this node to be busy.
 type sourceNode struct {
 	offer
+
+	// hasMessages is set from an offer until the answer to a pull says that there are no more.
 	hasMessages bool
-	need        time.Duration // see queue.Channel.Need
-	urgent      bool          // its messages take turns with those of this node and of nearer ones
-	told        queue.Load    // the load of this node, as the source node knows it
+
+	// need is from the node's latest offer, and says how long its backlog has waited; see
+	// queue.Channel.Need.
+	need time.Duration
+
+	// urgent is set by rank if that backlog has waited so much longer that its messages take turns
+	// with those of this node and of nearer ones.
+	urgent bool
+
+	// told is the load of this node as the source node believes it: the last one sent, with the
+	// messages received since.
+	told queue.Load
 }
 
 func (all sourceNodes) find(node *upstream) *sourceNode {

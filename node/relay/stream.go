@@ -14,9 +14,17 @@ import (
 )
 
 const (
+	// writeTimeout ends a stream whose other end does not read. A shorter one would break slow links,
+	// and a longer one blocks senders of messages for longer.
 	writeTimeout = 10 * time.Second
-	readBuffer   = 16 << 10 // most of a larger frame is read straight into its place
-	keptBuffer   = 2 << 20  // a larger write buffer is not used again
+
+	// readBuffer lets small frames share a read. Most of a larger frame is read straight into its
+	// place, so a larger buffer would add copying.
+	readBuffer = 16 << 10
+
+	// keptBuffer is the largest write buffer that is reused. It must hold a full pull, and each
+	// stream may keep two.
+	keptBuffer = 2 << 20
 )
 
 // stream is a connection to another node. Sending never blocks, and the frames of one moment share a write.
@@ -24,17 +32,32 @@ const (
 // Each write wakes a sleeping process at the other end, which costs as much as relaying a hundred messages. So frames that are not urgent
 // are sent with the next urgent one.
 type stream struct {
-	conn   net.Conn
-	linger time.Duration // how long a frame that is not urgent waits for one that is
-	wake   chan struct{} // of writeLoop
+	conn net.Conn
 
-	writing sync.Mutex // held while frames are written; guards spare; above mu
-	spare   []byte
+	// linger is how long a frame that is not urgent waits for one that is.
+	linger time.Duration
 
-	mu        sync.Mutex // guards what follows
-	buf       []byte     // frames that are not written yet
-	lingering bool       // a timer will wake writeLoop
-	closed    bool
+	// wake makes writeLoop flush.
+	wake chan struct{}
+
+	// writing is held while frames are written, which keeps their order. It guards spare, and is
+	// taken before mu.
+	writing sync.Mutex
+
+	// spare is the buffer of the last write. A flush swaps it with buf, so that senders go on
+	// meanwhile.
+	spare []byte
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// buf has the frames that are not written yet.
+	buf []byte
+
+	// lingering is set while the timer of sendLater runs, which will flush.
+	lingering bool
+
+	closed bool
 }
 
 func newStream(conn net.Conn, linger time.Duration) *stream {

@@ -11,7 +11,10 @@ import (
 // channel exists and the mesh remembers that node.
 type Traffic struct {
 	Topic, Channel string
-	Node           string // the other one
+
+	// Node is the id of the other node.
+	Node string
+
 	Received, Sent uint64
 }
 
@@ -64,6 +67,7 @@ func (r *Relay) Stats() []Traffic {
 	return all
 }
 
+// forgetGone drops the counts of deleted channels, and of nodes that the mesh has forgotten.
 func (r *Relay) forgetGone() {
 	r.traffic.mu.Lock()
 	defer r.traffic.mu.Unlock()

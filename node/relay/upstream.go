@@ -15,52 +15,113 @@ import (
 )
 
 const (
-	minRetry     = 50 * time.Millisecond
-	maxRetry     = 5 * time.Second
-	replyTimeout = 10 * time.Second     // a source node that owes a reply this long is disconnected, even if the connection looks fine
-	pingPeriod   = 4 * time.Second      // with replyTimeout, it bounds how long a dropped connection stays in use
-	answerLife   = time.Minute          // how long answers are kept for a source node that is away
-	finishDelay  = 5 * time.Millisecond // how long a FIN waits for the next pull, while the source node has more messages
-	answerTime   = time.Second          // for a timeout here to reach the source node, before the message times out there as well
+	// minRetry and maxRetry bound the pause before a reconnect, which doubles with each failure.
+	// Shorter ones dial a dead node more often, and longer ones notice its return later.
+	minRetry = 50 * time.Millisecond
+	maxRetry = 5 * time.Second
+
+	// replyTimeout is how long a source node may owe a reply before its stream is replaced. A shorter
+	// one takes a slow node for lost, and a longer one keeps a dropped connection in use.
+	replyTimeout = 10 * time.Second
+
+	// pingPeriod is how often a stream asks for a reply. It adds to the time until a dropped
+	// connection is noticed, and a shorter one wakes idle nodes more often.
+	pingPeriod = 4 * time.Second
+
+	// answerLife is how long an upstream without subscriptions keeps answers for a source node that
+	// is away. Beyond sessionLife they would not count there.
+	answerLife = time.Minute
+
+	// finishDelay is how long a FIN waits to share a write with the next pull. A longer wait keeps
+	// messages in flight at their source node, and a shorter one costs wake-ups.
+	finishDelay = 5 * time.Millisecond
+
+	// answerTime is added to the consumers' timeout, so that a timeout here reaches the source node
+	// before the message times out there as well.
+	answerTime = time.Second
 )
 
 // upstream is the stream to one source node of messages. The lock order is: locks of queues,
 // source.mu, upstream.mu.
 type upstream struct {
-	relay    *Relay
-	node     string
-	id       uint64 // lets the source node distinguish a new upstream from a reconnect
+	relay *Relay
+	node  string
+
+	// id is sent with each hello, and lets the source node tell a reconnect from a new upstream,
+	// whose numbers begin anew.
+	id uint64
+
+	// distance is that of Options.Peers when the upstream was made. Nearer nodes are pulled from
+	// first.
 	distance int
 
-	mu          sync.Mutex
-	stream      *stream // nil while there is none
-	channels    map[uint64]*subscription
-	numbers     map[channelName]uint64 // the keys of channels
-	lastChannel uint64                 // the last number given to a channel
-	answers     []answerFrame          // not yet confirmed by the source node
-	failures    []failure              // go with the next frame of answers
-	answered    uint64                 // number of the last frame of answers
-	lostAt      time.Time              // when the stream was lost
-	askedAt     time.Time              // since when a reply is outstanding; zero if none is
-	cancel      context.CancelFunc     // of run
+	// mu guards the fields from here to askedAt.
+	mu sync.Mutex
 
-	batch []message.Message // buffer of receive, used only by its goroutine
+	stream *stream // nil while there is none
+
+	// channels has the subscriptions, by the numbers that name them in frames.
+	channels map[uint64]*subscription
+
+	// numbers has each channel's key in channels. The key is stale if the source node has ended the
+	// subscription.
+	numbers map[channelName]uint64
+
+	// lastChannel is the last number that a subscription got. None is used twice, so a late frame
+	// cannot reach the wrong channel.
+	lastChannel uint64
+
+	// answers has the frames that the source node has not confirmed, oldest first. A new stream
+	// repeats them.
+	answers []answerFrame
+
+	// failures wait to go with the next frame of answers.
+	failures []failure
+
+	// answered is the number of the last frame of answers.
+	answered uint64
+
+	// lostAt is when the last stream ended, or else when the upstream was made. answerLife counts
+	// from then.
+	lostAt time.Time
+
+	// askedAt is since when the source node owes a reply. It is zero if it owes none.
+	askedAt time.Time
+
+	// cancel ends run.
+	cancel context.CancelFunc
+
+	// batch is the buffer that receive reuses. Only the goroutine of run touches it.
+	batch []message.Message
 }
 
+// subscription is a local channel's subscription at one source node.
 type subscription struct {
-	name    channelName
-	source  *source
+	name   channelName
+	source *source
+
+	// timeout is the message timeout that the source node is asked for: the longest of the local
+	// consumers, plus answerTime.
 	timeout time.Duration
 
-	consumers int // as last reported
+	// consumers is the number of local consumers, as it is reported to the source node.
+	consumers int
 
-	processes []queue.Process // of the source node's consumers; only receive uses it
+	// processes lists those of the source node's own consumers, by which the channel finds their
+	// sibling connections here. Only receive uses it.
+	processes []queue.Process
 }
 
+// answerFrame is a frame of answers, which is kept until the source node confirms it.
 type answerFrame struct {
+	// number counts the upstream's frames of answers from 1, so that a repeat counts only once.
+	// channel is the number of the subscription.
 	number, channel uint64
-	answers         []queue.Answer
-	failures        []failure // precede the frame
+
+	answers []queue.Answer
+
+	// failures say who has failed messages, and why. They are sent before the frame each time.
+	failures []failure
 }
 
 func newUpstream(r *Relay, node string, distance int, cancel context.CancelFunc) *upstream {
@@ -71,6 +132,7 @@ func newUpstream(r *Relay, node string, distance int, cancel context.CancelFunc)
 	}
 }
 
+// run keeps a stream to the source node open until ctx ends, and reconnects with backoff.
 func (u *upstream) run(ctx context.Context) {
 	defer u.cancel()
 	for retry := minRetry; ctx.Err() == nil; {
@@ -157,6 +219,7 @@ func (f *answerFrame) append(b []byte) []byte {
 	return appendAnswers(binary.AppendUvarint(binary.AppendUvarint(b, f.number), f.channel), f.answers)
 }
 
+// addFailures queues the frames that must precede f.
 func (f *answerFrame) addFailures(s *stream) {
 	for i := range f.failures {
 		s.add(frameFailure, f.failures[i].append)
