@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -445,6 +446,9 @@ type remoteConsumer struct {
 	// it.
 	offered bool
 }
+
+// A channel finds String by type assertion.
+var _ fmt.Stringer = (*remoteConsumer)(nil)
 
 // String returns the consumer name shown in lists of messages in flight.
 func (rc *remoteConsumer) String() string { return "another node" }

@@ -56,6 +56,9 @@ func (rc *remoteConsumer) nameProcesses() {
 	}
 }
 
+// A channel finds this method by type assertion, with an interface that it does not export.
+var _ interface{ Progressed(queue.Progress) } = (*outlet)(nil)
+
 // Progressed is called by the channel when a consumer here has made progress.
 func (o *outlet) Progressed(p queue.Progress) { go o.spread(p, nil) }
 
