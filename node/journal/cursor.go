@@ -490,7 +490,7 @@ func (c *Cursor) takeChanges() []change {
 		c.changes = nil
 	}
 	c.freeLoansSoon()
-	voided := func(one change) bool { return one.number == 0 } // by recordLoan
+	voided := func(one change) bool { return one.number == 0 } // see recordLoan
 	return lastOfEach(slices.DeleteFunc(changes, voided))
 }
 

@@ -319,7 +319,7 @@ func (r *reading) lend(m message.Message, l loan) {
 		return
 	}
 	if len(r.batch) == 1 {
-		r.inTransitTime = m.Timestamp // for the age of the oldest message
+		r.inTransitTime = m.Timestamp // OldestTime reports it
 	}
 	r.inTransit.Add(1)
 	if m.Due != 0 && m.Due > r.topic.clock().Now() {

@@ -164,7 +164,7 @@ func (h *header) appendRetain(b []byte) []byte {
 const (
 	retentionFromFile = 1 << iota
 	retentionShared
-	hasStage // which follows, with the destination
+	hasStage // the stage and the destination follow the flags
 )
 
 func (h *header) appendMetadata(b []byte) []byte {

@@ -199,7 +199,7 @@ func (r *Replica) restoreAny(readOnly bool) error {
 		} else if err != nil {
 			return err
 		}
-		forgetsEntries := i > 0 && max(index, last) < snapshots[0].Index // that only the damaged snapshot had
+		forgetsEntries := i > 0 && max(index, last) < snapshots[0].Index // only the damaged snapshot had them
 		// A Raft member must keep the entries that it has confirmed. Any other journal goes on if it still has a log.
 		mayForget := !r.replicated && last > 0
 		if index < r.files.Compacted() || (forgetsEntries && !mayForget) {

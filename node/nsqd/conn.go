@@ -427,7 +427,7 @@ func (c *conn) sendFinalError(err error) {
 		frames = appendFrame(frames, frameError, f.Error())
 	}
 	c.in.stopCoalescing()
-	c.raw.SetDeadline(time.Now().Add(discardTime)) // that of the last heartbeat may have passed
+	c.raw.SetDeadline(time.Now().Add(discardTime)) // the deadline from the last heartbeat may have passed
 	c.out.Lock()
 	err = c.out.write(frames, true)
 	c.out.closed = true

@@ -28,7 +28,7 @@ var requeueWords = map[string]queue.Outcome{
 func (s *consumer) explain(id message.ID, rest []byte) {
 	word, text := cutWord(rest)
 	if outcome, known := requeueWords[string(word)]; known {
-		s.sub.Explain(id, queue.Failure{Outcome: outcome, Error: immutable(text)}) // which copies the text
+		s.sub.Explain(id, queue.Failure{Outcome: outcome, Error: immutable(text)}) // Explain copies the text
 	}
 }
 

@@ -209,7 +209,7 @@ func (r *Relay) noteDeaths() {
 	for node, s := range r.sessions {
 		_, alive := r.planner.peers[node]
 		if s.alive && !alive {
-			go s.abandon() // which may wait for the disk
+			go s.abandon() // it may wait for the disk
 		}
 		s.alive = alive
 	}

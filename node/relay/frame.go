@@ -134,7 +134,7 @@ const (
 // bits of the id. If only those differ from the last answer, the other bytes are copied, which is faster.
 func appendAnswers(b []byte, answers []queue.Answer) []byte {
 	var last *queue.Answer
-	var tail []byte // of the last answer
+	var tail []byte // the bytes of the last answer but its first
 	for i := range answers {
 		a := &answers[i]
 		hasHighBits := a.ID > lowBits

@@ -71,7 +71,7 @@ func (r *Relay) needOfHelp(c *queue.Channel) (_ channelFlags, subscribers int) {
 	r.downstreamMu.Lock()
 	o := r.outlets[c]
 	if o != nil {
-		subscribers = len(o.consumers) // which changes only with downstreamMu held
+		subscribers = len(o.consumers) // the list changes only with downstreamMu held
 	}
 	r.downstreamMu.Unlock()
 	caughtUp, queues := o != nil && o.caughtUp.Swap(false), c.Queues()

@@ -233,7 +233,7 @@ func (s *source) offer(o offer, need time.Duration) {
 	s.mu.Lock()
 	s.sourceNodes.add(o, need)
 	s.mu.Unlock()
-	s.rank() // which also brings the load up to date
+	s.rank() // this also brings the load up to date
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pull()

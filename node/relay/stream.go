@@ -118,7 +118,7 @@ func (s *stream) flush() bool {
 	if open && len(b) > 0 {
 		_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if _, err := s.conn.Write(b); err != nil {
-			_ = s.conn.Close() // which ends the reader, and that closes the stream
+			_ = s.conn.Close() // this ends the reader, which closes the stream
 		}
 	}
 	if s.spare = b; cap(b) > keptBuffer {

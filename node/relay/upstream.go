@@ -312,7 +312,7 @@ func (u *upstream) expectReply() {
 func (u *upstream) receive(kind byte, r *frame) error {
 	number := r.Uint()
 	u.mu.Lock()
-	if kind != frameOffer && kind != frameProcesses && kind != frameProgress { // which also come from a source node that hears nothing
+	if kind != frameOffer && kind != frameProcesses && kind != frameProgress { // these also come from a source node that hears nothing
 		u.askedAt = time.Time{}
 	}
 	if kind == frameReceived {
