@@ -233,21 +233,21 @@ func (n natsServer) pull(s subscription, handle func(jetstream.Msg), options ...
 	return func() { sub.Drain(); <-sub.Closed(); _ = c.Flush(); c.Close() }, err
 }
 
-func (n natsServer) dialPublisher(count int) (publish func([]byte) error, stop func(), err error) {
+func (n natsServer) dialPublisher(count int) (publish publishFunc, stop func(), err error) {
 	c, js, err := n.dial(count)
 	if err != nil {
 		return nil, nil, err
 	}
-	return func(body []byte) error {
-		_, err := js.PublishAsync(firstSubscription.topic, body)
+	return func(topic string, body []byte) error {
+		_, err := js.PublishAsync(topic, body)
 		return err
 	}, c.Close, nil
 }
 
-func (n natsServer) work(w worker, handle func([]byte)) (stop func(), err error) {
+func (n natsServer) work(s subscription, w worker, handle func([]byte)) (stop func(), err error) {
 	run := func(m jetstream.Msg) { handle(m.Data()); _ = m.Ack() }
 	if w.handlers > 1 && w.prefetch > 1 {
-		return n.pullShared(w, run)
+		return n.pullShared(s, w, run)
 	}
 	// The client pulls again when its callback returns. So only a pull for each handler keeps to a prefetch of 1.
 	var stops []func()
@@ -257,7 +257,7 @@ func (n natsServer) work(w worker, handle func([]byte)) (stop func(), err error)
 		}
 	}
 	for range w.handlers {
-		stopOne, err := n.pull(firstSubscription, run, jetstream.PullMaxMessages(w.prefetch))
+		stopOne, err := n.pull(s, run, jetstream.PullMaxMessages(w.prefetch))
 		if err != nil {
 			stop()
 			return nil, err
@@ -268,9 +268,9 @@ func (n natsServer) work(w worker, handle func([]byte)) (stop func(), err error)
 }
 
 // pullShared feeds all handlers of a worker from one buffer.
-func (n natsServer) pullShared(w worker, run func(jetstream.Msg)) (stop func(), err error) {
+func (n natsServer) pullShared(s subscription, w worker, run func(jetstream.Msg)) (stop func(), err error) {
 	busy := make(chan struct{}, w.handlers)
-	return n.pull(firstSubscription, func(m jetstream.Msg) {
+	return n.pull(s, func(m jetstream.Msg) {
 		busy <- struct{}{}
 		go func() { run(m); <-busy }()
 	}, jetstream.PullMaxMessages(w.maxInFlight()-w.handlers)) // the client no longer counts those that are running

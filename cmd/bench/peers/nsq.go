@@ -28,7 +28,14 @@ type nsqd struct {
 // A meshNode is an nsqd that retains messages.
 type meshNode struct {
 	nsqd
-	web string
+	web       string
+	ownLookup string // the address at which it answers lookups
+}
+
+// byLookups returns the node for workers that connect to all nodes of their topic.
+func (n meshNode) byLookups() meshNode {
+	n.lookup = n.ownLookup
+	return n
 }
 
 func (n meshNode) rewind() error {
@@ -53,10 +60,11 @@ func startMeshNode(v *server, number int, seed string, flags ...string) (meshNod
 		gossip = seed
 	}
 	links, _ := freeAddress()
+	lookup, _ := freeAddress()
 	n, web, err := startNSQ(v, name, append([]string{"nsqmesh", "serve", "--node-name=" + name, "--https-address=", "--lookup-tcp-address=" + any,
-		"--lookup-http-address=" + any, "--admin-http-address=" + any, "--gossip-address=" + gossip, "--gossip-seed=" + seed,
+		"--lookup-http-address=" + lookup, "--admin-http-address=" + any, "--gossip-address=" + gossip, "--gossip-seed=" + seed,
 		"--cluster-address=" + links, "--cluster-advertise=" + v.wire.to(links)}, flags...)...)
-	return meshNode{n, web}, err
+	return meshNode{n, web, lookup}, err
 }
 
 func startMesh(v *server, l level, own bool) (broker, error) {

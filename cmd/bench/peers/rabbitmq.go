@@ -174,18 +174,18 @@ func (r rabbitServer) subscribe(s subscription, limit int, read func(<-chan amqp
 	return func() { _ = ch.Cancel("c", false); <-ended; c.Close() }, nil
 }
 
-func (r rabbitServer) dialPublisher(int) (publish func([]byte) error, stop func(), err error) {
+func (r rabbitServer) dialPublisher(int) (publish publishFunc, stop func(), err error) {
 	c, ch, err := r.dial()
 	if err != nil {
 		return nil, nil, err
 	}
-	return func(body []byte) error {
-		return ch.Publish(exchange, firstSubscription.topic, false, false, amqp.Publishing{DeliveryMode: r.mode, Body: body})
+	return func(topic string, body []byte) error {
+		return ch.Publish(exchange, topic, false, false, amqp.Publishing{DeliveryMode: r.mode, Body: body})
 	}, func() { c.Close() }, ch.Confirm(false)
 }
 
-func (r rabbitServer) work(w worker, handle func([]byte)) (stop func(), err error) {
-	return r.subscribe(firstSubscription, w.maxInFlight(), func(messages <-chan amqp.Delivery) {
+func (r rabbitServer) work(s subscription, w worker, handle func([]byte)) (stop func(), err error) {
+	return r.subscribe(s, w.maxInFlight(), func(messages <-chan amqp.Delivery) {
 		var running sync.WaitGroup
 		for range w.handlers {
 			running.Go(func() {

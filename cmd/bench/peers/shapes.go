@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
+	"regexp"
 	"slices"
 	"time"
 )
@@ -40,6 +42,18 @@ var shapes = []shape{
 	{"backlog", kB, setup{topics: 2}, trial.backlog, 2 * shortTurn},
 	{"tls", kB, setup{tls: true}, trial.fullSpeed, shortTurn},
 	{"1000-topics", kB, setup{topics: 1000}, trial.fullSpeed, shortTurn},
+}
+
+// A workload is work for a cluster, with a table and systems of its own.
+type workload struct {
+	name    string
+	measure func(w io.Writer, chosen *regexp.Regexp, turn time.Duration) (measured []system)
+}
+
+var workloads = []workload{
+	{"jobs", taskLoad{"jobs", clusterNodes}.measure},
+	{"jobs-one-publisher", taskLoad{"jobs-one-publisher", 1}.measure},
+	{"everyday", measureEveryday},
 }
 
 const (

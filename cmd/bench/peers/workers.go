@@ -25,22 +25,26 @@ const (
 	taskTurn    = 30 * time.Second // after the warm-up, unless -turn is given; in a few seconds, one jam decides the 99th percentile
 )
 
-// A workload gives slow tasks to workers at all nodes of a cluster, and measures how long each waits before it starts.
-type workload struct {
+// A taskLoad gives slow tasks to workers at all nodes of a cluster, and measures how long each waits before it starts.
+type taskLoad struct {
 	name       string
 	publishers int // each at another node
 }
-
-var workloads = []workload{{"jobs", clusterNodes}, {"jobs-one-publisher", 1}}
 
 // A worker is a consumer whose handlers share the messages that it holds.
 type worker struct {
 	handlers int
 	prefetch int // unacknowledged messages for each handler
+
+	// These apply only to go-nsq.
+	name     string // its client id, unless that is the default
+	buffered bool   // nsqd may hold its messages back for up to 250 ms, as by default
 }
 
 // workerKinds are the columns of the table. All workers of a run are of one kind.
-var workerKinds = []worker{{1, 1}, {1, 20}, {4, 1}, {4, 20}}
+var workerKinds = []worker{
+	{handlers: 1, prefetch: 1}, {handlers: 1, prefetch: 20}, {handlers: 4, prefetch: 1}, {handlers: 4, prefetch: 20},
+}
 
 func (w worker) maxInFlight() int { return w.handlers * w.prefetch }
 
@@ -77,11 +81,13 @@ func variant(program, name string, start func(*server, level) (broker, error)) s
 
 // A workNode is a node of a cluster, to which workers and their publishers connect.
 type workNode interface {
-	// dialPublisher returns a function that publishes without waiting for the confirmation. It is called at most count times.
-	dialPublisher(count int) (publish func(body []byte) error, stop func(), err error)
+	// dialPublisher returns a function that publishes without waiting for the confirmation. At most count are unconfirmed.
+	dialPublisher(count int) (publish publishFunc, stop func(), err error)
 	// work starts a worker. Each of its handlers passes one message after the other to handle, and acknowledges it.
-	work(w worker, handle func(body []byte)) (stop func(), err error)
+	work(s subscription, w worker, handle func(body []byte)) (stop func(), err error)
 }
+
+type publishFunc func(topic string, body []byte) error
 
 // workNodes returns the nodes of a cluster, beginning with its leader.
 func workNodes[T workNode](nodes []T, leader int) (all []workNode) {
@@ -136,7 +142,7 @@ func waitCell(tasks []task, waits []time.Duration) string {
 }
 
 // measure prints the Markdown table of the workload, each row as soon as it is known. It returns the systems in it.
-func (l workload) measure(w io.Writer, chosen *regexp.Regexp, turn time.Duration) (measured []system) {
+func (l taskLoad) measure(w io.Writer, chosen *regexp.Regexp, turn time.Duration) (measured []system) {
 	length := taskWarmUp + max(cmp.Or(turn, taskTurn), time.Second)
 	tasks := drawTasks(length)
 	fmt.Fprintf(w, "\n`%s`: milliseconds that %d jobs waited, as mean (99th percentile).\n", l.name, len(tasks))
@@ -169,7 +175,7 @@ func (l workload) measure(w io.Writer, chosen *regexp.Regexp, turn time.Duration
 }
 
 // runAllKinds starts a system, and returns a cell for each kind of worker, and the most time that a run's tasks took.
-func (l workload) runAllKinds(s system, tasks []task) (cells []string, mostWorked time.Duration, err error) {
+func (l taskLoad) runAllKinds(s system, tasks []task) (cells []string, mostWorked time.Duration, err error) {
 	cells = slices.Repeat([]string{"failed"}, len(workerKinds))
 	err = withServer(s, copies, false, func(_ *server, b broker) error {
 		for i, kind := range workerKinds {
@@ -185,18 +191,18 @@ func (l workload) runAllKinds(s system, tasks []task) (cells []string, mostWorke
 }
 
 // run returns how long each task waited, and the time that the workers spent on all. That is more than planned, because sleeps end late.
-func (l workload) run(nodes []workNode, w worker, tasks []task) (waits []time.Duration, worked time.Duration, _ error) {
+func (l taskLoad) run(nodes []workNode, w worker, tasks []task) (waits []time.Duration, worked time.Duration, _ error) {
 	r := &taskRun{id: jobs.Add(1), tasks: tasks, sent: make([]time.Time, len(tasks)), started: make([]atomic.Pointer[time.Time], len(tasks))}
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	for i := range handlers / w.handlers {
-		stop, err := nodes[i%len(nodes)].work(w, r.handle)
+		stop, err := nodes[i%len(nodes)].work(firstSubscription, w, r.handle)
 		if err != nil {
 			return nil, 0, err
 		}
 		defer stopping.Go(stop)
 	}
-	var publishers []func([]byte) error
+	var publishers []publishFunc
 	for _, n := range nodes[:l.publishers] {
 		publish, stop, err := n.dialPublisher(len(tasks))
 		if err != nil {
@@ -228,7 +234,7 @@ type taskRun struct {
 }
 
 // publish sends each task when it is due. A late timer does not count as a wait, but a publish that blocks does.
-func (r *taskRun) publish(publishers []func([]byte) error) error {
+func (r *taskRun) publish(publishers []publishFunc) error {
 	began := time.Now()
 	var woke time.Duration
 	for i, t := range r.tasks {
@@ -240,7 +246,7 @@ func (r *taskRun) publish(publishers []func([]byte) error) error {
 		body := make([]byte, bodySize)
 		binary.LittleEndian.PutUint64(body, r.id)
 		binary.LittleEndian.PutUint64(body[8:], uint64(i))
-		if err := publishers[t.publisher%len(publishers)](body); err != nil {
+		if err := publishers[t.publisher%len(publishers)](firstSubscription.topic, body); err != nil {
 			return err
 		}
 	}

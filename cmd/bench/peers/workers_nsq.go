@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/nsqio/go-nsq"
@@ -13,15 +14,14 @@ func startMeshWithoutPolicy(v *server, _ level) (broker, error) {
 	var c cluster
 	var lookups []string
 	for i := range clusterNodes {
-		lookup, _ := freeAddress()
-		n, err := startMeshNode(v, i, seed, "--lookup-http-address="+lookup)
+		n, err := startMeshNode(v, i, seed)
 		if err == nil {
 			err = createChannels(n.web, v.setup)
 		}
 		if err != nil {
 			return nil, err
 		}
-		c.nodes, lookups = append(c.nodes, n), append(lookups, lookup)
+		c.nodes, lookups = append(c.nodes, n), append(lookups, n.ownLookup)
 	}
 	for _, lookup := range lookups {
 		if err := awaitProducers(lookup); err != nil {
@@ -68,19 +68,22 @@ func awaitProducers(lookup string) error {
 	})
 }
 
-func (n nsqd) dialPublisher(int) (publish func([]byte) error, stop func(), err error) {
+func (n nsqd) dialPublisher(int) (publish publishFunc, stop func(), err error) {
 	p, err := n.newProducer()
 	if err != nil {
 		return nil, nil, err
 	}
-	return func(body []byte) error { return p.PublishAsync(firstSubscription.topic, body, nil) }, p.Stop, p.Ping()
+	return func(topic string, body []byte) error { return p.PublishAsync(topic, body, nil) }, p.Stop, p.Ping()
 }
 
-func (n nsqd) work(w worker, handle func([]byte)) (stop func(), err error) {
+func (n nsqd) work(s subscription, w worker, handle func([]byte)) (stop func(), err error) {
 	config := n.config()
-	config.MaxInFlight = 0       // until all connections are there; otherwise go-nsq may leave one without its share for 5 s
-	config.OutputBufferSize = -1 // nsqd holds messages back otherwise, for up to 250 ms
-	c, err := nsq.NewConsumer(firstSubscription.topic, firstSubscription.channel(), config)
+	config.MaxInFlight = 0 // until all connections are there; otherwise go-nsq may leave one without its share for 5 s
+	config.ClientID = cmp.Or(w.name, config.ClientID)
+	if !w.buffered {
+		config.OutputBufferSize = -1
+	}
+	c, err := nsq.NewConsumer(s.topic, s.channel(), config)
 	if err != nil {
 		return nil, err
 	}
