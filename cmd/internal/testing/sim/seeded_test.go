@@ -122,8 +122,8 @@ var controls = map[string][]control{
 		{"only the side with a quorum", noCatalog, "quorum", "mesh nodes=3 raft-bootstrap-expect=3; create; wait for=6s; cut; delete"},
 	},
 	"Lookups": {
-		{"new topics appear", stayLocal, "names", "mesh nodes=2; publish; wait for=1s; look"},
-		{"dead nodes disappear", outliveCrash, "names", "mesh nodes=3; create; stop node=2 how=power-cut; wait; look"},
+		{"a new topic appears", stayLocal, "names", "mesh nodes=2; publish; wait for=1s; look"},
+		{"Dead nodes disappear", outliveCrash, "names", "mesh nodes=3; create; stop node=2 how=power-cut; wait; look"},
 	},
 	"Reports": {
 		{"a search", hideUnsearched, "survey", "mesh nodes=2; create; publish node=2; wait for=2s; stop node=2; look"},
