@@ -141,6 +141,8 @@ func sumUp(t *testing.T, whole bool) {
 	}
 }
 
+func TestErrorPathsListsEachWarningOfTheSource(t *testing.T) { checkErrorPaths(t) }
+
 func TestASearchFallsShortOnAZeroOrALowShare(t *testing.T) {
 	expected, happened := expectedEvents(t), map[string]int{}
 	for _, name := range expected {
