@@ -231,10 +231,11 @@ type Inherited struct {
 
 // Inherited returns the durability and replicas that dead-letter topics take over from their sources, sorted by topic.
 func (r Rules) Inherited() []Inherited {
-	all := []Inherited{}
+	all, x := []Inherited{}, NewIndex(r)
 	for _, topic := range r.DeadLetterTopics() {
-		own := r.withoutInherited(topic, "")
-		for _, e := range r.Effective(topic) {
+		rules := x.RulesOf(topic)
+		own := rules.withoutInherited(topic, "")
+		for _, e := range rules.Effective(topic) {
 			if e != own[e.Setting] {
 				all = append(all, Inherited{topic, e.Setting, e.Value, e.Pattern})
 			}

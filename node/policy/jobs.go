@@ -17,8 +17,9 @@ type Clash struct {
 // Clashes returns each way in which the rules keep replace or schedule from working. It leaves out the topics that a
 // more general pattern with the same clash covers.
 func (r Rules) Clashes() (all []Clash) {
-	for _, topics := range r.jobPatterns() {
-		l := r.withoutInherited(topics, "").asWritten()
+	x := NewIndex(r)
+	for _, topics := range x.jobPatterns() {
+		l := x.RulesOf(topics).withoutInherited(topics, "").asWritten()
 		for _, c := range []Clash{{topics, l.replaceIsOff(), true}, {topics, l.ticksFail(), true}, {topics, l.skipsReschedules(), false}} {
 			covers := func(earlier Clash) bool { return earlier.Text == c.Text && Matches(earlier.Topics, topics) }
 			if c.Text != "" && !slices.ContainsFunc(all, covers) {
@@ -30,12 +31,12 @@ func (r Rules) Clashes() (all []Clash) {
 }
 
 // jobPatterns returns a pattern for each group of topics for which a rule sets replace or schedule.
-func (r Rules) jobPatterns() (all []string) {
-	for _, rule := range r {
+func (x *Index) jobPatterns() (all []string) {
+	for _, rule := range x.Rules() {
 		if !rule.mayConflict() {
 			continue
 		}
-		for _, name := range r.reachOf(rule.Pattern) {
+		for _, name := range x.RulesOf(rule.Pattern).reachOf(rule.Pattern) {
 			topics, _ := SplitPattern(name)
 			all = append(all, topics)
 		}
@@ -46,7 +47,7 @@ func (r Rules) jobPatterns() (all []string) {
 
 // Disagreements returns the patterns of the topics that get another replace, and another schedule, from other rules.
 func (r Rules) Disagreements(other Rules) (onReplace, onSchedule []string) {
-	for _, topics := range slices.Concat(r, other).jobPatterns() {
+	for _, topics := range NewIndex(slices.Concat(r, other)).jobPatterns() {
 		here, there := r.For(topics), other.For(topics)
 		if here.Replace != there.Replace {
 			onReplace = append(onReplace, topics)

@@ -18,6 +18,8 @@ func SplitPattern(pattern string) (topic, channel string) {
 
 func isChannelPattern(pattern string) bool { return strings.Contains(pattern, ":") }
 
+func hasStar(part string) bool { return strings.Contains(part, "*") }
+
 // Applies reports whether a pattern applies to a channel, or to the topic itself if the channel is empty.
 func Applies(pattern, topic, channel string) bool {
 	topics, channels := SplitPattern(pattern)
@@ -103,15 +105,15 @@ func commonPattern(a, b string) (string, bool) {
 // commonName returns a stand-in for the names that match both patterns, if there are any: orders* and *.eu give
 // orders*.eu. The stars stay in it, so that no narrower rule matches when it is looked up as a name.
 func commonName(a, b string) (string, bool) {
-	as, bs := strings.Split(a, "*"), strings.Split(b, "*")
 	switch {
 	case Matches(a, b):
 		return b, true
 	case Matches(b, a):
 		return a, true
-	case len(as) == 1 || len(bs) == 1:
+	case !hasStar(a) || !hasStar(b):
 		return "", false
 	}
+	as, bs := strings.Split(a, "*"), strings.Split(b, "*")
 	longer := func(x, y string) string {
 		if len(x) > len(y) {
 			return x

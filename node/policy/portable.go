@@ -62,20 +62,20 @@ func (r Rules) Goal(wanted map[string]Policy, prune bool) Rules {
 
 // ChangesTo returns a change for each pattern whose policy differs from that of a Goal, the most general first.
 func (r Rules) ChangesTo(goal Rules) (all []Change) {
-	patterns := r.OfMesh()
-	maps.Copy(patterns, goal.OfMesh())
+	now, next := r.OfMesh(), goal.OfMesh()
+	patterns := maps.Clone(now)
+	maps.Copy(patterns, next)
 	for _, pattern := range slices.SortedFunc(maps.Keys(patterns), comparePatterns) {
-		if c := r.changeTo(goal, pattern); len(c.Set)+len(c.Unset) > 0 {
+		if c := changeTo(goal, pattern, now[pattern], next[pattern]); len(c.Set)+len(c.Unset) > 0 {
 			all = append(all, c)
 		}
 	}
 	return all
 }
 
-// changeTo returns the change that gives a pattern its policy in goal. An exported goal names neither a running restore
+// changeTo returns the change of a pattern's policy to its next in goal. An exported goal names neither a running restore
 // nor a particular home, so the change leaves restoring alone, and home too while one is needed.
-func (r Rules) changeTo(goal Rules, pattern string) Change {
-	now, next := r.Of(pattern), goal.Of(pattern)
+func changeTo(goal Rules, pattern string, now, next Policy) Change {
 	keepsHome := now.setsHome() && goal.ForPattern(pattern).Homed()
 	stays := func(name string) bool { return name == Restoring || (name == HomeSetting && keepsHome) }
 	c := Change{Verb: Merge, Pattern: pattern, Set: Policy{}}

@@ -33,10 +33,12 @@ func NewRules(rules []Rule) Rules {
 			kept = append(kept, r)
 		}
 	}
-	slices.SortFunc(kept, func(a, b Rule) int {
-		return cmp.Or(comparePatterns(a.Pattern, b.Pattern), strings.Compare(a.Source, b.Source))
-	})
+	slices.SortFunc(kept, compareRules)
 	return kept
+}
+
+func compareRules(a, b Rule) int {
+	return cmp.Or(comparePatterns(a.Pattern, b.Pattern), strings.Compare(a.Source, b.Source))
 }
 
 // Of returns the mesh's policy for a pattern, or nil.
@@ -97,7 +99,11 @@ func (r Rules) SinglesOut(topic, channel string) bool {
 // Shortest returns the shortest duration that any rule has for a setting, or 0.
 func (r Rules) Shortest(setting string) (shortest time.Duration) {
 	for _, rule := range r {
-		if d, err := typed.Duration(rule.Policy[setting]); err == nil && isTighter(d, shortest) {
+		text, sets := rule.Policy[setting]
+		if !sets {
+			continue
+		}
+		if d, err := typed.Duration(text); err == nil && isTighter(d, shortest) {
 			shortest = d
 		}
 	}

@@ -10,7 +10,8 @@ import (
 // The mesh changes one pattern at a time, and nodes enforce each state at once. So several changes need an order: a short message-ttl for
 // orders* must not come before its exception for orders.eu, and replicas must not leave one pattern before another has them.
 
-// Try returns the rules after a change, or why the mesh would refuse it.
+// Try returns the rules after a change, or why the mesh would refuse it. It gets only the rules
+// around the change.
 type Try func(Rules, Change) (Rules, error)
 
 // StepError says for which pattern Steps has found no way.
@@ -27,11 +28,12 @@ var errNoSafeOrder = errors.New("could lose messages or a promise between two of
 // Steps orders the changes that turn r into goal, and returns the resulting rules. Each step takes effect at once, so
 // none may leave a queue worse off than both before and after. Its error is a *StepError.
 func (r Rules) Steps(goal Rules, try Try) ([]Change, Rules, error) {
-	w := &walk{start: r, goal: goal, both: slices.Concat(r, goal), now: r, try: try, seen: map[string]bool{}}
+	start := NewIndex(r)
+	w := &walk{start: start, goal: NewIndex(goal), both: NewIndex(slices.Concat(r, goal)), now: start, try: try, seen: map[string]bool{}}
 	for {
-		open := w.now.ChangesTo(goal)
+		open := w.now.Rules().ChangesTo(goal)
 		if len(open) == 0 {
-			return w.steps, w.now, nil
+			return w.steps, w.now.Rules(), nil
 		}
 		slices.Reverse(open) // the most specific patterns first
 		if err := w.advance(open); err != nil {
@@ -42,10 +44,10 @@ func (r Rules) Steps(goal Rules, try Try) ([]Change, Rules, error) {
 
 // walk is the search of Steps.
 type walk struct {
-	start, goal, both Rules
+	start, goal, both *Index
 	try               Try
 
-	now   Rules
+	now   *Index
 	steps []Change
 	seen  map[string]bool // each pattern with the policies that it has had, so that the search ends
 }
@@ -91,16 +93,18 @@ func (c Change) parts() (all []Change) {
 // take appends a policy change to the planned steps. It fails if the mesh would refuse the change, if the search has
 // been there before, or if some queue would meanwhile be worse off than both at the start and at the goal.
 func (w *walk) take(c Change) error {
-	next, err := w.try(w.now, c)
+	tried, err := w.try(w.now.Around(c.Pattern, c.Set), c)
 	if err != nil {
 		return err
 	}
+	next := w.now.WithAll(map[string]Policy{c.Pattern: tried.Of(c.Pattern)})
 	state := c.Pattern + " " + next.Of(c.Pattern).Encode()
 	if w.seen[state] { // as with home=auto, which the mesh does not keep while another pattern asks for a home
 		return fmt.Errorf("%s %w", c.Pattern, errNoSafeOrder)
 	}
-	for _, name := range w.both.touchedBy(c.Pattern) {
-		if w.hasStrayValue(next, name) || next.ForPattern(name).worseThanBoth(w.start.ForPattern(name), w.goal.ForPattern(name)) {
+	for _, name := range w.both.Around(c.Pattern, nil).touchedBy(c.Pattern) {
+		first, between, last := w.start.RulesOf(name), next.RulesOf(name), w.goal.RulesOf(name)
+		if between.hasStrayValue(first, last, name) || between.ForPattern(name).worseThanBoth(first.ForPattern(name), last.ForPattern(name)) {
 			return fmt.Errorf("%s %w", name, errNoSafeOrder)
 		}
 	}
@@ -111,9 +115,9 @@ func (w *walk) take(c Change) error {
 
 // hasStrayValue reports whether r gives a topic or channel a setting that it has neither at the start nor in the goal.
 // The home is exempt, because the mesh may choose it by itself.
-func (w *walk) hasStrayValue(r Rules, name string) bool {
+func (r Rules) hasStrayValue(start, goal Rules, name string) bool {
 	topic, channel := SplitPattern(name)
-	first, between, last := w.start.matching(topic, channel), r.matching(topic, channel), w.goal.matching(topic, channel)
+	first, between, last := start.matching(topic, channel), r.matching(topic, channel), goal.matching(topic, channel)
 	return slices.ContainsFunc(settings, func(s Setting) bool {
 		value := between[s.Name].Value
 		return s.Name != HomeSetting && value != first[s.Name].Value && value != last[s.Name].Value

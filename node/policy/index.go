@@ -1,0 +1,264 @@
+package policy
+
+import (
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"slices"
+	"sort"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// Index finds the few rules that matter to a topic or a change. A mesh may have a rule for each of
+// thousands of customers, and the methods of Rules read all that they are given.
+//
+// An Index never changes, and is safe for concurrent use.
+type Index struct {
+	all     []*entry // in the order of Rules
+	named   []*entry // those for one topic, by its name
+	starred []*entry // the others, by their topic part
+	senders []*entry // those with a dead-letter topic, by its name
+
+	rules  func() Rules
+	parsed *parsedLimits
+
+	// letters maps the name of a dead-letter topic to its *letterPolicy. That depends on the rules
+	// of its sources too, so it holds for this Index alone.
+	letters sync.Map
+}
+
+// entry is a rule with the keys by which an Index finds it.
+type entry struct {
+	Rule
+	id      uint64 // unique among the indexes that share a parsedLimits
+	topics  string // the topic part of the pattern
+	letters string // the dead-letter topic, or ""
+	storage string // see Rule.storage
+}
+
+type letterPolicy struct {
+	once   sync.Once
+	rules  Rules
+	limits Limits
+}
+
+// parsedLimits holds effective policies by the ids of the rules that they come from. A changed rule
+// gets a new id, so nothing here is ever outdated, and an Index passes it on to its successors.
+type parsedLimits struct {
+	lastID atomic.Uint64
+
+	mu    sync.RWMutex
+	byIDs map[string]*Limits
+}
+
+// NewIndex returns an Index of rules in any order. Like NewRules, it leaves out invalid patterns.
+func NewIndex(rules []Rule) *Index {
+	x := &Index{parsed: &parsedLimits{byIDs: map[string]*Limits{}}}
+	x.rules = sync.OnceValue(func() Rules { return rulesIn(x.all) })
+	for _, rule := range NewRules(rules) {
+		x.add(rule)
+	}
+	return x
+}
+
+// WithAll is like Rules.WithAll.
+func (x *Index) WithAll(policies map[string]Policy) *Index {
+	withRoom := func(list []*entry) []*entry { return append(make([]*entry, 0, len(list)+1), list...) }
+	next := &Index{
+		all: withRoom(x.all), named: withRoom(x.named), starred: withRoom(x.starred), senders: withRoom(x.senders),
+		parsed: x.parsed,
+	}
+	next.rules = sync.OnceValue(func() Rules { return rulesIn(next.all) })
+	for pattern, p := range policies {
+		if old := x.find(pattern); old != nil {
+			for list, at := range next.placesOf(old) {
+				*list = slices.Delete(*list, at, at+1)
+			}
+		}
+		if len(p) > 0 && ValidPattern(pattern) {
+			next.add(Rule{pattern, p, Mesh})
+		}
+	}
+	return next
+}
+
+func (x *Index) add(rule Rule) {
+	e := &entry{Rule: rule, id: x.parsed.lastID.Add(1), letters: rule.Policy[DeadLetter], storage: rule.storage()}
+	e.topics, _ = SplitPattern(rule.Pattern)
+	for list, at := range x.placesOf(e) {
+		*list = slices.Insert(*list, at, e)
+	}
+}
+
+// placesOf returns the lists that an entry belongs in, each with its position there.
+func (x *Index) placesOf(e *entry) map[*[]*entry]int {
+	places := map[*[]*entry]int{}
+	search := func(list *[]*entry, key func(*entry) string) {
+		places[list], _ = slices.BinarySearchFunc(*list, e, func(a, b *entry) int {
+			return cmp.Or(strings.Compare(key(a), key(b)), compareEntries(a, b))
+		})
+	}
+	search(&x.all, func(*entry) string { return "" })
+	if hasStar(e.topics) {
+		search(&x.starred, topicsOf)
+	} else {
+		search(&x.named, topicsOf)
+	}
+	if e.letters != "" {
+		search(&x.senders, lettersOf)
+	}
+	return places
+}
+
+func topicsOf(e *entry) string  { return e.topics }
+func lettersOf(e *entry) string { return e.letters }
+
+func compareEntries(a, b *entry) int {
+	return cmp.Or(compareRules(a.Rule, b.Rule), cmp.Compare(a.id, b.id))
+}
+
+func rulesIn(entries []*entry) Rules {
+	rules := make(Rules, len(entries))
+	for i, e := range entries {
+		rules[i] = e.Rule
+	}
+	return rules
+}
+
+// Rules returns all rules.
+func (x *Index) Rules() Rules { return x.rules() }
+
+// Of is like Rules.Of.
+func (x *Index) Of(pattern string) Policy {
+	if e := x.find(pattern); e != nil {
+		return e.Policy
+	}
+	return nil
+}
+
+// find returns the mesh's rule for a pattern, or nil.
+func (x *Index) find(pattern string) *entry {
+	compare := func(e *entry, r Rule) int { return compareRules(e.Rule, r) }
+	if at, found := slices.BinarySearchFunc(x.all, Rule{Pattern: pattern, Source: Mesh}, compare); found {
+		return x.all[at]
+	}
+	return nil
+}
+
+// For is like Rules.For.
+func (x *Index) For(topic string) Limits { return x.ForChannel(topic, "") }
+
+// ForPattern is like Rules.ForPattern.
+func (x *Index) ForPattern(pattern string) Limits { return x.ForChannel(SplitPattern(pattern)) }
+
+// ForChannel is like Rules.ForChannel. It parses each combination of rules once.
+func (x *Index) ForChannel(topic, channel string) Limits {
+	if p := x.letterPolicy(topic); p != nil {
+		if channel != "" && p.rules.SinglesOut(topic, channel) {
+			return p.rules.ForChannel(topic, channel)
+		}
+		return p.limits
+	}
+	ids := make([]byte, 0, 32)
+	x.eachOverlapping(topic, func(e *entry) {
+		if Applies(e.Pattern, topic, channel) {
+			ids = binary.AppendUvarint(ids, e.id)
+		}
+	})
+	x.parsed.mu.RLock()
+	known := x.parsed.byIDs[string(ids)]
+	x.parsed.mu.RUnlock()
+	if known != nil {
+		return *known
+	}
+	limits := x.RulesOf(topic).ForChannel(topic, channel)
+	if topic != "" { // to rules without a dead-letter topic, "" looks like theirs
+		x.remember(string(ids), limits)
+	}
+	return limits
+}
+
+// remember adds to the parsed policies. It starts over when there are too many, because those of
+// former rules pile up, and clients choose the names that are looked up.
+func (x *Index) remember(ids string, l Limits) {
+	const spare = 1024
+	x.parsed.mu.Lock()
+	defer x.parsed.mu.Unlock()
+	if len(x.parsed.byIDs) >= spare+4*len(x.all) {
+		clear(x.parsed.byIDs)
+	}
+	x.parsed.byIDs[ids] = &l
+}
+
+// letterPolicy returns the policy of a dead-letter topic, or nil for any other topic.
+func (x *Index) letterPolicy(topic string) *letterPolicy {
+	if !x.takesLetters(topic) {
+		return nil
+	}
+	found, known := x.letters.Load(topic)
+	if !known {
+		found, _ = x.letters.LoadOrStore(strings.Clone(topic), new(letterPolicy))
+	}
+	p := found.(*letterPolicy)
+	p.once.Do(func() {
+		p.rules = x.deciding([]string{topic})
+		p.limits = p.rules.For(topic)
+	})
+	return p
+}
+
+// takesLetters reports whether a rule names a topic for dead letters.
+func (x *Index) takesLetters(topic string) bool {
+	rest := from(x.senders, lettersOf, topic)
+	return len(rest) > 0 && rest[0].letters == topic
+}
+
+// eachOverlapping visits the entries that concern a topic, or some topic of a pattern.
+func (x *Index) eachOverlapping(topics string, visit func(*entry)) {
+	visitOverlapping := func(candidates []*entry) {
+		for _, e := range candidates {
+			if _, overlaps := commonName(e.topics, topics); overlaps {
+				visit(e)
+			}
+		}
+	}
+	// Two patterns can overlap only if they agree up to the first star in either. So each character
+	// leaves fewer candidates, until it is quicker to try them all.
+	const few = 8
+	candidates := x.starred
+	for i := 0; i < len(topics) && topics[i] != '*' && len(candidates) > few; i++ {
+		visitOverlapping(withCharacter(candidates, i, '*'))
+		candidates = withCharacter(candidates, i, topics[i])
+	}
+	visitOverlapping(candidates)
+	for e := range matchedBy(topics, x.named, topicsOf) {
+		visit(e)
+	}
+}
+
+// withCharacter returns the entries whose topic part has c at position i. All agree before that.
+func withCharacter(list []*entry, i int, c byte) []*entry {
+	list = list[sort.Search(len(list), func(n int) bool { return list[n].topics[i] >= c }):]
+	return list[:sort.Search(len(list), func(n int) bool { return list[n].topics[i] > c })]
+}
+
+// matchedBy yields the entries with a name that a pattern matches. The list is sorted by that name.
+func matchedBy(topics string, list []*entry, nameOf func(*entry) string) iter.Seq[*entry] {
+	return func(yield func(*entry) bool) {
+		prefix, _, starred := strings.Cut(topics, "*")
+		for _, e := range from(list, nameOf, prefix) {
+			name := nameOf(e)
+			inRange := name == topics || (starred && strings.HasPrefix(name, prefix))
+			if !inRange || (Matches(topics, name) && !yield(e)) {
+				return
+			}
+		}
+	}
+}
+
+// from returns a sorted list without the entries whose names come before first.
+func from(list []*entry, nameOf func(*entry) string, first string) []*entry {
+	return list[sort.Search(len(list), func(n int) bool { return nameOf(list[n]) >= first }):]
+}

@@ -1,0 +1,114 @@
+package policy
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Rules are related in only two ways: their patterns overlap, or one sends dead letters to a topic of
+// the other. A change travels with the letters, so the policy of a topic is found against their way.
+
+// Concerned returns the topics, as names or patterns, whose policies depend on those of some
+// patterns: their own topics, and all that their dead letters may reach. It skips empty patterns.
+func (x *Index) Concerned(patterns ...string) (all []string) {
+	seen := map[string]bool{"": true}
+	add := func(topics string) {
+		if !seen[topics] {
+			seen[topics], all = true, append(all, topics)
+		}
+	}
+	for _, pattern := range patterns {
+		topics, _ := SplitPattern(pattern)
+		add(topics)
+	}
+	for i := 0; i < len(all); i++ {
+		x.eachOverlapping(all[i], func(e *entry) { add(e.letters) })
+	}
+	return all
+}
+
+// RulesOf returns rules that give a topic, or those of a pattern, and their channels the same
+// policies as all rules do. The caller must not change them.
+func (x *Index) RulesOf(pattern string) Rules {
+	topics, _ := SplitPattern(pattern)
+	if p := x.letterPolicy(topics); p != nil {
+		return p.rules
+	}
+	return x.deciding([]string{topics})
+}
+
+// Around returns rules by which a change of a pattern's policy is judged as by all rules. set has
+// the settings that the change may bring.
+func (x *Index) Around(pattern string, set Policy) Rules {
+	return x.deciding(x.Concerned(pattern, set[DeadLetter]))
+}
+
+// deciding returns the rules of some topics, given as names or patterns, and those of the topics
+// from which dead letters may reach them.
+func (x *Index) deciding(asked []string) Rules {
+	found, others := map[*entry]bool{}, sources{index: x, kinds: map[string]string{}}
+	for _, topics := range asked {
+		x.eachOverlapping(topics, func(e *entry) { found[e] = true })
+	}
+	isNeeded := func(e *entry) bool { return found[e] || !others.repeats(e.topics) }
+	followed := map[string]bool{}
+	for open := slices.Clone(asked); len(open) > 0; open = open[1:] {
+		for sender := range matchedBy(open[0], x.senders, lettersOf) {
+			if followed[sender.topics] || !isNeeded(sender) {
+				continue
+			}
+			followed[sender.topics], open = true, append(open, sender.topics)
+			x.eachOverlapping(sender.topics, func(e *entry) {
+				if isNeeded(e) {
+					found[e] = true
+				}
+			})
+		}
+	}
+	return rulesIn(slices.SortedFunc(maps.Keys(found), compareEntries))
+}
+
+// sources tells the sources of dead letters apart. Thousands of topics may share a dead-letter
+// topic, but it inherits the same from all that are stored alike, so one of each kind is enough.
+type sources struct {
+	index *Index
+	kinds map[string]string // the first topic of each kind
+}
+
+// repeats reports whether an earlier call has named another topic of the same kind.
+func (s sources) repeats(topic string) bool {
+	if hasStar(topic) || s.index.takesLetters(topic) {
+		return false
+	}
+	kind := make([]byte, 0, 256)
+	s.index.eachOverlapping(topic, func(e *entry) {
+		if e.topics == topic {
+			kind = append(kind, e.storage...)
+		} else {
+			kind = binary.BigEndian.AppendUint64(kind, e.id)
+		}
+	})
+	first, known := s.kinds[string(kind)]
+	if !known {
+		s.kinds[string(kind)] = topic
+	}
+	return known && first != topic
+}
+
+// storage returns a text that is equal for the rules of two topics only if they mean the same to a
+// dead-letter topic.
+func (r Rule) storage() string {
+	_, channels := SplitPattern(r.Pattern)
+	text := fmt.Appendf(nil, "%s:%s", r.Source, channels)
+	for _, name := range slices.Concat([]string{DeadLetter, durability, replicas, retain, retainBytes, HomeSetting}, needingHome) {
+		value, sets := r.Policy[name]
+		if name == ScheduleSetting && (Policy{name: value}).needsHome() {
+			text = append(text, " scheduled"...) // its times do not matter
+		} else if sets {
+			text = fmt.Appendf(text, " %s=%q", name, value)
+		}
+	}
+	return string(text) + "\n"
+}
