@@ -168,6 +168,10 @@ type handshake struct {
 
 	// admit may refuse a hello that has passed all other checks. It is optional.
 	admit func(hello) error
+
+	// policies completes mine for a link, over which a node may join. It may have to read thousands
+	// of policies, so a stream does without. It may be nil.
+	policies func() uint64
 }
 
 func newNonce() (n [nonceSize]byte) {
@@ -188,9 +192,15 @@ type handshakeResult struct {
 // run performs the handshake on a new connection. It returns the connection to go on with.
 func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer handshakeResult, err error) {
 	defer setTimeout(conn, timeout)()
-	mine := hs.mine.encode()
-	peer.ours = hs.mine
-	theirs, err := hs.exchange(conn, dialler, frameHello, mine, func(theirs []byte) (err error) {
+	var mine []byte
+	sayHello := func() []byte { // a listener knows the purpose by now
+		if hs.policies != nil && hs.mine.purpose == purposeLink && peer.purpose == purposeLink {
+			hs.mine.policies = hs.policies()
+		}
+		peer.ours, mine = hs.mine, hs.mine.encode()
+		return mine
+	}
+	theirs, err := hs.exchange(conn, dialler, frameHello, sayHello, func(theirs []byte) (err error) {
 		peer.hello, err = hs.checkHello(theirs)
 		return err
 	})
@@ -219,7 +229,8 @@ func (hs handshake) exchangeProofs(conn net.Conn, dialler bool, hellos [2][]byte
 		own, other = other, own
 	}
 	c := credential{session: sha256.Sum256(slices.Concat(hellos[0], hellos[1], []byte(binding)))}
-	_, err := hs.exchange(conn, dialler, frameProof, hs.prove(own, hellos[0], hellos[1]), func(shown []byte) error {
+	prove := func() []byte { return hs.prove(own, hellos[0], hellos[1]) }
+	_, err := hs.exchange(conn, dialler, frameProof, prove, func(shown []byte) error {
 		c.key = hs.provenKey(other, hellos[0], hellos[1], shown)
 		if c.key == nil && len(hs.keys) > 0 {
 			return errRefused{refusedKey}
@@ -230,9 +241,9 @@ func (hs handshake) exchangeProofs(conn net.Conn, dialler bool, hellos [2][]byte
 }
 
 // exchange sends a frame and receives one of the same type. The second side sends its own only if it accepts that of the first.
-func (hs handshake) exchange(conn net.Conn, first bool, t frameType, mine []byte, accept func([]byte) error) (theirs []byte, err error) {
+func (hs handshake) exchange(conn net.Conn, first bool, t frameType, mine func() []byte, accept func([]byte) error) (theirs []byte, err error) {
 	if first {
-		if _, err := conn.Write(plainFrame(t, mine)); err != nil {
+		if _, err := conn.Write(plainFrame(t, mine())); err != nil {
 			return nil, err
 		}
 	}
@@ -246,7 +257,7 @@ func (hs handshake) exchange(conn net.Conn, first bool, t frameType, mine []byte
 		return nil, err
 	}
 	if !first {
-		_, err = conn.Write(plainFrame(t, mine))
+		_, err = conn.Write(plainFrame(t, mine()))
 	}
 	return theirs, err
 }

@@ -191,3 +191,23 @@ func TestHelloForAnotherNodeIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyLinksCarryTheDigestOfPolicies(t *testing.T) {
+	for purpose, want := range map[string]uint64{purposeLink: 7, "relay": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			side := newSide("a")
+			side.mine.counter, side.policies = 1, func() uint64 { return 7 }
+			side.admit = func(peer hello) error {
+				if peer.policies != want {
+					t.Errorf("purpose %q has the digest %d, want %d", purpose, peer.policies, want)
+				}
+				return nil
+			}
+			dialler := side
+			dialler.mine.purpose = purpose
+			if err := errors.Join(runHandshake(dialler, side)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

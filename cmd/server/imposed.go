@@ -76,7 +76,7 @@ func (s *Server) policyDigest() uint64 {
 // versionedDigest is the digestOf the policies at one of their versions in the registry.
 type versionedDigest struct{ version, digest uint64 }
 
-// storedDigest returns the digestOf the registry's policies. Each connection between nodes needs it, and there may be thousands of policies.
+// storedDigest returns the digestOf the registry's policies. Each link between nodes needs it, and there may be thousands of policies.
 func (s *Server) storedDigest() uint64 {
 	version := s.registry.PolicyVersion()
 	last := s.lastDigest.Load()
