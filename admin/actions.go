@@ -39,12 +39,14 @@ var (
 const actionTimeout = 8 * time.Second
 
 // Do performs an action as the user of ctx. An error means that nothing was changed; otherwise the result reports on each node.
-func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) { return a.do(ctx, act, "") }
+func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
+	return a.do(ctx, act, "", &roster{Admin: a})
+}
 
 // do checks an action, performs it on the nodes, and adds it to the audit log with what it has taken away. rollout is
 // the id of the nsqmesh apply that the action is a step of, or empty.
-func (a *Admin) do(ctx context.Context, act Action, rollout string) (*Result, error) {
-	mesh, err := a.admit(ctx, &act)
+func (a *Admin) do(ctx context.Context, act Action, rollout string, members *roster) (*Result, error) {
+	mesh, err := a.admit(ctx, &act, members)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +82,7 @@ func (a *Admin) do(ctx context.Context, act Action, rollout string) (*Result, er
 }
 
 // admit checks an action and the rights of its user, and returns the members.
-func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
+func (a *Admin) admit(ctx context.Context, act *Action, members *roster) (memberList, error) {
 	if a.readOnly(ctx) {
 		return nil, ErrForbidden
 	}
@@ -95,7 +97,7 @@ func (a *Admin) admit(ctx context.Context, act *Action) (memberList, error) {
 	if err := act.check(); err != nil {
 		return nil, err
 	}
-	mesh, err := a.membersFor(ctx, act.Topic)
+	mesh, err := members.membersOf(ctx, act)
 	if err != nil || (act.Kind == ForgetNode && !a.InNode()) { // a command may use a name that only the lookup API knows
 		return mesh, err
 	}

@@ -250,8 +250,8 @@ func (d definitions) apply(req *http.Request) (any, error) {
 		return nil, invalidJSON(err)
 	}
 	r := Rollout{Actions: all}
-	id := strconv.FormatInt(time.Now().UnixNano(), 36)
-	return r.Run(req.Context(), func(ctx context.Context, act Action) (*Result, error) { return d.do(ctx, act, id) }), nil
+	id, members := strconv.FormatInt(time.Now().UnixNano(), 36), &roster{Admin: d.Admin}
+	return r.Run(req.Context(), func(ctx context.Context, act Action) (*Result, error) { return d.do(ctx, act, id, members) }), nil
 }
 
 // readActions decodes the actions of an apply, up to the first that is invalid or not allowed. The apply will end there, so

@@ -169,20 +169,32 @@ func (a *Admin) membersFor(ctx context.Context, topic string) (memberList, error
 
 // membersAndCatalog is like members, and also returns the state of the catalog group, which is nil without raft.
 func (a *Admin) membersAndCatalog(ctx context.Context) (memberList, *api.Raft, error) {
+	return a.membersWith(ctx, a.producers)
+}
+
+// producers returns the nodes and nsqds that are up, each with the names of all its topics.
+func (a *Admin) producers(ctx context.Context) ([]api.Producer, error) {
+	var registered api.Lookup
+	err := a.own.lookupd.get(ctx, "/nodes", &registered)
+	return registered.Producers, err
+}
+
+// membersWith is like membersAndCatalog, with another source of the producers.
+func (a *Admin) membersWith(ctx context.Context, list func(context.Context) ([]api.Producer, error)) (memberList, *api.Raft, error) {
 	var view api.Mesh
 	if err := a.own.lookupd.get(ctx, "/mesh?compare=false", &view); err != nil {
 		return nil, nil, err
 	}
-	var registered api.Lookup
-	if err := a.own.lookupd.get(ctx, "/nodes", &registered); err != nil {
+	producers, err := list(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	all, byAddress := membersOf(&view).present(), map[string]*member{}
 	for _, m := range all {
 		byAddress[m.Address] = m
 	}
-	for i := range registered.Producers {
-		p := &registered.Producers[i]
+	for i := range producers {
+		p := &producers[i]
 		address := joinPort(p.BroadcastAddress, p.HTTPPort)
 		m := byAddress[address]
 		// A stock nsqd may have taken a dead member's address. Only a stock nsqd has a RemoteAddress other than its TCP address.

@@ -21,7 +21,7 @@ import (
 // Preview returns what an action would take away, such as messages, and changes nothing. It needs the same rights as
 // Do.
 func (a *Admin) Preview(ctx context.Context, act Action) (*Result, error) {
-	mesh, err := a.admit(ctx, &act)
+	mesh, err := a.admit(ctx, &act, &roster{Admin: a})
 	if err != nil {
 		return nil, err
 	}

@@ -43,9 +43,9 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 			nodesWith[key(rule)] = append(nodesWith[key(rule)], m.Name)
 		}
 	}
-	rules := policy.NewRules(all)
-	list.Inherited = rules.Inherited()
-	for _, rule := range rules {
+	rules := policy.NewIndex(all)
+	list.Inherited = rules.Rules().Inherited()
+	for _, rule := range rules.Rules() {
 		topics := 0
 		for i := range s.Topics {
 			topics += oneIf(policy.Concerns(rule.Pattern, s.Topics[i].Name))

@@ -185,7 +185,7 @@ func TestStakesOfMixedTopics(t *testing.T) {
 
 func TestSafetyNamesNodesThatDoNotKeepThePolicy(t *testing.T) {
 	s := &Safeties{rulesKnown: true, journalsKnown: true, journals: journalsOfThree().Journals, otherRules: map[string]policy.Rules{"stock": nil},
-		rules: policy.Rules{{Pattern: "orders", Policy: policy.Policy{"replicas": "3", "retain": "168h", "retain-bytes": "50GB", "dead-letter-topic": "failed"}}}}
+		index: policy.NewIndex(policy.Rules{{Pattern: "orders", Policy: policy.Policy{"replicas": "3", "retain": "168h", "retain-bytes": "50GB", "dead-letter-topic": "failed"}}})}
 	if got := s.of("orders", []string{"n1", "stock"}); !slices.Equal(got.WeakerOn, []string{"stock"}) || got.Retention() != "7d, 50GB" {
 		t.Errorf("orders: %+v", got)
 	}

@@ -126,7 +126,8 @@ type Safeties struct {
 	members    memberList
 	policies   replies[policyAnswer]
 	replicas   replies[api.Journals]
-	rules      policy.Rules // of the node that answers
+	rules      policy.Rules  // of the node that answers
+	index      *policy.Index // of rules
 	rulesKnown bool
 	otherRules map[string]policy.Rules  // of the nodes that have others, by name; nil for a node that knows no durability
 	journals   []api.Journal            // each as its leader reports it
@@ -157,6 +158,7 @@ func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic str
 			}
 		}
 	}
+	s.index = policy.NewIndex(s.rules)
 	for m, answer := range s.policies.answered() {
 		if rules := policy.NewRules(answer.Rules); !slices.EqualFunc(rules, s.rules, sameRule) {
 			s.otherRules[m.Name] = rules
@@ -185,7 +187,7 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 	if !s.rulesKnown {
 		return Safety{WeakerOn: []string{}}
 	}
-	limits := s.rules.For(topic)
+	limits := s.index.For(topic)
 	status := s.homeStatus(topic)
 	limits.Home = cmp.Or(policy.ParseHome(status.At), limits.Home) // if no node reports a home yet, the policy may name it
 	safety := Safety{

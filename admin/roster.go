@@ -1,0 +1,72 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// rosterLife is how long the actions of an nsqmesh apply share a list of producers.
+const rosterLife = time.Second
+
+// roster finds the members for one action after another. The list of producers names every topic of
+// every node, so later actions reuse it, and look up only who has their own topic.
+type roster struct {
+	*Admin
+	listed   []api.Producer
+	listedAt time.Time
+}
+
+// membersOf returns the members with what an action needs to know of them.
+func (r *roster) membersOf(ctx context.Context, act *Action) (memberList, error) {
+	if actions[act.Kind].about == ofPattern && len(act.Nodes) == 0 { // this node alone does it
+		all, _, err := r.membersWith(ctx, func(context.Context) ([]api.Producer, error) { return nil, nil })
+		if err != nil || slices.Contains(all, all.self()) { // without gossip, it is only among the producers
+			return all, err
+		}
+	}
+	if !r.InNode() {
+		return r.membersFor(ctx, act.Topic)
+	}
+	all, _, err := r.membersWith(ctx, func(ctx context.Context) (_ []api.Producer, err error) {
+		if producers, ok := r.reuseFor(ctx, act.Topic); ok {
+			return producers, nil
+		}
+		r.listed, err = r.producers(ctx)
+		r.listedAt = time.Now()
+		return r.listed, err
+	})
+	return all, err
+}
+
+// reuseFor returns the listed producers with no topic but one. It fails if the list is outdated.
+func (r *roster) reuseFor(ctx context.Context, topic string) (all []api.Producer, ok bool) {
+	if time.Since(r.listedAt) > rosterLife {
+		return nil, false
+	}
+	var found api.Lookup
+	if topic != "" {
+		err := r.own.lookupd.get(ctx, "/lookup"+Query("topic", topic, "for", "inspect"), &found)
+		if err != nil && !hasStatus(err, http.StatusNotFound) {
+			return nil, false
+		}
+	}
+	unlisted := len(found.Producers)
+	for _, p := range r.listed {
+		isSame := func(o api.Producer) bool { return o.BroadcastAddress == p.BroadcastAddress && o.TCPPort == p.TCPPort }
+		switch {
+		case slices.ContainsFunc(found.Producers, isSame):
+			p.Topics, p.Tombstones = []string{topic}, nil
+			unlisted--
+		case slices.Contains(p.Topics, topic): // a tombstone may hide it from the lookup
+			return nil, false
+		default:
+			p.Topics, p.Tombstones = nil, nil
+		}
+		all = append(all, p)
+	}
+	return all, unlisted == 0
+}

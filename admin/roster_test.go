@@ -1,0 +1,43 @@
+package admin
+
+import (
+	"log/slog"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+func TestActionsOfAnApplyShareAListOfProducers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, lists := newFakeFleet(2, fakeStats(1)), 0
+		hosts := map[string]string{"created": "10.0.0.2", "on-newcomer": "10.0.0.3"}
+		lookupd := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			lists += oneIf(req.URL.Path == "/nodes")
+			if host, has := hosts[req.URL.Query().Get("topic")]; has {
+				writeJSON(w, http.StatusOK, api.Lookup{Producers: []api.Producer{{BroadcastAddress: host, TCPPort: 4150}}})
+			} else {
+				f.lookup(w, req)
+			}
+		})
+		r := roster{Admin: New(Options{Name: "n1", Address: f.address(0), Log: slog.New(slog.DiscardHandler), Nsqd: lookupd, Lookupd: lookupd})}
+		check := func(act Action, wantHolders, wantLists int) {
+			t.Helper()
+			all, err := r.membersOf(t.Context(), &act)
+			holders := filter(all, func(m *member) bool { return m.hasTopic(act.Topic) })
+			if err != nil || len(holders) != wantHolders || lists != wantLists {
+				t.Errorf("%s %s: got %d holders after %d lists, and %v", act.Kind, act.Topic, len(holders), lists, err)
+			}
+		}
+		check(Action{Kind: ChangePolicy, Pattern: "*"}, 0, 0)
+		check(Action{Kind: CreateTopic, Topic: "first"}, 0, 1)
+		check(Action{Kind: CreateTopic, Topic: "second"}, 0, 1)
+		check(Action{Kind: CreateChannel, Topic: "created"}, 1, 1)
+		check(Action{Kind: DeleteTopic, Topic: "topic-0000"}, 2, 2) // its lookup hides them
+		check(Action{Kind: DeleteTopic, Topic: "on-newcomer"}, 0, 3)
+		time.Sleep(2 * rosterLife)
+		check(Action{Kind: CreateTopic, Topic: "late"}, 0, 4)
+	})
+}
