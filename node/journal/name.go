@@ -95,6 +95,18 @@ func (j *Journal) Topics() []*Topic {
 	return slices.SortedFunc(slices.Values(j.allTopics()), byName)
 }
 
+// HasTopics reports whether Topics would return any. It is quick among many.
+func (j *Journal) HasTopics() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, names := range j.topics {
+		if len(names) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // TopicsOf is like Topics for the names of one topic.
 func (j *Journal) TopicsOf(topic string) []*Topic {
 	j.mu.Lock()

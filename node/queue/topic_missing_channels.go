@@ -67,6 +67,9 @@ func (r *route) setOwed(name string, why error) {
 
 // owedNames returns the channels that the topic has failed to create, without the placeholder "" of SetIncomplete.
 func (r *route) owedNames() []string {
+	if len(r.owed) == 0 { // each write of nsqd.dat asks every topic
+		return nil
+	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.owed)), func(name string) bool { return name == "" })
 }
 

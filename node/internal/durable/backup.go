@@ -18,7 +18,7 @@ func (js *Journals) Moves() uint64 { return js.moves.Load() }
 // HasLocal reports whether any unreplicated journal of this node holds a topic.
 func (js *Journals) HasLocal() bool {
 	for j := range js.local {
-		if len(j.Topics()) > 0 {
+		if j.HasTopics() {
 			return true
 		}
 	}
