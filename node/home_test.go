@@ -325,7 +325,7 @@ func TestHomeGoesOnUntilItIsSafer(t *testing.T) {
 		}
 		syncRegistries(t, away, home)
 		home.policies.Apply()
-		go home.homes.Run(t.Context(), nil)
+		go home.homes.Run(t.Context(), home.policies.Watch())
 		time.Sleep(time.Minute)
 		must(t, away.publish("y"))
 		if s := home.Stats("t", "")[0]; s.Move == nil || !s.Move.NoRoom || s.LessSafe != 8 {

@@ -164,7 +164,7 @@ func New(o Options) *Node {
 	n.homes = homes.New(homes.Options{
 		Broker: n.broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: n.peers, Policies: n.Policies, PolicyOf: n.policies.For,
 		Disk: o.Disk, Mover: n.mover, OwnJournal: n.o.ownJournal, Owns: n.o.owns, MayHaveCopy: n.o.mayHaveCopy,
-		Sidecar: o.Sidecar, Changed: func() { n.intents.Missing.Wake() }, Log: o.Log,
+		Homed: n.policies.Homed, Sidecar: o.Sidecar, Changed: func(topics []string) { n.intents.Missing.Wake(topics...) }, Log: o.Log,
 	})
 	n.Replication = newReplication(&n.o, n.peers, n.policies, n.homes.InUse, n.Appeared)
 	n.historySize = policies.NewHistorySize(n.policies, n.peers, n.Replication.replicas)
@@ -233,13 +233,15 @@ func (n *Node) Run(ctx context.Context) error {
 			n.clocks.Run(ctx, func() <-chan struct{} { return n.registry.View().Changed() })
 		}
 	})
-	workers.Go(func() { n.inspector.AnnounceReplicated(ctx, n.PolicyChanges()) })
+	workers.Go(func() {
+		n.inspector.AnnounceReplicated(ctx, n.policies.Changes(inspect.ReplicaSettings...), n.policies.Watch())
+	})
 	workers.Go(func() { n.mover.Run(ctx) })
 	workers.Go(func() { n.historySize.Run(ctx) })
 	workers.Go(func() { n.policies.ExpireMessages(ctx) })
-	workers.Go(func() { n.homes.Run(ctx, n.PolicyChanges()) })
+	workers.Go(func() { n.homes.Run(ctx, n.policies.Watch()) })
 	workers.Go(func() { n.homes.Spread(ctx, n.PolicyChanges()) })
-	workers.Go(func() { n.intents.Channels.Run(ctx, n.PolicyChanges()) }) // apart, because a new channel may wait for a quorum
+	workers.Go(func() { n.intents.Channels.Run(ctx, n.policies.Watch()) }) // apart, because a new channel may wait for a quorum
 	workers.Go(func() { n.limits.Run(ctx) })
 	workers.Go(func() { n.scheduler.Run(ctx) })
 	view := n.registry.View()

@@ -5,10 +5,10 @@ import (
 	"context"
 	"net"
 	"slices"
-	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/relay"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -23,14 +23,14 @@ type relaying struct {
 	registry *registry.Registry
 	relay    *relay.Relay
 	changed  chan struct{}
+	policies *dirty.Topics // whose policies have changed since the last call of changes
 
-	revision    uint64      // of the view at the last call of changes
-	newPolicies atomic.Bool // since then
+	revision uint64 // of the view at the last call of changes
 }
 
 func (n *Node) newRelaying() *relaying {
 	o := &n.o
-	rl := &relaying{RelayOptions: *o.Relay, registry: o.Registry, changed: make(chan struct{}, 1)}
+	rl := &relaying{RelayOptions: *o.Relay, registry: o.Registry, changed: make(chan struct{}, 1), policies: n.policies.Watch()}
 	rl.relay = relay.New(relay.Options{
 		Node: o.Registry.ID(), Board: relayBoard{o.Registry},
 		Broker: n.broker, Owners: rl.ownersOf, Peers: rl.distances, Changed: rl.changed, Changes: rl.changes,
@@ -53,12 +53,12 @@ func (n *Node) RunRelay(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go n.relaying.signalChanges(ctx, n.policies.Changes())
+	go n.relaying.signalChanges(ctx)
 	return n.relaying.relay.Run(ctx)
 }
 
 // signalChanges wakes the relay after each change of the registry or the policies, until ctx is done.
-func (rl *relaying) signalChanges(ctx context.Context, policies <-chan struct{}) {
+func (rl *relaying) signalChanges(ctx context.Context) {
 	for {
 		view := rl.registry.View()
 		sleep.Signal(rl.changed) // after taking the view, so that no change between the two is missed
@@ -66,17 +66,16 @@ func (rl *relaying) signalChanges(ctx context.Context, policies <-chan struct{})
 		case <-ctx.Done():
 			return
 		case <-view.Changed():
-		case <-policies:
-			rl.newPolicies.Store(true)
+		case <-rl.policies.C():
 		}
 	}
 }
 
-// changes returns what has changed since its last call. A change of the policies may affect all topics.
+// changes returns what has changed since its last call.
 func (rl *relaying) changes() relay.Changes {
 	c := rl.registry.Since(rl.revision)
 	rl.revision = c.View.Revision()
-	return relay.Changes{Topics: c.Topics, Peers: c.Nodes, All: rl.newPolicies.Swap(false) || c.All}
+	return relay.Changes{Topics: c.Topics, Policies: rl.policies.Take(), Peers: c.Nodes, All: c.All}
 }
 
 // ownersOf returns the other nodes that have a topic.

@@ -13,9 +13,11 @@ import (
 )
 
 // Enforce calls Options.Policy again for every topic and applies the result.
-func (b *Broker) Enforce() {
+func (b *Broker) Enforce() { EnforceAll(b.Topics()) }
+
+// EnforceAll calls Enforce for several topics at once.
+func EnforceAll(topics []*Topic) {
 	const together = 512 // topics that share a write to a journal
-	topics := b.Topics()
 	_ = inParallel(len(topics), together, func(i int) error {
 		topics[i].Enforce()
 		return nil

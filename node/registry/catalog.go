@@ -194,7 +194,7 @@ func (r *Registry) Proposal(i Intent) []byte {
 func (r *Registry) PolicyProposal(pattern, text string) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.policyFits(pattern, text) {
+	if !policyFits(pattern, text) {
 		return nil
 	}
 	return appendCatalogEntry([]byte{catalogVersion}, key(kindPolicy, pattern), stamped{stamp: r.nextStamp(), text: text})

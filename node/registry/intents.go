@@ -219,15 +219,13 @@ func (r *Registry) RecentlyDeleted(topic string) bool {
 }
 
 // A policy is an intent for all topics that match a pattern. Its text is opaque here. An empty text records that the policy was
-// removed. Each node repeats the latest policy of each pattern in its own document, under the original stamp, so a policy outlives the
-// node on which it was set.
+// removed, and stays forever, so that a returning node revives no policy. Each node repeats the latest policy of each pattern in its own
+// document, under the original stamp, so a policy outlives the node on which it was set.
 
 const (
 	maxPattern = 64
 	// MaxPolicy limits the text of a policy, in bytes.
 	MaxPolicy = 2048
-	// maxPolicies limits the patterns that are remembered, including those without a policy.
-	maxPolicies = 10_000
 )
 
 // validPattern reports whether s has the form TOPIC or TOPIC:CHANNEL.
@@ -242,18 +240,17 @@ func validPart(s string) bool {
 	return len(s) <= maxPattern && s != "" && (plain == "" || plain == "#ephemeral" || names.ValidTopic(plain))
 }
 
-// policyFits reports whether a pattern is valid, and a policy within the limits on size and number. r.mu is held.
-func (r *Registry) policyFits(pattern, text string) bool {
-	_, known := r.policies[pattern]
-	return validPattern(pattern) && len(text) <= MaxPolicy && (known || len(r.policies) < maxPolicies)
+// policyFits reports whether a pattern is valid, and its policy not too long.
+func policyFits(pattern, text string) bool {
+	return validPattern(pattern) && len(text) <= MaxPolicy
 }
 
 // SetPolicy replaces the policy of a pattern on all nodes; an empty text removes it. It returns false if the pattern or text is
-// not valid, or if there are too many.
+// not valid.
 func (r *Registry) SetPolicy(pattern, text string) bool {
 	r.mu.Lock()
 	defer r.commitAndUnlock()
-	fits := r.policyFits(pattern, text)
+	fits := policyFits(pattern, text)
 	if fits {
 		r.putStamped(key(kindPolicy, pattern), stamped{stamp: r.nextStamp(), text: text}, noExpiry)
 	}
@@ -273,6 +270,20 @@ func (r *Registry) Policies() map[string]string {
 	return all
 }
 
+// ChangedPolicies returns the texts and logical times of the policies that have changed since the
+// last call, by pattern. A removed policy has an empty text. C signals that there are some.
+func (r *Registry) ChangedPolicies() (texts map[string]string, counters map[string]uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	texts, counters = map[string]string{}, map[string]uint64{}
+	for pattern := range r.newPolicies {
+		v := r.policies[pattern]
+		texts[pattern], counters[pattern] = v.text, v.stamp.Counter
+	}
+	r.newPolicies = map[string]bool{} // a cleared map would stay as slow to read as at its largest
+	return texts, counters
+}
+
 // PolicyVersion returns a number that rises whenever the result of Policies or PolicyCounters changes. Unlike those, it is
 // quick among many policies.
 func (r *Registry) PolicyVersion() uint64 {
@@ -285,18 +296,20 @@ func (r *Registry) PolicyVersion() uint64 {
 func (r *Registry) dropPolicy(pattern string) {
 	delete(r.policies, pattern)
 	r.policyVersion++
+	r.newPolicies[pattern] = true
 }
 
 // adoptPolicy stores a policy if it is the latest of its pattern. Every node republishes it, so that it outlives the
 // node on which it was set. r.mu is held.
 func (r *Registry) adoptPolicy(pattern string, v stamped) {
 	r.observeStamp(v.stamp)
-	if old, known := r.policies[pattern]; (known && !old.stamp.Less(v.stamp)) || !r.policyFits(pattern, v.text) {
+	if old, known := r.policies[pattern]; (known && !old.stamp.Less(v.stamp)) || !policyFits(pattern, v.text) {
 		return
 	}
 	pattern, v.text = strings.Clone(pattern), strings.Clone(v.text)
 	r.policies[pattern] = v
 	r.policyVersion++
+	r.newPolicies[pattern] = true
 	sleep.Signal(r.changes)
 	r.putStamped(key(kindPolicy, pattern), v, noExpiry)
 }

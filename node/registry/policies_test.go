@@ -2,9 +2,13 @@ package registry
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"maps"
 	"math"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func wantPolicies(t *testing.T, r *Registry, want map[string]string) {
@@ -116,4 +120,59 @@ func TestPolicyOutlivesARestart(t *testing.T) {
 	if v, known := r.policies["gone"]; !known || v.text != "" {
 		t.Errorf("forgot that there is no policy any more: %v", v)
 	}
+}
+
+func TestNoPolicyIsIgnoredAmongManyRemovedOnes(t *testing.T) {
+	a, b := newTest(1), newTest(2)
+	for i := range 10_000 {
+		b.SetPolicy(fmt.Sprint("gone", i), "")
+	}
+	b.ChangedPolicies()
+	a.SetPolicy("gossiped", "x")
+	pull(t, b, a)
+	b.Catalog().Apply(b.PolicyProposal("agreed", "x"))
+	b.SetPolicy("own", "x")
+	want := map[string]string{"gossiped": "x", "agreed": "x", "own": "x"}
+	wantPolicies(t, b, want)
+	if changed, _ := b.ChangedPolicies(); !maps.Equal(changed, want) {
+		t.Errorf("%d policies have changed", len(changed))
+	}
+}
+
+func TestChangesAmongManyPoliciesShareAWriteOfTheirCopy(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
+		ctx, stop := context.WithCancel(t.Context())
+		go r.Run(ctx)
+		total := 0
+		add := func(n int) {
+			for range n {
+				total++
+				r.SetPolicy(fmt.Sprint("p", total), "x")
+			}
+			if err := r.Persist(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantLag := func(when string, lag int) {
+			t.Helper()
+			synctest.Wait()
+			saved, err := policiesIn(&r.store.stateFiles).Load(nil)
+			if got := total - len(saved.Value.Entries); got != lag || err != nil {
+				t.Errorf("%s the copy lacks %d policies, want %d: %v", when, got, lag, err)
+			}
+		}
+		add(3 * copyShare)
+		add(1)
+		wantLag("after one change", 1)
+		add(3)
+		wantLag("after several", 0)
+		add(1)
+		time.Sleep(copyDelay + saveSoon)
+		wantLag("after a while", 0)
+		add(1)
+		stop()
+		wantLag("after a stop", 0)
+	})
 }

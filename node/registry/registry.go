@@ -93,6 +93,7 @@ type Registry struct {
 	lastNsqd      uint64
 	policies      map[string]stamped // the latest of each pattern
 	policyVersion uint64             // rises with each change of policies
+	newPolicies   map[string]bool    // the patterns for ChangedPolicies
 	homes         homeTexts
 	deletes       []ownDelete        // of the own document, oldest first
 	away          bool               // a node was away at Run's last check
@@ -129,7 +130,7 @@ func New(o Options, members Membership) *Registry {
 		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{}, homes: homeTexts{changed: map[string]bool{}},
 		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
 	}
-	r.nodeID.warned = map[string]bool{}
+	r.nodeID.warned, r.newPolicies = map[string]bool{}, map[string]bool{}
 	r.noteVersions, r.noteOwners = map[NoteKind]uint64{}, map[NoteKind]map[*document]struct{}{}
 	r.own = newDocument(o.ID)
 	r.own.recentLimit = maxRecent
@@ -334,6 +335,7 @@ func (r *Registry) tick() instant {
 	r.hideSilent(now)
 	r.inheritDueOrphans(now)
 	r.forgetDeletes(now)
+	r.scheduleCopy(now)
 	if r.store.saveAt > now {
 		r.clock.schedule(r.store.saveAt)
 	}

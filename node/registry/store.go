@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -21,6 +22,11 @@ const (
 	retryDelay = 30 * time.Second
 	saveDelay  = 500 * time.Millisecond
 	saveSoon   = 20 * time.Millisecond // for intents and removals
+
+	// policyFile is written whole. So that a change costs the same among thousands of policies, the
+	// file may lag by one change for each copyShare of them, for up to copyDelay.
+	copyShare = 100
+	copyDelay = 10 * time.Second
 
 	endOfTime instant = math.MaxInt64 // by then every scheduled save is due
 )
@@ -61,8 +67,9 @@ type store struct {
 	changed map[string]struct{} // keys
 	saveAt  instant             // 0 while nothing is to be written
 
-	policyChanges      uint64 // calls of saveKey for a policy
-	savedPolicyChanges uint64 // those that policyFile has; guarded by saving
+	policyChanges      uint64  // calls of saveKey for a policy
+	savedPolicyChanges uint64  // those that policyFile has; guarded by saving
+	copyAt             instant // when policyFile must get the others; 0 if they are not put off
 
 	deletes      uint64 // calls of noteUnsavedDelete
 	savedDeletes uint64 // those whose effects are on disk
@@ -171,16 +178,33 @@ func (r *Registry) stateToSave() savedState {
 	return s
 }
 
-// policiesToSave returns the content of policyFile, or nil if that is up to date.
+// policiesToSave returns the content of policyFile, or nil if that is up to date or can wait.
 func (r *Registry) policiesToSave() *savedState {
-	if r.store.savedPolicyChanges == r.store.policyChanges {
+	st, now := &r.store, r.clock.now()
+	lag := st.policyChanges - st.savedPolicyChanges
+	if lag == 0 {
 		return nil
 	}
+	st.copyAt = cmp.Or(st.copyAt, now+copyDelay)
+	if lag*copyShare < uint64(len(r.policies)) && now < st.copyAt && !st.closed {
+		r.clock.schedule(st.copyAt)
+		return nil
+	}
+	st.copyAt = 0
 	s := &savedState{Format: stateFormat}
 	for pattern := range r.policies {
 		s.add(r.entryToSave(key(kindPolicy, pattern)))
 	}
 	return s
+}
+
+// scheduleCopy makes Run write policyFile once it has lagged for copyDelay. r.mu is held.
+func (r *Registry) scheduleCopy(now instant) {
+	if at := r.store.copyAt; at > now {
+		r.clock.schedule(at)
+	} else if at != 0 {
+		r.saveWithin(saveSoon)
+	}
 }
 
 // add adds an entry to the state to save. Created holds only the timestamps of topics and channels, so a channel with
@@ -292,7 +316,7 @@ func (r *Registry) saveLocked(now instant) error {
 	}
 	id, deletes, newDeletes := r.changedIdentity(), st.deletes, st.deletes > st.savedDeletes
 	policies, policyChanges := r.policiesToSave(), st.policyChanges
-	clear(st.changed)
+	st.changed = map[string]struct{}{} // a cleared map would stay as slow to read as at its largest
 	st.saveAt = 0
 	r.mu.Unlock()
 

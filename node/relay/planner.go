@@ -82,6 +82,10 @@ func (p *planner) follow(c Changes) {
 			p.due.Add(t.Name(), "")
 		}
 	}
+	for _, topic := range c.Policies {
+		p.updateSourceNodes(topic)
+		p.due.Add(topic, "")
+	}
 	for _, topic := range c.Topics {
 		if p.updateSourceNodes(topic) {
 			p.due.Add(topic, "")

@@ -120,7 +120,10 @@ type Changes struct {
 	// Topics lists those for which the result of Options.Owners may have changed.
 	Topics []string
 
-	// Peers is set if that of Options.Peers may have changed.
+	// Policies lists the topics whose policies may have changed.
+	Policies []string
+
+	// Peers is set if the result of Options.Peers may have changed.
 	Peers bool
 
 	// All is set if anything may have changed, so that every topic is visited.

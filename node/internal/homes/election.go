@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -287,8 +288,11 @@ func (h *Homes) announceElected(ctx context.Context, topic string, r record, vot
 
 // Down returns the topics of a pattern whose homes have too few nodes that are up.
 func (h *Homes) Down(pattern string) []string {
-	members := h.o.Peers.Members()
-	return slices.DeleteFunc(h.homedTopics(), func(topic string) bool {
+	members, topics := h.o.Peers.Members(), h.homedAmong(h.o.Registry.View(), []string{pattern})
+	if strings.Contains(pattern, "*") {
+		topics = h.homedTopics()
+	}
+	return slices.DeleteFunc(topics, func(topic string) bool {
 		at := h.locationOf(topic)
 		return !policy.Matches(pattern, topic) || at.isZero() || !h.isDown(at, members)
 	})

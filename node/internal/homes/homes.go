@@ -68,6 +68,7 @@ type Options struct {
 	Sidecar  bool // this node takes no home, and hands over those that it has
 	Policies func() policy.Rules
 	PolicyOf func(topic string) policy.Limits // like Policies().For, and quick among many rules
+	Homed    func() bool                      // like Policies().Homed, and as quick
 
 	// OwnJournal returns the journal with a number of replicas that a node owns, created if necessary.
 	// It fails until the journal has its voters.
@@ -79,8 +80,8 @@ type Options struct {
 	// Owns reports whether a node has created a replicated journal, and still has that replica.
 	Owns func(node, journal string) bool
 
-	// Changed is called after a topic has got another home. It must not block.
-	Changed func()
+	// Changed is called with the topics that have got another home. It must not block.
+	Changed func(topics []string)
 
 	Log *slog.Logger
 }
@@ -177,7 +178,7 @@ func (h *Homes) adopt(topic string, r record) {
 
 // enforce makes the local topic read its policy again, which includes its home.
 func (h *Homes) enforce(topic string) {
-	if t := h.o.Broker.FindTopic(topic); t != nil && h.o.Policies().Homed() { // while the node starts, the policies are not known yet
+	if t := h.o.Broker.FindTopic(topic); t != nil && h.o.Homed() { // while the node starts, the policies are not known yet
 		t.Enforce()
 	}
 }
@@ -189,7 +190,7 @@ func (h *Homes) Apply() {
 		h.enforce(topic)
 	}
 	if len(changed) > 0 {
-		h.o.Changed()
+		h.o.Changed(changed)
 		h.agenda.add(changed...)
 	}
 }
@@ -299,7 +300,7 @@ func (h *Homes) leads(p location) bool {
 
 // homedTopics returns the topics of the mesh that need a home, sorted.
 func (h *Homes) homedTopics() []string {
-	if !h.o.Policies().Homed() {
+	if !h.o.Homed() {
 		return nil
 	}
 	all := slices.Clone(h.o.Registry.View().Topics())

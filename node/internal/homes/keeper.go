@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -23,8 +24,8 @@ const (
 )
 
 // Run elects and moves homes until ctx is done. It begins after the first sync, and sleeps while no policy asks for a home.
-// A change of a topic or its home makes it review that topic. Any other change, and reviewInterval, make it review all.
-func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
+// A change of a topic, its policy or its home makes it review that topic. Any other change, and reviewInterval, make it review all.
+func (h *Homes) Run(ctx context.Context, policies *dirty.Topics) {
 	var reconcilers sync.WaitGroup
 	defer reconcilers.Wait()
 	if !h.o.Broker.SyncedBefore(ctx.Done()) {
@@ -36,6 +37,7 @@ func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
 		changes := h.o.Registry.Since(revision)
 		revision = changes.View.Revision()
 		topics, askedForAll := h.agenda.take()
+		topics = append(topics, policies.Take()...)
 		if reviewAll || askedForAll || changes.All || changes.Nodes {
 			topics, due = h.homedTopics(), time.Time{}
 		} else {
@@ -52,7 +54,7 @@ func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
 				due = time.Now().Add(goneAfter)
 			}
 			sleep.For(ctx, slower*reviewPause)
-		} else if !h.o.Policies().Homed() {
+		} else if !h.o.Homed() {
 			changed = nil // changes of the registry need not wake it
 		}
 		var again <-chan time.Time
@@ -64,8 +66,9 @@ func (h *Homes) Run(ctx context.Context, policies <-chan struct{}) {
 		case <-ctx.Done():
 			return
 		case <-h.o.Journals.Added():
-		case <-policies:
 		case <-again:
+		case <-policies.C():
+			reviewAll = false
 		case <-h.agenda.wake:
 			reviewAll = false
 		case <-changed:

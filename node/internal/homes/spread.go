@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Each permanent node should have about as many homes as the others. A replicated home counts for the owner of its
@@ -51,19 +52,14 @@ func (h *Homes) Spread(ctx context.Context, policies <-chan struct{}) {
 		return
 	}
 	sp := spreader{h: h}
-	for {
-		var again <-chan time.Time
-		if h.o.Policies().Homed() {
-			// Each step counts all topics, so pause longer the more there are.
-			slower := time.Duration(1 + len(h.o.Registry.View().Topics())/censusTopics)
-			again = time.After(slower * sp.step(ctx))
+	for ctx.Err() == nil {
+		if !h.o.Homed() {
+			sleep.Until(ctx, policies)
+			continue
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-policies:
-		case <-again:
-		}
+		// Each step counts all topics, so pause longer the more there are.
+		slower := time.Duration(1 + len(h.o.Registry.View().Topics())/censusTopics)
+		sleep.For(ctx, slower*sp.step(ctx))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -88,21 +89,25 @@ func exceptBehind(note []byte, behind []string) (whole []byte) {
 	return append(whole, note...)
 }
 
+// ReplicaSettings lists the settings that decide how many replicas topics have.
+var ReplicaSettings = []string{replicasSetting, policy.DeadLetter, policy.HomeSetting}
+
 // AnnounceReplicated gossips which of this node's topics are fully replicated until ctx is done, so that other nodes
-// know what a search or replay misses while this one is down. policyChanges signals new policies.
-func (in *Inspector) AnnounceReplicated(ctx context.Context, policyChanges <-chan struct{}) {
+// know what a search or replay misses while this one is down. policyChanges signals changes of ReplicaSettings.
+// concerned has the topics of any change of policy, which may put a home with too few replicas back into use.
+func (in *Inspector) AnnounceReplicated(ctx context.Context, policyChanges <-chan struct{}, concerned *dirty.Topics) {
 	for ctx.Err() == nil {
 		// A note takes a pass over all rules and topics, so changes in quick succession share one.
 		rules := in.o.Policies()
 		next := time.Now().Add(min(time.Duration(len(rules))*pausePerRule, raisePause))
-		in.announceUnder(ctx, rules, policyChanges)
+		in.announceUnder(ctx, rules, policyChanges, concerned)
 		sleep.For(ctx, time.Until(next))
 	}
 }
 
 // announceUnder gossips how many replicas this node's topics have under rules, and updates that as their backlogs
 // become replicated. It returns when the policies change or ctx ends.
-func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, policyChanges <-chan struct{}) {
+func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, policyChanges <-chan struct{}, concerned *dirty.Topics) {
 	watch := in.o.Broker.Watch()
 	defer watch.Close()
 	behind, note := map[string]bool{}, replicatedNote(rules)
@@ -131,6 +136,10 @@ func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, poli
 		case <-policyChanges:
 			return
 		case <-again:
+		case <-concerned.C():
+			for _, topic := range concerned.Take() {
+				markBehind(topic)
+			}
 		case <-watch.C():
 			for _, topic := range watch.Names() {
 				markBehind(topic)

@@ -46,7 +46,7 @@ type ChannelKeeper struct {
 
 // Run creates the missing channels of each topic whose channels or policy may have changed, and retries failures, until
 // ctx is done.
-func (k *ChannelKeeper) Run(ctx context.Context, policyChanges <-chan struct{}) {
+func (k *ChannelKeeper) Run(ctx context.Context, policyChanges *dirty.Topics) {
 	local := k.broker.Watch()
 	defer local.Close()
 	var retry <-chan time.Time
@@ -69,8 +69,8 @@ func (k *ChannelKeeper) Run(ctx context.Context, policyChanges <-chan struct{}) 
 			due = k.registry.Grown()
 		case <-local.C():
 			due = withLastingChanges(local.Take())
-		case <-policyChanges:
-			due = k.topicNames()
+		case <-policyChanges.C():
+			due = policyChanges.Take()
 		case <-k.unfinished: // only to schedule the retry
 			due = nil
 		case <-retry:

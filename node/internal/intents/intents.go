@@ -75,7 +75,7 @@ func New(o Options) *Intents {
 	in.IdleTopics = &IdleTopics{broker: o.Broker, registry: o.Registry, policies: o.Policies, local: in.Local}
 	in.Missing = &MissingQueues{
 		broker: o.Broker, registry: o.Registry, policies: o.Policies, local: in.Local, channels: in.Channels,
-		homes: o.Homes, idle: in.IdleTopics, added: make(chan struct{}, 1), elsewhere: map[string]bool{},
+		homes: o.Homes, idle: in.IdleTopics, due: o.Policies.Watch(), elsewhere: map[string]bool{},
 	}
 	in.Emptier = &Emptier{
 		broker: o.Broker, peers: o.Peers, sender: o.Sender, intents: in, missing: in.Missing, homes: o.Homes,

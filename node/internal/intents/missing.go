@@ -2,17 +2,18 @@ package intents
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A topic or channel in another node's journal must exist here before a takeover, because consumers look for new producers only once a
@@ -22,6 +23,11 @@ const (
 	missingRetry   = 100 * time.Millisecond
 	missingTimeout = time.Minute      // if no node announces a name in this time, it was deleted
 	recreateDelay  = 10 * time.Second // for nsqadmin to delete a topic on one node after another
+
+	// A pass over all topics of other nodes finds what has no signal of its own, such as a journal's
+	// new leader. With each passTopics of them, two passes are a second further apart.
+	passTopics   = 100
+	maxPassPause = 5 * time.Second
 )
 
 // MissingQueues creates the queues that this node lacks for its replicas of journals, and as a home.
@@ -34,18 +40,19 @@ type MissingQueues struct {
 	homes    *homes.Homes
 	idle     *IdleTopics
 
-	since          sync.Map // maps each api.QueueName to when it was seen
-	deletedLocally sync.Map // names of the topics that were just deleted on this node alone
-	added          chan struct{}
+	since          sync.Map      // maps each api.QueueName to when it was seen
+	deletedLocally sync.Map      // names of the topics that were just deleted on this node alone
+	due            *dirty.Topics // whose policies or homes have changed
 
 	// elsewhere holds the lasting topics that only other nodes have, as of the registry's view with
-	// the number revision. Only Run uses these two.
+	// the number revision. Only Run uses these three.
 	elsewhere map[string]bool
 	revision  uint64
+	nextPass  time.Time // over all of elsewhere, at the earliest
 }
 
-// Wake makes Run check again for missing queues. It does not block.
-func (m *MissingQueues) Wake() { sleep.Signal(m.added) }
+// Wake makes Run check again for missing queues, at once for the given topics. It does not block.
+func (m *MissingQueues) Wake(topics ...string) { m.due.Add(topics...) }
 
 // delayRecreate keeps a home from creating a topic again for recreateDelay. Otherwise a topic could never be deleted
 // node by node.
@@ -54,7 +61,7 @@ func (m *MissingQueues) delayRecreate(topic string) {
 	m.deletedLocally.Store(topic, now)
 	time.AfterFunc(recreateDelay, func() {
 		m.deletedLocally.CompareAndDelete(topic, now)
-		m.Wake()
+		m.Wake(topic)
 	})
 }
 
@@ -66,13 +73,19 @@ func (m *MissingQueues) Add(topic, channel string) {
 
 // Run creates missing queues until ctx is done.
 func (m *MissingQueues) Run(ctx context.Context) error {
-	policies := m.policies.Changes()
 	for {
 		var changed <-chan struct{}
-		if m.policies.Rules().Homed() {
-			view := m.followRegistry()
+		var pass <-chan time.Time
+		if due := m.due.Take(); m.policies.Homed() {
+			view, topics := m.followRegistry()
 			changed = view.Changed()
-			m.copyTopicsOfHome(view)
+			if wait := time.Until(m.nextPass); wait > 0 {
+				topics, pass = append(topics, due...), time.After(wait)
+			} else {
+				topics = slices.Collect(maps.Keys(m.elsewhere))
+				m.nextPass = time.Now().Add(min(time.Duration(len(topics)/passTopics)*time.Second, maxPassPause))
+			}
+			m.copyTopicsOfHome(view, topics)
 		}
 		var retry <-chan time.Time
 		for name, since := range m.since.Range {
@@ -85,9 +98,9 @@ func (m *MissingQueues) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-m.added:
+		case <-m.due.C():
 		case <-retry:
-		case <-policies:
+		case <-pass:
 		case <-changed:
 		}
 	}
@@ -117,9 +130,9 @@ func (m *MissingQueues) isDeclined(topic, channel string) bool {
 	})
 }
 
-// followRegistry brings m.elsewhere up to date with the current view, which it returns. It visits only
-// the topics that have changed.
-func (m *MissingQueues) followRegistry() *registry.View {
+// followRegistry brings m.elsewhere up to date with the current view, which it returns with the
+// topics that have changed.
+func (m *MissingQueues) followRegistry() (*registry.View, []string) {
 	changes := m.registry.Since(m.revision)
 	view, topics := changes.View, changes.Topics
 	if changes.All {
@@ -135,7 +148,7 @@ func (m *MissingQueues) followRegistry() *registry.View {
 		}
 	}
 	m.revision = view.Revision()
-	return view
+	return view, topics
 }
 
 // listedNodes returns the ids of the nodes that lookups list for a topic, which may be unknown.
@@ -148,9 +161,9 @@ func listedNodes(view *registry.View, topic string) []string {
 
 // copyTopicsOfHome creates the topics whose home this node leads as soon as another node has them, so that a tail can
 // attach before the first publish.
-func (m *MissingQueues) copyTopicsOfHome(view *registry.View) {
-	for name := range m.elsewhere {
-		if m.homes.Leads(name) && !m.staysDeleted(view, name) {
+func (m *MissingQueues) copyTopicsOfHome(view *registry.View, topics []string) {
+	for _, name := range topics {
+		if m.elsewhere[name] && m.homes.Leads(name) && !m.staysDeleted(view, name) {
 			m.Copy(name, "")
 		}
 	}

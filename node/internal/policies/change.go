@@ -87,13 +87,19 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 		pc.peers.Visit(ctx, pc.peers.Near(), peers.ChangeTerms, func(ctx context.Context, m peers.Member) error { return pc.peers.CatchUp(ctx, m.ID) })
 	}
 	pc.policies.Apply()
-	rules := pc.policies.Rules()
+	all := pc.policies.now.Load().Index
+	rules := all.Around(c.Pattern, c.Set)
 	before := rules.Of(c.Pattern)
 	if before == nil && len(c.Set) == 0 {
 		return report, fmt.Errorf("%w: %s", ErrNoPolicy, c.Pattern)
 	}
 	if err := pc.checkMembers(c); err != nil {
 		return report, err
+	}
+	if before == nil {
+		if err := pc.policies.checkRoom(pc.peers.Protocol(), c.Pattern); err != nil {
+			return report, err
+		}
 	}
 	asked := c
 	if c, err = pc.resolveHome(ctx, rules, c, why); err != nil {
@@ -111,7 +117,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 	if maps.Equal(report.Before, report.After) {
 		return report, nil
 	}
-	pc.addEffects(ctx, rules, lossQuestion{Pattern: c.Pattern, Policy: report.After}, &report)
+	pc.addEffects(ctx, all, lossQuestion{Pattern: c.Pattern, Policy: report.After}, &report)
 	return report, nil
 }
 
@@ -129,9 +135,9 @@ func (pc *Changer) checkMembers(c policy.Change) error {
 }
 
 // addEffects adds to a report what new policies would do to the messages of all nodes.
-func (pc *Changer) addEffects(ctx context.Context, rules policy.Rules, q lossQuestion, report *api.PolicyChange) {
-	pc.tryFields(ctx, rules, q, report)
+func (pc *Changer) addEffects(ctx context.Context, rules *policy.Index, q lossQuestion, report *api.PolicyChange) {
 	changed := rules.WithAll(q.policies())
+	pc.tryFields(ctx, rules, changed, q, report)
 	q.Coverage = true
 	answers, missing := LossCall.AskAll(ctx, pc.peers, pc.peers.Members(), q)
 	report.Losses, report.Uncounted = sumLosses(answers), uncounted(answers, missing)

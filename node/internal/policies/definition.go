@@ -115,13 +115,13 @@ func (d Definitions) Compare(ctx context.Context, w api.Wanted) (api.Comparison,
 		switch {
 		case !w.Prune:
 			c.Kept = append(c.Kept, q.String())
-		case rules.For(q.Topic).Restoring:
+		case d.changer.policies.For(q.Topic).Restoring:
 			c.Problems = append(c.Problems, api.Problem{Text: fmt.Sprintf("%v would be pruned, but is being restored", q)})
 		default:
 			c.Delete = append(c.Delete, q)
 		}
 	}
-	c.Gaps, c.Problems = gaps, append(c.Problems, d.checkLimits(c.Create, goal)...)
+	c.Gaps, c.Problems = gaps, append(c.Problems, d.checkLimits(c.Create, policy.NewIndex(goal))...)
 	if c.Problems != nil {
 		c = api.Comparison{Problems: c.Problems}
 	}
@@ -199,12 +199,12 @@ func channelsBeyond(topic string, channels, others []string) (all []api.QueueNam
 
 // checkLimits returns a problem for the first new queue that would exceed a limit on topics or channels. Queues that
 // are to be deleted still count, because deletes come last.
-func (d Definitions) checkLimits(create []api.QueueName, rules policy.Rules) []api.Problem {
+func (d Definitions) checkLimits(create []api.QueueName, rules *policy.Index) []api.Problem {
 	topics, added := slices.Clone(d.o.Registry.View().Topics()), map[string]int{}
 	for _, q := range create {
 		var err error
 		if q.Channel == "" {
-			err = cmp.Or(d.o.checkTopicCount(len(topics)), checkPatternLimit(rules, q.Topic, topics))
+			err = cmp.Or(d.o.checkTopicCount(len(topics)), checkPatternLimit(rules.RulesOf(q.Topic), q.Topic, topics))
 			topics = append(topics, q.Topic)
 		} else {
 			_, channels := d.o.Registry.Count(q.Topic)

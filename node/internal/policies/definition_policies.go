@@ -33,25 +33,35 @@ func checkPolicies(given map[string]map[string]string) (all map[string]policy.Po
 // compare plans how nsqmesh apply gets from rules to goal: the changes, a safe order for them, and their effect on
 // stored messages. It judges them together, since one change may prevent the loss that another would cause alone.
 func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api.Comparison) {
-	changes, asExported := rules.ChangesTo(goal), rules.Portable()
+	changes, asExported := rules.ChangesTo(goal), rules.Portable().OfMesh()
+	present, wanted := policy.NewIndex(rules), policy.NewIndex(goal)
+	var added []string
 	var effects api.PolicyChange
 	for _, change := range changes {
 		if ctx.Err() != nil {
 			return api.Comparison{Problems: []api.Problem{{Text: "there are too many changes of policies to compare in time: apply them in parts"}}}
 		}
-		before, after := asExported.Of(change.Pattern), goal.Of(change.Pattern)
+		before, after := asExported[change.Pattern], wanted.Of(change.Pattern)
+		if present.Of(change.Pattern) == nil {
+			added = append(added, change.Pattern)
+		}
 		c.Policies = append(c.Policies, api.PolicyChange{Pattern: change.Pattern, Before: before, After: after})
 		c.Problems = append(c.Problems, pc.checkEachSetting(change)...)
-		notes, err := goal.With(change.Pattern, before).Judge(change) // as if it came last
+		around := wanted.Around(change.Pattern, before)
+		notes, err := around.With(change.Pattern, before).Judge(change) // as if it came last
 		if err != nil {
 			c.Problems = append(c.Problems, api.Problem{Key: api.PolicyKey(change.Pattern), Text: err.Error()})
 		}
-		for _, note := range append(pc.scheduleNotes(change, goal), notes...) {
+		for _, note := range append(pc.scheduleNotes(change, around), notes...) {
 			effects.Notes = append(effects.Notes, change.Pattern+": "+note)
 		}
-		for _, warning := range rules.ListWarnings(change) {
+		for _, warning := range present.RulesOf(change.Pattern).ListWarnings(change) {
 			effects.Doubts = append(effects.Doubts, change.Pattern+": "+warning)
 		}
+	}
+	// Policies that are to be pruned still count, because their steps may come last.
+	if err := pc.policies.checkRoom(pc.peers.Protocol(), added...); err != nil {
+		c.Problems = append(c.Problems, api.Problem{Text: err.Error()})
 	}
 	if changes == nil || c.Problems != nil {
 		return c
@@ -63,15 +73,16 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 	for _, step := range steps {
 		c.PolicySteps = append(c.PolicySteps, api.PolicyStep{Pattern: step.Pattern, Set: step.Set, Unset: step.Unset})
 	}
-	changed := map[string]policy.Policy{}
+	changed, reached := map[string]policy.Policy{}, policy.NewIndex(final)
 	for _, change := range changes {
-		changed[change.Pattern] = final.Of(change.Pattern)
-		effects.Ends = append(effects.Ends, rules.EndsUnder(final, change.Pattern)...) // lost guarantees
-		pc.explainHomes(change, final, &effects)
+		before, after := present.RulesOf(change.Pattern), reached.RulesOf(change.Pattern)
+		changed[change.Pattern] = after.Of(change.Pattern)
+		effects.Ends = append(effects.Ends, before.EndsUnder(after, change.Pattern)...) // lost guarantees
+		pc.explainHomes(change, after, &effects)
 	}
 	slices.Sort(effects.Ends)
 	effects.Ends = slices.Compact(effects.Ends)
-	pc.addEffects(ctx, rules, lossQuestion{Several: changed}, &effects)
+	pc.addEffects(ctx, present, lossQuestion{Several: changed}, &effects)
 	c.Plan = effects.Plan()
 	return c
 }

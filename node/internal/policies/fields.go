@@ -12,7 +12,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/fieldcheck"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -37,8 +36,7 @@ type trialQuestion struct {
 
 // tryFields tests changed key, dedupe, replace and require-fields settings on a sample of the messages of all nodes, and adds
 // the warnings to a report.
-func (pc *Changer) tryFields(ctx context.Context, rules policy.Rules, q lossQuestion, report *api.PolicyChange) {
-	changed := rules.WithAll(q.policies())
+func (pc *Changer) tryFields(ctx context.Context, rules, changed *policy.Index, q lossQuestion, report *api.PolicyChange) {
 	changesFields := func(pattern string) bool {
 		differs := func(setting string) bool { return rules.Of(pattern)[setting] != changed.Of(pattern)[setting] }
 		return differs(policy.Key) || differs(policy.Dedupe) || differs(policy.ReplaceSetting) || differs(policy.RequireFields)
@@ -58,7 +56,7 @@ func (pc *Changer) tryFields(ctx context.Context, rules policy.Rules, q lossQues
 }
 
 // warningsOf sums the nodes' samples by topic, and returns the first maxWarnings warnings about them.
-func warningsOf(answers []peers.Answer[map[string]fieldcheck.Sample], rules policy.Rules) (all []string) {
+func warningsOf(answers []peers.Answer[map[string]fieldcheck.Sample], rules *policy.Index) (all []string) {
 	sums := map[string]*fieldcheck.Sample{}
 	for _, a := range answers {
 		for topic, sample := range a.Value {
@@ -84,10 +82,10 @@ func warningsOf(answers []peers.Answer[map[string]fieldcheck.Sample], rules poli
 func (pc *Changer) samplesHere(ctx context.Context, q trialQuestion) (map[string]fieldcheck.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
-	rules := pc.policies.Rules()
-	changed := rules.WithAll(q.policies())
-	topics := slices.DeleteFunc(pc.o.Broker.Topics(), func(t *queue.Topic) bool {
-		return names.Ephemeral(t.Name()) || !fieldcheck.NeedsSample(rules.For(t.Name()), changed.For(t.Name()))
+	rules := pc.policies.now.Load()
+	changed := rules.with(q.policies())
+	topics := slices.DeleteFunc(pc.topicsUnder(q.lossQuestion, rules, changed), func(t *queue.Topic) bool {
+		return !fieldcheck.NeedsSample(rules.For(t.Name()), changed.For(t.Name()))
 	})
 	samples := map[string]fieldcheck.Sample{}
 	for _, t := range topics {

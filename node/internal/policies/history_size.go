@@ -2,12 +2,10 @@ package policies
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
@@ -42,10 +40,10 @@ func (h *HistorySize) Run(ctx context.Context) {
 	if h.replicas == nil {
 		return
 	}
-	changed := h.policies.Changes()
+	changed := h.policies.Changes("retain-bytes")
 	for {
 		var again <-chan time.Time
-		if slices.ContainsFunc(h.policies.Rules(), limitsBytes) {
+		if h.policies.now.Load().bySize > 0 {
 			began := time.Now()
 			cuts := h.replicas.Excess(h.limitOf)
 			again = time.After(max(interval, pauseFactor*time.Since(began)))
@@ -59,8 +57,6 @@ func (h *HistorySize) Run(ctx context.Context) {
 		}
 	}
 }
-
-func limitsBytes(r policy.Rule) bool { return policy.Rules{r}.ForPattern(r.Pattern).RetainBytes > 0 }
 
 // limitOf returns the retain-bytes that a topic's journals on this node must keep to together. It is 0 if the journal
 // has recorded a limit for itself alone, or if the topic has a home, whose single journal enforces the limit.
@@ -97,7 +93,7 @@ func (h *HistorySize) answer(_ context.Context, cuts map[string][]journal.Cut) (
 
 // expiring returns, by topic, how many retained messages the retain-bytes of the next rules would remove from the
 // journals that this node leads.
-func (h *HistorySize) expiring(next *index) map[string]int64 {
+func (h *HistorySize) expiring(next *snapshot) map[string]int64 {
 	if h.replicas == nil {
 		return nil
 	}

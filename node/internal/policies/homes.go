@@ -29,7 +29,8 @@ func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy
 		return c, nil
 	}
 	if home := policy.ParseHome(requested); !home.IsZero() { // an id already, and not a node's name
-		if home.Replicas != replicas || !slices.Contains(rules.Homes(), home) {
+		isNamed := slices.Contains(rules.Homes(), home) || slices.Contains(pc.policies.Rules().Homes(), home)
+		if home.Replicas != replicas || !isNamed {
 			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",
 				policy.ErrInvalid, c.Pattern, requested, replicas)
 		}
@@ -79,8 +80,7 @@ func givesUpHomes(c policy.Change) bool { return c.Set[policy.HomeSetting] == po
 // wait.
 func (pc *Changer) explainHomes(c policy.Change, changed policy.Rules, report *api.PolicyChange) {
 	lost := "new messages may overtake the stored ones of their key, and dedupe may forget the ids that it has seen"
-	rules := pc.policies.Rules()
-	now, next := rules.ForPattern(c.Pattern), changed.ForPattern(c.Pattern)
+	now, next := pc.policies.now.Load().ForPattern(c.Pattern), changed.ForPattern(c.Pattern)
 	if !now.Homed() || !next.Homed() {
 		return
 	}

@@ -77,17 +77,17 @@ type topicLoss struct {
 func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, readErr error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
-	present := pc.policies.rules.Load()
-	proposed, channelPatterns := newIndex(present.all.WithAll(q.policies())), q.channelParts()
-	overRetainBytes := pc.history.expiring(proposed)
-	for _, t := range pc.o.Broker.Topics() {
-		if names.Ephemeral(t.Name()) {
-			continue
-		}
-		rules, changed := present.rulesOf(t.Name()), proposed.rulesOf(t.Name())
+	present := pc.policies.now.Load()
+	proposed, channelPatterns := present.with(q.policies()), q.channelParts()
+	topics := pc.topicsUnder(q, present, proposed)
+	var overRetainBytes map[string]int64
+	if slices.ContainsFunc(topics, func(t *queue.Topic) bool { return proposed.For(t.Name()).RetainBytes > 0 }) {
+		overRetainBytes = pc.history.expiring(proposed)
+	}
+	for _, t := range topics {
 		affected := false
 		addLosses := func(channel string, count func(ctx context.Context, now, next policy.Limits) queue.Losses) {
-			if now, next := rules.ForChannel(t.Name(), channel), changed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
+			if now, next := present.ForChannel(t.Name(), channel), proposed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
 				l := count(ctx, now, next)
 				affected, readErr = true, cmp.Or(readErr, l.Unread)
 				all = append(all, explainLosses(t.Name(), l, now, next)...)
@@ -116,6 +116,12 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 		}
 	}
 	return all, readErr
+}
+
+// topicsUnder returns this node's lasting topics that the policies of a question concern.
+func (pc *Changer) topicsUnder(q lossQuestion, present, proposed *snapshot) []*queue.Topic {
+	topics := pc.policies.concerned(present.Index, proposed.Index, q.patterns())
+	return pc.policies.localTopics(slices.DeleteFunc(topics, names.Ephemeral))
 }
 
 // coverageOf lists this node's replicas of a topic, and which of them it leads and has thus counted in a preview. From

@@ -3,32 +3,76 @@ package policies
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Schedules returns the schedule in force for each topic that has one. Those of the mesh are in the form of
-// timetable.WithStart. The caller must not change the map.
-func (p *Store) Schedules() map[string]string { return *p.schedules.Load() }
+// schedules holds the values of the setting schedule by topic. One that is off is "".
+type schedules struct {
+	mu     sync.RWMutex
+	ofFile map[string]string
+	ofMesh map[string]string // in the form of timetable.WithStart; they override those of the file
+}
 
-// takeSchedules returns the result of Schedules for rules as they are stored, and removes the starts from their values.
-func takeSchedules(rules policy.Rules) map[string]string {
-	all := map[string]string{}
-	for _, rule := range rules { // that of the mesh comes after that of the file
-		stored, has := rule.Policy[policy.ScheduleSetting]
-		if !has {
-			continue
-		}
-		if rule.Source == policy.Mesh {
-			rule.Policy[policy.ScheduleSetting], _ = timetable.CutStart(stored)
-		}
-		if all[rule.Pattern] = stored; !hasSchedule(rule) {
-			delete(all, rule.Pattern)
+// Schedule returns the schedule in force for a topic, or "". One of the mesh is in the form of
+// timetable.WithStart.
+func (p *Store) Schedule(topic string) string {
+	s := p.schedules
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if stored, has := s.ofMesh[topic]; has {
+		return stored
+	}
+	return s.ofFile[topic]
+}
+
+// Scheduled returns the topics that may have a Schedule, some of them twice.
+func (p *Store) Scheduled() []string {
+	s := p.schedules
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.AppendSeq(slices.Collect(maps.Keys(s.ofMesh)), maps.Keys(s.ofFile))
+}
+
+// set records the schedules of changed policies of the mesh, in their stored form.
+func (s *schedules) set(changed map[string]policy.Policy) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for pattern, p := range changed {
+		switch stored, has := p[policy.ScheduleSetting]; {
+		case !has:
+			delete(s.ofMesh, pattern)
+		case hasSchedule(meshRule(pattern, withoutStart(p))):
+			s.ofMesh[pattern] = stored
+		default:
+			s.ofMesh[pattern] = ""
 		}
 	}
-	return all
+}
+
+// setFile replaces the schedules of the config file.
+func (s *schedules) setFile(rules []policy.Rule) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ofFile = map[string]string{}
+	for _, rule := range rules {
+		if hasSchedule(rule) {
+			s.ofFile[rule.Pattern] = rule.Policy[policy.ScheduleSetting]
+		}
+	}
+}
+
+// withoutStart returns a stored policy of the mesh as its user has set it.
+func withoutStart(p policy.Policy) policy.Policy {
+	if stored, has := p[policy.ScheduleSetting]; has {
+		p = maps.Clone(p)
+		p[policy.ScheduleSetting], _ = timetable.CutStart(stored)
+	}
+	return p
 }
 
 // hasSchedule reports whether a rule sets a schedule that this release follows.
@@ -43,7 +87,7 @@ func (p *Store) encode(pattern string, settings policy.Policy) string {
 	if _, err := timetable.Parse(text); err != nil { // there is none, or it is off
 		return settings.Encode()
 	}
-	before, start := timetable.CutStart(p.Schedules()[pattern])
+	before, start := timetable.CutStart(p.Schedule(pattern))
 	if before != text || start.IsZero() {
 		start = p.o.Now()
 	}

@@ -6,10 +6,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -34,141 +36,87 @@ type Options struct {
 
 // Store holds the policies of this node's config file and those of the mesh.
 type Store struct {
-	o     *Options
-	rules atomic.Pointer[index]
+	o         *Options
+	now       atomic.Pointer[snapshot]
+	versions  *versions
+	schedules *schedules
 
-	schedules atomic.Pointer[map[string]string] // see Schedules
-
-	counters atomic.Pointer[map[string]uint64] // of the latest change of each pattern; never newer than rules
-
-	mu      sleep.Mutex // held while policies are applied
-	file    []policy.Rule
-	applied map[string]string // those of the mesh, by pattern
-	version uint64            // of those, in the registry
-	readers []chan struct{}
+	mu       sleep.Mutex // held while policies are applied; guards what follows
+	started  bool        // they have been applied once
+	file     []policy.Rule
+	applied  map[string]string // the texts of those of the mesh, by pattern
+	readers  []reader
+	watchers []*dirty.Topics
 }
 
 // NewStore returns a Store with the policies of a config file, which Apply puts into force.
 func NewStore(o Options, file []policy.Rule) *Store {
-	p := &Store{o: &o, file: file}
-	p.rules.Store(newIndex(nil))
-	p.counters.Store(&map[string]uint64{})
-	p.schedules.Store(&map[string]string{})
+	p := &Store{o: &o, file: file, versions: newVersions(), applied: map[string]string{}}
+	p.schedules = &schedules{ofMesh: map[string]string{}}
+	p.now.Store(newSnapshot(nil))
 	return p
 }
 
-// Rules returns all policies in force, the most general first.
-func (p *Store) Rules() policy.Rules { return p.rules.Load().all }
+// Rules returns all policies in force, the most general first. There may be thousands.
+func (p *Store) Rules() policy.Rules { return p.now.Load().Rules() }
 
 // RulesOf returns those of Rules that decide the policies of a topic and its channels.
-func (p *Store) RulesOf(topic string) policy.Rules { return p.rules.Load().rulesOf(topic) }
+func (p *Store) RulesOf(topic string) policy.Rules { return p.now.Load().RulesOf(topic) }
 
 // For returns the effective policy of a topic.
-func (p *Store) For(topic string) policy.Limits { return p.rules.Load().For(topic) }
+func (p *Store) For(topic string) policy.Limits { return p.now.Load().For(topic) }
 
 // ForChannel returns the effective policy of a channel.
 func (p *Store) ForChannel(topic, channel string) policy.Limits {
-	return p.rules.Load().ForChannel(topic, channel)
+	return p.now.Load().ForChannel(topic, channel)
 }
 
-// Replicas returns the distinct replica counts above 1 that the policies ask for. The caller must not change them.
-func (p *Store) Replicas() []int { return p.rules.Load().replicas() }
+// Replicas returns the distinct replica counts above 1 that the policies ask for.
+func (p *Store) Replicas() []int { return slices.Sorted(maps.Keys(p.now.Load().replicas)) }
 
-// Changes returns a channel that receives after each change of the policies. Changes may coalesce.
-func (p *Store) Changes() <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	c := make(chan struct{}, 1)
-	p.readers = append(p.readers, c)
-	return c
-}
+// Homed reports whether any policy may give a topic a home.
+func (p *Store) Homed() bool { return p.now.Load().homed > 0 }
 
 // store gives all nodes the encoded policy of a pattern. An empty text removes it.
 func (p *Store) store(ctx context.Context, pattern, text string) error {
-	tooMany := fmt.Errorf("%w: there are too many", policy.ErrInvalid)
+	tooLong := fmt.Errorf("%w: %s is too long", policy.ErrInvalid, pattern)
 	if c := p.o.Catalog; c != nil && c.Active() {
 		cmd := p.o.Registry.PolicyProposal(pattern, text)
 		if cmd == nil {
-			return tooMany
+			return tooLong
 		}
 		if _, err := c.Apply(ctx, cmd); err != nil {
 			return err
 		}
 	} else if !p.o.Registry.SetPolicy(pattern, text) {
-		return tooMany
+		return tooLong
 	}
 	p.Apply()
 	return p.o.Registry.Persist()
 }
 
-// Apply gives all topics the policies of the registry, if those have changed.
-func (p *Store) Apply() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.applied == nil || p.version != p.o.Registry.PolicyVersion() {
-		p.enforce()
-	}
-}
+const (
+	// maxPolicies limits the policies of the mesh. Only the node that takes a change checks it: if
+	// the others did too, what they keep would depend on the order in which changes arrive.
+	maxPolicies = 10_000
 
-// SetFile replaces the policies of this node's config file, all at once.
-func (p *Store) SetFile(rules []policy.Rule) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.file = rules
-	p.enforce()
-	for _, rule := range rules {
-		p.warnOf(p.Rules(), rule)
-	}
-}
+	// unlimitedPatterns is the first protocol whose nodes take any number of patterns. Older ones
+	// silently ignore those beyond maxPolicies, and count removed policies too.
+	unlimitedPatterns = 9
+)
 
-// warnOf logs the settings of a rule that do nothing on this node, or not what they seem to.
-func (p *Store) warnOf(rules policy.Rules, rule policy.Rule) {
-	if ignored := policy.Ignored(rule); len(ignored) > 0 {
-		p.o.Log.Warn("policy has settings that this release ignores: upgrade the node, or unset them",
-			"pattern", rule.Pattern, "settings", ignored)
+// checkRoom returns an error if a mesh that speaks a protocol cannot take policies for further patterns.
+func (p *Store) checkRoom(protocol int, added ...string) error {
+	if inForce := p.now.Load().ofMesh; len(added) > 0 && inForce+len(added) > maxPolicies {
+		return fmt.Errorf("%w: a mesh may have %d policies, and this one would have %d: delete some first",
+			policy.ErrInvalid, maxPolicies, inForce+len(added))
 	}
-	for _, doubt := range rules.Doubts(rule) {
-		p.o.Log.Warn("policy has a doubtful setting", "pattern", rule.Pattern, "effect", doubt)
+	known, unknown := p.versions.count(added)
+	if protocol < unlimitedPatterns && unknown > 0 && known+unknown > maxPolicies {
+		return fmt.Errorf("%w: a mesh with a node of release 0.8.0 may have %d policies, deleted ones included: upgrade all nodes first",
+			policy.ErrInvalid, maxPolicies)
 	}
-}
-
-// enforce puts the policies of the file and of the mesh into force. The caller holds p.mu.
-func (p *Store) enforce() {
-	p.version = p.o.Registry.PolicyVersion() // first, so that a change meanwhile is applied again
-	counters := p.o.Registry.PolicyCounters()
-	mesh := p.o.Registry.Policies()
-	all := append([]policy.Rule(nil), p.file...)
-	for pattern, text := range mesh {
-		if p.applied[pattern] != text {
-			p.o.Log.Info("policy of the mesh set", "pattern", pattern, "settings", text)
-		}
-		settings, err := policy.Decode(text)
-		if err != nil {
-			p.o.Log.Error("failed to read a policy of the mesh", "pattern", pattern, "err", err)
-			continue
-		}
-		all = append(all, policy.Rule{Pattern: pattern, Policy: settings, Source: policy.Mesh})
-	}
-	for pattern := range p.applied {
-		if mesh[pattern] == "" {
-			p.o.Log.Info("policy of the mesh removed", "pattern", pattern)
-		}
-	}
-	rules := policy.NewRules(all)
-	schedules := takeSchedules(rules)
-	for _, rule := range rules {
-		if rule.Source == policy.Mesh && p.applied[rule.Pattern] != mesh[rule.Pattern] {
-			p.warnOf(rules, rule)
-		}
-	}
-	p.applied = mesh
-	p.rules.Store(newIndex(rules))
-	p.counters.Store(&counters)
-	p.schedules.Store(&schedules)
-	p.o.Broker.Enforce()
-	for _, c := range p.readers {
-		sleep.Signal(c)
-	}
+	return nil
 }
 
 // CheckOpen refuses a topic that is being restored, whether or not this node has it.
@@ -179,15 +127,12 @@ func (p *Store) CheckOpen(topic string) error {
 // CheckTopicLimit refuses a topic that no node has if its pattern already has max-topics topics. A topic that is being
 // restored passes, because the restore has checked the limit beforehand.
 func (p *Store) CheckTopicLimit(topic string) error {
-	_, limit := p.Rules().TopicLimit(topic)
+	rules := p.RulesOf(topic)
+	_, limit := rules.TopicLimit(topic)
 	if limit == 0 || p.o.Registry.Known(topic, "") || p.For(topic).Restoring {
 		return nil
 	}
-	all := slices.Clone(p.o.Registry.View().Topics())
-	for _, t := range p.o.Broker.Topics() { // the registry follows them a moment later
-		all = append(all, t.Name())
-	}
-	return checkPatternLimit(p.Rules(), topic, all)
+	return checkPatternLimit(rules, topic, p.knownTopics())
 }
 
 // checkPatternLimit returns an error if max-topics forbids a topic beside the others.
@@ -206,10 +151,10 @@ func checkPatternLimit(rules policy.Rules, topic string, others []string) error 
 }
 
 // JudgesByAge reports whether any policy judges messages by their age.
-func (p *Store) JudgesByAge() bool { return p.rules.Load().judgesByAge() }
+func (p *Store) JudgesByAge() bool { return p.now.Load().byAge > 0 }
 
 // KeepsMessages reports whether any policy has a setting of policy.Keeping.
-func (p *Store) KeepsMessages() bool { return p.rules.Load().keepsMessages() }
+func (p *Store) KeepsMessages() bool { return p.now.Load().keeping > 0 }
 
 func (o *Options) checkTopicCount(topics int) error {
 	if o.MaxTopics > 0 && topics >= o.MaxTopics {
@@ -240,11 +185,4 @@ func (p *Store) CheckNewName(topic, channel string) error {
 }
 
 // Version returns a number that rises with each change of a policy that matches a topic.
-func (p *Store) Version(topic string) (sum uint64) {
-	for pattern, counter := range *p.counters.Load() {
-		if policy.Matches(pattern, topic) {
-			sum += counter
-		}
-	}
-	return sum
-}
+func (p *Store) Version(topic string) uint64 { return p.versions.sum(topic) }

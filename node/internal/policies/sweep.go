@@ -13,11 +13,11 @@ func sweepPeriod(limit time.Duration) time.Duration {
 	return min(max(limit/10, 100*time.Millisecond), time.Minute)
 }
 
-// Sweep calls sweep periodically and after each change of the policies, until ctx is done. The period follows from the
+// Sweep calls sweep periodically and after each change of a setting, until ctx is done. The period follows from the
 // shortest duration that any policy gives the setting; without one, Sweep sleeps. passed is the time since the last
 // call, but at most one period, so that a stalled process does not count its stall.
 func (p *Store) Sweep(ctx context.Context, setting string, sweep func(passed time.Duration)) {
-	changed := p.Changes()
+	changed := p.Changes(setting)
 	var limit, passed time.Duration
 	for {
 		before := limit
@@ -43,6 +43,7 @@ func (p *Store) Sweep(ctx context.Context, setting string, sweep func(passed tim
 // ExpireMessages drops the messages that are older than message-ttl, until ctx is done.
 func (p *Store) ExpireMessages(ctx context.Context) {
 	var clock time.Duration
+	longestTTL := func(topic string) time.Duration { return p.RulesOf(topic).LongestTTL(topic) }
 	p.Sweep(ctx, policy.MessageTTL, func(passed time.Duration) {
 		last := clock
 		clock += passed
@@ -50,7 +51,7 @@ func (p *Store) ExpireMessages(ctx context.Context) {
 		isTurn := func(ttl time.Duration) bool { return clock/sweepPeriod(ttl) > last/sweepPeriod(ttl) }
 		for _, t := range p.o.Broker.Topics() {
 			if ctx.Err() == nil && !seeded.Sometimes(seeded.KeepExpired, 1) {
-				t.DropExpired(isTurn, p.RulesOf(t.Name()).LongestTTL)
+				t.DropExpired(isTurn, longestTTL)
 			}
 		}
 	})

@@ -12,6 +12,7 @@ package schedule
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -64,15 +65,20 @@ type Scheduler struct {
 	jobs     map[string]*job // by topic
 	visiting map[string]bool // by topic, since a visit may outlast its job
 
-	// Between these times of the agreed clock no job needs a visit, unless the policies, the journals or a home change.
-	// Only Run uses them.
+	// Only Run uses what follows.
+
+	// Between these times of the agreed clock no job needs a visit, unless its policy, the journals
+	// or a home change. The end is a whole second, so that many changes share a look at all jobs.
 	calmFrom, calmUntil time.Time
+
+	led     any  // the journals that this node led at the last look
+	unswept bool // they may have a schedule that has ended, and does not say so
 }
 
 // plan is one schedule of a topic, from when it is set until it is changed.
 type plan struct {
 	topic  string
-	stored string // see policies.Store.Schedules
+	stored string // see policies.Store.Schedule
 	table  *timetable.Table
 	start  time.Time // when it was set or, in a config file, when this node first saw it
 }
@@ -98,28 +104,20 @@ func New(o Options) *Scheduler {
 func (s *Scheduler) Run(ctx context.Context) {
 	var visits sync.WaitGroup
 	defer visits.Wait()
-	changes := s.o.Policies.Changes()
+	changes := s.o.Policies.Watch()
 	if !s.o.Broker.SyncedBefore(ctx.Done()) {
 		return
 	}
-	var swept any            // the journals that were searched for ended schedules since the policies changed
+	changes.Add(s.o.Policies.Scheduled()...)
 	var handedOver time.Time // when this node last had a part in the handover of a scheduled topic
 	for {
 		checked, now := s.o.Clocks.Checked(), s.o.Clocks.Agreed()
-		led := s.o.Journals.Led()
-		mayHaveChanged := led != swept || time.Since(handedOver) < 2*time.Second
-		isCalm := !now.Before(s.calmFrom) && now.Before(s.calmUntil)
-		if checked && (mayHaveChanged || !isCalm) {
-			s.follow(s.o.Policies.Schedules(), now)
-			if led != swept && s.closeEnded(&visits) {
-				swept = led
-			}
-			s.startVisits(now, &visits)
+		if checked {
+			s.look(changes.Take(), now, time.Since(handedOver) < 2*time.Second, &visits)
 		}
-		if slices.ContainsFunc(s.o.Journals.HiddenTopics(), func(topic string) bool { return s.o.Policies.Schedules()[topic] != "" }) {
+		if slices.ContainsFunc(s.o.Journals.HiddenTopics(), func(topic string) bool { return s.o.Policies.Schedule(topic) != "" }) {
 			handedOver = time.Now()
 		}
-		nextSecond := now.Truncate(time.Second).Add(time.Second)
 		pause := time.Second
 		if time.Since(handedOver) < time.Second {
 			pause = handoverPause
@@ -127,25 +125,51 @@ func (s *Scheduler) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-changes:
-			swept = nil
-		case <-time.After(min(nextSecond.Sub(s.o.Clocks.Agreed()), pause)):
+		case <-changes.C():
+		case <-time.After(min(secondAfter(now).Sub(s.o.Clocks.Agreed()), pause)):
 		}
 	}
 }
 
-// follow makes the jobs match the schedules in force.
-func (s *Scheduler) follow(schedules map[string]string, now time.Time) {
+func secondAfter(t time.Time) time.Time { return t.Truncate(time.Second).Add(time.Second) }
+
+// look starts the visits that are due. It checks the topics whose policies have changed, and all
+// others unless things are calm.
+func (s *Scheduler) look(changed []string, now time.Time, handsOver bool, visits *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for topic, j := range s.jobs {
-		if schedules[topic] != j.stored {
-			delete(s.jobs, topic)
+	s.follow(changed, now)
+	led := s.o.Journals.Led()
+	topics := slices.Values(changed)
+	isCalm := len(s.jobs) >= lookJobs && !now.Before(s.calmFrom) && now.Before(s.calmUntil)
+	if !isCalm || handsOver || led != s.led {
+		if s.unswept || led != s.led {
+			s.unswept = !s.closeEnded(visits)
+		}
+		topics = maps.Keys(s.jobs)
+		s.calmFrom, s.calmUntil = now, now.Truncate(time.Second).Add(time.Duration(len(s.jobs)/lookJobs)*time.Second)
+	}
+	s.led = led
+	if s.unswept {
+		s.calmUntil = secondAfter(now)
+	}
+	for topic := range topics {
+		if j := s.jobs[topic]; j != nil {
+			s.startVisit(j, now, visits)
 		}
 	}
-	for topic, stored := range schedules {
-		if s.jobs[topic] != nil {
-			continue
+}
+
+// follow makes the jobs of some topics match their schedules. s.mu is held.
+func (s *Scheduler) follow(topics []string, now time.Time) {
+	for _, topic := range topics {
+		stored := s.o.Policies.Schedule(topic)
+		if j := s.jobs[topic]; j != nil {
+			if j.stored == stored {
+				continue
+			}
+			delete(s.jobs, topic)
+			s.unswept = s.unswept || stored == ""
 		}
 		text, start := timetable.CutStart(stored)
 		if start.IsZero() || start.After(now) { // a clock that was fast must not hold the schedule back
@@ -158,14 +182,15 @@ func (s *Scheduler) follow(schedules map[string]string, now time.Time) {
 }
 
 // closeEnded records in the homes which schedules have ended, so that one which returns to a config file counts as new.
-// It reports whether it has reached all.
+// It reports whether it has reached all. s.mu is held.
 func (s *Scheduler) closeEnded(writes *sync.WaitGroup) (done bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	done = true
 	for topic, home := range s.o.Journals.Ticked {
+		if s.jobs[topic] != nil {
+			continue
+		}
 		switch p := parseProgress(home.TickNote()); {
-		case p.plan == noPlan || s.jobs[topic] != nil:
+		case p.plan == noPlan:
 		case s.visiting[topic]:
 			done = false
 		default:
@@ -176,33 +201,29 @@ func (s *Scheduler) closeEnded(writes *sync.WaitGroup) (done bool) {
 	return done
 }
 
-// startVisits starts a visit for each job that may have something to do. They run apart, so that their ticks share
-// writes, and a home without a quorum delays no other.
-func (s *Scheduler) startVisits(now time.Time, visits *sync.WaitGroup) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.calmFrom, s.calmUntil = now, now.Add(time.Duration(len(s.jobs)/lookJobs)*time.Second)
-	for topic, j := range s.jobs {
-		t, home := s.ledHere(topic)
-		due := !now.Before(j.next)
-		clockWentBack := now.Before(j.visited)
-		if s.visiting[topic] {
-			if due && j.err == nil && now.Sub(j.next) >= time.Second {
-				s.setFailure(j, errUnanswered)
-			}
-		} else if due || clockWentBack || j.visited.IsZero() || j.tries > 0 || home != j.home {
-			s.visiting[topic] = true
-			v := visit{o: &s.o, plan: j.plan, now: now, due: due, first: j.visited.IsZero(), tries: j.tries, queue: t, home: home}
-			visits.Go(func() {
-				err := v.run()
-				s.record(j, &v, err)
-			})
+// startVisit starts a visit if a job may have something to do. Visits run apart, so that their ticks
+// share writes, and a home without a quorum delays no other. s.mu is held.
+func (s *Scheduler) startVisit(j *job, now time.Time, visits *sync.WaitGroup) {
+	topic := j.topic
+	t, home := s.ledHere(topic)
+	due := !now.Before(j.next)
+	clockWentBack := now.Before(j.visited)
+	if s.visiting[topic] {
+		if due && j.err == nil && now.Sub(j.next) >= time.Second {
+			s.setFailure(j, errUnanswered)
 		}
-		if s.visiting[topic] { // it may fail
-			s.calmUntil = now
-		} else if j.next.Before(s.calmUntil) {
-			s.calmUntil = j.next
-		}
+	} else if due || clockWentBack || j.visited.IsZero() || j.tries > 0 || home != j.home {
+		s.visiting[topic] = true
+		v := visit{o: &s.o, plan: j.plan, now: now, due: due, first: j.visited.IsZero(), tries: j.tries, queue: t, home: home}
+		visits.Go(func() {
+			err := v.run()
+			s.record(j, &v, err)
+		})
+	}
+	if s.visiting[topic] { // it may fail
+		s.calmUntil = secondAfter(now)
+	} else if j.next.Before(s.calmUntil) {
+		s.calmUntil = j.next
 	}
 }
 
@@ -249,15 +270,15 @@ func (s *Scheduler) setFailure(j *job, err error) {
 
 // Status describes the schedules of all topics, or that of one.
 func (s *Scheduler) Status(only string) map[string]Status {
-	schedules, now := s.o.Policies.Schedules(), s.o.Clocks.Agreed()
-	if only != "" {
-		schedules = map[string]string{only: schedules[only]}
+	topics, now := []string{only}, s.o.Clocks.Agreed()
+	if only == "" {
+		topics = s.o.Policies.Scheduled()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := map[string]Status{}
-	for topic, stored := range schedules {
-		text, _ := timetable.CutStart(stored)
+	for _, topic := range topics {
+		text, _ := timetable.CutStart(s.o.Policies.Schedule(topic))
 		table, err := timetable.Parse(text)
 		if err != nil { // it has none
 			continue

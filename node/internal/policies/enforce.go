@@ -1,0 +1,185 @@
+package policies
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// reader is a loop that waits for changes of some settings, or for all changes if it names none.
+type reader struct {
+	settings []string
+	wake     chan struct{}
+}
+
+// Changes returns a channel that receives after each change of one of the settings in any policy.
+// Without settings, it receives after every change. Changes may coalesce.
+func (p *Store) Changes(settings ...string) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := reader{settings, make(chan struct{}, 1)}
+	p.readers = append(p.readers, r)
+	return r.wake
+}
+
+// Watch returns the topics that each change of the policies concerns, from now on. They need not
+// exist, and a change may concern none.
+func (p *Store) Watch() *dirty.Topics {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := dirty.NewTopics()
+	p.watchers = append(p.watchers, w)
+	return w
+}
+
+// Apply puts the policies that have changed in the registry into force, and at first all others.
+func (p *Store) Apply() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.enforce(!p.started)
+}
+
+// SetFile replaces the policies of this node's config file, all at once.
+func (p *Store) SetFile(rules []policy.Rule) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.file = rules
+	p.enforce(true)
+	for _, rule := range rules {
+		p.warnOf(rule)
+	}
+}
+
+// enforce puts the changes in the registry into force, and a new config file, which concerns all
+// topics. The caller holds p.mu.
+func (p *Store) enforce(newFile bool) {
+	texts, counters := p.o.Registry.ChangedPolicies()
+	if len(texts) == 0 && !newFile {
+		return
+	}
+	p.started = true
+	stored, changed := p.decode(texts), map[string]policy.Policy{}
+	for pattern, settings := range stored {
+		changed[pattern] = withoutStart(settings)
+	}
+	before, patterns := p.now.Load(), slices.Collect(maps.Keys(texts))
+	after := before.with(changed)
+	if newFile {
+		after = newSnapshot(p.file).with(after.Rules().OfMesh())
+	}
+	p.now.Store(after) // first, so that no version or schedule is newer than the rules
+	for pattern, counter := range counters {
+		p.versions.set(pattern, counter)
+	}
+	p.schedules.set(stored)
+	if newFile {
+		former := p.Scheduled() // a star would miss those whose topics do not exist
+		p.schedules.setFile(p.file)
+		patterns = slices.Concat([]string{"*"}, patterns, former, p.Scheduled())
+	}
+	for pattern, settings := range changed {
+		p.warnOf(meshRule(pattern, settings))
+	}
+	p.announce(before, after, patterns, newFile)
+}
+
+// announce makes the topics and loops follow a change of some patterns' policies. The caller holds p.mu.
+func (p *Store) announce(before, after *snapshot, patterns []string, newFile bool) {
+	topics := p.concerned(before.Index, after.Index, patterns)
+	queue.EnforceAll(p.localTopics(topics))
+	for _, w := range p.watchers {
+		w.Add(topics...)
+	}
+	differs := func(setting string) bool {
+		return slices.ContainsFunc(patterns, func(pattern string) bool { return before.Of(pattern)[setting] != after.Of(pattern)[setting] })
+	}
+	for _, r := range p.readers {
+		if newFile || len(r.settings) == 0 || slices.ContainsFunc(r.settings, differs) {
+			sleep.Signal(r.wake)
+		}
+	}
+}
+
+// decode logs and returns those policies of the mesh that are not applied yet. One that is removed
+// or cannot be read is nil. The caller holds p.mu.
+func (p *Store) decode(texts map[string]string) map[string]policy.Policy {
+	changed := map[string]policy.Policy{}
+	for pattern, text := range texts {
+		switch text {
+		case p.applied[pattern]:
+		case "":
+			p.o.Log.Info("policy of the mesh removed", "pattern", pattern)
+			changed[pattern] = nil
+			delete(p.applied, pattern)
+		default:
+			p.o.Log.Info("policy of the mesh set", "pattern", pattern, "settings", text)
+			settings, err := policy.Decode(text)
+			if err != nil {
+				p.o.Log.Error("failed to read a policy of the mesh", "pattern", pattern, "err", err)
+			}
+			changed[pattern], p.applied[pattern] = settings, text
+		}
+	}
+	return changed
+}
+
+// warnOf logs the settings of a rule that do nothing on this node, or not what they seem to.
+func (p *Store) warnOf(rule policy.Rule) {
+	if ignored := policy.Ignored(rule); len(ignored) > 0 {
+		p.o.Log.Warn("policy has settings that this release ignores: upgrade the node, or unset them",
+			"pattern", rule.Pattern, "settings", ignored)
+	}
+	rules := p.now.Load().RulesOf(rule.Pattern)
+	if rule.Policy[policy.ReplaceSetting] != "" || len(rules.Doubts(rule)) > 0 { // a conflict may involve a dead-letter topic
+		rules = p.now.Load().Around(rule.Pattern, nil)
+	}
+	for _, doubt := range rules.Doubts(rule) {
+		p.o.Log.Warn("policy has a doubtful setting", "pattern", rule.Pattern, "effect", doubt)
+	}
+}
+
+// concerned returns the topics whose policies may differ between two indexes, which themselves
+// differ in some patterns. A pattern with a star stands for the topics that exist on any node.
+func (p *Store) concerned(before, after *policy.Index, patterns []string) (topics []string) {
+	var starred []string
+	for _, part := range append(before.Concerned(patterns...), after.Concerned(patterns...)...) {
+		if strings.Contains(part, "*") {
+			starred = append(starred, part)
+		} else {
+			topics = append(topics, part)
+		}
+	}
+	if len(starred) > 0 {
+		for _, topic := range p.knownTopics() {
+			if slices.ContainsFunc(starred, func(part string) bool { return policy.Matches(part, topic) }) {
+				topics = append(topics, topic)
+			}
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// knownTopics returns the names of the topics of all nodes, some of them twice.
+func (p *Store) knownTopics() []string {
+	all := slices.Clone(p.o.Registry.View().Topics())
+	for _, t := range p.o.Broker.Topics() { // the registry follows them a moment later
+		all = append(all, t.Name())
+	}
+	return all
+}
+
+// localTopics returns those of some topics that this node has.
+func (p *Store) localTopics(names []string) (all []*queue.Topic) {
+	for _, name := range names {
+		if t := p.o.Broker.FindTopic(name); t != nil {
+			all = append(all, t)
+		}
+	}
+	return all
+}

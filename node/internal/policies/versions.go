@@ -1,0 +1,67 @@
+package policies
+
+import (
+	"strings"
+	"sync"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// versions holds the logical time of the latest change of each pattern, even if that was its
+// removal. Those pile up forever, so it files a pattern under the texts before its first star and
+// after its last, which a topic can look up.
+type versions struct {
+	mu       sync.RWMutex
+	counters map[string]uint64 // by pattern
+	prefixes map[string]bool   // of the keys of starred
+	starred  map[ends][]string // patterns
+}
+
+type ends struct{ prefix, suffix string }
+
+func newVersions() *versions {
+	return &versions{counters: map[string]uint64{}, prefixes: map[string]bool{}, starred: map[ends][]string{}}
+}
+
+func (v *versions) set(pattern string, counter uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	_, known := v.counters[pattern]
+	v.counters[pattern] = counter
+	if prefix, _, hasStar := strings.Cut(pattern, "*"); hasStar && !known {
+		key := ends{prefix, pattern[strings.LastIndex(pattern, "*")+1:]}
+		v.prefixes[prefix], v.starred[key] = true, append(v.starred[key], pattern)
+	}
+}
+
+// sum adds the counters of the patterns that match a topic.
+func (v *versions) sum(topic string) uint64 {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	sum := v.counters[topic]
+	for i := range len(topic) + 1 {
+		if !v.prefixes[topic[:i]] {
+			continue
+		}
+		for j := i; j <= len(topic); j++ {
+			for _, pattern := range v.starred[ends{topic[:i], topic[j:]}] {
+				if policy.Matches(pattern, topic) {
+					sum += v.counters[pattern]
+				}
+			}
+		}
+	}
+	return sum
+}
+
+// count returns how many patterns have ever had a policy, and how many of the given ones have not.
+func (v *versions) count(patterns []string) (known, unknown int) {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	for _, pattern := range patterns {
+		if _, has := v.counters[pattern]; !has {
+			unknown++
+		}
+	}
+	return len(v.counters), unknown
+}
