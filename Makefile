@@ -176,9 +176,9 @@ bench: ## run the Go benchmarks beside the code
 	go test -run '^$$' -bench . -benchmem $(PKG)
 
 .PHONY: bench-guard
-bench-guard: ## fail if a node needs too much CPU per message, beside a bare broker, allocates, or is slow with many, ordered or idle topics (minutes)
+bench-guard: ## fail if a node needs too much CPU per message, beside a bare broker, allocates, or is slow with many, ordered or idle topics or many policies (minutes)
 	go test -count=1 -run 'Alloc' ./node/... ./cmd/bench
-	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|ManyTopics|OrderedTopics|IdleTopics)Guard$$' -v ./cmd/nsqmesh/e2e -guard
+	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|ManyTopics|OrderedTopics|IdleTopics|Apply)Guard$$' -v ./cmd/nsqmesh/e2e -guard
 
 .PHONY: bench-mesh
 bench-mesh: ## measure how fast news, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)
