@@ -61,6 +61,12 @@ type lookupdAPI struct {
 	instance string // part of resume tokens, which are valid only for this process
 }
 
+// Package server finds this by type assertion on both APIs.
+var (
+	_ admin.GuardedAPI = (*router)(nil)
+	_ admin.GuardedAPI = (*Nsqd)(nil)
+)
+
 // NewLookupd returns the HTTP API of an nsqlookupd, with additions for meshes: /watch, /mesh and lookups for publishers.
 func NewLookupd(o LookupdOptions) http.Handler {
 	r := newRouter(o.Gate, o.Log)
