@@ -14,7 +14,7 @@ import (
 
 // Options configures a node. Start from Defaults; docs/reference/options.md explains each field under the name of its flag.
 type Options struct {
-	// Options has the settings for messages and clients. The node fills in Version, TLS, Auth and
+	// These are the settings for messages and clients. The node fills in Version, TLS, Auth and
 	// TopologyAware.
 	nsqd.Options
 

@@ -147,7 +147,7 @@ type Server struct {
 	// that sync or its timeout, and again at a stop.
 	markSynced func()
 
-	// lookupsOpen is closed after that sync or its timeout. A stop leaves it open, because lookups
+	// lookupsOpen is closed after that sync or its timeout. A stop does not close it, as lookups
 	// might then omit nodes.
 	lookupsOpen chan struct{}
 
