@@ -90,6 +90,8 @@ func newDisk(dir string, kind drive, seed uint64) *disk {
 	return &disk{dir: dir, drive: kind, rng: rand.New(rand.NewPCG(seed, 0)), names: map[string][]nameChange{}, listed: map[string][]files.Entry{}}
 }
 
+var _ files.Simulated = (*disk)(nil)
+
 // Scale implements files.Simulated.
 func (d *disk) Scale(n int) int { return n / d.scale }
 
