@@ -33,14 +33,14 @@ type Broker struct {
 
 	letters, othersLetters *deadletter.Record // the origins of dead letters
 	watchers               watchers
-	lock                   *os.File // of the data directory
+	dirLock                *os.File // of the data directory
 
-	keeping sleep.RWMutex // held while an idle topic is deleted, and for reading by KeepIdle; above the locks of topics
+	idleDeleteMu sleep.RWMutex // held while an idle topic is deleted, and for reading by KeepIdle; above the locks of topics
 
 	mu        sync.RWMutex // guards what follows; never held while waiting for the disk, because every publish needs it
 	topics    map[string]*Topic
 	busy      map[string]bool // names whose files are being opened or removed
-	free      *sync.Cond      // signalled when a name is no longer busy
+	nameFreed *sync.Cond      // signalled when a name is no longer busy
 	closed    bool
 	refusal   error // see Refuse
 	suspended bool
@@ -54,7 +54,7 @@ func New(o Options) *Broker {
 		topics:  map[string]*Topic{},
 		busy:    map[string]bool{},
 	}
-	b.free = sync.NewCond(&b.mu)
+	b.nameFreed = sync.NewCond(&b.mu)
 	if o.Republish == nil {
 		b.options.Republish = b.Republish
 	}
@@ -71,13 +71,13 @@ func (b *Broker) Load() (err error) {
 	if err := b.options.Check(); err != nil {
 		return err
 	}
-	if b.lock, err = LockDir(b.options.DataPath); err != nil {
+	if b.dirLock, err = LockDir(b.options.DataPath); err != nil {
 		return fmt.Errorf("failed to lock data-path: %w", err)
 	}
 	defer func() {
 		if err != nil {
-			_ = unlockDir(b.lock)
-			b.lock = nil
+			_ = unlockDir(b.dirLock)
+			b.dirLock = nil
 		}
 	}()
 	if err := spool.CheckOn(b.options.Disk, b.options.DataPath); err != nil {
@@ -143,7 +143,7 @@ func (b *Broker) loadTopic(m metaTopic) {
 			b.options.Log.Warn("skipped channel with invalid name", "topic", m.Name, "channel", c.Name)
 			continue
 		}
-		channel, err := t.addOrOwe(c.Name, noLimit) // after a failure, the topic refuses messages until it has the channel
+		channel, err := t.addOrMarkMissing(c.Name, noLimit) // after a failure, the topic refuses messages until it has the channel
 		if err == nil {
 			channel.Pause(c.Paused)
 		}
@@ -224,7 +224,7 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	if b.options.Channels != nil {
 		for _, channel := range b.options.Channels(name) {
 			if names.ValidChannel(channel) && !names.Ephemeral(channel) {
-				_, _ = t.addOrOwe(channel, noLimit) // after a failure, the topic refuses messages until it has the channel
+				_, _ = t.addOrMarkMissing(channel, noLimit) // after a failure, the topic refuses messages until it has the channel
 			}
 		}
 	}
@@ -282,7 +282,7 @@ func (b *Broker) SetJoining(on bool) {
 		t.updateRoute(func(r *route) { r.pausedBy.set(joining, on) })
 		for _, c := range t.route.Load().channels {
 			if !on {
-				c.recovery.inheritLocal() // recovers the deliveries that were in flight before the restart
+				c.recovery.recoverLocal() // recovers the deliveries that were in flight before the restart
 			}
 			c.setPauseReason(joining, on)
 		}
@@ -296,7 +296,7 @@ func (b *Broker) SetJoining(on bool) {
 func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err error) {
 	b.mu.Lock()
 	for b.busy[name] { // another goroutine is opening or removing the topic
-		b.free.Wait()
+		b.nameFreed.Wait()
 	}
 	t, closed := b.topics[name], b.closed
 	full := limit > 0 && len(b.topics)+len(b.busy) >= limit
@@ -327,7 +327,7 @@ func (b *Broker) addTopic(name string) (*Topic, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.release(name)
+	b.releaseName(name)
 	if b.closed {
 		return nil, ErrExiting
 	}
@@ -343,10 +343,10 @@ func (b *Broker) addTopic(name string) (*Topic, error) {
 	return t, nil
 }
 
-// release marks a name as no longer busy. b.mu is held.
-func (b *Broker) release(name string) {
+// releaseName marks a name as no longer busy. b.mu is held.
+func (b *Broker) releaseName(name string) {
 	delete(b.busy, name)
-	b.free.Broadcast()
+	b.nameFreed.Broadcast()
 }
 
 // FindTopic returns the topic or nil.
@@ -405,7 +405,7 @@ func (b *Broker) removeTopic(t *Topic) error {
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.release(t.name)
+	b.releaseName(t.name)
 	return err
 }
 
@@ -417,7 +417,7 @@ func (b *Broker) Close() error {
 	b.closed = true
 	topics := slices.Collect(maps.Values(b.topics))
 	b.mu.Unlock()
-	if !first || b.lock == nil {
+	if !first || b.dirLock == nil {
 		return nil
 	}
 	// Nothing may be created or deleted once nsqd.dat is written. All topics are marked first, because one may wait for a slow disk.
@@ -441,11 +441,11 @@ func (b *Broker) Close() error {
 	}))
 	b.mu.Lock()
 	for len(b.busy) > 0 { // the files of some topics are still being opened or removed
-		b.free.Wait()
+		b.nameFreed.Wait()
 	}
 	b.mu.Unlock()
 	b.checkBudgetIsEmpty()
-	return errors.Join(failed, b.options.Journals.Close(), unlockDir(b.lock))
+	return errors.Join(failed, b.options.Journals.Close(), unlockDir(b.dirLock))
 }
 
 // closingQueues is how many queues are closed at a time, because each waits for its own fsyncs.

@@ -23,10 +23,10 @@ func (c *Channel) isIdle() bool {
 // DeleteIdle removes a topic if it is idle and its message count is still the one that Topic.Idle returned. It does nothing while
 // somebody has called KeepIdle.
 func (b *Broker) DeleteIdle(t *Topic, messages uint64) (bool, error) {
-	if !b.keeping.TryLock() {
+	if !b.idleDeleteMu.TryLock() {
 		return false, nil
 	}
-	defer b.keeping.Unlock()
+	defer b.idleDeleteMu.Unlock()
 	if !t.stopIf(func() bool { return t.messages.Load() == messages && t.isIdle() }) {
 		return false, nil
 	}
@@ -36,14 +36,14 @@ func (b *Broker) DeleteIdle(t *Topic, messages uint64) (bool, error) {
 // KeepIdle keeps idle topics from being deleted until done is called. It is for messages that come by another way than a publish, which
 // DeleteIdle would not see coming: those for one channel, a history, or a journal that this node takes over.
 func (b *Broker) KeepIdle() (done func()) {
-	b.keeping.RLock()
-	return b.keeping.RUnlock
+	b.idleDeleteMu.RLock()
+	return b.idleDeleteMu.RUnlock
 }
 
-// Unused reports whether a lasting channel of the topic could deliver, and has no consumer. uses changes with each subscription and
+// Unused reports whether a permanent channel of the topic could deliver, and has no consumer. uses changes with each subscription and
 // pause, so that the caller notices those between two calls.
 func (t *Topic) Unused(c *Channel) (uses uint32, unused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.uses.Load(), len(c.consumers) == 0 && c.pausedBy == 0 && t.route.Load().pausedBy == 0 && !c.Ephemeral()
+	return c.activity.Load(), len(c.consumers) == 0 && c.pausedBy == 0 && t.route.Load().pausedBy == 0 && !c.Ephemeral()
 }

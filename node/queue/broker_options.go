@@ -58,7 +58,7 @@ type Options struct {
 	// that the pause applies to its first message too. Nil is never.
 	Paused func(topic, channel string) bool
 
-	// Creating is called before a lasting channel is created, or the topic if channel is empty. It may block, and its error refuses that.
+	// Creating is called before a permanent channel is created, or the topic if channel is empty. It may block, and its error refuses that.
 	Creating func(topic, channel string) error
 
 	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.

@@ -25,7 +25,7 @@ import (
 // the disk. Consumers can still answer. Memory topics refuse publishes from now on; durable ones accept them until Refuse, so that their
 // journals can be handed over first. Close follows, and tries again what has failed here.
 func (b *Broker) Save() error {
-	if b.lock == nil || b.options.stopping.Swap(true) { // the broker was never opened, or is stopping already
+	if b.dirLock == nil || b.options.stopping.Swap(true) { // the broker was never opened, or is stopping already
 		return nil
 	}
 	saves := []func() error{b.metadata.persist}

@@ -35,10 +35,10 @@ type Channel struct {
 
 	consumers    []*Subscription
 	processes    *processes // nil before the first is named
-	dealer       dispatch.Dealer
+	dispatcher   dispatch.Dispatcher
 	backlogSince int64 // when messages began to wait, on the monotonic clock; never while none does
 
-	view      *view          // nil unless the channel is ephemeral
+	observer  *observerState // nil unless the channel is ephemeral
 	inlet     *Inlet         // nil without a relay
 	outlet    Outlet         // nil is none
 	policy    *policy.Limits // nil is none
@@ -51,13 +51,13 @@ type Channel struct {
 	ended     bool                // closed or removed
 	wanting   bool                // its stores were last asked for some messages
 	shared    atomic.Bool         // see Shared
-	uses      atomic.Uint32       // subscriptions and pauses so far
+	activity  atomic.Uint32       // subscriptions and pauses so far
 	noRelay   int32               // consumers with Terms.NoRelay
 	borrowers atomic.Int32        // subscriptions that may be reading bodies of a relay
 	retries   atomic.Uint32       // see Retries
 	tap       atomic.Pointer[tap] // see SetTap
 	counts    counts
-	failures  delivery.Latest
+	failures  delivery.RecentFailures
 	moved     atomic.Uint64 // messages that were sent to another node or topic
 }
 
@@ -103,12 +103,12 @@ func newChannel(topic, name string, o *Options, h *spool.Health, changed func(),
 	q := &c.contents
 	q.init(topic, name, o, c.unlockAndDispatch)
 	q.load = c.load
-	q.alarm = alarm{at: never, fire: c.onAlarm}
+	q.timer = channelTimer{at: never, fire: c.onTimer}
 	q.intake = &c.intake
 	c.intake.channel = c
 	c.common = &q.common
 	c.durable = noJournals{}
-	c.recovery = recovery{channel: c, witness: delivery.Witness{Mu: &q.mu}}
+	c.recovery = recovery{channel: c, answered: delivery.RecentAnswers{Mu: &q.mu}}
 	c.backlogSince = never
 	if !names.Ephemeral(name) {
 		q.openDisk(QueueName(topic, name), h, func(batch []message.Message) { c.Deliver(q.disk, batch) })
@@ -189,8 +189,8 @@ func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (d
 		return due, onThisClock(toDisk, c.options.Clock.Now())
 	}
 	before := q.deferred.Bytes()
-	due = q.takeDeferred(batch)
-	q.accept(&q.footprint.delayed, from, before, q.deferred.Bytes())
+	due = q.deferNotDue(batch)
+	q.countSharedBodies(&q.footprint.delayed, from, before, q.deferred.Bytes())
 	q.stored += uint64(len(batch) - len(due))
 	return due, nil
 }
@@ -202,7 +202,7 @@ func (c *Channel) deliverOrDrop(rest []message.Message) {
 	if c.outlet != nil || (len(c.consumers) == 0 && c.options.Relayed(c.topic)) { // a relay serves the channel, or soon will
 		rest = q.keepForRelay(rest)
 	}
-	room := c.dealer.Demand() - q.memory.Len() // consumers take the messages in memory first
+	room := c.dispatcher.Demand() - q.memory.Len() // consumers take the messages in memory first
 	n := min(len(q.affordableOrDropped(rest)), max(room, 0))
 	q.memory.Push(rest[:n], nil)
 	if n < len(rest) {
@@ -228,7 +228,7 @@ func (c *Channel) Empty() error {
 // Pause stops or resumes deliveries.
 func (c *Channel) Pause(on bool) {
 	if c.setPauseReason(paused, on) {
-		c.uses.Add(1) // so that the channel does not count as unused all along
+		c.activity.Add(1) // so that the channel does not count as unused all along
 		c.changed()
 	}
 }
@@ -286,8 +286,8 @@ func (c *Channel) end() bool {
 	}
 	c.exiting, c.ended = true, true
 	c.throttle.close()
-	if c.contents.alarm.timer != nil {
-		c.contents.alarm.timer.Stop()
+	if c.contents.timer.timer != nil {
+		c.contents.timer.timer.Stop()
 	}
 	consumers := slices.Clone(c.consumers)
 	c.answerAllRelayed(Requeued)

@@ -30,8 +30,8 @@ func (c *Channel) unlockAndDispatch() { c.unlockAndDispatchAt(c.contents.monoton
 func (c *Channel) unlockAndDispatchAt(now int64) {
 	q := &c.contents
 	if c.options.budget.Full() { // what the channel may take depends on what it holds
-		c.intake.account(now)
-		q.alarm.set(now, q.idleAt())
+		c.intake.chargeBudget(now)
+		q.timer.set(now, q.idleAt())
 	}
 	q.order.Advance()
 	if q.quarantine != nil {
@@ -41,20 +41,20 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 		q.sendAnswers()
 	}
 	c.checkInvariants()
-	if c.view != nil && q.memory.Len() == 0 {
+	if c.observer != nil && q.memory.Len() == 0 {
 		c.refill()
 	}
-	supply := c.deal(now)
+	supply := c.grantMessages(now)
 	want := 0
 	switch {
 	case q.available() == 0:
 	case q.hasKeys():
 		want = q.order.Wanted()
 	case !c.pausedOrExiting() && supply.Own+supply.Relayed == 0:
-		want = c.readSize(min(c.dealer.Demand(), maxWanted, c.allowance()))
+		want = c.readSize(min(c.dispatcher.Demand(), maxWanted, c.allowance()))
 	}
 	if want > 0 || c.wanting {
-		want = c.intake.read(want, now)
+		want = c.intake.reserveRead(want, now)
 		c.wanting = want > 0
 		q.want(invariants.Batch(want))
 	}
@@ -67,9 +67,9 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 	if inlet != nil {
 		answers = inlet.balance(supply.Reserved, now)
 	}
-	c.intake.account(now)
+	c.intake.chargeBudget(now)
 	var few [4]dispatch.Waker
-	wakers := c.dealer.Wakers(few[:0])
+	wakers := c.dispatcher.Wakers(few[:0])
 	c.mu.Unlock()
 	for _, w := range wakers {
 		w.Wake()
@@ -85,8 +85,8 @@ func (c *Channel) dispatch() {
 	c.unlockAndDispatch()
 }
 
-// deal grants the messages that can be delivered now to consumers and other nodes, and returns how many those are. c.mu is held.
-func (c *Channel) deal(now int64) (s dispatch.Supply) {
+// grantMessages grants the messages that can be delivered now to consumers and other nodes, and returns how many those are. c.mu is held.
+func (c *Channel) grantMessages(now int64) (s dispatch.Supply) {
 	q := &c.contents
 	if c.pausedBy != 0 || (q.memory.Len() == 0 && q.available() == 0) {
 		c.backlogSince = never
@@ -99,8 +99,8 @@ func (c *Channel) deal(now int64) (s dispatch.Supply) {
 			s.Relayed, s.Reserved = c.inlet.arrived.Len(), c.inlet.reserve(now)
 		}
 	}
-	c.dealer.Deal(s, time.Duration(now))
-	q.alarm.set(now, int64(c.dealer.CheckAt()))
+	c.dispatcher.Dispatch(s, time.Duration(now))
+	q.timer.set(now, int64(c.dispatcher.CheckAt()))
 	return s
 }
 
@@ -108,13 +108,13 @@ func (c *Channel) deal(now int64) (s dispatch.Supply) {
 func (c *Channel) hasLeftOver() bool {
 	q := &c.contents
 	isStored := !q.hasKeys() && q.available() > 0 // with keys, stored messages may be blocked
-	return c.pausedBy == 0 && (isStored || c.dealer.Left() > 0) && c.deliverable()
+	return c.pausedBy == 0 && (isStored || c.dispatcher.Ungranted() > 0) && c.deliverable()
 }
 
-// unserved reports whether messages are left over that no consumer here can take. A suspected poison message may find no taker although
+// unserved reports whether messages are left over that no consumer here can take. A suspected poison message may find no consumer although
 // there is room. c.mu is held.
 func (c *Channel) unserved() bool {
-	return (c.dealer.AllRoom() == 0 && c.hasLeftOver()) || c.contents.quarantine.needsRelay(c)
+	return (c.dispatcher.AllRoom() == 0 && c.hasLeftOver()) || c.contents.quarantine.needsRelay(c)
 }
 
 // waited returns for how long the oldest waiting message has been due. Its timestamp alone would overstate that for a message that was
@@ -129,9 +129,9 @@ func (c *Channel) waited() time.Duration {
 }
 
 // capacity returns how many more messages may be in flight to the consumer.
-func (s *Subscription) capacity() int { return s.taker.Room() }
+func (s *Subscription) capacity() int { return s.recipient.Room() }
 
-// capacityChanged tells the dealer that the consumer's RDY or its messages in flight have changed. c.mu is held.
+// capacityChanged tells the dispatcher that the consumer's RDY or its messages in flight have changed. c.mu is held.
 func (s *Subscription) capacityChanged() {
 	if s.polls {
 		s.readyCount = s.unanswered() + int(s.demand)
@@ -140,7 +140,7 @@ func (s *Subscription) capacityChanged() {
 	if s.reserved { // it gets only messages from the quarantine
 		ready = 0
 	}
-	s.channel.dealer.Set(&s.taker, ready, s.unanswered())
+	s.channel.dispatcher.Set(&s.recipient, ready, s.unanswered())
 }
 
 // withheld says why the consumer gets fewer messages than its RDY allows, or is empty. The limits of a policy and of
@@ -149,7 +149,7 @@ func (s *Subscription) withheld() string {
 	if s.reserved && s.readyCount > s.unanswered() {
 		return "reserved for messages that may have crashed a worker"
 	}
-	return s.channel.dealer.Withheld(&s.taker)
+	return s.channel.dispatcher.Withheld(&s.recipient)
 }
 
 // withheld is like that of a subscription, for the first consumer that has a reason. c.mu is held.

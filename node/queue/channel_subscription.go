@@ -40,7 +40,7 @@ type Subscription struct {
 
 	// Set once.
 	worker         string
-	named          *named // nil without Terms.Process
+	process        *processState // nil without Terms.Process
 	sampleRate     int16
 	zone           zone
 	noRelay        bool
@@ -52,12 +52,12 @@ type Subscription struct {
 	listed      bool // in inFlight.holders
 	polls       bool // it uses SetDemand, from which readyCount follows
 	demand      int32
-	taker       dispatch.Taker
+	recipient   dispatch.Recipient
 	readyCount  int // set by RDY
 	deadlines   deadlines
 	uncommitted []message.Message // in flight, but not sent before commit returns
 
-	barredTo int64 // it has let a suspect time out, and gets no other before this time
+	barredUntil int64 // it has let a suspect time out, and gets no other before this time
 
 	messages, finishes, requeues uint64
 }
@@ -93,15 +93,15 @@ func (c *Channel) Subscribe(consumer Consumer, terms Terms) (*Subscription, erro
 	}
 	c.consumers = append(c.consumers, s)
 	if terms.Remote {
-		c.dealer.JoinNode(&s.taker, consumer, terms.Distance)
+		c.dispatcher.JoinNode(&s.recipient, consumer, terms.Distance)
 	} else {
-		c.dealer.Join(&s.taker, consumer, int(s.zone), time.Duration(s.timeout))
+		c.dispatcher.Join(&s.recipient, consumer, int(s.zone), time.Duration(s.timeout))
 		s.joinProcess(terms.Process)
 	}
 	if s.noRelay {
 		c.noRelay++
 	}
-	c.uses.Add(1)
+	c.activity.Add(1)
 	if !c.Shared() && c.localConsumers().Relayed > 0 {
 		c.shared.Store(true) // makes the topic's other nodes create the channel too
 	}
@@ -118,7 +118,7 @@ func (s *Subscription) SetReady(n int) {
 	s.readyCount = n
 	s.capacityChanged()
 	if n <= s.unanswered() {
-		s.channel.dealer.Sleep(&s.taker) // it can take nothing, so the channel must stop expecting a call of Take
+		s.channel.dispatcher.Sleep(&s.recipient) // it can take nothing, so the channel must stop expecting a call of Take
 	}
 	s.channel.unlockAndDispatch()
 }
@@ -133,7 +133,7 @@ func (s *Subscription) Close() {
 		return
 	}
 	s.closed = true
-	c.dealer.Leave(&s.taker)
+	c.dispatcher.Leave(&s.recipient)
 	s.leaveProcess()
 	if s.noRelay {
 		c.noRelay--
@@ -180,9 +180,9 @@ func (s *Subscription) SetDemand(n int) Restraint {
 	c.mu.Lock()
 	s.polls, s.demand = true, int32(n)
 	s.capacityChanged()
-	s.taker.SetMayHaveEnded(s.readyCount == 0)
+	s.recipient.SetMayHaveEnded(s.readyCount == 0)
 	if n == 0 {
-		c.dealer.Sleep(&s.taker)
+		c.dispatcher.Sleep(&s.recipient)
 	}
 	restraint := s.restraint()
 	c.unlockAndDispatch()
@@ -194,7 +194,7 @@ func (s *Subscription) restraint() Restraint {
 	switch {
 	case s.reserved && s.unanswered() == 0:
 		return AwaitsSuspects
-	case !s.taker.Works():
+	case !s.recipient.Works():
 		return HeldBack
 	}
 	return Unrestrained

@@ -224,7 +224,7 @@ func TestSettingTheClockChangesNoDelay(t *testing.T) {
 				disk := spool.Open(QueueName("t", "c"), c.options.spool(c.health), nil)
 				defer disk.Close(nil)
 				stored := takeFrom(t, disk, 10)
-				if off := stored[len(stored)-1].Due - batch[1].Due; stored[len(stored)-1].ID != 3 || max(off, -off) > alarmPrecision {
+				if off := stored[len(stored)-1].Due - batch[1].Due; stored[len(stored)-1].ID != 3 || max(off, -off) > timerPrecision {
 					t.Errorf("the file has the due time %v off", time.Duration(off))
 				}
 			})

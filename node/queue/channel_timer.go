@@ -6,50 +6,50 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// alarm is the only timer of a channel. It is created when the first message is in flight or deferred, and is set for the earliest time at
+// channelTimer is the only timer of a channel. It is created when the first message is in flight or deferred, and is set for the earliest time at
 // which one may be due. A message that is finished in time does not move it: it fires once with nothing to do, and is set again.
-type alarm struct {
+type channelTimer struct {
 	fire  func()
 	timer *time.Timer
 	at    int64 // on the monotonic clock; never if it is not set
 }
 
 const (
-	alarmPrecision = int64(time.Millisecond) // alarm times are rounded up to a multiple of this
-	maxExpired     = 1024                    // messages that one alarm handles under the lock; the next fires at once
+	timerPrecision = int64(time.Millisecond) // timer times are rounded up to a multiple of this
+	maxExpired     = 1024                    // messages that one timer handles under the lock; the next fires at once
 	idleTime       = 10 * time.Second        // without deliveries, after which a channel frees the memory for messages in flight
 	shortIdleTime  = 20 * time.Millisecond   // the same for a large table, while the node's budget is full
 )
 
-// set sets the alarm for at, unless it already fires earlier.
-func (a *alarm) set(now, at int64) {
-	if at >= a.at { // before rounding too, which would overflow for never
+// set sets the timer for at, unless it already fires earlier.
+func (t *channelTimer) set(now, at int64) {
+	if at >= t.at { // before rounding too, which would overflow for never
 		return
 	}
-	at = (at + alarmPrecision - 1) / alarmPrecision * alarmPrecision
-	if at >= a.at {
+	at = (at + timerPrecision - 1) / timerPrecision * timerPrecision
+	if at >= t.at {
 		return
 	}
-	a.at = at
+	t.at = at
 	after := time.Duration(max(at-now, 0))
-	if a.timer == nil {
-		a.timer = time.AfterFunc(after, a.fire)
+	if t.timer == nil {
+		t.timer = time.AfterFunc(after, t.fire)
 	} else {
-		a.timer.Reset(after)
+		t.timer.Reset(after)
 	}
 }
 
-// onAlarm runs when the alarm fires: it appends messages that timed out or became due to the queue.
-func (c *Channel) onAlarm() {
+// onTimer runs when the timer fires: it appends messages that timed out or became due to the queue.
+func (c *Channel) onTimer() {
 	q := &c.contents
 	c.mu.Lock()
 	if c.exiting {
 		c.mu.Unlock()
 		return
 	}
-	q.alarm.at, c.intake.waits = never, false
+	q.timer.at, c.intake.waits = never, false
 	_, now := q.clock()
-	c.dealer.Check(time.Duration(now))
+	c.dispatcher.Check(time.Duration(now))
 	var requeue []message.Message
 	for n := 0; n < maxExpired && q.deferred.Earliest() <= now; n++ {
 		m := q.deferred.Pop()
@@ -58,11 +58,11 @@ func (c *Channel) onAlarm() {
 			requeue = append(requeue, m)
 		}
 	}
-	q.alarm.set(now, q.deferred.Earliest())
+	q.timer.set(now, q.deferred.Earliest())
 	q.requeueAndUnlock(c.intake.giveBack(c.takeTimedOut(requeue, now), now))
 }
 
-// takeTimedOut ends the deliveries whose deadlines have passed, and appends their messages to requeue. It sets the alarm
+// takeTimedOut ends the deliveries whose deadlines have passed, and appends their messages to requeue. It sets the timer
 // for the next deadline, and frees the in-flight table of an idle channel. c.mu is held.
 func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.Message {
 	q := &c.contents
@@ -88,7 +88,7 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 		q.sendAnswers()
 		q.answers = nil
 	}
-	q.alarm.set(now, min(next, q.idleAt()))
+	q.timer.set(now, min(next, q.idleAt()))
 	return requeue
 }
 

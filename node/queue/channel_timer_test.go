@@ -158,7 +158,7 @@ func TestIdleChannelFreesMemoryAndTimer(t *testing.T) {
 		if c.contents.inFlight.slots != nil || c.contents.inFlight.chains != nil || !c.contents.memory.Resume(memqueue.Bookmark{}).AtEnd() {
 			t.Error("a quiet channel holds room for messages")
 		}
-		if c.contents.alarm.at != never {
+		if c.contents.timer.at != never {
 			t.Error("a quiet channel's timer is set")
 		}
 	})

@@ -51,7 +51,7 @@ func (t *Topic) Check(batch []message.Message) error {
 // SetIncomplete makes the topic act as if it had failed to create a channel, with the error why. Nil ends that.
 //
 // Deprecated: the program does not use it.
-func (t *Topic) SetIncomplete(why error) { t.setOwed("", why) }
+func (t *Topic) SetIncomplete(why error) { t.setMissing("", why) }
 
 // ForgetRaised does nothing.
 //

@@ -82,11 +82,11 @@ type contents struct {
 	trims  trimGate    // below those two, and above mu
 
 	// Guarded by mu, like all that follows.
-	inFlight   inFlight
+	inFlight   flightTable
 	memory     memqueue.FIFO
 	deferred   memqueue.Deferred
 	quarantine *quarantine // nil without suspects
-	alarm      alarm
+	timer      channelTimer
 	order      keyed.Order  // has the parked messages
 	disk       *diskQueue   // nil for an ephemeral queue
 	stores     []store      // the disk queue first
@@ -107,7 +107,7 @@ type contents struct {
 	stored     uint64         // messages that were ever put here, without those that came back
 }
 
-// common is the part of contents that its owner uses as its own.
+// common is the part of contents that its channel uses as its own.
 type common struct {
 	options     *Options
 	topic, name string // of the channel; the topic queue has no name
@@ -181,9 +181,9 @@ type selection struct {
 	wants  filter             // gets some durable messages without their bodies
 	except filter             // leaves out loaded messages; unlike wants, it makes no backlog be searched
 
-	// delivery chooses among the messages in flight. Without it the relayed ones are left to the nodes that own them.
-	delivery func(*flight) bool
-	onMoved  func(*message.Message) // lets moveOut answer those nodes
+	// wantsFlight chooses among the messages in flight. Without it the relayed ones are left to the nodes that own them.
+	wantsFlight func(*flight) bool
+	onMoved     func(*message.Message) // lets moveOut answer those nodes
 
 	limit     int  // of messages; for each, it is that of one place
 	readBytes int  // after which each reads no more from disk
@@ -299,7 +299,7 @@ func (q *contents) countLoaded(sel selection) (n int64) {
 // list returns copies of the selected messages that are in memory. Some may lack their bodies. q.mu is held.
 func (q *contents) list(sel selection) []message.Message { return q.collect(sel, place.list) }
 
-// take removes the selected messages from memory and returns them. The caller must tell their journals or owners.
+// take removes the selected messages from memory and returns them. The caller must tell their journals or source nodes.
 func (q *contents) take(sel selection) []message.Message { return q.collect(sel, place.take) }
 
 // unload removes the selected messages from memory, gives their journals an outcome, and returns how many they were.
@@ -371,7 +371,7 @@ func (q *contents) empty() (failed error) {
 	return failed
 }
 
-// halt returns when no message is on its way to or from a store. The owner must have stopped calling put.
+// halt returns when no message is on its way to or from a store. The channel or topic must have stopped calling put.
 func (q *contents) halt() {
 	q.writes.Wait()
 	for _, s := range q.byRank() {
@@ -411,7 +411,7 @@ func (q *contents) remove() (err error) {
 func (q *contents) clock() (wall, now int64) {
 	t := time.Now()
 	wall, now = q.options.Clock.At(t), int64(t.Sub(q.start))
-	if jump := wall - now - q.clockDiff; jump > alarmPrecision || jump < -alarmPrecision {
+	if jump := wall - now - q.clockDiff; jump > timerPrecision || jump < -timerPrecision {
 		jump = message.DelayUntil(jump) // rounded, so that due times keep the low bits that tell a delay from a timeout
 		q.clockDiff += jump
 		if seeded.Sometimes(seeded.DeferByWall, 1) {

@@ -15,13 +15,13 @@ func hasDueTimes(batch []message.Message) bool {
 // pushLoaded appends messages to memory, or defers them. q.mu is held.
 func (q *contents) pushLoaded(batch []message.Message) {
 	if hasDueTimes(batch) {
-		batch = q.takeDeferred(batch)
+		batch = q.deferNotDue(batch)
 	}
 	q.memory.Push(batch, nil)
 }
 
-// takeDeferred defers the messages that are not due yet and returns the others.
-func (q *contents) takeDeferred(batch []message.Message) []message.Message {
+// deferNotDue defers the messages that are not due yet and returns the others.
+func (q *contents) deferNotDue(batch []message.Message) []message.Message {
 	wall, now := q.clock()
 	var others []message.Message
 	for _, m := range batch {
@@ -36,7 +36,7 @@ func (q *contents) takeDeferred(batch []message.Message) []message.Message {
 	return others
 }
 
-// onThisClock returns a copy of a batch for the disk queue, with the correction of due times that takeDeferred makes.
+// onThisClock returns a copy of a batch for the disk queue, with the correction of due times that deferNotDue makes.
 func onThisClock(batch []message.Message, wall int64) []message.Message {
 	batch = slices.Clone(batch)
 	for i := range batch {
@@ -71,6 +71,6 @@ func (q *contents) pushDeferred(m message.Message, now int64) {
 	} else if m, kept := q.order.Delay(m, wall, unload); kept {
 		m.Due -= q.clockDiff
 		q.deferred.Push(m)
-		q.alarm.set(now, m.Due)
+		q.timer.set(now, m.Due)
 	}
 }

@@ -143,7 +143,7 @@ func (q *contents) takeListed(batch []message.Message, earlier states) (taken []
 		missing[fingerprintOf(&batch[i])]++
 	}
 	ownOrRelayed := func(*flight) bool { return true }
-	sel := selection{delivery: ownOrRelayed, wants: func(m *message.Message) bool {
+	sel := selection{wantsFlight: ownOrRelayed, wants: func(m *message.Message) bool {
 		if !ids[m.ID] || missing[fingerprintOf(m)] == 0 {
 			return false
 		}

@@ -43,7 +43,7 @@ func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest 
 	}
 	before := q.flowingBytes()
 	q.memory.Push(batch[:n], from.sharedBlocks())
-	q.accept(&q.footprint.flowing, from, before, q.flowingBytes())
+	q.countSharedBodies(&q.footprint.flowing, from, before, q.flowingBytes())
 	q.stored += uint64(n)
 	return batch[n:]
 }

@@ -48,13 +48,13 @@ func (p flightPlace) count(s states) int64 {
 	if s&isInFlight == 0 {
 		return 0
 	}
-	return int64(p.q.inFlight.own())
+	return int64(p.q.inFlight.ownCount())
 }
 
 // slots returns the table slots of up to n selected flights, sorted by id.
 func (p flightPlace) slots(sel selection, n int) []uint32 {
 	var slots []uint32
-	table, chosen, wants := &p.q.inFlight, sel.delivery, sel.wants
+	table, chosen, wants := &p.q.inFlight, sel.wantsFlight, sel.wants
 	if chosen == nil {
 		chosen = (*flight).isOwn
 	}

@@ -15,7 +15,7 @@
 //
 // A message in memory carries its origin, so each answer goes to the one source that needs it. The
 // first two are Stores: their messages are this node's own, and count here. The node that stores a
-// relayed message is its owner.
+// relayed message is its source node.
 //
 // # Files
 //

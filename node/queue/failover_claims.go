@@ -21,7 +21,7 @@ type Claim = delivery.Claim
 // recovery lets a channel's deliveries outlive the leader that made them. Channel.mu guards it.
 type recovery struct {
 	channel  *Channel
-	witness  delivery.Witness
+	answered delivery.RecentAnswers
 	expected delivery.Claims // to messages from other nodes that the channel has yet to read
 	relayed  bool            // it has had messages of a journal that another node leads
 }
@@ -29,8 +29,8 @@ type recovery struct {
 // LenderShift is the lowest bit of the part of a message's relay tag that names the node which has lent it.
 const LenderShift = 24
 
-// noLender is the relay tag of a message in flight whose journal this node no longer leads. Its answer goes nowhere.
-const noLender = math.MaxUint32
+// noSourceNode is the relay tag of a message in flight whose journal this node no longer leads. Its answer goes nowhere.
+const noSourceNode = math.MaxUint32
 
 // Claims tells a new leader which of the asked deliveries this node's consumers still hold (Touched) or have answered.
 // A node that stops reports none as held: its consumers are about to be cut off, and the leader would wait for their
@@ -62,7 +62,7 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 			all = append(all, claim)
 		}
 	}
-	return append(all, withoutObsolete(c.recovery.witness.Claims(isAsked, now), redelivered)...)
+	return append(all, withoutObsolete(c.recovery.answered.Claims(isAsked, now), redelivered)...)
 }
 
 // withoutObsolete removes the Returned and Postponed answers of attempts that were made again, which a new leader would
@@ -96,7 +96,7 @@ func (r *recovery) disown(s Store) {
 	for f := range q.inFlight.all {
 		if f.consumer.isConnected() && isCopy(&f.message) {
 			q.answerJournal(&f.message, Returned)
-			q.inFlight.markRelayed(f, noLender)
+			q.inFlight.markRelayed(f, noSourceNode)
 			r.relayed = true
 		}
 	}
@@ -105,7 +105,7 @@ func (r *recovery) disown(s Store) {
 // disownedFlight returns the flight of a local consumer that has kept m since disown, or nil. c.mu is held.
 func (r *recovery) disownedFlight(m *message.Message) (_ *flight, slot uint32) {
 	f, slot := r.channel.contents.inFlight.get(m.ID)
-	disowned := f != nil && !f.isOwn() && f.message.RelayTag() == noLender
+	disowned := f != nil && !f.isOwn() && f.message.RelayTag() == noSourceNode
 	if !disowned || delivery.Of(&f.message) != delivery.Of(m) || !f.consumer.isConnected() {
 		return nil, 0
 	}
@@ -131,7 +131,7 @@ func (r *recovery) answersTo(asked map[Delivery]bool) delivery.Claims {
 		return nil
 	}
 	_, now := r.channel.contents.clock()
-	return delivery.Weigh(withoutObsolete(r.witness.Claims(asked, now), map[Delivery]bool{}))
+	return delivery.Resolve(withoutObsolete(r.answered.Claims(asked, now), map[Delivery]bool{}))
 }
 
 // reown makes a message in flight this node's own again, after it has lost and regained the leadership of its journal.
@@ -152,12 +152,12 @@ func (r *recovery) reown(m *message.Message) bool {
 func (c *Channel) ForgetAnswers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.recovery.witness.Forget()
+	c.recovery.answered.Forget()
 	c.recovery.expected = nil
 }
 
 // RememberRelayed makes the channel keep its consumers' answers to relayed messages for a failover, because those are
-// durable. This node's policy cannot tell: their owner may have another config file, or a backlog from an earlier
+// durable. This node's policy cannot tell: their source node may have another config file, or a backlog from an earlier
 // policy.
 func (c *Channel) RememberRelayed() {
 	c.mu.Lock()
@@ -168,7 +168,7 @@ func (c *Channel) RememberRelayed() {
 // mayChangeLeader reports whether a message can get another leader while this node runs. c.mu is held.
 func (r *recovery) mayChangeLeader(m *message.Message) bool {
 	c := r.channel
-	if m.Origin == message.FromRelay { // durable if its owner has said so (r.relayed), or else if the policy does
+	if m.Origin == message.FromRelay { // durable if its source node has said so (r.relayed), or else if the policy does
 		return r.relayed || (c.policy != nil && c.policy.Durable())
 	}
 	return c.hasHome() || c.contents.hasReplicatedStore()
@@ -186,7 +186,7 @@ func (s *Subscription) rememberFailure(f *flight, outcome Outcome) {
 	c, m := s.channel, &f.message
 	isLast := outcome == Rejected || c.isLastAttempt(m)
 	if s.zone != remote && isLast && m.StoredElsewhere() && c.recovery.mayChangeLeader(m) {
-		c.recovery.witness.RememberFailure(delivery.Of(m), c.contents.inFlight.failure(f, outcome))
+		c.recovery.answered.RememberFailure(delivery.Of(m), c.contents.inFlight.failure(f, outcome))
 	}
 }
 
@@ -200,7 +200,7 @@ func (r *recovery) remember(m *message.Message, outcome Outcome, delay time.Dura
 	if outcome.WithoutVerdict() == Requeued { // only a delay needs the clock
 		_, now = c.contents.clock()
 	}
-	from := delivery.Lender{Origin: m.Origin, Node: uint16(m.RelayTag() >> LenderShift)}
+	from := delivery.Source{Origin: m.Origin, Node: uint16(m.RelayTag() >> LenderShift)}
 	maxInFlight := c.contents.inFlight.capacity() // decides how many answers are kept
-	r.witness.Remember(from, delivery.Of(m), outcome, delay, now, maxInFlight)
+	r.answered.Remember(from, delivery.Of(m), outcome, delay, now, maxInFlight)
 }

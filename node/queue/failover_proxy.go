@@ -86,7 +86,7 @@ func (p *proxy) follow() {
 // stands for nodes that could not be asked. A message that must be queued again is appended to requeue. c.mu is held.
 func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.Message) []message.Message {
 	c := p.channel
-	f, slot, err := p.delivery(id)
+	f, slot, err := p.flightOf(id)
 	if err != nil || c.exiting {
 		return requeue
 	}
@@ -109,20 +109,20 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		}
 		if deadline != f.deadline {
 			c.contents.inFlight.setDeadline(slot, deadline)
-			c.contents.alarm.set(now, deadline)
+			c.contents.timer.set(now, deadline)
 		}
 	case claim.Outcome == Touched:
 		deadline := now + int64(max(claim.Left, 0)+claimGrace)
 		muchLater := deadline > f.deadline+int64(claimPause) // small extensions could cost a journal write at each poll
 		if firstClaim := p.unclaimed[id]; firstClaim || muchLater {
 			p.extend(slot, deadline)
-			c.contents.alarm.set(now, deadline)
+			c.contents.timer.set(now, deadline)
 		}
 		delete(p.unclaimed, id)
 	case claim.Verdict == Postponed && p.mayBeRepeated(f, claim, now):
 		deadline := c.recovery.claimDeadline(&f.message, nil, f.delivered) + int64(claimGrace)
 		c.contents.inFlight.setDeadline(slot, deadline) // a poll applies the claim before then, so that it costs no attempt
-		c.contents.alarm.set(now, deadline)
+		c.contents.timer.set(now, deadline)
 	case claim.Outcome == Finished:
 		return c.endDelivery(slot, byClaimedFinish, 0, requeue)
 	case claim.Outcome == Returned:

@@ -25,34 +25,34 @@ func (q *contents) hasReplicatedStore() bool {
 	return slices.ContainsFunc(q.stores, func(s store) bool { return s.replicated })
 }
 
-// inheritLocal recovers the deliveries that local journals had in flight before this node restarted.
-func (r *recovery) inheritLocal() {
+// recoverLocal recovers the deliveries that local journals had in flight before this node restarted.
+func (r *recovery) recoverLocal() {
 	c := r.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.contents.stores {
 		if !s.replicated {
-			r.inherit(s)
+			r.startRecovery(s)
 		}
 	}
 }
 
-// inherit starts to find out which of a journal's messages consumers still hold from before a failover or restart. The
+// startRecovery starts to find out which of a journal's messages consumers still hold from before a failover or restart. The
 // channel does not read the journal meanwhile, or it would deliver them twice. c.mu is held.
-func (r *recovery) inherit(s store) {
+func (r *recovery) startRecovery(s store) {
 	c := r.channel
 	if s.journal() == nil || c.options.Claims == nil || !s.journal().HasUnfinished() || seeded.Sometimes(seeded.ForgetDeliveries, 1) {
 		return
 	}
-	c.contents.setInheriting(s.Store, true)
-	go r.collect(s)
+	c.contents.setRecovering(s.Store, true)
+	go r.recoverDeliveries(s)
 }
 
-// setInheriting stops or resumes reading a store, while the deliveries of its previous leader are recovered.
-func (q *contents) setInheriting(s Store, on bool) {
+// setRecovering stops or resumes reading a store, while the deliveries of its previous leader are recovered.
+func (q *contents) setRecovering(s Store, on bool) {
 	if i := q.indexOf(s); i >= 0 {
 		q.stores = slices.Clone(q.stores) // others read the list without the lock
-		q.stores[i].inheriting = on
+		q.stores[i].recovering = on
 	}
 }
 
@@ -62,15 +62,15 @@ const maxUnconfirmedBytes = 64 << 20
 
 const (
 	flightBytes              = 256     // the memory of a message in flight, besides its body
-	maxInheritedSuspectBytes = 4 << 20 // suspects wait in memory too
+	maxRecoveredSuspectBytes = 4 << 20 // suspects wait in memory too
 )
 
-// collect asks all nodes which of a journal's unfinished messages their consumers have, and puts those in flight again.
+// recoverDeliveries asks all nodes which of a journal's unfinished messages their consumers have, and puts those in flight again.
 // Afterwards the channel may read the journal.
-func (r *recovery) collect(s store) {
+func (r *recovery) recoverDeliveries(s store) {
 	c := r.channel
 	budget := maxUnconfirmedBytes // limits the memory for messages that no node says it has
-	roomForSuspects := maxInheritedSuspectBytes
+	roomForSuspects := maxRecoveredSuspectBytes
 	// After an error the rest is delivered again. The channel reports a journal that it cannot read.
 	_ = s.journal().EachTried(func(batch []message.Message, lend Lend) error {
 		held := r.heldHere(batch)
@@ -94,7 +94,7 @@ func (r *recovery) collect(s store) {
 		})
 	})
 	c.mu.Lock()
-	c.contents.setInheriting(s.Store, false)
+	c.contents.setRecovering(s.Store, false)
 	c.unlockAndDispatch()
 }
 
@@ -231,5 +231,5 @@ func (r *recovery) askAbout(batch []message.Message) delivery.Claims {
 
 // askForClaims asks all nodes what their consumers have done with some deliveries, and keeps one report for each.
 func (r *recovery) askForClaims(asked []Delivery) delivery.Claims {
-	return delivery.Weigh(r.channel.options.Claims(r.channel.topic, r.channel.name, asked))
+	return delivery.Resolve(r.channel.options.Claims(r.channel.topic, r.channel.name, asked))
 }

@@ -17,7 +17,7 @@ func (s *Subscription) Abandon(ids []message.ID, left []time.Duration) {
 		_, now := q.clock()
 		deadline := now + min(int64(left[i]), f.deadline-now)
 		q.inFlight.setDeadline(slot, deadline)
-		q.alarm.set(now, deadline)
+		q.timer.set(now, deadline)
 		return s.abandon(slot, requeue)
 	})
 }
@@ -39,7 +39,7 @@ func (s *Subscription) abandonAll() (requeue []message.Message) {
 	return requeue
 }
 
-// abandon marks a message in flight as having lost its consumer. A relayed one goes back to its owner. One with a
+// abandon marks a message in flight as having lost its consumer. A relayed one goes back to its source node. One with a
 // single attempt left is suspected of crashing consumers. With requeue-on-disconnect the delivery ends now, and the
 // message may be appended to requeue. c.mu is held.
 func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message.Message {

@@ -9,8 +9,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// delivery returns the delivery of a message that is in flight to this consumer, and its slot.
-func (s *Subscription) delivery(id message.ID) (*flight, uint32, error) {
+// flightOf returns the delivery of a message that is in flight to this consumer, and its slot.
+func (s *Subscription) flightOf(id message.ID) (*flight, uint32, error) {
 	f, slot := s.channel.contents.inFlight.get(id)
 	switch {
 	case f == nil:
@@ -37,7 +37,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		c.inlet.answers = slices.Grow(c.inlet.answers, len(ids))
 	}
 	for i, id := range ids {
-		f, slot, err := s.delivery(id)
+		f, slot, err := s.flightOf(id)
 		if err != nil {
 			refused++
 			s.answeredLate(now)
@@ -54,7 +54,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		if c.latency != nil {
 			c.latency.Add(wall - f.message.Timestamp)
 		}
-		if f.message.StoredElsewhere() { // its journal or its owner needs the answer
+		if f.message.StoredElsewhere() { // its journal or its source node needs the answer
 			s.remember(&f.message, Finished, 0)
 			c.finishAtSource(&f.message)
 		}
@@ -66,7 +66,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		s.finishes += uint64(n)
 		c.intake.waits = false
 		answer.Count = n
-		c.dealer.Finished(&s.taker, answer, time.Duration(now))
+		c.dispatcher.Finished(&s.recipient, answer, time.Duration(now))
 	}
 	s.capacityChanged()
 	inFlight = s.unanswered()
@@ -85,12 +85,12 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	}
 	s.answer(ids, late, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
 		s.progressed(f, int64(now))
-		outcome := Requeued.WithVerdict(c.contents.inFlight.noteOf(f).why.Outcome)
+		outcome := Requeued.WithVerdict(c.contents.inFlight.detailsOf(f).failure.Outcome)
 		if outcome.IsVerdict() {
-			c.dealer.Declined(&s.taker, now)
+			c.dispatcher.Declined(&s.recipient, now)
 		} else {
 			isAtRisk := f.message.Attempts > 1 && c.policy != nil && c.policy.MaxAttempts > 0
-			c.dealer.Requeued(&s.taker, isAtRisk, now)
+			c.dispatcher.Requeued(&s.recipient, isAtRisk, now)
 		}
 		s.remember(&f.message, outcome, delays[i])
 		if outcome != Postponed {
@@ -108,15 +108,15 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 	c.mu.Lock()
 	_, now := c.contents.clock()
 	for i, id := range ids {
-		f, slot, err := s.delivery(id)
+		f, slot, err := s.flightOf(id)
 		if err != nil {
 			failed(i, err)
 			continue
 		}
 		s.touched(f, now)
 		c.answerRelay(&f.message, Touched, 0)
-		deadline := min(now+s.timeout, c.contents.inFlight.start(f)+int64(c.options.MaxMsgTimeout))
-		if deadline < now+s.timeout { // the owner reaches the limit first, and should blame the worker and not this node
+		deadline := min(now+s.timeout, c.contents.inFlight.timeoutStart(f)+int64(c.options.MaxMsgTimeout))
+		if deadline < now+s.timeout { // the source node reaches the limit first, and should blame the worker and not this node
 			c.explainToRelay(&f.message, c.contents.inFlight.failure(f, TimedOut))
 		}
 		if deadline > f.deadline {
@@ -146,7 +146,7 @@ func (s *Subscription) Return(ids []message.ID) {
 	var seen, unseen []message.Message
 	c.mu.Lock()
 	for _, id := range ids {
-		f, slot, err := s.delivery(id)
+		f, slot, err := s.flightOf(id)
 		if err != nil || c.exiting {
 			continue
 		}
@@ -167,7 +167,7 @@ func (s *Subscription) Return(ids []message.ID) {
 // with Explain, and a poll returns only messages that it could not send. c.mu is held.
 func (s *Subscription) isReturnedByWorker(f *flight) bool {
 	if s.zone == remote {
-		return s.channel.contents.inFlight.noteOf(f).why.ID != 0
+		return s.channel.contents.inFlight.detailsOf(f).failure.ID != 0
 	}
 	return !s.polls
 }
@@ -181,7 +181,7 @@ func (s *Subscription) answer(ids []message.ID, failed func(i int, err error), e
 	var requeue []message.Message
 	c.mu.Lock()
 	for i, id := range ids {
-		switch f, slot, err := s.delivery(id); {
+		switch f, slot, err := s.flightOf(id); {
 		case err != nil:
 			failed(i, err)
 		case c.exiting:

@@ -12,7 +12,7 @@ import (
 // takeBytes bounds the bodies of one Take: enough to fill a socket's buffer, too little to hold a consumer up for long.
 const takeBytes = 128 << 10
 
-// Take appends the consumer's next messages to into: at most those that it has been dealt, cap(into)-len(into) messages and a bounded number
+// Take appends the consumer's next messages to into: at most those that it has been granted, cap(into)-len(into) messages and a bounded number
 // of bytes. The messages are in flight to this consumer, with Attempts incremented. If there are none, or the consumer has no room left,
 // Consumer.Wake is called once it can take more; otherwise the consumer must call Take again by itself. On a channel with keys it waits
 // for the journal.
@@ -20,7 +20,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	c, q := s.channel, &s.channel.contents
 	c.mu.Lock()
 	now := q.monotonic()
-	c.dealer.Fetching(&s.taker, time.Duration(now))
+	c.dispatcher.Fetching(&s.recipient, time.Duration(now))
 	before := len(into)
 	if q.quarantine != nil {
 		into = q.quarantine.try(s, into)
@@ -28,8 +28,8 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 	}
 	// One round is enough, unless a filter or sampling drops all of it, or keys allow only one message each per round.
 	for size := 0; size < takeBytes && (len(into) == before || q.hasKeys()); {
-		supply, roundStart := c.deal(now), len(into)
-		n := min(s.taker.Granted(), cap(into)-roundStart)
+		supply, roundStart := c.grantMessages(now), len(into)
+		n := min(s.recipient.Granted(), cap(into)-roundStart)
 		if n == 0 {
 			break
 		}
@@ -40,13 +40,13 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 			s.borrow()
 			into = c.inlet.arrived.Take(into, n, takeBytes)
 			s.introduce(into[roundStart:])
-			c.dealer.Fetched(&s.taker, len(into)-roundStart)
+			c.dispatcher.Fetched(&s.recipient, len(into)-roundStart)
 			into = s.markInFlight(into, roundStart)
 		} else {
 			bytesBefore := q.memory.Bytes()
 			into = q.memory.Take(into, min(n, supply.Own), takeBytes)
 			size += int(bytesBefore - q.memory.Bytes())
-			c.dealer.Fetched(&s.taker, len(into)-roundStart)
+			c.dispatcher.Fetched(&s.recipient, len(into)-roundStart)
 			into = s.markInFlight(into, roundStart)
 			c.throttle.spend(len(into) - roundStart)
 			if c.inlet != nil && s.zone != remote {
@@ -57,7 +57,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		q.order.Advance()
 	}
 	if len(into) == before || s.capacity() == 0 {
-		c.dealer.Sleep(&s.taker)
+		c.dispatcher.Sleep(&s.recipient)
 	}
 	mustCommit, stores := q.hasKeys() && len(into) > before, q.stores
 	if mustCommit {
@@ -155,7 +155,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	if s.zone == remote {
 		c.counts.relayed += uint64(kept - from)
 	}
-	q.alarm.set(now, deadline)
+	q.timer.set(now, deadline)
 	clear(into[kept:])
 	return into[:kept]
 }
@@ -173,7 +173,7 @@ func (c *Channel) deferDuplicate(id message.ID, m message.Message, now int64) {
 	m.Attempts-- // markInFlight has counted a delivery that does not happen
 	m.Due = deadline
 	q.deferred.Push(m)
-	q.alarm.set(now, q.deferred.Earliest())
+	q.timer.set(now, q.deferred.Earliest())
 }
 
 // supersede ends the earlier delivery of a message that a relay has brought again, and reports whether id is free now.

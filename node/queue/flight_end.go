@@ -28,8 +28,8 @@ const (
 	byOperator                       // a user took the message away from its consumer
 	byFailover                       // no node claims a delivery of the journal's previous leader
 	byClaimedFinish                  // a node reports a FIN that did not get here directly
-	byRelayedDisconnect              // the consumer of a relayed message is gone; the owner decides what follows
-	byRelayedAgain                   // the owner of a relayed message has sent it once more
+	byRelayedDisconnect              // the consumer of a relayed message is gone; the source node decides what follows
+	byRelayedAgain                   // the source node of a relayed message has sent it once more
 	byDeadLetterStored               // the dead-letter topic has its copy
 	byDeadLetterUnset                // the policy lost its dead-letter topic while the letter waited
 	causes
@@ -37,11 +37,11 @@ const (
 
 // ending describes what a cause does.
 type ending struct {
-	// outcome decides what becomes of the message. For a relayed one it goes to the owner, where
+	// outcome decides what becomes of the message. For a relayed one it goes to the source node, where
 	// the delivery ends a second time.
 	outcome Outcome
 
-	// count raises a counter of the channel, and is nil if none rises. Only the owner of a message
+	// count raises a counter of the channel, and is nil if none rises. Only the source node of a message
 	// calls it, unless countsRelayed is set.
 	count         func(*counts)
 	countsRelayed bool
@@ -49,7 +49,7 @@ type ending struct {
 	// refundsAttempt is set if the delivery does not count towards max-attempts.
 	refundsAttempt bool
 
-	// isError is set if the owner lists the failure in Channel.Errors.
+	// isError is set if the source node lists the failure in Channel.Errors.
 	isError bool
 }
 
@@ -74,7 +74,7 @@ func (n *counts) addPostponed()  { n.postponed++ }
 func (n *counts) addTimeout()    { n.timeouts++ }
 func (n *counts) addDeadLetter() { n.lost.DeadLettered++ }
 
-// namesWorker reports whether a worker had the message and did not finish it. The owner and a dead
+// namesWorker reports whether a worker had the message and did not finish it. The source node and a dead
 // letter are then told which worker that was.
 func (e *ending) namesWorker() bool {
 	return e.outcome.WithoutVerdict() == Requeued || e.outcome == TimedOut || e.outcome == Abandoned
@@ -193,13 +193,13 @@ func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Mess
 	f := c.contents.inFlight.at(slot)
 	c.contents.quarantine.timedOut(f)
 	if !f.abandoned { // otherwise it says nothing about the other consumers of that node
-		c.dealer.TimedOut(&f.consumer.taker, time.Duration(f.delivered), time.Duration(c.contents.monotonic()))
+		c.dispatcher.TimedOut(&f.consumer.recipient, time.Duration(f.delivered), time.Duration(c.contents.monotonic()))
 	}
 	c.explainTimeout(f)
 	return c.endDelivery(slot, byTimeout, c.retryDelay(&f.message, 0), requeue)
 }
 
-// countIfOwn returns 1 for a message of this node and 0 for a relayed one, which only its owner counts.
+// countIfOwn returns 1 for a message of this node and 0 for a relayed one, which only its source node counts.
 func countIfOwn(m *message.Message) int {
 	if m.Origin == message.FromRelay {
 		return 0

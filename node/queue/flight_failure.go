@@ -15,7 +15,7 @@ import (
 // Failure says who failed a delivery, and why.
 type Failure = delivery.Failure
 
-// FailureWatcher is a Source that tells the owners of messages who has failed them.
+// FailureWatcher is a Source that tells the source nodes of messages who has failed them.
 type FailureWatcher interface {
 	// Failed precedes the answer for a message, under the rules of Want. tag is the message's RelayTag.
 	Failed(tag uint32, id message.ID, f Failure)
@@ -30,7 +30,7 @@ func (s *Subscription) Explain(id message.ID, why Failure) {
 	why = why.Cleaned()
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
-	if f, _, err := s.delivery(id); err == nil {
+	if f, _, err := s.flightOf(id); err == nil {
 		s.channel.contents.inFlight.explain(f, why)
 	}
 }
@@ -38,10 +38,10 @@ func (s *Subscription) Explain(id message.ID, why Failure) {
 // explainTimeout names the limit if a delivery has lasted so long that no TOUCH could extend it. c.mu is held.
 func (c *Channel) explainTimeout(f *flight) {
 	q, limit := &c.contents, c.options.MaxMsgTimeout
-	if f.abandoned || time.Duration(q.monotonic()-q.inFlight.start(f)) < limit {
+	if f.abandoned || time.Duration(q.monotonic()-q.inFlight.timeoutStart(f)) < limit {
 		return
 	}
-	why := q.inFlight.noteOf(f).why
+	why := q.inFlight.detailsOf(f).failure
 	why.Error = fmt.Sprintf("not finished within the node's --max-msg-timeout of %v, which no touch extends", limit)
 	q.inFlight.explain(f, why)
 }

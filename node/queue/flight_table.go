@@ -10,22 +10,22 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// inFlight holds the messages that were sent to consumers and are not answered, by value in slots that are reused. A slot is found by
-// the id that its consumer knows, and the slots of one consumer are linked by deadline. Its owner guards it.
+// flightTable holds the messages that were sent to consumers and are not answered, by value in slots that are reused. A slot is found by
+// the id that its consumer knows, and the slots of one consumer are linked by deadline. Channel.mu guards it.
 //
 // It is a chained hash table of its own, because a map[ID]uint32 costs more than everything else here (BenchmarkInFlight).
-type inFlight struct {
-	slots   []flight // a power of two of them; slots[0] is never used, so that 0 means none
-	chains  []uint32 // hash buckets, as many as slots: the first slot of each chain
-	last    uint32   // the slot of the latest delivery
-	relayed uint32   // how many of count came from a relay; they are counted where they are stored
-	count   int
-	bytes   int64 // of bodies
-	used    int64 // time of the latest delivery
+type flightTable struct {
+	slots       []flight // a power of two of them; slots[0] is never used, so that 0 means none
+	chains      []uint32 // hash buckets, as many as slots: the first slot of each chain
+	lastSlot    uint32   // the slot of the latest delivery
+	relayed     uint32   // how many of count came from a relay; they are counted where they are stored
+	count       int
+	bytes       int64 // of bodies
+	deliveredAt int64 // time of the latest delivery
 
 	holders []*Subscription // all that have flights, connected or not, and those that had some since the last prune
 
-	notes map[message.ID]note // by flight.id
+	details map[message.ID]flightDetails // by flight.id
 }
 
 // flight is one delivery.
@@ -39,12 +39,12 @@ type flight struct {
 	next          uint32 // in the chain
 	position      uint16 // the consumer's messages in flight when this one was sent, itself included
 	abandoned     bool
-	hasNote       bool // it has an entry in notes
+	hasDetails    bool // it has an entry in notes
 }
 
-// note holds what few flights need, so that the others do not pay for it.
-type note struct {
-	why       Failure // see Explain
+// flightDetails holds what few flights need, so that the others do not pay for it.
+type flightDetails struct {
+	failure   Failure // see Explain
 	restarted int64   // when its timeout was last restarted; 0 if it was not
 	isTouched bool    // by a consumer that has named its process
 }
@@ -63,91 +63,91 @@ type deadlines struct {
 const smallestTable = 16
 
 // chain returns the head of the chain that an id belongs to.
-func (f *inFlight) chain(id message.ID) *uint32 {
-	return &f.chains[id.Hash()&uint64(len(f.chains)-1)]
+func (t *flightTable) chain(id message.ID) *uint32 {
+	return &t.chains[id.Hash()&uint64(len(t.chains)-1)]
 }
 
 // len counts all messages in flight.
-func (f *inFlight) len() int { return f.count }
+func (t *flightTable) len() int { return t.count }
 
-// own counts the messages in flight that did not come through a relay.
-func (f *inFlight) own() int { return f.count - int(f.relayed) }
+// ownCount counts the messages in flight that did not come through a relay.
+func (t *flightTable) ownCount() int { return t.count - int(t.relayed) }
 
 // relayedCount counts the messages in flight that belong to other nodes.
-func (f *inFlight) relayedCount() int { return int(f.relayed) }
+func (t *flightTable) relayedCount() int { return int(t.relayed) }
 
 // bodyBytes returns the total size of the bodies in flight.
-func (f *inFlight) bodyBytes() int64 { return f.bytes }
+func (t *flightTable) bodyBytes() int64 { return t.bytes }
 
 // capacity returns the number of slots, whether they are in use or not.
-func (f *inFlight) capacity() int { return len(f.slots) }
+func (t *flightTable) capacity() int { return len(t.slots) }
 
 // lastDelivery returns the time of the latest delivery, on the channel's monotonic clock.
-func (f *inFlight) lastDelivery() int64 { return f.used }
+func (t *flightTable) lastDelivery() int64 { return t.deliveredAt }
 
 // consumers returns the subscriptions that have messages in flight, connected or not, and some that
 // no longer have any. The caller must not modify the slice.
-func (f *inFlight) consumers() []*Subscription { return f.holders }
+func (t *flightTable) consumers() []*Subscription { return t.holders }
 
 // unanswered counts the messages in flight to the consumer. c.mu is held.
 func (s *Subscription) unanswered() int { return s.deadlines.count }
 
 // at returns the flight in a slot. A flight keeps its slot until it is removed, but the pointer is
 // valid only until the next add.
-func (f *inFlight) at(slot uint32) *flight { return &f.slots[slot] }
+func (t *flightTable) at(slot uint32) *flight { return &t.slots[slot] }
 
 // get returns the flight of an id and its slot, or nil. The flight is valid until the next add.
-func (f *inFlight) get(id message.ID) (*flight, uint32) {
-	if f.count == 0 {
+func (t *flightTable) get(id message.ID) (*flight, uint32) {
+	if t.count == 0 {
 		return nil, 0
 	}
-	for n := *f.chain(id); n != 0; n = f.slots[n].next {
-		if f.slots[n].id == id {
-			return &f.slots[n], n
+	for n := *t.chain(id); n != 0; n = t.slots[n].next {
+		if t.slots[n].id == id {
+			return &t.slots[n], n
 		}
 	}
 	return nil, 0
 }
 
 // add records a delivery in the hash table and in its consumer's list of deadlines. It returns false if the id is in use.
-func (f *inFlight) add(id message.ID, m *message.Message, consumer *Subscription, delivered, deadline int64) bool {
-	if 4*f.count >= 3*len(f.slots) { // three quarters full
-		f.grow()
+func (t *flightTable) add(id message.ID, m *message.Message, consumer *Subscription, delivered, deadline int64) bool {
+	if 4*t.count >= 3*len(t.slots) { // three quarters full
+		t.grow()
 	}
-	chain := f.chain(id)
-	for n := *chain; n != 0; n = f.slots[n].next {
-		if f.slots[n].id == id {
+	chain := t.chain(id)
+	for n := *chain; n != 0; n = t.slots[n].next {
+		if t.slots[n].id == id {
 			return false
 		}
 	}
-	n := f.nextFree()
-	f.count++
-	f.bytes += int64(len(m.Body))
+	n := t.nextFree()
+	t.count++
+	t.bytes += int64(len(m.Body))
 	if m.Origin == message.FromRelay {
-		f.relayed++
+		t.relayed++
 	}
-	f.used = max(f.used, delivered)
+	t.deliveredAt = max(t.deliveredAt, delivered)
 
 	d := &consumer.deadlines
 	d.count++
 	if !consumer.listed {
-		consumer.listed, f.holders = true, append(f.holders, consumer)
+		consumer.listed, t.holders = true, append(t.holders, consumer)
 	}
 	// Search the sorted list from its end, because the new deadline is nearly always the latest.
 	before := d.last
-	for before != 0 && f.slots[before].deadline > deadline {
-		before = f.slots[before].before
+	for before != 0 && t.slots[before].deadline > deadline {
+		before = t.slots[before].before
 	}
 	link := &d.first
 	if before != 0 {
-		link = &f.slots[before].after
+		link = &t.slots[before].after
 	}
-	s := &f.slots[n]
-	s.id, s.message, s.consumer, s.delivered, s.deadline = id, *m, consumer, delivered, deadline
-	s.before, s.after, s.next, s.position = before, *link, *chain, uint16(min(d.count, math.MaxUint16))
+	f := &t.slots[n]
+	f.id, f.message, f.consumer, f.delivered, f.deadline = id, *m, consumer, delivered, deadline
+	f.before, f.after, f.next, f.position = before, *link, *chain, uint16(min(d.count, math.MaxUint16))
 	*link, *chain = n, n
-	if s.after != 0 {
-		f.slots[s.after].before = n
+	if f.after != 0 {
+		t.slots[f.after].before = n
 	} else {
 		d.last = n
 	}
@@ -157,129 +157,133 @@ func (f *inFlight) add(id message.ID, m *message.Message, consumer *Subscription
 // nextFree returns the first free slot after the one that was used last, going round the table and skipping slot 0,
 // which means none. A quarter of the slots is always free, so it looks at no more than four on average. A free list
 // would hand out slots in random order, which with thousands in flight costs each delivery and FIN a cache miss.
-func (f *inFlight) nextFree() uint32 {
+func (t *flightTable) nextFree() uint32 {
 	for {
-		if f.last = (f.last + 1) & uint32(len(f.slots)-1); f.last != 0 && f.slots[f.last].consumer == nil {
-			return f.last
+		if t.lastSlot = (t.lastSlot + 1) & uint32(len(t.slots)-1); t.lastSlot != 0 && t.slots[t.lastSlot].consumer == nil {
+			return t.lastSlot
 		}
 	}
 }
 
 // grow doubles the number of slots.
-func (f *inFlight) grow() {
-	old := f.slots
-	f.slots = make([]flight, max(2*len(old), smallestTable))
-	f.chains = make([]uint32, len(f.slots))
-	copy(f.slots, old)
+func (t *flightTable) grow() {
+	old := t.slots
+	t.slots = make([]flight, max(2*len(old), smallestTable))
+	t.chains = make([]uint32, len(t.slots))
+	copy(t.slots, old)
 	for n := range old {
-		if s := &f.slots[n]; s.consumer != nil {
-			chain := f.chain(s.id)
-			s.next, *chain = *chain, uint32(n)
+		if f := &t.slots[n]; f.consumer != nil {
+			chain := t.chain(f.id)
+			f.next, *chain = *chain, uint32(n)
 		}
 	}
 }
 
 // remove ends the flight in slot n.
-func (f *inFlight) remove(n uint32) {
-	s := &f.slots[n]
-	chain := f.chain(s.id)
+func (t *flightTable) remove(n uint32) {
+	f := &t.slots[n]
+	chain := t.chain(f.id)
 	for *chain != n {
-		chain = &f.slots[*chain].next
+		chain = &t.slots[*chain].next
 	}
-	*chain = s.next
+	*chain = f.next
 
-	d := &s.consumer.deadlines
+	d := &f.consumer.deadlines
 	d.count--
-	if s.before != 0 {
-		f.slots[s.before].after = s.after
+	if f.before != 0 {
+		t.slots[f.before].after = f.after
 	} else {
-		d.first = s.after
+		d.first = f.after
 	}
-	if s.after != 0 {
-		f.slots[s.after].before = s.before
+	if f.after != 0 {
+		t.slots[f.after].before = f.before
 	} else {
-		d.last = s.before
+		d.last = f.before
 	}
-	if s.message.Origin == message.FromRelay {
-		f.relayed--
+	if f.message.Origin == message.FromRelay {
+		t.relayed--
 	}
-	if s.hasNote {
-		delete(f.notes, s.id)
+	if f.hasDetails {
+		delete(t.details, f.id)
 	}
-	f.bytes -= int64(len(s.message.Body))
-	*s = flight{}
-	f.count--
+	t.bytes -= int64(len(f.message.Body))
+	*f = flight{}
+	t.count--
 }
 
 // free releases the memory of an empty table.
-func (f *inFlight) free() { *f = inFlight{used: f.used} }
+func (t *flightTable) free() { *t = flightTable{deliveredAt: t.deliveredAt} }
 
 // setDeadline gives a flight another deadline, without telling its store or setting the timer. The
 // flight keeps its slot. It no longer counts as abandoned, since there is news of its consumer.
-func (f *inFlight) setDeadline(slot uint32, deadline int64) {
-	old, kept, last := f.slots[slot], f.noteOf(&f.slots[slot]), f.last
-	f.remove(slot)
-	f.last = slot - 1 // so that add, which sorts the flight into its list, takes the same slot
-	f.add(old.id, &old.message, old.consumer, old.delivered, deadline)
-	f.last, f.slots[slot].position = last, old.position
-	if old.hasNote {
-		f.annotate(&f.slots[slot], func(n *note) { *n = kept })
+func (t *flightTable) setDeadline(slot uint32, deadline int64) {
+	old, kept, last := t.slots[slot], t.detailsOf(&t.slots[slot]), t.lastSlot
+	t.remove(slot)
+	t.lastSlot = slot - 1 // so that add, which sorts the flight into its list, takes the same slot
+	t.add(old.id, &old.message, old.consumer, old.delivered, deadline)
+	t.lastSlot, t.slots[slot].position = last, old.position
+	if old.hasDetails {
+		t.annotate(&t.slots[slot], func(d *flightDetails) { *d = kept })
 	}
 }
 
 // markRelayed makes a flight of this node's own message count as relayed, with a relay tag.
-func (f *inFlight) markRelayed(s *flight, tag uint32) {
-	s.message.Origin = message.FromRelay
-	s.message.SetRelayTag(tag)
-	f.relayed++
+func (t *flightTable) markRelayed(f *flight, tag uint32) {
+	f.message.Origin = message.FromRelay
+	f.message.SetRelayTag(tag)
+	t.relayed++
 }
 
 // markOwn undoes markRelayed. origin names the store that has the message now.
-func (f *inFlight) markOwn(s *flight, origin message.Origin) {
-	s.message.Origin = origin
-	s.message.SetRelayTag(0)
-	f.relayed--
+func (t *flightTable) markOwn(f *flight, origin message.Origin) {
+	f.message.Origin = origin
+	f.message.SetRelayTag(0)
+	t.relayed--
 }
 
-// noteOf returns the details of a flight, which are zero for most.
-func (f *inFlight) noteOf(s *flight) note { return f.notes[s.id] }
+// detailsOf returns the details of a flight, which are zero for most.
+func (t *flightTable) detailsOf(f *flight) flightDetails { return t.details[f.id] }
 
 // markTouched records that the consumer has sent TOUCH, and so has begun to work on the message.
-func (f *inFlight) markTouched(s *flight) { f.annotate(s, func(n *note) { n.isTouched = true }) }
-
-// markRestarted records that the timeout of a flight counts from start.
-func (f *inFlight) markRestarted(s *flight, start int64) {
-	f.annotate(s, func(n *note) { n.restarted = start })
+func (t *flightTable) markTouched(f *flight) {
+	t.annotate(f, func(d *flightDetails) { d.isTouched = true })
 }
 
-// start returns when the time of a flight began: at its delivery, or when its timeout was last restarted.
-func (f *inFlight) start(s *flight) int64 { return max(s.delivered, f.notes[s.id].restarted) }
+// markRestarted records that the timeout of a flight counts from start.
+func (t *flightTable) markRestarted(f *flight, start int64) {
+	t.annotate(f, func(d *flightDetails) { d.restarted = start })
+}
 
-// annotate changes the note of a flight, which lasts until that ends.
-func (f *inFlight) annotate(s *flight, change func(*note)) {
-	if f.notes == nil {
-		f.notes = map[message.ID]note{}
+// timeoutStart returns when the time of a flight began: at its delivery, or when its timeout was last restarted.
+func (t *flightTable) timeoutStart(f *flight) int64 {
+	return max(f.delivered, t.details[f.id].restarted)
+}
+
+// annotate changes the details of a flight, which last until it ends.
+func (t *flightTable) annotate(f *flight, change func(*flightDetails)) {
+	if t.details == nil {
+		t.details = map[message.ID]flightDetails{}
 	}
-	n := f.notes[s.id]
-	change(&n)
-	s.hasNote, f.notes[s.id] = true, n
+	d := t.details[f.id]
+	change(&d)
+	f.hasDetails, t.details[f.id] = true, d
 }
 
 // earliest returns the first slot and deadline of a consumer; never if nothing is in flight to it.
-func (f *inFlight) earliest(s *Subscription) (slot uint32, deadline int64) {
+func (t *flightTable) earliest(s *Subscription) (slot uint32, deadline int64) {
 	d := &s.deadlines
 	if d.first == 0 {
 		return 0, never
 	}
-	return d.first, f.slots[d.first].deadline
+	return d.first, t.slots[d.first].deadline
 }
 
 // of yields the slots and flights of a consumer, by deadline. The caller may remove the current one.
-func (f *inFlight) of(s *Subscription) iter.Seq2[uint32, *flight] {
+func (t *flightTable) of(s *Subscription) iter.Seq2[uint32, *flight] {
 	return func(yield func(uint32, *flight) bool) {
 		for n := s.deadlines.first; n != 0; {
-			next := f.slots[n].after
-			if !yield(n, &f.slots[n]) {
+			next := t.slots[n].after
+			if !yield(n, &t.slots[n]) {
 				return
 			}
 			n = next
@@ -288,9 +292,9 @@ func (f *inFlight) of(s *Subscription) iter.Seq2[uint32, *flight] {
 }
 
 // all yields the flights of all consumers, in no order.
-func (f *inFlight) all(yield func(*flight) bool) {
-	for n := range f.slots {
-		if s := &f.slots[n]; s.consumer != nil && !yield(s) {
+func (t *flightTable) all(yield func(*flight) bool) {
+	for n := range t.slots {
+		if f := &t.slots[n]; f.consumer != nil && !yield(f) {
 			return
 		}
 	}
@@ -298,10 +302,10 @@ func (f *inFlight) all(yield func(*flight) bool) {
 
 // olderThan counts the messages that a flight's consumer got before it and still has. It may miss some: it stops at a
 // bound, and where a TOUCH has changed the order.
-func (f *inFlight) olderThan(younger *flight) (count int) {
+func (t *flightTable) olderThan(younger *flight) (count int) {
 	const bound = 128
-	for n := younger.before; n != 0 && count < bound; n = f.slots[n].before {
-		older := &f.slots[n]
+	for n := younger.before; n != 0 && count < bound; n = t.slots[n].before {
+		older := &t.slots[n]
 		if cmp.Or(cmp.Compare(older.delivered, younger.delivered), cmp.Compare(older.position, younger.position)) > 0 {
 			break
 		}
@@ -311,23 +315,23 @@ func (f *inFlight) olderThan(younger *flight) (count int) {
 }
 
 // prune removes the subscriptions without messages in flight from the list of holders.
-func (f *inFlight) prune() {
-	f.holders = slices.DeleteFunc(f.holders, func(s *Subscription) bool {
+func (t *flightTable) prune() {
+	t.holders = slices.DeleteFunc(t.holders, func(s *Subscription) bool {
 		s.listed = s.deadlines.count > 0
 		return !s.listed
 	})
 }
 
 // explain attaches a failure to a flight, until that ends.
-func (f *inFlight) explain(s *flight, why Failure) {
-	f.annotate(s, func(n *note) { n.why = why })
+func (t *flightTable) explain(f *flight, why Failure) {
+	t.annotate(f, func(d *flightDetails) { d.failure = why })
 }
 
 // failure returns who is to blame if a flight ends with an outcome.
-func (f *inFlight) failure(s *flight, outcome Outcome) Failure {
-	why := f.notes[s.id].why
-	why.Outcome, why.ID, why.Worker = outcome, cmp.Or(why.ID, s.id), cmp.Or(why.Worker, s.consumer.worker)
-	if s.abandoned {
+func (t *flightTable) failure(f *flight, outcome Outcome) Failure {
+	why := t.details[f.id].failure
+	why.Outcome, why.ID, why.Worker = outcome, cmp.Or(why.ID, f.id), cmp.Or(why.Worker, f.consumer.worker)
+	if f.abandoned {
 		why.Error = cmp.Or(why.Error, disconnected)
 	}
 	return why
@@ -338,8 +342,8 @@ const aliasBit = 1 << 63
 
 // idFor returns the id under which a message goes in flight. That is its own, unless a different message is in flight with
 // the same id. It then gets an alias, which is the same for all of its copies.
-func (f *inFlight) idFor(m *message.Message) message.ID {
-	first, _ := f.get(m.ID)
+func (t *flightTable) idFor(m *message.Message) message.ID {
+	first, _ := t.get(m.ID)
 	if first == nil || (identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body) { // timestamps may coincide
 		return m.ID
 	}

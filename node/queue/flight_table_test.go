@@ -20,7 +20,7 @@ func TestInFlightFindsMessagesByID(t *testing.T) {
 	for name, next := range sources {
 		t.Run(name, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(1, 2))
-			flights, want, s := inFlight{}, map[message.ID]int64{}, &Subscription{}
+			flights, want, s := flightTable{}, map[message.ID]int64{}, &Subscription{}
 			for step := range int64(20000) {
 				id := next(r)
 				f, slot := flights.get(id)
@@ -62,7 +62,7 @@ func TestInFlightFindsMessagesByID(t *testing.T) {
 // index.
 func BenchmarkInFlight(b *testing.B) {
 	b.Run("inFlight", func(b *testing.B) {
-		var flights inFlight
+		var flights flightTable
 		s := &Subscription{}
 		benchmarkIndex(b, func(id message.ID) { flights.add(id, &message.Message{ID: id}, s, 0, 0) }, func(id message.ID) {
 			_, slot := flights.get(id)
@@ -90,7 +90,7 @@ func benchmarkIndex(b *testing.B, add, remove func(message.ID)) {
 }
 
 func TestNewDeadlineKeepsSlotAndFailure(t *testing.T) {
-	flights, s := inFlight{}, &Subscription{}
+	flights, s := flightTable{}, &Subscription{}
 	for id := range message.ID(3) {
 		flights.add(id, &message.Message{ID: id}, s, 0, 10)
 	}

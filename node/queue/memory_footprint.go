@@ -40,7 +40,7 @@ type footprint struct {
 	account          membudget.Account
 	flowing, delayed membudget.Holding // bodies that wait or are in flight, and those of deferred messages
 
-	beside       int64 // in the channel's inlet and view
+	buffered     int64 // in the channel's inlet and view
 	reading      int64 // expected from a store that was asked for messages
 	writing      int64 // on their way back to the disk queue
 	journalIndex int64 // of deferred messages and retries, as last counted
@@ -77,9 +77,9 @@ func (p *bodyPools) fanOut(bytes, channels int, deferred bool) fanOut {
 	return f
 }
 
-// accept follows the arrival of bodies in a holding, which has grown from before to after. The pool counts them if other channels
+// countSharedBodies follows the arrival of bodies in a holding, which has grown from before to after. The pool counts them if other channels
 // have them too, or if they keep the rest of their batch alive. f may be nil.
-func (q *contents) accept(h *membudget.Holding, f *fanOut, before, after int64) {
+func (q *contents) countSharedBodies(h *membudget.Holding, f *fanOut, before, after int64) {
 	if f == nil || after == before {
 		return
 	}
@@ -111,7 +111,7 @@ func (q *contents) ownBytes() int64 {
 	f := &q.footprint
 	flowing, suspects := q.flowingBytes(), q.quarantined().memory
 	waiting := int64(q.memory.Len() + q.deferred.Len() + suspects.Len())
-	bytes := flowing + q.deferred.Bytes() + suspects.Bytes() + f.beside + f.reading
+	bytes := flowing + q.deferred.Bytes() + suspects.Bytes() + f.buffered + f.reading
 	bytes += waiting*waitingCost + int64(q.inFlight.len())*flightCost
 	if q.memory.Len() > 0 {
 		bytes += blockCost
@@ -127,7 +127,7 @@ func (q *contents) ownBytes() int64 {
 // workingBytes returns what counts against the queue's share: the messages that consumers have, or can get next.
 func (q *contents) workingBytes() int64 {
 	suspects := q.quarantined().memory
-	bytes := q.flowingBytes() + suspects.Bytes() + q.footprint.beside + q.footprint.reading
+	bytes := q.flowingBytes() + suspects.Bytes() + q.footprint.buffered + q.footprint.reading
 	count := q.memory.Len() + q.inFlight.len() + suspects.Len()
 	if q.disk == nil || q.intake.diskFails() { // a retry then frees no memory
 		bytes, count = bytes+q.deferred.Bytes(), count+q.deferred.Len()
@@ -166,7 +166,7 @@ func (q *contents) releaseMemory() {
 		f.account.Set(0, 0)
 	}
 	if q.intake != nil {
-		q.intake.endTurn()
+		q.intake.endOversize()
 	}
 }
 
@@ -211,7 +211,7 @@ func costOf(batch []message.Message) int64 { return int64(bodyBytes(batch) + len
 func (q *contents) affordableOrDropped(batch []message.Message) []message.Message {
 	n := q.affordable(batch)
 	if n < len(batch) {
-		q.options.shortage.dropped.note()
+		q.options.shortage.dropped.setToNow()
 	}
 	return batch[:n]
 }
@@ -253,13 +253,13 @@ func (t *Topic) checkMemory(r *route, batch []message.Message) error {
 		return nil
 	}
 	index := t.queue.currentDelayIndex()
-	for _, c := range r.takers {
+	for _, c := range r.consuming {
 		index += c.contents.currentDelayIndex()
 	}
 	if !t.options.budget.Crowds(2 * index) {
 		return nil
 	}
-	t.options.shortage.refused.note()
+	t.options.shortage.refused.setToNow()
 	return fmt.Errorf("%w: topic %s has as many deferred messages as this node's memory allows", ErrFull, t.name)
 }
 
@@ -276,7 +276,7 @@ type shortage struct{ slowed, refused, dropped lastTime }
 // lastTime is in Unix seconds, so that it is rarely written.
 type lastTime struct{ atomic.Int64 }
 
-func (t *lastTime) note() {
+func (t *lastTime) setToNow() {
 	if now := time.Now().Unix(); t.Load() != now {
 		t.Store(now)
 	}

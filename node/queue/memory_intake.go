@@ -16,25 +16,25 @@ import (
 // Messages that are in memory are always delivered, so every wait ends. Channel.mu guards it.
 type intake struct {
 	channel   *Channel
-	turn      *turn // nil unless the next message is larger than the channel's share
-	waits     bool  // for memory, until the alarm or the next FIN
-	onDemand  bool  // the waiting messages are in memory only because consumers were ready
-	slowReads int8  // reads left until the channel is no longer slowed; a retry without memory resets it
-	bodySize  int32 // to expect; 0 before the first message
-	asked     int32 // messages that footprint.reading stands for
+	oversize  *oversizeGrant // nil unless the next message is larger than the channel's share
+	waits     bool           // for memory, until the timer or the next FIN
+	onDemand  bool           // the waiting messages are in memory only because consumers were ready
+	slowReads int8           // reads left until the channel is no longer slowed; a retry without memory resets it
+	bodySize  int32          // to expect; 0 before the first message
+	asked     int32          // messages that footprint.reading stands for
 
 	// On the channel's monotonic clock.
-	restUntil   int64 // no store is read before
-	heldUntil   int64 // until then, the channel is shown as held back
-	nextRecount int64 // of the journals' index
+	noReadsUntil int64 // no store is read before
+	heldUntil    int64 // until then, the channel is shown as held back
+	nextRecount  int64 // of the journals' index
 }
 
-// turn is a channel's claim to one message beyond its share.
-type turn struct {
+// oversizeGrant is a channel's claim to one message beyond its share.
+type oversizeGrant struct {
 	*membudget.Turn
-	noticed bool  // the budget has granted the turn, and its deadline is set
-	used    bool  // the message is in memory, or has been
-	lapses  int64 // unless the message is being read or in flight
+	granted   bool  // the budget has granted the turn, and its deadline is set
+	used      bool  // the message is in memory, or has been
+	expiresAt int64 // unless the message is being read or in flight
 }
 
 // guaranteedBytes is small, because any number of channels may have it.
@@ -46,25 +46,25 @@ const (
 	storeBatch  = 1 << 20                       // bytes of bodies after which a store ends a batch
 	slowBatch   = 10                            // messages that a slowed channel takes in after each rest
 	slowReads   = 5                             // without a retry, after which a channel is no longer slowed
-	slowRest    = int64(time.Second)            // long, so that a thousand slowed channels leave the CPU to the others
+	slowPause   = int64(time.Second)            // long, so that a thousand slowed channels leave the CPU to the others
 )
 
-// hasTakers reports whether the channel's messages are being consumed.
-func (in *intake) hasTakers() bool { return in.channel.pausedBy == 0 && len(in.channel.consumers) > 0 }
+// isConsumed reports whether the channel's messages are being consumed.
+func (in *intake) isConsumed() bool { return in.channel.pausedBy == 0 && len(in.channel.consumers) > 0 }
 
 func (in *intake) diskFails() bool { return in.channel.health.ErrWithin(10*time.Second) != nil }
 
 // admits reports whether a batch may skip the disk, although idle backlogs may not.
 func (in *intake) admits(batch []message.Message) bool {
 	c, q := in.channel, &in.channel.contents
-	if !in.hasTakers() || in.isSlowed() {
+	if !in.isConsumed() || in.isSlowed() {
 		return false
 	}
 	cost, waiting := costOf(batch), q.memory.Bytes()+int64(q.memory.Len())*waitingCost
 	if waiting+cost <= q.options.budget.Left(membudget.Waiting) {
 		return true
 	}
-	if q.memory.Len()+len(batch) > min(c.dealer.Demand(), c.allowance()) || cost > in.spare() {
+	if q.memory.Len()+len(batch) > min(c.dispatcher.Demand(), c.allowance()) || cost > in.spare() {
 		return false
 	}
 	in.onDemand = true
@@ -74,17 +74,17 @@ func (in *intake) admits(batch []message.Message) bool {
 // retried slows the channel if a message that comes back after a delay, which may be 0, makes its index too large.
 // A retry cannot be refused, so only fewer deliveries stop the growth.
 func (in *intake) retried(delay int64) {
-	if (delay > 0 || in.channel.contents.hasJournal()) && in.isCrowded() {
+	if (delay > 0 || in.channel.contents.hasJournal()) && in.isIndexTooLarge() {
 		in.slowReads = slowReads
 	}
 }
 
-func (in *intake) isCrowded() bool {
+func (in *intake) isIndexTooLarge() bool {
 	q := &in.channel.contents
 	return q.options.budget.Full() && q.options.budget.Crowds(q.delayIndex())
 }
 
-func (in *intake) isSlowed() bool { return in.slowReads > 0 && in.isCrowded() }
+func (in *intake) isSlowed() bool { return in.slowReads > 0 && in.isIndexTooLarge() }
 
 // expect assumes that the next bodies are as large as the largest of a batch.
 func (in *intake) expect(batch []message.Message) {
@@ -116,7 +116,7 @@ func (in *intake) spare() int64 {
 	}
 }
 
-// room returns how many more messages of some cost the channel may take. If that is none, the alarm asks again.
+// room returns how many more messages of some cost the channel may take. If that is none, the timer asks again.
 func (in *intake) room(cost int64) int {
 	q := &in.channel.contents
 	if !q.options.budget.Full() {
@@ -126,7 +126,7 @@ func (in *intake) room(cost int64) int {
 		return int(min(n, math.MaxInt32))
 	}
 	now := q.monotonic()
-	if q.workingBytes() == 0 && (cost <= guaranteedBytes || in.hasTurn(cost, now)) {
+	if q.workingBytes() == 0 && (cost <= guaranteedBytes || in.mayTakeOversize(cost, now)) {
 		return 1
 	}
 	in.holdBack(now, now+memoryRetry)
@@ -136,42 +136,42 @@ func (in *intake) room(cost int64) int {
 // roomForRelayed need not assume the worst of unknown messages, because the inlet sees them before it takes them.
 func (in *intake) roomForRelayed() int { return in.room(int64(in.bodySize) + flightCost + loanCost) }
 
-// hasTurn reports whether the channel may take one message beyond its share, and otherwise keeps it in line for that.
-func (in *intake) hasTurn(cost, now int64) bool {
+// mayTakeOversize reports whether the channel may take one message beyond its share, and otherwise keeps it in line for that.
+func (in *intake) mayTakeOversize(cost, now int64) bool {
 	c := in.channel
-	if c.exiting || (c.dealer.Demand() == 0 && c.outlet == nil) { // it only reads ahead
+	if c.exiting || (c.dispatcher.Demand() == 0 && c.outlet == nil) { // it only reads ahead
 		return false
 	}
-	if in.turn == nil {
-		in.turn = &turn{Turn: c.options.budget.Enqueue(cost)}
+	if in.oversize == nil {
+		in.oversize = &oversizeGrant{Turn: c.options.budget.Enqueue(cost)}
 	}
-	t := in.turn
-	if !t.noticed {
-		t.noticed = t.HasCome()
-		t.lapses = now + stuckAfter
+	t := in.oversize
+	if !t.granted {
+		t.granted = t.HasCome()
+		t.expiresAt = now + stuckAfter
 	}
-	return t.noticed && !t.used
+	return t.granted && !t.used
 }
 
-// checkTurn ends the turn once its message has left or fits into the share, or if the channel makes no use of it.
-func (in *intake) checkTurn(now int64) {
-	q, t := &in.channel.contents, in.turn
+// checkOversize ends the turn once its message has left or fits into the share, or if the channel makes no use of it.
+func (in *intake) checkOversize(now int64) {
+	q, t := &in.channel.contents, in.oversize
 	isLoaded := q.workingBytes() > q.footprint.reading
 	t.used = t.used || isLoaded
 	switch {
 	case t.used && (!isLoaded || in.spare() >= 0):
-		in.endTurn()
-	case now < t.lapses:
-		q.alarm.set(now, t.lapses)
+		in.endOversize()
+	case now < t.expiresAt:
+		q.timer.set(now, t.expiresAt)
 	case q.inFlight.len() == 0 && q.footprint.reading+q.footprint.writing == 0:
-		in.endTurn()
+		in.endOversize()
 	}
 }
 
-func (in *intake) endTurn() {
-	if in.turn != nil {
-		in.turn.End()
-		in.turn = nil
+func (in *intake) endOversize() {
+	if in.oversize != nil {
+		in.oversize.End()
+		in.oversize = nil
 	}
 }
 
@@ -179,19 +179,19 @@ func (in *intake) endTurn() {
 func (in *intake) holdBack(now, until int64) {
 	c := in.channel
 	in.waits = true
-	c.contents.alarm.set(now, until)
+	c.contents.timer.set(now, until)
 	if c.contents.memory.Len() == 0 { // otherwise no consumer waits for it
 		in.heldUntil = until + shownThrottled
-		c.options.shortage.slowed.note()
+		c.options.shortage.slowed.setToNow()
 	}
 }
 
-// read returns how many of n wanted messages to ask the stores for. Their memory counts from now on, because a thousand channels
+// reserveRead returns how many of n wanted messages to ask the stores for. Their memory counts from now on, because a thousand channels
 // may ask at once.
-func (in *intake) read(n int, now int64) int {
+func (in *intake) reserveRead(n int, now int64) int {
 	q := &in.channel.contents
 	if n > 0 {
-		n = in.limit(n, now)
+		n = in.limitRead(n, now)
 		in.waits = in.waits && n == 0
 	}
 	in.asked, q.footprint.reading = int32(n), min(int64(n)*in.cost(), storeBatch+in.cost())
@@ -201,11 +201,11 @@ func (in *intake) read(n int, now int64) int {
 	return n
 }
 
-func (in *intake) limit(n int, now int64) int {
+func (in *intake) limitRead(n int, now int64) int {
 	q := &in.channel.contents
 	switch {
-	case now < in.restUntil:
-		in.holdBack(now, in.restUntil)
+	case now < in.noReadsUntil:
+		in.holdBack(now, in.noReadsUntil)
 		return 0
 	case q.order.Parked() >= maxWanted && !q.options.budget.Spares(q.keyIndex()):
 		in.holdBack(now, now+memoryRetry)
@@ -218,7 +218,7 @@ func (in *intake) limit(n int, now int64) int {
 		n = min(n, slowBatch)
 	}
 	if q.hasKeys() { // it reads beyond its consumers' needs only as far as messages wait, as other keys may be behind them
-		n = min(n, in.channel.dealer.Demand()+q.order.Permits()+int(q.order.Parked())+1-q.memory.Len())
+		n = min(n, in.channel.dispatcher.Demand()+q.order.Permits()+int(q.order.Parked())+1-q.memory.Len())
 	}
 	if n <= 0 {
 		return 0
@@ -236,24 +236,24 @@ func (in *intake) arrived(batch []message.Message) {
 	}
 	in.onDemand = true
 	if in.isSlowed() {
-		in.restUntil = q.monotonic() + slowRest
+		in.noReadsUntil = q.monotonic() + slowPause
 		in.slowReads--
 	}
 }
 
-// account states to the budget what the channel holds, with its inlet and its view.
-func (in *intake) account(now int64) {
+// chargeBudget states to the budget what the channel holds, with its inlet and its observer's buffer.
+func (in *intake) chargeBudget(now int64) {
 	c, q := in.channel, &in.channel.contents
 	if q.options.budget == nil || q.released {
 		return
 	}
 	f := &q.footprint
-	f.beside = 0
+	f.buffered = 0
 	if c.inlet != nil {
-		f.beside += c.inlet.arrived.Bytes() + int64(c.inlet.arrived.Len())*waitingCost
+		f.buffered += c.inlet.arrived.Bytes() + int64(c.inlet.arrived.Len())*waitingCost
 	}
-	if c.view != nil {
-		f.beside += c.view.later.Bytes() + int64(c.view.later.Len())*waitingCost
+	if c.observer != nil {
+		f.buffered += c.observer.pending.Bytes() + int64(c.observer.pending.Len())*waitingCost
 	}
 	if now >= in.nextRecount { // counting takes too long to do it each time
 		in.nextRecount = now + int64(time.Second)
@@ -267,22 +267,22 @@ func (in *intake) account(now int64) {
 			}
 		}
 	} else if f.journalIndex > 0 {
-		q.alarm.set(now, in.nextRecount)
+		q.timer.set(now, in.nextRecount)
 	}
 	q.charge()
-	if in.turn != nil {
-		in.checkTurn(now)
+	if in.oversize != nil {
+		in.checkOversize(now)
 	}
 	if in.onDemand {
 		in.onDemand = q.memory.Len() > 0 || q.order.Parked() > 0
 	}
 	if in.onDemand && in.isDeserted() {
-		q.alarm.set(now, now+stuckAfter) // for giveBack
+		q.timer.set(now, now+stuckAfter) // for giveBack
 	}
 }
 
 // isDeserted reports whether the consumers have left, or a user has paused the channel.
-func (in *intake) isDeserted() bool { return !in.hasTakers() && in.channel.pausedBy&^paused == 0 }
+func (in *intake) isDeserted() bool { return !in.isConsumed() && in.channel.pausedBy&^paused == 0 }
 
 // giveBack frees the memory that the channel has taken for consumers that take nothing any more. Durable messages
 // return to their places in the journals. A disk queue can only append, so the others are added to requeue, for

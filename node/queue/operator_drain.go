@@ -75,7 +75,7 @@ func (b *Broker) InFlight() (n int) {
 func (t *Topic) WhileStill(do func() error) error {
 	t.queue.moving.Lock()
 	defer t.queue.moving.Unlock()
-	for _, c := range t.route.Load().takers {
+	for _, c := range t.route.Load().consuming {
 		c.contents.moving.Lock()
 		defer c.contents.moving.Unlock()
 		c.setPauseReason(frozen, true)

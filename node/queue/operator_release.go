@@ -81,7 +81,7 @@ func (c *Channel) release(sel selection, inFlight []message.ID) (n int, err erro
 			n = c.Reclaim(Reclaim{IDs: inFlight})
 		}
 		n += q.releaseLoaded(sel.wants)
-		c.onAlarm() // queues the messages that have just become due
+		c.onTimer() // queues the messages that have just become due
 		for _, b := range backlogs {
 			if n >= sel.maxMessages() || b.count(isDeferred) == 0 {
 				continue

@@ -68,12 +68,12 @@ func (t *Topic) Republish(batch []message.Message) error {
 	case r.refusal != nil:
 		return r.refusal
 	case r.policy == nil:
-	case r.away && r.policy.MaxDepth > 0 && !r.policy.DropOldest:
+	case r.homeIsRemote && r.policy.MaxDepth > 0 && !r.policy.DropOldest:
 		// The batch would travel to the topic's home as moved messages, which are accepted even beyond max-depth.
 		return fmt.Errorf("%w, and only the home can check max-depth for dead letters: publish them there", ErrAway)
 	default:
 		if err := t.checkPolicy(r, batch, thisNode); err != nil {
-			return t.noteRefusal(err)
+			return t.countRefusal(err)
 		}
 	}
 	return t.options.Republish(Again{Topic: t.name, Messages: batch, ofClient: true})

@@ -79,7 +79,7 @@ func (d *deadLetters) next() (ids []message.ID, batch Again) {
 		if c.exiting || len(dead) == deadBatch {
 			break
 		}
-		m, last := f.message, c.contents.inFlight.noteOf(f).why
+		m, last := f.message, c.contents.inFlight.detailsOf(f).failure
 		dead, ids = append(dead, m), append(ids, f.id)
 		letters = append(letters, Letter{
 			Topic: c.topic, Channel: c.name, Attempts: m.Attempts, Published: m.Timestamp,
@@ -99,7 +99,7 @@ func (d *deadLetters) end(ids []message.ID, outcome Outcome) {
 	var requeue []message.Message
 	c.mu.Lock()
 	for _, id := range ids {
-		switch _, slot, err := d.delivery(id); {
+		switch _, slot, err := d.flightOf(id); {
 		case err != nil: // it was removed meanwhile, as by Empty
 		case outcome == Finished:
 			c.endDelivery(slot, byDeadLetterStored, 0, nil)

@@ -30,13 +30,13 @@ type quarantine struct {
 	localTrial, remoteTrial trial              // with the reserved consumer, and with another node
 	lastGroup               int                // own suspects in the last trial, or 0 after a failure
 	notBefore               int64              // no trial begins before this time, on the channel's clock
-	touchAt                 int64              // when the owners of the relayed ones need a sign of life
+	touchAt                 int64              // when the source nodes of the relayed ones need a sign of life
 }
 
 const (
 	maxSuspects = 100_000                       // bounds the ids that stay behind when their messages are dropped
 	crashTime   = int64(100 * time.Millisecond) // for all connections of a crashed worker to end
-	touchPeriod = int64(time.Second)            // an owner waits two seconds longer than the consumer's timeout
+	touchPeriod = int64(time.Second)            // a source node waits two seconds longer than the consumer's timeout
 )
 
 // trialOf returns the latest trial with a consumer of the same kind as s: one on this node, or another node.
@@ -65,24 +65,24 @@ func (z *quarantine) timedOut(f *flight) {
 		return
 	}
 	c := f.consumer.channel
-	f.consumer.barredTo = c.contents.monotonic() + f.consumer.timeout
+	f.consumer.barredUntil = c.contents.monotonic() + f.consumer.timeout
 	z.unanswered(f)
-	if !f.isOwn() { // their owners may find a better node
+	if !f.isOwn() { // their source nodes may find a better node
 		z.giveUpRelayed(c, Returned, everyMessage)
 	}
 }
 
 // mayTry reports whether the consumer may get a suspected poison message. It may not for a while after it has let one
-// time out, and then the alarm is set for the end of that time.
+// time out, and then the timer is set for the end of that time.
 func (s *Subscription) mayTry() bool {
-	if s.barredTo == 0 {
+	if s.barredUntil == 0 {
 		return true
 	}
 	now := s.channel.contents.monotonic()
-	if now < s.barredTo {
-		s.channel.contents.alarm.set(now, s.barredTo)
+	if now < s.barredUntil {
+		s.channel.contents.timer.set(now, s.barredUntil)
 	}
-	return now >= s.barredTo
+	return now >= s.barredUntil
 }
 
 // returned marks a message again if it was last sent as a suspect, because its consumer has not tried it. z may be nil.
@@ -122,7 +122,7 @@ func (s *Subscription) Suspects() []message.ID {
 	return nil
 }
 
-// Isolate makes the channel deliver a relayed message alone, because its owner suspects it of crashing workers.
+// Isolate makes the channel deliver a relayed message alone, because its source node suspects it of crashing workers.
 func (c *Channel) Isolate(id message.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,7 +157,7 @@ func (z *quarantine) next(c *Channel) *memqueue.FIFO {
 	switch _, now := c.contents.clock(); {
 	case c.pausedOrExiting() || z.localTrial.isFull():
 	case now < z.notBefore: // a worker may just have crashed, and its other connections have yet to end
-		c.contents.alarm.set(now, z.notBefore)
+		c.contents.timer.set(now, z.notBefore)
 	case z.relayed.Len() > 0 && !z.localTrial.isRunning():
 		return &z.relayed
 	case z.own.Len() > 0 && !z.remoteTrial.isFull() && c.allowance() > 0:
@@ -227,7 +227,7 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 	}
 	into = s.markInFlight(into, before)
 	t.ids = append(t.ids, message.IDs(into[before:])...)
-	if from == &z.own { // a relayed message counts against its owner's rate limit
+	if from == &z.own { // a relayed message counts against its source node's rate limit
 		c.throttle.spend(len(into) - before)
 		z.keepSuspecting(t, taken)
 		z.lastGroup = len(t.ids)
@@ -277,7 +277,7 @@ func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 		return s.isConnected() && s.readyCount > 0 && (z.relayed.Len() > 0 || s.mayTry())
 	}
 	isBetter := func(s *Subscription) bool {
-		return best == nil || cmp.Or(cmp.Compare(s.barredTo, best.barredTo), s.unanswered()-best.unanswered()) < 0
+		return best == nil || cmp.Or(cmp.Compare(s.barredUntil, best.barredUntil), s.unanswered()-best.unanswered()) < 0
 	}
 	if isReady(z.reserved) { // the last choice wins ties, so that one consumer gets the time to become idle
 		best = z.reserved
@@ -318,7 +318,7 @@ func (z *quarantine) touchOrReturnRelayed(c *Channel) {
 			c.answerRelay(m, Touched, 0)
 		}
 	}
-	c.contents.alarm.set(now, z.touchAt)
+	c.contents.timer.set(now, z.touchAt)
 }
 
 // giveUpRelayed removes relayed messages from the quarantine, and reports the outcome to the nodes that own them.
@@ -346,7 +346,7 @@ type trial struct {
 
 func (t *trial) isRunning() bool {
 	for _, id := range slices.Backward(t.ids) { // the last one is the likeliest to be in flight
-		if f, _, err := t.consumer.delivery(id); err == nil && !f.abandoned {
+		if f, _, err := t.consumer.flightOf(id); err == nil && !f.abandoned {
 			return true
 		}
 	}

@@ -23,7 +23,7 @@ func afterCrash(t *testing.T) (c *Channel, first, second *Subscription) {
 	all[0].Close()
 	all[1].SetReady(10)
 	all[2].SetReady(10)
-	wantIDs(t, append(take(all[1]), take(all[2])...)) // each is dealt suspects, and leaves them to the quarantine
+	wantIDs(t, append(take(all[1]), take(all[2])...)) // each is granted suspects, and leaves them to the quarantine
 	time.Sleep(time.Second)
 	return c, all[1], all[2]
 }

@@ -48,7 +48,7 @@ func (t *Topic) Enforce() {
 		c.setPolicy(own)
 		c.unlockAndDispatch()
 	}
-	t.startRaising()                           // moves older messages into the journal of a durable topic
+	t.startMigration()                         // moves older messages into the journal of a durable topic
 	err = errors.Join(err, t.durable.Settle()) // releases what only earlier policies needed
 	if err != nil && !t.route.Load().exiting {
 		t.options.Log.Error("failed to make a topic durable or ordinary, retrying", "topic", t.name, "err", err)

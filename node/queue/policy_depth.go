@@ -29,7 +29,7 @@ func (t *Topic) checkDepth(r *route, n int64) error {
 	if t.queue.depth()+r.waitingInOwnStreams()+n > limit {
 		return fmt.Errorf("%w: topic %s may hold %d messages (max-depth)", ErrFull, t.name, limit)
 	}
-	for _, c := range r.takers {
+	for _, c := range r.consuming {
 		if c.contents.excess(limit-n) > 0 {
 			return fmt.Errorf("%w: channel %s of topic %s may hold %d messages (max-depth)", ErrFull, c.name, t.name, limit)
 		}
@@ -59,7 +59,7 @@ func (t *Topic) trim(r *route) {
 	defer t.queue.trims.leave()
 	limit := t.surplus.limit("", r.policy.MaxDepth)
 	t.queue.dropBeyond(max(limit-r.waitingInOwnStreams(), 0))
-	reachChannelsSoon := len(r.takers) > 0 && r.pausedBy&paused == 0
+	reachChannelsSoon := len(r.consuming) > 0 && r.pausedBy&paused == 0
 	if r.policy.Retains() && reachChannelsSoon { // a channel can drop messages without removing them from the history
 		return
 	}
@@ -141,9 +141,9 @@ func (q *contents) dropBeyond(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
 		excess := q.excessLocked(limit)
-		if excess > 0 && q.order.Rests() {
+		if excess > 0 && q.order.HasEvicted() {
 			q.unlockAndWake()
-			q.dropResting(limit)
+			q.dropEvicted(limit)
 			q.mu.Lock()
 			excess = q.excessLocked(limit)
 		}
@@ -157,16 +157,16 @@ func (q *contents) dropBeyond(limit int64) {
 	}
 }
 
-// dropResting applies drop-oldest to messages that an ordered channel has evicted from memory, while they are its
+// dropEvicted applies drop-oldest to messages that an ordered channel has evicted from memory, while they are its
 // oldest.
-func (q *contents) dropResting(limit int64) {
+func (q *contents) dropEvicted(limit int64) {
 	for _, s := range q.byRank() {
 		if s.Standing().Foreign { // accepted by another node, so exempt from max-depth
 			continue
 		}
 		for more := true; more; {
 			q.mu.Lock()
-			dropped := q.order.TakeResting(s.origin, int(min(q.excessLocked(limit), maxDropped)))
+			dropped := q.order.TakeEvicted(s.origin, int(min(q.excessLocked(limit), maxDropped)))
 			q.traceAll(invariants.Trimmed, dropped)
 			q.answerJournals(dropped, Finished)
 			q.trimmed.Add(uint64(len(dropped)))
@@ -234,8 +234,8 @@ func (q *contents) putAside(deferred []message.Message) ([]message.Message, erro
 //
 // A publisher does not wait at the gate, because the move itself may be publishing. The move trims for it afterwards.
 type trimGate struct {
-	lock sleep.RWMutex
-	owed atomic.Pointer[trimmer] // that was turned away
+	lock    sleep.RWMutex
+	skipped atomic.Pointer[trimmer] // that was turned away
 }
 
 // trimmer is a topic or a channel.
@@ -247,7 +247,7 @@ func (g *trimGate) enter(q trimmer) bool {
 	if g.tryEnter() {
 		return true
 	}
-	g.owed.Store(new(q))
+	g.skipped.Store(new(q))
 	return g.tryEnter() // the move may have ended just before the store
 }
 
@@ -262,7 +262,7 @@ func (g *trimGate) shut() { g.lock.Lock() }
 // open ends a move, and applies drop-oldest if a publisher had to skip that meanwhile.
 func (g *trimGate) open() {
 	g.lock.Unlock()
-	if who := g.owed.Swap(nil); who != nil {
+	if who := g.skipped.Swap(nil); who != nil {
 		(*who).trimToPolicy()
 	}
 }

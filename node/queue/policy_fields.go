@@ -57,7 +57,7 @@ func (f *fieldChecks) publishOnce(sink Stream, batch []message.Message) ([]messa
 }
 
 func (f *fieldChecks) addStats(s *api.Topic, r *route) {
-	if r.policy != nil && !r.away {
+	if r.policy != nil && !r.homeIsRemote {
 		s.MissingFields = f.absences.Missing(r.policy, incidentLasts)
 	}
 	s.RefusedWithoutField, s.Duplicates, s.WithoutID = f.refused.Load(), f.duplicates.Load(), f.withoutID.Load()
@@ -94,7 +94,7 @@ func (in *incidents) read() (count int64, lately bool) {
 	return in.count.Load(), last != nil && time.Since(*last) < incidentLasts
 }
 
-// Unfinished calls yield with the messages of the topic queue and of each lasting channel, until that returns false. It skips what it cannot
+// Unfinished calls yield with the messages of the topic queue and of each permanent channel, until that returns false. It skips what it cannot
 // read.
 func (t *Topic) Unfinished(yield func(*message.Message) bool) {
 	all := []Scanner{t.queue.each(everything)}

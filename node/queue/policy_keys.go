@@ -77,12 +77,12 @@ type keyHost struct {
 func (h keyHost) Lock()                        { h.c.mu.Lock() }
 func (h keyHost) Unlock()                      { h.c.unlockAndDispatch() }
 func (h keyHost) Charge()                      { h.q.charge() }
-func (h keyHost) WakeAt(now, at int64)         { h.q.alarm.set(now, at) }
+func (h keyHost) WakeAt(now, at int64)         { h.q.timer.set(now, at) }
 func (h keyHost) Push(batch []message.Message) { h.q.pushLoaded(batch) }
 func (h keyHost) PushFront(m message.Message)  { h.q.memory.PushFront([]message.Message{m}) }
 
 // Defer defers the messages that are not due yet, and returns the others.
-func (h keyHost) Defer(batch []message.Message) []message.Message { return h.q.takeDeferred(batch) }
+func (h keyHost) Defer(batch []message.Message) []message.Message { return h.q.deferNotDue(batch) }
 
 // Busy returns copies of the messages that may block their keys.
 func (h keyHost) Busy() (inFlight, deferred []message.Message) {
@@ -162,12 +162,12 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 	defer c.unlockAndDispatch()
 	s.uncommitted = nil
 	batch = slices.DeleteFunc(batch, func(m message.Message) bool { // it was returned, or has timed out meanwhile
-		_, _, err := s.delivery(m.ID)
+		_, _, err := s.flightOf(m.ID)
 		return err != nil
 	})
 	c.contents.order.Recorded(batch)
 	if len(batch) == 0 {
-		c.dealer.Sleep(&s.taker)
+		c.dispatcher.Sleep(&s.recipient)
 	}
 	return batch
 }
@@ -180,7 +180,7 @@ func (r *recovery) undoUncommitted(from Store) {
 	var requeue []message.Message
 	for _, s := range c.consumers {
 		for i := range s.uncommitted {
-			if f, slot, err := s.delivery(s.uncommitted[i].ID); err == nil && s.zone == remote && isCopy(&f.message) {
+			if f, slot, err := s.flightOf(s.uncommitted[i].ID); err == nil && s.zone == remote && isCopy(&f.message) {
 				requeue = c.endDelivery(slot, byReturn, 0, requeue)
 				s.capacityChanged()
 			}

@@ -17,7 +17,7 @@ import (
 // but at least the policy's retry-delay. c.mu is held.
 func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
 	var least time.Duration
-	if p := c.policy; p != nil && p.RetryDelay.First > 0 && m.Origin != message.FromRelay { // its owner delays that
+	if p := c.policy; p != nil && p.RetryDelay.First > 0 && m.Origin != message.FromRelay { // its source node delays that
 		shortest, longest := p.RetryDelay.After(m.Attempts)
 		least = min(shortest+rand.N(longest-shortest+1), cmp.Or(p.MaxDefer, longest)) // may exceed MaxReqTimeout
 	}

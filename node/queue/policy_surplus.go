@@ -80,7 +80,7 @@ func (t *Topic) MakeRoom(store func() error) error {
 func (t *Topic) awaitTrims() {
 	t.queue.trims.shut()
 	t.queue.trims.open()
-	for _, c := range t.route.Load().takers {
+	for _, c := range t.route.Load().consuming {
 		c.contents.trims.shut()
 		c.contents.trims.open()
 	}
@@ -111,7 +111,7 @@ func (t *Topic) unfinished() byQueue {
 	r := t.route.Load()
 	inTopic := t.queue.depth() + r.waitingInOwnStreams()
 	all := byQueue{"": inTopic}
-	for _, c := range r.takers {
+	for _, c := range r.consuming {
 		c.mu.Lock()
 		all[c.name] = inTopic + c.contents.count(everything)
 		c.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 
 // The node that has a message counts its delivery against max-rate and max-in-flight, wherever the consumer is. Package limits leases it a
 // part of them. A channel that has used its lease is like one without messages. It wakes no consumer, reads no store and offers nothing to
-// other nodes, until an answer, its alarm or a new grant gives it more.
+// other nodes, until an answer, its timer or a new grant gives it more.
 
 // throttle keeps a channel within its limits. Channel.mu guards it.
 type throttle struct {
@@ -21,9 +21,9 @@ type throttle struct {
 	lease   *limits.Lease
 
 	// Deliveries that the node which has made them no longer counts; see limits.Use.
-	strays         map[message.ID]bool // in flight to consumers here
-	remoteStrays   int                 // that this node has made to consumers elsewhere, from a journal that it has lost
-	remoteStraysTo int64               // until when those count, on the channel's clock
+	strays            map[message.ID]bool // in flight to consumers here
+	remoteStrays      int                 // that this node has made to consumers elsewhere, from a journal that it has lost
+	remoteStraysUntil int64               // until when those count, on the channel's clock
 
 	limitedBy string // the setting that last held waiting messages back
 	limitedAt int64  // when it did
@@ -74,7 +74,7 @@ func (c *Channel) allowance() int {
 }
 
 // allowance returns how many deliveries max-in-flight and max-rate allow now. If they hold messages back, it records
-// which setting does so, and sets the alarm for the next token.
+// which setting does so, and sets the timer for the next token.
 func (t *throttle) allowance() int {
 	c, q := t.channel, &t.channel.contents
 	if len(t.strays)+t.remoteStrays > 0 {
@@ -91,7 +91,7 @@ func (t *throttle) allowance() int {
 			}
 		}
 		if a.Wait > 0 {
-			q.alarm.set(now, now+int64(a.Wait))
+			q.timer.set(now, now+int64(a.Wait))
 		}
 	}
 	return a.Count
@@ -101,9 +101,9 @@ func (t *throttle) allowance() int {
 func (t *throttle) inFlight() int {
 	c := t.channel
 	if c.dead != nil {
-		return c.contents.inFlight.own() - c.dead.unanswered()
+		return c.contents.inFlight.ownCount() - c.dead.unanswered()
 	}
-	return c.contents.inFlight.own()
+	return c.contents.inFlight.ownCount()
 }
 
 // Visit implements limits.Channel.
@@ -121,7 +121,7 @@ func (t *throttle) use() limits.Use {
 	c, q := t.channel, &t.channel.contents
 	u := limits.Use{
 		InFlight: t.inFlight(), Relayed: c.outlet != nil || c.inlet != nil, Strays: t.countStrays(),
-		Recovering: slices.ContainsFunc(q.stores, func(s store) bool { return s.inheriting }),
+		Recovering: slices.ContainsFunc(q.stores, func(s store) bool { return s.recovering }),
 	}
 	for _, s := range q.inFlight.consumers() {
 		if s.isProxy() {
@@ -177,7 +177,7 @@ func (t *throttle) storeLost(s Store) {
 		if f.consumer.isConnected() {
 			t.addStray(f.id)
 		} else {
-			t.remoteStrays, t.remoteStraysTo = t.remoteStrays+1, now+adoptionTime
+			t.remoteStrays, t.remoteStraysUntil = t.remoteStrays+1, now+adoptionTime
 		}
 	}
 	t.lease.Strand(lost)
@@ -199,8 +199,8 @@ func (t *throttle) countStrays() int {
 		return f == nil || f.isOwn()
 	})
 	if t.remoteStrays > 0 {
-		if _, now := q.clock(); now < t.remoteStraysTo {
-			q.alarm.set(now, t.remoteStraysTo)
+		if _, now := q.clock(); now < t.remoteStraysUntil {
+			q.timer.set(now, t.remoteStraysUntil)
 		} else {
 			t.remoteStrays = 0
 		}

@@ -73,8 +73,8 @@ func TestMaxRateSpacesDeliveriesAndSleepsBetweenThem(t *testing.T) {
 		}
 		s.Close()
 		time.Sleep(time.Minute)
-		if by := c.stats().Throttled; by != "" || c.contents.alarm.at != never {
-			t.Errorf("without a consumer the channel is throttled by %q, with an alarm at %d", by, c.contents.alarm.at)
+		if by := c.stats().Throttled; by != "" || c.contents.timer.at != never {
+			t.Errorf("without a consumer the channel is throttled by %q, with a timer at %d", by, c.contents.timer.at)
 		}
 	})
 }

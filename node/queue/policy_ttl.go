@@ -25,7 +25,7 @@ func (t *Topic) DropExpired(isTurn func(ttl time.Duration) bool, longestTTL func
 			c.mu.Lock()
 			p, pausedBy := c.policy, c.pausedBy
 			// After a failover or restart, the channel must first learn which messages consumers still have in flight.
-			recovering := slices.ContainsFunc(c.contents.stores, func(s store) bool { return s.inheriting })
+			recovering := slices.ContainsFunc(c.contents.stores, func(s store) bool { return s.recovering })
 			c.mu.Unlock()
 			more = expires(p, pausedBy) && !recovering && c.contents.dropExpired(p.MessageTTL)
 		}

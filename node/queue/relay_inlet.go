@@ -99,13 +99,13 @@ func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
 func (c *Channel) Load() Load {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
-	c.deal(c.contents.monotonic())
+	c.grantMessages(c.contents.monotonic())
 	return c.loadForRelay()
 }
 
-// loadForRelay is Load, after a deal with c.mu held.
+// loadForRelay is Load, after grantMessages, with c.mu held.
 func (c *Channel) loadForRelay() Load {
-	l := c.dealer.Load()
+	l := c.dispatcher.Load()
 	capacity := c.relayCapacity()
 	if capacity == 0 || c.hasLeftOver() {
 		return Load{Healthy: l.Healthy}
@@ -123,7 +123,7 @@ func (c *Channel) relayCapacity() int {
 	if !c.takesRelayed() {
 		return 0
 	}
-	room, arrived := c.dealer.RoomForRelayed(), 0
+	room, arrived := c.dispatcher.RoomForRelayed(), 0
 	if c.inlet != nil {
 		arrived = c.inlet.arrived.Len()
 	}
@@ -147,7 +147,7 @@ type Lead = dispatch.Lead
 func (in *Inlet) Lead() Lead {
 	in.channel.mu.Lock()
 	defer in.channel.mu.Unlock()
-	return in.channel.dealer.Lead()
+	return in.channel.dispatcher.Lead()
 }
 
 // GiveTurns sets whether relayed messages take turns with the channel's own. Otherwise they only get the room that is left.
@@ -160,7 +160,7 @@ func (in *Inlet) GiveTurns(on bool) {
 // ahead returns how many messages the inlet takes because it is their turn, whether or not a consumer has room. c.mu is held.
 func (in *Inlet) ahead() int {
 	c := in.channel
-	n := in.turns.Ahead(&c.dealer)
+	n := in.turns.Ahead(&c.dispatcher)
 	if n == 0 || in.arrived.Len() > 0 || !c.takesRelayed() {
 		return 0
 	}
@@ -170,21 +170,21 @@ func (in *Inlet) ahead() int {
 // reserve returns how much room stays empty because it is the turn of relayed messages. c.mu is held.
 func (in *Inlet) reserve(now int64) int {
 	c := in.channel
-	room := max(min(c.relayCapacity()-in.arrived.Len(), c.dealer.Room()), 0)
-	if in.turns.Ahead(&c.dealer) > 0 {
+	room := max(min(c.relayCapacity()-in.arrived.Len(), c.dispatcher.Room()), 0)
+	if in.turns.Ahead(&c.dispatcher) > 0 {
 		room = 0
 	}
 	n, until := in.turns.Reserve(room, time.Duration(now))
-	c.contents.alarm.set(now, int64(until))
+	c.contents.timer.set(now, int64(until))
 	return n
 }
 
-// balance follows each deal. It gives back the relayed messages that no consumer can take, and asks for as many as the consumers have room
+// balance follows each call of grantMessages. It gives back the relayed messages that no consumer can take, and asks for as many as the consumers have room
 // for. It returns the answers that the caller must send after unlocking. c.mu is held.
 func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 	c := in.channel
 	if in.arrived.Len() > 0 && now < in.standbyUntil && c.takesRelayed() {
-		c.contents.alarm.set(now, in.standbyUntil)
+		c.contents.timer.set(now, in.standbyUntil)
 	} else {
 		in.standbyUntil = 0
 		in.returnArrived(in.arrived.Len()-c.relayCapacity(), Returned)
@@ -201,7 +201,7 @@ func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 	return answers
 }
 
-// returnArrived removes up to n relayed messages that no consumer has taken, and queues the outcome for their owners.
+// returnArrived removes up to n relayed messages that no consumer has taken, and queues the outcome for their source nodes.
 func (in *Inlet) returnArrived(n int, outcome Outcome) {
 	for _, m := range in.arrived.Take(nil, n, math.MaxInt) {
 		in.answers = append(in.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.RelayTag()})
@@ -213,7 +213,7 @@ func (c *Channel) answerRelay(m *message.Message, outcome Outcome, delay time.Du
 	if m.Origin != message.FromRelay {
 		return false
 	}
-	if c.inlet != nil && m.RelayTag() != noLender { // noLender: from a journal that this node no longer leads
+	if c.inlet != nil && m.RelayTag() != noSourceNode { // noSourceNode: from a journal that this node no longer leads
 		c.inlet.answers = append(c.inlet.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.RelayTag(), Delay: delay})
 	}
 	return true
@@ -221,7 +221,7 @@ func (c *Channel) answerRelay(m *message.Message, outcome Outcome, delay time.Du
 
 // explainToRelay tells the relay who has failed m, if m came through one. c.mu is held.
 func (c *Channel) explainToRelay(m *message.Message, why Failure) {
-	if m.Origin != message.FromRelay || c.inlet == nil || m.RelayTag() == noLender {
+	if m.Origin != message.FromRelay || c.inlet == nil || m.RelayTag() == noSourceNode {
 		return
 	}
 	if w, ok := c.inlet.source.(FailureWatcher); ok {
@@ -232,7 +232,7 @@ func (c *Channel) explainToRelay(m *message.Message, why Failure) {
 // answerAllRelayed gives up all relayed messages. Those that no consumer has seen are returned, unless the outcome is Finished.
 // c.mu is held.
 func (c *Channel) answerAllRelayed(outcome Outcome) {
-	relayed := c.contents.take(selection{states: isInFlight, delivery: func(f *flight) bool { return !f.isOwn() }})
+	relayed := c.contents.take(selection{states: isInFlight, wantsFlight: func(f *flight) bool { return !f.isOwn() }})
 	if c.inlet == nil {
 		return
 	}

@@ -36,14 +36,14 @@ func (c *Channel) Unserved() (unserved, busy bool) {
 func (c *Channel) Need() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hasWorkers := slices.ContainsFunc(c.consumers, func(s *Subscription) bool { return s.zone != remote && s.taker.Works() })
-	return c.dealer.Lead().Need(c.waited(), hasWorkers)
+	hasWorkers := slices.ContainsFunc(c.consumers, func(s *Subscription) bool { return s.zone != remote && s.recipient.Works() })
+	return c.dispatcher.Lead().Need(c.waited(), hasWorkers)
 }
 
 // SetCrowd says whether nodes that have not subscribed may have consumers too, and would come if they were called.
 func (c *Channel) SetCrowd(exists bool) {
 	c.mu.Lock()
-	c.dealer.SetCrowd(exists)
+	c.dispatcher.SetCrowd(exists)
 	c.unlockAndDispatch()
 }
 
@@ -51,15 +51,15 @@ func (c *Channel) SetCrowd(exists bool) {
 func (c *Channel) Queues() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.dealer.Queues()
+	return c.dispatcher.Queues()
 }
 
 // Report records the load of the node that has this subscription. That node then competes with the consumers here, and is woken when it
-// is dealt messages.
+// is granted messages.
 func (s *Subscription) Report(l Load) {
 	c := s.channel
 	c.mu.Lock()
-	c.dealer.Report(&s.taker, l, time.Duration(c.contents.monotonic()))
+	c.dispatcher.Report(&s.recipient, l, time.Duration(c.contents.monotonic()))
 	c.unlockAndDispatch()
 }
 
@@ -70,9 +70,9 @@ func (s *Subscription) Ask(n int, l *Load) {
 	c.mu.Lock()
 	now := time.Duration(c.contents.monotonic())
 	if l != nil {
-		c.dealer.Report(&s.taker, *l, now)
+		c.dispatcher.Report(&s.recipient, *l, now)
 	}
-	c.dealer.Fetching(&s.taker, now)
+	c.dispatcher.Fetching(&s.recipient, now)
 	s.readyCount = s.unanswered() + n
 	s.capacityChanged()
 	c.unlockAndDispatch()
@@ -83,7 +83,7 @@ func (s *Subscription) Ask(n int, l *Load) {
 func (s *Subscription) Lead() Lead {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
-	return s.channel.dealer.Lead()
+	return s.channel.dispatcher.Lead()
 }
 
 // ShouldAsk reports whether the channel has messages for the node.
@@ -91,7 +91,7 @@ func (s *Subscription) ShouldAsk() bool {
 	c := s.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return s.taker.Granted() > 0 || (c.unserved() && c.dealer.MayAsk(&s.taker))
+	return s.recipient.Granted() > 0 || (c.unserved() && c.dispatcher.MayAsk(&s.recipient))
 }
 
 // LocalConsumers describes the consumers of a channel that are connected to this node.

@@ -21,7 +21,7 @@ type Progress struct {
 	Took    time.Duration // since the delivery, or as long as a full connection would take; 0 only says that the process has begun to get relayed messages
 }
 
-// ProgressWatcher is a Source that tells the owners of messages of the progress with them.
+// ProgressWatcher is a Source that tells the source nodes of messages of the progress with them.
 type ProgressWatcher interface {
 	// Progressed precedes the answer for a message, under the rules of Want. tag is the message's RelayTag.
 	Progressed(tag uint32, p Progress)
@@ -43,24 +43,24 @@ const (
 	progressReach = 2
 )
 
-// step is progress as it concerns one consumer, on the channel's monotonic clock.
-type step struct {
-	at    int64
-	reach int64 // the deliveries since then may have waited for it
+// progressEvent is progress as it concerns one consumer, on the channel's monotonic clock.
+type progressEvent struct {
+	at         int64
+	coversFrom int64 // the deliveries since then may have waited for it
 }
 
-// steps holds those of the last timeout. Both of their times rise.
-type steps []step
+// progressLog holds those of the last timeout. Both of their times rise.
+type progressLog []progressEvent
 
-func (all *steps) add(s step, timeout int64) {
-	isObsolete := func(old step) bool { return old.reach >= s.reach || old.at <= s.at-timeout }
+func (all *progressLog) add(s progressEvent, timeout int64) {
+	isObsolete := func(old progressEvent) bool { return old.coversFrom >= s.coversFrom || old.at <= s.at-timeout }
 	*all = append(slices.DeleteFunc(*all, isObsolete), s)
 }
 
-// latestFor returns the time of the latest step that a delivery may have waited for, or 0.
-func (all steps) latestFor(delivered int64) int64 {
+// lastCovering returns the time of the latest step that a delivery may have waited for, or 0.
+func (all progressLog) lastCovering(delivered int64) int64 {
 	for _, s := range slices.Backward(all) {
-		if s.reach <= delivered {
+		if s.coversFrom <= delivered {
 			return s.at
 		}
 	}
@@ -73,7 +73,7 @@ func (s *Subscription) progressed(f *flight, now int64) {
 	if took < s.timeout/timeoutParts {
 		return
 	}
-	if s.channel.dealer.ShortensQueue(&s.taker) { // the worker's other connections may be full, so their messages wait longer
+	if s.channel.dispatcher.ShortensQueue(&s.recipient) { // the worker's other connections may be full, so their messages wait longer
 		took *= int64(max(s.readyCount/max(int(f.position), 1), 1))
 	}
 	s.reportProgress(&f.message, took, now)
@@ -81,7 +81,7 @@ func (s *Subscription) progressed(f *flight, now int64) {
 
 // touched follows each touch. c.mu is held.
 func (s *Subscription) touched(f *flight, now int64) {
-	if s.named != nil {
+	if s.process != nil {
 		s.channel.contents.inFlight.markTouched(f)
 		s.progressed(f, now)
 	}
@@ -89,48 +89,48 @@ func (s *Subscription) touched(f *flight, now int64) {
 
 // answeredLate notes an answer to a message that is no longer in flight. Others may have waited behind it all the same. c.mu is held.
 func (s *Subscription) answeredLate(now int64) {
-	s.channel.dealer.AnsweredLate(&s.taker, time.Duration(now))
+	s.channel.dispatcher.AnsweredLate(&s.recipient, time.Duration(now))
 	s.reportProgress(&message.Message{}, s.timeout, now)
 }
 
-// introduce tells the twins of a consumer that it gets relayed messages, once. c.mu is held.
+// introduce tells the siblings of a consumer that it gets relayed messages, once. c.mu is held.
 func (s *Subscription) introduce(relayed []message.Message) {
-	if s.named != nil && !s.named.isIntroduced && len(relayed) > 0 {
-		s.named.isIntroduced = true
-		s.tellOtherNodes(&relayed[0], 0)
+	if s.process != nil && !s.process.isIntroduced && len(relayed) > 0 {
+		s.process.isIntroduced = true
+		s.forwardProgress(&relayed[0], 0)
 	}
 }
 
 // reportProgress notes progress with a message for the consumer's other deliveries, if the channel has borrowed any, and tells the
 // other nodes. It skips progress that is much like the last. c.mu is held.
 func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
-	c, n := s.channel, s.named
+	c, n := s.channel, s.process
 	if n == nil {
 		return
 	}
-	this, precision := step{at: now, reach: now - took}, s.timeout/timeoutParts
-	if this.at < n.reported.at+precision && this.reach > n.reported.reach-precision {
+	this, precision := progressEvent{at: now, coversFrom: now - took}, s.timeout/timeoutParts
+	if this.at < n.reported.at+precision && this.coversFrom > n.reported.coversFrom-precision {
 		return
 	}
 	n.reported = this
 	switch {
 	case c.contents.inFlight.relayedCount() == 0:
-	case n.hasTwin || m.Origin == message.FromRelay:
-		s.noteStep(&n.steps, this)
+	case n.hasSibling || m.Origin == message.FromRelay:
+		s.recordProgress(&n.progress, this)
 	default: // this node's messages would wait behind each other with a stock nsqd too, and time out
-		s.noteStep(&n.ownSteps, this)
+		s.recordProgress(&n.localProgress, this)
 	}
-	s.tellOtherNodes(m, took)
+	s.forwardProgress(m, took)
 }
 
-// tellOtherNodes passes progress to the owner of a message. If that is this node, it passes it to the others while they hold any of
+// forwardProgress passes progress to the source node of a message. If that is this node, it passes it to the others while they hold any of
 // its messages. c.mu is held.
-func (s *Subscription) tellOtherNodes(m *message.Message, took int64) {
-	c, p := s.channel, Progress{Process: s.named.process, Took: time.Duration(took)}
+func (s *Subscription) forwardProgress(m *message.Message, took int64) {
+	c, p := s.channel, Progress{Process: s.process.id, Took: time.Duration(took)}
 	switch isRelayed := m.Origin == message.FromRelay; {
-	case isRelayed && c.inlet != nil && c.inlet.progress != nil && m.RelayTag() != noLender:
+	case isRelayed && c.inlet != nil && c.inlet.progress != nil && m.RelayTag() != noSourceNode:
 		c.inlet.progress.Progressed(m.RelayTag(), p)
-	case !isRelayed && c.dealer.HasLent():
+	case !isRelayed && c.dispatcher.HasRelayed():
 		if outlet, ok := c.outlet.(progressSpreader); ok {
 			outlet.Progressed(p)
 		}
@@ -144,30 +144,30 @@ func (t Twins) NoteProgress(p Progress) {
 	defer c.mu.Unlock()
 	now := c.contents.monotonic()
 	for _, s := range c.processIndex().consumers[p.Process] {
-		s.named.hasTwin = true
-		s.noteStep(&s.named.steps, step{at: now, reach: now - progressReach*int64(p.Took)})
+		s.process.hasSibling = true
+		s.recordProgress(&s.process.progress, progressEvent{at: now, coversFrom: now - progressReach*int64(p.Took)})
 	}
 }
 
-// noteStep keeps a step for the deliveries that a later one of their connection has not overtaken. The others have begun. c.mu is held.
-func (s *Subscription) noteStep(in *steps, latest step) {
-	latest.reach = max(latest.reach, int64(s.taker.Reached()))
+// recordProgress keeps a step for the deliveries that a later one of their connection has not overtaken. The others have begun. c.mu is held.
+func (s *Subscription) recordProgress(in *progressLog, latest progressEvent) {
+	latest.coversFrom = max(latest.coversFrom, int64(s.recipient.Reached()))
 	in.add(latest, s.timeout)
 }
 
 // restartIfWaiting restarts the timeout of a delivery whose deadline has come, from the last progress that it may have waited for. It
 // reports whether there was any. A message that the consumer has touched waits for nothing. c.mu is held.
 func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
-	if s.named == nil || s.closed {
+	if s.process == nil || s.closed {
 		return false
 	}
 	flights := &s.channel.contents.inFlight
 	f := flights.at(slot)
-	start := s.named.steps.latestFor(f.delivered)
+	start := s.process.progress.lastCovering(f.delivered)
 	if f.message.Origin == message.FromRelay {
-		start = max(start, s.named.ownSteps.latestFor(f.delivered))
+		start = max(start, s.process.localProgress.lastCovering(f.delivered))
 	}
-	if flights.noteOf(f).isTouched || start+s.timeout <= now {
+	if flights.detailsOf(f).isTouched || start+s.timeout <= now {
 		return false
 	}
 	s.channel.answerRelay(&f.message, Touched, time.Duration(start-f.delivered))
@@ -197,13 +197,13 @@ func (s *Subscription) TouchRelayed(ids []message.ID, waited []time.Duration) {
 	s.Touch(ids, ignoreLate)
 }
 
-// MayBeBlocked reports whether the consumer has a twin, and a message that has been in flight for at least the given time. While that
+// MayBeBlocked reports whether the consumer has a sibling, and a message that has been in flight for at least the given time. While that
 // message waits for a handler, go-nsq reads nothing more from the connection, and so answers no heartbeat.
 func (s *Subscription) MayBeBlocked(age time.Duration) bool {
 	c := s.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.named == nil || !s.named.hasTwin {
+	if s.process == nil || !s.process.hasSibling {
 		return false
 	}
 	now := c.contents.monotonic()

@@ -12,21 +12,21 @@ import (
 // means reading all, so the ids are gathered until that pays. Channel.mu guards it.
 type outdated struct {
 	field field.Field
-	marks marks
-	added int // marks since the last search
+	byJob revocations
+	added int // revocations since the last search
 }
 
-// marks is keyed by a digest of the id.
-type marks map[[sha256.Size]byte]mark
+// revocations is keyed by a digest of the id.
+type revocations map[[sha256.Size]byte]revocation
 
-// mark revokes the messages with one id that are older than a message.
-type mark struct {
+// revocation revokes the messages with one id that are older than a message.
+type revocation struct {
 	before message.ID
 	why    message.Revoked
 }
 
-// readsPerMark is how many messages a search may read for each mark that it frees.
-const readsPerMark = 16
+// readsPerRevocation is how many messages a search may read for each revocation that it frees.
+const readsPerRevocation = 16
 
 func (o *outdated) keyOf(m *message.Message) (key [sha256.Size]byte, presence field.Presence) {
 	id, presence := o.field.Value(m.Body)
@@ -34,8 +34,8 @@ func (o *outdated) keyOf(m *message.Message) (key [sha256.Size]byte, presence fi
 }
 
 func (o *outdated) covers(m *message.Message) message.Revoked {
-	if key, presence := o.keyOf(m); presence.Given() && m.ID < o.marks[key].before {
-		return o.marks[key].why
+	if key, presence := o.keyOf(m); presence.Given() && m.ID < o.byJob[key].before {
+		return o.byJob[key].why
 	}
 	return message.NotRevoked
 }
@@ -45,10 +45,10 @@ func (r *route) replaceInObservers(batch []message.Message) {
 	if len(r.observers) == 0 || !replaces(r.policy) {
 		return
 	}
-	news := outdated{field: r.policy.Replace, marks: marks{}}
+	news := outdated{field: r.policy.Replace, byJob: revocations{}}
 	for i := range batch {
 		if id, presence := news.field.JobID(batch[i].Body, r.policy.RequireFields); presence == field.Set {
-			news.marks[sha256.Sum256([]byte(id))] = mark{batch[i].ID, message.ByReplace}
+			news.byJob[sha256.Sum256([]byte(id))] = revocation{batch[i].ID, message.ByReplace}
 		}
 	}
 	for _, c := range r.observers {
@@ -60,7 +60,7 @@ func (t *Topic) cancelInObservers(r *route, id string) {
 	now := make([]message.Message, 1)
 	t.ids.Number(now, t.Clock().Now())
 	for _, c := range r.observers {
-		c.outdate(outdated{field: r.policy.Replace, marks: marks{sha256.Sum256([]byte(id)): {now[0].ID, message.ByCancel}}})
+		c.outdate(outdated{field: r.policy.Replace, byJob: revocations{sha256.Sum256([]byte(id)): {now[0].ID, message.ByCancel}}})
 	}
 }
 
@@ -68,28 +68,28 @@ func (t *Topic) cancelInObservers(r *route, id string) {
 func (c *Channel) outdate(news outdated) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
-	v, o := c.view, &c.view.outdated
-	held := int(c.contents.countLoaded(everything)) + v.later.Len()
-	awaitsBacklog := v.backlog != nil && o.added < laterMessages // the marks must outlast it
-	if o.field != news.field || (o.added*readsPerMark > held && !awaitsBacklog) {
-		*o = outdated{field: news.field, marks: c.dropOutdated()}
+	v, o := c.observer, &c.observer.outdated
+	held := int(c.contents.countLoaded(everything)) + v.pending.Len()
+	awaitsBacklog := v.backlog != nil && o.added < maxPendingMessages // the revocations must outlast it
+	if o.field != news.field || (o.added*readsPerRevocation > held && !awaitsBacklog) {
+		*o = outdated{field: news.field, byJob: c.dropOutdated()}
 	}
-	for key, m := range news.marks {
-		if m.before > o.marks[key].before {
-			o.marks[key] = m
+	for key, m := range news.byJob {
+		if m.before > o.byJob[key].before {
+			o.byJob[key] = m
 		}
 	}
-	o.added += len(news.marks)
+	o.added += len(news.byJob)
 }
 
-// dropOutdated drops the revoked copies of an observer, and returns the marks of those that are in flight. c.mu is held.
-func (c *Channel) dropOutdated() marks {
-	q, o, kept := &c.contents, &c.view.outdated, marks{}
-	c.view.later.Extract(math.MaxInt, c.isRevoked)
+// dropOutdated drops the revoked copies of an observer, and returns the revocations of those that are in flight. c.mu is held.
+func (c *Channel) dropOutdated() revocations {
+	q, o, kept := &c.contents, &c.observer.outdated, revocations{}
+	c.observer.pending.Extract(math.MaxInt, c.isRevoked)
 	c.dropAllRevoked(q.take(selection{states: notInFlight, wants: c.isRevoked}))
 	for _, m := range q.list(selection{states: isInFlight, wants: c.isRevoked}) {
 		key, _ := o.keyOf(&m)
-		kept[key] = o.marks[key]
+		kept[key] = o.byJob[key]
 	}
 	return kept
 }

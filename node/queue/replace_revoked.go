@@ -21,8 +21,8 @@ type Revoker interface {
 
 // mayHaveRevoked reports whether any loaded message may be revoked. c.mu is held.
 func (c *Channel) mayHaveRevoked() bool {
-	if c.view != nil {
-		return len(c.view.outdated.marks) > 0
+	if c.observer != nil {
+		return len(c.observer.outdated.byJob) > 0
 	}
 	q := &c.contents
 	return q.hasJournal() && slices.ContainsFunc(q.stores, func(s store) bool {
@@ -33,8 +33,8 @@ func (c *Channel) mayHaveRevoked() bool {
 
 // revoked returns whether a loaded message was revoked. A relayed one is left to its own node. c.mu is held.
 func (c *Channel) revoked(m *message.Message) message.Revoked {
-	if c.view != nil && m.Origin != message.FromRelay {
-		return c.view.outdated.covers(m)
+	if c.observer != nil && m.Origin != message.FromRelay {
+		return c.observer.outdated.covers(m)
 	}
 	if r, ok := c.contents.storeOf(m.Origin).Store.(Revoker); ok {
 		return r.Revoked(m.ID)

@@ -204,12 +204,12 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 	b.mu.RUnlock()
 	for _, t := range topics {
 		now := t.statsHash()
-		if before, known := marks[t.name]; known && before == now && now != alwaysMoved {
+		if before, known := marks[t.name]; known && before == now && now != alwaysChanged {
 			continue
 		}
 		s := t.stats("")
 		if s.LessSafe > 0 {
-			now = alwaysMoved
+			now = alwaysChanged
 		}
 		marks[t.name], moved = now, append(moved, s)
 	}
@@ -224,10 +224,10 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 	return moved, gone
 }
 
-// alwaysMoved is the hash of a topic that counts as changed each time.
-const alwaysMoved = 0
+// alwaysChanged is the hash of a topic that counts as changed each time.
+const alwaysChanged = 0
 
-// statsHash returns a hash of the topic's counters, or alwaysMoved while it has latencies, which change as they age.
+// statsHash returns a hash of the topic's counters, or alwaysChanged while it has latencies, which change as they age.
 func (t *Topic) statsHash() uint64 {
 	r := t.route.Load()
 	var s api.Topic
@@ -242,7 +242,7 @@ func (t *Topic) statsHash() uint64 {
 	}
 	for _, c := range r.channels {
 		if c.latency.HasSamples() {
-			return alwaysMoved
+			return alwaysChanged
 		}
 		hash = c.statsHash(hash)
 	}

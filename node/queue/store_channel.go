@@ -14,10 +14,10 @@ import (
 // store is a Store of a queue, with the origin that marks its messages in memory.
 type store struct {
 	Store
-	origin     message.Origin
-	replicated bool
-	inheriting bool       // it must not deliver yet
-	disagrees  *time.Time // since when, for checkCopies; nil for the disk queue
+	origin        message.Origin
+	replicated    bool
+	recovering    bool       // it must not deliver yet
+	mismatchSince *time.Time // since when, for checkCopies; nil for the disk queue
 }
 
 // journal returns the store if it is in a journal, and otherwise nil.
@@ -42,7 +42,7 @@ func (c *Channel) AddStore(s Store) {
 			break
 		}
 	}
-	added := store{Store: s, origin: q.lastOrigin, replicated: isReplicated(s), disagrees: new(time.Time)}
+	added := store{Store: s, origin: q.lastOrigin, replicated: isReplicated(s), mismatchSince: new(time.Time)}
 	q.stores = append(slices.Clip(q.stores), added)
 	n := s.Count()
 	// The store's backlog counts as handed over to this node, except for the part that already counts as received.
@@ -53,7 +53,7 @@ func (c *Channel) AddStore(s Store) {
 	// Consumers may still hold messages of the journal from before a failover or restart, so ask for those. A local
 	// journal is checked only if the channel has a policy; while the node joins, SetJoining does it later.
 	if added.replicated || (c.policy != nil && c.pausedBy&joining == 0) {
-		c.recovery.inherit(added)
+		c.recovery.startRecovery(added)
 	}
 }
 
@@ -159,14 +159,14 @@ func (c *Channel) load(batch []message.Message, origin message.Origin) {
 }
 
 // want asks the store whose turn it is for n messages, and the others for none. A journal is not read while it is
-// inheriting: finding out which of its messages consumers still hold after a failover or restart. q.mu is held.
+// recovering: finding out which of its messages consumers still hold after a failover or restart. q.mu is held.
 func (q *contents) want(n int) {
 	next := message.FromDisk
 	if n > 0 && q.hasJournal() {
 		next = q.nextStore()
 	}
 	for _, s := range q.stores {
-		if s.origin == next && !s.inheriting {
+		if s.origin == next && !s.recovering {
 			s.Want(n)
 		} else {
 			s.Want(0)
@@ -186,7 +186,7 @@ const (
 func (q *contents) nextStore() message.Origin {
 	next, lowest := message.FromDisk, math.MaxInt
 	for _, s := range q.stores {
-		if s.Available() == 0 || (!q.hasKeys() && s.inheriting) {
+		if s.Available() == 0 || (!q.hasKeys() && s.recovering) {
 			continue
 		}
 		rank := q.rankOf(s)

@@ -17,22 +17,22 @@ import (
 // outsideJournals selects the backlogs that are moved here.
 var outsideJournals = lessSafeThan(policy.Safety(policy.OnDisk))
 
-// raiseRetry is the pause while less safe messages are in flight, or after a failure.
-const raiseRetry = time.Second
+// migrateRetry is the pause while less safe messages are in flight, or after a failure.
+const migrateRetry = time.Second
 
-// startRaising starts to move a durable topic's messages from memory and disk queues to its journal, if there are any.
-func (t *Topic) startRaising() {
+// startMigration starts to move a durable topic's messages from memory and disk queues to its journal, if there are any.
+func (t *Topic) startMigration() {
 	if t.Safety() == 0 || t.NotDurable() == 0 {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.raising || t.route.Load().exiting {
+	if t.migrating || t.route.Load().exiting {
 		return
 	}
-	t.raising = true
+	t.migrating = true
 	t.copiers.Go(func() {
-		moved, err := t.raise()
+		moved, err := t.migrate()
 		if moved > 0 {
 			t.options.Log.Info("moved messages to a safer journal", "topic", t.name, "messages", moved, "left", t.lessSafe())
 			err = errors.Join(err, t.durable.Settle()) // they may have to go on to the topic's home
@@ -40,30 +40,30 @@ func (t *Topic) startRaising() {
 		if err != nil && !errors.Is(err, ErrExiting) {
 			t.options.Log.Warn("failed to move messages to a safer journal, retrying", "topic", t.name, "err", err)
 		}
-		time.AfterFunc(raiseRetry, func() { // even after a success, because messages in flight may come back
+		time.AfterFunc(migrateRetry, func() { // even after a success, because messages in flight may come back
 			t.mu.Lock()
-			t.raising = false
+			t.migrating = false
 			t.mu.Unlock()
-			t.startRaising()
+			t.startMigration()
 		})
 	})
 }
 
-// raise moves the backlog of a topic that has become durable to its journal, a batch of each queue in turn, until only
+// migrate moves the backlog of a topic that has become durable to its journal, a batch of each queue in turn, until only
 // messages in flight are left.
-func (t *Topic) raise() (moved int, err error) {
+func (t *Topic) migrate() (moved int, err error) {
 	t.AwaitPublishers() // they may still write to memory
 	for before := -1; moved > before; {
 		before = moved
 		r := t.route.Load()
-		if r.exiting || (r.sink == nil && !t.raisesElsewhere(r)) {
+		if r.exiting || (r.sink == nil && !t.migratesElsewhere(r)) {
 			break
 		}
-		n, err := t.raiseBatch(r)
+		n, err := t.migrateBatch(r)
 		moved += n
-		for _, c := range r.takers {
+		for _, c := range r.consuming {
 			if err == nil {
-				n, err = c.raiseBatch()
+				n, err = c.migrateBatch()
 				moved += n
 			}
 		}
@@ -74,8 +74,8 @@ func (t *Topic) raise() (moved int, err error) {
 	return moved, nil
 }
 
-// raisesElsewhere reports whether the backlog must go to another node, because this one never has a replicated journal.
-func (t *Topic) raisesElsewhere(r *route) bool {
+// migratesElsewhere reports whether the backlog must go to another node, because this one never has a replicated journal.
+func (t *Topic) migratesElsewhere(r *route) bool {
 	return t.options.ReplicatesElsewhere && r.unavailable && r.policy.Replicas > 1
 }
 
@@ -83,10 +83,10 @@ func (t *Topic) raisesElsewhere(r *route) bool {
 // overtake them.
 func (t *Topic) SendsBacklog() bool {
 	r := t.route.Load()
-	if !t.raisesElsewhere(r) {
+	if !t.migratesElsewhere(r) {
 		return false
 	}
-	return t.queue.depth() > 0 || slices.ContainsFunc(r.takers, func(c *Channel) bool {
+	return t.queue.depth() > 0 || slices.ContainsFunc(r.consuming, func(c *Channel) bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		inTransit := c.pausedBy&frozen != 0
@@ -94,8 +94,8 @@ func (t *Topic) SendsBacklog() bool {
 	})
 }
 
-// raiseBatch moves one batch from the topic queue to the journal. Newer messages that are there already overtake it.
-func (t *Topic) raiseBatch(r *route) (int, error) {
+// migrateBatch moves one batch from the topic queue to the journal. Newer messages that are there already overtake it.
+func (t *Topic) migrateBatch(r *route) (int, error) {
 	q := &t.queue
 	q.moving.Lock()
 	defer q.moving.Unlock()
@@ -117,9 +117,9 @@ func (t *Topic) raiseBatch(r *route) (int, error) {
 	return n, err
 }
 
-// raiseBatch moves one batch from the channel's memory or disk queue to the journal, after the topic has become
+// migrateBatch moves one batch from the channel's memory or disk queue to the journal, after the topic has become
 // durable. Deliveries pause meanwhile.
-func (c *Channel) raiseBatch() (n int, err error) {
+func (c *Channel) migrateBatch() (n int, err error) {
 	if c.contents.lessSafe(policy.Safety(policy.OnDisk)) == 0 {
 		return 0, nil
 	}
@@ -180,7 +180,7 @@ func (t *Topic) lessSafe() int64 {
 			n += s.Count().Waiting
 		}
 	}
-	for _, c := range r.takers {
+	for _, c := range r.consuming {
 		n += c.contents.lessSafe(r.policy.Safety())
 	}
 	_, after := t.durable.Retained() // it includes a log that a move has taken from the channels meanwhile
@@ -193,14 +193,14 @@ func (t *Topic) IsReplicated() bool {
 	if r.sink != nil && lessSafeThan(r.policy.Safety())(r.sink) {
 		return false // until its handover, the topic's home stays in a journal with too few replicas
 	}
-	storedElsewhere := r.away && len(r.streams) == 0 // its home is on another node, so this one gets no messages
+	storedElsewhere := r.homeIsRemote && len(r.streams) == 0 // its home is on another node, so this one gets no messages
 	return t.wantsJournal(r.policy) && (r.policy.Replicas > 1 || storedElsewhere) && t.lessSafe() == 0
 }
 
 // NotDurable counts the topic's messages that are in no journal, once for each channel that has them.
 func (t *Topic) NotDurable() int64 {
 	n := t.queue.depth()
-	for _, c := range t.route.Load().takers {
+	for _, c := range t.route.Load().consuming {
 		if !c.Ephemeral() {
 			n += c.contents.lessSafe(policy.Safety(policy.OnDisk))
 		}

@@ -47,7 +47,7 @@ type Durable interface {
 	// Settle gives up what only earlier policies needed. It follows Open, once the policy is in force.
 	Settle() error
 
-	// AddChannel and RemoveChannel are called for lasting channels: before one gets messages, and after it has ended for good.
+	// AddChannel and RemoveChannel are called for permanent channels: before one gets messages, and after it has ended for good.
 	AddChannel(c *Channel) error
 	RemoveChannel(c *Channel) error
 
@@ -110,7 +110,7 @@ var ErrNotLeader = fmt.Errorf("%w", ErrNoQuorum)
 var ErrAway = errors.New("the topic's home is not here")
 
 // Away reports whether the topic has a home that this node does not lead, and so refuses publishes with ErrAway.
-func (t *Topic) Away() bool { return t.route.Load().away }
+func (t *Topic) Away() bool { return t.route.Load().homeIsRemote }
 
 // hasHome reports whether the topic is stored in a single journal, as with key or dedupe. c.mu is held.
 func (c *Channel) hasHome() bool { return c.policy != nil && !c.policy.Home.IsZero() }
@@ -118,7 +118,7 @@ func (c *Channel) hasHome() bool { return c.policy != nil && !c.policy.Home.IsZe
 // Holding returns about how many messages the topic and its channels have on this node, the retained ones included.
 func (t *Topic) Holding() int64 {
 	n := t.depth() + t.Retained()
-	for _, c := range t.route.Load().takers {
+	for _, c := range t.route.Load().consuming {
 		n += c.contents.lessSafe(math.MaxInt) // all messages, since none is that safe
 	}
 	return n
@@ -156,7 +156,7 @@ func (t *Topic) rerouteStreams(r *route) {
 		r.sink = nil
 	}
 	r.unavailable = t.wantsJournal(r.policy) && r.sink == nil
-	r.away = t.wantsJournal(r.policy) && !r.policy.Home.IsZero() && (r.sink == nil || r.sink.IsAway())
+	r.homeIsRemote = t.wantsJournal(r.policy) && !r.policy.Home.IsZero() && (r.sink == nil || r.sink.IsAway())
 	released := false
 	for _, s := range r.streams {
 		released = s.SetOpen(r.open) || released
@@ -205,7 +205,7 @@ func (t *Topic) deliverStored() {
 // dispatchReleased tells the channels that their stores have new messages, and enforces max-depth on them if
 // the policy drops the oldest. A route that is not open, as of a paused topic, has given them none.
 func (r *route) dispatchReleased() {
-	for _, c := range r.takers {
+	for _, c := range r.consuming {
 		c.dispatch()
 		if r.open && dropsOldest(r.policy) {
 			c.trim(r.policy.MaxDepth)

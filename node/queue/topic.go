@@ -45,12 +45,12 @@ type Topic struct {
 
 	enforcing sleep.Mutex // held while a policy is applied, so that an older one does not win; above publishing
 
-	mu      sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
-	busy    map[string]bool // names of channels that are being opened or deleted
-	free    *sync.Cond      // a name is not busy any more
-	copying bool            // the copier runs
-	raising bool            // less safe messages are being moved, or will be again in a moment
-	copiers sync.WaitGroup
+	mu        sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
+	busy      map[string]bool // names of channels that are being opened or deleted
+	nameFreed *sync.Cond      // a name is not busy any more
+	copying   bool            // the copier runs
+	migrating bool            // less safe messages are being moved, or will be again in a moment
+	copiers   sync.WaitGroup
 }
 
 // route is the state of a topic, which says where published messages go. It is replaced, never changed.
@@ -60,18 +60,18 @@ type route struct {
 	pausedBy pauseReasons // copies nothing to channels
 	exiting  bool
 	refusal  error            // of publishes; nil accepts them
-	owed     map[string]error // why each of these channels is missing; see topic_missing_channels.go
+	missing  map[string]error // why each of these channels is missing; see topic_missing_channels.go
 	policy   *policy.Limits   // nil is none
 	streams  []Stream         // the topic in journals
 	sink     Stream           // the one of them that takes publishes; nil is none
 
 	// Derived from the fields above.
-	durable     bool       // the topic has messages in a journal, or its policy asks for one
-	takers      []*Channel // the channels that take messages away from the topic
-	observers   []*Channel // the others, which get copies
-	open        bool       // the takers may be given messages
-	unavailable bool       // the topic is durable and has no sink
-	away        bool       // the topic has a home, and the sink is not in it
+	durable      bool       // the topic has messages in a journal, or its policy asks for one
+	consuming    []*Channel // the channels that take messages away from the topic
+	observers    []*Channel // the others, which get copies
+	open         bool       // the recipients may be given messages
+	unavailable  bool       // the topic is durable and has no sink
+	homeIsRemote bool       // the topic has a home, and the sink is not in it
 }
 
 func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, changed func(string, bool), retire func(*Topic)) *Topic {
@@ -79,7 +79,7 @@ func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, c
 		name: name, options: o, ids: ids, health: h, changed: changed, onNoChannels: retire,
 		busy: map[string]bool{},
 	}
-	t.free = sync.NewCond(&t.mu)
+	t.nameFreed = sync.NewCond(&t.mu)
 	t.queue.init(name, o, h)
 	t.queue.streams = func() []Stream { return t.route.Load().streams }
 	t.route.Store(&route{})
@@ -107,7 +107,7 @@ const behindDepth = 1000
 // Behind reports whether a message published now would wait in every channel, so that delaying it slightly costs nothing.
 func (t *Topic) Behind() bool {
 	r := t.route.Load()
-	return !r.open || !slices.ContainsFunc(r.takers, func(c *Channel) bool { return c.Depth() < behindDepth })
+	return !r.open || !slices.ContainsFunc(r.consuming, func(c *Channel) bool { return c.Depth() < behindDepth })
 }
 
 // Put publishes a batch on this node. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
@@ -174,7 +174,7 @@ func (req *request) hasIDs() bool { return req.from == client && !req.isTick }
 // needsTopicQueue reports whether a batch must not go to the channels directly. If the disk refused dead letters for one
 // channel, each attempt would give the others another copy. The topic queue remembers which channels lack a batch.
 func (t *Topic) needsTopicQueue(r *route, req *request) bool {
-	return req.areLetters && len(r.takers) > 1 && t.queue.disk != nil
+	return req.areLetters && len(r.consuming) > 1 && t.queue.disk != nil
 }
 
 // sinkFor returns the stream that stores the batch of a request, or nil if no journal here takes it.
@@ -231,7 +231,7 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 	}
 	deferred, err := t.prepare(r, sink, batch, &req)
 	if err != nil {
-		return t.noteRefusal(err)
+		return t.countRefusal(err)
 	}
 	if req.from == client && t.options.tapped.Load() {
 		r.showToTaps(batch)
@@ -246,10 +246,10 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 		batch, failed = t.storeDurably(r, sink, batch, &req)
 		bytes = bodyBytes(batch) // without the duplicates
 	} else if r.open && t.queue.isEmpty() && !t.needsTopicQueue(r, &req) {
-		if len(r.takers) > 1 && !deferred { // deferred messages go to each channel's own heap
-			out.blocks = memqueue.Share(batch, len(r.takers))
+		if len(r.consuming) > 1 && !deferred { // deferred messages go to each channel's own heap
+			out.blocks = memqueue.Share(batch, len(r.consuming))
 		}
-		for _, c := range r.takers {
+		for _, c := range r.consuming {
 			if seeded.Sometimes(seeded.SkipChannel, 2) {
 				continue
 			}
@@ -261,7 +261,7 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 		failed = t.enqueue(batch, &out, whole)
 	}
 	if failed != nil {
-		return t.noteRefusal(failed)
+		return t.countRefusal(failed)
 	}
 	t.published(r, batch, bytes, &out)
 	return nil
@@ -271,7 +271,7 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 func (t *Topic) published(r *route, batch []message.Message, bytes int, out *fanOut) {
 	t.messages.Add(uint64(len(batch)))
 	t.bytes.Add(uint64(bytes))
-	out.blocks = nil // they were for the takers
+	out.blocks = nil // they were for the consuming channels
 	for _, c := range r.observers {
 		c.observe(batch, out)
 	}
@@ -318,7 +318,7 @@ func (t *Topic) updateRouteLocked(change func(r *route)) {
 	change(&r)
 	r.durable = len(r.streams) > 0 || t.wantsJournal(r.policy)
 	r.splitChannels()
-	r.open = r.started && r.pausedBy == 0 && len(r.owed) == 0 && !r.exiting && len(r.takers) > 0
+	r.open = r.started && r.pausedBy == 0 && len(r.missing) == 0 && !r.exiting && len(r.consuming) > 0
 	t.rerouteStreams(&r)
 	t.route.Store(&r)
 	t.startCopier()
@@ -339,7 +339,7 @@ func (t *Topic) Channel(name string) (*Channel, error) {
 func (t *Topic) findOrAdd(name string, limit int) (*Channel, error) {
 	t.mu.Lock()
 	for t.busy[name] {
-		t.free.Wait()
+		t.nameFreed.Wait()
 	}
 	r := t.route.Load()
 	c := t.FindChannel(name)
@@ -388,7 +388,7 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 func (t *Topic) insert(c *Channel, failed error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.release(c.name)
+	t.releaseName(c.name)
 	current := t.route.Load()
 	if current.exiting {
 		return ErrExiting
@@ -404,7 +404,7 @@ func (t *Topic) insert(c *Channel, failed error) error {
 	t.updateRouteLocked(func(r *route) {
 		at, _ := r.find(c.name)
 		r.channels = slices.Concat(r.channels[:at], []*Channel{c}, r.channels[at:])
-		r.setOwed(c.name, nil) // forget an earlier failure to create it
+		r.setMissing(c.name, nil) // forget an earlier failure to create it
 	})
 	return nil
 }
@@ -466,7 +466,7 @@ func (t *Topic) removeChannel(c *Channel) error {
 	}
 
 	t.mu.Lock()
-	t.release(c.name)
+	t.releaseName(c.name)
 	r := t.route.Load()
 	t.mu.Unlock()
 	keepsBacklog := names.Tail(c.name) && t.depth() > 0 // a tail must not cost the topic its messages
@@ -476,10 +476,10 @@ func (t *Topic) removeChannel(c *Channel) error {
 	return err
 }
 
-// release marks a channel name as no longer busy. t.mu is held.
-func (t *Topic) release(name string) {
+// releaseName marks a channel name as no longer busy. t.mu is held.
+func (t *Topic) releaseName(name string) {
 	delete(t.busy, name)
-	t.free.Broadcast()
+	t.nameFreed.Broadcast()
 }
 
 // removeIdle removes an ephemeral channel that its last consumer has left.
@@ -499,7 +499,7 @@ func (t *Topic) Pause(on bool) {
 	if on != t.Paused() {
 		t.updateRouteLocked(func(r *route) { r.pausedBy.set(paused, on) })
 		for _, c := range t.route.Load().channels {
-			c.uses.Add(1) // a pause counts as a use, so that the channel is not deleted as idle
+			c.activity.Add(1) // a pause counts as a use, so that the channel is not deleted as idle
 		}
 		t.changed("", !names.Ephemeral(t.name))
 	}
@@ -560,7 +560,7 @@ func (t *Topic) metadata() metaTopic {
 			m.Channels = append(m.Channels, metaChannel{Name: c.name, Paused: c.Paused()})
 		}
 	}
-	for _, name := range r.owedNames() { // channels that should exist, but could not be created
+	for _, name := range r.missingNames() { // channels that should exist, but could not be created
 		if t.inMetadata(name) {
 			m.Channels = append(m.Channels, metaChannel{Name: name})
 		}
@@ -604,7 +604,7 @@ func (t *Topic) end(endChannel func(*Channel) error, endQueue func() error) erro
 	t.copiers.Wait()
 	t.mu.Lock()
 	for len(t.busy) > 0 {
-		t.free.Wait()
+		t.nameFreed.Wait()
 	}
 	t.mu.Unlock()
 	channels := t.route.Load().channels

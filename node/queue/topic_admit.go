@@ -23,8 +23,8 @@ func (t *Topic) admit(r *route, sink Stream, batch []message.Message, from publi
 		return err
 	}
 	switch {
-	case len(r.owed) > 0: // a channel that should get the batch is missing here
-		return r.owedError()
+	case len(r.missing) > 0: // a channel that should get the batch is missing here
+		return r.missingError()
 	case r.policy != nil && from != otherNode:
 		if err := t.checkPolicy(r, batch, from); err != nil {
 			return err
@@ -48,7 +48,7 @@ func (t *Topic) checkState(r *route, sink Stream, from publisher) error {
 		return CheckOpen(t.name, r.policy)
 	case r.refusal != nil && from == client:
 		return r.refusal
-	case r.away && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
+	case r.homeIsRemote && from == client && !seeded.Sometimes(seeded.StoreLocally, 3):
 		return ErrAway // the topic's home is elsewhere
 	case sink != nil || !r.unavailable:
 		return nil
@@ -58,8 +58,8 @@ func (t *Topic) checkState(r *route, sink Stream, from publisher) error {
 	return ErrNoJournal
 }
 
-// noteRefusal counts the error of a batch, and returns it.
-func (t *Topic) noteRefusal(err error) error {
+// countRefusal counts the error of a batch, and returns it.
+func (t *Topic) countRefusal(err error) error {
 	if errors.Is(err, ErrNoField) { // the fault is the publisher's, so Options.NotStored is not told
 		t.fields.refused.Add(1)
 		return err
@@ -68,7 +68,7 @@ func (t *Topic) noteRefusal(err error) error {
 		t.refusals.Add(1)
 	}
 	if errors.Is(err, errNoRoomForIDs) {
-		t.options.shortage.refused.note()
+		t.options.shortage.refused.setToNow()
 	}
 	if t.options.NotStored != nil {
 		t.options.NotStored(t.name, err)
@@ -131,7 +131,7 @@ func (t *Topic) checkSpace(r *route, sink Stream, batch []message.Message) error
 		return nil
 	}
 	if sink == nil { // without a journal, each channel stores its own copy
-		copies = max(len(r.takers), 1)
+		copies = max(len(r.consuming), 1)
 		if err := room.AdmitQueued(t.name); err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func (t *Topic) MemoryBytes() int64 {
 		return 0
 	}
 	bytes := t.queue.memoryBytes()
-	for _, c := range r.takers {
+	for _, c := range r.consuming {
 		bytes += c.contents.memoryBytes()
 	}
 	return bytes

@@ -7,75 +7,75 @@ import (
 	"slices"
 )
 
-// A topic owes a channel that it should have and has failed to create, as when its journal cannot write. Until it has that channel it refuses
+// A topic lacks a channel that it should have and has failed to create, as when its journal cannot write. Until it has that channel it refuses
 // messages and keeps those that wait, because the channel would miss them.
 
 // AddChannels creates those channels that are missing, as far as it can. A topic without channels pauses meanwhile, or the
 // first new channel would take most of its backlog alone. Calls for one topic must not overlap.
 func (t *Topic) AddChannels(names []string) (failed error) {
-	if len(names) > 1 && len(t.route.Load().takers) == 0 {
+	if len(names) > 1 && len(t.route.Load().consuming) == 0 {
 		t.updateRoute(func(r *route) { r.pausedBy.set(growing, true) })
 		defer t.updateRoute(func(r *route) { r.pausedBy.set(growing, false) })
 	}
 	for _, name := range names {
 		limit := t.options.MaxTopicChannels
-		if t.route.Load().owed[name] != nil { // it has been admitted already
+		if t.route.Load().missing[name] != nil { // it has been admitted already
 			limit = noLimit
 		}
-		_, err := t.addOrOwe(name, limit)
+		_, err := t.addOrMarkMissing(name, limit)
 		failed = errors.Join(failed, err)
 	}
 	return failed
 }
 
-// addOrOwe finds or creates a channel. If that fails, the topic refuses messages until it has the channel.
-func (t *Topic) addOrOwe(name string, limit int) (*Channel, error) {
+// addOrMarkMissing finds or creates a channel. If that fails, the topic refuses messages until it has the channel.
+func (t *Topic) addOrMarkMissing(name string, limit int) (*Channel, error) {
 	c, err := t.findOrAdd(name, limit)
 	if err != nil && !errors.Is(err, ErrExiting) && !errors.Is(err, ErrTooMany) { // a limit must not stop the other channels
-		t.setOwed(name, err)
+		t.setMissing(name, err)
 	}
 	return c, err
 }
 
 // Owed returns the names of the channels that the topic has failed to create. AddChannels tries them again.
-func (t *Topic) Owed() []string { return t.route.Load().owedNames() }
+func (t *Topic) Owed() []string { return t.route.Load().missingNames() }
 
 // Waive gives up on a channel that could not be created, so that the topic accepts messages without it.
-func (t *Topic) Waive(channel string) { t.setOwed(channel, nil) }
+func (t *Topic) Waive(channel string) { t.setMissing(channel, nil) }
 
-// setOwed records why a channel could not be created, or clears that record if why is nil.
-// While any channel is owed, the topic refuses messages, because that channel would miss them.
-func (t *Topic) setOwed(name string, why error) {
+// setMissing records why a channel could not be created, or clears that record if why is nil.
+// While any channel is missing, the topic refuses messages, because that channel would miss them.
+func (t *Topic) setMissing(name string, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	wasOwed, isOwed := t.route.Load().owed[name] != nil, why != nil && t.FindChannel(name) == nil
-	if wasOwed != isOwed {
-		t.updateRouteLocked(func(r *route) { r.setOwed(name, why) })
+	wasMissing, isMissing := t.route.Load().missing[name] != nil, why != nil && t.FindChannel(name) == nil
+	if wasMissing != isMissing {
+		t.updateRouteLocked(func(r *route) { r.setMissing(name, why) })
 		t.changed(name, t.inMetadata(name))
 	}
 }
 
-// setOwed records why a channel could not be created, or clears that record if why is nil.
-func (r *route) setOwed(name string, why error) {
-	owed := map[string]error{name: why} // a new map, because older routes share theirs
-	maps.Copy(owed, r.owed)             // an earlier error for this name wins
+// setMissing records why a channel could not be created, or clears that record if why is nil.
+func (r *route) setMissing(name string, why error) {
+	missing := map[string]error{name: why} // a new map, because older routes share theirs
+	maps.Copy(missing, r.missing)          // an earlier error for this name wins
 	if why == nil {
-		delete(owed, name)
+		delete(missing, name)
 	}
-	r.owed = owed
+	r.missing = missing
 }
 
-// owedNames returns the channels that the topic has failed to create, without the placeholder "" of SetIncomplete.
-func (r *route) owedNames() []string {
-	if len(r.owed) == 0 { // each write of nsqd.dat asks every topic
+// missingNames returns the channels that the topic has failed to create, without the placeholder "" of SetIncomplete.
+func (r *route) missingNames() []string {
+	if len(r.missing) == 0 { // each write of nsqd.dat asks every topic
 		return nil
 	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.owed)), func(name string) bool { return name == "" })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.missing)), func(name string) bool { return name == "" })
 }
 
-func (r *route) owedError() error {
-	first := slices.Min(slices.Collect(maps.Keys(r.owed)))
-	return fmt.Errorf("%w: %w", ErrNoJournal, r.owed[first])
+func (r *route) missingError() error {
+	first := slices.Min(slices.Collect(maps.Keys(r.missing)))
+	return fmt.Errorf("%w: %w", ErrNoJournal, r.missing[first])
 }
 
 // Shared reports whether the channel has had a local consumer that takes relayed messages. The topic's other nodes then

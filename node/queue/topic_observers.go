@@ -16,20 +16,20 @@ import (
 // An observer first gets the messages that were in the topic queue when it was created, as fast as its consumers take them, and then each
 // new batch from its publisher.
 
-// view holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
-type view struct {
+// observerState holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
+type observerState struct {
 	backlog Scanner       // of the topic queue; nil once that is read
-	later   memqueue.FIFO // published while the backlog is read, the topic is paused, or a tail is behind
+	pending memqueue.FIFO // published while the backlog is read, the topic is paused, or a tail is behind
 	loading bool          // showBacklog runs
 	paused  func() bool
 
 	outdated outdated
 }
 
-// Limits of view.later. An observer misses new messages beyond them, like any ephemeral channel that is full.
+// Limits of observerState.pending. An observer misses new messages beyond them, like any ephemeral channel that is full.
 const (
-	laterMessages = 100_000
-	laterBytes    = 64 << 20
+	maxPendingMessages = 100_000
+	maxPendingBytes    = 64 << 20
 )
 
 // isObserver reports whether a channel of that name takes no messages away from the topic.
@@ -37,10 +37,10 @@ func (r *route) isObserver(channel string) bool {
 	return names.Tail(channel) || (r.durable && names.Ephemeral(channel))
 }
 
-// splitChannels divides the channels into takers, which consume the topic's messages, and observers, which get copies.
+// splitChannels divides the channels into those that consume the topic's messages, and observers, which get copies.
 func (r *route) splitChannels() {
 	observes := func(c *Channel) bool { return r.isObserver(c.name) }
-	r.takers, r.observers = r.channels, nil
+	r.consuming, r.observers = r.channels, nil
 	candidates := r.channels
 	if !r.durable { // only tail channels can observe, and their names sort together
 		first, _ := r.find("tail0")
@@ -48,7 +48,7 @@ func (r *route) splitChannels() {
 		candidates = r.channels[first:end]
 	}
 	if slices.ContainsFunc(candidates, observes) {
-		r.takers = slices.DeleteFunc(slices.Clone(r.channels), observes)
+		r.consuming = slices.DeleteFunc(slices.Clone(r.channels), observes)
 		r.observers = slices.DeleteFunc(slices.Clone(r.channels), func(c *Channel) bool { return !observes(c) })
 	}
 }
@@ -57,13 +57,13 @@ func (r *route) splitChannels() {
 // Publishers wait meanwhile, so that each message is either in that backlog or new.
 func (t *Topic) addEphemeral(c *Channel) error {
 	// A joining node may yet learn of a pause, which would not stop messages that are in the channel by then.
-	c.view = &view{paused: func() bool { return t.route.Load().pausedBy&(paused|joining) != 0 && !names.Tail(c.name) }}
+	c.observer = &observerState{paused: func() bool { return t.route.Load().pausedBy&(paused|joining) != 0 && !names.Tail(c.name) }}
 	// A topic that is not open queues its publishes, so it may gain a backlog at any moment.
 	if r := t.route.Load(); r.isObserver(c.name) && (!r.open || t.depth() > 0) {
 		t.publishing.Lock()
 		defer t.publishing.Unlock()
 		if t.depth() > 0 {
-			c.view.backlog = t.queue.each(everything)
+			c.observer.backlog = t.queue.each(everything)
 		}
 	}
 	return t.insert(c, nil)
@@ -73,16 +73,16 @@ func (t *Topic) addEphemeral(c *Channel) error {
 // yet, it is buffered or, when that buffer is full, dropped.
 func (c *Channel) observe(batch []message.Message, from *fanOut) {
 	c.mu.Lock()
-	v := c.view
+	v := c.observer
 	// put would drop what exceeds the memory queue. For a tail such a burst is buffered instead.
 	overflows := names.Tail(c.name) && int64(c.contents.memory.Len()+len(batch)) > c.options.MemQueueSize
-	if v.backlog == nil && v.later.Len() == 0 && !v.paused() && !overflows {
+	if v.backlog == nil && v.pending.Len() == 0 && !v.paused() && !overflows {
 		c.mu.Unlock()
 		_ = c.put(batch, from, maySplit) // fails only if the channel has ended
 		return
 	}
-	if v.later.Len() < laterMessages && v.later.Bytes() < laterBytes && len(c.contents.affordableOrDropped(batch)) == len(batch) {
-		v.later.Push(batch, nil)
+	if v.pending.Len() < maxPendingMessages && v.pending.Bytes() < maxPendingBytes && len(c.contents.affordableOrDropped(batch)) == len(batch) {
+		v.pending.Push(batch, nil)
 	} else {
 		c.contents.trimmed.Add(uint64(len(batch)))
 	}
@@ -92,7 +92,7 @@ func (c *Channel) observe(batch []message.Message, from *fanOut) {
 // refill feeds a channel that only watches its topic, such as a tail, when its memory is empty: first with the topic's
 // backlog, then with what was published since. c.mu is held.
 func (c *Channel) refill() {
-	v := c.view
+	v := c.observer
 	if c.exiting || v.paused() {
 		return
 	}
@@ -100,8 +100,8 @@ func (c *Channel) refill() {
 		v.loading = true
 		go c.showBacklog(v.backlog)
 	}
-	for v.backlog == nil && v.later.Len() > 0 && c.contents.memory.Len() == 0 {
-		c.contents.pushObserved(v.later.Take(nil, maxWanted, math.MaxInt))
+	for v.backlog == nil && v.pending.Len() > 0 && c.contents.memory.Len() == 0 {
+		c.contents.pushObserved(v.pending.Take(nil, maxWanted, math.MaxInt))
 	}
 }
 
@@ -113,9 +113,9 @@ func (c *Channel) showBacklog(next Scanner) {
 		c.options.Log.Error("failed to read the backlog for an ephemeral channel", "topic", c.topic, "channel", c.name, "err", err)
 	}
 	c.mu.Lock()
-	c.view.loading = false
+	c.observer.loading = false
 	if len(batch) == 0 {
-		c.view.backlog = nil
+		c.observer.backlog = nil
 	}
 	c.contents.pushObserved(batch)
 	c.unlockAndDispatch()
@@ -124,5 +124,5 @@ func (c *Channel) showBacklog(next Scanner) {
 // pushObserved gives copies of messages to a watching channel, such as a tail, beyond its memory limits. q.mu is held.
 func (q *contents) pushObserved(batch []message.Message) {
 	q.stored += uint64(len(batch))
-	q.memory.Push(q.takeDeferred(batch), nil)
+	q.memory.Push(q.deferNotDue(batch), nil)
 }

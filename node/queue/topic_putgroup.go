@@ -120,7 +120,7 @@ func (g *PutGroup) finish(w sharedWrite) {
 	err := w.Wait()
 	for _, p := range w.puts {
 		if err != nil {
-			_ = p.topic.noteRefusal(err)
+			_ = p.topic.countRefusal(err)
 			p.topic.publishing.RUnlock()
 			g.Go(func() { p.done(err) }) // it may try other nodes
 			continue

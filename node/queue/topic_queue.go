@@ -31,10 +31,10 @@ type topicQueue struct {
 	reading  atomic.Bool  // a batch is being read from disk
 	inMemory atomic.Int64 // messages in memory and in batch
 
-	copying     sleep.Mutex // held while copying, also while waiting for a channel's disk; above mu
-	missing     []*Channel  // the channels that still need the batch
-	wasInMemory bool        // it has not come from the disk
-	reached     bool        // some channel has it
+	copying      sleep.Mutex // held while copying, also while waiting for a channel's disk; above mu
+	stillToCopy  []*Channel  // the channels that still need the batch
+	wasInMemory  bool        // it has not come from the disk
+	partlyCopied bool        // some channel has it
 }
 
 func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
@@ -118,8 +118,8 @@ func (t *Topic) copyQueued(n int) (more bool) {
 		if err == nil && len(q.batch) == 0 {
 			return false
 		}
-		if !q.reached { // no channel has the batch yet, so even a retry goes to the channels that exist now
-			q.missing = append(q.missing[:0], r.takers...)
+		if !q.partlyCopied { // no channel has the batch yet, so even a retry goes to the channels that exist now
+			q.stillToCopy = append(q.stillToCopy[:0], r.consuming...)
 		}
 		n -= len(q.batch)
 		if err == nil {
@@ -145,7 +145,7 @@ func (q *topicQueue) next(n int) (err error) {
 		return nil
 	}
 	q.mu.Lock()
-	q.batch, q.reached = q.memory.Take(q.batch, n, math.MaxInt), false
+	q.batch, q.partlyCopied = q.memory.Take(q.batch, n, math.MaxInt), false
 	q.wasInMemory = len(q.batch) > 0
 	q.unlockAndWake()
 	if len(q.batch) > 0 || q.disk.Available() == 0 {
@@ -163,18 +163,18 @@ func (q *topicQueue) next(n int) (err error) {
 // copyBatch gives the batch to the channels that still need it. An error means that a channel's disk is full or broken; the batch stays
 // here for that channel, so that nothing acknowledged is lost.
 func (q *topicQueue) copyBatch(pools *bodyPools) error {
-	out := pools.fanOut(bodyBytes(q.batch), len(q.missing), hasDueTimes(q.batch))
+	out := pools.fanOut(bodyBytes(q.batch), len(q.stillToCopy), hasDueTimes(q.batch))
 	out.moved = q.wasInMemory
 	defer out.bodies.Close()
-	for last := len(q.missing) - 1; last >= 0; last-- {
-		switch err := q.missing[last].put(q.batch, &out, keepWhole); {
+	for last := len(q.stillToCopy) - 1; last >= 0; last-- {
+		switch err := q.stillToCopy[last].put(q.batch, &out, keepWhole); {
 		case err == nil:
-			q.reached = true
+			q.partlyCopied = true
 		case !errors.Is(err, ErrExiting):
 			return err
 		}
-		q.missing[last] = nil
-		q.missing = q.missing[:last]
+		q.stillToCopy[last] = nil
+		q.stillToCopy = q.stillToCopy[:last]
 	}
 	q.mu.Lock()
 	clear(q.batch)
@@ -188,18 +188,18 @@ func (q *topicQueue) copyBatch(pools *bodyPools) error {
 func (q *topicQueue) finishCopy() {
 	q.copying.Lock()
 	defer q.copying.Unlock()
-	if q.reached {
-		for _, c := range q.missing {
+	if q.partlyCopied {
+		for _, c := range q.stillToCopy {
 			c.mu.Lock()
 			c.load(slices.Clone(q.batch), message.FromDisk)
 			c.unlockAndDispatch()
 		}
 	}
 	q.mu.Lock()
-	if !q.reached {
+	if !q.partlyCopied {
 		q.memory.PushFront(q.batch)
 	}
-	q.batch, q.missing = nil, nil
+	q.batch, q.stillToCopy = nil, nil
 	q.unlockAndWake()
 }
 
@@ -209,7 +209,7 @@ func (q *topicQueue) empty() error {
 	defer q.copying.Unlock()
 	q.mu.Lock()
 	q.emptied.Add(uint64(len(q.batch)))
-	q.batch, q.missing = nil, nil
+	q.batch, q.stillToCopy = nil, nil
 	q.mu.Unlock()
 	return q.contents.empty()
 }

@@ -18,8 +18,8 @@ const (
 	Touched            // the consumer needs more time
 	Returned           // no consumer got it, so this was no attempt; it keeps its place
 	Kept               // the channel still has its copy, in flight or deferred
-	Superseded         // a later delivery has taken its place, so the node that has lent it needs no answer
-	Abandoned          // its consumer is gone, so the node that has lent it runs the rest of its timeout
+	Superseded         // a later delivery has taken its place, so its source node needs no answer
+	Abandoned          // its consumer is gone, so its source node runs the rest of its timeout
 
 	// A verdict is a kind of requeue. A relay answers Requeued, and sends the verdict with the failure.
 	Rejected  // the message can never succeed, so it is given up at once
@@ -96,8 +96,8 @@ func (c *Claim) outweighs(other *Claim) bool {
 	return other == nil || c.weight() > other.weight() || (c.weight() == other.weight() && c.Ago < other.Ago)
 }
 
-// Weigh picks one claim for each delivery, where nodes report different outcomes for it. It ignores unknown outcomes.
-func Weigh(all []Claim) Claims {
+// Resolve picks one claim for each delivery, where nodes report different outcomes for it. It ignores unknown outcomes.
+func Resolve(all []Claim) Claims {
 	best := Claims{}
 	for _, claim := range all {
 		if claim.weight() > 0 && claim.outweighs(best[claim.Delivery]) {

@@ -31,9 +31,9 @@ func (f Failure) Cleaned() Failure {
 // latestKept is the number of different failures that Latest holds.
 const latestKept = 10
 
-// Latest holds the latest different failures of a channel, the newest first. Repetitions are counted, so that a frequent error does not
+// RecentFailures holds the latest different failures of a channel, the newest first. Repetitions are counted, so that a frequent error does not
 // push out a rare one.
-type Latest []Repeated
+type RecentFailures []Repeated
 
 // Repeated is a failure that one worker has had once or more. Its ID and Error are those of the last time.
 type Repeated struct {
@@ -46,7 +46,7 @@ type Repeated struct {
 }
 
 // Add records the failure of an attempt.
-func (l *Latest) Add(f Failure, attempt uint16, now int64) {
+func (l *RecentFailures) Add(f Failure, attempt uint16, now int64) {
 	r := Repeated{Failure: f, Count: 1, At: now, Attempt: attempt, kind: plaintext.WithoutIDs(f.Error)}
 	i := slices.IndexFunc(*l, func(old Repeated) bool { return old.Worker == f.Worker && r.isLike(old) })
 	if i >= 0 {
@@ -54,7 +54,7 @@ func (l *Latest) Add(f Failure, attempt uint16, now int64) {
 		*l = slices.Delete(*l, i, i+1)
 	}
 	if *l = slices.Insert(*l, 0, r); len(*l) > latestKept {
-		i = l.leastTelling()
+		i = l.mostRedundant()
 		*l = slices.Delete(*l, i, i+1)
 	}
 }
@@ -63,8 +63,8 @@ func (r *Repeated) isLike(other Repeated) bool {
 	return r.Outcome == other.Outcome && r.kind == other.kind
 }
 
-// leastTelling returns the index of the oldest failure that another worker has had since, or else of the oldest.
-func (l Latest) leastTelling() int {
+// mostRedundant returns the index of the oldest failure that another worker has had since, or else of the oldest.
+func (l RecentFailures) mostRedundant() int {
 	for i := len(l) - 1; i > 0; i-- {
 		if slices.ContainsFunc(l[:i], l[i].isLike) {
 			return i

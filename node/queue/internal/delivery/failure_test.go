@@ -9,7 +9,7 @@ import (
 )
 
 func TestAFrequentFailureDoesNotPushOutARareOne(t *testing.T) {
-	var l Latest
+	var l RecentFailures
 	l.Add(Failure{Error: "rare"}, 1, 0)
 	for i := range int64(100) {
 		l.Add(Failure{Error: "frequent"}, 2, i)
@@ -39,7 +39,7 @@ func TestErrorsThatDifferOnlyInIDsShareARow(t *testing.T) {
 		{"GET /users/7", "GET /orders/7", 2},
 		{"got status code 404", "got status code 500", 2},
 	} {
-		var l Latest
+		var l RecentFailures
 		l.Add(Failure{Error: c.first}.Cleaned(), 1, 0)
 		last := Failure{Error: c.second}.Cleaned()
 		if l.Add(last, 1, 0); len(l) != c.rows || l[0].Failure != last {
@@ -49,7 +49,7 @@ func TestErrorsThatDifferOnlyInIDsShareARow(t *testing.T) {
 }
 
 func TestAnErrorOfManyWorkersDoesNotPushOutARareOne(t *testing.T) {
-	var l Latest
+	var l RecentFailures
 	l.Add(Failure{Error: "rare"}, 1, 0)
 	for i := range 100 {
 		l.Add(Failure{Worker: fmt.Sprint(i), Error: fmt.Sprint("order ", i)}, 1, 0)

@@ -10,16 +10,16 @@ const (
 
 	nodeMargin = time.Millisecond // by which another node must win, and as much again for each step of distance
 
-	// A portion adds this fraction to the wait at a busy taker, or minPortion, so that quick consumers get large ones.
+	// A portion adds this fraction to the wait at a busy recipient, or minPortion, so that quick consumers get large ones.
 	portionDivisor = 4
 	minPortion     = 20 * time.Millisecond
 )
 
-// choose returns the taker that gets the next message, and how long it would wait there.
-func (d *Dealer) choose(ofConsumers, ofNodes, isRelayed bool) (best *Taker, wait time.Duration) {
-	if ofConsumers && isRelayed && d.hasTwinsAndOthers() {
-		if t := d.freeBesideTwins(); t != nil {
-			return t, 0
+// choose returns the recipient that gets the next message, and how long it would wait there.
+func (d *Dispatcher) choose(ofConsumers, ofNodes, isRelayed bool) (best *Recipient, wait time.Duration) {
+	if ofConsumers && isRelayed && d.hasSiblingsAndOthers() {
+		if r := d.freeBesideSiblings(); r != nil {
+			return r, 0
 		}
 	}
 	wait = Never
@@ -34,17 +34,17 @@ func (d *Dealer) choose(ofConsumers, ofNodes, isRelayed bool) (best *Taker, wait
 	if !isFull {
 		farthest, lowest = d.toBeat(best, wait)
 	}
-	isQuick := d.consumers > 0 && d.usual.isQuick()
-	for _, t := range d.nodes {
-		isAsking := t.ready > 0
+	isQuick := d.consumers > 0 && d.baseline.isQuick()
+	for _, r := range d.nodes {
+		isAsking := r.ready > 0
 		switch {
-		case t.room <= t.granted || t.zone > farthest:
-		case t.node.OnlyTwins && !isFull && !d.needsHelp(here):
+		case r.room <= r.granted || r.zone > farthest:
+		case r.node.OnlyTwins && !isFull && !d.needsHelp(here):
 		case isFull && isQuick && !isAsking: // the consumers here will have room again in a moment
 		default:
-			l := d.load(t)
-			if cost := l.wait(t.granted) + t.margin(l, isQuick); cost < lowest {
-				best, wait, lowest = t, l.wait(t.granted), cost
+			l := d.load(r)
+			if cost := l.wait(r.granted) + r.margin(l, isQuick); cost < lowest {
+				best, wait, lowest = r, l.wait(r.granted), cost
 			}
 		}
 	}
@@ -52,21 +52,21 @@ func (d *Dealer) choose(ofConsumers, ofNodes, isRelayed bool) (best *Taker, wait
 }
 
 // toBeat returns how near another node must be to take a message from a busy consumer, and below which wait.
-func (d *Dealer) toBeat(busy *Taker, wait time.Duration) (farthest int, _ time.Duration) {
+func (d *Dispatcher) toBeat(busy *Recipient, wait time.Duration) (farthest int, _ time.Duration) {
 	if d.mayTrySecond(busy) { // traffic between zones costs money
 		return 0, wait
 	}
-	if !busy.handlers.areAll() {
+	if !busy.handlers.isSettled() {
 		return busy.zone, wait
 	}
 	// The pace here is as good as it gets, so a node that reports a better one has more handlers.
-	fastest := d.usual.pace()
-	for _, t := range d.nodes {
-		if t.room > t.granted && t.node.Pace > 0 {
-			fastest = min(fastest, t.node.Pace)
+	fastest := d.baseline.pace()
+	for _, r := range d.nodes {
+		if r.room > r.granted && r.node.Pace > 0 {
+			fastest = min(fastest, r.node.Pace)
 		}
 	}
-	return busy.zone, scaled(wait, float64(d.usual.pace())/float64(fastest))
+	return busy.zone, scaled(wait, float64(d.baseline.pace())/float64(fastest))
 }
 
 // scaled lengthens a duration, up to a bound at which no sum of waits overflows.
@@ -76,10 +76,10 @@ func scaled(d time.Duration, factor float64) time.Duration {
 
 // margin returns by how much a node must beat the consumers here. Half of the load that it has from elsewhere is
 // added, so that nodes that are about equally busy do not swap their messages.
-func (t *Taker) margin(l Load, isQuick bool) time.Duration {
-	fromHere := l.Pace * time.Duration(t.unanswered/max(l.Consumers, 1))
-	margin := nodeMargin*time.Duration(1+t.zone) + max(l.wait(0)-fromHere, 0)/2
-	if t.ready == 0 { // a node that is asking must not lose to an equal one that has yet to be asked
+func (r *Recipient) margin(l Load, isQuick bool) time.Duration {
+	fromHere := l.Pace * time.Duration(r.unanswered/max(l.Consumers, 1))
+	margin := nodeMargin*time.Duration(1+r.zone) + max(l.wait(0)-fromHere, 0)/2
+	if r.ready == 0 { // a node that is asking must not lose to an equal one that has yet to be asked
 		margin += nodeMargin
 	}
 	if isQuick {
@@ -90,58 +90,58 @@ func (t *Taker) margin(l Load, isQuick bool) time.Duration {
 
 // bestOf returns the least loaded consumer of a zone, and how long the next message would wait there. One whose handlers
 // are all busy gives way to one that has shown a further handler.
-func (d *Dealer) bestOf(zone int) (_ *Taker, wait time.Duration) {
-	if t := d.idle[zone].first(); t != nil {
-		return t, 0
+func (d *Dispatcher) bestOf(zone int) (_ *Recipient, wait time.Duration) {
+	if r := d.idle[zone].first(); r != nil {
+		return r, 0
 	}
 	var ofAll, ofFree lightest
-	for t := range d.busy[zone].upTo(compared) {
-		l, messages := d.load(t), t.held()+t.granted
-		if d.usual.inBatches() { // they take turns, or the fullest batch would wait longest
+	for r := range d.busy[zone].upTo(maxCompared) {
+		l, messages := d.load(r), r.held()+r.granted
+		if d.baseline.inBatches() { // they take turns, or the fullest batch would wait longest
 			messages = 1
 		}
 		weight := l.Delay + l.Pace*time.Duration(messages)
-		if ofAll.offer(t, weight); l.Free > t.granted {
-			ofFree.offer(t, weight)
+		if ofAll.offer(r, weight); l.Free > r.granted {
+			ofFree.offer(r, weight)
 		}
 	}
-	switch t := ofAll.taker; {
-	case t == nil:
+	switch r := ofAll.recipient; {
+	case r == nil:
 		return nil, Never
-	case ofFree.taker == nil:
-		return t, d.load(t).wait(t.granted)
-	case t.handlers.areAll():
-		return ofFree.taker, 0
+	case ofFree.recipient == nil:
+		return r, d.load(r).wait(r.granted)
+	case r.handlers.isSettled():
+		return ofFree.recipient, 0
 	default:
-		return t, 0
+		return r, 0
 	}
 }
 
-// lightest finds the first taker with the lowest weight.
+// lightest finds the first recipient with the lowest weight.
 type lightest struct {
-	taker  *Taker
-	weight time.Duration
+	recipient *Recipient
+	weight    time.Duration
 }
 
-func (l *lightest) offer(t *Taker, weight time.Duration) {
-	if l.taker == nil || weight < l.weight {
-		*l = lightest{t, weight}
+func (l *lightest) offer(r *Recipient, weight time.Duration) {
+	if l.recipient == nil || weight < l.weight {
+		*l = lightest{r, weight}
 	}
 }
 
-// portion returns how many of the remaining messages the chosen taker gets before all are compared again. The portions shrink with the
-// rest, so a large batch is dealt evenly in few steps. One adds little to the wait at its taker, which may be much slower than the others.
-func (d *Dealer) portion(t *Taker, wait time.Duration, left int) int {
-	n, takers := t.room-t.granted, d.takers()
-	if takers == 1 || (len(d.nodes) == 0 && left >= d.Room()) { // there is nothing to share
+// portion returns how many of the remaining messages the chosen recipient gets before all are compared again. The portions shrink with the
+// rest, so a large batch is granted evenly in few steps. One adds little to the wait at its recipient, which may be much slower than the others.
+func (d *Dispatcher) portion(r *Recipient, wait time.Duration, left int) int {
+	n, recipients := r.room-r.granted, d.recipients()
+	if recipients == 1 || (len(d.nodes) == 0 && left >= d.Room()) { // there is nothing to share
 		return min(n, left)
 	}
-	l := d.load(t)
-	if l.Free > t.granted {
-		n = min(n, l.Free-t.granted)
+	l := d.load(r)
+	if l.Free > r.granted {
+		n = min(n, l.Free-r.granted)
 	} else {
 		each := int64(max(wait/portionDivisor, minPortion) / l.Pace)
 		n = min(n, int(min(max(each, 1), int64(n)))*max(l.Consumers, 1))
 	}
-	return min(n, max(left/(2*takers), 1))
+	return min(n, max(left/(2*recipients), 1))
 }

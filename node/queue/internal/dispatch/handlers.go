@@ -15,11 +15,11 @@ type handlers struct {
 }
 
 // finished learns from an answer that came gap after the one before, while the consumer held some messages.
-func (h *handlers) finished(a Answer, held int, u *usual, gap, now time.Duration) {
+func (h *handlers) finished(a Answer, held int, b *baseline, gap, now time.Duration) {
 	before := h.count()
 	h.byOrder = max(h.byOrder, a.Overtook+1)
 
-	shortest := min(u.shortest, a.Took)
+	shortest := min(b.shortest, a.Took)
 	if 3*shortest < 2*h.basis { // jobs can be shorter than it seemed, so that one may have queued
 		h.byTime, h.basis = 0, 0
 	}
@@ -28,17 +28,17 @@ func (h *handlers) finished(a Answer, held int, u *usual, gap, now time.Duration
 		h.byTime, h.basis = a.Position, shortest
 	}
 
-	if !u.isBatched(a, now-h.last) {
+	if !b.isBatched(a, now-h.last) {
 		h.batch = 0
 	}
 	h.batch, h.last = h.batch+a.Count, now
-	if h.byBatch = max(h.byBatch, h.batch); !u.inBatches() {
+	if h.byBatch = max(h.byBatch, h.batch); !b.inBatches() {
 		h.byBatch = 0
 	}
 
 	if h.count() != before {
 		h.misses = 0
-	} else if a.Position > before && !h.areAll() {
+	} else if a.Position > before && !h.isSettled() {
 		h.misses += a.Count * ((max(a.Position, held) - 1) / before)
 	}
 }
@@ -48,12 +48,12 @@ func (h *handlers) count() int { return max(h.certain(), h.byTime) }
 // certain is count without the evidence of time, which a very short wait escapes.
 func (h *handlers) certain() int { return max(h.byOrder, h.byBatch, 1) }
 
-// areAll reports whether the consumer has had many chances to show a further handler. Uneven jobs need more of them,
+// isSettled reports whether the consumer has had many chances to show a further handler. Uneven jobs need more of them,
 // because only the newest job can overtake all others.
-func (h *handlers) areAll() bool { return h.misses > 8+2*h.count()+4*(h.byOrder-1) }
+func (h *handlers) isSettled() bool { return h.misses > 8+2*h.count()+4*(h.byOrder-1) }
 
 // mayHaveMore reports whether the consumer has several handlers, and has not yet shown where they end.
-func (h *handlers) mayHaveMore() bool { return h.count() > 1 && !h.areAll() }
+func (h *handlers) mayHaveMore() bool { return h.count() > 1 && !h.isSettled() }
 
 // atOnce returns how many messages the consumer is expected to work on at once. That is a little more than it has shown
 // while it may have more handlers, or the count could never rise.

@@ -18,7 +18,7 @@ type Load struct {
 
 	Healthy bool // a consumer has been finishing its messages lately
 
-	OnlyTwins  bool // no other consumer has room; if one has, all fields but Room leave the twins out
+	OnlyTwins  bool // no other consumer has room; if one has, all fields but Room leave the siblings out
 	othersFull bool // there are others, though; only this node needs to know
 }
 
@@ -56,34 +56,34 @@ func (l Load) Improves(old Load) bool {
 func (l Load) IsIdle() bool { return l.Room > 0 && l.Free >= l.Consumers && !l.othersFull }
 
 // Load returns the load of all consumers together. If they are many, it looks at a sample.
-func (d *Dealer) Load() Load {
-	if d.hasTwinsAndOthers() {
-		if others, anyHasRoom := d.loadOf(withoutTwins); anyHasRoom {
+func (d *Dispatcher) Load() Load {
+	if d.hasSiblingsAndOthers() {
+		if others, anyHasRoom := d.loadOf(withoutSiblings); anyHasRoom {
 			return others
 		}
 	}
-	all, _ := d.loadOf(withTwins)
-	all.OnlyTwins, all.othersFull = d.twins > 0, d.hasTwinsAndOthers()
+	all, _ := d.loadOf(withSiblings)
+	all.OnlyTwins, all.othersFull = d.siblings > 0, d.hasSiblingsAndOthers()
 	return all
 }
 
-const withTwins, withoutTwins = true, false
+const withSiblings, withoutSiblings = true, false
 
 // loadOf returns the load of the consumers, and whether one of the sample has room.
-func (d *Dealer) loadOf(countsTwins bool) (_ Load, anyHasRoom bool) {
-	all := Load{Room: d.Room(), Healthy: d.witness.succeededSince(d.now-maxRest) && d.witness.taker.node == nil}
+func (d *Dispatcher) loadOf(countsSiblings bool) (_ Load, anyHasRoom bool) {
+	all := Load{Room: d.Room(), Healthy: d.lastSuccess.succeededSince(d.now-maxPenalty) && d.lastSuccess.recipient.node == nil}
 	lowest := Never
 	for zone := range Zones {
 		idle, busy := &d.idle[zone], &d.busy[zone]
 		all.Consumers += idle.count + busy.count
-		all.Free += max(idle.count-compared, 0)
-		for _, from := range [...]*line{idle, busy} {
-			for t := range from.upTo(compared) {
-				if t.isTwin && !countsTwins {
+		all.Free += max(idle.count-maxCompared, 0)
+		for _, from := range [...]*list{idle, busy} {
+			for r := range from.upTo(maxCompared) {
+				if r.isSibling && !countsSiblings {
 					all.Consumers--
 					continue
 				}
-				l := d.load(t).After(t.granted)
+				l := d.load(r).After(r.granted)
 				all.Free += l.Free
 				if wait := l.wait(l.Free); wait < lowest {
 					all.Ahead, all.Pace, all.Delay, lowest = l.Ahead, l.Pace, l.Delay, wait
@@ -91,7 +91,7 @@ func (d *Dealer) loadOf(countsTwins bool) (_ Load, anyHasRoom bool) {
 			}
 		}
 	}
-	if d.usual.took == 0 {
+	if d.baseline.took == 0 {
 		all.Pace = 0
 	}
 	return all, lowest != Never

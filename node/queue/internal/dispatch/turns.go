@@ -17,11 +17,11 @@ const (
 
 // Lead returns the time of two usual jobs. It is MaxLead before the first answer, and for quick consumers, whose jobs cost less than
 // relaying them does.
-func (d *Dealer) Lead() Lead {
-	if d.usual.took == 0 || d.usual.isQuick() {
+func (d *Dispatcher) Lead() Lead {
+	if d.baseline.took == 0 || d.baseline.isQuick() {
 		return MaxLead
 	}
-	return min(max(Lead(2*d.usual.took), minLead), MaxLead)
+	return min(max(Lead(2*d.baseline.took), minLead), MaxLead)
 }
 
 // Need returns what a node tells others about its backlog: how long its oldest message has waited. If no consumer works on it there, that
@@ -38,21 +38,21 @@ func (l Lead) Outranks(need, waited time.Duration) bool {
 	return need == Never || (waited != Never && need > waited+waited/2+time.Duration(l))
 }
 
-// Turns alternates between a channel's own messages and relayed ones. Its owner guards it, and the zero value gives no turns.
+// Turns alternates between a channel's own messages and relayed ones. The channel's lock guards it, and the zero value gives no turns.
 //
 // Each own message that is delivered earns the other nodes one. If jobs are short, that message takes the next free
 // place after its arrival. Otherwise a place stays empty for it, because its timeout would run while it waits here.
 type Turns struct {
-	active   bool
-	owed     int
-	reserved time.Duration // since when room has been kept empty; 0 if none is
+	active        bool
+	owed          int
+	reservedSince time.Duration // since when room has been kept empty; 0 if none is
 }
 
 const (
 	maxOwed     = 128
 	turnTimeout = time.Second // for a node to use its turn
 
-	// MaxStandby is how long a relayed message may wait for a place. Its owner allows for that in its timeout.
+	// MaxStandby is how long a relayed message may wait for a place. Its source node allows for that in its timeout.
 	MaxStandby = time.Second
 )
 
@@ -71,11 +71,11 @@ func (t *Turns) Delivered(n int) {
 }
 
 // Arrived counts relayed messages.
-func (t *Turns) Arrived(n int) { t.owed, t.reserved = max(t.owed-n, 0), 0 }
+func (t *Turns) Arrived(n int) { t.owed, t.reservedSince = max(t.owed-n, 0), 0 }
 
-// Ahead returns how many relayed messages may be fetched before the consumers of a dealer have room for them.
-func (t *Turns) Ahead(d *Dealer) int {
-	if d.usual.took == 0 || d.usual.took > MaxStandby/2 {
+// Ahead returns how many relayed messages may be fetched before the consumers of a dispatcher have room for them.
+func (t *Turns) Ahead(d *Dispatcher) int {
+	if d.baseline.took == 0 || d.baseline.took > MaxStandby/2 {
 		return 0
 	}
 	return min(t.owed, d.ready)
@@ -84,15 +84,15 @@ func (t *Turns) Ahead(d *Dealer) int {
 // Reserve returns how much of the consumers' room stays empty for relayed messages, and until when. A node that misses its turn gets no
 // further one before the next call of Set.
 func (t *Turns) Reserve(room int, now time.Duration) (n int, until time.Duration) {
-	if t.reserved != 0 && now-t.reserved >= turnTimeout {
+	if t.reservedSince != 0 && now-t.reservedSince >= turnTimeout {
 		t.Set(false)
 	}
 	if n = min(t.owed, room); n == 0 {
-		t.reserved = 0
+		t.reservedSince = 0
 		return 0, Never
 	}
-	if t.reserved == 0 {
-		t.reserved = now
+	if t.reservedSince == 0 {
+		t.reservedSince = now
 	}
-	return n, t.reserved + turnTimeout
+	return n, t.reservedSince + turnTimeout
 }

@@ -18,61 +18,61 @@ type window struct {
 	timeout time.Duration
 	size    int // 0 is no limit
 
-	closedAt time.Duration // messages that were sent before then say nothing about the size
+	shrunkAt time.Duration // messages that were sent before then say nothing about the size
 	quickest time.Duration // of the answers since; 0 if none has been in time
 	trialAt  time.Duration // when the size may double
 	relapses int           // how often it was too large; each time quadruples the wait for a trial
 
 	reached  time.Duration // when the newest first attempt that it has finished was sent
 	timeouts int           // in a row
-	answers  tally
+	answers  rateCounter
 	overdue  int           // messages that have timed out, and that it probably still holds
 	lateAt   time.Duration // the last timeout or late answer
 }
 
 const (
-	closeAfter  = 4   // timeouts in a row
+	shrinkAfter = 4   // timeouts in a row
 	fillShare   = 0.7 // of the timeout, that the messages in a window may take
 	maxRelapses = 3
 	giveUpFor   = 16 // timeouts, after a window has not helped
 )
 
-// tally counts events in periods.
-type tally struct {
+// rateCounter counts events in periods.
+type rateCounter struct {
 	began             time.Duration
 	current, previous int
 }
 
 // add counts n events, and returns about how many there were in the last period.
-func (t *tally) add(n int, period, now time.Duration) int {
-	if age := now - t.began; age >= 2*period {
-		*t = tally{began: now}
+func (c *rateCounter) add(n int, period, now time.Duration) int {
+	if age := now - c.began; age >= 2*period {
+		*c = rateCounter{began: now}
 	} else if age >= period {
-		*t = tally{began: t.began + period, previous: t.current}
+		*c = rateCounter{began: c.began + period, previous: c.current}
 	}
-	t.current += n
-	return max(t.current, t.previous)
+	c.current += n
+	return max(c.current, c.previous)
 }
 
 // timedOut learns from the timeout of a message that was sent at the given time. No job is known to take less than
 // shortest.
-func (w *window) timedOut(t *Taker, shortest, sent, now time.Duration) {
+func (w *window) timedOut(r *Recipient, shortest, sent, now time.Duration) {
 	if sent < w.reached { // a later message has overtaken it, so it was dropped or is a long job, and is in no queue
 		return
 	}
 	answers := w.answers.add(0, w.timeout, now)
-	fits := max(answers, t.handlers.certain())
+	fits := max(answers, r.handlers.certain())
 	if shortest == 0 || shortest > w.timeout/2 { // such jobs can be late without any queue
 		fits += fits / 2
 	}
-	hasQueue := t.answeredAt > sent && min(t.held(), t.ready) > fits
+	hasQueue := r.answeredAt > sent && min(r.held(), r.ready) > fits
 	w.timeouts, w.overdue, w.lateAt = w.timeouts+1, w.overdue+1, now
-	switch isLimited := w.size > 0 && w.size < t.ready; {
-	case sent <= w.closedAt && w.size > 0: // the present size had no part in it
-	case isLimited && (w.quickest == 0 || t.answeredAt <= sent):
-		w.size, w.closedAt = t.ready, now+giveUpFor*w.timeout
-	case hasQueue && (isLimited || w.timeouts >= closeAfter):
-		w.size, w.closedAt, w.quickest = max(answers/2, t.handlers.certain()), now, 0
+	switch isLimited := w.size > 0 && w.size < r.ready; {
+	case sent <= w.shrunkAt && w.size > 0: // the present size had no part in it
+	case isLimited && (w.quickest == 0 || r.answeredAt <= sent):
+		w.size, w.shrunkAt = r.ready, now+giveUpFor*w.timeout
+	case hasQueue && (isLimited || w.timeouts >= shrinkAfter):
+		w.size, w.shrunkAt, w.quickest = max(answers/2, r.handlers.certain()), now, 0
 		w.trialAt, w.relapses = now+w.timeout<<(2*w.relapses), min(w.relapses+1, maxRelapses)
 	}
 }

@@ -41,7 +41,7 @@ func (ls *lanes) Rewound(origin message.Origin) { ls.rewound[origin] = true }
 // InTurn reports whether the channel may use a batch that has arrived from a journal. It refuses the first batch after
 // a rewind, because that read may have begun at the old position, and would overtake older messages.
 func (ls *lanes) InTurn(origin message.Origin) bool {
-	ls.checkResting() // may rewind the journals
+	ls.checkEvicted() // may rewind the journals
 	defer delete(ls.rewound, origin)
 	return !ls.rewound[origin]
 }
@@ -51,8 +51,8 @@ func (ls *lanes) InTurn(origin message.Origin) bool {
 func (ls *lanes) Enter(batch []message.Message) (_ []message.Message, withoutKey uint64) {
 	c, wall := ls.channel, ls.clock.Now()
 	ready := batch[:0]
-	var delayed, resting []message.Message
-	var restingKeys []uint64
+	var delayed, evicted []message.Message
+	var evictedKeys []uint64
 	for _, m := range batch {
 		if m.Due <= wall {
 			m.Due = 0
@@ -65,14 +65,14 @@ func (ls *lanes) Enter(batch []message.Message) (_ []message.Message, withoutKey
 		case c.FilterOut(m): // filter now, or an unwanted deferred message would block its key until it is due
 		case m.Due != 0 && !ls.keepsPermitUntilDue(m, wall):
 			delayed = append(delayed, m)
-		case ls.resting.has(key.hash): // the key was evicted to the journal, and m must queue up there
-			resting, restingKeys = append(resting, m), append(restingKeys, key.hash)
+		case ls.evicted.has(key.hash): // the key was evicted to the journal, and m must queue up there
+			evicted, evictedKeys = append(evicted, m), append(evictedKeys, key.hash)
 		case ls.admit(key, &m):
 			ready = append(ready, m)
 		}
 	}
-	if len(resting) > 0 {
-		ls.resting.join(resting, restingKeys)
+	if len(evicted) > 0 {
+		ls.evicted.join(evicted, evictedKeys)
 	}
 	for _, m := range c.Defer(delayed) { // Defer returns those that have become due meanwhile
 		ls.join(m)
@@ -104,7 +104,7 @@ func (ls *lanes) Delay(m message.Message, wall int64, unload bool) (_ message.Me
 		ls.channel.Answer(m, delivery.Requeued) // back to the journal
 		return m, false
 	case !blocksKey:
-		ls.noteAnswer(&m, delivery.Requeued) // lets the next message of the key go ahead
+		ls.applyAnswer(&m, delivery.Requeued) // lets the next message of the key go ahead
 	case long:
 		m.DropBody()
 	}
@@ -150,14 +150,14 @@ func (ls *lanes) Deliver(m *message.Message) bool {
 // Answered lets the next message of a key proceed when a delivery has ended. If the message goes back to its journal
 // undelivered, evicted keys must be read again from there.
 func (ls *lanes) Answered(id message.ID, origin message.Origin, outcome delivery.Outcome) {
-	ls.noteAnswer(&message.Message{ID: id, Origin: origin}, outcome)
-	if ls.resting != nil && outcome == delivery.Returned { // it would be read again behind later messages of its key
-		ls.resting.outdated = true
+	ls.applyAnswer(&message.Message{ID: id, Origin: origin}, outcome)
+	if ls.evicted != nil && outcome == delivery.Returned { // it would be read again behind later messages of its key
+		ls.evicted.outdated = true
 	}
 }
 
 // Advance passes the messages whose turn has come to the channel, and starts to read the bodies of the next ones. It
-// also evicts keys that wait for a deferred message to the journals, where they "rest", and wakes those that are due.
+// also evicts keys that wait for a deferred message to the journals, and wakes those that are due.
 func (ls *lanes) Advance() {
 	c := ls.channel
 	if c.State().Exiting {
@@ -169,16 +169,16 @@ func (ls *lanes) Advance() {
 	c.Push(ls.advance(ls.ready[:0]))
 	clear(ls.ready[:])
 	if ls.pacer != nil {
-		ls.pacer.setAlarm(c)
+		ls.pacer.setTimer(c)
 	}
 	if len(ls.bodiless) > 0 && !ls.loading && !ls.hasEnoughReady(c.State()) && c.Room() > 0 {
 		ls.loading = true
 		go ls.loadBodies()
 	}
-	ls.checkResting()
-	ls.restDelayed()
-	if ls.resting != nil {
-		ls.resting.advance()
+	ls.checkEvicted()
+	ls.evictDelayed()
+	if ls.evicted != nil {
+		ls.evicted.advance()
 	}
 }
 

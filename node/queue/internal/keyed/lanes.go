@@ -38,7 +38,7 @@ type lanes struct {
 	parked        int
 	bodyBytes     int      // of the parked messages that have their bodies
 	loadingBytes  int      // of the bodies that loadBodies is reading
-	fetchingBytes int      // the same for resting.fetch
+	fetchingBytes int      // the same for evicted.fetch
 	notDue        dueTimes // of the parked messages
 
 	changed  []*lane             // may be able to give a message a permit
@@ -46,9 +46,9 @@ type lanes struct {
 	loading  bool                // loadBodies runs, or will again in a moment
 	ready    [16]message.Message // buffer of Advance
 
-	resting    *resting                // nil while no key rests
-	cannotRest int                     // delayed messages that could not rest
-	rewound    map[message.Origin]bool // the next batch of these stores may be out of turn
+	evicted     *evicted                // nil while no key rests
+	cannotEvict int                     // delayed messages that could not rest
+	rewound     map[message.Origin]bool // the next batch of these stores may be out of turn
 }
 
 // copyID names a durable message in a channel.
@@ -68,7 +68,7 @@ type lane struct {
 	undelivered message.ID        // that has a permit and no consumer has seen yet; 0 is none
 
 	pacing
-	turn
+	weighting
 
 	isChanged, isBodiless bool // it is in that list
 }
@@ -136,7 +136,7 @@ func (ls *lanes) strict() bool { return ls.permits == 1 }
 // for another key or filter.
 func (ls *lanes) Follow(p *policy.Limits) bool {
 	if p == nil || ls.key != p.Key || ls.strict() != (p.Places() == 1) || ls.filter != p.Filter {
-		ls.resting = nil // so that a read of evicted messages that is under way discards its result
+		ls.evicted = nil // so that a read of evicted messages that is under way discards its result
 		return false
 	}
 	ls.setRate(p.KeyRate)
@@ -248,7 +248,7 @@ func (ls *lanes) setBody(m *message.Message, body string) {
 func (ls *lanes) parkFirst(m message.Message) bool {
 	l := ls.permitted[idOf(&m)]
 	if l != nil {
-		ls.noteAnswer(&m, delivery.Returned)
+		ls.applyAnswer(&m, delivery.Returned)
 		l.pushFront(m)
 		ls.bodyBytes += len(m.Body)
 		ls.parked++
@@ -295,9 +295,9 @@ func (ls *lanes) markBodiless(l *lane) {
 	}
 }
 
-// noteAnswer frees a message's permit, its slot among the deliveries of its key, so that the next message can follow.
+// applyAnswer frees a message's permit, its slot among the deliveries of its key, so that the next message can follow.
 // With Kept the message is still in flight or deferred, and keeps the permit.
-func (ls *lanes) noteAnswer(m *message.Message, outcome delivery.Outcome) {
+func (ls *lanes) applyAnswer(m *message.Message, outcome delivery.Outcome) {
 	l := ls.permitted[idOf(m)]
 	if l == nil {
 		return
@@ -334,8 +334,8 @@ func (ls *lanes) advance(ready []message.Message) []message.Message {
 		}
 		if l.taken == 0 && len(l.parked) == 0 && ls.byKey[l.hash] == l {
 			delete(ls.byKey, l.hash)
-			if ls.resting.has(l.hash) { // the key has more messages set aside
-				ls.resting.awake = append(ls.resting.awake, l.hash)
+			if ls.evicted.has(l.hash) { // the key has more messages set aside
+				ls.evicted.awake = append(ls.evicted.awake, l.hash)
 			}
 		}
 	}

@@ -56,9 +56,9 @@ type Order interface {
 	// Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
 	Bytes() int64
 
-	// Rests reports whether messages are set aside. TakeResting removes the oldest of them, and reads the disk.
-	Rests() bool
-	TakeResting(from message.Origin, n int) []message.Message
+	// HasEvicted reports whether messages are set aside. TakeEvicted removes the oldest of them, and reads the disk.
+	HasEvicted() bool
+	TakeEvicted(from message.Origin, n int) []message.Message
 
 	Stats(withoutKey uint64) *api.Keys
 	// Longest returns up to n keys behind which most messages wait, and what blocks each. It reads the disk.
@@ -126,7 +126,7 @@ func (FIFO) First(int, Filter) []message.Message                              { 
 func (FIFO) Extract(int, Filter) []message.Message                            { return nil }
 func (FIFO) Release(Filter) []message.Message                                 { return nil }
 func (FIFO) Bytes() int64                                                     { return 0 }
-func (FIFO) Rests() bool                                                      { return false }
-func (FIFO) TakeResting(message.Origin, int) []message.Message                { return nil }
+func (FIFO) HasEvicted() bool                                                 { return false }
+func (FIFO) TakeEvicted(message.Origin, int) []message.Message                { return nil }
 func (FIFO) Stats(uint64) *api.Keys                                           { return nil }
 func (FIFO) Longest(int) []api.Key                                            { return []api.Key{} }

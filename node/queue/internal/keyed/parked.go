@@ -17,7 +17,7 @@ func (ls *lanes) First(n int, wants Filter) (some []message.Message) {
 		}
 		return rest
 	}
-	var lines minHeap[run]
+	var lines minHeap[laneTail]
 	for _, l := range ls.byKey {
 		if rest := fromWanted(l.parked); len(rest) > 0 {
 			lines = append(lines, rest)
@@ -96,10 +96,10 @@ func (ls *lanes) Release(wants Filter) (released []message.Message) {
 	return released
 }
 
-// run is the rest of a lane.
-type run []message.Message
+// laneTail is the rest of a lane.
+type laneTail []message.Message
 
-func (r run) Before(other run) bool { return message.ByAge(r[0], other[0]) < 0 }
+func (r laneTail) Before(other laneTail) bool { return message.ByAge(r[0], other[0]) < 0 }
 
 // dueTimes counts the due times of a changing set that are still to come. A heap cannot find a time, so removed ones go into a second.
 type dueTimes struct {

@@ -18,7 +18,7 @@ const (
 	shortInterval = int64(50 * time.Millisecond)
 	catchUp       = int64(10 * time.Millisecond)
 
-	shortestMemory = int64(time.Second) // so that a high rate does not make new maps all the time
+	minRotation = int64(time.Second) // so that a high rate does not make new maps all the time
 )
 
 // pacer knows when each key may have its next delivery. All times are on the channel's clock.
@@ -30,7 +30,7 @@ type pacer struct {
 	recent, older map[uint64]int64
 	rotatedAt     int64
 
-	waiting minHeap[sleeper] // the lanes that wait for nothing but their time
+	waiting minHeap[wakeup] // the lanes that wait for nothing but their time
 }
 
 // pacing is the part of a lane that belongs to key-rate.
@@ -105,7 +105,7 @@ func (ls *lanes) awaitsRate(l *lane) bool {
 	next := p.next(l.hash, now)
 	if next > now && next != l.wakesAt {
 		l.wakesAt = next
-		heap.Push(&p.waiting, sleeper{l.hash, next})
+		heap.Push(&p.waiting, wakeup{l.hash, next})
 	}
 	return next > now
 }
@@ -173,10 +173,10 @@ func (ls *lanes) wakePaced() {
 }
 
 // forgetsAt returns when the older times are all more than an interval ago.
-func (p *pacer) forgetsAt() int64 { return p.rotatedAt + max(p.interval, shortestMemory) }
+func (p *pacer) forgetsAt() int64 { return p.rotatedAt + max(p.interval, minRotation) }
 
-// setAlarm makes the channel call Advance when wakePaced has something to do.
-func (p *pacer) setAlarm(c Channel) {
+// setTimer makes the channel call Advance when wakePaced has something to do.
+func (p *pacer) setTimer(c Channel) {
 	now, _ := c.Clock()
 	if len(p.waiting) > 0 {
 		c.WakeAt(now, p.waiting[0].due)

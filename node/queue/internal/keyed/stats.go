@@ -11,45 +11,45 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Stats counts the keys and the messages that wait behind them, including keys that were evicted from memory (resting).
+// Stats counts the keys and the messages that wait behind them, including keys that were evicted from memory.
 func (ls *lanes) Stats(withoutKey uint64) *api.Keys {
 	k := &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.Parked() - ls.NotDue(), Full: ls.full(), WithoutKey: int64(withoutKey)}
 	k.Paced = ls.Paced()
 	if ls.strict() { // each key delivers one message at a time, so each deferred message holds up one key
 		k.Delayed = min(int64(ls.channel.State().Deferred), k.Keys)
 	}
-	if r := ls.resting; r != nil {
-		k.Keys += int64(len(r.asleep) + len(r.awake))
-		k.Delayed += int64(len(r.asleep))
-		k.Behind += r.behind()
+	if e := ls.evicted; e != nil {
+		k.Keys += int64(len(e.asleep) + len(e.awake))
+		k.Delayed += int64(len(e.asleep))
+		k.Behind += e.behind()
 	}
 	return k
 }
 
 // behind counts the evicted messages that are due, but wait for an earlier one of their key. The first message of a key
 // that is awake waits for none.
-func (r *resting) behind() (n int64) {
-	for origin := range r.counts {
-		if s := r.channel.Shelf(origin); s != nil {
+func (e *evicted) behind() (n int64) {
+	for origin := range e.counts {
+		if s := e.channel.Shelf(origin); s != nil {
 			due, _ := s.DueAside(0)
 			n += due
 		}
 	}
-	return max(n-int64(len(r.awake)), 0)
+	return max(n-int64(len(e.awake)), 0)
 }
 
 // behind counts the messages that wait for their turn within a key, in memory or evicted to a journal.
 func (ls *lanes) behind(l *lane) int {
-	if ls.resting == nil {
+	if ls.evicted == nil {
 		return len(l.parked)
 	}
-	return len(l.parked) + int(ls.resting.byKey[l.hash].length)
+	return len(l.parked) + int(ls.evicted.byKey[l.hash].length)
 }
 
 // Longest returns up to n keys with the longest backlogs. For a key that was evicted from memory it reads the name from
 // the first message, and unlocks the channel meanwhile.
 func (ls *lanes) Longest(n int) []api.Key {
-	keys, heads := ls.longestLanes(n), ls.resting.longest(n)
+	keys, heads := ls.longestLanes(n), ls.evicted.longest(n)
 	ls.channel.Unlock()
 	defer ls.channel.Lock()
 	for _, h := range heads {
@@ -66,27 +66,27 @@ func (ls *lanes) Longest(n int) []api.Key {
 	return keys[:min(n, len(keys))]
 }
 
-// lineHead is the first message of a line. Only its body has the name of the key.
-type lineHead struct {
+// listHead is the first message of a list. Only its body has the name of the key.
+type listHead struct {
 	shelf  Shelf
 	number uint64
 	behind int64
 }
 
-// longest returns where the first message is for each of the n fully evicted keys with the most messages. r may be nil.
-func (r *resting) longest(n int) (some []lineHead) {
-	if r == nil || n == 0 || r.isOutdated() {
+// longest returns where the first message is for each of the n fully evicted keys with the most messages. e may be nil.
+func (e *evicted) longest(n int) (some []listHead) {
+	if e == nil || n == 0 || e.isOutdated() {
 		return nil
 	}
-	for key, l := range r.byKey {
+	for key, l := range e.byKey {
 		behind := int64(l.length - 1)
 		tooShort := behind == 0 || (len(some) == n && behind <= some[n-1].behind)
-		if tooShort || r.lanes.byKey[key] != nil { // a key with a lane is partly in memory
+		if tooShort || e.lanes.byKey[key] != nil { // a key with a lane is partly in memory
 			continue
 		}
-		first := r.tickets[l.first]
-		some = append(some[:min(len(some), n-1)], lineHead{r.channel.Shelf(first.origin), first.number, behind})
-		slices.SortFunc(some, func(a, b lineHead) int { return cmp.Compare(b.behind, a.behind) })
+		first := e.positions[l.first]
+		some = append(some[:min(len(some), n-1)], listHead{e.channel.Shelf(first.origin), first.number, behind})
+		slices.SortFunc(some, func(a, b listHead) int { return cmp.Compare(b.behind, a.behind) })
 	}
 	return some
 }

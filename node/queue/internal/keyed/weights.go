@@ -27,8 +27,8 @@ type share struct {
 	roundEnds int64 // by weights.ordinary
 }
 
-// turn is the part of a lane that belongs to key-weight.
-type turn struct {
+// weighting is the part of a lane that belongs to key-weight.
+type weighting struct {
 	share *share     // nil if the key has no weight
 	ahead message.ID // that has gone to the front
 }
@@ -69,7 +69,7 @@ func (w *weights) shareOf(key field.Field, body string) *share {
 // whether it did.
 func (ls *lanes) pushAhead(l *lane, m *message.Message) bool {
 	w := ls.weights
-	if l.turn = (turn{}); w == nil || m.Due != 0 {
+	if l.weighting = (weighting{}); w == nil || m.Due != 0 {
 		return false
 	}
 	s := w.shareOf(ls.key, m.Body)

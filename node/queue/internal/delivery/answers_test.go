@@ -11,7 +11,7 @@ import (
 
 type witnessedChannel struct {
 	mu      sync.Mutex
-	witness Witness
+	witness RecentAnswers
 }
 
 func channelThatFinished(d Delivery) *witnessedChannel {
@@ -19,7 +19,7 @@ func channelThatFinished(d Delivery) *witnessedChannel {
 	c.witness.Mu = &c.mu
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.witness.Remember(Lender{}, d, Finished, 0, 0, 1)
+	c.witness.Remember(Source{}, d, Finished, 0, 0, 1)
 	return c
 }
 

@@ -7,10 +7,10 @@ import (
 )
 
 // A worker that uses lookups has a connection at each node. Consumers of different nodes that give the same name for their process
-// are called twins. They may also be equal processes of one host, because most client libraries name only the host. So nothing is
-// withheld from a twin: it only comes last for relayed messages (package dispatch), and its timeouts can restart (relay_progress.go).
+// are called siblings. They may also be equal processes of one host, because most client libraries name only the host. So nothing is
+// withheld from a sibling: it only comes last for relayed messages (package dispatch), and its timeouts can restart (relay_progress.go).
 
-// Process is a hash of Terms.Process, and the same on all nodes. A consumer without a name is nobody's twin.
+// Process is a hash of Terms.Process, and the same on all nodes. A consumer without a name is nobody's sibling.
 type Process uint64
 
 // MaxProcesses bounds the list that Twins.Processes returns. Messages may take a detour to the others.
@@ -22,21 +22,21 @@ func processNamed(name string) Process {
 	return Process(hash.Sum64())
 }
 
-// named is the state of a consumer that has named its process. Channel.mu guards it.
-type named struct {
-	process      Process
-	hasTwin      bool // the process has been seen at another node
-	isIntroduced bool // its twins have been told that it gets relayed messages
-	reported     step // the latest of its own progress
-	steps        steps
-	ownSteps     steps // with messages of this node, if it has no twin; they count only for its relayed deliveries
+// processState is the state of a consumer that has named its process. Channel.mu guards it.
+type processState struct {
+	id            Process
+	hasSibling    bool          // the process has been seen at another node
+	isIntroduced  bool          // its siblings have been told that it gets relayed messages
+	reported      progressEvent // the latest of its own progress
+	progress      progressLog
+	localProgress progressLog // with messages of this node, if it has no sibling; they count only for its relayed deliveries
 }
 
 // processes indexes the consumers of a channel by their process. Channel.mu guards it.
 type processes struct {
-	consumers map[Process][]*Subscription
-	version   uint64    // rises when the keys of consumers change
-	ofLender  []Process // sorted: those at the node that has offered messages last
+	consumers    map[Process][]*Subscription
+	version      uint64    // rises when the keys of consumers change
+	atSourceNode []Process // sorted: those at the node that has offered messages last
 }
 
 // processIndex returns c.processes, and allocates it on first use. c.mu is held.
@@ -53,21 +53,21 @@ func (s *Subscription) joinProcess(name string) {
 		return
 	}
 	all, process := s.channel.processIndex(), processNamed(name)
-	s.named = &named{process: process}
+	s.process = &processState{id: process}
 	if all.consumers[process] == nil {
 		all.version++
 	}
 	all.consumers[process] = append(all.consumers[process], s)
-	_, isTwin := slices.BinarySearch(all.ofLender, process)
-	s.setTwin(isTwin)
+	_, isSibling := slices.BinarySearch(all.atSourceNode, process)
+	s.setSibling(isSibling)
 }
 
 // leaveProcess undoes joinProcess. c.mu is held.
 func (s *Subscription) leaveProcess() {
-	if s.named == nil {
+	if s.process == nil {
 		return
 	}
-	all, process := s.channel.processes, s.named.process
+	all, process := s.channel.processes, s.process.id
 	all.consumers[process] = slices.DeleteFunc(all.consumers[process], func(other *Subscription) bool { return other == s })
 	if len(all.consumers[process]) == 0 {
 		delete(all.consumers, process)
@@ -75,18 +75,18 @@ func (s *Subscription) leaveProcess() {
 	}
 }
 
-// setTwins marks or unmarks the consumers whose process is also connected to the lender.
-func (all *processes) setTwins(isTwin bool) {
-	for _, process := range all.ofLender {
+// setSiblings marks or unmarks the consumers whose process is also connected to the source node.
+func (all *processes) setSiblings(isSibling bool) {
+	for _, process := range all.atSourceNode {
 		for _, s := range all.consumers[process] {
-			s.setTwin(isTwin)
+			s.setSibling(isSibling)
 		}
 	}
 }
 
-func (s *Subscription) setTwin(isTwin bool) {
-	s.named.hasTwin = s.named.hasTwin || isTwin
-	s.channel.dealer.SetTwin(&s.taker, isTwin)
+func (s *Subscription) setSibling(isSibling bool) {
+	s.process.hasSibling = s.process.hasSibling || isSibling
+	s.channel.dispatcher.SetSibling(&s.recipient, isSibling)
 }
 
 // Twins is the relay's view of the processes that consume a channel.
@@ -109,13 +109,13 @@ func (t Twins) Processes(known uint64) (_ []Process, version uint64) {
 }
 
 // Set takes the Processes of a node that is about to offer messages. It keeps the slice.
-func (t Twins) Set(ofLender []Process) {
+func (t Twins) Set(atSourceNode []Process) {
 	c := t.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if all := c.processIndex(); !slices.Equal(all.ofLender, ofLender) {
-		all.setTwins(false)
-		all.ofLender = ofLender
-		all.setTwins(true)
+	if all := c.processIndex(); !slices.Equal(all.atSourceNode, atSourceNode) {
+		all.setSiblings(false)
+		all.atSourceNode = atSourceNode
+		all.setSiblings(true)
 	}
 }

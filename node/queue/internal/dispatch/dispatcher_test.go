@@ -9,16 +9,16 @@ import (
 
 const ms = time.Millisecond
 
-// table is a dealer with waiting messages, whose takers fetch them as soon as they are woken.
+// table is a dispatcher with waiting messages, whose recipients fetch them as soon as they are woken.
 type table struct {
-	Dealer
+	Dispatcher
 	now     time.Duration
 	waiting int
 }
 
-// player is a taker that remembers when it got its messages.
+// player is a recipient that remembers when it got its messages.
 type player struct {
-	Taker
+	Recipient
 	ready int
 	held  []delivery
 	stuck bool // it never fetches
@@ -33,23 +33,23 @@ func (*player) Wake() {}
 
 func (tb *table) seat(ready int) *player {
 	p := &player{ready: ready}
-	tb.Join(&p.Taker, p, Zones-1, time.Minute)
-	tb.Set(&p.Taker, ready, 0)
+	tb.Join(&p.Recipient, p, Zones-1, time.Minute)
+	tb.Set(&p.Recipient, ready, 0)
 	return p
 }
 
 func (tb *table) link(l Load) *player {
 	p := &player{stuck: true}
-	tb.JoinNode(&p.Taker, p, 0)
-	tb.Report(&p.Taker, l, tb.now)
+	tb.JoinNode(&p.Recipient, p, 0)
+	tb.Report(&p.Recipient, l, tb.now)
 	return p
 }
 
-// put adds n messages, and deals until nobody is woken.
+// put adds n messages, and distributes until nobody is woken.
 func (tb *table) put(n int) {
 	tb.waiting += n
 	for {
-		tb.Deal(Supply{Own: tb.waiting}, tb.now)
+		tb.Dispatch(Supply{Own: tb.waiting}, tb.now)
 		woken := tb.Wakers(nil)
 		if len(woken) == 0 {
 			return
@@ -63,15 +63,15 @@ func (tb *table) put(n int) {
 }
 
 func (tb *table) fetch(p *player) {
-	tb.Fetching(&p.Taker, tb.now)
+	tb.Fetching(&p.Recipient, tb.now)
 	n := p.Granted()
 	for range n {
 		p.held = append(p.held, delivery{tb.now, len(p.held) + 1})
 	}
 	tb.waiting -= n
-	tb.Fetched(&p.Taker, n)
-	tb.Set(&p.Taker, p.ready, len(p.held))
-	tb.Sleep(&p.Taker)
+	tb.Fetched(&p.Recipient, n)
+	tb.Set(&p.Recipient, p.ready, len(p.held))
+	tb.Sleep(&p.Recipient)
 }
 
 func (tb *table) pass(d time.Duration) {
@@ -83,13 +83,13 @@ func (tb *table) pass(d time.Duration) {
 // finish finishes the n oldest messages of a player.
 func (tb *table) finish(p *player, n int) {
 	last := p.held[n-1]
-	tb.Finished(&p.Taker, Answer{Count: n, Took: tb.now - last.at, Position: last.position}, tb.now)
+	tb.Finished(&p.Recipient, Answer{Count: n, Took: tb.now - last.at, Position: last.position}, tb.now)
 	tb.drop(p, n)
 }
 
 func (tb *table) drop(p *player, n int) {
 	p.held = p.held[n:]
-	tb.Set(&p.Taker, p.ready, len(p.held))
+	tb.Set(&p.Recipient, p.ready, len(p.held))
 	tb.put(0)
 }
 
@@ -109,7 +109,7 @@ func wantHeld(t *testing.T, players []*player, want ...int) {
 		got = append(got, len(p.held)+p.Granted())
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("the takers have %v messages, want %v", got, want)
+		t.Errorf("the recipients have %v messages, want %v", got, want)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestANodeThatIsLessBusyButSlowerDoesNotWin(t *testing.T) {
 	tb.teach(10*ms, tb.seat(100))
 	tb.put(10)
 	node := tb.link(Load{Room: 5, Consumers: 1, Ahead: 3})
-	tb.Finished(&node.Taker, Answer{Count: 1, Took: 50 * ms, Position: 1}, tb.now)
+	tb.Finished(&node.Recipient, Answer{Count: 1, Took: 50 * ms, Position: 1}, tb.now)
 	tb.put(1)
 	wantHeld(t, []*player{node}, 0)
 }
@@ -201,10 +201,10 @@ func TestANodeThatIsLessBusyButSlowerDoesNotWin(t *testing.T) {
 func TestANearerZoneComesBeforeAFreeNodeThatIsFarther(t *testing.T) {
 	var tb table
 	near, far := &player{ready: 10}, &player{stuck: true}
-	tb.Join(&near.Taker, near, 0, time.Minute)
-	tb.Set(&near.Taker, near.ready, 0)
-	tb.JoinNode(&far.Taker, far, 1)
-	tb.Report(&far.Taker, Load{Room: 100, Consumers: 1, Free: 1}, 0)
+	tb.Join(&near.Recipient, near, 0, time.Minute)
+	tb.Set(&near.Recipient, near.ready, 0)
+	tb.JoinNode(&far.Recipient, far, 1)
+	tb.Report(&far.Recipient, Load{Room: 100, Consumers: 1, Free: 1}, 0)
 	tb.put(12)
 	wantHeld(t, []*player{near, far}, 10, 2)
 }
@@ -212,9 +212,9 @@ func TestANearerZoneComesBeforeAFreeNodeThatIsFarther(t *testing.T) {
 func TestTheGrantOfANodeComesBack(t *testing.T) {
 	for name, event := range map[string]func(tb *table, here, node *player){
 		"when a consumer here is free first": func(tb *table, here, _ *player) { tb.finish(here, 1) },
-		"when the node reports no room":      func(tb *table, _, node *player) { tb.Report(&node.Taker, Load{}, tb.now) },
+		"when the node reports no room":      func(tb *table, _, node *player) { tb.Report(&node.Recipient, Load{}, tb.now) },
 		"when the node is silent":            func(tb *table, _, _ *player) { tb.pass(nodeTimeout) },
-		"when the node leaves":               func(tb *table, _, node *player) { tb.Leave(&node.Taker) },
+		"when the node leaves":               func(tb *table, _, node *player) { tb.Leave(&node.Recipient) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var tb table
@@ -263,10 +263,10 @@ func TestAConsumerThatCatchesUpAfterALongJobCollectsNoBatches(t *testing.T) {
 // failForLong makes a player requeue the newest of its messages until it is on probation for the longest time.
 func (tb *table) failForLong(p *player) {
 	for range probationAfter {
-		tb.now += maxRest / 2
-		tb.Requeued(&p.Taker, true, tb.now)
+		tb.now += maxPenalty / 2
+		tb.Requeued(&p.Recipient, true, tb.now)
 		p.held = p.held[:len(p.held)-1]
-		tb.Set(&p.Taker, p.ready, len(p.held))
+		tb.Set(&p.Recipient, p.ready, len(p.held))
 	}
 }
 
@@ -299,7 +299,7 @@ func TestProbesThatUseUpAttemptsAreRareBesideLongJobs(t *testing.T) {
 			if tb.pass(5 * time.Second); i == 5 {
 				tb.finish(healthy, 1)
 			}
-			tb.Requeued(&failing.Taker, isAtRisk, tb.now)
+			tb.Requeued(&failing.Recipient, isAtRisk, tb.now)
 			tb.drop(failing, 1)
 		}
 		tb.put(20)
@@ -307,7 +307,7 @@ func TestProbesThatUseUpAttemptsAreRareBesideLongJobs(t *testing.T) {
 		wantHeld(t, []*player{failing}, 0)
 		tb.pass(checkGap)
 		wantHeld(t, []*player{failing}, 1)
-		tb.pass(maxRest)
+		tb.pass(maxPenalty)
 		wantHeld(t, []*player{failing}, 10)
 	}
 }
@@ -317,7 +317,7 @@ func TestNothingIsWithheldFromAConsumerThatFailsAlone(t *testing.T) {
 	failing := tb.seat(10)
 	tb.put(probationAfter)
 	tb.failForLong(failing)
-	if why := tb.Withheld(&failing.Taker); why != "" || failing.Room() != 10 {
+	if why := tb.Withheld(&failing.Recipient); why != "" || failing.Room() != 10 {
 		t.Errorf("it has room for %d, and is said to be %q", failing.Room(), why)
 	}
 }
@@ -328,8 +328,8 @@ func TestProbationEndsWhenNobodyElseSucceeds(t *testing.T) {
 	tb.put(20)
 	tb.pass(probationStep / 2)
 	wantHeld(t, []*player{failing}, 0)
-	tb.Leave(&healthy.Taker)
-	tb.pass(maxRest)
+	tb.Leave(&healthy.Recipient)
+	tb.pass(maxPenalty)
 	wantHeld(t, []*player{failing}, 10)
 }
 
@@ -347,21 +347,21 @@ func TestTheCountsAddUp(t *testing.T) {
 			case event == 1:
 				tb.pass(time.Duration(r.IntN(300)) * ms)
 			case p.node != nil:
-				tb.Report(&p.Taker, Load{Room: r.IntN(9), Consumers: 2, Free: r.IntN(3), Ahead: r.IntN(5), Healthy: r.IntN(2) == 0}, tb.now)
+				tb.Report(&p.Recipient, Load{Room: r.IntN(9), Consumers: 2, Free: r.IntN(3), Ahead: r.IntN(5), Healthy: r.IntN(2) == 0}, tb.now)
 			case event == 2:
 				p.ready = r.IntN(30)
-				tb.Set(&p.Taker, p.ready, len(p.held))
+				tb.Set(&p.Recipient, p.ready, len(p.held))
 			case event == 3 && r.IntN(10) == 0:
-				tb.Leave(&p.Taker)
+				tb.Leave(&p.Recipient)
 				players[i] = tb.seat(r.IntN(30))
 			case len(p.held) == 0:
-				tb.AnsweredLate(&p.Taker, tb.now)
-				tb.Set(&p.Taker, p.ready, 0)
+				tb.AnsweredLate(&p.Recipient, tb.now)
+				tb.Set(&p.Recipient, p.ready, 0)
 			case event == 4:
-				tb.TimedOut(&p.Taker, p.held[0].at, tb.now)
+				tb.TimedOut(&p.Recipient, p.held[0].at, tb.now)
 				tb.drop(p, 1)
 			case event == 5:
-				tb.Requeued(&p.Taker, r.IntN(2) == 0, tb.now)
+				tb.Requeued(&p.Recipient, r.IntN(2) == 0, tb.now)
 				tb.drop(p, 1)
 			default:
 				tb.finish(p, 1+r.IntN(len(p.held)))
@@ -372,9 +372,9 @@ func TestTheCountsAddUp(t *testing.T) {
 				if granted += p.granted; p.node == nil {
 					room += p.room
 				}
-				isHealthy := p.node == nil && !p.trouble.onProbation && p.window.size == 0
-				if p.granted > p.room || (p.granted > 0 && !p.expected) || (isHealthy && tb.Left() > 0 && len(p.held) < p.ready) {
-					t.Fatalf("seed %d: %d messages are left beside %+v", seed, tb.Left(), p.Taker)
+				isHealthy := p.node == nil && !p.health.onProbation && p.window.size == 0
+				if p.granted > p.room || (p.granted > 0 && !p.expected) || (isHealthy && tb.Ungranted() > 0 && len(p.held) < p.ready) {
+					t.Fatalf("seed %d: %d messages are left beside %+v", seed, tb.Ungranted(), p.Recipient)
 				}
 			}
 			if room != tb.room || granted != tb.granted || granted > tb.waiting {
@@ -386,7 +386,7 @@ func TestTheCountsAddUp(t *testing.T) {
 
 func TestTheLeadFollowsTheUsualJob(t *testing.T) {
 	for job, want := range map[time.Duration]Lead{0: MaxLead, ms / 10: MaxLead, 2 * ms: minLead, 50 * ms: Lead(100 * ms), time.Minute: MaxLead} {
-		d := Dealer{usual: usual{took: job, shortest: job, position: 1}}
+		d := Dispatcher{baseline: baseline{took: job, shortest: job, position: 1}}
 		if got := d.Lead(); got != want {
 			t.Errorf("with jobs of %v the lead is %v, want %v", job, time.Duration(got), time.Duration(want))
 		}

@@ -10,51 +10,51 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Witness remembers the latest answers of a channel's consumers, because those may not have reached the journal when its
+// RecentAnswers remembers the latest answers of a channel's consumers, because those may not have reached the journal when its
 // leader fails. The zero value with Mu is ready.
-type Witness struct {
+type RecentAnswers struct {
 	Mu   *sync.Mutex           // of the channel; held for all calls
-	logs map[Lender]*answerLog // nil unless expire is scheduled
+	logs map[Source]*answerLog // nil unless expire is scheduled
 
 	olderFailures, newerFailures map[Delivery]Failure // apart from the logs, so that a FIN does not pay for them
 }
 
-// Lender is a store, or a node that relays.
-type Lender struct {
+// Source is a store, or a node that relays.
+type Source struct {
 	Origin message.Origin
 	Node   uint16
 }
 
 // Remember keeps a consumer's answer, in case the journal's leader fails before it has stored that. now matters only
 // for a requeue. inFlight is how many messages the channel can have in flight.
-func (w *Witness) Remember(from Lender, d Delivery, outcome Outcome, delay time.Duration, now int64, inFlight int) {
-	if w.logs == nil {
-		w.logs = map[Lender]*answerLog{}
-		w.expireLater()
+func (r *RecentAnswers) Remember(from Source, d Delivery, outcome Outcome, delay time.Duration, now int64, inFlight int) {
+	if r.logs == nil {
+		r.logs = map[Source]*answerLog{}
+		r.expireLater()
 	}
-	log := w.logs[from]
+	log := r.logs[from]
 	if log == nil {
 		log = &answerLog{began: time.Now()}
-		w.logs[from] = log
+		r.logs[from] = log
 	}
 	log.add(pastAnswer{d.ID, d.Published, now, delay, d.Attempt, outcome}, inFlight)
 }
 
-// failuresKept is how many failures a witness remembers at least, and half of how many at most.
+// failuresKept is how many failures are remembered at least, and half of how many at most.
 const failuresKept = 4096
 
 // RememberFailure keeps who failed a delivery whose answer it remembers.
-func (w *Witness) RememberFailure(d Delivery, f Failure) {
-	if w.newerFailures == nil || len(w.newerFailures) >= failuresKept {
-		w.olderFailures, w.newerFailures = w.newerFailures, map[Delivery]Failure{}
+func (r *RecentAnswers) RememberFailure(d Delivery, f Failure) {
+	if r.newerFailures == nil || len(r.newerFailures) >= failuresKept {
+		r.olderFailures, r.newerFailures = r.newerFailures, map[Delivery]Failure{}
 	}
-	w.newerFailures[d] = f
+	r.newerFailures[d] = f
 }
 
 // Claims returns how consumers have answered the asked deliveries, for a new leader that may have missed that.
-func (w *Witness) Claims(asked map[Delivery]bool, now int64) (all []Claim) {
+func (r *RecentAnswers) Claims(asked map[Delivery]bool, now int64) (all []Claim) {
 	var postponed []Claim // one attempt can be postponed any number of times, and only the last counts
-	for _, log := range w.logs {
+	for _, log := range r.logs {
 		for _, answers := range [][]pastAnswer{log.older, log.newer} {
 			for _, a := range answers {
 				switch {
@@ -63,47 +63,47 @@ func (w *Witness) Claims(asked map[Delivery]bool, now int64) (all []Claim) {
 					postponed = append(postponed, a.claim(now))
 				default:
 					claim := a.claim(now)
-					claim.Failure = cmp.Or(w.newerFailures[claim.Delivery], w.olderFailures[claim.Delivery])
+					claim.Failure = cmp.Or(r.newerFailures[claim.Delivery], r.olderFailures[claim.Delivery])
 					all = append(all, claim)
 				}
 			}
 		}
 	}
-	for _, last := range Weigh(postponed) {
+	for _, last := range Resolve(postponed) {
 		all = append(all, *last)
 	}
 	return all
 }
 
 // Forget drops all answers.
-func (w *Witness) Forget() {
-	clear(w.logs)
-	w.olderFailures, w.newerFailures = nil, nil
+func (r *RecentAnswers) Forget() {
+	clear(r.logs)
+	r.olderFailures, r.newerFailures = nil, nil
 }
 
-// expireLater schedules expire. The witness is a part of its channel, so the timer holds it weakly,
+// expireLater schedules expire. r is a part of its channel, so the timer holds it weakly,
 // or a deleted channel would stay in memory with its topic and its consumers' connections.
-func (w *Witness) expireLater() {
-	self := weak.Make(w)
+func (r *RecentAnswers) expireLater() {
+	self := weak.Make(r)
 	time.AfterFunc(answerLife, func() {
-		if w := self.Value(); w != nil {
-			w.expire()
+		if r := self.Value(); r != nil {
+			r.expire()
 		}
 	})
 }
 
 // expire drops the logs that have had no answer since its last call.
-func (w *Witness) expire() {
-	w.Mu.Lock()
-	defer w.Mu.Unlock()
-	maps.DeleteFunc(w.logs, func(_ Lender, l *answerLog) bool { return !l.used })
-	for _, log := range w.logs {
+func (r *RecentAnswers) expire() {
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	maps.DeleteFunc(r.logs, func(_ Source, l *answerLog) bool { return !l.used })
+	for _, log := range r.logs {
 		log.used = false
 	}
-	if len(w.logs) > 0 {
-		w.expireLater()
+	if len(r.logs) > 0 {
+		r.expireLater()
 	} else {
-		w.logs, w.olderFailures, w.newerFailures = nil, nil, nil
+		r.logs, r.olderFailures, r.newerFailures = nil, nil, nil
 	}
 }
 
@@ -113,7 +113,7 @@ const (
 	manyAnswers   = 16_384
 )
 
-// answerLog holds the latest answers for one lender. Once that has failed no more messages come from it, so nothing pushes them out.
+// answerLog holds the latest answers for one source. Once that has failed no more messages come from it, so nothing pushes them out.
 type answerLog struct {
 	older, newer []pastAnswer
 	began        time.Time // of newer

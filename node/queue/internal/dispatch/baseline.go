@@ -1,0 +1,63 @@
+package dispatch
+
+import (
+	"cmp"
+	"time"
+)
+
+// baseline describes the latest answers of all consumers of a channel. They are measured by this one scale, so that equal
+// consumers get equal loads, whatever each has done before.
+type baseline struct {
+	took     time.Duration // from a delivery to its FIN; 0 before the first
+	shortest time.Duration // of those times; only messages that were alone raise it, so it includes no queue
+	position float32       // of the finished messages
+	batched  float32       // the share of the messages that were finished together with others
+}
+
+const (
+	unknownJob      = 100 * time.Millisecond // assumed until a consumer has answered
+	averagedAnswers = 16                     // answers, over which the averages fade
+	outlierFactor   = 4                      // one long job must not hide the next
+)
+
+func (b *baseline) finished(a Answer, gap time.Duration) {
+	if b.took == 0 {
+		*b = baseline{took: a.Took, shortest: a.Took, position: float32(a.Position)}
+	}
+	b.took += (min(a.Took, outlierFactor*b.took+averagedAnswers) - b.took) / averagedAnswers
+	b.position += (float32(a.Position) - b.position) / averagedAnswers
+	if a.Position == 1 {
+		b.shortest += b.shortest/(2*averagedAnswers) + 1
+	}
+	b.shortest = min(b.shortest, a.Took)
+
+	var batched float32
+	if b.isBatched(a, gap) {
+		batched = 1
+	}
+	b.batched += (batched - b.batched) * float32(min(a.Count, averagedAnswers/2)) / averagedAnswers
+}
+
+// isBatched reports whether an answer has followed the one before much sooner than in a steady flow.
+func (b *baseline) isBatched(a Answer, gap time.Duration) bool {
+	steadyGap := a.Took / time.Duration(a.Position)
+	return gap <= min(steadyGap/8, b.shortest/2)
+}
+
+// pace returns by how much each unanswered message is taken to delay a new one.
+func (b *baseline) pace() time.Duration {
+	if b.took == 0 {
+		return unknownJob
+	}
+	return max(time.Duration(float32(b.took)/b.position), 1)
+}
+
+// inBatches reports whether the consumers collect messages, and finish them together. The one that holds the most is
+// then the next to finish.
+func (b *baseline) inBatches() bool { return b.batched > 0.6 }
+
+// silence returns for how long a consumer may owe an answer without being late.
+func (b *baseline) silence() time.Duration { return cmp.Or(b.took, unknownJob) }
+
+// isQuick reports whether the consumers work off a queue sooner than another node could help.
+func (b *baseline) isQuick() bool { return b.pace() < quickJob && b.shortest < quickJob }

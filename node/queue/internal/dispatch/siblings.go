@@ -1,0 +1,84 @@
+package dispatch
+
+// A sibling is a consumer whose process also seems to be connected to the node that relays messages. If so, a relayed message only takes a
+// detour to it. But it may be an equal process of the same host, which must get its share. So siblings come last:
+//
+//   - A node describes itself by its other consumers, and gives relayed messages to those while they are free.
+//   - A node at which only siblings have room gets messages when the source node's consumers are full, or when messages queue at them.
+//   - A sibling that has shown all its handlers gets only a short queue of relayed messages. Their timeouts restart, so a slow worker
+//     would keep them from the others for as long as it likes.
+
+// queueParts says how short: it must start them within this part of its timeout.
+const queueParts = 16
+
+// SetSibling records whether a consumer is a sibling.
+func (d *Dispatcher) SetSibling(r *Recipient, isSibling bool) {
+	switch {
+	case isSibling && !r.isSibling:
+		d.siblings++
+	case !isSibling && r.isSibling:
+		d.siblings--
+	}
+	r.isSibling = isSibling
+}
+
+// hasSiblingsAndOthers reports whether some consumers are siblings, and some are not.
+func (d *Dispatcher) hasSiblingsAndOthers() bool {
+	return d.siblings > 0 && int(d.siblings) < d.consumers
+}
+
+// freeBesideSiblings returns a consumer that is no sibling and would start a message at once, or nil.
+func (d *Dispatcher) freeBesideSiblings() *Recipient {
+	for zone := range Zones {
+		for _, from := range [...]*list{&d.idle[zone], &d.busy[zone]} {
+			for r := range from.upTo(maxCompared) {
+				if !r.isSibling && d.load(r).Free > r.granted {
+					return r
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// RoomForRelayed returns for how many messages of other nodes the consumers have room, granted or not. If they are many,
+// it limits only a sample of the siblings.
+func (d *Dispatcher) RoomForRelayed() int {
+	room := d.room
+	for zone := 0; d.siblings > 0 && zone < Zones; zone++ {
+		for _, from := range [...]*list{&d.idle[zone], &d.busy[zone]} {
+			for r := range from.upTo(maxCompared) {
+				room -= r.room - d.relayedRoom(r)
+			}
+		}
+	}
+	return room
+}
+
+// ShortensQueue reports whether a consumer gets only a short queue of relayed messages.
+func (d *Dispatcher) ShortensQueue(r *Recipient) bool {
+	return r.isSibling && r.handlers.isSettled() && !d.baseline.inBatches()
+}
+
+// relayedRoom returns the part of a consumer's room that relayed messages may take.
+func (d *Dispatcher) relayedRoom(r *Recipient) int {
+	if !d.ShortensQueue(r) {
+		return r.room
+	}
+	queue := max(int(min(r.window.timeout/queueParts/d.load(r).Pace, 1<<20)), 1)
+	return min(max(r.handlers.count()+queue-r.held(), r.granted), r.room)
+}
+
+// needsHelp reports whether a busy consumer has shown that a further message would wait there: it has no further handler, keeps
+// failing, or has been silent for far longer than a job takes.
+func (d *Dispatcher) needsHelp(r *Recipient) bool {
+	isStalled := d.baseline.took > 0 && r.silence(d.now) > outlierFactor*d.baseline.took
+	return r.handlers.isSettled() || r.health.keepsFailing() || isStalled
+}
+
+// forgetSiblings follows the end of a consumer, whose siblings at other nodes are none any more. The next offer finds those that are left.
+func (d *Dispatcher) forgetSiblings() {
+	for _, r := range d.nodes {
+		r.node.OnlyTwins = false
+	}
+}
