@@ -25,24 +25,46 @@ import (
 
 // Broker owns the topics of a node.
 type Broker struct {
-	options  Options
-	ids      *message.IDSource
-	health   spool.Health
+	options Options
+	ids     *message.IDSource
+
+	// health holds the result of the latest write to any disk queue of the node.
+	health spool.Health
+
 	metadata *metadata
-	moves    atomic.Uint64
 
-	letters, othersLetters *deadletter.Record // the origins of dead letters
-	watchers               watchers
-	dirLock                *os.File // of the data directory
+	// moves counts the batches that users have moved between queues, so that a backup notices them.
+	moves atomic.Uint64
 
-	idleDeleteMu sleep.RWMutex // held while an idle topic is deleted, and for reading by KeepIdle; above the locks of topics
+	// letters records where this node's dead letters come from. othersLetters does so for those of
+	// other nodes, which may move here.
+	letters, othersLetters *deadletter.Record
 
-	mu        sync.RWMutex // guards what follows; never held while waiting for the disk, because every publish needs it
-	topics    map[string]*Topic
-	busy      map[string]bool // names whose files are being opened or removed
-	nameFreed *sync.Cond      // signalled when a name is no longer busy
-	closed    bool
-	refusal   error // see Refuse
+	watchers watchers
+
+	// dirLock locks the data directory. It is nil until Load has succeeded.
+	dirLock *os.File
+
+	// idleDeleteMu is held while an idle topic is deleted, and for reading by KeepIdle. It is taken
+	// before the locks of topics.
+	idleDeleteMu sleep.RWMutex
+
+	// mu guards the fields below. It is never held while waiting for the disk, because every publish
+	// needs it.
+	mu sync.RWMutex
+
+	topics map[string]*Topic
+
+	// busy holds the names of topics whose files are being opened or removed. A caller that wants
+	// such a name waits for nameFreed.
+	busy      map[string]bool
+	nameFreed *sync.Cond
+
+	closed bool
+
+	// refusal and suspended are the latest arguments of Refuse and Suspend. New topics start with
+	// them.
+	refusal   error
 	suspended bool
 }
 
@@ -65,8 +87,8 @@ func New(o Options) *Broker {
 	return b
 }
 
-// Load locks the data directory, reads nsqd.dat, opens the topics and channels in it and writes it back, which shows early
-// whether it can be written. It is called once, before anything else.
+// Load locks the data directory, reads nsqd.dat, opens the topics and channels in it and writes it
+// back, which shows early whether it can be written. It is called once, before anything else.
 func (b *Broker) Load() (err error) {
 	if err := b.options.Check(); err != nil {
 		return err
@@ -106,7 +128,8 @@ func (b *Broker) Load() (err error) {
 	return nil
 }
 
-// withNames adds topics and channels to those of nsqd.dat, which lacks some if the node ended before it wrote the file.
+// withNames adds topics and channels to those of nsqd.dat, which lacks some if the node ended before
+// it wrote the file.
 func withNames(known []metaTopic, more []Names) []metaTopic {
 	index := map[string]int{}
 	for i, m := range known {
@@ -175,7 +198,8 @@ func (b *Broker) snapshot() []metaTopic {
 	return all
 }
 
-// changed tells the watchers that a topic or channel has changed and, with persist, schedules a write of nsqd.dat.
+// changed tells the watchers that a topic or channel has changed and, with persist, schedules a
+// write of nsqd.dat.
 func (b *Broker) changed(topic, channel string, persist bool) {
 	if persist {
 		b.metadata.changed()
@@ -186,7 +210,8 @@ func (b *Broker) changed(topic, channel string, persist bool) {
 // SetNodeID changes the node id in new message ids: 0 to 1023. Ids still rise.
 func (b *Broker) SetNodeID(id int64) { b.ids.SetNode(id) }
 
-// Health returns the error of the last disk write if that failed, else why durable topics refuse messages, else nil.
+// Health returns the error of the last disk write if that failed, else why durable topics refuse
+// messages, else nil.
 func (b *Broker) Health() error {
 	if err := b.health.Err(); err != nil {
 		return err
@@ -194,8 +219,8 @@ func (b *Broker) Health() error {
 	return b.options.Journals.Err()
 }
 
-// RecentHealth is like Health, but forgets the error of a disk queue after ten seconds. It is for readiness: a node that is not ready gets
-// no publishes, so no later write would clear the error.
+// RecentHealth is like Health, but forgets the error of a disk queue after ten seconds. It is for
+// readiness: a node that is not ready gets no publishes, so no later write would clear the error.
 func (b *Broker) RecentHealth() error {
 	return cmp.Or(b.health.ErrWithin(10*time.Second), b.options.Journals.Err())
 }
@@ -203,13 +228,14 @@ func (b *Broker) RecentHealth() error {
 // Watch returns a new Watch of the changes from now on. It must be closed.
 func (b *Broker) Watch() *Watch { return b.watchers.join() }
 
-// Topic returns the topic of that (valid) name, made if it is missing. A new topic first gets the channels that
-// Options.Channels names, so that they miss no message; other callers use it meanwhile. Topic waits for Options.Synced, and while
-// one of that name is being deleted. It refuses a new topic beyond Options.MaxTopics with ErrTooMany.
+// Topic returns the topic of that (valid) name, made if it is missing. A new topic first gets the
+// channels that Options.Channels names, so that they miss no message; other callers use it
+// meanwhile. Topic waits for Options.Synced, and while one of that name is being deleted. It refuses
+// a new topic beyond Options.MaxTopics with ErrTooMany.
 func (b *Broker) Topic(name string) (*Topic, error) { return b.topic(name, b.options.MaxTopics) }
 
-// topic returns a topic, and creates it if necessary. A new one gets its policy, its known channels and its pause
-// before it starts, so that no channel misses the first messages.
+// topic returns a topic, and creates it if necessary. A new one gets its policy, its known channels
+// and its pause before it starts, so that no channel misses the first messages.
 func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	if t := b.FindTopic(name); t != nil {
 		return t, nil
@@ -235,7 +261,8 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	return t, nil
 }
 
-// Ensure creates a topic and its channels regardless of the limits. It skips those that exist or are being deleted.
+// Ensure creates a topic and its channels regardless of the limits. It skips those that exist or are
+// being deleted.
 func (b *Broker) Ensure(n Names) error {
 	t, err := b.topic(n.Topic, noLimit)
 	for _, channel := range n.Channels {
@@ -261,8 +288,8 @@ func (b *Broker) AwaitSync() {
 	}
 }
 
-// SyncedBefore waits until the node knows the channels and policies of the mesh. It returns false if done is closed
-// first.
+// SyncedBefore waits until the node knows the channels and policies of the mesh. It returns false if
+// done is closed first.
 func (b *Broker) SyncedBefore(done <-chan struct{}) bool {
 	if b.options.Synced == nil {
 		return true
@@ -275,8 +302,9 @@ func (b *Broker) SyncedBefore(done <-chan struct{}) bool {
 	}
 }
 
-// SetJoining sets whether the topics that were loaded wait for news of the mesh: they may have been paused or deleted, or got another
-// policy, while the node was down. Meanwhile they deliver and expire nothing.
+// SetJoining sets whether the topics that were loaded wait for news of the mesh: they may have been
+// paused or deleted, or got another policy, while the node was down. Meanwhile they deliver and
+// expire nothing.
 func (b *Broker) SetJoining(on bool) {
 	for _, t := range b.Topics() {
 		t.updateRoute(func(r *route) { r.pausedBy.set(joining, on) })
@@ -292,7 +320,8 @@ func (b *Broker) SetJoining(on bool) {
 	}
 }
 
-// findOrAdd returns a topic, and adds it if it is missing. limit is the maximum number of topics, or noLimit.
+// findOrAdd returns a topic, and adds it if it is missing. limit is the maximum number of topics, or
+// noLimit.
 func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err error) {
 	b.mu.Lock()
 	for b.busy[name] { // another goroutine is opening or removing the topic
@@ -316,8 +345,8 @@ func (b *Broker) findOrAdd(name string, limit int) (t *Topic, added bool, err er
 	return t, err == nil, err
 }
 
-// addTopic opens a topic and registers it. The caller has reserved its name in b.busy, so no lock is held during disk
-// access.
+// addTopic opens a topic and registers it. The caller has reserved its name in b.busy, so no lock is
+// held during disk access.
 func (b *Broker) addTopic(name string) (*Topic, error) {
 	changed := func(channel string, persist bool) { b.changed(name, channel, persist) }
 	t := newTopic(name, &b.options, b.ids, &b.health, changed, b.removeEphemeral)
@@ -409,8 +438,9 @@ func (b *Broker) removeTopic(t *Topic) error {
 	return err
 }
 
-// Close stops every topic and writes the messages that are in memory, in flight or deferred to disk. Load may follow in
-// another Broker. A broker that was not loaded writes nothing, so that it cannot overwrite unread files.
+// Close stops every topic and writes the messages that are in memory, in flight or deferred to disk.
+// Load may follow in another Broker. A broker that was not loaded writes nothing, so that it cannot
+// overwrite unread files.
 func (b *Broker) Close() error {
 	b.mu.Lock()
 	first := !b.closed
@@ -420,7 +450,8 @@ func (b *Broker) Close() error {
 	if !first || b.dirLock == nil {
 		return nil
 	}
-	// Nothing may be created or deleted once nsqd.dat is written. All topics are marked first, because one may wait for a slow disk.
+	// Nothing may be created or deleted once nsqd.dat is written. All topics are marked first,
+	// because one may wait for a slow disk.
 	for _, t := range topics {
 		t.updateRoute(func(r *route) { r.exiting = true })
 	}
@@ -448,7 +479,8 @@ func (b *Broker) Close() error {
 	return errors.Join(failed, b.options.Journals.Close(), unlockDir(b.dirLock))
 }
 
-// closingQueues is how many queues are closed at a time, because each waits for its own fsyncs.
+// closingQueues is how many queues are closed at a time, because each waits for its own fsyncs. With
+// fewer a stop takes longer; more would block more threads on one disk.
 const closingQueues = 16
 
 // inParallel calls do n times, no more than width at a time, and returns the errors.

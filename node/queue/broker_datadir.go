@@ -28,7 +28,8 @@ func SplitQueueName(name string) (topic, channel string) {
 	return name, ""
 }
 
-// leftover matches temporary files of interrupted or failed writes: ours, or those of a stock nsqd and go-diskqueue.
+// leftover matches temporary files of interrupted or failed writes: ours, or those of a stock nsqd
+// and go-diskqueue.
 var leftover = regexp.MustCompile(`^(nsqd\.dat|.+\.diskqueue\.meta\.dat|.+\.due\.dat)\.[0-9]+\.tmp$`)
 
 // removeLeftovers removes temporary files. A disk that is full for long makes many.

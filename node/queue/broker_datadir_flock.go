@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// LockDir takes the lock of a data directory, the directory itself, as a stock nsqd does: the two exclude each other. Closing the
-// returned file releases it.
+// LockDir takes the lock of a data directory, the directory itself, as a stock nsqd does: the two
+// exclude each other. Closing the returned file releases it.
 func LockDir(path string) (*os.File, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -23,7 +23,8 @@ func LockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
-// unlockDir unlocks before it closes, because a forked child shares the file, and so the lock, until it calls exec.
+// unlockDir unlocks before it closes, because a forked child shares the file, and so the lock, until
+// it calls exec.
 func unlockDir(f *os.File) error {
 	return errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_UN), f.Close())
 }

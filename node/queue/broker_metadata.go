@@ -14,10 +14,14 @@ import (
 )
 
 const (
-	// retryMetadata is the pause after a failed write.
+	// retryMetadata is the pause after a failed write. A shorter one keeps a broken disk busy; a
+	// longer one leaves changes unsaved after it has recovered.
 	retryMetadata = time.Second
-	// pausePerWriteTime is the pause after a write, as a multiple of its duration.
+
+	// pausePerWriteTime is the pause after a write, as a multiple of its duration. If it is lower, a
+	// burst of changes keeps a CPU busy; if it is higher, a crash loses more of them.
 	pausePerWriteTime = 4
+
 	// metadataFormat is that of a stock nsqd, which writes no number. A release that adds something which
 	// others must not ignore has to write a higher one.
 	metadataFormat = 1
@@ -26,14 +30,19 @@ const (
 // The content of nsqd.dat, in the order of a stock nsqd. Lists are null when empty.
 type (
 	metaFile struct {
-		Topics  []metaTopic `json:"topics"`
-		Version any         `json:"version"` // written as a string, and never read
+		Topics []metaTopic `json:"topics"`
+
+		// Version is written as a string and never read, so a file may have any type here.
+		Version any `json:"version"`
 	}
 	metaTopic struct {
 		Name     string        `json:"name"`
 		Paused   bool          `json:"paused"`
 		Channels []metaChannel `json:"channels"`
-		Surplus  byQueue       `json:"surplus,omitempty"` // only after a drain; a program that lacks it loses nothing but the room
+
+		// Surplus is the room beyond max-depth that a drain has added. A program that does not know
+		// this field loses only that room.
+		Surplus byQueue `json:"surplus,omitempty"`
 	}
 	metaChannel struct {
 		Name   string `json:"name"`
@@ -41,19 +50,30 @@ type (
 	}
 )
 
-// metadata writes nsqd.dat. A change only increments a counter; one writer at a time takes a snapshot and writes it. So a
-// change never waits for the disk, all changes during a write share the next one, and an old snapshot never overwrites a newer
-// one.
+// metadata writes nsqd.dat. A change only increments a counter; one writer at a time takes a
+// snapshot and writes it. So a change never waits for the disk, all changes during a write share the
+// next one, and an old snapshot never overwrites a newer one.
 type metadata struct {
-	file     files.StateFile[metaFile]
-	version  string
-	snapshot func() []metaTopic
-	kick     chan struct{}
-	changes  atomic.Uint64
+	file    files.StateFile[metaFile]
+	version string
 
-	writing sync.Mutex // guards what follows
-	written uint64     // changes that the file is known to hold
-	sealed  bool       // no more writes, so that nsqd.dat does not follow a broker that is closing
+	// snapshot returns the topics and channels that the file should list now.
+	snapshot func() []metaTopic
+
+	// kick wakes run after a change.
+	kick chan struct{}
+
+	// changes counts all changes so far. The file is out of date while this exceeds written.
+	changes atomic.Uint64
+
+	// writing is held while the file is written, and guards the fields below.
+	writing sync.Mutex
+
+	// written is the value that changes had before the last successful write.
+	written uint64
+
+	// sealed forbids further writes, so that nsqd.dat does not follow a broker that is closing.
+	sealed bool
 }
 
 func newMetadata(disk files.System, dataPath, version string, snapshot func() []metaTopic) *metadata {

@@ -19,56 +19,91 @@ import (
 
 // Options configures a Broker. Sizes are in messages or bytes as named.
 type Options struct {
-	DataPath string         // the data directory, with nsqd.dat and the disk queues; must exist; "" is the current one
-	Disk     files.System   // nil is the real one
-	Clock    *message.Clock // nil is the machine's
-	NodeID   int64          // 0 to 1023, part of every message id
-	Version  string         // written to nsqd.dat
+	// DataPath is the data directory, with nsqd.dat and the disk queues. It must exist. "" is the
+	// current directory.
+	DataPath string
 
-	MemQueueSize    int64 // messages that one topic or channel keeps in memory before the disk takes over
-	MemQueueBytes   int64 // the same in bytes of bodies; whichever is reached first; 0 is no bound
-	MemoryLimit     int64 // of the whole node, of which all queues share a part; 0 is no limit
-	MaxBytesPerFile int64 // a disk queue file is closed before it grows beyond this
-	MaxMsgSize      int64 // largest body that may be read back from disk
+	Disk  files.System   // nil is the real one
+	Clock *message.Clock // nil is the machine's
 
-	// A disk queue is synced after SyncEvery reads and writes, SyncTimeout after the first unsynced one, when a file is
-	// full and when it is closed. 0 turns that one trigger off. SyncEvery 1 is a sync for each message.
+	// NodeID is a part of every message id, from 0 to 1023.
+	NodeID int64
+
+	// Version is written to nsqd.dat.
+	Version string
+
+	// MemQueueSize is how many messages one topic or channel keeps in memory before it uses the
+	// disk.
+	MemQueueSize int64
+
+	// MemQueueBytes limits the bodies of those messages as well. 0 is no limit.
+	MemQueueBytes int64
+
+	// MemoryLimit is the memory of the whole node in bytes. All queues share a part of it, the
+	// budget. 0 is no limit.
+	MemoryLimit int64
+
+	// MaxBytesPerFile is the size that no file of a disk queue grows beyond.
+	MaxBytesPerFile int64
+
+	// MaxMsgSize is the largest body that may be read back from disk.
+	MaxMsgSize int64
+
+	// A disk queue is synced after SyncEvery reads and writes, SyncTimeout after the first unsynced
+	// one, when a file is full and when it is closed. 0 turns that one trigger off. SyncEvery 1 is a
+	// sync for each message.
 	SyncEvery   int64
 	SyncTimeout time.Duration
 
-	MsgTimeout          time.Duration // in-flight time where a consumer asks for none
-	MaxMsgTimeout       time.Duration // how long TOUCH may extend one delivery
-	MaxReqTimeout       time.Duration // longest delay of a requeue
-	MaxChannelConsumers int           // 0 is no limit
-	MaxTopics           int           // of this node; those on disk are loaded all the same; 0 is no limit
-	MaxTopicChannels    int           // of one topic on this node; those on disk are loaded all the same; 0 is no limit
+	// MsgTimeout is how long a message may be in flight to a consumer that asks for no other
+	// timeout.
+	MsgTimeout time.Duration
 
-	LatencyPercentiles []float64 // of the time from publish to FIN; empty is off
+	// MaxMsgTimeout is how long TOUCH may keep one delivery in flight.
+	MaxMsgTimeout time.Duration
+
+	// MaxReqTimeout is the longest delay of a requeue, unless a policy sets another.
+	MaxReqTimeout time.Duration
+
+	MaxChannelConsumers int // 0 is no limit
+
+	// MaxTopics limits the topics of this node, and MaxTopicChannels the channels of each. Those on
+	// disk are loaded all the same. 0 is no limit.
+	MaxTopics        int
+	MaxTopicChannels int
+
+	// LatencyPercentiles lists the quantiles of the time from publish to FIN that are estimated over
+	// LatencyWindow. If it is empty, nothing is measured.
+	LatencyPercentiles []float64
 	LatencyWindow      time.Duration
 
-	// Synced is closed when Channels and Policy know what the mesh does. Until then no topic is created, because it would take
-	// messages without its policy. Nil means no wait.
+	// Synced is closed when Channels and Policy know what the mesh does. Until then no topic is
+	// created, because it would take messages without its policy. Nil means no wait.
 	Synced <-chan struct{}
 
-	// Channels returns the names of the channels that the mesh knows for a topic. It is called once, when a topic is created
-	// here and not loaded, and may block; the topic's channels get nothing until it returns. Nil is none.
+	// Channels returns the names of the channels that the mesh knows for a topic. It is called once,
+	// when a topic is created here and not loaded, and may block; the topic's channels get nothing
+	// until it returns. Nil is none.
 	Channels func(topic string) []string
 
-	// Paused reports whether the mesh has paused a channel, or the topic if channel is empty. It is called when that is created here, so
-	// that the pause applies to its first message too. Nil is never.
+	// Paused reports whether the mesh has paused a channel, or the topic if channel is empty. It is
+	// called when that is created here, so that the pause applies to its first message too. Nil is
+	// never.
 	Paused func(topic, channel string) bool
 
-	// Creating is called before a permanent channel is created, or the topic if channel is empty. It may block, and its error refuses that.
+	// Creating is called before a permanent channel is created, or the topic if channel is empty. It
+	// may block, and its error refuses that.
 	Creating func(topic, channel string) error
 
 	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.
 	Republish func(Again) error
 
-	// ReplicatesElsewhere is set on a node that has no replicated journal. The backlog of a topic that gets replicas
-	// then leaves through Republish.
+	// ReplicatesElsewhere is set on a node that has no replicated journal. The backlog of a topic
+	// that gets replicas then leaves through Republish.
 	ReplicatesElsewhere bool
 
-	// Claims asks all nodes for their Channel.Claims. It may block. With nil, a new leader delivers all unfinished messages again.
+	// Claims asks all nodes for their Channel.Claims. It may block. With nil, a new leader delivers
+	// all unfinished messages again.
 	Claims func(topic, channel string, deliveries []Delivery) []Claim
 
 	// Journals keeps the messages of durable topics. Nil is none.
@@ -80,33 +115,45 @@ type Options struct {
 	// NotStored is called with the error of a batch that a topic has not taken. It may be nil.
 	NotStored func(topic string, err error)
 
-	// OnOverflow is called with true when a queue begins to use its files, and with false when it ends. It must not block.
+	// OnOverflow is called with true when a queue begins to use its files, and with false when it
+	// ends. It must not block.
 	OnOverflow func(begins bool)
 
-	// Policy returns the effective policy of a topic, nil for none. It is called when a topic is made and by Enforce, and must
-	// not block.
+	// Policy returns the effective policy of a topic, nil for none. It is called when a topic is
+	// made and by Enforce, and must not block.
 	Policy func(topic string) *policy.Limits
 
 	// ChannelPolicy is like Policy for a channel. It returns nil for one that has the policy of its topic.
 	ChannelPolicy func(topic, channel string) *policy.Limits
 
-	// Limits returns what leases this node its part of max-rate and max-in-flight. It is called with a channel locked.
-	// With nil, each channel has its whole limit.
+	// Limits returns what leases this node its part of max-rate and max-in-flight. It is called with
+	// a channel locked. With nil, each channel has its whole limit.
 	Limits func() *limits.Keeper
 
 	// Deprecated: Share is ignored.
 	Share func(topic string) Share
 
-	// Relayed reports whether consumers at other nodes may want a topic's messages. It must not block. Nil is never.
+	// Relayed reports whether consumers at other nodes may want a topic's messages. It must not
+	// block. Nil is never.
 	Relayed func(topic string) bool
 
 	Log *slog.Logger
 
-	stopping *atomic.Bool // set by Broker.Save, for all queues at once
-	tapped   *atomic.Bool // set by Channel.SetTap
-	budget   *membudget.Budget
+	// stopping is set by Broker.Save. Like the fields below, it is state that all queues of a broker
+	// share.
+	stopping *atomic.Bool
+
+	// tapped is set once any channel has had SetTap, so that publishers otherwise need not look for
+	// taps.
+	tapped *atomic.Bool
+
+	// budget accounts for the memory of all queues. It is nil without a MemoryLimit.
+	budget *membudget.Budget
+
 	shortage *shortage
-	copying  chan struct{} // has an element for each topic that is copying its queue to its channels
+
+	// copying is a semaphore that limits how many queues copy a batch of stored messages at once.
+	copying chan struct{}
 }
 
 const (
@@ -136,7 +183,8 @@ var (
 	ErrHasSource = errors.New("channel has a source already")
 )
 
-// Refused reports whether a publish failed because of a limit. Nothing of it was stored, and another node would refuse it too.
+// Refused reports whether a publish failed because of a limit. Nothing of it was stored, and another
+// node would refuse it too.
 func Refused(err error) bool {
 	return errors.Is(err, ErrFull) || errors.Is(err, ErrTooLate) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrNoField) ||
 		errors.Is(err, ErrRestoring)

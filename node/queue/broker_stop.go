@@ -12,7 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
-// A stop saves first and waits afterwards, because whoever sent the signal may kill the process at any moment.
+// A stop saves first and waits afterwards, because whoever sent the signal may kill the process at
+// any moment.
 //
 //	messages            Broker.Save                      Broker.Close
 //	waiting, deferred   moves them to the disk queue
@@ -21,9 +22,10 @@ import (
 //
 // A start that finds copies appends them to the disk queue.
 
-// Save begins a stop: it ends deliveries for good, and writes nsqd.dat and all messages that are only in memory. It waits for nothing but
-// the disk. Consumers can still answer. Memory topics refuse publishes from now on; durable ones accept them until Refuse, so that their
-// journals can be handed over first. Close follows, and tries again what has failed here.
+// Save begins a stop: it ends deliveries for good, and writes nsqd.dat and all messages that are
+// only in memory. It waits for nothing but the disk. Consumers can still answer. Memory topics
+// refuse publishes from now on; durable ones accept them until Refuse, so that their journals can be
+// handed over first. Close follows, and tries again what has failed here.
 func (b *Broker) Save() error {
 	if b.dirLock == nil || b.options.stopping.Swap(true) { // the broker was never opened, or is stopping already
 		return nil
@@ -72,9 +74,11 @@ func (c *Channel) save() error {
 	return errors.Join(copyErr, q.unlockAndSave(slices.Concat(waiting, deferred), q.pushLoaded))
 }
 
+// onlyInMemory reports whether neither a journal nor another node has a loaded message.
 func onlyInMemory(m *message.Message) bool { return !m.StoredElsewhere() }
 
-// unlockAndSave writes messages that the caller has taken out of memory. It calls keep, under q.mu, with those that the disk refuses.
+// unlockAndSave writes messages that the caller has taken out of memory. It calls keep, under q.mu,
+// with those that the disk refuses.
 func (q *contents) unlockAndSave(batch []message.Message, keep func([]message.Message)) error {
 	q.saving = int32(len(batch))
 	q.unlockAndWake()
@@ -91,7 +95,9 @@ func (q *contents) unlockAndSave(batch []message.Message, keep func([]message.Me
 
 // flightCopies keeps a channel's messages in flight on disk while the node stops.
 type flightCopies struct {
-	mu    sync.Mutex   // held while waiting for the disk; above Channel.mu
+	// mu guards queue, and is held while waiting for the disk. It is taken before Channel.mu.
+	mu sync.Mutex
+
 	queue *spool.Queue // nil while there are no copies
 }
 
@@ -132,8 +138,8 @@ func (f *flightCopies) remove() error {
 	return copies.Remove()
 }
 
-// restoreFlights requeues the messages that were in flight when a stopping node was killed. If the disk is full, they wait
-// in memory and their files stay.
+// restoreFlights requeues the messages that were in flight when a stopping node was killed. If the
+// disk is full, they wait in memory and their files stay.
 func (c *Channel) restoreFlights() error {
 	copies := c.contents.openCopies()
 	if copies.Depth() == 0 {

@@ -9,12 +9,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// Watch tells one reader which topics were created, deleted or paused, or had a channel that was, or that got its first local consumer
-// or lost its last. It keeps names and no events, so a slow reader costs nothing and misses no topic.
+// Watch tells one reader which topics were created, deleted or paused, or had a channel that was, or
+// that got its first local consumer or lost its last. It keeps names and no events, so a slow reader
+// costs nothing and misses no topic.
 type Watch struct {
-	c     chan struct{}
+	// c has room for one signal, so changes coalesce.
+	c chan struct{}
+
 	owner *watchers
-	names dirty.Set // guarded by owner.mu
+
+	// names holds the changes that the reader has not taken yet. owner.mu guards it.
+	names dirty.Set
 }
 
 // C receives after a change. Changes may coalesce.

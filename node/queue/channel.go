@@ -18,47 +18,110 @@ import (
 
 // Channel is a queue of a topic's messages with the consumers that share them.
 //
-// Consumers take only from memory. Once memory is empty, the channel asks its stores, and then a relay if there is one, for as many
-// messages as ready consumers have room for. So messages are delivered in order of arrival, and those on disk stay safe there until a
-// consumer is ready. Messages that come back (requeued, timed out, due) go to the end.
+// Consumers take only from memory. Once memory is empty, the channel asks its stores, and then a
+// relay if there is one, for as many messages as ready consumers have room for. So messages are
+// delivered in order of arrival, and those on disk stay safe there until a consumer is ready.
+// Messages that come back (requeued, timed out, due) go to the end.
 type Channel struct {
-	*common  // its mu guards what follows, and all of each Subscription
+	// common points into contents. Its mu guards the fields below that change and are not atomic,
+	// and those of each Subscription.
+	*common
+
 	contents contents
 
-	latency          *latency.Window // nil if none is measured
-	health           *spool.Health
-	changed          func()         // the channel was paused or resumed
-	consumersChanged func()         // LocalConsumers has changed in a way that matters to a relay; may be nil
-	onIdle           func(*Channel) // the last consumer left an ephemeral channel
-	durable          Durable        // of the topic
-	flightCopies     flightCopies
+	latency *latency.Window // nil if none is measured
+	health  *spool.Health
 
-	consumers    []*Subscription
-	processes    *processes // nil before the first is named
-	dispatcher   dispatch.Dispatcher
-	backlogSince int64 // when messages began to wait, on the monotonic clock; never while none does
+	// changed tells the topic that a user has paused or resumed the channel.
+	changed func()
 
-	observer  *observerState // nil unless the channel is ephemeral
-	inlet     *Inlet         // nil without a relay
-	outlet    Outlet         // nil is none
-	policy    *policy.Limits // nil is none
-	throttle  *throttle      // nil without max-rate and max-in-flight
-	dead      *deadLetters   // nil before the first
-	recovery  recovery
-	intake    intake
-	pausedBy  pauseReasons
-	exiting   bool                // accepts nothing new
-	ended     bool                // closed or removed
-	wanting   bool                // its stores were last asked for some messages
-	shared    atomic.Bool         // see Shared
-	activity  atomic.Uint32       // subscriptions and pauses so far
-	noRelay   int32               // consumers with Terms.NoRelay
-	borrowers atomic.Int32        // subscriptions that may be reading bodies of a relay
-	retries   atomic.Uint32       // see Retries
-	tap       atomic.Pointer[tap] // see SetTap
-	counts    counts
-	failures  delivery.RecentFailures
-	moved     atomic.Uint64 // messages that were sent to another node or topic
+	// consumersChanged tells the relay of a change in LocalConsumers that matters to it. It may be
+	// nil.
+	consumersChanged func()
+
+	// onIdle is called, without locks, when the last consumer has left an ephemeral channel.
+	onIdle func(*Channel)
+
+	// durable manages the journals of the channel's topic. An ephemeral channel has noJournals.
+	durable Durable
+
+	flightCopies flightCopies
+
+	// consumers holds the open subscriptions, both of clients and of other nodes.
+	consumers []*Subscription
+
+	// processes groups consumers by client process. It is allocated on first use.
+	processes *processes
+
+	dispatcher dispatch.Dispatcher
+
+	// backlogSince is the monotonic time since which messages have been waiting without a break. It
+	// is never while none waits or the channel is paused.
+	backlogSince int64
+
+	// observer buffers copies for a channel that only watches its topic. It is nil unless the
+	// channel is ephemeral.
+	observer *observerState
+
+	// inlet brings messages of other nodes to the consumers here, and outlet offers this node's
+	// messages to theirs. Each is nil until the relay sets it.
+	inlet  *Inlet
+	outlet Outlet
+
+	// policy is the channel's effective policy, or nil. It is replaced, never changed.
+	policy *policy.Limits
+
+	throttle *throttle // nil without max-rate and max-in-flight
+
+	// dead holds dead letters until their topic has them. It is allocated on first use.
+	dead *deadLetters
+
+	recovery recovery
+	intake   intake
+
+	// pausedBy holds all reasons to deliver nothing. Only the reason paused is shown to users.
+	pausedBy pauseReasons
+
+	// exiting is set once the channel accepts no messages and no consumers. An ephemeral channel
+	// sets it when its last consumer leaves, before it has ended.
+	exiting bool
+
+	// ended is set by the first close or remove, so that a second one does nothing.
+	ended bool
+
+	// wanting is set while a store has been asked for messages, so that the request is withdrawn
+	// when the demand ends.
+	wanting bool
+
+	// shared is set for good once a local consumer accepts relayed messages. The topic's other nodes
+	// then create the channel too.
+	shared atomic.Bool
+
+	// activity rises with each subscription or pause, so that the idle sweep notices a use between
+	// two of its visits.
+	activity atomic.Uint32
+
+	// noRelay counts the consumers with Terms.NoRelay. While there is one, no consumer here gets
+	// messages of other nodes.
+	noRelay int32
+
+	// borrowers counts the subscriptions that may be reading bodies in the relay's buffers. The
+	// relay must not reuse those meanwhile.
+	borrowers atomic.Int32
+
+	// retries caches the policy's Retries, which connections read without the lock.
+	retries atomic.Uint32
+
+	// tap holds the function that was given to SetTap.
+	tap atomic.Pointer[tap]
+
+	counts counts
+
+	// failures holds the latest failed deliveries of this node's messages, for Errors.
+	failures delivery.RecentFailures
+
+	// moved counts the messages that were moved to another node or topic.
+	moved atomic.Uint64
 }
 
 // pauseReasons are the reasons why a topic or channel delivers nothing.
@@ -81,23 +144,43 @@ func (h *pauseReasons) set(why pauseReasons, on bool) {
 	}
 }
 
-// counts only rise.
+// counts holds a channel's counters since it was opened. statsHash covers all of them.
 type counts struct {
+	// requeues, timeouts and postponed count deliveries by their causes, as the table endings says.
 	requeues, timeouts uint64
 	postponed          uint64
-	finishes           uint64        // of own messages, on whichever node their consumer is
-	lost               api.Lost      // without those that contents counts
-	deliveries         [zones]uint64 // of messages that never left memory, by zone of the consumer
-	unfiltered         uint64        // passed the filter because they lack its field
-	handedOver         int64         // see api.Channel
-	withoutKey         uint64        // messages whose bodies lack the key
-	relayed            uint64        // delivered to consumers on other nodes
 
-	revoked [message.ByCancel + 1]int64 // by reason; one that its consumer finishes all the same does not count
+	// finishes counts the FINs for this node's messages, wherever their consumers are.
+	finishes uint64
+
+	// lost counts filtered, discarded and dead-lettered messages. contents counts the other losses.
+	lost api.Lost
+
+	// deliveries counts by the consumer's zone. It leaves out relayed messages, and those that have
+	// just come from the disk queue.
+	deliveries [zones]uint64
+
+	// unfiltered counts the messages that passed the filter because they lack its field.
+	unfiltered uint64
+
+	// handedOver counts the messages that left with a journal, minus those that came with one. It
+	// alone can fall.
+	handedOver int64
+
+	// withoutKey counts the messages whose bodies lack the policy's key.
+	withoutKey uint64
+
+	// relayed counts the deliveries to other nodes.
+	relayed uint64
+
+	// revoked counts replaced and cancelled messages, by reason. One that its consumer finishes all
+	// the same does not count.
+	revoked [message.ByCancel + 1]int64
 }
 
-// newChannel returns a channel that continues its disk queue. For an ephemeral one onIdle is called, without locks, when the
-// last consumer has left; the channel accepts nothing more then and waits to be removed.
+// newChannel returns a channel that continues its disk queue. For an ephemeral one onIdle is called,
+// without locks, when the last consumer has left; the channel accepts nothing more then and waits to
+// be removed.
 func newChannel(topic, name string, o *Options, h *spool.Health, changed func(), onIdle func(*Channel)) *Channel {
 	c := &Channel{latency: latency.New(o.LatencyPercentiles, o.LatencyWindow), health: h, changed: changed, onIdle: onIdle}
 	q := &c.contents
@@ -140,8 +223,9 @@ func (c *Channel) put(batch []message.Message, from *fanOut, whole bool) error {
 	return err
 }
 
-// add stores a batch in memory, and the rest on disk. It returns the policy, so that the caller can enforce max-depth.
-// from is nil if no other channel gets the batch. whole forbids splitting it between memory and disk.
+// add stores a batch in memory, and the rest on disk. It returns the policy, so that the caller can
+// enforce max-depth. from is nil if no other channel gets the batch. whole forbids splitting it
+// between memory and disk.
 func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*policy.Limits, error) {
 	q := &c.contents
 	c.mu.Lock()
@@ -169,8 +253,8 @@ func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*polic
 	return p, nil
 }
 
-// deferNew defers the messages of a published batch that are not due, and returns the others. While memory is short, it returns
-// those too, for the disk queue. c.mu is held.
+// deferNew defers the messages of a published batch that are not due, and returns the others. While
+// memory is short, it returns those too, for the disk queue. c.mu is held.
 func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (due, toDisk []message.Message) {
 	q := &c.contents
 	switch {
@@ -195,7 +279,8 @@ func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (d
 	return due, nil
 }
 
-// deliverOrDrop gives the overflow of an ephemeral channel to the consumers that wait for it, and drops the rest.
+// deliverOrDrop gives the overflow of an ephemeral channel to the consumers that wait for it, and
+// drops the rest.
 func (c *Channel) deliverOrDrop(rest []message.Message) {
 	q := &c.contents
 	q.stored += uint64(len(rest))
@@ -257,7 +342,8 @@ func (c *Channel) Depth() int64 {
 	return c.contents.count(allWaiting)
 }
 
-// close ends the channel and writes all its messages to disk: waiting, in flight and deferred, which keep their due times.
+// close ends the channel and writes all its messages to disk: waiting, in flight and deferred, which
+// keep their due times.
 func (c *Channel) close() error {
 	if !c.end() {
 		return nil
@@ -276,8 +362,8 @@ func (c *Channel) remove() error {
 	return errors.Join(c.contents.remove(), c.flightCopies.remove())
 }
 
-// end stops everything and closes the consumers. It returns false if that was done before. When it returns no message is on
-// its way to or from disk.
+// end stops everything and closes the consumers. It returns false if that was done before. When it
+// returns no message is on its way to or from disk.
 func (c *Channel) end() bool {
 	c.mu.Lock()
 	if c.ended {

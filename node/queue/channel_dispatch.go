@@ -18,15 +18,18 @@ const (
 	zones
 )
 
-// maxWanted bounds how many messages leave the disk before they are delivered.
+// maxWanted bounds how many messages leave the disk before they are delivered. With fewer, each read
+// costs more per message; with more, a crash finds more of them only in memory.
 const maxWanted = 256
 
-// unlockAndDispatch ends every critical section that may change the supply of messages or the demand for them. It sends the answers to the
-// stores, and keeps messages flowing: it wakes the consumers whose turn it is, asks a store for more, or has the relay offer them. Messages
-// leave the disk only when memory is empty and a consumer is ready.
+// unlockAndDispatch ends every critical section that may change the supply of messages or the demand
+// for them. It sends the answers to the stores, and keeps messages flowing: it wakes the consumers
+// whose turn it is, asks a store for more, or has the relay offer them. Messages leave the disk only
+// when memory is empty and a consumer is ready.
 func (c *Channel) unlockAndDispatch() { c.unlockAndDispatchAt(c.contents.monotonic()) }
 
-// unlockAndDispatchAt is unlockAndDispatch for a caller that has read the monotonic clock since it took the lock.
+// unlockAndDispatchAt is unlockAndDispatch for a caller that has read the monotonic clock since it
+// took the lock.
 func (c *Channel) unlockAndDispatchAt(now int64) {
 	q := &c.contents
 	if c.options.budget.Full() { // what the channel may take depends on what it holds
@@ -44,6 +47,8 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 	if c.observer != nil && q.memory.Len() == 0 {
 		c.refill()
 	}
+
+	// Grant what is in memory, and ask a store for more if consumers are left without any.
 	supply := c.grantMessages(now)
 	want := 0
 	switch {
@@ -58,6 +63,8 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 		c.wanting = want > 0
 		q.want(invariants.Batch(want))
 	}
+
+	// Offer other nodes what nobody here can take, and ask them for what there is room for.
 	awaitsStore := want > 0 && supply.Own == 0
 	if c.outlet != nil && !awaitsStore && c.unserved() {
 		c.outlet.Unserved()
@@ -68,7 +75,9 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 		answers = inlet.balance(supply.Reserved, now)
 	}
 	c.intake.chargeBudget(now)
-	var few [4]dispatch.Waker
+
+	// Consumers are woken after unlocking, because the first thing they do is to take the lock.
+	var few [4]dispatch.Waker // spares the usual case an allocation
 	wakers := c.dispatcher.Wakers(few[:0])
 	c.mu.Unlock()
 	for _, w := range wakers {
@@ -85,7 +94,8 @@ func (c *Channel) dispatch() {
 	c.unlockAndDispatch()
 }
 
-// grantMessages grants the messages that can be delivered now to consumers and other nodes, and returns how many those are. c.mu is held.
+// grantMessages grants the messages that can be delivered now to consumers and other nodes, and
+// returns how many those are. c.mu is held.
 func (c *Channel) grantMessages(now int64) (s dispatch.Supply) {
 	q := &c.contents
 	if c.pausedBy != 0 || (q.memory.Len() == 0 && q.available() == 0) {
@@ -104,21 +114,22 @@ func (c *Channel) grantMessages(now int64) (s dispatch.Supply) {
 	return s
 }
 
-// hasLeftOver reports whether the channel could deliver messages of its own that nobody has been granted. c.mu is held.
+// hasLeftOver reports whether the channel could deliver messages of its own that nobody has been
+// granted. c.mu is held.
 func (c *Channel) hasLeftOver() bool {
 	q := &c.contents
 	isStored := !q.hasKeys() && q.available() > 0 // with keys, stored messages may be blocked
 	return c.pausedBy == 0 && (isStored || c.dispatcher.Ungranted() > 0) && c.deliverable()
 }
 
-// unserved reports whether messages are left over that no consumer here can take. A suspected poison message may find no consumer although
-// there is room. c.mu is held.
+// unserved reports whether messages are left over that no consumer here can take. A suspected poison
+// message may find no consumer although there is room. c.mu is held.
 func (c *Channel) unserved() bool {
 	return (c.dispatcher.AllRoom() == 0 && c.hasLeftOver()) || c.contents.quarantine.needsRelay(c)
 }
 
-// waited returns for how long the oldest waiting message has been due. Its timestamp alone would overstate that for a message that was
-// deferred, paused or requeued. c.mu is held.
+// waited returns for how long the oldest waiting message has been due. Its timestamp alone would
+// overstate that for a message that was deferred, paused or requeued. c.mu is held.
 func (c *Channel) waited() time.Duration {
 	wall, now := c.contents.clock()
 	waited := max(now-c.backlogSince, 0)
@@ -131,7 +142,8 @@ func (c *Channel) waited() time.Duration {
 // capacity returns how many more messages may be in flight to the consumer.
 func (s *Subscription) capacity() int { return s.recipient.Room() }
 
-// capacityChanged tells the dispatcher that the consumer's RDY or its messages in flight have changed. c.mu is held.
+// capacityChanged tells the dispatcher that the consumer's RDY or its messages in flight have
+// changed. c.mu is held.
 func (s *Subscription) capacityChanged() {
 	if s.polls {
 		s.readyCount = s.unanswered() + int(s.demand)
@@ -143,8 +155,8 @@ func (s *Subscription) capacityChanged() {
 	s.channel.dispatcher.Set(&s.recipient, ready, s.unanswered())
 }
 
-// withheld says why the consumer gets fewer messages than its RDY allows, or is empty. The limits of a policy and of
-// memory concern all consumers alike, so throttledBy reports those. c.mu is held.
+// withheld says why the consumer gets fewer messages than its RDY allows, or is empty. The limits of
+// a policy and of memory concern all consumers alike, so throttledBy reports those. c.mu is held.
 func (s *Subscription) withheld() string {
 	if s.reserved && s.readyCount > s.unanswered() {
 		return "reserved for messages that may have crashed a worker"
@@ -152,7 +164,8 @@ func (s *Subscription) withheld() string {
 	return s.channel.dispatcher.Withheld(&s.recipient)
 }
 
-// withheld is like that of a subscription, for the first consumer that has a reason. c.mu is held.
+// withheld says why the first consumer that is held back gets fewer messages than its RDY allows, or
+// is empty. c.mu is held.
 func (c *Channel) withheld() string {
 	for _, s := range c.consumers {
 		switch why := s.withheld(); {

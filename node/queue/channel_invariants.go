@@ -10,7 +10,8 @@ import (
 // maxChecked limits the messages that checkInvariants walks, so that tests with many stay quick.
 const maxChecked = 1000
 
-// checkInvariants checks the channel's invariants, if the program is built for that. The caller holds c.mu, and has sent the answers.
+// checkInvariants checks the channel's invariants, if the program is built for that. The caller
+// holds c.mu, and has sent the answers.
 func (c *Channel) checkInvariants() {
 	q := &c.contents
 	if invariants.On && q.inFlight.len()+q.memory.Len()+q.deferred.Len()+int(q.order.Parked()) <= maxChecked {
@@ -55,12 +56,13 @@ func (q *contents) checkBytes() {
 	}
 }
 
-// maxDisagreement is how long a channel and a journal may count different copies. They do while a batch is on its way, and while one of
-// them is emptied and the other one waits for a quorum.
+// maxDisagreement is how long a channel and a journal may count different copies. They do while a
+// batch is on its way, and while one of them is emptied and the other one waits for a quorum.
 const maxDisagreement = 30 * time.Second
 
-// checkCopies checks that the channel has as many copies of each journal's messages as the journal has lent it. One that is lent and
-// nowhere here would not be delivered again, and one that is here and not lent would be delivered twice.
+// checkCopies checks that the channel has as many copies of each journal's messages as the journal
+// has lent it. One that is lent and nowhere here would not be delivered again, and one that is here
+// and not lent would be delivered twice.
 func (c *Channel) checkCopies() {
 	if !c.contents.hasJournal() {
 		return
@@ -81,8 +83,8 @@ func (c *Channel) checkCopies() {
 	}
 }
 
-// checkInFlight checks that the counts of messages in flight add up: each is in the table under its id, and in the list of one consumer,
-// which is sorted by deadline.
+// checkInFlight checks that the counts of messages in flight add up: each is in the table under its
+// id, and in the list of one consumer, which is sorted by deadline.
 func (q *contents) checkInFlight() {
 	f := &q.inFlight
 	listed, relayed := 0, 0

@@ -18,51 +18,106 @@ type Consumer interface {
 
 // Terms configures a subscription.
 type Terms struct {
-	MsgTimeout  time.Duration // 0 is Options.MsgTimeout
-	SampleRate  int           // 0 is all; otherwise a message is kept with (SampleRate+1) percent
+	MsgTimeout time.Duration // 0 is Options.MsgTimeout
+
+	// SampleRate makes the consumer get SampleRate+1 percent of its messages, and drops the others.
+	// 0 keeps all.
+	SampleRate int
+
+	// ZoneLocal and RegionLocal say that the consumer is in the node's zone or region. Nearer
+	// consumers are served first.
 	ZoneLocal   bool
 	RegionLocal bool
-	Remote      bool // another node takes messages for its consumers; it is no client of the channel
-	NoRelay     bool // the channel gets no messages of other nodes while this consumer is there
-	Distance    int  // of that other node: 0 in the same zone, 1 in the same region, otherwise 2
 
-	Worker  string // names the consumer in errors and dead letters
-	Process string // the same for all connections of one worker, at whichever node; empty if that is not known
+	// Remote is set if another node takes messages for its consumers. It does not count as a client.
+	Remote bool
+
+	// NoRelay keeps messages of other nodes out of the channel while this consumer is there.
+	NoRelay bool
+
+	// Distance says how far a Remote node is: 0 in the same zone, 1 in the same region, otherwise 2.
+	Distance int
+
+	// Worker names the consumer in errors and dead letters.
+	Worker string
+
+	// Process is the same for all connections of one worker, at whichever node. It is empty if it is
+	// not known.
+	Process string
 }
 
-// Subscription is one consumer's membership of a channel. Its methods may be called from several goroutines.
+// Subscription is one consumer's membership of a channel. Its methods may be called from several
+// goroutines.
 type Subscription struct {
 	channel  *Channel
 	consumer Consumer
-	timeout  int64 // ns
 
-	borrows atomic.Bool // it has taken messages of a relay since the last Release
+	// timeout is how long a message may be in flight, in nanoseconds. Only that of another node
+	// changes, under Channel.mu.
+	timeout int64
 
-	// Set once.
-	worker         string
-	process        *processState // nil without Terms.Process
-	sampleRate     int16
-	zone           zone
-	noRelay        bool
-	forDeadLetters bool // see deadLetters
+	// borrows is set from the Take of a relayed message until Release. The subscription then counts
+	// in Channel.borrowers.
+	borrows atomic.Bool
 
-	// Guarded by Channel.mu.
-	closed      bool
-	reserved    bool // for suspects, see quarantine
-	listed      bool // in inFlight.holders
-	polls       bool // it uses SetDemand, from which readyCount follows
-	demand      int32
-	recipient   dispatch.Recipient
-	readyCount  int // set by RDY
-	deadlines   deadlines
-	uncommitted []message.Message // in flight, but not sent before commit returns
+	// The next fields are set once.
 
-	barredUntil int64 // it has let a suspect time out, and gets no other before this time
+	// worker names the consumer in errors and dead letters.
+	worker string
 
+	process    *processState // nil without Terms.Process
+	sampleRate int16
+	zone       zone
+	noRelay    bool
+
+	// forDeadLetters marks the stand-in that holds dead letters in flight until they are published.
+	// It has no consumer, and its messages never time out.
+	forDeadLetters bool
+
+	// Channel.mu guards the fields below.
+
+	// closed is set if the subscription is not in Channel.consumers. It may still have messages in
+	// flight.
+	closed bool
+
+	// reserved is set while the quarantine keeps the consumer for suspected poison messages. It gets
+	// no others.
+	reserved bool
+
+	// listed is set while the subscription is in flightTable.holders. Only the table changes it.
+	listed bool
+
+	// polls is set if the consumer uses SetDemand in place of RDY. demand is how many more messages
+	// it then wants.
+	polls  bool
+	demand int32
+
+	// recipient is the dispatcher's record of the consumer.
+	recipient dispatch.Recipient
+
+	// readyCount is how many messages may be in flight at once: the RDY or, for a consumer that
+	// polls, its demand plus those in flight.
+	readyCount int
+
+	// deadlines lists the consumer's messages in flight. Only flightTable changes it.
+	deadlines deadlines
+
+	// uncommitted holds deliveries of an ordered channel that are in flight, but must not be sent
+	// before the journal has recorded them.
+	uncommitted []message.Message
+
+	// barredUntil is the monotonic time before which the consumer gets no suspected poison message,
+	// because it has let one time out. It is 0 if that never happened.
+	barredUntil int64
+
+	// messages, finishes and requeues count the consumer's deliveries and answers, for its
+	// statistics.
 	messages, finishes, requeues uint64
 }
 
-// reportedConsumers is up to how many consumers other nodes hear of each new one. They learn of more when they next offer messages.
+// reportedConsumers is up to how many consumers other nodes hear of each new one. They learn of more
+// when they next offer messages. A higher number costs traffic when many connect at once; with a
+// lower one, new consumers get their share later.
 const reportedConsumers = 16
 
 // Subscribe adds a consumer. It fails with ErrTooManyConsumers or ErrExiting.
@@ -123,8 +178,8 @@ func (s *Subscription) SetReady(n int) {
 	s.channel.unlockAndDispatch()
 }
 
-// Close leaves the channel. A client's messages in flight count as abandoned. Those relayed to another node do not,
-// because its consumers may still answer.
+// Close leaves the channel. A client's messages in flight count as abandoned. Those relayed to
+// another node do not, because its consumers may still answer.
 func (s *Subscription) Close() {
 	c := s.channel
 	c.mu.Lock()
@@ -156,6 +211,7 @@ func (s *Subscription) Close() {
 	}
 }
 
+// name returns the name by which operators select the consumer, or "" if it has none.
 func (s *Subscription) name() string {
 	if named, ok := s.consumer.(fmt.Stringer); ok {
 		return named.String()
@@ -173,8 +229,9 @@ const (
 	HeldBack                 // it keeps failing, or is reserved and has messages in flight
 )
 
-// SetDemand takes the place of SetReady for a consumer that polls. It asks for n more messages, whatever is in flight.
-// Each delivery uses up one of them, and the end of a delivery makes no room. The result is valid if n is above 0.
+// SetDemand takes the place of SetReady for a consumer that polls. It asks for n more messages,
+// whatever is in flight. Each delivery uses up one of them, and the end of a delivery makes no room.
+// The result is valid if n is above 0.
 func (s *Subscription) SetDemand(n int) Restraint {
 	c := s.channel
 	c.mu.Lock()
@@ -189,7 +246,7 @@ func (s *Subscription) SetDemand(n int) Restraint {
 	return restraint
 }
 
-// restraint is for a consumer that is ready. c.mu is held.
+// restraint says why a consumer that is ready may get no messages. c.mu is held.
 func (s *Subscription) restraint() Restraint {
 	switch {
 	case s.reserved && s.unanswered() == 0:

@@ -6,19 +6,35 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// channelTimer is the only timer of a channel. It is created when the first message is in flight or deferred, and is set for the earliest time at
-// which one may be due. A message that is finished in time does not move it: it fires once with nothing to do, and is set again.
+// channelTimer is the only timer of a channel. It is created when the first message is in flight or
+// deferred, and is set for the earliest time at which one may be due. A message that is finished in
+// time does not move it: it fires once with nothing to do, and is set again.
 type channelTimer struct {
-	fire  func()
+	// fire is Channel.onTimer.
+	fire func()
+
 	timer *time.Timer
-	at    int64 // on the monotonic clock; never if it is not set
+
+	// at is the monotonic time at which the timer fires, or never if it is not set.
+	at int64
 }
 
 const (
-	timerPrecision = int64(time.Millisecond) // timer times are rounded up to a multiple of this
-	maxExpired     = 1024                    // messages that one timer handles under the lock; the next fires at once
-	idleTime       = 10 * time.Second        // without deliveries, after which a channel frees the memory for messages in flight
-	shortIdleTime  = 20 * time.Millisecond   // the same for a large table, while the node's budget is full
+	// timerPrecision is the multiple to which the timer's times are rounded up. A finer one makes it
+	// fire more often; a coarser one makes delays and timeouts late.
+	timerPrecision = int64(time.Millisecond)
+
+	// maxExpired limits the due messages, and the timeouts, that are handled under one lock. The
+	// timer fires again at once for the rest. More would hold up consumers; fewer would cost more
+	// wake-ups.
+	maxExpired = 1024
+
+	// idleTime is how long after its last delivery a channel frees its empty in-flight table. If it
+	// is shorter, each burst builds the table again; if it is longer, idle channels keep the memory.
+	idleTime = 10 * time.Second
+
+	// shortIdleTime replaces idleTime for a large table while the node's budget is full.
+	shortIdleTime = 20 * time.Millisecond
 )
 
 // set sets the timer for at, unless it already fires earlier.
@@ -62,8 +78,9 @@ func (c *Channel) onTimer() {
 	q.requeueAndUnlock(c.intake.giveBack(c.takeTimedOut(requeue, now), now))
 }
 
-// takeTimedOut ends the deliveries whose deadlines have passed, and appends their messages to requeue. It sets the timer
-// for the next deadline, and frees the in-flight table of an idle channel. c.mu is held.
+// takeTimedOut ends the deliveries whose deadlines have passed, and appends their messages to
+// requeue. It sets the timer for the next deadline, and frees the in-flight table of an idle
+// channel. c.mu is held.
 func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.Message {
 	q := &c.contents
 	next := int64(never)
@@ -92,8 +109,8 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 	return requeue
 }
 
-// idleAt returns when to free the in-flight table, or never. Each of a thousand channels may have had a burst, and their empty tables
-// would take more than the whole budget. q.mu is held.
+// idleAt returns when to free the in-flight table, or never. Each of a thousand channels may have
+// had a burst, and their empty tables would take more than the whole budget. q.mu is held.
 func (q *contents) idleAt() int64 {
 	switch f := &q.inFlight; {
 	case f.capacity() == 0 || f.len() > 0:

@@ -10,8 +10,8 @@ import (
 
 type tap = func([]message.Message)
 
-// SetTap sets a function that sees each batch of a publisher before the topic stores it, or removes it with nil.
-// The function must not block or keep the slice.
+// SetTap sets a function that sees each batch of a publisher before the topic stores it, or removes
+// it with nil. The function must not block or keep the slice.
 //
 // Deprecated: Subscribe to an ephemeral channel to see the messages of a topic.
 func (c *Channel) SetTap(tap func([]message.Message)) {
@@ -36,8 +36,9 @@ func (t *Topic) MayRefuse() bool {
 	return p != nil && ((p.MaxDepth > 0 && !p.DropOldest) || p.MaxDefer > 0 || p.Budget.Bytes > 0 || p.RequireFields || restoring(p))
 }
 
-// Check returns an error if Put would refuse a batch now, before it writes. It stores nothing, and counts no refusal. What is wrong with
-// the messages comes first, because another node would refuse that too.
+// Check returns an error if Put would refuse a batch now, before it writes. It stores nothing, and
+// counts no refusal. What is wrong with the messages comes first, because another node would refuse
+// that too.
 //
 // Deprecated: Put makes the same checks.
 func (t *Topic) Check(batch []message.Message) error {
@@ -48,7 +49,8 @@ func (t *Topic) Check(batch []message.Message) error {
 	return t.admit(r, r.sink, batch, client)
 }
 
-// SetIncomplete makes the topic act as if it had failed to create a channel, with the error why. Nil ends that.
+// SetIncomplete makes the topic act as if it had failed to create a channel, with the error why. Nil
+// ends that.
 //
 // Deprecated: the program does not use it.
 func (t *Topic) SetIncomplete(why error) { t.setMissing("", why) }
@@ -88,7 +90,8 @@ func (s *Subscription) Suspect() (message.ID, bool) {
 // Deprecated: Use Load.
 func (c *Channel) WantsRelayed() bool { return c.Load().Room > 0 }
 
-// Outranks reports whether another node, whose Channel.Need is need, gets turns beside long jobs that have waited for the given time.
+// Outranks reports whether another node, whose Channel.Need is need, gets turns beside long jobs
+// that have waited for the given time.
 //
 // Deprecated: use Lead.Outranks, which also suits short jobs.
 func Outranks(need, waited time.Duration) bool { return dispatch.MaxLead.Outranks(need, waited) }

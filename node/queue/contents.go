@@ -17,9 +17,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// contents holds the messages of a channel, or those of a topic that cannot go to channels yet. Only it knows their places and the order of
-// those: in flight, in quarantine, waiting in memory, deferred, parked behind a key, and then the backlogs by rank. The messages of a key are in that order.
-// A message in one of the first five places is loaded.
+// contents holds the messages of a channel, or those of a topic that cannot go to channels yet. Only
+// it knows their places and the order of those: in flight, in quarantine, waiting in memory,
+// deferred, parked behind a key, and then the backlogs by rank. The messages of a key are in that
+// order. A message in one of the first five places is loaded.
 //
 // Whatever counts, reads or removes messages names them by a selection:
 //
@@ -28,8 +29,9 @@ import (
 //	each         list               copies
 //	moveOut      take               removes them; moveOut first stores them elsewhere
 //
-// Publishing, delivering and answering go to their places directly, because they do so for every message. In a channel
-// they move it like this. The last column is the answer to the journal of a durable message:
+// Publishing, delivering and answering go to their places directly, because they do so for every
+// message. In a channel they move it like this. The last column is the answer to the journal of a
+// durable message:
 //
 //	event              from                 to                                            answer
 //	put                the topic            memory or, if that is full, the disk queue    (it is not durable)
@@ -50,68 +52,126 @@ import (
 //	moveOut            any place            gone, after send has stored it elsewhere      Finished
 //	close              any loaded place     its store                                     Returned
 //
-// A requeued message stays loaded if it blocks its key. Without a delay it also does so in any channel with keys, if
-// the disk refuses it, and during a move or a stop. While the node's memory is short, delayed messages wait in their stores
-// too (memory_footprint.go).
+// A requeued message stays loaded if it blocks its key. Without a delay it also does so in any
+// channel with keys, if the disk refuses it, and during a move or a stop. While the node's memory is
+// short, delayed messages wait in their stores too (memory_footprint.go).
 //
-// After a crash a journal delivers its unfinished messages again. Other loaded messages are lost, unless a stop has
-// saved them (broker_stop.go). A relayed message is only ever in flight or in quarantine here, and its own node gets the answers.
+// After a crash a journal delivers its unfinished messages again. Other loaded messages are lost,
+// unless a stop has saved them (broker_stop.go). A relayed message is only ever in flight or in
+// quarantine here, and its own node gets the answers.
 //
 // These invariants hold whenever mu is free. channel_invariants.go checks the second and the third.
 //
-//   - A message is in one place, or on its way to or from a store, which writes, saving or the store's Available shows.
-//   - The loaded messages of a journal are those that it has lent, but for a batch on its way. None goes to the disk queue.
+//   - A message is in one place, or on its way to or from a store, which writes, saving or the
+//     store's Available shows.
+//   - The loaded messages of a journal are those that it has lent, but for a batch on its way. None
+//     goes to the disk queue.
 //   - An id is in flight at most once, and in the list of one consumer, which is sorted by deadline.
-//   - put adds nothing to memory while a store has messages available, so that new ones do not overtake them.
+//   - put adds nothing to memory while a store has messages available, so that new ones do not
+//     overtake them.
 //   - Due is on the monotonic clock in deferred, and on the wall clock everywhere else.
 type contents struct {
 	common
-	start time.Time // zero of the monotonic clock
 
-	// Set by the channel or topic queue.
-	unlockAndWake func()                                  // unlocks mu after messages were added or removed, and wakes their readers
-	load          func([]message.Message, message.Origin) // of a channel: takes messages of a store, as Deliver does
+	// start is when the queue was opened, and the zero of its monotonic clock.
+	start time.Time
 
-	surplus *surplus // of a channel's topic
+	// The channel or topic queue sets the next three fields once.
 
-	trimmed atomic.Uint64 // messages that were dropped because the queue was full
-	expired atomic.Uint64 // messages that were older than message-ttl
-	emptied atomic.Uint64 // messages that a user dropped
+	// unlockAndWake unlocks mu after messages were added or removed, and wakes their readers.
+	unlockAndWake func()
 
-	moving sleep.Mutex // held while messages are moved elsewhere, skipped or all dropped; above mu, and above topicQueue.copying
-	trims  trimGate    // below those two, and above mu
+	// load puts messages of a store into memory, as Deliver does. It is nil in a topic.
+	load func([]message.Message, message.Origin)
 
-	// Guarded by mu, like all that follows.
-	inFlight   flightTable
-	memory     memqueue.FIFO
+	// surplus belongs to the channel's topic, and raises the limit of drop-oldest after a drain. It
+	// is nil in a topic.
+	surplus *surplus
+
+	// trimmed, expired and emptied count dropped messages: because the queue was full, because they
+	// were older than message-ttl, and because a user asked for it.
+	trimmed atomic.Uint64
+	expired atomic.Uint64
+	emptied atomic.Uint64
+
+	// moving is held while messages are moved elsewhere, skipped or all dropped. It is taken before
+	// topicQueue.copying and mu.
+	moving sleep.Mutex
+
+	// trims keeps drop-oldest and expiry out during a move. It is taken after moving and
+	// topicQueue.copying, and before mu.
+	trims trimGate
+
+	// mu guards the fields below.
+
+	inFlight flightTable
+
+	// memory holds the waiting messages that consumers can take at once.
+	memory memqueue.FIFO
+
 	deferred   memqueue.Deferred
 	quarantine *quarantine // nil without suspects
 	timer      channelTimer
-	order      keyed.Order  // has the parked messages
-	disk       *diskQueue   // nil for an ephemeral queue
-	stores     []store      // the disk queue first
-	ofTopic    *topicPlaces // nil in a channel
-	intake     *intake      // nil in a topic
-	footprint  footprint
 
-	// Messages between two places, which nothing may remove.
-	writes sync.WaitGroup // on their way to disk; rises under mu
-	saving int32          // that a stop is moving to disk; they count, or a drain would take the queue for empty
+	// order holds the messages that are parked behind others of their key. Without keys it is
+	// keyed.FIFO.
+	order keyed.Order
 
-	movingOut  int16          // calls of moveLoaded, during which no loaded message goes to disk
-	lastOrigin message.Origin // of the store that was added last
-	yielding   message.Origin // of the store that lets the others go first once; FromTopic is none
-	released   bool           // the queue has ended, and has left the memory budget
-	clockDiff  int64          // wall clock minus monotonic clock, as last seen
-	answers    []Answer       // for the stores, not sent yet
-	stored     uint64         // messages that were ever put here, without those that came back
+	disk *diskQueue // nil for an ephemeral queue
+
+	// stores has the disk queue first, and then the journals. It is replaced, never changed, so a
+	// copy of the slice can be used without mu.
+	stores []store
+
+	ofTopic   *topicPlaces // nil in a channel
+	intake    *intake      // nil in a topic
+	footprint footprint
+
+	// The next two fields cover messages between two places, which nothing may remove.
+
+	// writes counts the batches on their way to the disk queue, for which halt waits. It rises only
+	// under mu.
+	writes sync.WaitGroup
+
+	// saving counts the messages that a stop is writing to disk. The depth includes them, or a drain
+	// would end early.
+	saving int32
+
+	// movingOut counts the running calls of moveLoaded. No loaded message goes to disk meanwhile, or
+	// the move would not find it again.
+	movingOut int16
+
+	// lastOrigin is the number that the latest journal got from AddStore.
+	lastOrigin message.Origin
+
+	// yielding names the store whose last batch had only retries, and which therefore lets the
+	// others go first. FromTopic means none.
+	yielding message.Origin
+
+	// released is set once the queue has ended and has left the memory budget. It must not charge it
+	// again.
+	released bool
+
+	// clockDiff is the wall clock minus the monotonic clock, as clock last saw them.
+	clockDiff int64
+
+	// answers collects the outcomes for journals during a critical section. They are sent before mu
+	// is unlocked.
+	answers []Answer
+
+	// stored counts the messages that were ever put here, without those that came back. Journals
+	// count theirs until they are removed.
+	stored uint64
 }
 
 // common is the part of contents that its channel uses as its own.
 type common struct {
-	options     *Options
-	topic, name string // of the channel; the topic queue has no name
-	mu          sync.Mutex
+	options *Options
+
+	// topic and name identify the channel. name is empty in a topic queue.
+	topic, name string
+
+	mu sync.Mutex
 }
 
 func (q *contents) init(topic, channel string, o *Options, unlockAndWake func()) {
@@ -122,15 +182,22 @@ func (q *contents) init(topic, channel string, o *Options, unlockAndWake func())
 
 // topicPlaces are the places that only a topic has.
 type topicPlaces struct {
+	// streams returns the topic's parts of journals, from its current route.
 	streams func() []Stream
-	batch   []message.Message // not in all channels yet; written with topicQueue.copying and mu held
-	idBytes int64             // see Topic.ChargeIDs; guarded by mu
+
+	// batch holds the messages that are being copied to the channels. It changes only with both
+	// topicQueue.copying and mu held.
+	batch []message.Message
+
+	// idBytes is the memory that the topic's ids for replace take. mu guards it.
+	idBytes int64
 }
 
 func (q *contents) isTopicQueue() bool { return q.ofTopic != nil }
 func (q *contents) hasJournal() bool   { return len(q.stores) > 1 } // the first store is the disk queue
 
-// beingCopied returns the batch that a topic is copying to its channels. Nothing may remove it. q.mu is held.
+// beingCopied returns the batch that a topic is copying to its channels. Nothing may remove it. q.mu
+// is held.
 func (q *contents) beingCopied() []message.Message {
 	if !q.isTopicQueue() {
 		return nil
@@ -150,7 +217,8 @@ const (
 	anyState    = notInFlight | isInFlight
 )
 
-// covers reports whether a message that is not in flight is in one of the states, at the wall clock time wall.
+// covers reports whether a message that is not in flight is in one of the states, at the wall clock
+// time wall.
 func (s states) covers(m *message.Message, wall int64) bool {
 	if m.Due > wall {
 		return s&isDeferred != 0
@@ -177,18 +245,37 @@ func everyMessage(*message.Message) bool { return true }
 // selection names some messages of a queue. All but states may be zero.
 type selection struct {
 	states states
-	from   func(Backlog) bool // a loaded message belongs to its journal or, without one, to the disk queue
-	wants  filter             // gets some durable messages without their bodies
-	except filter             // leaves out loaded messages; unlike wants, it makes no backlog be searched
 
-	// wantsFlight chooses among the messages in flight. Without it the relayed ones are left to the nodes that own them.
+	// from chooses stores. A loaded message belongs to its journal or, without one, to the disk
+	// queue.
+	from func(Backlog) bool
+
+	// wants chooses messages. It may get durable messages without their bodies.
+	wants filter
+
+	// except leaves out loaded messages. Unlike wants, it causes no search of a store.
+	except filter
+
+	// wantsFlight chooses among the messages in flight. Without it the relayed ones are left to the
+	// nodes that own them.
 	wantsFlight func(*flight) bool
-	onMoved     func(*message.Message) // lets moveOut answer those nodes
 
-	limit     int  // of messages; for each, it is that of one place
-	readBytes int  // after which each reads no more from disk
-	oneBatch  bool // moveOut ends after its first
-	flushes   bool // moveOut writes down that a batch has left before it sends the next, so a crash repeats only one
+	// onMoved is called by moveOut for each loaded message that has left, so that a relayed one can
+	// be answered.
+	onMoved func(*message.Message)
+
+	// limit is the largest number of messages. The method each applies it to every place separately.
+	limit int
+
+	// readBytes limits how much the method each reads from disk.
+	readBytes int
+
+	// oneBatch makes moveOut end after its first batch.
+	oneBatch bool
+
+	// flushes makes moveOut record that a batch has left before it sends the next, so that a crash
+	// repeats only one.
+	flushes bool
 }
 
 var (
@@ -200,7 +287,8 @@ var (
 
 func (sel selection) maxMessages() int { return cmp.Or(sel.limit, math.MaxInt) }
 
-// reads reports whether the selection covers messages in a store. Messages in flight are found in memory alone.
+// reads reports whether the selection covers messages in a store. Messages in flight are found in
+// memory alone.
 func (sel selection) reads(b Backlog) bool {
 	return sel.states&notInFlight != 0 && (sel.from == nil || sel.from(b))
 }
@@ -208,8 +296,8 @@ func (sel selection) reads(b Backlog) bool {
 // onlyFrom returns a test that selects the messages of one store.
 func onlyFrom(s Store) func(Backlog) bool { return func(b Backlog) bool { return b == s } }
 
-// withSingleFilter returns a selection for messages in memory, in which sel.wants also applies sel.from and sel.except.
-// q.mu is held.
+// withSingleFilter returns a selection for messages in memory, in which sel.wants also applies
+// sel.from and sel.except. q.mu is held.
 func (q *contents) withSingleFilter(sel selection) selection {
 	if sel.from != nil {
 		volatile := sel.from(q.disk)
@@ -229,8 +317,9 @@ func (q *contents) withSingleFilter(sel selection) selection {
 	return sel
 }
 
-// backlogFilter returns the test for the selected messages in a store. A store mixes waiting and deferred messages, so
-// the test checks due times if only one kind is selected. In a topic all messages count as waiting, due or not.
+// backlogFilter returns the test for the selected messages in a store. A store mixes waiting and
+// deferred messages, so the test checks due times if only one kind is selected. In a topic all
+// messages count as waiting, due or not.
 func (q *contents) backlogFilter(sel selection) filter {
 	if q.isTopicQueue() || sel.states&notInFlight == notInFlight {
 		return sel.wants
@@ -245,7 +334,8 @@ type backlog struct {
 	store store // zero for a stream
 }
 
-// backlogs returns the disk queue and the journals that a selection covers, in the order of reading. q.mu is not held.
+// backlogs returns the disk queue and the journals that a selection covers, in the order of reading.
+// q.mu is not held.
 func (q *contents) backlogs(sel selection) (all []backlog) {
 	for _, s := range q.byRank() {
 		all = append(all, backlog{s.Store, s})
@@ -263,8 +353,8 @@ func (b backlog) count(s states) int64 {
 	return s.sum(n.Waiting, n.Deferred)
 }
 
-// count counts the selected messages, in memory and in the stores. It reads no disk, so sel.wants must be nil. q.mu is
-// held.
+// count counts the selected messages, in memory and in the stores. It reads no disk, so sel.wants
+// must be nil. q.mu is held.
 func (q *contents) count(sel selection) int64 {
 	n := q.countLoaded(sel)
 	for _, s := range q.stores {
@@ -278,8 +368,9 @@ func (q *contents) count(sel selection) int64 {
 	return n
 }
 
-// countLoaded counts the selected messages that are in memory. Where it can, it avoids listing them: it takes the
-// totals, and subtracts what the unselected stores have handed out (Lent). q.mu is held.
+// countLoaded counts the selected messages that are in memory. Where it can, it avoids listing them:
+// it takes the totals, and subtracts what the unselected stores have handed out (Lent). q.mu is
+// held.
 func (q *contents) countLoaded(sel selection) (n int64) {
 	canSubtractLent := sel.from == nil || (sel.states == anyState && sel.from(q.disk))
 	if sel.wants != nil || sel.except != nil || !canSubtractLent { // the counters cannot answer
@@ -296,22 +387,24 @@ func (q *contents) countLoaded(sel selection) (n int64) {
 	return max(n, 0) // a store counts a batch as lent while that is on its way
 }
 
-// list returns copies of the selected messages that are in memory. Some may lack their bodies. q.mu is held.
+// list returns copies of the selected messages that are in memory. Some may lack their bodies. q.mu
+// is held.
 func (q *contents) list(sel selection) []message.Message { return q.collect(sel, place.list) }
 
-// take removes the selected messages from memory and returns them. The caller must tell their journals or source nodes.
+// take removes the selected messages from memory and returns them. The caller must tell their
+// journals or source nodes.
 func (q *contents) take(sel selection) []message.Message { return q.collect(sel, place.take) }
 
-// unload removes the selected messages from memory, gives their journals an outcome, and returns how many they were.
-// q.mu is held.
+// unload removes the selected messages from memory, gives their journals an outcome, and returns how
+// many they were. q.mu is held.
 func (q *contents) unload(sel selection, outcome Outcome) int64 {
 	taken := q.take(sel)
 	q.answerJournals(taken, outcome)
 	return int64(len(taken))
 }
 
-// collect lists or takes the selected messages from each place in memory, such as in flight or deferred, up to their
-// limit.
+// collect lists or takes the selected messages from each place in memory, such as in flight or
+// deferred, up to their limit.
 func (q *contents) collect(sel selection, listOrTake func(place, selection, int) []message.Message) (all []message.Message) {
 	sel = q.withSingleFilter(sel)
 	for _, p := range q.places(sel.states) {
@@ -322,7 +415,8 @@ func (q *contents) collect(sel selection, listOrTake func(place, selection, int)
 	return all
 }
 
-// each returns a scanner for the selected messages that are there now, with their bodies. It holds q.mu while it copies the loaded ones.
+// each returns a scanner for the selected messages that are there now, with their bodies. It holds
+// q.mu while it copies the loaded ones.
 func (q *contents) each(sel selection) Scanner {
 	budget := readBudget(cmp.Or(sel.readBytes, math.MaxInt))
 	var parts []Scanner
@@ -343,8 +437,8 @@ func (q *contents) each(sel selection) Scanner {
 	return scanInTurn(parts)
 }
 
-// scan returns a scanner for the backlog. If just the first deferred messages are selected, it asks the store for those
-// alone.
+// scan returns a scanner for the backlog. If just the first deferred messages are selected, it asks
+// the store for those alone.
 func (b backlog) scan(sel selection) Scanner {
 	if b.store.Store != nil && sel.states == isDeferred && sel.wants == nil && sel.limit > 0 {
 		return b.store.ScanDeferred(sel.limit)
@@ -371,7 +465,8 @@ func (q *contents) empty() (failed error) {
 	return failed
 }
 
-// halt returns when no message is on its way to or from a store. The channel or topic must have stopped calling put.
+// halt returns when no message is on its way to or from a store. The channel or topic must have
+// stopped calling put.
 func (q *contents) halt() {
 	q.writes.Wait()
 	for _, s := range q.byRank() {
@@ -379,7 +474,8 @@ func (q *contents) halt() {
 	}
 }
 
-// close returns the loaded messages to their journals or writes them to disk, the waiting ones first. It follows halt.
+// close returns the loaded messages to their journals or writes them to disk, the waiting ones
+// first. It follows halt.
 func (q *contents) close() error {
 	q.mu.Lock()
 	waiting := q.take(allWaiting)
@@ -406,8 +502,9 @@ func (q *contents) remove() (err error) {
 	return err
 }
 
-// clock reads both clocks once for a batch: the wall clock, for times that clients and the disk see, and the monotonic clock since the
-// channel's start, for durations. So setting the wall clock neither shortens nor extends a timeout or a delay. q.mu is held.
+// clock reads both clocks once for a batch: the wall clock, for times that clients and the disk see,
+// and the monotonic clock since the channel's start, for durations. So setting the wall clock
+// neither shortens nor extends a timeout or a delay. q.mu is held.
 func (q *contents) clock() (wall, now int64) {
 	t := time.Now()
 	wall, now = q.options.Clock.At(t), int64(t.Sub(q.start))
@@ -424,7 +521,8 @@ func (q *contents) clock() (wall, now int64) {
 // monotonic returns the second result of clock, at half the cost.
 func (q *contents) monotonic() int64 { return int64(time.Since(q.start)) }
 
-// onWallClock changes the due times of deferred messages to the wall clock, and returns the batch. q.mu is held.
+// onWallClock changes the due times of deferred messages to the wall clock, and returns the batch.
+// q.mu is held.
 func (q *contents) onWallClock(batch []message.Message) []message.Message {
 	q.clock() // updates q.clockDiff
 	for i := range batch {
@@ -433,7 +531,8 @@ func (q *contents) onWallClock(batch []message.Message) []message.Message {
 	return batch
 }
 
-// trace returns the log in which a simulation sees what the queue does to messages. Elsewhere it records nothing.
+// trace returns the log in which a simulation sees what the queue does to messages. Elsewhere it
+// records nothing.
 func (q *contents) trace() *invariants.Queue {
 	return &invariants.Queue{DataPath: q.options.DataPath, Topic: q.topic, Channel: q.name}
 }

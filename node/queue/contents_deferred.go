@@ -36,7 +36,8 @@ func (q *contents) deferNotDue(batch []message.Message) []message.Message {
 	return others
 }
 
-// onThisClock returns a copy of a batch for the disk queue, with the correction of due times that deferNotDue makes.
+// onThisClock returns a copy of a batch for the disk queue, with the correction of due times that
+// deferNotDue makes.
 func onThisClock(batch []message.Message, wall int64) []message.Message {
 	batch = slices.Clone(batch)
 	for i := range batch {
@@ -45,8 +46,9 @@ func onThisClock(batch []message.Message, wall int64) []message.Message {
 	return batch
 }
 
-// splitUnloaded takes the deferred messages for which memory has no room out of a batch from the disk queue, where a
-// stop has left them. The caller puts them there again, to wait beside it. q.mu is held.
+// splitUnloaded takes the deferred messages for which memory has no room out of a batch from the
+// disk queue, where a stop has left them. The caller puts them there again, to wait beside it. q.mu
+// is held.
 func (q *contents) splitUnloaded(batch []message.Message) (load, toDisk []message.Message) {
 	if q.options.budget == nil || !hasDueTimes(batch) {
 		return batch, nil
@@ -61,8 +63,9 @@ func (q *contents) splitUnloaded(batch []message.Message) (load, toDisk []messag
 	return load, onThisClock(toDisk, wall)
 }
 
-// pushDeferred keeps a message in memory until it is due. A durable one may instead wait in its journal, if the delay
-// is long or memory is short. m.Due is on the wall clock, and now is on the monotonic clock. q.mu is held.
+// pushDeferred keeps a message in memory until it is due. A durable one may instead wait in its
+// journal, if the delay is long or memory is short. m.Due is on the wall clock, and now is on the
+// monotonic clock. q.mu is held.
 func (q *contents) pushDeferred(m message.Message, now int64) {
 	wall := now + q.clockDiff
 	unload := q.mustUnload(m.Due - wall)

@@ -9,9 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
-// moveOut passes the selected messages to send, in order and with their bodies, and returns how many it has taken. A
-// batch stays in its place until send has returned nil. So an error changes nothing, and a crash may leave a message in
-// two places, but never in none.
+// moveOut passes the selected messages to send, in order and with their bodies, and returns how many
+// it has taken. A batch stays in its place until send has returned nil. So an error changes nothing,
+// and a crash may leave a message in two places, but never in none.
 //
 // Unless only messages in flight are selected, the caller has stopped deliveries. q.mu is not held.
 func (q *contents) moveOut(sel selection, send func([]message.Message) error) (int, error) {
@@ -38,9 +38,15 @@ func sendNowhere([]message.Message) error { return nil }
 // move is the state of a running moveOut.
 type move struct {
 	selection
-	send     func([]message.Message) error
+
+	// send stores a batch at its destination.
+	send func([]message.Message) error
+
+	// backlogs holds the stores that the messages leave, for flush.
 	backlogs []backlog
-	done     int
+
+	// done counts the messages that send has accepted.
+	done int
 }
 
 // nextBatch returns the largest size of the next batch, which is 0 at the end.
@@ -64,8 +70,9 @@ func (m *move) sendBatch(batch []message.Message) error {
 	return nil
 }
 
-// flush makes the removal of the moved batches durable if m.flushes is set, so that a crash repeats only one. Errors
-// are ignored: they only risk duplicates, and must not keep messages on a broken disk.
+// flush makes the removal of the moved batches durable if m.flushes is set, so that a crash repeats
+// only one. Errors are ignored: they only risk duplicates, and must not keep messages on a broken
+// disk.
 func (m *move) flush() {
 	if !m.flushes || m.done == 0 {
 		return
@@ -77,8 +84,8 @@ func (m *move) flush() {
 	}
 }
 
-// awaitDelivery waits for a batch that is on its way from the store to memory, by a read that removes nothing. It leaves
-// errors to the reads that follow.
+// awaitDelivery waits for a batch that is on its way from the store to memory, by a read that
+// removes nothing. It leaves errors to the reads that follow.
 func (b backlog) awaitDelivery() {
 	switch s := b.store; {
 	case s.journal() != nil:
@@ -88,8 +95,8 @@ func (b backlog) awaitDelivery() {
 	}
 }
 
-// moveLoaded moves the selected messages that are in memory, batch by batch. It takes no more than are there at first, so
-// that publishers cannot keep it going.
+// moveLoaded moves the selected messages that are in memory, batch by batch. It takes no more than
+// are there at first, so that publishers cannot keep it going.
 func (q *contents) moveLoaded(m *move) error {
 	q.mu.Lock()
 	q.movingOut++
@@ -122,7 +129,8 @@ func (q *contents) moveLoaded(m *move) error {
 	return nil
 }
 
-// finishListed removes messages from memory once they are stored elsewhere, and finishes them in their journals.
+// finishListed removes messages from memory once they are stored elsewhere, and finishes them in
+// their journals.
 func (q *contents) finishListed(batch []message.Message, sel selection) {
 	q.mu.Lock()
 	defer q.unlockAndWake()
@@ -134,8 +142,9 @@ func (q *contents) finishListed(batch []message.Message, sel selection) {
 	}
 }
 
-// takeListed removes the originals of a batch of copies from memory. It looks for them in the states in which they were
-// listed, and then in all states, because some may have changed since. q.mu is held.
+// takeListed removes the originals of a batch of copies from memory. It looks for them in the states
+// in which they were listed, and then in all states, because some may have changed since. q.mu is
+// held.
 func (q *contents) takeListed(batch []message.Message, earlier states) (taken []message.Message) {
 	missing := make(map[fingerprint]int, len(batch))
 	ids := idSet(message.IDs(batch)) // spares hashing the bodies of all others
@@ -178,7 +187,8 @@ func (m *move) moveBacklog(b backlog, wants filter) error {
 	return m.moveBatches(b, d.pickDelays(wants, limit))
 }
 
-// moveQueued falls back on rotate if only some messages are wanted and the backlog cannot remove them from its middle.
+// moveQueued falls back on rotate if only some messages are wanted and the backlog cannot remove
+// them from its middle.
 func (m *move) moveQueued(b backlog, wants filter) error {
 	next := b.Oldest
 	if wants != nil {
@@ -190,13 +200,16 @@ func (m *move) moveQueued(b backlog, wants filter) error {
 	return m.moveBatches(b, next)
 }
 
+// moveBatches sends and removes the batches that next returns, until there is none or the limit is
+// reached.
 func (m *move) moveBatches(b backlog, next func(int) (Front, error)) error {
 	for m.nextBatch() > 0 {
 		f, err := next(m.nextBatch())
 		if err != nil || len(f.Messages) == 0 {
 			return err
 		}
-		// Origin names the journal, so that a destination in the same one can store and finish a message in one write.
+		// Origin names the journal, so that a destination in the same one can store and finish a
+		// message in one write.
 		if isJournal := b.store.origin >= message.FromJournal; isJournal {
 			for i := range f.Messages {
 				f.Messages[i].Origin = b.store.origin
@@ -212,11 +225,14 @@ func (m *move) moveBatches(b backlog, next func(int) (Front, error)) error {
 	return nil
 }
 
-// maxRotated is the largest backlog that is written again to keep its order. As many messages stay in memory by default.
+// maxRotated is the largest backlog that is written again to keep its order. As many messages stay
+// in memory by default. With more, removing one message rewrites more of the disk; with fewer, more
+// queues lose their order.
 const maxRotated = 10_000
 
-// rotate moves the wanted messages out of a backlog of which only the front can be removed, such as a disk queue. Unwanted
-// messages at the front go to the end. All others then follow them to restore the order, up to maxRotated.
+// rotate moves the wanted messages out of a backlog of which only the front can be removed, such as
+// a disk queue. Unwanted messages at the front go to the end. All others then follow them to restore
+// the order, up to maxRotated.
 func (m *move) rotate(b backlog, wants filter) error {
 	var sendErr error
 	total := b.count(anyState)

@@ -9,11 +9,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
-// Waiting messages are in memory first, and then in the stores. While a store has messages, later ones go to the disk queue, and they leave a
-// store only when memory is empty.
+// Waiting messages are in memory first, and then in the stores. While a store has messages, later
+// ones go to the disk queue, and they leave a store only when memory is empty.
 //
-// Appending has two steps, so that no goroutine waits for the disk with a lock held: put under the lock returns the messages that
-// do not fit into memory, and overflow writes those afterwards.
+// Appending has two steps, so that no goroutine waits for the disk with a lock held: put under the
+// lock returns the messages that do not fit into memory, and overflow writes those afterwards.
 
 // openDisk gives the queue its disk queue, which reads messages on request and passes them to deliver.
 func (q *contents) openDisk(name string, h *spool.Health, deliver func([]message.Message)) {
@@ -30,9 +30,9 @@ const (
 	keepWhole = true // after an error no part of the batch is stored, so a retry creates no duplicates
 )
 
-// put appends the messages that fit into memory, unless older ones wait in a store, and returns the rest. If there is a
-// disk queue, the caller must pass a non-empty rest to overflow, and whole keeps the batch from being split. from is
-// nil for messages that come back. q.mu is held.
+// put appends the messages that fit into memory, unless older ones wait in a store, and returns the
+// rest. If there is a disk queue, the caller must pass a non-empty rest to overflow, and whole keeps
+// the batch from being split. from is nil for messages that come back. q.mu is held.
 func (q *contents) put(batch []message.Message, from *fanOut, whole bool) (rest []message.Message) {
 	n := q.fitting(batch, from)
 	if n < len(batch) && q.disk != nil {
@@ -81,15 +81,16 @@ func (q *contents) dueOverflows(batch []message.Message) bool {
 	return q.disk != nil && q.fitting(due, nil) < len(due)
 }
 
-// A consumer at another node has room only after a round trip, so an ephemeral queue keeps this much for it, however
-// small its memory is.
+// A consumer at another node has room only after a round trip, so an ephemeral queue keeps this much
+// for it, however small its memory is. With less it would drop bursts that such a consumer could
+// take; with more, a stalled one would cost more memory.
 const (
 	relayMessages = 10_000
 	relayBytes    = 64 << 20
 )
 
-// keepForRelay lets an ephemeral queue exceed its memory limit for consumers at other nodes. It appends messages up to
-// relayMessages and relayBytes, and returns the rest. q.mu is held.
+// keepForRelay lets an ephemeral queue exceed its memory limit for consumers at other nodes. It
+// appends messages up to relayMessages and relayBytes, and returns the rest. q.mu is held.
 func (q *contents) keepForRelay(excess []message.Message) (rest []message.Message) {
 	if q.memory.Len() >= relayMessages || q.memory.Bytes() >= relayBytes {
 		return excess
@@ -130,8 +131,9 @@ func (q *contents) putBack(batch []message.Message) (rest []message.Message) {
 	return q.returnDurable(batch[n:], Returned)
 }
 
-// requeueAndUnlock appends messages that were here before, and unlocks. It loses none: if the disk refuses them, or the queue is ephemeral,
-// they stay in memory beyond its limits. Those with a due time go to the disk queue, to wait there.
+// requeueAndUnlock appends messages that were here before, and unlocks. It loses none: if the disk
+// refuses them, or the queue is ephemeral, they stay in memory beyond its limits. Those with a due
+// time go to the disk queue, to wait there.
 func (q *contents) requeueAndUnlock(requeue []message.Message) {
 	var rest, delayed []message.Message
 	if hasDueTimes(requeue) {
@@ -175,7 +177,8 @@ func (q *contents) requeueAndUnlock(requeue []message.Message) {
 // isDelayed reports whether a message has a due time and no journal.
 func isDelayed(m *message.Message) bool { return m.Due != 0 && !m.Durable() }
 
-// withDelayed adds messages that must wait on disk for their due times to the rest that put has returned. q.mu is held.
+// withDelayed adds messages that must wait on disk for their due times to the rest that put has
+// returned. q.mu is held.
 func (q *contents) withDelayed(rest, delayed []message.Message) []message.Message {
 	if len(delayed) == 0 {
 		return rest

@@ -19,12 +19,14 @@ type place interface {
 	// list returns copies of the first n selected messages.
 	list(sel selection, n int) []message.Message
 
-	// take removes up to n selected messages. It is quick if they are the first, and removes each that passes sel.wants.
+	// take removes up to n selected messages. It is quick if they are the first, and removes each
+	// that passes sel.wants.
 	take(sel selection, n int) []message.Message
 }
 
-// places returns the in-memory containers that hold messages in the given states. A container with earlier messages of
-// a key precedes one with later ones. Only the returned containers may be listed or taken from.
+// places returns the in-memory containers that hold messages in the given states. A container with
+// earlier messages of a key precedes one with later ones. Only the returned containers may be listed
+// or taken from.
 func (q *contents) places(s states) (some []place) {
 	if s&isInFlight != 0 { // flightPlace.count omits relayed messages, so 0 would not mean empty
 		some = append(some, flightPlace{q})
@@ -37,11 +39,13 @@ func (q *contents) places(s states) (some []place) {
 	return some
 }
 
-// loadedWaiting is a faster countLoaded(allWaiting), as max-depth asks at each publish (BenchmarkMaxDepth). q.mu is held.
+// loadedWaiting is a faster countLoaded(allWaiting), as max-depth asks at each publish
+// (BenchmarkMaxDepth). q.mu is held.
 func (q *contents) loadedWaiting() int64 {
 	return int64(q.memory.Len()+q.quarantine.waiting()) + lanePlace{q}.count(isWaiting)
 }
 
+// flightPlace is the place of the messages in flight.
 type flightPlace struct{ q *contents }
 
 func (p flightPlace) count(s states) int64 {
@@ -93,8 +97,10 @@ func (p flightPlace) take(sel selection, n int) (taken []message.Message) {
 	return taken
 }
 
+// memoryPlace is a place of waiting messages: the memory queue, or the quarantine.
 type memoryPlace struct{ memory *memqueue.FIFO }
 
+// noMessages stands in for a quarantine that does not exist. It stays empty.
 var noMessages memqueue.FIFO
 
 // quarantined returns this node's suspected poison messages that wait for their trials.
@@ -123,6 +129,7 @@ func (p memoryPlace) take(sel selection, n int) []message.Message {
 	return p.memory.Extract(n, sel.wants)
 }
 
+// deferredPlace is the place of the messages that wait in memory for their due times.
 type deferredPlace struct{ q *contents }
 
 func (p deferredPlace) count(s states) int64 { return s.sum(0, int64(p.q.deferred.Len())) }
@@ -159,7 +166,8 @@ func (p lanePlace) take(sel selection, n int) []message.Message {
 	return p.q.order.Extract(n, p.wants(sel))
 }
 
-// dropOldest drops up to n of the oldest waiting messages that are loaded, and returns how many. q.mu is held.
+// dropOldest drops up to n of the oldest waiting messages that are loaded, and returns how many.
+// q.mu is held.
 func (q *contents) dropOldest(n int) int {
 	var dropped []message.Message
 	switch {
@@ -182,12 +190,15 @@ func (q *contents) dropOldest(n int) int {
 	return len(dropped)
 }
 
-// An id alone does not name a message. Nodes that had the same node id, as stock nsqds may, have given out the same ids, and relays, drains
-// and failovers bring their messages into one channel.
+// An id alone does not name a message. Nodes that had the same node id, as stock nsqds may, have
+// given out the same ids, and relays, drains and failovers bring their messages into one channel.
 
-// identity tells a message from the others with its id. It needs no body, which may have stayed in a journal.
+// identity tells a message from the others with its id. It needs no body, which may have stayed in a
+// journal.
 type identity struct {
-	id        message.ID
+	id message.ID
+
+	// published is the message's timestamp.
 	published int64
 }
 
@@ -196,12 +207,17 @@ func identityOf(m *message.Message) identity { return identity{m.ID, m.Timestamp
 // fingerprint tells a loaded message from all others but its exact copies, in whichever place it is.
 type fingerprint struct {
 	identity
+
+	// origin is zero unless a journal or another node stores the message.
 	origin message.Origin
-	body   string // unless a journal has the message, which lends each id only once; coarse clocks give equal times
+
+	// body tells messages apart whose ids and timestamps coincide. It is empty for a message of a
+	// journal, which lends each id only once.
+	body string
 }
 
-// fingerprintOf returns a key by which a message is found again in memory. Ids can collide between nodes, so it
-// includes the body, unless a journal has the message and hands out each id only once.
+// fingerprintOf returns a key by which a message is found again in memory. Ids can collide between
+// nodes, so it includes the body, unless a journal has the message and hands out each id only once.
 func fingerprintOf(m *message.Message) fingerprint {
 	f := fingerprint{identity: identityOf(m)}
 	if m.StoredElsewhere() {

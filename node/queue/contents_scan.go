@@ -7,14 +7,16 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
-// readBudget is how many more bytes the scanners that share it may read from disk. Each ends once that is spent.
+// readBudget is how many more bytes the scanners that share it may read from disk. Each ends once
+// that is spent.
 type readBudget int
 
 func (b *readBudget) spend(batch []message.Message) {
 	*b -= readBudget(message.HeaderSize*len(batch) + bodyBytes(batch))
 }
 
-// scanWanted returns a scanner for the first n wanted messages of next. It ends early when the budget is spent.
+// scanWanted returns a scanner for the first n wanted messages of next. It ends early when the
+// budget is spent.
 func scanWanted(next Scanner, wants filter, n int, budget *readBudget) Scanner {
 	return func() ([]message.Message, error) {
 		for n > 0 && *budget > 0 {
@@ -36,7 +38,8 @@ func scanWanted(next Scanner, wants filter, n int, budget *readBudget) Scanner {
 	}
 }
 
-// scanInTurn returns a scanner that reads others one after the other. If one fails it goes on with the next, and reports that at the end.
+// scanInTurn returns a scanner that reads others one after the other. If one fails it goes on with
+// the next, and reports that at the end.
 func scanInTurn(parts []Scanner) Scanner {
 	var failed error
 	return func() ([]message.Message, error) {
@@ -52,7 +55,8 @@ func scanInTurn(parts []Scanner) Scanner {
 	}
 }
 
-// readable yields the messages of a scanner until it ends or fails. It ignores the error, which a delivery will report.
+// readable yields the messages of a scanner until it ends or fails. It ignores the error, which a
+// delivery will report.
 func (next Scanner) readable(yield func(*message.Message) bool) {
 	for batch, _ := next(); len(batch) > 0; batch, _ = next() {
 		for i := range batch {
@@ -63,7 +67,8 @@ func (next Scanner) readable(yield func(*message.Message) bool) {
 	}
 }
 
-// scanWithBodies returns a scanner over some loaded messages, which reads missing bodies from their journals.
+// scanWithBodies returns a scanner over some loaded messages, which reads missing bodies from their
+// journals.
 func scanWithBodies(stores []store, rest []message.Message, budget *readBudget) Scanner {
 	return func() (batch []message.Message, err error) {
 		for len(batch) == 0 && len(rest) > 0 && err == nil && *budget > 0 {
@@ -78,9 +83,9 @@ func scanWithBodies(stores []store, rest []message.Message, budget *readBudget) 
 	}
 }
 
-// withBodies returns a copy of a batch in which every message has its body. A channel with keys drops the bodies of
-// waiting messages to save memory, so those are read from their journals again. Messages that are no longer there are
-// left out.
+// withBodies returns a copy of a batch in which every message has its body. A channel with keys
+// drops the bodies of waiting messages to save memory, so those are read from their journals again.
+// Messages that are no longer there are left out.
 func withBodies(stores []store, batch []message.Message) ([]message.Message, error) {
 	batch = slices.Clone(batch)
 	for _, s := range stores {

@@ -9,8 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// A consumer's node may outlive the leader that has delivered a durable message, so it is the witness for the next leader (failover_recover.go). It
-// knows which messages its consumers have, and remembers their latest answers, because those may not have reached the journal.
+// A consumer's node may outlive the leader that has delivered a durable message, so the next leader
+// asks it (failover_recover.go). It knows which messages its consumers have, and remembers their
+// latest answers, because those may not have reached the journal.
 
 // Delivery names one attempt to deliver a message.
 type Delivery = delivery.Delivery
@@ -20,21 +21,30 @@ type Claim = delivery.Claim
 
 // recovery lets a channel's deliveries outlive the leader that made them. Channel.mu guards it.
 type recovery struct {
-	channel  *Channel
+	channel *Channel
+
+	// answered remembers the latest answers of local consumers, in case a new leader asks for them.
 	answered delivery.RecentAnswers
-	expected delivery.Claims // to messages from other nodes that the channel has yet to read
-	relayed  bool            // it has had messages of a journal that another node leads
+
+	// expected holds claims for transferred messages that the channel has yet to read. Those
+	// messages go to a proxy, and are not delivered again.
+	expected delivery.Claims
+
+	// relayed is set once the channel has had messages of a journal that another node leads. Answers
+	// to relayed messages are remembered from then on.
+	relayed bool
 }
 
-// LenderShift is the lowest bit of the part of a message's relay tag that names the node which has lent it.
+// LenderShift is the lowest bit of the part of a message's relay tag that names its source node.
 const LenderShift = 24
 
-// noSourceNode is the relay tag of a message in flight whose journal this node no longer leads. Its answer goes nowhere.
+// noSourceNode is the relay tag of a message in flight whose journal this node no longer leads. Its
+// answer goes nowhere.
 const noSourceNode = math.MaxUint32
 
-// Claims tells a new leader which of the asked deliveries this node's consumers still hold (Touched) or have answered.
-// A node that stops reports none as held: its consumers are about to be cut off, and the leader would wait for their
-// timeouts.
+// Claims tells a new leader which of the asked deliveries this node's consumers still hold (Touched)
+// or have answered. A node that stops reports none as held: its consumers are about to be cut off,
+// and the leader would wait for their timeouts.
 func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	isAsked := make(map[Delivery]bool, len(asked))
 	for _, d := range asked {
@@ -65,9 +75,9 @@ func (c *Channel) Claims(asked []Delivery) (all []Claim) {
 	return append(all, withoutObsolete(c.recovery.answered.Claims(isAsked, now), redelivered)...)
 }
 
-// withoutObsolete removes the Returned and Postponed answers of attempts that were made again, which a new leader would
-// take for the answer to the repetition. Abandoned is no answer: it only shows that the attempt reached a consumer that
-// has left.
+// withoutObsolete removes the Returned and Postponed answers of attempts that were made again, which
+// a new leader would take for the answer to the repetition. Abandoned is no answer: it only shows
+// that the attempt reached a consumer that has left.
 func withoutObsolete(answers []Claim, redelivered map[Delivery]bool) []Claim {
 	for _, a := range answers {
 		redelivered[a.Delivery] = redelivered[a.Delivery] || a.Outcome == Abandoned
@@ -79,7 +89,8 @@ func withoutObsolete(answers []Claim, redelivered map[Delivery]bool) []Claim {
 	return slices.DeleteFunc(answers, isObsolete)
 }
 
-// isConnected reports whether a holder of messages in flight, which may be nil, is a client of this node. c.mu is held.
+// isConnected reports whether a holder of messages in flight, which may be nil, is a client of this
+// node. c.mu is held.
 func (s *Subscription) isConnected() bool { return s != nil && s.zone != remote && !s.closed }
 
 // isProxy reports whether s holds deliveries that an earlier leader has made, and not this node.
@@ -88,8 +99,9 @@ func (s *Subscription) isProxy() bool {
 	return is
 }
 
-// disown is called when this node stops leading a journal. Local consumers keep its messages in flight, which count as
-// relayed from now on, so that the next leader can ask about them. c.mu is held.
+// disown is called when this node stops leading a journal. Local consumers keep its messages in
+// flight, which count as relayed from now on, so that the next leader can ask about them. c.mu is
+// held.
 func (r *recovery) disown(s Store) {
 	q := &r.channel.contents
 	isCopy := q.copiesOf(s)
@@ -134,8 +146,8 @@ func (r *recovery) answersTo(asked map[Delivery]bool) delivery.Claims {
 	return delivery.Resolve(withoutObsolete(r.answered.Claims(asked, now), map[Delivery]bool{}))
 }
 
-// reown makes a message in flight this node's own again, after it has lost and regained the leadership of its journal.
-// It reports whether a local consumer still had m. c.mu is held.
+// reown makes a message in flight this node's own again, after it has lost and regained the
+// leadership of its journal. It reports whether a local consumer still had m. c.mu is held.
 func (r *recovery) reown(m *message.Message) bool {
 	c := r.channel
 	f, slot := r.disownedFlight(m)
@@ -148,7 +160,8 @@ func (r *recovery) reown(m *message.Message) bool {
 	return true
 }
 
-// ForgetAnswers drops the remembered answers. A replay resets attempts, so an old answer could match a new delivery.
+// ForgetAnswers drops the remembered answers. A replay resets attempts, so an old answer could match
+// a new delivery.
 func (c *Channel) ForgetAnswers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,9 +169,9 @@ func (c *Channel) ForgetAnswers() {
 	c.recovery.expected = nil
 }
 
-// RememberRelayed makes the channel keep its consumers' answers to relayed messages for a failover, because those are
-// durable. This node's policy cannot tell: their source node may have another config file, or a backlog from an earlier
-// policy.
+// RememberRelayed makes the channel keep its consumers' answers to relayed messages for a failover,
+// because those are durable. This node's policy cannot tell: their source node may have another
+// config file, or a backlog from an earlier policy.
 func (c *Channel) RememberRelayed() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,7 +194,8 @@ func (s *Subscription) remember(m *message.Message, outcome Outcome, delay time.
 	}
 }
 
-// rememberFailure notes who has requeued a last attempt, for the dead letter that the message's next leader would make. c.mu is held.
+// rememberFailure notes who has requeued a last attempt, for the dead letter that the message's next
+// leader would make. c.mu is held.
 func (s *Subscription) rememberFailure(f *flight, outcome Outcome) {
 	c, m := s.channel, &f.message
 	isLast := outcome == Rejected || c.isLastAttempt(m)

@@ -8,18 +8,28 @@ import (
 )
 
 const (
-	claimPause = 200 * time.Millisecond // between two questions of a proxy
-	claimGrace = 2 * time.Second        // for a TOUCH or an answer just before the timeout to become known
+	// claimPause is the time between two polls of a proxy. Each asks all nodes, so a shorter one
+	// costs traffic; a longer one keeps the keys of finished jobs blocked.
+	claimPause = 200 * time.Millisecond
+
+	// claimGrace is added to a claimed deadline, so that a TOUCH or an answer just before it becomes
+	// known. With less, such jobs run twice; with more, hung ones are retried later.
+	claimGrace = 2 * time.Second
 )
 
-// proxy has messages in flight on behalf of consumers whose answers do not come here. So those messages hold their keys and count for
-// limits like any others. It asks for claims until all are answered or have timed out, and takes no other messages.
+// proxy has messages in flight on behalf of consumers whose answers do not come here. So those
+// messages hold their keys and count for limits like any others. It asks for claims until all are
+// answered or have timed out, and takes no other messages.
 type proxy struct {
 	*Subscription
-	unclaimed map[message.ID]bool // in flight only because a consumer may still have them; guarded by Channel.mu
+
+	// unclaimed holds the messages that no node has claimed so far. They are in flight only because
+	// a consumer may still have them. Channel.mu guards it.
+	unclaimed map[message.ID]bool
 }
 
-// newProxy returns a stand-in for consumers that got their messages from a previous leader. It polls for their answers.
+// newProxy returns a stand-in for consumers that got their messages from a previous leader. It polls
+// for their answers.
 func newProxy(c *Channel) *proxy {
 	takesNoMessages := &Subscription{channel: c, zone: remote, closed: true}
 	p := &proxy{Subscription: takesNoMessages, unclaimed: map[message.ID]bool{}}
@@ -32,8 +42,8 @@ func (*proxy) Wake()          {}
 func (*proxy) Close()         {}
 func (*proxy) String() string { return "a consumer of the previous leader" }
 
-// FollowClaims is called when the relay to another node has ended, so that its consumers' answers no longer arrive. On
-// a durable topic it polls for those answers instead.
+// FollowClaims is called when the relay to another node has ended, so that its consumers' answers no
+// longer arrive. On a durable topic it polls for those answers instead.
 func (s *Subscription) FollowClaims() {
 	c := s.channel
 	c.mu.Lock()
@@ -43,8 +53,9 @@ func (s *Subscription) FollowClaims() {
 	}
 }
 
-// adopt puts a message that an earlier leader has delivered in flight to this stand-in consumer, and applies what the
-// nodes report about the real one. It returns requeue, plus the message if that must be queued again. c.mu is held.
+// adopt puts a message that an earlier leader has delivered in flight to this stand-in consumer, and
+// applies what the nodes report about the real one. It returns requeue, plus the message if that
+// must be queued again. c.mu is held.
 func (p *proxy) adopt(m message.Message, claims delivery.Claims, requeue []message.Message) []message.Message {
 	c := p.channel
 	_, now := c.contents.clock()
@@ -57,8 +68,8 @@ func (p *proxy) adopt(m message.Message, claims delivery.Claims, requeue []messa
 	return p.apply(id, claims, requeue)
 }
 
-// follow polls all nodes for what their consumers have done with the messages that the proxy holds in their stead, and
-// applies that, until none is left.
+// follow polls all nodes for what their consumers have done with the messages that the proxy holds
+// in their stead, and applies that, until none is left.
 func (p *proxy) follow() {
 	c := p.channel
 	var ids []message.ID
@@ -82,8 +93,9 @@ func (p *proxy) follow() {
 	time.AfterFunc(claimPause, p.follow)
 }
 
-// apply finishes, requeues or extends a delivery, by what its consumer's node reports (its claim). The outcome Kept
-// stands for nodes that could not be asked. A message that must be queued again is appended to requeue. c.mu is held.
+// apply finishes, requeues or extends a delivery, by what its consumer's node reports (its claim).
+// The outcome Kept stands for nodes that could not be asked. A message that must be queued again is
+// appended to requeue. c.mu is held.
 func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.Message) []message.Message {
 	c := p.channel
 	f, slot, err := p.flightOf(id)
@@ -134,16 +146,18 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 	return requeue
 }
 
-// mayBeRepeated reports whether a postponed message must go on holding its key. If its delay ended early enough, the
-// previous leader may have repeated the attempt, to a consumer that cannot be asked. c.mu is held.
+// mayBeRepeated reports whether a postponed message must go on holding its key. If its delay ended
+// early enough, the previous leader may have repeated the attempt, to a consumer that cannot be
+// asked. c.mu is held.
 func (p *proxy) mayBeRepeated(f *flight, postponed *Claim, now int64) bool {
 	c := p.channel
 	due := now + int64(c.allowedDelay(&f.message, postponed.Delay)-postponed.Ago)
 	return due < f.delivered && now < c.recovery.claimDeadline(&f.message, nil, f.delivered)
 }
 
-// claimDeadline returns when to repeat a previous leader's delivery that no node says it has. ofMissingNodes says how
-// long after since to wait for nodes that could not be asked, and is nil if all have answered. c.mu is held.
+// claimDeadline returns when to repeat a previous leader's delivery that no node says it has.
+// ofMissingNodes says how long after since to wait for nodes that could not be asked, and is nil if
+// all have answered. c.mu is held.
 func (r *recovery) claimDeadline(m *message.Message, ofMissingNodes *Claim, since int64) int64 {
 	c := r.channel
 	var wait time.Duration

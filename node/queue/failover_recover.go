@@ -10,17 +10,19 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// A delivery outlives its leader. Before a channel reads a journal that this node has taken over, or has opened after a restart, it asks all
-// nodes about the messages that may have been in flight (failover_claims.go). Those that a consumer has or has answered go in flight again, to a
-// proxy. A channel does the same for messages that come from another node, as by a drain.
+// A delivery outlives its leader. Before a channel reads a journal that this node has taken over, or
+// has opened after a restart, it asks all nodes about the messages that may have been in flight
+// (failover_claims.go). Those that a consumer has or has answered go in flight again, to a proxy. A
+// channel does the same for messages that come from another node, as by a drain.
 //
-// A message that no node claims is delivered again: at once or, with a key, when it would have timed out. While a node is missing that
-// may claim it, it waits with the proxy (claimDeadline).
+// A message that no node claims is delivered again: at once or, with a key, when it would have timed
+// out. While a node is missing that may claim it, it waits with the proxy (claimDeadline).
 
 // isReplicated reports whether a store is safer than one synced disk, which takes replicas.
 func isReplicated(b Backlog) bool { return b.Standing().Safety.Replicated() }
 
-// hasReplicatedStore reports whether the channel reads a replicated journal, whatever its policy is. q.mu is held.
+// hasReplicatedStore reports whether the channel reads a replicated journal, whatever its policy is.
+// q.mu is held.
 func (q *contents) hasReplicatedStore() bool {
 	return slices.ContainsFunc(q.stores, func(s store) bool { return s.replicated })
 }
@@ -37,8 +39,9 @@ func (r *recovery) recoverLocal() {
 	}
 }
 
-// startRecovery starts to find out which of a journal's messages consumers still hold from before a failover or restart. The
-// channel does not read the journal meanwhile, or it would deliver them twice. c.mu is held.
+// startRecovery starts to find out which of a journal's messages consumers still hold from before a
+// failover or restart. The channel does not read the journal meanwhile, or it would deliver them
+// twice. c.mu is held.
 func (r *recovery) startRecovery(s store) {
 	c := r.channel
 	if s.journal() == nil || c.options.Claims == nil || !s.journal().HasUnfinished() || seeded.Sometimes(seeded.ForgetDeliveries, 1) {
@@ -48,7 +51,8 @@ func (r *recovery) startRecovery(s store) {
 	go r.recoverDeliveries(s)
 }
 
-// setRecovering stops or resumes reading a store, while the deliveries of its previous leader are recovered.
+// setRecovering stops or resumes reading a store, while the deliveries of its previous leader are
+// recovered.
 func (q *contents) setRecovering(s Store, on bool) {
 	if i := q.indexOf(s); i >= 0 {
 		q.stores = slices.Clone(q.stores) // others read the list without the lock
@@ -56,17 +60,22 @@ func (q *contents) setRecovering(s Store, on bool) {
 	}
 }
 
-// maxUnconfirmedBytes limits the messages that wait in memory for a missing node. If stored delays are not rounded, a whole backlog of
-// requeued messages looks as if it were in flight.
+// maxUnconfirmedBytes limits the messages that wait in memory for a missing node. If stored delays
+// are not rounded, a whole backlog of requeued messages looks as if it were in flight. A higher
+// limit risks the memory of a new leader; a lower one repeats more deliveries.
 const maxUnconfirmedBytes = 64 << 20
 
 const (
-	flightBytes              = 256     // the memory of a message in flight, besides its body
-	maxRecoveredSuspectBytes = 4 << 20 // suspects wait in memory too
+	// flightBytes estimates the memory of a message in flight, without its body.
+	flightBytes = 256
+
+	// maxRecoveredSuspectBytes limits the suspects that a new leader marks, because they wait in
+	// memory too. Those beyond it get their last attempt without a quarantine.
+	maxRecoveredSuspectBytes = 4 << 20
 )
 
-// recoverDeliveries asks all nodes which of a journal's unfinished messages their consumers have, and puts those in flight again.
-// Afterwards the channel may read the journal.
+// recoverDeliveries asks all nodes which of a journal's unfinished messages their consumers have,
+// and puts those in flight again. Afterwards the channel may read the journal.
 func (r *recovery) recoverDeliveries(s store) {
 	c := r.channel
 	budget := maxUnconfirmedBytes // limits the memory for messages that no node says it has
@@ -98,8 +107,9 @@ func (r *recovery) recoverDeliveries(s store) {
 	c.unlockAndDispatch()
 }
 
-// suspectUnclaimed marks the messages that may have been abandoned with one attempt left, because the previous leader's
-// suspects are not stored. It marks up to room bytes, and returns the room that is left.
+// suspectUnclaimed marks the messages that may have been abandoned with one attempt left, because
+// the previous leader's suspects are not stored. It marks up to room bytes, and returns the room
+// that is left.
 func (r *recovery) suspectUnclaimed(batch []message.Message, claims delivery.Claims, room int) int {
 	c := r.channel
 	c.mu.Lock()
@@ -116,8 +126,9 @@ func (r *recovery) suspectUnclaimed(batch []message.Message, claims delivery.Cla
 	return room
 }
 
-// adoptsUnclaimed reports whether a previous leader's deliveries go in flight here even if no node says that it has
-// them. They must with requeue-on-disconnect, or if they count towards a limit. Otherwise they wait in their journal.
+// adoptsUnclaimed reports whether a previous leader's deliveries go in flight here even if no node
+// says that it has them. They must with requeue-on-disconnect, or if they count towards a limit.
+// Otherwise they wait in their journal.
 func (r *recovery) adoptsUnclaimed() bool {
 	c := r.channel
 	c.mu.Lock()
@@ -126,8 +137,8 @@ func (r *recovery) adoptsUnclaimed() bool {
 	return limited || requeuesOnDisconnect(c.policy)
 }
 
-// wouldAwaitClaim reports whether it is too early to repeat a previous leader's delivery: it has not timed out, or a
-// node that could not be asked may still have it.
+// wouldAwaitClaim reports whether it is too early to repeat a previous leader's delivery: it has not
+// timed out, or a node that could not be asked may still have it.
 func (r *recovery) wouldAwaitClaim(m *message.Message, ofMissingNodes *Claim) bool {
 	c := r.channel
 	c.mu.Lock()
@@ -137,14 +148,16 @@ func (r *recovery) wouldAwaitClaim(m *message.Message, ofMissingNodes *Claim) bo
 	return r.mayBeInFlight(m, wall) && (!timedOut || r.claimDeadline(m, ofMissingNodes, now) > now)
 }
 
-// mayBeInFlight reports whether a consumer may have a stored message. A Due beyond the longest timeout must be a delay.
+// mayBeInFlight reports whether a consumer may have a stored message. A Due beyond the longest
+// timeout must be a delay.
 func (r *recovery) mayBeInFlight(m *message.Message, wall int64) bool {
 	return message.MayBeInFlight(m.Attempts, m.Due) && m.Due-wall <= int64(r.channel.options.MaxMsgTimeout)+message.MaxAhead
 }
 
-// adoptLent puts messages that an earlier leader has delivered in flight again: to the local consumer that still has
-// them, or else to a stand-in (proxy). If the channel has lost their store meanwhile, they go back to it. held has
-// the deliveries that local consumers had before the claims were made.
+// adoptLent puts messages that an earlier leader has delivered in flight again: to the local
+// consumer that still has them, or else to a stand-in (proxy). If the channel has lost their store
+// meanwhile, they go back to it. held has the deliveries that local consumers had before the claims
+// were made.
 func (r *recovery) adoptLent(s store, lent []message.Message, claims delivery.Claims, held map[Delivery]bool) {
 	c, q := r.channel, &r.channel.contents
 	c.mu.Lock()
@@ -168,8 +181,8 @@ func (r *recovery) adoptLent(s store, lent []message.Message, claims delivery.Cl
 	q.requeueAndUnlock(requeue)
 }
 
-// expectClaimed asks all nodes which messages of a transferred batch their consumers still hold or have finished. It
-// remembers those for adoptExpected, so that they are not delivered twice.
+// expectClaimed asks all nodes which messages of a transferred batch their consumers still hold or
+// have finished. It remembers those for adoptExpected, so that they are not delivered twice.
 func (r *recovery) expectClaimed(batch []message.Message) {
 	c := r.channel
 	c.mu.Lock()
@@ -191,8 +204,9 @@ func (r *recovery) expectClaimed(batch []message.Message) {
 	maps.Copy(r.expected, found)
 }
 
-// adoptExpected keeps transferred messages from being delivered again if expectClaimed has found that consumers hold or
-// have finished them. A stand-in consumer takes those, and the others are returned. c.mu is held.
+// adoptExpected keeps transferred messages from being delivered again if expectClaimed has found
+// that consumers hold or have finished them. A stand-in consumer takes those, and the others are
+// returned. c.mu is held.
 func (r *recovery) adoptExpected(batch []message.Message) []message.Message {
 	c := r.channel
 	if len(r.expected) == 0 {
@@ -218,7 +232,8 @@ func (r *recovery) asksForClaims() bool {
 	return c.options.Claims != nil && ((c.policy != nil && c.policy.Durable()) || c.contents.hasReplicatedStore())
 }
 
-// askAbout asks all nodes what their consumers have done with those messages of a batch that may be in flight.
+// askAbout asks all nodes what their consumers have done with those messages of a batch that may be
+// in flight.
 func (r *recovery) askAbout(batch []message.Message) delivery.Claims {
 	var asked []Delivery
 	for i := range batch {
@@ -229,7 +244,8 @@ func (r *recovery) askAbout(batch []message.Message) delivery.Claims {
 	return r.askForClaims(asked)
 }
 
-// askForClaims asks all nodes what their consumers have done with some deliveries, and keeps one report for each.
+// askForClaims asks all nodes what their consumers have done with some deliveries, and keeps one
+// report for each.
 func (r *recovery) askForClaims(asked []Delivery) delivery.Claims {
 	return delivery.Resolve(r.channel.options.Claims(r.channel.topic, r.channel.name, asked))
 }

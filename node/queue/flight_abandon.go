@@ -7,10 +7,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// A message is abandoned when the connection of its consumer ends, or that consumer's node dies. It stays in flight until
-// its timeout, as with a stock nsqd, unless the policy has requeue-on-disconnect.
+// A message is abandoned when the connection of its consumer ends, or that consumer's node dies. It
+// stays in flight until its timeout, as with a stock nsqd, unless the policy has
+// requeue-on-disconnect.
 
-// Abandon notes that the consumers of some messages in flight to another node are gone. left is the rest of each timeout.
+// Abandon notes that the consumers of some messages in flight to another node are gone. left is the
+// rest of each timeout.
 func (s *Subscription) Abandon(ids []message.ID, left []time.Duration) {
 	q := &s.channel.contents
 	s.answer(ids, ignoreLate, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
@@ -39,9 +41,10 @@ func (s *Subscription) abandonAll() (requeue []message.Message) {
 	return requeue
 }
 
-// abandon marks a message in flight as having lost its consumer. A relayed one goes back to its source node. One with a
-// single attempt left is suspected of crashing consumers. With requeue-on-disconnect the delivery ends now, and the
-// message may be appended to requeue. c.mu is held.
+// abandon marks a message in flight as having lost its consumer. A relayed one goes back to its
+// source node. One with a single attempt left is suspected of crashing consumers. With
+// requeue-on-disconnect the delivery ends now, and the message may be appended to requeue. c.mu is
+// held.
 func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message.Message {
 	c, q := s.channel, &s.channel.contents
 	f := q.inFlight.at(slot)

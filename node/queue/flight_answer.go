@@ -21,8 +21,9 @@ func (s *Subscription) flightOf(id message.ID) (*flight, uint32, error) {
 	return f, slot, nil
 }
 
-// Finish finishes messages in flight to this consumer. It calls failed, in order, with the index of each id that it could not finish. The
-// channel is locked meanwhile, so failed must not call it. It returns how many messages are still in flight to the consumer.
+// Finish finishes messages in flight to this consumer. It calls failed, in order, with the index of
+// each id that it could not finish. The channel is locked meanwhile, so failed must not call it. It
+// returns how many messages are still in flight to the consumer.
 func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (inFlight int) {
 	c := s.channel
 	refused := 0
@@ -46,7 +47,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		}
 		s.progressed(f, now)
 		answer.Took, answer.Position, answer.IsRetry = time.Duration(now-f.delivered), int(f.position), f.message.Attempts > 1
-		if i == len(ids)-1 {
+		if i == len(ids)-1 { // the dispatcher looks only at the last FIN of a batch
 			answer.Overtook = c.contents.inFlight.olderThan(f)
 		}
 		// A FIN skips endDelivery, which would copy the message only to drop it.
@@ -74,8 +75,8 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	return inFlight
 }
 
-// Requeue returns messages in flight to the channel, after their delays (clamped to 0..the limit) or the policy's retry-delay.
-// It rejects or postpones those for which Explain has given that verdict.
+// Requeue returns messages in flight to the channel, after their delays (clamped to 0..the limit) or
+// the policy's retry-delay. It rejects or postpones those for which Explain has given that verdict.
 func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed func(i int, err error)) {
 	c := s.channel
 	now := time.Duration(c.contents.monotonic())
@@ -102,7 +103,8 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	})
 }
 
-// Touch restarts the timeout of messages in flight, up to MaxMsgTimeout after their delivery, or after their restart.
+// Touch restarts the timeout of messages in flight, up to MaxMsgTimeout after their delivery, or
+// after their restart.
 func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 	c := s.channel
 	c.mu.Lock()
@@ -126,7 +128,8 @@ func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 	c.unlockAndDispatch()
 }
 
-// extend gives a message in flight a later deadline. With keys the journal records it, for a failover. c.mu is held.
+// extend gives a message in flight a later deadline. With keys the journal records it, for a
+// failover. c.mu is held.
 func (s *Subscription) extend(slot uint32, deadline int64) {
 	q := &s.channel.contents
 	if m := &q.inFlight.at(slot).message; q.hasKeys() && m.Durable() {
@@ -172,10 +175,12 @@ func (s *Subscription) isReturnedByWorker(f *flight) bool {
 	return !s.polls
 }
 
-// answerFunc ends the flight of the ith message of an answer, and appends the message to requeue if it must be queued again.
+// answerFunc ends the flight of the ith message of an answer, and appends the message to requeue if
+// it must be queued again.
 type answerFunc func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message
 
-// answer locks the channel, and calls end for each id that is in flight to this consumer, and failed for each other id.
+// answer locks the channel, and calls end for each id that is in flight to this consumer, and failed
+// for each other id.
 func (s *Subscription) answer(ids []message.ID, failed func(i int, err error), end answerFunc) {
 	c := s.channel
 	var requeue []message.Message

@@ -9,13 +9,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// takeBytes bounds the bodies of one Take: enough to fill a socket's buffer, too little to hold a consumer up for long.
+// takeBytes bounds the bodies of one Take: enough to fill a socket's buffer, too little to hold a
+// consumer up for long.
 const takeBytes = 128 << 10
 
-// Take appends the consumer's next messages to into: at most those that it has been granted, cap(into)-len(into) messages and a bounded number
-// of bytes. The messages are in flight to this consumer, with Attempts incremented. If there are none, or the consumer has no room left,
-// Consumer.Wake is called once it can take more; otherwise the consumer must call Take again by itself. On a channel with keys it waits
-// for the journal.
+// Take appends the consumer's next messages to into: at most those that it has been granted,
+// cap(into)-len(into) messages and a bounded number of bytes. The messages are in flight to this
+// consumer, with Attempts incremented. If there are none, or the consumer has no room left,
+// Consumer.Wake is called once it can take more; otherwise the consumer must call Take again by
+// itself. On a channel with keys it waits for the journal.
 func (s *Subscription) Take(into []message.Message) []message.Message {
 	c, q := s.channel, &s.channel.contents
 	c.mu.Lock()
@@ -26,7 +28,8 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 		into = q.quarantine.try(s, into)
 		s.capacityChanged()
 	}
-	// One round is enough, unless a filter or sampling drops all of it, or keys allow only one message each per round.
+	// One round is enough, unless a filter or sampling drops all of it, or keys allow only one
+	// message each per round.
 	for size := 0; size < takeBytes && (len(into) == before || q.hasKeys()); {
 		supply, roundStart := c.grantMessages(now), len(into)
 		n := min(s.recipient.Granted(), cap(into)-roundStart)
@@ -77,17 +80,17 @@ func (s *Subscription) borrow() {
 	}
 }
 
-// Release signals that the consumer no longer reads the bodies of the messages it has taken. It is optional, but without it a relay needs
-// new memory for every batch.
+// Release signals that the consumer no longer reads the bodies of the messages it has taken. It is
+// optional, but without it a relay needs new memory for every batch.
 func (s *Subscription) Release() {
 	if s.borrows.Load() && s.borrows.Swap(false) {
 		s.channel.borrowers.Add(-1)
 	}
 }
 
-// markInFlight puts the messages of into[from:] in flight, and returns into without those that must not be sent now:
-// revoked, filtered, expired, dead, quarantined, too early for key-rate, left out by sampling, in flight already, or of a journal
-// that may have another leader.
+// markInFlight puts the messages of into[from:] in flight, and returns into without those that must
+// not be sent now: revoked, filtered, expired, dead, quarantined, too early for key-rate, left out
+// by sampling, in flight already, or of a journal that may have another leader.
 func (s *Subscription) markInFlight(into []message.Message, from int) []message.Message {
 	c, q := s.channel, &s.channel.contents
 	wall, now := q.clock()
@@ -101,7 +104,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 		m := &into[i]
 		own := m.Origin != message.FromRelay // the node that relays a message counts it and applies the policy
 		fromDisk := m.Origin == message.FromDisk
-		if fromDisk {
+		if fromDisk { // the disk queue has given it away, so it is like any message in memory now
 			m.Origin = message.FromTopic
 		}
 		if unleased != nil && slices.Contains(unleased, m.Origin) {
@@ -160,8 +163,8 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 	return into[:kept]
 }
 
-// deferDuplicate defers a second copy of a message in flight. The copy is retried with exponential backoff, and at the
-// latest when the first one times out.
+// deferDuplicate defers a second copy of a message in flight. The copy is retried with exponential
+// backoff, and at the latest when the first one times out.
 func (c *Channel) deferDuplicate(id message.ID, m message.Message, now int64) {
 	q := &c.contents
 	first, _ := q.inFlight.get(id)
@@ -176,8 +179,9 @@ func (c *Channel) deferDuplicate(id message.ID, m message.Message, now int64) {
 	q.timer.set(now, q.deferred.Earliest())
 }
 
-// supersede ends the earlier delivery of a message that a relay has brought again, and reports whether id is free now.
-// Otherwise the new copy would be requeued to the relaying node, which counts an attempt each time. c.mu is held.
+// supersede ends the earlier delivery of a message that a relay has brought again, and reports
+// whether id is free now. Otherwise the new copy would be requeued to the relaying node, which
+// counts an attempt each time. c.mu is held.
 func (c *Channel) supersede(id message.ID, m *message.Message) bool {
 	q := &c.contents
 	first, slot := q.inFlight.get(id)
@@ -189,7 +193,8 @@ func (c *Channel) supersede(id message.ID, m *message.Message) bool {
 	case origin == message.FromRelay && m.Origin == message.FromRelay:
 		c.endDelivery(slot, byRelayedAgain, 0, nil)
 	case m.Origin == message.FromRelay && !holder.forDeadLetters && slices.Contains(q.originsWithoutLease(), origin):
-		// The first copy is from a journal that this node may no longer lead, and the new one from its next leader.
+		// The first copy is from a journal that this node may no longer lead, and the new one from
+		// its next leader.
 		q.answerJournal(&first.message, Returned)
 		q.inFlight.remove(slot)
 	default:

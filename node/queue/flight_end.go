@@ -167,8 +167,8 @@ func (c *Channel) retryOrGiveUp(m *message.Message, e *ending, delay time.Durati
 	return false
 }
 
-// longestLoadedDelay returns the delay beyond which a durable message waits in its journal. That finds a message to revoke
-// much faster than the channel does.
+// longestLoadedDelay returns the delay beyond which a durable message waits in its journal. That
+// finds a message to revoke much faster than the channel does.
 func (c *Channel) longestLoadedDelay() time.Duration {
 	if replaces(c.policy) {
 		return time.Duration(shortDelay)
@@ -199,7 +199,8 @@ func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Mess
 	return c.endDelivery(slot, byTimeout, c.retryDelay(&f.message, 0), requeue)
 }
 
-// countIfOwn returns 1 for a message of this node and 0 for a relayed one, which only its source node counts.
+// countIfOwn returns 1 for a message of this node and 0 for a relayed one, which only its source
+// node counts.
 func countIfOwn(m *message.Message) int {
 	if m.Origin == message.FromRelay {
 		return 0

@@ -9,8 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// A failed delivery is blamed on the consumer that has it in flight. Whoever knows more attaches that to the flight before it ends: a
-// client its error, a relay or a proxy the real worker. Deliveries that succeed pay nothing for this.
+// A failed delivery is blamed on the consumer that has it in flight. Whoever knows more attaches
+// that to the flight before it ends: a client its error, a relay or a proxy the real worker.
+// Deliveries that succeed pay nothing for this.
 
 // Failure says who failed a delivery, and why.
 type Failure = delivery.Failure
@@ -24,8 +25,9 @@ type FailureWatcher interface {
 // disconnected is the error of an abandoned message.
 const disconnected = "the consumer disconnected"
 
-// Explain says who is about to fail a message in flight to this consumer, and why. An empty ID or Worker stands for this consumer's.
-// If why.Outcome is a verdict, the Requeue that follows applies it.
+// Explain says who is about to fail a message in flight to this consumer, and why. An empty ID or
+// Worker stands for this consumer's. If why.Outcome is a verdict, the Requeue that follows applies
+// it.
 func (s *Subscription) Explain(id message.ID, why Failure) {
 	why = why.Cleaned()
 	s.channel.mu.Lock()
@@ -35,7 +37,8 @@ func (s *Subscription) Explain(id message.ID, why Failure) {
 	}
 }
 
-// explainTimeout names the limit if a delivery has lasted so long that no TOUCH could extend it. c.mu is held.
+// explainTimeout names the limit if a delivery has lasted so long that no TOUCH could extend it.
+// c.mu is held.
 func (c *Channel) explainTimeout(f *flight) {
 	q, limit := &c.contents, c.options.MaxMsgTimeout
 	if f.abandoned || time.Duration(q.monotonic()-q.inFlight.timeoutStart(f)) < limit {

@@ -10,56 +10,103 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// flightTable holds the messages that were sent to consumers and are not answered, by value in slots that are reused. A slot is found by
-// the id that its consumer knows, and the slots of one consumer are linked by deadline. Channel.mu guards it.
+// flightTable holds the messages that were sent to consumers and are not answered, by value in slots
+// that are reused. A slot is found by the id that its consumer knows, and the slots of one consumer
+// are linked by deadline. Channel.mu guards it, and only its methods use its fields.
 //
-// It is a chained hash table of its own, because a map[ID]uint32 costs more than everything else here (BenchmarkInFlight).
+// It is a chained hash table of its own, because a map[ID]uint32 costs more than everything else
+// here (BenchmarkInFlight).
 type flightTable struct {
-	slots       []flight // a power of two of them; slots[0] is never used, so that 0 means none
-	chains      []uint32 // hash buckets, as many as slots: the first slot of each chain
-	lastSlot    uint32   // the slot of the latest delivery
-	relayed     uint32   // how many of count came from a relay; they are counted where they are stored
-	count       int
-	bytes       int64 // of bodies
-	deliveredAt int64 // time of the latest delivery
+	// slots holds the flights. Its length is a power of two, and slots[0] is never used, so that 0
+	// means none.
+	slots []flight
 
-	holders []*Subscription // all that have flights, connected or not, and those that had some since the last prune
+	// chains holds the first slot of each hash bucket. It is as long as slots.
+	chains []uint32
 
-	details map[message.ID]flightDetails // by flight.id
+	// lastSlot is the slot of the latest delivery, after which the search for a free one begins.
+	lastSlot uint32
+
+	// relayed is the part of count that belongs to other nodes, and shows in their statistics.
+	relayed uint32
+
+	// count is the number of flights, and bytes the total size of their bodies.
+	count int
+	bytes int64
+
+	// deliveredAt is the monotonic time of the latest delivery. An idle channel frees its table by
+	// it.
+	deliveredAt int64
+
+	// holders lists the subscriptions that have flights, connected or not, and those that have had
+	// some since the last prune.
+	holders []*Subscription
+
+	// details has an entry, by flight.id, exactly for the flights with hasDetails.
+	details map[message.ID]flightDetails
 }
 
 // flight is one delivery.
 type flight struct {
-	id            message.ID // that of the message, or its alias
-	message       message.Message
-	consumer      *Subscription // nil if the slot is free
-	delivered     int64         // on the channel's monotonic clock, as is the deadline
-	deadline      int64
-	before, after uint32 // neighbours in the consumer's deadlines
-	next          uint32 // in the chain
-	position      uint16 // the consumer's messages in flight when this one was sent, itself included
-	abandoned     bool
-	hasDetails    bool // it has an entry in notes
+	// id is the id that the consumer sees: that of the message, or an alias if a different message
+	// is in flight with it.
+	id message.ID
+
+	message  message.Message
+	consumer *Subscription // nil if the slot is free
+
+	// delivered and deadline are on the channel's monotonic clock.
+	delivered int64
+	deadline  int64
+
+	// before and after are the slots of its neighbours in the consumer's deadlines, or 0.
+	before, after uint32
+
+	// next is the following slot in the same hash bucket, or 0.
+	next uint32
+
+	// position is how many messages the consumer had in flight when this one was sent, itself
+	// included. The dispatcher estimates queues from it.
+	position uint16
+
+	// abandoned is set if the consumer is gone, and the message only waits for its deadline.
+	abandoned bool
+
+	// hasDetails spares each FIN a lookup in flightTable.details.
+	hasDetails bool
 }
 
 // flightDetails holds what few flights need, so that the others do not pay for it.
 type flightDetails struct {
-	failure   Failure // see Explain
-	restarted int64   // when its timeout was last restarted; 0 if it was not
-	isTouched bool    // by a consumer that has named its process
+	// failure holds the worker, error and verdict that were reported before the delivery ends, as by
+	// Explain.
+	failure Failure
+
+	// restarted is the monotonic time from which the timeout counts, if the worker's progress has
+	// restarted it, and otherwise 0.
+	restarted int64
+
+	// isTouched is set if a consumer with a named process has sent TOUCH. The job has then begun, so
+	// progress with others no longer restarts its timeout.
+	isTouched bool
 }
 
 // isOwn reports whether this node stores the message, and has not got it through a relay.
 func (f *flight) isOwn() bool { return f.message.Origin != message.FromRelay }
 
-// deadlines is the list of one consumer's flights, the earliest deadline first. All deliveries to a consumer have one timeout,
-// so a new one goes to the end and nothing is ever sorted. A list per consumer rather than one per timeout value: it goes away
-// with the consumer's last flight, and it counts the consumer's messages in flight as well.
+// deadlines is the list of one consumer's flights, the earliest deadline first. All deliveries to a
+// consumer have one timeout, so a new one goes to the end and nothing is ever sorted. A list per
+// consumer rather than one per timeout value: it goes away with the consumer's last flight, and it
+// counts the consumer's messages in flight as well.
 type deadlines struct {
+	// first and last are slots of the flightTable, or 0 if the list is empty.
 	first, last uint32
-	count       int
+
+	count int
 }
 
+// smallestTable is the first size of a table, and must be a power of two. A larger one costs every
+// active channel memory; a smaller one grows more often.
 const smallestTable = 16
 
 // chain returns the head of the chain that an id belongs to.
@@ -109,7 +156,8 @@ func (t *flightTable) get(id message.ID) (*flight, uint32) {
 	return nil, 0
 }
 
-// add records a delivery in the hash table and in its consumer's list of deadlines. It returns false if the id is in use.
+// add records a delivery in the hash table and in its consumer's list of deadlines. It returns false
+// if the id is in use.
 func (t *flightTable) add(id message.ID, m *message.Message, consumer *Subscription, delivered, deadline int64) bool {
 	if 4*t.count >= 3*len(t.slots) { // three quarters full
 		t.grow()
@@ -154,9 +202,10 @@ func (t *flightTable) add(id message.ID, m *message.Message, consumer *Subscript
 	return true
 }
 
-// nextFree returns the first free slot after the one that was used last, going round the table and skipping slot 0,
-// which means none. A quarter of the slots is always free, so it looks at no more than four on average. A free list
-// would hand out slots in random order, which with thousands in flight costs each delivery and FIN a cache miss.
+// nextFree returns the first free slot after the one that was used last, going round the table and
+// skipping slot 0, which means none. A quarter of the slots is always free, so it looks at no more
+// than four on average. A free list would hand out slots in random order, which with thousands in
+// flight costs each delivery and FIN a cache miss.
 func (t *flightTable) nextFree() uint32 {
 	for {
 		if t.lastSlot = (t.lastSlot + 1) & uint32(len(t.slots)-1); t.lastSlot != 0 && t.slots[t.lastSlot].consumer == nil {
@@ -254,7 +303,8 @@ func (t *flightTable) markRestarted(f *flight, start int64) {
 	t.annotate(f, func(d *flightDetails) { d.restarted = start })
 }
 
-// timeoutStart returns when the time of a flight began: at its delivery, or when its timeout was last restarted.
+// timeoutStart returns when the time of a flight began: at its delivery, or when its timeout was
+// last restarted.
 func (t *flightTable) timeoutStart(f *flight) int64 {
 	return max(f.delivered, t.details[f.id].restarted)
 }
@@ -300,8 +350,8 @@ func (t *flightTable) all(yield func(*flight) bool) {
 	}
 }
 
-// olderThan counts the messages that a flight's consumer got before it and still has. It may miss some: it stops at a
-// bound, and where a TOUCH has changed the order.
+// olderThan counts the messages that a flight's consumer got before it and still has. It may miss
+// some: it stops at a bound, and where a TOUCH has changed the order.
 func (t *flightTable) olderThan(younger *flight) (count int) {
 	const bound = 128
 	for n := younger.before; n != 0 && count < bound; n = t.slots[n].before {
@@ -340,8 +390,9 @@ func (t *flightTable) failure(f *flight, outcome Outcome) Failure {
 // aliasBit marks an alias. No node gives out such ids.
 const aliasBit = 1 << 63
 
-// idFor returns the id under which a message goes in flight. That is its own, unless a different message is in flight with
-// the same id. It then gets an alias, which is the same for all of its copies.
+// idFor returns the id under which a message goes in flight. That is its own, unless a different
+// message is in flight with the same id. It then gets an alias, which is the same for all of its
+// copies.
 func (t *flightTable) idFor(m *message.Message) message.ID {
 	first, _ := t.get(m.ID)
 	if first == nil || (identityOf(&first.message) == identityOf(m) && first.message.Body == m.Body) { // timestamps may coincide

@@ -12,7 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
-// Each queue states what it holds to the node's memory budget when it unlocks. Messages that only wait give way first:
+// Each queue states what it holds to the node's memory budget when it unlocks. Messages that only
+// wait give way first:
 //
 //	message                    enters memory freely up to   and within a share up to   otherwise
 //	waiting, no consumer       membudget.Idle                                          goes to its store
@@ -22,8 +23,9 @@ import (
 //	a consumer is ready for it a full budget                membudget.Working          see intake, for the guarantee
 //	in an ephemeral channel    a full budget                membudget.Ephemeral        is dropped
 //
-// A delayed message in a store, and any retry in a journal, still takes an entry in an index. When those become too many, the channel
-// slows down if it causes them, and deferred publishes are refused. What ephemeral queues hold does not hasten that.
+// A delayed message in a store, and any retry in a journal, still takes an entry in an index. When
+// those become too many, the channel slows down if it causes them, and deferred publishes are
+// refused. What ephemeral queues hold does not hasten that.
 
 // What a message costs in bytes, without its body.
 const (
@@ -37,21 +39,42 @@ const (
 
 // footprint is the memory that a queue takes. contents.mu guards it.
 type footprint struct {
-	account          membudget.Account
-	flowing, delayed membudget.Holding // bodies that wait or are in flight, and those of deferred messages
+	// account is the queue's entry in the node's budget.
+	account membudget.Account
 
-	buffered     int64 // in the channel's inlet and view
-	reading      int64 // expected from a store that was asked for messages
-	writing      int64 // on their way back to the disk queue
-	journalIndex int64 // of deferred messages and retries, as last counted
+	// flowing and delayed track the bodies that the queue shares with other channels, so that those
+	// count once. flowing covers waiting messages and those in flight, and delayed the deferred
+	// ones.
+	flowing, delayed membudget.Holding
+
+	// buffered is the bytes that wait in the channel's inlet and in observerState.pending.
+	buffered int64
+
+	// reading is the bytes that are expected from a store which was asked for messages.
+	reading int64
+
+	// writing is the bytes of bodies on their way back to the disk queue.
+	writing int64
+
+	// journalIndex is the bytes with which journals track the queue's deferred messages and retries.
+	// It is counted at most once a second.
+	journalIndex int64
 }
 
 // fanOut is a batch on its way to the queues of one topic.
 type fanOut struct {
-	blocks *memqueue.Block // nil, or the same messages for all channels
+	// blocks holds the messages once for all channels. It is nil if each makes its own copy.
+	blocks *memqueue.Block
+
+	// bodies lets the budget count the batch's bodies once, however many queues keep them.
 	bodies membudget.Offer
-	shared bool // several channels get it
-	moved  bool // from the memory of the topic queue
+
+	// shared is set if several channels get the batch.
+	shared bool
+
+	// moved is set if the batch comes from the memory of the topic queue, and so needs no new
+	// memory.
+	moved bool
 }
 
 // sharedBlocks returns the batch in blocks for all channels, or nil. f may be nil.
@@ -77,8 +100,9 @@ func (p *bodyPools) fanOut(bytes, channels int, deferred bool) fanOut {
 	return f
 }
 
-// countSharedBodies follows the arrival of bodies in a holding, which has grown from before to after. The pool counts them if other channels
-// have them too, or if they keep the rest of their batch alive. f may be nil.
+// countSharedBodies records that the bodies of a batch have made a holding grow from before to after
+// bytes. The topic's pool counts them if other channels have them too, or if they keep the rest of
+// their batch alive. f may be nil.
 func (q *contents) countSharedBodies(h *membudget.Holding, f *fanOut, before, after int64) {
 	if f == nil || after == before {
 		return
@@ -88,7 +112,8 @@ func (q *contents) countSharedBodies(h *membudget.Holding, f *fanOut, before, af
 	}
 }
 
-// flowingBytes includes the bodies on their way back to the disk queue, so that those which channels share still count once.
+// flowingBytes includes the bodies on their way back to the disk queue, so that those which channels
+// share still count once.
 func (q *contents) flowingBytes() int64 {
 	return q.memory.Bytes() + q.inFlight.bodyBytes() + q.footprint.writing
 }
@@ -124,7 +149,8 @@ func (q *contents) ownBytes() int64 {
 	return bytes - f.flowing.Shared(flowing) - f.delayed.Shared(q.deferred.Bytes())
 }
 
-// workingBytes returns what counts against the queue's share: the messages that consumers have, or can get next.
+// workingBytes returns what counts against the queue's share: the messages that consumers have, or
+// can get next.
 func (q *contents) workingBytes() int64 {
 	suspects := q.quarantined().memory
 	bytes := q.flowingBytes() + suspects.Bytes() + q.footprint.buffered + q.footprint.reading
@@ -146,7 +172,8 @@ func (q *contents) idIndex() int64 {
 	return q.ofTopic.idBytes
 }
 
-// delayIndex returns the bytes with which the stores keep track of their deferred messages and retries. q.mu is held.
+// delayIndex returns the bytes with which the stores keep track of their deferred messages and
+// retries. q.mu is held.
 func (q *contents) delayIndex() int64 {
 	if q.disk == nil {
 		return 0
@@ -170,8 +197,9 @@ func (q *contents) releaseMemory() {
 	}
 }
 
-// affordable returns how many messages from the front of a batch the budget allows to wait in memory. A queue with a
-// disk takes all or none, because a part would keep the buffer of the whole batch alive. q.mu is held.
+// affordable returns how many messages from the front of a batch the budget allows to wait in
+// memory. A queue with a disk takes all or none, because a part would keep the buffer of the whole
+// batch alive. q.mu is held.
 func (q *contents) affordable(batch []message.Message) int {
 	switch {
 	case len(batch) == 0 || !q.options.budget.Reached(membudget.Idle):
@@ -185,6 +213,8 @@ func (q *contents) affordable(batch []message.Message) int {
 	}
 }
 
+// affordableWithoutDisk is affordable for an ephemeral queue, which takes as much of a batch as its
+// share allows.
 func (q *contents) affordableWithoutDisk(batch []message.Message) int {
 	budget := q.options.budget
 	if !budget.Full() {
@@ -207,7 +237,8 @@ func (q *contents) affordableWithoutDisk(batch []message.Message) int {
 // costOf returns the bytes that a batch takes once it is in flight.
 func costOf(batch []message.Message) int64 { return int64(bodyBytes(batch) + len(batch)*flightCost) }
 
-// affordableOrDropped returns the part of a batch that the budget allows an ephemeral queue to keep. The caller drops the rest.
+// affordableOrDropped returns the part of a batch that the budget allows an ephemeral queue to keep.
+// The caller drops the rest.
 func (q *contents) affordableOrDropped(batch []message.Message) []message.Message {
 	n := q.affordable(batch)
 	if n < len(batch) {
@@ -216,8 +247,9 @@ func (q *contents) affordableOrDropped(batch []message.Message) []message.Messag
 	return batch[:n]
 }
 
-// detach copies the body of a message that has failed. Otherwise it would keep the buffer of its whole batch alive, long after the others
-// are finished. That does not pay for a large body, or for one that is about to leave memory.
+// detach copies the body of a message that has failed. Otherwise it would keep the buffer of its
+// whole batch alive, long after the others are finished. That does not pay for a large body, or for
+// one that is about to leave memory.
 func (q *contents) detach(m *message.Message) {
 	const large = 256 << 10
 	if leaves := q.disk != nil && q.options.budget.Full(); !leaves && len(m.Body) < large {
@@ -225,8 +257,8 @@ func (q *contents) detach(m *message.Message) {
 	}
 }
 
-// shortDelay is the longest delay that a message spends in memory unless the budget is full, because a write and a
-// read would cost more.
+// shortDelay is the longest delay that a message spends in memory unless the budget is full, because
+// a write and a read would cost more.
 const shortDelay = int64(time.Second)
 
 // mustUnload reports whether a message with this delay must wait in its store, because memory is short.
@@ -246,8 +278,9 @@ func (q *contents) affordsDelays() bool {
 // isMemoryShort reports whether messages that no consumer is ready for must stay out of memory.
 func (q *contents) isMemoryShort() bool { return q.options.budget.Reached(membudget.Waiting) }
 
-// checkMemory refuses deferred messages while the index of those that the topic has must not grow. That happens earlier than a
-// channel slows down for its index, so publishers alone do not cause that.
+// checkMemory refuses deferred messages while the index of those that the topic has must not grow.
+// That happens earlier than a channel slows down for its index, so publishers alone do not cause
+// that.
 func (t *Topic) checkMemory(r *route, batch []message.Message) error {
 	if !t.options.budget.FullForIndexes() || !hasDueTimes(batch) {
 		return nil
@@ -263,6 +296,8 @@ func (t *Topic) checkMemory(r *route, batch []message.Message) error {
 	return fmt.Errorf("%w: topic %s has as many deferred messages as this node's memory allows", ErrFull, t.name)
 }
 
+// currentDelayIndex is delayIndex for a caller without the lock. It also brings the budget up to
+// date.
 func (q *contents) currentDelayIndex() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -270,7 +305,8 @@ func (q *contents) currentDelayIndex() int64 {
 	return q.delayIndex()
 }
 
-// shortage records when the lack of memory last held somebody back.
+// shortage records when a lack of memory last slowed a channel, refused a publish, and dropped
+// messages of an ephemeral queue.
 type shortage struct{ slowed, refused, dropped lastTime }
 
 // lastTime is in Unix seconds, so that it is rarely written.
@@ -300,6 +336,6 @@ func (b *Broker) Memory() *api.MemoryBudget {
 // MemoryLimit returns Options.MemoryLimit.
 func (b *Broker) MemoryLimit() int64 { return b.options.MemoryLimit }
 
-// ObserveHeap takes the size of the process's live heap after a garbage collection. Memory that the queues cannot explain then
-// leaves less for them.
+// ObserveHeap takes the size of the process's live heap after a garbage collection. Memory that the
+// queues cannot explain then leaves less for them.
 func (b *Broker) ObserveHeap(live int64) { b.options.budget.ObserveHeap(live) }

@@ -9,49 +9,101 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// intake decides how much a channel takes into memory for its consumers: from publishers, its stores and other nodes.
-// It keeps no consumer waiting until the node's budget is full, and then the channel gets a share.
+// intake decides how much a channel takes into memory for its consumers: from publishers, its stores
+// and other nodes. It keeps no consumer waiting until the node's budget is full, and then the
+// channel gets a share.
 //
-// Whatever the others hold, a channel may have guaranteedBytes in flight or, when its turn comes, one larger message.
-// Messages that are in memory are always delivered, so every wait ends. Channel.mu guards it.
+// Whatever the others hold, a channel may have guaranteedBytes in flight or, when its turn comes,
+// one larger message. Messages that are in memory are always delivered, so every wait ends.
+// Channel.mu guards it.
 type intake struct {
-	channel   *Channel
-	oversize  *oversizeGrant // nil unless the next message is larger than the channel's share
-	waits     bool           // for memory, until the timer or the next FIN
-	onDemand  bool           // the waiting messages are in memory only because consumers were ready
-	slowReads int8           // reads left until the channel is no longer slowed; a retry without memory resets it
-	bodySize  int32          // to expect; 0 before the first message
-	asked     int32          // messages that footprint.reading stands for
+	channel *Channel
 
-	// On the channel's monotonic clock.
-	noReadsUntil int64 // no store is read before
-	heldUntil    int64 // until then, the channel is shown as held back
-	nextRecount  int64 // of the journals' index
+	// oversize is the channel's request for one message that is larger than its share, or nil.
+	oversize *oversizeGrant
+
+	// waits is set while the channel waits for memory, until its timer fires or a FIN comes. It
+	// offers other nodes no stored messages meanwhile.
+	waits bool
+
+	// onDemand is set if the waiting messages are in memory only because consumers were ready for
+	// them. They are given back if those leave.
+	onDemand bool
+
+	// slowReads is how many more reads are slowed. Each retry sets it again while the index of
+	// retries is too large.
+	slowReads int8
+
+	// bodySize is the size to expect of the next body: the largest of the last batch, or 0 before
+	// the first.
+	bodySize int32
+
+	// asked is the number of messages that a store was asked for, and that footprint.reading stands
+	// for.
+	asked int32
+
+	// The times below are on the channel's monotonic clock.
+
+	// noReadsUntil ends the pause that a slowed channel makes after each read.
+	noReadsUntil int64
+
+	// heldUntil is until when the statistics show the channel as throttled by memory.
+	heldUntil int64
+
+	// nextRecount is when footprint.journalIndex is counted again.
+	nextRecount int64
 }
 
-// oversizeGrant is a channel's claim to one message beyond its share.
+// oversizeGrant is a channel's place in the budget's queue for one message beyond its share.
 type oversizeGrant struct {
 	*membudget.Turn
-	granted   bool  // the budget has granted the turn, and its deadline is set
-	used      bool  // the message is in memory, or has been
-	expiresAt int64 // unless the message is being read or in flight
+
+	// granted is set once the channel has seen that its turn has come. expiresAt no longer moves
+	// then.
+	granted bool
+
+	// used is set once the message has been in memory.
+	used bool
+
+	// expiresAt is the monotonic time at which the channel loses its turn, unless the message is
+	// being read, written or is in flight.
+	expiresAt int64
 }
 
-// guaranteedBytes is small, because any number of channels may have it.
+// guaranteedBytes is small, because any number of channels may have it. If it were smaller, more
+// messages would have to wait for an oversizeGrant.
 const guaranteedBytes = 16 << 10
 
 const (
-	memoryRetry = int64(100 * time.Millisecond) // between two attempts to get memory; the budget wakes nobody
-	stuckAfter  = int64(2 * time.Second)        // without a delivery, a channel gives back what it took for one
-	storeBatch  = 1 << 20                       // bytes of bodies after which a store ends a batch
-	slowBatch   = 10                            // messages that a slowed channel takes in after each rest
-	slowReads   = 5                             // without a retry, after which a channel is no longer slowed
-	slowPause   = int64(time.Second)            // long, so that a thousand slowed channels leave the CPU to the others
+	// memoryRetry is the time between two attempts to get memory, since the budget wakes nobody. A
+	// shorter one costs CPU in each waiting channel; a longer one leaves free memory unused.
+	memoryRetry = int64(100 * time.Millisecond)
+
+	// stuckAfter is how long a channel may keep memory that it took for a delivery which does not
+	// come. If it is shorter, messages are read twice; if it is longer, other channels wait.
+	stuckAfter = int64(2 * time.Second)
+
+	// storeBatch is the size of bodies after which a store ends a batch, and so bounds what one read
+	// needs.
+	storeBatch = 1 << 20
+
+	// slowBatch is how many messages a slowed channel reads after each pause. More would let its
+	// index of retries grow faster; fewer would hold up its good messages.
+	slowBatch = 10
+
+	// slowReads is the number of reads without a retry after which a channel is no longer slowed.
+	// With fewer, a lucky batch ends that; with more, recovery takes longer.
+	slowReads = 5
+
+	// slowPause is long, so that a thousand slowed channels leave the CPU to the others. A longer
+	// one would delay their recovery.
+	slowPause = int64(time.Second)
 )
 
 // isConsumed reports whether the channel's messages are being consumed.
 func (in *intake) isConsumed() bool { return in.channel.pausedBy == 0 && len(in.channel.consumers) > 0 }
 
+// diskFails reports whether a disk queue of the node has lately failed to write.
 func (in *intake) diskFails() bool { return in.channel.health.ErrWithin(10*time.Second) != nil }
 
 // admits reports whether a batch may skip the disk, although idle backlogs may not.
@@ -71,19 +123,23 @@ func (in *intake) admits(batch []message.Message) bool {
 	return true
 }
 
-// retried slows the channel if a message that comes back after a delay, which may be 0, makes its index too large.
-// A retry cannot be refused, so only fewer deliveries stop the growth.
+// retried slows the channel if a message that comes back after a delay, which may be 0, makes its
+// index too large. A retry cannot be refused, so only fewer deliveries stop the growth.
 func (in *intake) retried(delay int64) {
 	if (delay > 0 || in.channel.contents.hasJournal()) && in.isIndexTooLarge() {
 		in.slowReads = slowReads
 	}
 }
 
+// isIndexTooLarge reports whether the budget is full, and the channel's index of deferred messages
+// and retries takes too much of it.
 func (in *intake) isIndexTooLarge() bool {
 	q := &in.channel.contents
 	return q.options.budget.Full() && q.options.budget.Crowds(q.delayIndex())
 }
 
+// isSlowed reports whether the channel reads only small batches with pauses, because its retries
+// fill the memory.
 func (in *intake) isSlowed() bool { return in.slowReads > 0 && in.isIndexTooLarge() }
 
 // expect assumes that the next bodies are as large as the largest of a batch.
@@ -116,7 +172,8 @@ func (in *intake) spare() int64 {
 	}
 }
 
-// room returns how many more messages of some cost the channel may take. If that is none, the timer asks again.
+// room returns how many more messages of some cost the channel may take. If that is none, the timer
+// asks again.
 func (in *intake) room(cost int64) int {
 	q := &in.channel.contents
 	if !q.options.budget.Full() {
@@ -133,10 +190,12 @@ func (in *intake) room(cost int64) int {
 	return 0
 }
 
-// roomForRelayed need not assume the worst of unknown messages, because the inlet sees them before it takes them.
+// roomForRelayed need not assume the worst of unknown messages, because the inlet sees them before
+// it takes them.
 func (in *intake) roomForRelayed() int { return in.room(int64(in.bodySize) + flightCost + loanCost) }
 
-// mayTakeOversize reports whether the channel may take one message beyond its share, and otherwise keeps it in line for that.
+// mayTakeOversize reports whether the channel may take one message beyond its share, and otherwise
+// keeps it in line for that.
 func (in *intake) mayTakeOversize(cost, now int64) bool {
 	c := in.channel
 	if c.exiting || (c.dispatcher.Demand() == 0 && c.outlet == nil) { // it only reads ahead
@@ -153,7 +212,8 @@ func (in *intake) mayTakeOversize(cost, now int64) bool {
 	return t.granted && !t.used
 }
 
-// checkOversize ends the turn once its message has left or fits into the share, or if the channel makes no use of it.
+// checkOversize ends the turn once its message has left or fits into the share, or if the channel
+// makes no use of it.
 func (in *intake) checkOversize(now int64) {
 	q, t := &in.channel.contents, in.oversize
 	isLoaded := q.workingBytes() > q.footprint.reading
@@ -168,6 +228,8 @@ func (in *intake) checkOversize(now int64) {
 	}
 }
 
+// endOversize gives up the channel's place for a large message, so that the next channel gets its
+// turn.
 func (in *intake) endOversize() {
 	if in.oversize != nil {
 		in.oversize.End()
@@ -186,8 +248,8 @@ func (in *intake) holdBack(now, until int64) {
 	}
 }
 
-// reserveRead returns how many of n wanted messages to ask the stores for. Their memory counts from now on, because a thousand channels
-// may ask at once.
+// reserveRead returns how many of n wanted messages to ask the stores for. Their memory counts from
+// now on, because a thousand channels may ask at once.
 func (in *intake) reserveRead(n int, now int64) int {
 	q := &in.channel.contents
 	if n > 0 {
@@ -201,6 +263,7 @@ func (in *intake) reserveRead(n int, now int64) int {
 	return n
 }
 
+// limitRead returns how many of n wanted messages the memory allows the channel to read now.
 func (in *intake) limitRead(n int, now int64) int {
 	q := &in.channel.contents
 	switch {
@@ -226,7 +289,8 @@ func (in *intake) limitRead(n int, now int64) int {
 	return min(n, in.room(in.cost()))
 }
 
-// arrived notes the batch of a store.
+// arrived ends the reservation for a read whose batch has come, and begins the pause of a slowed
+// channel.
 func (in *intake) arrived(batch []message.Message) {
 	q := &in.channel.contents
 	in.expect(batch)
@@ -284,9 +348,9 @@ func (in *intake) chargeBudget(now int64) {
 // isDeserted reports whether the consumers have left, or a user has paused the channel.
 func (in *intake) isDeserted() bool { return !in.isConsumed() && in.channel.pausedBy&^paused == 0 }
 
-// giveBack frees the memory that the channel has taken for consumers that take nothing any more. Durable messages
-// return to their places in the journals. A disk queue can only append, so the others are added to requeue, for
-// requeueAndUnlock to store them.
+// giveBack frees the memory that the channel has taken for consumers that take nothing any more.
+// Durable messages return to their places in the journals. A disk queue can only append, so the
+// others are added to requeue, for requeueAndUnlock to store them.
 func (in *intake) giveBack(requeue []message.Message, now int64) []message.Message {
 	q := &in.channel.contents
 	if !in.onDemand || !in.isDeserted() || now-q.inFlight.lastDelivery() < stuckAfter {

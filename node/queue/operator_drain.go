@@ -7,15 +7,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// A transfer sends the messages of this node to another one, batch by batch: it reads the oldest messages, sends them, and
-// removes them only when the other node has stored them. Whichever node crashes in between, a message is in at least one place; if the
-// answer is lost it is in both.
+// A transfer sends the messages of this node to another one, batch by batch: it reads the oldest
+// messages, sends them, and removes them only when the other node has stored them. Whichever node
+// crashes in between, a message is in at least one place; if the answer is lost it is in both.
 //
-// Nothing else may take messages meanwhile, or they would be transferred and delivered. So a suspended topic or channel gives
-// nothing to its channels or consumers; FIN, REQ and TOUCH go on.
+// Nothing else may take messages meanwhile, or they would be transferred and delivered. So a
+// suspended topic or channel gives nothing to its channels or consumers; FIN, REQ and TOUCH go on.
 
-// Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. When it returns, all publishes that
-// began earlier have ended.
+// Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. When
+// it returns, all publishes that began earlier have ended.
 func (b *Broker) Refuse(reason error) {
 	b.mu.Lock()
 	b.refusal = reason
@@ -36,8 +36,9 @@ func (b *Broker) Refusal() error {
 	return b.refusal
 }
 
-// Suspend stops or resumes deliveries to consumers, and from topics to their channels, for a drain or a stop. Ephemeral
-// topics and channels keep delivering, because their messages are not moved to other nodes.
+// Suspend stops or resumes deliveries to consumers, and from topics to their channels, for a drain
+// or a stop. Ephemeral topics and channels keep delivering, because their messages are not moved to
+// other nodes.
 func (b *Broker) Suspend(on bool) {
 	b.mu.Lock()
 	b.suspended = on
@@ -54,7 +55,8 @@ func (b *Broker) Suspend(on bool) {
 	}
 }
 
-// InFlight counts the messages that connected consumers have to finish, without those of ephemeral channels.
+// InFlight counts the messages that connected consumers have to finish, without those of ephemeral
+// channels.
 func (b *Broker) InFlight() (n int) {
 	for _, t := range b.Topics() {
 		for _, c := range t.route.Load().channels {
@@ -71,7 +73,8 @@ func (b *Broker) InFlight() (n int) {
 	return n
 }
 
-// WhileStill calls do while the topic's channels deliver nothing, and nobody moves, skips or empties its messages.
+// WhileStill calls do while the topic's channels deliver nothing, and nobody moves, skips or empties
+// its messages.
 func (t *Topic) WhileStill(do func() error) error {
 	t.queue.moving.Lock()
 	defer t.queue.moving.Unlock()
@@ -85,26 +88,28 @@ func (t *Topic) WhileStill(do func() error) error {
 	return do()
 }
 
-// awaitMove returns when messages that are being moved elsewhere have arrived. No other move begins in a suspended queue.
+// awaitMove returns when messages that are being moved elsewhere have arrived. No other move begins
+// in a suspended queue.
 func (q *contents) awaitMove() {
 	q.moving.Lock()
 	q.moving.Unlock() //nolint:staticcheck // an empty critical section is the point
 }
 
-// Transfer sends away the topic queue, until it is empty or send fails. The caller has called Broker.Suspend.
+// Transfer sends away the topic queue, until it is empty or send fails. The caller has called
+// Broker.Suspend.
 func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err error) {
 	t.queue.awaitMove()
 	t.queue.finishCopy() // a batch may have reached only some of the channels
 	return t.queue.transfer(everything, send)
 }
 
-// Transfer sends away the waiting and deferred messages of the channel and, if inFlight is set, those in flight. Each
-// key keeps its order. The caller has called Broker.Suspend.
+// Transfer sends away the waiting and deferred messages of the channel and, if inFlight is set,
+// those in flight. Each key keeps its order. The caller has called Broker.Suspend.
 func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (sent int, err error) {
 	c.contents.awaitMove()
 	send = c.countingMoved(send)
-	// Messages in flight go in a second pass, as they may yet be finished. A keyed channel sends everything in that
-	// pass, because waiting messages must not overtake those in flight.
+	// Messages in flight go in a second pass, as they may yet be finished. A keyed channel sends
+	// everything in that pass, because waiting messages must not overtake those in flight.
 	if !inFlight || !c.Keyed() {
 		sent, err = c.contents.transfer(selection{states: notInFlight}, send)
 	}
@@ -121,8 +126,8 @@ func (c *Channel) Transfer(send func([]message.Message) error, inFlight bool) (s
 	return sent, err
 }
 
-// countingMoved wraps send to count each batch as moved as soon as it is sent. The statistics would otherwise take the
-// missing messages for finished.
+// countingMoved wraps send to count each batch as moved as soon as it is sent. The statistics would
+// otherwise take the missing messages for finished.
 func (c *Channel) countingMoved(send func([]message.Message) error) func([]message.Message) error {
 	return func(batch []message.Message) error {
 		err := send(batch)
@@ -133,7 +138,8 @@ func (c *Channel) countingMoved(send func([]message.Message) error) func([]messa
 	}
 }
 
-// transfer moves the selected messages out until none is left. It repeats, because some may be requeued meanwhile.
+// transfer moves the selected messages out until none is left. It repeats, because some may be
+// requeued meanwhile.
 func (q *contents) transfer(sel selection, send func([]message.Message) error) (sent int, err error) {
 	sel.flushes = true // each batch's removal is made durable, so a crash repeats only one
 	for {
@@ -145,8 +151,8 @@ func (q *contents) transfer(sel selection, send func([]message.Message) error) (
 	}
 }
 
-// Accept stores messages for this channel alone. They keep their ids, attempts and due times. Like messages that come back, they may
-// exceed max-depth.
+// Accept stores messages for this channel alone. They keep their ids, attempts and due times. Like
+// messages that come back, they may exceed max-depth.
 func (c *Channel) Accept(batch []message.Message) error {
 	batch = withoutOrigins(batch)
 	c.recovery.expectClaimed(batch)
@@ -158,8 +164,8 @@ func (c *Channel) Accept(batch []message.Message) error {
 	return err
 }
 
-// withoutOrigins returns a copy of a batch for another queue. It resets Origin, which numbers the stores of this queue
-// only.
+// withoutOrigins returns a copy of a batch for another queue. It resets Origin, which numbers the
+// stores of this queue only.
 func withoutOrigins(batch []message.Message) []message.Message {
 	batch = slices.Clone(batch)
 	for i := range batch {

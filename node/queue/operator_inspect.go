@@ -19,12 +19,17 @@ const (
 // Peeked is a copy of a message that stays where it is.
 type Peeked struct {
 	message.Message
-	Consumer string        // to which it is in flight, if the consumer has a name (fmt.Stringer)
-	Left     time.Duration // until it times out or is due
+
+	// Consumer names the consumer that has the message in flight, if that is a fmt.Stringer.
+	Consumer string
+
+	// Left is the time until the message times out or is due.
+	Left time.Duration
 }
 
-// Peek returns copies of the first n messages of a channel in a state. It also returns how many there are in all, and how many waiting
-// ones are on disk and not among the copies. The time for which it locks the channel does not grow with the backlog.
+// Peek returns copies of the first n messages of a channel in a state. It also returns how many
+// there are in all, and how many waiting ones are on disk and not among the copies. The time for
+// which it locks the channel does not grow with the backlog.
 func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64) {
 	q := &c.contents
 	c.mu.Lock()
@@ -43,10 +48,12 @@ func (c *Channel) Peek(state string, n int) (some []Peeked, total, onDisk int64)
 	return some, total, onDisk
 }
 
-// peekBytes bounds the bodies that Peek reads from disk.
+// peekBytes bounds the bodies that Peek reads from disk. More would let each request take that much
+// memory; less would show few large messages.
 const peekBytes = 4 << 20
 
-// peekWaiting returns copies of up to n of the total waiting messages, and how many of the others are on disk.
+// peekWaiting returns copies of up to n of the total waiting messages, and how many of the others
+// are on disk.
 func (q *contents) peekWaiting(n int, total int64) (some []Peeked, onDisk int64) {
 	some = []Peeked{}
 	for m := range q.each(selection{states: isWaiting, limit: max(n, 1), readBytes: peekBytes}).readable {
@@ -62,6 +69,7 @@ func (q *contents) peekWaiting(n int, total int64) (some []Peeked, onDisk int64)
 	return some, max(total-int64(shownOrInMemory), 0)
 }
 
+// peekDeferred returns copies of the n deferred messages that are due first.
 func (q *contents) peekDeferred(n int) []Peeked {
 	some, wall := []Peeked{}, q.options.Clock.Now()
 	for m := range q.each(selection{states: isDeferred, limit: max(n, 1), readBytes: peekBytes}).readable {
@@ -75,8 +83,8 @@ func soonest(some []Peeked, n int) []Peeked {
 	return some[:min(n, len(some))]
 }
 
-// peekInFlight returns the n messages that time out first. Each consumer's list is sorted, so it reads n of each. q.mu is
-// held.
+// peekInFlight returns the n messages that time out first. Each consumer's list is sorted, so it
+// reads n of each. q.mu is held.
 func (q *contents) peekInFlight(n int) []Peeked {
 	some := []Peeked{}
 	_, now := q.clock()
@@ -96,7 +104,8 @@ func (q *contents) peekInFlight(n int) []Peeked {
 	return soonest(some, n)
 }
 
-// Peek returns copies of up to n messages in the topic queue, and how many there are and how many of them on disk.
+// Peek returns copies of up to n messages in the topic queue, and how many there are and how many of
+// them on disk.
 func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 	total = t.depth()
 	some, onDisk = t.queue.peekWaiting(n, total)
@@ -105,16 +114,21 @@ func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 
 // Reclaim says which messages in flight are taken away from their consumers. The zero value is all.
 type Reclaim struct {
-	IDs      []message.ID
-	Consumer string                // as in Peeked
-	Spares   func(message.ID) bool // leaves some of them alone; may be nil
+	IDs []message.ID
+
+	// Consumer selects the messages of one consumer, by its name in Peeked.
+	Consumer string
+
+	// Spares reports whether a message stays with its consumer. It may be nil.
+	Spares func(message.ID) bool
 }
 
-// maxReclaimed bounds how many messages are reclaimed under one lock.
+// maxReclaimed bounds how many messages are reclaimed under one lock. More would hold up consumers;
+// fewer would cost more writes.
 const maxReclaimed = 1024
 
-// Reclaim returns messages in flight to the channel, for any consumer that is ready, and returns how many. The consumers are
-// not told: their answers come too late, as after a timeout.
+// Reclaim returns messages in flight to the channel, for any consumer that is ready, and returns how
+// many. The consumers are not told: their answers come too late, as after a timeout.
 func (c *Channel) Reclaim(r Reclaim) (n int) {
 	for ids := range slices.Chunk(c.inFlightIDs(r), maxReclaimed) {
 		c.mu.Lock()
@@ -132,8 +146,9 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 	return n
 }
 
-// Move publishes messages in flight on another topic, as new ones, and returns how many. They leave the channel once the topic
-// has them, so that none is lost; one that is delivered again at that moment may be worked on twice.
+// Move publishes messages in flight on another topic, as new ones, and returns how many. They leave
+// the channel once the topic has them, so that none is lost; one that is delivered again at that
+// moment may be worked on twice.
 func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 	ids := idSet(c.inFlightIDs(r))
 	// A relayed message is left to the node that stores it, unless r names its consumer.
@@ -144,8 +159,9 @@ func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 	return n, err
 }
 
-// inFlightIDs returns the sorted ids of the messages in flight that r selects; without r.IDs, all of the wanted
-// consumers. Dead letters that wait to be published count only if r names the stand-in consumer that holds them.
+// inFlightIDs returns the sorted ids of the messages in flight that r selects; without r.IDs, all of
+// the wanted consumers. Dead letters that wait to be published count only if r names the stand-in
+// consumer that holds them.
 func (c *Channel) inFlightIDs(r Reclaim) (ids []message.ID) {
 	wants := func(s *Subscription) bool {
 		if r.Consumer == "" {

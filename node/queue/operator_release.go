@@ -7,8 +7,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Release makes the deferred and in-flight messages among ids ready for delivery now, and returns how many. They keep
-// their ids, their attempts and their turn within a key.
+// Release makes the deferred and in-flight messages among ids ready for delivery now, and returns
+// how many. They keep their ids, their attempts and their turn within a key.
 func (c *Channel) Release(ids []message.ID) (n int, err error) {
 	if len(ids) == 0 {
 		return 0, nil
@@ -17,7 +17,8 @@ func (c *Channel) Release(ids []message.ID) (n int, err error) {
 	return c.release(selection{states: isDeferred, wants: func(m *message.Message) bool { return named[m.ID] }, limit: len(named)}, ids)
 }
 
-// Retry is like Release for all messages that wait for a retry. Those that were never delivered keep their delays.
+// Retry is like Release for all messages that wait for a retry. Those that were never delivered keep
+// their delays.
 func (c *Channel) Retry() (n int, err error) { return c.release(c.contents.retries(), nil) }
 
 // CountRetries returns how many messages Retry would release now.
@@ -50,8 +51,9 @@ func (b backlog) countDeferred(wants filter) (int, error) {
 	return countWanted(b.store.ScanDeferred(math.MaxInt), wants, math.MaxInt)
 }
 
-// retries selects the deferred messages that a consumer has had. After a failover, a channel with keys also defers the
-// messages that consumers may still have. Those stay, or two consumers could work on one key.
+// retries selects the deferred messages that a consumer has had. After a failover, a channel with
+// keys also defers the messages that consumers may still have. Those stay, or two consumers could
+// work on one key.
 func (q *contents) retries() selection {
 	q.mu.Lock()
 	hasKeys := q.hasKeys()
@@ -64,7 +66,8 @@ func (q *contents) retries() selection {
 	}}
 }
 
-// release ends the selected delays, takes the messages inFlight back from their consumers, and returns how many those were.
+// release ends the selected delays, takes the messages inFlight back from their consumers, and
+// returns how many those were.
 func (c *Channel) release(sel selection, inFlight []message.ID) (n int, err error) {
 	q := &c.contents
 	err = c.WhileFrozen(func() error {
@@ -97,8 +100,8 @@ func (c *Channel) release(sel selection, inFlight []message.ID) (n int, err erro
 	return n, err
 }
 
-// releaseLoaded makes the wanted deferred messages in memory due now, and returns how many those are. wants gets their
-// due times on the wall clock.
+// releaseLoaded makes the wanted deferred messages in memory due now, and returns how many those
+// are. wants gets their due times on the wall clock.
 func (q *contents) releaseLoaded(wants filter) (n int) {
 	q.mu.Lock()
 	defer q.unlockAndWake()
@@ -121,14 +124,15 @@ func (q *contents) releaseLoaded(wants filter) (n int) {
 	return n
 }
 
-// recordRelease records in the journal that a delay has ended. Due is set to the earliest time, because the next leader
-// would take 0 for a message in flight. q.mu is held.
+// recordRelease records in the journal that a delay has ended. Due is set to the earliest time,
+// because the next leader would take 0 for a message in flight. q.mu is held.
 func (q *contents) recordRelease(m message.Message) {
 	m.Due = message.DelayUntil(1)
 	q.answerJournal(&m, Kept)
 }
 
-// releaseStored ends up to limit delays in a backlog. A journal does that in place; a disk queue appends them.
+// releaseStored ends up to limit delays in a backlog. A journal does that in place; a disk queue
+// appends them.
 func (c *Channel) releaseStored(b backlog, wants filter, limit int) (int, error) {
 	if j := b.store.journal(); j != nil {
 		return j.Release(wants, limit)

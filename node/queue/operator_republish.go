@@ -7,21 +7,33 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Dead letters, letters that are sent back and messages that a user moves are all published again in one way: as new messages with the
-// same bodies. The originals leave their queue only afterwards, so a crash may leave both, but never neither.
+// Dead letters, letters that are sent back and messages that a user moves are all published again in
+// one way: as new messages with the same bodies. The originals leave their queue only afterwards, so
+// a crash may leave both, but never neither.
 
 // Again is a batch to publish again.
 type Again struct {
-	Topic    string
-	Channel  string            // gets them alone; empty for all channels
-	Messages []message.Message // new ones, which have only their bodies
-	Replaced Replaced
-	Letters  []Letter // of dead letters: where each comes from
+	Topic string
 
-	ofClient bool // a client has sent them, so they leave no queue
+	// Channel names the one channel that gets the messages. If it is empty, all do.
+	Channel string
+
+	// Messages usually have only their bodies, and get new ids.
+	Messages []message.Message
+
+	// Replaced names the durable originals, which the same write finishes if they are in the same
+	// journal.
+	Replaced Replaced
+
+	// Letters says where each message comes from, and is nil unless they are dead letters.
+	Letters []Letter
+
+	// ofClient is set if a client has sent the messages. They leave no queue, so this is no move.
+	ofClient bool
 }
 
-// Republish stores a batch on this node, also while the node drains. It creates the topic and the channel if they are missing.
+// Republish stores a batch on this node, also while the node drains. It creates the topic and the
+// channel if they are missing.
 func (b *Broker) Republish(a Again) error {
 	defer b.KeepIdle()()
 	t, err := b.Topic(a.Topic)
@@ -43,11 +55,12 @@ func (b *Broker) Republish(a Again) error {
 	return nil
 }
 
-// Moves returns a number that rises when a user has moved messages, so that a backup notices. Dead letters do not count.
+// Moves returns a number that rises when a user has moved messages, so that a backup notices. Dead
+// letters do not count.
 func (b *Broker) Moves() uint64 { return b.moves.Load() }
 
-// countingMoves wraps republish to count a user's moves, which a backup must notice. Dead letters and publishes do not
-// count.
+// countingMoves wraps republish to count a user's moves, which a backup must notice. Dead letters
+// and publishes do not count.
 func (b *Broker) countingMoves(republish func(Again) error) func(Again) error {
 	return func(a Again) error {
 		if a.Letters == nil && !a.ofClient {
@@ -60,7 +73,8 @@ func (b *Broker) countingMoves(republish func(Again) error) func(Again) error {
 // Dedupes reports whether Put leaves out duplicates or replaces messages, unlike Republish.
 func (t *Topic) Dedupes() bool { return t.route.Load().comparesIDs() }
 
-// Republish stores a client's batch without de-duplication, as for moved messages. It refuses what Put would.
+// Republish stores a client's batch without de-duplication, as for moved messages. It refuses what
+// Put would.
 func (t *Topic) Republish(batch []message.Message) error {
 	switch r := t.route.Load(); {
 	case r.exiting:
@@ -69,7 +83,8 @@ func (t *Topic) Republish(batch []message.Message) error {
 		return r.refusal
 	case r.policy == nil:
 	case r.homeIsRemote && r.policy.MaxDepth > 0 && !r.policy.DropOldest:
-		// The batch would travel to the topic's home as moved messages, which are accepted even beyond max-depth.
+		// The batch would travel to the topic's home as moved messages, which are accepted even
+		// beyond max-depth.
 		return fmt.Errorf("%w, and only the home can check max-depth for dead letters: publish them there", ErrAway)
 	default:
 		if err := t.checkPolicy(r, batch, thisNode); err != nil {
@@ -112,8 +127,8 @@ func (q *contents) prepareRepublish(topic string, originals []message.Message) A
 	return a
 }
 
-// republish publishes copies of the originals, which the caller has taken from q. If channel is not empty, only that
-// channel of the topic gets them.
+// republish publishes copies of the originals, which the caller has taken from q. If channel is not
+// empty, only that channel of the topic gets them.
 func (q *contents) republish(topic, channel string, originals []message.Message) error {
 	q.mu.Lock()
 	a := q.prepareRepublish(topic, originals)

@@ -10,8 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
-// Holdings returns where a search must look outside journals: the memory and disk queues of the topic and its channels,
-// within a scope. The names of the stores are unique on this node.
+// Holdings returns where a search must look outside journals: the memory and disk queues of the
+// topic and its channels, within a scope. The names of the stores are unique on this node.
 func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 	h, r := search.Holdings{Scope: scope}, t.route.Load()
 	add := func(q *contents) {
@@ -50,17 +50,26 @@ func (c *Channel) IsInFlight(id message.ID) bool {
 	return f != nil
 }
 
-// browseSteps is how many messages are copied under one lock: a few microseconds, about as long as a publisher holds it for a batch.
+// browseSteps is how many messages are copied under one lock: a few microseconds, about as long as a
+// publisher holds it for a batch.
 const browseSteps = 512
 
-// browser copies the messages in a queue's memory, and lets go of the lock between short runs of them. A queue with few messages is seen at
-// one moment. In a longer one a message that moves meanwhile may be seen twice or, if it moves against the order of browsing, not at all.
+// browser copies the messages in a queue's memory, and lets go of the lock between short runs of
+// them. A queue with few messages is seen at one moment. In a longer one a message that moves
+// meanwhile may be seen twice or, if it moves against the order of browsing, not at all.
 type browser struct {
-	queue    *contents
-	yield    func(*message.Message, api.Location)
-	copies   []browsed
-	steps    int
-	unlocked bool // it has let go of the lock
+	queue *contents
+	yield func(*message.Message, api.Location)
+
+	// copies holds the messages that were copied under the lock, and are yielded after it is
+	// released.
+	copies []browsed
+
+	// steps counts the work that was done since the lock was last taken.
+	steps int
+
+	// unlocked is set once the lock has been released, so that new messages may have come.
+	unlocked bool
 }
 
 type browsed struct {
@@ -72,7 +81,8 @@ func (b *browser) add(m *message.Message, where api.Location) {
 	b.copies = append(b.copies, browsed{*m, where})
 }
 
-// step counts n units of work. After enough of them it unlocks the queue for a moment, so anything may change.
+// step counts n units of work. After enough of them it unlocks the queue for a moment, so anything
+// may change.
 func (b *browser) step(n int) {
 	if b.steps += n; b.steps >= browseSteps {
 		b.unlockAndYield()
@@ -80,8 +90,8 @@ func (b *browser) step(n int) {
 	}
 }
 
-// unlockAndYield unlocks the queue, and only then passes the copied messages to the search, which so blocks no
-// publisher.
+// unlockAndYield unlocks the queue, and only then passes the copied messages to the search, which so
+// blocks no publisher.
 func (b *browser) unlockAndYield() {
 	b.queue.mu.Unlock()
 	for i := range b.copies {
@@ -90,8 +100,8 @@ func (b *browser) unlockAndYield() {
 	b.copies, b.steps, b.unlocked = b.copies[:0], 0, true
 }
 
-// waiting copies the waiting messages in memory for a search, starting at a bookmark. It returns a bookmark near the
-// end, from which a second call finds those that came meanwhile.
+// waiting copies the waiting messages in memory for a search, starting at a bookmark. It returns a
+// bookmark near the end, from which a second call finds those that came meanwhile.
 func (b *browser) waiting(channel string, at memqueue.Bookmark) memqueue.Bookmark {
 	m := &b.queue.memory
 	for left := 2*m.Len() + browseSteps; left > 0; { // bounded, or publishers could keep the loop going
@@ -111,8 +121,9 @@ func (b *browser) waiting(channel string, at memqueue.Bookmark) memqueue.Bookmar
 	return at
 }
 
-// browse yields a copy of each loaded message for a search, and locks the queue only briefly. It visits the states in the
-// order in which a message passes them, so as to miss few. Messages parked behind a key are left to their journals.
+// browse yields a copy of each loaded message for a search, and locks the queue only briefly. It
+// visits the states in the order in which a message passes them, so as to miss few. Messages parked
+// behind a key are left to their journals.
 func (q *contents) browse(yield func(*message.Message, api.Location)) {
 	b := browser{queue: q, yield: yield}
 	q.mu.Lock()

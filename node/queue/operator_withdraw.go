@@ -8,24 +8,32 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// A withdrawal takes waiting messages out of a queue because a user wants them elsewhere, or gone. They leave only when send has stored
-// them. Deliveries stop meanwhile, as for a transfer, because messages must not be in two places.
+// A withdrawal takes waiting messages out of a queue because a user wants them elsewhere, or gone.
+// They leave only when send has stored them. Deliveries stop meanwhile, as for a transfer, because
+// messages must not be in two places.
 
 // ErrBusy means that messages cannot be withdrawn now, because the node drains.
 var ErrBusy = errors.New("messages are being moved already")
 
-// Withdrawal says which waiting messages are taken out of a queue, and where they go. Without To and Back they are dropped.
+// Withdrawal says which waiting messages are taken out of a queue, and where they go. Without To and
+// Back they are dropped.
 type Withdrawal struct {
-	IDs  []message.ID // these, also if they are deferred or, to be dropped, in flight; none means all that wait
-	To   string       // as new messages of this topic
-	Back bool         // return dead letters to their channels; those of unknown or ephemeral origin stay
+	// IDs selects messages, even deferred ones and, for a drop, those in flight. If it is empty, all
+	// waiting messages are selected.
+	IDs []message.ID
+
+	// To names a topic that gets them as new messages.
+	To string
+
+	// Back returns dead letters to their channels. Those of unknown or ephemeral origin stay.
+	Back bool
 
 	// Spares reports whether the dead letters from a channel stay. It may be nil.
 	Spares func(topic, channel string) bool
 }
 
-// Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops them. It returns how many.
-// The others keep their order, except in a long disk queue.
+// Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops
+// them. It returns how many. The others keep their order, except in a long disk queue.
 func (b *Broker) Withdraw(t *Topic, c *Channel, w Withdrawal) (n int, err error) {
 	q := &t.queue.contents
 	if c != nil {
@@ -56,8 +64,9 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, w Withdrawal) (n int, err error)
 
 func (w Withdrawal) drops() bool { return !w.Back && w.To == "" }
 
-// selectionOf returns which messages a user's move or drop applies to: those with the given ids, or else all that wait.
-// It leaves out dead letters that w spares, or that are to be sent back and cannot be.
+// selectionOf returns which messages a user's move or drop applies to: those with the given ids, or
+// else all that wait. It leaves out dead letters that w spares, or that are to be sent back and
+// cannot be.
 func (b *Broker) selectionOf(w Withdrawal) selection {
 	sel := allWaiting
 	if ids := idSet(w.IDs); len(ids) > 0 {
@@ -79,7 +88,8 @@ func (b *Broker) selectionOf(w Withdrawal) selection {
 	return sel
 }
 
-// canSendBack reports whether a dead letter's origin is known and not ephemeral. An ephemeral queue could drop it.
+// canSendBack reports whether a dead letter's origin is known and not ephemeral. An ephemeral queue
+// could drop it.
 func (b *Broker) canSendBack(m *message.Message) bool {
 	l, known := b.LetterAt(m.ID, m.Timestamp)
 	return known && !names.Ephemeral(l.Topic) && !names.Ephemeral(l.Channel)
@@ -93,8 +103,8 @@ func idSet(ids []message.ID) map[message.ID]bool {
 	return set
 }
 
-// WhileFrozen calls do while the channel delivers nothing, and no other messages are moved, skipped or all dropped. It returns ErrBusy
-// instead if a drain has stopped the channel.
+// WhileFrozen calls do while the channel delivers nothing, and no other messages are moved, skipped
+// or all dropped. It returns ErrBusy instead if a drain has stopped the channel.
 func (c *Channel) WhileFrozen(do func() error) error {
 	c.contents.moving.Lock()
 	defer c.contents.moving.Unlock()
@@ -109,8 +119,8 @@ func (c *Channel) WhileFrozen(do func() error) error {
 	return do()
 }
 
-// withdraw moves out the selected messages that wait in the topic itself, and returns how many. Meanwhile the topic
-// passes none to its channels.
+// withdraw moves out the selected messages that wait in the topic itself, and returns how many.
+// Meanwhile the topic passes none to its channels.
 func (t *Topic) withdraw(sel selection, send func([]message.Message) error) (int, error) {
 	t.queue.moving.Lock()
 	defer t.queue.moving.Unlock()
@@ -130,10 +140,11 @@ func (t *Topic) withdraw(sel selection, send func([]message.Message) error) (int
 	return t.queue.moveOut(sel, send)
 }
 
-// A replay moves a channel's cursors. The functions below do the same for the messages that are not behind them.
+// A replay moves a channel's cursors. The functions below do the same for the messages that are not
+// behind them.
 
-// SkipVolatile drops the waiting messages that no journal has, because they were published before the topic was durable. It returns how
-// many there are. With preview it only counts them.
+// SkipVolatile drops the waiting messages that no journal has, because they were published before
+// the topic was durable. It returns how many there are. With preview it only counts them.
 func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
 	q := &c.contents
 	n = q.disk.Count().Waiting
@@ -149,8 +160,9 @@ func (c *Channel) SkipVolatile(preview bool) (n int64, err error) {
 	return n, err
 }
 
-// SkipUnseen serves a replay that skips ahead. Of the messages read from s but never delivered, it drops the waiting
-// ones that are older, and counts the newer ones as staying. With preview it drops nothing.
+// SkipUnseen serves a replay that skips ahead. Of the messages read from s but never delivered, it
+// drops the waiting ones that are older, and counts the newer ones as staying. With preview it drops
+// nothing.
 func (c *Channel) SkipUnseen(s Store, older func(*message.Message) bool, preview bool) (skipped, staying int64) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
@@ -168,7 +180,8 @@ func (q *contents) skip(sel selection, preview bool) int64 {
 	return q.unload(sel, Finished)
 }
 
-// skipDiskQueue drops the waiting messages of the disk queue. Deferred ones must survive, so it reads it if it has any.
+// skipDiskQueue drops the waiting messages of the disk queue. Deferred ones must survive, so it
+// reads it if it has any.
 func (q *contents) skipDiskQueue() error {
 	if q.disk.Deferred() == 0 {
 		return q.disk.Empty()

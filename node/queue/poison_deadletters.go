@@ -8,23 +8,33 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// A message that was delivered max-attempts times becomes a dead letter. It stays in flight, to no consumer, until its
-// dead-letter topic has a copy, and only then is removed: a stop or a crash in between may leave both, but never neither. If
-// both topics are in the same journal, one entry records both steps. If the topic refuses it, the publish is retried until it succeeds.
+// A message that was delivered max-attempts times becomes a dead letter. It stays in flight, to no
+// consumer, until its dead-letter topic has a copy, and only then is removed: a stop or a crash in
+// between may leave both, but never neither. If both topics are in the same journal, one entry
+// records both steps. If the topic refuses it, the publish is retried until it succeeds.
 
 const (
-	deadBatch = 256         // dead letters that are published together
-	deadRetry = time.Second // pause after the dead-letter topic refused some
+	// deadBatch is how many dead letters are published together. Fewer would need more writes; with
+	// more, a crash duplicates more.
+	deadBatch = 256
+
+	// deadRetry is the pause after the dead-letter topic has refused some. A shorter one fills the
+	// log; a longer one keeps their keys blocked.
+	deadRetry = time.Second
 )
 
 // deadLetters publishes the dead letters of a channel. Channel.mu guards it.
 type deadLetters struct {
-	Subscription      // has them in flight, without a timeout
-	publishing   bool // publish runs, or will again in a moment
+	// Subscription is a stand-in consumer that has the letters in flight, without a timeout.
+	Subscription
+
+	// publishing is set while publish runs or waits for its retry, so that there is only one.
+	publishing bool
 }
 
-// add keeps a dead letter in flight, to no consumer, until its dead-letter topic has it. If another copy is in flight,
-// the letter is deferred until that one times out. last is nil if the message had used up its attempts before.
+// add keeps a dead letter in flight, to no consumer, until its dead-letter topic has it. If another
+// copy is in flight, the letter is deferred until that one times out. last is nil if the message had
+// used up its attempts before.
 func (d *deadLetters) add(m *message.Message, last *Failure) {
 	c, q := d.channel, &d.channel.contents
 	_, now := q.clock()
@@ -43,8 +53,9 @@ func (d *deadLetters) add(m *message.Message, last *Failure) {
 	}
 }
 
-// publish moves all dead letters to the topic that the policy names now, and retries until that succeeds. On a retry,
-// refused has the letters of the failed batch, whose ids are reused so that each is recorded only once.
+// publish moves all dead letters to the topic that the policy names now, and retries until that
+// succeeds. On a retry, refused has the letters of the failed batch, whose ids are reused so that
+// each is recorded only once.
 func (d *deadLetters) publish(refused []Letter) {
 	c := d.channel
 	for ids, batch := d.next(); len(ids) > 0; ids, batch = d.next() {
@@ -67,8 +78,8 @@ func (d *deadLetters) publish(refused []Letter) {
 	}
 }
 
-// next returns the next batch to publish on the dead-letter topic, and the ids under which its originals are held in
-// flight. If none is left, it notes that publishing has ended.
+// next returns the next batch to publish on the dead-letter topic, and the ids under which its
+// originals are held in flight. If none is left, it notes that publishing has ended.
 func (d *deadLetters) next() (ids []message.ID, batch Again) {
 	c := d.channel
 	c.mu.Lock()

@@ -23,7 +23,8 @@ func (b *Broker) Letters(id message.ID) []Letter {
 	return append(b.letters.Get(id), b.othersLetters.Get(id)...)
 }
 
-// LetterAt returns where a dead letter comes from, if this node knows. Its timestamp tells it from others with its id.
+// LetterAt returns where a dead letter comes from, if this node knows. Its timestamp tells it from
+// others with its id.
 func (b *Broker) LetterAt(id message.ID, timestamp int64) (Letter, bool) {
 	all := b.Letters(id)
 	if len(all) == 0 {
@@ -33,11 +34,13 @@ func (b *Broker) LetterAt(id message.ID, timestamp int64) (Letter, bool) {
 	return all[max(exact, 0)], true // the first, if no timestamp matches
 }
 
-// Letter returns where the dead letter with an id comes from, if this node knows. LetterAt also tells equal ids apart.
+// Letter returns where the dead letter with an id comes from, if this node knows. LetterAt also
+// tells equal ids apart.
 func (b *Broker) Letter(id message.ID) (Letter, bool) { return b.LetterAt(id, 0) }
 
-// RecordLetters gives ids to the dead letters of a batch, unless they have some, and records their origins. It is called
-// before they are stored, so that no crash leaves a dead letter without an origin.
+// RecordLetters gives ids to the dead letters of a batch, unless they have some, and records their
+// origins. It is called before they are stored, so that no crash leaves a dead letter without an
+// origin.
 func (b *Broker) RecordLetters(a Again) {
 	if len(a.Letters) == 0 {
 		return
@@ -56,12 +59,13 @@ func (b *Broker) RecordLetters(a Again) {
 	b.letters.Add(a.Letters, synced)
 }
 
-// LearnLetters records, without an fsync, the origins of other nodes' dead letters, which may move here. These origins
-// are stored separately, so that they do not displace those of this node's own dead letters.
+// LearnLetters records, without an fsync, the origins of other nodes' dead letters, which may move
+// here. These origins are stored separately, so that they do not displace those of this node's own
+// dead letters.
 func (b *Broker) LearnLetters(all []Letter) { b.othersLetters.Add(all, false) }
 
-// WithoutOrigin returns the ids of up to n dead letters of which this node does not know the source channel, so that it
-// can ask others. It reads c or, if that is nil, the topic's own queue.
+// WithoutOrigin returns the ids of up to n dead letters of which this node does not know the source
+// channel, so that it can ask others. It reads c or, if that is nil, the topic's own queue.
 func (b *Broker) WithoutOrigin(t *Topic, c *Channel, n int) (ids []message.ID) {
 	q := &t.queue.contents
 	if c != nil {
@@ -78,7 +82,8 @@ func (b *Broker) WithoutOrigin(t *Topic, c *Channel, n int) (ids []message.ID) {
 	return ids
 }
 
-// sendBack returns dead letters of a queue to the channels they came from. The other channels of those topics do not get them again.
+// sendBack returns dead letters of a queue to the channels they came from. The other channels of
+// those topics do not get them again.
 func (b *Broker) sendBack(q *contents, batch []message.Message) error {
 	type origin struct{ topic, channel string }
 	byOrigin := map[origin][]message.Message{}

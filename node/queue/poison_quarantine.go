@@ -11,35 +11,69 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
-// A message that crashes its worker costs all others in that worker's hands an attempt too, and they come back together.
-// So a message that was abandoned on its last attempt but one is a suspect. One consumer is reserved, finishes what it
-// has, and gets the suspects in groups, one trial at a time. The other consumers go on.
+// A message that crashes its worker costs all others in that worker's hands an attempt too, and they
+// come back together. So a message that was abandoned on its last attempt but one is a suspect. One
+// consumer is reserved, finishes what it has, and gets the suspects in groups, one trial at a time.
+// The other consumers go on.
 //
-//   - A suspect that is not answered loses its last attempt only if it was alone. Otherwise it joins a smaller group.
-//   - Groups double while all goes well, so that a worker that answers in batches gets through. After a failure they
-//     start at one again.
+//   - A suspect that is not answered loses its last attempt only if it was alone. Otherwise it joins
+//     a smaller group.
+//   - Groups double while all goes well, so that a worker that answers in batches gets through.
+//     After a failure they start at one again.
 //
-// The node that has a message decides all this. If it relays a group of one, the consumer's node isolates it. Nothing
-// is stored but the attempts, from which a journal's next leader finds its suspects again (failover_recover.go).
+// The node that has a message decides all this. If it relays a group of one, the consumer's node
+// isolates it. Nothing is stored but the attempts, from which a journal's next leader finds its
+// suspects again (failover_recover.go).
 
-// quarantine holds the suspects of a channel. A channel has one only while there are some. Channel.mu guards it.
+// quarantine holds the suspects of a channel. A channel has one only while there are some.
+// Channel.mu guards it.
 type quarantine struct {
-	suspects                map[message.ID]int // the largest group for each, until its trial begins
-	own, relayed            memqueue.FIFO      // those whose turn has come
-	reserved                *Subscription      // gets no other messages
-	localTrial, remoteTrial trial              // with the reserved consumer, and with another node
-	lastGroup               int                // own suspects in the last trial, or 0 after a failure
-	notBefore               int64              // no trial begins before this time, on the channel's clock
-	touchAt                 int64              // when the source nodes of the relayed ones need a sign of life
+	// suspects holds the size of the largest group in which each suspect may be tried, until its
+	// trial begins.
+	suspects map[message.ID]int
+
+	// own and relayed hold the suspects that would have been delivered by now, and wait for a trial:
+	// those of this node, and those of others.
+	own, relayed memqueue.FIFO
+
+	// reserved is the local consumer for the current or next trial, or nil. It gets no other
+	// messages.
+	reserved *Subscription
+
+	// localTrial is the latest trial with a consumer here, and remoteTrial the latest with another
+	// node.
+	localTrial, remoteTrial trial
+
+	// lastGroup counts this node's suspects in the last trial, and is 0 after a failure. The next
+	// group may be twice as large.
+	lastGroup int
+
+	// notBefore is the monotonic time before which no trial begins, because a worker may just have
+	// crashed.
+	notBefore int64
+
+	// touchAt is when the relayed suspects must be touched next, or their source nodes would time
+	// them out.
+	touchAt int64
 }
 
 const (
-	maxSuspects = 100_000                       // bounds the ids that stay behind when their messages are dropped
-	crashTime   = int64(100 * time.Millisecond) // for all connections of a crashed worker to end
-	touchPeriod = int64(time.Second)            // a source node waits two seconds longer than the consumer's timeout
+	// maxSuspects bounds the ids that stay behind when their messages are dropped. More would cost
+	// memory; with fewer, real suspects are forgotten.
+	maxSuspects = 100_000
+
+	// crashTime is the time for all connections of a crashed worker to end. If it is shorter, a last
+	// attempt goes to a dead connection; if it is longer, each crash delays the trials more.
+	crashTime = int64(100 * time.Millisecond)
+
+	// touchPeriod is the time between two touches of a waiting relayed suspect. It must be below the
+	// two seconds that a source node adds to the consumer's timeout; a shorter one only costs
+	// traffic.
+	touchPeriod = int64(time.Second)
 )
 
-// trialOf returns the latest trial with a consumer of the same kind as s: one on this node, or another node.
+// trialOf returns the latest trial with a consumer of the same kind as s: one on this node, or
+// another node.
 func (z *quarantine) trialOf(s *Subscription) *trial {
 	if s.zone == remote {
 		return &z.remoteTrial
@@ -47,7 +81,8 @@ func (z *quarantine) trialOf(s *Subscription) *trial {
 	return &z.localTrial
 }
 
-// unanswered notes that a delivery was abandoned or has timed out. A suspect that was not alone gets its attempt back.
+// unanswered notes that a delivery was abandoned or has timed out. A suspect that was not alone gets
+// its attempt back.
 func (z *quarantine) unanswered(f *flight) {
 	z.lastGroup = 0
 	c, m := f.consumer.channel, &f.message
@@ -58,8 +93,8 @@ func (z *quarantine) unanswered(f *flight) {
 	}
 }
 
-// timedOut bars a consumer from suspected poison messages for one timeout, if it has just let one time out. The
-// consumer may hang, and would use up the last attempts of them all. z may be nil.
+// timedOut bars a consumer from suspected poison messages for one timeout, if it has just let one
+// time out. The consumer may hang, and would use up the last attempts of them all. z may be nil.
 func (z *quarantine) timedOut(f *flight) {
 	if z == nil || f.abandoned || !z.trialOf(f.consumer).has(f) {
 		return
@@ -72,8 +107,8 @@ func (z *quarantine) timedOut(f *flight) {
 	}
 }
 
-// mayTry reports whether the consumer may get a suspected poison message. It may not for a while after it has let one
-// time out, and then the timer is set for the end of that time.
+// mayTry reports whether the consumer may get a suspected poison message. It may not for a while
+// after it has let one time out, and then the timer is set for the end of that time.
 func (s *Subscription) mayTry() bool {
 	if s.barredUntil == 0 {
 		return true
@@ -85,7 +120,8 @@ func (s *Subscription) mayTry() bool {
 	return now >= s.barredUntil
 }
 
-// returned marks a message again if it was last sent as a suspect, because its consumer has not tried it. z may be nil.
+// returned marks a message again if it was last sent as a suspect, because its consumer has not
+// tried it. z may be nil.
 func (z *quarantine) returned(id message.ID) {
 	if z == nil {
 		return
@@ -97,7 +133,8 @@ func (z *quarantine) returned(id message.ID) {
 	}
 }
 
-// suspect marks a message that may have crashed its worker, for a trial in a group of at most limit. q.mu is held.
+// suspect marks a message that may have crashed its worker, for a trial in a group of at most limit.
+// q.mu is held.
 func (q *contents) suspect(id message.ID, limit int) {
 	if q.quarantine == nil {
 		q.quarantine = &quarantine{suspects: map[message.ID]int{}}
@@ -111,8 +148,8 @@ func (q *contents) suspect(id message.ID, limit int) {
 	all[id] = limit
 }
 
-// Suspects returns the suspected poison messages that the node at the other end of this relay must deliver alone. Those
-// in a larger group need nothing of that node.
+// Suspects returns the suspected poison messages that the node at the other end of this relay must
+// deliver alone. Those in a larger group need nothing of that node.
 func (s *Subscription) Suspects() []message.ID {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
@@ -122,7 +159,8 @@ func (s *Subscription) Suspects() []message.ID {
 	return nil
 }
 
-// Isolate makes the channel deliver a relayed message alone, because its source node suspects it of crashing workers.
+// Isolate makes the channel deliver a relayed message alone, because its source node suspects it of
+// crashing workers.
 func (c *Channel) Isolate(id message.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -137,7 +175,8 @@ func (z *quarantine) waiting() int {
 	return z.own.Len()
 }
 
-// admit holds a message back if it is suspected of crashing consumers, until its trial. It reports whether it did.
+// admit holds a message back if it is suspected of crashing consumers, until its trial. It reports
+// whether it did.
 func (z *quarantine) admit(m *message.Message) bool {
 	switch {
 	case z.suspects[m.ID] == 0:
@@ -151,8 +190,8 @@ func (z *quarantine) admit(m *message.Message) bool {
 	return true
 }
 
-// next returns the queue from which a suspected poison message may be delivered now, or nil. This node's own are
-// delivered by one node at a time, because a worker may have a connection to each.
+// next returns the queue from which a suspected poison message may be delivered now, or nil. This
+// node's own are delivered by one node at a time, because a worker may have a connection to each.
 func (z *quarantine) next(c *Channel) *memqueue.FIFO {
 	switch _, now := c.contents.clock(); {
 	case c.pausedOrExiting() || z.localTrial.isFull():
@@ -166,7 +205,8 @@ func (z *quarantine) next(c *Channel) *memqueue.FIFO {
 	return nil
 }
 
-// needsRelay reports whether a suspected poison message must go to another node, because no consumer here will take it.
+// needsRelay reports whether a suspected poison message must go to another node, because no consumer
+// here will take it.
 func (z *quarantine) needsRelay(c *Channel) bool {
 	return z.waiting() > 0 && z.reserved == nil && z.next(c) == &z.own && !z.remoteTrial.isRunning()
 }
@@ -235,7 +275,8 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 	return into
 }
 
-// keepSuspecting marks the messages again that were taken for a trial and not sent, if key-rate may have held them back.
+// keepSuspecting marks the messages again that were taken for a trial and not sent, if key-rate may
+// have held them back.
 func (z *quarantine) keepSuspecting(t *trial, taken []message.ID) {
 	if p := t.consumer.channel.policy; p == nil || p.KeyRate.Count == 0 {
 		return
@@ -247,8 +288,8 @@ func (z *quarantine) keepSuspecting(t *trial, taken []message.ID) {
 	}
 }
 
-// advance reserves a consumer that will get the next suspected poison messages, and wakes it once it is idle. It
-// ends a quarantine that is empty.
+// advance reserves a consumer that will get the next suspected poison messages, and wakes it once it
+// is idle. It ends a quarantine that is empty.
 func (z *quarantine) advance(c *Channel) {
 	if z.localTrial.isRunning() {
 		z.reserve(z.localTrial.consumer)
@@ -266,9 +307,9 @@ func (z *quarantine) advance(c *Channel) {
 	}
 }
 
-// leastBusy picks the consumer for the next suspected poison message, if one waits: the ready local one with the fewest
-// messages in flight. Consumers that have let such a message time out come last, and while mayTry bars them they are
-// picked only if a relayed message waits.
+// leastBusy picks the consumer for the next suspected poison message, if one waits: the ready local
+// one with the fewest messages in flight. Consumers that have let such a message time out come last,
+// and while mayTry bars them they are picked only if a relayed message waits.
 func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 	if z.own.Len()+z.relayed.Len() == 0 || c.pausedOrExiting() {
 		return nil
@@ -290,7 +331,8 @@ func (z *quarantine) leastBusy(c *Channel) (best *Subscription) {
 	return best
 }
 
-// reserve makes next, which may be nil, the consumer that gets suspected poison messages, and frees the previous one.
+// reserve makes next, which may be nil, the consumer that gets suspected poison messages, and frees
+// the previous one.
 func (z *quarantine) reserve(next *Subscription) {
 	for _, s := range []*Subscription{z.reserved, next} {
 		if s != nil {
@@ -304,8 +346,8 @@ func (z *quarantine) reserve(next *Subscription) {
 	z.reserved = next
 }
 
-// touchOrReturnRelayed touches the relayed messages that wait to be delivered alone, so that their nodes do not time
-// them out. If no consumer here will take them, it gives them back.
+// touchOrReturnRelayed touches the relayed messages that wait to be delivered alone, so that their
+// nodes do not time them out. If no consumer here will take them, it gives them back.
 func (z *quarantine) touchOrReturnRelayed(c *Channel) {
 	if z.reserved == nil || z.reserved.noRelay || c.exiting {
 		z.giveUpRelayed(c, Returned, everyMessage)
@@ -321,7 +363,8 @@ func (z *quarantine) touchOrReturnRelayed(c *Channel) {
 	c.contents.timer.set(now, z.touchAt)
 }
 
-// giveUpRelayed removes relayed messages from the quarantine, and reports the outcome to the nodes that own them.
+// giveUpRelayed removes relayed messages from the quarantine, and reports the outcome to the nodes
+// that own them.
 func (z *quarantine) giveUpRelayed(c *Channel, outcome Outcome, which filter) {
 	const noDelay = 0
 	for _, m := range z.relayed.Extract(math.MaxInt, which) {
@@ -330,7 +373,9 @@ func (z *quarantine) giveUpRelayed(c *Channel, outcome Outcome, which filter) {
 	}
 }
 
-// A suspect that fails in a group is next tried in an eighth of it. So poison is alone after at most three groups.
+// A suspect that fails in a group is next tried in an eighth of it. So poison is alone after at most
+// three groups. A smaller split crashes workers more often; a larger one needs more trials for the
+// harmless suspects.
 const (
 	groupSplit = 8
 	maxGroup   = groupSplit * groupSplit * groupSplit
@@ -339,11 +384,18 @@ const (
 // trial is the last attempt of a group of suspects. It is over when none of them is in flight.
 type trial struct {
 	consumer *Subscription
-	size     int          // of the group; 1 if the suspect is alone
-	ids      []message.ID // those that have been sent, which may take several calls of Take
-	failed   bool         // one of them was abandoned or has timed out
+
+	// size is the planned size of the group. It is 1 if the suspect is tried alone.
+	size int
+
+	// ids lists the suspects that have been sent, which may take several calls of Take.
+	ids []message.ID
+
+	// failed is set once one of them was abandoned or has timed out. No further ones are sent then.
+	failed bool
 }
 
+// isRunning reports whether its consumer may still answer one of the suspects.
 func (t *trial) isRunning() bool {
 	for _, id := range slices.Backward(t.ids) { // the last one is the likeliest to be in flight
 		if f, _, err := t.consumer.flightOf(id); err == nil && !f.abandoned {
@@ -359,8 +411,8 @@ func (t *trial) isFull() bool { return (t.failed || len(t.ids) == t.size) && t.i
 // has reports whether a delivery belongs to the trial.
 func (t *trial) has(f *flight) bool { return f.consumer == t.consumer && slices.Contains(t.ids, f.id) }
 
-// fail notes that a suspect was not answered, and returns the largest group in which it may be tried again. The first
-// one goes alone: it is the poison if the worker handles its messages in turn.
+// fail notes that a suspect was not answered, and returns the largest group in which it may be tried
+// again. The first one goes alone: it is the poison if the worker handles its messages in turn.
 func (t *trial) fail() (limit int) {
 	if !t.failed {
 		t.failed = true

@@ -26,10 +26,12 @@ func EnforceAll(topics []*Topic) {
 
 func dropsOldest(p *policy.Limits) bool { return p != nil && p.DropOldest && p.MaxDepth > 0 }
 
-// enforceRetry is the pause after a journal could not be opened or left.
+// enforceRetry is the pause after a journal could not be opened or left. A shorter one fills the
+// log; a longer one refuses publishes after the disk has recovered.
 const enforceRetry = time.Second
 
-// Enforce fetches the topic's current policy, and applies it to its journals and channels. It retries after a failure.
+// Enforce fetches the topic's current policy, and applies it to its journals and channels. It
+// retries after a failure.
 func (t *Topic) Enforce() {
 	t.enforcing.Lock()
 	defer t.enforcing.Unlock()
@@ -71,8 +73,9 @@ func (c *Channel) policyUnder(ofTopic *policy.Limits) *policy.Limits {
 	return cmp.Or(c.options.ChannelPolicy(c.topic, c.name), ofTopic)
 }
 
-// filterOut finishes a message that the channel's filter rejects, and reports whether it did. A message whose field is
-// missing or cannot be compared passes, and is counted once as unfiltered. c.policy is not nil, and c.mu is held.
+// filterOut finishes a message that the channel's filter rejects, and reports whether it did. A
+// message whose field is missing or cannot be compared passes, and is counted once as unfiltered.
+// c.policy is not nil, and c.mu is held.
 func (c *Channel) filterOut(m *message.Message) bool {
 	if c.policy.Filter.IsZero() {
 		return false
@@ -92,8 +95,8 @@ func (c *Channel) filterOut(m *message.Message) bool {
 	return !passes
 }
 
-// readSize returns how many messages to read from a store for consumers that have room for n. A filter may leave out nearly all, and
-// each would then cost a read of its own. c.mu is held.
+// readSize returns how many messages to read from a store for consumers that have room for n. A
+// filter may leave out nearly all, and each would then cost a read of its own. c.mu is held.
 func (c *Channel) readSize(n int) int {
 	if n > 0 && c.policy != nil && !c.policy.Filter.IsZero() {
 		return maxWanted

@@ -11,11 +11,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// max-depth limits the waiting messages that this node has accepted. Those of a journal that it only delivers, after a
-// failover, were within the limit of another node, so they neither count nor are dropped. Those that a drain
-// brings raise the limit of drop-oldest (policy_surplus.go). Concurrent publishers do not count each other's messages.
+// max-depth limits the waiting messages that this node has accepted. Those of a journal that it only
+// delivers, after a failover, were within the limit of another node, so they neither count nor are
+// dropped. Those that a drain brings raise the limit of drop-oldest (policy_surplus.go). Concurrent
+// publishers do not count each other's messages.
 
-// acceptedHere returns how many messages of a backlog count for max-depth: those that wait and were accepted by this node.
+// acceptedHere returns how many messages of a backlog count for max-depth: those that wait and were
+// accepted by this node.
 func acceptedHere(b Backlog) int64 {
 	if !b.Standing().Foreign {
 		return b.Count().Waiting
@@ -23,7 +25,8 @@ func acceptedHere(b Backlog) int64 {
 	return asJournal(b).Added()
 }
 
-// checkDepth returns ErrFull if n more messages would exceed max-depth in the topic or in one of its channels.
+// checkDepth returns ErrFull if n more messages would exceed max-depth in the topic or in one of its
+// channels.
 func (t *Topic) checkDepth(r *route, n int64) error {
 	limit := r.policy.MaxDepth
 	if t.queue.depth()+r.waitingInOwnStreams()+n > limit {
@@ -37,7 +40,8 @@ func (t *Topic) checkDepth(r *route, n int64) error {
 	return nil
 }
 
-// waitingInOwnStreams counts the durable messages that this node has accepted and no channel has yet, for max-depth.
+// waitingInOwnStreams counts the durable messages that this node has accepted and no channel has
+// yet, for max-depth.
 func (r *route) waitingInOwnStreams() (n int64) {
 	for _, s := range r.streams {
 		n += acceptedHere(s)
@@ -47,8 +51,9 @@ func (r *route) waitingInOwnStreams() (n int64) {
 
 func (t *Topic) trimToPolicy() { t.trim(t.route.Load()) }
 
-// trim applies drop-oldest to the messages that no channel has yet: first in memory and the disk queue, then in each
-// journal. In a Foreign stream, which another node has filled, it counts and drops only what this node has added.
+// trim applies drop-oldest to the messages that no channel has yet: first in memory and the disk
+// queue, then in each journal. In a Foreign stream, which another node has filled, it counts and
+// drops only what this node has added.
 func (t *Topic) trim(r *route) {
 	if !dropsOldest(r.policy) || (r.open && t.queue.isEmpty()) { // an open topic passes its messages on to the channels
 		return
@@ -92,8 +97,9 @@ func (q *contents) excess(limit int64) int64 {
 	return n
 }
 
-// excessLocked returns by how many messages the queue exceeds a limit. Messages that another node has accepted do not
-// count, so on an excess they go back to their journals, where the caller cannot drop them. q.mu is held.
+// excessLocked returns by how many messages the queue exceeds a limit. Messages that another node
+// has accepted do not count, so on an excess they go back to their journals, where the caller cannot
+// drop them. q.mu is held.
 func (q *contents) excessLocked(limit int64) int64 {
 	n := q.loadedWaiting() - limit
 	var foreign []message.Origin
@@ -114,10 +120,12 @@ func (q *contents) excessLocked(limit int64) int64 {
 	return n
 }
 
-// maxDropped bounds how many messages are dropped under one lock.
+// maxDropped bounds how many messages are dropped under one lock. More would hold up publishers and
+// consumers; fewer would need more reads and locks.
 const maxDropped = 4096
 
-// trim drops the oldest messages of the channel beyond max-depth. During a move, that is put off until the move ends.
+// trim drops the oldest messages of the channel beyond max-depth. During a move, that is put off
+// until the move ends.
 func (c *Channel) trim(maxDepth int64) {
 	if c.contents.trims.enter(c) {
 		c.contents.dropBeyond(c.contents.surplus.limit(c.name, maxDepth))
@@ -135,8 +143,9 @@ func (c *Channel) trimToPolicy() {
 	}
 }
 
-// dropBeyond drops the oldest messages beyond a limit: first those that an ordered channel has evicted from memory,
-// then those in memory, then those in the stores. The caller has entered q.trims.
+// dropBeyond drops the oldest messages beyond a limit: first those that an ordered channel has
+// evicted from memory, then those in memory, then those in the stores. The caller has entered
+// q.trims.
 func (q *contents) dropBeyond(limit int64) {
 	for more := true; more; {
 		q.mu.Lock()
@@ -157,8 +166,8 @@ func (q *contents) dropBeyond(limit int64) {
 	}
 }
 
-// dropEvicted applies drop-oldest to messages that an ordered channel has evicted from memory, while they are its
-// oldest.
+// dropEvicted applies drop-oldest to messages that an ordered channel has evicted from memory, while
+// they are its oldest.
 func (q *contents) dropEvicted(limit int64) {
 	for _, s := range q.byRank() {
 		if s.Standing().Foreign { // accepted by another node, so exempt from max-depth
@@ -176,7 +185,8 @@ func (q *contents) dropEvicted(limit int64) {
 	}
 }
 
-// dropStored drops up to n of the oldest messages from the first store that has some which count for max-depth.
+// dropStored drops up to n of the oldest messages from the first store that has some which count for
+// max-depth.
 func (q *contents) dropStored(n int64) (dropped int64, progressed bool) {
 	for _, s := range q.byRank() {
 		switch waiting := acceptedHere(s.Store); {
@@ -193,8 +203,8 @@ func (q *contents) dropStored(n int64) (dropped int64, progressed bool) {
 	return 0, false
 }
 
-// dropFrom takes up to n of the oldest messages from a store and drops them. A channel keeps the deferred ones,
-// so there can be progress although nothing was dropped.
+// dropFrom takes up to n of the oldest messages from a store and drops them. A channel keeps the
+// deferred ones, so there can be progress although nothing was dropped.
 func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int64, progressed bool, err error) {
 	batch, err := s.Take(int(min(n, maxDropped)))
 	for i := range batch {
@@ -215,8 +225,8 @@ func (q *contents) dropFrom(s store, n int64, why invariants.Deed) (dropped int6
 	return int64(len(waiting)), len(batch) > 0, err
 }
 
-// putAside gives the disk queue those deferred messages back for which memory has no room. It returns the others, and
-// all after an error.
+// putAside gives the disk queue those deferred messages back for which memory has no room. It
+// returns the others, and all after an error.
 func (q *contents) putAside(deferred []message.Message) ([]message.Message, error) {
 	q.mu.Lock()
 	load, toDisk := q.splitUnloaded(deferred)
@@ -229,20 +239,25 @@ func (q *contents) putAside(deferred []message.Message) ([]message.Message, erro
 	return load, nil
 }
 
-// trimGate keeps drop-oldest out of a queue while messages are moved out. It would count a moved message as lost. It would also count a
-// message twice that is being made safer, and could drop the copy just before the original is removed.
+// trimGate keeps drop-oldest out of a queue while messages are moved out. It would count a moved
+// message as lost. It would also count a message twice that is being made safer, and could drop the
+// copy just before the original is removed.
 //
-// A publisher does not wait at the gate, because the move itself may be publishing. The move trims for it afterwards.
+// A publisher does not wait at the gate, because the move itself may be publishing. The move trims
+// for it afterwards.
 type trimGate struct {
-	lock    sleep.RWMutex
-	skipped atomic.Pointer[trimmer] // that was turned away
+	// lock is held for writing during a move, and for reading while messages are dropped.
+	lock sleep.RWMutex
+
+	// skipped is the queue that could not be trimmed during the current move, or nil.
+	skipped atomic.Pointer[trimmer]
 }
 
 // trimmer is a topic or a channel.
 type trimmer interface{ trimToPolicy() }
 
-// enter reports whether drop-oldest may run now; if so, the caller must call leave afterwards. While messages are being
-// moved it returns false, and q is trimmed when the move ends.
+// enter reports whether drop-oldest may run now; if so, the caller must call leave afterwards. While
+// messages are being moved it returns false, and q is trimmed when the move ends.
 func (g *trimGate) enter(q trimmer) bool {
 	if g.tryEnter() {
 		return true
@@ -251,12 +266,14 @@ func (g *trimGate) enter(q trimmer) bool {
 	return g.tryEnter() // the move may have ended just before the store
 }
 
-// tryEnter reports whether messages may be dropped now, because none are being moved. The caller must then call leave.
+// tryEnter reports whether messages may be dropped now, because none are being moved. The caller
+// must then call leave.
 func (g *trimGate) tryEnter() bool { return g.lock.TryRLock() }
 
 func (g *trimGate) leave() { g.lock.RUnlock() }
 
-// shut keeps drop-oldest and expiry out while messages are moved, until open. It waits for them, and for another move.
+// shut keeps drop-oldest and expiry out while messages are moved, until open. It waits for them, and
+// for another move.
 func (g *trimGate) shut() { g.lock.Lock() }
 
 // open ends a move, and applies drop-oldest if a publisher had to skip that meanwhile.

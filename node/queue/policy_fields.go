@@ -15,12 +15,21 @@ import (
 // ErrNoField refuses a batch in which a body lacks the key or the id that the policy requires.
 var ErrNoField = errors.New("missing field")
 
-// fieldChecks applies require-fields, dedupe and replace to the publishes of a topic's clients, and counts the results. See api.Topic.
+// fieldChecks applies require-fields, dedupe and replace to the publishes of a topic's clients, and
+// counts the results. See api.Topic.
 type fieldChecks struct {
+	// refused counts the publishes that lacked a required field, duplicates the messages that dedupe
+	// left out, and withoutID those that were stored without an id.
 	refused, duplicates, withoutID atomic.Int64
-	replaced, cancelled            atomic.Int64
-	otherBodies, forgotten         incidents
-	absences                       absence.Tracker
+
+	// replaced and cancelled count the messages that a later publish or a cancel has revoked.
+	replaced, cancelled atomic.Int64
+
+	// otherBodies counts the duplicates whose body differed from the original's, and forgotten the
+	// ids that were evicted before their dedupe-window ended.
+	otherBodies, forgotten incidents
+
+	absences absence.Tracker
 }
 
 // requireFields applies require-fields to the key of each message and, if withIDs is set, to its ids.
@@ -75,10 +84,13 @@ func (f *fieldChecks) addStats(s *api.Topic, r *route) {
 // incidents counts something that needs attention while it goes on.
 type incidents struct {
 	count atomic.Int64
-	last  atomic.Pointer[time.Time]
+
+	// last is when count last rose, or nil.
+	last atomic.Pointer[time.Time]
 }
 
-// incidentLasts is how long an incident counts as recent.
+// incidentLasts is how long an incident counts as recent. If it is shorter, alerts come and go; if
+// it is longer, they outlast the fix.
 const incidentLasts = 10 * time.Minute
 
 func (in *incidents) add(n int) {
@@ -94,8 +106,8 @@ func (in *incidents) read() (count int64, lately bool) {
 	return in.count.Load(), last != nil && time.Since(*last) < incidentLasts
 }
 
-// Unfinished calls yield with the messages of the topic queue and of each permanent channel, until that returns false. It skips what it cannot
-// read.
+// Unfinished calls yield with the messages of the topic queue and of each permanent channel, until
+// that returns false. It skips what it cannot read.
 func (t *Topic) Unfinished(yield func(*message.Message) bool) {
 	all := []Scanner{t.queue.each(everything)}
 	for _, c := range t.Channels() {

@@ -18,8 +18,9 @@ const (
 	MaxParked = keyed.MaxParked
 )
 
-// setKeys adapts the delivery order to a policy. If the order has to be replaced, the messages that were read ahead go back
-// to their journals, and the new order starts with those in flight. c.mu is held.
+// setKeys adapts the delivery order to a policy. If the order has to be replaced, the messages that
+// were read ahead go back to their journals, and the new order starts with those in flight. c.mu is
+// held.
 func (c *Channel) setKeys(p *policy.Limits) {
 	q := &c.contents
 	if p != nil && (p.Key.IsZero() || c.Ephemeral()) {
@@ -46,7 +47,8 @@ var readAhead = selection{states: notInFlight, except: onlyInMemory}
 // hasKeys reports whether delivery is ordered by key. Only then is there a limit of deliveries per key.
 func (q *contents) hasKeys() bool { return q.order.Permits() > 0 }
 
-// rereadLanes makes a keyed channel read its journals again, because one of them has received older messages.
+// rereadLanes makes a keyed channel read its journals again, because one of them has received older
+// messages.
 func (q *contents) rereadLanes() {
 	q.mu.Lock()
 	defer q.unlockAndWake()
@@ -56,8 +58,8 @@ func (q *contents) rereadLanes() {
 	}
 }
 
-// rewindStores makes each journal deliver again from the oldest message that the channel does not hold, so that keys
-// get their messages in order. q.mu is held.
+// rewindStores makes each journal deliver again from the oldest message that the channel does not
+// hold, so that keys get their messages in order. q.mu is held.
 func (q *contents) rewindStores() {
 	q.sendAnswers()
 	for _, s := range q.stores {
@@ -125,8 +127,8 @@ func (h keyHost) TakeDeferred(wants keyed.Filter) []message.Message {
 	return h.q.onWallClock(h.q.deferred.Extract(math.MaxInt, wants))
 }
 
-// Shelf returns the journal to which messages of an origin can be evicted, or nil. It first brings the journals up to
-// date with the finishes and requeues that the channel has buffered.
+// Shelf returns the journal to which messages of an origin can be evicted, or nil. It first brings
+// the journals up to date with the finishes and requeues that the channel has buffered.
 func (h keyHost) Shelf(origin message.Origin) keyed.Shelf {
 	h.q.sendAnswers()
 	return h.q.storeOf(origin).journal()
@@ -136,14 +138,17 @@ func (h keyHost) WithBodies(batch []message.Message) ([]message.Message, error) 
 	return withBodies(h.q.byRank(), batch)
 }
 
-// commitRetry is the pause after a journal could not record deliveries.
+// commitRetry is the pause after a journal could not record deliveries. A shorter one spins on a
+// journal without a quorum; a longer one stalls a channel that could deliver again.
 const commitRetry = 100 * time.Millisecond
 
-// commit writes deliveries of an ordered channel to the journal before they are sent, and returns those that the
-// consumer may still get. If the write fails, the batch is taken back and the channel pauses briefly.
+// commit writes deliveries of an ordered channel to the journal before they are sent, and returns
+// those that the consumer may still get. If the write fails, the batch is taken back and the channel
+// pauses briefly.
 //
-// The same write has the FINs before them, so after a crash no message comes again behind a later one of its key. A leader that was cut off
-// cannot write, so it delivers nothing. And the next leader finds the deadlines, until which it holds those keys back.
+// The same write has the FINs before them, so after a crash no message comes again behind a later
+// one of its key. A leader that was cut off cannot write, so it delivers nothing. And the next
+// leader finds the deadlines, until which it holds those keys back.
 func (s *Subscription) commit(batch []message.Message, stores []store) []message.Message {
 	c := s.channel
 	for _, from := range stores {
@@ -172,8 +177,9 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 	return batch
 }
 
-// undoUncommitted cancels the deliveries to other nodes that still wait for a commit in a store which is being removed.
-// They will never be sent, but the next leader would count an attempt and block their keys. c.mu is held.
+// undoUncommitted cancels the deliveries to other nodes that still wait for a commit in a store
+// which is being removed. They will never be sent, but the next leader would count an attempt and
+// block their keys. c.mu is held.
 func (r *recovery) undoUncommitted(from Store) {
 	c := r.channel
 	isCopy := c.contents.copiesOf(from)
@@ -196,8 +202,8 @@ func (c *Channel) Keyed() bool {
 	return c.contents.hasKeys()
 }
 
-// heldByKeyRate returns the name of that setting if it is what most of the waiting messages wait for, and otherwise "". It is not
-// if they fill the channel, because other keys then wait too.
+// heldByKeyRate returns the name of that setting if it is what most of the waiting messages wait
+// for, and otherwise "". It is not if they fill the channel, because other keys then wait too.
 func heldByKeyRate(k *api.Keys, waiting int64) string {
 	if k == nil || k.Full || 2*k.Paced <= waiting {
 		return ""
@@ -205,7 +211,8 @@ func heldByKeyRate(k *api.Keys, waiting int64) string {
 	return policy.KeyRate
 }
 
-// LongestKeys returns up to n keys behind which most messages wait, and what blocks each of them. It may wait for the disk.
+// LongestKeys returns up to n keys behind which most messages wait, and what blocks each of them. It
+// may wait for the disk.
 func (c *Channel) LongestKeys(n int) []api.Key {
 	c.mu.Lock()
 	defer c.mu.Unlock()

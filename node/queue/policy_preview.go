@@ -9,18 +9,31 @@ import (
 
 // Losses counts what another policy would do to the messages of one queue.
 type Losses struct {
-	Unfinished int64 // all that wait, are in flight or deferred
-	Unconsumed int64 // all of them, in a channel that has no consumer
-	Expired    int64 // older than a shorter message-ttl
-	Overflowed int64 // beyond max-depth, with drop-oldest
-	Exhausted  int64 // at max-attempts, without a dead-letter topic
-	Filtered   int64 // left out by another filter
+	// Unfinished counts all messages that wait, are in flight or are deferred.
+	Unfinished int64
 
-	Unread error // why some messages could not be read, so that the counts are too low
+	// Unconsumed equals Unfinished in a channel that has no consumer, and is otherwise 0.
+	Unconsumed int64
+
+	// Expired counts the messages that are older than a shorter message-ttl.
+	Expired int64
+
+	// Overflowed counts the messages beyond max-depth that drop-oldest would drop.
+	Overflowed int64
+
+	// Exhausted counts the messages that have reached max-attempts, and have no dead-letter topic.
+	Exhausted int64
+
+	// Filtered counts the messages that only the new filter leaves out.
+	Filtered int64
+
+	// Unread says why some messages could not be read. The counts are too low then.
+	Unread error
 }
 
-// Losses returns what would happen to the messages in the topic queue if the policy changed from current to next. If ctx ends before all
-// messages on disk are read, the others are taken to be like those that were.
+// Losses returns what would happen to the messages in the topic queue if the policy changed from
+// current to next. If ctx ends before all messages on disk are read, the others are taken to be like
+// those that were.
 func (t *Topic) Losses(ctx context.Context, current, next policy.Limits) Losses {
 	l := t.queue.countLosses(ctx, current, next, t.depth())
 	if next.TrimsMoreThan(current) {
@@ -44,7 +57,8 @@ func (c *Channel) Losses(ctx context.Context, current, next policy.Limits) Losse
 	return l
 }
 
-// countLosses reads the queue, which has total messages, and counts those that next would expire, give up or filter out.
+// countLosses reads the queue, which has total messages, and counts those that next would expire,
+// give up or filter out.
 func (q *contents) countLosses(ctx context.Context, current, next policy.Limits, total int64) Losses {
 	l := Losses{Unfinished: total}
 	if next.ExpiresSoonerThan(current) {
@@ -64,7 +78,8 @@ func (q *contents) countLosses(ctx context.Context, current, next policy.Limits,
 	return l
 }
 
-// countMatching returns how many of total messages match. If ctx ends before it has read them all, it extrapolates.
+// countMatching returns how many of total messages match. If ctx ends before it has read them all,
+// it extrapolates.
 func (l *Losses) countMatching(ctx context.Context, next Scanner, total int64, match func(*message.Message) bool) (n int64) {
 	seen := int64(0)
 	for {

@@ -13,8 +13,8 @@ import (
 // The node that stores a message decides when it is retried and when it is given up, wherever its
 // consumer is.
 
-// retryDelay returns the delay after a failed delivery: the one that the REQ has asked for, within the limit for delays,
-// but at least the policy's retry-delay. c.mu is held.
+// retryDelay returns the delay after a failed delivery: the one that the REQ has asked for, within
+// the limit for delays, but at least the policy's retry-delay. c.mu is held.
 func (c *Channel) retryDelay(m *message.Message, asked time.Duration) time.Duration {
 	var least time.Duration
 	if p := c.policy; p != nil && p.RetryDelay.First > 0 && m.Origin != message.FromRelay { // its source node delays that
@@ -41,8 +41,9 @@ func DelayTooLong(limit time.Duration) error {
 	return fmt.Errorf("the longest delay is %v; the policy setting max-defer raises that on a durable topic", limit)
 }
 
-// applyPolicy removes a message that must not be delivered (any more), and reports whether it did. last is the failure that has just
-// ended its delivery, or nil. c.policy is not nil, and c.mu is held.
+// applyPolicy removes a message that must not be delivered (any more), and reports whether it did.
+// last is the failure that has just ended its delivery, or nil. c.policy is not nil, and c.mu is
+// held.
 func (c *Channel) applyPolicy(m *message.Message, wall int64, last *Failure) bool {
 	q := &c.contents
 	p := c.policy

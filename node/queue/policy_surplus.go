@@ -6,15 +6,20 @@ import (
 	"sync/atomic"
 )
 
-// surplus raises the max-depth at which drop-oldest begins, by the messages that a drain has brought. They were within the limit of their
-// node, so neither they nor any others may be dropped because they are here now. A queue's surplus is never more than what the queue holds,
-// and so ends when its consumers have caught up.
+// surplus raises the max-depth at which drop-oldest begins, by the messages that a drain has
+// brought. They were within the limit of their node, so neither they nor any others may be dropped
+// because they are here now. A queue's surplus is never more than what the queue holds, and so ends
+// when its consumers have caught up.
 type surplus struct {
-	arriving atomic.Int32 // calls of MakeRoom; nothing is dropped meanwhile
-	counts   atomic.Pointer[byQueue]
+	// arriving counts the running calls of MakeRoom. drop-oldest drops nothing meanwhile.
+	arriving atomic.Int32
+
+	// counts holds by how many messages each queue may exceed max-depth. It is nil if none may.
+	counts atomic.Pointer[byQueue]
 }
 
-// byQueue has a number for each channel of a topic, and for the topic itself under "". It is replaced, never changed.
+// byQueue has a number for each channel of a topic, and for the topic itself under "". It is
+// replaced, never changed.
 type byQueue map[string]int64
 
 // of returns the number of a queue. A new channel has that of the topic, whose messages it gets.
@@ -51,8 +56,8 @@ func (s *surplus) limit(name string, maxDepth int64) int64 {
 	return maxDepth + min(max(s.load().of(name), 0), math.MaxInt64-maxDepth)
 }
 
-// MakeRoom calls store, which adds the messages of a draining node to the topic or its channels. If the topic has
-// drop-oldest, each queue may then exceed max-depth by as many as it has got.
+// MakeRoom calls store, which adds the messages of a draining node to the topic or its channels. If
+// the topic has drop-oldest, each queue may then exceed max-depth by as many as it has got.
 func (t *Topic) MakeRoom(store func() error) error {
 	if !dropsOldest(t.Policy()) {
 		return store()
@@ -86,7 +91,8 @@ func (t *Topic) awaitTrims() {
 	}
 }
 
-// lowerSurplus follows the consumers' progress. It precedes each publish, when the queues are at their shortest.
+// lowerSurplus shrinks each queue's surplus to what the queue still holds. It precedes each publish,
+// when the queues are at their shortest.
 func (t *Topic) lowerSurplus() {
 	s := &t.surplus
 	old := s.counts.Load()

@@ -11,27 +11,42 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// The node that has a message counts its delivery against max-rate and max-in-flight, wherever the consumer is. Package limits leases it a
-// part of them. A channel that has used its lease is like one without messages. It wakes no consumer, reads no store and offers nothing to
-// other nodes, until an answer, its timer or a new grant gives it more.
+// The node that has a message counts its delivery against max-rate and max-in-flight, wherever the
+// consumer is. Package limits leases it a part of them. A channel that has used its lease is like
+// one without messages. It wakes no consumer, reads no store and offers nothing to other nodes,
+// until an answer, its timer or a new grant gives it more.
 
 // throttle keeps a channel within its limits. Channel.mu guards it.
 type throttle struct {
 	channel *Channel
-	lease   *limits.Lease
 
-	// Deliveries that the node which has made them no longer counts; see limits.Use.
-	strays            map[message.ID]bool // in flight to consumers here
-	remoteStrays      int                 // that this node has made to consumers elsewhere, from a journal that it has lost
-	remoteStraysUntil int64               // until when those count, on the channel's clock
+	// lease is this node's part of the channel's mesh-wide limits.
+	lease *limits.Lease
 
-	limitedBy string // the setting that last held waiting messages back
-	limitedAt int64  // when it did
+	// A stray is a delivery that the node which has made it no longer counts; see limits.Use.
+
+	// strays holds such deliveries that are in flight to consumers here.
+	strays map[message.ID]bool
+
+	// remoteStrays counts those that this node has made to consumers elsewhere, from a journal that
+	// it has lost. They count until the monotonic time remoteStraysUntil.
+	remoteStrays      int
+	remoteStraysUntil int64
+
+	// limitedBy names the setting that last held waiting messages back, at the monotonic time
+	// limitedAt.
+	limitedBy string
+	limitedAt int64
 }
 
 const (
-	shownThrottled = int64(time.Second)     // how long a channel is shown as throttled after a limit held messages back
-	adoptionTime   = int64(2 * time.Second) // for a journal's next leader to count the deliveries of this node
+	// shownThrottled is how long a channel is shown as throttled after a limit held messages back.
+	// If it is shorter, the state flickers; if it is longer, it is stale.
+	shownThrottled = int64(time.Second)
+
+	// adoptionTime is the time for a journal's next leader to count the deliveries of this node. If
+	// it is shorter, max-in-flight can be exceeded; if it is longer, slots stay unused.
+	adoptionTime = int64(2 * time.Second)
 )
 
 // setThrottle makes the channel follow the max-rate and max-in-flight of its policy. c.mu is held.
@@ -58,7 +73,8 @@ func (t *throttle) close() {
 	}
 }
 
-// spend counts deliveries against the rate, or takes them back if n is negative. A nil throttle counts nothing.
+// spend counts deliveries against the rate, or takes them back if n is negative. A nil throttle
+// counts nothing.
 func (t *throttle) spend(n int) {
 	if t != nil {
 		t.lease.Spend(n)
@@ -73,8 +89,8 @@ func (c *Channel) allowance() int {
 	return c.throttle.allowance()
 }
 
-// allowance returns how many deliveries max-in-flight and max-rate allow now. If they hold messages back, it records
-// which setting does so, and sets the timer for the next token.
+// allowance returns how many deliveries max-in-flight and max-rate allow now. If they hold messages
+// back, it records which setting does so, and sets the timer for the next token.
 func (t *throttle) allowance() int {
 	c, q := t.channel, &t.channel.contents
 	if len(t.strays)+t.remoteStrays > 0 {
@@ -117,6 +133,8 @@ func (t *throttle) Visit(f func(limits.Use) (raised bool)) {
 	}
 }
 
+// use describes the channel's deliveries and demand, by which the mesh divides the limits. c.mu is
+// held.
 func (t *throttle) use() limits.Use {
 	c, q := t.channel, &t.channel.contents
 	u := limits.Use{
@@ -146,8 +164,9 @@ func (t *throttle) use() limits.Use {
 	return u
 }
 
-// LenderLost says that the relay has lost its subscription at a node. That node may have died, and the messages that
-// consumers have from it must still count for max-in-flight. tag is the relay tag of any of them.
+// LenderLost says that the relay has lost its subscription at a node. That node may have died, and
+// the messages that consumers have from it must still count for max-in-flight. tag is the relay tag
+// of any of them.
 func (c *Channel) LenderLost(tag uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,6 +202,8 @@ func (t *throttle) storeLost(s Store) {
 	t.lease.Strand(lost)
 }
 
+// addStray makes a delivery count for max-in-flight here, because the node that made it no longer
+// counts it.
 func (t *throttle) addStray(id message.ID) {
 	if t.strays == nil {
 		t.strays = map[message.ID]bool{}
@@ -215,13 +236,14 @@ func (q *contents) hasWaiting() bool { return q.memory.Len() > 0 || q.count(allW
 // max-in-flight allow, or a suspected poison message that must go to another node. c.mu is held.
 func (c *Channel) deliverable() bool {
 	q := &c.contents
-	// With keys, only memory counts: such a channel reads ahead by itself, and stored messages may be blocked.
+	// With keys, only memory counts: such a channel reads ahead by itself, and stored messages may
+	// be blocked.
 	waits := q.memory.Len() > 0 || (!q.hasKeys() && q.available() > 0 && !c.intake.waits)
 	return (waits && c.allowance() > 0) || q.quarantine.needsRelay(c)
 }
 
-// throttledBy returns the setting that holds waiting messages back, or has done so within the last second. That is "memory"
-// if the node's budget does. Otherwise it returns "". c.mu is held.
+// throttledBy returns the setting that holds waiting messages back, or has done so within the last
+// second. That is "memory" if the node's budget does. Otherwise it returns "". c.mu is held.
 func (c *Channel) throttledBy() string {
 	if c.pausedBy == 0 && c.intake.isHeldBack() {
 		return "memory"

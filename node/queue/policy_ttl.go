@@ -9,22 +9,25 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// A delivery drops a message that is older than message-ttl. This file drops those that no consumer asks for. The queues have no
-// timer for that: the node visits them, and only while some policy has the setting.
+// A delivery drops a message that is older than message-ttl. This file drops those that no consumer
+// asks for. The queues have no timer for that: the node visits them, and only while some policy has
+// the setting.
 
-// DropExpired drops the expired messages of the topic and its channels, but none in flight. isTurn says whether this
-// sweep covers queues with a given message-ttl. Messages that no channel has yet stay for longestTTL, the longest that
-// any channel may have.
+// DropExpired drops the expired messages of the topic and its channels, but none in flight. isTurn
+// says whether this sweep covers queues with a given message-ttl. Messages that no channel has yet
+// stay for longestTTL, the longest that any channel may have.
 func (t *Topic) DropExpired(isTurn func(ttl time.Duration) bool, longestTTL func(topic string) time.Duration) {
 	expires := func(p *policy.Limits, pausedBy pauseReasons) bool {
 		return p != nil && p.MessageTTL > 0 && pausedBy&^paused == 0 && isTurn(p.MessageTTL) // a user's pause does not stop expiry
 	}
-	// Each round reads the policy and the pauses again, so that a long backlog outlasts neither a change nor a stop.
+	// Each round reads the policy and the pauses again, so that a long backlog outlasts neither a
+	// change nor a stop.
 	for _, c := range t.route.Load().channels {
 		for more := true; more; {
 			c.mu.Lock()
 			p, pausedBy := c.policy, c.pausedBy
-			// After a failover or restart, the channel must first learn which messages consumers still have in flight.
+			// After a failover or restart, the channel must first learn which messages consumers
+			// still have in flight.
 			recovering := slices.ContainsFunc(c.contents.stores, func(s store) bool { return s.recovering })
 			c.mu.Unlock()
 			more = expires(p, pausedBy) && !recovering && c.contents.dropExpired(p.MessageTTL)
@@ -65,7 +68,8 @@ func (q *contents) dropLoadedExpired(expired func(timestamp int64) bool) int64 {
 	defer q.unlockAndWake()
 	sel := selection{states: notInFlight, limit: maxDropped, wants: func(m *message.Message) bool { return expired(m.Timestamp) }}
 	if q.hasKeys() {
-		// A message that awaits redelivery may still be with a consumer, so it must block its key until it is due.
+		// A message that awaits redelivery may still be with a consumer, so it must block its key
+		// until it is due.
 		sel.except = func(m *message.Message) bool { return m.Attempts > 0 && m.Due != 0 }
 	}
 	// Removal copies every message that it skips. With the exact count it stops at the last expired one.
@@ -76,7 +80,8 @@ func (q *contents) dropLoadedExpired(expired func(timestamp int64) bool) int64 {
 	return q.unload(sel, Finished)
 }
 
-// DropExpired drops expired messages from the front in growing batches, up to the first fresh message or an error.
+// DropExpired drops expired messages from the front in growing batches, up to the first fresh
+// message or an error.
 func (b frontOnly) DropExpired(expired func(timestamp int64) bool) (dropped int64) {
 	for n := 1; n > 0 && dropped < maxDropped && expired(b.OldestTime()); {
 		f, err := b.Oldest(n)

@@ -12,30 +12,51 @@ import (
 // Load says how soon the consumers of a channel on one node would start more messages.
 type Load = dispatch.Load
 
-// LoadWatcher is a Source that tells other nodes the Load, so that they can share their messages with this one.
+// LoadWatcher is a Source that tells other nodes the Load, so that they can share their messages
+// with this one.
 type LoadWatcher interface {
-	// SetLoad precedes Want, under the same rules. A load without room means that the channel has a backlog of its own, or is full.
+	// SetLoad precedes Want, under the same rules. A load without room means that the channel has a
+	// backlog of its own, or is full.
 	SetLoad(Load)
 }
 
-// Inlet connects a channel to the Source of a relay. The channel asks for its messages when consumers have room that its own messages do
-// not need, or when it is their turn. It does not store, count or expire them: every answer goes back to the node that has lent them.
+// Inlet connects a channel to the Source of a relay. The channel asks for its messages when
+// consumers have room that its own messages do not need, or when it is their turn. It does not
+// store, count or expire them: every answer goes back to the node that has lent them.
 type Inlet struct {
-	channel  *Channel
-	source   Source
-	watcher  LoadWatcher     // the source, or nil
-	progress ProgressWatcher // the same
+	channel *Channel
+	source  Source
 
-	// Guarded by Channel.mu.
-	arrived        memqueue.FIFO // messages that no consumer has yet
-	turns          dispatch.Turns
-	standbyUntil   int64 // until then, arrived messages may wait for a place, because it is their turn
-	wanted         int   // the last value passed to Want
+	// watcher and progress are the source if it has those interfaces, and otherwise nil.
+	watcher  LoadWatcher
+	progress ProgressWatcher
+
+	// Channel.mu guards the fields below.
+
+	// arrived holds the relayed messages that no consumer has taken yet. Their timeouts are running.
+	arrived memqueue.FIFO
+
+	// turns alternates between relayed messages and the channel's own backlog.
+	turns dispatch.Turns
+
+	// standbyUntil is the monotonic time until which arrived messages may wait for a free consumer,
+	// because it is their turn. Otherwise those without one go back at once.
+	standbyUntil int64
+
+	// wanted is the last argument of source.Want, which is not repeated without need.
+	wanted int
+
+	// mustRepeatWant is set after a batch has arrived, because that has used up a part of the last
+	// request.
 	mustRepeatWant bool
-	answers        []Answer // to be sent after unlocking
+
+	// answers collects outcomes for the source. They are sent after unlocking, since that writes to
+	// the network.
+	answers []Answer
 }
 
-// Attach connects the channel to a relay. It fails with ErrExiting, or with ErrHasSource until the previous inlet is closed.
+// Attach connects the channel to a relay. It fails with ErrExiting, or with ErrHasSource until the
+// previous inlet is closed.
 func (c *Channel) Attach(s Source) (*Inlet, error) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
@@ -51,7 +72,8 @@ func (c *Channel) Attach(s Source) (*Inlet, error) {
 	return c.inlet, nil
 }
 
-// Close disconnects the source. Messages that no consumer has taken go back to it. Answers to the others are no longer reported.
+// Close disconnects the source. Messages that no consumer has taken go back to it. Answers to the
+// others are no longer reported.
 func (in *Inlet) Close() {
 	c := in.channel
 	c.mu.Lock()
@@ -67,8 +89,9 @@ func (in *Inlet) Close() {
 	}
 }
 
-// Deliver gives messages to the channel and returns how many it has taken from the front: not more than its consumers have
-// room for now. The others still belong to the source. A message keeps its id, timestamp and attempts, which count this one.
+// Deliver gives messages to the channel and returns how many it has taken from the front: not more
+// than its consumers have room for now. The others still belong to the source. A message keeps its
+// id, timestamp and attempts, which count this one.
 func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 	c := in.channel
 	c.mu.Lock()
@@ -91,8 +114,9 @@ func (in *Inlet) Deliver(batch []message.Message) (taken int) {
 
 // Borrowed reports whether a consumer may be reading bodies that a Source has delivered. It takes no lock.
 //
-// A source may overwrite a body once it has the answer that ends its delivery and Borrowed has been false since. The answer alone
-// is not enough: a delivery can time out while it is still being written to a slow consumer.
+// A source may overwrite a body once it has the answer that ends its delivery and Borrowed has been
+// false since. The answer alone is not enough: a delivery can time out while it is still being
+// written to a slow consumer.
 func (c *Channel) Borrowed() bool { return c.borrowers.Load() > 0 }
 
 // Load returns how soon the consumers here would start messages of other nodes.
@@ -114,8 +138,9 @@ func (c *Channel) loadForRelay() Load {
 	return l
 }
 
-// takesRelayed reports whether the channel delivers messages of other nodes. With a forwarder such as nsq_to_nsq it does
-// not, because that could get back what it has published to another node. c.mu is held.
+// takesRelayed reports whether the channel delivers messages of other nodes. With a forwarder such
+// as nsq_to_nsq it does not, because that could get back what it has published to another node. c.mu
+// is held.
 func (c *Channel) takesRelayed() bool { return !c.pausedOrExiting() && c.noRelay == 0 }
 
 // relayCapacity returns how many messages of other nodes the consumers have room for. c.mu is held.
@@ -140,7 +165,8 @@ func (in *Inlet) Waited() time.Duration {
 	return in.channel.waited()
 }
 
-// Lead is by how much the Channel.Need of another node must exceed a wait here, for that node to get turns. It follows the usual job.
+// Lead is by how much the Channel.Need of another node must exceed a wait here, for that node to get
+// turns. It follows the usual job.
 type Lead = dispatch.Lead
 
 // Lead returns the lead that other nodes need here.
@@ -150,14 +176,16 @@ func (in *Inlet) Lead() Lead {
 	return in.channel.dispatcher.Lead()
 }
 
-// GiveTurns sets whether relayed messages take turns with the channel's own. Otherwise they only get the room that is left.
+// GiveTurns sets whether relayed messages take turns with the channel's own. Otherwise they only get
+// the room that is left.
 func (in *Inlet) GiveTurns(on bool) {
 	in.channel.mu.Lock()
 	in.turns.Set(on)
 	in.channel.unlockAndDispatch()
 }
 
-// ahead returns how many messages the inlet takes because it is their turn, whether or not a consumer has room. c.mu is held.
+// ahead returns how many messages the inlet takes because it is their turn, whether or not a
+// consumer has room. c.mu is held.
 func (in *Inlet) ahead() int {
 	c := in.channel
 	n := in.turns.Ahead(&c.dispatcher)
@@ -179,8 +207,9 @@ func (in *Inlet) reserve(now int64) int {
 	return n
 }
 
-// balance follows each call of grantMessages. It gives back the relayed messages that no consumer can take, and asks for as many as the consumers have room
-// for. It returns the answers that the caller must send after unlocking. c.mu is held.
+// balance follows each call of grantMessages. It gives back the relayed messages that no consumer
+// can take, and asks for as many as the consumers have room for. It returns the answers that the
+// caller must send after unlocking. c.mu is held.
 func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 	c := in.channel
 	if in.arrived.Len() > 0 && now < in.standbyUntil && c.takesRelayed() {
@@ -201,14 +230,16 @@ func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 	return answers
 }
 
-// returnArrived removes up to n relayed messages that no consumer has taken, and queues the outcome for their source nodes.
+// returnArrived removes up to n relayed messages that no consumer has taken, and queues the outcome
+// for their source nodes.
 func (in *Inlet) returnArrived(n int, outcome Outcome) {
 	for _, m := range in.arrived.Take(nil, n, math.MaxInt) {
 		in.answers = append(in.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.RelayTag()})
 	}
 }
 
-// answerRelay queues an answer to the relay if m came through one, and reports whether it came that way. c.mu is held.
+// answerRelay queues an answer to the relay if m came through one, and reports whether it came that
+// way. c.mu is held.
 func (c *Channel) answerRelay(m *message.Message, outcome Outcome, delay time.Duration) bool {
 	if m.Origin != message.FromRelay {
 		return false
@@ -229,8 +260,8 @@ func (c *Channel) explainToRelay(m *message.Message, why Failure) {
 	}
 }
 
-// answerAllRelayed gives up all relayed messages. Those that no consumer has seen are returned, unless the outcome is Finished.
-// c.mu is held.
+// answerAllRelayed gives up all relayed messages. Those that no consumer has seen are returned,
+// unless the outcome is Finished. c.mu is held.
 func (c *Channel) answerAllRelayed(outcome Outcome) {
 	relayed := c.contents.take(selection{states: isInFlight, wantsFlight: func(f *flight) bool { return !f.isOwn() }})
 	if c.inlet == nil {

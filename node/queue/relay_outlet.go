@@ -7,22 +7,24 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Outlet is notified when a channel has waiting messages and no local consumer is ready for them, so that consumers on other nodes can get
-// them. Those use a Subscription with Terms.Remote.
+// Outlet is notified when a channel has waiting messages and no local consumer is ready for them, so
+// that consumers on other nodes can get them. Those use a Subscription with Terms.Remote.
 type Outlet interface {
-	// Unserved is called with the channel locked, as long as messages wait, so it must be quick and must not call the channel.
+	// Unserved is called with the channel locked, as long as messages wait, so it must be quick and
+	// must not call the channel.
 	Unserved()
 }
 
-// SetOutlet sets whom the channel tells when messages wait that could be relayed to other nodes. Nil is nobody.
+// SetOutlet sets whom the channel tells when messages wait that could be relayed to other nodes. Nil
+// is nobody.
 func (c *Channel) SetOutlet(o Outlet) {
 	c.mu.Lock()
 	c.outlet = o
 	c.unlockAndDispatch()
 }
 
-// Unserved reports whether messages wait that no local consumer can take now. If so, busy reports whether any local
-// consumer has a RDY above 0.
+// Unserved reports whether messages wait that no local consumer can take now. If so, busy reports
+// whether any local consumer has a RDY above 0.
 func (c *Channel) Unserved() (unserved, busy bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,7 +34,8 @@ func (c *Channel) Unserved() (unserved, busy bool) {
 	return true, slices.ContainsFunc(c.consumers, func(s *Subscription) bool { return s.zone != remote && s.readyCount > 0 })
 }
 
-// Need returns how much the channel's backlog needs the consumers of other nodes, for Lead.Outranks there.
+// Need returns how urgently the backlog needs consumers of other nodes, as the time that it has
+// waited. Those nodes compare it with their own wait, by Lead.Outranks.
 func (c *Channel) Need() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,22 +43,24 @@ func (c *Channel) Need() time.Duration {
 	return c.dispatcher.Lead().Need(c.waited(), hasWorkers)
 }
 
-// SetCrowd says whether nodes that have not subscribed may have consumers too, and would come if they were called.
+// SetCrowd says whether nodes that have not subscribed may have consumers too, and would come if
+// they were called.
 func (c *Channel) SetCrowd(exists bool) {
 	c.mu.Lock()
 	c.dispatcher.SetCrowd(exists)
 	c.unlockAndDispatch()
 }
 
-// Queues reports whether messages have had to queue at busy consumers since its last call. It is false without SetCrowd.
+// Queues reports whether messages have had to queue at busy consumers since its last call. It is
+// false without SetCrowd.
 func (c *Channel) Queues() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.dispatcher.Queues()
 }
 
-// Report records the load of the node that has this subscription. That node then competes with the consumers here, and is woken when it
-// is granted messages.
+// Report records the load of the node that has this subscription. That node then competes with the
+// consumers here, and is woken when it is granted messages.
 func (s *Subscription) Report(l Load) {
 	c := s.channel
 	c.mu.Lock()
@@ -63,8 +68,8 @@ func (s *Subscription) Report(l Load) {
 	c.unlockAndDispatch()
 }
 
-// Ask records that the node asks for up to n messages, with its load if that is not nil. The caller must call Take next, and SetReady(0)
-// when it has answered the node.
+// Ask records that the node asks for up to n messages, with its load if that is not nil. The caller
+// must call Take next, and SetReady(0) when it has answered the node.
 func (s *Subscription) Ask(n int, l *Load) {
 	c := s.channel
 	c.mu.Lock()
@@ -78,8 +83,8 @@ func (s *Subscription) Ask(n int, l *Load) {
 	c.unlockAndDispatch()
 }
 
-// Lead returns by how much the channel's backlog must be older than that of the node to get turns there. The node judges by its own
-// consumers, which run the same jobs.
+// Lead returns by how much the channel's backlog must be older than that of the node to get turns
+// there. The node judges by its own consumers, which run the same jobs.
 func (s *Subscription) Lead() Lead {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
@@ -96,10 +101,16 @@ func (s *Subscription) ShouldAsk() bool {
 
 // LocalConsumers describes the consumers of a channel that are connected to this node.
 type LocalConsumers struct {
-	Count   int
-	Relayed int           // those that get messages of other nodes: all, or none if one has Terms.NoRelay
-	Ready   int           // the sum of their RDY
-	Timeout time.Duration // the longest
+	Count int
+
+	// Relayed counts those that get messages of other nodes: all, or none if one has Terms.NoRelay.
+	Relayed int
+
+	// Ready is the sum of their RDY counts.
+	Ready int
+
+	// Timeout is the longest of their timeouts.
+	Timeout time.Duration
 }
 
 // LocalConsumers returns a summary of the channel's local consumers.
@@ -109,7 +120,8 @@ func (c *Channel) LocalConsumers() LocalConsumers {
 	return c.localConsumers()
 }
 
-// localConsumers sums up the consumers at this node. If one refuses relayed messages, none gets them. c.mu is held.
+// localConsumers sums up the consumers at this node. If one refuses relayed messages, none gets
+// them. c.mu is held.
 func (c *Channel) localConsumers() (all LocalConsumers) {
 	noRelay := false
 	for _, s := range c.consumers {
@@ -133,8 +145,9 @@ func (s *Subscription) TimeOut(ids []message.ID) {
 	})
 }
 
-// SetTimeout changes the timeout of another node, which follows the longest of its consumers. A rise also counts for
-// the messages in flight, because a new consumer may have got some before its node has said so.
+// SetTimeout changes the timeout of another node, which follows the longest of its consumers. A rise
+// also counts for the messages in flight, because a new consumer may have got some before its node
+// has said so.
 func (s *Subscription) SetTimeout(d time.Duration) {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()

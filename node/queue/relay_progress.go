@@ -7,18 +7,23 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// A stock nsqd fills one connection of a worker, which has a part of its max-in-flight. The relay fills all its connections, and with
-// the messages of any number of nodes. They queue in front of the same handlers, and would time out there. So while a channel's
-// messages are relayed, a delivery is not charged for that wait: its timeout restarts whenever the worker makes progress with a message
-// that was ahead of it. A worker that hangs or is gone makes none, so its messages time out on time.
+// A stock nsqd fills one connection of a worker, which has a part of its max-in-flight. The relay
+// fills all its connections, and with the messages of any number of nodes. They queue in front of
+// the same handlers, and would time out there. So while a channel's messages are relayed, a delivery
+// is not charged for that wait: its timeout restarts whenever the worker makes progress with a
+// message that was ahead of it. A worker that hangs or is gone makes none, so its messages time out
+// on time.
 //
-// The node that owns the answered message passes the progress to all that have subscribed to it. They only note it, and look at it
-// when a deadline has come.
+// The node that owns the answered message passes the progress to all that have subscribed to it.
+// They only note it, and look at it when a deadline has come.
 
 // Progress says that a process has answered or touched a message.
 type Progress struct {
 	Process Process
-	Took    time.Duration // since the delivery, or as long as a full connection would take; 0 only says that the process has begun to get relayed messages
+
+	// Took is the time since the delivery, or as long as a full connection would take. 0 only says
+	// that the process has begun to get relayed messages.
+	Took time.Duration
 }
 
 // ProgressWatcher is a Source that tells the source nodes of messages of the progress with them.
@@ -27,37 +32,47 @@ type ProgressWatcher interface {
 	Progressed(tag uint32, p Progress)
 }
 
-// progressSpreader is an Outlet that tells the nodes which hold messages of the channel of the progress here.
+// progressSpreader is an Outlet that tells the nodes which hold messages of the channel of the
+// progress here.
 type progressSpreader interface {
 	// Progressed is called under the rules of Unserved.
 	Progressed(Progress)
 }
 
 const (
-	// A message that has taken less than this part of its timeout has held up no other, so quick jobs cost nothing. A connection
-	// reports its progress about that often at most.
+	// A message that has taken less than this part of its timeout has held up no other, so quick
+	// jobs cost nothing. A connection reports its progress about that often at most. More parts cost
+	// more reports; with fewer, messages time out behind jobs that count as quick.
 	timeoutParts = 64
 
-	// Progress at another node counts for deliveries up to this many times as old as its own. A worker reads its connections in turn, so
-	// a message may wait behind a younger one. But one that is far older is in no queue, and the answer may be an equal process's.
+	// Progress at another node counts for deliveries up to this many times as old as its own. A
+	// worker reads its connections in turn, so a message may wait behind a younger one. But one that
+	// is far older is in no queue, and the answer may be an equal process's.
 	progressReach = 2
 )
 
-// progressEvent is progress as it concerns one consumer, on the channel's monotonic clock.
+// progressEvent is an answer or a touch of a consumer's process, on the channel's monotonic clock.
 type progressEvent struct {
-	at         int64
-	coversFrom int64 // the deliveries since then may have waited for it
+	// at is when the worker answered or touched a message.
+	at int64
+
+	// coversFrom is the earliest time of a delivery that may have waited behind that message.
+	coversFrom int64
 }
 
-// progressLog holds those of the last timeout. Both of their times rise.
+// progressLog holds the events of the last timeout. Both at and coversFrom rise from one to the
+// next.
 type progressLog []progressEvent
 
+// add appends an event. It drops those that are older than the timeout, or that cover no more
+// deliveries than the new one.
 func (all *progressLog) add(s progressEvent, timeout int64) {
 	isObsolete := func(old progressEvent) bool { return old.coversFrom >= s.coversFrom || old.at <= s.at-timeout }
 	*all = append(slices.DeleteFunc(*all, isObsolete), s)
 }
 
-// lastCovering returns the time of the latest step that a delivery may have waited for, or 0.
+// lastCovering returns the time of the worker's latest progress with a message that may have been
+// ahead of one delivered at the given time, or 0. That delivery's timeout may count from then.
 func (all progressLog) lastCovering(delivered int64) int64 {
 	for _, s := range slices.Backward(all) {
 		if s.coversFrom <= delivered {
@@ -67,7 +82,8 @@ func (all progressLog) lastCovering(delivered int64) int64 {
 	return 0
 }
 
-// progressed follows each answer. c.mu is held.
+// progressed reports an answer or a touch as progress of the worker, unless the job was too quick to
+// hold up another. c.mu is held.
 func (s *Subscription) progressed(f *flight, now int64) {
 	took := now - f.delivered
 	if took < s.timeout/timeoutParts {
@@ -79,7 +95,7 @@ func (s *Subscription) progressed(f *flight, now int64) {
 	s.reportProgress(&f.message, took, now)
 }
 
-// touched follows each touch. c.mu is held.
+// touched records a TOUCH: the job has begun, and its worker is making progress. c.mu is held.
 func (s *Subscription) touched(f *flight, now int64) {
 	if s.process != nil {
 		s.channel.contents.inFlight.markTouched(f)
@@ -87,7 +103,8 @@ func (s *Subscription) touched(f *flight, now int64) {
 	}
 }
 
-// answeredLate notes an answer to a message that is no longer in flight. Others may have waited behind it all the same. c.mu is held.
+// answeredLate notes an answer to a message that is no longer in flight. Others may have waited
+// behind it all the same. c.mu is held.
 func (s *Subscription) answeredLate(now int64) {
 	s.channel.dispatcher.AnsweredLate(&s.recipient, time.Duration(now))
 	s.reportProgress(&message.Message{}, s.timeout, now)
@@ -101,8 +118,9 @@ func (s *Subscription) introduce(relayed []message.Message) {
 	}
 }
 
-// reportProgress notes progress with a message for the consumer's other deliveries, if the channel has borrowed any, and tells the
-// other nodes. It skips progress that is much like the last. c.mu is held.
+// reportProgress notes progress with a message for the consumer's other deliveries, if the channel
+// has borrowed any, and tells the other nodes. It skips progress that is much like the last. c.mu is
+// held.
 func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
 	c, n := s.channel, s.process
 	if n == nil {
@@ -123,8 +141,10 @@ func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
 	s.forwardProgress(m, took)
 }
 
-// forwardProgress passes progress to the source node of a message. If that is this node, it passes it to the others while they hold any of
-// its messages. c.mu is held.
+// forwardProgress sends a worker's progress with m towards its connections at other nodes, so that
+// the messages which wait there do not time out. The node that stores m spreads it: for a relayed
+// message it goes there, and otherwise this node spreads it if other nodes hold any of its messages.
+// c.mu is held.
 func (s *Subscription) forwardProgress(m *message.Message, took int64) {
 	c, p := s.channel, Progress{Process: s.process.id, Took: time.Duration(took)}
 	switch isRelayed := m.Origin == message.FromRelay; {
@@ -149,14 +169,16 @@ func (t Twins) NoteProgress(p Progress) {
 	}
 }
 
-// recordProgress keeps a step for the deliveries that a later one of their connection has not overtaken. The others have begun. c.mu is held.
+// recordProgress adds an event to one of the consumer's logs. The event does not cover deliveries
+// that a later one of this connection has overtaken, because those jobs have begun. c.mu is held.
 func (s *Subscription) recordProgress(in *progressLog, latest progressEvent) {
 	latest.coversFrom = max(latest.coversFrom, int64(s.recipient.Reached()))
 	in.add(latest, s.timeout)
 }
 
-// restartIfWaiting restarts the timeout of a delivery whose deadline has come, from the last progress that it may have waited for. It
-// reports whether there was any. A message that the consumer has touched waits for nothing. c.mu is held.
+// restartIfWaiting restarts the timeout of a delivery whose deadline has come, from the last
+// progress that it may have waited for. It reports whether there was any. A message that the
+// consumer has touched waits for nothing. c.mu is held.
 func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
 	if s.process == nil || s.closed {
 		return false
@@ -175,7 +197,8 @@ func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
 	return true
 }
 
-// restart gives a message in flight its timeout again from a time on, and also the time for which it may be touched. c.mu is held.
+// restart gives a message in flight its timeout again from a time on, and also the time for which it
+// may be touched. c.mu is held.
 func (s *Subscription) restart(slot uint32, start int64) {
 	flights := &s.channel.contents.inFlight
 	f := flights.at(slot)
@@ -183,8 +206,8 @@ func (s *Subscription) restart(slot uint32, start int64) {
 	s.extend(slot, max(start+s.timeout, f.deadline))
 }
 
-// TouchRelayed is Touch for messages in flight to another node. For those whose timeouts that node has restarted, waited says
-// how long after their delivery. It is 0 for the others.
+// TouchRelayed is Touch for messages in flight to another node. For those whose timeouts that node
+// has restarted, waited says how long after their delivery. It is 0 for the others.
 func (s *Subscription) TouchRelayed(ids []message.ID, waited []time.Duration) {
 	if slices.ContainsFunc(waited, func(d time.Duration) bool { return d > 0 }) {
 		s.answer(ids, ignoreLate, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
@@ -197,8 +220,9 @@ func (s *Subscription) TouchRelayed(ids []message.ID, waited []time.Duration) {
 	s.Touch(ids, ignoreLate)
 }
 
-// MayBeBlocked reports whether the consumer has a sibling, and a message that has been in flight for at least the given time. While that
-// message waits for a handler, go-nsq reads nothing more from the connection, and so answers no heartbeat.
+// MayBeBlocked reports whether the consumer has a sibling, and a message that has been in flight for
+// at least the given time. While that message waits for a handler, go-nsq reads nothing more from
+// the connection, and so answers no heartbeat.
 func (s *Subscription) MayBeBlocked(age time.Duration) bool {
 	c := s.channel
 	c.mu.Lock()

@@ -6,11 +6,14 @@ import (
 	"slices"
 )
 
-// A worker that uses lookups has a connection at each node. Consumers of different nodes that give the same name for their process
-// are called siblings. They may also be equal processes of one host, because most client libraries name only the host. So nothing is
-// withheld from a sibling: it only comes last for relayed messages (package dispatch), and its timeouts can restart (relay_progress.go).
+// A worker that uses lookups has a connection at each node. Consumers of different nodes that give
+// the same name for their process are called siblings. They may also be equal processes of one host,
+// because most client libraries name only the host. So nothing is withheld from a sibling: it only
+// comes last for relayed messages (package dispatch), and its timeouts can restart
+// (relay_progress.go).
 
-// Process is a hash of Terms.Process, and the same on all nodes. A consumer without a name is nobody's sibling.
+// Process is a hash of Terms.Process, and the same on all nodes. A consumer without a name is
+// nobody's sibling.
 type Process uint64
 
 // MaxProcesses bounds the list that Twins.Processes returns. Messages may take a detour to the others.
@@ -24,19 +27,37 @@ func processNamed(name string) Process {
 
 // processState is the state of a consumer that has named its process. Channel.mu guards it.
 type processState struct {
-	id            Process
-	hasSibling    bool          // the process has been seen at another node
-	isIntroduced  bool          // its siblings have been told that it gets relayed messages
-	reported      progressEvent // the latest of its own progress
-	progress      progressLog
-	localProgress progressLog // with messages of this node, if it has no sibling; they count only for its relayed deliveries
+	id Process
+
+	// hasSibling is set for good once the process has been seen at another node.
+	hasSibling bool
+
+	// isIntroduced is set once its siblings have been told that it gets relayed messages.
+	isIntroduced bool
+
+	// reported is the last progress that this consumer has reported, so that a similar one can be
+	// skipped.
+	reported progressEvent
+
+	// progress holds the events that can restart the timeout of any of its deliveries.
+	progress progressLog
+
+	// localProgress holds its progress with this node's messages while it has no sibling. That
+	// restarts only the timeouts of relayed messages.
+	localProgress progressLog
 }
 
 // processes indexes the consumers of a channel by their process. Channel.mu guards it.
 type processes struct {
-	consumers    map[Process][]*Subscription
-	version      uint64    // rises when the keys of consumers change
-	atSourceNode []Process // sorted: those at the node that has offered messages last
+	consumers map[Process][]*Subscription
+
+	// version rises whenever a process comes or goes, so that the relay sends the list only after a
+	// change.
+	version uint64
+
+	// atSourceNode lists, in sorted order, the processes at the node that has offered messages last.
+	// Their consumers here are the siblings.
+	atSourceNode []Process
 }
 
 // processIndex returns c.processes, and allocates it on first use. c.mu is held.
@@ -84,19 +105,22 @@ func (all *processes) setSiblings(isSibling bool) {
 	}
 }
 
+// setSibling tells the dispatcher whether the consumer's process is also connected to the node that
+// offers messages. c.mu is held.
 func (s *Subscription) setSibling(isSibling bool) {
 	s.process.hasSibling = s.process.hasSibling || isSibling
 	s.channel.dispatcher.SetSibling(&s.recipient, isSibling)
 }
 
-// Twins is the relay's view of the processes that consume a channel.
+// Twins is the relay's view of the processes that consume a channel. Exported names call sibling
+// connections twins.
 type Twins struct{ channel *Channel }
 
 // TwinsOf returns that view of a channel.
 func TwinsOf(c *Channel) Twins { return Twins{c} }
 
-// Processes returns the sorted processes of the consumers here, and the version of that list. If the caller has that version
-// already, it returns no list. The first version is 0, and empty.
+// Processes returns the sorted processes of the consumers here, and the version of that list. If the
+// caller has that version already, it returns no list. The first version is 0, and empty.
 func (t Twins) Processes(known uint64) (_ []Process, version uint64) {
 	c := t.channel
 	c.mu.Lock()

@@ -13,7 +13,8 @@ var ErrNoReplace = errors.New("the topic's policy lacks the setting replace, whi
 
 // Canceller is a Stream that knows the ids of its unfinished messages, if the policy has replace.
 type Canceller interface {
-	// Cancel durably finishes the messages with an id, which has the form of field.Field.Value, and counts them.
+	// Cancel durably finishes the messages with an id, which has the form of field.Field.Value, and
+	// counts them.
 	Cancel(id string) (messages int, _ message.Cancellation, _ error)
 
 	// JobIDs returns how many ids are in memory.
@@ -22,8 +23,8 @@ type Canceller interface {
 
 func replaces(p *policy.Limits) bool { return p != nil && !p.Replace.IsZero() }
 
-// Cancel removes the unfinished messages with an id from all channels, if this node leads the topic's home. It fails
-// like Put, except that no limit refuses it.
+// Cancel removes the unfinished messages with an id from all channels, if this node leads the
+// topic's home. It fails like Put, except that no limit refuses it.
 func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
@@ -59,8 +60,8 @@ func (t *Topic) ChargeIDs(bytes int64) {
 // errNoRoomForIDs is the ErrFull of RoomForIDs.
 var errNoRoomForIDs = fmt.Errorf("%w", ErrFull)
 
-// RoomForIDs returns ErrFull unless the ids for replace may take more bytes. They may stay for a year, so they stop
-// growing long before they would hold up the deliveries of other topics.
+// RoomForIDs returns ErrFull unless the ids for replace may take more bytes. They may stay for a
+// year, so they stop growing long before they would hold up the deliveries of other topics.
 func (t *Topic) RoomForIDs(more int64) error {
 	t.queue.mu.Lock()
 	budget, bytes := t.options.budget, t.queue.idIndex()+more
@@ -74,13 +75,14 @@ func (t *Topic) RoomForIDs(more int64) error {
 
 // rescheduler is a Stream that can replace one certain message.
 type rescheduler interface {
-	// Reschedule stores a batch with one copy of the message old in its place, if that is still unfinished. It reports
-	// whether a consumer got the old one first.
+	// Reschedule stores a batch with one copy of the message old in its place, if that is still
+	// unfinished. It reports whether a consumer got the old one first.
 	Reschedule(old message.ID, batch []message.Message) (ran bool, _ error)
 }
 
-// Reschedule replaces the unfinished message old with m, which has the same body, if this node leads the topic's home. It
-// fails like Put, but dedupe does not take m for a repeat. It reports whether a consumer got the old message first.
+// Reschedule replaces the unfinished message old with m, which has the same body, if this node leads
+// the topic's home. It fails like Put, but dedupe does not take m for a repeat. It reports whether a
+// consumer got the old message first.
 func (t *Topic) Reschedule(old message.ID, m message.Message) (ran bool, _ error) {
 	if !replaces(t.Policy()) || !t.wantsJournal(t.Policy()) {
 		return false, ErrNoReplace
@@ -92,10 +94,14 @@ func (t *Topic) Reschedule(old message.ID, m message.Message) (ran bool, _ error
 
 // rescheduling is the state of one Reschedule.
 type rescheduling struct {
+	// old is the id of the message to replace.
 	old message.ID
+
+	// ran is the result: whether a consumer got that message first.
 	ran bool
 }
 
+// store writes the batch in place of the old message, and records whether that has run.
 func (s *rescheduling) store(t *Topic, r *route, sink Stream, batch []message.Message) (err error) {
 	home, isDurable := sink.(rescheduler)
 	if !isDurable {

@@ -8,12 +8,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// outdated says which copies of an observer were replaced or cancelled, since no journal knows of them. Finding a copy
-// means reading all, so the ids are gathered until that pays. Channel.mu guards it.
+// outdated says which copies of an observer were replaced or cancelled, since no journal knows of
+// them. Finding a copy means reading all, so the ids are gathered until that pays. Channel.mu guards
+// it.
 type outdated struct {
+	// field is the policy's replace setting, which finds the id of a job in a body.
 	field field.Field
+
+	// byJob holds the latest revocation of each job.
 	byJob revocations
-	added int // revocations since the last search
+
+	// added counts the revocations since the last search for their copies.
+	added int
 }
 
 // revocations is keyed by a digest of the id.
@@ -21,18 +27,23 @@ type revocations map[[sha256.Size]byte]revocation
 
 // revocation revokes the messages with one id that are older than a message.
 type revocation struct {
+	// before is the id of the replacing message, or a new id for a cancel. Ids rise with time.
 	before message.ID
-	why    message.Revoked
+
+	why message.Revoked
 }
 
-// readsPerRevocation is how many messages a search may read for each revocation that it frees.
+// readsPerRevocation is how many messages a search may read for each revocation that it frees. More
+// would cost publishers more searches; fewer would keep more revocations in memory.
 const readsPerRevocation = 16
 
+// keyOf returns the key of a message's job in byJob, and whether its body has an id.
 func (o *outdated) keyOf(m *message.Message) (key [sha256.Size]byte, presence field.Presence) {
 	id, presence := o.field.Value(m.Body)
 	return sha256.Sum256([]byte(id)), presence
 }
 
+// covers returns whether a copy was replaced or cancelled after it was published.
 func (o *outdated) covers(m *message.Message) message.Revoked {
 	if key, presence := o.keyOf(m); presence.Given() && m.ID < o.byJob[key].before {
 		return o.byJob[key].why
@@ -56,6 +67,7 @@ func (r *route) replaceInObservers(batch []message.Message) {
 	}
 }
 
+// cancelInObservers revokes the copies of a job that observers have got so far.
 func (t *Topic) cancelInObservers(r *route, id string) {
 	now := make([]message.Message, 1)
 	t.ids.Number(now, t.Clock().Now())
@@ -82,7 +94,8 @@ func (c *Channel) outdate(news outdated) {
 	o.added += len(news.byJob)
 }
 
-// dropOutdated drops the revoked copies of an observer, and returns the revocations of those that are in flight. c.mu is held.
+// dropOutdated drops the revoked copies of an observer, and returns the revocations of those that
+// are in flight. c.mu is held.
 func (c *Channel) dropOutdated() revocations {
 	q, o, kept := &c.contents, &c.observer.outdated, revocations{}
 	c.observer.pending.Extract(math.MaxInt, c.isRevoked)

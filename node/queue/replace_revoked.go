@@ -7,10 +7,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// A message that is replaced or cancelled is revoked in its journal, which may have lent the channel a copy. The channel
-// asks before each delivery and each retry, so it does not matter where the copy is at that moment.
+// A message that is replaced or cancelled is revoked in its journal, which may have lent the channel
+// a copy. The channel asks before each delivery and each retry, so it does not matter where the copy
+// is at that moment.
 
-// Revoker is a Store that can revoke messages which it has lent. Its methods are called with the channel locked.
+// Revoker is a Store that can revoke messages which it has lent. Its methods are called with the
+// channel locked.
 type Revoker interface {
 	// HasRevoked is false if Revoked need not be asked.
 	HasRevoked() bool
@@ -31,7 +33,8 @@ func (c *Channel) mayHaveRevoked() bool {
 	})
 }
 
-// revoked returns whether a loaded message was revoked. A relayed one is left to its own node. c.mu is held.
+// revoked returns whether a loaded message was revoked. A relayed one is left to its own node. c.mu
+// is held.
 func (c *Channel) revoked(m *message.Message) message.Revoked {
 	if c.observer != nil && m.Origin != message.FromRelay {
 		return c.observer.outdated.covers(m)
@@ -44,8 +47,9 @@ func (c *Channel) revoked(m *message.Message) message.Revoked {
 
 func (c *Channel) isRevoked(m *message.Message) bool { return c.revoked(m) != message.NotRevoked }
 
-// dropIfRevoked ends a revoked message that the caller has taken out of its place, and reports whether it did. The answer
-// for its journal is Finished if a consumer has had it until now, and otherwise Returned. c.mu is held.
+// dropIfRevoked ends a revoked message that the caller has taken out of its place, and reports
+// whether it did. The answer for its journal is Finished if a consumer has had it until now, and
+// otherwise Returned. c.mu is held.
 func (c *Channel) dropIfRevoked(m *message.Message, answer Outcome) bool {
 	why := c.revoked(m)
 	if why == message.NotRevoked {
@@ -57,8 +61,9 @@ func (c *Channel) dropIfRevoked(m *message.Message, answer Outcome) bool {
 	return true
 }
 
-// DropRevoked follows a write in which a journal has revoked some messages that it had stored for the channel, and some
-// that it had lent. It drops the lent ones that are not in flight, and reports whether any is.
+// DropRevoked follows a write in which a journal has revoked some messages that it had stored for
+// the channel, and some that it had lent. It drops the lent ones that are not in flight, and reports
+// whether any is.
 func (c *Channel) DropRevoked(why message.Revoked, stored int, lent []message.ID) (running bool) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
@@ -72,6 +77,8 @@ func (c *Channel) DropRevoked(why message.Revoked, stored int, lent []message.ID
 	return c.contents.countLoaded(selection{states: isInFlight, wants: wanted, limit: 1}) > 0
 }
 
+// dropAllRevoked counts and ends revoked messages that the caller has taken from memory. c.mu is
+// held.
 func (c *Channel) dropAllRevoked(taken []message.Message) {
 	for i := range taken {
 		c.dropIfRevoked(&taken[i], Returned)

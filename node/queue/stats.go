@@ -17,11 +17,14 @@ type SubscriptionStats struct {
 	MessageCount uint64
 	FinishCount  uint64
 	RequeueCount uint64
-	Withheld     string // why it gets fewer messages than its RDY allows
+
+	// Withheld says why the consumer gets fewer messages than its RDY allows, or is empty.
+	Withheld string
 }
 
-// Stats returns the counters of one topic (all for ""), with only the channels of one name (all for ""); with such a name,
-// topics without that channel are left out. It is nil if the topic is unknown.
+// Stats returns the counters of one topic (all for ""), with only the channels of one name (all for
+// ""); with such a name, topics without that channel are left out. It is nil if the topic is
+// unknown.
 func (b *Broker) Stats(topic, channel string) []api.Topic {
 	var topics []*Topic
 	if topic == "" {
@@ -151,8 +154,8 @@ func replicatedIn(b Backlog) int64 {
 	return n.Waiting + n.Deferred + n.Lent
 }
 
-// oldestWaiting returns the earliest publish time among the first messages in memory and in each store, or 0 if none
-// waits. q.mu is held.
+// oldestWaiting returns the earliest publish time among the first messages in memory and in each
+// store, or 0 if none waits. q.mu is held.
 func (q *contents) oldestWaiting() int64 {
 	oldest := message.Earlier(q.memory.Oldest(), q.order.Oldest())
 	oldest = message.Earlier(oldest, q.quarantined().memory.Oldest())
@@ -195,9 +198,10 @@ func (s *Subscription) Stats() SubscriptionStats {
 // Marks has a number for each topic that changes whenever the topic's counters do.
 type Marks map[string]uint64
 
-// Moved returns the statistics of the topics that have changed since the last call, in no order, and the names of
-// deleted ones. It keeps a hash for each topic in marks, so an idle one costs little. A topic with recent latencies
-// always counts as changed, because their window moves. So does one with less safe messages, which the hash does not count.
+// Moved returns the statistics of the topics that have changed since the last call, in no order, and
+// the names of deleted ones. It keeps a hash for each topic in marks, so an idle one costs little. A
+// topic with recent latencies always counts as changed, because their window moves. So does one with
+// less safe messages, which the hash does not count.
 func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 	b.mu.RLock()
 	topics := slices.AppendSeq(make([]*Topic, 0, len(b.topics)), maps.Values(b.topics))
@@ -227,7 +231,8 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 // alwaysChanged is the hash of a topic that counts as changed each time.
 const alwaysChanged = 0
 
-// statsHash returns a hash of the topic's counters, or alwaysChanged while it has latencies, which change as they age.
+// statsHash returns a hash of the topic's counters, or alwaysChanged while it has latencies, which
+// change as they age.
 func (t *Topic) statsHash() uint64 {
 	r := t.route.Load()
 	var s api.Topic
@@ -249,7 +254,8 @@ func (t *Topic) statsHash() uint64 {
 	return hash
 }
 
-// statsHash mixes the channel's counters into hash, as a cheap way to notice that its statistics have changed.
+// statsHash mixes the channel's counters into hash, as a cheap way to notice that its statistics
+// have changed.
 func (c *Channel) statsHash(hash uint64) uint64 {
 	q := &c.contents
 	c.mu.Lock()

@@ -8,16 +8,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// Source is where a channel gets messages when its memory is empty: its disk queue, a journal that this node leads, or a relay.
+// Source is where a channel gets messages when its memory is empty: its disk queue, a journal that
+// this node leads, or a relay.
 type Source interface {
-	// Want sets how many messages the consumers have room for. It replaces the previous number, and messages on their way count against
-	// it. It is called with the channel locked, so it must not block or call the channel.
+	// Want sets how many messages the consumers have room for. It replaces the previous number, and
+	// messages on their way count against it. It is called with the channel locked, so it must not
+	// block or call the channel.
 	Want(n int)
 
-	// Answer reports what has become of messages that the source has delivered. It may name some that the source no longer knows.
+	// Answer reports what has become of messages that the source has delivered. It may name some
+	// that the source no longer knows.
 	//
-	// A Store is called with the channel locked, and must not keep the slice. A relay is called without a lock, because it writes to the
-	// network: its calls may overlap, and the slice is its own.
+	// A Store is called with the channel locked, and must not keep the slice. A relay is called
+	// without a lock, because it writes to the network: its calls may overlap, and the slice is its
+	// own.
 	Answer(batch []Answer)
 }
 
@@ -26,14 +30,21 @@ type Answer struct {
 	ID      message.ID
 	Outcome Outcome
 
-	// For a relay.
-	Source uint32        // the RelayTag of the message
-	Delay  time.Duration // of a Requeued message, or until an Abandoned one times out; for Touched, see TouchRelayed
+	// The next two fields are for a relay.
 
-	// For a Store: what the message has from now on.
+	// Source is the RelayTag of the message.
+	Source uint32
+
+	// Delay is the delay of a Requeued message, or the time until an Abandoned one times out. For
+	// Touched, see TouchRelayed.
+	Delay time.Duration
+
+	// Due and Attempts tell a Store what the message has from now on.
 	Due      int64
 	Attempts uint16
-	origin   message.Origin
+
+	// origin names the store that gets the answer.
+	origin message.Origin
 }
 
 // Outcome is the result of a delivery.
@@ -53,16 +64,19 @@ const (
 	Postponed  = delivery.Postponed
 )
 
-// Store is a Source whose messages belong to this node: the channel counts them and applies its policy to them. The disk queue gives a
-// message away when it delivers it. A journal delivers a copy, and keeps the message until the answer is Finished.
+// Store is a Source whose messages belong to this node: the channel counts them and applies its
+// policy to them. The disk queue gives a message away when it delivers it. A journal delivers a
+// copy, and keeps the message until the answer is Finished.
 type Store interface {
 	Source
 	Backlog
 
-	// Available returns how many messages Want could deliver, with those on their way. It is called with the channel locked.
+	// Available returns how many messages Want could deliver, with those on their way. It is called
+	// with the channel locked.
 	Available() int64
 
-	// Arrived is called from within Channel.Deliver or a Lend, with the channel locked: that batch is no longer on its way.
+	// Arrived is called from within Channel.Deliver or a Lend, with the channel locked: that batch
+	// is no longer on its way.
 	Arrived()
 
 	// InDoubt reports whether another node may be delivering the same messages by now.
@@ -78,7 +92,8 @@ type Store interface {
 	Halt()
 }
 
-// Backlog holds waiting messages of a topic or channel outside its memory. Count, Standing and OldestTime do not wait for the disk.
+// Backlog holds waiting messages of a topic or channel outside its memory. Count, Standing and
+// OldestTime do not wait for the disk.
 type Backlog interface {
 	Count() Counts
 	Standing() Standing
@@ -89,7 +104,8 @@ type Backlog interface {
 	// Scan reads the messages that are there now, and leaves them there.
 	Scan() Scanner
 
-	// Oldest returns up to n of the next messages, and none only if there are none. Nothing may be delivered until they are removed.
+	// Oldest returns up to n of the next messages, and none only if there are none. Nothing may be
+	// delivered until they are removed.
 	Oldest(n int) (Front, error)
 
 	// Empty drops all messages.
@@ -98,33 +114,51 @@ type Backlog interface {
 
 // Counts are the messages of a Backlog.
 type Counts struct {
-	Waiting  int64
-	Deferred int64  // not due yet, and not in the channel's memory
-	Lent     int64  // of which the channel has copies
-	Received uint64 // all that came to it past the channel's memory, since it was opened
+	Waiting int64
+
+	// Deferred counts the messages that are not due yet, and not in the channel's memory.
+	Deferred int64
+
+	// Lent counts the messages of which the channel has copies.
+	Lent int64
+
+	// Received counts the messages that have come without passing the channel's memory, since the
+	// backlog was opened.
+	Received uint64
 }
 
 // Standing says how a queue treats the messages of a Backlog. It changes with the policy.
 type Standing struct {
-	Safety  policy.Safety
-	Foreign bool // another node accepted them within its own max-depth, so they do not count for this node's; but see Mixed
-	Rank    int  // a channel reads the lowest first; its disk queue has 0
-	Beside  bool // its messages came past the topic, so they let those of the topic go first that were published before them
+	Safety policy.Safety
+
+	// Foreign is set if another node accepted the messages within its own max-depth, so that they do
+	// not count for this node's. Mixed has an exception.
+	Foreign bool
+
+	// Rank orders the stores of a channel, which reads the lowest first. Its disk queue has 0.
+	Rank int
+
+	// Beside is set if the messages were stored for one channel alone. They let older messages of
+	// the topic go first.
+	Beside bool
 }
 
-// Scanner returns the next messages of a queue, which the caller must not modify. At the end it returns none.
+// Scanner returns the next messages of a queue, which the caller must not modify. At the end it
+// returns none.
 type Scanner func() ([]message.Message, error)
 
-// Front is a batch from the front of a queue. It stays there until Remove is called, so a crash in between loses nothing.
+// Front is a batch from the front of a queue. It stays there until Remove is called, so a crash in
+// between loses nothing.
 type Front struct {
 	Messages []message.Message
 
-	// Remove takes the batch out of the queue. Those of its messages that are in keep go to the end of the queue instead.
-	// A Lender keeps none, so it must be a Picker.
+	// Remove takes the batch out of the queue. Those of its messages that are in keep go to the end
+	// of the queue instead. A Lender keeps none, so it must be a Picker.
 	Remove func(keep []message.Message) error
 }
 
-// Limits of a Front, and of every batch that moves to another queue or node.
+// Limits of a Front, and of every batch that moves to another queue or node. Smaller batches need
+// more syncs and round trips; with larger ones a crash duplicates more.
 const (
 	MoveMessages = 1000
 	MoveBytes    = 512 << 10 // of bodies, except for one that is larger alone

@@ -14,10 +14,19 @@ import (
 // store is a Store of a queue, with the origin that marks its messages in memory.
 type store struct {
 	Store
-	origin        message.Origin
-	replicated    bool
-	recovering    bool       // it must not deliver yet
-	mismatchSince *time.Time // since when, for checkCopies; nil for the disk queue
+	origin message.Origin
+
+	// replicated is set if the journal had replicas when it was added, and so can get another
+	// leader.
+	replicated bool
+
+	// recovering is set while the nodes are asked which of its messages their consumers still hold.
+	// The store is not read meanwhile.
+	recovering bool
+
+	// mismatchSince is when checkCopies began to count other copies than the journal has lent, or
+	// the zero time. It is nil for the disk queue.
+	mismatchSince *time.Time
 }
 
 // journal returns the store if it is in a journal, and otherwise nil.
@@ -26,8 +35,8 @@ func (s store) journal() JournalStore {
 	return j
 }
 
-// AddStore makes the channel read from one more journal, which calls Deliver from now on. Its messages are tagged with
-// a new origin number. Nothing changes if the channel has ended.
+// AddStore makes the channel read from one more journal, which calls Deliver from now on. Its
+// messages are tagged with a new origin number. Nothing changes if the channel has ended.
 func (c *Channel) AddStore(s Store) {
 	q := &c.contents
 	c.mu.Lock()
@@ -35,7 +44,8 @@ func (c *Channel) AddStore(s Store) {
 	if c.ended {
 		return
 	}
-	// Origins are used in turn, so that a message which is still on its way from an earlier store is not taken for one of this.
+	// Origins are used in turn, so that a message which is still on its way from an earlier store is
+	// not taken for one of this.
 	for {
 		q.lastOrigin = max(q.lastOrigin+1, message.FromJournal)
 		if q.storeOf(q.lastOrigin).Store == nil {
@@ -45,20 +55,23 @@ func (c *Channel) AddStore(s Store) {
 	added := store{Store: s, origin: q.lastOrigin, replicated: isReplicated(s), mismatchSince: new(time.Time)}
 	q.stores = append(slices.Clip(q.stores), added)
 	n := s.Count()
-	// The store's backlog counts as handed over to this node, except for the part that already counts as received.
+	// The store's backlog counts as handed over to this node, except for the part that already
+	// counts as received.
 	c.counts.handedOver -= n.Waiting + n.Deferred - int64(n.Received)
 	if journal := added.journal(); journal != nil {
 		journal.SetOrdered(q.hasKeys())
 	}
-	// Consumers may still hold messages of the journal from before a failover or restart, so ask for those. A local
-	// journal is checked only if the channel has a policy; while the node joins, SetJoining does it later.
+	// Consumers may still hold messages of the journal from before a failover or restart, so ask for
+	// those. A local journal is checked only if the channel has a policy; while the node joins,
+	// SetJoining does it later.
 	if added.replicated || (c.policy != nil && c.pausedBy&joining == 0) {
 		c.recovery.startRecovery(added)
 	}
 }
 
-// RemoveStore makes the channel stop reading from a store, and returns to the store all unfinished messages that were
-// read from it. If the journal's next leader can ask for them through Options.Claims, consumers keep those in flight.
+// RemoveStore makes the channel stop reading from a store, and returns to the store all unfinished
+// messages that were read from it. If the journal's next leader can ask for them through
+// Options.Claims, consumers keep those in flight.
 func (c *Channel) RemoveStore(s Store) {
 	q := &c.contents
 	s.Halt()
@@ -80,7 +93,8 @@ func (c *Channel) RemoveStore(s Store) {
 	c.counts.handedOver += before - q.count(everything)
 }
 
-// Recall gives a halted store back the messages that the channel has read from it, except for those in flight.
+// Recall gives a halted store back the messages that the channel has read from it, except for those
+// in flight.
 func (c *Channel) Recall(s Store) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
@@ -135,8 +149,8 @@ func (c *Channel) Deliver(from Store, batch []message.Message) {
 	q.requeueAndUnlock(notDue)
 }
 
-// load appends a store's messages to memory, regardless of its limits. If all are retries, the other stores are read
-// next, so that failing messages do not block them. c.mu is held.
+// load appends a store's messages to memory, regardless of its limits. If all are retries, the other
+// stores are read next, so that failing messages do not block them. c.mu is held.
 func (c *Channel) load(batch []message.Message, origin message.Origin) {
 	q := &c.contents
 	for i := range batch {
@@ -158,8 +172,9 @@ func (c *Channel) load(batch []message.Message, origin message.Origin) {
 	q.pushLoaded(batch)
 }
 
-// want asks the store whose turn it is for n messages, and the others for none. A journal is not read while it is
-// recovering: finding out which of its messages consumers still hold after a failover or restart. q.mu is held.
+// want asks the store whose turn it is for n messages, and the others for none. A journal is not
+// read while it is recovering: finding out which of its messages consumers still hold after a
+// failover or restart. q.mu is held.
 func (q *contents) want(n int) {
 	next := message.FromDisk
 	if n > 0 && q.hasJournal() {
@@ -180,9 +195,10 @@ const (
 	yieldingRank
 )
 
-// nextStore returns the store of the lowest rank that has messages. In a channel without keys, it skips a journal that
-// must not deliver yet, and puts a store last that has just delivered only retries, so that neither blocks the others.
-// With keys no store may overtake another, and a failing message blocks only its own key.
+// nextStore returns the store of the lowest rank that has messages. In a channel without keys, it
+// skips a journal that must not deliver yet, and puts a store last that has just delivered only
+// retries, so that neither blocks the others. With keys no store may overtake another, and a failing
+// message blocks only its own key.
 func (q *contents) nextStore() message.Origin {
 	next, lowest := message.FromDisk, math.MaxInt
 	for _, s := range q.stores {
@@ -200,8 +216,8 @@ func (q *contents) nextStore() message.Origin {
 	return next
 }
 
-// originsWithoutLease identifies the journals that may have another leader by now, and so must not deliver. q.mu is
-// held.
+// originsWithoutLease identifies the journals that may have another leader by now, and so must not
+// deliver. q.mu is held.
 func (q *contents) originsWithoutLease() (all []message.Origin) {
 	for _, s := range q.stores {
 		if s.InDoubt() {
@@ -223,6 +239,7 @@ func (q *contents) indexOf(s Store) int {
 	return slices.IndexFunc(q.stores, func(other store) bool { return other.Store == s })
 }
 
+// storeOf returns the store whose messages have an origin, or the zero value.
 func (q *contents) storeOf(origin message.Origin) store {
 	for _, s := range q.stores {
 		if s.origin == origin {
@@ -232,9 +249,10 @@ func (q *contents) storeOf(origin message.Origin) store {
 	return store{}
 }
 
-// rankOf returns a store's priority now; the lowest is read first. A store that is Beside the topic has messages for
-// this channel alone, such as dead letters sent back. It waits while an equally safe or safer store of the topic has
-// older messages. Keyed channels are exempt, because their order must not depend on clocks.
+// rankOf returns a store's priority now; the lowest is read first. A store that is Beside the topic
+// has messages for this channel alone, such as dead letters sent back. It waits while an equally
+// safe or safer store of the topic has older messages. Keyed channels are exempt, because their
+// order must not depend on clocks.
 func (q *contents) rankOf(s store) int {
 	standing := s.Standing()
 	if !standing.Beside || q.hasKeys() {
@@ -262,7 +280,8 @@ func (q *contents) available() (n int64) {
 	return n
 }
 
-// received counts the messages that ever entered the channel, directly or through a store. Requeues do not count.
+// received counts the messages that ever entered the channel, directly or through a store. Requeues
+// do not count.
 func (q *contents) received() uint64 {
 	n := q.stored
 	for _, s := range q.stores {
@@ -271,8 +290,8 @@ func (q *contents) received() uint64 {
 	return n
 }
 
-// answerJournal queues an outcome, such as Finished, for the journal of m, if it has one. Unlocking sends them
-// together.
+// answerJournal queues an outcome, such as Finished, for the journal of m, if it has one. Unlocking
+// sends them together.
 func (q *contents) answerJournal(m *message.Message, outcome Outcome) {
 	if !m.Durable() {
 		return
@@ -284,8 +303,9 @@ func (q *contents) answerJournal(m *message.Message, outcome Outcome) {
 	q.order.Answered(m.ID, m.Origin, outcome)
 }
 
-// dropKept removes the latest answer if it is a Kept for m, which is now given back after all. A journal takes equal outcomes together, and
-// alternating ones would make it rewrite a block of its retries for each message.
+// dropKept removes the latest answer if it is a Kept for m, which is now given back after all. A
+// journal takes equal outcomes together, and alternating ones would make it rewrite a block of its
+// retries for each message.
 func (q *contents) dropKept(m *message.Message) {
 	if n := len(q.answers); n > 0 {
 		if last := &q.answers[n-1]; last.Outcome == Kept && last.ID == m.ID && last.origin == m.Origin {
@@ -301,17 +321,19 @@ func (q *contents) answerJournals(batch []message.Message, outcome Outcome) {
 	}
 }
 
-// returnDurable leaves the durable messages of a batch to their journals, which deliver them again, and returns the
-// others.
+// returnDurable leaves the durable messages of a batch to their journals, which deliver them again,
+// and returns the others.
 func (q *contents) returnDurable(batch []message.Message, outcome Outcome) (others []message.Message) {
 	q.answerJournals(batch, outcome)
 	return slices.DeleteFunc(batch, func(m message.Message) bool { return m.Durable() })
 }
 
-// maxKeptAnswers limits the memory that a queue keeps for its next answers.
+// maxKeptAnswers limits the memory that a queue keeps for its next answers. With less, large batches
+// allocate each time; with more, one burst leaves a large buffer behind.
 const maxKeptAnswers = 8192
 
-// sendAnswers sends the queued answers. Answers for a store that has gone are dropped: another node delivers those messages.
+// sendAnswers sends the queued answers. Answers for a store that has gone are dropped: another node
+// delivers those messages.
 func (q *contents) sendAnswers() {
 	for rest := q.answers; len(rest) > 0; {
 		n := 1

@@ -7,13 +7,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
-// diskQueue is the Store for the messages that memory does not hold. An ephemeral queue has a nil one, which is always empty.
+// diskQueue is the Store for the messages that memory does not hold. An ephemeral queue has a nil
+// one, which is always empty.
 type diskQueue struct {
 	*spool.Queue
-	ofChannel bool // in a topic, deferred messages wait like all others
+
+	// ofChannel is false in a topic, where deferred messages count as waiting.
+	ofChannel bool
 }
 
-// Available includes the deferred messages that a stop has left in the queue. They leave it when they are read.
+// Available includes the deferred messages that a stop has left in the queue. They leave it when
+// they are read.
 func (d *diskQueue) Available() int64 {
 	if d == nil {
 		return 0
@@ -30,7 +34,8 @@ func (d *diskQueue) stored() int64 {
 // Deferred counts the messages that are not due, in the queue and beside it.
 func (d *diskQueue) Deferred() int64 { return d.Delays().Count() + d.Queue.Deferred() }
 
-// Count counts deferred messages apart. A channel has such messages on disk after a restart, and while memory is short.
+// Count counts deferred messages apart. A channel has such messages on disk after a restart, and
+// while memory is short.
 func (d *diskQueue) Count() Counts {
 	if d == nil {
 		return Counts{}
@@ -102,8 +107,8 @@ func (d *diskQueue) Standing() Standing { return Standing{} }
 
 func (d *diskQueue) Take(n int) ([]message.Message, error) { return d.Queue.Take(nil, n) }
 
-// Oldest returns copies of up to n messages from the front. The result's Remove appends the messages in keep to the
-// queue before it removes the batch, so that a crash loses none.
+// Oldest returns copies of up to n messages from the front. The result's Remove appends the messages
+// in keep to the queue before it removes the batch, so that a crash loses none.
 func (d *diskQueue) Oldest(n int) (Front, error) {
 	if d.Depth() == 0 { // looking would open its files
 		return Front{}, nil

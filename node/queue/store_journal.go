@@ -5,7 +5,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/keyed"
 )
 
-// JournalStore is a Store in a journal. Only such a store can have keys, and deliveries that outlive a leader.
+// JournalStore is a Store in a journal. Only such a store can have keys, and deliveries that outlive
+// a leader.
 type JournalStore interface {
 	Shelf
 	Inherited
@@ -15,7 +16,8 @@ type JournalStore interface {
 
 // Retrier is a Store that needs memory for each message that waits for another delivery.
 type Retrier interface {
-	// RetryBytes returns that memory, without the part of deferred messages. It is called with the channel locked.
+	// RetryBytes returns that memory, without the part of deferred messages. It is called with the
+	// channel locked.
 	RetryBytes() int64
 }
 
@@ -26,7 +28,8 @@ type JournalBacklog interface {
 	Dropper
 	Mixed
 
-	// DropExpired drops the oldest messages while their timestamps are expired, and returns how many. After maxDropped it may end early.
+	// DropExpired drops the oldest messages while their timestamps are expired, and returns how
+	// many. After maxDropped it may end early.
 	DropExpired(expired func(timestamp int64) bool) int64
 }
 
@@ -34,8 +37,9 @@ type JournalBacklog interface {
 type Lender interface {
 	Store
 
-	// SetOrdered makes it deliver strictly in the order of publishing, deferred messages and returned ones too. Each call makes it
-	// begin again with the oldest that the channel does not have. It is called with the channel locked.
+	// SetOrdered makes it deliver strictly in the order of publishing, deferred messages and
+	// returned ones too. Each call makes it begin again with the oldest that the channel does not
+	// have. It is called with the channel locked.
 	SetOrdered(on bool)
 
 	// Load reads messages again of which the channel has copies. It leaves out those that it no longer has.
@@ -56,7 +60,8 @@ type Inherited interface {
 	// HasUnfinished is false if it certainly had none. It is called with the channel locked.
 	HasUnfinished() bool
 
-	// EachTried calls visit with batches of the messages that may have been in flight, and stops at an error.
+	// EachTried calls visit with batches of the messages that may have been in flight, and stops at
+	// an error.
 	EachTried(visit func(batch []message.Message, lend Lend) error) error
 }
 
@@ -71,12 +76,13 @@ type Releaser interface {
 
 // Picker is a Backlog from which any message can be removed, without moving the others.
 type Picker interface {
-	// Pick returns a function that is like Oldest, for the wanted messages among those that are there now. It returns nil if the backlog
-	// cannot do that at present.
+	// Pick returns a function that is like Oldest, for the wanted messages among those that are
+	// there now. It returns nil if the backlog cannot do that at present.
 	Pick(wants func(*message.Message) bool) func(n int) (Front, error)
 }
 
-// Dropper is a Backlog that counts the messages while it drops them, so that traffic does not falsify the number.
+// Dropper is a Backlog that counts the messages while it drops them, so that traffic does not
+// falsify the number.
 type Dropper interface {
 	// DropAll is like Empty, and returns how many messages were there and not lent.
 	DropAll() (int64, error)
@@ -91,7 +97,8 @@ type Mixed interface {
 	DropAdded(n int64) int64
 }
 
-// asJournal lets callers treat a disk queue like a journal, by wrapping it in fallbacks for the methods that it lacks.
+// asJournal lets callers treat a disk queue like a journal, by wrapping it in fallbacks for the
+// methods that it lacks.
 func asJournal(b Backlog) JournalBacklog {
 	if j, ok := b.(JournalBacklog); ok {
 		return j
@@ -105,11 +112,13 @@ type frontOnly struct{ Backlog }
 // Pick returns nil, because messages cannot be removed from the middle of this backlog.
 func (frontOnly) Pick(func(*message.Message) bool) func(int) (Front, error) { return nil }
 
-// Added and DropAdded return 0, because only a journal can mix this node's messages with those of another node.
+// Added and DropAdded return 0, because only a journal can mix this node's messages with those of
+// another node.
 func (frontOnly) Added() int64          { return 0 }
 func (frontOnly) DropAdded(int64) int64 { return 0 }
 
-// DropAll empties the backlog and returns how many messages it had. Only a Dropper counts them exactly under traffic.
+// DropAll empties the backlog and returns how many messages it had. Only a Dropper counts them
+// exactly under traffic.
 func (b frontOnly) DropAll() (int64, error) {
 	if d, ok := b.Backlog.(Dropper); ok {
 		return d.DropAll()

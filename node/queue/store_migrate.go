@@ -10,17 +10,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// When a policy makes a topic durable, the messages in its memory and disk queues are moved to the journal in the
-// background, oldest first, one batch at a time. A batch leaves its old place only when the journal has it, so a crash
-// may duplicate it. Messages in flight are moved if they come back. Those that are in a journal move with their log.
+// When a policy makes a topic durable, the messages in its memory and disk queues are moved to the
+// journal in the background, oldest first, one batch at a time. A batch leaves its old place only
+// when the journal has it, so a crash may duplicate it. Messages in flight are moved if they come
+// back. Those that are in a journal move with their log.
 
 // outsideJournals selects the backlogs that are moved here.
 var outsideJournals = lessSafeThan(policy.Safety(policy.OnDisk))
 
-// migrateRetry is the pause while less safe messages are in flight, or after a failure.
+// migrateRetry is the pause while less safe messages are in flight, or after a failure. A shorter
+// one interrupts deliveries more often; a longer one leaves messages at risk.
 const migrateRetry = time.Second
 
-// startMigration starts to move a durable topic's messages from memory and disk queues to its journal, if there are any.
+// startMigration starts to move a durable topic's messages from memory and disk queues to its
+// journal, if there are any.
 func (t *Topic) startMigration() {
 	if t.Safety() == 0 || t.NotDurable() == 0 {
 		return
@@ -49,8 +52,8 @@ func (t *Topic) startMigration() {
 	})
 }
 
-// migrate moves the backlog of a topic that has become durable to its journal, a batch of each queue in turn, until only
-// messages in flight are left.
+// migrate moves the backlog of a topic that has become durable to its journal, a batch of each queue
+// in turn, until only messages in flight are left.
 func (t *Topic) migrate() (moved int, err error) {
 	t.AwaitPublishers() // they may still write to memory
 	for before := -1; moved > before; {
@@ -74,13 +77,14 @@ func (t *Topic) migrate() (moved int, err error) {
 	return moved, nil
 }
 
-// migratesElsewhere reports whether the backlog must go to another node, because this one never has a replicated journal.
+// migratesElsewhere reports whether the backlog must go to another node, because this one never has
+// a replicated journal.
 func (t *Topic) migratesElsewhere(r *route) bool {
 	return t.options.ReplicatesElsewhere && r.unavailable && r.policy.Replicas > 1
 }
 
-// SendsBacklog reports whether older messages wait to go to another node, so that one which is forwarded now would
-// overtake them.
+// SendsBacklog reports whether older messages wait to go to another node, so that one which is
+// forwarded now would overtake them.
 func (t *Topic) SendsBacklog() bool {
 	r := t.route.Load()
 	if !t.migratesElsewhere(r) {
@@ -94,7 +98,8 @@ func (t *Topic) SendsBacklog() bool {
 	})
 }
 
-// migrateBatch moves one batch from the topic queue to the journal. Newer messages that are there already overtake it.
+// migrateBatch moves one batch from the topic queue to the journal. Newer messages that are there
+// already overtake it.
 func (t *Topic) migrateBatch(r *route) (int, error) {
 	q := &t.queue
 	q.moving.Lock()
@@ -117,8 +122,8 @@ func (t *Topic) migrateBatch(r *route) (int, error) {
 	return n, err
 }
 
-// migrateBatch moves one batch from the channel's memory or disk queue to the journal, after the topic has become
-// durable. Deliveries pause meanwhile.
+// migrateBatch moves one batch from the channel's memory or disk queue to the journal, after the
+// topic has become durable. Deliveries pause meanwhile.
 func (c *Channel) migrateBatch() (n int, err error) {
 	if c.contents.lessSafe(policy.Safety(policy.OnDisk)) == 0 {
 		return 0, nil
@@ -133,7 +138,8 @@ func (c *Channel) migrateBatch() (n int, err error) {
 		}
 		return err
 	})
-	// Nothing needs to move if another node is about to get the messages, or if the topic is no longer durable.
+	// Nothing needs to move if another node is about to get the messages, or if the topic is no
+	// longer durable.
 	if errors.Is(err, ErrBusy) || errors.Is(err, errNotDurable) {
 		return 0, nil
 	}
@@ -142,8 +148,8 @@ func (c *Channel) migrateBatch() (n int, err error) {
 
 var errNotDurable = errors.New("the topic is no longer durable")
 
-// storeSafer copies messages of the channel to the journal that its policy asks for. A node without replicated journals
-// sends them to another node.
+// storeSafer copies messages of the channel to the journal that its policy asks for. A node without
+// replicated journals sends them to another node.
 func (c *Channel) storeSafer(batch []message.Message) error {
 	stored, err := c.durable.PublishFor(c, withoutOrigins(batch))
 	if errors.Is(err, ErrNoQuorum) && c.options.ReplicatesElsewhere {
@@ -187,7 +193,8 @@ func (t *Topic) lessSafe() int64 {
 	return n + max(before, after)
 }
 
-// IsReplicated reports whether all messages that the topic has here, and all that it will get, are in replicated journals.
+// IsReplicated reports whether all messages that the topic has here, and all that it will get, are
+// in replicated journals.
 func (t *Topic) IsReplicated() bool {
 	r := t.route.Load()
 	if r.sink != nil && lessSafeThan(r.policy.Safety())(r.sink) {
@@ -208,6 +215,7 @@ func (t *Topic) NotDurable() int64 {
 	return n
 }
 
+// lessSafe counts the messages that are stored less safely than want.
 func (q *contents) lessSafe(want policy.Safety) int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -20,58 +20,120 @@ import (
 
 // Topic is a named stream of messages, copied to each of its channels.
 //
-// A publisher puts its batch into the channels itself; there is no goroutine between them. It reads the route once and takes no lock that
-// others wait for, so a slow disk holds up only publishers. A batch goes to the channels that the topic had when its publisher read the
-// route: a channel created later does not get it, and one that is deleted meanwhile does not need it. Messages go to the topic queue while
-// the channels cannot take them (there is none, or the topic is paused or starting), and until the channels have received all older ones.
+// A publisher puts its batch into the channels itself; there is no goroutine between them. It reads
+// the route once and takes no lock that others wait for, so a slow disk holds up only publishers. A
+// batch goes to the channels that the topic had when its publisher read the route: a channel created
+// later does not get it, and one that is deleted meanwhile does not need it. Messages go to the
+// topic queue while the channels cannot take them (there is none, or the topic is paused or
+// starting), and until the channels have received all older ones.
 type Topic struct {
-	name         string
-	options      *Options
-	ids          *message.IDSource
-	health       *spool.Health
-	durable      Durable
-	changed      func(channel string, persist bool) // a channel, or the topic for "", was made, deleted or paused
-	onNoChannels func(*Topic)                       // the last channel of an ephemeral topic was deleted
+	name    string
+	options *Options
+	ids     *message.IDSource
+	health  *spool.Health
+	durable Durable
 
+	// changed tells the broker that a channel, or the topic for "", was created, deleted or paused,
+	// or has other consumers. With persist, nsqd.dat is written again.
+	changed func(channel string, persist bool)
+
+	// onNoChannels is called when the last channel of an ephemeral topic was deleted.
+	onNoChannels func(*Topic)
+
+	// messages and bytes count the messages that were stored since the topic was opened, and their
+	// bodies.
 	messages, bytes atomic.Uint64
-	refusals        atomic.Uint64 // publishes refused because the topic was full
-	fields          fieldChecks
-	surplus         surplus
-	bodies          bodyPools
 
-	publishing sleep.RWMutex // held for reading while a batch is published; above mu
-	route      atomic.Pointer[route]
-	queue      topicQueue
+	// refusals counts the publishes that were refused because the topic was full.
+	refusals atomic.Uint64
 
-	enforcing sleep.Mutex // held while a policy is applied, so that an older one does not win; above publishing
+	fields  fieldChecks
+	surplus surplus
+	bodies  bodyPools
 
-	mu        sync.Mutex      // guards changes of route, and what follows; never held while waiting for the disk
-	busy      map[string]bool // names of channels that are being opened or deleted
-	nameFreed *sync.Cond      // a name is not busy any more
-	copying   bool            // the copier runs
-	migrating bool            // less safe messages are being moved, or will be again in a moment
-	copiers   sync.WaitGroup
+	// publishing is held for reading while a batch is published, so a writer waits for all publishes
+	// under way. It is taken before mu.
+	publishing sleep.RWMutex
+
+	// route is read without a lock, and replaced under mu. It is never nil.
+	route atomic.Pointer[route]
+
+	queue topicQueue
+
+	// enforcing is held while a policy is applied, so that an older one does not win. It is taken
+	// before publishing.
+	enforcing sleep.Mutex
+
+	// mu guards changes of route, and the fields below. It is never held while waiting for the disk.
+	mu sync.Mutex
+
+	// busy holds the names of channels that are being opened or deleted. A caller that wants such a
+	// name waits for nameFreed.
+	busy      map[string]bool
+	nameFreed *sync.Cond
+
+	// copying is set while a goroutine copies the topic queue to the channels.
+	copying bool
+
+	// migrating is set while older messages are being moved into the journal, and during the pause
+	// before the next pass.
+	migrating bool
+
+	// copiers counts the topic's background goroutines, which must end before it does.
+	copiers sync.WaitGroup
 }
 
 // route is the state of a topic, which says where published messages go. It is replaced, never changed.
 type route struct {
-	channels []*Channel   // sorted by name
-	started  bool         // Options.Channels has answered
-	pausedBy pauseReasons // copies nothing to channels
-	exiting  bool
-	refusal  error            // of publishes; nil accepts them
-	missing  map[string]error // why each of these channels is missing; see topic_missing_channels.go
-	policy   *policy.Limits   // nil is none
-	streams  []Stream         // the topic in journals
-	sink     Stream           // the one of them that takes publishes; nil is none
+	// channels is sorted by name.
+	channels []*Channel
 
-	// Derived from the fields above.
-	durable      bool       // the topic has messages in a journal, or its policy asks for one
-	consuming    []*Channel // the channels that take messages away from the topic
-	observers    []*Channel // the others, which get copies
-	open         bool       // the recipients may be given messages
-	unavailable  bool       // the topic is durable and has no sink
-	homeIsRemote bool       // the topic has a home, and the sink is not in it
+	// started is set once the topic has the channels that the mesh or nsqd.dat knows. Until then it
+	// keeps its messages, so that none of those misses any.
+	started bool
+
+	// pausedBy holds all reasons to pass nothing on to the channels.
+	pausedBy pauseReasons
+
+	// exiting is set for good when the topic is being closed or deleted.
+	exiting bool
+
+	// refusal is the error for clients' publishes, as during a drain. If it is nil they are
+	// accepted.
+	refusal error
+
+	// missing holds the channels that could not be created, with the errors. While there is one, the
+	// topic refuses messages.
+	missing map[string]error
+
+	policy *policy.Limits // nil if none
+
+	// streams has the topic's part of each journal that this node serves it from.
+	streams []Stream
+
+	// sink is the one of streams that takes publishes, or nil.
+	sink Stream
+
+	// updateRouteLocked derives the fields below from those above.
+
+	// durable is set if the topic has a stream, or its policy asks for one.
+	durable bool
+
+	// consuming holds the channels that take messages away from the topic, and observers the others,
+	// which only get copies.
+	consuming []*Channel
+	observers []*Channel
+
+	// open is set if there are consuming channels, and nothing keeps the topic from giving them
+	// messages.
+	open bool
+
+	// unavailable is set if the policy asks for a journal, and there is no sink.
+	unavailable bool
+
+	// homeIsRemote is set if the topic has a home and the sink is not in it, so that publishes must
+	// be forwarded.
+	homeIsRemote bool
 }
 
 func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, changed func(string, bool), retire func(*Topic)) *Topic {
@@ -101,24 +163,30 @@ func (t *Topic) Name() string { return t.name }
 // Clock returns the wall clock of the topic's node.
 func (t *Topic) Clock() *message.Clock { return t.options.Clock }
 
-// behindDepth is the depth from which consumers will not be ready for another message within a moment.
+// behindDepth is the depth from which consumers will not be ready for another message within a
+// moment. If it is lower, publishes are delayed for which consumers wait; if it is higher, fewer are
+// batched.
 const behindDepth = 1000
 
-// Behind reports whether a message published now would wait in every channel, so that delaying it slightly costs nothing.
+// Behind reports whether a message published now would wait in every channel, so that delaying it
+// slightly costs nothing.
 func (t *Topic) Behind() bool {
 	r := t.route.Load()
 	return !r.open || !slices.ContainsFunc(r.consuming, func(c *Channel) bool { return c.Depth() < behindDepth })
 }
 
-// Put publishes a batch on this node. When it returns nil, every message is in every channel, in memory or handed to the operating system. It sets
-// ID and Repeat in each message, and Timestamp where that is 0; the slice may be reused afterwards. After an error some messages may be stored, but
-// none if the batch was Refused. It returns ErrExiting while the topic is being deleted or closed.
+// Put publishes a batch on this node. When it returns nil, every message is in every channel, in
+// memory or handed to the operating system. It sets ID and Repeat in each message, and Timestamp
+// where that is 0; the slice may be reused afterwards. After an error some messages may be stored,
+// but none if the batch was Refused. It returns ErrExiting while the topic is being deleted or
+// closed.
 func (t *Topic) Put(batch []message.Message) error {
 	return t.publish(batch, request{from: client})
 }
 
-// PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the topic. It returns
-// ErrNotLeader if this node leads no journal with that many replicas, or if the topic de-duplicates.
+// PutReplicated is like Put for a batch that needs more replicas than this node's policy gives the
+// topic. It returns ErrNotLeader if this node leads no journal with that many replicas, or if the
+// topic de-duplicates.
 func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 	sink, err := t.durable.OpenReplicated(replicas)
 	if errors.Is(err, ErrNoQuorum) {
@@ -135,14 +203,14 @@ func (t *Topic) Accept(batch []message.Message) error {
 	return t.publish(batch, request{from: otherNode})
 }
 
-// AcceptThrough is like Accept for a durable topic, but lets the caller wrap the write to the journal, as a restore
-// does.
+// AcceptThrough is like Accept for a durable topic, but lets the caller wrap the write to the
+// journal, as a restore does.
 func (t *Topic) AcceptThrough(batch []message.Message, wrap func(Stream) Stream) error {
 	return t.publish(batch, request{from: otherNode, wrap: wrap})
 }
 
-// PutTick is like Put for the tick of a schedule, and lets the caller wrap the write to the topic's home. A tick is
-// never a duplicate, and replaces nothing.
+// PutTick is like Put for the tick of a schedule, and lets the caller wrap the write to the topic's
+// home. A tick is never a duplicate, and replaces nothing.
 func (t *Topic) PutTick(body string, wrap func(Stream) Stream) error {
 	return t.publish([]message.Message{{Body: body}}, request{from: client, wrap: wrap, isTick: true})
 }
@@ -158,21 +226,36 @@ const (
 
 // request says who publishes a batch, and how it is stored.
 type request struct {
-	from        publisher
-	isTick      bool                // a schedule has made the body, so it has no id for dedupe or replace
-	areLetters  bool                // dead letters, which are offered again every second until the topic takes them
-	sink        Stream              // takes the batch in place of the route's sink
-	wrap        func(Stream) Stream // wraps the write to the route's sink
-	republished Replaced            // the originals, which the same write finishes if they are in the same journal
-	reschedules *rescheduling       // the batch replaces one certain message
+	from publisher
+
+	// isTick is set if a schedule has made the body, which then has no id for dedupe or replace.
+	isTick bool
+
+	// areLetters is set for dead letters, which are offered again every second until the topic takes
+	// them.
+	areLetters bool
+
+	// sink takes the batch in place of the route's sink, unless it is nil.
+	sink Stream
+
+	// wrap wraps the write to the route's sink, unless it is nil.
+	wrap func(Stream) Stream
+
+	// republished names the originals, which the same write finishes if they are in the same
+	// journal.
+	republished Replaced
+
+	// reschedules is nil unless the batch replaces one particular message.
+	reschedules *rescheduling
 }
 
-// hasIDs reports whether dedupe and replace apply to the batch. Messages that are published again would look like
-// duplicates, or replace newer ones.
+// hasIDs reports whether dedupe and replace apply to the batch. Messages that are published again
+// would look like duplicates, or replace newer ones.
 func (req *request) hasIDs() bool { return req.from == client && !req.isTick }
 
-// needsTopicQueue reports whether a batch must not go to the channels directly. If the disk refused dead letters for one
-// channel, each attempt would give the others another copy. The topic queue remembers which channels lack a batch.
+// needsTopicQueue reports whether a batch must not go to the channels directly. If the disk refused
+// dead letters for one channel, each attempt would give the others another copy. The topic queue
+// remembers which channels lack a batch.
 func (t *Topic) needsTopicQueue(r *route, req *request) bool {
 	return req.areLetters && len(r.consuming) > 1 && t.queue.disk != nil
 }
@@ -193,8 +276,9 @@ func (r *route) sinkFor(req *request) (Stream, error) {
 	return req.wrap(r.sink), nil
 }
 
-// prepare admits a batch for a sink, which may be nil, and numbers it. It reports whether any message is deferred. It
-// counts no refusal, because a PutGroup leaves that to the Put that follows. The caller holds t.publishing for reading.
+// prepare admits a batch for a sink, which may be nil, and numbers it. It reports whether any
+// message is deferred. It counts no refusal, because a PutGroup leaves that to the Put that follows.
+// The caller holds t.publishing for reading.
 func (t *Topic) prepare(r *route, sink Stream, batch []message.Message, req *request) (deferred bool, _ error) {
 	if err := t.admit(r, sink, batch, req.from); err != nil {
 		return false, err
@@ -211,8 +295,8 @@ func (t *Topic) prepare(r *route, sink Stream, batch []message.Message, req *req
 	return t.fillHeaders(batch, req.from), nil
 }
 
-// publish prepares a batch, and stores it where the route says: in a journal, in every channel even if one of them
-// fails, or in the topic queue.
+// publish prepares a batch, and stores it where the route says: in a journal, in every channel even
+// if one of them fails, or in the topic queue.
 func (t *Topic) publish(batch []message.Message, req request) error {
 	if len(batch) == 0 {
 		return nil
@@ -277,7 +361,8 @@ func (t *Topic) published(r *route, batch []message.Message, bytes int, out *fan
 	}
 }
 
-// fillHeaders sets the ids, timestamps and attempts of new messages, and reports whether any message is deferred.
+// fillHeaders sets the ids, timestamps and attempts of new messages, and reports whether any message
+// is deferred.
 func (t *Topic) fillHeaders(batch []message.Message, from publisher) (deferred bool) {
 	now := t.Clock().Now()
 	if from == client || (from == thisNode && batch[0].ID == 0) { // dead letters have their ids
@@ -303,16 +388,17 @@ func bodyBytes(batch []message.Message) (n int) {
 	return n
 }
 
-// updateRoute changes the snapshot of the topic's state that publishers read, and passes queued messages to the
-// channels if that is possible now. change must not modify the slices of the previous snapshot.
+// updateRoute changes the snapshot of the topic's state that publishers read, and passes queued
+// messages to the channels if that is possible now. change must not modify the slices of the
+// previous snapshot.
 func (t *Topic) updateRoute(change func(r *route)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.updateRouteLocked(change)
 }
 
-// updateRouteLocked replaces the route, the snapshot of the topic's state that publishers read without a lock, with a
-// changed copy, and recomputes its derived fields. t.mu is held.
+// updateRouteLocked replaces the route, the snapshot of the topic's state that publishers read
+// without a lock, with a changed copy, and recomputes its derived fields. t.mu is held.
 func (t *Topic) updateRouteLocked(change func(r *route)) {
 	r := *t.route.Load()
 	change(&r)
@@ -330,7 +416,8 @@ func (t *Topic) AwaitPublishers() {
 	t.publishing.Unlock() //nolint:staticcheck // an empty critical section is the point
 }
 
-// Channel returns the channel with a valid name, and creates it if it is missing. It waits while one of that name is being deleted.
+// Channel returns the channel with a valid name, and creates it if it is missing. It waits while one
+// of that name is being deleted.
 func (t *Topic) Channel(name string) (*Channel, error) {
 	return t.findOrAdd(name, t.options.MaxTopicChannels)
 }
@@ -359,7 +446,8 @@ func (t *Topic) findOrAdd(name string, limit int) (*Channel, error) {
 	return t.addChannel(name)
 }
 
-// addChannel opens a channel without holding t.mu, as the disk may be slow. The caller has reserved its name in t.busy.
+// addChannel opens a channel without holding t.mu, as the disk may be slow. The caller has reserved
+// its name in t.busy.
 func (t *Topic) addChannel(name string) (*Channel, error) {
 	persist := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(name, persist) }, t.removeIdle)
@@ -383,8 +471,8 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 	return c, nil
 }
 
-// insert completes the creation of a channel: unless that has failed, the channel gets the topic's policy, and its
-// messages from now on. In any case the name is no longer reserved.
+// insert completes the creation of a channel: unless that has failed, the channel gets the topic's
+// policy, and its messages from now on. In any case the name is no longer reserved.
 func (t *Topic) insert(c *Channel, failed error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -431,7 +519,8 @@ func (r *route) find(name string) (at int, found bool) {
 // Channels returns all channels, sorted by name.
 func (t *Topic) Channels() []*Channel { return slices.Clone(t.route.Load().channels) }
 
-// DeleteChannel removes a channel with its messages and files and closes its consumers. ErrChannelNotFound if there is none.
+// DeleteChannel removes a channel with its messages and files and closes its consumers.
+// ErrChannelNotFound if there is none.
 func (t *Topic) DeleteChannel(name string) error {
 	if c := t.FindChannel(name); c != nil {
 		return t.removeChannel(c)
@@ -439,8 +528,8 @@ func (t *Topic) DeleteChannel(name string) error {
 	return ErrChannelNotFound
 }
 
-// removeChannel removes a channel from the topic at once, so that it gets no more messages and consumers, and only then its
-// files, with no lock held.
+// removeChannel removes a channel from the topic at once, so that it gets no more messages and
+// consumers, and only then its files, with no lock held.
 func (t *Topic) removeChannel(c *Channel) error {
 	t.mu.Lock()
 	exiting, found := t.route.Load().exiting, t.FindChannel(c.name) == c
@@ -518,7 +607,8 @@ func (t *Topic) Flowing() bool { return t.route.Load().open }
 // Joining reports whether the topic waits for news of the mesh. See Broker.SetJoining.
 func (t *Topic) Joining() bool { return t.route.Load().pausedBy&joining != 0 }
 
-// start lets messages go to the channels. It is called once the channels known to the mesh have been created.
+// start lets messages go to the channels. It is called once the channels known to the mesh have been
+// created.
 func (t *Topic) start() { t.updateRoute(func(r *route) { r.started = true }) }
 
 // Empty drops the messages in the topic queue, not those in channels.
@@ -568,7 +658,8 @@ func (t *Topic) metadata() metaTopic {
 	return m
 }
 
-// stop refuses messages, channels and deletes from now on, and returns when no publish is under way any more.
+// stop refuses messages, channels and deletes from now on, and returns when no publish is under way
+// any more.
 func (t *Topic) stop() {
 	t.updateRoute(func(r *route) { r.exiting = true })
 	t.AwaitPublishers()
@@ -598,8 +689,8 @@ func (t *Topic) remove() error {
 	return t.end((*Channel).remove, func() error { return errors.Join(t.queue.remove(), t.durable.Remove()) })
 }
 
-// end waits for the topic's background work, and then closes or removes its channels and its own queue, with the given
-// functions.
+// end waits for the topic's background work, and then closes or removes its channels and its own
+// queue, with the given functions.
 func (t *Topic) end(endChannel func(*Channel) error, endQueue func() error) error {
 	t.copiers.Wait()
 	t.mu.Lock()

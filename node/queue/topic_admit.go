@@ -9,15 +9,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// Obstacle returns why a publish would be refused now, or nil, by checking a dummy message. It stores and counts
-// nothing.
+// Obstacle returns why a publish would be refused now, or nil, by checking a dummy message. It
+// stores and counts nothing.
 func (t *Topic) Obstacle() error {
 	r := t.route.Load()
 	return t.admit(r, r.sink, []message.Message{{Body: "x"}}, client)
 }
 
-// admit returns why the topic cannot take a batch in its present state, or nil. A transfer from another node was
-// accepted there already, so the policy's limits do not apply to it.
+// admit returns why the topic cannot take a batch in its present state, or nil. A transfer from
+// another node was accepted there already, so the policy's limits do not apply to it.
 func (t *Topic) admit(r *route, sink Stream, batch []message.Message, from publisher) error {
 	if err := t.checkState(r, sink, from); err != nil {
 		return err
@@ -96,12 +96,13 @@ func (t *Topic) checkPolicy(r *route, batch []message.Message, from publisher) e
 	return nil
 }
 
-// replacer is a Stream that knows how many messages of a batch would replace another. Those add no job to the topic, so
-// max-depth does not count them.
+// replacer is a Stream that knows how many messages of a batch would replace another. Those add no
+// job to the topic, so max-depth does not count them.
 type replacer interface {
 	CountReplacing(batch []message.Message) int64
 }
 
+// checkDelays refuses a batch with a message that is deferred beyond max-defer.
 func (t *Topic) checkDelays(p *policy.Limits, batch []message.Message) error {
 	if p == nil || p.MaxDefer <= 0 {
 		return nil
@@ -115,12 +116,14 @@ func (t *Topic) checkDelays(p *policy.Limits, batch []message.Message) error {
 	return nil
 }
 
-// Room knows the bytes of all topics, and so decides whether one may grow. Its methods may wait for the disk.
+// Room knows the bytes of all topics, and so decides whether one may grow. Its methods may wait for
+// the disk.
 type Room interface {
 	// AdmitWithin returns ErrFull if some more bytes do not fit into a budget.
 	AdmitWithin(b policy.Budget, bytes int64) error
 
-	// AdmitQueued returns an error if the disk queues of a topic must not grow. A journal asks for its topics itself.
+	// AdmitQueued returns an error if the disk queues of a topic must not grow. A journal asks for
+	// its topics itself.
 	AdmitQueued(topic string) error
 }
 
@@ -164,8 +167,8 @@ func (q *contents) memoryBytes() int64 {
 // ErrRestoring refuses publishers and consumers of a topic that a restore has not finished.
 var ErrRestoring = errors.New("being restored")
 
-// CheckOpen returns ErrRestoring while a topic's policy, which may be nil, says that it is being restored from a
-// backup.
+// CheckOpen returns ErrRestoring while a topic's policy, which may be nil, says that it is being
+// restored from a backup.
 func CheckOpen(topic string, p *policy.Limits) error {
 	if restoring(p) {
 		return fmt.Errorf("%w: topic %s is closed until it is whole", ErrRestoring, topic)

@@ -7,11 +7,13 @@ import (
 	"slices"
 )
 
-// A topic lacks a channel that it should have and has failed to create, as when its journal cannot write. Until it has that channel it refuses
-// messages and keeps those that wait, because the channel would miss them.
+// A topic lacks a channel that it should have and has failed to create, as when its journal cannot
+// write. Until it has that channel it refuses messages and keeps those that wait, because the
+// channel would miss them.
 
-// AddChannels creates those channels that are missing, as far as it can. A topic without channels pauses meanwhile, or the
-// first new channel would take most of its backlog alone. Calls for one topic must not overlap.
+// AddChannels creates those channels that are missing, as far as it can. A topic without channels
+// pauses meanwhile, or the first new channel would take most of its backlog alone. Calls for one
+// topic must not overlap.
 func (t *Topic) AddChannels(names []string) (failed error) {
 	if len(names) > 1 && len(t.route.Load().consuming) == 0 {
 		t.updateRoute(func(r *route) { r.pausedBy.set(growing, true) })
@@ -28,7 +30,8 @@ func (t *Topic) AddChannels(names []string) (failed error) {
 	return failed
 }
 
-// addOrMarkMissing finds or creates a channel. If that fails, the topic refuses messages until it has the channel.
+// addOrMarkMissing finds or creates a channel. If that fails, the topic refuses messages until it
+// has the channel.
 func (t *Topic) addOrMarkMissing(name string, limit int) (*Channel, error) {
 	c, err := t.findOrAdd(name, limit)
 	if err != nil && !errors.Is(err, ErrExiting) && !errors.Is(err, ErrTooMany) { // a limit must not stop the other channels
@@ -65,7 +68,8 @@ func (r *route) setMissing(name string, why error) {
 	r.missing = missing
 }
 
-// missingNames returns the channels that the topic has failed to create, without the placeholder "" of SetIncomplete.
+// missingNames returns the channels that the topic has failed to create, without the placeholder ""
+// of SetIncomplete.
 func (r *route) missingNames() []string {
 	if len(r.missing) == 0 { // each write of nsqd.dat asks every topic
 		return nil
@@ -73,11 +77,13 @@ func (r *route) missingNames() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.missing)), func(name string) bool { return name == "" })
 }
 
+// missingError returns the error for publishes while a channel is missing. It names the same cause
+// each time.
 func (r *route) missingError() error {
 	first := slices.Min(slices.Collect(maps.Keys(r.missing)))
 	return fmt.Errorf("%w: %w", ErrNoJournal, r.missing[first])
 }
 
-// Shared reports whether the channel has had a local consumer that takes relayed messages. The topic's other nodes then
-// create the channel too.
+// Shared reports whether the channel has had a local consumer that takes relayed messages. The
+// topic's other nodes then create the channel too.
 func (c *Channel) Shared() bool { return c.shared.Load() }

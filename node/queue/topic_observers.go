@@ -9,24 +9,36 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
-// An observer is an ephemeral channel that gets copies of a topic's messages and takes none away: the topic keeps them for its other
-// channels, or for the first one to come. The channel of a tail command is always an observer. Any other ephemeral channel is one while its
-// topic is durable; on a memory topic it takes messages, as in a stock nsqd.
+// An observer is an ephemeral channel that gets copies of a topic's messages and takes none away:
+// the topic keeps them for its other channels, or for the first one to come. The channel of a tail
+// command is always an observer. Any other ephemeral channel is one while its topic is durable; on a
+// memory topic it takes messages, as in a stock nsqd.
 //
-// An observer first gets the messages that were in the topic queue when it was created, as fast as its consumers take them, and then each
-// new batch from its publisher.
+// An observer first gets the messages that were in the topic queue when it was created, as fast as
+// its consumers take them, and then each new batch from its publisher.
 
-// observerState holds the messages that an ephemeral channel is yet to get as an observer. Channel.mu guards it.
+// observerState holds the messages that an ephemeral channel is yet to get as an observer.
+// Channel.mu guards it.
 type observerState struct {
-	backlog Scanner       // of the topic queue; nil once that is read
-	pending memqueue.FIFO // published while the backlog is read, the topic is paused, or a tail is behind
-	loading bool          // showBacklog runs
-	paused  func() bool
+	// backlog reads the messages that were in the topic queue when the channel was created. It is
+	// nil once they are read.
+	backlog Scanner
+
+	// pending holds the messages that were published while the backlog is read, the topic is paused,
+	// or a tail is behind.
+	pending memqueue.FIFO
+
+	// loading is set while showBacklog runs, so that there is only one.
+	loading bool
+
+	// paused reports whether a pause of the topic holds this channel's copies back.
+	paused func() bool
 
 	outdated outdated
 }
 
-// Limits of observerState.pending. An observer misses new messages beyond them, like any ephemeral channel that is full.
+// Limits of observerState.pending. An observer misses new messages beyond them, like any ephemeral
+// channel that is full.
 const (
 	maxPendingMessages = 100_000
 	maxPendingBytes    = 64 << 20
@@ -37,7 +49,8 @@ func (r *route) isObserver(channel string) bool {
 	return names.Tail(channel) || (r.durable && names.Ephemeral(channel))
 }
 
-// splitChannels divides the channels into those that consume the topic's messages, and observers, which get copies.
+// splitChannels divides the channels into those that consume the topic's messages, and observers,
+// which get copies.
 func (r *route) splitChannels() {
 	observes := func(c *Channel) bool { return r.isObserver(c.name) }
 	r.consuming, r.observers = r.channels, nil
@@ -53,10 +66,11 @@ func (r *route) splitChannels() {
 	}
 }
 
-// addEphemeral adds an ephemeral channel. One that only watches, such as a tail, also gets the topic's backlog.
-// Publishers wait meanwhile, so that each message is either in that backlog or new.
+// addEphemeral adds an ephemeral channel. One that only watches, such as a tail, also gets the
+// topic's backlog. Publishers wait meanwhile, so that each message is either in that backlog or new.
 func (t *Topic) addEphemeral(c *Channel) error {
-	// A joining node may yet learn of a pause, which would not stop messages that are in the channel by then.
+	// A joining node may yet learn of a pause, which would not stop messages that are in the channel
+	// by then.
 	c.observer = &observerState{paused: func() bool { return t.route.Load().pausedBy&(paused|joining) != 0 && !names.Tail(c.name) }}
 	// A topic that is not open queues its publishes, so it may gain a backlog at any moment.
 	if r := t.route.Load(); r.isObserver(c.name) && (!r.open || t.depth() > 0) {
@@ -69,8 +83,8 @@ func (t *Topic) addEphemeral(c *Channel) error {
 	return t.insert(c, nil)
 }
 
-// observe copies a published batch to a channel that only watches its topic, such as a tail. If it cannot be delivered
-// yet, it is buffered or, when that buffer is full, dropped.
+// observe copies a published batch to a channel that only watches its topic, such as a tail. If it
+// cannot be delivered yet, it is buffered or, when that buffer is full, dropped.
 func (c *Channel) observe(batch []message.Message, from *fanOut) {
 	c.mu.Lock()
 	v := c.observer
@@ -89,8 +103,8 @@ func (c *Channel) observe(batch []message.Message, from *fanOut) {
 	c.unlockAndDispatch()
 }
 
-// refill feeds a channel that only watches its topic, such as a tail, when its memory is empty: first with the topic's
-// backlog, then with what was published since. c.mu is held.
+// refill feeds a channel that only watches its topic, such as a tail, when its memory is empty:
+// first with the topic's backlog, then with what was published since. c.mu is held.
 func (c *Channel) refill() {
 	v := c.observer
 	if c.exiting || v.paused() {
@@ -105,8 +119,8 @@ func (c *Channel) refill() {
 	}
 }
 
-// showBacklog copies the next batch of the topic's backlog to a watching channel, such as a tail. It reads without a
-// lock, as it may wait for the disk.
+// showBacklog copies the next batch of the topic's backlog to a watching channel, such as a tail. It
+// reads without a lock, as it may wait for the disk.
 func (c *Channel) showBacklog(next Scanner) {
 	batch, err := next()
 	if err != nil {
@@ -121,7 +135,8 @@ func (c *Channel) showBacklog(next Scanner) {
 	c.unlockAndDispatch()
 }
 
-// pushObserved gives copies of messages to a watching channel, such as a tail, beyond its memory limits. q.mu is held.
+// pushObserved gives copies of messages to a watching channel, such as a tail, beyond its memory
+// limits. q.mu is held.
 func (q *contents) pushObserved(batch []message.Message) {
 	q.stored += uint64(len(batch))
 	q.memory.Push(q.deferNotDue(batch), nil)

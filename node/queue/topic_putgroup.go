@@ -16,35 +16,51 @@ type Write interface {
 
 // Starter is a Stream to which one goroutine can publish while it has batches under way in other streams.
 type Starter interface {
-	// Start is like Publish, but returns once the batch has joined a write, and fails rather than wait for that. After an error nothing was stored.
+	// Start is like Publish, but returns once the batch has joined a write, and fails rather than
+	// wait for that. After an error nothing was stored.
 	Start(batch []message.Message) (Write, error)
 }
 
-// PutGroup publishes the batches of several durable topics together, with one goroutine for each write that they join, and not one for each
-// topic. The zero value is ready, and so is a group after Wait. One goroutine uses it.
+// PutGroup publishes the batches of several durable topics together, with one goroutine for each
+// write that they join, and not one for each topic. The zero value is ready, and so is a group after
+// Wait. One goroutine uses it.
 type PutGroup struct {
 	writes []sharedWrite
+
+	// others counts the goroutines that Go has started.
 	others sync.WaitGroup
 }
 
 // sharedWrite is a write with the batches of a group that have joined it.
 type sharedWrite struct {
 	Write
-	key  any // by which further batches find it
+
+	// key lets further batches find the write. It is the Write itself, or the destination that was
+	// given to Join.
+	key any
+
 	puts []startedPut
 }
 
 // startedPut is a batch that waits for its write. It holds topic.publishing for reading.
 type startedPut struct {
-	topic    *Topic
-	route    *route
-	batch    []message.Message
+	topic *Topic
+
+	// route is the state of the topic under which the batch was admitted.
+	route *route
+
+	batch []message.Message
+
+	// deferred is set if any message of the batch has a due time.
 	deferred bool
-	done     func(error)
+
+	// done gets the result of the write.
+	done func(error)
 }
 
-// Start begins a Topic.Put whose result Wait will pass to done. It reports false, and has stored nothing, unless the batch has
-// joined a write of a journal. The caller then needs Topic.Put, which also knows what to do about a refusal.
+// Start begins a Topic.Put whose result Wait will pass to done. It reports false, and has stored
+// nothing, unless the batch has joined a write of a journal. The caller then needs Topic.Put, which
+// also knows what to do about a refusal.
 //
 // done must not block if its error is nil, because other batches wait for it.
 func (g *PutGroup) Start(t *Topic, batch []message.Message, done func(error)) bool {
@@ -62,12 +78,14 @@ func (g *PutGroup) Start(t *Topic, batch []message.Message, done func(error)) bo
 	return true
 }
 
-// Join returns the group's write to a destination other than a journal here, such as another node. It calls begin for the first batch
-// that goes there. The caller adds its batch to the write, whose Wait must end it.
+// Join returns the group's write to a destination other than a journal here, such as another node.
+// It calls begin for the first batch that goes there. The caller adds its batch to the write, whose
+// Wait must end it.
 func (g *PutGroup) Join(destination any, begin func() Write) Write {
 	return g.writeFor(destination, begin).Write
 }
 
+// writeFor returns the group's write with a key, and begins it if there is none.
 func (g *PutGroup) writeFor(key any, begin func() Write) *sharedWrite {
 	i := slices.IndexFunc(g.writes, func(known sharedWrite) bool { return known.key == key })
 	if i < 0 {
@@ -77,7 +95,8 @@ func (g *PutGroup) writeFor(key any, begin func() Write) *sharedWrite {
 	return &g.writes[i]
 }
 
-// Go gives work that cannot share a write a goroutine of its own, for which Wait waits too. A Write of the group may call it as well.
+// Go gives work that cannot share a write a goroutine of its own, for which Wait waits too. A Write
+// of the group may call it as well.
 func (g *PutGroup) Go(work func()) {
 	g.others.Go(func() {
 		stack.Grow()
@@ -104,7 +123,8 @@ func (p *startedPut) start() Write {
 	return w
 }
 
-// Wait ends the puts that have been started. Each write has its own goroutine, so that a slow journal delays no deliveries of another.
+// Wait ends the puts that have been started. Each write has its own goroutine, so that a slow
+// journal delays no deliveries of another.
 func (g *PutGroup) Wait() {
 	if len(g.writes) > 0 {
 		for _, w := range g.writes[1:] {
@@ -116,6 +136,7 @@ func (g *PutGroup) Wait() {
 	g.writes = nil
 }
 
+// finish waits for one write, and completes the publish of each batch that has joined it.
 func (g *PutGroup) finish(w sharedWrite) {
 	err := w.Wait()
 	for _, p := range w.puts {

@@ -15,26 +15,52 @@ import (
 )
 
 const (
-	copyBatch  = 256         // messages that are copied to the channels together
-	copyRetry  = time.Second // pause after a channel's disk refused a batch
-	maxCopying = 16          // topics at once, because the budget does not count the batch of each
+	// copyBatch is how many messages are copied to the channels together. Fewer cost more locks and
+	// writes; more take memory outside the budget.
+	copyBatch = 256
+
+	// copyRetry is the pause after a channel's disk has refused a batch. A shorter one fills the
+	// log; a longer one holds up all channels.
+	copyRetry = time.Second
+
+	// maxCopying limits the queues that copy at once, because the budget does not count their
+	// batches. With fewer, topics wait for each other's disks.
+	maxCopying = 16
 )
 
-// topicQueue keeps a topic's messages while its channels cannot take them. Afterwards they are copied to the channels, in
-// order, by a goroutine and by the publishers.
+// topicQueue keeps a topic's messages while its channels cannot take them. Afterwards they are
+// copied to the channels, in order, by a goroutine and by the publishers.
 type topicQueue struct {
 	contents
 	topicPlaces
-	failing atomic.Bool // a channel refused a batch, which is tried again later
 
-	// Messages in transit to the channels, in the order in which isEmpty must check them.
-	reading  atomic.Bool  // a batch is being read from disk
-	inMemory atomic.Int64 // messages in memory and in batch
+	// failing is set during the pause after a batch could not be read or copied. Nothing is copied
+	// meanwhile.
+	failing atomic.Bool
 
-	copying      sleep.Mutex // held while copying, also while waiting for a channel's disk; above mu
-	stillToCopy  []*Channel  // the channels that still need the batch
-	wasInMemory  bool        // it has not come from the disk
-	partlyCopied bool        // some channel has it
+	// The next two fields cover messages on their way to the channels, in the order in which isEmpty
+	// must check them.
+
+	// reading is set while a batch is being read from disk, when neither the disk nor inMemory
+	// counts it.
+	reading atomic.Bool
+
+	// inMemory counts the messages in memory, in batch and being saved, for readers without the
+	// lock.
+	inMemory atomic.Int64
+
+	// copying is held while a batch is copied, even while waiting for a channel's disk. It guards
+	// the fields below, and is taken before mu.
+	copying sleep.Mutex
+
+	// stillToCopy lists the channels that do not have the batch yet.
+	stillToCopy []*Channel
+
+	// wasInMemory is set if the batch did not come from the disk.
+	wasInMemory bool
+
+	// partlyCopied is set once some channel has the batch, which then cannot return to the queue.
+	partlyCopied bool
 }
 
 func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
@@ -45,16 +71,17 @@ func (q *topicQueue) init(topic string, o *Options, h *spool.Health) {
 	}
 }
 
-// storeCountAndUnlock updates the count of messages in memory that depth and isEmpty read without the lock, and
-// unlocks.
+// storeCountAndUnlock updates the count of messages in memory that depth and isEmpty read without
+// the lock, and unlocks.
 func (q *topicQueue) storeCountAndUnlock() {
 	q.inMemory.Store(int64(q.memory.Len() + len(q.batch) + int(q.saving)))
 	q.charge()
 	q.mu.Unlock()
 }
 
-// isEmpty reports whether the channels have received everything, so that a publisher may give them its next batch directly. It takes no
-// lock. It checks in the direction in which messages move, so it misses none.
+// isEmpty reports whether the channels have received everything, so that a publisher may give them
+// its next batch directly. It takes no lock. It checks in the direction in which messages move, so
+// it misses none.
 func (q *topicQueue) isEmpty() bool {
 	return q.disk.Available() == 0 && !q.reading.Load() && q.inMemory.Load() == 0
 }
@@ -62,8 +89,8 @@ func (q *topicQueue) isEmpty() bool {
 // depth returns how many messages have not reached all channels. It takes no lock.
 func (q *topicQueue) depth() int64 { return q.disk.Available() + q.inMemory.Load() }
 
-// enqueue appends a batch to the topic queue. If the channels can take messages, the publisher copies twice as many to them:
-// the queue shrinks however fast the topic is published to.
+// enqueue appends a batch to the topic queue. If the channels can take messages, the publisher
+// copies twice as many to them: the queue shrinks however fast the topic is published to.
 func (t *Topic) enqueue(batch []message.Message, from *fanOut, whole bool) error {
 	q := &t.queue
 	q.mu.Lock()
@@ -102,7 +129,8 @@ func (t *Topic) startCopier() {
 	}
 }
 
-// copyQueued copies up to n messages from the topic queue to the channels, and reports whether there may be more to do.
+// copyQueued copies up to n messages from the topic queue to the channels, and reports whether there
+// may be more to do.
 func (t *Topic) copyQueued(n int) (more bool) {
 	q := &t.queue
 	q.copying.Lock()
@@ -138,8 +166,8 @@ func (t *Topic) copyQueued(n int) (more bool) {
 	return true
 }
 
-// next fills q.batch with up to n messages to copy to the channels, from memory or else from disk. It keeps a batch
-// that some channels still lack.
+// next fills q.batch with up to n messages to copy to the channels, from memory or else from disk.
+// It keeps a batch that some channels still lack.
 func (q *topicQueue) next(n int) (err error) {
 	if len(q.batch) > 0 {
 		return nil
@@ -160,8 +188,8 @@ func (q *topicQueue) next(n int) (err error) {
 	return err
 }
 
-// copyBatch gives the batch to the channels that still need it. An error means that a channel's disk is full or broken; the batch stays
-// here for that channel, so that nothing acknowledged is lost.
+// copyBatch gives the batch to the channels that still need it. An error means that a channel's disk
+// is full or broken; the batch stays here for that channel, so that nothing acknowledged is lost.
 func (q *topicQueue) copyBatch(pools *bodyPools) error {
 	out := pools.fanOut(bodyBytes(q.batch), len(q.stillToCopy), hasDueTimes(q.batch))
 	out.moved = q.wasInMemory
@@ -183,8 +211,9 @@ func (q *topicQueue) copyBatch(pools *bodyPools) error {
 	return nil
 }
 
-// finishCopy ends a copy that a channel's disk has interrupted: the channels that miss the batch take it into memory, or, if
-// no channel has it, it returns to the queue. Nothing is copied afterwards until the topic's route is open again.
+// finishCopy ends a copy that a channel's disk has interrupted: the channels that miss the batch
+// take it into memory, or, if no channel has it, it returns to the queue. Nothing is copied
+// afterwards until the topic's route is open again.
 func (q *topicQueue) finishCopy() {
 	q.copying.Lock()
 	defer q.copying.Unlock()

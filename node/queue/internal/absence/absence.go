@@ -14,8 +14,13 @@ import (
 )
 
 const (
-	minAbsences   = 3           // fewer bodies without the field may be somebody's test
-	recheckFields = time.Minute // after a body has had a field, no other is searched for it this long
+	// minAbsences is how many bodies must lack a field before that is reported. Fewer may be
+	// somebody's test; more would hide the mistake on a quiet topic.
+	minAbsences = 3
+
+	// recheckFields is how long no body is searched for a field after one has had it. A shorter time
+	// costs publishers more parsing. It must stay well below the period of Missing.
+	recheckFields = time.Minute
 )
 
 // fieldSettings names the results of fieldsOf.
@@ -25,15 +30,21 @@ func fieldsOf(p *policy.Limits) [len(fieldSettings)]*field.Field {
 	return [...]*field.Field{&p.Key, &p.Dedupe, &p.Replace}
 }
 
-// Tracker has an entry for each of fieldSettings. Concurrent publishers may overwrite each other's, which the next
-// batch corrects.
+// Tracker has an entry for each of fieldSettings. Concurrent publishers may overwrite each other's,
+// which the next batch corrects.
 type Tracker [len(fieldSettings)]atomic.Pointer[sighting]
 
 // sighting says when the bodies of clients last had a field. It is replaced, never changed.
 type sighting struct {
-	field         field.Field
+	// field is the field that was searched for, so that a change of the policy starts a new record.
+	field field.Field
+
+	// found is when a batch last had the field, and missed when one has last lacked it since. Each
+	// may be zero.
 	found, missed time.Time
-	count         int // of the bodies that have lacked it since it was found
+
+	// count is the number of bodies that have lacked it since it was found.
+	count int
 }
 
 // Inspect looks for the fields of a policy in a client's batch.

@@ -20,20 +20,38 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// Letter says where a dead letter comes from. The message itself has no room for it: consumers get the body as it was published.
+// Letter says where a dead letter comes from. The message itself has no room for it: consumers get
+// the body as it was published.
 type Letter struct {
-	ID             message.ID // of the copy in the dead-letter topic
-	Topic, Channel string     // where it reached max-attempts
-	Attempts       uint16
-	After          delivery.Outcome // of the last delivery: Requeued, Rejected or TimedOut
-	Published      int64            // of the original, in Unix nanoseconds
-	Died           int64            // also the timestamp of the copy, unless that was refused at first
-	Original       message.ID       // as its last worker saw it; 0 if the letter's record lacks it
-	Worker, Error  string           // of the last delivery, as in a cleaned delivery.Failure; empty if not known
+	// ID is the id of the copy in the dead-letter topic.
+	ID message.ID
+
+	// Topic and Channel say where the message was given up.
+	Topic, Channel string
+
+	Attempts uint16
+
+	// After is how its last delivery ended: Requeued, Rejected or TimedOut. It is Returned if that
+	// is not known.
+	After delivery.Outcome
+
+	// Published is the timestamp of the original, in Unix nanoseconds.
+	Published int64
+
+	// Died is when the letter was made. It is also the timestamp of the copy, unless that was
+	// refused at first.
+	Died int64
+
+	// Original is the id that the last worker saw, or 0 if the record lacks it.
+	Original message.ID
+
+	// Worker and Error describe the last delivery, as in a cleaned delivery.Failure. They are empty
+	// if they are not known.
+	Worker, Error string
 }
 
-// Format returns a line for each letter, for the file and for other nodes. Texts with spaces follow the other fields, each
-// after a tab. Later releases may add more at the end.
+// Format returns a line for each letter, for the file and for other nodes. Texts with spaces follow
+// the other fields, each after a tab. Later releases may add more at the end.
 func Format(all []Letter) (text []byte) {
 	for _, l := range all {
 		text = fmt.Appendf(text, "%s %s %s %d %d %d %d %s", l.ID, l.Topic, l.Channel, l.Attempts, l.Published, l.Died, l.After, l.Original)
@@ -83,7 +101,9 @@ func parseLetter(fields []string) (l Letter, ok bool) {
 	return l, ok && names.ValidTopic(l.Topic) && names.ValidChannel(l.Channel)
 }
 
-// lettersKept is the number of letters that remain after a cleanup, which happens when there are a quarter more.
+// lettersKept is the number of letters that remain after a cleanup, which happens when there are a
+// quarter more. More cost memory and longer rewrites; with fewer, more dead letters cannot be sent
+// back.
 const lettersKept = 250_000
 
 // Record keeps letters in memory, and in a file with a line for each.
@@ -91,14 +111,25 @@ type Record struct {
 	disk files.Volume
 	file string
 	log  *slog.Logger
+
+	// kept is lettersKept, except in tests.
 	kept int
 
-	writing sync.Mutex // held while the maps and the file change; above mu; guards torn
-	torn    bool       // the file may end within a line, which the next one must not continue
+	// writing is held while the maps and the file change, and guards torn. It is taken before mu.
+	writing sync.Mutex
 
-	mu     sync.Mutex // held while the maps change, and for reading them without writing
-	byID   map[message.ID]Letter
-	sameID map[message.ID][]Letter // further ones with an id, of nodes that were given the same node id
+	// torn is set if the file may end within a line. The next Add then rewrites it instead of
+	// appending.
+	torn bool
+
+	// mu lets Get read the maps without waiting for the disk. A change of them holds both locks.
+	mu sync.Mutex
+
+	// byID holds the first letter with each id.
+	byID map[message.ID]Letter
+
+	// sameID holds any further ones, which come from nodes that were given the same node id.
+	sameID map[message.ID][]Letter
 }
 
 // NewRecord returns an empty record. It touches no file.
@@ -135,8 +166,8 @@ func (l *Record) Get(id message.ID) []Letter {
 	return append([]Letter{first}, l.sameID[id]...)
 }
 
-// remember adds letters to the maps, and returns those that are new. Nodes with the same node id can give two letters
-// one id, so their time of death tells them apart. l.writing is held.
+// remember adds letters to the maps, and returns those that are new. Nodes with the same node id can
+// give two letters one id, so their time of death tells them apart. l.writing is held.
 func (l *Record) remember(batch []Letter) (added []Letter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -154,8 +185,8 @@ func (l *Record) remember(batch []Letter) (added []Letter) {
 	return added
 }
 
-// Add records letters, with an fsync if synced is set. A failed write is only logged: the messages are safe, and only their
-// origin may be forgotten.
+// Add records letters, with an fsync if synced is set. A failed write is only logged: the messages
+// are safe, and only their origin may be forgotten.
 func (l *Record) Add(batch []Letter, synced bool) {
 	l.writing.Lock()
 	defer l.writing.Unlock()

@@ -10,23 +10,31 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// RecentAnswers remembers the latest answers of a channel's consumers, because those may not have reached the journal when its
-// leader fails. The zero value with Mu is ready.
+// RecentAnswers remembers the latest answers of a channel's consumers, because those may not have
+// reached the journal when its leader fails. The zero value with Mu is ready.
 type RecentAnswers struct {
-	Mu   *sync.Mutex           // of the channel; held for all calls
-	logs map[Source]*answerLog // nil unless expire is scheduled
+	// Mu is the channel's lock, which callers hold for all methods.
+	Mu *sync.Mutex
 
-	olderFailures, newerFailures map[Delivery]Failure // apart from the logs, so that a FIN does not pay for them
+	// logs has a log for each source, so that a busy one cannot push out the answers for one that
+	// has failed. It is nil unless expire is scheduled.
+	logs map[Source]*answerLog
+
+	// olderFailures and newerFailures are two generations of failed last attempts. They are apart
+	// from the logs, so that a FIN does not pay for them.
+	olderFailures, newerFailures map[Delivery]Failure
 }
 
 // Source is a store, or a node that relays.
 type Source struct {
 	Origin message.Origin
-	Node   uint16
+
+	// Node is the part of a relay tag that names the source node, and 0 for a store.
+	Node uint16
 }
 
-// Remember keeps a consumer's answer, in case the journal's leader fails before it has stored that. now matters only
-// for a requeue. inFlight is how many messages the channel can have in flight.
+// Remember keeps a consumer's answer, in case the journal's leader fails before it has stored that.
+// now matters only for a requeue. inFlight is how many messages the channel can have in flight.
 func (r *RecentAnswers) Remember(from Source, d Delivery, outcome Outcome, delay time.Duration, now int64, inFlight int) {
 	if r.logs == nil {
 		r.logs = map[Source]*answerLog{}
@@ -40,7 +48,8 @@ func (r *RecentAnswers) Remember(from Source, d Delivery, outcome Outcome, delay
 	log.add(pastAnswer{d.ID, d.Published, now, delay, d.Attempt, outcome}, inFlight)
 }
 
-// failuresKept is how many failures are remembered at least, and half of how many at most.
+// failuresKept is how many failures are remembered at least, and half of how many at most. More cost
+// memory; with fewer, dead letters after a failover lack their errors.
 const failuresKept = 4096
 
 // RememberFailure keeps who failed a delivery whose answer it remembers.
@@ -51,7 +60,8 @@ func (r *RecentAnswers) RememberFailure(d Delivery, f Failure) {
 	r.newerFailures[d] = f
 }
 
-// Claims returns how consumers have answered the asked deliveries, for a new leader that may have missed that.
+// Claims returns how consumers have answered the asked deliveries, for a new leader that may have
+// missed that.
 func (r *RecentAnswers) Claims(asked map[Delivery]bool, now int64) (all []Claim) {
 	var postponed []Claim // one attempt can be postponed any number of times, and only the last counts
 	for _, log := range r.logs {
@@ -108,29 +118,49 @@ func (r *RecentAnswers) expire() {
 }
 
 const (
-	answerLife    = 15 * time.Minute       // for a journal to get its next leader
-	unwrittenTime = 250 * time.Millisecond // for an answer to get into its journal, many times the usual
-	manyAnswers   = 16_384
+	// answerLife is how long an idle log is kept at least, for its journal to get another leader. If
+	// it is shorter, finished jobs run again after a long outage; if it is longer, idle channels
+	// keep the memory.
+	answerLife = 15 * time.Minute
+
+	// unwrittenTime is the time for an answer to get into its journal, many times the usual. If it
+	// is shorter, a failover repeats finished jobs; if it is longer, the logs grow.
+	unwrittenTime = 250 * time.Millisecond
+
+	// manyAnswers ends a generation before unwrittenTime, which bounds the memory of a fast channel
+	// at the same risk.
+	manyAnswers = 16_384
 )
 
-// answerLog holds the latest answers for one source. Once that has failed no more messages come from it, so nothing pushes them out.
+// answerLog holds the latest answers for one source. Once that has failed no more messages come from
+// it, so nothing pushes them out.
 type answerLog struct {
+	// older and newer are two generations of answers. The older one is dropped whole.
 	older, newer []pastAnswer
-	began        time.Time // of newer
-	used         bool
+
+	// began is when newer was started.
+	began time.Time
+
+	// used is set if an answer has come since the last expire.
+	used bool
 }
 
 type pastAnswer struct {
 	id        message.ID
 	published int64
-	at        int64 // of a REQ, on the channel's clock
-	delay     time.Duration
-	attempt   uint16
-	outcome   Outcome
+
+	// at is the time of a REQ on the channel's monotonic clock, and delay what it asked for. Both
+	// are 0 for other answers.
+	at    int64
+	delay time.Duration
+
+	attempt uint16
+	outcome Outcome
 }
 
-// add appends a consumer's answer. To bound memory it drops the older half of the log once the journal should have
-// stored those answers: when twice inFlight newer ones have followed, and they are very many or span unwrittenTime.
+// add appends a consumer's answer. To bound memory it drops the older half of the log once the
+// journal should have stored those answers: when twice inFlight newer ones have followed, and they
+// are very many or span unwrittenTime.
 func (l *answerLog) add(a pastAnswer, inFlight int) {
 	const checkEvery = 64 // reading the clock costs more than the rest
 	if n := len(l.newer); n%checkEvery == 0 && n >= 2*inFlight && (n >= manyAnswers || time.Since(l.began) > unwrittenTime) {
@@ -141,7 +171,8 @@ func (l *answerLog) add(a pastAnswer, inFlight int) {
 
 func (a *pastAnswer) delivery() Delivery { return Delivery{a.id, a.published, a.attempt} }
 
-// claim converts a remembered answer into the form that a new leader gets. A requeue says how long ago its delay began.
+// claim converts a remembered answer into the form that a new leader gets. A requeue says how long
+// ago its delay began.
 func (a *pastAnswer) claim(now int64) Claim {
 	c := Claim{Delivery: a.delivery(), Outcome: a.outcome.WithoutVerdict()}
 	if a.outcome.IsVerdict() {

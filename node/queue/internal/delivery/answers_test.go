@@ -9,21 +9,21 @@ import (
 	"weak"
 )
 
-type witnessedChannel struct {
+type testChannel struct {
 	mu      sync.Mutex
-	witness RecentAnswers
+	answers RecentAnswers
 }
 
-func channelThatFinished(d Delivery) *witnessedChannel {
-	c := &witnessedChannel{}
-	c.witness.Mu = &c.mu
+func channelThatFinished(d Delivery) *testChannel {
+	c := &testChannel{}
+	c.answers.Mu = &c.mu
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.witness.Remember(Source{}, d, Finished, 0, 0, 1)
+	c.answers.Remember(Source{}, d, Finished, 0, 0, 1)
 	return c
 }
 
-func TestWitnessKeepsNoDeletedChannelInMemory(t *testing.T) {
+func TestRecentAnswersKeepNoDeletedChannelInMemory(t *testing.T) {
 	c := weak.Make(channelThatFinished(Delivery{ID: 1}))
 	runtime.GC()
 	if c.Value() != nil {
@@ -31,7 +31,7 @@ func TestWitnessKeepsNoDeletedChannelInMemory(t *testing.T) {
 	}
 }
 
-func TestWitnessForgetsOldAnswers(t *testing.T) {
+func TestRecentAnswersForgetOldAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := Delivery{ID: 1}
 		c := channelThatFinished(d)
@@ -39,7 +39,7 @@ func TestWitnessForgetsOldAnswers(t *testing.T) {
 			runtime.GC()
 			time.Sleep(answerLife + time.Second)
 			c.mu.Lock()
-			if got := c.witness.Claims(map[Delivery]bool{d: true}, 0); len(got) != want {
+			if got := c.answers.Claims(map[Delivery]bool{d: true}, 0); len(got) != want {
 				t.Errorf("got %v, want %d answers", got, want)
 			}
 			c.mu.Unlock()

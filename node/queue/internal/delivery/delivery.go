@@ -1,4 +1,5 @@
-// Package delivery names deliveries and their outcomes, and keeps what is needed to recover them after a failover.
+// Package delivery names deliveries and their outcomes, and keeps what is needed to recover them
+// after a failover.
 package delivery
 
 import (
@@ -10,7 +11,8 @@ import (
 // Outcome is the result of a delivery.
 type Outcome uint8
 
-// Relays send these numbers to other nodes, except for Kept and Superseded. A node ignores those that it does not know.
+// Relays send these numbers to other nodes, except for Kept and Superseded. A node ignores those
+// that it does not know.
 const (
 	Finished   Outcome = iota
 	Requeued           // by the consumer, or because the channel closes; it goes to the end of its queue
@@ -60,9 +62,12 @@ func (o Outcome) Reason() string {
 
 // Delivery names one attempt to deliver a message. It travels between nodes.
 type Delivery struct {
-	ID        message.ID `json:"id"`
-	Published int64      `json:"published"`
-	Attempt   uint16     `json:"attempt"`
+	ID message.ID `json:"id"`
+
+	// Published is the message's timestamp, which tells it from others with its id.
+	Published int64 `json:"published"`
+
+	Attempt uint16 `json:"attempt"`
 }
 
 // Of returns the latest delivery of a message.
@@ -70,33 +75,45 @@ func Of(m *message.Message) Delivery { return Delivery{m.ID, m.Timestamp, m.Atte
 
 // Claim says what a consumer has done with a delivery. It travels between nodes.
 //
-// The asking node makes one with the outcome Kept for nodes that it could not ask. Left then says how long they are worth waiting for.
+// The asking node makes one with the outcome Kept for nodes that it could not ask. Left then says
+// how long they are worth waiting for.
 type Claim struct {
 	Delivery
-	Outcome Outcome       `json:"outcome"`         // Finished, Requeued, Returned or, while the consumer has it, Touched
-	Left    time.Duration `json:"left,omitempty"`  // until its timeout
-	Delay   time.Duration `json:"delay,omitempty"` // of its REQ
-	Ago     time.Duration `json:"ago,omitempty"`   // since that REQ
 
-	Verdict Outcome `json:"verdict,omitempty"` // of its REQ, if it had one
-	Failure Failure `json:"failure,omitzero"`  // of a last attempt, for its dead letter
+	// Outcome is Finished, Requeued, Returned or, while the consumer has the message, Touched.
+	Outcome Outcome `json:"outcome"`
+
+	// Left is the time until the delivery times out.
+	Left time.Duration `json:"left,omitempty"`
+
+	// Delay is the delay that a REQ asked for, and Ago the time since that REQ.
+	Delay time.Duration `json:"delay,omitempty"`
+	Ago   time.Duration `json:"ago,omitempty"`
+
+	// Verdict is Rejected or Postponed if the REQ said so, and otherwise zero.
+	Verdict Outcome `json:"verdict,omitempty"`
+
+	// Failure names the worker of a last attempt, for its dead letter.
+	Failure Failure `json:"failure,omitzero"`
 }
 
 // Claims holds the claim that takes precedence for each delivery.
 type Claims map[Delivery]*Claim
 
-// weights decide between claims to one attempt, which is made again after it was returned or postponed, or if a journal
-// has missed it.
+// weights decide between claims to one attempt, which is made again after it was returned or
+// postponed, or if a journal has missed it.
 var weights = map[Outcome]int{Returned: 1, Kept: 2, Postponed: 3, Requeued: 4, Rejected: 5, Finished: 6, Touched: 7}
 
 func (c *Claim) weight() int { return weights[c.Outcome.WithVerdict(c.Verdict)] }
 
-// outweighs reports whether c takes precedence over other, which may be nil. Of two equal answers the later one does.
+// outweighs reports whether c takes precedence over other, which may be nil. Of two equal answers
+// the later one does.
 func (c *Claim) outweighs(other *Claim) bool {
 	return other == nil || c.weight() > other.weight() || (c.weight() == other.weight() && c.Ago < other.Ago)
 }
 
-// Resolve picks one claim for each delivery, where nodes report different outcomes for it. It ignores unknown outcomes.
+// Resolve picks one claim for each delivery, where nodes report different outcomes for it. It
+// ignores unknown outcomes.
 func Resolve(all []Claim) Claims {
 	best := Claims{}
 	for _, claim := range all {

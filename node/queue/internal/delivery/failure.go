@@ -16,33 +16,45 @@ const (
 
 // Failure says who failed a delivery, and why. It travels between nodes.
 type Failure struct {
-	Outcome Outcome    `json:"-"`               // how the delivery has ended; before that, a verdict or zero
-	ID      message.ID `json:"id"`              // as the worker saw it, which may be an alias
-	Worker  string     `json:"worker"`          // names its connection
-	Error   string     `json:"error,omitempty"` // empty for most libraries
+	// Outcome says how the delivery has ended. Before that, it is a verdict or zero.
+	Outcome Outcome `json:"-"`
+
+	// ID is the id that the worker saw, which may be an alias.
+	ID message.ID `json:"id"`
+
+	// Worker names the worker's connection.
+	Worker string `json:"worker"`
+
+	// Error is the handler's error. Most client libraries send none.
+	Error string `json:"error,omitempty"`
 }
 
-// Cleaned returns f with texts that are within their limits, print as one line, and share no memory with those of f.
+// Cleaned returns f with texts that are within their limits, print as one line, and share no memory
+// with those of f.
 func (f Failure) Cleaned() Failure {
 	f.Worker, f.Error = strings.Clone(plaintext.Brief(f.Worker, MaxWorker)), strings.Clone(plaintext.Brief(f.Error, MaxError))
 	return f
 }
 
-// latestKept is the number of different failures that Latest holds.
+// latestKept is the number of different failures that RecentFailures holds. Each failure searches
+// them all, so more cost time; fewer hide rare errors.
 const latestKept = 10
 
-// RecentFailures holds the latest different failures of a channel, the newest first. Repetitions are counted, so that a frequent error does not
-// push out a rare one.
+// RecentFailures holds the latest different failures of a channel, the newest first. Repetitions are
+// counted, so that a frequent error does not push out a rare one.
 type RecentFailures []Repeated
 
 // Repeated is a failure that one worker has had once or more. Its ID and Error are those of the last time.
 type Repeated struct {
 	Failure
-	Count   int64
-	At      int64 // the last time, in Unix nanoseconds
+	Count int64
+
+	// At is when it last happened, in Unix nanoseconds, and Attempt which attempt that was.
+	At      int64
 	Attempt uint16
 
-	kind string // Error without its ids
+	// kind is Error without its ids, so that the same error about different jobs counts as one.
+	kind string
 }
 
 // Add records the failure of an attempt.
@@ -63,7 +75,8 @@ func (r *Repeated) isLike(other Repeated) bool {
 	return r.Outcome == other.Outcome && r.kind == other.kind
 }
 
-// mostRedundant returns the index of the oldest failure that another worker has had since, or else of the oldest.
+// mostRedundant returns the index of the oldest failure that another worker has had since, or else
+// of the oldest.
 func (l RecentFailures) mostRedundant() int {
 	for i := len(l) - 1; i > 0; i-- {
 		if slices.ContainsFunc(l[:i], l[i].isLike) {

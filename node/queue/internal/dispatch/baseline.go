@@ -5,21 +5,38 @@ import (
 	"time"
 )
 
-// baseline describes the latest answers of all consumers of a channel. They are measured by this one scale, so that equal
-// consumers get equal loads, whatever each has done before.
+// baseline describes the latest answers of all consumers of a channel. They are measured by this one
+// scale, so that equal consumers get equal loads, whatever each has done before.
 type baseline struct {
-	took     time.Duration // from a delivery to its FIN; 0 before the first
-	shortest time.Duration // of those times; only messages that were alone raise it, so it includes no queue
-	position float32       // of the finished messages
-	batched  float32       // the share of the messages that were finished together with others
+	// took is the moving average of the time from a delivery to its FIN, or 0 before the first.
+	took time.Duration
+
+	// shortest is about the least of those times. Only messages that were alone raise it, so it
+	// includes no wait in a queue.
+	shortest time.Duration
+
+	// position is the moving average of Answer.Position.
+	position float32
+
+	// batched is the share of the latest messages that were finished together with others.
+	batched float32
 }
 
 const (
-	unknownJob      = 100 * time.Millisecond // assumed until a consumer has answered
-	averagedAnswers = 16                     // answers, over which the averages fade
-	outlierFactor   = 4                      // one long job must not hide the next
+	// unknownJob is the duration that is assumed for a job until a consumer has answered. A shorter
+	// one makes new consumers look stalled; a longer one overstates their queues.
+	unknownJob = 100 * time.Millisecond
+
+	// averagedAnswers is the number of answers over which the averages fade. With fewer they jump
+	// with each job; with more they follow a change late.
+	averagedAnswers = 16
+
+	// outlierFactor caps one sample at this multiple of the average. If it is higher, one long job
+	// hides the next; if it is lower, the average follows slower jobs late.
+	outlierFactor = 4
 )
 
+// finished adds an answer to the averages. gap is how long its recipient had been silent before it.
 func (b *baseline) finished(a Answer, gap time.Duration) {
 	if b.took == 0 {
 		*b = baseline{took: a.Took, shortest: a.Took, position: float32(a.Position)}
@@ -52,8 +69,8 @@ func (b *baseline) pace() time.Duration {
 	return max(time.Duration(float32(b.took)/b.position), 1)
 }
 
-// inBatches reports whether the consumers collect messages, and finish them together. The one that holds the most is
-// then the next to finish.
+// inBatches reports whether the consumers collect messages, and finish them together. The one that
+// holds the most is then the next to finish.
 func (b *baseline) inBatches() bool { return b.batched > 0.6 }
 
 // silence returns for how long a consumer may owe an answer without being late.

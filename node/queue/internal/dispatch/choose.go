@@ -3,19 +3,25 @@ package dispatch
 import "time"
 
 const (
-	// Consumers with jobs below quickJob work off a queue sooner than another node could help, unless they stall for
-	// quickMargin.
+	// quickJob and quickMargin keep short jobs on their node: consumers with jobs below quickJob
+	// work off a queue sooner than another node could help, unless they stall for quickMargin.
+	// Higher values leave other nodes idle; lower ones relay jobs that cost less than the trip.
 	quickJob    = time.Millisecond
 	quickMargin = 20 * time.Millisecond
 
-	nodeMargin = time.Millisecond // by which another node must win, and as much again for each step of distance
+	// nodeMargin is by how much another node must win, and as much again for each step of distance.
+	// With less, messages travel for no gain; with more, they queue here while that node is free.
+	nodeMargin = time.Millisecond
 
-	// A portion adds this fraction to the wait at a busy recipient, or minPortion, so that quick consumers get large ones.
+	// portionDivisor and minPortion size a portion: it adds this fraction to the wait at a busy
+	// recipient, or minPortion, so that quick consumers get large ones. Larger portions share a
+	// batch unevenly; smaller ones need more comparisons.
 	portionDivisor = 4
 	minPortion     = 20 * time.Millisecond
 )
 
-// choose returns the recipient that gets the next message, and how long it would wait there.
+// choose returns the recipient that gets the next message, or nil, and how long it would wait there.
+// ofConsumers and ofNodes say which kinds may get it, and isRelayed that it comes from another node.
 func (d *Dispatcher) choose(ofConsumers, ofNodes, isRelayed bool) (best *Recipient, wait time.Duration) {
 	if ofConsumers && isRelayed && d.hasSiblingsAndOthers() {
 		if r := d.freeBesideSiblings(); r != nil {
@@ -39,7 +45,7 @@ func (d *Dispatcher) choose(ofConsumers, ofNodes, isRelayed bool) (best *Recipie
 		isAsking := r.ready > 0
 		switch {
 		case r.room <= r.granted || r.zone > farthest:
-		case r.node.OnlyTwins && !isFull && !d.needsHelp(here):
+		case r.node.OnlyTwins && !isFull && !d.needsHelp(here): // it would be a detour to the same workers
 		case isFull && isQuick && !isAsking: // the consumers here will have room again in a moment
 		default:
 			l := d.load(r)
@@ -51,7 +57,8 @@ func (d *Dispatcher) choose(ofConsumers, ofNodes, isRelayed bool) (best *Recipie
 	return best, wait
 }
 
-// toBeat returns how near another node must be to take a message from a busy consumer, and below which wait.
+// toBeat returns how near another node must be to take a message from a busy consumer, and below
+// which wait.
 func (d *Dispatcher) toBeat(busy *Recipient, wait time.Duration) (farthest int, _ time.Duration) {
 	if d.mayTrySecond(busy) { // traffic between zones costs money
 		return 0, wait
@@ -74,8 +81,8 @@ func scaled(d time.Duration, factor float64) time.Duration {
 	return max(d, time.Duration(min(float64(d)*factor, float64(time.Hour))))
 }
 
-// margin returns by how much a node must beat the consumers here. Half of the load that it has from elsewhere is
-// added, so that nodes that are about equally busy do not swap their messages.
+// margin returns by how much a node must beat the consumers here. Half of the load that it has from
+// elsewhere is added, so that nodes that are about equally busy do not swap their messages.
 func (r *Recipient) margin(l Load, isQuick bool) time.Duration {
 	fromHere := l.Pace * time.Duration(r.unanswered/max(l.Consumers, 1))
 	margin := nodeMargin*time.Duration(1+r.zone) + max(l.wait(0)-fromHere, 0)/2
@@ -88,8 +95,8 @@ func (r *Recipient) margin(l Load, isQuick bool) time.Duration {
 	return margin
 }
 
-// bestOf returns the least loaded consumer of a zone, and how long the next message would wait there. One whose handlers
-// are all busy gives way to one that has shown a further handler.
+// bestOf returns the least loaded consumer of a zone, and how long the next message would wait
+// there. One whose handlers are all busy gives way to one that has shown a further handler.
 func (d *Dispatcher) bestOf(zone int) (_ *Recipient, wait time.Duration) {
 	if r := d.idle[zone].first(); r != nil {
 		return r, 0
@@ -129,8 +136,9 @@ func (l *lightest) offer(r *Recipient, weight time.Duration) {
 	}
 }
 
-// portion returns how many of the remaining messages the chosen recipient gets before all are compared again. The portions shrink with the
-// rest, so a large batch is granted evenly in few steps. One adds little to the wait at its recipient, which may be much slower than the others.
+// portion returns how many of the remaining messages the chosen recipient gets before all are
+// compared again. The portions shrink with the rest, so a large batch is granted evenly in few
+// steps. One adds little to the wait at its recipient, which may be much slower than the others.
 func (d *Dispatcher) portion(r *Recipient, wait time.Duration, left int) int {
 	n, recipients := r.room-r.granted, d.recipients()
 	if recipients == 1 || (len(d.nodes) == 0 && left >= d.Room()) { // there is nothing to share

@@ -2,21 +2,41 @@ package dispatch
 
 import "time"
 
-// crowd is for a topic on so many nodes that only a few of them are recipients. The others come when they are called, which takes a second or
-// two. So the dispatcher notes when messages queue at busy recipients, and keeps a part of a large burst for the nodes that may come.
+// crowd is for a topic on so many nodes that only a few of them are recipients. The others come when
+// they are called, which takes a second or two. So the dispatcher notes when messages queue at busy
+// recipients, and keeps a part of a large burst for the nodes that may come.
 type crowd struct {
-	exists     bool
-	queued     bool          // a message was granted to a busy recipient since the last call of Queues
-	holding    bool          // the last Dispatch has held messages back
-	holdsUntil time.Duration // the end of the latest hold
-	heldAt     time.Duration // when it last held messages back, or would have
+	// exists is set if nodes that have not subscribed may have consumers.
+	exists bool
+
+	// queued is set if a message had to wait longer than callAbove since the last call of Queues.
+	queued bool
+
+	// holding is set if the last Dispatch has held messages back.
+	holding bool
+
+	// holdsUntil is the end of the latest hold, or 0 before the first.
+	holdsUntil time.Duration
+
+	// heldAt is when messages were last held back, or would have been. A new hold begins only well
+	// after that.
+	heldAt time.Duration
 }
 
 const (
-	callAbove = 100 * time.Millisecond // a message that is expected to wait this long is worth calling other nodes for
+	// callAbove is the expected wait from which other nodes are called. If it is lower, they
+	// subscribe for nothing; if it is higher, their consumers stay idle.
+	callAbove = 100 * time.Millisecond
+
+	// holdAbove is the expected wait from which at least minBurst messages are kept for those nodes.
+	// Lower values delay messages that would have started before help came; higher ones leave the
+	// helpers nothing.
 	holdAbove = time.Second
 	minBurst  = 4
-	maxHold   = 3 * time.Second
+
+	// maxHold is how long they are kept. It must let the nodes arrive, and any more delays messages
+	// if none does.
+	maxHold = 3 * time.Second
 )
 
 // SetCrowd says whether nodes that are no recipients may have consumers.
@@ -29,8 +49,9 @@ func (d *Dispatcher) Queues() bool {
 	return queued
 }
 
-// holdsBack reports whether the messages that are left stay in the channel, if the first would wait this long at the best recipient. If no help
-// has come after maxHold, none is held back until the recipients have caught up.
+// holdsBack reports whether the messages that are left stay in the channel, if the first would wait
+// this long at the best recipient. If no help has come after maxHold, none is held back until the
+// recipients have caught up.
 func (c *crowd) holdsBack(left int, wait, usual, now time.Duration) bool {
 	if !c.exists || wait == Never {
 		return false

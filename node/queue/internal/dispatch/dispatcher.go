@@ -1,20 +1,26 @@
-// Package dispatch decides which consumer gets a channel's next message, and from which node. It knows neither messages nor networks, and
-// reads no clock: times are durations since the start of the channel.
+// Package dispatch decides which consumer gets a channel's next message, and from which node. It
+// knows neither messages nor networks, and reads no clock: times are durations since the start of
+// the channel.
+//
+// A recipient is a local consumer, or another node on behalf of its consumers. A grant is a number
+// of messages that it may fetch.
 //
 // Three rules choose between recipients (choose.go). A wrong guess here costs a little order:
 //
-//   - An idle consumer comes first, and then the one with the fewest unanswered messages. Equal ones take turns, and so
-//     do consumers that collect batches.
+//   - An idle consumer comes first, and then the one with the fewest unanswered messages. Equal ones
+//     take turns, and so do consumers that collect batches.
 //   - A consumer counts as busier while it is slower than usual, or fails (judge.go, baseline.go).
-//   - A message stays on its node while a consumer there has a free handler (handlers.go). Otherwise another node
-//     competes with the load that it last reported, and must win by a margin. It comes last if it only leads to the same
-//     workers (siblings.go).
+//   - A message stays on its node while a consumer there has a free handler (handlers.go). Otherwise
+//     another node competes with the load that it last reported, and must win by a margin. It comes
+//     last if it only leads to the same workers (siblings.go).
 //
-// Three rules withhold messages from a recipient with room. Each ends by itself, and Dispatcher.Withheld names it:
+// Three rules withhold messages from a recipient with room. Each ends by itself, and
+// Dispatcher.Withheld names it:
 //
 //   - One that keeps failing while another succeeds is on probation (health.go).
 //   - One that holds more than it can answer in time gets fewer at once (window.go).
-//   - On a topic with very many nodes, a large burst waits a moment for those that are no recipients yet (crowd.go).
+//   - On a topic with very many nodes, a large burst waits a moment for those that are no recipients
+//     yet (crowd.go).
 //
 // Package relay has a test that compares all this with plain NSQ.
 //
@@ -34,58 +40,98 @@ const (
 	// Never is a time that does not come, and a wait without end.
 	Never = time.Duration(math.MaxInt64)
 
-	// maxCompared bounds the busy consumers that compete for one message. They compete in rotation, so thousands cost no more than these.
+	// maxCompared bounds the busy consumers that compete for one message. They compete in rotation,
+	// so thousands cost no more than these. With fewer, the least busy one is missed more often.
 	maxCompared = 16
 
-	// A recipient that has not fetched its share after these times is passed over until it shows up. It may be stuck in a write to a dead peer.
+	// consumerTimeout is how long a consumer has to fetch its grant, before it is passed over until
+	// it shows up. It may be stuck in a write to a dead peer. A shorter time passes over those that
+	// only wait for the CPU; a longer one delays the granted messages.
 	consumerTimeout = 50 * time.Millisecond
-	nearTimeout     = time.Second // if only consumers in a farther zone could take its place
-	nodeTimeout     = 200 * time.Millisecond
 
-	checkGap = 10 * time.Millisecond // between two checks, each of which may visit many recipients
+	// nearTimeout replaces it if only consumers in a farther zone could take over, since that
+	// traffic costs money.
+	nearTimeout = time.Second
+
+	// nodeTimeout replaces it for another node, which needs a round trip.
+	nodeTimeout = 200 * time.Millisecond
+
+	// checkGap is the least time between two checks. Each may visit many recipients, so a shorter
+	// gap costs CPU; a longer one ends penalties late.
+	checkGap = 10 * time.Millisecond
 )
 
-// Dispatcher distributes a channel's messages to its recipients. It grants each a number of messages, and wakes it to fetch them. The channel's lock guards it, and
-// the zero value is ready.
+// Dispatcher distributes a channel's messages to its recipients. It grants each a number of
+// messages, and wakes it to fetch them. The channel's lock guards it, and the zero value is ready.
 //
-// No wake-up is lost: a recipient with a grant is always expected, which means that it was woken or will come again by itself.
+// No wake-up is lost: a recipient with a grant is always expected, which means that it was woken or
+// will come again by itself.
 type Dispatcher struct {
-	idle, busy [Zones]list // the consumers with room beyond their grants
-	holders    list        // the recipients with grants, the oldest first
-	consumers  int
-	nodes      []*Recipient
-	toReview   []*Recipient // the consumers and nodes whose load changes at a set time
-	toWake     []*Recipient
+	// idle and busy list, for each zone, the consumers with room beyond their grants. Each goes to
+	// the end when it gets a grant, so equal ones take turns.
+	idle, busy [Zones]list
 
-	supply         Supply // at the last Dispatch
-	ready, room    int    // of all consumers
-	granted        int    // to all recipients
-	grantedToNodes int    // to nodes
-	siblings       int32  // among the consumers
-	mustRebalance  bool   // a load has fallen or was reported since the last Dispatch, so the grants may be with the wrong recipients
+	// holders lists the recipients that have grants, the oldest first.
+	holders list
 
-	now, checkAt time.Duration // checkAt is 0 if no check is due
-	baseline     baseline
-	lastSuccess  success
-	crowd        crowd
+	// consumers counts the local recipients, and nodes lists the others.
+	consumers int
+	nodes     []*Recipient
+
+	// toReview lists the recipients whose limit or load changes with time alone, for Check.
+	toReview []*Recipient
+
+	// toWake lists the recipients that the next call of Wakers returns.
+	toWake []*Recipient
+
+	// supply is the argument of the last Dispatch.
+	supply Supply
+
+	// ready and room are the sums of those fields over all local consumers.
+	ready, room int
+
+	// granted is the sum of all grants, and grantedToNodes the part that other nodes have.
+	granted        int
+	grantedToNodes int
+
+	// siblings counts the consumers with isSibling.
+	siblings int32
+
+	// mustRebalance is set if a load has fallen or was reported since the last Dispatch, so that the
+	// grants may be with the wrong recipients.
+	mustRebalance bool
+
+	// now is the latest time that a caller has passed in. checkAt is when Check is due, or 0 if it
+	// is not.
+	now, checkAt time.Duration
+
+	baseline    baseline
+	lastSuccess success
+	crowd       crowd
 }
 
 // Supply is the number of messages that can be delivered now.
 type Supply struct {
-	Own      int // may go to other nodes
-	Relayed  int // may not, because a message is relayed once
-	Reserved int // room of the consumers that stays empty for relayed messages on their way
+	// Own counts this node's messages, which may go to any recipient.
+	Own int
+
+	// Relayed counts those of other nodes. They go only to local consumers, because a message is
+	// relayed once.
+	Relayed int
+
+	// Reserved is the room of the consumers that stays empty for relayed messages on their way.
+	Reserved int
 }
 
-// Dispatch grants the messages that nobody has been granted yet. The caller must then wake the recipients that Wakers returns, and call Check at
-// the time that CheckAt returns.
+// Dispatch grants the messages that nobody has been granted yet. The caller must then wake the
+// recipients that Wakers returns, and call Check at the time that CheckAt returns.
 func (d *Dispatcher) Dispatch(s Supply, now time.Duration) {
 	d.now, d.supply, d.crowd.holding = now, s, false
 	if s.Own+s.Relayed+d.granted == 0 { // as after most fetches and answers
 		return
 	}
 	switch {
-	case d.Ungranted() < 0 || d.grantedToNodes > s.Own:
+	case d.Ungranted() < 0 || d.grantedToNodes > s.Own: // messages have gone since they were granted
 		d.revoke(d.holders.count)
 	case d.mustRebalance && d.recipients() > 1:
 		d.revoke(maxCompared)
@@ -142,6 +188,8 @@ func (d *Dispatcher) HasRelayed() bool {
 	return slices.ContainsFunc(d.nodes, func(r *Recipient) bool { return r.unanswered > 0 })
 }
 
+// grant lets a recipient fetch n more messages, and arranges its wake-up unless it is expected
+// anyway.
 func (d *Dispatcher) grant(r *Recipient, n int) {
 	if r.granted == 0 {
 		d.holders.append(&r.asHolder)
@@ -174,7 +222,8 @@ func (d *Dispatcher) revoke(n int) {
 	}
 }
 
-// updateList puts a consumer into the list that fits its load, or into none. It keeps its position if that list is the same.
+// updateList puts a consumer into the list that fits its load, or into none. It keeps its position
+// if that list is the same.
 func (d *Dispatcher) updateList(r *Recipient) {
 	var want *list
 	switch {
@@ -210,11 +259,13 @@ func (d *Dispatcher) CheckAt() time.Duration {
 	return d.checkAt
 }
 
+// checkBy makes a Check due at the given time at the latest, but not within checkGap.
 func (d *Dispatcher) checkBy(at time.Duration) {
 	d.checkAt = min(d.CheckAt(), max(at, d.now+checkGap))
 }
 
-// Check passes over the recipients that have not fetched their grants in time, and ends the penalties that are over. A Dispatch must follow.
+// Check passes over the recipients that have not fetched their grants in time, and ends the
+// penalties that are over. A Dispatch must follow.
 func (d *Dispatcher) Check(now time.Duration) {
 	if now < d.CheckAt() {
 		return

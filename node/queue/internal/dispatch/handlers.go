@@ -2,16 +2,27 @@ package dispatch
 
 import "time"
 
-// handlers records how many messages a consumer has been seen to work on at once, which the protocol does not say.
-// Uneven jobs show that by overtaking each other, even ones by taking no longer behind others than alone, and a batch
-// by being answered all at once.
+// handlers records how many messages a consumer has been seen to work on at once, which the protocol
+// does not say. Uneven jobs show that by overtaking each other, even ones by taking no longer behind
+// others than alone, and a batch by being answered all at once.
 type handlers struct {
+	// byOrder, byTime and byBatch are the highest counts that those three kinds of evidence have
+	// shown.
 	byOrder, byTime, byBatch int
 
-	basis  time.Duration // the time of a job on which byTime rests
-	last   time.Duration // when the latest answer came
-	batch  int           // the messages that were finished together with that answer
-	misses int           // answers to messages beyond the count, since it last changed; a long queue multiplies them
+	// basis is the duration of a job that byTime assumes. If jobs turn out to be much shorter,
+	// byTime is forgotten.
+	basis time.Duration
+
+	// last is when the latest answer came.
+	last time.Duration
+
+	// batch counts the messages that were finished together with that answer.
+	batch int
+
+	// misses counts the chances to show a further handler since the count last changed: answers to
+	// messages beyond it, weighted by the length of the queue.
+	misses int
 }
 
 // finished learns from an answer that came gap after the one before, while the consumer held some messages.
@@ -43,20 +54,23 @@ func (h *handlers) finished(a Answer, held int, b *baseline, gap, now time.Durat
 	}
 }
 
+// count returns how many messages the consumer has been seen to work on at once, which is at least
+// 1.
 func (h *handlers) count() int { return max(h.certain(), h.byTime) }
 
 // certain is count without the evidence of time, which a very short wait escapes.
 func (h *handlers) certain() int { return max(h.byOrder, h.byBatch, 1) }
 
-// isSettled reports whether the consumer has had many chances to show a further handler. Uneven jobs need more of them,
-// because only the newest job can overtake all others.
+// isSettled reports whether count is probably complete, because the consumer has had many chances to
+// show a further handler. Uneven jobs need more of them, because only the newest job can overtake
+// all others.
 func (h *handlers) isSettled() bool { return h.misses > 8+2*h.count()+4*(h.byOrder-1) }
 
 // mayHaveMore reports whether the consumer has several handlers, and has not yet shown where they end.
 func (h *handlers) mayHaveMore() bool { return h.count() > 1 && !h.isSettled() }
 
-// atOnce returns how many messages the consumer is expected to work on at once. That is a little more than it has shown
-// while it may have more handlers, or the count could never rise.
+// atOnce returns how many messages the consumer is expected to work on at once. That is a little
+// more than it has shown while it may have more handlers, or the count could never rise.
 func (h *handlers) atOnce() int {
 	if h.mayHaveMore() {
 		return h.count() + 1 + max(h.byOrder/8, h.byBatch/4) // a job rarely overtakes all others, and batches vary

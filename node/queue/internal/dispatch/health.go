@@ -2,36 +2,66 @@ package dispatch
 
 import "time"
 
-// health keeps a recipient that fails its messages from attracting them all. It answers at once, and so would always look
-// idle.
+// health keeps a recipient that fails its messages from attracting them all. It answers at once, and
+// so would always look idle.
 //
-// After a failure it counts as busy, as a penalty, for as long as it has been failing, or as the messages would have occupied a healthy
-// consumer. That only lets others go first. If it keeps failing while another recipient succeeds, it is on probation: it
-// gets one message after a short step, and eight times as many after each further step without a failure. So it has its
-// whole RDY three seconds after its last failure, however long its jobs take. A success ends both at once.
+// After a failure it counts as busy, as a penalty, for as long as it has been failing, or as the
+// messages would have occupied a healthy consumer. That only lets others go first. If it keeps
+// failing while another recipient succeeds, it is on probation: it gets one message after a short
+// step, and eight times as many after each further step without a failure. So it has its whole RDY
+// three seconds after its last failure, however long its jobs take. A success ends both at once.
 //
-// Beside long jobs, such probes would make dead letters faster than the others finish jobs. So once they use up limited
-// attempts, the first step may last as long as a job.
+// Beside long jobs, such probes would make dead letters faster than the others finish jobs. So once
+// they use up limited attempts, the first step may last as long as a job.
 type health struct {
-	failures     int           // in a row
-	since, last  time.Duration // when they began, and the latest
+	// failures counts the requeues and timeouts since its last FIN.
+	failures int
+
+	// since is when those failures began, and last is the time of the latest.
+	since, last time.Duration
+
+	// penaltyUntil is the time until which other recipients go first.
 	penaltyUntil time.Duration
-	onProbation  bool
-	firstStep    time.Duration // the limit of the first step, if that is above probationStep
-	older        int           // messages that it has held since before its last failure; they may be long jobs
-	failureRate  float32       // the share of failures among its latest answers
+
+	// onProbation is set while allowed limits its messages in flight.
+	onProbation bool
+
+	// firstStep limits the first step of its probation, if it is above probationStep.
+	firstStep time.Duration
+
+	// older counts the messages that it has held since before its last failure. They may be long
+	// jobs, so they do not count against its probation.
+	older int
+
+	// failureRate is a moving average of the share of failures among its answers. It alone outlasts
+	// a success.
+	failureRate float32
 }
 
 const (
+	// minPenalty is the penalty for a single failure. With less, a consumer that fails at once
+	// attracts messages; with more, one bad job sidelines a good consumer.
 	minPenalty = 10 * time.Millisecond
+
+	// maxPenalty bounds the penalty for a series of failures, and a usual probation. With less, a
+	// broken consumer uses up more attempts; with more, a repaired one stays idle.
 	maxPenalty = 3 * time.Second
 
-	probationAfter = 5 // failures in a row
+	// probationAfter is the number of failures in a row that a probation needs. With fewer, some bad
+	// jobs slow a good consumer; with more, a broken one fails more messages first.
+	probationAfter = 5
+
+	// probationSteps is the number of steps in a probation, and probationStep their longest usual
+	// duration.
 	probationSteps = 4
-	probationStep  = maxPenalty / probationSteps // at most
-	maxFirstStep   = 10 * time.Second
+	probationStep  = maxPenalty / probationSteps
+
+	// maxFirstStep bounds the first step beside long jobs. With less, probes make more dead letters;
+	// with more, a repaired consumer waits longer.
+	maxFirstStep = 10 * time.Second
 )
 
+// succeeded ends the series of failures, with its penalty and probation.
 func (h *health) succeeded() { *h = health{failureRate: h.failureRate * 7 / 8} }
 
 // failed records a failure of a message that the recipient has had since the given time.
@@ -46,6 +76,7 @@ func (h *health) failed(b *baseline, held int, since, now time.Duration) {
 
 func (h *health) isHealthy() bool { return h.failureRate < 0.25 }
 
+// keepsFailing reports whether the failures are many, and more than one batch that failed at once.
 func (h *health) keepsFailing() bool {
 	return h.failures >= probationAfter && h.last-h.since >= minPenalty
 }
@@ -71,24 +102,30 @@ func (h *health) steps(now time.Duration) (n int, next time.Duration) {
 // allowed returns how many messages a recipient on probation may have.
 func (h *health) allowed(now time.Duration) int {
 	n, _ := h.steps(now)
-	return h.older + (1<<(3*n))/8
+	return h.older + (1<<(3*n))/8 // 0, 1, 8, 64 and so on
 }
 
-// success is the healthy recipient that has finished a message last. It shows that the channel's messages can be handled.
+// success is the latest FIN of a healthy recipient. It shows that the channel's messages can be
+// handled, so that another recipient's failures are its own fault.
 type success struct {
 	recipient *Recipient
 	at        time.Duration
 }
 
+// successLife is the longest time for which a success shows that messages can be handled. If it is
+// shorter, a broken consumer goes unnoticed beside long jobs; if it is longer, a good one is blamed
+// for bad messages.
 const successLife = time.Minute
 
-// succeededSince reports whether the witness has finished a message after a time, and is still healthy.
+// succeededSince reports whether the success came after a time, and its recipient is still there and
+// healthy.
 func (s success) succeededSince(since time.Duration) bool {
 	return s.recipient != nil && s.recipient.waker != nil && s.recipient.health.isHealthy() && s.at > since
 }
 
-// forgetIfEnded is called when a recipient joins, which may be the next run of the witness's program.
-// Until then the witness counts, because it may only be sleeping or polling another node.
+// forgetIfEnded forgets the success of a polling consumer that may be gone. It is called when a
+// recipient joins, which may be the next run of that program. Until then the success counts, because
+// the consumer may only be sleeping or polling another node.
 func (s *success) forgetIfEnded() {
 	if s.recipient != nil && s.recipient.mayHaveEnded {
 		*s = success{}

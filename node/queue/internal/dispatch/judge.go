@@ -6,26 +6,44 @@ import (
 	"time"
 )
 
-// This file is the one place that judges a recipient. Answers come in at its top, and limits and loads go out at its
-// bottom. Only a limit can withhold a message; a load chooses between recipients.
+// This file is the one place that judges a recipient. Answers come in at its top, and limits and
+// loads go out at its bottom. Only a limit can withhold a message; a load chooses between
+// recipients.
 
 // behaviour is what a recipient's answers have shown.
 type behaviour struct {
+	// answeredAt is when the recipient last answered, in time or not.
 	answeredAt time.Duration
-	busySince  time.Duration // when it last stopped being idle
-	quickest   time.Duration // of its latest answers; 0 before the first
-	handlers   handlers
-	health     health
-	window     window
+
+	// busySince is when it last got a message while it had none.
+	busySince time.Duration
+
+	// quickest is about the shortest time from delivery to FIN among its latest answers, or 0 before
+	// the first. It rises with each slower answer.
+	quickest time.Duration
+
+	handlers handlers
+	health   health
+	window   window
 }
 
-// Answer describes the FINs that a recipient has sent together. All fields but Count are about the last one.
+// Answer describes the FINs that a recipient has sent together. All fields but Count are about the
+// last one.
 type Answer struct {
-	Count    int
-	Took     time.Duration // since its delivery
-	Position int           // the recipient's unanswered messages at that delivery, itself included
-	Overtook int           // messages that were delivered before it, and are still unanswered
-	IsRetry  bool          // the FIN may then be meant for an earlier delivery
+	Count int
+
+	// Took is the time since the message's delivery.
+	Took time.Duration
+
+	// Position is how many unanswered messages the recipient had at that delivery, this one
+	// included.
+	Position int
+
+	// Overtook counts the messages that were delivered before it, and are still unanswered.
+	Overtook int
+
+	// IsRetry is set after a first attempt. The FIN may then be meant for an earlier delivery.
+	IsRetry bool
 }
 
 // Finished records an answer. Set must follow, as it must after the other kinds of answers.
@@ -42,7 +60,7 @@ func (d *Dispatcher) Finished(r *Recipient, a Answer, now time.Duration) {
 	if r.health.succeeded(); r.health.isHealthy() {
 		d.lastSuccess = success{r, now}
 	}
-	if a.IsRetry && r.window.overdue > 0 {
+	if a.IsRetry && r.window.overdue > 0 { // it may answer a delivery that timed out, so Took is too short
 		return
 	}
 	if r.quickest += r.quickest / 8; r.quickest == 0 || a.Took < r.quickest {
@@ -57,7 +75,8 @@ func (d *Dispatcher) Finished(r *Recipient, a Answer, now time.Duration) {
 	r.window.finished(a, r.ready, now)
 }
 
-// Requeued records that a recipient has failed a message. isAtRisk says that it had failed before, and has limited attempts.
+// Requeued records that a recipient has failed a message. isAtRisk says that it had failed before,
+// and has limited attempts.
 func (d *Dispatcher) Requeued(r *Recipient, isAtRisk bool, now time.Duration) {
 	r.answered(1, now)
 	d.now = now
@@ -69,7 +88,8 @@ func (d *Dispatcher) Requeued(r *Recipient, isAtRisk bool, now time.Duration) {
 	d.reviewLater(r)
 }
 
-// Declined records that a recipient has rejected or postponed a message. That says nothing about its health or its pace.
+// Declined records that a recipient has rejected or postponed a message. That says nothing about its
+// health or its pace.
 func (d *Dispatcher) Declined(r *Recipient, now time.Duration) {
 	d.now = now
 	r.answered(1, now)
@@ -92,6 +112,7 @@ func (d *Dispatcher) AnsweredLate(r *Recipient, now time.Duration) {
 	r.window.answeredLate(now)
 }
 
+// answered records n answers of any kind.
 func (r *Recipient) answered(n int, now time.Duration) {
 	r.answeredAt = now
 	r.window.answers.add(n, r.window.timeout, now)
@@ -108,8 +129,9 @@ func (d *Dispatcher) reviewLater(r *Recipient) {
 	}
 }
 
-// isOwnFault reports whether a recipient fails while another succeeds. A success from before its failures counts only briefly,
-// because the messages since may all be bad. It counts longer if a mistake would use up their attempts.
+// isOwnFault reports whether a recipient fails while another succeeds. A success from before its
+// failures counts only briefly, because the messages since may all be bad. It counts longer if a
+// mistake would use up their attempts.
 func (d *Dispatcher) isOwnFault(r *Recipient, isAtRisk bool) bool {
 	since := d.now - successLife
 	if !isAtRisk {
@@ -156,7 +178,8 @@ func (r *Recipient) limit(now time.Duration) int {
 	return n
 }
 
-// Withheld says why a recipient with room may get no message although some wait, or is empty. The text can follow "it is".
+// Withheld says why a recipient with room may get no message although some wait, or is empty. The
+// text can follow "it is".
 func (d *Dispatcher) Withheld(r *Recipient) string {
 	switch w := &r.window; {
 	case r.node == nil && r.unanswered >= r.ready:
@@ -179,7 +202,8 @@ func (d *Dispatcher) Withheld(r *Recipient) string {
 	return ""
 }
 
-// Works reports whether the recipient is ready for messages, and neither on probation nor letting them time out.
+// Works reports whether the recipient is ready for messages, and neither on probation nor letting
+// them time out.
 func (r *Recipient) Works() bool {
 	return r.ready > 0 && !r.health.onProbation && r.window.timeouts == 0
 }
@@ -203,8 +227,9 @@ func (r *Recipient) silence(now time.Duration) time.Duration {
 	return now - max(r.answeredAt, r.busySince)
 }
 
-// stallWeight multiplies a silence that lasts longer than a message usually takes. A job that is overdue is probably a
-// long one.
+// stallWeight multiplies a silence that lasts longer than a message usually takes. A job that is
+// overdue is probably a long one. A lower weight queues messages behind it; a higher one avoids
+// consumers that are only a little late.
 const stallWeight = 3
 
 // load returns the load of a recipient, without its grant.
@@ -229,8 +254,8 @@ func (d *Dispatcher) load(r *Recipient) Load {
 	return l
 }
 
-// mayTrySecond reports whether a consumer that has one message should get another, to show whether it has a second
-// handler. Under a light load it would otherwise never have two.
+// mayTrySecond reports whether a consumer that has one message should get another, to show whether
+// it has a second handler. Under a light load it would otherwise never have two.
 func (d *Dispatcher) mayTrySecond(r *Recipient) bool {
 	isOnTime := r.silence(d.now) < d.baseline.took/2 && r.health.failures == 0
 	return r.held()+r.granted == 1 && isOnTime && !r.handlers.isSettled()

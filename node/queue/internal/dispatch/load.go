@@ -5,21 +5,39 @@ import (
 	"time"
 )
 
-// Load says how soon a consumer, or the consumers of a node together, would start more messages. It travels between nodes.
+// Load says how soon a consumer, or the consumers of a node together, would start more messages. It
+// travels between nodes.
 type Load struct {
-	Room      int // messages that may be sent
-	Consumers int // that have room
-	Free      int // messages that would start at once
+	// Room is how many more messages may be sent.
+	Room int
 
-	// For messages beyond Free, at the least loaded consumer.
-	Ahead int           // unanswered messages before the first of them
-	Pace  time.Duration // for each of those; 0 if it is not known
-	Delay time.Duration // besides, because the consumer is silent or fails
+	// Consumers counts the consumers that have room.
+	Consumers int
 
-	Healthy bool // a consumer has been finishing its messages lately
+	// Free is how many messages would start at once.
+	Free int
 
-	OnlyTwins  bool // no other consumer has room; if one has, all fields but Room leave the siblings out
-	othersFull bool // there are others, though; only this node needs to know
+	// The next three fields describe the wait of messages beyond Free, at the least loaded consumer.
+
+	// Ahead counts the unanswered messages before the first of them.
+	Ahead int
+
+	// Pace is the wait that each message ahead adds, or 0 if it is not known.
+	Pace time.Duration
+
+	// Delay is a further wait, because the consumer is silent or fails.
+	Delay time.Duration
+
+	// Healthy is set if a consumer has been finishing its messages lately.
+	Healthy bool
+
+	// OnlyTwins is set if there are siblings, and no other consumer has room. If one has, all fields
+	// but Room leave the siblings out.
+	OnlyTwins bool
+
+	// othersFull is set with OnlyTwins if there are other consumers, so the load may still improve.
+	// It is not sent to other nodes.
+	othersFull bool
 }
 
 // wait returns how long a message is expected to wait, if the given number of others are sent before it.
@@ -38,8 +56,8 @@ func (l Load) After(n int) Load {
 	return l
 }
 
-// Improves reports whether a node that knows the old load must be told of this one. A rise needs no report, because it comes out when
-// that node next offers messages.
+// Improves reports whether a node that knows the old load must be told of this one. A rise needs no
+// report, because it comes out when that node next offers messages.
 func (l Load) Improves(old Load) bool {
 	switch {
 	case l.Healthy != old.Healthy:

@@ -8,28 +8,52 @@ import (
 // Waker is told that it has messages to fetch.
 type Waker interface{ Wake() }
 
-// Recipient is a consumer that is connected to this node, or another node that takes messages for its consumers. One that has not joined a
-// dispatcher, or has left it, gets nothing.
+// Recipient is a consumer that is connected to this node, or another node that takes messages for
+// its consumers. One that has not joined a dispatcher, or has left it, gets nothing.
 type Recipient struct {
 	waker Waker // nil unless it has joined
-	zone  int
-	node  *Load // as the node last reported it, plus the messages that it has got since; nil for a consumer
 
-	ready      int // its RDY; for a node, above 0 only while it is asking for messages
+	// zone is its distance, from 0 to Zones-1.
+	zone int
+
+	// node is the load that another node last reported, plus the messages that it has got since. It
+	// is nil for a local consumer.
+	node *Load
+
+	// ready is its RDY count. For a node, that is above 0 only while it is asking for messages.
+	ready int
+
+	// unanswered counts its messages in flight.
 	unanswered int
-	room       int // follows from all other fields: see update
-	granted    int // never above room, and 0 exactly if it is not in Dispatcher.holders
 
-	expected      bool          // it was woken, or will fetch again by itself
-	absent        bool          // it did not fetch a grant in time, and gets no other until it shows up
-	awaitsReview  bool          // it is in Dispatcher.toReview
-	isSibling     bool          // it counts in Dispatcher.siblings
-	expectedSince time.Duration // when it was woken, or last came for messages
+	// room is how many more messages it may have, within its RDY and any limit. Only update sets it.
+	room int
+
+	// granted is how many messages it may fetch now. That is never above room, and 0 exactly if it
+	// is not in Dispatcher.holders.
+	granted int
+
+	// expected is set if it was woken, or will fetch again by itself, and so needs no wake-up.
+	expected bool
+
+	// absent is set if it did not fetch a grant in time. It gets no other until it shows up.
+	absent bool
+
+	// awaitsReview is set while it is in Dispatcher.toReview.
+	awaitsReview bool
+
+	// isSibling is set if its process also seems to be connected to the node that offers messages.
+	isSibling bool
+
+	// expectedSince is when it was woken, or last came for messages. Its time to fetch counts from
+	// then.
+	expectedSince time.Duration
 
 	// mayHaveEnded is set for a consumer that polls, if it holds nothing and its last poll was empty.
 	// It has no connection whose end would show that it is gone.
 	mayHaveEnded bool
 
+	// inZone is its entry in Dispatcher.idle or busy, and asHolder that in Dispatcher.holders.
 	inZone, asHolder entry
 
 	behaviour
@@ -105,7 +129,8 @@ func (d *Dispatcher) update(r *Recipient) {
 	d.addGrant(r, min(room-r.granted, 0))
 }
 
-// Fetching records that a recipient has come for messages, and so needs no wake-up. A Dispatch must follow, and then Fetched or Sleep.
+// Fetching records that a recipient has come for messages, and so needs no wake-up. A Dispatch must
+// follow, and then Fetched or Sleep.
 func (d *Dispatcher) Fetching(r *Recipient, now time.Duration) {
 	d.now, r.expected, r.expectedSince = now, true, now
 	if r.absent {
@@ -142,7 +167,8 @@ func (d *Dispatcher) Report(r *Recipient, l Load, now time.Duration) {
 	}
 }
 
-// MayAsk reports whether a node should ask for messages that are left over. It should not while they are held back from it.
+// MayAsk reports whether a node should ask for messages that are left over. It should not while they
+// are held back from it.
 func (d *Dispatcher) MayAsk(r *Recipient) bool {
 	return r.unanswered < r.limit(d.now) && !d.crowd.holding
 }

@@ -1,14 +1,19 @@
 package dispatch
 
-// A sibling is a consumer whose process also seems to be connected to the node that relays messages. If so, a relayed message only takes a
-// detour to it. But it may be an equal process of the same host, which must get its share. So siblings come last:
+// A sibling is a consumer whose process also seems to be connected to the node that relays messages.
+// If so, a relayed message only takes a detour to it. But it may be an equal process of the same
+// host, which must get its share. So siblings come last:
 //
-//   - A node describes itself by its other consumers, and gives relayed messages to those while they are free.
-//   - A node at which only siblings have room gets messages when the source node's consumers are full, or when messages queue at them.
-//   - A sibling that has shown all its handlers gets only a short queue of relayed messages. Their timeouts restart, so a slow worker
-//     would keep them from the others for as long as it likes.
+//   - A node describes itself by its other consumers, and gives relayed messages to those while they
+//     are free.
+//   - A node at which only siblings have room gets messages when the source node's consumers are
+//     full, or when messages queue at them.
+//   - A sibling that has shown all its handlers gets only a short queue of relayed messages. Their
+//     timeouts restart, so a slow worker would keep them from the others for as long as it likes.
 
-// queueParts says how short: it must start them within this part of its timeout.
+// queueParts sizes a sibling's queue of relayed messages: it must start them within this part of its
+// timeout. With fewer parts a slow worker hoards messages; with more, it runs dry during a round
+// trip.
 const queueParts = 16
 
 // SetSibling records whether a consumer is a sibling.
@@ -41,8 +46,8 @@ func (d *Dispatcher) freeBesideSiblings() *Recipient {
 	return nil
 }
 
-// RoomForRelayed returns for how many messages of other nodes the consumers have room, granted or not. If they are many,
-// it limits only a sample of the siblings.
+// RoomForRelayed returns for how many messages of other nodes the consumers have room, granted or
+// not. If they are many, it limits only a sample of the siblings.
 func (d *Dispatcher) RoomForRelayed() int {
 	room := d.room
 	for zone := 0; d.siblings > 0 && zone < Zones; zone++ {
@@ -69,14 +74,15 @@ func (d *Dispatcher) relayedRoom(r *Recipient) int {
 	return min(max(r.handlers.count()+queue-r.held(), r.granted), r.room)
 }
 
-// needsHelp reports whether a busy consumer has shown that a further message would wait there: it has no further handler, keeps
-// failing, or has been silent for far longer than a job takes.
+// needsHelp reports whether a busy consumer has shown that a further message would wait there: it
+// has no further handler, keeps failing, or has been silent for far longer than a job takes.
 func (d *Dispatcher) needsHelp(r *Recipient) bool {
 	isStalled := d.baseline.took > 0 && r.silence(d.now) > outlierFactor*d.baseline.took
 	return r.handlers.isSettled() || r.health.keepsFailing() || isStalled
 }
 
-// forgetSiblings follows the end of a consumer, whose siblings at other nodes are none any more. The next offer finds those that are left.
+// forgetSiblings stops treating other nodes as having only siblings, after a consumer here has left.
+// The next offer finds those that still do.
 func (d *Dispatcher) forgetSiblings() {
 	for _, r := range d.nodes {
 		r.node.OnlyTwins = false

@@ -2,11 +2,14 @@ package dispatch
 
 import "time"
 
-// A node with a backlog of its own would never have room for the messages of another. So it takes turns with a node whose messages have
-// waited clearly longer, or have nobody to take them there. It does not go strictly by age, because then one node's backlog would delay the
-// fresh messages of all others.
+// A node with a backlog of its own would never have room for the messages of another. So it takes
+// turns with a node whose messages have waited clearly longer, or have nobody to take them there. It
+// does not go strictly by age, because then one node's backlog would delay the fresh messages of all
+// others.
 
-// Lead is the least difference between two waits that counts.
+// Lead is by how much another node's messages must have waited longer than those here, before they
+// get turns. A smaller lead makes equally busy nodes swap messages; a larger one lets a backlog
+// wait.
 type Lead time.Duration
 
 // The bounds of a Lead.
@@ -15,8 +18,8 @@ const (
 	MaxLead = Lead(500 * time.Millisecond)
 )
 
-// Lead returns the time of two usual jobs. It is MaxLead before the first answer, and for quick consumers, whose jobs cost less than
-// relaying them does.
+// Lead returns the time of two usual jobs. It is MaxLead before the first answer, and for quick
+// consumers, whose jobs cost less than relaying them does.
 func (d *Dispatcher) Lead() Lead {
 	if d.baseline.took == 0 || d.baseline.isQuick() {
 		return MaxLead
@@ -24,8 +27,9 @@ func (d *Dispatcher) Lead() Lead {
 	return min(max(Lead(2*d.baseline.took), minLead), MaxLead)
 }
 
-// Need returns what a node tells others about its backlog: how long its oldest message has waited. If no consumer works on it there, that
-// is Never as soon as it counts at all.
+// Need returns how urgent a node's backlog is, for other nodes to pass to Outranks. That is the time
+// that its oldest message has waited. If the node has no working consumer and the wait exceeds the
+// lead, it is Never, an endless wait, which outranks every backlog.
 func (l Lead) Need(waited time.Duration, hasWorkers bool) time.Duration {
 	if !hasWorkers && l.Outranks(waited, 0) {
 		return Never
@@ -33,26 +37,40 @@ func (l Lead) Need(waited time.Duration, hasWorkers bool) time.Duration {
 	return waited
 }
 
-// Outranks reports whether a node with a need gets turns beside messages that have waited for the given time.
+// Outranks reports whether another node's backlog, with the given Need, gets turns beside messages
+// that have waited here. It must have waited half as long again, plus the lead.
 func (l Lead) Outranks(need, waited time.Duration) bool {
 	return need == Never || (waited != Never && need > waited+waited/2+time.Duration(l))
 }
 
-// Turns alternates between a channel's own messages and relayed ones. The channel's lock guards it, and the zero value gives no turns.
+// Turns alternates between a channel's own messages and relayed ones. The channel's lock guards it,
+// and the zero value gives no turns.
 //
-// Each own message that is delivered earns the other nodes one. If jobs are short, that message takes the next free
-// place after its arrival. Otherwise a place stays empty for it, because its timeout would run while it waits here.
+// Each own message that is delivered earns the other nodes one. If jobs are short, that message
+// takes the next free place after its arrival. Otherwise a place stays empty for it, because its
+// timeout would run while it waits here.
 type Turns struct {
-	active        bool
-	owed          int
-	reservedSince time.Duration // since when room has been kept empty; 0 if none is
+	// active is set while relayed messages get turns.
+	active bool
+
+	// owed is how many relayed messages may go first, because as many own ones have been delivered.
+	owed int
+
+	// reservedSince is when room began to be kept empty for them, or 0 if none is.
+	reservedSince time.Duration
 }
 
 const (
-	maxOwed     = 128
-	turnTimeout = time.Second // for a node to use its turn
+	// maxOwed bounds the turns that other nodes can save up. More would hold up the own backlog in
+	// one go; fewer would make relayed batches small.
+	maxOwed = 128
 
-	// MaxStandby is how long a relayed message may wait for a place. Its source node allows for that in its timeout.
+	// turnTimeout is the time for a node to use its turn. If it is shorter, distant nodes lose
+	// theirs; if it is longer, consumers stay idle for a node that is gone.
+	turnTimeout = time.Second
+
+	// MaxStandby is how long a relayed message may wait for a place. Its source node allows for that
+	// in its timeout.
 	MaxStandby = time.Second
 )
 
@@ -73,7 +91,8 @@ func (t *Turns) Delivered(n int) {
 // Arrived counts relayed messages.
 func (t *Turns) Arrived(n int) { t.owed, t.reservedSince = max(t.owed-n, 0), 0 }
 
-// Ahead returns how many relayed messages may be fetched before the consumers of a dispatcher have room for them.
+// Ahead returns how many relayed messages may be fetched before the consumers of a dispatcher have
+// room for them.
 func (t *Turns) Ahead(d *Dispatcher) int {
 	if d.baseline.took == 0 || d.baseline.took > MaxStandby/2 {
 		return 0
@@ -81,8 +100,8 @@ func (t *Turns) Ahead(d *Dispatcher) int {
 	return min(t.owed, d.ready)
 }
 
-// Reserve returns how much of the consumers' room stays empty for relayed messages, and until when. A node that misses its turn gets no
-// further one before the next call of Set.
+// Reserve returns how much of the consumers' room stays empty for relayed messages, and until when.
+// A node that misses its turn gets no further one before the next call of Set.
 func (t *Turns) Reserve(room int, now time.Duration) (n int, until time.Duration) {
 	if t.reservedSince != 0 && now-t.reservedSince >= turnTimeout {
 		t.Set(false)

@@ -2,9 +2,9 @@ package dispatch
 
 import "time"
 
-// window limits a consumer whose RDY is more than it can work off within the timeout. Its messages time out while they
-// wait in its own queue. If each timeout made room for another message, all would, and each job would run again and
-// again.
+// window limits a consumer whose RDY is more than it can work off within the timeout. Its messages
+// time out while they wait in its own queue. If each timeout made room for another message, all
+// would, and each job would run again and again.
 //
 //	event                                                     the size becomes
 //	messages time out in a row, and the consumer holds more   half of those answers, or its handlers if those are more
@@ -15,31 +15,65 @@ import "time"
 //
 // A consumer that never answers keeps its RDY, as with a stock nsqd.
 type window struct {
+	// timeout is the time that the consumer has for a message.
 	timeout time.Duration
-	size    int // 0 is no limit
 
-	shrunkAt time.Duration // messages that were sent before then say nothing about the size
-	quickest time.Duration // of the answers since; 0 if none has been in time
-	trialAt  time.Duration // when the size may double
-	relapses int           // how often it was too large; each time quadruples the wait for a trial
+	// size is how many messages the consumer may hold, the overdue ones included. 0 is no limit.
+	size int
 
-	reached  time.Duration // when the newest first attempt that it has finished was sent
-	timeouts int           // in a row
-	answers  rateCounter
-	overdue  int           // messages that have timed out, and that it probably still holds
-	lateAt   time.Duration // the last timeout or late answer
+	// shrunkAt is when size was last lowered. Timeouts of messages that were sent before then are
+	// ignored, so it lies in the future after a limit has not helped.
+	shrunkAt time.Duration
+
+	// quickest is the shortest time to a FIN since size was lowered, or 0 if none has been in time.
+	quickest time.Duration
+
+	// trialAt is the earliest time at which size may double.
+	trialAt time.Duration
+
+	// relapses counts how often size was too large. Each time quadruples the wait for a trial.
+	relapses int
+
+	// reached is when the newest first attempt that the consumer has finished was sent. Older
+	// deliveries wait in no queue.
+	reached time.Duration
+
+	// timeouts counts the timeouts since its last FIN.
+	timeouts int
+
+	// answers counts its answers during a timeout, which shows how many messages it can work off.
+	answers rateCounter
+
+	// overdue counts the messages that have timed out, and that it probably still holds.
+	overdue int
+
+	// lateAt is the time of the last timeout or late answer.
+	lateAt time.Duration
 }
 
 const (
-	shrinkAfter = 4   // timeouts in a row
-	fillShare   = 0.7 // of the timeout, that the messages in a window may take
+	// shrinkAfter is the number of timeouts in a row that set a limit. With fewer, some long jobs
+	// throttle a consumer; with more, more jobs run twice first.
+	shrinkAfter = 4
+
+	// fillShare is the part of the timeout that the messages in a window may take. If it is higher,
+	// uneven jobs time out again; if it is lower, handlers stay idle.
+	fillShare = 0.7
+
+	// maxRelapses bounds the growth of the wait for a trial. With fewer, failed trials repeat jobs
+	// more often; with more, a recovered consumer stays limited longer.
 	maxRelapses = 3
-	giveUpFor   = 16 // timeouts, after a window has not helped
+
+	// giveUpFor is for how many timeouts no limit is set after one has not helped. With fewer, long
+	// jobs are throttled for nothing; with more, a real queue is noticed late.
+	giveUpFor = 16
 )
 
 // rateCounter counts events in periods.
 type rateCounter struct {
-	began             time.Duration
+	// began is the start of the current period.
+	began time.Duration
+
 	current, previous int
 }
 
@@ -54,8 +88,8 @@ func (c *rateCounter) add(n int, period, now time.Duration) int {
 	return max(c.current, c.previous)
 }
 
-// timedOut learns from the timeout of a message that was sent at the given time. No job is known to take less than
-// shortest.
+// timedOut learns from the timeout of a message that was sent at the given time. No job is known to
+// take less than shortest.
 func (w *window) timedOut(r *Recipient, shortest, sent, now time.Duration) {
 	if sent < w.reached { // a later message has overtaken it, so it was dropped or is a long job, and is in no queue
 		return
@@ -69,7 +103,7 @@ func (w *window) timedOut(r *Recipient, shortest, sent, now time.Duration) {
 	w.timeouts, w.overdue, w.lateAt = w.timeouts+1, w.overdue+1, now
 	switch isLimited := w.size > 0 && w.size < r.ready; {
 	case sent <= w.shrunkAt && w.size > 0: // the present size had no part in it
-	case isLimited && (w.quickest == 0 || r.answeredAt <= sent):
+	case isLimited && (w.quickest == 0 || r.answeredAt <= sent): // the limit has not helped
 		w.size, w.shrunkAt = r.ready, now+giveUpFor*w.timeout
 	case hasQueue && (isLimited || w.timeouts >= shrinkAfter):
 		w.size, w.shrunkAt, w.quickest = max(answers/2, r.handlers.certain()), now, 0
@@ -77,6 +111,7 @@ func (w *window) timedOut(r *Recipient, shortest, sent, now time.Duration) {
 	}
 }
 
+// answeredLate records that the consumer holds one overdue message less.
 func (w *window) answeredLate(now time.Duration) {
 	w.overdue, w.lateAt = max(w.overdue-1, 0), now
 }

@@ -7,21 +7,27 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// This file fills the lanes from the journals, and the channel's memory from the lanes. A waiting message cannot go back
-// to its journal, where it would lose its position. So most wait without their bodies, which are read again.
+// This file fills the lanes from the journals, and the channel's memory from the lanes. A waiting
+// message cannot go back to its journal, where it would lose its position. So most wait without
+// their bodies, which are read again.
 
-// LongDelay is the delay beyond which a durable message waits in its store. If it blocks a key, only its body does.
+// LongDelay is the delay beyond which a durable message waits in its store. If it blocks a key, only
+// its body does. If it is shorter, more retries cost a read; if it is longer, more of them take
+// memory.
 const LongDelay = time.Minute
 
-// readRetry is the pause after a journal could not be read.
+// readRetry is the pause after a journal could not be read. A shorter one fills the log; a longer
+// one holds up the keys.
 const readRetry = time.Second
 
-// hasEnoughReady reports whether more keys that can go on would be of no use. With weights, the next one may have to go first.
+// hasEnoughReady reports whether more keys that can go on would be of no use. With weights, the next
+// one may have to go first.
 func (ls *lanes) hasEnoughReady(s State) bool {
 	return (s.Ready >= readyKeys && ls.weights == nil) || s.ReadyBytes >= readyBytes
 }
 
-// needsReadyKeys reports whether the channel is delivering, and should read ahead to find more keys that are not blocked.
+// needsReadyKeys reports whether the channel is delivering, and should read ahead to find more keys
+// that are not blocked.
 func (ls *lanes) needsReadyKeys() bool {
 	s := ls.channel.State()
 	return !s.Paused && !s.Exiting && s.Consumers > 0 && !ls.hasEnoughReady(s) && len(ls.bodiless) < readyKeys
@@ -35,19 +41,21 @@ func (ls *lanes) Wanted() int {
 	return readBatch
 }
 
-// Rewound notes that a journal delivers from its oldest message again, so that InTurn refuses a batch read before.
+// Rewound notes that a journal delivers from its oldest message again, so that InTurn refuses a
+// batch read before.
 func (ls *lanes) Rewound(origin message.Origin) { ls.rewound[origin] = true }
 
-// InTurn reports whether the channel may use a batch that has arrived from a journal. It refuses the first batch after
-// a rewind, because that read may have begun at the old position, and would overtake older messages.
+// InTurn reports whether the channel may use a batch that has arrived from a journal. It refuses the
+// first batch after a rewind, because that read may have begun at the old position, and would
+// overtake older messages.
 func (ls *lanes) InTurn(origin message.Origin) bool {
 	ls.checkEvicted() // may rewind the journals
 	defer delete(ls.rewound, origin)
 	return !ls.rewound[origin]
 }
 
-// Enter sorts a journal's batch by key, and returns the messages that need not wait behind others. It also counts those
-// whose bodies lack the key.
+// Enter sorts a journal's batch by key, and returns the messages that need not wait behind others.
+// It also counts those whose bodies lack the key.
 func (ls *lanes) Enter(batch []message.Message) (_ []message.Message, withoutKey uint64) {
 	c, wall := ls.channel, ls.clock.Now()
 	ready := batch[:0]
@@ -80,22 +88,23 @@ func (ls *lanes) Enter(batch []message.Message) (_ []message.Message, withoutKey
 	return ready, withoutKey
 }
 
-// join passes a message to the channel if its key allows another delivery, and otherwise queues it behind that key. It
-// does not check for earlier messages of the key that were evicted to a journal.
+// join passes a message to the channel if its key allows another delivery, and otherwise queues it
+// behind that key. It does not check for earlier messages of the key that were evicted to a journal.
 func (ls *lanes) join(m message.Message) {
 	if ls.admit(ls.keyOf(m.Body), &m) {
 		ls.channel.Push([]message.Message{m})
 	}
 }
 
-// keepsPermitUntilDue reports whether a deferred message counts against its key's limit of messages in flight. It does
-// if keys are strictly ordered, or if its due time may really be the timeout of a delivery that a consumer still has.
+// keepsPermitUntilDue reports whether a deferred message counts against its key's limit of messages
+// in flight. It does if keys are strictly ordered, or if its due time may really be the timeout of a
+// delivery that a consumer still has.
 func (ls *lanes) keepsPermitUntilDue(m message.Message, wall int64) bool {
 	return ls.strict() || ls.channel.MayBeInFlight(m, wall)
 }
 
-// Delay returns what the channel keeps in memory of a deferred message. During a long delay a message that blocks its
-// key stays without its body, and any other waits in its journal alone.
+// Delay returns what the channel keeps in memory of a deferred message. During a long delay a
+// message that blocks its key stays without its body, and any other waits in its journal alone.
 func (ls *lanes) Delay(m message.Message, wall int64, unload bool) (_ message.Message, kept bool) {
 	long := unload || m.Due-wall > int64(LongDelay)
 	switch blocksKey := !ls.lacksPermit(&m) && ls.keepsPermitUntilDue(m, wall); {
@@ -111,8 +120,9 @@ func (ls *lanes) Delay(m message.Message, wall int64, unload bool) (_ message.Me
 	return m, true
 }
 
-// Due reports whether a message whose delay has ended can be delivered at once. It cannot if Delay has dropped its body
-// to save memory, or has let other messages of its key go ahead. It then goes back to its key's queue.
+// Due reports whether a message whose delay has ended can be delivered at once. It cannot if Delay
+// has dropped its body to save memory, or has let other messages of its key go ahead. It then goes
+// back to its key's queue.
 func (ls *lanes) Due(m message.Message) bool {
 	switch {
 	case m.LacksBody():
@@ -127,8 +137,8 @@ func (ls *lanes) Due(m message.Message) bool {
 	return false
 }
 
-// Deliver reports whether a consumer may get a message now, and counts that as a turn of its key. If key-rate forbids it, the
-// message goes back to the front of its lane.
+// Deliver reports whether a consumer may get a message now, and counts that as a turn of its key. If
+// key-rate forbids it, the message goes back to the front of its lane.
 func (ls *lanes) Deliver(m *message.Message) bool {
 	if ls.pacer == nil && ls.weights == nil {
 		return true
@@ -147,8 +157,8 @@ func (ls *lanes) Deliver(m *message.Message) bool {
 	return true
 }
 
-// Answered lets the next message of a key proceed when a delivery has ended. If the message goes back to its journal
-// undelivered, evicted keys must be read again from there.
+// Answered lets the next message of a key proceed when a delivery has ended. If the message goes
+// back to its journal undelivered, evicted keys must be read again from there.
 func (ls *lanes) Answered(id message.ID, origin message.Origin, outcome delivery.Outcome) {
 	ls.applyAnswer(&message.Message{ID: id, Origin: origin}, outcome)
 	if ls.evicted != nil && outcome == delivery.Returned { // it would be read again behind later messages of its key
@@ -156,8 +166,9 @@ func (ls *lanes) Answered(id message.ID, origin message.Origin, outcome delivery
 	}
 }
 
-// Advance passes the messages whose turn has come to the channel, and starts to read the bodies of the next ones. It
-// also evicts keys that wait for a deferred message to the journals, and wakes those that are due.
+// Advance passes the messages whose turn has come to the channel, and starts to read the bodies of
+// the next ones. It also evicts keys that wait for a deferred message to the journals, and wakes
+// those that are due.
 func (ls *lanes) Advance() {
 	c := ls.channel
 	if c.State().Exiting {
@@ -182,13 +193,15 @@ func (ls *lanes) Advance() {
 	}
 }
 
-// Limits of one read of bodies.
+// These limit one read of bodies. Smaller reads need more disk accesses; larger ones make the first
+// key wait longer.
 const (
 	loadMessages = 4096
 	loadBytes    = 4 << 20
 )
 
-// loadBodies reads back the bodies that waiting messages have dropped to save memory, for the keys whose turn has come.
+// loadBodies reads back the bodies that waiting messages have dropped to save memory, for the keys
+// whose turn has come.
 func (ls *lanes) loadBodies() {
 	c := ls.channel
 	c.Lock()
@@ -233,15 +246,17 @@ func (ls *lanes) loadBodies() {
 	}
 }
 
-// reserve returns the bytes after which a read of bodies must end, and records them in counted, which is a part of Bytes.
+// reserve returns the bytes after which a read of bodies must end, and records them in counted,
+// which is a part of Bytes.
 func (ls *lanes) reserve(counted *int) int {
 	*counted = min(ls.channel.Room(), loadBytes)
 	ls.channel.Charge()
 	return *counted
 }
 
-// nextBodiless plans one read of the bodies that waiting messages have left in the journal to save memory. It returns
-// the first keys that need a body, and the messages to read. The fewer keys wait, the further it reads ahead for each.
+// nextBodiless plans one read of the bodies that waiting messages have left in the journal to save
+// memory. It returns the first keys that need a body, and the messages to read. The fewer keys wait,
+// the further it reads ahead for each.
 func (ls *lanes) nextBodiless(maxBytes int) (waiting []*lane, wanted []message.Message) {
 	perLane, size := max(loadMessages/len(ls.bodiless), 1), 0
 	for _, l := range ls.bodiless {
@@ -250,7 +265,8 @@ func (ls *lanes) nextBodiless(maxBytes int) (waiting []*lane, wanted []message.M
 		}
 		waiting = append(waiting, l)
 		for i, m := range l.parked[:min(perLane, l.keptBodies(), len(l.parked))] {
-			// Bodies that were never dropped may already take keptBodyBytes, so reading ahead has a higher limit.
+			// Bodies that were never dropped may already take keptBodyBytes, so reading ahead has a
+			// higher limit.
 			mayReadAhead := size < maxBytes && ls.bodyBytes+size < 2*keptBodyBytes
 			if m.LacksBody() && (i == 0 || mayReadAhead) {
 				wanted, size = append(wanted, m), size+m.BodySize()

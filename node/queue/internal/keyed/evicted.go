@@ -10,19 +10,28 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// A strictly ordered key waits for a message that is not due, and millions of keys may do so for weeks. When they become many, they are evicted:
-// they give up their lanes, their messages are set aside in the journals, and only a list of positions stays here. Later messages of such a
-// key join the list. Once the first one is due, the key fetches its messages, some at a time, whenever its lane is empty.
+// A strictly ordered key waits for a message that is not due, and millions of keys may do so for
+// weeks. When they become many, they are evicted: they give up their lanes, their messages are set
+// aside in the journals, and only a list of positions stays here. Later messages of such a key join
+// the list. Once the first one is due, the key fetches its messages, some at a time, whenever its
+// lane is empty.
 //
-// A list is always the end of what the channel has read of its key. So all lists can be forgotten at any time, if the journals deliver those
-// messages again. That is done whenever something else has changed them, so no operation on a channel needs to know about evicted keys.
+// A list is always the end of what the channel has read of its key. So all lists can be forgotten at
+// any time, if the journals deliver those messages again. That is done whenever something else has
+// changed them, so no operation on a channel needs to know about evicted keys.
 
 const (
-	maxDelayedLanes = 10_000 // the number of delayed keys at which they go to rest
-	maxWoken        = 1024   // keys under one lock
+	// maxDelayedLanes is the number of delayed keys at which they are evicted. If it is lower,
+	// ordinary retries cost reads; if it is higher, they take memory and fill MaxKeys.
+	maxDelayedLanes = 10_000
+
+	// maxWoken limits the keys that are woken under one lock. More would hold up consumers; fewer
+	// would cost more wake-ups.
+	maxWoken = 1024
 )
 
-// Shelf is a journal in which messages can be set aside. journal.Cursor documents the methods. Only ReadAside waits for the disk.
+// Shelf is a journal in which messages can be set aside. journal.Cursor documents the methods. Only
+// ReadAside waits for the disk.
 type Shelf interface {
 	SetAside(batch []message.Message) (numbers []uint64)
 	Aside() int
@@ -34,15 +43,24 @@ type Shelf interface {
 // evicted holds the keys that have a list. Each is asleep, is awake or has a lane.
 type evicted struct {
 	positionLists
-	channel  Channel
-	lanes    *lanes
-	asleep   minHeap[wakeup]
-	awake    []uint64 // in the order in which they fetch
+	channel Channel
+	lanes   *lanes
+
+	// asleep holds the keys whose first message is not due, the earliest first.
+	asleep minHeap[wakeup]
+
+	// awake lists the hashes of the keys whose messages must be read back, in that order.
+	awake []uint64
+
+	// fetching is set while fetch runs, so that there is only one.
 	fetching bool
-	outdated bool // the lists must be forgotten
+
+	// outdated is set if the lists no longer match the journals. They are then dropped, and the
+	// journals read again.
+	outdated bool
 }
 
-// wakeup is a key whose first message is due at a time on the channel's clock.
+// wakeup says that the key with this hash can go on at a time on the channel's monotonic clock.
 type wakeup struct {
 	key uint64
 	due int64
@@ -56,8 +74,8 @@ func (ls *lanes) HasEvicted() bool { return ls.evicted != nil }
 // has reports whether a key has messages set aside in a journal. e may be nil.
 func (e *evicted) has(key uint64) bool { return e != nil && e.byKey[key].first != 0 }
 
-// evictDelayed frees the memory of keys that wait for a deferred message, by setting their messages aside in the journals.
-// It does so only if they are many, or keep the channel from reading on.
+// evictDelayed frees the memory of keys that wait for a deferred message, by setting their messages
+// aside in the journals. It does so only if they are many, or keep the channel from reading on.
 func (ls *lanes) evictDelayed() {
 	c := ls.channel
 	state := c.State()
@@ -79,8 +97,8 @@ func (ls *lanes) evictDelayed() {
 	ls.cannotEvict = c.State().Deferred // so that those which remain do not cause another attempt
 }
 
-// add evicts deferred messages from memory, with all that wait behind them for the same keys. Only their journal
-// positions stay, and each key sleeps until its deferred message is due.
+// add evicts deferred messages from memory, with all that wait behind them for the same keys. Only
+// their journal positions stay, and each key sleeps until its deferred message is due.
 func (e *evicted) add(delayed []message.Message) {
 	_, wallAhead := e.channel.Clock()
 	var batch []message.Message
@@ -100,16 +118,16 @@ func (e *evicted) add(delayed []message.Message) {
 	}
 }
 
-// join evicts new messages of keys that are evicted already, and queues their journal positions behind the earlier
-// ones.
+// join evicts new messages of keys that are evicted already, and queues their journal positions
+// behind the earlier ones.
 func (e *evicted) join(batch []message.Message, keys []uint64) {
 	for i, p := range e.setAside(batch) {
 		e.pushBack(keys[i], p)
 	}
 }
 
-// setAside leaves messages to their journals, and returns a position for each, by which it can be read again. If a journal
-// has just been emptied, isOutdated notices that later.
+// setAside leaves messages to their journals, and returns a position for each, by which it can be
+// read again. If a journal has just been emptied, isOutdated notices that later.
 func (e *evicted) setAside(batch []message.Message) []position {
 	positions := make([]position, 0, len(batch))
 	for len(batch) > 0 {
@@ -125,8 +143,8 @@ func (e *evicted) setAside(batch []message.Message) []position {
 	return positions
 }
 
-// isOutdated reports whether the saved positions of evicted messages no longer match the journals, as after an Empty.
-// Only this type evicts messages, so equal counts mean equal sets.
+// isOutdated reports whether the saved positions of evicted messages no longer match the journals,
+// as after an Empty. Only this type evicts messages, so equal counts mean equal sets.
 func (e *evicted) isOutdated() bool {
 	for origin, n := range e.counts {
 		if s := e.channel.Shelf(origin); n > 0 && (s == nil || s.Aside() != n) {
@@ -136,8 +154,8 @@ func (e *evicted) isOutdated() bool {
 	return e.outdated
 }
 
-// checkEvicted drops the record of evicted keys if it is empty, or no longer matches the journals. In the second case
-// the journals deliver those messages again.
+// checkEvicted drops the record of evicted keys if it is empty, or no longer matches the journals.
+// In the second case the journals deliver those messages again.
 func (ls *lanes) checkEvicted() {
 	switch e := ls.evicted; {
 	case e == nil:
@@ -149,13 +167,14 @@ func (ls *lanes) checkEvicted() {
 	}
 }
 
-// isCurrent reports whether the positions of evicted messages are still valid, after the channel was unlocked for a
-// read.
+// isCurrent reports whether the positions of evicted messages are still valid, after the channel was
+// unlocked for a read.
 func (e *evicted) isCurrent() bool {
 	return e.lanes.evicted == e && !e.channel.State().Exiting && !e.isOutdated()
 }
 
-// advance wakes the evicted keys whose first message is due, and starts to read their messages back from the journals.
+// advance wakes the evicted keys whose first message is due, and starts to read their messages back
+// from the journals.
 func (e *evicted) advance() {
 	c := e.channel
 	now, _ := c.Clock()
@@ -174,12 +193,14 @@ func (e *evicted) advance() {
 
 // positionBatch names the positions of one journal that are read together.
 type positionBatch struct {
-	origin        message.Origin
-	keys, numbers []uint64 // of each position
+	origin message.Origin
+
+	// keys and numbers are parallel: the hash of each message's key, and its position.number.
+	keys, numbers []uint64
 }
 
-// nextPositions picks the evicted messages to read back next, all from one journal: the first ones of the keys that are
-// due. The fewer keys are due, the more each gets.
+// nextPositions picks the evicted messages to read back next, all from one journal: the first ones
+// of the keys that are due. The fewer keys are due, the more each gets.
 func (e *evicted) nextPositions() (next positionBatch) {
 	perKey := invariants.Batch(min(max(loadMessages/len(e.awake), 1), keptBodies))
 	for _, key := range e.awake[:min(len(e.awake), loadMessages)] {
@@ -223,8 +244,8 @@ func (e *evicted) fetch() {
 	e.pruneAwake()
 }
 
-// pruneAwake follows a fetch, and takes keys off the list to fetch if they are in memory again, or have nothing left to
-// read.
+// pruneAwake follows a fetch, and takes keys off the list to fetch if they are in memory again, or
+// have nothing left to read.
 func (e *evicted) pruneAwake() {
 	n := min(len(e.awake), loadMessages) // a fetch covers no more keys than these
 	left := slices.DeleteFunc(e.awake[:n], func(key uint64) bool { return !e.has(key) || e.lanes.byKey[key] != nil })
@@ -232,8 +253,9 @@ func (e *evicted) pruneAwake() {
 	copy(e.awake, left)
 }
 
-// takeBack takes evicted messages back into the channel after they were read: it forgets their saved positions, and
-// returns those that the journal hands over. If the journal refuses, all positions are outdated.
+// takeBack takes evicted messages back into the channel after they were read: it forgets their saved
+// positions, and returns those that the journal hands over. If the journal refuses, all positions
+// are outdated.
 func (e *evicted) takeBack(positions positionBatch, read []message.Message) []message.Message {
 	var batch []message.Message
 	var numbers []uint64
@@ -251,8 +273,9 @@ func (e *evicted) takeBack(positions positionBatch, read []message.Message) []me
 	return batch
 }
 
-// TakeEvicted takes back up to n due messages that were evicted to a journal, but none younger than the oldest in
-// memory. It lets drop-oldest find them without reading all keys again for each publish.
+// TakeEvicted takes back up to n due messages that were evicted to a journal, but none younger than
+// the oldest in memory. It lets drop-oldest find them without reading all keys again for each
+// publish.
 func (ls *lanes) TakeEvicted(origin message.Origin, n int) []message.Message {
 	c, e, positions := ls.channel, ls.evicted, positionBatch{origin: origin}
 	from := c.Shelf(origin)

@@ -14,41 +14,75 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
-// lanes hold back the durable messages of a channel whose policy names a key. Each key has a lane: a few permits, and a line of parked
-// messages that wait for one. A message keeps its permit until it leaves the channel, also while it is deferred or comes back. So requeues,
-// timeouts, dead letters and relays keep the order without knowing about keys. Where a lane has several permits there is no order, and a
-// delayed message gives its permit up.
+// lanes hold back the durable messages of a channel whose policy names a key. Each key has a lane: a
+// few permits, and a line of parked messages that wait for one. A message keeps its permit until it
+// leaves the channel, also while it is deferred or comes back. So requeues, timeouts, dead letters
+// and relays keep the order without knowing about keys. Where a lane has several permits there is no
+// order, and a delayed message gives its permit up.
 //
-// A lane has at most one new message in the channel's memory, which is why keys take turns. The channel's lock guards everything.
+// A lane has at most one new message in the channel's memory, which is why keys take turns. The
+// channel's lock guards everything.
 type lanes struct {
 	channel Channel
 	clock   *message.Clock
 	log     *slog.Logger
 
-	key     field.Field
-	permits int           // of each lane
-	filter  policy.Filter // that the messages have passed
+	// key finds the key in a body.
+	key field.Field
+
+	// permits is how many messages of one key may be in flight. With 1, each key keeps its order.
+	permits int
+
+	// filter is the filter that the parked messages have passed. If the policy gets another, they
+	// are read again.
+	filter policy.Filter
+
 	seed    maphash.Seed
 	pacer   *pacer   // nil without key-rate
 	weights *weights // nil without key-weight
 
-	byKey     map[uint64]*lane // by hash; a collision only makes two keys wait for each other
-	permitted map[copyID]*lane // the messages that have a permit
+	// byKey finds a lane by the hash of its key. A collision only makes two keys wait for each
+	// other.
+	byKey map[uint64]*lane
 
-	parked        int
-	bodyBytes     int      // of the parked messages that have their bodies
-	loadingBytes  int      // of the bodies that loadBodies is reading
-	fetchingBytes int      // the same for evicted.fetch
-	notDue        dueTimes // of the parked messages
+	// permitted holds the messages that have a permit, each with its lane.
+	permitted map[copyID]*lane
 
-	changed  []*lane             // may be able to give a message a permit
-	bodiless []*lane             // would, if they had its body
-	loading  bool                // loadBodies runs, or will again in a moment
-	ready    [16]message.Message // buffer of Advance
+	// parked counts the messages that wait in all lanes, and bodyBytes the bodies that they have
+	// kept.
+	parked    int
+	bodyBytes int
 
-	evicted     *evicted                // nil while no key rests
-	cannotEvict int                     // delayed messages that could not rest
-	rewound     map[message.Origin]bool // the next batch of these stores may be out of turn
+	// loadingBytes and fetchingBytes reserve memory for the running reads of loadBodies and of
+	// evicted.fetch.
+	loadingBytes  int
+	fetchingBytes int
+
+	// notDue counts the parked messages that are deferred.
+	notDue dueTimes
+
+	// changed lists the lanes that the next advance must look at, because they may be able to go on.
+	changed []*lane
+
+	// bodiless lists the lanes that wait for loadBodies.
+	bodiless []*lane
+
+	// loading is set while loadBodies runs or waits for its retry, so that there is only one.
+	loading bool
+
+	// ready is a buffer that spares Advance an allocation.
+	ready [16]message.Message
+
+	// evicted holds the keys whose messages wait in the journals alone, or is nil.
+	evicted *evicted
+
+	// cannotEvict counts the deferred messages that the last eviction had to leave, so that they do
+	// not cause another.
+	cannotEvict int
+
+	// rewound marks the journals whose next batch is refused, because it may have been read before a
+	// rewind.
+	rewound map[message.Origin]bool
 }
 
 // copyID names a durable message in a channel.
@@ -59,38 +93,68 @@ type copyID struct {
 
 func idOf(m *message.Message) copyID { return copyID{m.ID, m.Origin} }
 
+// lane is the queue of one key. It exists while a message of the key is parked or holds a permit.
 type lane struct {
-	hash        uint64
-	name        string            // the beginning of the key
-	parked      []message.Message // most lack their bodies
-	array       []message.Message // nil, or the whole array of parked, so that there is room at its front
-	taken       int               // permits
-	undelivered message.ID        // that has a permit and no consumer has seen yet; 0 is none
+	hash uint64
+
+	// name is the beginning of the key, for statistics.
+	name string
+
+	// parked holds the messages that wait for a permit, in order. Most lack their bodies.
+	parked []message.Message
+
+	// array is the whole array behind parked if pushFront has made room at its front, and otherwise
+	// nil.
+	array []message.Message
+
+	// taken counts the permits that messages of this key hold.
+	taken int
+
+	// undelivered is the message that has a permit and that no consumer has taken yet, or 0. The
+	// lane grants no other permit meanwhile, so that keys take turns.
+	undelivered message.ID
 
 	pacing
 	weighting
 
-	isChanged, isBodiless bool // it is in that list
+	// isChanged and isBodiless are set while the lane is in lanes.changed and lanes.bodiless.
+	isChanged, isBodiless bool
 }
 
-// A channel reads ahead of its consumers to find keys that can go on. It stops when enough are ready, or at a limit; newer keys wait then.
+// A channel reads ahead of its consumers to find keys that can go on. It stops when enough are
+// ready, or at a limit; newer keys wait then.
 const (
-	readBatch  = 256
+	// readBatch is how many messages are read at once. Fewer need more reads; more hold the lock
+	// longer.
+	readBatch = 256
+
+	// readyKeys and readyBytes say when enough messages are ready. With less, consumers wait for the
+	// disk; more only takes memory.
 	readyKeys  = 1000
 	readyBytes = 16 << 20
-	MaxKeys    = 100_000
-	MaxParked  = 1_000_000
+
+	// MaxKeys and MaxParked bound the memory of the lanes. With less, blocked keys hold up newer
+	// ones sooner.
+	MaxKeys   = 100_000
+	MaxParked = 1_000_000
 )
 
 // Only the first messages of a lane keep their bodies. The others are read again when their turn is near.
 const (
+	// keptBodies is that number for one lane, and keptIfWeighted for a key with a weight. With
+	// fewer, a busy key waits for the disk more often; with more, a few keys use up keptBodyBytes.
 	keptBodies     = 64
 	keptIfWeighted = 1024
-	keptBodyBytes  = 16 << 20 // of all lanes
-	maxKeyName     = 64
+
+	// keptBodyBytes bounds those bodies in all lanes together.
+	keptBodyBytes = 16 << 20
+
+	// maxKeyName is how many bytes of a key are kept for statistics.
+	maxKeyName = 64
 )
 
-// keptBodies returns how many messages of the lane keep their bodies. A key with a weight uses them up faster.
+// keptBodies returns how many messages of the lane keep their bodies. A key with a weight uses them
+// up faster.
 func (l *lane) keptBodies() int {
 	if l.share != nil {
 		return keptIfWeighted
@@ -98,7 +162,8 @@ func (l *lane) keptBodies() int {
 	return keptBodies
 }
 
-// New returns the Order for a policy that names a key. If the order that it replaces had the same key, key-rate goes on from there.
+// New returns the Order for a policy that names a key. If the order that it replaces had the same
+// key, key-rate goes on from there.
 func New(c Channel, p *policy.Limits, replaced Order, clock *message.Clock, log *slog.Logger) Order {
 	ls := &lanes{
 		channel: c, clock: clock, log: log, key: p.Key, permits: p.Places(), filter: p.Filter, seed: maphash.MakeSeed(),
@@ -132,8 +197,8 @@ func (ls *lanes) full() bool { return ls.parked >= MaxParked || len(ls.byKey) >=
 // strict reports whether each key has one message in flight at most, and so keeps its order.
 func (ls *lanes) strict() bool { return ls.permits == 1 }
 
-// Follow applies a new policy's limits and weights. It returns false if the per-key queues must be rebuilt, as
-// for another key or filter.
+// Follow applies a new policy's limits and weights. It returns false if the per-key queues must be
+// rebuilt, as for another key or filter.
 func (ls *lanes) Follow(p *policy.Limits) bool {
 	if p == nil || ls.key != p.Key || ls.strict() != (p.Places() == 1) || ls.filter != p.Filter {
 		ls.evicted = nil // so that a read of evicted messages that is under way discards its result
@@ -169,6 +234,7 @@ func (k bodyKey) name() string {
 	return strings.Clone(k.value[:min(len(k.value), maxKeyName)])
 }
 
+// laneOf returns the lane of a key, and creates it if there is none.
 func (ls *lanes) laneOf(key bodyKey) *lane {
 	l := ls.byKey[key.hash]
 	if l == nil {
@@ -178,8 +244,9 @@ func (ls *lanes) laneOf(key bodyKey) *lane {
 	return l
 }
 
-// admit reports whether the caller must push a message to the channel, and then counts it against its key's limit. Otherwise it
-// queues the message behind the others of that key or, for an extra turn, pushes it itself.
+// admit reports whether the caller must push a message to the channel, and then counts it against
+// its key's limit. Otherwise it queues the message behind the others of that key or, for an extra
+// turn, pushes it itself.
 func (ls *lanes) admit(key bodyKey, m *message.Message) bool {
 	l := ls.laneOf(key)
 	if len(l.parked) > 0 || !ls.hasFreePermit(l) {
@@ -190,19 +257,21 @@ func (ls *lanes) admit(key bodyKey, m *message.Message) bool {
 	return !ls.pushAhead(l, m)
 }
 
-// lacksPermit reports whether a message has yet to get its turn within its key. Only durable messages are ordered.
+// lacksPermit reports whether a message has yet to get its turn within its key. Only durable
+// messages are ordered.
 func (ls *lanes) lacksPermit(m *message.Message) bool {
 	return m.Durable() && ls.permitted[idOf(m)] == nil
 }
 
-// hasFreePermit reports whether a key is below its limit of deliveries, a consumer has taken its last message, and its rate
-// allows the next.
+// hasFreePermit reports whether a key is below its limit of deliveries, a consumer has taken its
+// last message, and its rate allows the next.
 func (ls *lanes) hasFreePermit(l *lane) bool {
 	return l.taken < ls.permits && l.undelivered == 0 && !ls.awaitsRate(l)
 }
 
-// grantPermit gives a message one of its key's permits, which limit concurrent deliveries. Unless the message is
-// deferred, the key gets no further one until a consumer has taken it, so that keys take turns.
+// grantPermit gives a message one of its key's permits, which limit concurrent deliveries. Unless
+// the message is deferred, the key gets no further one until a consumer has taken it, so that keys
+// take turns.
 func (ls *lanes) grantPermit(l *lane, m *message.Message) {
 	if ls.permitted[idOf(m)] != nil { // a journal has the same id twice, and one answer ends both
 		return
@@ -213,8 +282,8 @@ func (ls *lanes) grantPermit(l *lane, m *message.Message) {
 	}
 }
 
-// EnterInFlight counts a message that a consumer has already against its key's limit, as after a failover. The key does
-// not wait for it to be delivered.
+// EnterInFlight counts a message that a consumer has already against its key's limit, as after a
+// failover. The key does not wait for it to be delivered.
 func (ls *lanes) EnterInFlight(m message.Message) {
 	l := ls.laneOf(ls.keyOf(m.Body))
 	before := l.undelivered
@@ -222,7 +291,8 @@ func (ls *lanes) EnterInFlight(m message.Message) {
 	l.undelivered = before
 }
 
-// park makes a message wait at the end of its lane. Only the first messages of a lane keep their bodies in memory.
+// park makes a message wait at the end of its lane. Only the first messages of a lane keep their
+// bodies in memory.
 func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body
 	m.DropBody()
@@ -243,8 +313,8 @@ func (ls *lanes) setBody(m *message.Message, body string) {
 	ls.bodyBytes += len(body)
 }
 
-// parkFirst puts a message back at the head of its key's queue, where it waits for its body or for key-rate. It returns
-// false, and does nothing, unless it was that message's turn.
+// parkFirst puts a message back at the head of its key's queue, where it waits for its body or for
+// key-rate. It returns false, and does nothing, unless it was that message's turn.
 func (ls *lanes) parkFirst(m message.Message) bool {
 	l := ls.permitted[idOf(&m)]
 	if l != nil {
@@ -257,7 +327,8 @@ func (ls *lanes) parkFirst(m message.Message) bool {
 	return l != nil
 }
 
-// pushFront makes m the first parked message. Under key-rate each retry comes here, so it must not move a long line each time.
+// pushFront makes m the first parked message. Under key-rate each retry comes here, so it must not
+// move a long line each time.
 func (l *lane) pushFront(m message.Message) {
 	n, room := len(l.parked), cap(l.array)-cap(l.parked)
 	if room <= 0 {
@@ -269,6 +340,7 @@ func (l *lane) pushFront(m message.Message) {
 	l.parked[0] = m
 }
 
+// unpark removes and returns the first parked message of a lane, which must have one.
 func (ls *lanes) unpark(l *lane) message.Message {
 	m := l.parked[0]
 	l.parked[0] = message.Message{}
@@ -295,8 +367,8 @@ func (ls *lanes) markBodiless(l *lane) {
 	}
 }
 
-// applyAnswer frees a message's permit, its slot among the deliveries of its key, so that the next message can follow.
-// With Kept the message is still in flight or deferred, and keeps the permit.
+// applyAnswer frees a message's permit, its slot among the deliveries of its key, so that the next
+// message can follow. With Kept the message is still in flight or deferred, and keeps the permit.
 func (ls *lanes) applyAnswer(m *message.Message, outcome delivery.Outcome) {
 	l := ls.permitted[idOf(m)]
 	if l == nil {
@@ -312,8 +384,8 @@ func (ls *lanes) applyAnswer(m *message.Message, outcome delivery.Outcome) {
 	ls.markChanged(l)
 }
 
-// advance appends to ready the messages whose turn has come in their key's queue (lane), and forgets empty lanes. A
-// lane whose next message has left its body in the journal waits for loadBodies.
+// advance appends to ready the messages whose turn has come in their key's queue (lane), and forgets
+// empty lanes. A lane whose next message has left its body in the journal waits for loadBodies.
 func (ls *lanes) advance(ready []message.Message) []message.Message {
 	for _, l := range ls.changed {
 		l.isChanged = false
@@ -344,7 +416,8 @@ func (ls *lanes) advance(ready []message.Message) []message.Message {
 	return ready
 }
 
-// Oldest returns the earliest publish time among the messages that are due but wait behind their keys, or 0.
+// Oldest returns the earliest publish time among the messages that are due but wait behind their
+// keys, or 0.
 func (ls *lanes) Oldest() (published int64) {
 	if ls.parked == 0 {
 		return 0

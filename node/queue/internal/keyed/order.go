@@ -1,4 +1,5 @@
-// Package keyed decides in which order a channel delivers its durable messages: as they come, or key by key.
+// Package keyed decides in which order a channel delivers its durable messages: as they come, or key
+// by key.
 package keyed
 
 import (
@@ -15,29 +16,34 @@ import (
 type Order interface {
 	// Permits returns how many messages of a key may be in flight, or 0 without keys.
 	Permits() int
-	// Follow adapts to a policy, which is nil without keys. If it returns false, the order must be replaced.
+	// Follow adapts to a policy, which is nil without keys. If it returns false, the order must be
+	// replaced.
 	Follow(p *policy.Limits) bool
 
 	// Wanted returns how many messages to read from the stores ahead of the consumers.
 	Wanted() int
-	// Rewound notes that a journal begins again, so that InTurn refuses a batch which it may have read before.
+	// Rewound notes that a journal begins again, so that InTurn refuses a batch which it may have
+	// read before.
 	Rewound(message.Origin)
 	InTurn(message.Origin) bool
 	// Enter takes a journal's batch, and returns the messages that may be delivered now.
 	Enter(batch []message.Message) (ready []message.Message, withoutKey uint64)
 	// EnterInFlight gives a permit to a message that a consumer has already, even if its key has none left.
 	EnterInFlight(message.Message)
-	// Delay returns what the channel keeps of a message until it is due, by the wall clock. unload makes any delay a long one.
+	// Delay returns what the channel keeps of a message until it is due, by the wall clock. unload
+	// makes any delay a long one.
 	Delay(m message.Message, wall int64, unload bool) (_ message.Message, kept bool)
 	// Due reports whether such a message may be delivered at once. Otherwise the order takes it.
 	Due(message.Message) bool
-	// Deliver reports whether a consumer may get a message of the channel's memory now. Otherwise the order takes it.
+	// Deliver reports whether a consumer may get a message of the channel's memory now. Otherwise
+	// the order takes it.
 	Deliver(*message.Message) bool
 	// Recorded says that the journal has such deliveries, so they are sent now.
 	Recorded([]message.Message)
 	// Undelivered says that such a message has reached no consumer after all.
 	Undelivered(message.ID, message.Origin)
-	// Weighted reports whether the next message is known only after an Advance, so that consumers must take them one by one.
+	// Weighted reports whether the next message is known only after an Advance, so that consumers
+	// must take them one by one.
 	Weighted() bool
 	// Answered follows each answer to a journal.
 	Answered(message.ID, message.Origin, delivery.Outcome)
@@ -56,12 +62,14 @@ type Order interface {
 	// Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
 	Bytes() int64
 
-	// HasEvicted reports whether messages are set aside. TakeEvicted removes the oldest of them, and reads the disk.
+	// HasEvicted reports whether messages are set aside. TakeEvicted removes the oldest of them, and
+	// reads the disk.
 	HasEvicted() bool
 	TakeEvicted(from message.Origin, n int) []message.Message
 
 	Stats(withoutKey uint64) *api.Keys
-	// Longest returns up to n keys behind which most messages wait, and what blocks each. It reads the disk.
+	// Longest returns up to n keys behind which most messages wait, and what blocks each. It reads
+	// the disk.
 	Longest(n int) []api.Key
 }
 
@@ -93,11 +101,20 @@ type Channel interface {
 
 // State describes a Channel at one moment.
 type State struct {
-	Paused, Exiting     bool
-	MemoryShort         bool // the node has no memory for bodies that only wait
+	Paused, Exiting bool
+
+	// MemoryShort is set if the node has no memory for bodies that only wait.
+	MemoryShort bool
+
+	// Consumers counts the subscriptions, and Deferred the deferred messages in the channel's
+	// memory.
 	Consumers, Deferred int
-	Ready               int   // messages in memory
-	ReadyBytes, Oldest  int64 // of those
+
+	// Ready counts the messages that consumers can take at once.
+	Ready int
+
+	// ReadyBytes is the size of their bodies, and Oldest the timestamp of the first, or 0.
+	ReadyBytes, Oldest int64
 }
 
 // FIFO is the Order of a queue without keys. It holds nothing back.

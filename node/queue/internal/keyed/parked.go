@@ -9,7 +9,8 @@ import (
 
 // This file lists, removes and counts the parked messages of all lanes together.
 
-// First returns copies of the n oldest parked messages that are wanted. Each key keeps its order, whatever its timestamps say.
+// First returns copies of the n oldest parked messages that are wanted. Each key keeps its order,
+// whatever its timestamps say.
 func (ls *lanes) First(n int, wants Filter) (some []message.Message) {
 	fromWanted := func(rest []message.Message) []message.Message {
 		for len(rest) > 0 && !wants(&rest[0]) {
@@ -36,9 +37,9 @@ func (ls *lanes) First(n int, wants Filter) (some []message.Message) {
 	return some
 }
 
-// Extract removes up to n wanted messages that wait behind their keys. It searches the fronts of all keys before it
-// goes deeper into any. Each key keeps its order, but the keys have none, so a caller that wants the oldest chooses
-// them with First.
+// Extract removes up to n wanted messages that wait behind their keys. It searches the fronts of all
+// keys before it goes deeper into any. Each key keeps its order, but the keys have none, so a caller
+// that wants the oldest chooses them with First.
 func (ls *lanes) Extract(n int, wants Filter) (taken []message.Message) {
 	for depth, deeper := 1, true; deeper; depth *= 16 {
 		deeper = false
@@ -101,10 +102,13 @@ type laneTail []message.Message
 
 func (r laneTail) Before(other laneTail) bool { return message.ByAge(r[0], other[0]) < 0 }
 
-// dueTimes counts the due times of a changing set that are still to come. A heap cannot find a time, so removed ones go into a second.
+// dueTimes counts the due times of a changing set that are still to come. A heap cannot find a time,
+// so removed ones go into a second.
 type dueTimes struct {
 	added, removed minHeap[instant]
-	passed         int64 // no time up to this one is in either
+
+	// passed is the wall clock at the last count. Neither heap has a time up to it.
+	passed int64
 }
 
 func (d *dueTimes) add(due int64) {

@@ -6,20 +6,34 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// positionLists hold a list of positions for each key, by its hash. There may be millions, so nothing here has a pointer.
+// positionLists hold a list of positions for each key, by its hash. There may be millions, so
+// nothing here has a pointer.
 type positionLists struct {
-	byKey     map[uint64]positionList
-	positions []position // positions[0] is never used, so that 0 means none
-	free      uint32     // the list of unused ones
-	counts    map[message.Origin]int
+	byKey map[uint64]positionList
+
+	// positions holds the elements of all lists. Index 0 is never used, so that 0 means none.
+	positions []position
+
+	// free is the index of the first unused element, or 0. They are linked by next.
+	free uint32
+
+	// counts holds the number of positions in each journal, which isOutdated compares with the
+	// journal's own.
+	counts map[message.Origin]int
 }
 
+// positionList has the indexes of a key's first and last position, and their number.
 type positionList struct{ first, last, length uint32 }
 
 // position names a message that is set aside in a store.
 type position struct {
+	// number is what the journal's SetAside has returned for the message.
 	number uint64
-	next   uint32
+
+	// next is the index of the key's following position, or 0.
+	next uint32
+
+	// origin names the journal.
 	origin message.Origin
 }
 
@@ -28,6 +42,7 @@ func newPositionLists() positionLists {
 	return positionLists{byKey: map[uint64]positionList{}, positions: positions, counts: map[message.Origin]int{}}
 }
 
+// allocate stores a position in an unused element, and returns its index.
 func (ls *positionLists) allocate(p position) (slot uint32) {
 	ls.counts[p.origin]++
 	if ls.free == 0 {

@@ -8,39 +8,52 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// key-rate keeps the deliveries of a key one interval apart. A key's time is taken when a consumer gets the message, because a message may wait
-// for a consumer long after it got its permit. A lane grants no permit before its time, so it stands in no other key's way. A message that
-// reaches a consumer by another way, such as a retry, is stopped there and goes back to the front of its lane.
+// key-rate keeps the deliveries of a key one interval apart. A key's time is taken when a consumer
+// gets the message, because a message may wait for a consumer long after it got its permit. A lane
+// grants no permit before its time, so it stands in no other key's way. A message that reaches a
+// consumer by another way, such as a retry, is stopped there and goes back to the front of its lane.
 
 const (
-	// Timers are about a millisecond late, which would cost a high rate much of its deliveries. So a key with less than shortInterval
-	// between its deliveries may make up for catchUp of lateness.
+	// Timers are about a millisecond late, which would cost a high rate much of its deliveries. So a
+	// key with less than shortInterval between its deliveries may make up for catchUp of lateness.
 	shortInterval = int64(50 * time.Millisecond)
 	catchUp       = int64(10 * time.Millisecond)
 
-	minRotation = int64(time.Second) // so that a high rate does not make new maps all the time
+	// minRotation is the least time between two rotations of the pacer's maps. If it is shorter, a
+	// high rate makes new maps all the time; if it is longer, they keep more keys.
+	minRotation = int64(time.Second)
 )
 
 // pacer knows when each key may have its next delivery. All times are on the channel's clock.
 type pacer struct {
+	// interval is the time between two deliveries of one key, in nanoseconds.
 	interval int64
 
-	// The times of the last deliveries by key, since rotatedAt and before it. They are not in the lanes, which end with their last
-	// message. Dropping a whole map needs no search, and frees its memory, which deleting its entries would not.
+	// recent and older hold the times of the last deliveries by key, since rotatedAt and before it.
+	// They are not in the lanes, which end with their last message. Dropping a whole map needs no
+	// search, and frees its memory, which deleting its entries would not.
 	recent, older map[uint64]int64
 	rotatedAt     int64
 
-	waiting minHeap[wakeup] // the lanes that wait for nothing but their time
+	// waiting holds the lanes that wait for nothing but their time, the earliest first.
+	waiting minHeap[wakeup]
 }
 
 // pacing is the part of a lane that belongs to key-rate.
 type pacing struct {
-	wakesAt int64      // the last time for which the lane has had to wait; 0 is none
-	last    message.ID // that was delivered
-	late    bool       // that delivery was long after wakesAt, so something else holds the key back
+	// wakesAt is the latest time for which the lane has had to wait, or 0.
+	wakesAt int64
+
+	// last is the message that was delivered last. Only that one can give its time back.
+	last message.ID
+
+	// late is set if that delivery came long after wakesAt, so that something other than the rate
+	// holds the key back.
+	late bool
 }
 
-// setRate follows a policy's key-rate. The times of the last deliveries stay, so a new rate counts from them.
+// setRate follows a policy's key-rate. The times of the last deliveries stay, so a new rate counts
+// from them.
 func (ls *lanes) setRate(r policy.Rate) {
 	switch p := ls.pacer; {
 	case r.Count == 0 && p == nil, r.Count > 0 && p != nil && p.interval == intervalOf(r):
@@ -95,7 +108,8 @@ func (p *pacer) bytes() int {
 // tolerance is how long after its time a delivery still counts as keeping up with the rate.
 func (p *pacer) tolerance() int64 { return max(p.interval/2, shortInterval) }
 
-// awaitsRate reports whether it is too early for a key's next delivery. If so, it arranges for the lane to be looked at in time.
+// awaitsRate reports whether it is too early for a key's next delivery. If so, it arranges for the
+// lane to be looked at in time.
 func (ls *lanes) awaitsRate(l *lane) bool {
 	p := ls.pacer
 	if p == nil {
@@ -110,7 +124,8 @@ func (ls *lanes) awaitsRate(l *lane) bool {
 	return next > now
 }
 
-// spendRate counts a delivery against its key's rate. It returns false, and counts nothing, if that is too early.
+// spendRate counts a delivery against its key's rate. It returns false, and counts nothing, if that
+// is too early.
 func (ls *lanes) spendRate(l *lane, id message.ID) bool {
 	p := ls.pacer
 	now, _ := ls.channel.Clock()
@@ -126,8 +141,9 @@ func (ls *lanes) spendRate(l *lane, id message.ID) bool {
 	return true
 }
 
-// Recorded moves a key's time on if the journal was slow to record its delivery, or the next one would follow too closely. The usual
-// wait is left out, because it delays all deliveries alike and would only lower the rate.
+// Recorded moves a key's time on if the journal was slow to record its delivery, or the next one
+// would follow too closely. The usual wait is left out, because it delays all deliveries alike and
+// would only lower the rate.
 func (ls *lanes) Recorded(batch []message.Message) {
 	p := ls.pacer
 	if p == nil || p.interval < shortInterval {
@@ -143,7 +159,8 @@ func (ls *lanes) Recorded(batch []message.Message) {
 	}
 }
 
-// Undelivered gives a key the time of a delivery back that has reached no consumer, unless the key has had another one since.
+// Undelivered gives a key the time of a delivery back that has reached no consumer, unless the key
+// has had another one since.
 func (ls *lanes) Undelivered(id message.ID, origin message.Origin) {
 	p, l := ls.pacer, ls.permitted[copyID{id, origin}]
 	if p == nil || l == nil || l.last != id {
@@ -186,8 +203,9 @@ func (p *pacer) setTimer(c Channel) {
 	}
 }
 
-// holdsBack reports whether the rate is what the messages of a lane wait for. It is not if the consumers are slower than the rate, although
-// the lane then waits for a moment after each delivery too. p may be nil.
+// holdsBack reports whether the rate is what the messages of a lane wait for. It is not if the
+// consumers are slower than the rate, although the lane then waits for a moment after each delivery
+// too. p may be nil.
 func (p *pacer) holdsBack(l *lane, now int64) bool {
 	if p == nil || l.wakesAt == 0 {
 		return false

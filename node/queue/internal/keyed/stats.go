@@ -11,7 +11,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Stats counts the keys and the messages that wait behind them, including keys that were evicted from memory.
+// Stats counts the keys and the messages that wait behind them, including keys that were evicted
+// from memory.
 func (ls *lanes) Stats(withoutKey uint64) *api.Keys {
 	k := &api.Keys{Keys: int64(len(ls.byKey)), Behind: ls.Parked() - ls.NotDue(), Full: ls.full(), WithoutKey: int64(withoutKey)}
 	k.Paced = ls.Paced()
@@ -26,8 +27,8 @@ func (ls *lanes) Stats(withoutKey uint64) *api.Keys {
 	return k
 }
 
-// behind counts the evicted messages that are due, but wait for an earlier one of their key. The first message of a key
-// that is awake waits for none.
+// behind counts the evicted messages that are due, but wait for an earlier one of their key. The
+// first message of a key that is awake waits for none.
 func (e *evicted) behind() (n int64) {
 	for origin := range e.counts {
 		if s := e.channel.Shelf(origin); s != nil {
@@ -46,8 +47,8 @@ func (ls *lanes) behind(l *lane) int {
 	return len(l.parked) + int(ls.evicted.byKey[l.hash].length)
 }
 
-// Longest returns up to n keys with the longest backlogs. For a key that was evicted from memory it reads the name from
-// the first message, and unlocks the channel meanwhile.
+// Longest returns up to n keys with the longest backlogs. For a key that was evicted from memory it
+// reads the name from the first message, and unlocks the channel meanwhile.
 func (ls *lanes) Longest(n int) []api.Key {
 	keys, heads := ls.longestLanes(n), ls.evicted.longest(n)
 	ls.channel.Unlock()
@@ -68,12 +69,16 @@ func (ls *lanes) Longest(n int) []api.Key {
 
 // listHead is the first message of a list. Only its body has the name of the key.
 type listHead struct {
+	// shelf and number say where the message can be read.
 	shelf  Shelf
 	number uint64
+
+	// behind counts the messages of the key that follow it.
 	behind int64
 }
 
-// longest returns where the first message is for each of the n fully evicted keys with the most messages. e may be nil.
+// longest returns where the first message is for each of the n fully evicted keys with the most
+// messages. e may be nil.
 func (e *evicted) longest(n int) (some []listHead) {
 	if e == nil || n == 0 || e.isOutdated() {
 		return nil
@@ -91,8 +96,8 @@ func (e *evicted) longest(n int) (some []listHead) {
 	return some
 }
 
-// longestLanes describes the n keys in memory behind which most messages wait. Each row shows what blocks the key: its
-// messages in flight or deferred, and the one with the most attempts.
+// longestLanes describes the n keys in memory behind which most messages wait. Each row shows what
+// blocks the key: its messages in flight or deferred, and the one with the most attempts.
 func (ls *lanes) longestLanes(n int) []api.Key {
 	longest := ls.longest(n)
 	keys := make([]api.Key, len(longest))
@@ -122,7 +127,8 @@ func (ls *lanes) longestLanes(n int) []api.Key {
 	return keys
 }
 
-// keyText returns the beginning of a key as text. JSON would spoil binary keys, so they are written in hexadecimal.
+// keyText returns the beginning of a key as text. JSON would spoil binary keys, so they are written
+// in hexadecimal.
 func keyText(name string) string {
 	for cut := range utf8.UTFMax { // its last character may be incomplete
 		if (cut == 0 || len(name) == maxKeyName) && utf8.ValidString(name[:len(name)-cut]) {

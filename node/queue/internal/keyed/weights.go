@@ -8,29 +8,44 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Keys take turns because a key's next message joins the end of the channel's memory. A round is the time in which it gets from there to a
-// consumer. With key-weight a key has extra turns in each round, for which its next message goes to the front instead. So a key still has
-// one waiting message there, and needs no more permits than it has deliveries. Nobody starves, because extra turns come only with a new round.
+// Keys take turns because a key's next message joins the end of the channel's memory. A round is the
+// time in which it gets from there to a consumer. With key-weight a key has extra turns in each
+// round, for which its next message goes to the front instead. So a key still has one waiting
+// message there, and needs no more permits than it has deliveries. Nobody starves, because extra
+// turns come only with a new round.
 
 // weights holds the extra turns of the keys that key-weight names.
 type weights struct {
-	setting  policy.Weights
-	values   string // of all shares, as field.Compare takes them
-	shares   []share
-	ordinary int64 // counts the deliveries that were no extra turns
+	setting policy.Weights
+
+	// values has the values of all shares, one in each line, so that one field.Compare tests them
+	// all.
+	values string
+
+	shares []share
+
+	// ordinary counts the deliveries that were no extra turns. It is the clock of the rounds.
+	ordinary int64
 }
 
-// share holds the turns of one value. It outlives the lane, or a key whose messages arrive one by one would always go first.
+// share holds the turns of one value. It outlives the lane, or a key whose messages arrive one by
+// one would always go first.
 type share struct {
 	policy.Weight
-	extra     int   // turns that are left in this round
-	roundEnds int64 // by weights.ordinary
+
+	// extra is the number of extra turns that are left in this round.
+	extra int
+
+	// roundEnds is the value of weights.ordinary at which the next round begins.
+	roundEnds int64
 }
 
 // weighting is the part of a lane that belongs to key-weight.
 type weighting struct {
-	share *share     // nil if the key has no weight
-	ahead message.ID // that has gone to the front
+	share *share // nil if the key has no weight
+
+	// ahead is the message that has gone to the front for an extra turn, or 0.
+	ahead message.ID
 }
 
 // setWeights follows a policy's key-weight. A lane finds its new share with its next message.
@@ -65,8 +80,8 @@ func (w *weights) shareOf(key field.Field, body string) *share {
 	return nil
 }
 
-// pushAhead puts a message that has just got its permit at the front of the channel's memory, if its key has an extra turn left. It reports
-// whether it did.
+// pushAhead puts a message that has just got its permit at the front of the channel's memory, if its
+// key has an extra turn left. It reports whether it did.
 func (ls *lanes) pushAhead(l *lane, m *message.Message) bool {
 	w := ls.weights
 	if l.weighting = (weighting{}); w == nil || m.Due != 0 {

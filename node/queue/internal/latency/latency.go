@@ -10,19 +10,26 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// epsilon is the error of the estimated quantiles.
+// epsilon is the error of the estimated quantiles. A smaller one keeps more samples; a larger one
+// blurs the high percentiles.
 const epsilon = 0.01
 
-// Window estimates quantiles of the time from publish to FIN over a window. The window has two halves; the older one is
-// dropped when the newer one is full, at the next sample or query and not by a timer. A nil Window measures nothing.
+// Window estimates quantiles of the time from publish to FIN over a window. The window has two
+// halves; the older one is dropped when the newer one is full, at the next sample or query and not
+// by a timer. A nil Window measures nothing.
 type Window struct {
 	quantiles []float64
-	half      time.Duration
 
-	mu      sync.Mutex
+	// half is half the length of the window. If it is 0, no sample expires.
+	half time.Duration
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// newer takes the samples since started, and older has those of the half before.
 	newer   *quantile.Stream
 	older   *quantile.Stream
-	started time.Time // of the newer half
+	started time.Time
 }
 
 // New returns nil unless there is something to measure.

@@ -9,11 +9,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Deferred holds the messages that are not due yet, by due time and by id where that is equal, so that messages deferred alike come in
-// the order of their publishing. Due times are on the channel's monotonic clock here, so nothing changes when the wall clock is set.
+// Deferred holds the messages that are not due yet, by due time and by id where that is equal, so
+// that messages deferred alike come in the order of their publishing. Due times are on the channel's
+// monotonic clock here, so nothing changes when the wall clock is set.
 type Deferred struct {
-	heap  dueHeap
-	bytes int64 // of bodies
+	heap dueHeap
+
+	// bytes is the total size of the bodies.
+	bytes int64
 }
 
 // Len counts the messages.
@@ -54,7 +57,8 @@ func (d *Deferred) Pop() message.Message {
 
 // Extract removes up to n messages that are wanted, and returns them in order.
 func (d *Deferred) Extract(n int, wants Filter) (taken []message.Message) {
-	// While the heap has more than n messages and the earliest is wanted, popping avoids a scan of the whole heap.
+	// While the heap has more than n messages and the earliest is wanted, popping avoids a scan of
+	// the whole heap.
 	for n < len(d.heap) && len(taken) < n && wants.Passes(&d.heap[0]) {
 		taken = append(taken, d.Pop())
 	}
@@ -80,8 +84,8 @@ func (d *Deferred) Extract(n int, wants Filter) (taken []message.Message) {
 	return taken
 }
 
-// Some returns copies of up to n wanted messages. For a small n it tries those that are due first, and returns them in
-// order if all are wanted. Otherwise it searches the heap, in no order.
+// Some returns copies of up to n wanted messages. For a small n it tries those that are due first,
+// and returns them in order if all are wanted. Otherwise it searches the heap, in no order.
 func (d *Deferred) Some(n int, wants Filter) (some []message.Message) {
 	const small = 1000 // covers one batch of a move; the cost of first grows with the square of n
 	if n <= small {

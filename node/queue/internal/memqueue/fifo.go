@@ -10,13 +10,20 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// FIFO is a first-in first-out queue of messages. They are stored by value in blocks that come from a pool and go back
-// to it as they are read, so a queue in steady state allocates nothing and an empty one holds nothing.
+// FIFO is a first-in first-out queue of messages. They are stored by value in blocks that come from
+// a pool and go back to it as they are read, so a queue in steady state allocates nothing and an
+// empty one holds nothing.
 type FIFO struct {
-	head, tail *chunk // read at head.read, write at tail.filled; both nil when empty
-	count      int
-	bytes      int64  // of bodies
-	released   uint64 // chunks that have left the queue, or more
+	// head and tail are the ends of a list of chunks. Both are nil when the queue is empty.
+	head, tail *chunk
+
+	// count is the number of messages, and bytes the total size of their bodies.
+	count int
+	bytes int64
+
+	// released is at least the number of chunks that have left the queue. It shows whether a
+	// Bookmark is still valid.
+	released uint64
 }
 
 // Len counts the messages.
@@ -27,12 +34,15 @@ func (m *FIFO) Bytes() int64 { return m.bytes }
 
 // Bookmark is a chunk of a FIFO, for a reader that lets go of the lock. The zero value is the front.
 type Bookmark struct {
-	chunk  *chunk
-	number uint64 // the chunk is in the queue as long as no more than this many were released
+	chunk *chunk
+
+	// number is the chunk's serial number. The chunk is in the queue as long as FIFO.released does
+	// not exceed it.
+	number uint64
 }
 
-// Resume returns where a reader continues after it has let go of the lock: at b, or at the front if b was consumed
-// meanwhile.
+// Resume returns where a reader continues after it has let go of the lock: at b, or at the front if
+// b was consumed meanwhile.
 func (m *FIFO) Resume(b Bookmark) Bookmark {
 	if b.chunk == nil || b.number < m.released {
 		return Bookmark{m.head, m.released}
@@ -61,30 +71,42 @@ func (m *FIFO) TakeAll() FIFO {
 
 // chunk is one queue's view of a block.
 type chunk struct {
-	next         *chunk
-	block        *Block
+	next  *chunk
+	block *Block
+
+	// read and filled bound the waiting messages, which are block.messages[read:filled].
 	read, filled int
-	shared       bool
+
+	// shared is set if other queues read the same block, which then must not be written.
+	shared bool
 }
 
 // Block holds 64 messages: 3 KB, so that the many queues with a message or two stay small.
 //
-// A batch for several channels is stored once, in blocks that all of them read; a channel adds no more than a chunk for each
-// block, and the last one to have read a block returns it to the pool.
+// A batch for several channels is stored once, in blocks that all of them read; a channel adds no
+// more than a chunk for each block, and the last one to have read a block returns it to the pool.
 //
-// This replaces a copy for each channel, of 48 bytes a message, most of whose cost is memory that is touched for the first
-// time where channels are not read at once. MPUB of 200 to 8 channels took 4.0 us of CPU a message and takes 1.9, as to one
-// channel, and half the memory (nsqmesh bench fanout; BenchmarkTopicPut has the part without a network).
+// This replaces a copy for each channel, of 48 bytes a message, most of whose cost is memory that is
+// touched for the first time where channels are not read at once. MPUB of 200 to 8 channels took 4.0
+// us of CPU a message and takes 1.9, as to one channel, and half the memory (nsqmesh bench fanout;
+// BenchmarkTopicPut has the part without a network).
 type Block struct {
 	messages [64]message.Message
 
-	// Only for shared blocks.
-	holders atomic.Int32 // queues that still have to read from it
-	used    int
-	next    *Block // of the same batch
+	// Only shared blocks use the fields below.
+
+	// holders counts the queues that still have to read the block.
+	holders atomic.Int32
+
+	// used counts its messages, which the last holder clears.
+	used int
+
+	// next is the following block of the same batch, or nil.
+	next *Block
 }
 
-// MinSharedBatch is the smallest batch that is shared. Smaller ones would leave most of their blocks empty.
+// MinSharedBatch is the smallest batch that is shared. Smaller ones would leave most of their blocks
+// empty. With a higher limit, more batches are copied for each channel.
 const MinSharedBatch = 16
 
 var (
@@ -101,7 +123,8 @@ var (
 	sharedChunks = sync.Pool{New: func() any { return new(chunk) }}
 )
 
-// Share copies a batch into blocks for a number of queues and returns the first. It returns nil where that does not pay.
+// Share copies a batch into blocks for a number of queues and returns the first. It returns nil
+// where that does not pay.
 func Share(batch []message.Message, queues int) *Block {
 	if len(batch) < MinSharedBatch {
 		return nil
@@ -135,9 +158,9 @@ func (b *Block) ReleaseAll() {
 	}
 }
 
-// Push appends a batch. With a nil shared, it copies the messages into blocks of its own. Otherwise shared is a chain
-// of blocks that several channels read, and that begins with the same messages: the queue then links to those blocks,
-// and releases the ones beyond the batch.
+// Push appends a batch. With a nil shared, it copies the messages into blocks of its own. Otherwise
+// shared is a chain of blocks that several channels read, and that begins with the same messages:
+// the queue then links to those blocks, and releases the ones beyond the batch.
 func (m *FIFO) Push(batch []message.Message, shared *Block) {
 	m.count += len(batch)
 	for i := range batch {
@@ -191,8 +214,8 @@ func (m *FIFO) Prepend(batch []message.Message) {
 	m.count, m.bytes = m.count+later.count, m.bytes+later.bytes
 }
 
-// Take moves up to n messages from the front to the end of into, and no more than maxBytes of bodies, except for a first
-// message that is larger alone.
+// Take moves up to n messages from the front to the end of into, and no more than maxBytes of
+// bodies, except for a first message that is larger alone.
 func (m *FIFO) Take(into []message.Message, n, maxBytes int) []message.Message {
 	space := maxBytes
 	for n = min(n, m.count); n > 0; {
@@ -215,8 +238,9 @@ func (m *FIFO) Take(into []message.Message, n, maxBytes int) []message.Message {
 	return into
 }
 
-// remove discards the messages that were just read from the first chunk, starting at index from, and recycles the chunk
-// once it is fully read. A shared block keeps its messages for the other queues. The caller updates m.bytes.
+// remove discards the messages that were just read from the first chunk, starting at index from, and
+// recycles the chunk once it is fully read. A shared block keeps its messages for the other queues.
+// The caller updates m.bytes.
 func (m *FIFO) remove(from int) {
 	c := m.head
 	m.count -= c.read - from
