@@ -260,12 +260,13 @@ func (c *Channel) statsHash(hash uint64) uint64 {
 	q := &c.contents
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	hash = mixHash(hash, c.counts) // whole, so that a new counter cannot be forgotten
 	hash = mixHash(hash, [...]uint64{
 		q.received(), uint64(q.count(allDeferred)),
 		uint64(q.start.UnixNano()), // distinguishes it from a deleted one of the same name
-		c.counts.requeues, c.counts.timeouts, q.expired.Load(), q.trimmed.Load(), q.emptied.Load(), c.moved.Load(),
-		uint64(c.pausedBy), uint64(q.depth()), uint64(q.inFlight.len()), c.counts.relayed, uint64(len(c.consumers)),
-		uint64(c.counts.lost.Filtered), uint64(len(c.throttledBy())), uint64(len(c.withheld())), c.counts.postponed,
+		q.expired.Load(), q.trimmed.Load(), q.emptied.Load(), c.moved.Load(),
+		uint64(c.pausedBy), uint64(q.depth()), uint64(q.inFlight.len()), uint64(len(c.consumers)),
+		uint64(len(c.throttledBy())), uint64(len(c.withheld())),
 		uint64(q.order.Parked()), uint64(q.order.Paced()),
 		uint64(q.oldestWaiting()), // may change by itself, once a journal has read that message from disk
 	})

@@ -2,7 +2,9 @@ package queue
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -242,5 +244,35 @@ func TestOldestWaitingMessageIsKnownWhereverItIsStored(t *testing.T) {
 				t.Errorf("got %d after a restart, want %d", got, first)
 			}
 		})
+	}
+}
+
+// A change that statsHash misses leaves the web UI stale. Each field here is hashed, changes only
+// together with one that is, or is filled in by another package.
+func TestEveryStatisticWasConsideredForTheHash(t *testing.T) {
+	for document, considered := range map[reflect.Type]string{
+		reflect.TypeFor[api.Topic](): `Name Channels Depth BackendDepth MessageCount MessageBytes Refused Lost Duplicates
+			WithoutID LessSafe Volatile Replicated Oldest Paused Latency OtherBodies OtherBodiesLately
+			RememberedIDs ForgottenIDs ForgottenIDsLately RefusedWithoutField MissingFields
+			ReplacedCount CancelledCount JobIDs Restoring Move`,
+		reflect.TypeFor[api.Channel](): `Name Depth BackendDepth InFlight Deferred MessageCount ZoneLocalCount RegionLocalCount
+			GlobalCount FinishCount RequeueCount TimeoutCount PostponeCount Lost MovedCount HandedOver
+			ReadyCount Oldest Replicated Throttled Withheld Unfiltered Keys Relayed ClientCount
+			Clients Paused Latency ReplacedCount CancelledCount`,
+	} {
+		for _, f := range reflect.VisibleFields(document) {
+			if !slices.Contains(strings.Fields(considered), f.Name) {
+				t.Errorf("%v.%s is new: see that statsHash changes with it, and then list it here", document, f.Name)
+			}
+		}
+	}
+}
+
+func TestStatsHashCoversTheCounters(t *testing.T) {
+	c := testChannel(t, testOptions(t))
+	before := c.statsHash(0)
+	c.DropRevoked(message.ByCancel, 1, nil) // changes a counter, and nothing else
+	if c.statsHash(0) == before {
+		t.Error("the hash has missed a cancelled message")
 	}
 }
