@@ -70,6 +70,9 @@ func (m *move) sendBatch(batch []message.Message) error {
 	return nil
 }
 
+// flusher is a Backlog that can make its removals so far durable.
+type flusher interface{ Flush() error }
+
 // flush makes the removal of the moved batches durable if m.flushes is set, so that a crash repeats
 // only one. Errors are ignored: they only risk duplicates, and must not keep messages on a broken
 // disk.
@@ -78,7 +81,7 @@ func (m *move) flush() {
 		return
 	}
 	for _, b := range m.backlogs {
-		if f, ok := b.Backlog.(interface{ Flush() error }); ok {
+		if f, ok := b.Backlog.(flusher); ok {
 			_ = f.Flush()
 		}
 	}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -37,6 +38,8 @@ func newProxy(c *Channel) *proxy {
 	time.AfterFunc(claimPause, p.follow)
 	return p
 }
+
+var _ fmt.Stringer = (*proxy)(nil) // for Subscription.name
 
 func (*proxy) Wake()          {}
 func (*proxy) Close()         {}

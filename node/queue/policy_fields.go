@@ -76,10 +76,13 @@ func (f *fieldChecks) addStats(s *api.Topic, r *route) {
 	if index, ok := r.sink.(Canceller); ok {
 		s.JobIDs = index.JobIDs()
 	}
-	if window, ok := r.sink.(interface{ RememberedIDs() int64 }); ok {
+	if window, ok := r.sink.(deduplicator); ok {
 		s.RememberedIDs = window.RememberedIDs()
 	}
 }
+
+// deduplicator is a Stream that can count the ids in its dedupe-window.
+type deduplicator interface{ RememberedIDs() int64 }
 
 // incidents counts something that needs attention while it goes on.
 type incidents struct {

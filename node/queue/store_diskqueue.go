@@ -126,3 +126,10 @@ func (d *diskQueue) Oldest(n int) (Front, error) {
 		return d.Flush() // or a crash would leave two copies with one due time
 	}}, err
 }
+
+// These are found by type assertion, so a changed method would silently turn them off.
+var (
+	_ Dropper = (*diskQueue)(nil)
+	_ flusher = (*diskQueue)(nil)
+	_ flusher = JournalStore(nil)
+)

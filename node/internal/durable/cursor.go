@@ -120,11 +120,19 @@ func (c *cursor) EachTried(visit func([]message.Message, queue.Lend) error) erro
 	}
 }
 
-// A channel asks for these at run time.
+// Topics and channels find these by type assertion, so a changed method would silently turn them off.
 var (
 	_ queue.JournalStore   = (*cursor)(nil)
 	_ queue.Retrier        = (*cursor)(nil)
 	_ queue.Revoker        = (*cursor)(nil)
 	_ queue.Canceller      = (*stream)(nil)
 	_ queue.JournalBacklog = (*stream)(nil)
+	_ queue.Starter        = (*stream)(nil)
+
+	// Package queue does not export its interfaces for these methods.
+	_ interface {
+		CountReplacing([]message.Message) int64
+		RememberedIDs() int64
+		Reschedule(message.ID, []message.Message) (bool, error)
+	} = (*stream)(nil)
 )

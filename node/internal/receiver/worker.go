@@ -116,6 +116,8 @@ func (w *worker) Close() { go w.end() }
 // String returns the address by which operators name the worker.
 func (w *worker) String() string { return w.client.RemoteAddress }
 
+var _ fmt.Stringer = (*worker)(nil) // the channel finds it by type assertion
+
 func (w *worker) now() time.Duration { return time.Since(w.began) }
 
 func (w *worker) hasEnded() bool {
