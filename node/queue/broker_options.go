@@ -158,7 +158,7 @@ type Options struct {
 
 const (
 	never   = math.MaxInt64 // a time that does not come
-	noLimit = 0             // of topics or channels
+	noLimit = 0             // any number of topics or channels
 )
 
 // Clients see the text of these errors, so they are worded as in a stock nsqd.

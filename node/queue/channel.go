@@ -56,7 +56,7 @@ type Channel struct {
 	dispatcher dispatch.Dispatcher
 
 	// backlogSince is the monotonic time since which messages have been waiting without a break. It
-	// is never while none waits or the channel is paused.
+	// has the value never while none waits or the channel is paused.
 	backlogSince int64
 
 	// observer buffers copies for a channel that only watches its topic. It is nil unless the
@@ -128,13 +128,13 @@ type Channel struct {
 type pauseReasons uint8
 
 const (
-	paused    pauseReasons = 1 << iota // by a user
-	suspended                          // while the node drains or stops
-	joining                            // until the node knows what the mesh did in its absence
-	frozen                             // while a user moves messages
-	stalled                            // for a moment, after a journal could not record deliveries
-	stopping                           // for good, by Broker.Save
-	growing                            // while a topic gets its first channels
+	paused    pauseReasons = 1 << iota // a user has paused it
+	suspended                          // the node drains or stops
+	joining                            // the node does not know yet what the mesh did in its absence
+	frozen                             // messages are being moved or recovered
+	stalled                            // a journal has just failed to record deliveries
+	stopping                           // Broker.Save has begun; this is never cleared
+	growing                            // a topic is getting its first channels
 )
 
 func (h *pauseReasons) set(why pauseReasons, on bool) {

@@ -66,7 +66,7 @@ type Subscription struct {
 	worker string
 
 	process    *processState // nil without Terms.Process
-	sampleRate int16
+	sampleRate int16         // percent, as in Terms
 	zone       zone
 	noRelay    bool
 

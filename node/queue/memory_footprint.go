@@ -27,14 +27,15 @@ import (
 // those become too many, the channel slows down if it causes them, and deferred publishes are
 // refused. What ephemeral queues hold does not hasten that.
 
-// What a message costs in bytes, without its body.
+// These estimate the bytes of bookkeeping, without bodies. If they are too low the node exceeds its
+// budget; if they are too high, messages go to disk early.
 const (
-	waitingCost      = 56  // in a block or the heap of deferred messages
-	flightCost       = 192 // in a table that is about half full
-	loanCost         = 96  // in the journal that has lent it
-	blockCost        = 3 << 10
-	diskDelayCost    = 96 // of a due time in a disk queue
-	journalDelayCost = 16
+	waitingCost      = 56      // a message in a block or the heap of deferred messages
+	flightCost       = 192     // a flight in a table that is about half full
+	loanCost         = 96      // a journal's record of a message that it has lent
+	blockCost        = 3 << 10 // the partly filled block of a memory queue
+	diskDelayCost    = 96      // a due time in a disk queue
+	journalDelayCost = 16      // a due time in a journal
 )
 
 // footprint is the memory that a queue takes. contents.mu guards it.

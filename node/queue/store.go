@@ -161,5 +161,5 @@ type Front struct {
 // more syncs and round trips; with larger ones a crash duplicates more.
 const (
 	MoveMessages = 1000
-	MoveBytes    = 512 << 10 // of bodies, except for one that is larger alone
+	MoveBytes    = 512 << 10 // a single larger body goes alone
 )

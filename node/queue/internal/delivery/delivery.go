@@ -15,7 +15,7 @@ type Outcome uint8
 // that it does not know.
 const (
 	Finished   Outcome = iota
-	Requeued           // by the consumer, or because the channel closes; it goes to the end of its queue
+	Requeued           // its consumer or its channel has put it back; it goes to the end of its queue
 	TimedOut           // the consumer did not answer
 	Touched            // the consumer needs more time
 	Returned           // no consumer got it, so this was no attempt; it keeps its place
