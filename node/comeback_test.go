@@ -94,11 +94,11 @@ func TestDeletingAChannelNodeByNode(t *testing.T) {
 		"while a journal of another node reports it": {"cd", func(_ *testing.T, first, _ *testNode) {
 			first.intents.Missing.Copy("t", "c")
 		}, false},
-		"while the last node has a consumer": {"cd", func(t *testing.T, first, last *testNode) {
+		"spares a copy that a consumer on another node has asked for": {"cd", func(t *testing.T, first, last *testNode) {
 			subscribe(t, last.channel(t, "t", "c"))
 			_, err := first.intents.Channels.ForRelay("t", "c")
 			noError(t, err)
-		}, false},
+		}, true},
 		"spares messages that a drain has brought since": {"cd", func(t *testing.T, first, _ *testNode) {
 			noError(t, first.intents.Channels.Need(first.broker.FindTopic("t"), "c"))
 		}, true},
@@ -168,6 +168,30 @@ func TestAPauseEndsWhenEveryNodeHasDeletedItsChannel(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLastDeleteOfAQuietChannelCannotHitItsNextConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, last := pairWithChannels(t, policy.Policy{"relay": "true"}, "c")
+		first.deleteAlone(t, "c")
+		last.deleteAlone(t, "c")
+		if _, deleted := last.registry.Deleted("t", "c"); deleted {
+			t.Error("local deletes have become one for the whole mesh")
+		}
+	})
+}
+
+func TestLastDeleteKeepsThePauseOfANewerChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, last := pairWithChannels(t, policy.Policy{"relay": "true"}, "c")
+		first.deleteAlone(t, "c")
+		subscribe(t, first.channel(t, "t", "c"))
+		noError(t, first.PauseChannel(t.Context(), "t", "c", true))
+		last.deleteAlone(t, "c")
+		if !first.paused("t", "c") {
+			t.Error("the pause has ended")
+		}
+	})
 }
 
 func TestAChannelOfATakenOverJournalGoesOnlyWithTheLastDelete(t *testing.T) {

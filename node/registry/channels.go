@@ -7,11 +7,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// Channels returns the names of all known channels of a topic, without the ephemeral ones.
+// Channels returns the names of all known channels of a topic, without the ephemeral ones and
+// those that are left only on departed nodes after a delete.
 func (r *Registry) Channels(topic string) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.DeleteFunc(r.index.state(topic).channels(), names.Ephemeral)
+	s := r.index.state(topic)
+	return slices.DeleteFunc(s.channels(), func(name string) bool { return names.Ephemeral(name) || s.isLeftOver(name) })
 }
 
 // MeshChannel is a lasting channel that the mesh knows, with the facts that decide whether this node needs it.
@@ -41,7 +43,7 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 		decline, declined := r.ownValue(key(kindDeclined, topic, name))
 		declined = declined && !decline.stamp.Less(create.Stamp) // a later create for the mesh overrules it
 		list = append(list, MeshChannel{
-			Name: name, Created: created, Shared: r.own.node.Relays && s.shared(name),
+			Name: name, Created: created, Shared: r.own.node.Relays && s.shared(name) && !s.isLeftOver(name),
 			Declined: declined, LivesOn: declined && r.own.node.Relays && s.isOnOtherNode(name, r.own),
 		})
 	}
@@ -49,16 +51,30 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 }
 
 // isOnOtherNode reports whether a node other than the owner of own has a channel, even one that is down.
-// A sidecar that has stopped empty does not count, because its consumers went with it.
 func (s topicState) isOnOtherNode(channel string, own *document) bool {
 	for stmt := range s.holders(channel) {
-		d := stmt.from.doc
-		goneForGood := d.node.Sidecar && d.leftEmpty()
-		if stmt.from.nsqd == nodeItself && d != own && !goneForGood {
+		if d := stmt.from.doc; stmt.from.nsqd == nodeItself && d != own && !d.isGoneForGood() {
 			return true
 		}
 	}
 	return false
+}
+
+// isGoneForGood reports whether the owner is a sidecar that has stopped empty. Its consumers went with it.
+func (d *document) isGoneForGood() bool { return d.node.Sidecar && d.leftEmpty() }
+
+// isLeftOver reports whether a channel was deleted node by node, and is listed only because departed
+// nodes had it. The next node that gets the topic must not create it, or it would spread again.
+func (s topicState) isLeftOver(channel string) bool {
+	if _, created := s.intent(Create, channel); created || len(s.name(channel).of(kindDeclined)) == 0 {
+		return false
+	}
+	for stmt := range s.listing(s.name(channel)) {
+		if !stmt.inherited() && !stmt.from.doc.isGoneForGood() {
+			return false
+		}
+	}
+	return true
 }
 
 // shared reports whether a channel has had a consumer, on any node, that takes the messages of all nodes.

@@ -238,14 +238,9 @@ func (k *ChannelKeeper) missing(t *queue.Topic) (wanted, deleted []string) {
 	return wanted, deleted
 }
 
-// Need creates a channel at once because another node has a message for it, even if gossip has not
+// Need creates a channel at once because another node has a consumer or a message for it, even if gossip has not
 // brought it yet. It fails if the channel was deleted, which that node may not know yet.
 func (k *ChannelKeeper) Need(t *queue.Topic, channel string) error {
-	return k.ensure(t, channel, (*queue.Topic).AddChannels) // unlike addCopies, this keeps removeRemains off that message
-}
-
-// ensure calls add with a channel and the other wanted ones, unless the topic has it or it was deleted.
-func (k *ChannelKeeper) ensure(t *queue.Topic, channel string, add func(*queue.Topic, []string) error) error {
 	if t.FindChannel(channel) != nil {
 		return nil
 	}
@@ -256,7 +251,7 @@ func (k *ChannelKeeper) ensure(t *queue.Topic, channel string, add func(*queue.T
 		return errChannelDeleted
 	}
 	wanted, _ := k.missing(t)
-	err := add(t, append([]string{channel}, wanted...))
+	err := t.AddChannels(append([]string{channel}, wanted...))
 	if t.FindChannel(channel) != nil {
 		return nil // Run retries the other channels
 	}
@@ -277,7 +272,7 @@ func (k *ChannelKeeper) ForRelay(topic, channel string) (*queue.Channel, error) 
 		}
 		return t.Channel(channel)
 	}
-	if err := k.ensure(t, channel, k.addCopies); err != nil {
+	if err := k.Need(t, channel); err != nil {
 		return nil, err
 	}
 	if c := t.FindChannel(channel); c != nil {

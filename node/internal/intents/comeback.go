@@ -18,13 +18,13 @@ import (
 //
 // On a busy topic, a script that deletes a channel node by node would therefore never finish. So the
 // delete on the last node also removes what is left of the channel: the copies that have only just
-// come back, its name in lookups, and its pause.
+// come back, and its pause.
 
-// The answers to copyCall. Any other means that the node has not deleted the channel lately.
+// The answers to copyCall. Any other means that the node keeps the channel as it is.
 const (
 	copyAbsent   = "absent"
 	copyCameBack = "came back" // within recreateDelay of its delete, and nobody would miss it
-	copyNeeded   = "needed"    // within recreateDelay of its delete, but somebody would miss it
+	copyNeeded   = "needed"    // somebody would miss it, but its pause is that of the deleted channel
 )
 
 // copyCall asks a node about its copy of a channel that the asker has just deleted.
@@ -41,7 +41,8 @@ type comebacks struct {
 
 // recentDelete tells the copies of a channel before and after a delete apart.
 type recentDelete struct {
-	deleted *queue.Channel
+	deleted   *queue.Channel
+	wasPaused bool
 
 	// cameBack is the copy that the node has made by itself since, rather than for one of its clients.
 	cameBack atomic.Pointer[queue.Channel]
@@ -53,7 +54,7 @@ func (cb *comebacks) await(topic string) {
 }
 
 func (cb *comebacks) noteDelete(c *queue.Channel) {
-	name, d := nameOf(c), &recentDelete{deleted: c}
+	name, d := nameOf(c), &recentDelete{deleted: c, wasPaused: c.Paused()}
 	cb.recent.Store(name, d)
 	time.AfterFunc(recreateDelay, func() { cb.recent.CompareAndDelete(name, d) })
 }
@@ -143,8 +144,9 @@ func (in *Intents) findChannel(topic, channel string) (*queue.Topic, *queue.Chan
 	return nil, nil
 }
 
-// removeRemains makes the delete i for the whole mesh, if every node has made it for itself. If that
-// could cost somebody messages, or nothing else is left, it only ends the channel's pause.
+// removeRemains acts once every node has made the delete i for itself. It deletes the copies that have
+// come back unasked, or else only ends the channel's pause. A delete for the whole mesh is avoided
+// where possible, because it would also hit a consumer that subscribes again meanwhile.
 func (in *Intents) removeRemains(ctx context.Context, i registry.Intent) error {
 	copies, allDeleted := in.askForCopies(ctx, i)
 	switch {
@@ -152,10 +154,8 @@ func (in *Intents) removeRemains(ctx context.Context, i registry.Intent) error {
 		return nil
 	case copies[copyCameBack] && !copies[copyNeeded]:
 		return in.Delete(ctx, i)
-	case slices.ContainsFunc(in.nodesWithChannel(i), isAway):
+	case in.isOnAbsentNode(i):
 		return nil // that node has stopped empty, but its consumers may be waiting for it
-	case in.onlyNameIsLeft(ctx, i):
-		return in.change(ctx, i) // otherwise the next node that gets the topic would bring the channel back
 	case in.registry.Paused(i.Topic, i.Channel):
 		return in.change(ctx, registry.Intent{Kind: registry.Pause, Topic: i.Topic, Channel: i.Channel})
 	}
@@ -179,32 +179,12 @@ func (in *Intents) askForCopies(ctx context.Context, i registry.Intent) (copies 
 	return copies, missing == nil
 }
 
-// onlyNameIsLeft reports whether lookups list the channel of i although certainly no producer has it.
-// All members must answer, because one that is cut off may have got the channel with the topic.
-func (in *Intents) onlyNameIsLeft(ctx context.Context, i registry.Intent) bool {
-	if !in.registry.Known(i.Topic, i.Channel) || slices.ContainsFunc(in.registry.Members(), isAway) {
-		return false
-	}
-	if err := in.catchUp(ctx, i); err != nil {
-		return false
-	}
-	in.Local.Refresh(i.Topic)
-	listed := in.registry.View().Topic(i.Topic)
-	if listed == nil || listed.HasRegisteredNsqd() {
-		return false
-	}
-	return slices.Contains(listed.Channels(), i.Channel) && len(in.nodesWithChannel(i)) == 0
-}
-
-// nodesWithChannel returns the nodes, up or down, that have registered the channel of i and are not
-// gone for good.
-func (in *Intents) nodesWithChannel(i registry.Intent) []registry.DocumentStatus {
-	return slices.DeleteFunc(in.registry.Documents(), func(d registry.DocumentStatus) bool {
-		return isGoneForGood(d) || in.registry.Lacks(d.Owner, i.Topic, []string{i.Channel}) != nil
+// isOnAbsentNode reports whether a node that is down, and not gone for good, has the channel of i.
+func (in *Intents) isOnAbsentNode(i registry.Intent) bool {
+	return slices.ContainsFunc(in.registry.Documents(), func(d registry.DocumentStatus) bool {
+		return !d.Alive && !isGoneForGood(d) && in.registry.Lacks(d.Owner, i.Topic, []string{i.Channel}) == nil
 	})
 }
-
-func isAway(d registry.DocumentStatus) bool { return !d.Alive }
 
 // isGoneForGood reports whether a node is a sidecar that has stopped empty. Its consumers went with it.
 func isGoneForGood(d registry.DocumentStatus) bool { return d.Empty && d.Node.Sidecar }
@@ -228,8 +208,10 @@ func (in *Intents) answerCopy(ctx context.Context, name api.QueueName) (string, 
 		return "", nil
 	case d.cameBack.Load() == c && c.LocalConsumers().Count == 0 && !in.holdsBacklog(t, c):
 		return copyCameBack, nil
+	case d.wasPaused:
+		return copyNeeded, nil
 	}
-	return copyNeeded, nil
+	return "", nil
 }
 
 // holdsBacklog reports whether a channel has messages that would wait in its topic if it had stayed deleted.

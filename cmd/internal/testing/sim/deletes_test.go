@@ -35,12 +35,13 @@ func TestChannelOfABusyReplicatedTopicIsDeletedNodeByNode(t *testing.T) {
 	})
 }
 
-func TestNextNodeOfATopicBringsNoDeletedChannelBack(t *testing.T) {
+func TestLocalDeletesDoNotUndoACreateForTheMesh(t *testing.T) {
 	for _, mesh := range []string{"mesh nodes=3", "mesh nodes=3 raft-bootstrap-expect=3"} {
 		byHand(t, mesh+"\ncreate channel=old port=lookupd", func(w *world, _ func(string)) {
 			w.wantOld(t, true, 1, 2)
 			w.changeOld("delete", "local", 1, 2)
-			w.wantOld(t, false, 3, 1, 2)
+			w.wantOld(t, false, 1, 2)
+			w.wantOld(t, true, 3)
 		})
 	}
 }
@@ -74,9 +75,9 @@ func TestOnlyAPermanentNodeKeepsAChannelAfterItHasStoppedEmpty(t *testing.T) {
 				take("stop node=3\nwait")
 				w.changeOld("delete", "local", 1, 2)
 				w.wantOld(t, !c.sidecar, 1, 2)
-				if !c.otherIsDown {
-					take("start node=3\nwait")
-					w.wantOld(t, !c.sidecar, 4, 3, 2, 1)
+				if !c.otherIsDown { // node 4 is new to the topic
+					take("wait") // for gossip to bring it the deletes
+					w.wantOld(t, !c.sidecar, 4, 2, 1)
 				}
 			})
 		})
