@@ -93,7 +93,7 @@ func splitPadding(text string) (before, middle, after string) {
 	if isPasted {
 		before, middle = "", before+middle
 	}
-	if strings.Contains(after, "\n") && (isPasted || isPartOfJSON(middle)) {
+	if strings.ContainsAny(after, "\r\n") && (isPasted || isPartOfJSON(middle)) {
 		middle, after = middle+after, ""
 	}
 	return before, middle, after
@@ -101,7 +101,7 @@ func splitPadding(text string) (before, middle, after string) {
 
 func newTextMatcher(q *Query) textMatcher {
 	text := string(q.Text)
-	m := textMatcher{literal: text, ignoreCase: q.IgnoreCase, keepsQuoting: q.OwnFields && isPartOfJSON(text)}
+	m := textMatcher{literal: text, ignoreCase: q.IgnoreCase, keepsQuoting: q.OwnFields && (isPartOfJSON(text) || strings.Contains(text, `\"`))}
 	if q.IgnoreCase {
 		m.literal = strings.ToLower(text)
 	}

@@ -36,6 +36,7 @@ func TestATextIsFoundInEverySpelling(t *testing.T) {
 		{`"Müller", `, `{"name": "M\u00fcller", "n": 1}`},
 		{`    404`, `{"codes":[200,404]}`},
 		{" \"n\": 1\r\n", `{"n":1}`},
+		{"  \"n\": 1\r", `{"n":1}`},
 		{`{"b": 1}`, `{"a":{"b":1}}`},
 		{`u00f`, `"M\u00fcller"`},
 		{"\xff\x00", "a\xff\x00b"},
@@ -81,6 +82,8 @@ func TestOwnFieldsLeaveOutJSONInsideAString(t *testing.T) {
 	const body = `{"test":false,"note":"{\"test\":true,\"who\":\"M\\u00fcller\"}","error":"Get \"http://shop\": 404"}`
 	for text, own := range map[string]bool{
 		`"test":true`:               false,
+		`\"test\":false`:            false,
+		`\"test\":true`:             true,
 		`test":true`:                false,
 		`true,"who":`:               false,
 		`"Müller"`:                  false,
