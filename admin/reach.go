@@ -142,11 +142,12 @@ func (m *member) afterLostAddress() string {
 }
 
 // holdsMessagesBack reports whether a sidecar has messages for consumers whose nodes cannot connect to
-// it. If it does not answer, it is taken to have messages of each topic that it stores itself.
+// it. Consumers that are away, as between the runs of a cron job, will need a permanent node. If the
+// sidecar does not answer, it is taken to have messages of each topic that it stores itself.
 func (s *MeshState) holdsMessagesBack(m *member) bool {
 	for i := range s.Channels {
 		c := &s.Channels[i]
-		if c.Paused > 0 || len(c.reach.cutOffFrom(m)) == 0 {
+		if c.Paused > 0 || (c.Clients > 0 && len(c.reach.cutOffFrom(m)) == 0) {
 			continue
 		}
 		if m.Answers && slices.ContainsFunc(c.reach.idle, func(part idlePart) bool { return part.node == m }) {

@@ -65,7 +65,7 @@ func TestClosedPortCountsAsFarAsItMatters(t *testing.T) {
 		want                             string
 	}{
 		"a sidecar without messages":               {consumers: 1, want: "warning"},
-		"a sidecar whose messages nobody wants":    {depth: 5, want: "warning"},
+		"a sidecar whose consumers are away":       {depth: 5, want: "problem"},
 		"a sidecar that holds messages back":       {consumers: 1, depth: 5, want: "problem"},
 		"a silent sidecar that stores a topic":     {silent: true, consumers: 1, want: "problem"},
 		"a silent sidecar that only forwards":      {silent: true, consumers: 1, policy: policy.Policy{"key": "/k"}, want: "warning"},
