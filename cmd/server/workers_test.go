@@ -258,8 +258,10 @@ func TestWorkersMayAskAgainWhileTheAuthorizationServerFails(t *testing.T) {
 	wantAnswer(t, "new", "POST", at+pollJobs, http.StatusServiceUnavailable)
 	wantAnswer(t, "", "POST", at+pollJobs, http.StatusUnauthorized)
 
-	status.Store(http.StatusForbidden)
-	wantAnswer(t, "known", "POST", finish, http.StatusUnauthorized)
+	for _, refusal := range []int32{http.StatusForbidden, http.StatusNotFound} {
+		status.Store(refusal)
+		wantAnswer(t, "known", "POST", finish, http.StatusUnauthorized)
+	}
 	status.Store(http.StatusOK)
 	mustPost(t, "known", finish, "")
 }

@@ -163,7 +163,7 @@ func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 		}
 		if cause != nil {
 			g.RecordStranger(HTTP, req.RemoteAddr, cause)
-			isFinal := errors.Is(cause, errNoToken) || errors.Is(cause, ErrUnknown)
+			isFinal := errors.Is(cause, errNoToken) || errors.Is(cause, ErrUnknown) || errors.Is(cause, errQueryRefused)
 			return &Refusal{Need: n, Stranger: true, Unchecked: !isFinal}
 		}
 		if err := g.Check(HTTP, req.RemoteAddr, p, n); err != nil {

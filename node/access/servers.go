@@ -38,6 +38,10 @@ const maxAuthAnswer = 8 << 20
 
 var errNoAuthServer = errors.New("no authorization server configured")
 
+// errQueryRefused is how some servers answer a wrong secret. It is no outage, but unlike ErrUnknown it
+// is too vague to end a connection that was authorized before.
+var errQueryRefused = errors.New("the query was refused")
+
 // Servers asks one of several equal authorization servers over HTTP. Its methods may be called from several goroutines.
 type Servers struct {
 	urls   []string
@@ -109,6 +113,8 @@ func (s *Servers) ask(ctx context.Context, server string, params url.Values) (*P
 		return ParseAuthorization(body, time.Now())
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return nil, fmt.Errorf("got status %d: %w", status, ErrUnknown)
+	case http.StatusBadRequest, http.StatusNotFound, http.StatusUnprocessableEntity:
+		return nil, fmt.Errorf("got status %d: %w", status, errQueryRefused)
 	}
 	return nil, fmt.Errorf("got status %d", status)
 }
