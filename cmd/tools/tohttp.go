@@ -273,7 +273,7 @@ func statusError(method string, resp *http.Response, postponing statusList) erro
 	err := fmt.Errorf("%s answers %s", method, plaintext.Brief(resp.Status, 100))
 	delay, hasDelay := retryAfter(resp.Header)
 	switch status := resp.StatusCode; {
-	case hasDelay && slices.Contains(postponing, status):
+	case hasDelay && slices.Contains(postponing.statuses, status):
 		return busy{err, delay}
 	case status/100 == 3:
 		to, _, _ := strings.Cut(resp.Header.Get("Location"), "?")

@@ -13,21 +13,26 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// statusList is the value of --postpone-status.
-type statusList []int
+// statusList is the value of --postpone-status. Its first use replaces the default, and later ones add.
+type statusList struct {
+	statuses []int
+	given    bool
+}
 
-var defaultPostponeStatus = statusList{http.StatusTooManyRequests, http.StatusServiceUnavailable}
+var defaultPostponeStatus = statusList{statuses: []int{http.StatusTooManyRequests, http.StatusServiceUnavailable}}
 
-func (l *statusList) String() string { return strings.Join(cli.Map(*l, strconv.Itoa), ",") }
+func (l *statusList) String() string { return strings.Join(cli.Map(l.statuses, strconv.Itoa), ",") }
 
 func (l *statusList) Set(text string) error {
-	*l = nil
+	if !l.given {
+		*l = statusList{given: true}
+	}
 	for word := range strings.FieldsSeq(strings.ReplaceAll(text, ",", " ")) {
 		status, err := strconv.Atoi(word)
 		if err != nil || status < 400 || status > 599 {
 			return fmt.Errorf("%q is not an HTTP status from 400 to 599", word)
 		}
-		*l = append(*l, status)
+		l.statuses = append(l.statuses, status)
 	}
 	return nil
 }

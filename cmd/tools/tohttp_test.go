@@ -67,6 +67,9 @@ func TestOnlyTheChosenStatusesPostpone(t *testing.T) {
 			t.Errorf("%q postpones a 503: %t, %v", text, got, err)
 		}
 	}
+	if repeated := defaultPostponeStatus; errors.Join(repeated.Set("500"), repeated.Set("502")) != nil || repeated.String() != "500,502" {
+		t.Errorf("a repeated option gives %s", &repeated)
+	}
 	for _, text := range []string{"200", "5xx", "429,600"} {
 		if new(statusList).Set(text) == nil {
 			t.Errorf("%q is accepted", text)
@@ -127,7 +130,7 @@ func TestOnlyRedirectsThatKeepTheMessageAreFollowed(t *testing.T) {
 
 func TestAnOutageIsToldFromABadMessage(t *testing.T) {
 	blamed := func(status int) bool {
-		return mayBlameMessage(statusError("POST", &http.Response{StatusCode: status}, nil))
+		return mayBlameMessage(statusError("POST", &http.Response{StatusCode: status}, statusList{}))
 	}
 	for status, want := range map[int]bool{302: false, 400: true, 408: false, 422: true, 429: false, 500: true, 502: false, 503: false} {
 		if blamed(status) != want {
