@@ -22,7 +22,7 @@ var directFileUsers = map[string][]string{
 	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go", "cmd/server/discard.go"},
 	"test rigs":                           {"cmd/server/servertest/", "cmd/torture/", "cmd/conformance/", "cmd/internal/testing/sim/", "node/seeded/", "node/testkit/", "cmd/internal/testing/certtest/"},
 	"the operator's files and sockets":    {"node/plaintext/", "node/access/users", "cmd/server/listen.go", "cmd/server/check.go"},
-	"the lock that excludes a stock nsqd": {"node/queue/datadir_"},
+	"the lock that excludes a stock nsqd": {"node/queue/broker_datadir_"},
 	"the free space of a real disk":       {"cmd/server/system_"},
 	"the file that bbolt opens itself":    {"raftstore/pages.go"},
 	"DirSize, kept for other programs":    {"node/journal/compat.go"},
