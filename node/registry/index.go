@@ -9,7 +9,7 @@ import (
 )
 
 // index arranges the entries of all documents by topic and name. A write touches only its own entry and marks its name as stale; the
-// View is built from the stale names when somebody needs it (publish.go).
+// View is built from the stale names when somebody needs it (rebuild.go).
 type index struct {
 	views      views
 	paused     sync.Map // maps a topic to its paused channels, sorted; "" is the topic itself. It is read without a lock

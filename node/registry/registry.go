@@ -7,7 +7,7 @@
 //	document   one node's entries, and deltas and snapshots of them
 //	documents  the newest copy of every document: compares and merges them, and knows which nodes are up
 //	index      the entries of all documents by topic and name; state.go says which of them count
-//	views      the answers of lookups, built from the index at the first read after a change (publish.go)
+//	views      the answers of lookups, built from the index at the first read after a change (rebuild.go)
 //	orphans    the names and intents of nodes that are forgotten
 //	catalog    the intents that a mesh with raft has agreed on
 //	store      the files that keep intents and creation stamps over a restart

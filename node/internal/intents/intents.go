@@ -4,7 +4,7 @@
 //	apply.go                          applies it to the queues of this node
 //	channels.go, missing.go           create the queues that other nodes have
 //	comeback.go                       creates a channel again that was deleted on this node alone
-//	empty.go, receipts.go             empty a queue, and count what a change has dropped
+//	empty.go, dropcounts.go           empty a queue, and count what a change has dropped
 //	idle_topics.go, idle_channels.go  delete what nobody uses
 package intents
 

@@ -1,16 +1,16 @@
 // Package transfer is the one way in which a node stores a batch of messages on another node.
 //
-//	fate.go     what has become of a batch, above all whether it may have been stored
-//	batch.go    a batch and its format
-//	sender.go   offers a batch to nodes in turn
-//	streams.go  the connections that all topics share; frames.go has what travels on them
-//	receive.go  the other end
-//	forward.go  chooses the nodes for forwarded publishes and drains
-//	home.go     finds the one node that takes a topic with a home
-//	convoy.go   sends the batches of many topics there together
-//	cancel.go   sends a cancel there
-//	forecast.go asks the same nodes whether they would take a publish
-//	origins.go  where dead letters come from
+//	result.go      what has become of a batch, above all whether it may have been stored
+//	batch.go       a batch and its format
+//	sender.go      offers a batch to nodes in turn
+//	streams.go     the connections that all topics share; frames.go has what travels on them
+//	receive.go     the other end
+//	forward.go     chooses the nodes for forwarded publishes and drains
+//	home.go        finds the one node that takes a topic with a home
+//	batchgroup.go  sends the batches of many topics there together
+//	cancel.go      sends a cancel there
+//	forecast.go    asks the same nodes whether they would take a publish
+//	origins.go     where dead letters come from
 //
 // The relay is apart: it lends messages, and their owner keeps them.
 package transfer
