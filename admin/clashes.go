@@ -12,9 +12,9 @@ import (
 
 // fileGroup is a group of nodes whose config files have the same policies.
 type fileGroup struct {
-	rules   policy.Rules // with those of the mesh
-	nodes   []string
-	lasting bool // not all of them are sidecars
+	rules     policy.Rules // with those of the mesh
+	nodes     []string
+	permanent bool // not all of them are sidecars
 }
 
 // fileGroups groups the nodes that have answered. All get the mesh's policies of one node, so that a change which is
@@ -28,7 +28,7 @@ func (s *MeshState) fileGroups() (groups []fileGroup) {
 		rules := policy.NewRules(append(filter(answer.Rules, func(r policy.Rule) bool { return r.Source == policy.File }), ofMesh...))
 		g := findOrAdd(&groups, fileGroup{rules: rules}, func(g fileGroup) bool { return slices.EqualFunc(g.rules, rules, sameRule) })
 		g.nodes = append(g.nodes, m.Name)
-		g.lasting = g.lasting || !m.Sidecar
+		g.permanent = g.permanent || !m.Sidecar
 	}
 	return groups
 }
@@ -42,7 +42,7 @@ func hasClashes(s *MeshState) (list []Alert) {
 	if len(list) > 0 { // a clash in only some files would also count as a disagreement
 		return list
 	}
-	first := slices.IndexFunc(groups, func(g fileGroup) bool { return g.lasting })
+	first := slices.IndexFunc(groups, func(g fileGroup) bool { return g.permanent })
 	for i, g := range groups {
 		if first < 0 || i == first {
 			continue
@@ -52,7 +52,7 @@ func hasClashes(s *MeshState) (list []Alert) {
 		if len(onReplace) > 0 {
 			list = append(list, Alert{Text: differ + " in replace for " + JoinNames(onReplace) + ", so a reschedule or cancel may miss its job"})
 		}
-		if len(onSchedule) > 0 && g.lasting { // a sidecar publishes no ticks
+		if len(onSchedule) > 0 && g.permanent { // a sidecar publishes no ticks
 			list = append(list, Alert{Text: differ + " in the schedule of " + JoinNames(onSchedule) + ", so the ticks depend on which node leads the home"})
 		}
 	}

@@ -225,11 +225,11 @@ func describeFailures(c *ChannelRow, t api.Trend, limits Thresholds) string {
 	// Some consumers requeue as a way to wait. alert-behind=0 allows that, as long as they finish anything.
 	tooMany := t.FinishedLately == 0 || (limits.Behind > 0 && float64(t.FailedLately) >= alertShare*float64(ended))
 	// A slow channel takes long to reach alertFailures. Fewer count once the first of them is no longer recent.
-	lasting := t.FailedInARow >= alertStreak && t.FailedInARow > t.FailedLately && t.IdleMs >= streakIdle.Milliseconds()
+	longStreak := t.FailedInARow >= alertStreak && t.FailedInARow > t.FailedLately && t.IdleMs >= streakIdle.Milliseconds()
 	switch {
 	case t.FailedLately >= alertFailures && tooMany && (c.Held() > 0 || givesUp):
 		return fmt.Sprintf("%s of %s deliveries failed in the last %s", Grouped(t.FailedLately), Grouped(ended), FormatDuration(api.LatelySpan))
-	case (t.FailedInARow >= alertFailures || lasting) && t.FinishedLately == 0 && c.Held() > 0: // their retries may be far apart
+	case (t.FailedInARow >= alertFailures || longStreak) && t.FinishedLately == 0 && c.Held() > 0: // their retries may be far apart
 		return fmt.Sprintf("the last %s deliveries failed", Grouped(t.FailedInARow))
 	}
 	return ""

@@ -119,7 +119,7 @@ func notStored(err error) error { return fmt.Errorf("%w: %w", ErrNotStored, err)
 
 // restoreError returns the error of a result, as an ErrNotStored if nothing was written.
 func restoreError(r transfer.Result) error {
-	if r.Fate == transfer.Refused || r.Fate == transfer.TryAnother {
+	if r.Outcome == transfer.Refused || r.Outcome == transfer.TryAnother {
 		return notStored(r.Err)
 	}
 	return r.Err

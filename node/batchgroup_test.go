@@ -12,14 +12,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-var convoyTopics = []string{"t1", "t2", "t3"}
+var groupedTopics = []string{"t1", "t2", "t3"}
 
-// withOrderedTopics runs a test with two nodes. The second is the home of convoyTopics, which have one message each.
+// withOrderedTopics runs a test with two nodes. The second is the home of groupedTopics, which have one message each.
 func withOrderedTopics(t *testing.T, test func(t *testing.T, away, home *testNode, streams *testStreams)) {
 	synctest.Test(t, func(t *testing.T) {
 		away, home, streams := awayAndHome(t, policy.Policy{"key": "body"})
 		setPolicy(t, away, home, "t*", policy.Policy{"key": "body", "home": "2"})
-		for _, topic := range convoyTopics {
+		for _, topic := range groupedTopics {
 			away.put(t, topic, "first")
 		}
 		test(t, away, home, streams)
@@ -36,11 +36,11 @@ func setPolicy(t *testing.T, away, home *testNode, pattern string, p policy.Poli
 
 var errNotStarted = errors.New("the batch has not joined the group")
 
-// publishTogether publishes a message to each of convoyTopics in one group, and returns their results.
+// publishTogether publishes a message to each of groupedTopics in one group, and returns their results.
 func (n *testNode) publishTogether() []error {
 	var g queue.PutGroup
-	results := slices.Repeat([]error{errNotStarted}, len(convoyTopics))
-	for i, topic := range convoyTopics {
+	results := slices.Repeat([]error{errNotStarted}, len(groupedTopics))
+	for i, topic := range groupedTopics {
 		n.StartPublish(&g, n.broker.FindTopic(topic), []message.Message{{Body: "next"}}, func(err error) { results[i] = err })
 	}
 	g.Wait()

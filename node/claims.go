@@ -28,8 +28,8 @@ var claimCall = peers.Call[claimQuestion, []queue.Claim]{
 
 // claims asks all nodes that have a topic whether their consumers still hold, or have answered, messages that a
 // journal's previous leader delivered. The new leader then need not deliver those again.
-func (m *queueHooks) claims(topic, channel string, deliveries []queue.Delivery) (all []queue.Claim) {
-	p := m.node.Load().peers
+func (h *queueHooks) claims(topic, channel string, deliveries []queue.Delivery) (all []queue.Claim) {
+	p := h.node.Load().peers
 	for some := range slices.Chunk(deliveries, claimsPerCall) {
 		answers, missing := claimCall.AskAll(context.Background(), p, p.Holders(topic), claimQuestion{topic, channel, some})
 		for _, a := range answers {

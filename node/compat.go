@@ -15,8 +15,8 @@ import (
 
 // This file keeps released names working for importers. The program uses none of them.
 
-// upToDate takes the Mesh from Streams, if the caller has passed it there.
-func (o Options) upToDate() Options {
+// withMeshFromStreams takes the Mesh from Streams, if the caller has passed it there.
+func (o Options) withMeshFromStreams() Options {
 	if o.Mesh == nil {
 		o.Mesh, _ = o.Streams.(Mesh)
 	}

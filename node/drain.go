@@ -44,5 +44,5 @@ func (n *Node) HoldsNothing() bool {
 			return false
 		}
 	}
-	return drain.Lasting(n.broker, n.mover) == 0 && !n.Replication.hasReplicas() && !n.homes.NeedsThisNode() && n.broker.Health() == nil
+	return drain.Persistent(n.broker, n.mover) == 0 && !n.Replication.hasReplicas() && !n.homes.NeedsThisNode() && n.broker.Health() == nil
 }

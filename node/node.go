@@ -134,7 +134,7 @@ type Node struct {
 
 // New builds the parts of a node and wires them together. o.Queues must be loaded, and o.Registry must have its id.
 func New(o Options) *Node {
-	o = o.upToDate()
+	o = o.withMeshFromStreams()
 	if o.Disk == nil {
 		o.Disk = NewDisk(func() (free, total int64) { return -1, -1 })
 	}
@@ -291,7 +291,7 @@ func (n *Node) Channels(topic string) []string {
 	return slices.DeleteFunc(known, names.Ephemeral)
 }
 
-// KnownChannels returns the lasting channels of a topic on this node or in its registry, without asking other nodes.
+// KnownChannels returns the non-ephemeral channels of a topic on this node or in its registry, without asking other nodes.
 func (n *Node) KnownChannels(topic string) []string {
 	known := n.registry.Channels(topic)
 	if t := n.broker.FindTopic(topic); t != nil {

@@ -61,8 +61,8 @@ func InspectJournals(dataPath string, log *slog.Logger, use func(durability stri
 type queueHooks struct{ node atomic.Pointer[Node] }
 
 // policy returns the limits of a topic with its current home filled in, or nil if no policy affects its queues.
-func (m *queueHooks) policy(topic string) *policy.Limits {
-	n := m.node.Load()
+func (h *queueHooks) policy(topic string) *policy.Limits {
+	n := h.node.Load()
 	if n == nil {
 		return nil // Start applies the policies
 	}
@@ -73,28 +73,28 @@ func (m *queueHooks) policy(topic string) *policy.Limits {
 }
 
 // channelPolicy returns the limits of a channel that has a policy of its own, or nil if those of its topic apply.
-func (m *queueHooks) channelPolicy(topic, channel string) *policy.Limits {
-	if n := m.node.Load(); n != nil && n.policies.RulesOf(topic).SinglesOut(topic, channel) {
+func (h *queueHooks) channelPolicy(topic, channel string) *policy.Limits {
+	if n := h.node.Load(); n != nil && n.policies.RulesOf(topic).SinglesOut(topic, channel) {
 		return new(n.homes.Limit(topic, n.policies.ForChannel(topic, channel)))
 	}
 	return nil
 }
 
 // relayed reports whether the relay may carry a topic's messages between this node and another one that has the topic.
-func (m *queueHooks) relayed(topic string) bool {
-	n := m.node.Load()
-	return n != nil && n.relaying != nil && len(n.relaying.ownersOf(topic)) > 0 && !n.policies.For(topic).NoRelay
+func (h *queueHooks) relayed(topic string) bool {
+	n := h.node.Load()
+	return n != nil && n.relaying != nil && len(n.relaying.otherNodesWith(topic)) > 0 && !n.policies.For(topic).NoRelay
 }
 
-func (m *queueHooks) paused(topic, channel string) bool {
-	n := m.node.Load()
+func (h *queueHooks) paused(topic, channel string) bool {
+	n := h.node.Load()
 	return n != nil && n.registry.Paused(topic, channel)
 }
 
 // creating is called before a queue is created. It saves earlier deletes of that name, so that they cannot hit the new
 // queue after a crash. A failure to save stops only a durable topic.
-func (m *queueHooks) creating(topic, channel string) error {
-	n := m.node.Load()
+func (h *queueHooks) creating(topic, channel string) error {
+	n := h.node.Load()
 	if n == nil || names.Ephemeral(topic) {
 		return nil
 	}
@@ -104,33 +104,33 @@ func (m *queueHooks) creating(topic, channel string) error {
 	return nil
 }
 
-func (m *queueHooks) limits() *limits.Keeper         { return m.node.Load().limits }
-func (m *queueHooks) channels(topic string) []string { return m.node.Load().Channels(topic) }
-func (m *queueHooks) republish(a queue.Again) error  { return m.node.Load().republish(a) }
+func (h *queueHooks) limits() *limits.Keeper         { return h.node.Load().limits }
+func (h *queueHooks) channels(topic string) []string { return h.node.Load().Channels(topic) }
+func (h *queueHooks) republish(a queue.Again) error  { return h.node.Load().republish(a) }
 
-func (m *queueHooks) Node() string { return m.node.Load().registry.ID() }
+func (h *queueHooks) Node() string { return h.node.Load().registry.ID() }
 
 // JoinedAt returns the logical time at which this node brought its queues into the mesh, or 0.
-func (m *queueHooks) JoinedAt() uint64 {
-	if n := m.node.Load(); n != nil {
+func (h *queueHooks) JoinedAt() uint64 {
+	if n := h.node.Load(); n != nil {
 		return n.registry.JoinedAt()
 	}
 	return 0
 }
 
 // Created returns the logical time at which a topic or channel was created.
-func (m *queueHooks) Created(topic, channel string) uint64 {
-	return m.node.Load().registry.CreationCounter(topic, channel)
+func (h *queueHooks) Created(topic, channel string) uint64 {
+	return h.node.Load().registry.CreationCounter(topic, channel)
 }
 
 // Deleted reports whether a topic or channel was deleted after created, the logical time of its creation. If that is
 // unknown (0), only a topic that was deleted a moment ago and exists nowhere counts.
-func (m *queueHooks) Deleted(topic, channel string, created uint64) bool {
-	n := m.node.Load()
+func (h *queueHooks) Deleted(topic, channel string, created uint64) bool {
+	n := h.node.Load()
 	if created == 0 {
 		return n.wasJustDeleted(topic)
 	}
 	return n.registry.DeletedSince(topic, channel, created)
 }
 
-func (m *queueHooks) PolicyVersion(topic string) uint64 { return m.node.Load().policies.Version(topic) }
+func (h *queueHooks) PolicyVersion(topic string) uint64 { return h.node.Load().policies.Version(topic) }

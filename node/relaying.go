@@ -33,7 +33,7 @@ func (n *Node) newRelaying() *relaying {
 	rl := &relaying{RelayOptions: *o.Relay, registry: o.Registry, changed: make(chan struct{}, 1), policies: n.policies.Watch()}
 	rl.relay = relay.New(relay.Options{
 		Node: o.Registry.ID(), Board: relayBoard{o.Registry},
-		Broker: n.broker, Owners: rl.ownersOf, Peers: rl.distances, Changed: rl.changed, Changes: rl.changes,
+		Broker: n.broker, Owners: rl.otherNodesWith, Peers: rl.distances, Changed: rl.changed, Changes: rl.changes,
 		Forgotten: func(node string) bool { return !o.Registry.HasDocument(node) },
 		Channel:   n.RelayedChannel,
 		Allowed:   func(topic string) bool { return !n.policies.For(topic).NoRelay },
@@ -78,8 +78,8 @@ func (rl *relaying) changes() relay.Changes {
 	return relay.Changes{Topics: c.Topics, Policies: rl.policies.Take(), Peers: c.Nodes, All: c.All}
 }
 
-// ownersOf returns the other nodes that have a topic.
-func (rl *relaying) ownersOf(topic string) []string {
+// otherNodesWith returns the other nodes that have a topic.
+func (rl *relaying) otherNodesWith(topic string) []string {
 	t := rl.registry.View().Topic(topic)
 	if t == nil {
 		return nil

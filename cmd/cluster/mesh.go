@@ -24,17 +24,17 @@ type Report struct {
 }
 
 // alive counts the members that are alive, and those of them that are not sidecars.
-func (r *Report) alive() (all, lasting int) {
+func (r *Report) alive() (all, permanent int) {
 	for _, m := range r.Members {
 		if m.Status != "alive" {
 			continue
 		}
 		all++
 		if !m.Sidecar {
-			lasting++
+			permanent++
 		}
 	}
-	return all, lasting
+	return all, permanent
 }
 
 // Check returns an error if the mesh is unhealthy, or has fewer than expect live members. A dead member is tolerated
@@ -44,7 +44,7 @@ func (r *Report) Check(expect int) error {
 	if err := admin.CheckMembers(&r.Mesh); err != nil {
 		return err
 	}
-	alive, lasting := r.alive()
+	alive, permanent := r.alive()
 	for i := range r.Members {
 		m := &r.Members[i]
 		switch {
@@ -55,7 +55,7 @@ func (r *Report) Check(expect int) error {
 			return fmt.Errorf("member %s does not answer", label(m))
 		case m.Status == "alive" && m.Generation == 0: // it is not in the registry yet, so r.Agree says nothing about it
 			return fmt.Errorf("member %s is still joining: its addresses and topics are not known yet", label(m))
-		case m.Status == "dead" && (expect == 0 || lasting < expect):
+		case m.Status == "dead" && (expect == 0 || permanent < expect):
 			return fmt.Errorf("member %s is dead; if it is gone for good: nsqmesh mesh forget %s", label(m), label(m))
 		}
 	}

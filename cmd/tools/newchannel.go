@@ -12,7 +12,7 @@ import (
 
 const createUsage = "create the channel if it does not exist, without a warning or a question"
 
-// newChannelWarning returns what to tell a user whose command is about to create a lasting channel, since the name may be mistyped. It
+// newChannelWarning returns what to tell a user whose command is about to create a non-ephemeral channel, since the name may be mistyped. It
 // returns nothing if the channel exists or is ephemeral, or if the mesh does not answer.
 func newChannelWarning(ctx context.Context, c *cluster.Cluster, topic, channel string) []string {
 	if names.Ephemeral(channel) {

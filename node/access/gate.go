@@ -245,11 +245,11 @@ func (g *Gate) askServers(ctx context.Context, c Credentials) (*Principal, error
 
 // Check returns a *Refusal for the first need that the principal does not meet. from is the client's address, for the
 // log.
-func (g *Gate) Check(door Door, from string, p *Principal, needs ...Need) error {
+func (g *Gate) Check(entry Door, from string, p *Principal, needs ...Need) error {
 	for _, n := range needs {
 		if n.Rights = p.lacks(n); n.Rights != 0 {
 			r := &Refusal{Who: p.Name, Need: n}
-			g.record(Refused{door, n.Rights.first().String()}, from, p.Name, r)
+			g.record(Refused{entry, n.Rights.first().String()}, from, p.Name, r)
 			return r
 		}
 	}
@@ -276,10 +276,10 @@ func (r *Refusal) Error() string {
 	return r.Who + " lacks " + r.Need.String()
 }
 
-// Door is a way into a node.
+// Door is an entry point of a node.
 type Door string
 
-// The doors.
+// The entry points.
 const (
 	TCP   Door = "tcp"
 	HTTP  Door = "http"  // of nsqd and of lookups
@@ -300,8 +300,8 @@ func (g *Gate) Refusals() map[Refused]uint64 {
 }
 
 // RecordStranger counts and logs that somebody was refused for want of valid credentials.
-func (g *Gate) RecordStranger(door Door, from string, why error) {
-	g.record(Refused{door, "login"}, from, "", why)
+func (g *Gate) RecordStranger(entry Door, from string, why error) {
+	g.record(Refused{entry, "login"}, from, "", why)
 }
 
 // record counts a refusal, and logs one a minute for each user and kind.

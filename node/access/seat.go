@@ -33,14 +33,14 @@ func (s *Seat) Leave() {
 
 // countConnection counts the connection in ctx against a built-in user's limit. A connection that is already counted
 // stays, even if the limit was lowered.
-func (g *Gate) countConnection(ctx context.Context, door Door, from string, p *Principal) error {
+func (g *Gate) countConnection(ctx context.Context, entry Door, from string, p *Principal) error {
 	s, _ := ctx.Value(seatKey{}).(*Seat)
 	if s == nil || !p.BuiltIn() || s.user == p.Name {
 		return nil
 	}
 	s.Leave()
 	if err := g.seats.take(p); err != nil {
-		g.record(Refused{door, "connection"}, from, p.Name, err)
+		g.record(Refused{entry, "connection"}, from, p.Name, err)
 		return err
 	}
 	*s = Seat{&g.seats, p.Name}

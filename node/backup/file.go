@@ -57,7 +57,7 @@ type Catalog struct {
 	MissedSidecars []string `json:"missed_sidecars,omitempty"`
 }
 
-// Topic is a lasting topic.
+// Topic is a non-ephemeral topic.
 type Topic struct {
 	Name     string    `json:"name"`
 	Paused   bool      `json:"paused,omitempty"`
@@ -65,7 +65,7 @@ type Topic struct {
 	InMemory int64     `json:"in_memory,omitempty"` // messages that are not durable, once for each channel; a backup leaves them out
 }
 
-// Channel is a lasting channel.
+// Channel is a non-ephemeral channel.
 type Channel struct {
 	Name   string `json:"name"`
 	Paused bool   `json:"paused,omitempty"`

@@ -35,11 +35,11 @@ func (s *survey) checkNodes() error {
 	if len(s.absent) > 0 {
 		return fmt.Errorf("%s is down: start it, or run nsqmesh mesh forget %[1]s if it is gone for good", s.absent[0].Name)
 	}
-	lasting := s.without(isSidecar).nodes
-	if len(lasting) == 0 {
+	permanent := s.without(isSidecar).nodes
+	if len(permanent) == 0 {
 		return errors.New("the mesh has only sidecars, and a restore needs a node without --sidecar")
 	}
-	for _, node := range lasting {
+	for _, node := range permanent {
 		if node.Draining {
 			return fmt.Errorf("%s is draining: stop it, or cancel the drain", node.Name)
 		}

@@ -2,7 +2,7 @@ package invariants
 
 import "sync/atomic"
 
-// Deed is something that a queue does with a message, and that no client can see for sure.
+// Deed is an event: something that a queue does with a message, and that no client can see for sure.
 type Deed string
 
 const (
@@ -27,7 +27,7 @@ var listener atomic.Pointer[func(Queue, Deed, string)]
 
 // Listen makes f get all reports until restore is called. f is called with locks of the node held. Reports need no build tag, so that the
 // simulation judges alike in every build.
-func Listen(f func(q Queue, deed Deed, body string)) (restore func()) {
+func Listen(f func(q Queue, event Deed, body string)) (restore func()) {
 	listener.Store(&f)
 	return func() { listener.Store(nil) }
 }
@@ -37,15 +37,15 @@ func Listening() bool { return listener.Load() != nil }
 
 // Report tells a simulation, if one listens, what the queue has done with a message. body is empty if it is not at
 // hand.
-func (q *Queue) Report(deed Deed, body string) {
+func (q *Queue) Report(event Deed, body string) {
 	if f := listener.Load(); f != nil {
-		(*f)(*q, deed, body)
+		(*f)(*q, event, body)
 	}
 }
 
 // ReportUnread tells a simulation what has happened to n messages whose bodies the queue has not read.
-func (q *Queue) ReportUnread(deed Deed, n int64) {
+func (q *Queue) ReportUnread(event Deed, n int64) {
 	for ; n > 0 && Listening(); n-- {
-		q.Report(deed, "")
+		q.Report(event, "")
 	}
 }

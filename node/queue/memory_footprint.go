@@ -19,7 +19,7 @@ import (
 //	waiting, no consumer       membudget.Idle                                          goes to its store
 //	waiting, with consumers    membudget.Idle               membudget.Waiting          goes to its store
 //	delayed                    membudget.Idle               membudget.Waiting          waits in its store
-//	read ahead for its key     membudget.Idle               membudget.Lasting          stays in its store
+//	read ahead for its key     membudget.Idle               membudget.LongLived        stays in its store
 //	a consumer is ready for it a full budget                membudget.Working          see intake, for the guarantee
 //	in an ephemeral channel    a full budget                membudget.Ephemeral        is dropped
 //
@@ -221,7 +221,7 @@ func (q *contents) affordableWithoutDisk(batch []message.Message) int {
 	if !budget.Full() {
 		return len(batch)
 	}
-	level, held := membudget.Lasting, q.workingBytes()
+	level, held := membudget.LongLived, q.workingBytes()
 	if q.intake != nil {
 		if costOf(batch) <= q.intake.spare() {
 			return len(batch)

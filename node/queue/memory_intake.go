@@ -164,7 +164,7 @@ func (in *intake) spare() int64 {
 	case !budget.Full():
 		return math.MaxInt64
 	case in.isSlowed(): // what it takes may stay in its index
-		return budget.Share(membudget.Lasting) - q.workingBytes()
+		return budget.Share(membudget.LongLived) - q.workingBytes()
 	case q.disk == nil:
 		return max(budget.Share(membudget.Ephemeral), guaranteedBytes) - q.workingBytes()
 	default:

@@ -94,7 +94,7 @@ func TestWatchersGetAFleetInBatchesAndLookupsAtOnce(t *testing.T) {
 		if views := r.View().Revision(); views > size {
 			t.Errorf("%d changes made %d views", 16*size, views)
 		}
-		time.Sleep(maxPause)
+		time.Sleep(maxWakeDelay)
 		synctest.Wait()
 		if seen.Load() != r.View() {
 			t.Error("the watcher was not woken for the last changes")

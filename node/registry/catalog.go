@@ -31,10 +31,10 @@ var (
 // same one. It is not gossiped. Its intents count like those of any document, the latest wins, so nothing has to be converted
 // when a mesh starts or stops to use raft.
 type catalog struct {
-	latest   Stamp              // of the latest command
-	intents  nameMap[agreed]    // by topic
-	policies map[string]stamped // by pattern
-	deletes  []Intent           // in the order of their commands
+	latest   Stamp                     // of the latest command
+	intents  nameMap[committedIntents] // by topic
+	policies map[string]stamped        // by pattern
+	deletes  []Intent                  // in the order of their commands
 }
 
 func newCatalog() *catalog {
@@ -70,7 +70,7 @@ func (c *catalog) add(i Intent) []Intent {
 	return changed
 }
 
-func (c *catalog) set(topic string, list agreed) {
+func (c *catalog) set(topic string, list committedIntents) {
 	if list.len() == 0 {
 		c.intents.remove(topic)
 	} else {
@@ -130,7 +130,7 @@ func readCatalog(from io.Reader) (*catalog, error) {
 	}
 	c := newCatalog()
 	c.latest = decodeStamped(in.text(maxValue), catalogOwner).stamp
-	intents := map[string]agreed{}
+	intents := map[string]committedIntents{}
 	for n := in.number(); n > 0 && !in.bad; n-- {
 		switch s, v := in.catalogEntry(); {
 		case s.isIntent():
@@ -154,7 +154,7 @@ func readCatalog(from io.Reader) (*catalog, error) {
 		return nil, errCatalog
 	}
 	for topic, list := range intents {
-		intents[topic] = agreed{slices.Clone(list.current), list.deleted} // without spare memory
+		intents[topic] = committedIntents{slices.Clone(list.current), list.deleted} // without spare memory
 	}
 	c.intents = newNameMap(intents)
 	return c, nil

@@ -16,7 +16,7 @@ func (r *Registry) Channels(topic string) []string {
 	return slices.DeleteFunc(s.channels(), func(name string) bool { return names.Ephemeral(name) || s.isLeftOver(name) })
 }
 
-// MeshChannel is a lasting channel that the mesh knows, with the facts that decide whether this node needs it.
+// MeshChannel is a non-ephemeral channel that the mesh knows, with the facts that decide whether this node needs it.
 type MeshChannel struct {
 	Name     string
 	Created  bool // for the whole mesh, on a lookup port

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// agreed holds the catalog's intents for one topic. A copy never changes.
-type agreed struct {
+// committedIntents holds the catalog's intents for one topic. A copy never changes.
+type committedIntents struct {
 	current []Intent        // sorted; all but the deletes of channels
 	deleted nameMap[Intent] // by channel. They pile up, so a change must not copy them
 }
@@ -17,9 +17,9 @@ func compareIntents(a, b Intent) int {
 
 func deletesChannel(kind IntentKind, channel string) bool { return kind == Delete && channel != "" }
 
-func (a agreed) len() int { return len(a.current) + a.deleted.len() }
+func (a committedIntents) len() int { return len(a.current) + a.deleted.len() }
 
-func (a agreed) find(kind IntentKind, channel string) (Intent, bool) {
+func (a committedIntents) find(kind IntentKind, channel string) (Intent, bool) {
 	if deletesChannel(kind, channel) {
 		i := a.deleted.get(channel)
 		return i, i.Kind == Delete
@@ -32,7 +32,7 @@ func (a agreed) find(kind IntentKind, channel string) (Intent, bool) {
 }
 
 // all returns the intents, sorted. The caller must not change them.
-func (a agreed) all() []Intent {
+func (a committedIntents) all() []Intent {
 	if a.deleted.len() == 0 {
 		return a.current
 	}
@@ -46,9 +46,9 @@ func (a agreed) all() []Intent {
 
 // with returns a topic's committed creates, deletes and pauses after adding i. i replaces an earlier intent of the same
 // kind and channel. The delete of a channel replaces all intents of that channel, and that of the topic replaces all.
-func (a agreed) with(i Intent) agreed {
+func (a committedIntents) with(i Intent) committedIntents {
 	if i.Kind == Delete && i.Channel == "" {
-		return agreed{current: []Intent{i}}
+		return committedIntents{current: []Intent{i}}
 	}
 	a.current = slices.DeleteFunc(slices.Clone(a.current), func(old Intent) bool {
 		return old.Channel == i.Channel && (old.Kind == i.Kind || i.Kind == Delete)
@@ -58,7 +58,7 @@ func (a agreed) with(i Intent) agreed {
 }
 
 // insert adds an intent of a new kind or name. It changes a.current in place, so the caller must own that slice.
-func (a *agreed) insert(i Intent) {
+func (a *committedIntents) insert(i Intent) {
 	if deletesChannel(i.Kind, i.Channel) {
 		a.deleted.set(i.Channel, i)
 		return
@@ -67,7 +67,7 @@ func (a *agreed) insert(i Intent) {
 	a.current = slices.Insert(a.current, at, i)
 }
 
-func (a agreed) without(i Intent) agreed {
+func (a committedIntents) without(i Intent) committedIntents {
 	if deletesChannel(i.Kind, i.Channel) {
 		a.deleted.remove(i.Channel)
 	} else {

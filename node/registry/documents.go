@@ -295,13 +295,13 @@ func (r *Registry) Answer(want []byte) [][]byte {
 // malformed chunk changes nothing.
 func (r *Registry) Merge(chunk []byte) (lacking bool, err error) {
 	records, skipped, err := decodeChunk(chunk)
-	r.rejected.foreign.Add(uint64(skipped))
+	r.rejected.unknown.Add(uint64(skipped))
 	if errors.Is(err, errUnknownVersion) {
-		r.rejected.foreign.Add(1)
+		r.rejected.unknown.Add(1)
 		return false, nil // of a newer release, which sends the older form as well
 	}
 	if err != nil {
-		r.rejected.garbage.Add(1)
+		r.rejected.malformed.Add(1)
 		return false, err
 	}
 	q := request{}

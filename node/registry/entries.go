@@ -54,9 +54,11 @@ func (s subject) isIntent() bool {
 // hasStamp reports whether the entry's value begins with the stamp of a topic, a channel or an intent.
 func (s subject) hasStamp() bool { return s.topic != "" && s.kind != kindTombstone }
 
-func (s subject) ephemeral() bool { return !lasting(s.topic, s.channel) }
+func (s subject) ephemeral() bool { return !nonEphemeral(s.topic, s.channel) }
 
-func lasting(topic, channel string) bool { return !names.Ephemeral(topic) && !names.Ephemeral(channel) }
+func nonEphemeral(topic, channel string) bool {
+	return !names.Ephemeral(topic) && !names.Ephemeral(channel)
+}
 
 // registrationKey returns the key under which a node registers a channel, or the topic for "".
 func registrationKey(topic, channel string) string {

@@ -3,13 +3,13 @@ package registry
 import "time"
 
 const (
-	hintPause      = 30 * time.Millisecond // changes within it share one broadcast
+	hintInterval   = 30 * time.Millisecond // changes within it share one broadcast
 	maxHint        = 8 << 10
 	maxHintChanges = 128 // more changes than that hardly ever fit
 )
 
 // A consumer that starts right after the first publish asks for the topic once, and then not for a
-// minute. So in a small mesh, a new topic does not wait for hintPause. A token bucket limits such
+// minute. So in a small mesh, a new topic does not wait for hintInterval. A token bucket limits such
 // urgent broadcasts, so that thousands of new topics still share a few.
 const (
 	smallMesh   = 31 // live nodes; beyond that, each node also passes a broadcast on
@@ -55,7 +55,7 @@ func (h *hints) due() instant {
 	case h.urgent:
 		return h.fullAt - urgentBurst*urgentEvery
 	}
-	return h.at + hintPause
+	return h.at + hintInterval
 }
 
 // next returns the broadcast that is due for a document, nil for none. The first change after a quiet time is sent at once. A

@@ -79,7 +79,7 @@ func (r *Registry) IntentsOf(topic string) []Intent {
 	for channel := range s.deleted.all() {
 		channels = append(channels, channel)
 	}
-	for channel := range s.agreed.deleted.all() {
+	for channel := range s.committed.deleted.all() {
 		channels = append(channels, channel)
 	}
 	slices.Sort(channels)

@@ -58,7 +58,7 @@ func (r *Registry) JoinMesh(counter uint64, founder bool) error {
 		r.rewriteForJoin(k, joined, founder)
 	}
 	if founder {
-		r.keepAgreedPauses()
+		r.keepCatalogPauses()
 	}
 	r.putStamped(key(kindJoined), stamped{stamp: joined, flag: hasPast}, noExpiry)
 	r.commitAndUnlock()
@@ -121,9 +121,9 @@ func (r *Registry) JoinedAt() uint64 {
 	return 0
 }
 
-// keepAgreedPauses copies the pauses in force from the catalog into this node's document. They were made outside any
+// keepCatalogPauses copies the pauses in force from the catalog into this node's document. They were made outside any
 // mesh, so the catalog's would stop counting once the node is in one. r.mu is held.
-func (r *Registry) keepAgreedPauses() {
+func (r *Registry) keepCatalogPauses() {
 	for _, list := range r.index.catalog.intents.all() {
 		for _, i := range list.current {
 			if inForce, _ := r.findIntent(Pause, i.Topic, i.Channel); i.Paused && i == inForce {

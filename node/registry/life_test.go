@@ -125,7 +125,7 @@ func TestBroadcastsCoalesceChanges(t *testing.T) {
 		if deliver() != 0 {
 			t.Error("changes in a burst do not wait for each other")
 		}
-		time.Sleep(hintPause)
+		time.Sleep(hintInterval)
 		synctest.Wait()
 		if deliver() != 1 || !other.Known("t", "c") {
 			t.Error("the changes of a burst did not arrive in one broadcast")
@@ -428,7 +428,7 @@ func TestDeletesAreKeptForNodesThatAreAway(t *testing.T) {
 					t.Error("forgotten too early")
 				}
 				time.Sleep(3 * time.Minute)
-				if _, ok := r.Deleted("t", ""); ok || len(r.index.topics) != 0 || len(r.deletes) != 0 {
+				if _, ok := r.Deleted("t", ""); ok || len(r.index.topics) != 0 || len(r.ownDeletes) != 0 {
 					t.Error("kept longer than needed")
 				}
 			})

@@ -98,11 +98,11 @@ func (r *Registry) forgetDeletes(now instant) {
 	if away || r.away { // a node is away, or was at the last call
 		r.away, r.lastAway = away, now
 	}
-	for len(r.deletes) > 0 {
-		d := r.deletes[0]
+	for len(r.ownDeletes) > 0 {
+		d := r.ownDeletes[0]
 		e := r.own.entries[d.key]
 		current := e.version == d.version && !e.deleted
-		if current && len(r.deletes) <= maxDeletes { // beyond the limit, the oldest goes even if it is needed
+		if current && len(r.ownDeletes) <= maxDeletes { // beyond the limit, the oldest goes even if it is needed
 			if away {
 				return // MembersChanged wakes Run when that changes
 			}
@@ -111,11 +111,11 @@ func (r *Registry) forgetDeletes(now instant) {
 				return
 			}
 			if r.index.needsDelete(d.key, e) { // a node still has the deleted queue
-				r.deletes = append(r.deletes[1:], ownDelete{d.key, d.version, now})
+				r.ownDeletes = append(r.ownDeletes[1:], ownDelete{d.key, d.version, now})
 				continue
 			}
 		}
-		r.deletes = r.deletes[1:]
+		r.ownDeletes = r.ownDeletes[1:]
 		if e.version == d.version {
 			r.remove(d.key)
 		}

@@ -145,7 +145,7 @@ func (x *index) orphanedEntries(d *document) map[string]entry {
 		s := x.state(t.topic)
 		for _, n := range s.names {
 			v, has := s.valueToInherit(from, n)
-			if has && lasting(s.topic, n.channel) && !s.onLiveNode(n, v.shared) && !x.hasEnoughCopies(s.copiesOfName(n, v.shared)) {
+			if has && nonEphemeral(s.topic, n.channel) && !s.onLiveNode(n, v.shared) && !x.hasEnoughCopies(s.copiesOfName(n, v.shared)) {
 				found[key(kindName, s.topic, n.channel)] = entry{value: v.encode(d.owner)}
 			}
 		}

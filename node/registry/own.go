@@ -149,7 +149,7 @@ func (r *Registry) KeepNames(topic string, withChannels bool) {
 		keep = append(keep, r.index.ownChannels(nodeItself, kindChannel, topic)...)
 	}
 	for _, channel := range keep {
-		if v, has := r.ownValue(registrationKey(topic, channel)); has && lasting(topic, channel) {
+		if v, has := r.ownValue(registrationKey(topic, channel)); has && nonEphemeral(topic, channel) {
 			r.putStamped(key(kindName, topic, channel), stamped{stamp: v.stamp, shared: v.shared}, noExpiry)
 		}
 	}
@@ -254,4 +254,4 @@ func (r *Registry) NoteVersion(kind NoteKind) uint64 {
 }
 
 // NotesChanged signals that a node's CatalogNote, JournalNote or AbilityNote may have changed. Signals may coalesce.
-func (r *Registry) NotesChanged() <-chan struct{} { return r.notes }
+func (r *Registry) NotesChanged() <-chan struct{} { return r.notesChanged }

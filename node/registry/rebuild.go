@@ -13,9 +13,9 @@ import (
 // A watcher reads a new view whenever it is woken, so waking it at each change would cost a whole topic for each registration. Instead
 // each name and producer that goes into a view earns a pause before the next waking. A small mesh never gets beyond the free pause.
 const (
-	pausePerItem = 10 * time.Microsecond
-	freePause    = 20 * time.Millisecond
-	maxPause     = 200 * time.Millisecond
+	delayPerItem = 10 * time.Microsecond
+	freeDelay    = 20 * time.Millisecond
+	maxWakeDelay = 200 * time.Millisecond
 
 	maxRevisionsSize = 1 << 14
 )
@@ -26,9 +26,9 @@ type views struct {
 	stale   atomic.Bool // the index has changes that the current view lacks
 
 	// Registry.mu guards these.
-	unwoken    []chan struct{} // of replaced views
-	built      int             // names and producers, since the last waking
-	pauseUntil instant         // the end of the pauses that were earned
+	unwoken      []chan struct{} // of replaced views
+	built        int             // names and producers, since the last waking
+	delayedUntil instant         // the end of the pauses that were earned
 
 	mu   sync.Mutex // guards what follows
 	last []revision
@@ -40,15 +40,15 @@ type views struct {
 func (r *Registry) View() *View {
 	if r.index.views.stale.Load() {
 		r.mu.Lock()
-		r.index.publish()
+		r.index.rebuildView()
 		r.mu.Unlock()
 	}
 	return r.index.views.current.Load()
 }
 
-// announce makes the next reader see the changes so far, and wakes the watchers. Each waking rebuilds the view, so
+// notifyWatchers makes the next reader see the changes so far, and wakes the watchers. Each waking rebuilds the view, so
 // wakings are rate-limited: the more the last ones had to rebuild, the longer the next is put off.
-func (x *index) announce() {
+func (x *index) notifyWatchers() {
 	vs := &x.views
 	if len(x.staleTopics) > 0 || x.staleProducers {
 		vs.stale.Store(true)
@@ -56,21 +56,21 @@ func (x *index) announce() {
 		return
 	}
 	now := x.clock.now()
-	if due := vs.pauseUntil - freePause; now < due { // pauses add up, and delay nothing until they exceed freePause
+	if due := vs.delayedUntil - freeDelay; now < due { // pauses add up, and delay nothing until they exceed freeDelay
 		x.clock.schedule(due)
 		return
 	}
-	x.publish()
+	x.rebuildView()
 	for _, changed := range vs.unwoken {
 		close(changed)
 	}
-	vs.pauseUntil = max(vs.pauseUntil, now) + min(time.Duration(vs.built)*pausePerItem, maxPause)
+	vs.delayedUntil = max(vs.delayedUntil, now) + min(time.Duration(vs.built)*delayPerItem, maxWakeDelay)
 	vs.unwoken, vs.built = nil, 0
 }
 
-// publish rebuilds the stale topics and producers, and makes the result the current view. It leaves waking the watchers
-// to announce. Registry.mu is held.
-func (x *index) publish() {
+// rebuildView rebuilds the stale topics and producers, and makes the result the current view. It leaves waking the watchers
+// to notifyWatchers. Registry.mu is held.
+func (x *index) rebuildView() {
 	old := x.views.current.Load()
 	topics, producers := old.topics, old.producers
 	change := revision{number: old.revision + 1, nodes: x.staleProducers}
@@ -101,7 +101,7 @@ func (x *index) publish() {
 // the rest from the topic's last view.
 func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels) *TopicView {
 	s := x.state(name)
-	x.views.built += 1 + len(changed) // the more is rebuilt, the longer index.announce puts off the next rebuild
+	x.views.built += 1 + len(changed) // the more is rebuilt, the longer index.notifyWatchers puts off the next rebuild
 	if !s.knows("") {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels)
 		return t
 	}
 	registrations := len(s.name("").statements)
-	x.views.built += len(s.names) + len(s.agreed.current) + registrations
+	x.views.built += len(s.names) + len(s.committed.current) + registrations
 	t := &TopicView{channels: s.channels(), holders: make([]*producer, 0, registrations)}
 	if len(s.tombstones) > 0 {
 		t.tombstoned = map[*producer]bool{}

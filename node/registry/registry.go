@@ -69,13 +69,13 @@ type Membership interface {
 
 // Registry is one node's copy of all documents, and the only writer of its own.
 type Registry struct {
-	opts     Options
-	log      *slog.Logger
-	clock    *clock
-	changes  chan struct{} // see C
-	notes    chan struct{}
-	growth   chan struct{}
-	rejected struct{ garbage, foreign atomic.Uint64 }
+	opts         Options
+	log          *slog.Logger
+	clock        *clock
+	changes      chan struct{} // see C
+	notesChanged chan struct{}
+	growth       chan struct{}
+	rejected     struct{ malformed, unknown atomic.Uint64 }
 
 	mu            sync.Mutex // guards what follows
 	members       Membership
@@ -95,7 +95,7 @@ type Registry struct {
 	policyVersion uint64             // rises with each change of policies
 	newPolicies   map[string]bool    // the patterns for ChangedPolicies
 	homes         homeTexts
-	deletes       []ownDelete        // of the own document, oldest first
+	ownDeletes    []ownDelete        // of the own document, oldest first
 	away          bool               // a node was away at Run's last check
 	lastAway      instant            // when a node was last away
 	departedUntil instant            // a forgotten node may return until then
@@ -125,7 +125,7 @@ func New(o Options, members Membership) *Registry {
 	r := &Registry{
 		opts: o, log: o.Log, members: members,
 		clock:   &clock{started: time.Now(), wake: make(chan struct{}, 1)},
-		changes: make(chan struct{}, 1), notes: make(chan struct{}, 1), growth: make(chan struct{}, 1),
+		changes: make(chan struct{}, 1), notesChanged: make(chan struct{}, 1), growth: make(chan struct{}, 1),
 		unpublished: map[string]stamped{}, copying: map[string]*originals{},
 		nsqds: map[string]*RegisteredNsqd{}, policies: map[string]stamped{}, homes: homeTexts{changed: map[string]bool{}},
 		store: store{stateFiles: stateFiles{disk: files.On(o.Disk), dir: o.DataPath}, changed: map[string]struct{}{}},
@@ -169,7 +169,7 @@ func (r *Registry) commitAndUnlock() {
 			r.remove(k)
 		}
 	}
-	r.index.announce()
+	r.index.notifyWatchers()
 	if len(r.index.grown) > 0 {
 		sleep.Signal(r.growth)
 	}
@@ -230,7 +230,7 @@ func (r *Registry) write(k string, e entry) {
 		r.saveKey(k, e.deleted)
 	}
 	if k[0] == kindDelete && !e.deleted {
-		r.deletes = append(r.deletes, ownDelete{k, e.version, now})
+		r.ownDeletes = append(r.ownDeletes, ownDelete{k, e.version, now})
 		r.clock.schedule(now + appliedLife) // when forgetDeletes may remove it
 	}
 }
@@ -253,7 +253,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 	switch {
 	case !ok: // a note, or an unknown key
 		if signalsNotesChanged(k) {
-			sleep.Signal(r.notes)
+			sleep.Signal(r.notesChanged)
 		}
 		if len(k) == 1 { // the key of a note is one letter
 			r.noteChanged(d, NoteKind(k), e)

@@ -12,22 +12,22 @@ import (
 // none of the topic's channels.
 type topicState struct {
 	*topicIndex
-	agreed  agreed
-	deletes deletes
+	committed committedIntents
+	deletes   deletes
 }
 
 // deletes holds the deletes of a topic and its channels at one moment. It stays valid when the index changes.
 type deletes struct {
-	ofTopic  Stamp
-	gossiped nameMap[nameIndex]
-	agreed   nameMap[Intent]
-	mesh     meshTag // of this node
+	ofTopic   Stamp
+	gossiped  nameMap[nameIndex]
+	committed nameMap[Intent]
+	mesh      meshTag // of this node
 }
 
 // latest returns the logical time of the last delete of a channel or its topic. Older entries are void.
 func (d deletes) latest(channel string) Stamp {
 	stamp := d.ofTopic
-	if i := d.agreed.get(channel); i.mesh.countsIn(d.mesh) { // what another mesh agreed on does not count
+	if i := d.committed.get(channel); i.mesh.countsIn(d.mesh) { // what another mesh agreed on does not count
 		stamp = later(stamp, i.Stamp)
 	}
 	for _, stmt := range d.gossiped.get(channel).statements {
@@ -38,18 +38,18 @@ func (d deletes) latest(channel string) Stamp {
 
 // state returns what all documents and the catalog say about a topic now.
 func (x *index) state(topic string) topicState {
-	s := topicState{topicIndex: x.topics[topic], agreed: x.catalog.intents.get(topic), deletes: deletes{mesh: x.mesh}}
+	s := topicState{topicIndex: x.topics[topic], committed: x.catalog.intents.get(topic), deletes: deletes{mesh: x.mesh}}
 	if s.topicIndex == nil {
 		s.topicIndex = &topicIndex{topic: topic}
 	}
 	ofTopic, _ := s.intent(Delete, "") // of s.deletes, this needs only the mesh
-	s.deletes = deletes{ofTopic: ofTopic.Stamp, gossiped: s.deleted, agreed: s.agreed.deleted, mesh: x.mesh}
+	s.deletes = deletes{ofTopic: ofTopic.Stamp, gossiped: s.deleted, committed: s.committed.deleted, mesh: x.mesh}
 	return s
 }
 
 // intent returns a channel's latest create, delete or pause, from Raft or gossip, unless a later delete has voided it.
 func (s topicState) intent(kind IntentKind, channel string) (Intent, bool) {
-	i, found := s.agreed.find(kind, channel)
+	i, found := s.committed.find(kind, channel)
 	found = found && i.mesh.countsIn(s.deletes.mesh) // what another mesh agreed on does not count
 	for _, stmt := range s.statements(byte(kind), channel) {
 		if !found || i.Stamp.Less(stmt.stamp) {
@@ -82,7 +82,7 @@ func (s topicState) mentioned(yield func(channel string) bool) {
 			return
 		}
 	}
-	for _, i := range s.agreed.current {
+	for _, i := range s.committed.current {
 		if !yield(i.Channel) {
 			return
 		}
@@ -138,9 +138,9 @@ func (s topicState) paused(channel string) bool {
 func (s topicState) listing(n nameIndex) iter.Seq[statement] {
 	return func(yield func(statement) bool) {
 		deleted := s.deletes.latest(n.channel)
-		lasts := lasting(s.topic, n.channel) // ephemeral names end with their node
+		outlivesNode := nonEphemeral(s.topic, n.channel) // ephemeral names end with their node
 		for _, stmt := range n.statements {
-			if listsName(stmt.kind) && !stmt.stamp.Less(deleted) && (lasts || stmt.from.doc.alive) && !yield(stmt) {
+			if listsName(stmt.kind) && !stmt.stamp.Less(deleted) && (outlivesNode || stmt.from.doc.alive) && !yield(stmt) {
 				return
 			}
 		}
@@ -226,5 +226,5 @@ func (x *index) needsDelete(k string, e entry) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(t.agreed.current, func(i Intent) bool { return hidden(byte(i.Kind), i.Channel, i.Stamp) })
+	return slices.ContainsFunc(t.committed.current, func(i Intent) bool { return hidden(byte(i.Kind), i.Channel, i.Stamp) })
 }

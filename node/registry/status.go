@@ -142,8 +142,8 @@ func statusesOf(docs []*document) []DocumentStatus {
 }
 
 // Rejected returns how many chunks were malformed, and how many records and chunks were of unknown types.
-func (r *Registry) Rejected() (garbage, foreign uint64) {
-	return r.rejected.garbage.Load(), r.rejected.foreign.Load()
+func (r *Registry) Rejected() (malformed, unknown uint64) {
+	return r.rejected.malformed.Load(), r.rejected.unknown.Load()
 }
 
 // Registrations returns all registrations by "category:topic:channel", including those of producers that are down, as /debug of an

@@ -343,14 +343,14 @@ func (q *Queue) store(batch []message.Message, inDepth bool, starts *batchStarts
 }
 
 // report tells a simulation which messages are on disk, and so have to survive a crash.
-func (q *Queue) report(deed invariants.Deed, batch []message.Message) {
+func (q *Queue) report(event invariants.Deed, batch []message.Message) {
 	if !invariants.Listening() {
 		return
 	}
 	of := invariants.Queue{DataPath: q.o.Dir}
 	of.Topic, of.Channel, _ = strings.Cut(q.files.name, ":")
 	for i := range batch {
-		of.Report(deed, batch[i].Body)
+		of.Report(event, batch[i].Body)
 	}
 }
 

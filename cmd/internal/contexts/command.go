@@ -154,7 +154,7 @@ func (t *tool) create(name string) error {
 		if !t.flags.Given(option) {
 			continue
 		}
-		path, err := lastingPath(o[option])
+		path, err := stablePath(o[option])
 		if err != nil {
 			return fmt.Errorf("--%s: %w", option, err)
 		}
@@ -163,8 +163,8 @@ func (t *tool) create(name string) error {
 	return t.store.save(name, o, t.overwrite)
 }
 
-// lastingPath returns a path under which later commands find a file, from any directory.
-func lastingPath(path string) (string, error) {
+// stablePath returns a path under which later commands find a file, from any directory.
+func stablePath(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return "", err

@@ -319,10 +319,10 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 		switch remaining := measure(d.node.Broker, d.node.Mover); {
 		case err == nil && d.movedLogs && !timedOut && d.node.Broker.InFlight() > 0: // stay, so that the new nodes can learn of our consumers' FINs
 			sleep.For(ctx, Poll)
-		case remaining.lasting == 0 && (err == nil || errors.Is(err, transfer.ErrNoTarget)):
+		case remaining.persistent == 0 && (err == nil || errors.Is(err, transfer.ErrNoTarget)):
 			return d.leaveJournals(ctx) // another node may have gone meanwhile
 		case timedOut:
-			return fmt.Errorf("%d messages remain: %w", remaining.lasting, errors.Join(err, ErrDrainTimeout))
+			return fmt.Errorf("%d messages remain: %w", remaining.persistent, errors.Join(err, ErrDrainTimeout))
 		case err != nil:
 			sleep.For(ctx, min(drainRetry, max(timeout, Poll)))
 		default:
@@ -351,7 +351,7 @@ func (d *Drainer) recordError(err error) {
 // backlog counts the messages of a node.
 type backlog struct {
 	waiting, inFlight, deferred int64
-	lasting                     int64 // of all these, those that outlive a stop of the node
+	persistent                  int64 // of all these, those that outlive a stop of the node
 	copying                     int64 // see api.Drain
 	consuming                   bool  // consumers are taking some
 }
@@ -361,8 +361,10 @@ func (l backlog) total() int64 { return l.waiting + l.inFlight + l.deferred }
 // stuck reports whether no consumer will take the remaining messages.
 func (l backlog) stuck() bool { return !l.consuming && l.inFlight == 0 }
 
-// Lasting counts the messages that would outlive a stop of the node.
-func Lasting(broker *queue.Broker, mover *move.Mover) int64 { return measure(broker, mover).lasting }
+// Persistent counts the messages that would outlive a stop of the node.
+func Persistent(broker *queue.Broker, mover *move.Mover) int64 {
+	return measure(broker, mover).persistent
+}
 
 // measure counts the unfinished messages that are still on this node, including those that are being moved away.
 func measure(broker *queue.Broker, mover *move.Mover) backlog { return measureTopic(broker, mover, "") }
@@ -394,6 +396,6 @@ func (l *backlog) add(m backlog, ephemeral bool) {
 	l.deferred += m.deferred
 	l.consuming = l.consuming || m.consuming
 	if !ephemeral {
-		l.lasting += m.total()
+		l.persistent += m.total()
 	}
 }

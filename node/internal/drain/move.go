@@ -72,9 +72,9 @@ func (d *Drainer) send(ctx context.Context, b transfer.Batch) func([]message.Mes
 	return func(batch []message.Message) error {
 		r := store(batch)
 		switch {
-		case r.Fate == transfer.Stored && b.History:
+		case r.Outcome == transfer.Stored && b.History:
 			d.count(move.Moved{History: int64(len(batch))})
-		case r.Fate == transfer.Stored:
+		case r.Outcome == transfer.Stored:
 			d.count(move.Moved{To: r.Node.Name, Unfinished: int64(len(batch))})
 		case r.Tried > 0: // some node was asked, so the error can name it
 			return fmt.Errorf("%s: %w", r.Node.Name, r.Err)

@@ -91,15 +91,15 @@ func (f *Fences) Cancel(e Epoch, t *queue.Topic, id string) (outcome message.Can
 // pass calls write, unless the epoch is over. When write returns, the journal must have ordered it or refused it.
 func (f *Fences) pass(e Epoch, topic string, write func() error) error {
 	w := writer{e.Producer, topic}
-	if err := f.enter(w, e); err != nil {
+	if err := f.beginWrite(w, e); err != nil {
 		return err
 	}
-	defer f.leave(w)
+	defer f.endWrite(w)
 	return write()
 }
 
-// enter counts a write, after those of earlier epochs have ended.
-func (f *Fences) enter(w writer, e Epoch) error {
+// beginWrite counts a write, after those of earlier epochs have ended.
+func (f *Fences) beginWrite(w writer, e Epoch) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, heard := range f.gossip.news() {
@@ -119,7 +119,7 @@ func (f *Fences) enter(w writer, e Epoch) error {
 	}
 }
 
-func (f *Fences) leave(w writer) {
+func (f *Fences) endWrite(w writer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if all := f.writing[w]; all.count > 1 {

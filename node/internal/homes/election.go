@@ -101,7 +101,7 @@ type electorate struct {
 // electorateOf picks the voters on a topic's home: the first few live members, in an order that all nodes share.
 // Sidecars do not vote.
 func electorateOf(topic string, members peers.Members) electorate {
-	all := ranked(topic, members.Lasting())
+	all := ranked(topic, members.Permanent())
 	up := all.Where(isUp)
 	return electorate{all, up[:min(len(up), maxVoters)]}
 }
@@ -199,7 +199,7 @@ func (h *Homes) elect(ctx context.Context, topic string, after record) error {
 // poll prepares an election. It asks the voters, this node and some nodes with the topic what they can offer as its
 // home, and adopts any newer home that they know. Answers of nodes with the topic come first.
 func (h *Homes) poll(ctx context.Context, topic string, e electorate) []peers.Answer[opinion] {
-	holders := h.o.Peers.Holders(topic).Lasting().Where(isUp)
+	holders := h.o.Peers.Holders(topic).Permanent().Where(isUp)
 	chosen := slices.Concat(e.voters, holders[:min(len(holders), askedHolders)])
 	asked := e.all.Where(func(m peers.Member) bool {
 		_, is := chosen.Find(m.ID)

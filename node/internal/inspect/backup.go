@@ -33,7 +33,7 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 			Alive: m.Alive, Local: in.o.Peers.HasLocalJournal(m.ID), Sidecar: m.NoReplicas,
 		})
 	}
-	s.Topics = in.lastingTopics() // before the snapshot, which then has any message that has left memory
+	s.Topics = in.nonEphemeralTopics() // before the snapshot, which then has any message that has left memory
 	s.Streams, s.Leads, s.Holds = journals.Hold(name)
 	for i := range s.Streams {
 		s.Streams[i].Journal = in.meshName(s.Streams[i].Journal)
@@ -41,9 +41,9 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 	return s
 }
 
-// lastingTopics lists for a backup the topics and channels that are not ephemeral, and whether each is paused. A local
+// nonEphemeralTopics lists for a backup the topics and channels that are not ephemeral, and whether each is paused. A local
 // queue's state overrides the pauses that the registry records.
-func (in *Inspector) lastingTopics() (all []backup.Topic) {
+func (in *Inspector) nonEphemeralTopics() (all []backup.Topic) {
 	for _, name := range slices.DeleteFunc(in.knownTopics(), names.Ephemeral) {
 		one, paused := backup.Topic{Name: name}, map[string]bool{}
 		for _, i := range in.o.Registry.IntentsOf(name) {

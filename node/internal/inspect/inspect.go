@@ -26,7 +26,7 @@ type Options struct {
 
 	Policies func() policy.Rules
 	PolicyOf func(topic string) policy.Limits // like Policies().For, and quick among many rules
-	Channels func(topic string) []string      // the lasting ones that this node has or knows of
+	Channels func(topic string) []string      // the non-ephemeral ones that this node has or knows of
 	Copies   func(topic string) []peers.Copy  // this node's replicas of journals that may have messages of a topic
 	Created  func(topic string)               // is called after a replay has created a channel
 

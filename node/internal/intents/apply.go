@@ -19,11 +19,11 @@ import (
 // Applier keeps this node's queues and its registry in step: it registers the topics, and applies deletes and pauses to them. It asks no
 // other node.
 type Applier struct {
-	broker   *queue.Broker
-	registry *registry.Registry
-	policies *policies.Store
-	receipts *receipts
-	log      *slog.Logger
+	broker     *queue.Broker
+	registry   *registry.Registry
+	policies   *policies.Store
+	dropCounts *dropCounts
+	log        *slog.Logger
 
 	applyingAll sleep.Mutex // held by ApplyChanged; above Applying
 	Applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
@@ -67,7 +67,7 @@ func (a *Applier) updateChannels(topic string, channels []string) bool {
 		switch c := t.FindChannel(name); {
 		case c == nil:
 			gone = append(gone, name)
-		case registered || isLasting(name) || c.LocalConsumers().Count > 0:
+		case registered || isNonEphemeral(name) || c.LocalConsumers().Count > 0:
 			present = append(present, c)
 		}
 	}
@@ -184,7 +184,7 @@ func (a *Applier) apply(i registry.Intent) error {
 // recreated meanwhile would keep the old creation time and be deleted again. The caller holds a.Applying.
 func (a *Applier) deleteHere(t *queue.Topic, channel string) error {
 	defer a.updateRegistry(t.Name())
-	a.receipts.noteDelete(t.Name(), channel)
+	a.dropCounts.noteDelete(t.Name(), channel)
 	if channel == "" {
 		a.registry.RemoveTopic(t.Name())
 		return a.broker.DeleteTopic(t.Name())
@@ -239,12 +239,12 @@ func (a *Applier) applyIntentsFor(topic string, channels []string) {
 		a.applyIntent(i)
 	}
 	a.Applying.Unlock()
-	if t := a.broker.FindTopic(topic); t != nil && slices.ContainsFunc(channels, isLasting) {
+	if t := a.broker.FindTopic(topic); t != nil && slices.ContainsFunc(channels, isNonEphemeral) {
 		durable.Of(t).RemoveDeleted()
 	}
 }
 
-func isLasting(channel string) bool { return !names.Ephemeral(channel) }
+func isNonEphemeral(channel string) bool { return !names.Ephemeral(channel) }
 
 // applyIntent applies a mesh-wide delete or pause here, unless that is done already. The caller holds a.Applying.
 func (a *Applier) applyIntent(i registry.Intent) {

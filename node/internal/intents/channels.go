@@ -25,7 +25,7 @@ const channelsRetry = time.Second
 
 var errChannelDeleted = errors.New("the channel was deleted")
 
-// ChannelKeeper gives each topic of this node the lasting channels that the mesh wants it to have (see missing). It compares states, so a
+// ChannelKeeper gives each topic of this node the non-ephemeral channels that the mesh wants it to have (see missing). It compares states, so a
 // node that was busy, hung or away catches up as soon as its registry does. It deletes nothing and creates no topic.
 type ChannelKeeper struct {
 	broker     *queue.Broker
@@ -68,7 +68,7 @@ func (k *ChannelKeeper) Run(ctx context.Context, policyChanges *dirty.Topics) {
 		case <-k.registry.Growth():
 			due = k.registry.Grown()
 		case <-local.C():
-			due = withLastingChanges(local.Take())
+			due = withNonEphemeralChanges(local.Take())
 		case <-policyChanges.C():
 			due = policyChanges.Take()
 		case <-k.unfinished: // only to schedule the retry
@@ -84,11 +84,11 @@ func (k *ChannelKeeper) Run(ctx context.Context, policyChanges *dirty.Topics) {
 	}
 }
 
-// withLastingChanges returns the changed topics, except those in which only ephemeral channels have changed. A nil set
+// withNonEphemeralChanges returns the changed topics, except those in which only ephemeral channels have changed. A nil set
 // of channels means that the whole topic has changed.
-func withLastingChanges(changed dirty.Set) (topics []string) {
+func withNonEphemeralChanges(changed dirty.Set) (topics []string) {
 	for topic, channels := range changed {
-		if channels == nil || slices.ContainsFunc(slices.Collect(maps.Keys(channels)), isLasting) {
+		if channels == nil || slices.ContainsFunc(slices.Collect(maps.Keys(channels)), isNonEphemeral) {
 			topics = append(topics, topic)
 		}
 	}
@@ -212,7 +212,7 @@ func (k *ChannelKeeper) missing(t *queue.Topic) (wanted, deleted []string) {
 	have := slices.Clone(wanted)
 	// The topic is read before the registry, which a delete changes first, so that a deleted channel never looks missing.
 	for _, c := range t.Channels() {
-		if isLasting(c.Name()) {
+		if isNonEphemeral(c.Name()) {
 			have = append(have, c.Name())
 		}
 	}

@@ -115,7 +115,7 @@ func (k *ChannelKeeper) BringBack(topic string) {
 	}
 }
 
-// deleteChannelLocally deletes a lasting channel on this node alone. If all other nodes have done so
+// deleteChannelLocally deletes a non-ephemeral channel on this node alone. If all other nodes have done so
 // too, it removes what is left of the channel.
 func (in *Intents) deleteChannelLocally(ctx context.Context, i registry.Intent) error {
 	t, c := in.findChannel(i.Topic, i.Channel)

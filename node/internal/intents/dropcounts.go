@@ -26,18 +26,18 @@ func reportDropped(ctx context.Context, d api.Dropped) {
 	}
 }
 
-// receiptLifetime is longer than any change waits for other nodes.
-const receiptLifetime = 15 * time.Second
+// dropCountLifetime is longer than any change waits for other nodes.
+const dropCountLifetime = 15 * time.Second
 
-// receiptCall takes a node's receipt for a queue.
-var receiptCall = peers.Call[api.QueueName, api.Dropped]{
+// dropCountCall takes a node's count of the messages that it has dropped from a queue.
+var dropCountCall = peers.Call[api.QueueName, api.Dropped]{
 	Name: "receipt", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.JSON[api.Dropped](1 << 20),
 	Terms: peers.Terms{Timeout: 500 * time.Millisecond, Hurried: true},
 }
 
-// receipts holds what this node has dropped, until the node that made the change collects it. The answer to that
+// dropCounts holds what this node has dropped, until the node that made the change collects it. The answer to that
 // node's call cannot carry it, because gossip or the catalog may bring a delete first.
-type receipts struct {
+type dropCounts struct {
 	broker *queue.Broker
 	peers  *peers.Peers
 	rules  func() policy.Rules
@@ -48,20 +48,20 @@ type receipts struct {
 
 // noteDelete records how many messages a channel holds, or the topic if channel is empty, just before the caller
 // deletes it.
-func (r *receipts) noteDelete(topic, channel string) {
-	d := &api.Dropped{Topics: r.broker.Stats(topic, channel)}
+func (dc *dropCounts) noteDelete(topic, channel string) {
+	d := &api.Dropped{Topics: dc.broker.Stats(topic, channel)}
 	if channel == "" {
-		d.Retained = r.retained(topic)
+		d.Retained = dc.retained(topic)
 	}
-	r.keep(api.QueueName{Topic: topic, Channel: channel}, d)
+	dc.keep(api.QueueName{Topic: topic, Channel: channel}, d)
 }
 
 // retained counts a topic's retained messages in the journals that this node delivers from.
-func (r *receipts) retained(topic string) (n int64) {
-	if l := r.rules().For(topic); l.Retain == 0 && l.RetainBytes == 0 { // spares the call of usage, which visits all topics
+func (dc *dropCounts) retained(topic string) (n int64) {
+	if l := dc.rules().For(topic); l.Retain == 0 && l.RetainBytes == 0 { // spares the call of usage, which visits all topics
 		return 0
 	}
-	own, _ := r.usage()
+	own, _ := dc.usage()
 	for _, topics := range own {
 		n += topics[topic].RetainedMessages
 	}
@@ -69,18 +69,18 @@ func (r *receipts) retained(topic string) (n int64) {
 }
 
 // keep holds a count of dropped messages for a while, for the node that began the delete or empty to collect.
-func (r *receipts) keep(q api.QueueName, d *api.Dropped) {
-	r.waiting.Store(q, d)
-	time.AfterFunc(receiptLifetime, func() { r.waiting.CompareAndDelete(q, d) })
+func (dc *dropCounts) keep(q api.QueueName, d *api.Dropped) {
+	dc.waiting.Store(q, d)
+	time.AfterFunc(dropCountLifetime, func() { dc.waiting.CompareAndDelete(q, d) })
 }
 
 // take returns and forgets the count of messages that a change has dropped from a queue, so that none is reported
 // twice.
-func (r *receipts) take(_ context.Context, q api.QueueName) (api.Dropped, error) {
-	if d, found := r.waiting.LoadAndDelete(q); found {
+func (dc *dropCounts) take(_ context.Context, q api.QueueName) (api.Dropped, error) {
+	if d, found := dc.waiting.LoadAndDelete(q); found {
 		return *d.(*api.Dropped), nil
 	}
-	if len(r.broker.Stats(q.Topic, q.Channel)) > 0 {
+	if len(dc.broker.Stats(q.Topic, q.Channel)) > 0 {
 		return api.Dropped{}, errors.New("the change has not arrived yet")
 	}
 	return api.Dropped{}, nil
@@ -88,8 +88,8 @@ func (r *receipts) take(_ context.Context, q api.QueueName) (api.Dropped, error)
 
 // collect asks members what a delete or empty has dropped from a queue, and adds that to the report in ctx (see
 // ReportDrops).
-func (r *receipts) collect(ctx context.Context, members peers.Members, q api.QueueName) {
-	answers, missing := peers.Gather(context.WithoutCancel(ctx), r.peers, members, receiptCall.Terms, r.askOrUncounted(q))
+func (dc *dropCounts) collect(ctx context.Context, members peers.Members, q api.QueueName) {
+	answers, missing := peers.Gather(context.WithoutCancel(ctx), dc.peers, members, dropCountCall.Terms, dc.askOrUncounted(q))
 	for _, a := range answers {
 		reportDropped(ctx, a.Value)
 	}
@@ -98,9 +98,9 @@ func (r *receipts) collect(ctx context.Context, members peers.Members, q api.Que
 
 // askOrUncounted returns a function that asks a member how many messages it dropped from q, or lists it as uncounted.
 // It returns no error, which would mark a member as hanging that the change has merely not reached yet.
-func (r *receipts) askOrUncounted(q api.QueueName) func(context.Context, peers.Member) (api.Dropped, error) {
+func (dc *dropCounts) askOrUncounted(q api.QueueName) func(context.Context, peers.Member) (api.Dropped, error) {
 	return func(ctx context.Context, m peers.Member) (api.Dropped, error) {
-		if d, err := receiptCall.Ask(ctx, r.peers, m.ID, q); err == nil {
+		if d, err := dropCountCall.Ask(ctx, dc.peers, m.ID, q); err == nil {
 			return d, nil
 		}
 		return api.Dropped{Uncounted: []string{m.Name}}, nil

@@ -34,13 +34,13 @@ type emptyRequest struct {
 
 // Emptier empties queues, here and at the homes of their topics.
 type Emptier struct {
-	broker   *queue.Broker
-	peers    *peers.Peers
-	sender   *transfer.Sender
-	intents  *Intents
-	missing  *MissingQueues
-	homes    *homes.Homes
-	receipts *receipts
+	broker     *queue.Broker
+	peers      *peers.Peers
+	sender     *transfer.Sender
+	intents    *Intents
+	missing    *MissingQueues
+	homes      *homes.Homes
+	dropCounts *dropCounts
 }
 
 // Empty drops the messages of a channel, or those of the topic queue if channel is empty. If the topic's home is on
@@ -101,7 +101,7 @@ func (em *Emptier) emptyAtHome(ctx context.Context, home policy.Home, e emptyReq
 	for _, a := range answers {
 		refusal := a.Value
 		if refusal == "" {
-			em.receipts.collect(ctx, peers.Members{a.From}, api.QueueName(e))
+			em.dropCounts.collect(ctx, peers.Members{a.From}, api.QueueName(e))
 			return nil
 		}
 		if err := transfer.ParseText(refusal).Err; !errors.Is(err, queue.ErrAway) { // ErrAway says only that the node does not lead
@@ -117,7 +117,7 @@ func (em *Emptier) answer(ctx context.Context, e emptyRequest) (refusal string, 
 	var dropped api.Dropped
 	err := em.emptyAsHome(ReportDrops(ctx, &dropped), e)
 	if err == nil {
-		em.receipts.keep(api.QueueName(e), &dropped)
+		em.dropCounts.keep(api.QueueName(e), &dropped)
 	}
 	return transfer.ResultOf(err).Text(), nil
 }

@@ -59,15 +59,15 @@ type Intents struct {
 	peers      *peers.Peers
 	neighbours neighbours
 	policies   *policies.Store
-	receipts   *receipts
+	dropCounts *dropCounts
 }
 
 // New returns Intents, which also answer the calls of other nodes.
 func New(o Options) *Intents {
 	in := &Intents{o: &o, broker: o.Broker, registry: o.Registry, peers: o.Peers, policies: o.Policies}
 	in.neighbours = neighbours{o.Peers, o.Registry, o.Log}
-	in.receipts = &receipts{broker: o.Broker, peers: o.Peers, rules: o.Policies.Rules, usage: o.JournalUsage}
-	in.Local = &Applier{broker: o.Broker, registry: o.Registry, policies: o.Policies, receipts: in.receipts, log: o.Log}
+	in.dropCounts = &dropCounts{broker: o.Broker, peers: o.Peers, rules: o.Policies.Rules, usage: o.JournalUsage}
+	in.Local = &Applier{broker: o.Broker, registry: o.Registry, policies: o.Policies, dropCounts: in.dropCounts, log: o.Log}
 	in.Channels = &ChannelKeeper{
 		broker: o.Broker, registry: o.Registry, neighbours: in.neighbours, policyOf: o.Policies.For,
 		local: in.Local, log: o.Log, unfinished: make(chan struct{}, 1),
@@ -79,10 +79,10 @@ func New(o Options) *Intents {
 	}
 	in.Emptier = &Emptier{
 		broker: o.Broker, peers: o.Peers, sender: o.Sender, intents: in, missing: in.Missing, homes: o.Homes,
-		receipts: in.receipts,
+		dropCounts: in.dropCounts,
 	}
 	in.IdleChannels = &IdleChannels{intents: in}
-	receiptCall.Handle(o.Peers, in.receipts.take)
+	dropCountCall.Handle(o.Peers, in.dropCounts.take)
 	idleCall.Handle(o.Peers, in.IdleChannels.answer)
 	copyCall.Handle(o.Peers, in.answerCopy)
 	EmptyCall.Handle(o.Peers, in.Emptier.answer)
@@ -180,7 +180,7 @@ func (in *Intents) Obey(ctx context.Context, topic string) error {
 // answer, because that node may have created the queue again.
 func (in *Intents) Delete(ctx context.Context, i registry.Intent) error {
 	i.Kind = registry.Delete
-	if IsAlone(ctx) && i.Channel != "" && isLasting(i.Channel) {
+	if IsAlone(ctx) && i.Channel != "" && isNonEphemeral(i.Channel) {
 		return in.deleteChannelLocally(ctx, i)
 	}
 	return in.deleteAfterCatchUp(ctx, i, in.catchUp(ctx, i))
@@ -196,7 +196,7 @@ func (in *Intents) deleteAfterCatchUp(ctx context.Context, i registry.Intent, ca
 		if err := in.change(ctx, i); err != nil {
 			return err
 		}
-		in.receipts.collect(ctx, holders, api.QueueName{Topic: i.Topic, Channel: i.Channel})
+		in.dropCounts.collect(ctx, holders, api.QueueName{Topic: i.Topic, Channel: i.Channel})
 		return nil
 	}
 	earlier, wasDeleted := in.registry.Deleted(i.Topic, i.Channel)

@@ -44,7 +44,7 @@ type MissingQueues struct {
 	deletedLocally sync.Map      // names of the topics that were just deleted on this node alone
 	due            *dirty.Topics // whose policies or homes have changed
 
-	// elsewhere holds the lasting topics that only other nodes have, as of the registry's view with
+	// elsewhere holds the non-ephemeral topics that only other nodes have, as of the registry's view with
 	// the number revision. Only Run uses these three.
 	elsewhere map[string]bool
 	revision  uint64

@@ -22,7 +22,7 @@ const (
 	Idle      Level = 4  // could be on disk, and nobody asks for them
 	Waiting   Level = 5  // could be on disk, and will be needed
 	full      Level = 8  // must be in memory; beyond this, they are rationed
-	Lasting   Level = 9  // must be in memory, and may stay for days
+	LongLived Level = 9  // must be in memory, and may stay for days
 	Working   Level = 11 // must be in memory for a short time
 	Ephemeral Level = 12 // would otherwise be lost
 )
@@ -138,13 +138,13 @@ func (b *Budget) FullForIndexes() bool { return b.leftForIndexes(full) <= 0 }
 // Crowds reports whether an index of this size, which cannot leave memory, must stop growing. The larger ones stop
 // first. Together they may always have a quarter of the budget, or work that hangs would stop the smallest index.
 func (b *Budget) Crowds(index int64) bool {
-	return index > 0 && b.FullForIndexes() && index > max(b.leftForIndexes(Lasting), b.size/4-b.indexes.Load())
+	return index > 0 && b.FullForIndexes() && index > max(b.leftForIndexes(LongLived), b.size/4-b.indexes.Load())
 }
 
 // Spares reports whether an index of this size may grow although it need not. The larger ones stop first, and all do
 // before indexes take two thirds of the budget.
 func (b *Budget) Spares(index int64) bool {
-	return b.leftForIndexes(Idle) > 0 || index < min(b.leftForIndexes(Lasting), b.size/3*2-b.indexes.Load())
+	return b.leftForIndexes(Idle) > 0 || index < min(b.leftForIndexes(LongLived), b.size/3*2-b.indexes.Load())
 }
 
 // Account is one holder's part of a budget. Its owner guards it. The zero value has no limit.

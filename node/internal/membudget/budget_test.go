@@ -24,7 +24,7 @@ func TestWithoutLimit(t *testing.T) {
 
 func TestSharesLeaveRoomForHigherLevels(t *testing.T) {
 	b := New(160 * mb)
-	for _, level := range []Level{Idle, Waiting, Lasting, Working, Ephemeral} {
+	for _, level := range []Level{Idle, Waiting, LongLived, Working, Ephemeral} {
 		if b.Share(level) < mb {
 			t.Errorf("level %d has a share of %d bytes", level, b.Share(level))
 		}

@@ -13,16 +13,16 @@ func (p *Peers) HasReplicas(m Member) bool {
 	return strings.Contains(p.registry.NoteOf(m.ID, registry.JournalNote), " ")
 }
 
-// Lasting returns the members that are not sidecars.
-func (all Members) Lasting() Members { return all.Where(func(m Member) bool { return !m.Sidecar }) }
+// Permanent returns the members that are not sidecars.
+func (all Members) Permanent() Members { return all.Where(func(m Member) bool { return !m.Sidecar }) }
 
 // CheckReplicas returns an error if the members are too few for a number of replicas, even when all are up.
 func (all Members) CheckReplicas(wanted int) error {
-	switch lasting := len(all.Lasting()); {
-	case lasting >= wanted:
+	switch permanent := len(all.Permanent()); {
+	case permanent >= wanted:
 		return nil
-	case lasting < len(all):
-		return fmt.Errorf("replicas=%d needs %[1]d nodes without --sidecar, and this mesh has %d", wanted, lasting)
+	case permanent < len(all):
+		return fmt.Errorf("replicas=%d needs %[1]d nodes without --sidecar, and this mesh has %d", wanted, permanent)
 	}
 	return fmt.Errorf("replicas=%d needs %[1]d nodes, and this mesh has %d", wanted, len(all))
 }

@@ -118,7 +118,7 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 	return all, readErr
 }
 
-// topicsUnder returns this node's lasting topics that the policies of a question concern.
+// topicsUnder returns this node's non-ephemeral topics that the policies of a question concern.
 func (pc *Changer) topicsUnder(q lossQuestion, present, proposed *snapshot) []*queue.Topic {
 	topics := pc.policies.concerned(present.Index, proposed.Index, q.patterns())
 	return pc.policies.localTopics(slices.DeleteFunc(topics, names.Ephemeral))

@@ -118,7 +118,7 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 }
 
 // An envelope has envelopeMark in the place of a version, the origins of the dead letters among the messages, and the batch.
-// It is answered with a Fate. epochMark and the epoch of the batch may precede it.
+// It is answered with an Outcome. epochMark and the epoch of the batch may precede it.
 const (
 	envelopeMark = 3
 	epochMark    = 4

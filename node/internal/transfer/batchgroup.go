@@ -9,11 +9,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// convoy holds the batches that a queue.PutGroup has for the homes on one other node. They share a goroutine, a timeout
-// and a write to the connection. Each still has its own frame and its own fate.
-type convoy struct {
+// batchGroup holds the batches that a queue.PutGroup has for the homes on one other node. They share a goroutine, a timeout
+// and a write to the connection. Each still has its own frame and its own outcome.
+type batchGroup struct {
 	sender    *Sender
-	group     *queue.PutGroup
+	puts      *queue.PutGroup
 	to        Target
 	shipments []*shipment
 	done      []func(Result) // for each shipment
@@ -33,9 +33,9 @@ func (s *Sender) StartAtHome(g *queue.PutGroup, t *queue.Topic, p *policy.Limits
 		return false
 	}
 	sh := shipmentForHome(t, p, batch)
-	c := g.Join(leader, func() queue.Write { return &convoy{sender: s, group: g, to: to} }).(*convoy)
-	c.shipments = append(c.shipments, sh)
-	c.done = append(c.done, func(r Result) {
+	bg := g.Join(leader, func() queue.Write { return &batchGroup{sender: s, puts: g, to: to} }).(*batchGroup)
+	bg.shipments = append(bg.shipments, sh)
+	bg.done = append(bg.done, func(r Result) {
 		if sh.endsSearch(r) {
 			done(sh.publisherError(finalError(r)))
 			return
@@ -47,16 +47,16 @@ func (s *Sender) StartAtHome(g *queue.PutGroup, t *queue.Topic, p *policy.Limits
 }
 
 // Wait sends the batches and ends those that are stored. Any other gets a goroutine of the group, since it may have to look for its home.
-func (c *convoy) Wait() error {
-	ctx, stop := c.sender.limitOffer(context.Background(), c.shipments[0], c.to.ID)
-	results := c.sender.exchange(ctx, c.to.ID, c.shipments...)
+func (bg *batchGroup) Wait() error {
+	ctx, stop := bg.sender.limitOffer(context.Background(), bg.shipments[0], bg.to.ID)
+	results := bg.sender.sendTogether(ctx, bg.to.ID, bg.shipments...)
 	stop()
 	for i, r := range results {
-		r.Node = c.to
-		if r.Fate == Stored {
-			c.done[i](r)
+		r.Node = bg.to
+		if r.Outcome == Stored {
+			bg.done[i](r)
 		} else {
-			c.group.Go(func() { c.done[i](r) })
+			bg.puts.Go(func() { bg.done[i](r) })
 		}
 	}
 	return nil

@@ -12,15 +12,15 @@ import (
 // the first try might then cancel a later publish.
 
 // Cancel cancels the messages with an id at the topic's home, which may be this node.
-func (s *Sender) Cancel(e fence.Epoch, t *queue.Topic, id string) (outcome message.Cancellation, err error) {
+func (s *Sender) Cancel(e fence.Epoch, t *queue.Topic, id string) (cancellation message.Cancellation, err error) {
 	cancelHere := func() (err error) {
-		outcome, err = s.o.Fences.Cancel(e, t, id)
+		cancellation, err = s.o.Fences.Cancel(e, t, id)
 		return err
 	}
 	for {
 		p := t.Policy()
 		if err = cancelHere(); p == nil || !OthersMayTake(err) {
-			return outcome, err
+			return cancellation, err
 		}
 		sh := &shipment{
 			Batch: Batch{Topic: t.Name(), Messages: []message.Message{{Body: id}}, Safety: p.Safety(), Epoch: epochToSend(e, p)},
@@ -30,9 +30,9 @@ func (s *Sender) Cancel(e fence.Epoch, t *queue.Topic, id string) (outcome messa
 			continue
 		}
 		if sh.detail != "" {
-			outcome = message.Cancellation(sh.detail[0])
+			cancellation = message.Cancellation(sh.detail[0])
 		}
-		return outcome, err
+		return cancellation, err
 	}
 }
 
@@ -46,10 +46,10 @@ func (s *Sender) ReceiveCancels(find func(Batch) (*queue.Topic, error)) {
 		if err != nil {
 			return Decline(err)
 		}
-		outcome, err := s.o.Fences.Cancel(b.Epoch, t, b.Messages[0].Body)
+		cancellation, err := s.o.Fences.Cancel(b.Epoch, t, b.Messages[0].Body)
 		if err != nil {
 			return ResultOf(err)
 		}
-		return Result{Fate: Stored, Detail: string([]byte{byte(outcome)})}
+		return Result{Outcome: Stored, Detail: string([]byte{byte(cancellation)})}
 	})
 }

@@ -107,7 +107,7 @@ func (s *Sender) awaitsFirstJournal(w Way) bool {
 		return false
 	}
 	all := s.o.Peers.Members()
-	up := all.Lasting().Where(func(m peers.Member) bool { return m.Alive })
+	up := all.Permanent().Where(func(m peers.Member) bool { return m.Alive })
 	return len(up) >= int(w.Safety) && !slices.ContainsFunc(all, s.o.Peers.HasReplicas)
 }
 

@@ -33,7 +33,7 @@ func TestBatchesKeepTheirFormat(t *testing.T) {
 	wiretest.Bytes(t, appendFrame(nil, 7, []byte("batch")), "0000000e 04 0000000000000007 'batch'")
 }
 
-// Without a fate, a refusal travels as the text of its error.
+// Without an outcome, a refusal travels as the text of its error.
 func TestRefusalsKeepTheirFormat(t *testing.T) {
 	for stored, want := range map[string]error{
 		"full: detail":                                    queue.ErrFull,
@@ -87,8 +87,8 @@ func FuzzTransferBatch(f *testing.F) {
 		if number, body, err := readFrame(bytes.NewReader(b), 1<<10); err == nil && !bytes.HasPrefix(b, appendFrame(nil, number, body)) {
 			t.Errorf("as a frame it has the number %d and the body %q", number, body)
 		}
-		if r := decodeResult(b); (r.Fate == Stored) != (r.Err == nil) {
-			t.Errorf("as an answer it has the fate %d and the error %v", r.Fate, r.Err)
+		if r := decodeResult(b); (r.Outcome == Stored) != (r.Err == nil) {
+			t.Errorf("as an answer it has the outcome %d and the error %v", r.Outcome, r.Err)
 		}
 		p, _, err := decodeEnvelope(b, nil)
 		if err == nil && len(p.Messages)*20 > len(b) {
@@ -97,7 +97,7 @@ func FuzzTransferBatch(f *testing.F) {
 	})
 }
 
-func TestEnvelopesAndFatesKeepTheirFormat(t *testing.T) {
+func TestEnvelopesAndOutcomesKeepTheirFormat(t *testing.T) {
 	letters := []queue.Letter{{ID: 1, Topic: "t", Channel: "c", Attempts: 3, Published: 4, Died: 5, After: queue.TimedOut, Original: 6}}
 	stored := wiretest.Bytes(t, appendEnvelope(nil, Batch{Topic: "t"}, letters, nil), "03 2e'0000000000000001 t c 3 4 5 2 0000000000000006' 0a 01 01't' 00 00")
 	if b, got, err := decodeEnvelope(stored, nil); err != nil || b.Topic != "t" || !slices.Equal(got, letters) {
@@ -110,7 +110,7 @@ func TestEnvelopesAndFatesKeepTheirFormat(t *testing.T) {
 	}
 	read := func(b []byte) (Result, error) { return decodeResult(b), nil }
 	wiretest.Codec(t, ResultOf(nil), Result.encode, read, "01 00")
-	wiretest.Codec(t, Result{Fate: Stored, Detail: "012"}, Result.encode, read, "01 00 '012'")
+	wiretest.Codec(t, Result{Outcome: Stored, Detail: "012"}, Result.encode, read, "01 00 '012'")
 	for stored, cause := range map[string]error{
 		"00 00": nil, "02 01": queue.ErrFull, "02 02": queue.ErrTooLate, "02 03": queue.ErrTooLarge, "03 04": queue.ErrAway, "00 05": queue.ErrNoQuorum,
 		"02 06": queue.ErrNoField, "02 08": fence.ErrGivenUp,
@@ -118,8 +118,8 @@ func TestEnvelopesAndFatesKeepTheirFormat(t *testing.T) {
 		wiretest.Codec(t, ResultOf(remoteError{"why", cause}), Result.encode, read, stored+"'why'")
 	}
 	for _, later := range [][]byte{nil, {4, 0}, {0, 99}} {
-		if r := decodeResult(later); r.Fate != Unknown {
-			t.Errorf("the answer %v has the fate %d, want Unknown", later, r.Fate)
+		if r := decodeResult(later); r.Outcome != Unknown {
+			t.Errorf("the answer %v has the outcome %d, want Unknown", later, r.Outcome)
 		}
 	}
 }

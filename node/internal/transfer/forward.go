@@ -39,14 +39,14 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 	var deadline time.Time
 	for pause := quorumPause; ; pause = min(pause+pause/4, maxQuorumPause) {
 		sh.Safety = s.safetyOf(topic)
-		sh.maybeStored = sh.maybeStored || ResultOf(reason).Fate == Unknown
+		sh.maybeStored = sh.maybeStored || ResultOf(reason).Outcome == Unknown
 		r := s.forwardOnce(sh)
 		if deadline.IsZero() { // only now, because a leader that hangs may use up the first try
 			deadline = time.Now().Add(publishTimeout)
 		}
 		leaderless := errors.Is(reason, queue.ErrNoQuorum)
 		switch {
-		case r.Fate == Stored:
+		case r.Outcome == Stored:
 			return nil
 		case leaderless && queue.Refused(r.Err):
 			return sh.publisherError(r.Err)
@@ -76,7 +76,7 @@ func (s *Sender) forwardOnce(sh *shipment) Result {
 // giveUp returns the error for a publisher whose batch no node has confirmed. reason is this node's own error, and
 // others is the combined result of the nodes that were asked.
 func (s *Sender) giveUp(topic string, reason error, others Result) error {
-	leaderless, maybeStored := errors.Is(reason, queue.ErrNoQuorum), others.Fate == Unknown
+	leaderless, maybeStored := errors.Is(reason, queue.ErrNoQuorum), others.Outcome == Unknown
 	if safety := s.safetyOf(topic); safety.Replicated() && leaderless {
 		if err := s.o.Peers.Members().CheckReplicas(int(safety)); err != nil {
 			return fmt.Errorf("%w: %w", reason, err)
@@ -110,7 +110,7 @@ func (s *Sender) Mover(ctx context.Context, b Batch) func([]message.Message) Res
 		b.Messages = messages
 		sh := &shipment{Batch: b, letters: s.Origins.known(message.IDs(messages)), kind: Moved, timeout: drainTimeout, repeatable: true}
 		r := s.send(ctx, sh, slices.Values(targets))
-		if r.Fate == Stored {
+		if r.Outcome == Stored {
 			targets = targets[r.Tried-1:]
 		}
 		return r

@@ -89,7 +89,7 @@ func (s *Sender) RepublishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again
 func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, storeHere func() error) error {
 	deadline := time.Now().Add(publishTimeout)
 	for pause := quorumPause; !sh.endsSearch(ResultOf(localErr)) && !errors.Is(localErr, queue.ErrExiting); pause = min(pause+pause/4, maxQuorumPause) {
-		sh.maybeStored = sh.maybeStored || ResultOf(localErr).Fate == Unknown
+		sh.maybeStored = sh.maybeStored || ResultOf(localErr).Outcome == Unknown
 		if p := t.Policy(); p == nil || p.Home != sh.home || p.Safety() != sh.Safety {
 			return ErrNewHome
 		}
@@ -112,7 +112,7 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, store
 
 // finalError returns the error for a result that ends the search for a home, which is nil if the batch is stored.
 func finalError(r Result) error {
-	if r.Fate == Stored || refused(r.Err) {
+	if r.Outcome == Stored || refused(r.Err) {
 		return r.Err
 	}
 	return fmt.Errorf("%w: node %s may have stored the messages (%w)", queue.ErrNoQuorum, r.Node.Name, r.Err)
@@ -139,7 +139,7 @@ func (s *Sender) sendHome(sh *shipment) Result {
 		}
 	})
 	switch {
-	case r.Fate != Stored && r.Fate != Refused:
+	case r.Outcome != Stored && r.Outcome != Refused:
 		s.leaders.Delete(sh.home)
 	case r.Node.ID != last.ID:
 		s.leaders.Store(sh.home, r.Node)

@@ -40,7 +40,7 @@ func (s *Sender) storeReceived(kind Kind, b Batch, letters []queue.Letter, store
 		message.AlignDelays(b.Messages, s.o.Broker.Clock().Now())
 	}
 	r := store(b)
-	if kind == Deduped && r.Fate == Stored {
+	if kind == Deduped && r.Outcome == Stored {
 		r.Detail = message.Repeats(b.Messages)
 	}
 	return r

@@ -26,24 +26,24 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// Fate says what has become of a batch. It travels as its number.
-type Fate byte
+// Outcome says what has become of a batch. It travels as its number.
+type Outcome byte
 
 const (
-	Unknown    Fate = iota // it may have been stored, in whole or in part, or may still be
-	Stored                 // as safely as it has asked
-	Refused                // not stored, because of the batch itself or a limit of its topic
-	TryAnother             // not stored, because that node cannot take it now
+	Unknown    Outcome = iota // it may have been stored, in whole or in part, or may still be
+	Stored                    // as safely as it has asked
+	Refused                   // not stored, because of the batch itself or a limit of its topic
+	TryAnother                // not stored, because that node cannot take it now
 )
 
-// Result is a Fate with its reason.
+// Result is an Outcome with its reason.
 type Result struct {
-	Fate  Fate
-	Err   error  // nil if it was stored; of several nodes the most telling one
-	Node  Target // that has stored it, or whose error Err is
-	Tried int    // the number of other nodes that were asked
+	Outcome Outcome
+	Err     error  // nil if it was stored; of several nodes the most telling one
+	Node    Target // that has stored it, or whose error Err is
+	Tried   int    // the number of other nodes that were asked
 
-	Detail string // of a success: the message.Repeats of the kind Deduped, or the outcome of a cancel
+	Detail string // of a success: the message.Repeats of the kind Deduped, or the message.Cancellation of a cancel
 }
 
 // Target names a node. With a whole peers.Member in each Result, every forwarded batch outgrew its goroutine's stack.
@@ -55,9 +55,9 @@ func refused(err error) bool { return queue.Refused(err) || errors.Is(err, fence
 // Decline returns the result for a batch that was not given to a queue because of err.
 func Decline(err error) Result {
 	if refused(err) {
-		return Result{Fate: Refused, Err: err}
+		return Result{Outcome: Refused, Err: err}
 	}
-	return Result{Fate: TryAnother, Err: err}
+	return Result{Outcome: TryAnother, Err: err}
 }
 
 // errorsBeforeWrite are the errors that a queue returns before it has written anything, besides refusals.
@@ -70,11 +70,11 @@ var errorsBeforeWrite = []error{
 func ResultOf(err error) Result {
 	switch {
 	case err == nil:
-		return Result{Fate: Stored}
+		return Result{Outcome: Stored}
 	case refused(err) || indexOf(err, errorsBeforeWrite) >= 0:
 		return Decline(err)
 	}
-	return Result{Fate: Unknown, Err: err}
+	return Result{Outcome: Unknown, Err: err}
 }
 
 func indexOf(err error, kinds []error) int {
@@ -84,15 +84,15 @@ func indexOf(err error, kinds []error) int {
 // ErrNoTarget means that there was no node to offer a batch to.
 var ErrNoTarget = errors.New("no node available to receive messages")
 
-// then combines the results of two attempts. If the fate of either is unknown, so is that of both, unless one has
+// then combines the results of two attempts. If the outcome of either is unknown, so is that of both, unless one has
 // stored the batch.
 func (r Result) then(next Result) Result {
 	sum := next
 	if relevance(r.Err) > relevance(next.Err) {
 		sum = r
 	}
-	if sum.Fate != Stored && (r.Fate == Unknown || next.Fate == Unknown) {
-		sum.Fate = Unknown
+	if sum.Outcome != Stored && (r.Outcome == Unknown || next.Outcome == Unknown) {
+		sum.Outcome = Unknown
 	}
 	sum.Tried = r.Tried + next.Tried
 	return sum
@@ -131,23 +131,23 @@ func (e remoteError) Unwrap() error { return e.cause }
 // encode returns the answer to a batch: a byte for the outcome, a byte for a well-known error, and then the error's
 // text or, after a success, which messages were duplicates.
 func (r Result) encode() []byte {
-	return append([]byte{byte(r.Fate), byte(1 + indexOf(r.Err, causes))}, r.Text()+r.Detail...)
+	return append([]byte{byte(r.Outcome), byte(1 + indexOf(r.Err, causes))}, r.Text()+r.Detail...)
 }
 
 // decodeResult parses a node's answer to a batch: a byte for the outcome, a byte for a well-known error, and then the
 // error's text or, after a success, which messages were duplicates.
 func decodeResult(b []byte) Result {
-	if len(b) < 2 || Fate(b[0]) > TryAnother {
-		return Result{Fate: Unknown, Err: fmt.Errorf("unknown answer %q", b)}
+	if len(b) < 2 || Outcome(b[0]) > TryAnother {
+		return Result{Outcome: Unknown, Err: fmt.Errorf("unknown answer %q", b)}
 	}
-	if Fate(b[0]) == Stored {
-		return Result{Fate: Stored, Detail: string(b[2:])}
+	if Outcome(b[0]) == Stored {
+		return Result{Outcome: Stored, Detail: string(b[2:])}
 	}
 	err := remoteError{text: string(b[2:])}
 	if cause := int(b[1]); cause > 0 && cause <= len(causes) {
 		err.cause = causes[cause-1]
 	}
-	return Result{Fate: Fate(b[0]), Err: err}
+	return Result{Outcome: Outcome(b[0]), Err: err}
 }
 
 // Text returns the text of the error, or nothing.
@@ -162,7 +162,7 @@ func (r Result) Text() string {
 // prefix.
 func ParseText(text string) Result {
 	if text == "" {
-		return Result{Fate: Stored}
+		return Result{Outcome: Stored}
 	}
 	for _, cause := range causes {
 		prefix := cause.Error()

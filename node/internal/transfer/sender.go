@@ -95,9 +95,9 @@ func (sh *shipment) publisherError(err error) error {
 // be duplicated, or the topic's home has refused it.
 func (sh *shipment) endsSearch(r Result) bool {
 	switch {
-	case r.Fate == Stored:
+	case r.Outcome == Stored:
 		return true
-	case r.Fate == Unknown && !sh.repeatable:
+	case r.Outcome == Unknown && !sh.repeatable:
 		return true
 	}
 	return refused(r.Err) && !sh.home.IsZero() // otherwise the next node may have room
@@ -124,7 +124,7 @@ func (s *Sender) send(ctx context.Context, sh *shipment, nodes iter.Seq[peers.Me
 // attempts that the batch may be stored.
 func (s *Sender) offer(ctx context.Context, sh *shipment, to string) Result {
 	if sh.kind == Forwarded && slices.Contains(sh.overdue, to) { // an earlier try timed out there, and this copy would only queue behind it
-		return Result{Fate: Unknown, Err: fmt.Errorf("wait for messages to be stored: %w", context.DeadlineExceeded)}
+		return Result{Outcome: Unknown, Err: fmt.Errorf("wait for messages to be stored: %w", context.DeadlineExceeded)}
 	}
 	ctx, stop := s.limitOffer(ctx, sh, to)
 	defer stop()
@@ -133,7 +133,7 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to string) Result {
 			return Decline(err)
 		}
 	}
-	return s.exchange(ctx, to, sh)[0]
+	return s.sendTogether(ctx, to, sh)[0]
 }
 
 // limitOffer returns a context that ends when a node has had its time to store a shipment.
@@ -150,8 +150,8 @@ func (s *Sender) limitOffer(ctx context.Context, sh *shipment, to string) (_ con
 	}
 }
 
-// exchange sends shipments to a node in one write, and returns their results. They must agree in kind and repeatable.
-func (s *Sender) exchange(ctx context.Context, to string, all ...*shipment) []Result {
+// sendTogether sends shipments to a node in one write, and returns their results. They must agree in kind and repeatable.
+func (s *Sender) sendTogether(ctx context.Context, to string, all ...*shipment) []Result {
 	buffer := writeBuffers.Get().(*[]byte)
 	defer recycle(buffer)
 	frames := make([][]byte, len(all))
@@ -181,12 +181,12 @@ func (s *Sender) exchange(ctx context.Context, to string, all ...*shipment) []Re
 
 // noteAttempt returns the result of an attempt, and remembers if the batch may be stored. inDoubt says that a copy of it got no answer.
 func (sh *shipment) noteAttempt(r Result, inDoubt bool) Result {
-	if inDoubt && r.Fate != Stored {
-		r.Fate = Unknown
+	if inDoubt && r.Outcome != Stored {
+		r.Outcome = Unknown
 	}
-	if r.Fate == Unknown && sh.kind == Moved {
+	if r.Outcome == Unknown && sh.kind == Moved {
 		invariants.Sometimes("a batch that is moved to another node is left in doubt")
 	}
-	sh.maybeStored = sh.maybeStored || inDoubt || r.Fate == Unknown
+	sh.maybeStored = sh.maybeStored || inDoubt || r.Outcome == Unknown
 	return r
 }

@@ -17,17 +17,17 @@ func TestOnlyAnErrorBeforeWritingLetsAKeyedBatchGoOn(t *testing.T) {
 		queue.ErrNoQuorum: false, queue.ErrFull: false, errors.New("input/output error"): false,
 	} {
 		if r := decodeResult(ResultOf(err).encode()); keyed.endsSearch(r) == goesOn {
-			t.Errorf("%q has the fate %d; want the batch to go on: %v", err, r.Fate, goesOn)
+			t.Errorf("%q has the outcome %d; want the batch to go on: %v", err, r.Outcome, goesOn)
 		}
 	}
 }
 
 func TestDoubtStaysUntilABatchIsStored(t *testing.T) {
 	r := ResultOf(io.EOF).then(ResultOf(queue.ErrFull)).then(ResultOf(queue.ErrAway))
-	if r.Fate != Unknown || r.Err != queue.ErrFull {
-		t.Errorf("got the fate %d and %v, want Unknown with the refusal", r.Fate, r.Err)
+	if r.Outcome != Unknown || r.Err != queue.ErrFull {
+		t.Errorf("got the outcome %d and %v, want Unknown with the refusal", r.Outcome, r.Err)
 	}
-	if r = r.then(ResultOf(nil)); r.Fate != Stored || r.Err != nil {
-		t.Errorf("got the fate %d and %v, want Stored", r.Fate, r.Err)
+	if r = r.then(ResultOf(nil)); r.Outcome != Stored || r.Err != nil {
+		t.Errorf("got the outcome %d and %v, want Stored", r.Outcome, r.Err)
 	}
 }

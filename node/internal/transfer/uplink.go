@@ -52,7 +52,7 @@ func (s *Sender) sendByUplink(ctx context.Context, sh *shipment) Result {
 		return all.Where(func(m peers.Member) bool { return m.ID == all[0].ID || s.o.Peers.HasReplicas(m) })
 	})
 	r := s.send(ctx, sh, slices.Values(up.nodes))
-	if firstFailed := r.Tried > 1 || (r.Tried == 1 && r.Fate != Stored); firstFailed {
+	if firstFailed := r.Tried > 1 || (r.Tried == 1 && r.Outcome != Stored); firstFailed {
 		replicas := int(sh.Safety)
 		go up.creating.Do(func() { // a failure shows in the next offer
 			_, _ = s.o.OwnJournal(context.WithoutCancel(ctx), up.nodes[0].ID, replicas)
@@ -72,7 +72,7 @@ func (s *Sender) Republish(a queue.Again, reason error) error {
 		return reason
 	}
 	r := s.sendByUplink(ctx, &shipment{Batch: b, letters: a.Letters, kind: Moved, timeout: targetTimeout, repeatable: true})
-	if r.Fate != Stored {
+	if r.Outcome != Stored {
 		return s.giveUp(a.Topic, reason, r)
 	}
 	return nil

@@ -110,7 +110,7 @@ func describe(c api.UserChange, before access.Source) string {
 }
 
 // reportOf counts the nodes on which a change is in force and saved, and lists the others with a reason.
-func reportOf(answers []peers.Answer[receipt], missing peers.Missing) *api.UserChanged {
+func reportOf(answers []peers.Answer[ack], missing peers.Missing) *api.UserChanged {
 	report := &api.UserChanged{Missing: []api.UnawareNode{}}
 	for _, a := range answers {
 		if a.Value.Problem == "" {

@@ -25,13 +25,13 @@ var (
 	fetchCall = peers.Call[peers.None, []record]{
 		Name: "users", OnStream: true, Question: peers.JSON[peers.None](16), Answer: peers.JSON[[]record](maxLedger), Terms: terms,
 	}
-	tellCall = peers.Call[record, receipt]{
-		Name: "user", Question: peers.JSON[record](2 * maxRecord), Answer: peers.JSON[receipt](2 * maxRecord), Terms: terms,
+	tellCall = peers.Call[record, ack]{
+		Name: "user", Question: peers.JSON[record](2 * maxRecord), Answer: peers.JSON[ack](2 * maxRecord), Terms: terms,
 	}
 )
 
-// receipt is a node's answer to a new record.
-type receipt struct {
+// ack is a node's answer to a new record.
+type ack struct {
 	Record  record `json:"record"`            // that it has for the name now
 	Problem string `json:"problem,omitempty"` // why that is not in force or not saved, as a sentence without the node's name
 }
@@ -50,21 +50,21 @@ func (k *Keeper) answerFetch(context.Context, peers.None) ([]record, error) {
 }
 
 // answerTell applies a change of a user that another node sends, and reports whether it is in force and saved here.
-func (k *Keeper) answerTell(_ context.Context, r record) (receipt, error) {
+func (k *Keeper) answerTell(_ context.Context, r record) (ack, error) {
 	if k.o.Users == nil {
-		return receipt{Problem: "has no --auth-file, so it knows no users"}, nil
+		return ack{Problem: "has no --auth-file, so it knows no users"}, nil
 	}
 	if !k.shares() {
-		return receipt{}, errNotSharing
+		return ack{}, errNotSharing
 	}
 	k.ledger.merge(r)
-	return k.receiptFor(r.Name), nil
+	return k.ackFor(r.Name), nil
 }
 
-// receiptFor returns this node's record of a user, and why it is not in force or not saved, if so. It retries a failed
+// ackFor returns this node's record of a user, and why it is not in force or not saved, if so. It retries a failed
 // save first.
-func (k *Keeper) receiptFor(name string) receipt {
-	answer := receipt{Record: k.ledger.get(name)}
+func (k *Keeper) ackFor(name string) ack {
+	answer := ack{Record: k.ledger.get(name)}
 	err := k.ledger.flush()
 	switch {
 	case k.o.Users.Source(name) == access.AdminOfFile:
@@ -76,14 +76,14 @@ func (k *Keeper) receiptFor(name string) receipt {
 }
 
 // tell sends a changed user to all members, and collects whether each has applied and saved the change.
-func (k *Keeper) tell(ctx context.Context, r record) ([]peers.Answer[receipt], peers.Missing) {
+func (k *Keeper) tell(ctx context.Context, r record) ([]peers.Answer[ack], peers.Missing) {
 	p := k.o.Peers
-	return peers.Gather(ctx, p, p.WithLeavers(), terms, func(ctx context.Context, m peers.Member) (receipt, error) {
+	return peers.Gather(ctx, p, p.WithLeavers(), terms, func(ctx context.Context, m peers.Member) (ack, error) {
 		switch {
 		case m.Self:
-			return k.receiptFor(r.Name), nil
+			return k.ackFor(r.Name), nil
 		case !k.shares():
-			return receipt{}, errNotSharing
+			return ack{}, errNotSharing
 		}
 		return tellCall.Ask(ctx, p, m.ID, r)
 	})

@@ -134,7 +134,7 @@ const storedRecord = `{"name":"a","role":"viewer","login":"token","grants":["vie
 
 func TestUsersKeepTheirFormat(t *testing.T) {
 	r := record{api.User{Name: "a", Role: "viewer", Login: "token", Grants: []string{"view=b"}}, "c", 1, true, 2, 3}
-	wiretest.JSON(t, receipt{r, "d"}, `{"record":`+storedRecord+`,"problem":"d"}`)
+	wiretest.JSON(t, ack{r, "d"}, `{"record":`+storedRecord+`,"problem":"d"}`)
 	wiretest.JSON(t, savedLedger{1, []record{r}}, `{"format":1,"records":[`+storedRecord+`]}`)
 	wiretest.Constants(t, map[string]string{"users": fetchCall.Name, "user": tellCall.Name, "u": string(registry.UsersNote)})
 }
