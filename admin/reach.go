@@ -175,7 +175,9 @@ type idlePart struct {
 	depth int64
 }
 
-// add records whether a member's part of the channel is at either end of a failed dial.
+// add takes in one member's statistics of the channel. It records the member if it has consumers
+// and cannot connect to some node, and also if its messages wait idle and some node cannot connect
+// to it.
 func (r *channelReach) add(m *member, c *api.Channel) {
 	if c.ClientCount > 0 && len(m.links().Failing) > 0 {
 		r.consumersAt = append(r.consumersAt, m.Name)

@@ -28,6 +28,8 @@ func (n *Node) CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id strin
 	return n.sender.Cancel(e, t, id)
 }
 
+// topicForForwardedCancel returns the topic for a cancel from another node, or why this node cannot
+// take it.
 func (n *Node) topicForForwardedCancel(b transfer.Batch) (*queue.Topic, error) {
 	if err := n.checkBatch(b); err != nil {
 		return nil, err

@@ -17,8 +17,12 @@ type claimQuestion struct {
 }
 
 const (
+	// maxClaimBytes limits the JSON of a question, and that of its answer.
 	maxClaimBytes = 1 << 20
-	claimsPerCall = 2500 // so that a call fits into maxClaimBytes
+
+	// claimsPerCall is how many deliveries one call asks about. Many more would not fit into
+	// maxClaimBytes. Fewer would slow a failover, since the calls are made one after another.
+	claimsPerCall = 2500
 )
 
 var claimCall = peers.Call[claimQuestion, []queue.Claim]{

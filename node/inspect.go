@@ -62,6 +62,7 @@ func (n *Node) LearnOrigins(ctx context.Context, topic string, messages []Retain
 // DescribeLetter returns where a dead letter came from, in the form of the API, or nil if that is not known.
 func DescribeLetter(l queue.Letter, known bool) *api.Letter { return inspect.DescribeLetter(l, known) }
 
+// replicasOf returns this node's journal replicas that may hold messages of a topic.
 func (n *Node) replicasOf(topic string) []Copy {
 	if n.o.Copies == nil {
 		return nil

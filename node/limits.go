@@ -8,6 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 )
 
+// limitsCall carries the updates by which nodes share a channel's max-rate and max-in-flight.
 var limitsCall = peers.Call[limits.Updates, peers.None]{
 	Name: "limits", Question: peers.JSON[limits.Updates](limits.MaxBytes), Answer: peers.Nothing,
 }
@@ -28,6 +29,8 @@ func (n *Node) newLimits() *limits.Keeper {
 	return k
 }
 
+// meshForLimits returns the live members, the longest round trip to any of them, and when and how
+// the others ended.
 func (n *Node) meshForLimits() limits.Mesh {
 	var mesh limits.Mesh
 	for _, m := range n.peers.WithLeavers() {
@@ -57,6 +60,7 @@ func (n *Node) mayDeliver(topic string) (ids []string) {
 	return ids
 }
 
+// isSynced reports whether this node has finished its first sync with the mesh, or needs none.
 func (n *Node) isSynced() bool {
 	select {
 	case <-n.o.Queues.synced:

@@ -19,6 +19,7 @@ func (n *Node) Members() []api.Member {
 	return all
 }
 
+// describeMember returns a member in the form of the API, with what gossip knows of it.
 func (n *Node) describeMember(m peers.Member) api.Member {
 	one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
 	one.Sidecar = m.Sidecar

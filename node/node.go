@@ -45,35 +45,49 @@ import (
 
 // Options configures a Node.
 type Options struct {
-	Queues    *Queues
-	Registry  *registry.Registry
-	LiveNodes func() int // live nodes of the mesh besides this one
+	Queues   *Queues
+	Registry *registry.Registry
 
-	// Known returns the channels that stock nsqlookupds know for a topic. Nil is none.
+	// LiveNodes returns the number of live nodes in the mesh, not counting this one.
+	LiveNodes func() int
+
+	// Known returns the channels that stock nsqlookupds know for a topic. It may be nil.
 	Known func(ctx context.Context, topic string) []string
 
-	// Tombstoned reports whether a stock nsqlookupd hides this node from the lookups of a topic. Nil is never.
+	// Tombstoned reports whether a stock nsqlookupd hides this node from the lookups of a topic. It
+	// may be nil.
 	Tombstoned func(ctx context.Context, topic string) bool
 
-	Mesh    Mesh // nil is a node without others
-	Sidecar bool // the node gets no replica, home or vote, and forwards what needs those
+	// Mesh connects this node to the others. If it is nil, the node runs alone.
+	Mesh Mesh
 
-	// Arrived is closed when a new node may take publishes. Until then they wait. Nil is from the start.
+	// Sidecar is set if the node gets no replica, home or vote, and forwards what needs those.
+	Sidecar bool
+
+	// Arrived is closed when a new node may take publishes. Until then they wait. If it is nil,
+	// they do not.
 	Arrived <-chan struct{}
 
-	// Catalog decides on creates, deletes and pauses while there is one. Nil is gossip alone.
+	// Catalog commits creates, deletes and pauses by Raft while the mesh has a catalog group. If
+	// Catalog is nil, changes spread by gossip.
 	Catalog Catalog
 
-	Disk  *Disk         // nil is one of unknown size
-	Relay *RelayOptions // nil turns the relay off
+	// Disk refuses writes when space runs short. If it is nil, the disk's size counts as unknown.
+	Disk *Disk
 
-	// Replicas makes a node in a mesh keep replicas of journals. It then fills in the next three itself.
+	// Relay turns the relay on, unless it or Mesh is nil.
+	Relay *RelayOptions
+
+	// Replicas makes a node in a mesh keep replicas of journals. New then fills in Replicated,
+	// Copies and OwnJournal.
 	Replicas *ReplicaOptions
 
-	// Replicated counts the replicated journals with messages that still need this node's replica. Nil is none.
+	// Replicated counts the replicated journals with messages that still need this node's replica.
+	// It may be nil.
 	Replicated func() int
 
-	// Copies returns the replicated journals with messages of a topic of which this node has replicas. Nil is none.
+	// Copies returns this node's replicas of the journals that may hold messages of a topic. It may
+	// be nil.
 	Copies func(topic string) []Copy
 
 	// OwnJournal returns the journal with a number of replicas that a node owns, created if necessary.
@@ -89,7 +103,9 @@ type Options struct {
 	// MaxTopics and MaxTopicChannels limit the names that are created through the lookup port; 0 is no limit.
 	MaxTopics, MaxTopicChannels int
 
-	MaxMsgSize int64 // of messages that draining nodes send; 0 is no limit
+	// MaxMsgSize limits the body of each message that comes from another node or a backup, in
+	// bytes. 0 is no limit.
+	MaxMsgSize int64
 
 	Log *slog.Logger
 
@@ -101,35 +117,76 @@ type Options struct {
 // Mesh connects a node to the others. gossip.Mesh implements it.
 type Mesh = peers.Mesh
 
-// Node is one node of the mesh.
+// Node is one node of the mesh. New sets all its fields and they never change, so it has no lock.
+// Each part guards its own state.
 type Node struct {
-	Users       *users.Keeper
-	Replication *Replication
-	LastBackup  *LastBackup
-	Witnesses   *Witnesses
-	Intake      *admission.Intake
-	Workers     *receiver.Service
+	// Users shares the mesh's users with the other nodes.
+	Users *users.Keeper
 
+	// Replication keeps this node's replicas of journals. It is never nil.
+	Replication *Replication
+
+	LastBackup *LastBackup
+
+	// Witnesses keeps copies of the audit log on other nodes.
+	Witnesses *Witnesses
+
+	// Intake tells whether publishes would be accepted, and records how long they take.
+	Intake *admission.Intake
+
+	// Workers serves the consumers that poll over HTTP.
+	Workers *receiver.Service
+
+	// IdleChannels applies the setting channel-idle-delete.
 	IdleChannels *IdleChannels
 
-	o           Options
-	broker      *queue.Broker
-	registry    *registry.Registry
-	peers       *peers.Peers
-	clocks      *clocks.Watch
-	intents     *intents.Intents
-	changes     *queue.Watch
-	policies    *policies.Store
-	homes       *homes.Homes
-	limits      *limits.Keeper
-	mover       *move.Mover
-	changer     *policies.Changer
+	o        Options
+	broker   *queue.Broker
+	registry *registry.Registry
+
+	// peers lists the members, and makes calls to them.
+	peers *peers.Peers
+
+	// clocks compares this node's wall clock with those of the others.
+	clocks *clocks.Watch
+
+	// intents spreads creates, deletes and pauses, and applies them to the local queues.
+	intents *intents.Intents
+
+	// changes collects the local queues that have changed, for Run to update in the registry.
+	changes *queue.Watch
+
+	// policies holds the policies in force: those of the mesh, and those of the config file.
+	policies *policies.Store
+
+	// homes chooses and hands over the homes of the topics that are stored in one place.
+	homes *homes.Homes
+
+	// limits divides the max-rate and max-in-flight of channels among the nodes.
+	limits *limits.Keeper
+
+	// mover moves stored messages to other journals and nodes.
+	mover *move.Mover
+
+	// changer checks, previews and commits changes of policies.
+	changer *policies.Changer
+
+	// historySize keeps replicated topics within retain-bytes, over all journals on this node.
 	historySize *policies.HistorySize
-	relaying    *relaying // nil if the node does not relay
-	fences      *fence.Fences
-	sender      *transfer.Sender
-	inspector   *inspect.Inspector
-	scheduler   *schedule.Scheduler
+
+	relaying *relaying // nil if the node does not relay
+
+	// fences refuses the publishes and cancels that their producer has given up.
+	fences *fence.Fences
+
+	// sender stores batches on other nodes, and receives theirs.
+	sender *transfer.Sender
+
+	// inspector reads stored messages for searches, replays and backups.
+	inspector *inspect.Inspector
+
+	// scheduler publishes the ticks of the topics that have a schedule.
+	scheduler *schedule.Scheduler
 }
 
 // New builds the parts of a node and wires them together. o.Queues must be loaded, and o.Registry must have its id.
@@ -204,6 +261,7 @@ func New(o Options) *Node {
 	n.Workers = receiver.New(receiver.Options{Node: o.Registry.ID(), Channel: n.Channel, Mesh: links, MaxMsgTimeout: o.Queues.maxMsgTimeout})
 	links.Serve(n.Workers)
 	o.Disk.Watch(diskspace.Users{Measure: n.measureUse, Rules: n.Policies, PolicyOf: n.policies.For, Refused: n.leaveFullDisk})
+	// This comes last, because from now on the queues may call any part of the node.
 	o.Queues.hooks.node.Store(n)
 	return n
 }

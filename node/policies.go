@@ -53,7 +53,9 @@ func (n *Node) mayCreate(topic string) error {
 		queue.ErrNoAutoCreate, topic)
 }
 
-// newTopicWait is how long a topic that was just created on another node may take to become known here.
+// newTopicWait is how long a topic that was just created on another node may take to become known
+// here. With less, its first clients could be refused. With more, a client that names a missing
+// topic waits longer for its error.
 const newTopicWait = 500 * time.Millisecond
 
 // awaitTopic reports whether any node has a topic. It waits up to newTopicWait for the topic to appear.

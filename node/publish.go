@@ -50,6 +50,8 @@ func isPending(c <-chan struct{}) bool {
 	}
 }
 
+// findOrCreate returns a topic, and creates it if the policies allow that. It fails for a topic
+// that is being restored.
 func (n *Node) findOrCreate(name string) (*queue.Topic, error) {
 	if t := n.broker.FindTopic(name); t != nil {
 		return t, queue.CheckOpen(name, t.Policy())
@@ -79,6 +81,7 @@ func (n *Node) RelayedChannel(topic, channel string) (*queue.Channel, error) {
 	return n.intents.Channels.ForRelay(topic, channel)
 }
 
+// wasJustDeleted reports whether a topic was deleted a moment ago, and no node has it again.
 func (n *Node) wasJustDeleted(topic string) bool {
 	return n.broker.FindTopic(topic) == nil && n.registry.StillDeleted(topic)
 }

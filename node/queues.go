@@ -21,11 +21,17 @@ type Queues struct {
 	*queue.Broker
 	Journals *durable.Journals
 
-	hooks  queueHooks
-	dir    string          // the data directory
-	volume files.System    // that has it
-	synced <-chan struct{} // see queue.Options
+	hooks queueHooks
 
+	// dir and volume are the path of the data directory, and the file system that has it.
+	dir    string
+	volume files.System
+
+	// synced is closed after the first sync with the mesh, before which policies and deletes may be
+	// outdated. It is nil if there is nothing to wait for.
+	synced <-chan struct{}
+
+	// maxMsgTimeout is --max-msg-timeout, which New passes on to the workers that use HTTP.
 	maxMsgTimeout time.Duration
 }
 
@@ -108,6 +114,7 @@ func (h *queueHooks) limits() *limits.Keeper         { return h.node.Load().limi
 func (h *queueHooks) channels(topic string) []string { return h.node.Load().Channels(topic) }
 func (h *queueHooks) republish(a queue.Again) error  { return h.node.Load().republish(a) }
 
+// Node returns the id of this node.
 func (h *queueHooks) Node() string { return h.node.Load().registry.ID() }
 
 // JoinedAt returns the logical time at which this node brought its queues into the mesh, or 0.

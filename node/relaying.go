@@ -22,10 +22,15 @@ type relaying struct {
 	RelayOptions
 	registry *registry.Registry
 	relay    *relay.Relay
-	changed  chan struct{}
-	policies *dirty.Topics // whose policies have changed since the last call of changes
 
-	revision uint64 // of the view at the last call of changes
+	// changed wakes the relay, which then calls changes. Signals may coalesce.
+	changed chan struct{}
+
+	// policies collects the topics whose policies have changed since the last call of changes.
+	policies *dirty.Topics
+
+	// revision is that of the registry's view at the last call of changes, which alone uses it.
+	revision uint64
 }
 
 func (n *Node) newRelaying() *relaying {

@@ -23,8 +23,11 @@ import (
 
 // ReplicaOptions configures the replicas of journals on a node.
 type ReplicaOptions struct {
-	Grace   time.Duration // after which a replica on a node that is down is replaced
-	Timeout time.Duration // of raft's heartbeats
+	// Grace is how long a node may be down before its replicas are replaced.
+	Grace time.Duration
+
+	// Timeout is Raft's heartbeat timeout.
+	Timeout time.Duration
 }
 
 // Replication joins package replicas to a node's journals, policies and mesh. On a node that keeps no replicas it reports none.
@@ -32,11 +35,19 @@ type Replication struct {
 	o        *Options
 	peers    *peers.Peers
 	policies *policies.Store
+
+	// appeared is called for each new topic or channel in a journal that another node leads.
 	appeared func(topic, channel string)
+
 	replicas *replicas.Replicas // nil if the node keeps no replicas
 
-	journalRequested atomic.Bool // messages have arrived for which this node had no journal
-	hadReplica       atomic.Bool // a replica also creates topics that no client uses here
+	// journalRequested is set once there have been messages for which this node needs a replicated
+	// journal of its own. It is never cleared.
+	journalRequested atomic.Bool
+
+	// hadReplica is set once inUse has seen a replica here. From then on, a replicated topic does
+	// not prove that a client uses this node, because replicas create topics too.
+	hadReplica atomic.Bool
 }
 
 // newReplication sets up this node's replicas of journals, if it is to keep any, and fills in the callbacks of o that

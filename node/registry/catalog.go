@@ -17,7 +17,8 @@ import (
 // catalogOwner owns the catalog's intents where an owner is needed. No node has this id.
 const catalogOwner = "ffffffffffffffffffffffffffffffff"
 
-const catalogVersion = 1 // of commands and of the stored catalog
+// catalogVersion is the first byte of each command, and of a snapshot of the catalog.
+const catalogVersion = 1
 
 // maxCatalogDeletes limits how many deletes are remembered; beyond it the oldest are forgotten. All nodes need the same limit.
 const maxCatalogDeletes = 100_000
@@ -31,10 +32,19 @@ var (
 // same one. It is not gossiped. Its intents count like those of any document, the latest wins, so nothing has to be converted
 // when a mesh starts or stops to use raft.
 type catalog struct {
-	latest   Stamp                     // of the latest command
-	intents  nameMap[committedIntents] // by topic
-	policies map[string]stamped        // by pattern
-	deletes  []Intent                  // in the order of their commands
+	// latest is the stamp of the last command that took effect. The next gets a later one, so that
+	// stamps follow the order of Raft's log.
+	latest Stamp
+
+	// intents holds the creates, deletes and pauses of each topic.
+	intents nameMap[committedIntents]
+
+	// policies holds the latest policy of each pattern.
+	policies map[string]stamped
+
+	// deletes lists the deletes in the order of their commands, so that the oldest can be dropped
+	// beyond maxCatalogDeletes. It includes those that a later one has replaced.
+	deletes []Intent
 }
 
 func newCatalog() *catalog {
@@ -44,6 +54,7 @@ func newCatalog() *catalog {
 // intentsOf returns the intents for a topic, sorted.
 func (c *catalog) intentsOf(topic string) []Intent { return c.intents.get(topic).all() }
 
+// has reports whether the catalog has an intent of the same kind and name, whatever its stamp.
 func (c *catalog) has(i Intent) bool {
 	_, found := c.intents.get(i.Topic).find(i.Kind, i.Channel)
 	return found

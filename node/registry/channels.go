@@ -18,11 +18,19 @@ func (r *Registry) Channels(topic string) []string {
 
 // MeshChannel is a non-ephemeral channel that the mesh knows, with the facts that decide whether this node needs it.
 type MeshChannel struct {
-	Name     string
-	Created  bool // for the whole mesh, on a lookup port
-	Shared   bool // by some node (Channel.Shared), and this node relays
-	Declined bool // by this node
-	LivesOn  bool // it is declined, another node has it, and this node relays
+	Name string
+
+	// Created is set if the channel was created for the whole mesh, on a lookup port.
+	Created bool
+
+	// Shared is set if some node has marked the channel with Channel.Shared, and this node relays.
+	Shared bool
+
+	// Declined is set if the channel was deleted on this node alone. See SetDeclined.
+	Declined bool
+
+	// LivesOn is set if the channel is declined, another node still has it, and this node relays.
+	LivesOn bool
 }
 
 // ChannelsBeyond returns a topic's non-ephemeral channels in the mesh that are not in the sorted list have, each with

@@ -5,10 +5,15 @@ import (
 	"slices"
 )
 
-// committedIntents holds the catalog's intents for one topic. A copy never changes.
+// committedIntents holds the catalog's intents for one topic. Its methods with and without return a
+// new value, so snapshots can share the old one.
 type committedIntents struct {
-	current []Intent        // sorted; all but the deletes of channels
-	deleted nameMap[Intent] // by channel. They pile up, so a change must not copy them
+	// current holds all intents except the deletes of channels, sorted by compareIntents.
+	current []Intent
+
+	// deleted holds the latest delete of each channel. Deletes pile up, so they are kept in a tree,
+	// which a change need not copy.
+	deleted nameMap[Intent]
 }
 
 func compareIntents(a, b Intent) int {

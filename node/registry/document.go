@@ -17,17 +17,44 @@ const (
 // document is everything that one node publishes about itself. Only that node changes it; all others keep a copy.
 type document struct {
 	digestEntry
-	node                Node   // decoded from the entry of kindNode
-	floor               uint64 // the oldest version from which a delta can lead to this one
-	entries             map[string]entry
-	live                int      // entries that are not deleted; counted as they change, because every forwarded publish lists the documents
-	recent              []change // all changes above floor, by version
-	recentLimit         int      // maxRecent or maxRecentOfCopy
-	staged              *staging
-	alive               bool
-	inheritedGeneration uint64    // the generation that inheritEarly has seen to
-	hashPart            uint64    // its contribution to documents.sum
-	updatedAt           time.Time // shown by /debug only
+
+	// node is the owner's description, decoded from the entry of kindNode.
+	node Node
+
+	// floor is the oldest version from which a delta can lead to the present one. A peer with an
+	// older version gets a snapshot.
+	floor uint64
+
+	// entries holds the entries by key. A deleted one stays as long as recent has its deletion.
+	entries map[string]entry
+
+	// live counts the entries that are not deleted. It is kept up to date, because every forwarded
+	// publish lists the documents.
+	live int
+
+	// recent lists the changes above floor, oldest first. Deltas are built from it.
+	recent []change
+
+	// recentLimit is the length beyond which a small document trims recent: maxRecent for this
+	// node's own, and maxRecentOfCopy for the others.
+	recentLimit int
+
+	// staged collects a snapshot that is arriving in parts. It is nil at other times.
+	staged *staging
+
+	// alive is set if gossip counted the owner as alive at the last check, and always in this
+	// node's own document.
+	alive bool
+
+	// inheritedGeneration is the last generation that inheritEarly has handled, so that it acts
+	// once for each stop of the owner.
+	inheritedGeneration uint64
+
+	// hashPart is this document's share of documents.sum, which rehash takes out again.
+	hashPart uint64
+
+	// updatedAt is when this copy was created or last received a change. Only /debug shows it.
+	updatedAt time.Time
 }
 
 // digestEntry identifies one version of a document.
@@ -42,10 +69,18 @@ func (m digestEntry) behind(other digestEntry) bool {
 	return cmp.Or(cmp.Compare(m.generation, other.generation), cmp.Compare(m.version, other.version)) < 0
 }
 
+// entry is the state of one key in a document.
 type entry struct {
+	// version is the version of the document in which the entry last changed.
 	version uint64
-	value   string
-	expires instant // 0 is never. In a received record it is the remaining time
+
+	value string
+
+	// expires is when the entry ends, or 0 for never. In a received record it is the remaining
+	// time, until toLocalClock converts it.
+	expires instant
+
+	// deleted marks a removed entry, which is kept so that deltas can pass the removal on.
 	deleted bool
 }
 
@@ -54,6 +89,7 @@ type keyedEntry struct {
 	entry
 }
 
+// change records which key was written in one version of a document.
 type change struct {
 	version uint64
 	key     string
@@ -62,7 +98,10 @@ type change struct {
 // staging collects the parts of a snapshot until the last one has come.
 type staging struct {
 	digestEntry
-	after   string // the last key so far
+
+	// after is the highest key so far. A part that begins beyond it shows that one was lost.
+	after string
+
 	entries map[string]entry
 }
 

@@ -12,18 +12,34 @@ import (
 )
 
 const (
-	maxAnswer = 8 << 20 // of one Answer; documents are never cut, and the rest is asked for again in the next round
-	maxOwners = 1 << 16 // far above any mesh
+	// maxAnswer is the size in bytes from which Answer adds no further document; the peer asks for
+	// the rest in its next round. More takes memory and holds the lock longer, and less makes a
+	// joining node need more rounds.
+	maxAnswer = 8 << 20
+
+	// maxOwners limits the documents that peers can make this node keep. It is far above any mesh.
+	maxOwners = 1 << 16
 )
 
 // documents holds the newest known copy of every node's document. An older (generation, version) is refused, so an old copy never
 // restores removed entries.
 type documents struct {
-	unadvertised bool // the own document is not shown to others yet
-	all          map[string]*document
-	unchecked    map[string]*document // see recheckLiveness
-	sum          atomic.Uint64
-	registry     *Registry
+	// unadvertised hides this node's own document from the others, from Options.Hold until
+	// Advertise.
+	unadvertised bool
+
+	// all holds the documents by the id of their owner, including this node's own.
+	all map[string]*document
+
+	// unchecked holds, by owner, the documents that arrived or changed while their node counted as
+	// dead. Run asks gossip about those nodes again.
+	unchecked map[string]*document
+
+	// sum is the XOR of the hashes of all visible documents. It is written with Registry.mu held,
+	// and Hash reads it without.
+	sum atomic.Uint64
+
+	registry *Registry
 }
 
 // visible reports whether other nodes may see a document: it has content, is not removed, and is not this node's own
@@ -63,8 +79,12 @@ func decodeDigest(b []byte) []digestEntry {
 
 // request collects which documents to ask another node for.
 type request struct {
-	b   []byte      // nil for none
-	own digestEntry // the newest copy of this node's own document that others have
+	// b is the encoded request: a digest of the versions that this node has of the wanted
+	// documents. It is nil if none is wanted.
+	b []byte
+
+	// own is the newest version of this node's own document that the peer has shown. See refute.
+	own digestEntry
 }
 
 func (q *request) isEmpty() bool { return q.b == nil }
@@ -110,9 +130,13 @@ func (ds *documents) answer(a *answer, theirs digestEntry) {
 
 // answer packs records into chunks.
 type answer struct {
+	// missing says since when each absent node has been away, by its id.
 	missing map[string]time.Time
-	chunks  [][]byte
-	size    int
+
+	chunks [][]byte
+
+	// size counts the bytes of the records so far, for maxAnswer.
+	size int
 }
 
 // add appends a record to the last chunk, or to a new one if it would not fit.

@@ -35,8 +35,13 @@ const (
 type subject struct {
 	kind           byte
 	topic, channel string
-	owner, nsqd    string
-	pattern        string
+
+	// owner and nsqd identify a producer. Only a tombstone has an owner, which is a node's id. nsqd
+	// is the id of a registered stock nsqd, or empty for the node itself.
+	owner, nsqd string
+
+	// pattern is the pattern of a policy, or the topic of a home.
+	pattern string
 }
 
 // isRegistration reports whether entries of a kind say that a producer has a topic or channel.
@@ -168,10 +173,18 @@ const (
 
 // stamped is the value of registrations, intents and policies.
 type stamped struct {
-	flag   bool // paused, for a registration or a pause; Intent.ByNsqd, for a delete; inherited, for a listed name
-	shared bool // of a channel: see Channel.Shared
-	stamp  Stamp
-	text   string // of a policy
+	// flag depends on the kind of the entry. In a registration or a pause it means paused, and in a
+	// delete Intent.ByNsqd. For kindName it says that the name is inherited from a departed node,
+	// and for kindJoined that the node had a history before it joined.
+	flag bool
+
+	// shared is Channel.Shared, in an entry about a channel.
+	shared bool
+
+	stamp Stamp
+
+	// text is an encoded policy or home or, in an intent of the catalog, a meshTag.
+	text string
 }
 
 // encode returns the value as it is stored in owner's document. The stamp's node is left out if it is that owner.
@@ -205,6 +218,8 @@ func decodeStamped(value, owner string) stamped {
 
 // tombstone names the registration that it hides. A later one of the same producer is not hidden.
 type tombstone struct {
+	// generation and stamp are those of the producer's document and of its registration, at the
+	// time when the tombstone was set.
 	generation uint64
 	stamp      Stamp
 }
@@ -223,14 +238,27 @@ func decodeTombstone(value, owner string) tombstone {
 // Node holds what a node publishes about itself. All of it changes rarely.
 type Node struct {
 	Name, Hostname, BroadcastAddress string
-	TCPPort, HTTPPort                int // of its nsqd, as clients dial it; TCPPort 0 is a node without one
-	LookupTCPPort, LookupHTTPPort    int
-	Version, Zone, Region            string
-	Draining                         bool // producers should go elsewhere
-	NodeID                           int  // in its message ids
-	NodeIDOrigin                     NodeIDOrigin
-	Relays                           bool // it relays messages to consumers of other nodes
-	Sidecar                          bool // it comes and goes, so it gets no replica, home or vote
+
+	// TCPPort and HTTPPort are the ports of its nsqd, as clients dial them. TCPPort is 0 if the
+	// node runs no nsqd.
+	TCPPort, HTTPPort int
+
+	LookupTCPPort, LookupHTTPPort int
+	Version, Zone, Region         string
+
+	// Draining is set while publishers should go elsewhere.
+	Draining bool
+
+	// NodeID is the small number that the node puts into its message ids. It is not the owner id.
+	NodeID int
+
+	NodeIDOrigin NodeIDOrigin
+
+	// Relays is set if the node relays messages to the consumers of other nodes.
+	Relays bool
+
+	// Sidecar is set if the node comes and goes, and so gets no replica, home or vote.
+	Sidecar bool
 }
 
 // Producer is an nsqd as lookups list it: a node's own, or a stock one that registered with a node.

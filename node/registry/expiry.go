@@ -13,6 +13,7 @@ type expiry struct {
 	at      instant
 }
 
+// replaced reports whether the entry has changed or gone since this expiry was scheduled.
 func (y expiry) replaced() bool {
 	e := y.doc.entries[y.key]
 	return e.version != y.version || e.expires != y.at || e.deleted
@@ -31,6 +32,8 @@ func (h *expiring) Pop() any {
 	return last
 }
 
+// minPurge is the smallest heap from which replaced items are purged. A lower value would rebuild
+// small heaps often, and a higher one keeps more dead items.
 const minPurge = 1024
 
 // expireLater schedules the expiry of an entry. Whenever the heap has doubled, it first drops the items whose entries

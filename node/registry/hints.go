@@ -3,9 +3,16 @@ package registry
 import "time"
 
 const (
-	hintInterval   = 30 * time.Millisecond // changes within it share one broadcast
-	maxHint        = 8 << 10
-	maxHintChanges = 128 // more changes than that hardly ever fit
+	// hintInterval is the least time between two ordinary broadcasts, so that the changes within it
+	// share one. More delays lookups on other nodes, and less sends more broadcasts.
+	hintInterval = 30 * time.Millisecond
+
+	// maxHint limits the bytes of a delta that is broadcast. A larger change is announced by its
+	// version alone, which costs each peer a request.
+	maxHint = 8 << 10
+
+	// maxHintChanges spares encoding a delta that would hardly ever fit into maxHint.
+	maxHintChanges = 128
 )
 
 // A consumer that starts right after the first publish asks for the topic once, and then not for a

@@ -16,7 +16,10 @@ const maxHome = 256 // bytes of such a text
 
 // homeTexts holds the greatest text of each topic.
 type homeTexts struct {
-	all     sync.Map // by topic; written with Registry.mu held
+	// all maps each topic to its text. It is written with Registry.mu held, and read without.
+	all sync.Map
+
+	// changed collects the topics for the next call of ChangedHomes. Registry.mu guards it.
 	changed map[string]bool
 }
 

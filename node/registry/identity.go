@@ -30,6 +30,7 @@ type Identity struct {
 	Restored bool `json:"-"`
 }
 
+// generationStep divides a generation into a count of starts, and random bits below it.
 const generationStep = 1 << 16
 
 // OpenIdentityOn loads or creates a node's id, and raises and saves its generation, by which peers tell this start from
@@ -94,9 +95,17 @@ const (
 
 // nodeID holds the state for resolving node id conflicts. The id itself is in the node's document.
 type nodeID struct {
-	initial   int             // when this process started
-	stale     bool            // it must be compared with those of other nodes again
-	warned    map[string]bool // owners configured with the same node id, already logged
+	// initial is the node id with which this process started. A different one must be saved.
+	initial int
+
+	// stale is set if chooseNodeID must compare the id with those of the other nodes again.
+	stale bool
+
+	// warned holds the nodes that were configured with the same id, so that each is logged once.
+	warned map[string]bool
+
+	// exhausted is set if the last search found no free id. A change of any node then starts
+	// another.
 	exhausted bool
 }
 
@@ -208,6 +217,9 @@ func (r *Registry) Admit() error {
 }
 
 const (
+	// refuteWindow and refuteLimit tell a clone from a restore: a node that had to refute that
+	// often within the window assumes a clone, and holds off. A lower limit could mistake a restore
+	// for a clone, and a higher one lets clones outbid each other for longer.
 	refuteWindow = time.Minute
 	refuteLimit  = 3
 )

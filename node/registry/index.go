@@ -11,25 +11,52 @@ import (
 // index arranges the entries of all documents by topic and name. A write touches only its own entry and marks its name as stale; the
 // View is built from the stale names when somebody needs it (rebuild.go).
 type index struct {
-	views      views
-	paused     sync.Map // maps a topic to its paused channels, sorted; "" is the topic itself. It is read without a lock
-	clock      *clock
-	own        *document
-	catalog    *catalog
-	mesh       meshTag // of this node
-	topics     map[string]*topicIndex
-	sources    map[*document]map[string]*source // by nsqd
+	views views
+
+	// paused maps each topic to the sorted names of its paused channels, where "" is the topic
+	// itself. review writes it, and it is read without a lock.
+	paused sync.Map
+
+	clock   *clock
+	own     *document
+	catalog *catalog
+
+	// mesh identifies this node's mesh. Intents of the catalog that name another do not count.
+	mesh meshTag
+
+	topics map[string]*topicIndex
+
+	// sources holds the authors of entries by document, and then by the id of the nsqd or
+	// nodeItself.
+	sources map[*document]map[string]*source
+
+	// lastSource is the number that the newest source was given.
 	lastSource uint64
-	expiring   expiring
-	purgeAt    int // length of expiring at which entries that were replaced are removed from it
 
-	staleTopics    dirty.Set // changed since the current view was built
+	// expiring has an item for each entry that expires. The item of a replaced entry stays until it
+	// is due or purged.
+	expiring expiring
+
+	// purgeAt is the length of expiring at which the items of replaced entries are next removed.
+	purgeAt int
+
+	// staleTopics and staleProducers say what has changed since the current view was built.
+	staleTopics    dirty.Set
 	staleProducers bool
-	unreviewed     dirty.Set // their intents or inherited names changed since the last call of review
-	intended       dirty.Set // their intents changed since the last call of Intended
-	grown          dirty.Set // they may have got channels since the last call of Grown
 
-	inheritedAt map[string]instant // by topic: when this node last inherited a name of it
+	// unreviewed holds the queues whose intents or inherited names have changed since the last call
+	// of review. commitAndUnlock empties it.
+	unreviewed dirty.Set
+
+	// intended holds the topics whose intents have changed since the last call of Intended.
+	intended dirty.Set
+
+	// grown holds the topics that may have gained channels since the last call of Grown.
+	grown dirty.Set
+
+	// inheritedAt has the topics of which this node lists names for departed nodes, with the time
+	// at which it last inherited one.
+	inheritedAt map[string]instant
 }
 
 // nodeItself takes the place of a stock nsqd's id in what a node says about itself.
@@ -37,11 +64,21 @@ const nodeItself = ""
 
 // source is a node, or a stock nsqd that registered with it, as the author of entries.
 type source struct {
-	number   uint64 // orders the statements about a name
-	doc      *document
-	nsqd     string              // or nodeItself
-	producer *producer           // nil if it has not described itself, or runs no nsqd
-	topics   map[*topicIndex]int // how many statements it has about each
+	// number orders the statements about a name. It is unique in the index, and never 0.
+	number uint64
+
+	doc *document
+
+	// nsqd is the id of the stock nsqd within doc, or nodeItself.
+	nsqd string
+
+	// producer describes the source for lookups. It is nil if the source has not described itself,
+	// or runs no nsqd.
+	producer *producer
+
+	// topics counts the source's statements about each topic, so that its topics are found quickly
+	// when it goes up or down.
+	topics map[*topicIndex]int
 }
 
 // up reports whether lookups may list this node or stock nsqd: its node is alive, and it has not stopped pinging.
@@ -128,6 +165,7 @@ func (x *index) source(d *document, nsqd string) *source {
 	return s
 }
 
+// dropIfUnused removes a source that has neither a description nor statements.
 func (x *index) dropIfUnused(s *source) {
 	if s.producer == nil && len(s.topics) == 0 {
 		delete(x.sources[s.doc], s.nsqd)

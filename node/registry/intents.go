@@ -11,7 +11,13 @@ import (
 )
 
 const (
-	intentLife   = 72 * time.Hour // how long a delete is kept for nodes that are away
+	// intentLife is how long a delete is kept for nodes that are away. A node that returns later
+	// brings the deleted queue back. A longer life keeps more deletes in every node's memory.
+	intentLife = 72 * time.Hour
+
+	// recentDelete is how long a topic counts as just deleted. With less, a consumer that
+	// reconnects could create it again by accident. With more, one that means to is refused for
+	// longer.
 	recentDelete = 45 * time.Second
 )
 
@@ -32,13 +38,20 @@ func (k IntentKind) String() string {
 // Intent is a create, delete or pause that every node applies, of a topic or, if Channel is set, of that channel. It applies only to
 // topics and channels created before it: a topic with a later creation stamp is not deleted or paused.
 type Intent struct {
-	Kind           IntentKind
-	Paused         bool // of a Pause: paused or resumed
-	ByNsqd         bool // of a Delete: requested on an nsqd port, so lookups still know the topic; see LookupJSON
+	Kind IntentKind
+
+	// Paused says whether a Pause pauses or resumes.
+	Paused bool
+
+	// ByNsqd is set in a Delete that was requested on an nsqd port. Lookups then still know the
+	// topic; see LookupJSON.
+	ByNsqd bool
+
 	Topic, Channel string
 	Stamp          Stamp
 
-	mesh meshTag // of a delete or pause in the catalog
+	// mesh names the mesh in which a delete or pause of the catalog was made. It counts only there.
+	mesh meshTag
 }
 
 // Covers reports whether a delete or pause applies to a queue, which it does if the queue was created before it.

@@ -3,10 +3,16 @@ package registry
 import "time"
 
 const (
-	appliedLife = time.Hour // how long a delete is kept while no node is away
-	maxDeletes  = 100_000   // of the own document; beyond it the oldest are forgotten
+	// appliedLife is how long a delete is kept while no node is away. It must outlast the spread of
+	// the delete to every node. More costs memory where topics are short-lived.
+	appliedLife = time.Hour
+
+	// maxDeletes bounds the memory for this node's deletes. Beyond it the oldest are forgotten,
+	// even if an absent node still needs them.
+	maxDeletes = 100_000
 )
 
+// setAlive records whether a document's owner is alive, and invalidates what depends on that.
 func (ds *documents) setAlive(d *document, alive bool) {
 	if d.alive == alive {
 		return
@@ -18,6 +24,7 @@ func (ds *documents) setAlive(d *document, alive bool) {
 	}
 }
 
+// remove drops a document, and takes its entries out of the index.
 func (ds *documents) remove(d *document) {
 	for k, e := range d.entries {
 		if !e.deleted {
@@ -85,9 +92,14 @@ func (r *Registry) missing() map[string]time.Time {
 
 // ownDelete is a delete in the own document. It may be forgotten appliedLife after since, if no node was away.
 type ownDelete struct {
-	key     string
+	key string
+
+	// version is that of the entry when it was written. If the entry has another by now, this item
+	// is outdated.
 	version uint64
-	since   instant
+
+	// since is when the delete was written, or last found to be still needed.
+	since instant
 }
 
 // forgetDeletes removes the delete entries that every node has had time to apply. Otherwise they would cost memory

@@ -11,14 +11,28 @@ import (
 
 // RegisteredNsqd is a stock nsqd that is connected to this node and registers its topics here. Each connection counts as a separate nsqd.
 type RegisteredNsqd struct {
-	r           *Registry
-	id          string
-	member      string // its owner id, if it is a node of some mesh
-	producer    Producer
-	lastPing    instant
-	pinged      time.Time     // shown by /debug only
-	pingElement *list.Element // in Registry.pinging; nil while it is silent
-	gone        bool
+	r *Registry
+
+	// id is the number of the connection on this node, as the keys of its entries have it.
+	id string
+
+	// member is the nsqd's owner id if it is itself a node of some mesh, and otherwise empty.
+	member string
+
+	producer Producer
+
+	// lastPing and pinged are the time of the last sign of life: on the monotonic clock for the
+	// timeout, and on the wall clock for /debug. Registry.mu guards them and the fields below.
+	lastPing instant
+	pinged   time.Time
+
+	// pingElement is the nsqd's place in Registry.pinging. It is nil while lookups hide the nsqd
+	// because it has stopped pinging.
+	pingElement *list.Element
+
+	// gone is set once the nsqd has disconnected, or has turned out to be a member of this mesh.
+	// Its commands are ignored from then on.
+	gone bool
 }
 
 // Identify adds a stock nsqd.

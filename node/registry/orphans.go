@@ -11,13 +11,21 @@ import (
 // its own document what still has too few copies, and until then answers from what the forgotten node had. So nobody relies on a successor
 // that hangs or never had the document.
 const (
-	wantedCopies = 3               // copies that are enough, and nodes whose turn comes at once
-	turnDelay    = 5 * time.Second // between turns; each doubles the number of nodes that have had theirs
+	// wantedCopies is how many live nodes should have each entry, and so how many take the first
+	// turn. Fewer could be lost together, and more enlarge the registry.
+	wantedCopies = 3
+
+	// turnDelay is the time between two turns, each of which doubles the number of nodes that have
+	// had theirs. With less, nodes would copy before they see the copies of the last turn. With
+	// more, entries lack copies for longer if the first nodes hang.
+	turnDelay = 5 * time.Second
 )
 
 // orphanedDocument holds the entries of a forgotten node that this node may have to inherit. They are in the index, and are not replicated.
 type orphanedDocument struct {
 	*document
+
+	// turn is when this node copies the entries that still have too few copies, and drops the rest.
 	turn instant
 }
 

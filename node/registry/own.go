@@ -16,7 +16,10 @@ type Topic struct {
 type Channel struct {
 	Name   string
 	Paused bool
-	Shared bool // it has had a consumer that takes the messages of all nodes, so they need it too. It stays so while the channel exists
+
+	// Shared is set once the channel has had a consumer that takes the messages of all nodes, so
+	// that they need the channel too. It stays set while the channel exists.
+	Shared bool
 }
 
 // SetNode publishes this node's description.
@@ -168,15 +171,17 @@ func (r *Registry) Created(topic, channel string) (Stamp, bool) {
 type NoteKind string
 
 const (
-	CatalogNote NoteKind = "v" // of raftstore
-	JournalNote NoteKind = "j" // of node/replicas
-	AbilityNote NoteKind = "a" // of node
-	GuardNote   NoteKind = "g" // of cmd/internal/guards; NotesChanged leaves it out
-	RelayNote   NoteKind = "w" // of node/relay; it changes often, so NotesChanged leaves it out
+	// Each kind belongs to the package that is named behind it. NotesChanged signals only the first
+	// three; for the others, see NoteVersion.
+	CatalogNote NoteKind = "v" // raftstore
+	JournalNote NoteKind = "j" // node/replicas
+	AbilityNote NoteKind = "a" // node/internal/peers
+	GuardNote   NoteKind = "g" // cmd/internal/guards
+	RelayNote   NoteKind = "w" // node/relay
 
-	UsersNote      NoteKind = "u" // of node/internal/users; NotesChanged leaves it out
-	ReplicatedNote NoteKind = "e" // of node/internal/inspect; NotesChanged leaves it out
-	EpochNote      NoteKind = "i" // of node/internal/fence; NotesChanged leaves it out
+	UsersNote      NoteKind = "u" // node/internal/users
+	ReplicatedNote NoteKind = "e" // node/internal/inspect
+	EpochNote      NoteKind = "i" // node/internal/fence
 )
 
 func signalsNotesChanged(k string) bool {

@@ -6,6 +6,7 @@ import (
 	"sync"
 )
 
+// producerKey identifies a producer by a node's id, and the id of a stock nsqd there or nodeItself.
 type producerKey struct{ owner, nsqd string }
 
 // producer is a node's own nsqd, or a stock one that registered with a node. It never changes: a new description makes a new one.
@@ -15,8 +16,12 @@ type producer struct {
 	draining bool
 	relays   bool
 	sidecar  bool
-	silent   bool   // a registered nsqd that does not ping
-	json     []byte // of Producer
+
+	// silent is set for a registered nsqd that has stopped pinging. Lookups leave it out.
+	silent bool
+
+	// json is the encoded Producer, from which answers are put together.
+	json []byte
 }
 
 // address identifies a producer, whichever nodes it has registered with.
@@ -65,11 +70,21 @@ func (p *producer) repeats(listed *producer) bool {
 
 // producerSet holds all producers that are up. Its lists are made at their first use, without the registry's lock.
 type producerSet struct {
-	all        func() []*producer
-	publishers func() []*producer // those that take messages, the nearest first
-	json       func() []byte      // of the publishers
-	standIns   func() []*producer // those that can stand in for sidecars; none if there is no sidecar
-	self       *producer          // this node; nil if it is not listed
+	// all returns the producers sorted by address, without repetitions.
+	all func() []*producer
+
+	// publishers returns the producers that are not draining, the nearest first.
+	publishers func() []*producer
+
+	// json returns the result of publishers as a JSON array.
+	json func() []byte
+
+	// standIns returns the permanent nodes that lookups may list for a topic on sidecars. It
+	// returns nil if no sidecar relays.
+	standIns func() []*producer
+
+	// self is this node, or nil if lookups do not list it.
+	self *producer
 }
 
 // newProducerSet returns lazily built lists of all live producers, and of those that take publishes, nearest first.

@@ -10,29 +10,48 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 )
 
-// A watcher reads a new view whenever it is woken, so waking it at each change would cost a whole topic for each registration. Instead
-// each name and producer that goes into a view earns a pause before the next waking. A small mesh never gets beyond the free pause.
+// A watcher reads a new view whenever it is woken, so waking it at each change would rebuild a
+// whole topic for each registration. Instead, each name and producer that goes into a view delays
+// the next waking. Longer delays make watchers lag, and shorter ones spend more time on views.
 const (
 	delayPerItem = 10 * time.Microsecond
-	freeDelay    = 20 * time.Millisecond
+
+	// freeDelay is how much delay may add up before any is applied. A small mesh stays below it.
+	freeDelay = 20 * time.Millisecond
+
+	// maxWakeDelay limits the delay that one waking adds.
 	maxWakeDelay = 200 * time.Millisecond
 
+	// maxRevisionsSize limits views.size. More costs memory, and with less a slow watcher is sooner
+	// told that everything may have changed.
 	maxRevisionsSize = 1 << 14
 )
 
 // views holds the current view, and what the last ones changed.
 type views struct {
 	current atomic.Pointer[View]
-	stale   atomic.Bool // the index has changes that the current view lacks
 
-	// Registry.mu guards these.
-	unwoken      []chan struct{} // of replaced views
-	built        int             // names and producers, since the last waking
-	delayedUntil instant         // the end of the pauses that were earned
+	// stale is set while the index has changes that the current view lacks.
+	stale atomic.Bool
 
-	mu   sync.Mutex // guards what follows
+	// unwoken holds the Changed channels of replaced views, which notifyWatchers has yet to close.
+	// Registry.mu guards it, built and delayedUntil.
+	unwoken []chan struct{}
+
+	// built counts the names and producers that were rebuilt since watchers were last woken.
+	built int
+
+	// delayedUntil is when the delays so far end. Watchers may be woken from freeDelay before it.
+	delayedUntil instant
+
+	// mu guards the fields below, so that Since can read them without Registry.mu.
+	mu sync.Mutex
+
+	// last says what the latest views have changed, oldest first and without gaps.
 	last []revision
-	size int // of last, in revisions and topics
+
+	// size counts the revisions in last, plus their topics.
+	size int
 }
 
 // View returns the combined view of all documents, with every change that was made before the call. Only the first call after a change
@@ -149,7 +168,9 @@ func (x *index) buildProducers() *producerSet {
 type revision struct {
 	number uint64
 	topics []string
-	nodes  bool
+
+	// nodes is set if a producer came, went or changed.
+	nodes bool
 }
 
 // record logs which topics a new view has changed, so that watchers can catch up with Since. The log is bounded.
@@ -167,10 +188,17 @@ func (vs *views) record(r revision) {
 
 // Changes says what changed between two views.
 type Changes struct {
-	View   *View    // the newer one
-	Topics []string // that came, went or changed
-	Nodes  bool     // a producer came, went or changed
-	All    bool     // the revision is too old to tell: everything may have changed
+	// View is the newer of the two views.
+	View *View
+
+	// Topics names the topics that came, went or changed.
+	Topics []string
+
+	// Nodes is set if a producer came, went or changed.
+	Nodes bool
+
+	// All is set if the older revision is no longer known, so that anything may have changed.
+	All bool
 }
 
 // Since returns what changed after a revision, at once. View.Changed signals further changes.

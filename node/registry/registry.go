@@ -38,16 +38,27 @@ const (
 
 // Options configures a Registry.
 type Options struct {
-	ID         string       // owner id of this node, 32 hex digits; see OpenIdentityOn
-	Generation uint64       // of this start; see OpenIdentityOn
-	DataPath   string       // directory that keeps intents and creation stamps over a restart; "" keeps nothing
-	Disk       files.System // nil is the real one
+	// ID and Generation identify this node, by 32 hex digits, and this start of it. Both come from
+	// OpenIdentityOn.
+	ID         string
+	Generation uint64
 
-	TombstoneLifetime       time.Duration // 0 is 45 s
-	InactiveProducerTimeout time.Duration // hides a registered nsqd that did not ping for longer; 0 is 5 min
+	// DataPath is the directory that keeps intents and creation stamps over a restart. If it is
+	// empty, nothing is saved.
+	DataPath string
 
-	Hold bool // keep this node's own document back until Advertise
-	Log  *slog.Logger
+	Disk files.System // nil is the real one
+
+	TombstoneLifetime time.Duration // 0 is 45 s
+
+	// InactiveProducerTimeout is the time without a ping after which lookups hide a registered
+	// nsqd. 0 means 5 minutes.
+	InactiveProducerTimeout time.Duration
+
+	// Hold keeps this node's own document from the other nodes until Advertise.
+	Hold bool
+
+	Log *slog.Logger
 }
 
 // Membership gives the registry access to the other nodes. Only Broadcast is called without the registry's lock, so the other methods
@@ -69,43 +80,99 @@ type Membership interface {
 
 // Registry is one node's copy of all documents, and the only writer of its own.
 type Registry struct {
-	opts         Options
-	log          *slog.Logger
-	clock        *clock
-	changes      chan struct{} // see C
+	opts  Options
+	log   *slog.Logger
+	clock *clock
+
+	// changes, notesChanged and growth are the signals that C, NotesChanged and Growth return.
+	changes      chan struct{}
 	notesChanged chan struct{}
 	growth       chan struct{}
-	rejected     struct{ malformed, unknown atomic.Uint64 }
 
-	mu            sync.Mutex // guards what follows
-	members       Membership
-	membersStale  bool // liveness must be checked again
-	own           *document
-	docs          documents
-	index         *index
-	hints         hints
-	nodeID        nodeID
-	counter       uint64                     // the highest Lamport counter seen
-	copying       map[string]*originals      // by topic; see Inherit
-	unpublished   map[string]stamped         // registrations from disk, by key, until the topic is registered
-	nsqds         map[string]*RegisteredNsqd // by id
-	pinging       list.List                  // of the nsqds that are not silent, by their last ping
-	lastNsqd      uint64
-	policies      map[string]stamped // the latest of each pattern
-	policyVersion uint64             // rises with each change of policies
-	newPolicies   map[string]bool    // the patterns for ChangedPolicies
-	homes         homeTexts
-	ownDeletes    []ownDelete        // of the own document, oldest first
-	away          bool               // a node was away at Run's last check
-	lastAway      instant            // when a node was last away
-	departedUntil instant            // a forgotten node may return until then
-	orphans       []orphanedDocument // of forgotten nodes
-	knownToOthers bool               // other nodes have a copy of the own document
-	refuted       []instant
-	store         store
-	nodesVersion  uint64
-	noteVersions  map[NoteKind]uint64
-	noteOwners    map[NoteKind]map[*document]struct{} // the documents that have a note of each kind
+	// rejected counts the malformed chunks, and the chunks and records of unknown types.
+	rejected struct{ malformed, unknown atomic.Uint64 }
+
+	// mu guards the fields below. A method that changes entries releases it with commitAndUnlock.
+	mu sync.Mutex
+
+	// members is nil on a node without a mesh, and may be until Connect.
+	members Membership
+
+	// membersStale makes Run ask gossip again, for every document, whether its owner is alive.
+	membersStale bool
+
+	// own is this node's document. It is also in docs.
+	own *document
+
+	docs   documents
+	index  *index
+	hints  hints
+	nodeID nodeID
+
+	// counter is the Lamport clock: the highest counter of any stamp that was made or seen here.
+	counter uint64
+
+	// copying holds the creation stamps to reuse for each topic that this node is copying from
+	// others. See Inherit.
+	copying map[string]*originals
+
+	// unpublished holds, by key, the registrations that were loaded from disk and whose queues have
+	// not been registered since. It lets those keep their creation stamps.
+	unpublished map[string]stamped
+
+	// nsqds holds the stock nsqds that are connected to this node, by id.
+	nsqds map[string]*RegisteredNsqd
+
+	// pinging lists the *RegisteredNsqd that are not silent, the next to time out first.
+	pinging list.List
+
+	// lastNsqd is the id that the newest registered nsqd was given.
+	lastNsqd uint64
+
+	// policies holds the latest policy of each pattern. A removed one stays, with an empty text.
+	policies map[string]stamped
+
+	// policyVersion rises with each change of policies.
+	policyVersion uint64
+
+	// newPolicies collects the changed patterns for the next call of ChangedPolicies.
+	newPolicies map[string]bool
+
+	homes homeTexts
+
+	// ownDeletes lists the deletes in this node's document, in the order in which forgetDeletes
+	// considers them.
+	ownDeletes []ownDelete
+
+	// away and lastAway say whether a node was away at Run's last check, and when one last was.
+	// Deletes are kept for appliedLife beyond that, so that the node can apply them.
+	away     bool
+	lastAway instant
+
+	// departedUntil is the time until which a forgotten node may return, and deletes are kept for
+	// it.
+	departedUntil instant
+
+	// orphans holds the entries of forgotten nodes until this node's turn to inherit them.
+	orphans []orphanedDocument
+
+	// knownToOthers is set once a peer has shown a copy of this node's document. See Admit.
+	knownToOthers bool
+
+	// refuted lists when this node lately raised its generation above a peer's copy, oldest first.
+	// See hasClone.
+	refuted []instant
+
+	store store
+
+	// nodesVersion rises whenever a node comes, goes, restarts or changes its description.
+	nodesVersion uint64
+
+	// noteVersions counts the changes of the notes of each kind, in all documents.
+	noteVersions map[NoteKind]uint64
+
+	// noteOwners holds the documents that have a note of each kind, so that Notes visits no others.
+	noteOwners map[NoteKind]map[*document]struct{}
 }
 
 // New returns the registry of a node that has published nothing yet. Members may be nil, for good or until Connect.
@@ -355,8 +422,13 @@ type instant = time.Duration
 // clock measures the time since the registry was created, and wakes Run when something is due. Registry.mu guards wakeAt.
 type clock struct {
 	started time.Time
-	wake    chan struct{}
-	wakeAt  instant // 0 is never
+
+	// wake tells Run that wakeAt has become earlier.
+	wake chan struct{}
+
+	// wakeAt is the earliest time at which work is due, or 0 if none is. Each tick clears it, so
+	// work that is not due yet must schedule itself again.
+	wakeAt instant
 }
 
 // now returns the current instant, which is never 0.

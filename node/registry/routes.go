@@ -11,10 +11,13 @@ import (
 // Routes says where one client should connect. A View says where messages are, but the relay brings them to any node,
 // so a client need not reach the nodes that have them.
 type Routes struct {
-	View    *View
-	Relayed func(topic string) bool // reports whether the topic's policy allows the relay
+	View *View
 
-	// The address by which a client outside the mesh's network reaches this node. The host is empty for other clients.
+	// Relayed reports whether a topic's policy allows the relay.
+	Relayed func(topic string) bool
+
+	// ExternalHost and ExternalPort are the address by which a client outside the mesh's network
+	// reaches this node. The host is empty for other clients.
 	ExternalHost string
 	ExternalPort int
 }

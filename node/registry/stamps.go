@@ -48,8 +48,13 @@ func (r *Registry) Inherit(topic string) (end func()) {
 // originals holds what the mesh knew of a topic when this node began to copy it.
 type originals struct {
 	deletes deletes
-	stamps  map[string]Stamp // by channel, of the latest registration or create
-	had     map[string]bool  // by channel: this node has registered it, so a further registration follows a delete and is no copy
+
+	// stamps holds the stamp of each channel's latest registration or create. "" is the topic.
+	stamps map[string]Stamp
+
+	// had holds the channels that this node has registered. A further registration of one follows a
+	// delete, so it is no copy and gets a new stamp.
+	had map[string]bool
 }
 
 // originalsOf collects the logical creation times of a topic and its channels in the mesh, for this node's copies to

@@ -12,16 +12,25 @@ import (
 // none of the topic's channels.
 type topicState struct {
 	*topicIndex
+
+	// committed holds the catalog's intents for the topic. The topicIndex has the gossiped ones.
 	committed committedIntents
-	deletes   deletes
+
+	deletes deletes
 }
 
 // deletes holds the deletes of a topic and its channels at one moment. It stays valid when the index changes.
 type deletes struct {
-	ofTopic   Stamp
+	// ofTopic is the stamp of the latest delete of the whole topic, or zero.
+	ofTopic Stamp
+
+	// gossiped and committed hold the deletes of each channel: those in documents, and that in the
+	// catalog.
 	gossiped  nameMap[nameIndex]
 	committed nameMap[Intent]
-	mesh      meshTag // of this node
+
+	// mesh identifies this node's mesh. A committed delete that names another does not count.
+	mesh meshTag
 }
 
 // latest returns the logical time of the last delete of a channel or its topic. Older entries are void.

@@ -18,12 +18,19 @@ var errStateLost = errors.New("it is missing")
 
 // stateFiles reads and writes the files of the registry. Each can be rebuilt from the others, or from other nodes.
 type stateFiles struct {
-	disk   files.Volume
-	dir    string
-	log    files.Handle // nil if the next save writes the state file
-	logged int          // bytes in it
-	size   int          // of the state file
-	closed bool         // no log follows the state file any more
+	disk files.Volume
+	dir  string
+
+	// log is the open log of changes. If it is nil, the next save rewrites the state file.
+	log files.Handle
+
+	// logged and size are the lengths in bytes of the log and of the state file. The state file is
+	// rewritten once the log has outgrown both it and minLogSize.
+	logged int
+	size   int
+
+	// closed is set once the node stops. Saves then write only the state file, and leave no log.
+	closed bool
 }
 
 // fileOf describes one of the files. It and its callers are no methods, because each package that can reach a Registry
@@ -147,6 +154,7 @@ func saveIfMissing[T any](f files.StateFile[T], v T) error {
 	return err
 }
 
+// saveAndMeasure saves v, and returns the size of the file in bytes.
 func saveAndMeasure[T any](f files.StateFile[T], v T) (int, error) {
 	if err := f.Save(v); err != nil {
 		return 0, err

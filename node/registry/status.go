@@ -16,9 +16,16 @@ type DocumentStatus struct {
 	Generation, Version uint64
 	Entries             int
 	Alive               bool
-	Left                bool // it is away after an orderly stop
-	Empty               bool // it has left, and holds nothing that the mesh would miss
-	Remembered          bool // there is no document, as after a restart: of Node only Name and Sidecar are known
+
+	// Left is set if the node is away after a clean stop.
+	Left bool
+
+	// Empty is set if the node has left, and holds nothing that the mesh would miss.
+	Empty bool
+
+	// Remembered is set if gossip knows the member but its document is missing, as after a restart
+	// of this node. Node then has only Name and Sidecar.
+	Remembered bool
 }
 
 // Documents returns the state of all documents that this node has, sorted by owner.

@@ -17,11 +17,20 @@ const (
 	logFile     = "nsqmesh.registry.log"
 	policyFile  = "nsqmesh.policies"
 	stateFormat = 1
-	minLogSize  = 256 << 10 // a smaller log is not worth a new state file
 
+	// minLogSize is the size in bytes up to which the log is not merged into the state file. Less
+	// would rewrite a small state often, and more makes the start after a crash read more.
+	minLogSize = 256 << 10
+
+	// retryDelay is the wait after a failed save, unless another change comes first. Each retry
+	// writes the whole state, and logs an error if it fails.
 	retryDelay = 30 * time.Second
-	saveDelay  = 500 * time.Millisecond
-	saveSoon   = 20 * time.Millisecond // for intents and removals
+
+	// saveDelay and saveSoon are how long changes wait to share one fsync. Longer waits lose more
+	// in a crash. New topics and channels get saveDelay, because a start registers them again. This
+	// node's intents and removals get saveSoon.
+	saveDelay = 500 * time.Millisecond
+	saveSoon  = 20 * time.Millisecond
 
 	// policyFile is written whole. So that a change costs the same among thousands of policies, the
 	// file may lag by one change for each copyShare of them, for up to copyDelay.
@@ -38,43 +47,73 @@ const (
 // each further line is a loggedChange. A log whose ID is not in the state file is left over from a crash,
 // and is ignored. A clean stop leaves no log, so a downgrade loses nothing.
 type savedState struct {
-	Format  int              `json:"format"`
-	Owner   string           `json:"owner,omitempty"` // the node's id, in case its own file is damaged
-	Log     string           `json:"log,omitempty"`
-	Counter uint64           `json:"counter"`
-	Created map[string]Stamp `json:"created"` // by key
-	Entries []savedEntry     `json:"intents"`
+	Format int    `json:"format"`
+	Owner  string `json:"owner,omitempty"` // the node's id, in case its own file is damaged
+
+	// Log is the random id of the log that continues this file, or empty if none does.
+	Log string `json:"log,omitempty"`
+
+	// Counter is the Lamport clock.
+	Counter uint64 `json:"counter"`
+
+	// Created holds the creation stamps of this node's topics and channels, by key.
+	Created map[string]Stamp `json:"created"`
+
+	// Entries holds all other saved entries. If a key occurs twice, the last one counts.
+	Entries []savedEntry `json:"intents"`
 }
 
 // savedEntry is an entry of the own document. One with only a key records a removal.
 type savedEntry struct {
-	Key       string `json:"key"`
-	Stamp     Stamp  `json:"stamp,omitzero"`
-	Paused    bool   `json:"paused,omitempty"`
-	Shared    bool   `json:"shared,omitempty"`
-	Policy    string `json:"policy,omitempty"`
-	Remaining int64  `json:"remaining_ms,omitempty"`
+	Key   string `json:"key"`
+	Stamp Stamp  `json:"stamp,omitzero"`
+
+	// Paused is stamped.flag, whatever that means for the kind of the entry.
+	Paused bool `json:"paused,omitempty"`
+
+	Shared bool `json:"shared,omitempty"`
+
+	// Policy is stamped.text: an encoded policy or home.
+	Policy string `json:"policy,omitempty"`
+
+	// Remaining is the time that the entry had left when it was saved, or 0 if it never expires.
+	Remaining int64 `json:"remaining_ms,omitempty"`
 }
 
+// loggedChange is one line of the log. The first line has only Log, and each further one has the
+// entries of one save.
 type loggedChange struct {
 	Log     string       `json:"log,omitempty"`
 	Counter uint64       `json:"counter"`
 	Entries []savedEntry `json:"entries,omitempty"`
 }
 
-// store holds the unsaved changes and the open log.
+// store holds the unsaved changes and the open log. Registry.mu guards its fields, unless they say
+// otherwise.
 type store struct {
-	changed map[string]struct{} // keys
-	saveAt  instant             // 0 while nothing is to be written
+	// changed holds the keys of the entries that the next save must write.
+	changed map[string]struct{}
 
-	policyChanges      uint64  // calls of saveKey for a policy
-	savedPolicyChanges uint64  // those that policyFile has; guarded by saving
-	copyAt             instant // when policyFile must get the others; 0 if they are not put off
+	// saveAt is when the next save is due, or 0 if there is nothing to write.
+	saveAt instant
 
-	deletes      uint64 // calls of noteUnsavedDelete
-	savedDeletes uint64 // those whose effects are on disk
+	// policyChanges and savedPolicyChanges count the changes of policies, and those of them that
+	// policyFile has. saving guards the latter.
+	policyChanges      uint64
+	savedPolicyChanges uint64
 
-	saving sleep.Mutex // taken before Registry.mu; guards the files
+	// copyAt is when policyFile must catch up, or 0 if no write of it has been put off.
+	copyAt instant
+
+	// deletes and savedDeletes count the deletes and removals that this node has seen, and those of
+	// them whose effects are on disk. While they are equal, PersistDeletes need not write.
+	deletes      uint64
+	savedDeletes uint64
+
+	// saving is held during a save, and guards stateFiles. It is taken before Registry.mu, which is
+	// released while the disk is busy.
+	saving sleep.Mutex
+
 	stateFiles
 }
 
@@ -132,6 +171,8 @@ func (s *savedState) addLater(entries []savedEntry) {
 	}
 }
 
+// restore puts saved entries back into this node's document. Registrations wait in unpublished,
+// because their queues may be gone. r.mu is held.
 func (r *Registry) restore(s savedState) {
 	r.counter = max(r.counter, min(s.Counter, maxNumber))
 	for k, stamp := range s.Created {

@@ -10,25 +10,38 @@ import (
 // topicIndex holds the entries of all documents about one topic, decoded. It uses sorted lists: most topics have a few entries, for which
 // maps would take several times the memory.
 type topicIndex struct {
-	topic      string
-	names      []nameIndex        // by channel, so the topic itself is first
-	deleted    nameMap[nameIndex] // the deletes of channels. They pile up, so they are kept out of names
+	topic string
+
+	// names is sorted by channel, so the topic itself comes first. Each item has a statement.
+	names []nameIndex
+
+	// deleted holds the deletes of each channel. They pile up, so they are kept out of names.
+	deleted nameMap[nameIndex]
+
+	// tombstones holds the tombstones for each producer, at most one from each document.
 	tombstones map[producerKey][]placedTombstone
-	deletedAt  instant // when the catalog deleted it; 0 is never, or before this node started
+
+	// deletedAt is when this process last applied the catalog's delete of the topic, or 0.
+	deletedAt instant
 }
 
 // nameIndex holds the statements about a topic or one of its channels.
 type nameIndex struct {
-	channel    string      // "" is the topic
-	statements []statement // by kind, then by the number of the source, so a new source adds to the end of a kind
+	channel string // "" is the topic
+
+	// statements is sorted by kind and then by the number of the source, so a new source adds to
+	// the end of a kind.
+	statements []statement
 }
 
 // statement is an entry about a name: a registration or an intent, for example.
 type statement struct {
-	from         *source
-	stamp        Stamp
-	kind         byte
-	flag, shared bool // see stamped
+	from  *source
+	stamp Stamp
+	kind  byte
+
+	// flag and shared are those of the entry's value; see stamped.
+	flag, shared bool
 }
 
 // inherited reports whether the entry keeps a topic or channel listed on behalf of a departed node.
@@ -171,6 +184,7 @@ func (n nameIndex) find(kind byte, source uint64) (int, bool) {
 	})
 }
 
+// of returns the statements of one kind. The caller must not change them.
 func (n nameIndex) of(kind byte) []statement {
 	first, _ := n.find(kind, 0)
 	end, _ := n.find(kind+1, 0)

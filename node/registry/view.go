@@ -15,10 +15,14 @@ type View struct {
 	revision  uint64
 	topics    nameMap[*TopicView]
 	producers *producerSet
-	names     cached[string]
-	list      cached[byte]
-	nodes     cached[byte]
-	changed   chan struct{}
+
+	// names, list and nodes cache the results of Topics, TopicsJSON and NodesJSON.
+	names cached[string]
+	list  cached[byte]
+	nodes cached[byte]
+
+	// changed is closed by notifyWatchers, after a newer view has replaced this one.
+	changed chan struct{}
 }
 
 func newView(revision uint64, topics nameMap[*TopicView], producers *producerSet) *View {
@@ -53,10 +57,14 @@ func (v *View) TopicsJSON() []byte {
 // NodeTopics is a producer that is up, with its topics.
 type NodeTopics struct {
 	Producer
-	Draining   bool
-	Topics     []string
-	Tombstones []bool // for each topic whether the producer is hidden from its lookups
-	json       []byte // of Producer
+	Draining bool
+	Topics   []string
+
+	// Tombstones says, for each of Topics, whether the producer is hidden from its lookups.
+	Tombstones []bool
+
+	// json is the encoded Producer.
+	json []byte
 }
 
 // Nodes returns all producers that are up.
@@ -118,14 +126,23 @@ func (v *View) publishersOf(t *TopicView) []*producer {
 
 // TopicView is a topic as lookups see it. It never changes.
 type TopicView struct {
-	channels   []string
-	holders    []*producer        // that are up, in the order of the index
-	tombstoned map[*producer]bool // of the holders
-	byAddress  cached[*producer]
-	lookup     cached[byte]
-	list       cached[byte]
+	channels []string
 
-	tombstonedNodes []string // ids, also of nodes without the topic
+	// holders lists the producers that have the topic and are up, tombstoned or not. An nsqd that
+	// has registered with several nodes occurs several times.
+	holders []*producer
+
+	// tombstoned holds those of the holders that a tombstone hides.
+	tombstoned map[*producer]bool
+
+	// byAddress, lookup and list cache the results of sorted, LookupJSON and ChannelsJSON.
+	byAddress cached[*producer]
+	lookup    cached[byte]
+	list      cached[byte]
+
+	// tombstonedNodes lists the sorted ids of the nodes that a tombstone names, whether or not they
+	// have the topic.
+	tombstonedNodes []string
 }
 
 // sorted returns the holders by address, each once.

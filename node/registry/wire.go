@@ -36,12 +36,22 @@ var (
 
 // record is one piece of a chunk.
 type record struct {
-	kind        byte
-	digestEntry        // in recordDead, the version is the milliseconds since the death
-	from        uint64 // of a delta
-	after       string
-	last        bool
-	entries     []keyedEntry
+	kind byte
+
+	// digestEntry names the document, and the version to which the record leads. In recordDead, the
+	// version is instead the milliseconds since the death.
+	digestEntry
+
+	// from is the version on which a delta builds.
+	from uint64
+
+	// after is the last key of a snapshot's previous part, or empty in its first part.
+	after string
+
+	// last is set in the final part of a snapshot.
+	last bool
+
+	entries []keyedEntry
 }
 
 func validID(id string) bool {
@@ -63,6 +73,7 @@ func appendRecord(b []byte, kind byte, body []byte) []byte {
 	return append(b, body...)
 }
 
+// appendHead appends an owner and some numbers, with which each record and digest entry begins.
 func appendHead(b []byte, owner string, numbers ...uint64) []byte {
 	b = appendOwner(b, owner)
 	for _, n := range numbers {

@@ -98,16 +98,20 @@ func (f *Fences) pass(e Epoch, topic string, write func() error) error {
 	return write()
 }
 
-// beginWrite counts a write, after those of earlier epochs have ended.
+// beginWrite admits a write of the epoch e, or returns ErrGivenUp if its producer has begun a later
+// one. It blocks while w has writes of an earlier epoch under way, so that those cannot be stored
+// after this one. After a success, the caller must call endWrite.
 func (f *Fences) beginWrite(w writer, e Epoch) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// The producer may have begun a later epoch at another node, such as the home's last leader.
 	for _, heard := range f.gossip.news() {
 		if heard.Number > f.latestOf(heard.Producer).number {
 			f.remember(heard.Producer, latest{number: heard.Number})
 		}
 	}
 	for {
+		// This is checked again after each wait, during which a later epoch may have begun.
 		if !f.advance(e) {
 			return ErrGivenUp
 		}
@@ -119,6 +123,8 @@ func (f *Fences) beginWrite(w writer, e Epoch) error {
 	}
 }
 
+// endWrite ends a write that beginWrite has admitted. The last one wakes the writes of later
+// epochs.
 func (f *Fences) endWrite(w writer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -72,7 +72,9 @@ func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found
 	return rounds.describe(page), nil
 }
 
-// run returns the next page of the first query that matches anything.
+// run returns the next page of a search. The queries are alternatives, such as a message id and
+// then a job id: each is tried only if those before it have ended without any hit. The cursor in
+// s.Next says which query the last page came from, and whether that has had a hit.
 func (a *pageSearch) run(ctx context.Context, s *Search, queries []search.Query) (page search.Page, err error) {
 	cursor := s.startOf(queries, 0)
 	if s.Next != "" {

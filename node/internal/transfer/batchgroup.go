@@ -16,7 +16,9 @@ type batchGroup struct {
 	puts      *queue.PutGroup
 	to        Target
 	shipments []*shipment
-	done      []func(Result) // for each shipment
+
+	// done holds, at the index of each shipment, the function that takes its result.
+	done []func(Result)
 }
 
 // StartAtHome is like PublishAtHome for a batch of a group, in a topic that is away and has neither dedupe nor replace.

@@ -39,11 +39,20 @@ const (
 // Result is an Outcome with its reason.
 type Result struct {
 	Outcome Outcome
-	Err     error  // nil if it was stored; of several nodes the most telling one
-	Node    Target // that has stored it, or whose error Err is
-	Tried   int    // the number of other nodes that were asked
 
-	Detail string // of a success: the message.Repeats of the kind Deduped, or the message.Cancellation of a cancel
+	// Err is nil if the batch was stored. If several nodes have failed, it is the error with the
+	// highest relevance.
+	Err error
+
+	// Node is the node that has stored the batch, or whose error Err is.
+	Node Target
+
+	// Tried counts the other nodes that were asked.
+	Tried int
+
+	// Detail is the encoded payload of a success: the message.Repeats for a batch of the kind
+	// Deduped, or the message.Cancellation for a cancel.
+	Detail string
 }
 
 // Target names a node. With a whole peers.Member in each Result, every forwarded batch outgrew its goroutine's stack.

@@ -72,14 +72,30 @@ func (s *Sender) Close() { s.streams.close() }
 // shipment is a batch on its way to another node, with the rules for retries and what earlier attempts have shown.
 type shipment struct {
 	Batch
-	letters     []queue.Letter // origins of the dead letters in it
-	kind        Kind
-	timeout     time.Duration // for each node
-	repeatable  bool          // a second copy is better than an error
-	maybeStored bool          // an earlier try may have stored it
-	home        policy.Home   // zero if any node may take it
-	overdue     []string      // ids of the nodes that have got it, and have not answered in time
-	detail      string        // the Result.Detail of its home
+
+	// letters says where the dead letters in the batch came from.
+	letters []queue.Letter
+
+	kind Kind
+
+	// timeout is how long each node may take to store the batch.
+	timeout time.Duration
+
+	// repeatable is set if a duplicate is better than an error, so that the batch may be sent again
+	// after an unknown outcome.
+	repeatable bool
+
+	// maybeStored is set once an attempt may have stored the batch.
+	maybeStored bool
+
+	// home is the only place that may store the batch. It is zero if any node may.
+	home policy.Home
+
+	// overdue lists the ids of the nodes that were sent the batch, and did not answer in time.
+	overdue []string
+
+	// detail is the Result.Detail with which the home has answered.
+	detail string
 }
 
 // publisherError returns the error for a publisher. A refusal tells it that nothing was stored, so it gets another
@@ -150,7 +166,9 @@ func (s *Sender) limitOffer(ctx context.Context, sh *shipment, to string) (_ con
 	}
 }
 
-// sendTogether sends shipments to a node in one write, and returns their results. They must agree in kind and repeatable.
+// sendTogether sends shipments to one node in a single write, waits for the answers, and returns a
+// result for each. A shipment that was sent and not answered has the outcome Unknown. All shipments
+// must have the same values in kind and repeatable.
 func (s *Sender) sendTogether(ctx context.Context, to string, all ...*shipment) []Result {
 	buffer := writeBuffers.Get().(*[]byte)
 	defer recycle(buffer)
@@ -167,6 +185,8 @@ func (s *Sender) sendTogether(ctx context.Context, to string, all ...*shipment) 
 	}
 	results := make([]Result, len(all))
 	for i, sh := range all {
+		// A shipment is in doubt if a copy of it went out and got no answer. A repeatable one may
+		// have gone out twice, so even an answer leaves its earlier copy in doubt.
 		r, inDoubt := Decline(err), lost
 		if answers[i] != nil {
 			r, inDoubt = decodeResult(answers[i]), lost && sh.repeatable // otherwise this answer is to its only copy
