@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 
+	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
@@ -14,6 +15,8 @@ import (
 )
 
 // This file keeps released names working for importers. The program uses none of them.
+
+var _ Mesh = (*gossip.Mesh)(nil)
 
 // withMeshFromStreams takes the Mesh from Streams, if the caller has passed it there.
 func (o Options) withMeshFromStreams() Options {

@@ -146,11 +146,16 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 	return all
 }
 
+// finder is a Mesh that finds one member without listing all. Mesh itself cannot get the method,
+// because package node exports it.
+type finder interface {
+	Member(id string) (gossip.Member, bool)
+}
+
+var _ finder = (*gossip.Mesh)(nil)
+
 // memberFinder returns a function that finds a member in gossip, or returns nil.
 func (p *Peers) memberFinder() func(id string) *gossip.Member {
-	type finder interface { // Mesh is exported by package node, and cannot grow
-		Member(id string) (gossip.Member, bool)
-	}
 	if mesh, finds := p.mesh.(finder); finds {
 		return func(id string) *gossip.Member {
 			if m, found := mesh.Member(id); found {

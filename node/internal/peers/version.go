@@ -7,13 +7,19 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
+// protocolReporter is a Mesh that knows which protocols its members speak. Mesh itself cannot get
+// the method, because package node exports it.
+type protocolReporter interface{ LowestProtocol() int }
+
+var _ protocolReporter = (*gossip.Mesh)(nil)
+
 // Protocol returns the highest protocol version that all members speak, including those that are down. It is the only
 // check for enabling a feature that some node might ignore or misread.
 func (p *Peers) Protocol() int {
 	switch mesh := p.mesh.(type) {
 	case nil:
 		return gossip.Protocol
-	case interface{ LowestProtocol() int }: // Mesh is exported by package node, and cannot grow
+	case protocolReporter:
 		return mesh.LowestProtocol()
 	}
 	return gossip.OldestProtocol
