@@ -5,17 +5,15 @@ import (
 	"slices"
 )
 
-// harmless lists the settings that remove no message, whatever their value and whatever other policies set.
-var harmless = []string{
-	"durability", "replicas", "key", "key-in-flight", "home", "require-fields", "relay", "auto-create", "max-topics",
-	"retry-delay", "max-rate", "max-in-flight", "max-defer", "requeue-on-disconnect", "new-channel-from",
-	keyWeight, KeyRate, AlertDepth, AlertBehind, ScheduleSetting,
+// isHarmless reports whether a setting is known to remove no message.
+func isHarmless(name string) bool {
+	return slices.ContainsFunc(settings, func(s Setting) bool { return s.Name == name && s.marks&harmless != 0 })
 }
 
 // Removing returns the names of the settings that can remove messages, alone or with those of other policies. That
 // includes all that this release does not know.
 func (p Policy) Removing() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(p)), func(name string) bool { return slices.Contains(harmless, name) })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p)), isHarmless)
 }
 
 // Keeping returns those of Removing that keep messages or their ids too, so that unsetting them can lose some.

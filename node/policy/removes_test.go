@@ -10,9 +10,4 @@ func TestRemovingSparesOnlyKnownHarmlessSettings(t *testing.T) {
 	if got := p.Removing(); !slices.Equal(got, []string{"max-depth", "message-ttl", "of-a-later-release"}) {
 		t.Errorf("got %q", got)
 	}
-	for _, name := range harmless {
-		if _, err := findSetting(name); err != nil {
-			t.Error(err)
-		}
-	}
 }
