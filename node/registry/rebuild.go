@@ -75,7 +75,7 @@ func (x *index) notifyWatchers() {
 		return
 	}
 	now := x.clock.now()
-	if due := vs.delayedUntil - freeDelay; now < due { // pauses add up, and delay nothing until they exceed freeDelay
+	if due := vs.delayedUntil - freeDelay; now < due { // delays add up, and have no effect until they exceed freeDelay
 		x.clock.schedule(due)
 		return
 	}

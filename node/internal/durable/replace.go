@@ -78,7 +78,9 @@ func (s *stream) Cancel(id string) (messages int, _ message.Cancellation, _ erro
 	return messages, outcome, nil
 }
 
-// Reschedule serves queue.Topic.Reschedule.
+// Reschedule replaces the unfinished message old by the one in batch, which is the same job with
+// new times, and makes the channels drop their copies of old. ran reports that this came too late
+// for some consumer, so that the job runs twice. It serves queue.Topic.Reschedule.
 func (s *stream) Reschedule(old message.ID, batch []message.Message) (ran bool, _ error) {
 	index := s.index.Load()
 	if index == nil {
