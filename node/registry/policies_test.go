@@ -3,9 +3,12 @@ package registry
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -175,4 +178,20 @@ func TestChangesAmongManyPoliciesShareAWriteOfTheirCopy(t *testing.T) {
 		stop()
 		wantLag("after a stop", 0)
 	})
+}
+
+func TestLatestPolicySurvivesACrashWithADamagedStateFile(t *testing.T) {
+	dir := t.TempDir()
+	r := reopened(t, dir)
+	for i := range 2 * copyShare {
+		r.SetPolicy(fmt.Sprint("t", i), "old")
+	}
+	first := r.Persist()
+	r.SetPolicy("t0", "new") // too little to write the copy again
+	if err := errors.Join(first, r.Persist(), os.WriteFile(filepath.Join(dir, stateFile), []byte("junk"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if got := reopened(t, dir).Policies(); got["t0"] != "new" || len(got) != 2*copyShare {
+		t.Errorf("got %d policies, and %q for the changed one", len(got), got["t0"])
+	}
 }

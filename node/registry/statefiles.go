@@ -133,6 +133,21 @@ func (st *stateFiles) addLog(s *savedState, log []byte) (damage error) {
 	}
 }
 
+// loggedPolicies returns the changes of policies in the log, which policyFile may still lack. Their
+// stamps order them, so they count even without the state file that the log belongs to.
+func (st *stateFiles) loggedPolicies() (entries []savedEntry) {
+	log, _ := st.disk.ReadAround(st.path(logFile)) // whatever can be read is welcome
+	for line := range bytes.SplitSeq(log, []byte("\n")) {
+		change, _ := logLineIn(st).Decode(line)
+		for _, e := range change.Value.Entries {
+			if s, valid := parseKey(e.Key); valid && s.kind == kindPolicy {
+				entries = append(entries, e)
+			}
+		}
+	}
+	return entries
+}
+
 // keepRemains copies what can be read of both files before they are replaced, so that an operator can look up what is lost.
 func (st *stateFiles) keepRemains() {
 	var remains []byte

@@ -131,6 +131,7 @@ func (r *Registry) Load() error {
 		s.forgetStamps()
 		policies, _ := policiesIn(&r.store.stateFiles).Load(nil) // if this file is lost too, the policies that other nodes have remain
 		s.addLater(policies.Value.Entries)
+		s.addLater(r.store.loggedPolicies())
 	} else if err != nil {
 		return err
 	}
@@ -219,15 +220,16 @@ func (r *Registry) stateToSave() savedState {
 	return s
 }
 
-// policiesToSave returns the content of policyFile, or nil if that is up to date or can wait.
-func (r *Registry) policiesToSave() *savedState {
+// policiesToSave returns the content of policyFile, or nil if that is up to date or can wait. It
+// can wait only while the log has the changes that it lacks.
+func (r *Registry) policiesToSave(logEnds bool) *savedState {
 	st, now := &r.store, r.clock.now()
 	lag := st.policyChanges - st.savedPolicyChanges
 	if lag == 0 {
 		return nil
 	}
 	st.copyAt = cmp.Or(st.copyAt, now+copyDelay)
-	if lag*copyShare < uint64(len(r.policies)) && now < st.copyAt && !st.closed {
+	if lag*copyShare < uint64(len(r.policies)) && now < st.copyAt && !logEnds {
 		r.clock.schedule(st.copyAt)
 		return nil
 	}
@@ -356,7 +358,7 @@ func (r *Registry) saveLocked(now instant) error {
 		}
 	}
 	id, deletes, newDeletes := r.changedIdentity(), st.deletes, st.deletes > st.savedDeletes
-	policies, policyChanges := r.policiesToSave(), st.policyChanges
+	policies, policyChanges := r.policiesToSave(rewrite), st.policyChanges
 	st.changed = map[string]struct{}{} // a cleared map would stay as slow to read as at its largest
 	st.saveAt = 0
 	r.mu.Unlock()
