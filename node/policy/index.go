@@ -219,7 +219,7 @@ func (x *Index) takesLetters(topic string) bool {
 func (x *Index) eachOverlapping(topics string, visit func(*entry)) {
 	visitOverlapping := func(candidates []*entry) {
 		for _, e := range candidates {
-			if _, overlaps := commonName(e.topics, topics); overlaps {
+			if overlap(e.topics, topics) {
 				visit(e)
 			}
 		}
@@ -236,6 +236,18 @@ func (x *Index) eachOverlapping(topics string, visit func(*entry)) {
 	for e := range matchedBy(topics, x.named, topicsOf) {
 		visit(e)
 	}
+}
+
+// overlap reports whether a pattern with a star and another pattern match some name in common. It
+// agrees with commonName, but builds no such name.
+func overlap(starred, other string) bool {
+	if !hasStar(other) {
+		return Matches(starred, other)
+	}
+	// The stars can hold anything, so only the text before the first and after the last must agree.
+	head := min(strings.IndexByte(starred, '*'), strings.IndexByte(other, '*'))
+	a, b := starred[strings.LastIndexByte(starred, '*')+1:], other[strings.LastIndexByte(other, '*')+1:]
+	return starred[:head] == other[:head] && (strings.HasSuffix(a, b) || strings.HasSuffix(b, a))
 }
 
 // withCharacter returns the entries whose topic part has c at position i. All agree before that.

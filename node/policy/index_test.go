@@ -93,3 +93,17 @@ func TestAChangeReadsFewOfManyRules(t *testing.T) {
 		t.Errorf("policies that have not changed were parsed again, with %v allocations", allocations)
 	}
 }
+
+func TestOverlapAgreesWithCommonName(t *testing.T) {
+	patterns := []string{""}
+	for i := 0; len(patterns[i]) < 4; i++ {
+		patterns = append(patterns, patterns[i]+"a", patterns[i]+"b", patterns[i]+"*")
+	}
+	for _, a := range patterns {
+		for _, b := range patterns {
+			if _, want := commonName(a, b); hasStar(a) && overlap(a, b) != want {
+				t.Errorf("%q and %q overlap: %t, want %t", a, b, !want, want)
+			}
+		}
+	}
+}

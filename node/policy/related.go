@@ -23,6 +23,10 @@ func (x *Index) Concerned(patterns ...string) (all []string) {
 		topics, _ := SplitPattern(pattern)
 		add(topics)
 	}
+	if seen["*"] { // it overlaps every rule, so the other patterns could add nothing
+		x.eachOverlapping("*", func(e *entry) { add(e.letters) })
+		return all
+	}
 	for i := 0; i < len(all); i++ {
 		x.eachOverlapping(all[i], func(e *entry) { add(e.letters) })
 	}
@@ -45,12 +49,27 @@ func (x *Index) Around(pattern string, set Policy) Rules {
 	return x.deciding(x.Concerned(pattern, set[DeadLetter]))
 }
 
+// Doubts is like Rules.Doubts. It looks for related rules only if the settings depend on any.
+func (x *Index) Doubts(rule Rule) []string {
+	replaces := rule.Policy[ReplaceSetting] != ""
+	if !replaces && !rule.mayConflict() && rule.Policy[keyWeight] == "" {
+		return Rules{rule}.Doubts(rule)
+	}
+	if !replaces && len(x.RulesOf(rule.Pattern).Doubts(rule)) == 0 {
+		return nil
+	}
+	return x.Around(rule.Pattern, nil).Doubts(rule) // a conflict may involve a dead-letter topic
+}
+
 // deciding returns the rules of some topics, given as names or patterns, and those of the topics
 // from which dead letters may reach them.
 func (x *Index) deciding(asked []string) Rules {
-	found, others := map[*entry]bool{}, sources{index: x, kinds: map[string]string{}}
+	found, others := map[*entry]bool{}, sources{index: x, kinds: map[string]bool{}, repeated: map[string]bool{}}
 	for _, topics := range asked {
 		x.eachOverlapping(topics, func(e *entry) { found[e] = true })
+	}
+	if len(found) == len(x.all) {
+		return x.Rules()
 	}
 	isNeeded := func(e *entry) bool { return found[e] || !others.repeats(e.topics) }
 	followed := map[string]bool{}
@@ -65,6 +84,9 @@ func (x *Index) deciding(asked []string) Rules {
 					found[e] = true
 				}
 			})
+			if len(found) == len(x.all) {
+				return x.Rules()
+			}
 		}
 	}
 	return rulesIn(slices.SortedFunc(maps.Keys(found), compareEntries))
@@ -74,13 +96,19 @@ func (x *Index) deciding(asked []string) Rules {
 // topic, but it inherits the same from all that are stored alike, so one of each kind is enough.
 type sources struct {
 	index *Index
-	kinds map[string]string // the first topic of each kind
+	kinds map[string]bool // those that some topic has had so far
+
+	// repeated remembers the result of repeats, which is asked again for each rule of a topic.
+	repeated map[string]bool
 }
 
 // repeats reports whether an earlier call has named another topic of the same kind.
 func (s sources) repeats(topic string) bool {
 	if hasStar(topic) || s.index.takesLetters(topic) {
 		return false
+	}
+	if repeated, known := s.repeated[topic]; known {
+		return repeated
 	}
 	kind := make([]byte, 0, 256)
 	s.index.eachOverlapping(topic, func(e *entry) {
@@ -90,11 +118,11 @@ func (s sources) repeats(topic string) bool {
 			kind = binary.BigEndian.AppendUint64(kind, e.id)
 		}
 	})
-	first, known := s.kinds[string(kind)]
-	if !known {
-		s.kinds[string(kind)] = topic
+	s.repeated[topic] = s.kinds[string(kind)]
+	if !s.repeated[topic] {
+		s.kinds[string(kind)] = true
 	}
-	return known && first != topic
+	return s.repeated[topic]
 }
 
 // storage returns a text that is equal for the rules of two topics only if they mean the same to a

@@ -134,11 +134,7 @@ func (p *Store) warnOf(rule policy.Rule) {
 		p.o.Log.Warn("policy has settings that this release ignores: upgrade the node, or unset them",
 			"pattern", rule.Pattern, "settings", ignored)
 	}
-	rules := p.now.Load().RulesOf(rule.Pattern)
-	if rule.Policy[policy.ReplaceSetting] != "" || len(rules.Doubts(rule)) > 0 { // a conflict may involve a dead-letter topic
-		rules = p.now.Load().Around(rule.Pattern, nil)
-	}
-	for _, doubt := range rules.Doubts(rule) {
+	for _, doubt := range p.now.Load().Doubts(rule) {
 		p.o.Log.Warn("policy has a doubtful setting", "pattern", rule.Pattern, "effect", doubt)
 	}
 }
