@@ -17,7 +17,6 @@ import (
 
 const (
 	followedNeighbours = 2
-	followInterval     = 2 * time.Second
 	followPerTopic     = 4 * time.Millisecond  // with thousands of topics an answer is expensive, so the interval grows
 	followPerChannel   = 10 * time.Millisecond // of the largest topic, which is sent whole when one of its channels changes
 	historyInterval    = 30 * time.Second
@@ -28,15 +27,17 @@ const (
 var rememberedSpans = []Span{Hour, Day}
 
 // followNeighbours polls the counters and graph data of a few other members until ctx is done, so that this node can
-// tell what they held if they fail.
-func (a *Admin) followNeighbours(ctx context.Context, neighbours func() memberList) {
+// tell what they held if they fail. It polls after each check of the member list, which checked
+// signals, and less often if the answers are expensive.
+func (a *Admin) followNeighbours(ctx context.Context, checked <-chan struct{}, neighbours func() memberList) {
 	historyAt := time.Now()
-	const firstPause = memberInterval + followInterval/10 // ends just after the first check of the member list
-	for pause := firstPause; sleep.For(ctx, pause); {
-		pause = followInterval
+	for pause := time.Duration(0); sleep.For(ctx, pause) && sleep.Until(ctx, checked); {
+		pause = 0
 		for m, counters := range a.fetchCounters(ctx, neighbours()).answered() {
 			a.lastKnown.store(m.Address, counters)
-			pause = max(pause, followPause(counters.Topics))
+			if needed := followPause(counters.Topics); needed > memberInterval {
+				pause = max(pause, needed)
+			}
 		}
 		if time.Since(historyAt) < historyInterval {
 			continue

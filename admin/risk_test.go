@@ -144,7 +144,7 @@ func TestNewNodeAsksOthersWhatDeadNodeHad(t *testing.T) {
 		f := replicatedFleet()
 		witness := f.admin()
 		go witness.Run(t.Context())
-		time.Sleep(followInterval + time.Second)
+		time.Sleep(memberInterval + time.Second)
 		f.set(1, func(n *fakeNode) { n.status = "dead" })
 		if n := laterState(t, f.admin()).Risk().Nodes[0]; n.SeenMs != -1 || !strings.Contains(n.Summary(), "no node remembers") {
 			t.Errorf("without a witness: %+v", n)

@@ -21,9 +21,11 @@ func (a *Admin) Run(ctx context.Context) error {
 	w := watcher{a: a, known: map[string]memberState{}}
 	var following sync.WaitGroup
 	defer following.Wait()
-	following.Go(func() { a.followNeighbours(ctx, w.neighbours) })
-	for sleep.For(ctx, memberInterval) {
+	checked := make(chan struct{}, 1)
+	following.Go(func() { a.followNeighbours(ctx, checked, w.neighbours) })
+	for pause := memberInterval; sleep.For(ctx, pause); pause = sleep.ToTick(memberInterval) {
 		w.checkMembers(ctx)
+		sleep.Signal(checked)
 		w.checkReleases(ctx)
 		if time.Since(w.removalAt) >= removalInterval {
 			w.recordRemovals()

@@ -99,7 +99,7 @@ func TestHistoryOfADeadNodeComesFromItsFollower(t *testing.T) {
 		f.answers = map[string]any{"/history": api.History{StepMs: 20_000, Series: []api.Series{{Depth: []int64{7, 7, 7}}}}}
 		follower := f.admin()
 		go follower.Run(t.Context())
-		time.Sleep(historyInterval + followInterval)
+		time.Sleep(historyInterval + memberInterval)
 		f.set(1, func(n *fakeNode) { n.status, f.answers["/remembered"] = "dead", follower.RememberedJSON(f.address(1)) })
 		h, err := f.admin().History(t.Context(), Hour, GraphPoints, Of{Node: "n2"})
 		if err != nil || !slices.Contains(h.Series[0].Depth, 7) {
@@ -215,7 +215,7 @@ func TestANodeRefutesACrashThatAnotherHasRecorded(t *testing.T) {
 func TestNeighbourWithThousandsOfChannelsIsAskedLessOften(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, encodeTopics(api.Topic{Name: "t", Channels: make([]api.Channel, 2000)}))
-		ctx, cancel := context.WithTimeout(t.Context(), 10*followInterval)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*memberInterval)
 		defer cancel()
 		f.admin().Run(ctx)
 		if asked := f.askedOf(1); asked != 1 {

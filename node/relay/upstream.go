@@ -281,7 +281,7 @@ func (u *upstream) unneeded() bool {
 // is done. A connection that a firewall has dropped reports no error for minutes.
 func (u *upstream) closeWhenSilent(ctx context.Context, s *stream) {
 	defer s.close()
-	for left := replyTimeout; left > 0 && sleep.For(ctx, min(left, pingPeriod)); {
+	for left := replyTimeout; left > 0 && sleep.For(ctx, min(left, sleep.ToTick(pingPeriod))); {
 		left = replyTimeout - u.ping(s)
 	}
 }

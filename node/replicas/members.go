@@ -60,6 +60,9 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 			mg.checkMembership(ctx)
 		}
 		marks.start(ctx, m.Status(), nodes)
+		if len(mg.since) == 0 { // a delay that is running would end up to a tick later
+			next = min(next, sleep.ToTick(tick))
+		}
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():

@@ -202,7 +202,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 	}
 	now := time.Now()
 	r.loadedAt.Store(&now)
-	ticks := time.NewTicker(tick)
+	ticks := time.NewTimer(sleep.ToTick(tick))
 	defer ticks.Stop()
 	synced := r.o.Synced
 	r.announce() // Options.Nodes lists this node only after its first note
@@ -222,6 +222,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 		case <-synced:
 			synced = nil
 		case <-due:
+			ticks.Reset(sleep.ToTick(tick))
 			r.dropLeftoverReplicas(ctx)
 			r.CatchingUp() // it remembers replicas that have caught up, even if nobody asks
 		}

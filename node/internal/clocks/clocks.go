@@ -139,7 +139,7 @@ func (w *Watch) waitForRound(ctx context.Context, changed <-chan struct{}, offse
 			return
 		case <-changed:
 			return
-		case <-time.After(stepCheckInterval):
+		case <-time.After(sleep.ToTick(stepCheckInterval)):
 		}
 		if (w.wallOffset()-offset).Abs() > message.Tolerance || w.mayMissSkew() {
 			return

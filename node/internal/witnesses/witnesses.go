@@ -117,7 +117,7 @@ func (w *Witnesses) TellAll(ctx context.Context) {
 func (w *Witnesses) Run(ctx context.Context) error {
 	var known []string
 	var told time.Time
-	for sleep.For(ctx, witnessInterval) {
+	for sleep.For(ctx, sleep.ToTick(witnessInterval)) {
 		near := w.peers.NearIDs()
 		if !slices.Equal(near, known) || (w.behind.Load() && time.Since(told) >= resendRetry) {
 			known, told = near, time.Now()
