@@ -171,15 +171,22 @@ func (rp *replicator) compareSoon(id string) {
 // while peers answer slowly. While a large mesh changes, hashes hardly ever match and digests are large, so it also
 // pauses longer after a round that has found differences and pulled them all.
 func (rp *replicator) antiEntropyLoop(ctx context.Context) {
+	var notBefore time.Time
 	for sleep.Until(ctx, rp.wake) {
+		// The pause is taken only when there is more to do, so that its end wakes no idle node.
+		if left := time.Until(notBefore); left > 0 && !sleep.For(ctx, left) {
+			return
+		}
+		select {
+		case <-rp.wake: // this round also serves the requests that came during the pause
+		default:
+		}
 		pause := rp.profile.rejoin / 10
 		equal := rp.compareRound(ctx)
 		if pulledAll := !equal && rp.stats.inSync.Load(); pulledAll {
 			pause = max(pause, rp.pace(digestPace))
 		}
-		if !sleep.For(ctx, jitter(pause+rp.delays.slack()/2)) {
-			return
-		}
+		notBefore = time.Now().Add(jitter(pause + rp.delays.slack()/2))
 	}
 }
 
